@@ -188,6 +188,15 @@ def test_model_finds_the_turn_unless_the_order_is_routine(home: Home) -> None:
 
 
 @needs_model
+def test_brief_answer_does_not_hide_the_explanation_in_its_session(home: Home) -> None:
+    prompt = "Credit notes seem to round their tax differently from invoices"
+    brief = turn("Do credit notes treat tax differently in Spain or Italy", "They round tax like invoices.", "Edit")
+    home.end_session(*WORK, *brief)
+
+    assert SHOWN in select(home, prompt)
+
+
+@needs_model
 def test_episode_of_an_earlier_version_gets_a_vector_for_each_turn(home: Home, monkeypatch: pytest.MonkeyPatch) -> None:
     prompt = "How is the tax on invoices rounded?"
     answers = [

@@ -33,7 +33,7 @@ _LABEL_HINT = 'write the file with --results, then set "relevant" to true or fal
 
 
 class SessionsResult(Struct, frozen=True, kw_only=True):
-    """What the hooks added to recorded sessions. A line is one fact that was shown with a prompt."""
+    """The totals of a replay. A line is one fact that was shown with a prompt."""
 
     suite: str
     started_at: str

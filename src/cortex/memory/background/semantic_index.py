@@ -173,10 +173,17 @@ class SemanticIndex:
         cosine_min = model.alike_from if alike and model else -math.inf
 
         def search_vectors(
-            tx: Tx, kind: int, depth: int, narrow: VectorFilter, /, among: Sequence[int] | None = None
+            tx: Tx,
+            kind: int,
+            depth: int,
+            narrow: VectorFilter,
+            /,
+            among: Sequence[int] | None = None,
+            *,
+            each_passage: bool = False,
         ) -> list[VectorHit]:
             if among is not None:
-                hits = index.find_nearest_among(tx, vector, kind, depth, narrow, among)
+                hits = index.find_nearest_among(tx, vector, kind, depth, narrow, among, each_passage=each_passage)
             else:
                 hits = index.find_nearest(tx, vector, kind, depth, narrow)
             return [one for one in hits if one.cosine >= cosine_min]

@@ -2,7 +2,7 @@
 
 All sessions of a project resemble each other, so a high cosine alone is wrong more often than right. A turn must also
 stand out from the other sessions, and its answer must share rare words with the prompt. Without vectors, only a rare
-identifier counts. The weights were tuned on recorded sessions of four projects (docs/reference/benchmarks.md).
+identifier counts. The weights were tuned on recorded sessions (docs/reference/benchmarks.md).
 """
 
 import math
@@ -30,24 +30,24 @@ from cortex.retrieval.index.vector_query import PASSAGE, VectorHit, VectorSearch
 EPISODES_MAX = 200
 # The nearest episodes are scored. The next one gives the cosine of the crowd, from which they must stand out.
 NEAREST_EPISODES = 4
-COSINE_MIN = 0.45
-SCORE_MIN = 0.82
+COSINE_MIN = 0.5
+SCORE_MIN = 0.96
 # An identifier is rare if at most this many episodes contain it.
 RARE_EPISODES_MAX = 2
 # If the vectors do not support a turn with a rare identifier, its words must reach this score.
-IDENTIFIER_SCORE_MIN = 0.38
+IDENTIFIER_SCORE_MIN = 0.46
 
-# An approximate search finds the nearest few only if it is asked for more.
-_SEARCH_DEPTH = 16
+# The search returns enough turns to reach the crowd. Only the nearest of them are scored.
+_SEARCH_DEPTH = 48
+_SCORED_TURNS = 10
 _USUAL_CROWD_COSINE = 0.3
 # The English model rates all texts in other languages as similar, so the words have to carry such a match.
 _FOREIGN_PENALTY = 0.1
-_FOREIGN_WORDS_MIN = 0.25
-_RARITY_WEIGHT = 0.035
-_IDENTIFIER_BONUS = 0.15
-# An answer this short rarely says more than that something is done, so it needs a better match unless it is asked for.
-_BRIEF_ANSWER_BYTES = 200
-_BRIEF_PENALTY = 0.35
+_FOREIGN_WORDS_MIN = 0.35
+_RARITY_WEIGHT = 0.05
+# A brief answer often says only that something is done, so it needs a better match unless a short question asks for it.
+_FULL_ANSWER_BYTES = 500
+_BREVITY_WEIGHT = 0.35
 _SHORT_QUESTION_CHARS = 120
 # Prompts mostly continue recent work. The penalty grows with the logarithm of an episode's age, for two weeks.
 _AGE_WEIGHT = 0.04
@@ -107,7 +107,8 @@ def match_turns(
         hits = []
         for (tx, filters), search in zip(sources, vectors.searches, strict=True):
             if rows := [episode.row for episode in episodes if episode.tx is tx]:
-                nearest = search(tx, PASSAGE, _SEARCH_DEPTH, build_vector_filter(filters, view, None), among=rows)
+                narrow = build_vector_filter(filters, view, None)
+                nearest = search(tx, PASSAGE, _SEARCH_DEPTH, narrow, among=rows, each_passage=True)
                 hits += [(hit, _Episode(tx, hit.revision_id)) for hit in nearest]
         hits.sort(key=lambda pair: -pair[0].cosine)
         matches += matcher.match_nearest(hits, is_foreign=vectors.is_foreign)
@@ -166,6 +167,19 @@ def _list_turns(fact: Fact) -> list[SavedTurn]:
     return [turn for turn in turns if not _RECEIPT().match(turn.answer)]
 
 
+def _locate_turns(episode: _Episode, hits: list[VectorHit]) -> list[tuple[VectorHit, Fact, SavedTurn]]:
+    """Pair each turn with the first hit that covers it. A vector from an earlier version may cover several turns."""
+    if not hits:
+        return []
+    fact = episode.read_fact()
+    located = []
+    for turn in _list_turns(fact):
+        covering = [hit for hit in hits if turn.start < hit.end and hit.start < turn.end]
+        if covering:
+            located.append((covering[0], fact, turn))
+    return located
+
+
 class _TurnMatcher:
     def __init__(self, request: str, episodes: list[_Episode], now: str) -> None:
         self._now = times.parse(now)
@@ -173,17 +187,15 @@ class _TurnMatcher:
         self._episodes = episodes
         self._reader = TermReader(request)
         self._terms = _read_terms(self._reader, request)
+        self._by_word: dict[str, list[_Episode]] = {}
 
     def match_nearest(self, hits: list[tuple[VectorHit, _Episode]], *, is_foreign: bool) -> list[PromptMatch]:
-        crowd = hits[NEAREST_EPISODES][0].cosine if len(hits) > NEAREST_EPISODES else _USUAL_CROWD_COSINE
+        nearest = list(dict.fromkeys(episode for _, episode in hits))[:NEAREST_EPISODES]
+        crowd = next((hit.cosine for hit, episode in hits if episode not in nearest), _USUAL_CROWD_COSINE)
+        close = [(hit, episode) for hit, episode in hits[:_SCORED_TURNS] if hit.cosine >= COSINE_MIN]
         near = []
-        for hit, episode in hits[:NEAREST_EPISODES]:
-            if hit.cosine >= COSINE_MIN:
-                fact = episode.read_fact()
-                # A vector from an earlier version may cover several turns.
-                near += [
-                    (hit, fact, turn) for turn in _list_turns(fact) if turn.start < hit.end and hit.start < turn.end
-                ]
+        for episode in nearest:
+            near += _locate_turns(episode, [hit for hit, other in close if other == episode])
         if self._is_routine([turn for _, _, turn in near]):
             return []
         matches = []
@@ -223,12 +235,11 @@ class _TurnMatcher:
     def _compute_penalty(self, fact: Fact, turn: SavedTurn) -> float:
         hours = (self._now - times.parse(fact.valid_from)).total_seconds() / 3_600
         penalty = _AGE_WEIGHT * math.log1p(min(max(0, hours), _AGE_HOURS_MAX))
-        if len(turn.answer.encode()) >= _BRIEF_ANSWER_BYTES:
-            return penalty
         is_short_question = terms.is_question(self._request) and len(self._request) <= _SHORT_QUESTION_CHARS
         if is_short_question and len(self._list_shared(turn)) > _ABOUT_SHARE * len(self._terms):
             return penalty
-        return penalty + _BRIEF_PENALTY
+        brevity = math.log(_FULL_ANSWER_BYTES / max(1, len(turn.answer.encode())))
+        return penalty + _BREVITY_WEIGHT * max(0, brevity)
 
     def _list_shared(self, turn: SavedTurn) -> list[MatchTerm]:
         return [term for key, term in _read_terms(self._reader, turn.answer).items() if key in self._terms]
@@ -236,7 +247,7 @@ class _TurnMatcher:
     def _weigh_shared_words(self, turn: SavedTurn) -> float:
         shared = self._list_shared(turn)
         rarity = sum(self._compute_rarity(term) * terms.count_words([term]) for term in shared)
-        return _RARITY_WEIGHT * rarity + _IDENTIFIER_BONUS * any(term.identifier for term in shared)
+        return _RARITY_WEIGHT * rarity
 
     def _compute_rarity(self, term: MatchTerm) -> float:
         # A stem is the beginning of its word, except that the stemmer turns a final "y" into "i".
@@ -245,7 +256,10 @@ class _TurnMatcher:
 
     def _find_episodes(self, word: str) -> list[_Episode]:
         word = self._fold_text(word)
-        return [episode for episode, text in zip(self._episodes, self._texts, strict=True) if word in text]
+        if word not in self._by_word:
+            pairs = zip(self._episodes, self._texts, strict=True)
+            self._by_word[word] = [episode for episode, text in pairs if word in text]
+        return self._by_word[word]
 
     @cached_property
     def _texts(self) -> list[str]:

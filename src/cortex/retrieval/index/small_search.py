@@ -26,6 +26,8 @@ def find_nearest(
     narrow: VectorFilter,
     /,
     among: Sequence[int] | None = None,
+    *,
+    each_passage: bool = False,
 ) -> list[VectorHit]:
     """With its first two arguments bound, this is a VectorSearch. It skips the vectors of other embedders."""
     within = "1" if among is None else f"r.id IN ({', '.join(map(str, among))})"
@@ -45,7 +47,10 @@ def find_nearest(
         VectorHit(row, scale * sum(map(operator.mul, memoryview(codes).cast("b"), vector)), start, end)
         for codes, scale, row, start, end in likely
     ]
+    hits.sort(key=lambda hit: -hit.cosine)
+    if each_passage:
+        return hits[:depth]
     nearest: dict[int, VectorHit] = {}
-    for hit in sorted(hits, key=lambda hit: -hit.cosine):
+    for hit in hits:
         nearest.setdefault(hit.revision_id, hit)
     return list(nearest.values())[:depth]

@@ -96,7 +96,15 @@ class VectorIndex:
         return hits
 
     def find_nearest_among(
-        self, tx: Tx, query: Query, kind: int, depth: int, narrow: VectorFilter, revisions: Sequence[int]
+        self,
+        tx: Tx,
+        query: Query,
+        kind: int,
+        depth: int,
+        narrow: VectorFilter,
+        revisions: Sequence[int],
+        *,
+        each_passage: bool = False,
     ) -> list[VectorHit]:
         self.catch_up(tx)
         if len(query) != self._dimension:
@@ -105,7 +113,8 @@ class VectorIndex:
             "SELECT id FROM vector WHERE revision_id IN (SELECT value FROM json_each(?)) AND kind = ?",
             (json.dumps(list(revisions)), kind),
         )
-        return self._rank_vectors(tx, query, np.array([row_id for (row_id,) in rows], dtype=np.int64), depth, narrow)
+        ids = np.array([row_id for (row_id,) in rows], dtype=np.int64)
+        return self._rank_vectors(tx, query, ids, depth, narrow, each_passage=each_passage)
 
     def _search_filtered(
         self, tx: Tx, query: Query, signs: SignBits, depth: int, narrow: VectorFilter
@@ -266,7 +275,14 @@ class VectorIndex:
                 signs.add(these["id"], these["revision"], these["project"], these["signs"])
 
     def _rank_vectors(
-        self, tx: Tx, query: Query, ids: NDArray[np.int64], depth: int, narrow: VectorFilter
+        self,
+        tx: Tx,
+        query: Query,
+        ids: NDArray[np.int64],
+        depth: int,
+        narrow: VectorFilter,
+        *,
+        each_passage: bool = False,
     ) -> list[VectorHit]:
         """Score these vectors from their rows, and return the best `depth` revisions that pass `narrow`."""
         rows = self._read_rows(tx, ids.tolist())
@@ -275,7 +291,7 @@ class VectorIndex:
         codes = np.frombuffer(b"".join([row[4] for row in rows]), dtype=np.int8).reshape(len(rows), -1)
         # Use float64, because in float32 identical vectors can get slightly different sums and would not tie.
         cosines = (codes.astype(np.float64) @ query.astype(np.float64)) * np.array([row[3] for row in rows])
-        return _filter_hits(tx, _rank_revisions(rows, cosines.round(6)), depth, narrow)
+        return _filter_hits(tx, _rank_revisions(rows, cosines.round(6), each_passage=each_passage), depth, narrow)
 
     def _read_rows(self, tx: Tx, ids: list[int]) -> list["_Row"]:
         # The cache may be newer than the snapshot, so use it only if both are at the same commit.
@@ -336,13 +352,13 @@ def _filter_hits(tx: Tx, ranked: Iterator[VectorHit], depth: int, narrow: Vector
 _SPARE = 6
 
 
-def _rank_revisions(rows: Sequence[_Row], cosines: NDArray[np.float64]) -> Iterator[VectorHit]:
-    """Yield each revision once, with its nearest passage. The nearest revision comes first."""
+def _rank_revisions(rows: Sequence[_Row], cosines: NDArray[np.float64], *, each_passage: bool) -> Iterator[VectorHit]:
+    """Yield each revision's nearest passage, or all of its passages. The nearest comes first."""
     revisions = np.array([row[0] for row in rows], dtype=np.int64)
     order = np.lexsort((revisions, -cosines))
     seen: set[int] = set()
     for place, cosine in zip(order.tolist(), cosines[order].tolist(), strict=True):
         revision_id, start, end, *_ = rows[place]
-        if revision_id not in seen:
+        if each_passage or revision_id not in seen:
             seen.add(revision_id)
             yield VectorHit(revision_id, cosine, start, end)

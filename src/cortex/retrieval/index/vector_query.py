@@ -39,9 +39,18 @@ class VectorHit(Struct, frozen=True, gc=False):
 class VectorSearch(Protocol):
     """A search for the `depth` revisions nearest to an already embedded query, nearest first.
 
-    `kind` is PASSAGE or WINDOW. `among` restricts the search to a few revisions.
+    `kind` is PASSAGE or WINDOW. `among` restricts the search to a few revisions. With `among`, `each_passage`
+    returns the `depth` nearest passages instead, so a revision may appear several times.
     """
 
     def __call__(
-        self, tx: Tx, kind: int, depth: int, narrow: VectorFilter, /, among: Sequence[int] | None = None
+        self,
+        tx: Tx,
+        kind: int,
+        depth: int,
+        narrow: VectorFilter,
+        /,
+        among: Sequence[int] | None = None,
+        *,
+        each_passage: bool = False,
     ) -> list[VectorHit]: ...
