@@ -33,7 +33,6 @@ HEADLINES = {
     "`cortex search`, hybrid, 5,000 facts": "cortex search",
     "first search of 100,000 facts in a new process": "first answer from 100,000 facts: from the start of the process",
     "hybrid search of 100,000 facts in a running server": "search 100,000 facts, all projects, hybrid: p50",
-    "recall@10 on our own dialogues, on which the ranking was tuned": "dialogues, hybrid: recall@10",
     "store a fact on disk in a running server": "add one by one: wall per fact",
     "verify the hashes of 10,000 ledger entries, processor time": "integrity of 10,000 entries: CPU",
     "verify 10,000 votes with all signatures, processor time": "integrity and all signatures of 10,000 votes: CPU",

@@ -178,6 +178,15 @@ def test_prompts_of_turns_omit_private_text_and_are_forgotten(home: Home) -> Non
     assert [] == find("Wombat")
 
 
+def test_shared_episode_has_no_prompts(home: Home) -> None:
+    prompts = {"asked": ["Bill Wombat"], session_turns.PROMPTS_KEY: ["Bill Wombat"]}
+    with home.open() as memory:
+        episode = memory.store("Session in Codex", type="episode", key="session 1", meta=prompts, private=True)
+        memory.share_private([episode.id])
+
+    assert "Wombat" not in str(home.episodes()[0].meta)
+
+
 @needs_model
 def test_model_finds_the_turn_unless_the_order_is_routine(home: Home) -> None:
     home.end_session(*OTHER_WORK, *turn("Check the tax rounding of invoice 17", ANSWER, "Edit"))

@@ -95,7 +95,7 @@ def own_node(tmp_path: Path) -> Iterator[Node]:
 
 @pytest.mark.parametrize("is_older", [False, True])
 def test_a_client_merges_without_sending_private_text(
-    tmp_path: Path, shared_node: Node, monkeypatch: pytest.MonkeyPatch, *, is_older: bool
+    tmp_path: Path, own_node: Node, monkeypatch: pytest.MonkeyPatch, *, is_older: bool
 ) -> None:
     send = Client._send_request
     sent = []
@@ -110,7 +110,7 @@ def test_a_client_merges_without_sending_private_text(
 
     monkeypatch.setattr(Client, "_send_request", record)
     mine = "My billing sandbox login is quokka"
-    with open_memory(tmp_path, shared_node) as client:
+    with open_memory(tmp_path, own_node) as client:
         client.store(ANSWER)
         client.store(mine, private=True, type="Memo", compare=False)
 
@@ -121,16 +121,16 @@ def test_a_client_merges_without_sending_private_text(
     assert not [request for request in sent if "quokka" in request or "Memo" in request]
 
 
-def test_a_client_finds_private_facts_under_another_spelling(tmp_path: Path, shared_node: Node) -> None:
-    with open_memory(tmp_path, shared_node) as client:
+def test_a_client_finds_private_facts_under_another_spelling(tmp_path: Path, own_node: Node) -> None:
+    with open_memory(tmp_path, own_node) as client:
         client.store(ANSWER, private=True, project="till")
 
         assert [ANSWER] == [hit.fact.content for hit in client.search("billing", project="Till")]
         assert ANSWER in client.recall(project="Till").text
 
 
-def test_a_period_is_listed_by_date_without_raw_scores(tmp_path: Path, shared_node: Node) -> None:
-    with open_memory(tmp_path, shared_node) as client:
+def test_a_period_is_listed_by_date_without_raw_scores(tmp_path: Path, own_node: Node) -> None:
+    with open_memory(tmp_path, own_node) as client:
         for day, word in enumerate(WORDS[:4], 1):
             client.store(word, private=day % 2 == 0, valid_from=f"2025-03-1{day}")
 

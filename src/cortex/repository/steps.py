@@ -212,7 +212,8 @@ async def _report_stale(run: Callable[[CheckedCall, Any], Awaitable[Any]], call:
         return await _mark_result(call, await call.proceed(request))
     token = gone.FOUND.set(await _scan_projects(call, request))
     try:
-        return call.add_notes(await run(call, request))
+        result = call.add_notes(await run(call, request))
+        return structs.replace(result, incomplete=True) if call.notes else result
     finally:
         gone.FOUND.reset(token)
 

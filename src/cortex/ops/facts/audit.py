@@ -86,12 +86,13 @@ class AuditReport(Struct, frozen=True, kw_only=True):
     next: str | None
     changed_files: Annotated[list[str], Meta(description="Unfollowed files that changed after their import.")] = []
     sample: Annotated[dict[str, Any] | None, Meta(description="The examined facts, if requested.")] = None
-    notes: Annotated[list[str], Meta(description="Says if the check against the repository was incomplete.")] = []
+    notes: list[str] = []
+    incomplete: Annotated[bool, Meta(description="True if stale facts may be missing. `notes` says why.")] = False
 
     @property
     def exit_code(self) -> int:
         """1 if stale facts may be missing."""
-        return 1 if self.notes else 0
+        return 1 if self.incomplete else 0
 
 
 _Counts = TypeVar("_Counts", AuditReport, AuditedProject)

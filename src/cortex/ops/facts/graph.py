@@ -53,7 +53,7 @@ EntityKind = Annotated[
         max_length=limits.TYPE_CHARS_MAX,
     ),
 ]
-Notes = Annotated[list[str], Meta(description="Says if some facts were left out.")]
+Partial = Annotated[bool, Meta(description="True if some facts were left out. `notes` says why.")]
 R = TypeVar("R", bound=Struct)
 _TYPE = "relation"
 
@@ -67,12 +67,13 @@ class EntityList(Struct, frozen=True, kw_only=True):
     entities: list[EntitySummary]
     more: bool
     pending: int
-    notes: Notes = []
+    notes: list[str] = []
+    partial: Partial = False
 
     @property
     def exit_code(self) -> int:
         """1 if some facts were left out."""
-        return 1 if self.notes else 0
+        return 1 if self.partial else 0
 
 
 class ListEntities(Request[EntityList], frozen=True, kw_only=True):
@@ -128,12 +129,13 @@ class Neighbourhood(Struct, frozen=True, kw_only=True):
     edges: list[GraphEdge]
     more: bool
     pending: int
-    notes: Notes = []
+    notes: list[str] = []
+    partial: Partial = False
 
     @property
     def exit_code(self) -> int:
         """1 if some facts were left out."""
-        return 1 if self.notes else 0
+        return 1 if self.partial else 0
 
 
 class ShowGraph(Request[Neighbourhood], frozen=True, kw_only=True):
@@ -194,12 +196,13 @@ class EntityPath(Struct, frozen=True, kw_only=True):
     edges: list[GraphEdge]
     complete: bool
     pending: int
-    notes: Notes = []
+    notes: list[str] = []
+    partial: Partial = False
 
     @property
     def exit_code(self) -> int:
         """1 if some facts were left out."""
-        return 1 if self.notes else 0
+        return 1 if self.partial else 0
 
 
 class FindPath(Request[EntityPath], frozen=True, kw_only=True):
@@ -338,7 +341,7 @@ async def _read_graph(
         if page.next is not None:
             with suppress(NotFound):  # only private facts may mention the entity
                 note = f"private facts were left out: the project has over {GRAPH_FETCHED_MAX:,} facts on the server"
-                return cast("R", structs.replace(await server(request), notes=[note]))
+                return cast("R", structs.replace(await server(request), notes=[note], partial=True))
             notes.append(f"only the server's newest {len(fetched):,} facts were read")
 
     def read_sources(files: list[FactSource], now: str) -> R:
@@ -350,7 +353,8 @@ async def _read_graph(
             tables.fill_scratch(scratch, files[0].tx, fetched)
             return read(EntityGraph([GraphSource(scratch, tables.SCRATCH_PROJECT, "TRUE", {}), *parts]), pending)
 
-    return structs.replace(await sources.read(fields.filters(ctx, (name,), [], []), read_sources), notes=notes)
+    result = await sources.read(fields.filters(ctx, (name,), [], []), read_sources)
+    return structs.replace(result, notes=notes, partial=bool(notes))
 
 
 def _require_entity(graph: EntityGraph, project: str, name: str) -> Node:

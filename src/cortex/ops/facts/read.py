@@ -233,12 +233,15 @@ class FactPage(Struct, frozen=True, kw_only=True):
     unchecked: Annotated[
         int, Meta(description="With `stale`: the number of facts whose code could not be checked.")
     ] = 0
-    notes: Annotated[list[str], Meta(description="With `stale`: says if the repository check was incomplete.")] = []
+    notes: list[str] = []
+    incomplete: Annotated[bool, Meta(description="With `stale`: true if facts may be missing. `notes` says why.")] = (
+        False
+    )
 
     @property
     def exit_code(self) -> int:
         """1 if stale facts may be missing."""
-        return 1 if self.notes else 0
+        return 1 if self.incomplete else 0
 
 
 class ListFacts(Request[FactPage], frozen=True, kw_only=True):

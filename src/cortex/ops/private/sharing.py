@@ -16,6 +16,7 @@ from cortex.memory import (
     erasure,
     forgotten_lines,
     histories,
+    kept_sessions,
     lookup,
     replacements,
     session_turns,
@@ -213,6 +214,8 @@ def _make_store(fact: Fact) -> StoreFact:
     """Build the store request. Drop client tags, since they would hide the fact from every user of that client."""
     own_tags = {captured.make_memory_tag(client) for client in captured.FOLLOWED_CLIENTS}
     meta = {key: value for key, value in (fact.meta or {}).items() if key not in (*_PRIVATE_META, SHARED_AS_KEY)}
+    if kept_sessions.is_saved_session(fact.type, fact.key):
+        meta.pop("asked", None)  # The hooks never save prompts in a shared database either.
     values = {name: getattr(fact, name) for name in FACT_FIELDS}
     values |= {"tags": [tag for tag in fact.tags if tag not in own_tags], "meta": meta or None}
     return StoreFact(**values, project=fact.project, compare=False, detect_preference=False)
