@@ -61,6 +61,13 @@ def shared_node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
 
 
 @pytest.fixture
+def own_node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
+    """A server without other tests' facts."""
+    with running(tmp_path_factory.mktemp("own")) as node:
+        yield node
+
+
+@pytest.fixture
 def clock() -> Clock:
     """The clock of the memories of a test."""
     return Clock()

@@ -21,7 +21,7 @@ from cortex.retrieval.index import small_search
 from cortex.retrieval.index.vector_query import VectorFilter
 from cortex.retrieval.index.vector_store import PASSAGE
 from embedders import embed, meant
-from nodes import Node, running
+from nodes import Node
 
 WORDS = [f"{start}{end}" for start in ("bal", "cor", "dus", "fen", "gik", "hol") for end in "akoputxz"]
 QUESTION = "Which database do we use for billing?"
@@ -84,13 +84,6 @@ def test_a_client_ranks_like_one_database(tmp_path: Path, own_node: Node) -> Non
         for query in queries:
             assert list_scores(shared, query) == pytest.approx(list_scores(client, query), abs=1e-4)
             assert read_first_facts(shared, query) == read_first_facts(client, query)
-
-
-@pytest.fixture
-def own_node(tmp_path: Path) -> Iterator[Node]:
-    """A server without other tests' facts, which would change its word statistics."""
-    with running(tmp_path) as node:
-        yield node
 
 
 @pytest.mark.parametrize("is_older", [False, True])

@@ -266,7 +266,7 @@ def test_git_dates_imported_sections(shop, memory, follow):
 @pytest.mark.parametrize("remote", [False, True])
 @pytest.mark.parametrize("private", [False, True])
 def test_review_keeps_corrects_and_retracts(shop, request, remote, private):
-    node = request.getfixturevalue("shared_node") if remote else None
+    node = request.getfixturevalue("own_node") if remote else None
     with cortex.open(node and node.url, key=node and node.key) as memory:
         store(memory, private=private)
         commit(shop, DELETION)
@@ -291,9 +291,9 @@ def test_lines_older_than_the_examined_commits_count(shop, memory, monkeypatch):
     assert [MARK] == search_marks(memory)
 
 
-def test_private_names_never_reach_the_server(shop, shared_node):
+def test_private_names_never_reach_the_server(shop, own_node):
     with (
-        cortex.open(shared_node.url, key=shared_node.key) as memory,
+        cortex.open(own_node.url, key=own_node.key) as memory,
         mock.patch.object(Client, "_send_request", autospec=True, side_effect=Client._send_request) as sent,
     ):
         fact = store(memory, private=True)
@@ -304,7 +304,7 @@ def test_private_names_never_reach_the_server(shop, shared_node):
         assert fact.id[-8:] not in str(sent.call_args_list)
 
 
-def test_private_items_are_listed_with_an_older_server(shop, shared_node, monkeypatch):
+def test_private_items_are_listed_with_an_older_server(shop, own_node, monkeypatch):
     send = Client._send_request
 
     async def reject_gone(client, request, **options):
@@ -313,7 +313,7 @@ def test_private_items_are_listed_with_an_older_server(shop, shared_node, monkey
         return await send(client, request, **options)
 
     monkeypatch.setattr(Client, "_send_request", reject_gone)
-    with cortex.open(shared_node.url, key=shared_node.key, project="older") as memory:
+    with cortex.open(own_node.url, key=own_node.key, project="older") as memory:
         store(memory, "Only Ann may edit scripts/deploy.sh")
         private = store(memory, private=True)
         commit(shop, DELETION)
@@ -361,7 +361,7 @@ def test_hooks_leave_git_to_a_background_process(shop, memory, event):
 @pytest.mark.parametrize(("remote", "private"), [(False, False), (False, True), (True, False)])
 def test_briefing_has_one_line_about_the_clients_own_file(shop, request, monkeypatch, remote, private):
     if remote:
-        node = request.getfixturevalue("shared_node")
+        node = request.getfixturevalue("own_node")
         monkeypatch.setenv("CORTEX_URL", node.url)
         monkeypatch.setenv("CORTEX_KEY", node.key)
         monkeypatch.setenv("CORTEX_PROJECT", "loaded")
@@ -422,9 +422,9 @@ def test_first_briefing_after_a_pull_has_the_mark(shop, monkeypatch):
 
 
 @pytest.mark.parametrize("page_size", [2, 100])
-def test_client_lists_the_stale_facts_of_its_server(shop, shared_node, monkeypatch, page_size):
+def test_client_lists_the_stale_facts_of_its_server(shop, own_node, monkeypatch, page_size):
     monkeypatch.setattr(limits, "PAGE_MAX", page_size)
-    with cortex.open(shared_node.url, key=shared_node.key, project=f"paged{page_size}") as memory:
+    with cortex.open(own_node.url, key=own_node.key, project=f"paged{page_size}") as memory:
         expected = []
         for number in range(5):
             store(memory, f"Shelf {number} is full")
