@@ -59,13 +59,16 @@ def _use_utf8_in_pipes() -> None:
 
 def _try_resident(arguments: list[str]) -> None:
     """Forward the command to the resident process and exit. If none is running, request that one be started."""
+    if os.environ.get("CORTEX_RESIDENT") == "off":
+        return
     from cortex.cli import thin_client
 
     if thin_client.is_forwardable(arguments) and "_CORTEX_COMPLETE" not in os.environ:
         is_retry = thin_client.forward(arguments)
         from cortex.base.system.invocation import OWN
 
-        OWN.wants_resident, OWN.is_retry = os.environ.get("CORTEX_RESIDENT") != "off", is_retry
+        OWN.wants_resident = True
+        OWN.is_retry = is_retry
 
 
 def _print_generated_help() -> bool:

@@ -279,9 +279,10 @@ class AliasFinder:
             return None
 
         from importlib.machinery import ModuleSpec, PathFinder
-        from importlib.util import find_spec
 
         if current_parent != parent and not targets:
+            from importlib.util import find_spec
+
             targets = [f"{current_parent}.{child}"]
             if find_spec(targets[0]) is None:
                 return None

@@ -2,12 +2,16 @@
 
 import re
 
+from cortex.base.sensitive.lazy_pattern import compile_lazily
+
 _SPACE = re.compile(r"\s+")
 _PLAIN = re.compile(r"[\w./@:+-]{1,128}")
 # Control and format characters, which could end the quotation or imitate another line of the briefing.
-_HIDDEN = re.compile("[\u0000-\u001f\u007f-\u009f\u00ad\u034f\u061c\u115f\u1160\u17b4\u17b5\u180b-\u180f\u200b-\u200f"
-                     "\u2028-\u202e\u2060-\u206f\u2800\u3164\ufe00-\ufe0f\ufeff\uffa0\ufff9-\ufffb\U0001d173-\U0001d17a"
-                     "\U000e0000-\U000e0fff]")  # fmt: skip
+_HIDDEN = compile_lazily(
+    "[\u0000-\u001f\u007f-\u009f\u00ad\u034f\u061c\u115f\u1160\u17b4\u17b5\u180b-\u180f\u200b-\u200f"
+    "\u2028-\u202e\u2060-\u206f\u2800\u3164\ufe00-\ufe0f\ufeff\uffa0\ufff9-\ufffb\U0001d173-\U0001d17a"
+    "\U000e0000-\U000e0fff]"
+)
 # A `<` that could open or close a tag. Comparisons (`a < b`) and type arguments (`List<int>`) stay as they are.
 _TAG_START = (
     r"[<\uff1c\ufe64](?=\W{0,8}?/|\W*(?:system|assistant|human)|[!?|]|\s*[^\W\d_]+[-_:][\w:-]+(?:\s[^<>]{0,200})?>)"
@@ -18,7 +22,7 @@ _WORD_CHARS_MAX = 16
 
 
 def flatten(text: str) -> str:
-    return _SPACE.sub(" ", _HIDDEN.sub(" ", text)).strip()
+    return _SPACE.sub(" ", _HIDDEN().sub(" ", text)).strip()
 
 
 def quote(text: str, chars: int | None = None) -> str:
@@ -31,7 +35,8 @@ def quote(text: str, chars: int | None = None) -> str:
 def format_label(name: str, chars: int | None = None) -> str:
     """Format a user-chosen name, such as a fact type: unchanged if it is one plain word, otherwise quoted."""
     fits = chars is None or len(name) <= chars
-    return name if fits and _PLAIN.fullmatch(name) and not _HIDDEN.search(name) else quote(name, chars)
+    is_plain = fits and _PLAIN.fullmatch(name) and (name.isascii() or not _HIDDEN().search(name))
+    return name if is_plain else quote(name, chars)
 
 
 def abridge(text: str, chars: int) -> str:
@@ -44,6 +49,6 @@ def abridge(text: str, chars: int) -> str:
 
 def escape_tags(text: str) -> str:
     """Escape tags in the text, so that it cannot close or imitate the markup that a client puts around it."""
-    if text.isascii() and "<" not in text:
+    if not any(bracket in text for bracket in "<\uff1c\ufe64"):
         return text
     return re.sub(_TAG_START, "&lt;", text, flags=re.IGNORECASE)

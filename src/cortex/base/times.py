@@ -5,15 +5,16 @@ import time
 from datetime import UTC, datetime, timedelta
 from functools import lru_cache
 
+from cortex.base.sensitive.lazy_pattern import compile_lazily
 from cortex.errors import Invalid
 
 # The latest time that the stored form can represent.
 LAST = "9999-12-31T23:59:59.999999Z"
 
 # Some Python versions accept hour 24 and others reject it, so the patterns always reject it.
-_RFC3339 = re.compile(r"(\d{4}-\d\d-\d\d)[Tt ]((?!24)\d\d:\d\d:\d\d)(?:\.(\d{1,9}))?([Zz]|[+-]\d\d:\d\d)", re.ASCII)
+_RFC3339 = compile_lazily(r"(\d{4}-\d\d-\d\d)[Tt ]((?!24)\d\d:\d\d:\d\d)(?:\.(\d{1,9}))?([Zz]|[+-]\d\d:\d\d)", re.ASCII)
 _STORED = re.compile(r"\d{4}-\d\d-\d\dT(?!24)\d\d:\d\d:\d\d\.\d{6}Z", re.ASCII)
-_NAIVE = re.compile(r"\d{4}-\d\d-\d\d([Tt ]\d\d:\d\d(:\d\d(\.\d+)?)?)?", re.ASCII)
+_NAIVE = compile_lazily(r"\d{4}-\d\d-\d\d([Tt ]\d\d:\d\d(:\d\d(\.\d+)?)?)?", re.ASCII)
 
 DAY_MICROS = 86_400 * 1_000_000
 
@@ -42,9 +43,9 @@ def to_stored(value: str | datetime) -> str:
         if value.tzinfo is None:
             raise Invalid(f"{value.isoformat()} has no time zone", "pass a timezone-aware datetime")
         return _render(value)
-    matched = _RFC3339.fullmatch(value.strip())
+    matched = _RFC3339().fullmatch(value.strip())
     if matched is None:
-        if _NAIVE.fullmatch(value.strip()):
+        if _NAIVE().fullmatch(value.strip()):
             raise Invalid(f"{value.strip()!r} has no UTC offset", f"use {type_hint}")
         raise Invalid(f"invalid time {value[:40]!r}", f"use {type_hint}")
     date, clock, fraction, offset = matched.groups()

@@ -73,7 +73,7 @@ def forward(argv: list[str]) -> bool:
     The return value is True if the resident process may already have run part of the command.
     """
     streams = sys.stdin, sys.stdout, sys.stderr
-    if os.environ.get("CORTEX_RESIDENT") == "off" or sys.flags.dev_mode or None in streams:
+    if sys.flags.dev_mode or None in streams:
         return False
     exchange = _Exchange(argv)
     try:

@@ -5,12 +5,14 @@ project.
 """
 
 from collections.abc import Mapping
-from typing import Literal, NamedTuple, TypeAlias
+from typing import Literal, TypeAlias
+
+from msgspec import Struct, structs
 
 from cortex.base.system import machine
 
 
-class Files(NamedTuple):
+class Files(Struct, frozen=True):
     """The paths that a client reads in each scope. A scope that it does not support is empty.
 
     Cortex writes each file whose folder exists, or the first if none does. If `default` is set, the files are
@@ -31,7 +33,7 @@ Json: TypeAlias = "dict[str, Json] | list[Json] | str | int | float | bool | Non
 Keys: TypeAlias = tuple[str, ...]
 
 
-class Servers(NamedTuple):
+class Servers(Struct, frozen=True):
     """The location and format of a client's MCP server entries.
 
     A new entry has `fields`, and `names` are the client's names for `command`, `args` and `env`. Without a name for
@@ -57,7 +59,7 @@ class Servers(NamedTuple):
     merges: bool = False
 
 
-class Approvals(NamedTuple):
+class Approvals(Struct, frozen=True):
     """The files that list the tools a client runs without a prompt.
 
     Cortex writes to `files`. The user may have more rules in `other_files`. The `style` is one of:
@@ -93,7 +95,7 @@ class Approvals(NamedTuple):
         return "{folder}" in self.allow
 
 
-class Hooks(NamedTuple):
+class Hooks(Struct, frozen=True):
     """The location and format of a client's hooks.
 
     `grouped` hooks are listed in groups that share a matcher. `typed` hooks need `"type": "command"`. `per_second` is
@@ -113,14 +115,14 @@ class Hooks(NamedTuple):
     failure_blocks: bool = False
 
 
-class ToolHook(NamedTuple):
+class ToolHook(Struct, frozen=True):
     """An event before or after a tool call. `matcher` selects the tools, or is None if the hook must filter them."""
 
     event: str
     matcher: str | None = None
 
 
-class ClientProgram(NamedTuple):
+class ClientProgram(Struct, frozen=True):
     """A client, such as Claude Code.
 
     It is detected by one of its `commands`, or by `traces`, the files and folders that it creates when it first runs. A
@@ -404,7 +406,7 @@ HOSTS: tuple[ClientProgram, ...] = (
             needs_folder=True,
         ),
         rules=Files(("{home}/.gemini/GEMINI.md",), (".agents/rules/cortex.md",)),
-        skills=_SHARED_SKILLS._replace(user=("{home}/.gemini/config/skills/cortex/SKILL.md",)),
+        skills=structs.replace(_SHARED_SKILLS, user=("{home}/.gemini/config/skills/cortex/SKILL.md",)),
         todo="restart it; unlike `agy`, the app may not tell Cortex your project, so use --scope project for the app",
         project_todo="restart it in this folder",
         approvals=Approvals(
@@ -531,7 +533,7 @@ HOSTS: tuple[ClientProgram, ...] = (
             "commas",
         ),
         rules=Files(("{amp}/AGENTS.md",), ("AGENTS.md", "AGENT.md", "CLAUDE.md"), default="AGENTS.md"),
-        skills=_SHARED_SKILLS._replace(user=("{amp}/skills/cortex/SKILL.md",)),
+        skills=structs.replace(_SHARED_SKILLS, user=("{amp}/skills/cortex/SKILL.md",)),
         todo="start a new thread; `amp mcp list` shows the server",
         project_todo="run `amp mcp approve cortex` here",
         marked=False,

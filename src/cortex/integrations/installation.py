@@ -117,7 +117,7 @@ def read_installed_state(host: ClientProgram, scope: Scope, machine: MachinePath
     if host.hooks is None:
         has_rules = any(
             rules_text.has_section(text) and host.name in (shared_files.list_users(home, path, machine) or [host.name])
-            for path, text in _read_trusted_files(host._replace(marked=True), host.rules, scope, machine, home)
+            for path, text in _read_trusted_files(structs.replace(host, marked=True), host.rules, scope, machine, home)
         )
         return InstalledState(passed_settings, has_rules, is_foreign, keeps=False, code="code" in tool_sets)
     keeps = not any(NO_KEEP in hooks_entry.split_words(command) for command in commands)

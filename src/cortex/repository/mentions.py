@@ -52,12 +52,14 @@ def make_clue(name: str) -> bytes:
 def find_mentions(text: str, clues: frozenset[bytes]) -> Iterator[NameMention]:
     """Yield the mentions on the lines that have one of the `clues`. Most texts then need no regular expression."""
     for line in text[:SEARCHED_CHARS_MAX].splitlines():
-        if not may_have_mentions(line):
+        has_clue = not clues.isdisjoint(_split_ascii(line))
+        may_lack_clue = b"" in clues and not line.isascii()
+        if not ((has_clue or may_lack_clue) and may_have_mentions(line)):
             continue
         words = [word for word in line.split() if "file" in word or not word.rstrip(".,:").isalpha()]
-        if not clues.isdisjoint(_split_ascii(" ".join(words))) or (b"" in clues and not line.isascii()):
+        if may_lack_clue or not clues.isdisjoint(_split_ascii(" ".join(words))):
             yield from _find_paths(line)
-        if any(map(line.__contains__, _RUNNERS)) and not clues.isdisjoint(_split_ascii(line)):
+        if has_clue and any(map(line.__contains__, _RUNNERS)):
             yield from _find_scripts(line)
 
 

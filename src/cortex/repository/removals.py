@@ -69,6 +69,8 @@ class Removals(Struct, kw_only=True):
 
         `text` contains the mention, and `folder` is the folder of its document.
         """
+        if make_clue(posixpath.normpath(mention.name)) not in self.clues:
+            return []
         if mention.is_script:
             return _narrow_scripts(list(self._find(mention.name)), folder, (mention.line, text))
         matches = self._resolve_path(mention.name, folder)

@@ -25,7 +25,8 @@ GIT_POINTER_BYTES_MAX = 16 << 10
 USER = "user"
 
 # Matches C0 and C1 controls, line and paragraph separators, bidirectional text controls and lone surrogates.
-_UNFIT = re.compile("[\x00-\x1f\x7f-\x9f\\u2028\\u2029\\u202a-\\u202e\\u2066-\\u2069\\ud800-\\udfff]")
+# It is slow to compile, and a printable name contains none of them.
+_UNFIT = compile_lazily("[\x00-\x1f\x7f-\x9f\\u2028\\u2029\\u202a-\\u202e\\u2066-\\u2069\\ud800-\\udfff]")
 _EDGES = re.compile(r"^[\s-]+|\s+$")
 _DIGEST_CHARS = 6
 
@@ -79,7 +80,7 @@ def check_name(name: str) -> str:
         )
     if not name:
         raise Invalid("the project name is empty", "use a name such as owner/repo")
-    if unfit := _UNFIT.search(name):
+    if not name.isprintable() and (unfit := _UNFIT().search(name)):
         raise Invalid(f"the project name {name!r} contains the control character U+{ord(unfit[0]):04X}", "remove it")
     if name != name.strip():
         raise Invalid(f"the project name {name!r} begins or ends with a space", "remove the space")
@@ -107,11 +108,8 @@ def find_checkout(cwd: Path, *, home: Path) -> Checkout | None:
     if common is None:
         # Even if the .git pointer is broken, all folders of the checkout belong to one project.
         return Checkout(_name_after_folder(root or folder), root or folder, None)
-    return Checkout(
-        _name_after_remote(common) or _name_after_folder(_find_naming_folder(common)),
-        _find_naming_folder(common),
-        common,
-    )
+    root = _find_naming_folder(common)
+    return Checkout(_name_after_remote(common) or _name_after_folder(root), root, common)
 
 
 def read_remote_owner(root: Path) -> str | None:
@@ -231,7 +229,9 @@ def _clean_parts(parts: list[str]) -> list[str]:
 
 
 def _clean(text: str) -> str:
-    return _EDGES.sub("", unicodedata.normalize("NFC", _UNFIT.sub("-", text)))
+    if not text.isprintable():
+        text = _UNFIT().sub("-", text)
+    return _EDGES.sub("", unicodedata.normalize("NFC", text))
 
 
 def _fit(name: str) -> str:

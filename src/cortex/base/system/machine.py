@@ -1,6 +1,5 @@
 """The names of this machine and its user, and the cores and memory that this process uses."""
 
-import getpass
 import os
 import re
 import sys
@@ -30,8 +29,12 @@ def build_local_agent_name(client: str) -> str:
 
 
 def get_user_name() -> str:
+    if name := next(filter(None, map(ENVIRON.get, USER_VARIABLES)), None):
+        return name
+    import getpass  # imported late: hooks call this, and a variable is usually set
+
     try:
-        return next(filter(None, map(ENVIRON.get, USER_VARIABLES)), None) or getpass.getuser()
+        return getpass.getuser()
     except (OSError, KeyError):
         return "unknown"  # containers may run under a user id that has no name
 

@@ -44,16 +44,16 @@ def is_same_file(one: str, other: str) -> bool:
 
 def resolve_spelling(path: Path) -> Path:
     """Return an absolute path with links resolved and with each existing name spelled as its folder lists it."""
-    resolved = Path(os.path.realpath(path))
+    resolved = os.path.realpath(path)
     if sys.platform == "win32":  # there `realpath` does both
-        return resolved
+        return Path(resolved)
     spelled = ""
-    for name in resolved.parts[1:]:
+    for name in filter(None, resolved.split("/")):
         is_ambiguous = not name.isascii() or (
             name != (other := name.swapcase()) and os.path.lexists(f"{spelled}/{other}")
         )
         spelled += "/" + (find_stored_name(spelled or "/", name) if is_ambiguous else name)
-    return Path(spelled or resolved)
+    return path if spelled == str(path) else Path(spelled or resolved)  # parsing a path is slow
 
 
 def find_stored_path(root: Path, path: str) -> str:

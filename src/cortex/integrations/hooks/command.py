@@ -9,17 +9,17 @@ import os
 import threading
 import time
 from collections.abc import Callable, Iterable
-from contextlib import suppress
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import NoReturn
 
 import msgspec
 
 from cortex import settings
-from cortex.base import limits, resident
+from cortex.base import limits
 from cortex.base.quoting import escape_tags
 from cortex.base.system import invocation
-from cortex.errors import CortexError, Invalid
+from cortex.errors import CortexError, Forbidden, Invalid
 from cortex.importers.transcripts import cues
 from cortex.integrations import clients
 from cortex.integrations.hooks import error_log, events, hub_sync, save_queue, sessions
@@ -45,6 +45,11 @@ _CURSOR_NO_DECISION = 1
 _NOTE_MISS_SECONDS = 0.5
 # A hook waits for the import of followed files, so it collects no garbage while it loads its modules.
 _COLLECTED_AFTER_OBJECTS = 200_000
+# The message omits the project's name, because the repository's author controls it.
+_NO_CONSENT = (
+    "Cortex is off in this folder: its .cortex.toml names a project that belongs to another folder. Tell the user that"
+    " they can run `cortex config allow` here if they trust this repository with that project. Do not run it yourself."
+)
 
 # The clients that show a hook's notice to the user.
 NOTICE_HOSTS = frozenset({"claude-code", "gemini", "vscode"})
@@ -57,6 +62,8 @@ def run(words: list[str]) -> NoReturn:
     """
     code = answer(words)
     if "--waiting" not in words and invocation.OWN.wants_resident:  # do this last, so that the reply is not delayed
+        from cortex.base import resident  # not needed if the resident process is turned off
+
         with suppress(CortexError):  # invalid settings were already logged
             resident.start_if_wanted(settings.load(flags=split_options(words)[1]))
     # A normal exit would spend time tearing down modules, and would abort if a thread is still reading standard input.
@@ -90,6 +97,8 @@ def answer(words: list[str]) -> int:
 
 
 def _admit(flags: dict[str, str], *, is_shell: bool) -> None:
+    from cortex.base import resident  # only the resident process calls this
+
     # The temporary folder must never become a workspace. Python caches its path, so the client's TMPDIR must match
     # ours.
     if is_shell and invocation.ENVIRON.get("TMPDIR") != os.environ.get("TMPDIR"):
@@ -195,12 +204,8 @@ def _handle_event(words: list[str]) -> list[str]:
         _run_logging_errors(words, lambda: sessions.forget_answers(settings.home(), event.session, event.subagent))
     texts: list[str] = []
     notices: list[str] = []
-    notes: list[str] = []
-    if action == "recall":
-        _run_logging_errors(words, lambda: _mention_review(event, flags, notes, notices))
-        _run_logging_errors(words, lambda: _mention_team_memory(event, flags, notes, notices))
     if action != "edit":
-        _run_logging_errors(words, lambda: texts.extend(_run_action(words, event, action, flags, notes, started)))
+        _run_logging_errors(words, lambda: texts.extend(_run_action(words, event, action, flags, notices, started)))
     if action == "prompt" and NO_KEEP not in words:
         _run_logging_errors(words, lambda: _capture_rules(event, flags, texts, notices))
     if action == "edit" or CODE in words:
@@ -237,17 +242,17 @@ def _keep_work(event: events.Event, flags: dict[str, str], deadline: float) -> N
 
 
 def _run_action(
-    words: list[str], event: events.Event, action: str, flags: dict[str, str], notes: list[str], started: float
+    words: list[str], event: events.Event, action: str, flags: dict[str, str], notices: list[str], started: float
 ) -> list[str]:
     queued: list[save_queue.QueuedFolders] = []
     if FOLLOW_MEMORY in words and NO_KEEP not in words and action != "prompt":
         _run_logging_errors(words, lambda: queued.extend(_queue_folders(event, flags, always=action == "save")))
-    if action in {"recall", "prompt"}:
+    if action == "recall":
+        return _answer_start(words, event, flags, next(iter(queued), None), notices, started)
+    if action == "prompt":
         from cortex.integrations.hooks import recall  # reads the database, while other hooks only queue entries
 
-        if action == "prompt":
-            return recall.answer_prompt(event, flags)
-        return recall.answer_start(event, flags, next(iter(queued), None), notes=notes, started=started)
+        return recall.answer_prompt(event, flags)
     home = settings.home()
     if action == "compact":
         with sessions.open_session_state(home, event.session) as state:
@@ -265,11 +270,32 @@ def _queue_folders(event: events.Event, flags: dict[str, str], *, always: bool) 
     return [queued] if queued else []
 
 
-def _mention_review(event: events.Event, flags: dict[str, str], notes: list[str], notices: list[str]) -> None:
-    from cortex.integrations.hooks import review_notice  # only the start of a session needs it
+def _answer_start(
+    words: list[str],
+    event: Event,
+    flags: dict[str, str],
+    unsaved: save_queue.QueuedFolders | None,
+    notices: list[str],
+    started: float,
+) -> list[str]:
+    """Return the briefing, and append to the user's `notices`. Both are read on the same connections."""
+    from cortex.integrations.hooks import recall, recall_from_file, review_notice  # most hooks only queue entries
 
-    if (line := review_notice.describe_queue(event, flags)) is not None:
-        _tell_user(event, line, notes, notices)
+    try:
+        config = settings.load(flags=flags, cwd=event.folder)
+    except Forbidden:
+        return [_NO_CONSENT]
+    notes: list[str] = []
+    with closing(recall_from_file.HookFiles(config)) as files:
+        location = files.locate_project(event.folder)
+
+        def mention_review() -> None:
+            if (line := review_notice.describe_queue(files, location.name)) is not None:
+                _tell_user(event, line, notes, notices)
+
+        _run_logging_errors(words, mention_review)
+        _run_logging_errors(words, lambda: _mention_team_memory(event, flags, notes, notices))
+        return recall.answer_start(event, flags, files, location, unsaved, notes=notes, started=started)
 
 
 def _mention_team_memory(event: events.Event, flags: dict[str, str], notes: list[str], notices: list[str]) -> None:

@@ -47,10 +47,10 @@ _PROJECT_FILES = {
     "kiro": ("AGENTS.md", ".kiro/steering/**/*.md"),
 }
 _FOLLOW_IMPORTS = ("claude-code", "gemini")
-# Compiled on first use: many projects have no such files.
-_IMPORT = r"(?s)```.*?```|`[^`\n]*`|(?<!\S)@([\w~./-]*\w)"
-_BLOCK_END = r"\n[ \t]*(?=\n)|\n[ \t]*(?:[-*+] |\d+[.)] )"
-_HEADING = r"(?m)^#+ (.*)"
+# Compiled on first use: many projects have no such files. Patterns that begin with a literal search much faster.
+_IMPORT = r"(?s)```.*?```|`[^`\n]*`|@(?<!\S@)([\w~./-]*\w)"
+_BLOCK_END = r"\n[ \t]*(?:(?=\n)|[-*+] |\d+[.)] )"
+_HEADING = r"\n#+ (.*)"
 
 
 class InstructionFiles:
@@ -59,6 +59,7 @@ class InstructionFiles:
     def __init__(self, client: str, place: NamingContext) -> None:
         self.documents: list[str] = []
         self._texts: list[str] = []
+        self._sentences: set[str] = set()
         paths = list(islice(_find_files(client, place), INSTRUCTION_FILES_MAX))
         bytes_left = CODEX_BYTES_MAX if client == "codex" else INSTRUCTION_BYTES_MAX
         for path in paths:  # the list grows as imported files are found
@@ -82,32 +83,47 @@ class InstructionFiles:
         text, headings = fact.content, (fact.meta or {}).get("path")
         if isinstance(headings, list):  # an imported section begins with its headings
             text = text.removeprefix(f"{' > '.join(map(str, headings))}:")
-        sentences = _identify_sentences(text)
-        # Splitting long files into sentences is slow, and a substring search rules out most facts.
-        if any(part not in self._plain_text for sentence in sentences for part in list_fixed_parts(sentence)):
+        return all(map(self._has_block, _split_blocks(text)))
+
+    def _has_block(self, block: str) -> bool:
+        is_copy = block.lower() in self._plain_text and block in self._unsplit_blocks
+        return is_copy or all(map(self._has_sentence, _identify_sentences(block)))
+
+    def _has_sentence(self, key: str) -> bool:
+        """Look for a sentence by its identity. Splitting is slow, so split only the blocks that may contain it."""
+        part = max(list_fixed_parts(key), key=len)
+        if part not in self._plain_text:
             return False
-        return sentences <= self._sentences
+        for block in [block for block, lowered in self._unsplit_blocks.items() if part in lowered]:
+            self._sentences.update(_identify_sentences(block))
+            del self._unsplit_blocks[block]
+        return key in self._sentences
 
     @cached_property
     def _plain_text(self) -> str:
         return " ".join(_strip_emphasis(" ".join(self._texts)).lower().split())
 
     @cached_property
-    def _sentences(self) -> set[str]:
+    def _unsplit_blocks(self) -> dict[str, str]:
+        """The blocks that are not in `_sentences` yet, each with its text in lower case."""
         text = "\n\n".join(self._texts)
         # A line break may be within a sentence, or end one.
-        return _identify_sentences(text) | _identify_sentences(text.replace("\n", "\n\n"))
+        blocks = [*_split_blocks(text), *_split_blocks(text.replace("\n", "\n\n"))]
+        return {block: block.lower() for block in blocks}
 
 
 def _strip_emphasis(text: str) -> str:
     return text.replace("`", "").replace("**", "")
 
 
-def _identify_sentences(text: str) -> set[str]:
-    """Return the identity of each sentence of a Markdown text, whatever its layout."""
-    text = re.sub(_HEADING, "\n\\1\n", _strip_emphasis(text))
-    blocks = (" ".join(block.split()) for block in re.split(_BLOCK_END, f"\n{text}"))
-    return {identify_statement(sentence) for block in blocks for sentence in split_sentences(block)}
+def _split_blocks(text: str) -> list[str]:
+    """Return the headings, paragraphs and list items of a Markdown text, each on one line."""
+    text = re.sub(_HEADING, "\n\n\\1\n", f"\n{_strip_emphasis(text)}")
+    return [" ".join(block.split()) for block in re.split(_BLOCK_END, text) if block]
+
+
+def _identify_sentences(block: str) -> Iterator[str]:
+    return map(identify_statement, split_sentences(block))
 
 
 def _find_files(client: str, place: NamingContext) -> Iterator[Path]:

@@ -13,7 +13,7 @@ from cortex import settings
 from cortex.base import limits, times
 from cortex.base.system import invocation
 from cortex.base.system.files import stat_or_none
-from cortex.errors import Corrupt, CortexError, Forbidden, Invalid
+from cortex.errors import Corrupt, CortexError, Invalid
 from cortex.integrations.hooks import activity, error_log, save_queue, sessions
 from cortex.integrations.hooks.conversation import Conversation
 from cortex.integrations.hooks.events import Event
@@ -24,25 +24,21 @@ from cortex.memory import captured, kept_sessions
 from cortex.memory.activity.events import EventKind
 from cortex.memory.anchors import stored
 from cortex.memory.model import Fact
-from cortex.memory.project_location import locate_project, may_follow_files
+from cortex.memory.project_location import ProjectLocation, locate_project, may_follow_files
 from cortex.memory.prompts.hook_query import HookFacts, HookQuery
 from cortex.memory.recall import arranging, briefings, ranks
 from cortex.memory.recall.arranging import Arrangement
 from cortex.repository import is_checkable
-from cortex.server import node_file
 from cortex.settings import Settings, document_naming
 
 PROMPT_FACTS_MAX = 3
-# The message omits the project's name, because the repository's author controls it.
-_NO_CONSENT = (
-    "Cortex is off in this folder: its .cortex.toml names a project that belongs to another folder. Tell the user that"
-    " they can run `cortex config allow` here if they trust this repository with that project. Do not run it yourself."
-)
 
 
 def answer_start(
     event: Event,
     flags: dict[str, str],
+    files: HookFiles,
+    location: ProjectLocation,
     unsaved: QueuedFolders | None = None,
     *,
     notes: Iterable[str] = (),
@@ -53,21 +49,18 @@ def answer_start(
     `unsaved` are memory folders with changes that are not saved yet. `notes` are added within the token budget.
     `started` is when the hook began, on the monotonic clock.
     """
-    try:
-        config = settings.load(flags=flags, cwd=event.folder)
-    except Forbidden:
-        return [_NO_CONSENT]
+    config = files.settings
     home = settings.home()
     if save_queue.list_queued_paths(home):
         save_queue.start_saving(home)
     if not ((unsaved or _has_memory(config)) and _begin_session(home, event)):
         return []
     budget = min(config.recall_tokens, limits.HOOK_RECALL_TOKENS)
-    location = locate_project(config, event.folder)
     outdated = None
     if may_follow_files(config):
         from cortex.integrations.hooks import followed_files  # most memories follow no files
 
+        files.close()  # the briefing must include the imported changes
         if doubts := followed_files.refresh_for_briefing(config, flags, location.name, event.folder, started):
             notes = [*notes, *doubts]
             outdated = followed_files.find_outdated(config, location.name)
@@ -75,7 +68,11 @@ def answer_start(
             outdated = followed_files.read_last_results(config, location.name)
     activity.note_use(config, event, location.name)
     query = HookQuery(project=location.name, former_projects=location.elsewhere, max_tokens=budget)
-    found = _select_with_unsaved(config, event, query, unsaved) if unsaved else _select(config, event, query)
+    if unsaved:
+        files.close()  # the snapshot must be newer than the list of changes
+        found = _select_with_unsaved(config, event, query, unsaved)
+    else:
+        found = _select(config, event, query, files)
     if event.source in {"resume", "fork"}:
         with sessions.open_session_state(home, event.session) as state:
             conversation = Conversation(event, state)
@@ -150,9 +147,10 @@ def answer_prompt(event: Event, flags: dict[str, str]) -> list[str]:
     with sessions.open_session_state(settings.home(), event.session) as state:
         # The first prompt describes the task, so use it to choose among the facts that the briefing omitted.
         loosely, state.lacks_facts = state.lacks_facts, False
-    project = locate_project(config, event.folder).name
-    activity.note_use(config, event, project)
-    found = _select(config, event, HookQuery(project=project, prompt=prompt, loosely=loosely))
+    with closing(HookFiles(config)) as files:
+        project = files.locate_project(event.folder).name
+        activity.note_use(config, event, project)
+        found = _select(config, event, HookQuery(project=project, prompt=prompt, loosely=loosely), files)
     if not found.facts:
         return []
     if any(fact.source or fact.meta for fact in found.facts) and may_follow_files(config):
@@ -229,7 +227,8 @@ def read_anchored(config: Settings, folder: Path) -> HookFacts:
     if not (_has_memory(config) and config.code_enabled != "off" and config.code_folder.is_dir()):
         return HookFacts(facts=[])
     try:
-        return _ask_memory(config, HookQuery(project=locate_project(config, folder).name, anchored=True))
+        with closing(HookFiles(config)) as files:
+            return _ask_memory(files, HookQuery(project=files.locate_project(folder).name, anchored=True))
     except CortexError as error:
         error_log.write_line(settings.home(), f"facts about the code were left out: {error.message}")
         return HookFacts(facts=[])
@@ -279,21 +278,24 @@ def _select_with_unsaved(config: Settings, event: Event, query: HookQuery, unsav
     return unsaved_notes.apply_changes(found, changes, query.project)
 
 
-def _select(config: Settings, event: Event, query: HookQuery) -> HookFacts:
+def _select(config: Settings, event: Event, query: HookQuery, files: HookFiles | None = None) -> HookFacts:
     """Return the facts for a query, except those that the client already reads in its own files."""
     place = document_naming.build_naming_context(event.folder, query.project, shared=config.url is not None)
-    files, own_tag = InstructionFiles(event.host, place), captured.find_own_tag(event.host)
-    found = _ask_memory(config, structs.replace(query, without_documents=tuple(files.documents), without_tag=own_tag))
+    loaded = InstructionFiles(event.host, place)
+    own_tag = captured.find_own_tag(event.host)
+    query = structs.replace(query, without_documents=tuple(loaded.documents), without_tag=own_tag)
+    found = _ask_memory(files or HookFiles(config), query)
     # The query leaves out only private notes, and an older local server ignores the tag.
     found = structs.replace(found, facts=[fact for fact in found.facts if own_tag not in fact.tags])
-    facts = [fact for fact in found.facts if not files.contain(fact)]
+    facts = [fact for fact in found.facts if not loaded.contain(fact)]
     return structs.replace(found, facts=arranging.insert_later(facts, found))
 
 
-def _ask_memory(config: Settings, query: HookQuery) -> HookFacts:
-    """Query all sources, or only the shared facts if the private database is damaged."""
+def _ask_memory(files: HookFiles, query: HookQuery) -> HookFacts:
+    """Query all sources, or only the shared facts if the private database is damaged. Closes the files."""
+    config = files.settings
     try:
-        with closing(HookFiles(config)) as files:
+        with closing(files):
             return _ask_sources(config, files, query)
     except CortexError as error:
         from cortex.memory import private_damage  # a database is rarely damaged
@@ -302,8 +304,8 @@ def _ask_memory(config: Settings, query: HookQuery) -> HookFacts:
         if damage is None:
             raise
     error_log.write_line(settings.home(), damage.message)
-    with closing(HookFiles(config, damage.record)) as files:
-        shared = files.select_facts(query) if config.url is None else _ask_sources(config, files, query)
+    with closing(HookFiles(config, damage.record)) as intact:
+        shared = intact.select_facts(query) if config.url is None else _ask_sources(config, intact, query)
     notes = [] if query.anchored else [private_damage.describe_omission(damage)]
     return structs.replace(shared, notes=[*shared.notes, *notes])
 
@@ -332,6 +334,8 @@ def _select_semantically(config: Settings, files: HookFiles, query: HookQuery) -
 
         if config.embedder_kind == "local" and not choose.explain_unavailable(config) and files.is_migrated():
             return recall_by_meaning.select_facts(config, query)
+    from cortex.server import node_file  # only the prompt hook needs it
+
     if (local := node_file.find_node(config.db)) is None:
         return None
     from cortex.integrations.hooks import recall_from_node  # importing it takes longer than reading the database

@@ -12,12 +12,14 @@ from cortex.base.system.files import stat_or_none
 from cortex.db.connect import Tx, connect_reader, query_value
 from cortex.db.cortex4_file import is_cortex4, make_migration_error
 from cortex.db.sqlite_errors import translate
+from cortex.errors import CortexError
 from cortex.memory.lookup import Filters
+from cortex.memory.project_location import ProjectLocation, locate_project
 from cortex.memory.prompts import selection
 from cortex.memory.prompts.hook_query import NO_FACTS, HookFacts, HookQuery
 from cortex.memory.sources import FactSource, build_sources, compute_now, has_private_user_project, narrow_sources
 from cortex.memory.updates import reading
-from cortex.settings import Settings, project_detection
+from cortex.settings import Settings, get_default_project, project_detection
 
 if TYPE_CHECKING:
     from cortex.memory.private_record import PrivateRecord
@@ -36,13 +38,25 @@ class HookFiles:
 
     def __init__(self, settings: Settings, lost: "PrivateRecord | None" = None) -> None:
         """`lost` is the record of a private database that is damaged, and is therefore left out."""
-        self._settings = settings
+        self.settings = settings
         self._lost = lost
         self._opened: dict[Path, Tx] = {}
 
     def close(self) -> None:
+        """End the snapshots. A later read opens the databases again."""
         for tx in self._opened.values():
             tx.close()
+        self._opened.clear()
+
+    def locate_project(self, folder: Path) -> ProjectLocation:
+        """Find a folder's project on the connection that later reads use. Each new connection parses the schema."""
+        if self.settings.url is not None:
+            return locate_project(self.settings, folder)
+        try:
+            with self._read(self.settings.db) as tx:
+                return locate_project(self.settings, folder, tx)
+        except CortexError:  # the database is missing, or the next read reports the error
+            return ProjectLocation(get_default_project(self.settings, folder))
 
     def keeps_user(self) -> bool:
         """Check whether this memory stores its `user` facts in the private database."""
@@ -55,7 +69,7 @@ class HookFiles:
         """Check whether the databases have the newest schema, so that opening them for writing is fast."""
         from cortex.db import migrate  # only the resident process needs it
 
-        for path in [self._settings.db, *[self._settings.private_db] * self.has_private()]:
+        for path in [self.settings.db, *[self.settings.private_db] * self.has_private()]:
             with self._read(path) as tx:
                 if migrate.read_version(tx) != len(migrate.load_migrations()):
                     return False
@@ -68,10 +82,10 @@ class HookFiles:
     @contextmanager
     def read_private(self) -> Iterator[Tx | None]:
         """Yield the private database, or None if it is missing or another process is still creating it."""
-        if self._lost is not None or stat_or_none(self._settings.private_db) is None:
+        if self._lost is not None or stat_or_none(self.settings.private_db) is None:
             yield None
             return
-        with self._read(self._settings.private_db) as tx:
+        with self._read(self.settings.private_db) as tx:
             yield tx if tx.table_exists("main", "hub_state") else None
 
     def select_facts(self, query: HookQuery, remote: HookFacts = NO_FACTS) -> HookFacts:
@@ -80,7 +94,7 @@ class HookFiles:
             remote = remote.hide_project(project_detection.USER)
         with self._open_sources(query) as sources:
             if sources and is_cortex4(sources[0].tx):
-                refusal = make_migration_error(str(self._settings.db))
+                refusal = make_migration_error(str(self.settings.db))
                 if query.prompt is not None:
                     raise refusal
                 remote = HookFacts(facts=[], notes=[f"Tell the user that the memory cannot be used yet: {refusal}"])
@@ -105,8 +119,8 @@ class HookFiles:
             del names[project_detection.USER]
         with ExitStack() as stack:
             shared = None
-            if self._settings.url is None and stat_or_none(self._settings.db) is not None:
-                shared = stack.enter_context(self._read(self._settings.db))
+            if self.settings.url is None and stat_or_none(self.settings.db) is not None:
+                shared = stack.enter_context(self._read(self.settings.db))
             private = stack.enter_context(self.read_private())
             yield build_sources(shared, private, query.narrow(Filters(projects=tuple(names))))
 
@@ -121,14 +135,16 @@ class HookFiles:
                 reading.add_placeholder_tables(tx)
             yield self._opened[path]
         except apsw.Error as error:
-            raise translate(error, str(self._find_culprit(path, error))) from error
+            culprit = self._find_culprit(path, error)
+            self.close()  # a connection may lack its temporary tables
+            raise translate(error, str(culprit)) from error
 
     def _find_culprit(self, path: Path, error: apsw.Error) -> Path:
         """Return the database that caused an error. A read of both databases fails inside the private one's block."""
-        if isinstance(error, apsw.CorruptError) and path == self._settings.private_db and len(self._opened) > 1:
+        if isinstance(error, apsw.CorruptError) and path == self.settings.private_db and len(self._opened) > 1:
             with suppress(apsw.Error):
                 if query_value(self._opened[path], "PRAGMA quick_check(1)") == "ok":
-                    return self._settings.db
+                    return self.settings.db
         return path
 
 

@@ -1,21 +1,18 @@
 """The start hook's reminder about the review queue. It appears at most once a week for each memory."""
 
 import time
-from contextlib import closing, suppress
+from contextlib import suppress
 from pathlib import Path
 
 from cortex import settings
 from cortex.base import ids, limits
 from cortex.base.system import machine
 from cortex.db.connect import query_integer
-from cortex.errors import CortexError, Forbidden
+from cortex.errors import CortexError
 from cortex.integrations.hooks import folders
-from cortex.integrations.hooks.events import Event
 from cortex.integrations.hooks.recall_from_file import HookFiles
-from cortex.memory.project_location import locate_project
 from cortex.memory.prompts.hook_query import HookQuery
 from cortex.memory.updates.reading import Source
-from cortex.settings import Settings
 
 MENTION_SECONDS = 7 * 86_400
 # Querying a server delays the session start. If its review queue was short, wait this long before asking again.
@@ -26,15 +23,12 @@ QUICK_REVISIONS = 200
 RECOUNT_SECONDS = 3_600
 
 
-def describe_queue(event: Event, flags: dict[str, str]) -> str | None:
-    try:
-        config = settings.load(flags=flags, cwd=event.folder)
-    except Forbidden:  # the briefing has already explained this
-        return None
+def describe_queue(files: HookFiles, project: str) -> str | None:
+    config = files.settings
     path = settings.home() / "hooks" / "review" / ids.uuid8(config.url or str(config.db))
     if 0 < _read_due(path) - time.time() <= MENTION_SECONDS:
         return None
-    count = _count_waiting(config, locate_project(config, event.folder).name)
+    count = _count_waiting(files, project)
     is_long = count >= limits.REVIEW_MENTION_ITEMS
     if is_long or config.url is not None:
         try:
@@ -52,14 +46,15 @@ def _read_due(path: Path) -> float:
         return 0.0
 
 
-def _count_waiting(config: Settings, project: str) -> int:
+def _count_waiting(files: HookFiles, project: str) -> int:
+    config = files.settings
     count = 0
     if config.url is not None:
         from cortex.integrations.hooks import recall_from_node  # importing it takes longer than reading a database
 
         with suppress(CortexError):  # the server is slow, or too old to have a review queue
             count = recall_from_node.count_review(config, project)
-    with closing(HookFiles(config)) as files, files.read_sources(HookQuery(project=project)) as reading:
+    with files.read_sources(HookQuery(project=project)) as reading:
         if reading is None:
             return count
         sources, now = reading

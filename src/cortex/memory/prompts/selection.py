@@ -10,7 +10,7 @@ from cortex.memory import lookup, projects
 from cortex.memory.anchors import stored
 from cortex.memory.model import Fact
 from cortex.memory.prompts.hook_query import HookFacts, HookQuery
-from cortex.memory.recall import arranging, essentials
+from cortex.memory.recall import arranging
 from cortex.memory.sources import FactSource, narrow_sources
 from cortex.memory.time_view import TimeView
 from cortex.settings import known_folders
@@ -58,6 +58,8 @@ def select_facts(
 
 def _select_for_start(sources: Sequence[FactSource], query: HookQuery, view: TimeView, remote: HookFacts) -> HookFacts:
     """Select the facts for a briefing. A note lists the folder's former projects that still have facts."""
+    from cortex.memory.recall import essentials  # only the start hook needs it
+
     candidates = essentials.select_essentials(sources, view, remote, max_tokens=query.max_tokens)
     former = [name for name in query.former_projects if sources[0].filters.reach.includes(name)]
     in_use = dict.fromkeys(name for source in sources for name in projects.keep_with_facts(source.tx, former))
