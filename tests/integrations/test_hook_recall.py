@@ -30,7 +30,7 @@ def test_hook_avoids_slow_imports(home: Home, event: str) -> None:
 
     assert FACT.encode() in answer
     imported = {line.rpartition("|")[2].strip() for line in told.decode().splitlines()}
-    assert "cortex.memory.recall.essentials" in imported
+    assert "cortex.memory.recall.briefings" in imported
     slow = {
         "asyncio",
         "click",

@@ -21,7 +21,7 @@ _NPM_SHORTCUTS = ("test", "start", "stop", "restart")
 
 _SEPARATORS = bytes(byte if bytes([byte]).isalnum() or byte in b"._-" else 32 for byte in range(256))
 _COMMAND = compile_lazily(r"(?<![\w./-])(make|just|p?npm|yarn|bun)(?=((?: [\w@:./=*'\"-]+){1,8}))", re.ASCII)
-_WORD = compile_lazily(r"\w++://\S+|(?:[\w@~$+./\\*-]|(?<=/)[(\[]+[\w.-]+[)\]]+|\[\w+\](?=/))+")
+_WORD = compile_lazily(r"\w++://\S+|(?:[\w@~$+./\\*-]++|(?<=/)[(\[]+[\w.-]+[)\]]+|\[\w+\](?=/))+")
 _SPAN_WITH_SPACE = compile_lazily(r"[`\"]([\w./-]+(?: [\w./-]+){1,4}\.\w+)[`\"]")
 # Languages such as Japanese and Korean put no space between a name and the next word.
 _ASCII_WORD = compile_lazily(r"[!-~]+")
