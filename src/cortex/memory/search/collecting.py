@@ -9,28 +9,15 @@ from msgspec import Struct, structs
 
 from cortex.db.connect import Tx
 from cortex.memory import change_order, kept_sessions, lookup, projects
-from cortex.memory.search import (
-    dialogue_scores,
-    period_ranking,
-    relevance,
-)
-from cortex.memory.search.candidates import (
-    VECTOR_LISTS,
-    Candidates,
-    CandidateTraits,
-    Lists,
-    list_rows,
-)
+from cortex.memory.search import dialogue_scores, period_ranking, relevance
+from cortex.memory.search.candidates import VECTOR_LISTS, Candidates, CandidateTraits, Lists, list_rows
 from cortex.memory.search.query import SearchQuery, choose_depth
 from cortex.memory.search.ranked_lists import ListReader
 from cortex.memory.search.vector_filter import build_vector_filter
 from cortex.memory.sources import FactSource
 from cortex.memory.time_view import TimeView
 from cortex.retrieval.index import full_text, spellings
-from cortex.retrieval.index.fuse import (
-    ListName,
-    Ranked,
-)
+from cortex.retrieval.index.fuse import ListName, Ranked
 from cortex.retrieval.index.vector_query import VectorHit, VectorSearch
 from cortex.retrieval.index.vector_store import PASSAGE, WINDOW
 from cortex.votes import tally

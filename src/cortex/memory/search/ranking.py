@@ -10,30 +10,11 @@ from datetime import datetime, timedelta
 from msgspec import Struct, structs
 
 from cortex.base import times
-from cortex.memory.search import (
-    dialogue_scores,
-    dialogue_threads,
-    period_ranking,
-)
-from cortex.memory.search.candidates import (
-    Candidates,
-    CandidateTraits,
-    Lists,
-    extend_lists,
-    list_rows,
-)
+from cortex.memory.search import dialogue_scores, dialogue_threads, period_ranking
+from cortex.memory.search.candidates import Candidates, CandidateTraits, Lists, extend_lists, list_rows
 from cortex.memory.search.query import SearchQuery
 from cortex.retrieval.index import boost
-from cortex.retrieval.index.fuse import (
-    WEIGHTS,
-    WORDS_FIRST,
-    Fused,
-    Fusion,
-    ListName,
-    Ranked,
-    fuse,
-    normalize_lists,
-)
+from cortex.retrieval.index.fuse import WEIGHTS, WORDS_FIRST, Fused, Fusion, ListName, Ranked, fuse, normalize_lists
 
 
 class RankedCandidates(Struct, frozen=True):

@@ -11,31 +11,15 @@ from cortex.base import limits
 from cortex.db.connect import Tx, query_value
 from cortex.memory import lookup
 from cortex.memory.model import Fact
-from cortex.memory.search import (
-    collecting,
-    passages,
-    period_ranking,
-    ranking,
-    reranking,
-    snippets,
-)
-from cortex.memory.search.candidates import (
-    Lists,
-    pool_candidates,
-)
+from cortex.memory.search import collecting, passages, period_ranking, ranking, reranking, snippets
+from cortex.memory.search.candidates import Lists, pool_candidates
 from cortex.memory.search.query import Boost, Explanation, Hit, Mode, SearchQuery
 from cortex.memory.search.snippets import Snippet
 from cortex.memory.sources import FactSource, list_own_rows, locate_row, pool_row
 from cortex.memory.time_view import TimeView
 from cortex.retrieval.index import full_text, spellings
 from cortex.retrieval.index.full_text import Query
-from cortex.retrieval.index.fuse import (
-    Fused,
-    ListName,
-    ListPosition,
-    Ranked,
-    find_positions,
-)
+from cortex.retrieval.index.fuse import Fused, ListName, ListPosition, Ranked, find_positions
 from cortex.retrieval.index.vector_query import VectorFilter, VectorHit
 from cortex.retrieval.index.vector_store import PASSAGE
 

@@ -3,10 +3,7 @@
 import heapq
 
 from cortex.db.connect import Tx
-from cortex.memory.search import (
-    period_ranking,
-    snippets,
-)
+from cortex.memory.search import period_ranking, snippets
 from cortex.memory.search.query import Hit, SearchQuery, ServerMatches
 from cortex.retrieval.index import full_text
 

@@ -11,13 +11,7 @@ from cortex.db.connect import Tx
 from cortex.errors import CortexError
 from cortex.memory import kept_sessions, lookup, projects
 from cortex.memory.language_share import is_foreign
-from cortex.memory.model import (
-    NEAREST_MAX,
-    ComparedBy,
-    NearbyFact,
-    RevisionContent,
-    StoredFact,
-)
+from cortex.memory.model import NEAREST_MAX, ComparedBy, NearbyFact, RevisionContent, StoredFact
 from cortex.memory.nearest import word_overlap
 from cortex.memory.nearest.word_overlap import COMPARED_CHARS
 from cortex.memory.search.vector_filter import build_vector_filter

@@ -7,9 +7,7 @@ from msgspec import Meta, structs
 
 from cortex.base import limits
 from cortex.errors import Unavailable
-from cortex.memory.search import (
-    collecting,
-)
+from cortex.memory.search import collecting
 from cortex.memory.search.candidates import Candidates, renumber
 from cortex.memory.sources import FactSource
 from cortex.ops.context import Context, PrivateHandle

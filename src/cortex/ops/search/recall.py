@@ -26,17 +26,9 @@ from cortex.ops.anchors.reading import check_facts, load_code_jobs
 from cortex.ops.consistency import Consistency
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Request, Tool, operation
-from cortex.ops.search.cached_answers import (
-    CacheSlot,
-    stamp_result,
-)
+from cortex.ops.search.cached_answers import CacheSlot, stamp_result
 from cortex.ops.search.fact_query import FactQuery, Mode, OpenQuery, get_query_fields, open_query
-from cortex.ops.search.search_plan import (
-    SearchPlan,
-    check_embedder,
-    plan_search,
-    resolve_period,
-)
+from cortex.ops.search.search_plan import SearchPlan, check_embedder, plan_search, resolve_period
 
 
 class Recall(Request[briefings.Briefing], frozen=True, kw_only=True):

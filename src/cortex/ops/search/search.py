@@ -27,17 +27,9 @@ from cortex.ops.consistency import Consistency
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Tool, operation
 from cortex.ops.search import later_facts
-from cortex.ops.search.cached_answers import (
-    CacheSlot,
-    stamp_result,
-)
+from cortex.ops.search.cached_answers import CacheSlot, stamp_result
 from cortex.ops.search.fact_query import FactQuery, OpenQuery, open_query
-from cortex.ops.search.search_plan import (
-    SearchPlan,
-    check_embedder,
-    plan_search,
-    resolve_period,
-)
+from cortex.ops.search.search_plan import SearchPlan, check_embedder, plan_search, resolve_period
 
 PENDING_COUNT_CACHE_SECONDS = 1
 # A client asks for this many more hits than it needs, because its private facts change their order slightly.
