@@ -206,6 +206,13 @@ def test_brief_answer_does_not_hide_the_explanation_in_its_session(home: Home) -
 
 
 @needs_model
+def test_polite_order_gets_no_brief_answer(home: Home) -> None:
+    home.end_session(*turn("Did you commit it?", "There is no commit yet. Shall I make one?", "Edit"))
+
+    assert "" == select(home, "Could you commit?")
+
+
+@needs_model
 def test_episode_of_an_earlier_version_gets_a_vector_for_each_turn(home: Home, monkeypatch: pytest.MonkeyPatch) -> None:
     prompt = "How is the tax on invoices rounded?"
     answers = [

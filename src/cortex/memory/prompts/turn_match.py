@@ -45,10 +45,9 @@ _USUAL_CROWD_COSINE = 0.3
 _FOREIGN_PENALTY = 0.1
 _FOREIGN_WORDS_MIN = 0.35
 _RARITY_WEIGHT = 0.05
-# A brief answer often says only that something is done, so it needs a better match unless a short question asks for it.
+# A brief answer often says only that something is done, so it needs a better match.
 _FULL_ANSWER_BYTES = 500
 _BREVITY_WEIGHT = 0.35
-_SHORT_QUESTION_CHARS = 120
 # Prompts mostly continue recent work. The penalty grows with the logarithm of an episode's age, for two weeks.
 _AGE_WEIGHT = 0.04
 _AGE_HOURS_MAX = 14 * 24
@@ -235,17 +234,11 @@ class _TurnMatcher:
     def _compute_penalty(self, fact: Fact, turn: SavedTurn) -> float:
         hours = (self._now - times.parse(fact.valid_from)).total_seconds() / 3_600
         penalty = _AGE_WEIGHT * math.log1p(min(max(0, hours), _AGE_HOURS_MAX))
-        is_short_question = terms.is_question(self._request) and len(self._request) <= _SHORT_QUESTION_CHARS
-        if is_short_question and len(self._list_shared(turn)) > _ABOUT_SHARE * len(self._terms):
-            return penalty
         brevity = math.log(_FULL_ANSWER_BYTES / max(1, len(turn.answer.encode())))
         return penalty + _BREVITY_WEIGHT * max(0, brevity)
 
-    def _list_shared(self, turn: SavedTurn) -> list[MatchTerm]:
-        return [term for key, term in _read_terms(self._reader, turn.answer).items() if key in self._terms]
-
     def _weigh_shared_words(self, turn: SavedTurn) -> float:
-        shared = self._list_shared(turn)
+        shared = [term for key, term in _read_terms(self._reader, turn.answer).items() if key in self._terms]
         rarity = sum(self._compute_rarity(term) * terms.count_words([term]) for term in shared)
         return _RARITY_WEIGHT * rarity
 
