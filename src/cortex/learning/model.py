@@ -1,0 +1,87 @@
+"""The data types of `cortex learn`."""
+
+from typing import Protocol
+
+from msgspec import Struct
+
+from cortex.memory.learned.records import MarkKind
+
+
+class UserTurn(Struct, frozen=True, kw_only=True):
+    """One prompt and the start of its answer, as they may be sent to a model.
+
+    `id` has 16 hex digits, and is the same in every copy of the turn, such as a forked session. `prompt` and `answer`
+    are shortened single lines without private text or secrets. `typed` has the parts of `prompt` that show no sign of
+    having been pasted.
+    """
+
+    id: str
+    at: str
+    prompt: str
+    typed: tuple[str, ...]
+    answer: str = ""
+
+
+class SessionDigest(Struct, frozen=True, kw_only=True):
+    """The turns of one agent session, oldest first. `id` is the session id that the client passes to its hooks."""
+
+    client: str
+    id: str
+    turns: tuple[UserTurn, ...]
+
+
+class Digests(Struct, frozen=True, kw_only=True):
+    """Sessions, oldest first. `problems` names transcripts that could not be read, and `notes` those left out."""
+
+    sessions: list[SessionDigest]
+    problems: list[str] = []
+    notes: list[str] = []
+
+
+class LanguageModel(Protocol):
+    """A way to a language model."""
+
+    @property
+    def recipient(self) -> str:
+        """The name under which the user agrees to send text: a client's name, or a URL without credentials."""
+
+    async def ask(self, prompt: str) -> str:
+        """Return the complete reply, or raise a CortexError. It never retries."""
+
+
+class LearnedFact(Struct, frozen=True, kw_only=True):
+    """A fact that the user stated or repeated. If `doubt` is set, the fact waits in the review for that reason."""
+
+    id: str
+    content: str
+    quote: str
+    at: str
+    client: str
+    doubt: str | None = None
+
+
+class MarkedFact(Struct, frozen=True, kw_only=True):
+    """A stored fact that the model judged to be passing, outdated or a repeat."""
+
+    id: str
+    content: str
+    mark: MarkKind
+
+
+class LearnReport(Struct, kw_only=True):
+    """The result of a run, or of one of its requests. `tokens` estimates what was sent.
+
+    `problems` lists everything that failed or was rejected. `notes` are not failures.
+    """
+
+    run: str
+    sessions: int = 0
+    judged: int = 0
+    tokens: int = 0
+    learned: list[LearnedFact] = []
+    repeated: list[LearnedFact] = []
+    marked: list[MarkedFact] = []
+    sessions_left: int = 0
+    facts_left: int = 0
+    problems: list[str] = []
+    notes: list[str] = []

@@ -1,0 +1,21 @@
+"""The memory that a run reads and writes."""
+
+from dataclasses import dataclass
+
+from cortex.ops.context import Context
+from cortex.ops.private.files import Run
+from cortex.settings import Settings
+
+
+@dataclass(frozen=True)
+class LearnTarget:
+    """`call` runs a request as the user would, on both databases or a server. `shared` is None for a server."""
+
+    settings: Settings
+    call: Run
+    private: Context
+    shared: Context | None
+
+    @property
+    def project(self) -> str:
+        return self.private.caller.project
