@@ -23,6 +23,7 @@ from cortex.ingest.team.model import (
     UpdateTeamMemory,
 )
 from cortex.ledger.findings import Verification
+from cortex.memory.dismissals import DismissalList
 from cortex.memory.graph.entity_graph import EntitySummary
 from cortex.memory.model import ChangedFact, Fact, ForgetReceipt, StoredFact, WrittenFact
 from cortex.memory.prompts.hook_query import HookFacts
@@ -42,6 +43,7 @@ from cortex.ops.cluster.rejoin import RejoinCluster, Rejoined
 from cortex.ops.cluster.status import ListClusterNodes, ReadClusterStatus
 from cortex.ops.facts.audit import AuditFacts, AuditReport
 from cortex.ops.facts.day_counts import CountDays, DayCounts
+from cortex.ops.facts.dismissals import ListDismissals
 from cortex.ops.facts.forget_many import DeleteProject, ForgetFacts, ForgetTagged, ForgottenFacts
 from cortex.ops.facts.graph import EntityPath, FindPath, ListEntities, Neighbourhood, RelateEntities, ShowGraph
 from cortex.ops.facts.pin import PinFact, PinResult, UnpinFact
@@ -498,6 +500,13 @@ class Methods:
         replaced.
         """
         return await self.call(ReadHistory(**_drop_unset(locals())))
+
+    async def list_dismissals(self, *, project: str | None = None, since: Time | None = None) -> DismissalList:
+        """List when shared facts were forgotten, retracted, ended, corrected or resolved as false.
+
+        `cortex learn` calls this, so that it does not learn them again from older sessions.
+        """
+        return await self.call(ListDismissals(**_drop_unset(locals())))
 
     async def revise(
         self,

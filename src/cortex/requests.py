@@ -24,6 +24,7 @@ from cortex.ops.cluster.rejoin import RejoinCluster
 from cortex.ops.cluster.status import ListClusterNodes, ReadClusterStatus
 from cortex.ops.facts.audit import AuditFacts
 from cortex.ops.facts.day_counts import CountDays
+from cortex.ops.facts.dismissals import ListDismissals
 from cortex.ops.facts.forget_many import DeleteProject, ForgetFacts, ForgetTagged
 from cortex.ops.facts.graph import FindPath, ListEntities, RelateEntities, ShowGraph
 from cortex.ops.facts.pin import PinFact, UnpinFact
@@ -249,6 +250,7 @@ __all__ = [
     "ListCommands",
     "ListConflicts",
     "ListDependencies",
+    "ListDismissals",
     "ListDocuments",
     "ListEntities",
     "ListEpisodes",

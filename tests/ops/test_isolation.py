@@ -38,6 +38,7 @@ from cortex.ops.cluster.conflicts import ListConflicts, SettleConflict
 from cortex.ops.context import Context
 from cortex.ops.facts.audit import AuditFacts
 from cortex.ops.facts.day_counts import CountDays
+from cortex.ops.facts.dismissals import ListDismissals
 from cortex.ops.facts.forget_many import DeleteProject, ForgetFacts, ForgetTagged
 from cortex.ops.facts.graph import FindPath, ListEntities, RelateEntities, ShowGraph
 from cortex.ops.facts.pin import PinFact, UnpinFact
@@ -298,6 +299,7 @@ ASKED: dict[str, list[Request[Any]]] = {
         *(ListFacts(project=project) for project in PROJECTS),
     ],
     "fact.history": [ReadHistory(id=name) for name in NAMES],
+    "fact.dismissals": [ListDismissals(project=name) for name in PROJECTS],
     "fact.revise": [
         *(ReviseFact(id=name, content=TEXTS[1]) for name in NAMES),
         ReviseFact(id=hidden(1), content="x", if_revision=7),

@@ -123,6 +123,14 @@ def list_phrases(part: FilePart) -> list[Words]:
     return text_lines.list_phrases(part.split_label()[1], is_record=part.is_record)
 
 
+def find_marked(tx: Tx, secret: bytes, text: str, quote: str) -> set[str]:
+    """Return the erased facts that had this text or quote as a line, or that were learned from this quote."""
+    phrases = [text_lines.split_words(text), *filter(text_lines.is_distinctive, [text_lines.split_words(quote)])]
+    phrases += filter(text_lines.is_distinctive, text_lines.list_phrases(text))
+    marks = [(_hash(secret, kind, words),) for words in phrases for kind in (b"line", b"quote")]
+    return {str(fact_id) for (fact_id,) in tx.executemany("SELECT fact_id FROM forgotten_part WHERE mark = ?", marks)}
+
+
 def _hash(secret: bytes, kind: bytes, words: Iterable[str]) -> bytes:
     return hashlib.blake2b(" ".join(words).encode(errors="replace"), key=secret, person=kind, digest_size=16).digest()
 
@@ -132,6 +140,8 @@ def _compute_marks(secret: bytes, part: FilePart) -> Iterator[bytes]:
     yield from (_hash(secret, b"entry", [name]) for name in _name_entry(part))
     if not import_marks.is_record_key(part.key, part.meta):  # a record with another id is another record
         yield from (_hash(secret, b"nearby", [name]) for name in _name_surroundings(part))
+    if quote := part.read_quote():
+        yield _hash(secret, b"quote", text_lines.split_words(quote))
     phrases = list_phrases(part)
     for words in phrases:
         yield _hash(secret, b"line", words)

@@ -62,6 +62,15 @@ class FilePart(NamedTuple):
         """Return the files that the part was imported from."""
         return [str(self.source).rpartition("#")[0]] if self.is_section else list_files(self.meta)
 
+    def read_quote(self) -> str:
+        """Return the user's words from which the fact was learned, or an empty string."""
+        from cortex.memory.learned.records import QUOTE_KEY  # only an erasure needs it
+
+        if not self.meta or QUOTE_KEY not in self.meta:
+            return ""
+        quote = msgspec.json.decode(self.meta).get(QUOTE_KEY)
+        return str(quote.get("text", "")) if isinstance(quote, dict) else ""
+
     def split_label(self) -> tuple[str, str]:
         """Split the text into the headings that an import put in front of it, and the rest."""
         path = msgspec.json.decode(self.meta or "{}").get("path") if self.is_section else None

@@ -33,6 +33,7 @@ SHARED_ONLY = {
     "command": "list results run set unset",
     "edge": "health invalidate metrics",
     "event": "submit",
+    "fact": "dismissals",
     "flush": "preview resolve run",
     "hub": "admit info set status sync unset verdicts",
     "key": "create list revoke",
@@ -70,7 +71,7 @@ def test_every_operation_is_routed_or_known_to_be_shared() -> None:
     assert ROUTES.keys() <= {one.name for one in OPERATIONS}
     not_facts = {"key.revoke", "cluster.settle", "command.results"}  # their `id` is not a fact's
     refusing_private = {"team.link", "team.read", "team.update"}  # they refuse `user`, the only private project
-    assert not_facts | refusing_private | {"memory.candidates"} == naming & shared_only
+    assert not_facts | refusing_private | {"memory.candidates", "fact.dismissals"} == naming & shared_only
 
 
 def test_hub_set_moves_facts_with_their_history(sites: Sites, hub: Site) -> None:
