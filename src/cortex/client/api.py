@@ -5,7 +5,7 @@ import difflib
 import re
 import threading
 import warnings
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable, Collection
 from contextlib import AbstractContextManager
 from functools import partial
 from pathlib import Path
@@ -24,6 +24,7 @@ from cortex.ops.operation import Request
 
 if TYPE_CHECKING:
     from cortex.client.client import Client
+    from cortex.learning.model import LearnReport
     from cortex.retrieval.embed.embedder import Embedder
 
 # The number of characters of an unknown method name that are used to find a suggestion.
@@ -106,13 +107,37 @@ class Cortex(Methods):
 
     async def call(self, request: Request[R]) -> R:
         """Run any request and return the complete response."""
+        app = self._get_app()
+        if isinstance(app, App):
+            return await app.call(request)
+        return await app.call(request, progress=self._progress)
+
+    async def learn(
+        self,
+        model: Callable[[str], str | Awaitable[str]],
+        *,
+        folder: str | Path = ".",
+        since: str | None = None,
+        clients: Collection[str] = (),
+        max_tokens: int | None = None,
+    ) -> "LearnReport":
+        """Learn from the agent sessions in `folder`, and tidy the stored facts, as `cortex learn` does.
+
+        `model` takes a prompt and returns a language model's reply. It receives the digests of all `clients` (by
+        default, of every client) and stored facts. Check the result's `problems` for whatever failed.
+        """
+        from cortex.client.learning import learn_with_function  # slow to import
+
+        return await learn_with_function(
+            self._get_app(), model, Path(folder).absolute(), since=since, clients=clients, max_tokens=max_tokens
+        )
+
+    def _get_app(self) -> "App | Client":
         if self._closed:
             raise _make_closed_error()
         if self._app is None:
             raise Invalid("the memory is not open", "use `async with cortex.Cortex(...) as memory:`")
-        if isinstance(self._app, App):
-            return await self._app.call(request)
-        return await self._app.call(request, progress=self._progress)
+        return self._app
 
     if not TYPE_CHECKING:  # hidden from type checkers, so that they still report unknown methods
 

@@ -122,6 +122,10 @@ class Client:
             limits=httpx2.Limits(max_connections=CLIENT_CONNECTIONS_MAX),
         )
 
+    @property
+    def settings(self) -> Settings:
+        return self._settings
+
     async def __aenter__(self) -> Self:
         return self
 
@@ -195,7 +199,7 @@ class Client:
         # An older server does not list its renames. The request that follows reports any other fault.
         with contextlib.suppress(CortexError):
             if listed := (await self._send_request(ListProjects(renamed=True))).renames:
-                own = (private or await self._open_private()) if has_private else None
+                own = (private or await self.open_private()) if has_private else None
                 await renames.follow_renames(self._settings, own, listed)
 
     async def _route(self, checked: Any, *, progress: Progress, emit: Emit | None, private: Context | None) -> Struct:
@@ -227,7 +231,7 @@ class Client:
             checked = structs.replace(checked, detect_preference=True)
         on_node = partial(self._call_node, progress=progress, emit=emit)
         try:
-            private = replace(private or await self._open_private(), progress=progress, emit=emit)
+            private = replace(private or await self.open_private(), progress=progress, emit=emit)
             return cast("Struct", await route_request(private, on_node, checked, is_remote=True))
         except (Corrupt, Internal, Invalid) as error:
             from cortex.dispatch import missing_private  # a database is rarely damaged
@@ -246,7 +250,7 @@ class Client:
         # The erasure reports the server's errors. A machine that cannot create the database imports nothing privately.
         with contextlib.suppress(CortexError):
             if ids := await forgetting.list_imported(on_node, request):
-                private = await self._open_private()
+                private = await self.open_private()
         if private is None:
             return await on_node(request)
         return cast("Struct", await forgetting.erase_on_server(private, on_node, request, ids))
@@ -261,9 +265,9 @@ class Client:
 
     async def _enable_private(self, request: EnablePrivate) -> Struct:
         was_lost = private_record.accept_loss(self._settings)
-        return await enable_for_client(self._settings, await self._open_private(), request, was_lost=was_lost)
+        return await enable_for_client(self._settings, await self.open_private(), request, was_lost=was_lost)
 
-    async def _open_private(self) -> Context:
+    async def open_private(self) -> Context:
         async with self._opening:
             path = self._settings.private_db
             if self._private_app is not None and private_record.identify_file(path) != self._private_inode:

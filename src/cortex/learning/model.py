@@ -6,6 +6,9 @@ from msgspec import Struct
 
 from cortex.memory.learned.records import MarkKind
 
+# The doubt about a fact of which the model was not sure. Stored facts are recognized by this text.
+MAY_BE_ONE_OFF = "It may have been a one-off request."
+
 
 class UserTurn(Struct, frozen=True, kw_only=True):
     """One prompt and the start of its answer, as they may be sent to a model.

@@ -105,6 +105,30 @@ class LearnRun(LearnRecord, frozen=True, kw_only=True):
     is_undone: bool = False
 
 
+class RequestLabels(Struct, frozen=True, kw_only=True):
+    """The meaning of a request's labels: each fact's id and `recorded_at`, and each turn's id.
+
+    A request of the tidy step has no turns. Its `subjects` are the facts that are shown with their nearest ones.
+    """
+
+    facts: dict[str, tuple[str, str]]
+    turns: dict[str, str] = {}
+    subjects: tuple[str, ...] = ()
+
+
+class PrintedRequest(LearnRecord, frozen=True, kw_only=True):
+    """A request of `learn --print` that awaits its reply, by its code. `since` is the time of its first turn."""
+
+    prefix = "learn request "
+
+    project: str
+    printed_at: str
+    labels: RequestLabels
+    tokens: int
+    since: str | None = None
+    clients: tuple[str, ...] = ()
+
+
 R = TypeVar("R", bound=LearnRecord)
 
 

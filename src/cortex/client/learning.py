@@ -1,0 +1,50 @@
+"""Opens the memory for `cortex learn`, whether its shared facts are local or on a server."""
+
+import asyncio
+from collections.abc import AsyncIterator, Callable, Collection
+from contextlib import asynccontextmanager
+from pathlib import Path
+from typing import Any
+
+from cortex.app import App, open_app
+from cortex.client.client import Client
+from cortex.learning import runs
+from cortex.learning.model import LearnReport
+from cortex.learning.models.function import FunctionModel
+from cortex.learning.target import LearnTarget
+from cortex.settings import Settings
+
+
+@asynccontextmanager
+async def open_target(settings: Settings, folder: Path) -> AsyncIterator[LearnTarget]:
+    if settings.url is not None:
+        async with Client(settings, folder, face="cli") as client:
+            yield await make_target(client)
+        return
+    app = await asyncio.to_thread(open_app, settings, face="cli", cwd=folder)
+    try:
+        yield await make_target(app)
+    finally:
+        await asyncio.to_thread(app.close)
+
+
+async def make_target(app: App | Client) -> LearnTarget:
+    if isinstance(app, Client):
+        return LearnTarget(app.settings, app.call, await app.open_private(), shared=None)
+    ctx = app.current_context()
+    return LearnTarget(ctx.settings, app.call, await ctx.private.open(ctx), shared=ctx)
+
+
+async def learn_with_function(
+    app: App | Client,
+    function: Callable[[str], Any],
+    folder: Path,
+    *,
+    since: str | None,
+    clients: Collection[str],
+    max_tokens: int | None,
+) -> LearnReport:
+    model = FunctionModel(function)
+    target = await make_target(app)
+    plan = await runs.plan_run(target, await runs.read_unread(target, folder, since, clients), max_tokens)
+    return await runs.execute_run(target, plan, dict.fromkeys(plan.sizes, model))

@@ -1,0 +1,97 @@
+"""Collects what one reply changes, and commits it in one transaction."""
+
+from dataclasses import dataclass, field
+from typing import ClassVar
+
+from msgspec import structs
+
+from cortex.base.ids import shorten_id
+from cortex.db.connect import Tx
+from cortex.learning.known_facts import SHOWN_CHARS_MAX, KnownFacts
+from cortex.learning.model import LearnReport, MarkedFact
+from cortex.learning.protection import explain_protection
+from cortex.learning.replies import look_up_label
+from cortex.learning.target import LearnTarget
+from cortex.ledger.chain import LogAppender
+from cortex.memory.learned import records
+from cortex.memory.learned.records import JudgedFact, LearnRecord, LearnRun, MarkKind, ModelMark, RequestLabels
+from cortex.memory.model import Fact, RevisionContent
+from cortex.ops.facts.commands import FactsStored
+from cortex.ops.journal import Command
+from cortex.ops.operation import Order
+
+
+class ReplyApplied(Command[None], frozen=True, kw_only=True, tag="reply_applied"):
+    """The command that stores a reply's facts together with the run's progress, so that a crash doubles nothing."""
+
+    order: ClassVar[Order] = "local"
+
+    run: str
+    facts: tuple[RevisionContent, ...]
+    rows: tuple[tuple[str, LearnRecord], ...]
+
+    def apply(self, tx: Tx, log: LogAppender) -> None:
+        for stored in FactsStored(actor=self.actor, at=self.at, facts=self.facts).apply(tx, log):
+            # The model has just compared it with the nearest facts.
+            records.write_record(tx, stored.id, JudgedFact(run=self.run, recorded_at=stored.recorded_at))
+        for name, record in self.rows:
+            records.write_record(tx, name, record)
+
+
+@dataclass
+class ReplyChanges:
+    """The checked changes of one reply. `known` was read after the reply arrived."""
+
+    target: LearnTarget
+    labels: RequestLabels
+    known: KnownFacts
+    report: LearnReport
+    facts: list[RevisionContent] = field(default_factory=list)
+    rows: list[tuple[str, LearnRecord]] = field(default_factory=list)
+    marks: dict[str, ModelMark] = field(default_factory=dict)
+
+    def find_fact(self, label: object) -> Fact | None:
+        """Return the fact with this label, or None if it has changed or ended since the request."""
+        fact_id, recorded_at = look_up_label(self.labels.facts, label, "K")
+        fact = self.known.current.get(fact_id) or self.known.waiting.get(fact_id)
+        if fact is None or fact.recorded_at != recorded_at:
+            self.report.notes.append(f"Left {shorten_id(fact_id)} as it is, because it changed after the request.")
+            return None
+        return fact
+
+    async def mark_fact(
+        self, fact: Fact, kind: MarkKind, other: str | None = None, kept: tuple[tuple[int, int], ...] = ()
+    ) -> None:
+        """Mark a fact, unless it has a mark or a model may not hide it."""
+        earlier = self.known.marks.get(fact.id)
+        if fact.id in self.marks or (earlier and earlier.kind == kind):
+            return
+        if reason := await self._explain_refusal(fact):
+            self.report.notes.append(f"Did not mark {shorten_id(fact.id)} as {kind}: {reason}.")
+            return
+        run = self.report.run
+        self.marks[fact.id] = ModelMark(run=run, kind=kind, recorded_at=fact.recorded_at, other=other, kept=kept)
+        if fact.id in self.known.current:
+            self.report.marked.append(MarkedFact(id=fact.id, content=fact.content, mark=kind))
+
+    async def commit(self, run: LearnRun) -> LearnRun:
+        """Store the changes, and return the run with its new counts."""
+        run = structs.replace(
+            run,
+            sessions=run.sessions + self.report.sessions,
+            facts=run.facts + len(self.facts),
+            marks=run.marks + len(self.report.marked),
+        )
+        ctx = self.target.private
+        rows = (*self.rows, *self.marks.items(), (run.run, run))
+        await ctx.journal.commit(
+            ReplyApplied(actor=ctx.caller.actor, at=ctx.now(), run=run.run, facts=tuple(self.facts), rows=rows)
+        )
+        return run
+
+    async def _explain_refusal(self, fact: Fact) -> str | None:
+        if fact.project != self.target.project:
+            return "it applies to all your projects"
+        if len(fact.content) > SHOWN_CHARS_MAX:
+            return "the model saw only its beginning"
+        return await explain_protection(self.target, fact)

@@ -1,0 +1,110 @@
+"""The stored facts that may be shown to a model."""
+
+from dataclasses import dataclass
+from functools import partial
+
+from msgspec import structs
+
+from cortex.base import limits, quoting, token_count
+from cortex.errors import Forbidden
+from cortex.learning.target import LearnTarget
+from cortex.learning.transcripts.screening import is_sendable
+from cortex.memory import application_data, captured, kept_sessions, marks
+from cortex.memory.learned import records
+from cortex.memory.learned.records import JudgedFact, ModelMark
+from cortex.memory.model import Fact
+from cortex.memory.recall import ranks
+from cortex.ops.facts.read import FactPage, ListFacts
+from cortex.settings.project_detection import USER
+
+# A run considers this many of a project's facts, most recently changed first.
+KNOWN_FACTS_MAX = 10_000
+# A longer fact is shortened in a request, and the model cannot mark it.
+SHOWN_CHARS_MAX = 600
+_SKIPPED_TYPES = (kept_sessions.TYPE, "pattern", *application_data.TYPES)
+
+
+@dataclass(frozen=True)
+class KnownFacts:
+    """Facts by id, newest first. `current` omits those that a model has hidden. `waiting` has unsure learned facts."""
+
+    current: dict[str, Fact]
+    waiting: dict[str, Fact]
+    unjudged: list[Fact]
+    marks: dict[str, ModelMark]
+    is_complete: bool
+
+
+async def read_known_facts(target: LearnTarget) -> KnownFacts:
+    """List the facts without a query, since a query would reveal the user's prompts to a server."""
+    facts = await _list_facts(target, ListFacts(project=target.project))
+    is_complete = len(facts) < KNOWN_FACTS_MAX
+    facts += await _list_personal_facts(target)
+    unvouched = await _find_unvouched(target, {fact.actor for fact in facts})
+    usable = {fact.id: fact for fact in facts if fact.actor not in unvouched and _is_statement(fact)}
+
+    tags = [records.LEARNED_TAG, captured.CANDIDATE_TAG]
+    page = await target.private.call(ListFacts(project=target.project, tags=tags, every=True, limit=limits.PAGE_MAX))
+    waiting = {fact.id: fact for fact in page.facts if captured.is_candidate(fact) and is_sendable(fact.content)}
+
+    stored_marks = await target.private.database.read(partial(records.list_records, kind=ModelMark))
+    judged = await target.private.database.read(partial(records.list_records, kind=JudgedFact))
+    active = {}
+    for fact in (usable | waiting).values():
+        mark = stored_marks.get(fact.id)
+        if mark and mark.recorded_at == fact.recorded_at and (mark.other is None or mark.other in usable):
+            active[fact.id] = mark
+    hidden = {fact_id for fact_id, mark in active.items() if mark.kind != "partly outdated"}
+    current = {fact.id: fact for fact in usable.values() if fact.id not in hidden}
+    unjudged = [
+        fact
+        for fact in current.values()
+        if fact.project == target.project and _needs_judging(fact, judged.get(fact.id))
+    ]
+    waiting = {fact.id: fact for fact in waiting.values() if fact.id not in hidden}
+    return KnownFacts(current, waiting, unjudged, active, is_complete)
+
+
+def shorten_text(fact: Fact) -> str:
+    return quoting.abridge(quoting.flatten(fact.content[: 2 * SHOWN_CHARS_MAX]), SHOWN_CHARS_MAX)
+
+
+def count_line_tokens(fact: Fact) -> int:
+    """Return the most tokens that a fact can take in a request, with its label and time."""
+    return token_count.count(f"K9999 {fact.valid_from[:16]} {shorten_text(fact)}\n")
+
+
+def _is_statement(fact: Fact) -> bool:
+    if fact.type in _SKIPPED_TYPES or fact.thread is not None or fact.verdict == "disputed":
+        return False
+    return is_sendable(fact.content)
+
+
+def _needs_judging(fact: Fact, judged: JudgedFact | None) -> bool:
+    """Skip the sections of documents, which their authors keep up to date."""
+    return ranks.find_document(fact) is None and (judged is None or judged.recorded_at != fact.recorded_at)
+
+
+async def _list_personal_facts(target: LearnTarget) -> list[Fact]:
+    try:
+        return await _list_facts(target, ListFacts(project=USER))
+    except Forbidden:  # the API key is limited to other projects
+        return []
+
+
+async def _list_facts(target: LearnTarget, request: ListFacts) -> list[Fact]:
+    facts: list[Fact] = []
+    cursor = None
+    while len(facts) < KNOWN_FACTS_MAX:
+        page: FactPage = await target.call(structs.replace(request, limit=limits.PAGE_MAX, cursor=cursor))
+        facts += page.facts
+        cursor = page.next
+        if cursor is None:
+            break
+    return facts
+
+
+async def _find_unvouched(target: LearnTarget, actors: set[str]) -> set[str]:
+    if target.shared is None:
+        return set()
+    return await target.shared.database.read(lambda tx: {one for one in actors if not marks.can_mark(tx, one)})

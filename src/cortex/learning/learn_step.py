@@ -1,0 +1,234 @@
+"""Checks the reply of the learn step, in which a model proposes facts and names the user's repeats."""
+
+import asyncio
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any, NamedTuple
+
+import msgspec
+
+from cortex.base import quoting, times
+from cortex.base.request_base import Deadline, Instant
+from cortex.errors import Invalid
+from cortex.learning import dismissed, quotes
+from cortex.learning.changes import ReplyChanges
+from cortex.learning.known_facts import SHOWN_CHARS_MAX
+from cortex.learning.model import MAY_BE_ONE_OFF, LearnedFact, SessionDigest, UserTurn
+from cortex.learning.replies import (
+    Citation,
+    ProposedFact,
+    ProposedRepeat,
+    Reply,
+    convert_item,
+    look_up_label,
+    report_rejection,
+)
+from cortex.learning.transcripts.screening import is_sendable
+from cortex.memory import captured
+from cortex.memory.activity import shown
+from cortex.memory.learned import records
+from cortex.memory.learned.records import FactOrigin, Quote, ReadTurn, UserRepeat
+from cortex.memory.model import Fact, RevisionContent
+from cortex.memory.statements.identity import identify_statement
+from cortex.ops.facts.write import NewFact, decide
+
+MAY_BE_PASTED = "It may come from text that you pasted."
+QUOTE_TOO_SHORT = "The quote is too short to support it."
+CONTRADICTS_LATER = "It contradicts a later fact."
+# A hook may date a rule slightly before the prompt from which it took it. That prompt is not a repeat.
+_SAME_PROMPT_SECONDS = 10
+
+
+class _Evidence(NamedTuple):
+    """A quote that was found in its turn."""
+
+    session: SessionDigest
+    turn: UserTurn
+    quote: str
+
+
+async def check_learn_reply(changes: ReplyChanges, reply: Reply, sessions: Sequence[SessionDigest]) -> None:
+    facts, repeats = reply.read_lists("facts", "repeats")
+    target = changes.target
+    turns = {turn.id: (session, turn) for session in sessions for turn in session.turns}
+    origins = await target.private.database.read(partial(records.list_records, kind=FactOrigin))
+    known = (*changes.known.waiting.values(), *changes.known.current.values())
+    checker = _Checker(
+        changes=changes,
+        turns=turns,
+        dismissals=await dismissed.read_dismissals(target, min(turn.at for _, turn in turns.values())),
+        first_shown=await asyncio.to_thread(shown.find_first_shown, target.settings, [one.id for one in sessions]),
+        origins={fact_id: origin.turn for fact_id, origin in origins.items()},
+        repeats=set(await target.private.database.read(partial(records.list_records, kind=UserRepeat))),
+        statements={identify_statement(fact.content): fact for fact in known},
+    )
+    problems = changes.report.problems
+    rejected: set[str] = set()
+    for name, items, check in (("facts", facts, checker.check_fact), ("repeats", repeats, checker.check_repeat)):
+        for number, item in enumerate(items, 1):
+            count = len(problems)
+            with report_rejection(problems, name, number):
+                await check(item)
+            if len(problems) > count:
+                rejected.update(_list_cited_turns(changes, item))
+    for turn_id in turns:
+        state = ReadTurn(run=changes.report.run, state="rejected" if turn_id in rejected else "read")
+        changes.rows.append((turn_id, state))
+
+
+def _list_cited_turns(changes: ReplyChanges, item: object) -> list[str]:
+    """Return the turn that a rejected item cites, or all turns if that is unclear. A later run reads them again."""
+    if isinstance(item, dict):
+        with suppress(Invalid):
+            return [look_up_label(changes.labels.turns, item.get("turn"), "U")]
+    return list(changes.labels.turns.values())
+
+
+@dataclass
+class _Checker:
+    """Adds the valid items of a reply to `changes`. An invalid item raises Invalid before it has added anything."""
+
+    changes: ReplyChanges
+    turns: dict[str, tuple[SessionDigest, UserTurn]]
+    dismissals: dismissed.Dismissals
+    # The time at which a fact was first shown, by session id and fact id.
+    first_shown: dict[tuple[str, str], str]
+    # The turn of each learned fact, by fact id.
+    origins: dict[str, str]
+    # The names of the UserRepeat records.
+    repeats: set[str]
+    statements: dict[str, Fact | RevisionContent] = field(default_factory=dict)
+
+    async def check_fact(self, item: Any) -> None:
+        proposed = convert_item(item, ProposedFact)
+        text = _check_text(proposed.text)
+        evidence = self._find_evidence(proposed)
+        again = [self._find_evidence(citation) for citation in proposed.again or ()]
+        replaced = self.changes.find_fact(proposed.replaces) if proposed.replaces else None
+        # A user who says something again after dismissing it wants it back.
+        for first in sorted([evidence, *again], key=lambda one: one.turn.at):
+            judgement = await self.dismissals.judge(text, first.quote, first.turn)
+            if not judgement.is_dismissed:
+                break
+        else:
+            self.changes.report.notes.append("Skipped a statement that you had forgotten or retracted.")
+            return
+        doubt = judgement.doubt or self._find_doubt(proposed, first, replaced)
+        fact = self._find_relearned(first)
+        if fact is None:
+            fact = self.statements.get(identify_statement(text))
+            if fact is not None and fact.id in self.changes.known.waiting and doubt is None:
+                replaced = self.changes.known.waiting[fact.id]
+                fact = None
+        if fact is None:
+            fact = self._add_fact(text, proposed.type, first, doubt)
+            if replaced is not None and doubt is None:
+                await self._replace_fact(replaced, fact)
+        for repeat in (evidence, *again):
+            if repeat.turn.at >= first.turn.at:
+                self._add_repeat(fact, repeat)
+
+    async def check_repeat(self, item: Any) -> None:
+        proposed = convert_item(item, ProposedRepeat)
+        evidence = self._find_evidence(proposed)
+        if fact := self.changes.find_fact(proposed.fact):
+            self._add_repeat(fact, evidence)
+
+    def _find_evidence(self, citation: Citation) -> _Evidence:
+        turn_id = look_up_label(self.changes.labels.turns, citation.turn, "U")
+        if turn_id not in self.turns:
+            raise Invalid(f"the transcript no longer has turn {citation.turn}")
+        session, turn = self.turns[turn_id]
+        quote = quotes.find_quote(turn, citation.quote)
+        if quote is None:
+            raise Invalid(f"its quote is not in the user's turn {str(citation.turn).strip()}")
+        return _Evidence(session, turn, quote)
+
+    def _find_doubt(self, proposed: ProposedFact, evidence: _Evidence, replaced: Fact | None) -> str | None:
+        turn = evidence.turn
+        turns = [one for _, one in self.turns.values()]
+        if not quotes.is_typed(turn, evidence.quote) or quotes.follows_pasted_text(proposed.text, turn, turns):
+            return MAY_BE_PASTED
+        if quotes.is_too_short(evidence.quote):
+            return QUOTE_TOO_SHORT
+        if replaced is not None and replaced.id in self.changes.known.current and replaced.valid_from > turn.at:
+            return CONTRADICTS_LATER
+        return None if proposed.sure else MAY_BE_ONE_OFF
+
+    def _find_relearned(self, evidence: _Evidence) -> Fact | RevisionContent | None:
+        """Return the fact that an earlier reply took from the same words, perhaps with another wording."""
+        for fact in (*self.changes.known.current.values(), *self.changes.known.waiting.values()):
+            quote = records.read_quote(fact) if fact.valid_from == evidence.turn.at else None
+            if quote and (quote.text in evidence.quote or evidence.quote in quote.text):
+                return fact
+        return None
+
+    def _add_fact(self, text: str, kind: str, evidence: _Evidence, doubt: str | None) -> RevisionContent:
+        at = evidence.turn.at
+        client = evidence.session.client
+        quote = Quote(text=evidence.quote, at=at, client=client, doubt=doubt)
+        ctx = self.changes.target.private
+        new = NewFact(
+            content=text,
+            type=kind,
+            tags=[records.LEARNED_TAG],
+            source=client,
+            meta={records.QUOTE_KEY: msgspec.to_builtins(quote)},
+            confidence="inferred",
+            valid_from=Instant(at),
+        )
+        if doubt is not None:
+            expiry = Deadline(times.add_seconds(at, seconds=1e-6))
+            new = msgspec.structs.replace(new, tags=[*new.tags, captured.CANDIDATE_TAG], valid_until=expiry)
+        new.check()
+        fact = decide(ctx, new, ctx.now())
+        self.statements[identify_statement(text)] = fact
+        self.origins[fact.id] = evidence.turn.id
+        self.changes.facts.append(fact)
+        self.changes.rows.append((fact.id, FactOrigin(run=self.changes.report.run, turn=evidence.turn.id)))
+        self.changes.report.learned.append(_describe_fact(fact, evidence, doubt))
+        return fact
+
+    async def _replace_fact(self, older: Fact, newer: RevisionContent) -> None:
+        if older.id in self.changes.known.current:
+            await self.changes.mark_fact(older, "outdated", newer.id)
+            return
+        await self.changes.mark_fact(older, "repeat", newer.id)
+        if turn_id := self.origins.get(older.id):
+            repeat = UserRepeat(run=self.changes.report.run, at=older.valid_from)
+            self.changes.rows.append((f"{newer.id} {turn_id}", repeat))
+
+    def _add_repeat(self, fact: Fact | RevisionContent, evidence: _Evidence) -> None:
+        turn = evidence.turn
+        name = f"{fact.id} {turn.id}"
+        if fact.id in self.origins:
+            is_first = self.origins[fact.id] == turn.id
+        else:
+            is_first = turn.at <= times.add_seconds(fact.valid_from, seconds=_SAME_PROMPT_SECONDS)
+        if is_first or name in self.repeats or not quotes.is_typed(turn, evidence.quote):
+            return
+        self.repeats.add(name)
+        shown_at = self.first_shown.get((evidence.session.id, fact.id))
+        was_shown = shown_at is not None and shown_at < turn.at
+        self.changes.rows.append((name, UserRepeat(run=self.changes.report.run, at=turn.at, was_shown=was_shown)))
+        self.changes.report.repeated.append(_describe_fact(fact, evidence))
+
+
+def _check_text(text: str) -> str:
+    text = quoting.flatten(text)
+    if not any(character.isalpha() for character in text):
+        raise Invalid("its text has no words")
+    if len(text) > SHOWN_CHARS_MAX:
+        raise Invalid(f"its text has more than {SHOWN_CHARS_MAX} characters")
+    if not is_sendable(text):
+        raise Invalid("its text contains a secret or private text")
+    return text
+
+
+def _describe_fact(fact: Fact | RevisionContent, evidence: _Evidence, doubt: str | None = None) -> LearnedFact:
+    client = evidence.session.client
+    return LearnedFact(
+        id=fact.id, content=fact.content, quote=evidence.quote, at=evidence.turn.at, client=client, doubt=doubt
+    )

@@ -1,0 +1,126 @@
+"""`learn --print` and `learn --apply`, with which the user or their agent carries the requests to a model."""
+
+import asyncio
+from collections.abc import Collection
+from functools import partial
+from pathlib import Path
+from typing import NamedTuple
+
+from msgspec import structs
+
+from cortex.base import times, token_count
+from cortex.base.plurals import format_count
+from cortex.db.connect import Tx
+from cortex.errors import Invalid
+from cortex.learning import prompts, runs
+from cortex.learning.known_facts import read_known_facts
+from cortex.learning.model import LearnReport, SessionDigest
+from cortex.learning.nearness import Nearness
+from cortex.learning.replies import Reply, parse_reply
+from cortex.learning.target import LearnTarget
+from cortex.learning.transcripts.digests import read_digests
+from cortex.memory.learned import records
+from cortex.memory.learned.records import LearnRun, PrintedRequest
+
+PRINTED_REQUESTS_MAX = 20
+# Replies that are applied at most this long after each other form one run.
+SAME_RUN_SECONDS = 1_800
+_PRINT_AGAIN = "run `cortex learn --print` for the next request"
+
+
+class PrintedText(NamedTuple):
+    """The next request, or None if the run is complete."""
+
+    text: str | None
+    problems: list[str]
+    notes: list[str]
+
+
+async def print_request(
+    target: LearnTarget, folder: Path, since: str | None = None, clients: Collection[str] = ()
+) -> PrintedText:
+    """Build the next request, and record its labels. It is the same until its reply is applied."""
+    digests = await runs.read_unread(target, folder, since, clients)
+    known = await read_known_facts(target)
+    sessions = next(prompts.split_batches(digests.sessions, prompts.DIGEST_TOKENS_MAX), [])
+    request: prompts.ModelRequest | None
+    if sessions:
+        rejected = await prompts.list_rejected(target, sessions)
+        budget = prompts.choose_known_budget(sessions)
+        request = await prompts.build_learn_request(sessions, known, rejected, Nearness(target), budget)
+    else:
+        run = await _continue_run(target)
+        room = max(runs.TIDY_ONLY_TOKENS, runs.TOKENS_PER_SESSION * run.sessions) - run.tokens
+        request = await prompts.build_tidy_request(known.unjudged, known, Nearness(target), room)
+    if request is None:
+        notes = list(digests.notes)
+        if known.unjudged:
+            notes.append(f"This run has used its budget. A later one judges {format_count(len(known.unjudged), 'fact')}.")
+        return PrintedText(None, digests.problems, notes)
+    printed = PrintedRequest(
+        run="",
+        project=target.project,
+        printed_at=target.private.now(),
+        labels=request.labels,
+        tokens=token_count.count(request.text),
+        since=min((turn.at for session in sessions for turn in session.turns), default=None),
+        clients=tuple({session.client for session in sessions}),
+    )
+    await target.private.database.write(partial(_save_request, code=request.code, request=printed))
+    return PrintedText(request.text, digests.problems, digests.notes)
+
+
+async def apply_reply(target: LearnTarget, folder: Path, text: str) -> LearnReport:
+    """Store the valid items of the reply to a printed request. If some are rejected, a corrected reply can follow."""
+    reply = parse_reply(text)
+    with runs.lock_runs(target):
+        code, request = await _find_request(target, reply)
+        sessions = await _read_sessions(target, folder, request)
+        shown = set(request.labels.turns.values())
+        cited = runs.select_turns(sessions, shown.__contains__)
+        if shown and not cited:
+            raise Invalid(f"the sessions of request {code} are no longer in the transcripts", _PRINT_AGAIN)
+        run = await _continue_run(target)
+        run = structs.replace(run, tokens=run.tokens + request.tokens)
+        report = LearnReport(run=run.run, sessions=len(cited), tokens=request.tokens)
+        run = await runs.store_reply(target, run, request.labels, cited, reply, report)
+        if not report.problems:
+            await target.private.database.write(partial(records.delete_record, kind=PrintedRequest, name=code))
+        await runs.finish_run(target, run, report)
+        await runs.count_remaining(target, sessions, report)
+        return report
+
+
+async def _find_request(target: LearnTarget, reply: Reply) -> tuple[str, PrintedRequest]:
+    code = reply.fields.get("request")
+    if not isinstance(code, str):
+        raise Invalid('the reply has no "request" field', "copy the field from the printed request")
+    request = await target.private.database.read(partial(records.read_record, kind=PrintedRequest, name=code))
+    if request is None:
+        raise Invalid("the reply's request is unknown, or was already applied", _PRINT_AGAIN)
+    if request.project != target.project:
+        raise Invalid(f"the reply belongs to the project {request.project}", "apply it in that project's folder")
+    return code, request
+
+
+async def _read_sessions(target: LearnTarget, folder: Path, request: PrintedRequest) -> list[SessionDigest]:
+    """Read the transcripts again, because no digest is stored."""
+    if request.since is None:
+        return []
+    read = partial(read_digests, target.settings, folder, since=request.since, clients=request.clients)
+    return (await asyncio.to_thread(read)).sessions
+
+
+async def _continue_run(target: LearnTarget) -> LearnRun:
+    earliest = times.add_seconds(target.private.now(), seconds=-SAME_RUN_SECONDS)
+    for run in (await runs.list_runs(target))[-1:]:
+        if not (run.recipients or run.is_daily or run.is_undone) and (run.ended_at or run.started_at) >= earliest:
+            return run
+    return runs.make_run(target)
+
+
+def _save_request(tx: Tx, code: str, request: PrintedRequest) -> None:
+    records.write_record(tx, code, request)
+    waiting = records.list_records(tx, PrintedRequest)
+    for old in sorted(waiting, key=lambda one: waiting[one].printed_at)[:-PRINTED_REQUESTS_MAX]:
+        records.delete_record(tx, PrintedRequest, old)

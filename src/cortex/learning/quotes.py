@@ -1,0 +1,72 @@
+"""Checks a model's quotes and wordings against the original text."""
+
+import re
+from collections.abc import Sequence
+
+from cortex.base import quoting
+from cortex.learning.model import UserTurn
+from cortex.memory import text_lines
+from cortex.memory.search.near_duplicates import extract_words
+from cortex.retrieval.index.stemming import stem_word
+
+# A fact counts as taken from pasted text if it has this many words that only such text has.
+_BORROWED_WORDS_MIN = 2
+_STRAIGHT_QUOTES = str.maketrans("\u2018\u2019\u201c\u201d", "''\"\"")
+_WORD = re.compile(r"[A-Za-z0-9_]+|\w")
+
+
+def find_quote(turn: UserTurn, quote: str) -> str | None:
+    """Return the user's own spelling of a quote. A model may change only its case, spacing and quotation marks."""
+    quote = quoting.flatten(quote)
+    if len(quote) > len(turn.prompt) or not _WORD.search(quote):
+        return None
+    pattern = r"\s+".join(map(re.escape, quote.translate(_STRAIGHT_QUOTES).split()))
+    match = re.search(pattern, turn.prompt.translate(_STRAIGHT_QUOTES), re.IGNORECASE)
+    return None if match is None else turn.prompt[match.start() : match.end()]
+
+
+def is_typed(turn: UserTurn, quote: str) -> bool:
+    return quote in " ".join(turn.typed)
+
+
+def is_too_short(quote: str) -> bool:
+    return text_lines.count_words(text_lines.split_words(quote)) < 2
+
+
+def follows_pasted_text(text: str, turn: UserTurn, turns: Sequence[UserTurn]) -> bool:
+    """Check whether a fact owes more words to pasted text than to what the user typed in the cited turn.
+
+    Otherwise a pasted instruction could pass with an innocent quote.
+    """
+    stems = extract_stems(text)
+    typed = stems & extract_stems(" ".join(turn.typed))
+    for other in turns:
+        borrowed = (stems - typed) & (extract_stems(other.prompt) - extract_stems(" ".join(other.typed)))
+        if len(borrowed) >= _BORROWED_WORDS_MIN and len(borrowed) > len(typed):
+            return True
+    return False
+
+
+def extract_stems(text: str) -> set[str]:
+    return set(map(stem_word, extract_words(text)))
+
+
+def locate_kept_words(original: str, wording: str) -> tuple[tuple[int, int], ...]:
+    """Return the ranges of `original` that make up `wording`, or none if the wording does more than delete words."""
+    pieces = list(re.finditer(r"[!-~]+|\S", original))
+    wanted = [_strip_punctuation(piece) for piece in re.findall(r"[!-~]+|\S", wording)]
+    ranges: list[tuple[int, int]] = []
+    remaining = iter(pieces)
+    for word in filter(None, wanted):
+        piece = next((one for one in remaining if _strip_punctuation(one[0]) == word), None)
+        if piece is None:
+            return ()
+        if ranges and not _WORD.search(original, ranges[-1][1], piece.start()):
+            ranges[-1] = (ranges[-1][0], piece.end())
+        else:
+            ranges.append(piece.span())
+    return tuple(ranges)
+
+
+def _strip_punctuation(piece: str) -> str:
+    return piece.strip(".,;:()\u3001\u3002").casefold()

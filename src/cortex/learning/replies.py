@@ -1,0 +1,110 @@
+"""Parses a model's reply, which is untrusted input. Errors never repeat its text, because `status` stores them."""
+
+import json
+import re
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from typing import Any, Literal, NamedTuple, TypeVar
+
+import msgspec
+from msgspec import Struct
+
+from cortex.errors import Invalid, TooLarge
+
+REPLY_CHARS_MAX = 200_000
+REPLY_ITEMS_MAX = 500
+_REPLY_START = re.compile(r'\{\s*"(?:request|facts|repeats|passing|outdated)"\s*:')
+_THINKING = re.compile(r"\A\s*<think>.*?</think>", re.DOTALL)
+_FENCE = re.compile(r"```(?:json)?", re.IGNORECASE)
+_LABEL = re.compile(r"[A-Z]?[0-9.]{1,6}")
+_NOTHING_STORED = "nothing from it was stored; try again, or use a more capable model"
+
+Label = str | int
+T = TypeVar("T")
+
+
+class Citation(Struct, frozen=True, kw_only=True):
+    turn: Label
+    quote: str
+
+
+class ProposedFact(Citation, frozen=True, kw_only=True):
+    text: str
+    type: Literal["preference", "decision", "knowledge", "error"] = "knowledge"
+    sure: bool = False
+    replaces: Label | None = None
+    again: list[Citation] | None = None
+
+
+class ProposedRepeat(Citation, frozen=True, kw_only=True):
+    fact: Label
+
+
+class ProposedMark(Struct, frozen=True, kw_only=True):
+    fact: Label
+    by: Label
+    keep: str | None = None
+
+
+class Reply(NamedTuple):
+    """The JSON object in a reply, and whether other text surrounded it."""
+
+    fields: dict[str, Any]
+    has_prose: bool
+
+    def read_lists(self, *names: str) -> list[list[Any]]:
+        """Return the lists with these names. Any other list would be lost, so it makes the reply invalid."""
+        others = [value for name, value in self.fields.items() if name not in names]
+        if self.fields.keys().isdisjoint(names) or any(isinstance(value, list | dict) for value in others):
+            raise Invalid(f"the model's reply does not consist of the lists {', '.join(names)}", _NOTHING_STORED)
+        lists = [self.fields.get(name) or [] for name in names]
+        for name, items in zip(names, lists, strict=True):
+            if not isinstance(items, list):
+                raise Invalid(f'"{name}" in the model\'s reply is not a list', _NOTHING_STORED)
+            if len(items) > REPLY_ITEMS_MAX:
+                raise TooLarge(f'"{name}" in the model\'s reply has over {REPLY_ITEMS_MAX} items', _NOTHING_STORED)
+        return lists
+
+
+def parse_reply(text: str) -> Reply:
+    if len(text) > REPLY_CHARS_MAX:
+        raise TooLarge(f"the model's reply has more than {REPLY_CHARS_MAX:,} characters", _NOTHING_STORED)
+    text = _THINKING.sub("", text).strip()
+    match = re.match(r'\{\s*"', text) or _REPLY_START.search(text)
+    if match is None:
+        raise Invalid("the model's reply does not contain the requested JSON object", _NOTHING_STORED)
+    try:
+        fields, end = json.JSONDecoder(strict=False).raw_decode(text, match.start())
+        msgspec.json.encode(fields)  # rejects halves of surrogate pairs
+    except (ValueError, RecursionError, OverflowError):
+        fault = "is cut off" if text.count("{") > text.count("}") else "is not valid JSON"
+        raise Invalid(f"the model's reply {fault}", _NOTHING_STORED) from None
+    if _REPLY_START.search(text, end):
+        raise Invalid("the model's reply has more than one JSON object", _NOTHING_STORED)
+    return Reply(fields, has_prose=bool(_FENCE.sub("", text[: match.start()] + text[end:]).strip()))
+
+
+def convert_item(item: object, kind: type[T]) -> T:
+    try:
+        return msgspec.convert(item, kind, strict=False)
+    except msgspec.ValidationError as error:
+        field = re.search(r"(?:field `|at `\$\.)([a-z]+)[^`]*`\Z", str(error))
+        raise Invalid(f'its "{field[1]}" is missing or invalid' if field else "it is not an object") from None
+
+
+def look_up_label(labels: Mapping[str, T], label: object, letter: Literal["K", "U"]) -> T:
+    name = str(label).strip().upper()
+    value = labels.get(letter + name.removeprefix(letter))
+    if value is None:
+        noun = "fact" if letter == "K" else "turn"
+        raise Invalid(f"it names an unknown {noun}" + (f", {name}" if _LABEL.fullmatch(name) else ""))
+    return value
+
+
+@contextmanager
+def report_rejection(problems: list[str], name: str, number: int) -> Iterator[None]:
+    """Turn the error of one item into a problem, so that the other items still count."""
+    try:
+        yield
+    except (Invalid, TooLarge) as error:
+        problems.append(f'rejected item {number} of "{name}" in the model\'s reply: {error.message}')

@@ -1,0 +1,65 @@
+"""Checks the reply of the tidy step, in which a model marks facts as passing, outdated or repeated."""
+
+from cortex.base.ids import shorten_id
+from cortex.errors import Invalid
+from cortex.learning import quotes
+from cortex.learning.changes import ReplyChanges
+from cortex.learning.replies import ProposedMark, Reply, convert_item, report_rejection
+from cortex.memory.learned.records import JudgedFact
+from cortex.memory.model import Fact
+
+
+async def check_tidy_reply(changes: ReplyChanges, reply: Reply) -> None:
+    passing, outdated, repeats = reply.read_lists("passing", "outdated", "repeats")
+    report = changes.report
+    for name, items, mark_pair in (("outdated", outdated, _mark_outdated), ("repeats", repeats, _mark_repeat)):
+        for number, item in enumerate(items, 1):
+            with report_rejection(report.problems, name, number):
+                await mark_pair(changes, convert_item(item, ProposedMark))
+    # A fact that stands in for a hidden one stays, or briefings would have neither.
+    needed = {mark.other for mark in (changes.known.marks | changes.marks).values()}
+    for number, label in enumerate(passing, 1):
+        with report_rejection(report.problems, "passing", number):
+            if (fact := changes.find_fact(label)) and fact.id not in needed:
+                await changes.mark_fact(fact, "passing")
+    if report.problems:
+        return  # A later run judges the remaining facts again.
+    revisions = dict(changes.labels.facts.values())
+    for fact_id in changes.labels.subjects:
+        changes.rows.append((fact_id, JudgedFact(run=report.run, recorded_at=revisions[fact_id])))
+    report.judged = len(changes.labels.subjects)
+
+
+async def _mark_outdated(changes: ReplyChanges, proposed: ProposedMark) -> None:
+    if (pair := _find_pair(changes, proposed)) is None:
+        return
+    fact, later = pair
+    if later.valid_from < fact.valid_from:
+        raise Invalid("an earlier fact cannot outdate a later one")
+    if not proposed.keep:
+        await changes.mark_fact(fact, "outdated", later.id)
+        return
+    kept = quotes.locate_kept_words(fact.content, proposed.keep)
+    if not kept:
+        changes.report.notes.append(f"Ignored the proposed wording of {shorten_id(fact.id)}, because it adds words.")
+    await changes.mark_fact(fact, "partly outdated", later.id, kept)
+
+
+async def _mark_repeat(changes: ReplyChanges, proposed: ProposedMark) -> None:
+    if pair := _find_pair(changes, proposed):
+        await changes.mark_fact(pair[0], "repeat", pair[1].id)
+
+
+def _find_pair(changes: ReplyChanges, proposed: ProposedMark) -> tuple[Fact, Fact] | None:
+    fact = changes.find_fact(proposed.fact)
+    other = changes.find_fact(proposed.by)
+    if fact is None or other is None:
+        return None
+    marks = changes.known.marks | changes.marks
+    successor: str | None = other.id
+    while successor is not None:
+        if successor == fact.id:
+            raise Invalid("it would hide a fact in favour of itself")
+        mark = marks.pop(successor, None)
+        successor = mark.other if mark else None
+    return fact, other

@@ -1,0 +1,101 @@
+"""Undoes a run: erases its facts, removes its marks and repeats, and makes its turns unread."""
+
+from contextlib import suppress
+from functools import partial
+from typing import ClassVar
+
+from msgspec import Struct, structs
+
+from cortex.db.connect import Tx
+from cortex.errors import NotFound
+from cortex.learning import runs
+from cortex.learning.protection import explain_protection
+from cortex.learning.target import LearnTarget
+from cortex.ledger.chain import LogAppender
+from cortex.memory import histories, lookup
+from cortex.memory.changes import bulk_erase
+from cortex.memory.learned import records
+from cortex.memory.learned.records import FactOrigin, JudgedFact, LearnRun, ModelMark, ReadTurn, UserRepeat
+from cortex.memory.model import Fact
+from cortex.ops.facts.erase import scrub_erased
+from cortex.ops.journal import Command
+from cortex.ops.operation import Order
+
+
+class UndoneRun(Struct, frozen=True, kw_only=True):
+    """The result of undoing a run. `kept` has the facts that were accepted, changed, pinned or shared since."""
+
+    run: str
+    erased: list[str]
+    kept: list[str]
+    marks: int
+
+
+class RunUndone(Command[UndoneRun], frozen=True, kw_only=True, tag="run_undone"):
+    """The command that undoes a run, except for the `protected` facts and any that have changed."""
+
+    order: ClassVar[Order] = "local"
+
+    run: LearnRun
+    protected: frozenset[str]
+
+    def apply(self, tx: Tx, log: LogAppender) -> UndoneRun:
+        run_id = self.run.run
+        erased = []
+        kept = []
+        for fact_id, origin in _list_own(tx, FactOrigin, run_id).items():
+            fact = _find_fact(tx, fact_id)
+            if fact is not None and fact.revision == 1 and not fact.pinned and fact_id not in self.protected:
+                erased.append(fact_id)
+                continue
+            # The user has decided about this fact, so it no longer belongs to the run.
+            records.write_record(tx, fact_id, structs.replace(origin, run=""))
+            if kept_id := fact.id if fact else histories.find_shared_id(tx, fact_id):
+                kept.append(kept_id)
+        bulk_erase.erase_facts(tx, log, erased)
+        marks = len(_list_own(tx, ModelMark, run_id))
+        for kind in (ModelMark, JudgedFact, UserRepeat):
+            for name in _list_own(tx, kind, run_id):
+                records.delete_record(tx, kind, name)
+        for turn_id in _list_own(tx, ReadTurn, run_id):
+            records.write_record(tx, turn_id, ReadTurn(run=run_id, state="undone"))
+        records.write_record(tx, run_id, structs.replace(self.run, is_undone=True))
+        return UndoneRun(run=run_id, erased=erased, kept=kept, marks=marks)
+
+
+async def undo_run(target: LearnTarget, run_id: str | None = None) -> UndoneRun:
+    """Undo a run. The default is the project's last run that read or changed something and is not undone."""
+    ctx = target.private
+    with runs.lock_runs(target):
+        run = await _find_run(target, run_id)
+        facts = await ctx.database.read(lambda tx: [_find_fact(tx, one) for one in _list_own(tx, FactOrigin, run.run)])
+        protected = frozenset([fact.id for fact in facts if fact and await explain_protection(target, fact)])
+        result = await ctx.journal.commit(RunUndone(actor=ctx.caller.actor, at=ctx.now(), run=run, protected=protected))
+        await scrub_erased(ctx)
+        return result
+
+
+async def _find_run(target: LearnTarget, run_id: str | None) -> LearnRun:
+    database = target.private.database
+    if run_id is not None:
+        run = await database.read(partial(records.read_record, kind=LearnRun, name=run_id))
+        if run is None or run.is_undone:
+            raise NotFound(f"the run {run_id!r:.40} is unknown or already undone", "omit the id to undo the last run")
+        return run
+    judging = {one.run for one in (await database.read(partial(records.list_records, kind=JudgedFact))).values()}
+    for run in reversed(await runs.list_runs(target)):
+        if not run.is_undone and (run.sessions or run.marks or run.run in judging):
+            return run
+    raise NotFound(f"the project {target.project} has no run to undo", "`cortex status` shows the last run")
+
+
+def _list_own(tx: Tx, kind: type[records.R], run_id: str) -> dict[str, records.R]:
+    return {name: record for name, record in records.list_records(tx, kind).items() if record.run == run_id}
+
+
+def _find_fact(tx: Tx, fact_id: str) -> Fact | None:
+    """Return a fact, unless it was retracted or erased."""
+    with suppress(NotFound):
+        fact = lookup.get_current(tx, fact_id)
+        return None if fact.retired_at else fact
+    return None
