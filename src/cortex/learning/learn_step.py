@@ -11,7 +11,7 @@ import msgspec
 
 from cortex.base import quoting, times
 from cortex.base.request_base import Deadline, Instant
-from cortex.errors import Invalid
+from cortex.errors import Invalid, Unavailable
 from cortex.learning import dismissed, quotes
 from cortex.learning.changes import ReplyChanges
 from cortex.learning.known_facts import SHOWN_CHARS_MAX
@@ -27,7 +27,9 @@ from cortex.learning.replies import (
 )
 from cortex.learning.transcripts.screening import is_sendable
 from cortex.memory import captured
-from cortex.memory.activity import shown
+from cortex.memory.activity.events import digest_session
+from cortex.memory.activity.joining import join_sessions
+from cortex.memory.activity.record import ActivityRecord
 from cortex.memory.learned import records
 from cortex.memory.learned.records import FactOrigin, Quote, ReadTurn, UserRepeat
 from cortex.memory.model import Fact, RevisionContent
@@ -59,7 +61,7 @@ async def check_learn_reply(changes: ReplyChanges, reply: Reply, sessions: Seque
         changes=changes,
         turns=turns,
         dismissals=await dismissed.read_dismissals(target, min(turn.at for _, turn in turns.values())),
-        first_shown=await asyncio.to_thread(shown.find_first_shown, target.settings, [one.id for one in sessions]),
+        first_shown=await asyncio.to_thread(_find_first_shown, changes, sessions),
         origins={fact_id: origin.turn for fact_id, origin in origins.items()},
         repeats=set(await target.private.database.read(partial(records.list_records, kind=UserRepeat))),
         statements={identify_statement(fact.content): fact for fact in known},
@@ -76,6 +78,22 @@ async def check_learn_reply(changes: ReplyChanges, reply: Reply, sessions: Seque
     for turn_id in turns:
         state = ReadTurn(run=changes.report.run, state="rejected" if turn_id in rejected else "read")
         changes.rows.append((turn_id, state))
+
+
+def _find_first_shown(changes: ReplyChanges, sessions: Sequence[SessionDigest]) -> dict[tuple[str, str], str]:
+    """Return the time at which a hook or tool first showed each fact, by session id and fact id."""
+    try:
+        events = ActivityRecord.locate(changes.target.settings).read_events()
+    except (OSError, Unavailable):
+        changes.report.notes.append("Cannot read the activity record, so no repeat counts as already shown.")
+        return {}
+    session_ids = {digest_session(session.id): session.id for session in sessions}
+    first: dict[tuple[str, str], str] = {}
+    for joined in join_sessions(events):
+        if session_id := session_ids.get(joined.events[0].source):
+            for event in reversed(joined.events):
+                first |= {(session_id, fact.id): event.at for fact in event.shown}
+    return first
 
 
 def _list_cited_turns(changes: ReplyChanges, item: object) -> list[str]:

@@ -8,8 +8,8 @@ from collections.abc import Sequence
 import numpy as np
 from numpy.typing import NDArray
 
-from cortex.learning.target import LearnTarget
 from cortex.learning.quotes import extract_stems
+from cortex.learning.target import LearnTarget
 
 # Only the candidates that share most words with the queries are embedded.
 EMBEDDED_MAX = 500
@@ -23,7 +23,7 @@ class Nearness:
     def __init__(self, target: LearnTarget) -> None:
         self._embedder = target.private.semantic_index.embedder
         # An embedding server is not a recipient that the user agreed to.
-        self._is_local = target.settings.embedder_url is None
+        self._is_local = target.settings.embedder_kind == "local"
         self._vectors: dict[str, Scores] = {}
 
     async def score(self, queries: Sequence[str], candidates: Sequence[str]) -> Scores:

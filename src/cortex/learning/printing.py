@@ -55,7 +55,9 @@ async def print_request(
     if request is None:
         notes = list(digests.notes)
         if known.unjudged:
-            notes.append(f"This run has used its budget. A later one judges {format_count(len(known.unjudged), 'fact')}.")
+            notes.append(
+                f"This run has used its budget. A later one judges {format_count(len(known.unjudged), 'fact')}."
+            )
         return PrintedText(None, digests.problems, notes)
     printed = PrintedRequest(
         run="",

@@ -3,7 +3,7 @@
 import asyncio
 import os
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -13,7 +13,7 @@ from msgspec import structs
 
 from cortex.base import times, token_count
 from cortex.base.ids import shorten_id
-from cortex.base.system.file_lock import try_lock
+from cortex.base.system.file_lock import hold_lock
 from cortex.errors import Conflict, CortexError, Invalid, Unavailable
 from cortex.learning import prompts
 from cortex.learning.changes import ReplyChanges
@@ -286,7 +286,7 @@ async def save_run(target: LearnTarget, run: LearnRun) -> None:
 async def finish_run(target: LearnTarget, run: LearnRun, report: LearnReport) -> None:
     failure = report.problems[-1] if report.problems else None
     await save_run(target, structs.replace(run, ended_at=target.private.now(), failure=failure))
-    if report.learned and target.settings.embedder_url is None:
+    if report.learned and target.settings.embedder_kind == "local":
         await target.private.semantic_index.try_embed_pending()  # Hooks find facts by meaning, but embed none.
 
 
@@ -299,18 +299,19 @@ async def list_runs(target: LearnTarget) -> list[LearnRun]:
 @contextmanager
 def lock_runs(target: LearnTarget) -> Iterator[None]:
     """Keep other processes from learning. The system releases the lock if this process is killed."""
-    path = f"{target.settings.db}.learn.lock"
+    path = f"{target.settings.private_db}.learn.lock"
     try:
         handle = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
     except OSError as error:
         raise Unavailable(f"cannot open {path} ({error.strerror})", "make its folder writable") from None
-    try:
-        with try_lock(handle) as is_acquired:
-            if not is_acquired:
-                raise Conflict("another `cortex learn` is running", "try again when it has finished")
-            yield
-    finally:
-        os.close(handle)
+    with ExitStack() as stack:
+        stack.callback(os.close, handle)
+        try:
+            # `status` holds the lock for a moment, to tell a live run from a killed one.
+            stack.enter_context(hold_lock(handle, path, seconds=1))
+        except Unavailable:
+            raise Conflict("another `cortex learn` is running", "try again when it has finished") from None
+        yield
 
 
 async def _list_read_turns(target: LearnTarget, *, is_daily: bool) -> set[str]:

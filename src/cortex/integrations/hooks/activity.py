@@ -4,12 +4,12 @@ from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
-from cortex.base import ids, times, token_count
+from cortex.base import times, token_count
 from cortex.base.system import invocation
 from cortex.integrations import clients
 from cortex.integrations.hooks.events import Event
 from cortex.memory.activity import keeping
-from cortex.memory.activity.events import EventKind, FactRef, RecordedEvent, Revised, make_fact_ref
+from cortex.memory.activity.events import EventKind, FactRef, RecordedEvent, Revised, digest_session, make_fact_ref
 from cortex.memory.activity.record import ActivityRecord
 from cortex.settings import Settings
 
@@ -36,7 +36,7 @@ def record_reply(
             client=event.host,
             agent=_name_agent(config, event.host),
             project=project,
-            source=_digest_session(event.session),
+            source=digest_session(event.session),
             processes=list_ancestors(),
             tokens=token_count.count(text),
             shown=tuple(map(make_fact_ref, facts)),
@@ -52,7 +52,7 @@ def record_capture(config: Settings, host: str, session: str, project: str, fact
             client=host,
             agent=_name_agent(config, host),
             project=project,
-            source=_digest_session(session),
+            source=digest_session(session),
             changed=changed,
         )
         ActivityRecord.locate(config).append(capture)
@@ -60,10 +60,6 @@ def record_capture(config: Settings, host: str, session: str, project: str, fact
 
 def _name_agent(config: Settings, host: str) -> str:
     return (config.agent if config.url is not None else None) or clients.get_agent_name(host)
-
-
-def _digest_session(session: str) -> str:
-    return session and ids.to_hex(ids.uuid8(session))[:16]
 
 
 def list_ancestors() -> tuple[int, ...]:

@@ -4,6 +4,8 @@ from typing import Literal, Protocol, TypeAlias
 
 from msgspec import Struct
 
+from cortex.base import ids
+
 EventKind: TypeAlias = Literal["briefing", "prompt", "edit", "map", "tool", "capture"]
 
 
@@ -28,6 +30,11 @@ class Revised(Protocol):
 
 def make_fact_ref(fact: Revised) -> FactRef:
     return FactRef(fact.id, fact.revision, fact.recorded_at)
+
+
+def digest_session(session: str) -> str:
+    """Return the `source` of the hook events of a client's session."""
+    return session and ids.to_hex(ids.uuid8(session))[:16]
 
 
 class RecordedEvent(Struct, frozen=True, kw_only=True, omit_defaults=True):
