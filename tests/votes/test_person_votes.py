@@ -10,10 +10,10 @@ from msgspec import structs
 from cortex.base import ids
 from cortex.errors import Forbidden, KeyNotValid, Locked, NotFound
 from cortex.integrations import clients
+from cortex.memory.activity.client_names import is_client_agent
 from cortex.memory.project_access import ProjectAccess
 from cortex.ops.agents.admin_key import LockAdmin
 from cortex.ops.agents.agents import AddAgent, ListAgents
-from cortex.ops.agents.persons import is_client_agent
 from cortex.ops.agents.trust_level import RevokeAgent, TrustAgent
 from cortex.ops.context import Context
 from cortex.ops.permissions import Permissions

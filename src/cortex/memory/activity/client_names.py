@@ -37,5 +37,11 @@ def identify_client(agent: str, handshake_name: str = "") -> str:
     return names[0] or "unknown"
 
 
+def is_client_agent(name: str) -> bool:
+    """Check whether a name has the form `client@host`. A bare client name, such as `vscode`, may be a user name."""
+    client, _, host = name.partition("@")
+    return client in KNOWN_CLIENTS and bool(host)
+
+
 def _simplify(name: str) -> str:
     return _SEPARATORS.sub("-", name[:_NAME_CHARS_MAX].lower()).strip("-")

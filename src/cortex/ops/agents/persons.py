@@ -12,7 +12,7 @@ from typing import Any
 from cortex.base import ids, limits
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Forbidden, Unavailable
-from cortex.memory.activity.client_names import KNOWN_CLIENTS
+from cortex.memory.activity.client_names import is_client_agent
 from cortex.ops.agents import key_rotation
 from cortex.ops.context import Context
 from cortex.votes import events
@@ -28,12 +28,6 @@ _LEVEL_HISTORY = (
     "SELECT event ->> '$.trust' FROM vote_ledger WHERE kind <> 'vote' AND kind IN ('agent', 'trust')"
     " AND event ->> '$.agent' = ? ORDER BY id"
 )
-
-
-def is_client_agent(name: str) -> bool:
-    """Check whether a name has the form `client@host`. A bare client name, such as `vscode`, may be a user name."""
-    client, _, host = name.partition("@")
-    return client in KNOWN_CLIENTS and bool(host)
 
 
 def is_person(ctx: Context) -> bool:
