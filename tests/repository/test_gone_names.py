@@ -4,7 +4,8 @@ import io
 import json
 import shutil
 import subprocess
-from contextlib import redirect_stdout
+from contextlib import nullcontext, redirect_stdout
+from functools import partial
 from pathlib import Path
 from unittest import mock
 
@@ -302,6 +303,32 @@ def test_private_names_never_reach_the_server(shop, own_node):
         assert memory.review_decide([list_stale(memory)[0].id], "confirm").ok
         assert "deploy.sh" not in str(sent.call_args_list)
         assert fact.id[-8:] not in str(sent.call_args_list)
+
+
+@pytest.mark.parametrize("change", ["forgotten", "shared", "lost"])
+def test_id_of_a_former_private_fact_never_reaches_the_server(shop, own_node, change):
+    connect = partial(cortex.open, own_node.url, key=own_node.key, project=change)
+    with connect() as memory:
+        fact = store(memory, private=True)
+        commit(shop, DELETION)
+        [item] = list_stale(memory)
+        path = Path(memory.status().private_path)
+        if change == "forgotten":
+            memory.forget(fact.id)
+        elif change == "shared":
+            memory.share_private([fact.id])
+    if change == "lost":
+        path.unlink()
+
+    with (
+        connect() as memory,
+        mock.patch.object(Client, "_send_request", autospec=True, side_effect=Client._send_request) as sent,
+    ):
+        for decide in (memory.review_decide, memory.review_propose):
+            with pytest.raises(cortex.CortexError, match="private database") if change == "lost" else nullcontext():
+                assert "no longer in the queue" in decide([item.id], "confirm").outcomes[0].summary
+
+    assert fact.id[-8:] not in str(sent.call_args_list)
 
 
 def test_private_items_are_listed_with_an_older_server(shop, own_node, monkeypatch):

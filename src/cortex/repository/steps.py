@@ -14,6 +14,7 @@ from msgspec import Struct, convert, structs
 from cortex.base import limits
 from cortex.base.system.invocation import make_absolute
 from cortex.errors import Forbidden, Invalid, NotFound
+from cortex.memory import private_record
 from cortex.memory.anchors import gone
 from cortex.memory.model import Fact
 from cortex.ops.consistency import suspend_following
@@ -255,6 +256,8 @@ async def _list_review(call: CheckedCall, request: Any) -> Any:
 async def _decide_review(call: CheckedCall, request: Any) -> Any:
     from cortex.ops.review.listing import parse_item_id  # only the review needs it
 
+    if call.settings.url and (loss := private_record.find_loss(call.settings)):
+        raise loss.make_error()  # An item has part of its fact's id, and only that database knows which are private.
     facts = [await call.read_fact(ending) for kind, ending in map(parse_item_id, request.items) if kind == "stale"]
     names = await call.find_gone(filter(None, facts))
     return call.add_notes(await _send_review(call, request, names))

@@ -45,11 +45,15 @@ class BothFiles:
         """Check whether a project's shared facts are hidden because they belong to other people."""
         return self.keeps_user and project == USER
 
-    async def find_private(self, name: str) -> str | None:
-        try:
-            return await self.ctx.database.read(partial(lookup.resolve, name=name, reach=self.ctx.reach))
-        except NotFound:
-            return None
+    async def find_private(self, name: str, *, forgotten: bool = False) -> str | None:
+        """Return the full id of a private fact. With `forgotten`, an erased one counts: its id is still private."""
+        resolve = partial(lookup.resolve, name=name, reach=self.ctx.reach)
+        with suppress(NotFound):
+            return await self.ctx.database.read(resolve)
+        if forgotten:
+            with suppress(NotFound):
+                return await self.ctx.database.read(partial(resolve, forgotten=True))
+        return None
 
     async def resolve_private(self, name: str) -> str | None:
         """Like `find_private`, but raise Conflict if a short id also matches a shared fact."""

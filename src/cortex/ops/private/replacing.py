@@ -5,6 +5,7 @@ are ended. Repeating an interrupted request completes it. The shared database ne
 """
 
 from contextlib import suppress
+from functools import partial
 from typing import Any, TypeVar
 
 from msgspec import structs
@@ -106,7 +107,7 @@ async def revise(both: BothFiles, request: ReviseFact) -> Any:
 async def show(both: BothFiles, request: ShowFact | ReadHistory) -> Any:
     # A review item has this many digits of an id. Asking a server whether they are ambiguous would reveal them.
     is_distinct = both.is_remote and len(request.id) >= replacements.ENDING_DIGITS
-    find = both.find_private if is_distinct else both.resolve_private
+    find = partial(both.find_private, forgotten=True) if is_distinct else both.resolve_private
     result: FactView | FactHistory = await _choose_target(both, shared=not await find(request.id))(request)
     fact = result if isinstance(result, FactView) else result.revisions[-1]
     known_at = getattr(request, "known_at", None)
@@ -138,7 +139,7 @@ def _choose_target(both: BothFiles, *, shared: bool) -> Run:
 async def _find_fact(both: BothFiles, fact_id: str) -> FactView | None:
     """Find a fact in either database. Return None if it was forgotten or its server is down."""
     with suppress(NotFound, Unavailable, Invalid, Conflict):
-        run = _choose_target(both, shared=not await both.find_private(fact_id))
+        run = _choose_target(both, shared=not await both.find_private(fact_id, forgotten=both.is_remote))
         view: FactView = await run(ShowFact(id=fact_id))
         return view
     return None

@@ -77,7 +77,7 @@ async def _list_queue(both: BothFiles, request: ListReview) -> ReviewQueue:
 
 async def _decide(both: BothFiles, request: DecideReview | ProposeReview) -> ReviewOutcome:
     """Send each item to its fact's database. The server goes first, so nothing changes if it refuses."""
-    own = [one for one in request.items if await both.find_private(parse_item_id(one)[1])]
+    own = [one for one in request.items if await both.find_private(parse_item_id(one)[1], forgotten=True)]
     others = [one for one in request.items if one not in own]
     parts = [
         (both.shared, structs.replace(request, items=others, gone=await _omit_private(both, request.gone))),
@@ -88,7 +88,8 @@ async def _decide(both: BothFiles, request: DecideReview | ProposeReview) -> Rev
 
 async def _omit_private(both: BothFiles, gone: GoneNames | None) -> GoneNames | None:
     """Leave out the names from private facts, which must not reach the server."""
-    return {fact_id: names for fact_id, names in (gone or {}).items() if not await both.find_private(fact_id)} or None
+    shared = {one: names for one, names in (gone or {}).items() if not await both.find_private(one, forgotten=True)}
+    return shared or None
 
 
 async def _undo(both: BothFiles, request: UndoReview) -> ReviewOutcome:
