@@ -394,6 +394,7 @@ class Methods:
         loosely: bool | None = None,
         without_tag: str | None = None,
         raw_scores: bool | None = None,
+        named: list[str] | None = None,
     ) -> HookFacts:
         """Show the facts that a hook may add to a prompt.
 

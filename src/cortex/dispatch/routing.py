@@ -217,7 +217,8 @@ ROUTES: dict[str, Route] = {
     **dict.fromkeys(("node.reindex", "memory.embed"), _run_on_both),
     **dict.fromkeys(("fact.retract_many", "project.delete"), _defer("forgetting", "remove_many")),
     **dict.fromkeys(("fact.forget_many", "fact.forget_tagged"), _wrap_forget(_defer("forgetting", "remove_many"))),
-    **dict.fromkeys(("fact.show", "fact.history"), _defer("replacing", "show")),
+    "fact.show": _defer("showing", "show"),
+    "fact.history": _defer("replacing", "show"),
     **dict.fromkeys(("fact.retract", "fact.pin", "fact.unpin", "ledger.history", "ledger.prove"), _route_by_id),
     **dict.fromkeys(
         ("vote.cast", "vote.cast_batch", "vote.read", "vote.resolve", "vote_ledger.history"), _refuse_votes

@@ -246,6 +246,7 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
     hide_false: bool = False
     without_documents: tuple[str, ...] = ()
     without_tag: str | None = None
+    without_ids: tuple[str, ...] = ()
     pinned: bool = False
     since: str | None = None
     until: str | None = None
@@ -296,6 +297,9 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
         if self.without_tag is not None:
             bindings["without_tag"] = self.without_tag
             yield "NOT EXISTS (SELECT 1 FROM json_each(r.tags) WHERE value = :without_tag)"
+        if self.without_ids:
+            bindings["without_ids"] = msgspec.json.encode(self.without_ids).decode()
+            yield "r.fact_id NOT IN (SELECT value FROM json_each(:without_ids))"
         if self.without_documents:
             names = _bind_placeholders("document", self.without_documents, bindings)
             yield f"(r.key IS NULL OR r.number > 1 OR substr(r.key, 1, instr(r.key, '#') - 1) NOT IN ({names}))"

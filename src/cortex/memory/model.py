@@ -20,6 +20,7 @@ SHARED_AS_KEY = "cortex.shared_as"
 POSSIBLY_OUTDATED = "possibly outdated"
 DIFFERS_FROM_FILE = "unreviewed: differs from the team's file"
 NOT_IN_CLONE = "not in your clone's team files"
+USER_REPEATED = "user repeated"
 KNOWN_TYPES = frozenset({"knowledge", "decision", "error", "preference", "task", "episode", "pattern"})
 
 Confidence = Literal["stated", "inferred"]
@@ -95,6 +96,8 @@ SimilarTo = Annotated[
 ]
 Contradicts = Annotated[list[str], Meta(description="Ids of facts with a different value for the same key and time.")]
 
+
+UserRepeats = Annotated[int, Meta(description="How often the user had to say it again.")]
 
 LATER_LABEL = "later, possibly related"
 Later = Annotated[

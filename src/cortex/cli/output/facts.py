@@ -15,6 +15,7 @@ from cortex.memory import team
 from cortex.memory.anchors.lines import format_anchors, summarize_anchors
 from cortex.memory.anchors.stored import strip_records
 from cortex.memory.captured import is_candidate
+from cortex.memory.learned.records import QUOTE_KEY, Quote
 from cortex.memory.model import (
     NAMED_FIELDS,
     ChainFact,
@@ -203,6 +204,7 @@ def render_pin_result(fact: "PinResult", screen: Screen) -> Iterator[str]:
 def render_fact_details(fact: "FactView", screen: Screen) -> Iterator[str]:
     yield format_fact_line(fact, screen, content=[(f"revision {fact.revision}", False)])
     yield from format_block(fact.content, _QUOTED)
+    yield from format_evidence(fact.quote, fact.user_repeats)
     yield from format_pairs(_list_details(fact))
     yield from format_anchors(fact.anchors)
     yield from _format_replacement_chain(fact, fact, screen)
@@ -215,6 +217,13 @@ def render_fact_details(fact: "FactView", screen: Screen) -> Iterator[str]:
     if fact.slot:
         yield f"values of {one_line(fact.key or '')}:"
         yield from _format_key_values(fact.slot, screen)
+
+
+def format_evidence(quote: Quote | None, user_repeats: int) -> Iterator[str]:
+    if quote is not None:
+        yield one_line(f"You wrote in {quote.client} on {quote.at[:10]}: “{quote.text}”")
+    if user_repeats:
+        yield f"You have repeated it {format_count(user_repeats, 'time')}."
 
 
 def _format_votes(fact: "FactView", screen: Screen) -> Iterator[str]:
@@ -311,6 +320,8 @@ def _format_project(summary: "ProjectSummary", screen: Screen) -> str:
 
 def _list_details(fact: "FactView") -> list[tuple[str, str]]:
     meta = strip_links(strip_records(fact.meta))
+    if meta and fact.quote:
+        meta = {name: item for name, item in meta.items() if name != QUOTE_KEY} or None
     validity = fact.valid_from + (f" to {fact.valid_until}" if fact.valid_until else "")
     return [
         ("id", fact.id),

@@ -316,6 +316,7 @@ def _ask_sources(config: Settings, files: HookFiles, query: HookQuery) -> HookFa
         from cortex.integrations.hooks import recall_from_node  # importing it takes longer than reading the database
 
         sent = structs.replace(query, without_tag=None, raw_scores=query.prompt is not None and files.has_private())
+        sent = structs.replace(sent, named=files.list_server_ids(query))
         return files.select_facts(query, recall_from_node.select_facts(config, sent, None))
     if query.prompt and stat_or_none(config.db) is not None:
         try:

@@ -13,11 +13,13 @@ from cortex.db.connect import Tx, connect_reader, query_value
 from cortex.db.cortex4_file import is_cortex4, make_migration_error
 from cortex.db.sqlite_errors import translate
 from cortex.errors import CortexError
+from cortex.memory.learned.opening import NAMED_FACTS_MAX, open_records
 from cortex.memory.lookup import Filters
 from cortex.memory.project_location import ProjectLocation, locate_project
 from cortex.memory.prompts import selection
 from cortex.memory.prompts.hook_query import NO_FACTS, HookFacts, HookQuery
 from cortex.memory.sources import FactSource, build_sources, compute_now, has_private_user_project, narrow_sources
+from cortex.memory.time_view import TimeView
 from cortex.memory.updates import reading
 from cortex.settings import Settings, get_default_project, project_detection
 
@@ -88,9 +90,15 @@ class HookFiles:
         with self._read(self.settings.private_db) as tx:
             yield tx if tx.table_exists("main", "hub_state") else None
 
+    def list_server_ids(self, query: HookQuery) -> tuple[str, ...]:
+        """Return the ids of the server's facts that marks and repeats depend on."""
+        with self._open_sources(query) as sources:
+            records = open_records(sources, TimeView(times.now()), {}) if sources else None
+            return tuple(records.list_server_ids()[:NAMED_FACTS_MAX]) if records else ()
+
     def select_facts(self, query: HookQuery, remote: HookFacts = NO_FACTS) -> HookFacts:
         """Select facts from the databases and from a server's result. Raises quickly if a database is locked."""
-        if remote.facts and self.keeps_user():
+        if (remote.facts or remote.named) and self.keeps_user():
             remote = remote.hide_project(project_detection.USER)
         with self._open_sources(query) as sources:
             if sources and is_cortex4(sources[0].tx):

@@ -27,6 +27,8 @@ def select_facts(settings: Settings, query: HookQuery, local: NodeAddress | None
     try:
         return msgspec.json.decode(_post(settings, local, query.project, "hook-facts", query), type=HookFacts)
     except Invalid:
+        if query.named:  # an older server rejects it
+            return select_facts(settings, structs.replace(query, named=()), local)
         if query.raw_scores or query.without_tag:  # an older server rejects both
             return select_facts(settings, structs.replace(query, raw_scores=False, without_tag=None), local)
         if not query.loosely:

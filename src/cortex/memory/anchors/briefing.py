@@ -7,6 +7,7 @@ from msgspec import Struct
 
 from cortex.memory.anchors import stored
 from cortex.memory.model import Fact
+from cortex.memory.recall.ranks import is_standing
 
 NEARBY_FACTS_MAX = 8
 
@@ -19,10 +20,10 @@ class BriefingAnchors(Struct):
     anchored: list[Fact] = []
 
     def add_nearby(self, facts: list[Fact], apart: frozenset[str]) -> list[Fact]:
-        """Insert the `nearby` facts after the leading pinned facts and preferences."""
+        """Insert the `nearby` facts after the leading facts that apply to every task."""
         if not self.nearby:
             return facts
-        leading = takewhile(lambda fact: (fact.pinned or fact.type == "preference") and fact.id not in apart, facts)
+        leading = takewhile(lambda fact: is_standing(fact) and fact.id not in apart, facts)
         return list({fact.id: fact for fact in (*leading, *self.nearby, *facts)}.values())
 
     def attach_states(self, facts: list[Fact]) -> list[Fact]:

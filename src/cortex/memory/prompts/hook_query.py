@@ -20,6 +20,7 @@ class HookQuery(Struct, frozen=True, kw_only=True, omit_defaults=True):
     loosely: bool = False
     without_tag: str | None = None
     raw_scores: bool = False
+    named: tuple[str, ...] = ()
 
     def narrow(self, filters: Filters) -> Filters:
         """Add the query's filters to those for the caller's projects."""
@@ -72,7 +73,8 @@ class HookFacts(Selection, frozen=True, kw_only=True):
     loaded: list[Fact] = []
 
     def hide_project(self, project: str | None) -> "HookFacts":
-        return structs.replace(self, facts=[fact for fact in self.facts if fact.project != project])
+        named = {fact_id: fact for fact_id, fact in self.named.items() if fact.project != project}
+        return structs.replace(self, facts=[fact for fact in self.facts if fact.project != project], named=named)
 
 
 NO_FACTS = HookFacts(facts=[])

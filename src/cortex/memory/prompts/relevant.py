@@ -10,7 +10,7 @@ from cortex.memory.model import Fact
 from cortex.memory.prompts import terms, turn_match, word_match
 from cortex.memory.prompts.hook_query import NO_FACTS, HookFacts, HookQuery, PromptScores, TermCounts
 from cortex.memory.prompts.word_match import PromptMatch
-from cortex.memory.recall import fading, ranks
+from cortex.memory.recall import arranging, fading, ranks
 from cortex.memory.sources import FactSource
 from cortex.memory.time_view import TimeView
 from cortex.memory.updates.reading import TOGETHER_SECONDS
@@ -54,7 +54,8 @@ def find_relevant(
     others = [match for match in unscored if not ranks.is_episode(match.fact)]
     if remote.scores is None:  # an older server: keep its selection and its order
         ordered = list(heapq.merge(others, ordered, key=lambda match: -match.score))
-    lasting, passing = fading.split_faded(sources, view, [match.fact for match in ordered])
+    matched = arranging.prepare_matches(sources, view, [match.fact for match in ordered], remote)
+    lasting, passing = fading.split_faded(sources, view, matched)
     episodes = []
     lasting = _prefer_later_versions(turn_match.keep_close_lessons(prompt, lasting))
     if all(map(ranks.is_unconfirmed, lasting)):
@@ -75,7 +76,7 @@ def find_relevant(
             cosines=meant.cosines if meant else [],
         )
     passages = {match.fact.id: match.passage for match in (*worded, *others, *ordered, *episodes)}
-    shortened = {fact.id: passages[fact.id] for fact in best if passages[fact.id] != fact.content}
+    shortened = {fact.id: passages[fact.id] for fact in best if passages.get(fact.id, fact.content) != fact.content}
     return HookFacts(facts=best, passages=remote.passages | shortened, scores=scores)
 
 

@@ -49,7 +49,7 @@ def select_facts(
         arranged = arranging.attach_later(sources, view, selected.facts)
     else:
         arranged = arranging.arrange_facts(sources, view, selected.facts, frozenset(selected.unvouched))
-    arranged = arranging.add_links(arranged, remote)
+    arranged = arranging.finish_arrangement(sources, view, arranged, remote)
     unread = arranging.count_unread(selected.unread, selected.facts, arranged)
     return structs.replace(
         selected, facts=arranged.facts, later=arranged.later, repeats=arranged.repeats, unread=unread

@@ -5,8 +5,9 @@ from collections.abc import Collection, Mapping, Sequence
 from msgspec import Struct, structs
 
 from cortex.memory.anchors import stored
+from cortex.memory.learned.opening import open_records
 from cortex.memory.model import Fact
-from cortex.memory.recall import fading
+from cortex.memory.recall import fading, ranks
 from cortex.memory.time_view import TimeView
 from cortex.memory.updates import reading
 from cortex.memory.updates.reading import Source
@@ -25,17 +26,49 @@ class Arrangement(Struct, frozen=True, kw_only=True):
 
 
 class Selection(Arrangement, frozen=True, kw_only=True):
-    """The facts for a briefing before it is written. `unread` is the number of further facts."""
+    """The facts for a briefing before it is written. `unread` is the number of further facts.
+
+    `named` maps each id that a client asked for to that fact, or to the one that replaced it.
+    """
 
     unvouched: list[str] = []
     notes: list[str] = []
     unread: int = 0
+    named: dict[str, Fact] = {}
 
 
 NOTHING = Selection(facts=[])
 
 
-def add_links(arranged: Arrangement, remote: Arrangement) -> Arrangement:
+def prepare_matches(sources: Sequence[Source], view: TimeView, facts: list[Fact], remote: Selection) -> list[Fact]:
+    """Put the current fact in the place of each match that a model has hidden."""
+    records = open_records(sources, view, remote.named) if facts else None
+    return records.prepare_facts(facts) if records else facts
+
+
+def finish_arrangement(
+    sources: Sequence[Source], view: TimeView, arranged: Arrangement, remote: Selection
+) -> Arrangement:
+    """Add a server's links, then apply a model's marks. This comes last, since a link may lead to a hidden fact."""
+    arranged = _add_links(arranged, remote)
+    records = open_records(sources, view, remote.named)
+    if records is None:
+        return arranged
+    facts = records.prepare_facts(arranged.facts)
+    guesses = resolve_later(arranged.facts, arranged.later)
+    later = {}
+    for fact in facts:
+        mark = records.find_mark(fact)
+        linked = [mark.other] if mark and mark.other else guesses.get(fact.id, [])
+        later[fact.id] = [one for one in records.prepare_facts(linked) if one.id != fact.id]
+    links = Arrangement(
+        facts=[one for group in later.values() for one in group],
+        later={fact_id: [group[0].id] for fact_id, group in later.items() if group},
+    )
+    return Arrangement(facts=insert_later(facts, links), later=links.later, repeats=arranged.repeats)
+
+
+def _add_links(arranged: Arrangement, remote: Arrangement) -> Arrangement:
     """Add the links that a server found among its facts. No local database has them."""
     if not remote.facts:
         return arranged
@@ -51,11 +84,13 @@ def arrange_facts(
     repeats: dict[str, tuple[str, int]] = {}
     # Prefer a verified wording of a statement, even if another wording is newer.
     verified = {wordings[fact.id].latest.id: fact for fact in reversed(facts) if fact.verdict == "verified"}
+    records = open_records(sources, view, {})
     for fact in facts:
         latest, total = wordings[fact.id]
         must_stay = _must_stay(fact) or fact.id in apart or latest.id in apart
         is_retyped = fact.type != latest.type
-        shown = fact if must_stay or is_retyped else verified.get(latest.id, latest)
+        is_marked = records is not None and total > 1 and records.find_mark(latest) is not None
+        shown = fact if must_stay or is_retyped or is_marked else verified.get(latest.id, latest)
         if latest.id not in repeats:
             distinct.setdefault(shown.id, shown)
             repeats[latest.id] = shown.id, total - 1
@@ -83,7 +118,9 @@ def resolve_later(facts: Sequence[Fact], later: Mapping[str, Sequence[str]]) -> 
 
 
 def _must_stay(fact: Fact) -> bool:
-    """Check whether a fact has a pin, anchor or vote that would be lost by showing another wording."""
+    """Check whether a fact has a pin, anchor, vote or repeat that would be lost by showing another wording."""
+    if ranks.is_repeated(fact):
+        return True
     has_anchors = stored.META_KEY in (fact.meta or ())
     return fact.pinned or bool(fact.anchors) or fact.objection is not None or fact.verdict != "none" or has_anchors
 

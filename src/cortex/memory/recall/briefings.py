@@ -10,7 +10,7 @@ from cortex.base.anchors import Anchor
 from cortex.base.plurals import format_count
 from cortex.base.quoting import flatten
 from cortex.memory import unvouched
-from cortex.memory.model import Contradicts, Fact, Objection
+from cortex.memory.model import Confidence, Contradicts, Fact, Objection
 from cortex.memory.recall import arranging, fact_lines, folding
 from cortex.memory.recall.arranging import Arrangement, Selection
 from cortex.memory.recall.line_writer import CHARS_PER_TOKEN, RECALL_LINE_TOKENS, BriefingLine, LineWriter
@@ -59,6 +59,7 @@ class Recalled(Struct, frozen=True, kw_only=True):
     source: str | None = None
     thread: str | None = None
     caveats: list[str] = []
+    confidence: Confidence = "stated"
 
 
 class Briefing(Struct, frozen=True, kw_only=True):
@@ -176,7 +177,7 @@ def restore_selection(briefing: Briefing) -> Selection:
 def restore_fact(recalled: Recalled) -> Fact:
     """Convert a briefing's fact back to a Fact for use in another briefing. Fields that are never shown stay empty."""
     unknown = dict.fromkeys(("meta", "seq", "valid_until", "retired_at"))
-    return msgspec.convert({"confidence": "stated", **unknown, **msgspec.to_builtins(recalled)}, Fact)
+    return msgspec.convert({**unknown, **msgspec.to_builtins(recalled)}, Fact)
 
 
 def find_expiry(briefing: Briefing, now: str) -> str:
@@ -244,6 +245,7 @@ def _describe_line(
         repeats=repeats.get(fact.id, 0),
         pinned=fact.pinned,
         caveats=fact.caveats,
+        confidence=fact.confidence,
         tags=fact.tags,
         source=fact.source,
         thread=fact.thread,

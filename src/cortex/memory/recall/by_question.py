@@ -28,11 +28,11 @@ def brief_on_question(
 ) -> briefings.Briefing:
     """Build the briefing within `max_tokens`. A long fact is reduced to the passage that matches the query."""
     searched = [FactSource(tx, session_questions.exclude_sessions(filters)) for tx, filters in sources]
-    matches, close = _find_matches(searched, wanted, view)
+    matches, close = _find_matches(searched, wanted, view, remote)
     apart = briefings.find_unvouched(sources, matches).union(remote.unvouched)
     if len(matches) == wanted.top_k and wanted.top_k - len(apart) < briefings.estimate_capacity(max_tokens):
         # Otherwise a prolific unvouched agent would crowd out everyone else.
-        vouched, _ = _find_matches(narrow_sources(searched, vouched=True), wanted, view)
+        vouched, _ = _find_matches(narrow_sources(searched, vouched=True), wanted, view, remote)
         matches = [*vouched, *(fact for fact in matches if fact.id in apart)][: wanted.top_k]
     matches.sort(key=lambda fact: fact.id in apart)
     lasting = _find_standing(sources, view, remote, max_tokens // briefings.LASTING_PART, wanted.now)
@@ -40,7 +40,7 @@ def brief_on_question(
     others = [fact for fact in matches if fact.id not in first]
     warning = briefings.ONLY_NEAREST if others else briefings.NOTHING_CLOSE
     arranged = arranging.arrange_facts(sources, view, anchors.add_nearby([*lasting, *others], apart), apart)
-    arranged = arranging.add_links(arranged, remote)
+    arranged = arranging.finish_arrangement(sources, view, arranged, remote)
     return briefings.build_briefing(
         anchors.attach_states(arranged.facts),
         max_tokens=max_tokens,
@@ -52,15 +52,13 @@ def brief_on_question(
     )
 
 
-def is_standing(fact: Fact) -> bool:
-    """Check whether a fact applies to every task."""
-    return fact.pinned or fact.type == "preference"
-
-
-def _find_matches(sources: Sequence[FactSource], wanted: search.SearchQuery, view: TimeView) -> tuple[list[Fact], bool]:
+def _find_matches(
+    sources: Sequence[FactSource], wanted: search.SearchQuery, view: TimeView, remote: Selection
+) -> tuple[list[Fact], bool]:
     """Return the matching facts, and whether any is close."""
     hits, _, ranking = session_questions.search_with_sessions(sources, wanted, view, chars=limits.RECALL_FACT_CHARS)
-    facts = _rank_lasting_first(sources, view, [hit.fact for hit in hits], wanted.query)
+    facts = arranging.prepare_matches(sources, view, [hit.fact for hit in hits], remote)
+    facts = _rank_lasting_first(sources, view, facts, wanted.query)
     return facts if ranking.close else facts[:FAR_FACTS_MAX], ranking.close
 
 
@@ -76,15 +74,19 @@ def _rank_lasting_first(sources: Sequence[FactSource], view: TimeView, facts: li
 def _find_standing(
     sources: Sequence[FactSource], view: TimeView, remote: Selection, max_tokens: int, now: str
 ) -> list[Fact]:
-    """Return the pinned facts and preferences that fit. Unvouched ones appear only if they match the query."""
+    """Return the pins, the user's repeats and the preferences that fit. Unvouched ones must match the query."""
     vouched = narrow_sources(sources, vouched=True)
     facts = essentials.find_pinned(vouched, view)
+    facts += filter(ranks.is_repeated, essentials.find_stated(vouched, view, remote))
     types = sources[0].filters.types
     if not types or "preference" in types:
         preferences = narrow_sources(vouched, types=("preference",))
-        selected = essentials.select_essentials(preferences, view, max_tokens=max_tokens)
+        selected = essentials.select_essentials(
+            preferences, view, Selection(facts=[], named=remote.named), max_tokens=max_tokens
+        )
         facts += [fact for fact in selected.facts if not fact.pinned]
-    if others := [fact for fact in remote.facts if is_standing(fact) and fact.id not in remote.unvouched]:
+    if others := [fact for fact in remote.facts if ranks.is_standing(fact) and fact.id not in remote.unvouched]:
         facts = essentials.order_by_rank(facts, others, ())
+    facts = arranging.prepare_matches(sources, view, facts, remote)
     fitting = {fact.id for fact in briefings.build_briefing(facts, max_tokens=max_tokens, now=now).facts}
     return [fact for fact in facts if fact.id in fitting]

@@ -13,6 +13,7 @@ from cortex.base import limits
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.memory import change_order, kept_sessions, lookup, pins
 from cortex.memory.anchors.briefing import BriefingAnchors
+from cortex.memory.learned.opening import open_records
 from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact
 from cortex.memory.recall import arranging, briefings, fading, ranks, shares
@@ -70,7 +71,7 @@ def brief_essentials(
     candidates = select_essentials(sources, view, remote, max_tokens=max_tokens)
     apart = frozenset(candidates.unvouched)
     arranged = arranging.arrange_facts(sources, view, anchors.add_nearby(candidates.facts, apart), apart)
-    arranged = arranging.add_links(arranged, remote)
+    arranged = arranging.finish_arrangement(sources, view, arranged, remote)
     return briefings.build_briefing(
         anchors.attach_states(arranged.facts),
         max_tokens=max_tokens,
@@ -89,6 +90,12 @@ def select_essentials(
     sources = narrow_sources(sources, hide_false=view.known_at is None)
     has_types = bool(sources[0].filters.types)
     narrow = sources if has_types else narrow_sources(sources, sessions="without")
+    stated = find_stated(narrow, view, remote)
+    if records := open_records(sources, view, remote.named):
+        # Neither kind may use up the candidates of its type.
+        hidden = [fact for fact, mark in records.list_marked() if mark.hides]
+        narrow = narrow_sources(narrow, without_ids=tuple(fact.id for fact in (*hidden, *stated)))
+        remote = structs.replace(remote, facts=records.prepare_facts(remote.facts))
     reader = _Reader(narrow, view, max_tokens)
     facts = reader.read_all_types()
     apart = briefings.find_unvouched(sources, facts)
@@ -102,11 +109,21 @@ def select_essentials(
     unread = reader.unread
     if not reader.has_read_all and (apart or pinned or unread < briefings.COUNTED_MAX):
         unread = sum(_count_others(*source, view, [*pinned, *facts]) for source in narrow)
-    facts = [*pinned, *fading.split_faded(sources, view, facts)[0]]
+    unread += len(stated[limits.RECALL_FACTS_MAX :])
+    facts = [*pinned, *fading.split_faded(sources, view, facts)[0], *stated[: limits.RECALL_FACTS_MAX]]
     apart = apart.union(briefings.find_unvouched(sources, pinned), remote.unvouched)
     return Selection(
         facts=order_by_rank(facts, remote.facts, apart), unvouched=sorted(apart), unread=unread + remote.unread
     )
+
+
+def find_stated(sources: Sequence[FactSource], view: TimeView, remote: Selection) -> list[Fact]:
+    """Return the facts that the user had to repeat and then the learned ones, whatever their age."""
+    records = open_records(sources, view, remote.named)
+    if records is None:
+        return []
+    facts = records.list_stated()
+    return records.prepare_facts(fact for fact in facts if records.find_shown(fact) is fact)
 
 
 def order_by_rank(facts: Sequence[Fact], others: Sequence[Fact], apart: Collection[str]) -> list[Fact]:

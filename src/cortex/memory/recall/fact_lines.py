@@ -90,6 +90,7 @@ def format_bracket(fact: Fact, now: datetime, defaults: LineDefaults, remark: st
     if (old := format_age(fact.valid_from, now)) != defaults.age:
         parts.append(old)
     parts += ["pinned" * fact.pinned, "unconfirmed" * ranks.is_unconfirmed(fact)]
+    parts.append("learned" * ranks.is_unaccepted(fact))
     parts += [f"({caveat})" for caveat in fact.caveats]
     if fact.verdict != "none":
         parts.append(f"{fact.verdict} (resolved)" if fact.resolved else fact.verdict)

@@ -9,6 +9,7 @@ from datetime import timedelta
 from cortex.base import times
 from cortex.memory import import_marks
 from cortex.memory.model import Fact
+from cortex.memory.recall import ranks
 from cortex.memory.time_view import TimeView
 from cortex.memory.updates import reading
 from cortex.memory.updates.reading import Source
@@ -34,7 +35,7 @@ def split_faded(sources: Sequence[Source], view: TimeView, facts: Sequence[Fact]
             continue
         mark = marks.get(fact.id)
         is_old_task = fact.type == "task" and fact.valid_from <= tasks_fade and not _has_chosen_key(fact)
-        if fact.pinned or not (mark or is_old_task):
+        if fact.pinned or ranks.is_learned(fact) or ranks.is_repeated(fact) or not (mark or is_old_task):
             lasting.append(fact)
         elif not is_old_task and (mark != reading.STATUS or fact.valid_from > status_fades):
             passing.append(fact)

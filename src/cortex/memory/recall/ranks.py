@@ -1,12 +1,14 @@
-"""The order of a briefing without a query: pinned facts, then facts that guide work, then episodes."""
+"""The order of a briefing without a query: pins, the user's repeats, facts that guide work, then episodes."""
 
 from cortex.memory import kept_sessions
 from cortex.memory.captured import LESSON_TAG
-from cortex.memory.model import Fact
+from cortex.memory.learned.records import LEARNED_TAG
+from cortex.memory.model import USER_REPEATED, Fact
 
 RANKS = {"preference": 0, "decision": 1, "error": 2, "pattern": 3, "task": 4, "knowledge": 6, "episode": 8}
 RANK_OTHER = 5
 _RANK_LESSON = 7
+_RANK_REPEATED = -1
 
 # True if revision `r` is a section of an imported document. The index `revision_briefing` uses this expression.
 IS_SECTION = "(instr(ifnull(r.key, ''), '#') > 0 AND instr(ifnull(r.source, ''), '#') > 0)"
@@ -35,8 +37,29 @@ def is_unconfirmed(fact: Fact) -> bool:
     return is_outcome or LESSON_TAG in fact.tags
 
 
+def is_learned(fact: Fact) -> bool:
+    return LEARNED_TAG in fact.tags
+
+
+def is_unaccepted(fact: Fact) -> bool:
+    """Check whether a fact was learned, and no person has accepted it yet."""
+    return is_learned(fact) and fact.confidence == "inferred"
+
+
+def is_repeated(fact: Fact) -> bool:
+    """Check whether the user had to say a fact of a briefing more than once."""
+    return USER_REPEATED in fact.caveats
+
+
+def is_standing(fact: Fact) -> bool:
+    """Check whether a fact applies to every task."""
+    return fact.pinned or is_repeated(fact) or fact.type == "preference"
+
+
 def rank_fact(fact: Fact) -> tuple[bool, int, int]:
     """Return a fact's sort key. Within a type, verified facts come first and document sections last."""
+    if is_repeated(fact):
+        return not fact.pinned, _RANK_REPEATED, 0
     rank = RANKS.get(fact.type, RANK_OTHER)
     if fact.verdict == "verified":
         return not fact.pinned, rank, -1

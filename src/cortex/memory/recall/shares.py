@@ -12,6 +12,11 @@ TYPE_SHARE = 0.4
 TYPE_STEPS = (0.12, 0.2, 0.26, 0.32, TYPE_SHARE)
 DOCUMENT_SHARE = 0.2
 LAST_SESSION_SHARE = 0.08
+# Learned facts go before the shares, except for this much of each type, and of the preferences that were not learned.
+RESERVED_SHARE = 0.06
+RESERVED_PREFERENCE_SHARE = 0.2
+# Learned preferences leave the rest to other learned facts.
+LEARNED_SHARE = 0.6
 # A line is never abridged to fewer tokens than this.
 LINE_TOKENS_MIN = 56
 
@@ -37,13 +42,26 @@ def divide_budget(
     plan.take([one for fact in trusted if fact.pinned for one in later.get(fact.id, ())], line_share=DOCUMENT_SHARE)
     if last := next(filter(ranks.is_episode, trusted), None):
         plan.take([last], line_share=LAST_SESSION_SHARE)
+    plan.take(list(filter(ranks.is_repeated, trusted)), line_share=DOCUMENT_SHARE)
     lasting = [fact for fact in trusted if fact.type != kept_sessions.TYPE]
     confirmed = [fact for fact in lasting if not ranks.is_unconfirmed(fact)]
     first = [fact for fact in confirmed if not (has_later_fact(fact, later) or ranks.is_bare_field(fact))]
+    learned = list(filter(ranks.is_learned, confirmed))
+    if learned:
+        _take_learned(plan, learned, [fact for fact in first if not ranks.is_learned(fact)])
     for group in (first, confirmed, lasting, trusted, facts):
         if not _fill_shares(plan, group):
             break
+    plan.take(learned, line_share=DOCUMENT_SHARE)
     return plan.allowed
+
+
+def _take_learned(plan: "_Plan", learned: Sequence[Fact], others: Sequence[Fact]) -> None:
+    """Take learned facts beyond the usual share. A rule rarely has the words of the prompts that it applies to."""
+    preferences = [fact for fact in others if fact.type == "preference"]
+    plan.take(preferences, type_share=RESERVED_PREFERENCE_SHARE, line_share=DOCUMENT_SHARE)
+    plan.take(others, type_share=RESERVED_SHARE, line_share=DOCUMENT_SHARE)
+    plan.take(learned, type_share=LEARNED_SHARE, line_share=DOCUMENT_SHARE)
 
 
 def has_later_fact(fact: Fact, later: Mapping[str, Sequence[Fact]]) -> bool:
@@ -127,7 +145,7 @@ class _Plan:
     def _grant(self, fact: Fact, size: int) -> None:
         self.allowed[fact.id] = self.allowed.get(fact.id, 0) + size
         self._room -= size
-        if not fact.pinned:
+        if not (fact.pinned or ranks.is_repeated(fact)):
             self._by_type[fact.type] += size
             if (document := ranks.find_document(fact)) is not None:
                 self._by_document[document] += size

@@ -15,8 +15,20 @@ from cortex.ledger import chain
 from cortex.memory import change_order, lookup, pages, replacements, slots
 from cortex.memory.anchors import stored
 from cortex.memory.checks import fact_texts
+from cortex.memory.learned.records import Quote
 from cortex.memory.lookup import Filters
-from cortex.memory.model import Contradicts, Fact, Later, Replaced, ReplacedBy, SimilarTo, SlotNow, SlotValue, Versions
+from cortex.memory.model import (
+    Contradicts,
+    Fact,
+    Later,
+    Replaced,
+    ReplacedBy,
+    SimilarTo,
+    SlotNow,
+    SlotValue,
+    UserRepeats,
+    Versions,
+)
 from cortex.memory.search import near_duplicates
 from cortex.memory.tally_sql import select_tally
 from cortex.memory.time_view import TimeView, compute_effective_now
@@ -74,6 +86,8 @@ class FactView(Fact, frozen=True, kw_only=True):
     replaced_by: ReplacedBy = []
     versions: Versions = []
     later: Later = []
+    quote: Quote | None = None
+    user_repeats: UserRepeats = 0
 
 
 class ShowFact(Request[FactView], frozen=True, kw_only=True):

@@ -13,7 +13,8 @@ from cortex.db.connect import Tx
 from cortex.errors import Forbidden, Invalid, NotFound, RevisionConflict, TooLarge, Unavailable
 from cortex.ledger.fact_fields import FACT_FIELDS, list_fields_of_type
 from cortex.ledger.mark_entries import PIN_EXPORT_KEY, REVIEW_EXPORT_KEY
-from cortex.memory import lookup, slots
+from cortex.memory import captured, lookup, slots
+from cortex.memory.learned.records import QUOTE_KEY
 from cortex.memory.model import (
     TEAM_META_KEY,
     ChangedFact,
@@ -467,6 +468,8 @@ def decide(ctx: Context, fact: NewFact, now: str, *, allow_secret: bool = False)
 def decide_revision(ctx: Context, request: ReviseFact, before: Fact) -> RevisionContent:
     """Build the revision that follows `before`. Raises Sensitive for a secret."""
     _refuse_adapter_type(ctx, request.type)
+    if captured.is_candidate(before) and QUOTE_KEY in (before.meta or ()):
+        _require_person(ctx, before)
     cleared: dict[str, Any] = {name: [] if name == "tags" else None for name in request.clear}
     values = fields.as_stored(
         replacing.carry_links(before, structs.replace(before, **request.changes() | cleared), ctx.now())
@@ -480,6 +483,17 @@ def decide_revision(ctx: Context, request: ReviseFact, before: Fact) -> Revision
         dated=True,
     )
     return refuse_secrets.check_secrets(ctx, after, allow_secret=request.allow_secret, names=request.changes())
+
+
+def _require_person(ctx: Context, unsure: Fact) -> None:
+    """Keep an agent from making an unsure fact current. Its text may come from output that the user pasted."""
+    from cortex.ops.agents.persons import is_person  # imported late: it loads the voting modules
+
+    if not is_person(ctx):
+        raise Forbidden(
+            f"cannot revise fact {unsure.id}: it is waiting for the user's review",
+            "ask the user to run `cortex review`",
+        )
 
 
 def is_unchanged(after: RevisionContent, before: Fact) -> bool:

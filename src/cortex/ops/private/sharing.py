@@ -25,6 +25,7 @@ from cortex.memory import (
 )
 from cortex.memory.changes import bulk_erase
 from cortex.memory.erasure_plan import plan_erasure
+from cortex.memory.learned.records import QUOTE_KEY
 from cortex.memory.model import SHARED_AS_KEY, Fact
 from cortex.memory.project_access import EVERYWHERE
 from cortex.memory.review import exporting
@@ -40,11 +41,12 @@ from cortex.ops.private.files import BothFiles
 from cortex.ops.review.carrying import DecidedFact, PlacedFact, carry_decisions
 
 SHARE_FACTS_MAX = 100
-# Meta keys that are not shared: a local path, prompts, and links that are valid only in the private database.
+# Meta keys that are not shared: a local path, the user's words, and links that are valid only in the private database.
 _PRIVATE_META = (
     captured.ORIGIN_KEY,
     captured.SESSION_KEY,
     session_turns.PROMPTS_KEY,
+    QUOTE_KEY,
     replacements.REPLACED_BY,
     replacements.REPLACES_SHARED,
 )
@@ -218,4 +220,6 @@ def _make_store(fact: Fact) -> StoreFact:
         meta.pop("asked", None)  # The hooks never save prompts in a shared database either.
     values = {name: getattr(fact, name) for name in FACT_FIELDS}
     values |= {"tags": [tag for tag in fact.tags if tag not in own_tags], "meta": meta or None}
+    if QUOTE_KEY in (fact.meta or ()):
+        values["confidence"] = "stated"  # Sharing a learned fact accepts it.
     return StoreFact(**values, project=fact.project, compare=False, detect_preference=False)

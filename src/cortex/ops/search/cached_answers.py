@@ -8,6 +8,7 @@ from msgspec import Struct, structs
 
 from cortex.base import times
 from cortex.memory import change_versions
+from cortex.memory.learned import opening
 from cortex.memory.runtime.answer_cache import CachedResult, Renew, compute_expiry
 from cortex.memory.search.time_phrases import find_expiry
 from cortex.memory.sources import FactSource, has_private_user_project
@@ -34,6 +35,8 @@ class CacheSlot:
         self._answers = owner.answers
         versions = [other.answers.read_versions(self._projects) for other in others]
         keeps_user = owner.database.try_read_now(has_private_user_project) if others else False
+        if others:
+            versions.append(owner.database.try_read_now(opening.read_version))
         self._is_usable = ctx.server is None and None not in versions and keeps_user is not None
         # The key has everything that a result depends on, other than the cache's own database and the time.
         asked = (type(request).__name__, structs.replace(self._request, project=None), query.phrase)

@@ -8,13 +8,19 @@ from msgspec import Meta, structs
 from cortex.base import limits
 from cortex.errors import CortexError, Invalid
 from cortex.memory.activity.record import ActivityRecord
+from cortex.memory.learned.opening import NAMED_FACTS_MAX
+from cortex.memory.learned.reading import CurrentFacts
+from cortex.memory.lookup import Filters
+from cortex.memory.model import Fact
 from cortex.memory.prompts import meaning_match, selection, terms
 from cortex.memory.prompts.hook_query import NO_FACTS, HookFacts, HookQuery, PromptEmbedding
 from cortex.memory.prompts.meaning_match import PromptSearches
 from cortex.memory.sources import FactSource
+from cortex.memory.time_view import TimeView
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Request, operation
+from cortex.ops.search import learned
 from cortex.ops.search.search_plan import prepare_searches
 from cortex.ops.sources import Sources, open_sources
 from cortex.retrieval.embed import model_files
@@ -52,6 +58,9 @@ class SelectHookFacts(Request[HookFacts], frozen=True, kw_only=True):
     raw_scores: Annotated[
         bool, Meta(description="Add near misses and raw scores, for a client with private facts.")
     ] = False
+    named: Annotated[
+        list[fields.FactId], Meta(description="Also return these facts, by full id.", max_length=NAMED_FACTS_MAX)
+    ] = []
 
     def check(self) -> None:
         fields.check_name("without_tag", self.without_tag)
@@ -77,8 +86,8 @@ async def select_hook_facts(ctx: Context, request: SelectHookFacts) -> HookFacts
 
     Unlike a search, it returns nothing for most prompts.
     """
-    # The dashboard only previews a briefing.
-    if (api_key := ctx.caller.grant.key) is not None and ctx.caller.face != "dashboard":
+    # The dashboard only previews a briefing, and a client passes an empty prompt to get only the named facts.
+    if (api_key := ctx.caller.grant.key) is not None and ctx.caller.face != "dashboard" and request.prompt != "":
         # Only the hook knows which of these facts the agent sees. It records that on its own machine.
         for name in (ctx.caller.actor, api_key):
             ActivityRecord.locate(ctx.settings).mark("remote", name)
@@ -103,10 +112,21 @@ async def select_hook_facts(ctx: Context, request: SelectHookFacts) -> HookFacts
         return selection.select_facts(files, query, now, remote, searches if is_usable else None)
 
     selected = await sources.read(query.narrow(fields.filters(ctx, names, [], [])), read)
+    if request.named:
+        selected = structs.replace(selected, named=await _read_named(ctx, sources, request.named, remote))
     scores = selected.scores
     if scores is not None and searches is not None and not searches.is_foreign:
         scores = structs.replace(scores, embedding=await _export_embedding(ctx, subject, searches.score_min))
     return structs.replace(selected, scores=scores, notes=list(dict.fromkeys([*selected.notes, *notes])))
+
+
+async def _read_named(ctx: Context, sources: Sources, fact_ids: list[str], remote: HookFacts) -> dict[str, Fact]:
+    def read(files: list[FactSource], now: str) -> dict[str, Fact]:
+        current = CurrentFacts(files, TimeView(now), remote.named)
+        current.load(fact_ids)
+        return {fact_id: fact for fact_id in fact_ids if (fact := current.follow(fact_id))}
+
+    return await sources.read(Filters(projects=None, reach=ctx.reach).without_false(), read)
 
 
 async def _ask_server(ctx: Context, request: SelectHookFacts, sources: Sources) -> HookFacts:
@@ -117,6 +137,7 @@ async def _ask_server(ctx: Context, request: SelectHookFacts, sources: Sources) 
         remote: HookFacts = await ctx.server(structs.replace(plain, raw_scores=request.prompt is not None))
     except Invalid:  # an older server rejects `raw_scores`
         remote = await ctx.server(plain)
+    remote = structs.replace(remote, named=remote.named | await learned.fetch_named(sources))
     return remote.hide_project(await sources.find_hidden_project())
 
 

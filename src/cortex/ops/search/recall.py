@@ -12,7 +12,7 @@ from cortex.memory.anchors import stored
 from cortex.memory.anchors.briefing import BriefingAnchors, choose_mentioned, choose_nearby
 from cortex.memory.anchors.mentions import find_mentions
 from cortex.memory.model import Fact
-from cortex.memory.recall import briefings, by_question, essentials
+from cortex.memory.recall import briefings, by_question, essentials, ranks
 from cortex.memory.recall.arranging import NOTHING, Selection
 from cortex.memory.runtime.answer_cache import CachedResult, read_last_row
 from cortex.memory.search import cache_revalidate, search, session_questions
@@ -26,6 +26,7 @@ from cortex.ops.anchors.reading import check_facts, load_code_jobs
 from cortex.ops.consistency import Consistency
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Request, Tool, operation
+from cortex.ops.search import learned
 from cortex.ops.search.cached_answers import CacheSlot, stamp_result
 from cortex.ops.search.fact_query import FactQuery, Mode, OpenQuery, get_query_fields, open_query
 from cortex.ops.search.search_plan import SearchPlan, check_embedder, plan_search, resolve_period
@@ -139,13 +140,12 @@ async def _read_server_briefing(
     visible = [fact for fact in briefing.facts if fact.project != hidden]
     notes = [note for note in briefing.notes if note not in rewritten]
     remote = briefings.restore_selection(structs.replace(briefing, facts=visible, notes=notes))
+    remote = structs.replace(remote, named=await learned.fetch_named(query.sources))
     if not query.request.query:
         return remote, None
     candidates = await fetch_candidates(ctx, query, limits.RECALL_FACTS_MAX)
     matching = {traits.fact_id for traits in candidates.traits.values()} if candidates else set()
-    leading = {fact.id for fact in takewhile(by_question.is_standing, remote.facts)}.difference(
-        matching, remote.unvouched
-    )
+    leading = {fact.id for fact in takewhile(ranks.is_standing, remote.facts)}.difference(matching, remote.unvouched)
     hits = [
         search.Hit(fact=fact, score=0.0, snippet="", highlights=[], context=[], explain=[])
         for fact in remote.facts

@@ -14,6 +14,7 @@ from cortex.errors import Invalid
 from cortex.memory import lookup
 from cortex.memory.anchors import stored
 from cortex.memory.background import backlog
+from cortex.memory.learned.opening import open_records
 from cortex.memory.runtime.answer_cache import CachedResult, read_last_row
 from cortex.memory.search import cache_rerank, cache_revalidate, near_duplicates, relevance, search, session_questions
 from cortex.memory.search.cache_revalidate import CachedAnswer
@@ -26,7 +27,7 @@ from cortex.ops.anchors.reading import check_facts
 from cortex.ops.consistency import Consistency
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Tool, operation
-from cortex.ops.search import later_facts
+from cortex.ops.search import later_facts, learned
 from cortex.ops.search.cached_answers import CacheSlot, stamp_result
 from cortex.ops.search.fact_query import FactQuery, OpenQuery, open_query
 from cortex.ops.search.search_plan import SearchPlan, check_embedder, plan_search, resolve_period
@@ -107,6 +108,8 @@ async def find(ctx: Context, request: SearchFacts) -> SearchResult:
     result = await (_search_with_server if ctx.server else _search_cached)(ctx, request, query)
     if not (result.close or request.all_projects) and (split := await spelling.describe_split(ctx, request.project)):
         result = structs.replace(result, notes=[*result.notes, split])
+    if result.hits and await learned.has_learned(query.sources):
+        result = structs.replace(result, hits=await _add_mark_caveats(query, result.hits))
     if states := await check_facts(ctx, [hit.fact for hit in result.hits if hit.fact.meta and not hit.fact.anchors]):
         hits = [
             hit if hit.fact.anchors else structs.replace(hit, fact=stored.attach_states(hit.fact, states))
@@ -114,6 +117,22 @@ async def find(ctx: Context, request: SearchFacts) -> SearchResult:
         ]
         return structs.replace(result, hits=hits)
     return result
+
+
+async def _add_mark_caveats(query: OpenQuery, hits: list[search.Hit]) -> list[search.Hit]:
+    """Add a model's marks to the hits. They do not change the ranking."""
+    named = await learned.fetch_named(query.sources)
+
+    def read(files: list[FactSource], now: str) -> list[search.Hit]:
+        records = open_records(files, query.make_view(now), named)
+        if records is None:
+            return hits
+        return [
+            structs.replace(hit, fact=records.add_caveat(hit.fact), later=list(map(records.add_caveat, hit.later)))
+            for hit in hits
+        ]
+
+    return await query.sources.read(query.filters, read)
 
 
 async def _search_with_server(ctx: Context, request: SearchFacts, query: OpenQuery) -> SearchResult:

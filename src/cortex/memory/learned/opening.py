@@ -1,0 +1,36 @@
+"""The way to the records for every read. If `cortex learn` never ran, it costs one index lookup."""
+
+from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING
+
+from cortex.db.connect import Tx, query_value
+from cortex.memory.model import Fact
+from cortex.memory.sources import FactSource
+from cortex.memory.time_view import TimeView
+
+if TYPE_CHECKING:
+    from cortex.memory.learned.reading import RecordReader
+
+# One request asks a server for at most this many facts by id.
+NAMED_FACTS_MAX = 1_000
+
+_ANY_RECORD = "SELECT 1 FROM hub_state WHERE name > 'learn ' AND name < 'learn!' LIMIT 1"
+
+
+def has_records(tx: Tx) -> bool:
+    """Check whether `cortex learn` has written to a database. Only a private one has records."""
+    return tx.table_exists("main", "hub_state") and query_value(tx, _ANY_RECORD) is not None
+
+
+def read_version(tx: Tx) -> tuple[object, ...]:
+    """Return a value for cache keys that changes with the records. They belong to no project's version."""
+    return (query_value(tx, "SELECT commit_token FROM file_state"),) if has_records(tx) else ()
+
+
+def open_records(sources: Sequence[FactSource], view: TimeView, named: Mapping[str, Fact]) -> "RecordReader | None":
+    """Return a reader if there are records. They have no history, so they do not apply to a past `known_at`."""
+    if view.known_at is not None or not has_records(sources[-1].tx):
+        return None
+    from cortex.memory.learned.reading import RecordReader  # many memories never learn
+
+    return RecordReader(sources, view, named)

@@ -1,0 +1,254 @@
+"""The marks and repeats that apply to the facts as they are now. A record stays in place when it lapses."""
+
+from collections import defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from functools import cached_property
+from typing import NamedTuple
+
+import msgspec
+from msgspec import structs
+
+from cortex.base.ids import shorten_id
+from cortex.db.connect import Tx, query_value
+from cortex.memory import captured, histories, lookup, replacements, slots
+from cortex.memory.learned import records
+from cortex.memory.learned.opening import has_records
+from cortex.memory.learned.protection import find_protection
+from cortex.memory.learned.records import FactOrigin, ModelMark, UserRepeat
+from cortex.memory.model import USER_REPEATED, Fact
+from cortex.memory.sources import FactSource, narrow_sources
+from cortex.memory.time_view import TimeView
+from cortex.memory.updates.reading import widen_filters
+
+_CAVEATS = {
+    "passing": "probably a passing note",
+    "outdated": "probably outdated by {}",
+    "partly outdated": "probably partly outdated by {}",
+    "repeat": "probably repeats {}",
+}
+
+
+class ActiveMark(NamedTuple):
+    """A mark that has not lapsed. `other` is the fact that now stands for the record's `other`."""
+
+    record: ModelMark
+    other: Fact | None
+
+    @property
+    def hides(self) -> bool:
+        return self.record.kind != "partly outdated"
+
+    @property
+    def caveat(self) -> str:
+        return _CAVEATS[self.record.kind].format(self.other and shorten_id(self.other.id))
+
+
+class CurrentFacts:
+    """Finds the current fact for an id, after any shares and replacements. `named` has a server's results for that."""
+
+    def __init__(self, sources: Sequence[FactSource], view: TimeView, named: Mapping[str, Fact]) -> None:
+        # A fact that the client reads in its own notes still makes an older one outdated.
+        self._sources = [widen_filters(FactSource(tx, structs.replace(one, without_tag=None))) for tx, one in sources]
+        self._view = view
+        projects = sources[-1].filters.projects
+        self._facts: dict[str, Fact | None] = {
+            fact_id: fact
+            for fact_id, fact in named.items()
+            if (projects is None or fact.project in projects) and fact.valid_from <= str(view.as_of)
+        }
+        # The ids that were followed, but are in no local database.
+        self.unknown_ids: list[str] = []
+
+    def load(self, fact_ids: Iterable[str]) -> list[Fact]:
+        """Return those of the facts that are current and visible."""
+        wanted = list(fact_ids)
+        if missing := [fact_id for fact_id in wanted if fact_id not in self._facts]:
+            self._facts |= dict.fromkeys(missing)
+            self._facts |= {fact.id: fact for fact in read_visible(self._sources, self._view, missing)}
+        return [fact for fact_id in wanted if (fact := self._facts[fact_id]) and fact.id == fact_id]
+
+    def follow(self, fact_id: str | None) -> Fact | None:
+        for _ in range(replacements.CHAIN_MAX):
+            if fact_id is None:
+                break
+            self.load([fact_id])
+            if fact := self._facts[fact_id]:
+                return fact
+            fact_id = self._find_next_id(fact_id)
+        return None
+
+    def _find_next_id(self, fact_id: str) -> str | None:
+        tx = next((tx for tx, _ in self._sources if captured.is_used(tx, fact_id)), None)
+        if tx is None:
+            self.unknown_ids.append(fact_id)
+            return self._find_private_successor(fact_id)
+        if moved_id := _find_moved_id(tx, fact_id):
+            return moved_id
+        if not query_value(tx, "SELECT 1 FROM revision WHERE fact_id = ? AND retired_at IS NULL", (fact_id,)):
+            return None
+        fact = lookup.get_current(tx, fact_id)
+        if not self._sources[-1].filters.reach.includes(fact.project):
+            return None
+        link = replacements.read_link(fact)
+        if link == replacements.PRIVATE:
+            return self._find_private_successor(fact_id)
+        next_id = link or slots.find_current_id(tx, fact.project, fact.key, str(self._view.as_of))
+        return None if next_id == fact_id else next_id
+
+    def _find_private_successor(self, fact_id: str) -> str | None:
+        return replacements.find_private_successor(self._sources[-1].tx, fact_id) if fact_id in self._replaced else None
+
+    @cached_property
+    def _replaced(self) -> str:
+        """The links from private facts to the shared ones that they replaced, as JSON. One scan serves all ids."""
+        tx = self._sources[-1].tx
+        query = "SELECT group_concat(meta) FROM revision WHERE instr(meta, ?)"
+        return str(query_value(tx, query, (replacements.REPLACES_SHARED,))) if has_records(tx) else ""
+
+
+class RecordReader:
+    """Applies the records to the facts of one snapshot. The last source is the private database."""
+
+    def __init__(self, sources: Sequence[FactSource], view: TimeView, named: Mapping[str, Fact]) -> None:
+        self._sources = sources
+        self._view = view
+        self._named = named
+        self._databases = [source.tx for source in sources]
+        self._private = sources[-1].tx
+        self._marks: dict[tuple[str, int], ActiveMark | None] = {}
+        self.current = CurrentFacts(sources, view, named)
+
+    @cached_property
+    def repeats(self) -> dict[str, dict[str, str]]:
+        """For the latest id of each fact that the user has repeated, the time of each such turn."""
+        turns: dict[str, dict[str, str]] = defaultdict(dict)
+        for name, repeat in records.list_records(self._private, UserRepeat).items():
+            fact_id, _, turn_id = name.partition(" ")
+            turns[self.find_latest_id(fact_id)][turn_id] = repeat.at
+        return dict(turns)
+
+    @cached_property
+    def repeated_ids(self) -> list[str]:
+        """The repeated facts, the most often repeated first. A hidden duplicate passes its place to its original."""
+        fact_ids = sorted(self.repeats, key=lambda one: (len(self.repeats[one]), max(self.repeats[one].values())))
+        ordered = []
+        for fact_id in reversed(fact_ids):
+            ordered.append(fact_id)
+            record = records.read_record(self._private, ModelMark, fact_id)
+            if record is not None and record.kind == "repeat":
+                ordered += [fact.id for fact in self._replace_hidden(self.current.load([fact_id]))]
+        return ordered
+
+    def list_stated(self) -> list[Fact]:
+        """Return the repeated facts, and then the learned ones from the newest. The reader's filters apply."""
+        fact_ids = list(dict.fromkeys([*self.repeated_ids, *self.list_learned_ids()]))
+        facts = read_visible(narrow_sources(self._sources, vouched=True), self._view, fact_ids)
+        filters = self._sources[-1].filters
+        for fact in self.current.load(self._named.keys() & fact_ids):
+            has_type = not filters.types or fact.type in filters.types
+            if has_type and set(filters.tags).issubset(fact.tags):
+                facts.append(fact)
+        places = {fact_id: place for place, fact_id in enumerate(dict.fromkeys(self.repeated_ids))}
+        facts.sort(key=lambda fact: (fact.valid_from, fact.id), reverse=True)
+        return sorted(facts, key=lambda fact: places.get(fact.id, len(places)))
+
+    def list_learned_ids(self) -> list[str]:
+        return list(map(self.find_latest_id, records.list_records(self._private, FactOrigin)))
+
+    def find_latest_id(self, fact_id: str) -> str:
+        """Return the id that a statement has now. Unlike a share, a replacement starts another statement."""
+        for _ in range(replacements.CHAIN_MAX):
+            moved_id = next(filter(None, (_find_moved_id(tx, fact_id) for tx in self._databases)), None)
+            if moved_id is None:
+                break
+            fact_id = moved_id
+        return fact_id
+
+    def list_marked(self) -> list[tuple[Fact, ActiveMark]]:
+        marks = records.list_records(self._private, ModelMark)
+        self.current.load(record.other for record in marks.values() if record.other)
+        return [(fact, mark) for fact in self.current.load(marks) if (mark := self.find_mark(fact))]
+
+    def find_mark(self, fact: Fact) -> ActiveMark | None:
+        """Return a fact's mark. Marks that form a cycle do not apply, since they would hide every wording."""
+        mark = self._check_mark(fact)
+        following = mark
+        for _ in range(replacements.CHAIN_MAX):
+            if following is None or following.other is None or not following.hides:
+                return mark
+            following = self._check_mark(following.other)
+        return None
+
+    def find_shown(self, fact: Fact) -> Fact | None:
+        """Return the fact itself, or the one to show in its place, or None."""
+        while (mark := self.find_mark(fact)) and mark.hides:
+            if mark.other is None:
+                return None
+            fact = mark.other
+        return fact
+
+    def add_caveat(self, fact: Fact) -> Fact:
+        mark = self.find_mark(fact)
+        return fact if mark is None else _add_caveat(fact, mark.caveat)
+
+    def prepare_facts(self, facts: Iterable[Fact]) -> list[Fact]:
+        """Replace or drop the hidden facts of a briefing, and add caveats to the others."""
+        shown = map(self.add_caveat, self._replace_hidden(facts))
+        return [_add_caveat(fact, USER_REPEATED) if fact.id in self.repeated_ids else fact for fact in shown]
+
+    def list_server_ids(self, *, with_marked: bool = False) -> list[str]:
+        """Return the ids of the server's facts that the records depend on, the most important first."""
+        marks = dict(sorted(records.list_records(self._private, ModelMark).items(), reverse=True))
+        wanted = [*self.repeats, *self.list_learned_ids(), *(mark.other for mark in marks.values() if mark.other)]
+        self.current.load(wanted)
+        for fact_id in dict.fromkeys(wanted):
+            self.current.follow(fact_id)
+        marked = [fact_id for fact_id in marks if with_marked and not captured.is_used(self._private, fact_id)]
+        return list(dict.fromkeys([*self.current.unknown_ids, *marked]))
+
+    def _replace_hidden(self, facts: Iterable[Fact]) -> list[Fact]:
+        return list({fact.id: fact for fact in map(self.find_shown, facts) if fact}.values())
+
+    def _check_mark(self, fact: Fact) -> ActiveMark | None:
+        key = fact.id, fact.revision
+        if key not in self._marks:
+            self._marks[key] = self._read_mark(fact)
+        return self._marks[key]
+
+    def _read_mark(self, fact: Fact) -> ActiveMark | None:
+        record = records.read_record(self._private, ModelMark, fact.id)
+        if record is None or record.recorded_at != fact.recorded_at or find_protection(self._databases, fact):
+            return None
+        # The user's own words outrank the model's judgement.
+        repeated_at = max(self.repeats.get(fact.id, {}).values(), default="")
+        if record.kind == "passing":
+            return None if repeated_at else ActiveMark(record, None)
+        other = self.current.follow(record.other)
+        if other is None or other.id == fact.id:
+            return None
+        if record.kind != "repeat" and repeated_at > other.valid_from:
+            return None
+        return ActiveMark(record, other)
+
+
+def read_visible(sources: Sequence[FactSource], view: TimeView, fact_ids: Sequence[str]) -> list[Fact]:
+    visible, bindings = view.to_sql()
+    facts: list[Fact] = []
+    for tx, filters in sources:
+        narrow, params = filters.to_sql()
+        rows = tx.execute(
+            f"SELECT {lookup.COLUMNS} FROM json_each(:wanted) AS j CROSS JOIN revision AS r"
+            " INDEXED BY sqlite_autoindex_revision_2 ON r.fact_id = j.value"
+            f" CROSS JOIN project AS p ON p.id = r.project_id WHERE {narrow} AND {visible}",
+            params | bindings | {"wanted": msgspec.json.encode(fact_ids).decode()},
+        )
+        facts += map(lookup.decode_fact, rows)
+    return facts
+
+
+def _find_moved_id(tx: Tx, fact_id: str) -> str | None:
+    return histories.find_shared_id(tx, fact_id) or next(reversed(histories.list_later(tx, fact_id)), None)
+
+
+def _add_caveat(fact: Fact, caveat: str) -> Fact:
+    return fact if caveat in fact.caveats else structs.replace(fact, caveats=[*fact.caveats, caveat])

@@ -1,0 +1,43 @@
+"""Showing a fact with the private evidence about it: its quote, the user's repeats and a model's mark."""
+
+from contextlib import suppress
+from dataclasses import replace
+
+from msgspec import structs
+
+from cortex.errors import Unavailable
+from cortex.memory.learned.evidence import find_quote
+from cortex.memory.learned.opening import open_records
+from cortex.memory.learned.records import ModelMark, read_record
+from cortex.memory.lookup import Filters
+from cortex.memory.sources import FactSource
+from cortex.memory.time_view import TimeView
+from cortex.ops.facts.read import FactView, ShowFact
+from cortex.ops.private import replacing
+from cortex.ops.private.files import BothFiles
+from cortex.ops.search import learned
+from cortex.ops.sources import Sources
+
+
+async def show(both: BothFiles, request: ShowFact) -> FactView:
+    fact: FactView = await replacing.show(both, request)
+    sources = Sources((both.shared_ctx, both.ctx) if both.shared_ctx else (replace(both.ctx, server=both.shared),))
+    if not await learned.has_learned(sources):
+        return fact
+    named = {}
+    if both.is_remote and await both.ctx.database.read(lambda tx: read_record(tx, ModelMark, fact.id)):
+        with suppress(Unavailable):  # Private facts stay usable while the server is down.
+            named = await learned.fetch_named(sources)
+
+    def add_evidence(files: list[FactSource], now: str) -> FactView:
+        records = open_records(files, TimeView(now), named)
+        if records is None:
+            return fact
+        return structs.replace(
+            fact,
+            caveats=records.add_caveat(fact).caveats,
+            quote=find_quote(files[-1].tx, fact),
+            user_repeats=len(records.repeats.get(fact.id, ())),
+        )
+
+    return await sources.read(Filters(projects=None, reach=both.ctx.reach).without_false(), add_evidence)

@@ -1,0 +1,40 @@
+"""The records of `cortex learn` in operations that read, and the server's facts that they name."""
+
+from cortex.errors import Invalid, NotFound
+from cortex.memory.learned.opening import NAMED_FACTS_MAX, has_records, open_records
+from cortex.memory.lookup import Filters
+from cortex.memory.model import Fact
+from cortex.memory.sources import FactSource
+from cortex.memory.time_view import TimeView
+from cortex.ops.sources import Sources
+
+
+async def has_learned(sources: Sources) -> bool:
+    private = sources.contexts[-1]
+    if not private.settings.is_private_file:
+        return False
+    exists = private.database.try_read_now(has_records)
+    return await private.database.read(has_records) if exists is None else exists
+
+
+async def fetch_named(sources: Sources, *, with_marked: bool = False) -> dict[str, Fact]:
+    """Fetch the server's facts that the records name. An older server returns none, so their marks hide nothing."""
+    server = sources.contexts[-1].server
+    if server is None or not await has_learned(sources):
+        return {}
+    from cortex.ops.search.hook_facts import SelectHookFacts  # only a server's client needs it
+
+    def list_ids(files: list[FactSource], now: str) -> list[str]:
+        records = open_records(files, TimeView(now), {})
+        return records.list_server_ids(with_marked=with_marked) if records else []
+
+    fact_ids = await sources.read(Filters(projects=None), list_ids)
+    hidden = await sources.find_hidden_project()
+    named: dict[str, Fact] = {}
+    for start in range(0, len(fact_ids), NAMED_FACTS_MAX):
+        try:
+            selected = await server(SelectHookFacts(prompt="", named=fact_ids[start : start + NAMED_FACTS_MAX]))
+        except (Invalid, NotFound):
+            break
+        named |= selected.hide_project(hidden).named
+    return named
