@@ -44,6 +44,7 @@ Blocks = Iterator[str]
 SETTING_SECTIONS = {
     "General": "home db project agent node_key readers batch_size busy_timeout_ms resident store",
     "Search and recall": "recall search embedder vectors",
+    "Learning": "learn",
     "MCP": "mcp",
     "Code memory": "code",
     "Ledgers and verification": "checkpoint_leaves checkpoint_seconds admin witnesses timestamp verify alert",

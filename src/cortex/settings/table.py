@@ -59,6 +59,10 @@ class Settings(Struct, frozen=True, kw_only=True):
     embedder_model: str | None
     embedder_key: value_types.Secret | None
     embedder_timeout_ms: int
+    learn_url: str | None = None
+    learn_model: str | None = None
+    learn_key: value_types.Secret | None = None
+    learn_timeout_seconds: int = 600
     vectors_sidecar_from: int
     search_fusion: Literal["scores", "rrf"]
     admin_key: Path | None
@@ -222,6 +226,13 @@ SETTINGS: tuple[Setting, ...] = (
             "The API key for the HTTP embedding service.", secret=True),
     Setting("embedder.timeout_ms", "config", value_types.ENDPOINT_WAIT, limits.ENDPOINT_TIMEOUT_MS,
             "The timeout for a request to the HTTP embedding service."),
+    Setting("learn.url", "config", value_types.ENDPOINT, None,
+            "An OpenAI-compatible API for `cortex learn`, such as `http://localhost:11434/v1`.",
+            fallback="the client that wrote each transcript"),
+    Setting("learn.model", "config", value_types.MODEL, None, "The model to request from that API."),
+    Setting("learn.key", "config", value_types.KEY, None, "The API key for `learn.url`.", secret=True),
+    Setting("learn.timeout_seconds", "config", value_types.SECONDS, 600,
+            "How long `cortex learn` waits for one reply from a client or an API."),
     Setting("vectors.sidecar_from", "config", value_types.SIDECAR_FROM, 500_000,
             "Build a separate vector index at this many vectors. It needs the `scale` extra. 0 never builds one."),
     Setting("search.fusion", "config", value_types.FUSION, "scores",

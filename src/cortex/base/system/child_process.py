@@ -1,5 +1,7 @@
 """Starting child processes and sending requests to them. `child_main` is the child's side."""
 
+import os
+import signal
 import subprocess
 import sys
 from collections.abc import Sequence
@@ -21,6 +23,15 @@ def start_process(command: Sequence[str], **options: Any) -> subprocess.Popen[by
     if sys.platform == "win32":  # Git inherits this hidden console. Without one, each git call would open a window.
         options["creationflags"] = subprocess.CREATE_NO_WINDOW | subprocess.CREATE_NEW_PROCESS_GROUP
     return subprocess.Popen(command, start_new_session=True, **options)  # noqa: S603 - no shell is involved
+
+
+def kill_process_group(pid: int) -> None:
+    """Kill a process that leads its own group, and its descendants."""
+    with suppress(OSError):  # the processes have already exited
+        if sys.platform == "win32":
+            subprocess.run(["taskkill", "/F", "/T", "/PID", str(pid)], capture_output=True, check=False)  # noqa: S603, S607
+        else:
+            os.killpg(pid, signal.SIGKILL)
 
 
 class ChildProcess:

@@ -1,9 +1,7 @@
 """Running a shell command with limits on time and output, and killing its child processes afterwards."""
 
 import os
-import signal
 import subprocess
-import sys
 import threading
 import time
 from collections.abc import Callable, Mapping
@@ -11,6 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
+from cortex.base.system.child_process import kill_process_group
 from cortex.code.commands.model import RunOutcome
 
 OUTPUT_BYTES_MAX = 256 << 20
@@ -80,18 +79,10 @@ def run_shell(
                 with suppress(subprocess.TimeoutExpired):
                     process.wait(_POLL_SECONDS)
         finally:
-            _kill_group(process.pid)
+            kill_process_group(process.pid)
     reader.join(_DRAIN_SECONDS)  # a daemon that left the group may keep the pipe open
     if reader.size > OUTPUT_BYTES_MAX:
         return ShellResult("too_much_output", None, reader.read_text())
     if code is None:
         return ShellResult("timeout", None, reader.read_text())
     return ShellResult("failed" if code else "passed", code, reader.read_text())
-
-
-def _kill_group(pid: int) -> None:
-    with suppress(OSError):  # the processes have already exited
-        if sys.platform == "win32":
-            subprocess.run(["taskkill", "/F", "/T", "/PID", str(pid)], capture_output=True, check=False)  # noqa: S603, S607
-        else:
-            os.killpg(pid, signal.SIGKILL)

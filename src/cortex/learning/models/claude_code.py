@@ -1,0 +1,69 @@
+"""Claude Code as a model, through `claude --print`."""
+
+from http import HTTPStatus
+from pathlib import Path
+
+import msgspec
+from msgspec import Struct
+
+from cortex.learning.models import failures
+from cortex.learning.models.program import SYSTEM_PROMPT, ClientModel
+
+# A version that lacks one of these options exits before it sends anything.
+_OPTIONS = (
+    "--print",
+    # This turns off hooks, plugins and CLAUDE.md. `--bare` would also turn off a subscription's sign-in.
+    "--safe-mode",
+    "--tools=",
+    "--strict-mcp-config",
+    "--disable-slash-commands",
+    "--no-session-persistence",
+    "--setting-sources=user",
+    "--output-format=stream-json",
+    "--verbose",
+    f"--system-prompt={SYSTEM_PROMPT}",
+)
+_VARIABLES = {
+    "CLAUDE_CODE_DISABLE_ADVISOR_TOOL": "1",
+    "CLAUDE_CODE_DISABLE_ATTACHMENTS": "1",
+    "CLAUDE_CODE_DISABLE_NONESSENTIAL_TRAFFIC": "1",
+    "CLAUDE_CODE_MAX_RETRIES": "0",
+}
+_STATUS_BY_ERROR = {"authentication_failed": HTTPStatus.UNAUTHORIZED, "rate_limit": HTTPStatus.TOO_MANY_REQUESTS}
+
+
+class _Event(Struct):
+    type: str
+    tools: list[object] = []
+    error: str | None = None
+    result: str | None = None
+    is_error: bool = False
+    api_error_status: int | None = None
+    stop_reason: str | None = None
+    num_turns: int = 1
+
+
+class ClaudeCodeModel(ClientModel):
+    recipient = "claude-code"
+    title = "Claude Code"
+    command = "claude"
+    sign_in_hint = "run `claude auth login`"
+
+    async def _request_reply(self, prompt: str, scratch: Path) -> str | None:
+        # The user's settings override the environment, and this file overrides them.
+        settings = scratch / "settings.json"
+        settings.write_bytes(msgspec.json.encode({"disableAllHooks": True, "env": _VARIABLES}))
+        output = await self._run([*_OPTIONS, f"--settings={settings}"], scratch, prompt, **_VARIABLES)
+        events = list(output.parse_events(_Event))
+        if any(event.tools for event in events) or (not events and b"unknown option" in output.stderr):
+            raise self._make_tools_error()
+        end = next((event for event in events if event.type == "result"), None)
+        if end is None:
+            raise self._make_error(output)
+        # At the output limit, Claude Code continues in another turn, and its result has only the last part.
+        if end.num_turns > 1 or end.stop_reason == "max_tokens":
+            raise failures.make_cut_off_error(self.title)
+        if end.is_error or output.exit_code:
+            statuses = (_STATUS_BY_ERROR[event.error] for event in events if event.error in _STATUS_BY_ERROR)
+            raise self._make_error(output, next(statuses, end.api_error_status))
+        return end.result
