@@ -120,11 +120,11 @@ class _Session:
         return ChatTurn(where, message.role, text.strip(), time)
 
     def _apply_changes(self, where: str, line: Mapping[str, Any]) -> None:
-        payload, patch = get_object(line, "payload"), get_object(line, "$patch")
+        patch = get_object(line, "$patch")
         start = self._by_id.get(str(line.get("$rewindTo")))
-        if payload.get("type") == "thread_rolled_back" and isinstance(count := payload.get("num_turns"), int):
+        if count := messages.count_rolled_back(line):
             self._drop_copies()
-            start = next((position for position, _ in self._list_turns("user")[-count:] if count > 0), None)
+            start = next((position for position, _ in self._list_turns("user")[-count:]), None)
         if start is not None:
             self._drop(range(start, len(self._entries)))
         if isinstance(removed := patch.get("removeIds"), list):

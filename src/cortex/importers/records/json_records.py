@@ -3,9 +3,9 @@
 import itertools
 import json
 import re
-from collections.abc import Container, Iterator
+from collections.abc import Callable, Container, Iterator
 from pathlib import Path
-from typing import Any, TextIO
+from typing import Any
 
 import msgspec
 
@@ -76,7 +76,7 @@ def read_values(path: Path, codec: str | None, wrappers: Container[str] = ()) ->
             yield from _read_line(f"line {number}", line, wrappers)
         return
     with files.open_text(path, codec) as file:
-        stream = _Stream(file)
+        stream = JsonStream(file.read, IMPORT_VALUE_CHARS_MAX)
         try:
             while first := stream.peek():
                 if first == "[":
@@ -149,11 +149,12 @@ def _describe(fault: Exception) -> str:
     return f"not valid JSON: {fault.msg}, at {rest[0]!r}"
 
 
-class _Stream:
+class JsonStream:
     """A buffer over JSON text that grows until it holds the next value."""
 
-    def __init__(self, file: TextIO) -> None:
-        self._file = file
+    def __init__(self, read: Callable[[int], str], max_chars: int) -> None:
+        self._max_chars = max_chars
+        self._read = read
         self._text = ""
         self._at = 0
         self.line = 1
@@ -222,9 +223,9 @@ class _Stream:
 
     def _fill(self) -> bool:
         buffered = len(self._text) - self._at
-        if buffered > IMPORT_VALUE_CHARS_MAX:
-            raise ValueError(f"one JSON value has more than {IMPORT_VALUE_CHARS_MAX} characters")
-        more = self._file.read(min(max(_CHUNK_CHARS, buffered), IMPORT_VALUE_CHARS_MAX + 1 - buffered))
+        if buffered > self._max_chars:
+            raise ValueError(f"one JSON value has more than {self._max_chars} characters")
+        more = self._read(min(max(_CHUNK_CHARS, buffered), self._max_chars + 1 - buffered))
         if more:
             self._text, self._at = self._text[self._at :] + more, 0
         return bool(more)

@@ -1,7 +1,10 @@
 """Extraction of messages from Claude Code, Cursor, Codex and Gemini CLI transcripts. These formats are not stable."""
 
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Any, NamedTuple
+
+import msgspec
 
 # Claude Code records a prompt that starts with this text when the user interrupts it.
 INTERRUPTED = "[Request interrupted"
@@ -11,6 +14,8 @@ NO_RESPONSE = "No response requested."
 # If the user rejects a tool call and explains why, Claude Code puts the explanation into the tool's result.
 _REJECTED = "The user doesn't want to proceed with this tool use."
 _FEEDBACK = "To tell you how to proceed, the user said:"
+# It puts this text of its own there if the user wants to discuss a question.
+_CLARIFICATION = "The user wants to clarify these questions."
 
 # Only these line types are messages. Claude Code's API request logs also have `message`, but repeat prompts.
 _SPEAKER_KINDS = frozenset({"user", "assistant", "gemini", "model"})
@@ -78,7 +83,36 @@ def list_feedback(content: object) -> list[str]:
     """Return the texts that the user typed when rejecting tool calls."""
     results = (part.get("content") for part in list_objects(content) if part.get("is_error"))
     rejections = (result for result in results if isinstance(result, str) and result.startswith(_REJECTED))
-    return [rejection.partition(_FEEDBACK)[2].strip() for rejection in rejections]
+    texts = (rejection.partition(_FEEDBACK)[2].strip() for rejection in rejections)
+    return [text for text in texts if not text.startswith(_CLARIFICATION)]
+
+
+def list_tool_calls(line: Mapping[str, Any]) -> list[tuple[str, str, Any]]:
+    """Return the id, tool name and arguments of each call that a line starts. Codex's calls get no id."""
+    payload = line.get("payload")
+    if isinstance(payload, Mapping) and payload.get("type") in ("function_call", "custom_tool_call"):
+        arguments = payload.get("input") or payload.get("arguments")
+        if isinstance(arguments, str) and arguments.startswith("{"):
+            with suppress(msgspec.DecodeError, RecursionError):
+                arguments = msgspec.json.decode(arguments)
+        return [("", get_text(payload, "name"), arguments)]
+    calls = list_objects(line.get("toolCalls"))
+    if (message := find_message(line)) and not message.aside:
+        calls += [part for part in list_objects(message.content) if part.get("type") == "tool_use"]
+    return [(get_text(call, "id"), get_text(call, "name"), call.get("input", call.get("args"))) for call in calls]
+
+
+def count_rolled_back(line: Mapping[str, Any]) -> int:
+    """Return the number of turns that a line of Codex takes back."""
+    payload = line.get("payload")
+    if not isinstance(payload, Mapping) or payload.get("type") != "thread_rolled_back":
+        return 0
+    count = payload.get("num_turns")
+    return max(count, 0) if isinstance(count, int) else 0
+
+
+def get_text(value: Mapping[str, Any], key: str) -> str:
+    return text if isinstance(text := value.get(key), str) else ""
 
 
 def list_objects(value: object) -> list[Mapping[str, Any]]:

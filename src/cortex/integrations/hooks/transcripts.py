@@ -15,7 +15,7 @@ import msgspec
 from cortex.base import times
 from cortex.base.surrogates import replace_lone_surrogates
 from cortex.errors import Invalid
-from cortex.importers.transcripts.messages import INTERRUPTED, NO_RESPONSE, find_message, list_objects
+from cortex.importers.transcripts.messages import INTERRUPTED, NO_RESPONSE, find_message, list_objects, list_tool_calls
 from cortex.importers.transcripts.outcomes import find_lessons, is_test_command, read_test_result
 from cortex.importers.transcripts.private_text import split_private, strip_client_text
 from cortex.integrations.hooks.edits import PATCHED_FILE, PATH_ARGUMENTS, WRITING_TOOL
@@ -238,14 +238,17 @@ def _parse_line(line: _Line, log: SessionLog) -> None:
         _parse_message(message.role, message.content, log)
     elif message is not None and message.aside and message.role == "assistant" and not line.get("isSidechain"):
         log.client_answer = "\n".join(get_first_text(part, "text") for part in list_objects(message.content)).strip()
+    # Gemini CLI writes each result into its call.
+    outcomes = list_objects(line.get("toolCalls"))
+    for call, tool, arguments in list_tool_calls(line):
+        log.add_call(call, tool, arguments)
+        if outcomes:
+            outcome = outcomes.pop(0)
+            log.add_result(call, outcome.get("result"))
+            if outcome.get("status") in ("error", "cancelled"):
+                log.finish_call(call, failed=True)
     if isinstance(payload := line.get("payload"), Mapping):
         _parse_codex_payload(payload, log)
-    elif line.get("type") == "gemini":
-        for call in list_objects(line.get("toolCalls")):
-            log.add_call(get_first_text(call, "id"), get_first_text(call, "name"), call.get("args"))
-            log.add_result(get_first_text(call, "id"), call.get("result"))
-            if call.get("status") in ("error", "cancelled"):
-                log.finish_call(get_first_text(call, "id"), failed=True)
     elif isinstance(data := line.get("data"), Mapping):
         _parse_copilot_event(line, data, log)
 
@@ -270,9 +273,7 @@ def _parse_message(role: object, content: object, log: SessionLog) -> None:
     if isinstance(content, str):
         add_text(content)
     for part in list_objects(content):
-        if part.get("type") == "tool_use":
-            log.add_call(get_first_text(part, "id"), get_first_text(part, "name"), part.get("input"))
-        elif part.get("type") == "tool_result":
+        if part.get("type") == "tool_result":
             log.add_result(get_first_text(part, "tool_use_id"), part.get("content"))
             log.finish_call(get_first_text(part, "tool_use_id"), failed=part.get("is_error") is True)
         elif text := get_first_text(part, "text"):
@@ -287,8 +288,3 @@ def _parse_codex_payload(payload: _Line, log: SessionLog) -> None:
         elif item.get("type") == "CommandExecution":
             log.add_call("", "", {"command": str(item.get("command"))})
             log.add_result("", item.get("aggregated_output"))
-    elif payload.get("type") in ("function_call", "custom_tool_call"):
-        arguments = payload.get("input") or payload.get("arguments")
-        if isinstance(arguments, str) and arguments.startswith("{"):
-            arguments = msgspec.json.decode(arguments)
-        log.add_call("", get_first_text(payload, "name"), arguments)

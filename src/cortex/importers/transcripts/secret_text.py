@@ -1,0 +1,50 @@
+"""Removal of secrets from the texts of an agent session."""
+
+from collections.abc import Iterable
+
+from cortex.base.sensitive import credentials, personal
+from cortex.base.sensitive.match import redact
+
+# A secret from a prompt is also removed wherever it is repeated. These limit the number and length of such secrets.
+REPEATED_SECRETS_MAX = 100
+REPEATED_SECRET_CHARS_MIN = 6
+
+
+class SessionSecrets:
+    """The secrets found in a session's prompts. Elsewhere they may appear without a cue such as "password"."""
+
+    def __init__(self, prompts: Iterable[str] = ()) -> None:
+        self._kinds: dict[str, str] = {}
+        # True if there were too many secrets to remember them all.
+        self.is_incomplete = False
+        for prompt in prompts:
+            self.collect(prompt)
+
+    def collect(self, prompt: str) -> str:
+        """Remember the secrets of a prompt, and return it without any known secret."""
+        matches = credentials.find(prompt)
+        for match in matches:
+            secret = prompt[match.start : match.end]
+            # Plain words are exempt, since the password of a local database is often "postgres".
+            if len(secret) >= REPEATED_SECRET_CHARS_MIN and not secret.isalpha():
+                self._kinds[secret] = match.kind
+            if len(self._kinds) > REPEATED_SECRETS_MAX:
+                del self._kinds[next(iter(self._kinds))]
+                self.is_incomplete = True
+        return self._replace_known(redact(prompt, matches))
+
+    def remove_from(self, text: str) -> str:
+        if not self._kinds:
+            return text
+        # Remove complete credentials first. Once a part is replaced, the rest would not be detected.
+        return self._replace_known(redact(text, credentials.find(text)))
+
+    def _replace_known(self, text: str) -> str:
+        for secret in sorted(self._kinds, key=len, reverse=True):
+            text = text.replace(secret, f"[{self._kinds[secret]} removed]")
+        return text
+
+
+def remove_sensitive(text: str) -> str:
+    text = redact(text, credentials.find(text))
+    return redact(text, personal.find(text))
