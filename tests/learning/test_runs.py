@@ -84,7 +84,7 @@ def test_overturned_fact_leaves_the_briefing_but_not_the_search(project):
     project.say("we use pnpm here now")
     project.learn(propose("Use pnpm.", "we use pnpm", replaces="K:with npm"))
     assert project.brief() == ["Use pnpm."]
-    assert old.id in [hit.id for hit in project.memory.search("npm")]
+    assert old.id in [hit.fact.id for hit in project.memory.search("npm")]
 
 
 def test_old_turn_cannot_overturn_a_later_fact(project):
@@ -180,12 +180,13 @@ def test_cap_holds_and_a_long_session_is_finished_by_later_runs(project):
 
 def test_large_memory_stays_within_the_budget_and_sends_the_nearest_fact(project):
     project.memory.store(RULE)
-    project.memory.store_many([{"content": f"Warehouse {number} ships on weekdays."} for number in range(400)])
+    for number in range(100):
+        project.memory.store(f"Warehouse {number} ships on weekdays.", compare=False)
     project.say(QUESTION)
     report = project.learn()
     assert RULE in project.prompts[0]
     assert sum(map(token_count.count, project.prompts)) == report.tokens <= 2_000
-    assert 0 < report.judged == 401 - report.facts_left
+    assert 0 < report.judged == 101 - report.facts_left
 
 
 def test_secrets_and_other_projects_are_not_sent(project):

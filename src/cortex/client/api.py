@@ -18,6 +18,7 @@ from msgspec import Struct
 from cortex import settings as settings_module
 from cortex.app import App, open_app
 from cortex.base.progress import Progress, ignore_progress
+from cortex.base.system.invocation import make_absolute
 from cortex.errors import Invalid
 from cortex.methods import Methods
 from cortex.ops.operation import Request
@@ -129,7 +130,7 @@ class Cortex(Methods):
         from cortex.client.learning import learn_with_function  # slow to import
 
         return await learn_with_function(
-            self._get_app(), model, Path(folder).absolute(), since=since, clients=clients, max_tokens=max_tokens
+            self._get_app(), model, make_absolute(Path(folder)), since=since, clients=clients, max_tokens=max_tokens
         )
 
     def _get_app(self) -> "App | Client":

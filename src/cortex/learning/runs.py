@@ -269,9 +269,9 @@ def select_turns(sessions: Iterable[SessionDigest], is_wanted: Callable[[str], b
     """Return the sessions with only the turns whose ids are wanted."""
     selected = []
     for session in sessions:
-        if turns := tuple(turn for turn in session.turns if is_wanted(turn.id)):
-            selected.append(structs.replace(session, turns=turns))
-    return selected
+        turns = tuple(turn for turn in session.turns if is_wanted(turn.id))
+        selected.append(structs.replace(session, turns=turns))
+    return [session for session in selected if session.turns]
 
 
 def make_run(target: LearnTarget) -> LearnRun:
