@@ -79,7 +79,7 @@ class TranscriptSearch:
                 folder = self.project.by_hash.get(place.name)
             except OSError as error:
                 self.problems.append(describe_failure(marker, error))
-            if folder and self.project.owns(folder) is not False:
+            if folder and (self.project.owns(folder) or not os.path.lexists(folder)):
                 paths = [
                     path for path in self._list(place / "chats", "session-*") if path.suffix in (".json", ".jsonl")
                 ]
@@ -111,7 +111,8 @@ class TranscriptSearch:
                 continue
             start = folder or Path(header["cwd"])
             is_owned = self.project.owns(start, get_text(get_object(header, "git"), "repository_url"))
-            if is_owned:
+            session = get_text(header, "sessionId") or get_text(header, "id")
+            if is_owned or (session and not os.path.lexists(start) and self.project.has_seen(session)):
                 began = get_text(header, "timestamp") or get_text(header, "startTime")
                 yield TranscriptFile(began, status.st_mtime, client, path, start)
             elif is_owned is None:

@@ -10,14 +10,15 @@ from itertools import groupby
 from typing import Literal, NamedTuple
 
 from cortex.base.sentences import find_sentence_spans
-from cortex.importers.transcripts.rules import strip_opener
+from cortex.importers.transcripts.rules import OWN_LABEL, hints_at_rule, strip_opener
 
 # Stands for a paste that the client recorded.
 RECORDED_PASTE = "\0"
 # A longer line is more often pasted than typed.
 _TYPED_LINE_CHARS = 800
-# A shorter quotation, or shorter text after a colon, is a name or a value.
+# A shorter quotation is a name or a value.
 _STATEMENT_WORDS = 3
+_COMMAND_WORDS = 4
 # Only this many lines at each end of a text are examined.
 _EDGE_LINES = 40
 
@@ -30,14 +31,20 @@ _MARK = (
 _OUTPUT = re.compile(
     r"^(?: {4}|\t)(?!\s*(?:[-*]|\d+[.)]) )"
     r"|^\s*(?:[>|{}+]|\$ |//|@@|[-=*_]{3}|</?\w|at \S+ ?[(:]|\d+ +\||\d{4}-\d\d-\d\d[ T]\d|\S+@\S+.{0,80}[$%#] "
-    r"|\[(?!…|[\w ]+ removed)[^\]]{1,80}\](?!\()|[\w./-]+:\d+:|\"[\w-]+\":)"
+    r"|\[(?!…|[\w ]+ removed)[^\]]{1,80}\](?!\()|[\w./-]+:\d+:|\"[\w-]+\":|\".*\"$)"
     rf"|(?:[{{}}]|\);)\s*$|{_MARK}"
 )
 _LEAD_IN = re.compile(rf":(?=\s|$|[A-Z][a-z])|：|\s[-=]?>\s(?=[A-Z])|\s[-–—]\s(?=[A-Z][a-z])|(?={_MARK})")
-_QUOTATION = re.compile(r"""["“„«「『](?:.*["”“»」』]|.*)|`[^`]*`|(?<!\w)['‘].*['’](?!\w)|<(\w+)>.*</\1>""")
-_SHORT_QUOTATION = re.compile(
-    r"""(?<![A-Za-z])["“„«「『'‘]([^\s"'”」][^"'“”»」』’]{0,60})(?<!\s)["”“»」』'’](?![A-Za-z])"""
+# The colon of a setting, such as `retries: 3`, or one before a link, introduces no paste.
+_SETTING = re.compile(r": (?=(?:true|false|null|[01]|https?://\S+)(?:[ ,.]|$)|[!-~]{1,30}$)")
+_LABEL = re.compile(rf"{OWN_LABEL}: ", re.IGNORECASE)
+# Quotations can nest, so one extends to the last closing mark.
+_QUOTATION = re.compile(r"""["“„«「『](?:.*["”“»」』]|.*)|`.*`|(?<!\w)['‘].*['’](?!\w)|<(\w+)>.*</\1>""")
+_INNER_QUOTATION = re.compile(
+    r"""`([^`]+)`|(?<![A-Za-z])["“„«「『'‘]([^\s"'”」][^"'“”»」』’]{0,60})(?<!\s)["”“»」』'’](?![A-Za-z])"""
 )
+# The last line of a quotation, or of code.
+_BLOCK_END = re.compile(r"^>|^\".*\"$|^\s*[}\])]+[,;]?$")
 _COMMAND = re.compile(r"\A\s*[/$][\w:-]+(?:\s+|\Z)")
 _LIST_ITEM = re.compile(r"\s*(?:[-*]|\w[.)]) ")
 # Two characters of a script without spaces count as one word.
@@ -54,10 +61,6 @@ class PromptPart(NamedTuple):
 _PASTE = PromptPart("pasted", "")
 
 
-def count_words(text: str) -> int:
-    return len(_WORD.findall(text))
-
-
 def split_prompt(prompt: str) -> list[PromptPart]:
     """Return the parts in order. Neighbours differ in kind, and pasted parts have no text."""
     parts = []
@@ -66,6 +69,9 @@ def split_prompt(prompt: str) -> list[PromptPart]:
         if not prompt:
             return []
         parts.append(PromptPart("typed", command[0]))
+    if "\n" not in prompt and (label := _LABEL.match(prompt)):
+        parts.append(PromptPart("typed", label[0]))
+        prompt = prompt[label.end() :]
     parts += _split_blocks(prompt)
     groups = groupby((part for part in parts if part.text.strip() or part == _PASTE), key=lambda part: part.kind)
     return [PromptPart(kind, "".join(part.text for part in group)) for kind, group in groups]
@@ -101,11 +107,15 @@ def _split_lines(text: str, *, is_trusted: bool) -> Iterator[PromptPart]:
             continue
         if number:
             is_typed = is_typed and not output and _continues_typing(lines, number)
+        if is_trusted and output and output[-1] < number == len(lines) - 1:
+            is_typed = _closes_with_typing(lines, output[-1])
         if is_typed:
             own, rest = _split_at_lead_in(line)
             yield from _split_sentences(f" {own}")
             yield _PASTE if rest and len(output) > 1 and number in output else PromptPart("doubtful", rest)
-            is_typed = not (rest or own.endswith((":", "：")))
+            is_typed = not (rest or own.count('"') % 2 or _LEAD_IN.search(_SETTING.sub("", own)))
+        elif not number and not _OUTPUT.match(line):
+            yield PromptPart("doubtful", f" {line}")  # a paste may begin in the middle of the line
         elif len(output) > 1 and output[0] <= number <= output[-1]:
             yield _PASTE
         else:
@@ -126,7 +136,7 @@ def _opens_with_typing(lines: list[str]) -> bool:
         return True
     if first.split()[:1] == lines[1].split()[:1]:
         return False  # a log's prefix, or a list
-    if _is_informal(first):
+    if _is_informal(first) or (first[0].islower() and not lines[1] and lines[-1][:1].islower()):
         return bool(_LEAD_IN.search(first)) or not _OUTPUT.search(lines[1][:_TYPED_LINE_CHARS])
     if lines[1] and not _LIST_ITEM.match(lines[1]):
         return False
@@ -134,6 +144,8 @@ def _opens_with_typing(lines: list[str]) -> bool:
     last = lines[-1]
     if _LIST_ITEM.match(last) or _OUTPUT.search(last[:_TYPED_LINE_CHARS]):
         return True
+    if first[-1].isalnum():
+        return False  # a heading
     return not (last.endswith(_QUESTION_MARKS) or _is_informal(last) or len(last) < len(first))
 
 
@@ -144,18 +156,34 @@ def _continues_typing(lines: list[str], number: int) -> bool:
     return is_alone and _is_informal(line) and len(line) <= _TYPED_LINE_CHARS and not _LEAD_IN.search(line)
 
 
+def _closes_with_typing(lines: list[str], last_output: int) -> bool:
+    """Check that the last line is an informal remark, set apart from the output before it."""
+    last = lines[-1]
+    if lines[-2] or not _is_informal(last) or len(last) > _TYPED_LINE_CHARS:
+        return False
+    is_closed = _BLOCK_END.search(lines[last_output]) is not None and not any(lines[last_output + 1 : -1])
+    return is_closed or last.endswith(_QUESTION_MARKS)
+
+
 def _split_at_lead_in(line: str) -> tuple[str, str]:
     """Split a line where a paste may begin. The colon of "Remember:" does not introduce one."""
-    lead_in = _LEAD_IN.search(line, len(line) - len(strip_opener(line)))
+    masked = _mask_names(line[: _TYPED_LINE_CHARS + 1])
+    masked = _QUOTATION.sub(lambda match: "_" * len(match[0]), masked)
+    lead_in = _LEAD_IN.search(_SETTING.sub("_ ", masked), len(masked) - len(strip_opener(masked)))
     if lead_in is None:
         return line, ""
     return line[: lead_in.end()], line[lead_in.end() :]
 
 
+def _mask_names(line: str) -> str:
+    """Overwrite quoted names and commands, which belong to the sentence around them."""
+    return _INNER_QUOTATION.sub(lambda match: "_" * len(match[0]) if _is_name(match[0][1:-1]) else match[0], line)
+
+
 def _split_sentences(line: str) -> Iterator[PromptPart]:
-    """Doubt quotations, and well-formed sentences next to an informal question."""
-    masked = _SHORT_QUOTATION.sub(lambda match: match[0] if _is_statement(match[1]) else "_" * len(match[0]), line)
-    spans = [match.span() for match in _QUOTATION.finditer(masked) if _is_quoted_prose(match[0])]
+    """Doubt quotations, and well-formed sentences next to an informal one."""
+    masked = _mask_names(line)
+    spans = [match.span() for match in _QUOTATION.finditer(masked)]
     sentences = {span: masked[span[0] : span[1]].strip() for span in find_sentence_spans(masked)}
     if any(text[:1].islower() and _is_informal(text) for text in sentences.values()):
         spans += [span for span, text in sentences.items() if _is_well_formed(text)]
@@ -168,14 +196,15 @@ def _split_sentences(line: str) -> Iterator[PromptPart]:
 
 
 def _is_statement(text: str) -> bool:
-    return count_words(text) >= _STATEMENT_WORDS
+    return len(_WORD.findall(text)) >= _STATEMENT_WORDS
 
 
-def _is_quoted_prose(quotation: str) -> bool:
-    """Tell a quoted sentence from a command in code quotes, which has few plain words."""
-    if quotation.startswith("`") and not quotation[1].isupper():
-        return sum(word.isalpha() for word in quotation.strip("`").split()) > _STATEMENT_WORDS + 1
-    return _is_statement(quotation)
+def _is_name(quoted: str) -> bool:
+    """Tell a name or a command, which has few plain words, from a sentence."""
+    if not _is_statement(quoted):
+        return True
+    is_plain = quoted.isascii() and not quoted[0].isupper()
+    return is_plain and sum(map(str.isalpha, quoted.split())) <= _COMMAND_WORDS and not hints_at_rule(quoted)
 
 
 def _is_well_formed(sentence: str) -> bool:

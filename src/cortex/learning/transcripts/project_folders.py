@@ -11,9 +11,11 @@ import msgspec
 from cortex.base.system import files
 from cortex.errors import CortexError
 from cortex.importers.following.checkouts import run_git
+from cortex.memory.activity.events import digest_session
+from cortex.memory.activity.record import ActivityRecord
 from cortex.settings import Settings, known_folders, project_detection, toml_file
 from cortex.settings.project_detection import GIT_POINTER_BYTES_MAX, resolve_path
-from cortex.settings.settings import REPOSITORY_FILE, REPOSITORY_SETTINGS_BYTES_MAX
+from cortex.settings.settings import REPOSITORY_FILE, REPOSITORY_SETTINGS_BYTES_MAX, get_default_project
 
 _CLAUDE_STATE_BYTES = 32 << 20
 _WORKTREE_FOLDERS = (".claude/worktrees", ".gemini/worktrees", ".worktrees")
@@ -57,19 +59,39 @@ class ProjectFolders:
             return self._identify(self._root) == self._identify(self._folder)
         return None if any(folder.parent == root.parent != self._root.parent for root in self.roots) else False
 
+    def has_seen(self, session: str) -> bool:
+        """Check whether the hooks recorded a session under this project, and under no other."""
+        projects = self._projects_by_session.get(digest_session(session), set())
+        return projects == {get_default_project(self._settings, self._folder)} and projects <= self.names
+
+    @cached_property
+    def _projects_by_session(self) -> dict[str, set[str]]:
+        projects: dict[str, set[str]] = {}
+        with suppress(OSError, CortexError):  # the record is only one of several signs
+            for event in ActivityRecord.locate(self._settings).read_events():
+                projects.setdefault(event.source, set()).add(event.project)
+        return projects
+
     def has_left(self, start: Path, folder: Path) -> bool:
         """Check whether a session that began in the project has moved out of it."""
-        if folder.is_relative_to(start) and not project_detection.find_repository_root(folder, home=self._home):
+        if folder == start:
             return False
-        return folder != start and self.owns(folder) is False
+        is_plain = self._checkout is None or self._checkout.git_dir is None
+        if folder.is_relative_to(start) and (is_plain or not os.path.lexists(start)):
+            root = project_detection.find_repository_root(folder, home=self._home)
+            return root is not None and not start.is_relative_to(root)
+        return self.owns(folder) is False
 
     @cached_property
     def names(self) -> set[str]:
         """The present and former names of the project."""
+        configured = self._identify(self._folder)[1]
         if self._checkout is None:
             return set()
         known = [entry for entry in known_folders.list_folders(self._settings) if entry.path == self._checkout.root]
         former = [name for entry in known if entry.project == self._checkout.project for name in entry.former]
+        if isinstance(configured, str):
+            former.append(configured)
         return {self._checkout.project, *former, *project_detection.list_earlier_names(self._folder, home=self._home)}
 
     @cached_property

@@ -9,6 +9,8 @@ from cortex.importers.transcripts.secret_text import SessionSecrets, remove_sens
 
 # After this much private text, the rest of a session is left out.
 SESSION_PRIVATE_CHARS_MAX = 100_000
+# Each private part slows every later prompt, so it counts as at least this long.
+_PRIVATE_PART_CHARS = 500
 REMOVED = "[…]"
 # A word is not private if the user wrote it openly in the start of a recent prompt.
 _OPEN_PROMPTS = 50
@@ -38,7 +40,8 @@ class SessionScreen:
     def read_prompt(self, prompt: str) -> str:
         """Remember a prompt's secrets and private parts, and return it without them."""
         text, private = split_private(prompt, REMOVED)
-        self._private_chars += len(private)
+        if private.strip():
+            self._private_chars += max(len(private), _PRIVATE_PART_CHARS)
         if self.is_full:
             self.hides_answers = True
             return ""

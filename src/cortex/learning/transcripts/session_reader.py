@@ -17,7 +17,7 @@ from cortex.learning.model import UserTurn
 from cortex.learning.transcripts import user_text
 from cortex.learning.transcripts.finding import UNRECOGNIZED, TranscriptFile
 from cortex.learning.transcripts.paste_records import mark_displayed_pastes
-from cortex.learning.transcripts.pastes import PromptPart, count_words, split_prompt
+from cortex.learning.transcripts.pastes import PromptPart, split_prompt
 from cortex.learning.transcripts.project_folders import ProjectFolders
 from cortex.learning.transcripts.screening import SessionScreen
 from cortex.learning.transcripts.shortening import shorten_answer, shorten_prompt
@@ -224,9 +224,7 @@ class SessionReader:
         return [part._replace(text=self.screen.remove_quotes(remove_sensitive(part.text))) for part in parts]
 
     def _finish_turn(self) -> None:
-        turn = self._turns.get(self._current)
-        # The answer to a single word, such as "commit", is a receipt.
-        if turn and count_words(turn.prompt) > 1:
+        if turn := self._turns.get(self._current):
             self._turns[turn.id] = replace(turn, answer=shorten_answer(self.screen.read_answer(self._answer)))
         self._current = ""
         self._answer = ""

@@ -30,6 +30,7 @@ TRANSCRIPT_RECORD_BYTES_MAX = 4 << 20
 READ_ERRORS = (OSError, EOFError, ValueError, RecursionError, zstd.ZstdError)
 
 Line: TypeAlias = dict[str, Any]
+_DECODER = msgspec.json.Decoder(Line)
 
 
 class LineFault(Enum):
@@ -60,8 +61,8 @@ def _read_json_lines(file: BufferedIOBase) -> Iterator[Line | LineFault]:
         data = start if start.endswith(b"\n") else _finish_line(start, file)
         if len(data) > TRANSCRIPT_RECORD_BYTES_MAX:
             yield LineFault.TOO_LARGE
-        elif (line := _decode(data)) is not None:
-            yield line
+        elif lines := _decode(data):
+            yield from lines
         elif data.strip() and (data.endswith(b"\n") or not data.startswith(b"{")):
             yield LineFault.DAMAGED  # but the client may still be writing the last line
 
@@ -80,15 +81,15 @@ def _finish_line(start: bytes, file: BufferedIOBase) -> bytes:
     return data
 
 
-def _decode(data: bytes) -> Line | None:
+def _decode(data: bytes) -> list[Line]:
+    """Return the objects of a line. There are two if a client appended to a file without a final newline."""
     try:
         try:
-            line = msgspec.json.decode(data)
+            return _DECODER.decode_lines(data)
         except (msgspec.DecodeError, UnicodeDecodeError):
-            line = msgspec.json.decode(replace_lone_surrogates(data.removeprefix(BOM).decode(errors="replace")))
+            return _DECODER.decode_lines(replace_lone_surrogates(data.removeprefix(BOM).decode(errors="replace")))
     except (msgspec.DecodeError, RecursionError):
-        return None
-    return line if isinstance(line, dict) else None
+        return []
 
 
 def _omit_long_strings(chunks: Iterable[bytes]) -> Iterator[bytes]:
