@@ -32,6 +32,7 @@ EXTRAS: tuple[ExtraCommand, ...] = (
     ExtraCommand("serve", "cortex.cli.commands.serve:serve"),
     ExtraCommand("quickstart", "cortex.cli.commands.quickstart:quickstart"),
     ExtraCommand("install", "cortex.cli.commands.install:install"),
+    ExtraCommand("learn", "cortex.cli.commands.learn:learn"),
     ExtraCommand("ui", "cortex.cli.commands.ui:ui"),
     ExtraCommand("review", "cortex.cli.commands.review:review"),
     ExtraCommand("share", "cortex.cli.commands.share:share"),

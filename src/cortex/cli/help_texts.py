@@ -23,6 +23,7 @@ FOOTER = (
 EVERYDAY = {
     "quickstart": "See how Cortex works, on a throwaway database",
     "install": "Connect Cortex to your AI tools",
+    "learn": "Learn rules and decisions from your past agent sessions",
     "status": "Show connected clients, stored facts and recent activity",
     "store": "Store a fact",
     "search": "Search the facts",
@@ -40,7 +41,7 @@ AREAS = {
     "facts": Area(
         "Retract, erase, pin, share and export facts; manage projects",
         "store search recall list show revise history retract forget pin unpin review audit activity hook-facts ui"
-        " store-batch import export share document projects project retract-many forget-many forget-tagged",
+        " store-batch learn import export share document projects project retract-many forget-many forget-tagged",
     ),
     "knowledge": Area(
         "Explore entities, relations and lessons from earlier work", "entities graph path relate episode pattern"
@@ -111,6 +112,7 @@ NOTES = {
 EXAMPLES = {
     "quickstart": ("", "README.md"),
     "install": ("", "--client claude-code --hooks", "--client codex --dry-run"),
+    "learn": ("", "--since 7d --client codex", "--print", "--daily", "--undo"),
     "uninstall": ("--client cursor",),
     "store": (
         '"We deploy on Tuesdays" --type decision --key deploy-day',

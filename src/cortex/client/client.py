@@ -232,7 +232,7 @@ class Client:
         on_node = partial(self._call_node, progress=progress, emit=emit)
         try:
             private = replace(private or await self.open_private(), progress=progress, emit=emit)
-            return cast("Struct", await route_request(private, on_node, checked, is_remote=True))
+            return cast("Struct", await route_request(private, on_node, checked, self._settings, is_remote=True))
         except (Corrupt, Internal, Invalid) as error:
             from cortex.dispatch import missing_private  # a database is rarely damaged
 

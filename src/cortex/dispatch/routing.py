@@ -16,6 +16,7 @@ from cortex.ops import spelling
 from cortex.ops.context import Context
 from cortex.ops.operation import Operation
 from cortex.ops.private.files import BothFiles, Run
+from cortex.settings import Settings
 
 Route = Callable[[BothFiles, Any], Awaitable[Any]]
 
@@ -34,11 +35,19 @@ async def route_locally(
     if operation.reads_sources:
         return await run(ctx, operation, request)
     shared = replace(ctx, hides_user=True) if await _read_keeps_user(private) else ctx
-    return await route_request(private, lambda part: run(shared, BY_REQUEST[type(part)], part), request, local=shared)
+    return await route_request(
+        private, lambda part: run(shared, BY_REQUEST[type(part)], part), request, ctx.settings, local=shared
+    )
 
 
 async def route_request(
-    private: Context, shared: Run, request: Any, *, is_remote: bool = False, local: Context | None = None
+    private: Context,
+    shared: Run,
+    request: Any,
+    settings: Settings,
+    *,
+    is_remote: bool = False,
+    local: Context | None = None,
 ) -> Any:
     """Run a validated request on the private database, through `shared`, or both.
 
@@ -56,7 +65,7 @@ async def route_request(
         operation = BY_REQUEST[type(part)]
         return await operation.run(private, await spelling.respell_labels(private, operation, part))
 
-    both = BothFiles(shared, run_privately, private, await _read_keeps_user(private), is_remote, local)
+    both = BothFiles(shared, run_privately, private, settings, await _read_keeps_user(private), is_remote, local)
     try:
         return await route(both, request)
     except NotFound as error:
@@ -122,7 +131,9 @@ async def _refuse_votes(both: BothFiles, request: Any) -> Any:
 
 
 async def _read_status(both: BothFiles, request: Any) -> Any:
-    from cortex.ops.node.database_file import read_figures  # only `status` needs this module
+    # Only `status` needs these modules.
+    from cortex.memory.learned.status import read_learning_status
+    from cortex.ops.node.database_file import read_figures
 
     # A local shared database already counts the review queue of both databases.
     private = await (both.private(request) if both.is_remote else read_figures(both.ctx))
@@ -130,8 +141,14 @@ async def _read_status(both: BothFiles, request: Any) -> Any:
     shared = await both.shared(request)
     last = max(filter(None, (private.last_activity_at, shared.last_activity_at)), default=None)
     waiting = shared.review_waiting + private.review_waiting
+    learning = await both.ctx.database.read(lambda tx: read_learning_status(tx, both.settings, private.project))
     return structs.replace(
-        shared, private_path=private.path, private_facts=facts, last_activity_at=last, review_waiting=waiting
+        shared,
+        private_path=private.path,
+        private_facts=facts,
+        last_activity_at=last,
+        review_waiting=waiting,
+        learning=learning,
     )
 
 

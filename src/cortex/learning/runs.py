@@ -28,6 +28,7 @@ from cortex.learning.tidy_step import check_tidy_reply
 from cortex.learning.transcripts.digests import read_digests
 from cortex.memory.learned import records
 from cortex.memory.learned.records import LearnRun, ReadTurn, RequestLabels
+from cortex.memory.learned.status import locate_run_lock
 
 DEFAULT_DAYS = 30
 # The tidy step gets what the learn step leaves of this budget.
@@ -299,7 +300,7 @@ async def list_runs(target: LearnTarget) -> list[LearnRun]:
 @contextmanager
 def lock_runs(target: LearnTarget) -> Iterator[None]:
     """Keep other processes from learning. The system releases the lock if this process is killed."""
-    path = f"{target.settings.private_db}.learn.lock"
+    path = locate_run_lock(target.settings)
     try:
         handle = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
     except OSError as error:

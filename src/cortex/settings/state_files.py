@@ -125,6 +125,12 @@ STATE_FILES: tuple[StateFile, ...] = (
         "Cortex asks again.",
     ),
     StateFile(
+        "daily learning",
+        ("<home>/daily-learning.json",),
+        "Your consent to daily runs of `cortex learn`, and the outcome of each project's last attempt.",
+        "Daily learning is off until you run `cortex learn --daily`.",
+    ),
+    StateFile(
         "privacy record",
         ("<db>.privacy",),
         "The record that the private database exists, and whether it keeps `user` facts and episodes.",

@@ -22,6 +22,7 @@ from cortex.ingest.following.listing import diagnose_followed
 from cortex.integrations import config_paths, find_installed, git_driver, self_test
 from cortex.integrations.hooks import error_log, recall_from_file, save_queue
 from cortex.memory import private_record
+from cortex.memory.learned.status import read_daily_learning
 from cortex.memory.project_location import locate_project
 from cortex.ops.facts.projects import ListProjects
 from cortex.ops.node.doctor import Check, Diagnose, Diagnosis
@@ -56,6 +57,7 @@ class DoctorCommand(OperationCommand):
             *_check_private(settings),
             *_check_client_copies(settings),
             *_check_clients(settings),
+            *_check_daily_learning(settings),
             *_check_renamed_project(settings),
             *_check_former_distribution(),
         ]
@@ -110,6 +112,17 @@ def _check_client_copies(settings: Settings) -> list[Check]:
     return [
         Check(name="private forgetting", ok=not copies.is_certain, found=copies.finding, hint=copies.hint, warning=True)
     ]
+
+
+def _check_daily_learning(settings: Settings) -> list[Check]:
+    try:
+        daily = read_daily_learning(settings, get_default_project(settings, None))
+    except CortexError as error:
+        return [Check(name="daily learning", ok=False, found=error.message, hint=error.hint)]
+    if daily is None or daily.failure is None:
+        return []
+    hint = "Cortex tries again after a day; to try now, run `cortex learn`"
+    return [Check(name="daily learning", ok=True, found=daily.failure, hint=hint, warning=True)]
 
 
 def _check_former_distribution() -> list[Check]:

@@ -14,6 +14,7 @@ from cortex.base.system.invocation import get_current_folder
 from cortex.cli import terminal
 from cortex.cli.click_classes import CommandLine, read_globals
 from cortex.cli.commands.install_consent import ask_for_consent, confirm_clients
+from cortex.cli.commands.install_learning import end_daily_learning, offer_learning
 from cortex.cli.commands.install_plan import Choices, Plan, describe_plan, make_plan
 from cortex.cli.commands.install_print import print_entries
 from cortex.cli.commands.install_results import (
@@ -86,7 +87,9 @@ _DRY_RUN = click.option("--dry-run", is_flag=True, help="Show the changes withou
 @click.option("--skill", is_flag=True, help="Install a skill that tells the model when to use Cortex.")
 @click.option("--code", is_flag=True, help="Add code memory: its tools, a code map, and notes after edits.")
 @click.option("--git-merge", is_flag=True, help="Install the syntax-aware git merge driver. Alone, it skips clients.")
-@click.option("--yes", is_flag=True, help="Connect without asking. Does not imply --allow-tools or --follow-memory.")
+@click.option(
+    "--yes", is_flag=True, help="Connect without asking. Does not imply --allow-tools, --follow-memory or learning."
+)
 @_DRY_RUN
 @click.option("--print", "print_only", is_flag=True, help="Print the server's entry, for --client or any other client.")
 @click.pass_context
@@ -110,7 +113,7 @@ def install(
 
     Adds Cortex to each tool's configuration and changes nothing else. `cortex uninstall` restores the files. Without
     --client, Cortex detects the tools on this machine. At a terminal, it asks before it adds hooks, allows tools or
-    follows memory folders. Installing again preserves your earlier choices.
+    follows memory folders, and it offers `cortex learn`. Installing again preserves your earlier choices.
     """
     options, choices = read_globals(ctx), Choices(hooks, no_keep, skill, code, allow_tools, follow_memory)
     loaded = load(options)
@@ -149,7 +152,10 @@ def install(
         structs.replace(result, plan=[item for item in result.plan if item not in shown])
         for result in _apply_plans(plans, scope, home, choices)
     ]
-    return print_installed([*_install_driver(git_config, loaded, dry_run=False), *results], options)
+    exit_code = print_installed([*_install_driver(git_config, loaded, dry_run=False), *results], options)
+    if exit_code or options.json:
+        return exit_code
+    return offer_learning(loaded.settings, plans, may_ask=not yes and terminal.is_interactive())
 
 
 def _check_choices(choices: Choices, current: Settings) -> None:
@@ -301,11 +307,13 @@ def uninstall(
     """Remove Cortex from your AI tools.
 
     Restores each configuration file. If a file has changed since the install, only Cortex's entries are removed.
-    Cortex's background processes are stopped, and your facts are not deleted.
+    Cortex's background processes are stopped, daily learning ends, and your facts are not deleted.
     """
     options = read_globals(ctx)
     settings = load(options).settings
     home = settings.home
+    if not dry_run and (client or not git_merge):
+        end_daily_learning(settings, client, is_project_only=scope == "project")
     hosts, files = dict[str, None](), list[ChangedFile]()
     changes, staying, damaged = ([], {}, []) if git_merge and not client else _plan_uninstall(home, client, scope)
     # All files were read and checked before the first one is written.

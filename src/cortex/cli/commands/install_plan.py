@@ -304,7 +304,7 @@ def _describe_privacy(plan: Plan) -> PlanItem:
     if not plan.launch.keep:
         return PlanItem(topic="privacy", enabled=True, text=f"Facts that the model stores go to {shared}.")
     text = (
-        "Rules, lessons and notes from memory folders are private: they stay on this machine until you share them. "
+        "Rules, lessons and notes from memory folders are private: they do not sync until you share them. "
         f"Session outcomes and facts that the model stores are not private: they go to {shared}. An outcome may quote "
         "a lesson. Hooks never save credentials, or text between <private> and </private>."
     )

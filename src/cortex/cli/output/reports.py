@@ -8,6 +8,7 @@ from cortex.base import limits
 from cortex.base.plurals import format_count
 from cortex.cli.output import activity, hub, plain
 from cortex.cli.terminal import Screen, one_line
+from cortex.memory.learned.status import LearningStatus
 from cortex.memory.recall.fact_lines import format_age
 from cortex.ops.node.database_file import Status, VotesFigures
 from cortex.ops.verification.run_history import LastRun
@@ -18,7 +19,7 @@ if TYPE_CHECKING:  # `status` should not import these operations
     from cortex.ops.node.health import Health
 
 _PRIVATE = ("private_path", "private_facts")
-_LEADING = ("clients", "facts", "last_activity_at", "review_waiting")
+_LEADING = ("clients", "facts", "last_activity_at", "review_waiting", "learning")
 
 
 def render_status(result: Status, screen: Screen) -> Iterator[str]:
@@ -77,6 +78,31 @@ def _list_summary_rows(result: Status, screen: Screen) -> Iterator[tuple[str, st
     yield "last activity", "none yet" if last is None else f"{format_age(last, screen.now)} ago"
     if result.review_waiting >= limits.REVIEW_MENTION_ITEMS:
         yield "review", f"{result.review_waiting:,} items pending: run `cortex review`"
+    if result.learning is not None:
+        yield from _list_learning_rows(result.learning, screen)
+
+
+def _list_learning_rows(learning: LearningStatus, screen: Screen) -> Iterator[tuple[str, str]]:
+    if (run := learning.last_run) is not None:
+        counts = f"{format_count(run.sessions, 'session')}, {format_count(run.facts, 'fact')}, {run.tokens:,} tokens"
+        yield "last learn run", f"{run.run}, {format_age(run.started_at, screen.now)} ago, {run.state}: {counts}"
+        if run.failure:
+            yield "", run.failure
+        yield (
+            "your repeats",
+            f"{learning.repeats:,}, of which the agent had been shown {learning.repeats_after_shown:,}",
+        )
+    if (daily := learning.daily) is None:
+        yield "daily learning", "off: turn it on with `cortex learn --daily`"
+        return
+    routes = ", ".join(f"{client} to {recipient}" for client, recipient in daily.recipients.items())
+    yield "daily learning", f"up to {daily.max_tokens:,} tokens; {routes}"
+    if daily.attempted_at is None:
+        yield "", "starts when the hooks next save a session"
+    elif daily.failure:
+        yield "", f"failed {format_age(daily.attempted_at, screen.now)} ago: {daily.failure}"
+    else:
+        yield "", f"last started {format_age(daily.attempted_at, screen.now)} ago"
 
 
 def _list_votes_log_rows(log: VotesFigures | None) -> Iterator[tuple[str, str]]:

@@ -16,6 +16,7 @@ from cortex.errors import Conflict, CortexError, Forbidden, Invalid, NotFound, T
 from cortex.integrations import clients
 from cortex.integrations.hooks import (
     activity,
+    daily_learning,
     error_log,
     gone_names,
     hub_sync,
@@ -115,6 +116,7 @@ async def _save_entry(home: Path, entry: QueueEntry) -> Settings:
     else:
         await _save_session(home, config, entry)
         await asyncio.to_thread(gone_names.prepare_next_session, config, folder)
+        daily_learning.start_if_due(config, folder)
     return config
 
 

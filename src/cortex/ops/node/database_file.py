@@ -19,6 +19,7 @@ from cortex.ledger.node_key import NodeKey
 from cortex.memory import counts
 from cortex.memory.background import backlog
 from cortex.memory.changes import derived_data
+from cortex.memory.learned.status import LearningStatus
 from cortex.ops import fields
 from cortex.ops.activity.clients import list_clients
 from cortex.ops.activity.model import ClientActivity
@@ -166,6 +167,7 @@ class Status(Struct, frozen=True, kw_only=True):
     backup: BackupStatus | None = None
     private_path: Annotated[str | None, Meta(description="The private database; shown only to its owner.")] = None
     private_facts: int | None = None
+    learning: Annotated[LearningStatus | None, Meta(description="Shown only to the local owner.")] = None
     clients: list[ClientActivity] = []
     last_activity_at: Annotated[str | None, Meta(description="The last change, or the last use by a client.")] = None
     review_waiting: Annotated[int, Meta(description="Items awaiting review in the current project.")] = 0

@@ -10,6 +10,7 @@ from cortex.base.ids import to_hex
 from cortex.errors import Conflict, NotFound, Unavailable
 from cortex.memory import lookup
 from cortex.ops.context import Context
+from cortex.settings import Settings
 from cortex.settings.project_detection import USER, check_name
 
 Run = Callable[[Any], Awaitable[Any]]
@@ -28,6 +29,8 @@ class BothFiles:
     shared: Run
     private: Run
     ctx: Context
+    # The user's settings. Those of `ctx` name neither the shared database nor the server.
+    settings: Settings
     keeps_user: bool
     is_remote: bool
     # The context of the shared database, or None if that is on a server.

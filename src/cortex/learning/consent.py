@@ -1,0 +1,126 @@
+"""Decides who receives which transcripts, so that the user can agree before anything is sent."""
+
+import os
+import secrets
+from collections import Counter
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+
+from msgspec import structs
+
+from cortex.base.plurals import format_count
+from cortex.base.system.folder_identity import identify_folder
+from cortex.base.system.invocation import ENVIRON
+from cortex.errors import CortexError, Forbidden, Invalid
+from cortex.learning import daily_environment
+from cortex.learning.model import Digests, LanguageModel
+from cortex.learning.models.choosing import choose_model
+from cortex.learning.runs import RunPlan, plan_run
+from cortex.learning.target import LearnTarget
+from cortex.learning.transcripts.digests import CLIENTS
+from cortex.memory.learned.daily import DailyConsent, name_memory
+from cortex.settings import Settings, known_folders
+
+DAILY_TOKENS = 20_000
+
+# The variables that clients set for the commands of their agents.
+_CLIENT_BY_VARIABLE = {
+    "CLAUDECODE": "claude-code",
+    "CODEX_THREAD_ID": "codex",
+    "CODEX_SANDBOX": "codex",
+    "GEMINI_CLI": "gemini",
+    "CURSOR_AGENT": "cursor",
+    "COPILOT_CLI": "copilot",
+    "OPENCODE": "opencode",
+}
+
+
+@dataclass(frozen=True)
+class ModelChoice:
+    """The model for each client's transcripts, and the reason for each client that has none."""
+
+    models: dict[str, LanguageModel]
+    errors: dict[str, CortexError]
+
+
+def choose_models(settings: Settings, folder: Path, clients: Collection[str], via: str | None) -> ModelChoice:
+    choice = ModelChoice({}, {})
+    for client in clients or CLIENTS:
+        try:
+            choice.models[client] = choose_model(settings, client, via, folder=folder)
+        except Invalid:
+            raise  # a wrong option or setting applies to every client
+        except CortexError as error:
+            choice.errors[client] = error
+    return choice
+
+
+async def plan_for_models(
+    target: LearnTarget, digests: Digests, choice: ModelChoice, max_tokens: int | None, *, is_daily: bool = False
+) -> tuple[RunPlan, dict[str | None, LanguageModel]]:
+    """Plan the work that has a model, and return the model of each step. Other work becomes a problem of the run."""
+    counts = Counter(session.client for session in digests.sessions)
+    skipped = [
+        f"skipped {format_count(counts[client], 'session')} of {client}: {error}"
+        for client, error in choice.errors.items()
+        if counts[client]
+    ]
+    sessions = [session for session in digests.sessions if session.client in choice.models]
+    digests = structs.replace(digests, sessions=sessions, problems=[*digests.problems, *skipped])
+    plan = await plan_run(target, digests, max_tokens, is_daily=is_daily)
+    models: dict[str | None, LanguageModel] = {client: choice.models[client] for client in plan.sizes if client}
+    if None in plan.sizes and choice.models:
+        # Prefer a model that receives transcripts anyway, so that the tidy step adds no recipient.
+        models[None] = next(iter((models or choice.models).values()))
+    elif None in plan.sizes and not skipped:
+        plan.digests.problems.append(f"the stored facts were not tidied: {next(iter(choice.errors.values()))}")
+    return plan, models
+
+
+def list_calling_clients() -> list[str]:
+    """List the clients inside which this command runs. There are several if one client started another."""
+    return sorted({client for name, client in _CLIENT_BY_VARIABLE.items() if ENVIRON.get(name)})
+
+
+def restrict_to_caller(clients: Collection[str]) -> Collection[str]:
+    """Return the clients whose transcripts may be printed. Inside a client, the output goes to that client's model."""
+    callers = list_calling_clients()
+    if not callers:
+        return clients
+    wanted = set(clients or callers)
+    if len(wanted) == 1 and wanted <= set(callers).intersection(CLIENTS):
+        return wanted
+    raise Forbidden(
+        f"cannot print another client's sessions inside {' or '.join(callers)}",
+        "name your own client with --client; add --yes only if the user agrees to show you other clients' sessions",
+    )
+
+
+def draft_daily_consent(
+    target: LearnTarget, folder: Path, models: Mapping[str, LanguageModel], via: str | None, max_tokens: int | None
+) -> DailyConsent:
+    """Describe the daily runs to which the user is asked to agree. This records nothing."""
+    if callers := list_calling_clients():
+        raise Forbidden(
+            f"cannot turn on daily learning inside {callers[0]}: a repository's settings may have set its environment",
+            "run the command in your own terminal",
+        )
+    settings = target.settings
+    if settings.project is None and (checkout := known_folders.find_checkout(folder)):
+        folder = checkout.root  # a subfolder or a worktree may be deleted soon
+    salt = secrets.token_hex(16)
+    return DailyConsent(
+        id=secrets.token_hex(8),
+        memory=name_memory(settings),
+        project=target.project,
+        is_named=settings.project is not None,
+        raw_folder=os.fsencode(folder),
+        folder_identity=identify_folder(folder),
+        recipients={client: model.recipient for client, model in models.items()},
+        via=via,
+        max_tokens=max_tokens or DAILY_TOKENS,
+        variables=daily_environment.copy_variables(),
+        salt=salt,
+        checksums=daily_environment.hash_variables(salt),
+    )

@@ -1,0 +1,140 @@
+"""The user's consent to daily runs of `cortex learn`, with the outcome of each project's last attempt.
+
+It is a file in Cortex's home and in no backup, so a restore cannot bring back consent that was withdrawn.
+"""
+
+import os
+from collections.abc import Callable, Collection
+from functools import partial
+from pathlib import Path
+
+import msgspec
+from msgspec import Struct, structs
+
+from cortex.base import times
+from cortex.base.system import file_lock, files
+from cortex.base.system.folder_identity import FolderIdentity, identify_folder
+from cortex.errors import Unavailable
+from cortex.settings import Settings, get_default_project
+
+DAILY_INTERVAL_SECONDS = 86_400
+DAILY_CONSENTS_BYTES_MAX = 16 << 20
+
+
+class DailyConsent(Struct, frozen=True, kw_only=True):
+    """Consent for one project of one memory. `recipients` has the recipient of each client's transcripts."""
+
+    id: str
+    # The `db` or `url` setting.
+    memory: dict[str, str]
+    project: str
+    # True if a setting named the project. Otherwise the name follows the folder, as when it gets a git remote.
+    is_named: bool
+    raw_folder: bytes
+    folder_identity: FolderIdentity | None
+    home_identity: FolderIdentity | None = None
+    recipients: dict[str, str]
+    via: str | None
+    max_tokens: int
+    # The environment in which the user agreed: the values of some variables, and checksums of the others.
+    variables: dict[str, bytes]
+    salt: str
+    checksums: dict[str, str]
+    attempted_at: str | None = None
+    is_unfinished: bool = False
+    failure: str | None = None
+
+    @property
+    def folder(self) -> Path:
+        return Path(os.fsdecode(self.raw_folder))
+
+    @property
+    def is_due(self) -> bool:
+        if self.attempted_at is None:
+            return True
+        # An attempt far in the future comes from a wrong clock, and must not stop the runs until then.
+        elapsed = abs(times.parse(times.now()) - times.parse(self.attempted_at))
+        return elapsed.total_seconds() >= DAILY_INTERVAL_SECONDS
+
+    def covers(self, settings: Settings, project: str) -> bool:
+        if self.memory != name_memory(settings):
+            return False
+        if project == self.project:
+            return True
+        unnamed = structs.replace(settings, project=None)
+        return not self.is_named and project == get_default_project(unnamed, self.folder)
+
+
+def name_memory(settings: Settings) -> dict[str, str]:
+    return {"db": str(settings.db)} if settings.url is None else {"url": settings.url}
+
+
+def locate_daily_lock(home: Path) -> Path:
+    """Return the lock that a daily run holds from before its attempt is recorded until its outcome is."""
+    return home / "daily-run.lock"
+
+
+def list_consents(home: Path) -> list[DailyConsent]:
+    """Read the consents. A damaged file grants nothing."""
+    try:
+        content = files.read_start(_locate_consents(home), DAILY_CONSENTS_BYTES_MAX)
+        consents = msgspec.json.decode(content, type=list[DailyConsent])
+    except (FileNotFoundError, NotADirectoryError, ValueError, msgspec.DecodeError):
+        return []
+    except OSError as error:
+        raise Unavailable(f"cannot read {_locate_consents(home)}: {error.strerror}", "fix or delete it") from None
+    # A repository's client settings can point CORTEX_HOME into the clone, but cannot know that folder's identity.
+    identity = identify_folder(home)
+    return [consent for consent in consents if consent.home_identity == identity]
+
+
+def find_consent(settings: Settings, project: str) -> DailyConsent | None:
+    return next((each for each in list_consents(settings.home) if each.covers(settings, project)), None)
+
+
+def read_consent(home: Path, consent_id: str) -> DailyConsent | None:
+    return next((each for each in list_consents(home) if each.id == consent_id), None)
+
+
+def replace_consent(settings: Settings, project: str, consent: DailyConsent | None) -> None:
+    """Record a project's consent, or end it with None."""
+
+    def replace(consents: list[DailyConsent]) -> list[DailyConsent]:
+        others = [each for each in consents if not each.covers(settings, project)]
+        if consent is None:
+            return others
+        return [*others, structs.replace(consent, home_identity=identify_folder(settings.home))]
+
+    _update(settings.home, replace)
+
+
+def withdraw_clients(home: Path, consent_id: str, clients: Collection[str]) -> None:
+    """Stop reading these clients' transcripts. A consent without clients ends."""
+
+    def withdraw(consent: DailyConsent) -> DailyConsent:
+        remaining = {client: to for client, to in consent.recipients.items() if client not in clients}
+        return structs.replace(consent, recipients=remaining)
+
+    _update(home, lambda consents: [withdraw(each) if each.id == consent_id else each for each in consents])
+
+
+def update_consent(home: Path, consent_id: str, **fields: object) -> None:
+    """Change a consent, unless it has ended."""
+    change = partial(structs.replace, **fields)
+    _update(home, lambda consents: [change(each) if each.id == consent_id else each for each in consents])
+
+
+def _locate_consents(home: Path) -> Path:
+    return home / "daily-learning.json"
+
+
+def _update(home: Path, change: Callable[[list[DailyConsent]], list[DailyConsent]]) -> None:
+    path = _locate_consents(home)
+    try:
+        home.mkdir(mode=0o700, parents=True, exist_ok=True)
+        lock = os.open(path.with_suffix(".lock"), os.O_RDWR | os.O_CREAT, 0o600)
+        with os.fdopen(lock, "rb"), file_lock.hold_lock(lock, path):
+            consents = [consent for consent in change(list_consents(home)) if consent.recipients]
+            files.replace_atomically(path, msgspec.json.encode(consents))
+    except OSError as error:
+        raise Unavailable(f"cannot write {path}: {error.strerror}", "check the disk and the permissions") from None

@@ -1,0 +1,129 @@
+"""The state of `cortex learn` in one project, for `status` and `doctor`."""
+
+import os
+from pathlib import Path
+from typing import Literal
+
+from msgspec import Struct
+
+from cortex.base.system import file_lock
+from cortex.db.connect import Tx
+from cortex.memory import projects
+from cortex.memory.learned import daily, records
+from cortex.memory.learned.records import LearnRun, UserRepeat
+from cortex.settings import Settings
+
+_INTERRUPTED = "the run was stopped before it finished; `cortex learn` continues it"
+
+LearnRunState = Literal["running", "finished", "failed", "interrupted", "undone"]
+
+
+class LastLearnRun(Struct, frozen=True, kw_only=True):
+    """A run of `cortex learn`. `tokens` estimates what it sent."""
+
+    run: str
+    started_at: str
+    state: LearnRunState
+    recipients: list[str]
+    sessions: int
+    facts: int
+    tokens: int
+    failure: str | None
+
+
+class DailyLearning(Struct, frozen=True, kw_only=True):
+    """The agreed daily run, with the recipient of each client's sessions, and its last attempt."""
+
+    recipients: dict[str, str]
+    max_tokens: int
+    attempted_at: str | None
+    is_running: bool
+    failure: str | None
+
+
+class LearningStatus(Struct, frozen=True, kw_only=True):
+    """The state of `cortex learn` in the current project.
+
+    `repeats` counts the times that the user stated a known fact again, and `repeats_after_shown` those of them in which
+    the agent had already been shown the fact.
+    """
+
+    last_run: LastLearnRun | None
+    daily: DailyLearning | None
+    repeats: int
+    repeats_after_shown: int
+
+
+def read_learning_status(tx: Tx, settings: Settings, project: str) -> LearningStatus | None:
+    """Read the private database. Return None if the project has never used `cortex learn`."""
+    runs = {run.run: run for run in list_project_runs(tx, project)}
+    daily_learning = read_daily_learning(settings, project)
+    if not runs and daily_learning is None:
+        return None
+    repeats = [repeat for repeat in records.list_records(tx, UserRepeat).values() if repeat.run in runs]
+    last = max(runs.values(), key=lambda run: run.started_at, default=None)
+    return LearningStatus(
+        last_run=None if last is None else _describe_run(settings, last),
+        daily=daily_learning,
+        repeats=len(repeats),
+        repeats_after_shown=sum(repeat.was_shown for repeat in repeats),
+    )
+
+
+def list_project_runs(tx: Tx, project: str) -> list[LearnRun]:
+    """List a project's runs, oldest first, including those from before it was renamed."""
+    runs = records.list_records(tx, LearnRun).values()
+    names = {name for name in {run.project for run in runs} if project in (name, projects.follow_renames(tx, name))}
+    return sorted((run for run in runs if run.project in names), key=lambda run: run.started_at)
+
+
+def read_daily_learning(settings: Settings, project: str) -> DailyLearning | None:
+    consent = daily.find_consent(settings, project)
+    is_running = False
+    if consent is not None and consent.is_unfinished:
+        is_running = _is_locked(daily.locate_daily_lock(settings.home))
+        consent = daily.find_consent(settings, project)  # the run may have ended just before the check
+    if consent is None:
+        return None
+    return DailyLearning(
+        recipients=consent.recipients,
+        max_tokens=consent.max_tokens,
+        attempted_at=consent.attempted_at,
+        is_running=is_running,
+        failure=_INTERRUPTED if consent.is_unfinished and not is_running else consent.failure,
+    )
+
+
+def locate_run_lock(settings: Settings) -> Path:
+    return Path(f"{settings.private_db}.learn.lock")
+
+
+def _describe_run(settings: Settings, run: LearnRun) -> LastLearnRun:
+    state = _find_state(settings, run)
+    return LastLearnRun(
+        run=run.run,
+        started_at=run.started_at,
+        state=state,
+        recipients=list(run.recipients),
+        sessions=run.sessions,
+        facts=run.facts,
+        tokens=run.tokens,
+        failure=_INTERRUPTED if state == "interrupted" else run.failure,
+    )
+
+
+def _find_state(settings: Settings, run: LearnRun) -> LearnRunState:
+    if run.is_undone:
+        return "undone"
+    if run.ended_at is None:
+        return "running" if _is_locked(locate_run_lock(settings)) else "interrupted"
+    return "failed" if run.failure else "finished"
+
+
+def _is_locked(path: Path) -> bool:
+    try:
+        handle = os.open(path, os.O_RDWR)
+    except OSError:
+        return False  # no run could have opened it either
+    with os.fdopen(handle, "rb"), file_lock.try_lock(handle) as is_acquired:
+        return not is_acquired
