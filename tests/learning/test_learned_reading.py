@@ -1,13 +1,20 @@
 """Marks, repeats and quotes in briefings, search, `show` and the review, locally and as a server's client."""
 
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 from learned_facts import QUOTE, SAID_AT, LearnedMemory, open_learned
 
 import cortex
+from functools import partial
+from cortex.memory.review import waiting
+from cortex import settings
 from cortex.errors import Forbidden
+from cortex.integrations.hooks.recall_from_file import HookFiles
+from cortex.memory.prompts.hook_query import HookQuery
+from cortex.memory.review.waiting import count_cases
 from nodes import Node, running
 
 OLD = "Invoices are mailed through Postmark"
@@ -166,3 +173,106 @@ def test_an_agent_cannot_accept_an_unsure_fact(learned: LearnedMemory) -> None:
             agent.revise(fact.id, clear=["valid_until"])
 
     assert [] == learned.brief()
+
+
+@pytest.mark.parametrize(
+    ("mark", "kind", "action", "shown"),
+    [
+        ("passing", "junk", "keep", {OLD, NEW}),
+        ("passing", "junk", "pin", {OLD, NEW}),
+        ("passing", "junk", "retract", {NEW}),
+        ("outdated", "update", "both", {OLD, NEW}),
+        ("outdated", "update", "replace", {NEW}),
+        ("repeat", "duplicates", "keep", {OLD, NEW}),
+        ("repeat", "duplicates", "merge", {NEW}),
+        ("partly outdated", "update", "trim", {"Invoices are mailed", NEW}),
+    ],
+)
+def test_a_mark_is_decided_and_undone(
+    learned: LearnedMemory, mark: str, kind: str, action: str, shown: set[str]
+) -> None:
+    memory = learned.memory
+    old = memory.store(OLD, valid_from="2020-01-01")
+    new = learned.learn(NEW, kind="decision")
+    learned.mark(old, mark, None if mark == "passing" else new, ((0, 8), (9, 19)) if action == "trim" else ())
+    before = learned.brief()
+
+    learned.decide(kind, action)
+
+    assert shown == set(learned.brief())
+    assert [] == memory.review(kinds=[kind]).items
+    assert memory.review_undo().ok
+    assert before == learned.brief()
+    assert "A model" in learned.find_item(kind).why
+
+
+@only_locally
+def test_marked_and_learned_facts_are_listed_at_any_age(learned: LearnedMemory, monkeypatch: pytest.MonkeyPatch) -> None:
+    learned.mark(learned.memory.store(OLD), "passing")
+    learned.learn(RULE)
+    monkeypatch.setattr(waiting, "scan_files", partial(waiting.scan_files, size=1))
+    for is_private in (False, True):
+        learned.memory.store(NEW, private=is_private, type="episode", thread="chat")
+
+    assert ["unconfirmed", "junk"] == [item.kind for item in learned.memory.review().items]
+
+
+@pytest.mark.parametrize("doubt", [None, "it may be a one-off"])
+def test_accepting_removes_the_label_and_keeps_the_quote(learned: LearnedMemory, doubt: str | None) -> None:
+    memory = learned.memory
+    fact = learned.learn(RULE, doubt)
+    item = learned.find_item("unconfirmed")
+    assert QUOTE == item.facts[0].quote.text
+    assert (doubt or "already see it") in item.why
+    assert (doubt is None) == (" learned]" in memory.recall().text)
+
+    learned.decide("unconfirmed", "accept")
+
+    assert [RULE] == learned.brief()
+    assert "learned" not in memory.recall().text
+    assert QUOTE == memory.show(fact.id).quote.text
+    assert [] == memory.review().items
+    assert memory.review_undo().ok
+    assert item.id == learned.find_item("unconfirmed").id
+
+
+def test_the_quote_survives_an_undone_discard(learned: LearnedMemory) -> None:
+    learned.learn(RULE)
+    learned.decide("unconfirmed", "discard")
+    learned.memory.review_undo()
+
+    assert f"You wrote in codex on 2026-03-04: “{QUOTE}”" in learned.run("review")
+
+
+def test_one_action_accepts_and_shares(learned: LearnedMemory) -> None:
+    learned.learn(RULE, "it may be a one-off")
+
+    learned.decide("unconfirmed", "share")
+
+    assert [RULE] == learned.brief()
+    path = Path(learned.memory.status().path)
+    stored = b"".join(one.read_bytes() for one in (path, Path(f"{path}-wal")))
+    assert RULE.encode() in stored
+    assert QUOTE.encode() not in stored
+
+
+@only_locally
+def test_a_superseded_unsure_fact_is_not_listed(learned: LearnedMemory) -> None:
+    sure = learned.learn(RULE)
+    learned.mark(learned.learn("Keep servers out of tests", "it may be a one-off"), "repeat", sure)
+
+    assert [sure.id] == [item.facts[0].fact.id for item in learned.memory.review().items]
+
+
+def test_an_api_key_sees_no_records(node: Node, tmp_path: Path) -> None:
+    with open_learned(node.db.parents[1]) as owner:
+        old, new = map(owner.memory.store, (OLD, NEW))
+        owner.mark(old, "passing")
+        owner.repeat(new)
+        private = owner.learn(RULE)
+
+    with cortex.open(home=tmp_path, url=node.url, key=node.key, project=old.project) as guest:
+        assert {OLD: [], NEW: []} == {fact.content: fact.caveats for fact in guest.recall().facts}
+        assert 0 == guest.show(new.id).user_repeats
+        assert {"new"} == {item.kind for item in guest.review().items}
+        assert {} == guest.hook_facts(named=[private.id]).named

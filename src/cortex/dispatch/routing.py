@@ -190,7 +190,13 @@ async def _review(both: BothFiles, request: Any) -> Any:
         return await both.shared(request)
     from cortex.ops.private import reviewing  # imported late: it loads the voting modules
 
-    return await reviewing.route_review(both, request)
+    async def route_part(_ctx: Context, part: Any, **_options: bool) -> Any:
+        return await route_request(both.ctx, both.shared, part, is_remote=True)
+
+    # The private queue also has the server's facts that a model has marked, and it can share a fact.
+    ctx = replace(both.ctx, server=both.shared, invoke_request=route_part)
+    linked = replace(both, ctx=ctx, private=lambda part: BY_REQUEST[type(part)].run(ctx, part))
+    return await reviewing.route_review(linked, request)
 
 
 def _defer(module: str, function: str, package: str = "ops.private") -> Route:

@@ -1,6 +1,6 @@
 """The stored facts that may be shown to a model."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 
 from msgspec import structs
@@ -11,10 +11,16 @@ from cortex.learning.target import LearnTarget
 from cortex.learning.transcripts.screening import is_sendable
 from cortex.memory import application_data, captured, kept_sessions, marks
 from cortex.memory.learned import records
+from cortex.memory.learned.reading import RecordReader
 from cortex.memory.learned.records import JudgedFact, ModelMark
+from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact
 from cortex.memory.recall import ranks
+from cortex.memory.sources import FactSource
+from cortex.memory.time_view import TimeView
 from cortex.ops.facts.read import FactPage, ListFacts
+from cortex.ops.search.learned import fetch_named
+from cortex.ops.sources import Sources
 from cortex.settings.project_detection import USER
 
 # A run considers this many of a project's facts, most recently changed first.
@@ -47,13 +53,8 @@ async def read_known_facts(target: LearnTarget) -> KnownFacts:
     page = await target.private.call(ListFacts(project=target.project, tags=tags, every=True, limit=limits.PAGE_MAX))
     waiting = {fact.id: fact for fact in page.facts if captured.is_candidate(fact) and is_sendable(fact.content)}
 
-    stored_marks = await target.private.database.read(partial(records.list_records, kind=ModelMark))
     judged = await target.private.database.read(partial(records.list_records, kind=JudgedFact))
-    active = {}
-    for fact in (usable | waiting).values():
-        mark = stored_marks.get(fact.id)
-        if mark and mark.recorded_at == fact.recorded_at and (mark.other is None or mark.other in usable):
-            active[fact.id] = mark
+    active = await _read_active_marks(target, usable | waiting)
     hidden = {fact_id for fact_id, mark in active.items() if mark.kind != "partly outdated"}
     current = {fact.id: fact for fact in usable.values() if fact.id not in hidden}
     unjudged = [
@@ -72,6 +73,20 @@ def shorten_text(fact: Fact) -> str:
 def count_line_tokens(fact: Fact) -> int:
     """Return the most tokens that a fact can take in a request, with its label and time."""
     return token_count.count(f"K9999 {fact.valid_from[:16]} {shorten_text(fact)}\n")
+
+
+async def _read_active_marks(target: LearnTarget, facts: dict[str, Fact]) -> dict[str, ModelMark]:
+    """Return the marks that briefings apply to these facts."""
+    sources = Sources(
+        (target.shared, target.private) if target.shared else (replace(target.private, server=target.call),)
+    )
+    named = await fetch_named(sources)
+
+    def read(files: list[FactSource], now: str) -> dict[str, ModelMark]:
+        reader = RecordReader(files, TimeView(now), named)
+        return {fact.id: mark.record for fact in facts.values() if (mark := reader.find_mark(fact))}
+
+    return await sources.read(Filters(projects=(target.project, USER)).without_false(), read)
 
 
 def _is_statement(fact: Fact) -> bool:

@@ -102,7 +102,7 @@ def _decide_kinds(settings: "Settings", request: "ListReview", action: str, *, y
     from cortex.dispatch.invoke import decode
     from cortex.ops.review import deciding
     from cortex.ops.review.actions import ACTIONS
-    from cortex.ops.review.model import REVIEW_ITEMS_MAX, ReviewItem, describe_left_pairs, join_outcomes
+    from cortex.ops.review.model import REVIEW_ITEMS_MAX, ReviewItem, describe_left_items, join_outcomes
 
     for kind in request.kinds:
         if action not in (names := [one.name for one in ACTIONS[kind] if not one.needs_text]):
@@ -127,6 +127,6 @@ def _decide_kinds(settings: "Settings", request: "ListReview", action: str, *, y
     if queue.incomplete:
         notes += queue.notes
     if left := len(listed) - len(taken):
-        notes.append(describe_left_pairs(left))
+        notes.append(describe_left_items(left, action))
     ok = outcome.ok and not left and not queue.incomplete
     return structs.replace(outcome, ok=ok, notes=list(dict.fromkeys((*outcome.notes, *notes))))

@@ -6,6 +6,7 @@ from itertools import zip_longest
 from cortex.base.ids import shorten_id
 from cortex.base.plurals import format_count
 from cortex.cli import terminal
+from cortex.cli.output.facts import format_evidence
 from cortex.cli.terminal import Screen
 from cortex.memory.recall.fact_lines import format_age
 from cortex.ops.review.model import NO_ITEMS_BUT_INCOMPLETE, ReviewFact, ReviewItem, ReviewOutcome, ReviewQueue
@@ -51,13 +52,19 @@ def _format_fact(shown: ReviewFact, screen: Screen, width: int, in_full: bool) -
     about = terminal.one_line(", ".join([*details, *(name for name, is_set in flags.items() if is_set)]))
     lines = text if in_full else _truncate_lines(text, FACT_LINES_MAX)
     if terminal.count_cells(joined := f"{lines[-1]}  ({about})") <= width:
-        return [*lines[:-1], joined]
-    return lines + terminal.wrap(f"({about})", width)
+        lines = [*lines[:-1], joined]
+    else:
+        lines += terminal.wrap(f"({about})", width)
+    return lines + [
+        line for one in format_evidence(shown.quote, shown.user_repeats) for line in terminal.wrap(one, width)
+    ]
 
 
 def _list_remarks(item: ReviewItem) -> Iterator[str]:
     if item.why:
         yield item.why
+    if item.wording is not None:
+        yield f"Proposed wording: “{item.wording}”"
     if (objection := item.facts[0].fact.objection) is not None:
         yield f"{objection.name_voters(objection.agent)}: “{objection.reason}”"
     if item.proposal is not None:

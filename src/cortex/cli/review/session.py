@@ -20,7 +20,7 @@ from cortex.ops.review.model import (
     ReviewOutcome,
     ReviewQueue,
     UndoReview,
-    describe_left_pairs,
+    describe_left_items,
 )
 
 DIGITS = "1234567890"
@@ -101,7 +101,8 @@ class ReviewSession:
             self.messages = ["That key does nothing here. Press ? for help."]
 
     def can_share(self, item: ReviewItem) -> bool:
-        return self.share is not None and len(item.facts) == 1
+        """Check whether the key for git applies. A learned fact is private, and has its own action for sharing."""
+        return self.share is not None and len(item.facts) == 1 and item.facts[0].quote is None
 
     def _share(self, items: list[ReviewItem]) -> None:
         """Share the facts of the items. They stay undecided."""
@@ -133,7 +134,7 @@ class ReviewSession:
         if taken:
             self._decide(taken, action)
         if left := len(targets) - len(taken):
-            self.messages.append(describe_left_pairs(left))
+            self.messages.append(describe_left_items(left, action))
 
     def _decide(self, targets: list[int], action: ActionName, text: str | None = None) -> None:
         positions = {self.page[position].id: position for position in targets}

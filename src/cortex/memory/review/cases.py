@@ -15,7 +15,7 @@ class ReviewCase(NamedTuple):
     """A case in the queue. The fact `subject` identifies it. Its marks are in database `file`, under `topic`.
 
     For an update, the newer fact is last in `rows`. `version` holds the values that must not change between listing and
-    deciding. `base` is the revision before an agent's change. `is_guess` marks a pair that nobody has judged.
+    deciding. `base` is the revision before an agent's change. `is_guess` marks a pair that no person has judged.
     """
 
     kind: ReviewKind
@@ -29,6 +29,10 @@ class ReviewCase(NamedTuple):
     # The paths and scripts of a stale fact that are gone from the repository.
     gone: tuple[str, ...] = ()
     is_guess: bool = False
+    is_learned: bool = False
+    # Whether a model has marked the subject, and the text that it proposes instead.
+    is_marked: bool = False
+    wording: str | None = None
 
     @property
     def check(self) -> str:

@@ -1,7 +1,7 @@
 """Lightweight reads of the fact fields that the review queue needs."""
 
 import heapq
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 import msgspec
@@ -12,9 +12,12 @@ from cortex.ledger.mark_entries import DECISION, OVERRULES_KEY
 from cortex.memory import captured, import_marks, kept_sessions, lookup, pins, projects
 from cortex.memory.anchors.stored import META_KEY
 from cortex.memory.application_data import IS_APPLICATION_DATA
+from cortex.memory.learned.opening import open_records
+from cortex.memory.model import Fact
 from cortex.memory.replacements import REPLACED_BY
 from cortex.memory.review import decisions
 from cortex.memory.review.decisions import TopicMark
+from cortex.memory.sources import narrow_sources
 from cortex.memory.time_view import TimeView
 from cortex.memory.updates.reading import GROUP_ID, WORDINGS_MAX, Source
 
@@ -22,6 +25,7 @@ from cortex.memory.updates.reading import GROUP_ID, WORDINGS_MAX, Source
 REVIEW_REVISIONS_MAX = 1_500
 DISPUTED_MAX = 1_000
 _TEXT_CHARS = 400
+_ON_SERVER = -1
 
 _OBJECTED = (
     "SELECT fact FROM vote_tally WHERE counted_con > 0 AND resolved >= 0 UNION"
@@ -90,6 +94,10 @@ class FactRow(NamedTuple):
     def order(self) -> tuple[str, int]:
         return self.valid_from, self.row_id
 
+    @property
+    def is_on_server(self) -> bool:
+        return self.row_id == _ON_SERVER
+
     def has_tag(self, tag: str) -> bool:
         """Check whether the fact has a tag. The tag must not need escaping in JSON."""
         return f'"{tag}"' in self.tags
@@ -98,8 +106,12 @@ class FactRow(NamedTuple):
 class RowReader:
     """Reads and caches rows and their decisions, using one snapshot of each database."""
 
-    def __init__(self, sources: Sequence[Source], now: str) -> None:
+    def __init__(self, sources: Sequence[Source], now: str, named: Mapping[str, Fact] | None = None) -> None:
+        """`named` has the server's facts that the private database has records about."""
         self.sources, self.now = sources, now
+        self.records = open_records(narrow_sources(sources, hide_false=True), TimeView(now), named or {})
+        names = sources[-1].filters.projects
+        self.server_facts = {fact.id: fact for fact in (named or {}).values() if names is None or fact.project in names}
         self._rows: dict[str, FactRow | None] = {}
         self._decided: dict[tuple[int, str], dict[str, TopicMark]] = {}
         self._groups: dict[tuple[int, str], list[str]] = {}
@@ -144,6 +156,16 @@ class RowReader:
             self.load([fact_id])
         return self._rows[fact_id]
 
+    def get_anywhere(self, fact_id: str) -> FactRow | None:
+        """Like `get`, but also return a server's fact. Decisions about its mark go into the private database."""
+        fact = self.server_facts.get(fact_id)
+        return self.get(fact_id) if fact is None else _make_server_row(fact)
+
+    def read_fact(self, row: FactRow) -> Fact:
+        if row.is_on_server:
+            return self.server_facts[row.id]
+        return lookup.get_revision(self.sources[row.file].tx, row.row_id)
+
     def list_projects(self) -> set[str]:
         return {row.project for row in self._rows.values() if row}
 
@@ -186,6 +208,16 @@ class RowReader:
     def _load_decided(self, file: int, fact_ids: list[str]) -> None:
         by_fact = decisions.read_marks(self.sources[file].tx, DECISION, fact_ids)
         self._decided |= {(file, fact_id): by_fact.get(fact_id, {}) for fact_id in fact_ids}
+
+
+def _make_server_row(fact: Fact) -> FactRow:
+    """Fill in the fields that deciding needs. The others describe a local revision."""
+    from cortex.memory.learned.protection import make_server_salt  # only a server's client needs it
+
+    values: dict[str, Any] = {name: getattr(fact, name, None) for name in FactRow._fields}
+    return FactRow(**values)._replace(
+        file=0, holds=True, row_id=_ON_SERVER, salt=make_server_salt(fact), tags="", is_pinned=fact.pinned
+    )
 
 
 def _shorten_window(tx: Tx, row_ids: list[int], size: int) -> int:

@@ -40,7 +40,10 @@ class WaitingCases(NamedTuple):
 def scan_files(
     reader: RowReader, reviewer: str, before: str | None = None, size: int = REVIEW_REVISIONS_MAX
 ) -> WaitingCases:
-    """Find the cases among each database's newest revisions. The first page also has disputed facts of any age."""
+    """Find the cases among each database's newest revisions.
+
+    The first page also has disputed, marked and learned facts of any age.
+    """
     rows: list[FactRow] = []
     cursors = []
     for file in range(len(reader.sources)):
@@ -51,7 +54,7 @@ def scan_files(
     rows.sort(key=lambda row: row.recorded_at, reverse=True)
     cases = [
         *find_disputed(reader, reader.read_objected() if before is None else []),
-        *find_cases(reader, rows, reviewer),
+        *find_cases(reader, rows, reviewer, None if before is None else [row.id for row in rows]),
     ]
     older = None if set(cursors) == {_DONE} else _SEPARATOR.join(cursors)
     return WaitingCases(cases, [row for row in rows if may_be_stale(row)], older)
@@ -62,7 +65,16 @@ def count_cases(sources: Sequence[Source], now: str, *, reviewer: str, size: int
     return len(arrange_cases(scan_files(RowReader(sources, now), reviewer, size=size).cases))
 
 
-def find_cases(reader: RowReader, rows: Sequence[FactRow], reviewer: str) -> Iterator[ReviewCase]:
+def find_cases(
+    reader: RowReader, rows: Sequence[FactRow], reviewer: str, recorded_ids: Iterable[str] | None
+) -> Iterator[ReviewCase]:
+    """Yield the cases of `rows`, and those that `cortex learn` caused for `recorded_ids`. None means all facts."""
+    from_model = {}
+    if reader.records is not None:
+        from cortex.memory.review import learned  # many memories never learn
+
+        from_model = learned.find_cases(reader, reader.records, recorded_ids)
+    yield from filter(None, from_model.values())
     yield from _find_overruled(reader, rows)
     yield from updates.find_updates(reader, rows)
     yield from updates.find_duplicates(reader, rows)
@@ -75,7 +87,9 @@ def find_cases(reader: RowReader, rows: Sequence[FactRow], reviewer: str) -> Ite
     for row in undecided:
         is_recent = row.recorded_at >= new_since
         changed = _find_change(reader, row, reviewer) if is_recent and row.revision > 1 else None
-        if case := changed or _classify_fact(row, tasks_fade, is_recent=is_recent):
+        if changed:
+            yield changed
+        elif row.id not in from_model and (case := _classify_fact(row, tasks_fade, is_recent=is_recent)):
             yield case
 
 
@@ -123,17 +137,20 @@ def arrange_cases(cases: Iterable[ReviewCase]) -> list[ReviewCase]:
     taken: dict[str, str] = {}
     pairs: set[tuple[str, str]] = set()
     arranged = []
-    for case in sorted(cases, key=lambda case: KINDS.index(case.kind)):
+    # Only a dispute keeps a fact from being listed with the reason why a model hid it.
+    for case in sorted(cases, key=lambda case: (case.kind != "disputed", not case.is_marked, KINDS.index(case.kind))):
         # An update never changes its newer fact. The older fact may have several candidate successors.
         is_update, pair = case.kind == "update", (case.rows[0].id, case.rows[-1].id)
         affected = [row.id for row in (case.rows[:-1] if is_update else case.rows)]
+        if case.is_marked:
+            affected = [case.subject]
         rivals = {taken[fact_id] for fact_id in affected if fact_id in taken}
         is_hidden = (rivals - {"update"} or pair in pairs or updates.is_settled(case)) if is_update else rivals
         if not is_hidden:
             taken |= dict.fromkeys(affected, case.kind)
             pairs.add(pair)
             arranged.append(case)
-    return arranged
+    return sorted(arranged, key=lambda case: KINDS.index(case.kind))
 
 
 def _find_change(reader: RowReader, row: FactRow, reviewer: str) -> ReviewCase | None:

@@ -11,7 +11,8 @@ from cortex.memory.review.cases import KINDS
 from cortex.ops.private.files import BothFiles
 from cortex.ops.review.actions import TITLES
 from cortex.ops.review.deciding import describe_failure
-from cortex.ops.review.listing import parse_item_id
+from cortex.ops.review.files import open_files
+from cortex.ops.review.listing import find_named_cases, parse_item_id
 from cortex.ops.review.model import (
     DecideReview,
     GoneNames,
@@ -78,6 +79,9 @@ async def _list_queue(both: BothFiles, request: ListReview) -> ReviewQueue:
 async def _decide(both: BothFiles, request: DecideReview | ProposeReview) -> ReviewOutcome:
     """Send each item to its fact's database. The server goes first, so nothing changes if it refuses."""
     own = [one for one in request.items if await both.find_private(parse_item_id(one)[1], forgotten=True)]
+    if len(own) < len(request.items):  # A model's mark on a server's fact is private too.
+        cases = await find_named_cases(await open_files(both.ctx), request.items, {})
+        own = [one for one in request.items if one in own or one.strip() in cases]
     others = [one for one in request.items if one not in own]
     parts = [
         (both.shared, structs.replace(request, items=others, gone=await _omit_private(both, request.gone))),

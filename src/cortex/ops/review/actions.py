@@ -6,6 +6,7 @@ from msgspec import structs
 
 from cortex.memory.review.cases import ReviewCase, ReviewKind
 from cortex.ops.review.model import ActionName, ReviewAction
+from cortex.settings.project_detection import USER
 
 # A stored proposal refers to an action by its index here plus 1, so add new actions at the end.
 ACTION_NAMES: tuple[ActionName, ...] = get_args(ActionName)
@@ -25,6 +26,8 @@ _KEEP = ReviewAction(name="keep", key="k", label="keep")
 _EDIT = ReviewAction(name="edit", key="e", label="edit", needs_text=True)
 _PIN = ReviewAction(name="pin", key="p", label="pin")
 _RETRACT = ReviewAction(name="retract", key="r", label="retract")
+_TRIM = ReviewAction(name="trim", key="t", label="take the wording")
+_SHARE = ReviewAction(name="share", key="h", label="accept and share")
 
 ACTIONS: dict[ReviewKind, list[ReviewAction]] = {
     "disputed": [ReviewAction(name="true", key="t", label="true"), ReviewAction(name="false", key="f", label="false")],
@@ -49,7 +52,16 @@ ACTIONS: dict[ReviewKind, list[ReviewAction]] = {
 
 
 def list_actions(case: ReviewCase) -> list[ReviewAction]:
-    return [structs.replace(action, in_bulk=allows_bulk(case, action.name)) for action in ACTIONS[case.kind]]
+    actions = list(ACTIONS[case.kind])
+    if case.wording is not None:
+        actions.insert(0, _TRIM)
+    if case.is_learned and case.rows[0].project != USER:
+        actions.insert(1, _SHARE)
+    return [structs.replace(action, in_bulk=allows_bulk(case, action.name)) for action in actions]
+
+
+def find_label(kind: ReviewKind, action: str) -> str:
+    return next(one.label for one in (*ACTIONS[kind], _TRIM, _SHARE) if one.name == action)
 
 
 def allows_bulk(case: ReviewCase, action: ActionName) -> bool:
@@ -57,4 +69,4 @@ def allows_bulk(case: ReviewCase, action: ActionName) -> bool:
 
     On real notes no score separates updates from facts that are both true, so a guess ends a fact only one by one.
     """
-    return action != "edit" and not (action == "replace" and case.is_guess)
+    return action not in ("edit", "share") and not (action in ("replace", "merge", "trim") and case.is_guess)

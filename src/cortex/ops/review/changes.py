@@ -7,10 +7,11 @@ from typing import Any
 
 from cortex.base.ids import shorten_id
 from cortex.db.connect import Tx
-from cortex.errors import Conflict, Sensitive
+from cortex.errors import Conflict, CortexError, Sensitive
 from cortex.ledger.mark_entries import DECISION
 from cortex.memory import captured, lookup, slots, team
 from cortex.memory.anchors import gone
+from cortex.memory.learned.protection import make_server_salt
 from cortex.memory.model import Fact, WrittenFact
 from cortex.memory.review import decisions
 from cortex.memory.review.cases import ReviewCase
@@ -18,10 +19,12 @@ from cortex.memory.review.rows import FactRow
 from cortex.memory.review.undo_log import ReviewStep, StepKind
 from cortex.ops.facts import replacing
 from cortex.ops.facts.pin import PinFact
+from cortex.ops.facts.read import ShowFact
 from cortex.ops.facts.write import RetractFact, ReviseFact
 from cortex.ops.operation import Request
+from cortex.ops.private.sharing import SharePrivate
 from cortex.ops.refuse_secrets import TO_ALLOW
-from cortex.ops.review.commands import NewMark, RevisionRepeated
+from cortex.ops.review.commands import NewMark, ReviewRecorded, RevisionRepeated
 from cortex.ops.review.files import ReviewFiles
 from cortex.ops.review.model import ActionName
 from cortex.ops.votes.quiet_month import confirm_evident_time
@@ -29,13 +32,17 @@ from cortex.ops.votes.resolve import ResolveFact
 
 STAMP_BITS = 32
 # The actions that create a new revision, each with the verb used in its summary.
-REVISING = {"confirm": "Confirmed", "accept": "Accepted", "edit": "Edited"}
+REVISING = {"confirm": "Confirmed", "accept": "Accepted", "edit": "Edited", "trim": "Shortened"}
 _UNCONFIRMED_TAGS = (captured.LESSON_TAG, captured.CANDIDATE_TAG)
 
 
 def read_stamp(tx: Tx, fact_id: str) -> int:
     fact = lookup.get_current(tx, fact_id)
     return decisions.stamp_revision(replacing.read_salt(tx, fact), fact.valid_until)
+
+
+def compute_server_stamp(fact: Fact) -> int:
+    return decisions.stamp_revision(make_server_salt(fact), fact.valid_until)
 
 
 def read_truth(fact: Fact) -> int:
@@ -71,7 +78,9 @@ class CaseChanges:
         if action in ("true", "false"):
             return await self._resolve(first, is_true=action == "true")
         if case.kind == "update":
-            return await self._replace(case.rows[:-1], case.rows[-1]) if action == "replace" else self._dismiss_link()
+            return await self._decide_update(action)
+        if action == "share":
+            return await self._share(first)
         if action in ("retract", "discard"):
             await self._retract(first)
             return f"Retracted {shorten_id(first.id)}."
@@ -98,6 +107,38 @@ class CaseChanges:
         if not is_true:
             self.notes += await self.files.ctx.database.read(lambda tx: team.describe_endings(tx, [row.id]))
         return f"Resolved {shorten_id(row.id)} as {resolution.truth}."
+
+    async def _decide_update(self, action: ActionName) -> str:
+        *older, newer = self.case.rows
+        if action == "replace":
+            return await self._replace(older, newer)
+        if not self.case.is_marked:
+            return self._dismiss_link()
+        marked = older[0]
+        if action == "trim":
+            await self._revise(marked, self.case.wording)
+            summary = f"{REVISING[action]} {shorten_id(marked.id)}."
+        else:
+            await self._keep([marked], pin=False)
+            summary = f"Both {shorten_id(marked.id)} and {shorten_id(newer.id)} stay current."
+        # Cortex may have guessed the same pair. A link between the two databases is stored in the private one.
+        self._mark(max(marked.file, newer.file), newer.id, newer.project, marked.id[-decisions.ENDING_DIGITS :])
+        return summary
+
+    async def _share(self, row: FactRow) -> str:
+        """Accept a learned fact, and move it to the shared database. That erases it here, so no undo step remains."""
+        await self._revise(row, None)
+        ctx = self.files.contexts[row.file]
+        # Sharing copies only the marks that are already written.
+        marks = tuple(mark for _, mark in self.marks)
+        await ctx.journal.commit(ReviewRecorded(actor=ctx.caller.actor, at=ctx.now(), marks=marks))
+        try:
+            [shared] = (await self.files.ctx.call(SharePrivate(ids=[row.id]))).facts
+        except CortexError as error:
+            error.message = f"the fact was accepted, but is still private: {error.message}"
+            raise
+        self.steps.clear()
+        return f"Shared {shorten_id(row.id)} as {shorten_id(shared.id)}, without your quote. Undo cannot take it back."
 
     async def _replace(self, older: Sequence[FactRow], newer: FactRow) -> str:
         # An earlier item in the same request may have ended one of these facts.
@@ -180,7 +221,9 @@ class CaseChanges:
             tags = [tag for tag in (await self._read(row)).tags if tag not in _UNCONFIRMED_TAGS]
             changes |= {"tags": tags, "confidence": "stated"}
             if row.is_candidate:
-                changes |= {"tags": [*tags, captured.RULE_TAG], "clear": ["valid_until"]}
+                changes["clear"] = ["valid_until"]
+            if row.is_candidate and not self.case.is_learned:
+                changes["tags"] = [*tags, captured.RULE_TAG]
         try:
             written: WrittenFact = await self._call(ReviseFact(id=row.id, if_revision=row.revision, **changes))
         except Sensitive as error:
@@ -212,9 +255,13 @@ class CaseChanges:
         return response
 
     async def _read(self, row: FactRow) -> Fact:
+        if row.is_on_server:
+            return await self.files.ctx.call(ShowFact(id=row.id))
         return await self.files.contexts[row.file].database.read(partial(lookup.get_current, fact_id=row.id))
 
     async def _read_stamp(self, row: FactRow) -> int:
+        if row.is_on_server:
+            return compute_server_stamp(await self._read(row))
         return await self.files.contexts[row.file].database.read(partial(read_stamp, fact_id=row.id))
 
 

@@ -13,11 +13,19 @@ from cortex.memory.review.rows import FactRow
 from cortex.ops.context import Context
 from cortex.ops.operation import Tool, operation
 from cortex.ops.review import listing
-from cortex.ops.review.actions import ACTION_NAMES, ACTIONS, allows_bulk
+from cortex.ops.review.actions import ACTION_NAMES, allows_bulk, list_actions
 from cortex.ops.review.changes import REVISING, CaseChanges, list_endorsed
 from cortex.ops.review.commands import NewMark, ReviewRecorded, refuse_unvouched
 from cortex.ops.review.files import ReviewFiles, open_files
-from cortex.ops.review.model import WHY_NOT_IN_BULK, ActionName, DecideReview, ItemOutcome, ProposeReview, ReviewOutcome
+from cortex.ops.review.model import (
+    WHY_NOT_IN_BULK,
+    WHY_SHARED_SINGLY,
+    ActionName,
+    DecideReview,
+    ItemOutcome,
+    ProposeReview,
+    ReviewOutcome,
+)
 from cortex.ops.votes.person import cast_person_votes, check_passphrase, is_person
 
 
@@ -60,7 +68,9 @@ async def _decide(ctx: Context, request: DecideReview) -> ReviewOutcome:
     await ctx.database.read(partial(refuse_unvouched, actor=ctx.caller.actor))
     cases, outcomes = await _select_cases(files, request)
     if len(set(request.items)) > 1:
-        left = Invalid(f"left undecided: {WHY_NOT_IN_BULK}", "replace such pairs one at a time")
+        left = Invalid(f"left undecided: {WHY_NOT_IN_BULK}", f"{request.action} such pairs one at a time")
+        if request.action == "share":
+            left = Invalid(f"left undecided: {WHY_SHARED_SINGLY}", "share one fact at a time")
         for item_id in [one for one, case in cases.items() if not allows_bulk(case, request.action)]:
             del cases[item_id]
             outcomes[item_id] = describe_failure(item_id, left)
@@ -143,7 +153,7 @@ async def _select_cases(
                 "list the queue again",
             )
             failures[item_id] = describe_failure(item_id, gone)
-        elif action not in (names := [one.name for one in ACTIONS[case.kind]]):
+        elif action not in (names := [one.name for one in list_actions(case)]):
             wrong = Invalid(f"the action {action!r} does not apply to this item", f"use {' or '.join(names)}")
             failures[item_id] = describe_failure(item_id, wrong)
         else:

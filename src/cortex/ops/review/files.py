@@ -1,14 +1,18 @@
 """The databases that a review covers: the shared one and, for its owner, the private one."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import TypeVar
 
+from contextlib import suppress
+from cortex.errors import Unavailable
 from cortex.memory.lookup import Filters
+from cortex.memory.model import Fact
 from cortex.memory.review import waiting
 from cortex.memory.review.rows import RowReader
 from cortex.ops import fields
 from cortex.ops.context import Context
+from cortex.ops.search.learned import fetch_named
 from cortex.ops.sources import Sources, open_sources
 
 T = TypeVar("T")
@@ -19,6 +23,8 @@ class ReviewFiles:
     """The context of each database, indexed by a row's `file`."""
 
     contexts: tuple[Context, ...]
+    # On a server's client, the server's facts that a model has marked or named in a mark.
+    named: Mapping[str, Fact]
 
     @property
     def ctx(self) -> Context:
@@ -34,7 +40,7 @@ class ReviewFiles:
         sources = Sources(self.contexts)
         await sources.link_new_facts(embeds=False)
         filters = Filters(projects=projects, reach=self.ctx.reach)
-        return await sources.read(filters, lambda files, now: read(RowReader(files, now)))
+        return await sources.read(filters, lambda files, now: read(RowReader(files, now, self.named)))
 
 
 async def count_waiting(ctx: Context) -> int:
@@ -48,4 +54,8 @@ async def count_waiting(ctx: Context) -> int:
 
 async def open_files(ctx: Context) -> ReviewFiles:
     """Open the databases that the caller may review. An API key never gets the private one."""
-    return ReviewFiles((await open_sources(ctx)).contexts)
+    sources = await open_sources(ctx)
+    named = {}
+    with suppress(Unavailable):  # Private items can be decided while the server is down. A listing reports the fault.
+        named = await fetch_named(sources, with_marked=True)
+    return ReviewFiles(sources.contexts, named)

@@ -12,6 +12,7 @@ from cortex.errors import Invalid, NotFound
 from cortex.ledger.mark_entries import PROPOSAL
 from cortex.memory import lookup
 from cortex.memory.anchors import gone, stored
+from cortex.memory.learned.evidence import find_quote
 from cortex.memory.model import Fact
 from cortex.memory.review import decisions, undo_log, updates, waiting
 from cortex.memory.review.cases import KINDS, ReviewCase, make_case
@@ -20,7 +21,7 @@ from cortex.ops import fields
 from cortex.ops.anchors.reading import check_facts
 from cortex.ops.context import Context
 from cortex.ops.operation import Tool, operation
-from cortex.ops.review.actions import ACTION_NAMES, ACTIONS, TITLES, list_actions
+from cortex.ops.review.actions import ACTION_NAMES, TITLES, list_actions
 from cortex.ops.review.files import ReviewFiles, open_files
 from cortex.ops.review.model import (
     GoneNames,
@@ -63,7 +64,7 @@ async def list_queue(ctx: Context, request: ListReview) -> ReviewQueue:
     def scan(reader: RowReader) -> tuple[waiting.WaitingCases, list[tuple[FactRow, Fact]]]:
         scanned = waiting.scan_files(reader, ctx.caller.actor, request.before)
         rows = dict.fromkeys([*scanned.anchored, *_read_holding(reader, request.gone or {})])
-        return scanned, [(row, _read_fact(reader, row)) for row in rows]
+        return scanned, [(row, reader.read_fact(row)) for row in rows]
 
     scanned, anchored = await files.read(projects, scan)
     stale, states, notes = await _find_stale(ctx, anchored, request.gone or {})
@@ -75,7 +76,7 @@ async def list_queue(ctx: Context, request: ListReview) -> ReviewQueue:
 
     def read_page(reader: RowReader) -> tuple[list[ReviewItem], str | None]:
         # Another process may have forgotten a fact since the scan.
-        unchanged = [case for case in page if all(reader.get(row.id) == row for row in case.rows)]
+        unchanged = [case for case in page if all(reader.get_anywhere(row.id) == row for row in case.rows)]
         return [_make_item(files, reader, case, states) for case in unchanged], find_latest_decision(reader, ctx)
 
     items, latest = await files.read(projects, read_page)
@@ -108,11 +109,12 @@ async def find_named_cases(files: ReviewFiles, item_ids: Sequence[str], gone_nam
         rows += [
             row for kind, fact_id in subjects if kind == "update" for row in updates.list_wordings(reader, fact_id)
         ]
-        cases = [*waiting.find_disputed(reader, rows), *waiting.find_cases(reader, rows, ctx.caller.actor)]
+        subject_ids = [fact_id for _, fact_id in subjects]
+        cases = [*waiting.find_disputed(reader, rows), *waiting.find_cases(reader, rows, ctx.caller.actor, subject_ids)]
         stale = [row for row in rows if ("stale", row.id) in subjects and waiting.may_be_stale(row)]
         stale += _read_holding(reader, gone_names)
         projects.update(reader.list_projects())
-        return cases, [(row, _read_fact(reader, row)) for row in stale]
+        return cases, [(row, reader.read_fact(row)) for row in stale]
 
     cases, anchored = await files.read(None, read)
     stale, _, _ = await _find_stale(ctx, anchored, gone_names)
@@ -134,7 +136,7 @@ def parse_item_id(item_id: str) -> tuple[str, str]:
 
 
 def _resolve_ending(reader: RowReader, ctx: Context, ending: str) -> list[str]:
-    fact_ids = []
+    fact_ids = [fact_id for fact_id in reader.server_facts if fact_id.endswith(ending)]
     for tx, _ in reader.sources:
         with suppress(NotFound):  # The fact is in the other database, or was forgotten.
             fact_ids.append(lookup.resolve(tx, ending, ctx.reach))
@@ -178,14 +180,17 @@ def _make_stale_case(row: FactRow, outdated: list[Anchor], names: list[str]) -> 
     return case._replace(version=version, gone=tuple(names))
 
 
-def _read_fact(reader: RowReader, row: FactRow) -> Fact:
-    return lookup.get_revision(reader.sources[row.file].tx, row.row_id)
-
-
 def _make_item(files: ReviewFiles, reader: RowReader, case: ReviewCase, states: stored.AnchorStates) -> ReviewItem:
     def describe(role: str, row: FactRow, fact: Fact | None = None) -> ReviewFact:
-        shown = stored.attach_states(fact or _read_fact(reader, row), states)
-        return ReviewFact(role=role, fact=shown, private=files.is_private(row.file))
+        shown = stored.attach_states(fact or reader.read_fact(row), states)
+        is_private = files.is_private(row.file) and not row.is_on_server
+        return ReviewFact(
+            role=role,
+            fact=shown,
+            private=is_private,
+            quote=find_quote(reader.sources[row.file].tx, shown) if is_private else None,
+            user_repeats=len(reader.records.repeats.get(row.id, ())) if reader.records else 0,
+        )
 
     first, last = case.rows[0], case.rows[-1]
     if case.kind == "update":
@@ -207,6 +212,7 @@ def _make_item(files: ReviewFiles, reader: RowReader, case: ReviewCase, states: 
         facts=facts,
         actions=list_actions(case),
         proposal=_read_proposal(reader, case),
+        wording=case.wording,
     )
 
 
@@ -219,6 +225,6 @@ def _read_proposal(reader: RowReader, case: ReviewCase) -> ReviewProposal | None
     marks = decisions.read_marks(reader.sources[case.file].tx, PROPOSAL, [case.subject])
     mark = marks[case.subject].get(name_proposal_topic(case))
     action = ACTION_NAMES[mark.state - 1] if mark and mark.state <= len(ACTION_NAMES) else None
-    if mark is None or action is None or all(one.name != action or one.needs_text for one in ACTIONS[case.kind]):
+    if mark is None or action is None or all(one.name != action or one.needs_text for one in list_actions(case)):
         return None
     return ReviewProposal(agent=mark.actor, action=action)

@@ -7,7 +7,8 @@ from msgspec import Meta, Struct, structs
 from cortex.base.plurals import format_count
 from cortex.errors import Invalid
 from cortex.memory.anchors.gone import GONE_NAMES_MAX
-from cortex.memory.model import Fact
+from cortex.memory.learned.records import Quote
+from cortex.memory.model import Fact, UserRepeats
 from cortex.memory.review.cases import ReviewKind as ReviewKind  # noqa: PLC0414  # re-exported from this module
 from cortex.ops import fields
 from cortex.ops.operation import Request
@@ -18,11 +19,12 @@ REVIEW_ITEMS_MAX = 200
 GONE_FACTS_MAX = 1_000
 # Why a request for several items leaves a pair undecided.
 WHY_NOT_IN_BULK = "the facts are only possibly related, and both may be true"
+WHY_SHARED_SINGLY = "sharing cannot be undone"
 NO_ITEMS_BUT_INCOMPLETE = "No items were found, but the check was incomplete."
 
 ActionName = Literal[
     "true", "false", "replace", "both", "confirm", "accept", "discard", "merge", "keep", "edit", "pin", "retract",
-    "revert",
+    "revert", "trim", "share",
 ]  # fmt: skip
 ItemId = Annotated[
     str, Meta(description="The `id` of a review item. It changes when its facts change.", min_length=1, max_length=200)
@@ -54,6 +56,8 @@ class ReviewFact(Struct, frozen=True, kw_only=True):
     role: str
     fact: Fact
     private: bool = False
+    quote: Quote | None = None
+    user_repeats: UserRepeats = 0
 
 
 class ReviewProposal(Struct, frozen=True, kw_only=True):
@@ -72,6 +76,7 @@ class ReviewItem(Struct, frozen=True, kw_only=True):
     facts: list[ReviewFact]
     actions: list[ReviewAction]
     proposal: ReviewProposal | None = None
+    wording: Annotated[str | None, Meta(description="The text that `trim` gives the older fact.")] = None
 
     def allows_bulk(self, action: str) -> bool:
         offered = next((one for one in self.actions if one.name == action), None)
@@ -191,7 +196,9 @@ class UndoReview(Request[ReviewOutcome], frozen=True, kw_only=True):
     ] = []
 
 
-def describe_left_pairs(count: int) -> str:
+def describe_left_items(count: int, action: str) -> str:
+    if action == "share":
+        return f"Left {format_count(count, 'fact')} to share one at a time: {WHY_SHARED_SINGLY}."
     return f"Left {format_count(count, 'pair')} to decide one at a time: {WHY_NOT_IN_BULK}."
 
 

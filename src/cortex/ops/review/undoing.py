@@ -4,24 +4,29 @@ import re
 from contextlib import suppress
 from functools import partial
 from itertools import groupby
+from typing import Any
 
 from msgspec import structs
 
 from cortex.base.ids import shorten_id
 from cortex.base.quoting import abridge
-from cortex.db.connect import query_value
+from cortex.db.connect import Tx, query_value
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, Locked, NotFound
+from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.ledger.mark_entries import DECISION
-from cortex.memory import lookup
+from cortex.memory import captured, lookup
+from cortex.memory.learned.records import ModelMark, delete_record, read_record, write_record
 from cortex.memory.model import Fact
 from cortex.memory.review import decisions, undo_log
 from cortex.memory.review.rows import RowReader
 from cortex.memory.review.undo_log import DECISION_DIGITS, ITEM_DIGITS, ReviewStep, StepKind
 from cortex.ops.context import Context
 from cortex.ops.facts.pin import PinFact, UnpinFact
+from cortex.ops.facts.read import ShowFact
+from cortex.ops.facts.write import ReviseFact, StoreFact
 from cortex.ops.operation import operation
 from cortex.ops.review import listing
-from cortex.ops.review.changes import STAMP_BITS, read_stamp, read_text_stamp, read_truth
+from cortex.ops.review.changes import STAMP_BITS, compute_server_stamp, read_stamp, read_text_stamp, read_truth
 from cortex.ops.review.commands import NewMark, RetractionUndone, ReviewRecorded, RevisionRepeated, copy_revision
 from cortex.ops.review.deciding import describe_failure, run_to_end
 from cortex.ops.review.files import ReviewFiles, open_files
@@ -133,19 +138,25 @@ async def _undo_step(files: ReviewFiles, ctx: Context, step: ReviewStep, notes: 
         topic = f"{step.argument:012x}"
         state = await ctx.database.read(lambda tx: decisions.read_earlier_state(tx, step.fact_id, topic, step.name))
         return NewMark(DECISION, step.fact_id, step.project, topic, state)
+    if ctx.server is not None and not await ctx.database.read(partial(captured.is_used, fact_id=step.fact_id)):
+        await _undo_on_server(files, step, notes)
+        return None
     fact = await ctx.database.read(lambda tx: lookup.get_current(tx, lookup.resolve(tx, step.fact_id, ctx.reach)))
     if step.kind == StepKind.RETRACTED:
-        copy_id = await _store_again(ctx, fact)
+        copy = await _store_again(ctx, fact)
+        await _carry_mark(files, fact, copy)
         if step.argument:
-            await files.ctx.call(PinFact(id=copy_id))
-        notes.append(f"{shorten_id(fact.id)} was restored as {shorten_id(copy_id)}.")
+            await files.ctx.call(PinFact(id=copy.id))
+        notes.append(f"{shorten_id(fact.id)} was restored as {shorten_id(copy.id)}.")
     elif step.kind == StepKind.REVISED:
         number, stamp = divmod(step.argument, 1 << STAMP_BITS)
         _refuse_changed(fact, stamp, await ctx.database.read(partial(read_stamp, fact_id=fact.id)))
         actor = ctx.caller.actor
-        await ctx.journal.commit(
+        restored = await ctx.journal.commit(
             RevisionRepeated(actor=actor, at=ctx.now(), fact_id=fact.id, number=number, if_revision=fact.revision)
         )
+        history = await ctx.database.read(partial(lookup.read_history, fact_id=fact.id))
+        await _carry_mark(files, history[number - 1], restored)
     elif step.kind == StepKind.PINNED:
         await files.ctx.call(UnpinFact(id=fact.id))
     elif step.kind == StepKind.VOTED:
@@ -155,6 +166,40 @@ async def _undo_step(files: ReviewFiles, ctx: Context, step: ReviewStep, notes: 
     else:
         await _restore_resolution(files, fact, step)
     return None
+
+
+async def _undo_on_server(files: ReviewFiles, step: ReviewStep, notes: list[str]) -> None:
+    """Reverse a step with ordinary requests. A model's marks are private, so the server knows of no decision."""
+    call = files.ctx.call
+    fact = await call(ShowFact(id=step.fact_id, history=True))
+    if step.kind == StepKind.RETRACTED:
+        values = {name: getattr(fact, name) for name in FACT_FIELDS}
+        copy = await call(StoreFact(**values, project=fact.project, compare=False, detect_preference=False))
+        await _carry_mark(files, fact, copy)
+        notes.append(f"{shorten_id(fact.id)} was restored as {shorten_id(copy.id)}.")
+    elif step.kind == StepKind.REVISED:
+        number, stamp = divmod(step.argument, 1 << STAMP_BITS)
+        _refuse_changed(fact, stamp, compute_server_stamp(fact))
+        earlier = fact.revisions[number - 1]
+        changes: dict[str, Any] = {"valid_until": earlier.valid_until, "meta": earlier.meta}
+        changes["clear"] = [name for name, value in changes.items() if value is None]
+        restored = await call(ReviseFact(id=fact.id, if_revision=fact.revision, content=earlier.content, **changes))
+        await _carry_mark(files, earlier, restored)
+    else:
+        await call(UnpinFact(id=fact.id))
+
+
+async def _carry_mark(files: ReviewFiles, earlier: Fact, restored: Fact) -> None:
+    """Give a restored fact the mark that a model had put on it, so that its item returns to the queue."""
+
+    def carry(tx: Tx) -> None:
+        mark = read_record(tx, ModelMark, earlier.id)
+        if mark is not None and mark.recorded_at == earlier.recorded_at:
+            delete_record(tx, ModelMark, earlier.id)
+            write_record(tx, restored.id, structs.replace(mark, recorded_at=restored.recorded_at))
+
+    if files.is_private(-1):
+        await files.contexts[-1].database.write(carry)
 
 
 def _refuse_changed(fact: Fact, recorded_stamp: int, stamp: int) -> None:
@@ -174,11 +219,11 @@ async def _restore_resolution(files: ReviewFiles, fact: Fact, step: ReviewStep) 
     await files.ctx.call(ResolveFact(id=fact.id, truth=TRUTHS.get(earlier - 1, "open")))
 
 
-async def _store_again(ctx: Context, fact: Fact) -> str:
+async def _store_again(ctx: Context, fact: Fact) -> Fact:
     """Store a copy of a retracted fact. Older Cortex versions treat a revision after a retraction as tampering."""
     copy = structs.replace(copy_revision(fact, ctx.new_salt()), id=ctx.new_id())
     command = RetractionUndone(actor=fact.actor, at=ctx.now(), facts=(copy,), retracted_id=fact.id)
     with suppress(Forbidden):  # The API key may not be allowed to act as the original author.
         ctx.caller.grant.check_agent(fact.actor)
-        return (await ctx.journal.commit(command))[0].id
-    return (await ctx.journal.commit(structs.replace(command, actor=ctx.caller.actor)))[0].id
+        return (await ctx.journal.commit(command))[0]
+    return (await ctx.journal.commit(structs.replace(command, actor=ctx.caller.actor)))[0]

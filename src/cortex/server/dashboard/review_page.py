@@ -11,7 +11,7 @@ from cortex.errors import CortexError, Invalid
 from cortex.memory.review.cases import KINDS
 from cortex.ops.facts.projects import ListProjects
 from cortex.ops.review import deciding
-from cortex.ops.review.actions import ACTIONS
+from cortex.ops.review.actions import find_label
 from cortex.ops.review.model import (
     REVIEW_PAGE_ITEMS,
     DecideReview,
@@ -150,7 +150,7 @@ def _summarize(outcome: ReviewOutcome, action: str) -> ActionNotice:
 def _find_label(item_id: str, action: str) -> str:
     """Return an action's label, which depends on the item's kind. The kind is the prefix of the item ID."""
     kind = next(kind for kind in KINDS if item_id.strip().startswith(f"{kind}-"))
-    return next(one.label for one in ACTIONS[kind] if one.name == action)
+    return find_label(kind, action)
 
 
 def _build_json_reply(outcome: ReviewOutcome, notice: ActionNotice) -> dict[str, object]:
