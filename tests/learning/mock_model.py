@@ -121,7 +121,7 @@ def serve_replies(reply: Reply | Callable[[str], Reply] = "{}") -> Iterator[Mock
             body = self.rfile.read(int(self.headers["content-length"]))
             api = next((api for end, api in APIS.items() if self.path.partition("?")[0].endswith(end)), None)
             if api is None:
-                self.send_error(404)
+                self.send_error(401 if self.path == "/oauth/token" else 404)
                 return
             request = json.loads(body)
             model.requests.append(request)

@@ -15,6 +15,7 @@ _OPTIONS = (
     # This turns off hooks, plugins and CLAUDE.md. `--bare` would also turn off a subscription's sign-in.
     "--safe-mode",
     "--tools=",
+    "--permission-mode=dontAsk",
     "--strict-mcp-config",
     "--disable-slash-commands",
     "--no-session-persistence",

@@ -15,7 +15,7 @@ from pathlib import Path
 import msgspec
 from msgspec import Struct
 
-from cortex.errors import CortexError
+from cortex.errors import CortexError, Unavailable
 from cortex.learning.models import failures
 from cortex.learning.models.program import SYSTEM_PROMPT, ClientModel, ClientOutput
 
@@ -161,9 +161,11 @@ class CodexModel(ClientModel):
             return self._make_tools_error()
         if "max_output_tokens" in text:
             return failures.make_cut_off_error(self.title)
-        if re.search(r"(?i)not logged in|sign in again", text):
+        if re.search(r"(?i)not logged in|sign in again|refresh token", text):
             return self._make_error(output, HTTPStatus.UNAUTHORIZED)
         if re.search(r"(?i)(usage|rate) limit|quota", text):
             return self._make_error(output, HTTPStatus.TOO_MANY_REQUESTS)
+        if re.search(r"error sending request|stream disconnected", text):
+            return Unavailable("the connection from Codex to its provider failed", "check the network, then try again")
         status = _HTTP_STATUS.search(text)
         return self._make_error(output, int(status[1]) if status else None)
