@@ -9,8 +9,9 @@ from dataclasses import dataclass, field, replace
 from typing import Literal
 
 Markers = tuple[str, ...]
-# A `dropped` statement was deleted from its file. An `absent` one is not in the database at all.
-Status = Literal["absent", "current", "dropped", "replaced", "retracted", "forgotten"]
+# A `dropped` statement was deleted from its file. An `absent` one is not in the database at all. A `waiting` one
+# was learned, and is only in the review.
+Status = Literal["absent", "current", "dropped", "replaced", "retracted", "forgotten", "waiting"]
 
 MARKER = re.compile(r"zq\d{6}x")
 
@@ -67,7 +68,7 @@ class Statement:
     """One statement, through all its edits, moves, undone retractions and shares."""
 
     number: int
-    # `hand`, `rule`, `episode`, `lesson`, `relation`, or the name of a source of files.
+    # `hand`, `rule`, `episode`, `lesson`, `learned`, `relation`, or the name of a source of files.
     origin: str
     state: State = field(default_factory=State)
     # Its text in its file now. Empty if it has no file, or was deleted there.
@@ -80,6 +81,11 @@ class Statement:
     file_heir: "Statement | None" = None
     replaced_id: str | None = None
     replaces_private: bool = False
+    # For a learned statement: the markers of its first text and of its quote, and the run that stored it.
+    said: Markers = ()
+    run: str | None = None
+    # True if a restore dropped a correction or replacement, which may still keep it from being learned again.
+    was_overruled: bool = False
     # Other acceptable results of the last action. The next check adopts the one that it finds.
     alternatives: list[State] = field(default_factory=list)
 
@@ -173,6 +179,7 @@ class Expected:
     def roll_back(self, statement: Statement, saved: State) -> None:
         """Return a statement to its state in a backup. What the user removed since then stays removed."""
         now = statement.state
+        statement.was_overruled |= now.status == "replaced" or bool(now.history.difference(statement.said))
         if statement.origin == "team" and statement.is_current and saved.is_private:
             return  # git has the text, so it cannot become private again
         if statement.is_current and saved.is_private and not now.is_private and now.retracted - saved.retracted:

@@ -6,7 +6,7 @@ from contextlib import closing
 from typing import Any
 
 from tests.model import invariants
-from tests.model.actions import agents, facts, files, hub, recovery  # noqa: F401 - they register their actions
+from tests.model.actions import agents, facts, files, hub, learning, recovery  # noqa: F401 - they register their actions
 from tests.model.actions.registry import ACTIONS, NothingToDoError
 from tests.model.expected import MARKER
 from tests.model.world import World

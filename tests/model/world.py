@@ -94,7 +94,14 @@ class World:
         home = str(self.home)
         for name, value in {**_ENVIRONMENT, "HOME": home, "USERPROFILE": home, "CORTEX_PROJECT": self.project}.items():
             self._patch.setenv(name, value)
-        for name in ("CLAUDE_CONFIG_DIR", "CLAUDE_PROJECT_DIR", "CODEX_HOME", "CURSOR_VERSION", "XDG_CONFIG_HOME"):
+        for name in (
+            "CLAUDE_CONFIG_DIR",
+            "CLAUDE_PROJECT_DIR",
+            "CODEX_HOME",
+            "CURSOR_VERSION",
+            "GEMINI_CLI_HOME",
+            "XDG_CONFIG_HOME",
+        ):
             self._patch.delenv(name, raising=False)
         self._patch.chdir(self.work)
         # A sequence must replay exactly, so nothing may depend on a timer or on the machine's load.

@@ -28,6 +28,7 @@ from cortex.memory import (
     captured,
     change_order,
     change_versions,
+    dismissals,
     erasure,
     forgotten_lines,
     histories,
@@ -40,7 +41,17 @@ from cortex.memory import (
 )
 from cortex.memory.changes import bulk_erase, bulk_insert, facts
 from cortex.memory.changes.import_runs import ImportRun
+from cortex.memory.learned.records import (
+    FactOrigin,
+    LearnRun,
+    ReadTurn,
+    list_records,
+    read_record,
+    revert_run,
+    write_record,
+)
 from cortex.memory.model import Fact, RevisionContent
+from cortex.memory.time_view import compute_effective_now
 from cortex.ops import fields, journal
 from cortex.ops.agents import signing
 from cortex.ops.node import restore_diff
@@ -179,7 +190,29 @@ class CarryOver:
                 self._keep_dismissed_entry(tx, fact_id)
             for fact in self._unrecorded_shares:
                 self._record_share(tx, fact)
+            self._keep_dismissals(tx, has_hub=has_hub)
         self._record_undone_shares(tx)
+
+    def _keep_dismissals(self, tx: Tx, *, has_hub: bool) -> None:
+        """Keep what `cortex learn` must know when it reads the turns since the backup again."""
+        side = self._side
+        now = compute_effective_now(tx, times.now())
+        is_on_hub = has_hub and side is self._later.shared
+        if not is_on_hub and (side.is_gone or side.lost & {"fact", "revision", "project", "hub_state"}):
+            dismissals.record_unknown(tx, now)
+        if side.current is None:
+            return
+        dismissals.carry_dismissals(side.current, tx, self._former_projects, now)
+        for fact_id, origin in list_records(side.current, FactOrigin).items():
+            if read_record(tx, FactOrigin, fact_id) is None:
+                write_record(tx, fact_id, structs.replace(origin, run=""))
+        # The facts of an undone run stay erased, so its turns must not count as read. Nor may a daily run repeat it.
+        for run in list_records(side.current, LearnRun).values():
+            if run.is_undone:
+                revert_run(tx, run)
+        for turn_id, turn in list_records(side.current, ReadTurn).items():
+            if turn.state == "undone":
+                write_record(tx, turn_id, turn)
 
     def _repeat_renames(self, tx: Tx) -> None:
         """Repeat renames, but not a merge of two projects, which only a restore can undo."""

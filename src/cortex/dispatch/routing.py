@@ -3,6 +3,7 @@
 import importlib
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 from msgspec import structs
@@ -210,12 +211,14 @@ def _defer(module: str, function: str, package: str = "ops.private") -> Route:
 
 
 def _wrap_forget(forget: Route) -> Route:
-    """Wrap a route so that it also removes forgotten lessons from the episodes that quote them."""
+    """Wrap a route so that it also removes forgotten lessons and the quotes of learned facts from episodes."""
 
     async def route(both: BothFiles, request: Any) -> Any:
-        from cortex.ops.private.lesson_quotes import forget_with_quotes  # only forgetting needs it
+        from cortex.ops.private import learned_quotes, lesson_quotes  # only forgetting needs them
 
-        return await forget_with_quotes(forget, both, request)
+        is_project = hasattr(request, "name")  # its lessons and their episodes are erased together
+        erase = forget if is_project else partial(lesson_quotes.forget_with_quotes, forget)
+        return await learned_quotes.forget_with_quotes(erase, both, request)
 
     return route
 
@@ -238,8 +241,10 @@ ROUTES: dict[str, Route] = {
     "ledger.verify": _verify,
     **dict.fromkeys(("review.list", "review.decide", "review.propose", "review.undo"), _review),
     **dict.fromkeys(("node.reindex", "memory.embed"), _run_on_both),
-    **dict.fromkeys(("fact.retract_many", "project.delete"), _defer("forgetting", "remove_many")),
-    **dict.fromkeys(("fact.forget_many", "fact.forget_tagged"), _wrap_forget(_defer("forgetting", "remove_many"))),
+    "fact.retract_many": _defer("forgetting", "remove_many"),
+    **dict.fromkeys(
+        ("fact.forget_many", "fact.forget_tagged", "project.delete"), _wrap_forget(_defer("forgetting", "remove_many"))
+    ),
     "fact.show": _defer("showing", "show"),
     "fact.history": _defer("replacing", "show"),
     **dict.fromkeys(("fact.retract", "fact.pin", "fact.unpin", "ledger.history", "ledger.prove"), _route_by_id),

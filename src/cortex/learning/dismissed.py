@@ -30,9 +30,9 @@ from cortex.settings.project_detection import USER
 # A request shows this many retracted facts to the model, which recognizes them in other words.
 RETRACTED_SHOWN_MAX = 20
 
-_MAY_BE_FORGOTTEN = "a fact was erased after you said this, and Cortex cannot tell whether it was this one"
-_RESEMBLES = "it resembles a fact that was retracted or corrected"
-_UNKNOWN = "Cortex cannot tell which facts were forgotten or retracted after you said this"
+_MAY_BE_FORGOTTEN = "A fact was erased after you said this, and Cortex cannot tell whether it was this one."
+_RESEMBLES = "It resembles a fact that was retracted or corrected."
+_UNKNOWN = "Cortex cannot tell which facts were forgotten or retracted after you said this."
 
 
 class Judgement(NamedTuple):

@@ -15,7 +15,7 @@ from cortex.ledger.chain import LogAppender
 from cortex.memory import histories, lookup
 from cortex.memory.changes import bulk_erase
 from cortex.memory.learned import records
-from cortex.memory.learned.records import FactOrigin, JudgedFact, LearnRun, ModelMark, ReadTurn, UserRepeat
+from cortex.memory.learned.records import FactOrigin, JudgedFact, LearnRun, ModelMark
 from cortex.memory.model import Fact
 from cortex.ops.facts.erase import scrub_erased
 from cortex.ops.journal import Command
@@ -54,12 +54,7 @@ class RunUndone(Command[UndoneRun], frozen=True, kw_only=True, tag="run_undone")
                 kept.append(kept_id)
         bulk_erase.erase_facts(tx, log, erased)
         marks = len(_list_own(tx, ModelMark, run_id))
-        for kind in (ModelMark, JudgedFact, UserRepeat):
-            for name in _list_own(tx, kind, run_id):
-                records.delete_record(tx, kind, name)
-        for turn_id in _list_own(tx, ReadTurn, run_id):
-            records.write_record(tx, turn_id, ReadTurn(run=run_id, state="undone"))
-        records.write_record(tx, run_id, structs.replace(self.run, is_undone=True))
+        records.revert_run(tx, self.run)
         return UndoneRun(run=run_id, erased=erased, kept=kept, marks=marks)
 
 

@@ -12,6 +12,7 @@ from cortex.db.connect import Tx
 from cortex.memory import histories, import_marks, lookup, projects, slots, text_lines, versions
 from cortex.memory.forgotten_lines import list_phrases
 from cortex.memory.import_marks import FilePart
+from cortex.memory.learned.records import FactOrigin, list_records
 from cortex.memory.project_access import ProjectAccess
 from cortex.memory.text_lines import PHRASE_WORDS_MAX, PHRASE_WORDS_MIN, Words
 from cortex.memory.time_view import compute_effective_now
@@ -37,6 +38,8 @@ class ForgottenText:
             self.lines.update(phrases)
             distinctive = list(filter(text_lines.is_distinctive, phrases))
             self._distinctive.update(distinctive)
+            if quote := part.read_quote():
+                self._distinctive.update(filter(text_lines.is_distinctive, text_lines.list_phrases(quote)))
             if not distinctive and (words := _read_body(part)[:PHRASE_WORDS_MAX]):
                 (self._distinctive if text_lines.is_distinctive(words) else self._short_texts).add(words)
         self._lengths: dict[Words, set[int]] = defaultdict(set)
@@ -56,7 +59,7 @@ class ForgottenText:
         )
 
     def find_facts(self, tx: Tx, reach: ProjectAccess, excluded: Collection[str]) -> list[str]:
-        """Return the accessible facts that have the text in the content or key of any revision."""
+        """Return the accessible facts that have the text in the content, key or quote of any revision."""
         phrases = [f'"{" ".join(words)}"' for words in self._distinctive | self._short_texts]
         project_ids = projects.find_numbers(tx, None, reach)
         if not phrases or project_ids == ():
@@ -67,7 +70,13 @@ class ForgottenText:
             condition += " AND r.id IN (SELECT rowid FROM revision_fts WHERE revision_fts MATCH :query)"
             bindings["query"] = full_text.match_phrases(phrases, project_ids, full_text.FACTS)
         rows: Any = tx.execute(f"SELECT r.fact_id, {import_marks.COLUMNS} {lookup.FROM} WHERE {condition}", bindings)
-        return sorted({row[0] for row in rows if row[0] not in excluded and self._occurs_in_part(FilePart(*row[1:]))})
+        holders = {row[0] for row in rows if row[0] not in excluded and self._occurs_in_part(FilePart(*row[1:]))}
+        # The index lacks the quotes of learned facts.
+        for fact_id in list_records(tx, FactOrigin):
+            revisions = _read_facts(tx, [fact_id]).get(fact_id, [])
+            if any(reach.includes(one.project) and self.occurs_in(one.part.read_quote()) for one in revisions):
+                holders.add(fact_id)
+        return sorted(holders.difference(excluded))
 
     def _occurs_in_part(self, part: FilePart) -> bool:
         return any(map(self.occurs_in, {part.content, part.split_label()[1], part.key or ""}))

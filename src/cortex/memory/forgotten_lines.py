@@ -14,7 +14,6 @@ Sharing a private fact erases it too, and leaves the same marks. If a person dis
 lines out of the private database.
 """
 
-import hashlib
 import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator
@@ -25,8 +24,19 @@ from msgspec import structs
 
 from cortex.db.connect import Tx, query_value
 from cortex.ledger.mark_entries import HELD_BACK
-from cortex.memory import captured, histories, import_marks, lookup, projects, record_values, slots, team, text_lines
-from cortex.memory.import_marks import FilePart
+from cortex.memory import (
+    captured,
+    forgotten_quotes,
+    histories,
+    import_marks,
+    lookup,
+    projects,
+    record_values,
+    slots,
+    team,
+    text_lines,
+)
+from cortex.memory.import_marks import FilePart, hash_words
 from cortex.memory.marks import was_marked
 from cortex.memory.model import Fact, RevisionContent
 from cortex.memory.text_lines import PHRASE_WORDS_MAX, PHRASE_WORDS_MIN, Line, Words
@@ -106,7 +116,7 @@ def _mark_held_back(tx: Tx, secret: bytes, fact_id: str, parts: list[FilePart]) 
     rows: list[Any] = [row for one in histories.list_later(tx, fact_id) for row in tx.execute(_REVISIONS, (one,))]
     if not rows:
         return
-    kept = [_hash(secret, b"line", words) for row in rows for words in list_phrases(FilePart(*row[2:]))]
+    kept = [hash_words(secret, b"line", words) for row in rows for words in list_phrases(FilePart(*row[2:]))]
     for part in parts:
         kept += import_marks.compute_marks(secret, part)
         kept.append(_hash_cells(secret, record_values.collect_values(part.content)))
@@ -125,35 +135,32 @@ def list_phrases(part: FilePart) -> list[Words]:
 
 def find_marked(tx: Tx, secret: bytes, text: str, quote: str) -> set[str]:
     """Return the erased facts that had this text or quote as a line, or that were learned from this quote."""
-    phrases = [text_lines.split_words(text), *filter(text_lines.is_distinctive, [text_lines.split_words(quote)])]
-    phrases += filter(text_lines.is_distinctive, text_lines.list_phrases(text))
-    marks = [(_hash(secret, kind, words),) for words in phrases for kind in (b"line", b"quote")]
+    phrases = [text_lines.split_words(text), *filter(text_lines.is_distinctive, text_lines.list_phrases(text))]
+    marks = [(hash_words(secret, b"line", words),) for words in phrases]
+    if text_lines.is_distinctive(words := text_lines.split_words(quote)):
+        marks += [(hash_words(secret, b"line", words),), (forgotten_quotes.hash_quote(secret, quote),)]
     return {str(fact_id) for (fact_id,) in tx.executemany("SELECT fact_id FROM forgotten_part WHERE mark = ?", marks)}
-
-
-def _hash(secret: bytes, kind: bytes, words: Iterable[str]) -> bytes:
-    return hashlib.blake2b(" ".join(words).encode(errors="replace"), key=secret, person=kind, digest_size=16).digest()
 
 
 def _compute_marks(secret: bytes, part: FilePart) -> Iterator[bytes]:
     yield from import_marks.compute_marks(secret, part)
-    yield from (_hash(secret, b"entry", [name]) for name in _name_entry(part))
+    yield from (hash_words(secret, b"entry", [name]) for name in _name_entry(part))
     if not import_marks.is_record_key(part.key, part.meta):  # a record with another id is another record
-        yield from (_hash(secret, b"nearby", [name]) for name in _name_surroundings(part))
+        yield from (hash_words(secret, b"nearby", [name]) for name in _name_surroundings(part))
     if quote := part.read_quote():
-        yield _hash(secret, b"quote", text_lines.split_words(quote))
+        yield from forgotten_quotes.compute_marks(secret, quote)
     phrases = list_phrases(part)
     for words in phrases:
-        yield _hash(secret, b"line", words)
+        yield hash_words(secret, b"line", words)
         if len(words) >= PHRASE_WORDS_MIN:
-            yield _hash(secret, b"opening", words[:PHRASE_WORDS_MIN])
+            yield hash_words(secret, b"opening", words[:PHRASE_WORDS_MIN])
     if part.is_record and len(values := record_values.collect_values(part.content)) > 1:
-        yield from (_hash(secret, b"value", words) for words in values)
+        yield from (hash_words(secret, b"value", words) for words in values)
         yield _hash_cells(secret, values)
 
 
 def _hash_cells(secret: bytes, phrases: Iterable[Words]) -> bytes:
-    return _hash(secret, b"cells", sorted(" ".join(words) + ";" for words in set(phrases)))
+    return hash_words(secret, b"cells", sorted(" ".join(words) + ";" for words in set(phrases)))
 
 
 def _name_entry(part: FilePart) -> list[str]:
@@ -289,9 +296,9 @@ class ForgottenLines:
         """Mark the lines of an entry of which an earlier Cortex version marked only the whole text."""
         owners = self._find(whole, project)
         for name in _name_entry(part):
-            owners = owners - self._find(_hash(self._secret, b"entry", [name]), project)
+            owners = owners - self._find(hash_words(self._secret, b"entry", [name]), project)
         for words in list_phrases(part) if owners else ():
-            owners = owners - self._find(_hash(self._secret, b"line", words), project)
+            owners = owners - self._find(hash_words(self._secret, b"line", words), project)
         for fact_id in owners:
             for mark in _compute_marks(self._secret, part):
                 self._facts.setdefault(mark, set()).add(fact_id)
@@ -300,11 +307,11 @@ class ForgottenLines:
 
     def has_entry(self, name: str, project: str) -> bool:
         """Check whether a fact of this entry was forgotten."""
-        return bool(self._find(_hash(self._secret, b"entry", [name]), project))
+        return bool(self._find(hash_words(self._secret, b"entry", [name]), project))
 
     def has_opening(self, words: Words, project: str) -> bool:
         """Check whether a forgotten line began like these words."""
-        return bool(self._find(_hash(self._secret, b"opening", words[:PHRASE_WORDS_MIN]), project))
+        return bool(self._find(hash_words(self._secret, b"opening", words[:PHRASE_WORDS_MIN]), project))
 
     def find_shared(self, new: RevisionContent) -> tuple[str, bool] | None:
         """Return the private id of an entry that was shared, and whether the entry's text is still the same."""
@@ -312,7 +319,7 @@ class ForgottenLines:
             return None
         part = FilePart.from_revision(new)
         same_text = import_marks.compute_marks(self._secret, part)
-        for mark in (*same_text, *(_hash(self._secret, b"entry", [name]) for name in _name_entry(part))):
+        for mark in (*same_text, *(hash_words(self._secret, b"entry", [name]) for name in _name_entry(part))):
             if ids := [one for one in self._facts.get(mark, ()) if new.project in self._shared.get(one, ())]:
                 return max(ids), mark in same_text
         return None
@@ -350,7 +357,7 @@ class ForgottenLines:
         for sentence in text_lines.split_sentences(text, is_record=is_record):
             for line in sentence:
                 for words in {line.words, line.value, *line.cells, sum(line.cells[:2], ())} - {()}:
-                    if self._find(mark := _hash(self._secret, b"line", words), project):
+                    if self._find(mark := hash_words(self._secret, b"line", words), project):
                         yield _Match(words, mark, [line], is_whole=True)
             yield from self._match_inside(sentence, project)
 
@@ -359,19 +366,19 @@ class ForgottenLines:
         words = tuple(word for line in sentence for word in line.words)
         numbers = [number for number, line in enumerate(sentence) for _ in line.words]
         for start in range(len(words) - PHRASE_WORDS_MIN + 1):
-            if _hash(self._secret, b"opening", words[start : start + PHRASE_WORDS_MIN]) not in self._facts:
+            if hash_words(self._secret, b"opening", words[start : start + PHRASE_WORDS_MIN]) not in self._facts:
                 continue
             for end in range(start + PHRASE_WORDS_MIN, min(start + PHRASE_WORDS_MAX, len(words)) + 1):
                 if len(sentence) == 1 and end - start == len(words):  # `_match` has found the whole line
                     continue
-                if self._find(mark := _hash(self._secret, b"line", words[start:end]), project):
+                if self._find(mark := hash_words(self._secret, b"line", words[start:end]), project):
                     lines = sentence[numbers[start] : numbers[end - 1] + 1]
                     yield _Match(words[start:end], mark, lines, sum(len(one.words) for one in lines) == end - start)
 
     def _find_cells(self, record: str, project: str) -> list[bytes]:
         """Return the marks of the forgotten records whose values are all in this one, whatever its columns are."""
         cells = record_values.collect_cells(record)
-        owners = {words: self._find(_hash(self._secret, b"value", words), project) for words in cells}
+        owners = {words: self._find(hash_words(self._secret, b"value", words), project) for words in cells}
         # A value that many rows share, such as a status, would make this quadratic.
         rarest = sorted(filter(None, owners.values()), key=len)
         candidates = set().union(*rarest[:1], *(ids for ids in rarest if len(ids) <= _RARE_VALUE_MAX))
@@ -382,7 +389,9 @@ class ForgottenLines:
         owners = self._find(match.mark, project)
 
         def is_at(kind: bytes, names: list[str]) -> bool:
-            return any(not owners.isdisjoint(self._find(_hash(self._secret, kind, [name]), project)) for name in names)
+            return any(
+                not owners.isdisjoint(self._find(hash_words(self._secret, kind, [name]), project)) for name in names
+            )
 
         if is_at(b"entry", _name_entry(part)):
             return True

@@ -6,6 +6,7 @@ database, plain backup or export. Reading those is thus not enough to test a gue
 
 import hashlib
 import hmac
+from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import msgspec
@@ -131,6 +132,11 @@ def compute_marks(secret: bytes, part: FilePart) -> list[bytes]:
     """Return all marks by which a forgotten part is recognized."""
     identities = filter(None, (part.identify(), part.identify_record()))
     return [hmac.digest(secret, identity, "sha256")[:_MARK_BYTES] for identity in identities]
+
+
+def hash_words(secret: bytes, kind: bytes, words: Iterable[str]) -> bytes:
+    text = " ".join(words).encode(errors="replace")
+    return hashlib.blake2b(text, key=secret, person=kind, digest_size=_MARK_BYTES).digest()
 
 
 def hide_digest(key: "NodeKey", digest: bytes) -> bytes:

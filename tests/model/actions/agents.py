@@ -16,11 +16,12 @@ def _write_private_aside(world: World) -> str:
     return f"<private>My locker is {marker}.</private>"
 
 
-def _write_turn(prompt: str, answer: str) -> list[dict[str, Any]]:
+def write_turn(prompt: str, answer: str) -> list[dict[str, Any]]:
     edit = {"type": "tool_use", "name": "Edit", "input": {"file_path": "stock.py"}}
     return [
         {"type": "user", "message": {"content": prompt}},
-        {"type": "assistant", "message": {"content": [edit, {"type": "text", "text": answer}]}},
+        {"type": "assistant", "message": {"content": [edit]}},
+        {"type": "assistant", "message": {"content": [{"type": "text", "text": answer}]}},
     ]
 
 
@@ -37,14 +38,18 @@ def end_session(world: World, *, has_lesson: bool) -> None:
     is_device = world.hub is not None
     episode = world.expected.add("episode", is_private=is_device)
     (marker,) = episode.state.markers
-    lines = _write_turn(f"Rename the flag. {_write_private_aside(world)}", f"The flag is now called {marker}.")
+    lines = write_turn(f"Rename the flag. {_write_private_aside(world)}", f"The flag is now called {marker}.")
     if has_lesson:
         lesson = world.expected.add("lesson", is_private=True)
         lesson.quoted_by = episode
         (marker,) = lesson.state.markers
         if not is_device:
             world.expected.private.remove(marker)
-        lines += _write_turn("Why does the build hang?", f"The root cause was a stale lock file in the {marker} cache.")
+        lines += write_turn("Why does the build hang?", f"The root cause was a stale lock file in the {marker} cache.")
+    save_session(world, lines)
+
+
+def save_session(world: World, lines: list[dict[str, Any]]) -> None:
     transcript = world.name_file(".jsonl")
     transcript.write_text("".join(json.dumps(line) + "\n" for line in lines))
     world.run_hook("SessionEnd", transcript_path=str(transcript))

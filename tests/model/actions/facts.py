@@ -126,7 +126,7 @@ def share_private(world: World, statement: Statement) -> None:
     world.expected.private -= set(statement.state.markers)  # its earlier versions stay private
 
 
-def _find_review_item(world: World, statement: Statement, decision: str) -> Any:
+def find_review_item(world: World, statement: Statement, decision: str) -> Any:
     for item in world.memory.review(limit=200).items:
         if [statement.id] == [each.fact.id for each in item.facts] and decision in [each.name for each in item.actions]:
             return item
@@ -134,13 +134,13 @@ def _find_review_item(world: World, statement: Statement, decision: str) -> Any:
 
 
 @action(
-    current(lambda each: each.origin in {"hand", "rule", "lesson", "memory"} or each.state.is_adopted),
+    current(lambda each: each.origin in {"hand", "rule", "lesson", "learned", "memory"} or each.state.is_adopted),
     weight=3,
     decision=("retract", "retract", "edit"),
     undo=(True, True, False),
 )
 def review(world: World, statement: Statement, decision: str, *, undo: bool) -> None:
-    item = _find_review_item(world, statement, decision)
+    item = find_review_item(world, statement, decision)
     before = statement.state
     text = None
     if decision == "edit":

@@ -150,6 +150,7 @@ async def _save_episode(
     with sessions.open_session_state(home, session.session) as state:
         known_id = state.episode if state.place == place else None
     await save_private.place_episodes(config)
+    summary = save_private.remove_forgotten_quotes(config, summary)
     episode = describe_episode(config, session.host, folder, log, summary)
     async with _open_memory(config, folder) as memory:
         if await _is_shared(config, memory):

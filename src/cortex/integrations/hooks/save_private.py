@@ -1,15 +1,18 @@
 """Saving of captured facts to the private database: lessons, rules, candidates, and the clients' notes."""
 
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, closing
 from functools import partial
 from pathlib import Path
+
+import apsw
+from msgspec import structs
 
 from cortex.app import open_private_app
 from cortex.base import times
 from cortex.base.request_base import Deadline
 from cortex.client.client import Client
-from cortex.db.connect import Tx
+from cortex.db.connect import Tx, connect_reader
 from cortex.errors import CortexError
 from cortex.importers.transcripts import rules
 from cortex.ingest.notes import folders, saving
@@ -17,8 +20,9 @@ from cortex.ingest.notes.changes import FolderChanges, list_changes
 from cortex.integrations import clients
 from cortex.integrations.hooks import activity, error_log, session_summary, sessions
 from cortex.integrations.hooks.save_queue import QueuedCandidate, QueuedFolders, QueuedRule, QueuedSession
-from cortex.integrations.hooks.session_summary import Lesson
-from cortex.memory import captured, kept_sessions, lookup, private_record
+from cortex.integrations.hooks.session_summary import Lesson, SessionSummary
+from cortex.ledger.node_key import NodeKey
+from cortex.memory import captured, forgotten_quotes, import_marks, kept_sessions, lookup, private_record
 from cortex.memory.statements.identity import are_identical
 from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.ops.context import Context
@@ -70,6 +74,24 @@ def _keep_stored_wordings(tx: Tx, project: str, lessons: list[Lesson]) -> list[L
 def _list_unused_ids(tx: Tx, project: str, lessons: list[Lesson]) -> list[str]:
     lesson_ids = (captured.choose_lesson_id(tx, project, lesson.text) for lesson in lessons)
     return [fact_id for fact_id in lesson_ids if not captured.is_used(tx, fact_id)]
+
+
+def remove_forgotten_quotes(config: Settings, summary: SessionSummary) -> SessionSummary:
+    """Keep the quotes of forgotten learned facts out of a session that ends or is resumed after the erasure."""
+    if not private_record.has_content(config.private_db):
+        return summary
+    try:
+        with closing(connect_reader(config.private_db, busy_timeout_ms=config.busy_timeout_ms)) as tx:
+            erased = forgotten_quotes.list_flagged(tx, forgotten_quotes.HAS_QUOTE)
+            forgotten = erased.keys() - forgotten_quotes.list_flagged(tx, forgotten_quotes.HAS_COPIES)
+            if not forgotten:
+                return summary
+            secret = import_marks.derive_secret(NodeKey(config.node_key_path)) or b""
+            quotes = forgotten_quotes.ForgottenQuotes(tx, secret, forgotten)
+    except (apsw.Error, CortexError) as error:
+        error_log.write_line(config.home, f"a session is saved without its prompts: {config.private_db}: {error}")
+        return structs.replace(summary, asked=[], turn_prompts=[])
+    return SessionSummary(**quotes.remove_from(structs.asdict(summary)))
 
 
 async def place_episodes(config: Settings) -> None:
@@ -152,11 +174,12 @@ async def save_folders(config: Settings, queued: QueuedFolders) -> None:
 
 
 async def check_shared_lessons(config: Settings) -> None:
-    """Remove from a client's private episodes the lessons that someone else forgot on its server."""
+    """Remove from a client's private episodes the lessons and quotes that someone else forgot on its server."""
     if config.url is None or not private_record.has_content(config.private_db):
         return
     async with _open(config) as ctx:
-        if await ctx.database.read(captured.list_shared_lessons):
+        has_quotes = await ctx.database.read(partial(forgotten_quotes.list_flagged, flag=forgotten_quotes.HAS_COPIES))
+        if has_quotes or await ctx.database.read(captured.list_shared_lessons):
             await _check_shares(config, ctx)
 
 

@@ -158,3 +158,15 @@ def write_record(tx: Tx, name: str, record: LearnRecord) -> None:
 
 def delete_record(tx: Tx, kind: type[LearnRecord], name: str) -> None:
     tx.execute("DELETE FROM hub_state WHERE name = ?", (kind.prefix + name,))
+
+
+def revert_run(tx: Tx, run: LearnRun) -> None:
+    """Remove a run's marks and repeats, make its turns unread, and record that it is undone."""
+    for kind in (ModelMark, JudgedFact, UserRepeat):
+        for name, record in list_records(tx, kind).items():
+            if record.run == run.run:
+                delete_record(tx, kind, name)
+    for turn_id, turn in list_records(tx, ReadTurn).items():
+        if turn.run == run.run:
+            write_record(tx, turn_id, ReadTurn(run=run.run, state="undone"))
+    write_record(tx, run.run, msgspec.structs.replace(run, is_undone=True))

@@ -101,6 +101,13 @@ def describe_episodes(*, are_private: bool) -> str:
     return "episodes are shared; `cortex private enable --episodes private` keeps new ones on this machine"
 
 
+async def record_loss(private: Context) -> None:
+    """Record in a new private database that it lacks the erasures and retractions of the lost one."""
+    from cortex.memory import dismissals  # a database is rarely lost
+
+    await private.database.write(partial(dismissals.record_unknown, before=private.now()))
+
+
 async def enable_for_client(
     settings: Settings, private: Context, request: EnablePrivate, *, was_lost: bool
 ) -> PrivateFile:
@@ -119,5 +126,6 @@ async def enable_for_client(
     if request.episodes is not None:
         notes.append(describe_episodes(are_private=request.episodes == "private"))
     if was_lost:
+        await record_loss(private)
         notes.append(FRESH_NOTE)
     return PrivateFile(path=path, notes=notes)

@@ -173,11 +173,12 @@ async def check_shares(ctx: Context, ask: Run) -> None:
 
 
 async def _record_forgotten_share(ctx: Context, shared_id: str, lesson: captured.SharedLesson | None) -> None:
-    if lesson is not None:
-        from cortex.ops.private import lesson_quotes  # few checks find a forgotten lesson
+    from cortex.ops.private import learned_quotes, lesson_quotes  # few checks find a forgotten fact
 
+    if lesson is not None:
         await lesson_quotes.remove_private_quote(ctx, lesson)
     await ctx.journal.commit(ShareForgotten(actor=ctx.caller.actor, at=ctx.now(), shared_id=shared_id))
+    await learned_quotes.remove_quotes(ctx, None)
 
 
 async def _find_current(ask: Run, fact_ids: list[str]) -> set[str]:

@@ -139,30 +139,31 @@ async def _list_episodes(run: Run, project: str, key: str) -> list[Fact]:
 
 
 async def _rewrite_episodes(run: Run, project: str, key: str, lessons: list[str]) -> dict[str, str]:
-    """Replace each episode that quotes a lesson with a clean copy, and return a note for each erased id.
-
-    A revision would leave the quote in the episode's history.
-    """
+    """Replace each episode that quotes a lesson, and return a note for each erased id."""
+    clean = partial(_remove_quotes, lessons=lessons)
     notes = {}
     for episode in await _list_episodes(run, project, key):
         revisions = await _read_revisions(run, episode.id) or []
         texts = [[one.content, one.meta] for one in revisions]
-        if _remove_quotes(texts, lessons) == texts:
-            continue
-        fields = {name: getattr(episode, name) for name in FACT_FIELDS}
-        fields |= _remove_quotes({"content": episode.content, "meta": episode.meta}, lessons)
-        await run(ForgetFact(id=episode.id))
-        if episode.retired_at is not None:
-            notes[episode.id] = f"The retracted episode {shorten_id(episode.id)} quoted the lesson, so it was erased."
-            continue
-        stored = await run(StoreFact(**fields, project=project, compare=False))
-        if episode.pinned:
-            await run(PinFact(id=stored.id))
-        notes[episode.id] = (
-            f"The episode {shorten_id(episode.id)} quoted the lesson, so it was replaced by {shorten_id(stored.id)}, "
-            "which does not."
-        )
+        if clean(texts) != texts:
+            notes[episode.id] = await replace_episode(run, episode, clean, "the lesson")
     return notes
+
+
+async def replace_episode(run: Run, episode: Fact, clean: Callable[[Any], Any], quoted: str) -> str:
+    """Replace an episode with a clean copy, and return a note. A revision would leave the quote in its history."""
+    fields = {name: getattr(episode, name) for name in FACT_FIELDS}
+    fields |= clean({"content": episode.content, "meta": episode.meta})
+    await run(ForgetFact(id=episode.id))
+    if episode.retired_at is not None:
+        return f"The retracted episode {shorten_id(episode.id)} quoted {quoted}, so it was erased."
+    stored = await run(StoreFact(**fields, project=episode.project, compare=False))
+    if episode.pinned:
+        await run(PinFact(id=stored.id))
+    return (
+        f"The episode {shorten_id(episode.id)} quoted {quoted}, so it was replaced by {shorten_id(stored.id)}, "
+        "which does not."
+    )
 
 
 def _remove_quotes(value: Any, lessons: list[str]) -> Any:

@@ -411,6 +411,8 @@ async def enable_private(ctx: Context, request: enable.EnablePrivate) -> enable.
     safe to run again, even after an interruption. If the private database was lost, it starts an empty one.
     """
     was_lost = await asyncio.to_thread(private_record.accept_loss, ctx.settings)
+    if was_lost:
+        await enable.record_loss(await ctx.private.open())
     if was_lost and not await (await ctx.private.open()).database.read(has_private_user_project):
         note = "`user` was not private, and stays shared until you run this command again"
         return enable.PrivateFile(path=str(ctx.settings.private_db), notes=[enable.FRESH_NOTE, note])

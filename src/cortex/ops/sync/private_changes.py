@@ -40,11 +40,12 @@ async def _remove_quotes(ctx: Context) -> None:
     recorded_at = await ctx.database.read(partial(hub_state.read_value, name=hub_state.UNCHECKED_QUOTES))
     if recorded_at is None:
         return
-    from cortex.ops.private import lesson_quotes  # few syncs bring an erasure
+    from cortex.ops.private import learned_quotes, lesson_quotes  # few syncs bring an erasure
 
     def clear(tx: Tx) -> None:
         if hub_state.read_value(tx, hub_state.UNCHECKED_QUOTES) == recorded_at:  # or another erasure has arrived
             hub_state.delete_value(tx, hub_state.UNCHECKED_QUOTES)
 
     await lesson_quotes.remove_synced_erasures(ctx)
+    await learned_quotes.remove_quotes(await ctx.private.open(), ctx)
     await ctx.database.write(clear)

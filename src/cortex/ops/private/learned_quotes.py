@@ -1,0 +1,130 @@
+"""Removes the quotes of forgotten learned facts from the episodes and candidates that the hooks saved.
+
+Any other fact with such a quote states something of its own, so `forget` only names it.
+"""
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any
+
+from msgspec import structs
+
+from cortex.base.ids import shorten_id
+from cortex.db.connect import Tx
+from cortex.errors import CortexError
+from cortex.memory import (
+    captured,
+    forgotten_lines,
+    forgotten_quotes,
+    histories,
+    import_marks,
+    kept_sessions,
+    lookup,
+    projects,
+)
+from cortex.memory.forgotten_quotes import ForgottenQuotes
+from cortex.memory.learned.records import QUOTE_KEY, read_quote
+from cortex.memory.model import Fact, ForgetReceipt
+from cortex.ops.context import Context
+from cortex.ops.facts import erasure_notes, pin, write
+from cortex.ops.facts.erase import is_forgotten
+from cortex.ops.facts.write import ForgetFact
+from cortex.ops.private import lesson_quotes, moving
+from cortex.ops.private.files import BothFiles
+from cortex.settings.project_detection import USER
+
+# These run without routing, which would start the removal again.
+_OPERATIONS = {operation.request: operation for operation in (write.forget, write.store, pin.pin)}
+_CAPTURED = (
+    f"SELECT r.log, {lookup.COLUMNS} {lookup.FROM} WHERE (?1 IN (p.name, '{USER}') OR p.name IN (?2, '{USER}'))"
+    f" AND ({kept_sessions.IS_SAVED_SESSION} OR {captured.IS_CANDIDATE} OR instr(r.meta, '{QUOTE_KEY}')"
+    f" OR instr(r.tags, '{captured.RULE_TAG}') OR instr(r.tags, '{captured.LESSON_TAG}'))"
+)
+
+
+@dataclass
+class QuoteRemoval:
+    """A note for each fact that was erased for a quote, the receipts, and the facts that still have a quote."""
+
+    notes: dict[str, str] = field(default_factory=dict)
+    receipts: list[ForgetReceipt] = field(default_factory=list)
+    copies: list[str] = field(default_factory=list)
+
+
+async def forget_with_quotes(forget: Callable[[BothFiles, Any], Awaitable[Any]], both: BothFiles, request: Any) -> Any:
+    result = await forget(both, request)
+    if not getattr(request, "yes", True):
+        return result
+    try:
+        removal = await remove_quotes(both.ctx, both.shared_ctx)
+    except CortexError as error:
+        error.message = f"forgot the facts, but an episode may still have the quote of a learned fact: {error.message}"
+        error.hint = "the next `cortex forget` of any fact tries again"
+        raise
+    result = erasure_notes.add_copies(result, sorted(set(removal.copies).difference(result.copies)), [])
+    result = erasure_notes.drop_copies(result, removal.notes)
+    notes = [*removal.notes.values(), result.note]
+    incomplete = [one.note for one in removal.receipts if one.state == "erased"]
+    if incomplete and result.state == "scrubbed":  # for example, a backup is older than the fact but has its prompt
+        result = structs.replace(result, state="erased")
+        notes.append(f"As for the quote: {incomplete[0]}")
+    return structs.replace(result, note=" ".join(notes))
+
+
+async def remove_quotes(private: Context, shared: Context | None) -> QuoteRemoval:
+    """Remove the quotes that are due. A flag is cleared last, so the next call completes an interrupted one."""
+    removal = QuoteRemoval()
+    for project, fact_ids in (await _list_due(private, shared)).items():
+        secret = import_marks.derive_secret(private.node_key) or b""
+        quotes = await private.database.read(partial(ForgottenQuotes, secret=secret, fact_ids=fact_ids))
+        for ctx in filter(None, (private, shared)):
+            await _clean_database(ctx, project, quotes, removal)
+        await private.database.write(partial(_clear_flags, fact_ids=fact_ids))
+    return removal
+
+
+async def _list_due(private: Context, shared: Context | None) -> dict[str, set[str]]:
+    """List by project the forgotten facts whose quotes may have copies."""
+    due: dict[str, set[str]] = {}
+    flagged = await private.database.read(partial(forgotten_quotes.list_flagged, flag=forgotten_quotes.HAS_COPIES))
+    for fact_id, project in flagged.items():
+        shared_id = await private.database.read(partial(histories.find_shared_id, private_id=fact_id))
+        if shared_id is None or (shared and await shared.database.read(partial(is_forgotten, fact_id=shared_id))):
+            due.setdefault(project, set()).add(fact_id)
+    return due
+
+
+def _clear_flags(tx: Tx, fact_ids: set[str]) -> None:
+    tx.executemany(forgotten_lines.DELETE_MARK, [(forgotten_quotes.HAS_COPIES, fact_id) for fact_id in fact_ids])
+
+
+async def _clean_database(ctx: Context, project: str, quotes: ForgottenQuotes, removal: QuoteRemoval) -> None:
+    async def run(request: Any) -> Any:
+        result = await _OPERATIONS[type(request)].run(ctx, request)
+        if isinstance(result, ForgetReceipt):
+            removal.receipts.append(result)
+        return result
+
+    for fact, is_own in await ctx.database.read(partial(_find_holders, ctx=ctx, project=project, quotes=quotes)):
+        if any(fact.id in receipt.erased for receipt in removal.receipts):
+            continue
+        if is_own and kept_sessions.is_saved_session(fact.type, fact.key):
+            removal.notes[fact.id] = await lesson_quotes.replace_episode(run, fact, quotes.remove_from, "your words")
+        elif is_own and captured.is_candidate(fact) and read_quote(fact) is None:
+            await run(ForgetFact(id=fact.id))
+            removal.notes[fact.id] = f"The candidate {shorten_id(fact.id)} quoted your words, so it was erased."
+        else:
+            removal.copies.append(fact.id)
+
+
+def _find_holders(tx: Tx, ctx: Context, project: str, quotes: ForgottenQuotes) -> list[tuple[Fact, bool]]:
+    """Return the latest version of each captured fact that ever had a quote, and whether this machine wrote that."""
+    own_logs = {log.id for log in moving.list_own_logs(tx, ctx)}
+    holders = {}
+    for log, *row in tx.execute(_CAPTURED, (project, projects.follow_renames(tx, project))):
+        fact = lookup.decode_fact(tuple(row))
+        texts = [fact.content, fact.meta]
+        if quotes.remove_from(texts) != texts:
+            holders[histories.list_versions(tx, fact.id)[-1]] = log in own_logs
+    return [(lookup.get_current(tx, fact_id), is_own) for fact_id, is_own in holders.items()]
