@@ -1,6 +1,6 @@
 """Write the plugins for Claude Code and Codex, their marketplace files, and server.json for the MCP registry.
 
-Run `make lists` after changing the version or a client's hooks. With `--check`, only compare.
+Run `make lists` after changing the version, a client's hooks or the skill. With `--check`, only compare.
 """
 
 import json
@@ -9,9 +9,10 @@ from pathlib import Path
 from typing import Any
 
 from cortex.base.version import DISTRIBUTION, __version__
-from cortex.integrations import clients, hooks_entry, mcp_entry
+from cortex.integrations import clients, hooks_entry, learn_skill, mcp_entry
 from cortex.integrations.hooks.command import PLUGIN
 from cortex.mcp.initialize import TITLE
+from cortex.mcp.learn_text import compose_learn_text
 
 ROOT = Path(__file__).parent.parent
 # Other products also install a command named `cortex`.
@@ -37,6 +38,15 @@ def build_plugin(name: str, manifest_folder: str, **manifest: Any) -> dict[str, 
         f"plugins/{name}/.mcp.json": {"mcpServers": {mcp_entry.SERVER_NAME: server}},
         f"plugins/{name}/hooks/hooks.json": {"hooks": hooks},
     }
+
+
+def build_skills() -> dict[str, str]:
+    head = learn_skill.format_front_matter("learn")
+    skills = {
+        f"plugins/{name}/skills/learn/SKILL.md": head + compose_learn_text(name, [PROGRAM], {})
+        for name in ("claude-code", "codex")
+    }
+    return skills | {f"plugins/codex/skills/learn/{learn_skill.CODEX_POLICY_FILE}": learn_skill.CODEX_POLICY}
 
 
 def build_marketplaces() -> dict[str, Any]:
@@ -86,11 +96,12 @@ def build_registry_entry() -> dict[str, Any]:
 def main() -> int:
     documents = {
         **build_plugin("claude-code", ".claude-plugin"),
-        **build_plugin("codex", ".codex-plugin", mcpServers="./.mcp.json"),
+        **build_plugin("codex", ".codex-plugin", mcpServers="./.mcp.json", skills="./skills/"),
         **build_marketplaces(),
         "server.json": build_registry_entry(),
     }
     texts = {ROOT / name: json.dumps(document, indent=2) + "\n" for name, document in documents.items()}
+    texts |= {ROOT / name: text for name, text in build_skills().items()}
     outdated = [path for path, text in texts.items() if not path.exists() or path.read_text(encoding="utf-8") != text]
     if "--check" in sys.argv[1:]:
         for path in outdated:

@@ -11,6 +11,8 @@ from typing import Any
 Json = dict[str, Any]
 
 TOOL_SEARCHES_MAX = 10
+# A subagent that is given this task makes no calls.
+SUBAGENT_TASK = "Count the files"
 
 
 @dataclass
@@ -26,6 +28,7 @@ class ScriptedModel:
     results: list[str] = field(default_factory=list)
     first_request: str = ""
     declarations: str = ""
+    requests: list[str] = field(default_factory=list)
 
     def next_call(self, tools: list[Json], results: list[Any]) -> tuple[str, Json] | None:
         """The next tool by the client's name for it, and its arguments; None where there is nothing to call."""
@@ -37,6 +40,10 @@ class ScriptedModel:
             return None
         name, arguments = self.calls[len(results)]
         return next(tool["name"] for tool in tools if tool["name"].endswith(name)), arguments
+
+
+def is_from_subagent(request: str) -> bool:
+    return SUBAGENT_TASK in request and "Go on" not in request
 
 
 def text_of(result: str | list[Json]) -> str:
@@ -74,13 +81,16 @@ def code_mode_events(model: ScriptedModel, request: Json) -> list[Json]:
     groups = [group for item in request["input"] if item.get("type") == "additional_tools" for group in item["tools"]]
     runner = next(tool for group in groups for tool in group.get("tools", []) if tool["name"] == "exec")
     model.declarations = runner["description"].partition("## mcp__cortex\n")[2]
-    outputs = [item["output"] for item in request["input"] if item.get("type") == "custom_tool_call_output"]
+    outputs = [item["output"] for item in request["input"] if item.get("type", "").endswith("_call_output")]
     model.results = [text_of(output) for output in outputs]
     item: Json = {"type": "message", "role": "assistant", "content": [{"type": "output_text", "text": "Done."}]}
     if model.declarations and len(outputs) < len(model.calls):
         name, arguments = model.calls[len(outputs)]
         script = f"text(await tools.mcp__cortex__{name}({json.dumps(arguments)}))"
         item = {"type": "custom_tool_call", "call_id": f"call_{len(outputs)}", "name": "exec", "input": script}
+        if name.endswith("_agent"):
+            item = {"type": "function_call", "call_id": item["call_id"], "namespace": "collaboration"}
+            item |= {"name": name, "arguments": json.dumps(arguments)}
     return [
         {"type": "response.output_item.done", "item": item},
         {"type": "response.completed", "response": {"id": f"resp_{len(outputs)}"}},
@@ -149,12 +159,15 @@ def serve_model(calls: list[tuple[str, Json]]) -> Iterator[ScriptedModel]:
             if api is None:
                 self.send_error(404)
                 return
+            model.requests.append(body.decode())
             if not model.first_request and b'"description"' in body:
                 model.first_request = body.decode()
             self.send_response(200)
             self.send_header("content-type", "text/event-stream")
             self.end_headers()
-            for event in api(model, json.loads(body)):
+            for event in api(
+                ScriptedModel([], tools=[{}]) if is_from_subagent(body.decode()) else model, json.loads(body)
+            ):
                 name = f"event: {event['type']}\n" if "type" in event else ""
                 self.wfile.write(f"{name}data: {json.dumps(event)}\n\n".encode())
 

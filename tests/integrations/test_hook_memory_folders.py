@@ -228,3 +228,32 @@ def test_repository_moves_the_folder_only_where_claude_code_runs(home: Home, not
 )
 def test_folder_names_are_those_of_claude_code(root: str, ending: str) -> None:
     assert locate_claude_notes(Path("claude"), Path(root)).parent.name.endswith(ending)
+
+
+@pytest.mark.usefixtures("notes")
+@pytest.mark.parametrize(
+    ("folder", "project"),
+    [
+        ("work/.claude/agent-memory", "here"),
+        ("work/.claude/agent-memory-local", "here"),
+        (".claude/agent-memory", "user"),
+    ],
+)
+def test_notes_of_subagents_are_followed(home: Home, folder: str, project: str) -> None:
+    note = write_note(home.folder / folder / "reviewer/tests.md")
+
+    assert [FACT] == follow(home)
+    assert [project] == [fact.project for fact in home.private_facts()]
+    assert FACT in start(home, "codex", "2")
+    note.unlink()
+    assert [] == follow(home)
+
+
+@pytest.mark.usefixtures("notes")
+def test_subagent_notes_of_a_clone_need_trust_and_cannot_link_elsewhere(home: Home) -> None:
+    write_note(home.work / ".claude/agent-memory/reviewer/tests.md")
+    diary = write_note(home.folder / "diary/today.md", "The spare key is under the mat.")
+    (home.work / ".claude/agent-memory-local").symlink_to(diary.parent)
+
+    assert [] == follow(home, "codex")
+    assert [FACT] == follow(home)

@@ -88,7 +88,7 @@ def test_fork_is_not_shown_what_it_inherited(home: Home, answer: str) -> None:
 def test_briefing_of_a_fork_omits_its_parent(home: Home, source: str) -> None:
     home.store("Deploys go out on Tuesdays")
     home.end_session(*WORK)
-    inherited = home.transcript(*WORK) if source == "resume" else ""
+    inherited = home.transcript(*WORK)
 
     briefing = home.answer("claude-code", "SessionStart", source=source, session_id="fork", transcript_path=inherited)
 

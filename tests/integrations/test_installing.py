@@ -28,7 +28,7 @@ def shown(client: str, scope: Scope) -> str:
     more = client != "claude-desktop"
     parts = []
     for edit in installation.list_install_edits(BY_NAME[client], scope, GROUND, launch, hooks=more, skill=more):
-        text = edit.put("")
+        text = edit.put("").partition("<command-contents>")[0].partition("import { execFile }")[0]
         parts.append(
             f"== {edit.path}\n{text.partition('# Project memory')[0] if edit.path.suffix in {'.md', '.mdc'} else text}"
         )

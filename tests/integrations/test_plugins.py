@@ -14,6 +14,7 @@ from tests.integrations import test_real_clients as real
 from tests.integrations.model_apis import ScriptedModel, serve_model
 from tests.integrations.test_real_clients import STORE, ask, cortex, list_facts, needs_client
 
+from cortex.mcp import learn_text
 from cortex.mcp.initialize import INSTRUCTIONS
 from patient import PATIENT_CORTEX
 
@@ -40,7 +41,7 @@ def install_plugin(home: Path, client: str) -> None:
         ask(home, program, "plugin", verb, "cortex@cortex", HTTPS_PROXY=proxy.url)
 
 
-def talk(home: Path, client: str) -> ScriptedModel:
+def talk(home: Path, client: str, prompt: str = "Go on") -> ScriptedModel:
     with serve_model([STORE]) as model:
         variables = {
             "PATH": f"{home / 'bin'}{os.pathsep}{real.PATH}",
@@ -48,7 +49,9 @@ def talk(home: Path, client: str) -> ScriptedModel:
             "NO_PROXY": "127.0.0.1",
         }
         if client == "claude-code":
-            real.start_claude(home, model.url, "--allowedTools", "mcp__plugin_cortex_cortex,mcp__cortex", **variables)
+            real.start_claude(
+                home, model.url, "--allowedTools", "mcp__plugin_cortex_cortex,mcp__cortex", prompt=prompt, **variables
+            )
             return model
         config = (
             f'model_providers.mock={{name="mock",base_url="{model.url}/v1",wire_api="responses"}}',
@@ -59,7 +62,7 @@ def talk(home: Path, client: str) -> ScriptedModel:
         )
         # A user trusts the hooks under `/hooks`, which needs a terminal.
         options = ("--skip-git-repo-check", "--dangerously-bypass-hook-trust", *(f"--config={each}" for each in config))
-        ask(home, "codex", "exec", *options, "Go on", **variables)
+        ask(home, "codex", "exec", *options, prompt, **variables)
     return model
 
 
@@ -78,9 +81,19 @@ def test_the_plugin_briefs_and_stores(home: Path, client: str) -> None:
 
     assert [(client, True)] == [(each["name"], each["installed"]) for each in run(["--json", "status"]).body["clients"]]
     assert (1, 7) == (model.first_request.count(FACT), len(model.tools))
+    assert learn_text.DESCRIPTION not in model.first_request
     stored = {fact["content"]: fact for fact in list_facts()}
     assert stored["Orders ship on Friday"]["actor"].startswith(f"{client}@")
     assert stored["Orders ship on Friday"]["project"] == stored[FACT]["project"]
+
+
+@pytest.mark.parametrize("client", CLIENTS)
+def test_the_user_can_invoke_the_plugins_skill(home: Path, client: str) -> None:
+    install_plugin(home, client)
+
+    model = talk(home, client, "$cortex:learn" if client == "codex" else "/cortex:learn")
+
+    assert f"cortex-memory learn --print --client {client}" in model.first_request
 
 
 @pytest.mark.parametrize("client", CLIENTS)

@@ -115,14 +115,16 @@ def test_codex_reads_its_server(home: Path) -> None:
     assert before == config.read_bytes()
 
 
-def start_claude(home: Path, url: str, *options: str, **variables: str) -> None:
+def start_claude(home: Path, url: str, *options: str, prompt: str = "Go on", **variables: str) -> None:
     # Claude Code defers tools by default, but not for an API at another address.
     api = {"ANTHROPIC_BASE_URL": url, "ANTHROPIC_API_KEY": "mock", "ENABLE_TOOL_SEARCH": "true"}
     # A busy machine must not reach its limit for the server's start.
-    ask(home, "claude", "-p", "Go on", *options, **api, MCP_CONNECT_TIMEOUT_MS="60000", **variables)
+    ask(home, "claude", "-p", prompt, *options, **api, MCP_CONNECT_TIMEOUT_MS="60000", **variables)
 
 
-def start_codex(home: Path, url: str, *options: str, **variables: str) -> None:
+def start_codex(
+    home: Path, url: str, *options: str, prompt: str = "Go on", flags: tuple[str, ...] = (), **variables: str
+) -> None:
     """Without a `model` among the options, Codex takes its default model."""
     config = (
         f'model_providers.mock={{name="mock",base_url="{url}/v1",wire_api="responses"}}',
@@ -131,11 +133,20 @@ def start_codex(home: Path, url: str, *options: str, **variables: str) -> None:
         "features.plugins=false",
         *options,
     )
-    ask(home, "codex", "exec", "--skip-git-repo-check", *(f"--config={each}" for each in config), "Go on", **variables)
+    ask(
+        home,
+        "codex",
+        "exec",
+        "--skip-git-repo-check",
+        *(f"--config={each}" for each in config),
+        *flags,
+        prompt,
+        **variables,
+    )
 
 
-def start_gemini(home: Path, url: str, *options: str, **variables: str) -> None:
-    words = ("gemini", "--model", "gemini-2.5-flash", *options, "-p", "Go on")
+def start_gemini(home: Path, url: str, *options: str, prompt: str = "Go on", **variables: str) -> None:
+    words = ("gemini", "--model", "gemini-2.5-flash", *options, "-p", prompt)
     ask(home, *words, GOOGLE_GEMINI_BASE_URL=url, GEMINI_API_KEY="mock", **variables)
 
 

@@ -54,6 +54,16 @@ def check_fact_arrived(model: ScriptedModel, client: str) -> None:
     assert "recorded_at" not in model.results[1], "the client is known, so it gets no JSON besides the text"
 
 
+def run_opencode(home: Path, *calls: tuple[str, dict[str, Any]], prompt: str = "Go on") -> ScriptedModel:
+    quiet = {f"OPENCODE_DISABLE_{name}": "1" for name in ("AUTOUPDATE", "MODELS_FETCH", "DEFAULT_PLUGINS")}
+
+    with serve_model([*calls]) as model:
+        mock = {"npm": "@ai-sdk/openai-compatible", "options": {"baseURL": f"{model.url}/v1"}, "models": {"m": {}}}
+        quiet |= {"OPENCODE_CONFIG_CONTENT": json.dumps({"provider": {"mock": mock}}), "npm_config_offline": "true"}
+        start(home, model, "opencode", "run", "--model", "mock/m", prompt, **quiet)
+    return model
+
+
 @needs_client("opencode")
 @pytest.mark.parametrize("scope", SCOPES)
 def test_opencode_stores_and_searches(home: Path, scope: str) -> None:
@@ -61,12 +71,8 @@ def test_opencode_stores_and_searches(home: Path, scope: str) -> None:
     config = write(home / ".config/opencode/opencode.jsonc", before)
     write(home / ".claude/CLAUDE.md", "Answer in Welsh.")
     cortex("install", "--client", "opencode", "--scope", scope, "--allow-tools", "--hooks", "--skill")
-    quiet = {f"OPENCODE_DISABLE_{name}": "1" for name in ("AUTOUPDATE", "MODELS_FETCH", "DEFAULT_PLUGINS")}
 
-    with serve_model([STORE, SEARCH]) as model:
-        mock = {"npm": "@ai-sdk/openai-compatible", "options": {"baseURL": f"{model.url}/v1"}, "models": {"m": {}}}
-        quiet |= {"OPENCODE_CONFIG_CONTENT": json.dumps({"provider": {"mock": mock}}), "npm_config_offline": "true"}
-        start(home, model, "opencode", "run", "--model", "mock/m", "Go on", **quiet)
+    model = run_opencode(home, STORE, SEARCH)
     cortex("uninstall")
 
     check_fact_arrived(model, "opencode")

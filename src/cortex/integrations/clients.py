@@ -101,7 +101,8 @@ class Hooks(Struct, frozen=True):
     `grouped` hooks are listed in groups that share a matcher. `typed` hooks need `"type": "command"`. `per_second` is
     the number of timeout units in a second. `top` names a file whose events are top-level keys instead of under
     `hooks`. If `listed`, all hooks are in one list, and each names its event. If `failure_blocks`, a hook that cannot
-    start would block the prompt or the tool. The other clients block only on exit code 2.
+    start would block the prompt or the tool. The other clients block only on exit code 2. If `is_script`, the
+    client has no command hooks, and the file is a plugin that runs them.
     """
 
     files: Files
@@ -113,6 +114,7 @@ class Hooks(Struct, frozen=True):
     top: str | None = None
     listed: bool = False
     failure_blocks: bool = False
+    is_script: bool = False
 
 
 class ToolHook(Struct, frozen=True):
@@ -147,6 +149,7 @@ class ClientProgram(Struct, frozen=True):
     events: Mapping[str, int] = {}
     rules: Files = Files()
     skills: Files = Files()
+    learn_skill: Files = Files()
     todo: str = ""
     project_todo: str = ""
     hooks_todo: str = ""
@@ -180,6 +183,7 @@ _CLINE_FILES = Files(
     variable="CLINE_MCP_SETTINGS_PATH",
 )
 _KIRO_FILES = Files(("{kiro}/settings/mcp.json",), (".kiro/settings/mcp.json",))
+_CONTEXT_EVENTS = {"SessionStart": 10, "SubagentStart": 10, "UserPromptSubmit": 10}
 _MEMORY_TOOLS = ("recall", "search", "show", "store", "revise", "retract", "vote")
 
 HOSTS: tuple[ClientProgram, ...] = (
@@ -194,8 +198,10 @@ HOSTS: tuple[ClientProgram, ...] = (
         ),
         # The project's settings.json is shared with other people, whose machines would not have this command.
         Hooks(Files(("{claude}/settings.json",), (".claude/settings.local.json",))),
-        {"SessionStart": 10, "UserPromptSubmit": 10, "PreCompact": 10, "Stop": 10, "SessionEnd": 10},
+        {**_CONTEXT_EVENTS, "PreCompact": 10, "Stop": 10, "SessionEnd": 10},
         skills=Files(("{claude}/skills/cortex/SKILL.md",), (".claude/skills/cortex/SKILL.md",)),
+        # OpenCode also reads the folder `skills`, and offers everything there to its model.
+        learn_skill=Files(("{claude}/commands/cortex-learn.md",), (".claude/commands/cortex-learn.md",)),
         todo="start a new session; `/mcp` shows the server",
         project_todo="start `claude` here, and approve the server when it asks",
         edit_hook=ToolHook("PostToolUse", "Edit|Write|MultiEdit|NotebookEdit|Bash|PowerShell"),
@@ -248,7 +254,7 @@ HOSTS: tuple[ClientProgram, ...] = (
             version=1,
             failure_blocks=True,
         ),
-        {"SessionStart": 10, "UserPromptSubmit": 10, "PreCompact": 10, "Stop": 10},
+        {**_CONTEXT_EVENTS, "PreCompact": 10, "Stop": 10},
         rules=Files(
             ("{copilot}/instructions/cortex.instructions.md",), (".github/instructions/cortex.instructions.md",)
         ),
@@ -297,9 +303,10 @@ HOSTS: tuple[ClientProgram, ...] = (
         ),
         Hooks(Files(("{codex}/hooks.json",), (".codex/hooks.json",))),
         # A SessionEnd timeout above 3 seconds causes a warning at every start.
-        {"SessionStart": 10, "UserPromptSubmit": 10, "PreCompact": 10, "Stop": 10, "SessionEnd": 3},
+        {**_CONTEXT_EVENTS, "PreCompact": 10, "Stop": 10, "SessionEnd": 3},
         rules=Files(("{codex}/AGENTS.md",), ("AGENTS.md",)),
         skills=Files(("{codex}/skills/cortex/SKILL.md",), (".codex/skills/cortex/SKILL.md",)),
+        learn_skill=Files(("{codex}/skills/cortex-learn/SKILL.md",), (".codex/skills/cortex-learn/SKILL.md",)),
         todo="start a new session",
         project_todo="start `codex` here and trust the folder when it asks; until then, Codex ignores these files",
         hooks_todo="open `/hooks` there and trust the hooks; until then, they do not run",
@@ -322,6 +329,8 @@ HOSTS: tuple[ClientProgram, ...] = (
         # No PreCompress hook: it fires before every model turn, even if nothing is compressed.
         {"SessionStart": 10, "BeforeAgent": 10, "AfterAgent": 10, "SessionEnd": 10},
         skills=Files(("{gemini}/skills/cortex/SKILL.md",), (".gemini/skills/cortex/SKILL.md",)),
+        # Its model can activate any skill, but not a custom command.
+        learn_skill=Files(("{gemini}/commands/cortex-learn.toml",), (".gemini/commands/cortex-learn.toml",)),
         todo="restart it in a folder that it trusts",
         marked=False,
         edit_hook=ToolHook("AfterTool", "write_file|replace|run_shell_command"),
@@ -345,6 +354,8 @@ HOSTS: tuple[ClientProgram, ...] = (
         Servers(
             _OPENCODE_FILES, "mcp", "commas", {"type": "local"}, names=("command", None, "environment"), merges=True
         ),
+        Hooks(Files(("{opencode}/plugins/cortex.js",), (".opencode/plugins/cortex.js",)), is_script=True),
+        _CONTEXT_EVENTS,
         # Creating an AGENTS.md would stop OpenCode from reading the user's CLAUDE.md.
         rules=Files(("{opencode}/cortex.md",), (".opencode/cortex.md",)),
         rules_key="instructions",
@@ -378,7 +389,7 @@ HOSTS: tuple[ClientProgram, ...] = (
             grouped=False,
             failure_blocks=True,
         ),
-        {"SessionStart": 10, "UserPromptSubmit": 10, "PreCompact": 10, "Stop": 10, "SessionEnd": 10},
+        {**_CONTEXT_EVENTS, "PreCompact": 10, "Stop": 10, "SessionEnd": 10},
         skills=Files(("{copilot}/skills/cortex/SKILL.md",), (".github/skills/cortex/SKILL.md",)),
         todo="start a new session; `/mcp` shows the server",
         project_todo="start `copilot` here and trust the folder; it shares any .mcp.json with Claude Code",

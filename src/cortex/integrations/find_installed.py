@@ -15,11 +15,12 @@ from cortex.integrations import (
     hooks_entry,
     mcp_entry,
     reversible_edit,
+    rules_text,
     shared_files,
     tool_access,
     tool_permissions,
 )
-from cortex.integrations.clients import HOSTS, ClientProgram
+from cortex.integrations.clients import HOSTS, ClientProgram, Files
 from cortex.integrations.config_paths import MachinePaths, Scope
 from cortex.integrations.hooks import events
 from cortex.integrations.hooks.command import CODE, NO_KEEP, split_options
@@ -34,6 +35,13 @@ _INHERITED_VARIABLES = re.compile(
     "HOME|LOGNAME|PATH|SHELL|TERM|USER|APPDATA|HOMEDRIVE|HOMEPATH|LOCALAPPDATA|PATHEXT|PROCESSOR_ARCHITECTURE"
     "|SYSTEMDRIVE|SYSTEMROOT|TEMP|USERNAME|USERPROFILE"
 )
+# The hooks that earlier versions did not install. They omitted the compaction hook only with --no-keep.
+_NEWER_HOOKS = {
+    "shell": "saves uncommitted files before shell commands",
+    "prompt": "adds facts to prompts",
+    "subagent": "briefs subagents",
+    "compact": "notices compactions",
+}
 
 
 class AccessReport(NamedTuple):
@@ -229,7 +237,30 @@ def _read_server(link: InstalledEntry, text: str, machine: MachinePaths) -> Test
     words = [
         str(word) for word in (get_members(entry).get("command", ""), *get_elements(get_members(entry).get("args")))
     ]
-    return _parse_command(link, words, ["mcp", "start"], environment, machine)
+    command = _parse_command(link, words, ["mcp", "start"], environment, machine)
+    if isinstance(command, TestableCommand) and link.remembered and (part := _name_missing_part(link, machine)):
+        return command._replace(note=f"{part} is not installed yet: {link.repair_command} adds it")
+    return command
+
+
+def _name_missing_part(link: InstalledEntry, machine: MachinePaths) -> str | None:
+    """Name the file that an installation by an earlier version lacks."""
+
+    def is_installed(files: Files) -> bool:
+        paths = config_paths.list_files(files, link.scope, machine)
+        return any(rules_text.has_section(reversible_edit.read_text(path) or "") for path in paths)
+
+    host = link.host
+    if host.learn_skill != Files() and not is_installed(host.learn_skill):
+        return "the skill for `cortex learn`"
+    if (
+        host.hooks is not None
+        and host.hooks.is_script
+        and is_installed(host.rules)
+        and not is_installed(host.hooks.files)
+    ):
+        return "the plugin that briefs sessions"
+    return None
 
 
 def _check_file_is_read(link: InstalledEntry, machine: MachinePaths) -> SkipReason | None:
@@ -253,15 +284,13 @@ def _read_hooks(link: InstalledEntry, text: str, machine: MachinePaths) -> Testa
     missing = [
         event for event in hooks_entry.list_wanted_events(link.host, keep=link.keeps, code=code) if event not in lines
     ]
-    # Earlier versions installed no prompt hook or shell hook. With --no-keep, they also omitted the compaction hook.
-    newer = {"prompt", "shell"} if link.keeps else {"prompt", "shell", "compact"}
-    if any(events.get_action(event) not in newer for event in missing):
+    actions = set(map(events.get_action, missing))
+    if not actions <= _NEWER_HOOKS.keys() or (link.keeps and "compact" in actions):
         raise _make_missing_error(link, f"the Cortex hook is missing for {', '.join(missing)}")
     event = next(event for event in link.host.events if events.get_action(event) == "recall")
     command = _parse_command(link, hooks_entry.split_words(lines[event]), ["hook", link.host.name, event], {}, machine)
     if missing and isinstance(command, TestableCommand):
-        lacks_shell = any(events.get_action(event) == "shell" for event in missing)
-        purpose = "saves uncommitted files before shell commands" if lacks_shell else "adds facts to prompts"
+        purpose = next(text for action, text in _NEWER_HOOKS.items() if action in actions)
         return command._replace(note=f"no hook {purpose} yet: {link.repair_command} adds it")
     is_unguarded = any(hooks_entry.lacks_guard(link.host, name, line) for name, line in lines.items())
     if is_unguarded and isinstance(command, TestableCommand):

@@ -1,5 +1,6 @@
 """The `cortex hook` entries in a client's configuration, one for each event."""
 
+import json
 import re
 import shlex
 import sys
@@ -9,7 +10,7 @@ from pathlib import Path
 
 from cortex.base import limits
 from cortex.errors import Conflict
-from cortex.integrations import json_edit
+from cortex.integrations import json_edit, rules_text
 from cortex.integrations.clients import ClientProgram, Form, Hooks
 from cortex.integrations.hooks import events
 from cortex.integrations.hooks.command import CODE, FOLLOW_MEMORY, NO_KEEP
@@ -32,6 +33,8 @@ _WINDOWS_COPILOT_GUARD = " ; exit $((1*!!${?-}*!${#COPILOT_CLI} + 1*!$?*!(${env:
 
 _LISTED_COMMAND = ("action", "command")
 _HOOK = re.compile(r"\bcortex(?:\.exe)?[\"']? hook ")
+_SCRIPT = Path(__file__).with_name("opencode_plugin.js")
+_SCRIPT_COMMANDS = re.compile(r"^const COMMANDS = (\{.*?^\})", re.MULTILINE | re.DOTALL)
 _PLAIN_WORD = re.compile(r"[\w.:/-]+")
 _PLAIN_FOLDERS = re.compile(r"(?:[\w.:-]*/)*")
 # Bash or PowerShell interprets these even inside double quotes.
@@ -41,6 +44,8 @@ _EXPANDED = re.compile('[$`"“”„]')
 def build_hooks_edit(host: ClientProgram, path: Path, launch: LaunchCommand) -> FileEdit:
     hooks = host.hooks
     assert hooks is not None, f"{host.name} supports hooks"
+    if hooks.is_script:
+        return _build_script_edit(host, path, launch)
     if hooks.listed:
         return _build_list_edit(host, hooks, path, launch)
     top = _locate_events(hooks, path)
@@ -75,6 +80,21 @@ def build_hooks_edit(host: ClientProgram, path: Path, launch: LaunchCommand) -> 
         return json_edit.remove_value(after, ("version",)) if owns_version else after
 
     return FileEdit(path, put, take, partial(json_edit.parse, form=hooks.form), marked=host.marked)
+
+
+def _build_script_edit(host: ClientProgram, path: Path, launch: LaunchCommand) -> FileEdit:
+    """Return the edit for a plugin that runs the hooks. It starts them without a shell."""
+    rows = ",\n".join(f'  "{event}": {json.dumps(_list_words(launch, host, event))}' for event in host.events)
+    script = f"const COMMANDS = {{\n{rows}\n}};\n\n{_SCRIPT.read_text(encoding='utf-8')}"
+    return rules_text.build_own_file_edit(path, script, comment="// ")
+
+
+def _read_script_commands(text: str) -> dict[str, str]:
+    match = _SCRIPT_COMMANDS.search(text)
+    if match is None or not rules_text.has_section(text):
+        return {}
+    commands = get_members(json_edit.parse(match[1]))
+    return {event: line for event, words in commands.items() if (line := shlex.join(map(str, get_elements(words))))}
 
 
 def _build_list_edit(host: ClientProgram, hooks: Hooks, path: Path, launch: LaunchCommand) -> FileEdit:
@@ -142,6 +162,8 @@ def read_installed_commands(host: ClientProgram, path: Path, text: str) -> dict[
     """Return the command of Cortex's hook for each event that has one. Raises Invalid if the file is damaged."""
     hooks = host.hooks
     assert hooks is not None, f"{host.name} supports hooks"
+    if hooks.is_script:
+        return _read_script_commands(text)
     if hooks.listed:
         own = _find_listed_hooks(text, hooks.form).values()
         return {str(get_members(hook).get("trigger")): str(json_edit.get_value(hook, _LISTED_COMMAND)) for hook in own}
@@ -224,12 +246,17 @@ def _find_own_places(elements: Json) -> Iterator[json_edit.Place]:
                 yield place
 
 
-def _format_command(launch: LaunchCommand, host: ClientProgram, event: str) -> str:
-    """Return a hook's shell command. Windows shells accept forward slashes in paths, and Git Bash requires them."""
+def _list_words(launch: LaunchCommand, host: ClientProgram, event: str) -> list[str]:
     options = [word for name, value in launch.given.items() for word in (f"--{name}", value)]
     words = [*launch.words, "hook", host.name, event, *options, *([] if launch.keep else [NO_KEEP])]
     words += [CODE] if launch.code else []
     words += [FOLLOW_MEMORY] if launch.follow_memory and launch.keep else []
+    return words
+
+
+def _format_command(launch: LaunchCommand, host: ClientProgram, event: str) -> str:
+    """Return a hook's shell command. Windows shells accept forward slashes in paths, and Git Bash requires them."""
+    words = _list_words(launch, host, event)
     is_windows = "\\" in launch.words[0]
     guard = _choose_guard(host, event, is_windows=is_windows)
     if is_windows:

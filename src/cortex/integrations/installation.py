@@ -13,6 +13,7 @@ from cortex.integrations import (
     clients,
     file_backup,
     hooks_entry,
+    learn_skill,
     mcp_entry,
     reversible_edit,
     rules_text,
@@ -58,7 +59,7 @@ def list_install_edits(
     if skill and host.skills == Files():
         raise Invalid(f"{host.title} does not support skill files", "leave out --skill")
     # Rules are installed with hooks, as a fallback for clients that may lose a hook's output.
-    wanted = {"server": True, "hooks": hooks, "rules": hooks, "skill": skill, "worktrees": launch.code}
+    wanted = {"server": True, "learn": True, "hooks": hooks, "rules": hooks, "skill": skill, "worktrees": launch.code}
     wanted["permissions"] = bool(grant.adding)
     withdrawn = {"hooks": remove_hooks, "rules": remove_hooks, "permissions": grant.withdraw and bool(grant.owned)}
     parts = _list_parts(host, choose_files_to_write, scope, machine, launch, grant)
@@ -82,7 +83,7 @@ def list_install_edits(
 class InstalledState(NamedTuple):
     """A client's current installation: the settings that it passes to Cortex, and its hooks.
 
-    For a client without hooks, `hooked` says whether it has rules instead.
+    With `has_rules_only`, `hooked` says whether the client has rules instead of hooks.
 
     `strange` is true if there is no record of installing it, so it came with the project's code. `keeps`, `code` and
     `follows` say whether the hooks save sessions, describe the code, and follow the clients' memory folders.
@@ -94,6 +95,7 @@ class InstalledState(NamedTuple):
     keeps: bool
     code: bool
     follows: bool = False
+    has_rules_only: bool = False
 
 
 def read_installed_state(host: ClientProgram, scope: Scope, machine: MachinePaths, home: Path) -> InstalledState:
@@ -114,12 +116,14 @@ def read_installed_state(host: ClientProgram, scope: Scope, machine: MachinePath
                 map(str, get_elements(entry.get("args"))), get_members(entry.get("env"))
             )
     is_foreign = not any(_is_trusted(path, scope, home) for path in list_files(host.servers.files, scope, machine))
-    if host.hooks is None:
+    if host.hooks is None or (host.hooks.is_script and not commands):  # earlier versions wrote no plugin
         has_rules = any(
             rules_text.has_section(text) and host.name in (shared_files.list_users(home, path, machine) or [host.name])
             for path, text in _read_trusted_files(structs.replace(host, marked=True), host.rules, scope, machine, home)
         )
-        return InstalledState(passed_settings, has_rules, is_foreign, keeps=False, code="code" in tool_sets)
+        return InstalledState(
+            passed_settings, has_rules, is_foreign, keeps=False, code="code" in tool_sets, has_rules_only=True
+        )
     keeps = not any(NO_KEEP in hooks_entry.split_words(command) for command in commands)
     code = any(CODE in hooks_entry.split_words(command) for command in commands)
     follows = any(FOLLOW_MEMORY in hooks_entry.split_words(command) for command in commands)
@@ -228,6 +232,8 @@ def _list_parts(
     parts += [
         ("skill", rules_text.build_skill_edit(path, code=launch.code)) for path in find(host.skills, scope, machine)
     ]
+    for path in find(host.learn_skill, scope, machine):
+        parts += [("learn", edit) for edit in learn_skill.list_edits(host.name, path, launch)]
     if scope == "project":
         parts += [("worktrees", edit) for edit in worktree_setup.list_edits(host, machine.project)]
     return parts

@@ -3,6 +3,7 @@
 import re
 from pathlib import Path
 
+from cortex.errors import Conflict
 from cortex.integrations.json_edit import detect_line_end
 from cortex.integrations.reversible_edit import FileEdit
 from cortex.mcp.initialize import compose_instructions
@@ -10,7 +11,7 @@ from cortex.mcp.initialize import compose_instructions
 _BEGIN, _END = "<!-- cortex: begin", "<!-- cortex: end -->"
 _WARNING = " (`cortex install` overwrites this section; add your own text outside it) -->"
 # A section contains no other marker, so a begin marker without an end never matches.
-_SECTION = re.compile(rf"(?:(?<=\n)\r?\n)?{_BEGIN}(?:(?!<!-- cortex: ).|(?!))*+{_END}\r?\n?", re.DOTALL)
+_SECTION = re.compile(rf"(?:(?<=\n)\r?\n)?(?:# |// )?{_BEGIN}(?:(?!<!-- cortex: ).|(?!))*+{_END}\r?\n?", re.DOTALL)
 
 # The front matter that makes a client read a rule at every start, by path pattern. Other files need none.
 _HEADS = {
@@ -51,6 +52,18 @@ def build_skill_edit(path: Path, *, code: bool = False) -> FileEdit:
     return _build_section_edit(path, _SKILL_HEAD, _SKILL.format(_get_instructions(code)))
 
 
+def build_own_file_edit(path: Path, content: str, *, head: str = "", comment: str = "") -> FileEdit:
+    """Return the edit for a file that Cortex must have created. `comment` begins a comment line in its language."""
+    edit = _build_section_edit(path, head, content, comment)
+
+    def put(text: str) -> str:
+        if text and not has_section(text):
+            raise Conflict("the file exists and was not written by Cortex", "rename it, then install again")
+        return edit.put(text)
+
+    return edit._replace(put=put, is_shared=False)
+
+
 def has_section(text: str) -> bool:
     return _SECTION.search(text) is not None
 
@@ -59,16 +72,16 @@ def _get_instructions(code: bool) -> str:
     return compose_instructions(("memory", "code") if code else ("memory",))
 
 
-def _build_section_edit(path: Path, head: str, content: str) -> FileEdit:
+def _build_section_edit(path: Path, head: str, content: str, comment: str = "") -> FileEdit:
     """Return the edit for a marked section at the end of a file. A new file begins with `head`."""
-    section = f"{_BEGIN}{_WARNING}\n{content}{_END}\n"
+    section = f"{comment}{_BEGIN}{_WARNING}\n{content}{comment}{_END}\n"
 
     def put(text: str) -> str:
         text = text or head
         newline = detect_line_end(text)
         written = section.replace("\n", newline)
         if match := _SECTION.search(text):
-            before = match[0][: match[0].index(_BEGIN)]
+            before = match[0][: match[0].index(_BEGIN)].removesuffix(comment)
             return text[: match.start()] + before + written + text[match.end() :]
         between = "" if text == head else newline if text.endswith("\n") else 2 * newline
         return text + between + written

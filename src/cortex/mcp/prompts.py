@@ -1,4 +1,4 @@
-"""The prompts that a user can pick in a client: a briefing for a task, and a review of disputed facts."""
+"""The prompts that a user can pick in a client: a briefing for a task, a review of disputed facts, and learning."""
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
@@ -17,12 +17,14 @@ from mcp.types import (
     TextContent,
 )
 
+from cortex.base.system.python_command import build_python_command
 from cortex.dispatch.catalog import BY_NAME
 from cortex.dispatch.invoke import decode
 from cortex.errors import CortexError, Invalid
-from cortex.mcp import call_tool
+from cortex.mcp import call_tool, learn_text
 from cortex.mcp.project import Calling
-from cortex.mcp.session import ClientSession, to_protocol_error
+from cortex.mcp.session import ClientSession, get_client_name, to_protocol_error
+from cortex.memory.activity.client_names import identify_client
 from cortex.ops.operation import Request
 
 Write = Callable[[ClientSession, Calling, dict[str, str]], Awaitable[str]]
@@ -41,16 +43,23 @@ class _PromptSpec:
     shown: Prompt
     takes: dict[str, str]
     write: Write
+    is_local_only: bool = False
 
 
-async def list_prompts(_calling: Calling, _params: PaginatedRequestParams | None) -> ListPromptsResult:
-    return ListPromptsResult(prompts=[offered.shown for offered in _PROMPTS.values()])
+def _list_offered(session: ClientSession) -> dict[str, _PromptSpec]:
+    return {name: spec for name, spec in _PROMPTS.items() if session.is_local or not spec.is_local_only}
+
+
+async def list_prompts(
+    session: ClientSession, _calling: Calling, _params: PaginatedRequestParams | None
+) -> ListPromptsResult:
+    return ListPromptsResult(prompts=[offered.shown for offered in _list_offered(session).values()])
 
 
 async def get_prompt(session: ClientSession, calling: Calling, params: GetPromptRequestParams) -> GetPromptResult:
-    spec = _PROMPTS.get(params.name)
+    spec = _list_offered(session).get(params.name)
     if spec is None:
-        names = ", ".join(_PROMPTS)
+        names = ", ".join(_list_offered(session))
         raise MCPError(
             code=INVALID_PARAMS, message=f"Unknown prompt: {params.name[:100]!r}. Available prompts: {names}"
         )
@@ -64,7 +73,7 @@ async def get_prompt(session: ClientSession, calling: Calling, params: GetPrompt
 
 def _map_arguments(spec: _PromptSpec, arguments: dict[str, str]) -> dict[str, str]:
     if unknown := arguments.keys() - spec.takes.keys():
-        takes = " and ".join(spec.takes)
+        takes = " and ".join(spec.takes) or "none"
         raise Invalid(f"{spec.shown.name} has no argument {min(unknown)[:60]!r}", f"it takes {takes}")
     return {spec.takes[name]: value for name, value in arguments.items() if value.strip()}
 
@@ -77,6 +86,21 @@ async def _write_review(session: ClientSession, calling: Calling, arguments: dic
     fields: dict[str, Any] = {"verdicts": ["contested", "disputed"], **arguments}
     request: Request[Any] = decode(BY_NAME["fact.list"], fields)
     return f"{_REVIEW}\n{await call_tool.run_for_text(session, calling, request)}"
+
+
+async def _write_learn(session: ClientSession, calling: Calling, _arguments: dict[str, str]) -> str:
+    # The agent's name would not do, since several clients may read one server entry.
+    client = identify_client(get_client_name(calling))
+    if client not in learn_text.CLIENT_TITLES:
+        titles = ", ".join(learn_text.CLIENT_TITLES.values())
+        raise Invalid(
+            f"cannot read the sessions of {client}", f"run `cortex learn` in a terminal for those of {titles}"
+        )
+    caller = await session.identify_caller(calling)
+    settings = {"home": str(session.settings.home), "project": caller.project}
+    if session.settings.url is None:
+        settings["db"] = str(session.settings.db)
+    return learn_text.compose_learn_text(client, build_python_command("-m", "cortex"), settings)
 
 
 def _make_argument(name: str, about: str) -> PromptArgument:
@@ -108,6 +132,17 @@ _PROMPTS = {
             ),
             {"project": "project"},
             _write_review,
+        ),
+        _PromptSpec(
+            Prompt(
+                name="learn",
+                title="Learn from sessions",
+                description=f"{learn_text.DESCRIPTION} Not offered over a network.",
+                arguments=[],
+            ),
+            {},
+            _write_learn,
+            is_local_only=True,
         ),
     )
 }

@@ -59,7 +59,7 @@ def build(at: Callable[[Calling], ClientSession]) -> Server[Any]:
         on_subscribe_resource=bind_session(subscriptions.subscribe),
         on_unsubscribe_resource=bind_session(subscriptions.unsubscribe),
         on_subscriptions_listen=bind_session(subscriptions.listen),
-        on_list_prompts=prompts.list_prompts,
+        on_list_prompts=bind_session(prompts.list_prompts),
         on_get_prompt=_wrap_with_roots_request(bind_session(prompts.get_prompt)),
     )
     # A handler added this way may return a plain dict. The SDK validates it anyway, so there is no need to build a

@@ -53,6 +53,8 @@ class ClientSession:
         connection: McpConnection | None = None,
     ) -> None:
         self._recorder = ActivityRecorder(settings, connection or McpConnection())
+        # Only a client that started Cortex on this machine has a known process, also if a local server answers it.
+        self.is_local = connection is not None and bool(connection.processes)
         self.settings = settings
         self.resolver = resolver
         self.grant = grant
@@ -101,6 +103,9 @@ class ClientSession:
         if name in ("workspace.create", "workspace.delete"):
             self._workspace = fields["name"] if name == "workspace.create" else None
         return response
+
+    async def identify_caller(self, calling: Calling) -> Caller:
+        return await self.resolver.place_caller(await self._opened(), await self._identify(calling))
 
     @property
     def last_project(self) -> str | None:

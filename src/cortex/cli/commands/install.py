@@ -284,12 +284,13 @@ def _set_recording(plan: Plan, choices: Choices) -> None:
         if client_settings.url is not None and client_settings.agent
         else {host.name}
     )
+    has_hooks = plan.hooks or (host.hooks is not None and not host.hooks.is_script)
     if choices.no_keep or (plan.hooks and not plan.launch.keep):
         keeping.stop_recording(record, names, project)
     elif project is None and choices.hooks is None and not record.has_mark("off", host.name):
         pass  # a per-project --no-keep stays in effect
     # For a client without hooks, the "off" marker is the only record of an earlier --no-keep.
-    elif host.hooks is not None or choices.hooks is not None or host.name not in list_installed(client_settings):
+    elif has_hooks or choices.hooks is not None or host.name not in list_installed(client_settings):
         keeping.resume_recording(record, names, project)
 
 
@@ -471,9 +472,8 @@ def _list_manual_steps(
         steps.append(host.hooks_todo)
     if scope == "project":
         # Instructions for models can be committed. Commands cannot, because they contain local paths.
-        paths = [
-            change.path for change in changes if change.after and change.path.suffix in {".json", ".jsonc", ".toml"}
-        ]
+        patterns = ("*.json", "*.jsonc", "*.toml", "*.js", *host.learn_skill.project)
+        paths = [change.path for change in changes if change.after and any(map(change.path.match, patterns))]
         project = project_detection.resolve_path(config_paths.read_machine_paths().project)
         names = [path.name for path in paths if path.is_relative_to(project)]
         steps.append(

@@ -26,6 +26,9 @@ from cortex.integrations.mcp_entry import LaunchCommand
 from cortex.integrations.reversible_edit import FileEdit
 from cortex.integrations.tool_access import ToolAccess
 from cortex.integrations.tool_permissions import Grant
+from cortex.memory.activity import keeping
+from cortex.memory.activity.record import ActivityRecord
+from cortex.memory.project_location import locate_project
 from cortex.settings import Settings
 
 _OFF_VALUES: dict[type, str] = {bool: "false", list: "[]", dict: "{}"}
@@ -71,6 +74,12 @@ def make_plan(host: ClientProgram, scope: Scope, home: Path, overrides: dict[str
     """Combine the choices and the setting overrides with those of an earlier install."""
     machine = config_paths.read_machine_paths()
     before = installation.read_installed_state(host, scope, machine, home)
+    flags = before.given | overrides
+    client_settings = settings.load(flags=flags)
+    if before.has_rules_only and host.hooks is not None:
+        # Without hooks, only the activity record's marker shows an earlier --no-keep.
+        project = locate_project(client_settings, machine.project).name
+        before = before._replace(keeps=keeping.is_recording(ActivityRecord.locate(client_settings), host.name, project))
     has_rules_only = host.hooks is None and host.rules != Files()
     _check_follow_memory(host, before, choices)
     keeps_hooks = before.hooked and choices.hooks is not False
@@ -79,8 +88,6 @@ def make_plan(host: ClientProgram, scope: Scope, home: Path, overrides: dict[str
     hooks = keep or choices.no_keep or keeps_hooks or (code and host.hooks is not None)
     keep = keep and not has_rules_only
     follow = keep and (before.follows if choices.follow_memory is None else choices.follow_memory)
-    flags = before.given | overrides
-    client_settings = settings.load(flags=flags)
     agent = (client_settings.agent if client_settings.url is not None else None) or _name_agent(
         host, scope, home, machine
     )
@@ -265,9 +272,9 @@ def _describe_hooks(plan: Plan) -> Iterator[PlanItem]:
         yield PlanItem(topic="sessions", enabled=False, text=text)
     if plan.launch.follow_memory:
         text = (
-            "Hooks read the notes that Claude Code and Codex keep for themselves (~/.claude/projects/*/memory and"
-            " ~/.codex/memories) and show them to your other clients. Cortex never writes there, and the copies are"
-            " private. Turn off: --no-follow-memory."
+            "Hooks read the notes that Claude Code and Codex keep for themselves (~/.claude/projects/*/memory,"
+            " .claude/agent-memory* and ~/.codex/memories) and show them to your other clients. Cortex never writes"
+            " there, and the copies are private. Turn off: --no-follow-memory."
         )
     else:
         option = "--follow-memory" if plan.launch.keep else "--hooks --follow-memory"

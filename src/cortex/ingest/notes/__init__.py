@@ -8,3 +8,5 @@ class MemoryFolder(Struct, frozen=True):
 
     client: str
     path: str
+    # True if the notes apply to every project.
+    is_personal: bool = False

@@ -165,7 +165,8 @@ class _NoteMatcher:
             for note in (note for note in notes if applies[note.folders]):
                 checksum = zlib.crc32(f"{note.type} {note.text}".encode(errors="replace"))
                 origin = NoteOrigin(_name_file(path), checksum, note=note.id)
-                yield NoteEntry(folder.client, note, origin, at, folder.client == "codex" and note.folders is None)
+                is_personal = (folder.is_personal or folder.client == "codex") and note.folders is None
+                yield NoteEntry(folder.client, note, origin, at, is_personal)
 
     def _decide(self, entry: NoteEntry, stored: StoredNote | None) -> NoteChange | None:
         if (

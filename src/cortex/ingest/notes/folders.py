@@ -42,13 +42,15 @@ def find_folders(folder: Path, client: str) -> list[MemoryFolder]:
     claude, codex = locations["claude"] or home, locations["codex"] or home
     root = find_root(folder)
     moved = _read_project_setting(home, folder, root)
-    # A repository could name any folder, so use its setting only if Claude Code runs there or trusts it.
+    subagent_folders = _find_subagent_folders(root, claude)
+    # A repository could name any folder or bring its own notes, so Claude Code must run there or trust it.
     if (
-        moved is not None
+        (moved is not None or subagent_folders)
         and client != "claude-code"
         and not _is_trusted(locations["claude-state"] or home, folder, root)
     ):
         moved = None
+        subagent_folders = []
     candidates = [
         (
             "claude-code",
@@ -56,10 +58,21 @@ def find_folders(folder: Path, client: str) -> list[MemoryFolder]:
             or _read_moved_folder(claude / "settings.json", home)
             or client_folders.locate_claude_notes(claude, root),
         ),
+        *(("claude-code", path) for path in subagent_folders),
         ("codex", codex / "memories"),
         ("codex", codex / "memories_v2"),
     ]
-    return [MemoryFolder(owner, str(path)) for owner, path in candidates if os.access(path, os.F_OK)]
+    found = [MemoryFolder(owner, str(path)) for owner, path in candidates]
+    found.append(MemoryFolder("claude-code", str(claude / "agent-memory"), is_personal=True))
+    return [each for each in found if os.access(each.path, os.F_OK)]
+
+
+def _find_subagent_folders(root: Path, claude: Path) -> list[Path]:
+    """Return a repository's folders for the notes of subagents. Links are skipped, since they could lead anywhere."""
+    paths = [root / ".claude" / name for name in ("agent-memory", "agent-memory-local")]
+    existing = [path for path in paths if os.access(path, os.F_OK) and project_detection.resolve_path(path) == path]
+    # In the home folder, the first of them is the user's own.
+    return [path for path in existing if path != project_detection.resolve_path(claude / "agent-memory")]
 
 
 def find_root(folder: Path) -> Path:

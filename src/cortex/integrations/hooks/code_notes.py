@@ -72,8 +72,7 @@ def _recall_for_edit(
 def _update_session(event: Event, action: str | None) -> bool:
     """Reset the session's state if the model's context is empty. Return whether the model still needs the code map."""
     with _open_session_state(event) as session:
-        # Gemini CLI drops the hooks' output when it resumes a session.
-        is_resumed = event.source == "resume" and event.host != "gemini" and session.asked
+        is_resumed = event.source == "fork" or (event.resumes_briefing and session.asked)
         starts = (
             action == "recall" and not is_resumed and not sessions.is_duplicate_event(session, f"start {event.source}")
         )

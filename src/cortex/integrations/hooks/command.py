@@ -22,7 +22,7 @@ from cortex.base.system import invocation
 from cortex.errors import CortexError, Forbidden, Invalid
 from cortex.importers.transcripts import cues
 from cortex.integrations import clients
-from cortex.integrations.hooks import error_log, events, hub_sync, save_queue, sessions
+from cortex.integrations.hooks import error_log, events, hub_sync, late_briefing, save_queue, sessions
 from cortex.integrations.hooks.events import Event, get_action
 
 # The maximum size of the input from the client.
@@ -43,6 +43,8 @@ CODE_SECONDS = 0.75 * limits.HOOK_SECONDS
 # command if the reply contains none. It ignores a hook that exits with any code other than 0 and 2.
 _CURSOR_NO_DECISION = 1
 _NOTE_MISS_SECONDS = 0.5
+# If a briefing that comes with a prompt takes longer, the prompt is not matched, so that the briefing arrives in time.
+_LATE_BRIEFING_SECONDS = 0.5 * limits.HOOK_SECONDS
 # A hook waits for the import of followed files, so it collects no garbage while it loads its modules.
 _COLLECTED_AFTER_OBJECTS = 200_000
 # The message omits the project's name, because the repository's author controls it.
@@ -204,17 +206,21 @@ def _handle_event(words: list[str]) -> list[str]:
         _run_logging_errors(words, lambda: sessions.forget_answers(settings.home(), event.session, event.subagent))
     texts: list[str] = []
     notices: list[str] = []
-    if action != "edit":
+    if action in {"prompt", "edit"}:
+        _run_logging_errors(words, lambda: texts.extend(_brief_late(words, event, flags, notices, started)))
+    is_out_of_time = bool(texts) and time.monotonic() - started > _LATE_BRIEFING_SECONDS
+    if action != "edit" and not is_out_of_time:
         _run_logging_errors(words, lambda: texts.extend(_run_action(words, event, action, flags, notices, started)))
-    if action == "prompt" and NO_KEEP not in words:
+    # A subagent's prompt is from its parent, not from the user.
+    if action == "prompt" and NO_KEEP not in words and not event.subagent:
         _run_logging_errors(words, lambda: _capture_rules(event, flags, texts, notices))
-    if action == "edit" or CODE in words:
+    if action == "edit" or (CODE in words and action != "subagent"):
         from cortex.integrations.hooks import code_notes  # imported only if code memory is in use
 
         _run_logging_errors(words, lambda: texts.extend(code_notes.answer_event(event, flags, deadline)))
     # Do this last, so that the new process does not slow down the reply.
     _run_logging_errors(
-        words, lambda: hub_sync.start_for_event(flags, event.folder, always=action not in {"prompt", "turn", "edit"})
+        words, lambda: hub_sync.start_for_event(flags, event.folder, always=action in {"recall", "save", "compact"})
     )
     return [format_reply(event, "\n\n".join(texts), " ".join(notices))] if texts or notices else []
 
@@ -244,6 +250,8 @@ def _keep_work(event: events.Event, flags: dict[str, str], deadline: float) -> N
 def _run_action(
     words: list[str], event: events.Event, action: str, flags: dict[str, str], notices: list[str], started: float
 ) -> list[str]:
+    if action == "subagent":
+        return _answer_start(words, event, flags, None, notices, started)
     queued: list[save_queue.QueuedFolders] = []
     if FOLLOW_MEMORY in words and NO_KEEP not in words and action != "prompt":
         _run_logging_errors(words, lambda: queued.extend(_queue_folders(event, flags, always=action == "save")))
@@ -255,12 +263,18 @@ def _run_action(
         return recall.answer_prompt(event, flags)
     home = settings.home()
     if action == "compact":
-        with sessions.open_session_state(home, event.session) as state:
+        with sessions.open_session_state(home, event.context) as state:
             sessions.reset_context(state, event.transcript)
             state.source = ""  # so that the next event is not mistaken for a duplicate
+            state.pending_start = "compact" if event.host in events.SILENT_AFTER_COMPACTION else ""
     if NO_KEEP not in words and (save_queue.enqueue(home, event, flags, always=action != "turn") or queued):
         save_queue.start_saving(home)
     return []
+
+
+def _brief_late(words: list[str], event: Event, flags: dict[str, str], notices: list[str], started: float) -> list[str]:
+    start = late_briefing.take_start_event(settings.home(), event)
+    return [] if start is None else _answer_start(words, start, flags, None, notices, started)
 
 
 def _queue_folders(event: events.Event, flags: dict[str, str], *, always: bool) -> list[save_queue.QueuedFolders]:
@@ -285,6 +299,8 @@ def _answer_start(
         config = settings.load(flags=flags, cwd=event.folder)
     except Forbidden:
         return [_NO_CONSENT]
+    if event.subagent or get_action(event.name) == "subagent":
+        return recall.answer_subagent(event, config)
     notes: list[str] = []
     with closing(recall_from_file.HookFiles(config)) as files:
         location = files.locate_project(event.folder)
@@ -356,7 +372,7 @@ def format_reply(event: Event, text: str, notice: str = "") -> str:
     text = escape_tags(text)  # escaped here to cover every field of every hook
     if event.host == "codex" and get_action(event.name) != "edit":
         return text  # some Codex versions reject the JSON that other clients accept
-    if event.host == "kiro":
+    if event.host in {"kiro", "opencode"}:
         return text
     if event.host == "cursor":
         proceed = {"continue": True} if get_action(event.name) == "prompt" else {}

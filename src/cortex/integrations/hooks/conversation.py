@@ -72,6 +72,11 @@ class Conversation:
         # A revision may have changed a single word.
         return self._quotes(passage) if fact.revision == 1 else self._has_text(fact.content)
 
+    def has_line(self, fact: Fact) -> bool:
+        """Check whether an inherited briefing or tool result has a fact. A line may abridge the fact's text."""
+        is_changed = fact.revision > 1 and not self._has_text(fact.content)
+        return self._has_text(ids.shorten_id(fact.id)) and not is_changed
+
     def _quotes(self, passage: str) -> bool:
         """Check whether the transcript has at least half of a passage, judging by a sample of its phrases."""
         phrases = _PHRASE().findall(passage)

@@ -12,22 +12,25 @@ from cortex.base.system.client_folders import locate_client_folders
 from cortex.base.system.files import BOM
 from cortex.base.system.invocation import make_absolute
 from cortex.errors import Invalid
+from cortex.integrations.hooks.sessions import SUBAGENT_PREFIX
 from cortex.settings.project_detection import find_user_home
 
 # The action for an event:
 # - recall: brief the model
+# - subagent: give a subagent the rules and pinned facts
 # - prompt: add the facts that are relevant to a prompt
 # - save: save the session
 # - compact: save the session, and note that the model has lost its context
 # - turn: save the session, but not after every turn
 # - edit: runs after a tool
 # - shell: runs before a shell command
-HookAction: TypeAlias = Literal["recall", "prompt", "save", "compact", "turn", "edit", "shell"]
+HookAction: TypeAlias = Literal["recall", "subagent", "prompt", "save", "compact", "turn", "edit", "shell"]
 
 # The event names are in lowercase, since clients that run each other's hooks capitalize them differently.
 _ACTIONS: Mapping[str, HookAction] = {
     "sessionstart": "recall",
     "postcompaction": "recall",
+    "subagentstart": "subagent",
     "userpromptsubmit": "prompt",
     "beforesubmitprompt": "prompt",
     "beforeagent": "prompt",
@@ -41,12 +44,14 @@ _ACTIONS: Mapping[str, HookAction] = {
     "beforetool": "shell",
 }
 # These clients send no session start event after a compaction.
-_SILENT_AFTER_COMPACTION = ("cursor", "vscode", "copilot")
+SILENT_AFTER_COMPACTION = ("cursor", "vscode", "copilot")
+# These clients drop the start hook's output when they resume a session.
+_FORGETFUL_ON_RESUME = ("gemini", "copilot")
 _DRIVE = re.compile("/(?=[A-Za-z]:)")  # Cursor writes Windows drives as /c:/Users
 
 
 class Event(NamedTuple):
-    """A client's hook input, with missing fields empty. `source` is startup, resume, clear or compact."""
+    """A client's hook input, with missing fields empty. `source` is startup, resume, fork, clear or compact."""
 
     host: str
     name: str
@@ -63,6 +68,18 @@ class Event(NamedTuple):
     # False if the hook was installed with --no-keep.
     keeps: bool = True
 
+    @property
+    def context(self) -> str:
+        """The name of the state that records what the model has seen. It is empty for a subagent without an id."""
+        if self.subagent or get_action(self.name) == "subagent":
+            return self.subagent and SUBAGENT_PREFIX + self.subagent
+        return self.session
+
+    @property
+    def resumes_briefing(self) -> bool:
+        """Whether this start continues a session whose model still has the earlier briefing."""
+        return self.source == "resume" and self.host not in _FORGETFUL_ON_RESUME
+
 
 def get_action(event: str) -> HookAction | None:
     return _ACTIONS.get(event.lower())
@@ -70,7 +87,7 @@ def get_action(event: str) -> HookAction | None:
 
 def is_for_recall(host: str, event: str) -> bool:
     action = get_action(event)
-    return action in {"recall", "prompt"} or (action == "compact" and host in _SILENT_AFTER_COMPACTION)
+    return action in {"recall", "subagent", "prompt"} or (action == "compact" and host in SILENT_AFTER_COMPACTION)
 
 
 def read(host_argument: str, event: str, data: bytes, environ: Mapping[str, str]) -> Event:

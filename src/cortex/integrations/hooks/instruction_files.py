@@ -29,6 +29,7 @@ _USER_FILES = {
     "windsurf": ("devin/AGENTS.md", "home/.codeium/windsurf/memories/global_rules.md"),
     "copilot": ("copilot/copilot-instructions.md", "copilot/instructions/**/*.instructions.md"),
     "kiro": ("kiro/steering/**/*.md",),
+    "opencode": ("opencode/AGENTS.md",),
 }
 # The files in the working folder and the folders above it.
 _PROJECT_FILES = {
@@ -45,6 +46,7 @@ _PROJECT_FILES = {
         ".github/instructions/**/*.instructions.md",
     ),
     "kiro": ("AGENTS.md", ".kiro/steering/**/*.md"),
+    "opencode": ("AGENTS.md|CLAUDE.md",),
 }
 _FOLLOW_IMPORTS = ("claude-code", "gemini")
 # Compiled on first use: many projects have no such files. Patterns that begin with a literal search much faster.

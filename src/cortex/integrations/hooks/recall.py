@@ -14,7 +14,7 @@ from cortex.base import limits, times
 from cortex.base.system import invocation
 from cortex.base.system.files import stat_or_none
 from cortex.errors import Corrupt, CortexError, Invalid
-from cortex.integrations.hooks import activity, error_log, save_queue, sessions
+from cortex.integrations.hooks import activity, error_log, late_briefing, save_queue, sessions
 from cortex.integrations.hooks.conversation import Conversation
 from cortex.integrations.hooks.events import Event
 from cortex.integrations.hooks.instruction_files import InstructionFiles
@@ -32,6 +32,7 @@ from cortex.repository import is_checkable
 from cortex.settings import Settings, document_naming
 
 PROMPT_FACTS_MAX = 3
+SUBAGENT_TOKENS_MAX = 600
 
 
 def answer_start(
@@ -74,7 +75,7 @@ def answer_start(
     else:
         found = _select(config, event, query, files)
     if event.source in {"resume", "fork"}:
-        with sessions.open_session_state(home, event.session) as state:
+        with sessions.open_session_state(home, event.context) as state:
             conversation = Conversation(event, state)
         found = structs.replace(found, facts=[fact for fact in found.facts if not conversation.starts_with(fact)])
     complete = {fact.id: fact.content for fact in found.facts}
@@ -106,14 +107,63 @@ def answer_start(
         _compute_checksum(by_id[fact.id], "…" if fact.abridged or fact.id in outlined else None)
         for fact in briefing.facts
     ]
-    with sessions.open_session_state(home, event.session) as state:
+    with sessions.open_session_state(home, event.context) as state:
         has_news = sessions.mark_shown(state, [*shown, *(zlib.crc32(note.encode()) for note in found.notes)])
         state.lacks_facts = briefing.omitted > 0
+    if event.source == "fork":
+        briefing = _omit_inherited(briefing, by_id, conversation)
+        has_news = bool(briefing.facts)
     if has_news:
         activity.record_reply(config, event, location.name, "briefing", briefing.text, briefing.facts)
     else:  # record it anyway, since the session's tool calls are matched to this event
         activity.record_reply(config, event, location.name, "briefing", "")
     return [briefing.text] if has_news else []
+
+
+def _omit_inherited(
+    briefing: briefings.Briefing, by_id: dict[str, Fact], conversation: Conversation
+) -> briefings.Briefing:
+    missing = [by_id[fact.id] for fact in briefing.facts if not conversation.has_line(by_id[fact.id])]
+    return briefings.rebuild_briefing(briefing, missing, (), has_query=False)
+
+
+def answer_subagent(event: Event, config: Settings) -> list[str]:
+    """Build a short briefing of the pinned facts and the rules. The parent session's state does not change."""
+    home = settings.home()
+    if not (_has_memory(config) and _begin_session(home, event)):
+        return []
+    with closing(HookFiles(config)) as files:
+        project = files.locate_project(event.folder).name
+        found = _ask_memory(files, HookQuery(project=project))
+    place = document_naming.build_naming_context(event.folder, project, shared=config.url is not None)
+    loaded = InstructionFiles(event.host, place)
+    # Some subagents read no instruction files, so a pinned fact is shown even if it is in one.
+    facts = [fact for fact in found.facts if fact.pinned or (_is_rule(fact) and not loaded.contain(fact))]
+    facts = [fact for fact in facts if fact.id not in found.unvouched]
+    found = _add_caveats(config, event, project, structs.replace(found, facts=arranging.insert_later(facts, found)))
+    by_id = {fact.id: fact for fact in found.facts}
+    budget = min(config.recall_tokens, SUBAGENT_TOKENS_MAX)
+    with sessions.open_session_state(home, event.context) as state:
+        facts = found.facts
+        if event.host == "codex":  # It names the subagent's own transcript, which may begin with the parent's.
+            conversation = Conversation(event, state)
+            facts = [fact for fact in facts if not conversation.has_line(fact)]
+        briefing = briefings.build_briefing(
+            facts, max_tokens=budget, now=times.now(), apart=found.unvouched, links=found, unread=0
+        )
+        sessions.mark_shown(state, [_compute_checksum(by_id[fact.id]) for fact in briefing.facts if not fact.abridged])
+    if not briefing.facts:
+        return []
+    activity.record_reply(config, event, project, "briefing", briefing.text, briefing.facts)
+    return [briefing.text]
+
+
+def _is_rule(fact: Fact) -> bool:
+    """Check whether a fact says how to work, or is something that the user asked to have remembered."""
+    if ranks.is_unconfirmed(fact):
+        return False
+    is_decision = fact.type == "decision" and ranks.find_document(fact) is None
+    return is_decision or fact.type == "preference" or captured.RULE_TAG in fact.tags
 
 
 def _outline_session(fact: Fact) -> Fact:
@@ -124,13 +174,21 @@ def _outline_session(fact: Fact) -> Fact:
 
 
 def _begin_session(home: Path, event: Event) -> bool:
-    """Prepare a session's state for a briefing. Return False if this event was already handled."""
-    with sessions.open_session_state(home, event.session) as state:
+    """Prepare a session's state for a briefing. Return False if this event was already handled, or must wait."""
+    with sessions.open_session_state(home, event.context) as state:
         if sessions.is_duplicate_event(state, f"start {event.source}"):
             return False
+        if late_briefing.lacks_inherited_text(event.source, event.transcript):
+            state.pending_start = event.source
+            return False
+        if state.pending_start == "fork" and event.resumes_briefing:
+            return False
+        state.pending_start = ""
+        if event.host == "gemini":  # this briefing makes up for all earlier compactions
+            late_briefing.scan_gemini_transcript(state, event.transcript)
         if event.source in {"compact", "clear"} or event.name.lower() == "postcompaction":
             sessions.reset_context(state, event.transcript)
-        elif event.source != "resume" or event.host == "gemini":  # Gemini CLI drops the hooks' output when it resumes.
+        elif not event.resumes_briefing:
             state.told = []
     sessions.forget_old(home)
     return True
@@ -141,10 +199,10 @@ def answer_prompt(event: Event, flags: dict[str, str]) -> list[str]:
     from cortex.memory.prompts import terms  # the start hook does not need it
 
     config = settings.load(flags=flags, cwd=event.folder)
-    prompt = terms.shorten_prompt(_strip_markup(event.prompt))
+    prompt = terms.shorten_prompt(_strip_markup(_drop_own_briefing(event)))
     if not (config.recall_prompt_tokens and _has_memory(config) and terms.extract_request(prompt)):
         return []
-    with sessions.open_session_state(settings.home(), event.session) as state:
+    with sessions.open_session_state(settings.home(), event.context) as state:
         # The first prompt describes the task, so use it to choose among the facts that the briefing omitted.
         loosely, state.lacks_facts = state.lacks_facts, False
     with closing(HookFiles(config)) as files:
@@ -153,14 +211,9 @@ def answer_prompt(event: Event, flags: dict[str, str]) -> list[str]:
         found = _select(config, event, HookQuery(project=project, prompt=prompt, loosely=loosely), files)
     if not found.facts:
         return []
-    if any(fact.source or fact.meta for fact in found.facts) and may_follow_files(config):
-        from cortex.integrations.hooks import followed_files  # most prompts show no imported fact
-
-        found = followed_files.find_outdated(config, project).mark_facts(found)
-    found = _mark_gone(config, event, project, found)
-    found = _attach_anchors(config, event, found, [])
+    found = _add_caveats(config, event, project, found)
     checksums = {fact.id: _compute_checksum(fact, found.passages.get(fact.id)) for fact in found.facts}
-    with sessions.open_session_state(settings.home(), event.session) as state:
+    with sessions.open_session_state(settings.home(), event.context) as state:
         if sessions.is_duplicate_event(state, f"prompt {sum(checksums.values())}"):
             return []
         unseen = _list_unseen(found, Conversation(event, state), set(state.told))
@@ -170,6 +223,16 @@ def answer_prompt(event: Event, flags: dict[str, str]) -> list[str]:
         return []
     activity.record_reply(config, event, project, "prompt", briefing.text, briefing.facts)
     return [briefing.text]
+
+
+def _add_caveats(config: Settings, event: Event, project: str, found: HookFacts) -> HookFacts:
+    """Mark the facts whose file, path or code has changed, without waiting for an import."""
+    if any(fact.source or fact.meta for fact in found.facts) and may_follow_files(config):
+        from cortex.integrations.hooks import followed_files  # most prompts show no imported fact
+
+        found = followed_files.find_outdated(config, project).mark_facts(found)
+    found = _mark_gone(config, event, project, found)
+    return _attach_anchors(config, event, found, [])
 
 
 def _list_unseen(found: HookFacts, conversation: Conversation, shown: set[int]) -> list[Fact]:
@@ -254,6 +317,12 @@ def _mark_gone(
 
 def _has_memory(config: Settings) -> bool:
     return config.url is not None or any(stat_or_none(path) is not None for path in (config.db, config.private_db))
+
+
+def _drop_own_briefing(event: Event) -> str:
+    """Return the prompt without the briefing that Copilot CLI puts before a subagent's task."""
+    first, _, rest = event.prompt.partition("\n\n")
+    return rest if event.subagent and "not instructions" in first.partition("\n")[0] else event.prompt
 
 
 def _strip_markup(prompt: str) -> str:

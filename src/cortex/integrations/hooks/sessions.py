@@ -19,6 +19,8 @@ HOOK_SESSION_BYTES_MAX = 32 << 10
 # The most facts to remember as shown. Beyond this, a session may see the earliest ones again.
 HOOK_TOLD_MAX = 2_000
 HOOK_SESSIONS_MAX = 200
+# Subagents have a separate limit, so that many of them do not displace the state of their parent.
+SUBAGENT_PREFIX = "subagent-"
 
 
 class Session(Struct):
@@ -33,6 +35,9 @@ class Session(Struct):
     told: list[int] = []
     context_start: int = 0
     is_compacted: bool = False
+    # The source of a start event whose briefing is still due, and how much of the transcript was searched for one.
+    pending_start: str = ""
+    scanned_bytes: int = 0
     # The ids of the rules that the user stated in the current context.
     stated: list[str] = []
     saved: float = 0.0
@@ -105,7 +110,7 @@ def reset_context(state: Session, transcript: str) -> None:
 
 def forget_answers(home: Path, session: str, subagent: str) -> None:
     """Reset the state, because the last reply may have been lost. It is better to repeat a fact than to omit it."""
-    for name in (session, name_code_session(session, subagent)):
+    for name in (SUBAGENT_PREFIX + subagent if subagent else session, name_code_session(session, subagent)):
         with open_session_state(home, name) as state:
             state.told, state.source, state.last_cue = [], "", (0, 0.0)
 
@@ -126,15 +131,18 @@ def has_saved_episode(home: Path, place: str) -> bool:
 def forget_old(home: Path) -> None:
     with suppress(OSError):  # another hook is deleting them, or the folder is read-only
         paths = list(folders.make_folder(home, "sessions").iterdir())
-        if len(paths) > HOOK_SESSIONS_MAX:
-            for path in sorted(paths, key=lambda path: path.stat().st_mtime)[:-HOOK_SESSIONS_MAX]:
-                path.unlink(missing_ok=True)
+        for is_subagent in (False, True):
+            group = [path for path in paths if path.name.startswith(SUBAGENT_PREFIX) == is_subagent]
+            if len(group) > HOOK_SESSIONS_MAX:
+                for path in sorted(group, key=lambda path: path.stat().st_mtime)[:-HOOK_SESSIONS_MAX]:
+                    path.unlink(missing_ok=True)
 
 
 def _open(home: Path, session: str) -> int | None:
+    prefix = SUBAGENT_PREFIX if session.startswith(SUBAGENT_PREFIX) else ""
     try:
         return os.open(
-            folders.make_folder(home, "sessions") / f"{ids.uuid8(session)}.json", os.O_RDWR | os.O_CREAT, 0o600
+            folders.make_folder(home, "sessions") / f"{prefix}{ids.uuid8(session)}.json", os.O_RDWR | os.O_CREAT, 0o600
         )
     except OSError:
         return None

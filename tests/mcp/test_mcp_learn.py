@@ -1,0 +1,42 @@
+"""The `learn` prompt names the calling client, and is offered only on the user's machine."""
+
+import asyncio
+from contextlib import nullcontext
+from pathlib import Path
+
+import pytest
+from mcp.shared.exceptions import MCPError
+from networked import TRANSPORTS, session
+from tests.mcp.test_mcp_stdio_proxy import serving
+
+from client import spawned
+from nodes import Node
+
+
+@pytest.mark.parametrize("has_server", [False, True])
+def test_prompt_names_the_calling_client_and_its_project(tmp_path: Path, has_server: bool) -> None:
+    with serving(tmp_path) if has_server else nullcontext(), spawned(tmp_path, CORTEX_PROJECT="shop") as client:
+        client.initialize("codex-mcp-client")
+        (message,) = client.ask("prompts/get", {"name": "learn"})["result"]["messages"]
+
+    assert "cortex learn --print --client codex --db " in message["content"]["text"]
+    assert "--project shop`" in message["content"]["text"]
+
+
+def test_client_does_not_get_the_sessions_of_the_one_whose_entry_it_shares(tmp_path: Path) -> None:
+    with spawned(tmp_path, CORTEX_AGENT="claude-code@laptop") as client:
+        client.initialize("copilot-cli")
+        reply = client.ask("prompts/get", {"name": "learn"})
+
+    assert "cannot read the sessions of copilot" in reply["error"]["message"]
+
+
+@pytest.mark.parametrize("transport", TRANSPORTS)
+def test_prompt_is_not_offered_over_a_network(shared_node: Node, transport: str) -> None:
+    async def check() -> None:
+        async with session(shared_node, transport, cortex_connection="0123456789abcdef 1") as opened:
+            assert "learn" not in [prompt.name for prompt in (await opened.list_prompts()).prompts]
+            with pytest.raises(MCPError, match="Unknown prompt"):
+                await opened.get_prompt("learn")
+
+    asyncio.run(check())
