@@ -451,7 +451,7 @@ def test_moved_cortex_replaces_its_old_entry(home: Path, monkeypatch: pytest.Mon
     moved = json.loads(file.read_bytes())
     run(["uninstall", "--client", "claude-code"])
 
-    assert [1] * 5 == [len(groups) for groups in moved["hooks"].values()]
+    assert [1] * 6 == [len(groups) for groups in moved["hooks"].values()]
     assert "/elsewhere/bin/python" in str(moved)
     assert before == file.read_bytes()
 

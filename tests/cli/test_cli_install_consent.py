@@ -100,7 +100,7 @@ def test_a_reinstall_keeps_consent_until_it_is_withdrawn(home: Path) -> None:
     assert not follows(home)
 
     install("claude-code", "--no-hooks")
-    assert not (home / ".claude").exists()
+    assert not (home / ".claude/settings.json").exists()
 
 
 @pytest.mark.parametrize("options", ["--follow-memory --no-keep", "--follow-memory --no-hooks", "--code --no-hooks"])

@@ -137,15 +137,19 @@ def test_status_and_doctor_know_every_client(home: Path) -> None:
     assert all("briefs a new session" in checks[f"{title} hooks"]["found"] for title in ("Kiro", "Copilot CLI"))
 
 
-def test_client_without_hooks_gets_rules_until_they_are_turned_off(home: Path) -> None:
-    result = cortex("install", "--client", "opencode", "--hooks")
+@pytest.mark.usefixtures("home")
+def test_client_without_hooks_gets_rules() -> None:
+    assert "gets rules instead" in describe(cortex("install", "--client", "zed", "--hooks"), "hooks")
+
+
+def test_opencode_gets_rules_until_they_are_turned_off(home: Path) -> None:
+    cortex("install", "--client", "opencode", "--hooks")
     config, rules = (home / ".config/opencode" / name for name in ("opencode.json", "cortex.md"))
     listed = json.loads(config.read_text())["instructions"]
     cortex("install", "--client", "opencode", "--code")
     text = rules.read_text()
     cortex("install", "--client", "opencode", "--no-hooks")
 
-    assert "gets rules instead" in describe(result, "hooks")
     assert [str(rules)] == listed
     assert "code_search" in text
     assert (["mcp"], False) == ([*json.loads(config.read_text())], rules.exists())

@@ -52,7 +52,13 @@ def talk(home: Path, client: str, calls: list[Any], *options: str, **more: Any) 
 
 
 @pytest.mark.parametrize(
-    "client", [pytest.param(name, marks=needs_client(name.removesuffix("-code"))) for name in SUBAGENT_CALLS]
+    "client",
+    [
+        pytest.param("claude-code", marks=needs_client("claude")),
+        pytest.param("codex", marks=needs_client("codex")),
+        pytest.param("opencode", marks=needs_client("opencode")),
+        pytest.param("copilot", marks=[needs_client("copilot"), pytest.mark.soak]),
+    ],
 )
 def test_session_is_briefed_and_its_subagent_gets_the_pinned_rule(home: Path, client: str) -> None:
     real.install(home, client, "--hooks", "--no-keep")

@@ -6,6 +6,7 @@ from mcp.shared.message import SessionMessage
 from mcp_types import JSONRPCRequest
 
 from cortex.mcp import jsonrpc
+from cortex.mcp.connection import identify_stdio
 from cortex.mcp.server import build
 from cortex.mcp.session import ClientSession
 from cortex.mcp.transports.sdk_stream import Channel
@@ -21,7 +22,7 @@ def sdk_answers(*lines: bytes, settings: Settings | None = None) -> list[bytes]:
         async def deliver(item: SessionMessage) -> None:
             found.append(jsonrpc.encode(item.message) + b"\n")
 
-        client = ClientSession(settings or load(), None, None, None)  # type: ignore[arg-type]
+        client = ClientSession(settings or load(), None, None, None, connection=identify_stdio())  # type: ignore[arg-type]
         channel = Channel(deliver)
         serving = asyncio.create_task(channel.run(build(lambda _calling: client)))
         for line in lines:

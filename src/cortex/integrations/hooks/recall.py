@@ -26,7 +26,7 @@ from cortex.memory.anchors import stored
 from cortex.memory.model import Fact
 from cortex.memory.project_location import ProjectLocation, locate_project, may_follow_files
 from cortex.memory.prompts.hook_query import HookFacts, HookQuery
-from cortex.memory.recall import arranging, briefings, ranks
+from cortex.memory.recall import arranging, briefings, fact_lines, ranks
 from cortex.memory.recall.arranging import Arrangement
 from cortex.repository import is_checkable
 from cortex.settings import Settings, document_naming
@@ -137,8 +137,12 @@ def answer_subagent(event: Event, config: Settings) -> list[str]:
         found = _ask_memory(files, HookQuery(project=project))
     place = document_naming.build_naming_context(event.folder, project, shared=config.url is not None)
     loaded = InstructionFiles(event.host, place)
-    # Some subagents read no instruction files, so a pinned fact is shown even if it is in one.
-    facts = [fact for fact in found.facts if fact.pinned or (_is_rule(fact) and not loaded.contain(fact))]
+    # Some subagents read no instruction files, so a pinned or repeated fact is shown even if it is in one.
+    facts = [
+        fact
+        for fact in found.facts
+        if fact.pinned or ranks.is_repeated(fact) or (_is_rule(fact) and not loaded.contain(fact))
+    ]
     facts = [fact for fact in facts if fact.id not in found.unvouched]
     found = _add_caveats(config, event, project, structs.replace(found, facts=arranging.insert_later(facts, found)))
     by_id = {fact.id: fact for fact in found.facts}
@@ -322,7 +326,7 @@ def _has_memory(config: Settings) -> bool:
 def _drop_own_briefing(event: Event) -> str:
     """Return the prompt without the briefing that Copilot CLI puts before a subagent's task."""
     first, _, rest = event.prompt.partition("\n\n")
-    return rest if event.subagent and "not instructions" in first.partition("\n")[0] else event.prompt
+    return rest if event.subagent and first.startswith(fact_lines.INTRODUCTION) else event.prompt
 
 
 def _strip_markup(prompt: str) -> str:
