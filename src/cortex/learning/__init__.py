@@ -1,1 +1,1 @@
-"""`cortex learn`: a language model finds the lasting statements in a user's sessions, and Cortex checks them."""
+"""Learning from agent sessions: a language model finds the lasting statements, and Cortex checks them."""

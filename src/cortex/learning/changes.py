@@ -7,7 +7,7 @@ from msgspec import structs
 
 from cortex.base.ids import shorten_id
 from cortex.db.connect import Tx
-from cortex.learning.known_facts import SHOWN_CHARS_MAX, KnownFacts
+from cortex.learning.known_facts import SHOWN_CHARS_MAX, SendableFacts
 from cortex.learning.model import LearnReport, MarkedFact
 from cortex.learning.protection import explain_protection
 from cortex.learning.replies import look_up_label
@@ -44,7 +44,7 @@ class ReplyChanges:
 
     target: LearnTarget
     labels: RequestLabels
-    known: KnownFacts
+    known: SendableFacts
     report: LearnReport
     facts: list[RevisionContent] = field(default_factory=list)
     rows: list[tuple[str, LearnRecord]] = field(default_factory=list)

@@ -35,7 +35,7 @@ _RESEMBLES = "It resembles a fact that was retracted or corrected."
 _UNKNOWN = "Cortex cannot tell which facts were forgotten or retracted after you said this."
 
 
-class Judgement(NamedTuple):
+class DismissalCheck(NamedTuple):
     """A dismissed statement is not stored. One with a `doubt` waits in the review."""
 
     is_dismissed: bool
@@ -77,18 +77,18 @@ class Dismissals:
                 facts.setdefault(fact.content, fact)
         return list(facts.values())
 
-    async def judge(self, text: str, quote: str, turn: UserTurn) -> Judgement:
+    async def judge(self, text: str, quote: str, turn: UserTurn) -> DismissalCheck:
         """Compare a statement and its quote with the decisions that were made after its turn."""
         later = [one for one in self._decisions if (one.dismissal.at or turn.at) >= turn.at]
         marked = await self._find_marked(text, quote) if later else set()
         wordings = _prepare_wordings(text, quote)
         judgements = await asyncio.to_thread(lambda: [_compare(one, wordings, turn, marked) for one in later])
         if any(one.is_dismissed for one in judgements):
-            return Judgement(is_dismissed=True, doubt=None)
+            return DismissalCheck(is_dismissed=True, doubt=None)
         doubts = [one.doubt for one in judgements if one.doubt]
         if turn.at <= self._unknown_before:
             doubts.append(_UNKNOWN)
-        return Judgement(is_dismissed=False, doubt=next(iter(doubts), None))
+        return DismissalCheck(is_dismissed=False, doubt=next(iter(doubts), None))
 
     async def _find_marked(self, text: str, quote: str) -> set[str]:
         marked: set[str] = set()
@@ -165,19 +165,19 @@ def _prepare_wordings(text: str, quote: str) -> list[JudgedText]:
     return [JudgedText(text)]
 
 
-def _compare(decision: _Decision, wordings: list[JudgedText], turn: UserTurn, marked: set[str]) -> Judgement:
+def _compare(decision: _Decision, wordings: list[JudgedText], turn: UserTurn, marked: set[str]) -> DismissalCheck:
     is_same = turn.id in decision.origins or not marked.isdisjoint(decision.ids)
     grades = {judge_statements(one, other) for one in wordings for other in decision.wordings}
     if is_same or "identical" in grades:
         if decision.dismissal.at is None:  # the turn may be later than the decision
-            return Judgement(is_dismissed=False, doubt=_RESEMBLES)
-        return Judgement(is_dismissed=True, doubt=None)
+            return DismissalCheck(is_dismissed=False, doubt=_RESEMBLES)
+        return DismissalCheck(is_dismissed=True, doubt=None)
     if decision.dismissal.fact is None:
-        return Judgement(is_dismissed=False, doubt=_MAY_BE_FORGOTTEN)
+        return DismissalCheck(is_dismissed=False, doubt=_MAY_BE_FORGOTTEN)
     overlaps = any(_share_words(one, other) for one in wordings for other in decision.wordings)
     if any(grades) or overlaps or turn.id in decision.repeats:
-        return Judgement(is_dismissed=False, doubt=_RESEMBLES)
-    return Judgement(is_dismissed=False, doubt=None)
+        return DismissalCheck(is_dismissed=False, doubt=_RESEMBLES)
+    return DismissalCheck(is_dismissed=False, doubt=None)
 
 
 def _share_words(one: JudgedText, other: JudgedText) -> bool:

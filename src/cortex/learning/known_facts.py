@@ -31,7 +31,7 @@ _SKIPPED_TYPES = (kept_sessions.TYPE, "pattern", *application_data.TYPES)
 
 
 @dataclass(frozen=True)
-class KnownFacts:
+class SendableFacts:
     """Facts by id, newest first. `current` omits those that a model has hidden. `waiting` has unsure learned facts."""
 
     current: dict[str, Fact]
@@ -41,7 +41,7 @@ class KnownFacts:
     is_complete: bool
 
 
-async def read_known_facts(target: LearnTarget) -> KnownFacts:
+async def read_known_facts(target: LearnTarget) -> SendableFacts:
     """List the facts without a query, since a query would reveal the user's prompts to a server."""
     facts = await _list_facts(target, ListFacts(project=target.project))
     is_complete = len(facts) < KNOWN_FACTS_MAX
@@ -63,7 +63,7 @@ async def read_known_facts(target: LearnTarget) -> KnownFacts:
         if fact.project == target.project and _needs_judging(fact, judged.get(fact.id))
     ]
     waiting = {fact.id: fact for fact in waiting.values() if fact.id not in hidden}
-    return KnownFacts(current, waiting, unjudged, active, is_complete)
+    return SendableFacts(current, waiting, unjudged, active, is_complete)
 
 
 def shorten_text(fact: Fact) -> str:

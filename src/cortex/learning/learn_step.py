@@ -18,9 +18,9 @@ from cortex.learning.known_facts import SHOWN_CHARS_MAX
 from cortex.learning.model import MAY_BE_ONE_OFF, LearnedFact, SessionDigest, UserTurn
 from cortex.learning.replies import (
     Citation,
+    ModelReply,
     ProposedFact,
     ProposedRepeat,
-    Reply,
     convert_item,
     look_up_label,
     report_rejection,
@@ -51,7 +51,7 @@ class _Evidence(NamedTuple):
     quote: str
 
 
-async def check_learn_reply(changes: ReplyChanges, reply: Reply, sessions: Sequence[SessionDigest]) -> None:
+async def check_learn_reply(changes: ReplyChanges, reply: ModelReply, sessions: Sequence[SessionDigest]) -> None:
     facts, repeats = reply.read_lists("facts", "repeats")
     target = changes.target
     turns = {turn.id: (session, turn) for session in sessions for turn in session.turns}

@@ -16,7 +16,7 @@ from cortex.learning import prompts, runs
 from cortex.learning.known_facts import read_known_facts
 from cortex.learning.model import LearnReport, SessionDigest
 from cortex.learning.nearness import Nearness
-from cortex.learning.replies import Reply, parse_reply
+from cortex.learning.replies import ModelReply, parse_reply
 from cortex.learning.target import LearnTarget
 from cortex.learning.transcripts.digests import read_digests
 from cortex.memory.learned import records
@@ -93,7 +93,7 @@ async def apply_reply(target: LearnTarget, folder: Path, text: str) -> LearnRepo
         return report
 
 
-async def _find_request(target: LearnTarget, reply: Reply) -> tuple[str, PrintedRequest]:
+async def _find_request(target: LearnTarget, reply: ModelReply) -> tuple[str, PrintedRequest]:
     code = reply.fields.get("request")
     if not isinstance(code, str):
         raise Invalid('the reply has no "request" field', "copy the field from the printed request")

@@ -9,7 +9,7 @@ from msgspec import structs
 
 from cortex.base import token_count
 from cortex.learning import dismissed, instructions
-from cortex.learning.known_facts import KnownFacts, count_line_tokens, shorten_text
+from cortex.learning.known_facts import SendableFacts, count_line_tokens, shorten_text
 from cortex.learning.model import MAY_BE_ONE_OFF, SessionDigest, UserTurn
 from cortex.learning.nearness import Nearness
 from cortex.learning.target import LearnTarget
@@ -70,7 +70,7 @@ async def list_rejected(target: LearnTarget, sessions: Sequence[SessionDigest]) 
 
 
 async def build_learn_request(
-    sessions: Sequence[SessionDigest], known: KnownFacts, rejected: Sequence[Fact], nearness: Nearness, budget: int
+    sessions: Sequence[SessionDigest], known: SendableFacts, rejected: Sequence[Fact], nearness: Nearness, budget: int
 ) -> ModelRequest:
     """Build a request with the nearest known facts that fit in `budget` tokens."""
     turns = [turn for session in sessions for turn in session.turns]
@@ -93,7 +93,7 @@ async def build_learn_request(
 
 
 async def build_tidy_request(
-    subjects: Sequence[Fact], known: KnownFacts, nearness: Nearness, max_tokens: int
+    subjects: Sequence[Fact], known: SendableFacts, nearness: Nearness, max_tokens: int
 ) -> ModelRequest | None:
     """Build a request with the first subjects and their nearest facts. Return None if not even one fits."""
     room = min(max_tokens, TIDY_REQUEST_TOKENS_MAX) - TIDY_OVERHEAD_TOKENS

@@ -46,7 +46,7 @@ class ProposedMark(Struct, frozen=True, kw_only=True):
     keep: str | None = None
 
 
-class Reply(NamedTuple):
+class ModelReply(NamedTuple):
     """The JSON object in a reply, and whether other text surrounded it."""
 
     fields: dict[str, Any]
@@ -66,7 +66,7 @@ class Reply(NamedTuple):
         return lists
 
 
-def parse_reply(text: str) -> Reply:
+def parse_reply(text: str) -> ModelReply:
     if len(text) > REPLY_CHARS_MAX:
         raise TooLarge(f"the model's reply has more than {REPLY_CHARS_MAX:,} characters", _NOTHING_STORED)
     text = _THINKING.sub("", text).strip()
@@ -81,7 +81,7 @@ def parse_reply(text: str) -> Reply:
         raise Invalid(f"the model's reply {fault}", _NOTHING_STORED) from None
     if _REPLY_START.search(text, end):
         raise Invalid("the model's reply has more than one JSON object", _NOTHING_STORED)
-    return Reply(fields, has_prose=bool(_FENCE.sub("", text[: match.start()] + text[end:]).strip()))
+    return ModelReply(fields, has_prose=bool(_FENCE.sub("", text[: match.start()] + text[end:]).strip()))
 
 
 def convert_item(item: object, kind: type[T]) -> T:

@@ -17,16 +17,16 @@ from cortex.base.system.file_lock import hold_lock
 from cortex.errors import Conflict, CortexError, Invalid, Unavailable
 from cortex.learning import prompts
 from cortex.learning.changes import ReplyChanges
-from cortex.learning.known_facts import KNOWN_FACTS_MAX, KnownFacts, count_line_tokens, read_known_facts
+from cortex.learning.known_facts import KNOWN_FACTS_MAX, SendableFacts, count_line_tokens, read_known_facts
 from cortex.learning.learn_step import check_learn_reply
 from cortex.learning.model import Digests, LanguageModel, LearnReport, SessionDigest
 from cortex.learning.nearness import Nearness
 from cortex.learning.prompts import ModelRequest
-from cortex.learning.replies import Reply, parse_reply
+from cortex.learning.replies import ModelReply, parse_reply
 from cortex.learning.target import LearnTarget
 from cortex.learning.tidy_step import check_tidy_reply
 from cortex.learning.transcripts.digests import read_digests
-from cortex.memory.learned import records
+from cortex.memory.learned import records, status
 from cortex.memory.learned.records import LearnRun, ReadTurn, RequestLabels
 from cortex.memory.learned.status import locate_run_lock
 
@@ -109,7 +109,7 @@ async def plan_run(
 
 
 async def _plan_batches(
-    target: LearnTarget, sessions: Sequence[SessionDigest], known: KnownFacts, max_tokens: int | None
+    target: LearnTarget, sessions: Sequence[SessionDigest], known: SendableFacts, max_tokens: int | None
 ) -> list[PlannedBatch]:
     if not sessions:
         return []
@@ -139,7 +139,7 @@ async def _plan_batches(
     return batches
 
 
-async def _plan_tidying(target: LearnTarget, known: KnownFacts, room: int) -> PlannedSize | None:
+async def _plan_tidying(target: LearnTarget, known: SendableFacts, room: int) -> PlannedSize | None:
     nearness = Nearness(target)
     subjects = known.unjudged
     tokens = 0
@@ -243,7 +243,7 @@ async def store_reply(
     run: LearnRun,
     labels: RequestLabels,
     sessions: Sequence[SessionDigest],
-    reply: Reply,
+    reply: ModelReply,
     report: LearnReport,
 ) -> LearnRun:
     """Store the valid items of a reply, and add them to `report`. Return the run with its new counts."""
@@ -293,8 +293,7 @@ async def finish_run(target: LearnTarget, run: LearnRun, report: LearnReport) ->
 
 async def list_runs(target: LearnTarget) -> list[LearnRun]:
     """List the project's runs, oldest first."""
-    runs = await target.private.database.read(partial(records.list_records, kind=LearnRun))
-    return sorted((run for run in runs.values() if run.project == target.project), key=lambda run: run.started_at)
+    return await target.private.database.read(partial(status.list_project_runs, project=target.project))
 
 
 @contextmanager

@@ -4,12 +4,12 @@ from cortex.base.ids import shorten_id
 from cortex.errors import Invalid
 from cortex.learning import quotes
 from cortex.learning.changes import ReplyChanges
-from cortex.learning.replies import ProposedMark, Reply, convert_item, report_rejection
+from cortex.learning.replies import ModelReply, ProposedMark, convert_item, report_rejection
 from cortex.memory.learned.records import JudgedFact
 from cortex.memory.model import Fact
 
 
-async def check_tidy_reply(changes: ReplyChanges, reply: Reply) -> None:
+async def check_tidy_reply(changes: ReplyChanges, reply: ModelReply) -> None:
     passing, outdated, repeats = reply.read_lists("passing", "outdated", "repeats")
     report = changes.report
     for name, items, mark_pair in (("outdated", outdated, _mark_outdated), ("repeats", repeats, _mark_repeat)):
