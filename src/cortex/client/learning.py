@@ -8,7 +8,7 @@ from typing import Any
 
 from cortex.app import App, open_app
 from cortex.client.client import Client
-from cortex.learning import runs
+from cortex.learning import planning, runs
 from cortex.learning.model import LearnReport
 from cortex.learning.models.function import FunctionModel
 from cortex.learning.target import LearnTarget
@@ -46,5 +46,5 @@ async def learn_with_function(
 ) -> LearnReport:
     model = FunctionModel(function)
     target = await make_target(app)
-    plan = await runs.plan_run(target, await runs.read_unread(target, folder, since, clients), max_tokens)
+    plan = await planning.plan_run(target, await planning.read_unread(target, folder, since, clients), max_tokens)
     return await runs.execute_run(target, plan, dict.fromkeys(plan.sizes, model))

@@ -16,7 +16,7 @@ from cortex.errors import CortexError, Forbidden, Invalid
 from cortex.learning import daily_environment
 from cortex.learning.model import Digests, LanguageModel
 from cortex.learning.models.choosing import choose_model
-from cortex.learning.runs import RunPlan, plan_run
+from cortex.learning.planning import RunPlan, plan_run
 from cortex.learning.target import LearnTarget
 from cortex.learning.transcripts.digests import CLIENTS
 from cortex.memory.learned.daily import DailyConsent, name_memory

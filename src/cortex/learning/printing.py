@@ -12,7 +12,7 @@ from cortex.base import times, token_count
 from cortex.base.plurals import format_count
 from cortex.db.connect import Tx
 from cortex.errors import Invalid
-from cortex.learning import prompts, runs
+from cortex.learning import planning, progress, prompts, runs
 from cortex.learning.known_facts import read_known_facts
 from cortex.learning.model import LearnReport, SessionDigest
 from cortex.learning.nearness import Nearness
@@ -40,7 +40,7 @@ async def print_request(
     target: LearnTarget, folder: Path, since: str | None = None, clients: Collection[str] = ()
 ) -> PrintedText:
     """Build the next request, and record its labels. It is the same until its reply is applied."""
-    digests = await runs.read_unread(target, folder, since, clients)
+    digests = await planning.read_unread(target, folder, since, clients)
     known = await read_known_facts(target)
     sessions = next(prompts.split_batches(digests.sessions, prompts.DIGEST_TOKENS_MAX), [])
     request: prompts.ModelRequest | None
@@ -50,7 +50,7 @@ async def print_request(
         request = await prompts.build_learn_request(sessions, known, rejected, Nearness(target), budget)
     else:
         run = await _continue_run(target)
-        room = max(runs.TIDY_ONLY_TOKENS, runs.TOKENS_PER_SESSION * run.sessions) - run.tokens
+        room = max(planning.TIDY_ONLY_TOKENS, planning.TOKENS_PER_SESSION * run.sessions) - run.tokens
         request = await prompts.build_tidy_request(known.unjudged, known, Nearness(target), room)
     if request is None:
         notes = list(digests.notes)
@@ -75,7 +75,7 @@ async def print_request(
 async def apply_reply(target: LearnTarget, folder: Path, text: str) -> LearnReport:
     """Store the valid items of the reply to a printed request. If some are rejected, a corrected reply can follow."""
     reply = parse_reply(text)
-    with runs.lock_runs(target):
+    with progress.lock_runs(target):
         code, request = await _find_request(target, reply)
         sessions = await _read_sessions(target, folder, request)
         shown = set(request.labels.turns.values())
@@ -88,7 +88,7 @@ async def apply_reply(target: LearnTarget, folder: Path, text: str) -> LearnRepo
         run = await runs.store_reply(target, run, request.labels, cited, reply, report)
         if not report.problems:
             await target.private.database.write(partial(records.delete_record, kind=PrintedRequest, name=code))
-        await runs.finish_run(target, run, report)
+        await progress.finish_run(target, run, report)
         await runs.count_remaining(target, sessions, report)
         return report
 
@@ -115,10 +115,10 @@ async def _read_sessions(target: LearnTarget, folder: Path, request: PrintedRequ
 
 async def _continue_run(target: LearnTarget) -> LearnRun:
     earliest = times.add_seconds(target.private.now(), seconds=-SAME_RUN_SECONDS)
-    for run in (await runs.list_runs(target))[-1:]:
+    for run in (await progress.list_runs(target))[-1:]:
         if not (run.recipients or run.is_daily or run.is_undone) and (run.ended_at or run.started_at) >= earliest:
             return run
-    return runs.make_run(target)
+    return progress.make_run(target)
 
 
 def _save_request(tx: Tx, code: str, request: PrintedRequest) -> None:

@@ -1,155 +1,27 @@
-"""Plans a run, and executes it with the user's models."""
+"""Executes a planned run with the user's models."""
 
-import asyncio
-import os
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import partial
-from pathlib import Path
-from typing import NamedTuple
 
 from msgspec import structs
 
-from cortex.base import times, token_count
-from cortex.base.ids import shorten_id
-from cortex.base.system.file_lock import hold_lock
-from cortex.errors import Conflict, CortexError, Invalid, Unavailable
+from cortex.base import token_count
+from cortex.errors import CortexError
 from cortex.learning import prompts
 from cortex.learning.changes import ReplyChanges
-from cortex.learning.known_facts import KNOWN_FACTS_MAX, SendableFacts, count_line_tokens, read_known_facts
+from cortex.learning.known_facts import KNOWN_FACTS_MAX, count_line_tokens, read_known_facts
 from cortex.learning.learn_step import check_learn_reply
-from cortex.learning.model import Digests, LanguageModel, LearnReport, SessionDigest
+from cortex.learning.model import LanguageModel, LearnReport, SessionDigest
 from cortex.learning.nearness import Nearness
+from cortex.learning.planning import RunPlan
+from cortex.learning.progress import finish_run, list_read_turns, lock_runs, make_run, save_run
 from cortex.learning.prompts import ModelRequest
 from cortex.learning.replies import ModelReply, parse_reply
 from cortex.learning.target import LearnTarget
 from cortex.learning.tidy_step import check_tidy_reply
-from cortex.learning.transcripts.digests import read_digests
-from cortex.memory.learned import records, status
-from cortex.memory.learned.records import LearnRun, ReadTurn, RequestLabels
-from cortex.memory.learned.status import locate_run_lock
-
-DEFAULT_DAYS = 30
-# The tidy step gets what the learn step leaves of this budget.
-TOKENS_PER_SESSION = 2_000
-# The budget of a run that has no new sessions.
-TIDY_ONLY_TOKENS = 30_000
+from cortex.memory.learned.records import LearnRun, RequestLabels
 
 OnReply = Callable[[LearnReport, int, int], None]
-
-
-class PlannedSize(NamedTuple):
-    """The most that one recipient gets."""
-
-    sessions: int
-    facts: int
-    tokens: int
-
-
-class PlannedBatch(NamedTuple):
-    """The sessions of one request, and the most tokens that the request may have."""
-
-    sessions: list[SessionDigest]
-    tokens: int
-
-    @property
-    def client(self) -> str:
-        return self.sessions[0].client
-
-
-@dataclass(frozen=True)
-class RunPlan:
-    """The work of a run. `sizes` has a row for each client's transcripts, and the row None for the tidy step."""
-
-    digests: Digests
-    batches: list[PlannedBatch]
-    sizes: dict[str | None, PlannedSize]
-    is_daily: bool
-
-    @property
-    def is_empty(self) -> bool:
-        return not self.sizes
-
-
-async def read_unread(
-    target: LearnTarget, folder: Path, since: str | None = None, clients: Collection[str] = (), is_daily: bool = False
-) -> Digests:
-    """Digest the turns that no run has read. A daily run also skips those of rejected items and undone runs."""
-    now = target.private.now()
-    start = times.read_span(since or f"{DEFAULT_DAYS}d", now)[0]
-    skip = await _list_read_turns(target, is_daily=is_daily)
-    return await asyncio.to_thread(read_digests, target.settings, folder, since=start, clients=clients, skip=skip)
-
-
-async def plan_run(
-    target: LearnTarget, digests: Digests, max_tokens: int | None = None, is_daily: bool = False
-) -> RunPlan:
-    """Divide the work into requests, oldest sessions first, up to `max_tokens`. This sends nothing."""
-    if max_tokens is not None and max_tokens < TOKENS_PER_SESSION:
-        raise Invalid(f"a limit of {max_tokens:,} tokens is too low", f"allow at least {TOKENS_PER_SESSION:,}")
-    known = await read_known_facts(target)
-    batches = await _plan_batches(target, digests.sessions, known, max_tokens)
-    sizes: dict[str | None, PlannedSize] = {}
-    for client in dict.fromkeys(batch.client for batch in batches):
-        own = [batch for batch in batches if batch.client == client]
-        sessions = len({session.id for batch in own for session in batch.sessions})
-        sizes[client] = PlannedSize(sessions, len(known.current), sum(batch.tokens for batch in own))
-    budget = TOKENS_PER_SESSION * sum(size.sessions for size in sizes.values())
-    if is_daily:
-        # A day's few sessions leave little room, so a daily run may use what earlier runs did not.
-        earlier = [run for run in await list_runs(target) if run.sessions]
-        budget += max(0, sum(TOKENS_PER_SESSION * run.sessions - run.tokens for run in earlier))
-    elif not batches:
-        budget = max_tokens or TIDY_ONLY_TOKENS
-    room = min(budget, max_tokens or budget) - sum(batch.tokens for batch in batches)
-    if (batches or not is_daily) and (size := await _plan_tidying(target, known, room)):
-        sizes[None] = size
-    return RunPlan(digests, batches, sizes, is_daily)
-
-
-async def _plan_batches(
-    target: LearnTarget, sessions: Sequence[SessionDigest], known: SendableFacts, max_tokens: int | None
-) -> list[PlannedBatch]:
-    if not sessions:
-        return []
-    rejected = await prompts.list_rejected(target, sessions)
-    overhead = prompts.LEARN_OVERHEAD_TOKENS + sum(map(count_line_tokens, rejected))
-    digest_max = prompts.DIGEST_TOKENS_MAX
-    if max_tokens is not None:
-        digest_max = min(digest_max, (max_tokens - overhead) * 3 // 4)
-    groups: list[list[SessionDigest]] = []
-    for client in dict.fromkeys(session.client for session in sessions):
-        groups += prompts.split_batches((one for one in sessions if one.client == client), digest_max)
-    batches: list[PlannedBatch] = []
-    for group in sorted(groups, key=lambda one: one[0].turns[0].at):
-        needed = overhead + prompts.count_digest_tokens(group)
-        known_tokens = prompts.choose_known_budget(group)
-        if not batches:  # Later requests also have the facts that this run learns.
-            facts = (*known.current.values(), *known.waiting.values())
-            known_tokens = min(known_tokens, sum(map(count_line_tokens, facts)))
-        tokens = needed + known_tokens
-        if max_tokens is not None and sum(batch.tokens for batch in batches) + tokens > max_tokens:
-            if batches:
-                break
-            if needed > max_tokens:
-                raise Invalid(f"a limit of {max_tokens:,} tokens is too low", f"allow at least {tokens:,}")
-            tokens = max_tokens
-        batches.append(PlannedBatch(group, tokens))
-    return batches
-
-
-async def _plan_tidying(target: LearnTarget, known: SendableFacts, room: int) -> PlannedSize | None:
-    nearness = Nearness(target)
-    subjects = known.unjudged
-    tokens = 0
-    while request := await prompts.build_tidy_request(subjects, known, nearness, room - tokens):
-        tokens += token_count.count(request.text)
-        subjects = [fact for fact in subjects if fact.id not in request.labels.subjects]
-    if not tokens:
-        return None
-    # The facts that the run learns first may be among the nearest.
-    return PlannedSize(0, len(known.unjudged) - len(subjects), min(room, 2 * tokens))
 
 
 async def execute_run(
@@ -193,7 +65,7 @@ class _Execution:
 
     async def learn(self, plan: RunPlan, models: Mapping[str | None, LanguageModel]) -> None:
         # Another run may have read some turns while the user looked at the plan.
-        read = await _list_read_turns(self.target, is_daily=plan.is_daily)
+        read = await list_read_turns(self.target, is_daily=plan.is_daily)
         for batch in plan.batches:
             model = models.get(batch.client)
             sessions = select_turns(batch.sessions, lambda turn_id: turn_id not in read)
@@ -258,7 +130,7 @@ async def store_reply(
 
 
 async def count_remaining(target: LearnTarget, sessions: Iterable[SessionDigest], report: LearnReport) -> None:
-    read = await _list_read_turns(target, is_daily=False)
+    read = await list_read_turns(target, is_daily=False)
     report.sessions_left = len(select_turns(sessions, lambda turn_id: turn_id not in read))
     known = await read_known_facts(target)
     report.facts_left = len(known.unjudged)
@@ -273,47 +145,3 @@ def select_turns(sessions: Iterable[SessionDigest], is_wanted: Callable[[str], b
         turns = tuple(turn for turn in session.turns if is_wanted(turn.id))
         selected.append(structs.replace(session, turns=turns))
     return [session for session in selected if session.turns]
-
-
-def make_run(target: LearnTarget) -> LearnRun:
-    ctx = target.private
-    return LearnRun(run=shorten_id(ctx.new_id()), project=target.project, started_at=ctx.now())
-
-
-async def save_run(target: LearnTarget, run: LearnRun) -> None:
-    await target.private.database.write(partial(records.write_record, name=run.run, record=run))
-
-
-async def finish_run(target: LearnTarget, run: LearnRun, report: LearnReport) -> None:
-    failure = report.problems[-1] if report.problems else None
-    await save_run(target, structs.replace(run, ended_at=target.private.now(), failure=failure))
-    if report.learned and target.settings.embedder_kind == "local":
-        await target.private.semantic_index.try_embed_pending()  # Hooks find facts by meaning, but embed none.
-
-
-async def list_runs(target: LearnTarget) -> list[LearnRun]:
-    """List the project's runs, oldest first."""
-    return await target.private.database.read(partial(status.list_project_runs, project=target.project))
-
-
-@contextmanager
-def lock_runs(target: LearnTarget) -> Iterator[None]:
-    """Keep other processes from learning. The system releases the lock if this process is killed."""
-    path = locate_run_lock(target.settings)
-    try:
-        handle = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
-    except OSError as error:
-        raise Unavailable(f"cannot open {path} ({error.strerror})", "make its folder writable") from None
-    with ExitStack() as stack:
-        stack.callback(os.close, handle)
-        try:
-            # `status` holds the lock for a moment, to tell a live run from a killed one.
-            stack.enter_context(hold_lock(handle, path, seconds=1))
-        except Unavailable:
-            raise Conflict("another `cortex learn` is running", "try again when it has finished") from None
-        yield
-
-
-async def _list_read_turns(target: LearnTarget, *, is_daily: bool) -> set[str]:
-    turns = await target.private.database.read(partial(records.list_records, kind=ReadTurn))
-    return {turn_id for turn_id, turn in turns.items() if is_daily or turn.state == "read"}

@@ -8,7 +8,7 @@ from msgspec import Struct, structs
 
 from cortex.db.connect import Tx
 from cortex.errors import NotFound
-from cortex.learning import runs
+from cortex.learning import progress
 from cortex.learning.protection import explain_protection
 from cortex.learning.target import LearnTarget
 from cortex.ledger.chain import LogAppender
@@ -61,7 +61,7 @@ class RunUndone(Command[UndoneRun], frozen=True, kw_only=True, tag="run_undone")
 async def undo_run(target: LearnTarget, run_id: str | None = None) -> UndoneRun:
     """Undo a run. The default is the project's last run that read or changed something and is not undone."""
     ctx = target.private
-    with runs.lock_runs(target):
+    with progress.lock_runs(target):
         run = await _find_run(target, run_id)
         facts = await ctx.database.read(lambda tx: [_find_fact(tx, one) for one in _list_own(tx, FactOrigin, run.run)])
         protected = frozenset([fact.id for fact in facts if fact and await explain_protection(target, fact)])
@@ -78,7 +78,7 @@ async def _find_run(target: LearnTarget, run_id: str | None) -> LearnRun:
             raise NotFound(f"the run {run_id!r:.40} is unknown or already undone", "omit the id to undo the last run")
         return run
     judging = {one.run for one in (await database.read(partial(records.list_records, kind=JudgedFact))).values()}
-    for run in reversed(await runs.list_runs(target)):
+    for run in reversed(await progress.list_runs(target)):
         if not run.is_undone and (run.sessions or run.marks or run.run in judging):
             return run
     raise NotFound(f"the project {target.project} has no run to undo", "`cortex status` shows the last run")

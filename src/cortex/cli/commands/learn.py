@@ -19,7 +19,7 @@ from cortex.cli.run import follow_project, print_result
 from cortex.client.learning import open_target
 from cortex.errors import Invalid, TooLarge
 from cortex.importers.decoding import UTF8, find_encoding, find_unicode_codec
-from cortex.learning import consent, printing, runs, undoing
+from cortex.learning import consent, planning, printing, runs, undoing
 from cortex.learning.model import LanguageModel, LearnReport
 from cortex.learning.transcripts.digests import CLIENTS
 from cortex.memory.learned import daily
@@ -80,11 +80,11 @@ class DailyChoice(Struct, frozen=True):
     help="Read only this client's sessions. May be repeated.",
 )
 @click.option("--via", metavar="CLIENT|URL", help="Send everything to this client or OpenAI-compatible API.")
-@click.option("--since", metavar="TIME", help=f"Read prompts from this time on.  [default: {runs.DEFAULT_DAYS}d]")
+@click.option("--since", metavar="TIME", help=f"Read prompts from this time on.  [default: {planning.DEFAULT_DAYS}d]")
 @click.option(
     "--max-tokens",
     metavar="N",
-    type=click.IntRange(min=runs.TOKENS_PER_SESSION),
+    type=click.IntRange(min=planning.TOKENS_PER_SESSION),
     help=f"Send at most this many tokens. The default for --daily is {consent.DAILY_TOKENS:,}.",
 )
 @click.option("--yes", is_flag=True, help="Agree without asking. With --print, show an agent other clients' sessions.")
@@ -158,9 +158,9 @@ def run_once(settings: Settings, options: LearnOptions) -> int:
     folder = get_current_folder()
     choice = consent.choose_models(settings, folder, options.clients, options.via)
 
-    async def prepare() -> tuple[runs.RunPlan, dict[str | None, LanguageModel]]:
+    async def prepare() -> tuple[planning.RunPlan, dict[str | None, LanguageModel]]:
         async with open_target(settings, folder) as target:
-            digests = await runs.read_unread(target, folder, options.since, options.clients)
+            digests = await planning.read_unread(target, folder, options.since, options.clients)
             plan, models = await consent.plan_for_models(target, digests, choice, options.max_tokens)
             if models:
                 terminal.note(output.describe_plan(target.project, plan, models))

@@ -8,7 +8,7 @@ from cortex.base.plurals import format_count
 from cortex.cli.output.plain import format_pairs
 from cortex.cli.terminal import Screen, one_line, wrap
 from cortex.learning.model import LanguageModel, LearnedFact, LearnReport
-from cortex.learning.runs import RunPlan
+from cortex.learning.planning import RunPlan
 from cortex.learning.undoing import UndoneRun
 from cortex.memory.learned.daily import DailyConsent
 

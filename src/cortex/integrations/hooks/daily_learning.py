@@ -54,7 +54,7 @@ async def _learn(consent: DailyConsent, project: str) -> str | None:
     """Run within the consent, and return the last problem."""
     # The saving process does not need these.
     from cortex.client.learning import open_target
-    from cortex.learning import runs
+    from cortex.learning import planning, runs
     from cortex.learning.consent import choose_models, plan_for_models
 
     folder = consent.folder
@@ -69,7 +69,7 @@ async def _learn(consent: DailyConsent, project: str) -> str | None:
             raise Forbidden(f"the model changed from {consent.recipients[client]} to {model.recipient}", _AGREE_AGAIN)
         choice.models[client] = _RevocableModel(model, config.home, consent)
     async with open_target(config, folder) as target:
-        digests = await runs.read_unread(target, folder, clients=list(consent.recipients), is_daily=True)
+        digests = await planning.read_unread(target, folder, clients=list(consent.recipients), is_daily=True)
         plan, models = await plan_for_models(target, digests, choice, consent.max_tokens, is_daily=True)
         report = await runs.execute_run(target, plan, models)
     return next(reversed(report.problems), None)

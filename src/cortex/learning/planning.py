@@ -1,0 +1,136 @@
+"""Plans a run, so that the user can see its size before anything is sent."""
+
+import asyncio
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import NamedTuple
+
+from cortex.base import times, token_count
+from cortex.errors import Invalid
+from cortex.learning import prompts
+from cortex.learning.known_facts import SendableFacts, count_line_tokens, read_known_facts
+from cortex.learning.model import Digests, SessionDigest
+from cortex.learning.nearness import Nearness
+from cortex.learning.progress import list_read_turns, list_runs
+from cortex.learning.target import LearnTarget
+from cortex.learning.transcripts.digests import read_digests
+
+DEFAULT_DAYS = 30
+# The tidy step gets what the learn step leaves of this budget.
+TOKENS_PER_SESSION = 2_000
+# The budget of a run that has no new sessions.
+TIDY_ONLY_TOKENS = 30_000
+
+
+class PlannedSize(NamedTuple):
+    """The most that one recipient gets."""
+
+    sessions: int
+    facts: int
+    tokens: int
+
+
+class PlannedBatch(NamedTuple):
+    """The sessions of one request, and the most tokens that the request may have."""
+
+    sessions: list[SessionDigest]
+    tokens: int
+
+    @property
+    def client(self) -> str:
+        return self.sessions[0].client
+
+
+@dataclass(frozen=True)
+class RunPlan:
+    """The work of a run. `sizes` has a row for each client's transcripts, and the row None for the tidy step."""
+
+    digests: Digests
+    batches: list[PlannedBatch]
+    sizes: dict[str | None, PlannedSize]
+    is_daily: bool
+
+    @property
+    def is_empty(self) -> bool:
+        return not self.sizes
+
+
+async def read_unread(
+    target: LearnTarget, folder: Path, since: str | None = None, clients: Collection[str] = (), is_daily: bool = False
+) -> Digests:
+    """Digest the turns that no run has read. A daily run also skips those of rejected items and undone runs."""
+    now = target.private.now()
+    start = times.read_span(since or f"{DEFAULT_DAYS}d", now)[0]
+    skip = await list_read_turns(target, is_daily=is_daily)
+    return await asyncio.to_thread(read_digests, target.settings, folder, since=start, clients=clients, skip=skip)
+
+
+async def plan_run(
+    target: LearnTarget, digests: Digests, max_tokens: int | None = None, is_daily: bool = False
+) -> RunPlan:
+    """Divide the work into requests, oldest sessions first, up to `max_tokens`. This sends nothing."""
+    if max_tokens is not None and max_tokens < TOKENS_PER_SESSION:
+        raise Invalid(f"a limit of {max_tokens:,} tokens is too low", f"allow at least {TOKENS_PER_SESSION:,}")
+    known = await read_known_facts(target)
+    batches = await _plan_batches(target, digests.sessions, known, max_tokens)
+    sizes: dict[str | None, PlannedSize] = {}
+    for client in dict.fromkeys(batch.client for batch in batches):
+        own = [batch for batch in batches if batch.client == client]
+        sessions = len({session.id for batch in own for session in batch.sessions})
+        sizes[client] = PlannedSize(sessions, len(known.current), sum(batch.tokens for batch in own))
+    budget = TOKENS_PER_SESSION * sum(size.sessions for size in sizes.values())
+    if is_daily:
+        # A day's few sessions leave little room, so a daily run may use what earlier runs did not.
+        earlier = [run for run in await list_runs(target) if run.sessions]
+        budget += max(0, sum(TOKENS_PER_SESSION * run.sessions - run.tokens for run in earlier))
+    elif not batches:
+        budget = max_tokens or TIDY_ONLY_TOKENS
+    room = min(budget, max_tokens or budget) - sum(batch.tokens for batch in batches)
+    if (batches or not is_daily) and (size := await _plan_tidying(target, known, room)):
+        sizes[None] = size
+    return RunPlan(digests, batches, sizes, is_daily)
+
+
+async def _plan_batches(
+    target: LearnTarget, sessions: Sequence[SessionDigest], known: SendableFacts, max_tokens: int | None
+) -> list[PlannedBatch]:
+    if not sessions:
+        return []
+    rejected = await prompts.list_rejected(target, sessions)
+    overhead = prompts.LEARN_OVERHEAD_TOKENS + sum(map(count_line_tokens, rejected))
+    digest_max = prompts.DIGEST_TOKENS_MAX
+    if max_tokens is not None:
+        digest_max = min(digest_max, (max_tokens - overhead) * 3 // 4)
+    groups: list[list[SessionDigest]] = []
+    for client in dict.fromkeys(session.client for session in sessions):
+        groups += prompts.split_batches((one for one in sessions if one.client == client), digest_max)
+    batches: list[PlannedBatch] = []
+    for group in sorted(groups, key=lambda one: one[0].turns[0].at):
+        needed = overhead + prompts.count_digest_tokens(group)
+        known_tokens = prompts.choose_known_budget(group)
+        if not batches:  # Later requests also have the facts that this run learns.
+            facts = (*known.current.values(), *known.waiting.values())
+            known_tokens = min(known_tokens, sum(map(count_line_tokens, facts)))
+        tokens = needed + known_tokens
+        if max_tokens is not None and sum(batch.tokens for batch in batches) + tokens > max_tokens:
+            if batches:
+                break
+            if needed > max_tokens:
+                raise Invalid(f"a limit of {max_tokens:,} tokens is too low", f"allow at least {tokens:,}")
+            tokens = max_tokens
+        batches.append(PlannedBatch(group, tokens))
+    return batches
+
+
+async def _plan_tidying(target: LearnTarget, known: SendableFacts, room: int) -> PlannedSize | None:
+    nearness = Nearness(target)
+    subjects = known.unjudged
+    tokens = 0
+    while request := await prompts.build_tidy_request(subjects, known, nearness, room - tokens):
+        tokens += token_count.count(request.text)
+        subjects = [fact for fact in subjects if fact.id not in request.labels.subjects]
+    if not tokens:
+        return None
+    # The facts that the run learns first may be among the nearest.
+    return PlannedSize(0, len(known.unjudged) - len(subjects), min(room, 2 * tokens))
