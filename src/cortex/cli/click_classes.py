@@ -13,7 +13,7 @@ _GLOBALS_META_KEY = "cortex.globals"
 
 _GLOBAL_OPTIONS = {
     "db": ("--db", "PATH", "The database file."),
-    "url": ("--url", "URL", "The URL of a Cortex server to use instead of a local database."),
+    "url": ("--url", "URL", "A Cortex server to use instead of a local database."),
     "project": ("--project", "NAME", "The project to work in."),
     "json": ("--json", None, "Print the result as one JSON document."),
 }

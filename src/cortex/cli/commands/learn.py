@@ -96,7 +96,14 @@ class DailyChoice(Struct, frozen=True):
 )
 @click.pass_context
 def learn(
-    ctx: click.Context, *, print_only: bool, apply: str | None, undo: str | None, is_daily: bool | None, **shared: Any
+    ctx: click.Context,
+    /,
+    *,
+    print_only: bool,
+    apply: str | None,
+    undo: str | None,
+    is_daily: bool | None,
+    **shared: Any,
 ) -> int:
     """Learn rules and decisions from your past agent sessions.
 
