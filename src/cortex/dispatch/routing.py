@@ -192,7 +192,7 @@ async def _review(both: BothFiles, request: Any) -> Any:
     from cortex.ops.private import reviewing  # imported late: it loads the voting modules
 
     async def route_part(_ctx: Context, part: Any, **_options: bool) -> Any:
-        return await route_request(both.ctx, both.shared, part, is_remote=True)
+        return await route_request(both.ctx, both.shared, part, both.settings, is_remote=True)
 
     # The private queue also has the server's facts that a model has marked, and it can share a fact.
     ctx = replace(both.ctx, server=both.shared, invoke_request=route_part)
