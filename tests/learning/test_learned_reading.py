@@ -1,20 +1,20 @@
 """Marks, repeats and quotes in briefings, search, `show` and the review, locally and as a server's client."""
 
+import subprocess
 from collections.abc import Iterator
-from contextlib import closing
+from functools import partial
 from pathlib import Path
+from typing import Any
 
 import pytest
-from learned_facts import QUOTE, SAID_AT, LearnedMemory, open_learned
 
 import cortex
-from functools import partial
+from cortex.cli.review.session import ReviewSession
+from cortex.client.client import Client
+from cortex.errors import Forbidden, Invalid
 from cortex.memory.review import waiting
-from cortex import settings
-from cortex.errors import Forbidden
-from cortex.integrations.hooks.recall_from_file import HookFiles
-from cortex.memory.prompts.hook_query import HookQuery
-from cortex.memory.review.waiting import count_cases
+from cortex.requests import ListReview
+from learned_facts import QUOTE, SAID_AT, LearnedMemory, open_learned
 from nodes import Node, running
 
 OLD = "Invoices are mailed through Postmark"
@@ -207,7 +207,9 @@ def test_a_mark_is_decided_and_undone(
 
 
 @only_locally
-def test_marked_and_learned_facts_are_listed_at_any_age(learned: LearnedMemory, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_marked_and_learned_facts_are_listed_at_any_age(
+    learned: LearnedMemory, monkeypatch: pytest.MonkeyPatch
+) -> None:
     learned.mark(learned.memory.store(OLD), "passing")
     learned.learn(RULE)
     monkeypatch.setattr(waiting, "scan_files", partial(waiting.scan_files, size=1))
@@ -244,10 +246,12 @@ def test_the_quote_survives_an_undone_discard(learned: LearnedMemory) -> None:
     assert f"You wrote in codex on 2026-03-04: “{QUOTE}”" in learned.run("review")
 
 
-def test_one_action_accepts_and_shares(learned: LearnedMemory) -> None:
+def test_one_key_accepts_and_shares(learned: LearnedMemory) -> None:
     learned.learn(RULE, "it may be a one-off")
 
-    learned.decide("unconfirmed", "share")
+    session = ReviewSession(learned.memory.call, ListReview(), lambda _: None, len)
+    session.load_page()
+    session.press("h")
 
     assert [RULE] == learned.brief()
     path = Path(learned.memory.status().path)
@@ -276,3 +280,41 @@ def test_an_api_key_sees_no_records(node: Node, tmp_path: Path) -> None:
         assert 0 == guest.show(new.id).user_repeats
         assert {"new"} == {item.kind for item in guest.review().items}
         assert {} == guest.hook_facts(named=[private.id]).named
+
+
+def test_a_team_fact_is_protected_and_has_no_quote(learned: LearnedMemory) -> None:
+    memory = learned.memory
+    fact = memory.show(memory.share_private([learned.learn(RULE).id]).facts[0].id)
+    learned.mark(fact, "passing")
+    assert [] == learned.brief()
+    learned.home /= "shop"
+    subprocess.run(["git", "init", "-q", learned.home], check=True)
+
+    learned.run("share", fact.id)
+
+    [file] = (learned.home / ".cortex/team").glob("*.md")
+    assert "starting" not in file.read_text(encoding="utf-8")
+    assert [RULE] == learned.brief()
+
+
+@pytest.mark.parametrize("learned", ["client"], indirect=True)
+def test_an_older_server_gets_no_private_id_and_loses_no_fact(
+    learned: LearnedMemory, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    old, new = map(learned.memory.store, (OLD, NEW))
+    learned.mark(old, "outdated", new)
+    learned.repeat(learned.learn(RULE))
+    learned.memory.forget(learned.learn("Releases wait for Monday").id)
+    call = Client._call_node
+    named = set()
+
+    async def refuse_named(client: Client, request: Any, **options: Any) -> Any:
+        if getattr(request, "named", None):
+            named.update(request.named)
+            raise Invalid("unknown field `named`", "leave it out")
+        return await call(client, request, **options)
+
+    monkeypatch.setattr(Client, "_call_node", refuse_named)
+
+    assert {OLD, NEW, RULE} == set(learned.brief())
+    assert {new.id} == named

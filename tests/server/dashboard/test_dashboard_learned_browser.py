@@ -3,9 +3,10 @@
 from pathlib import Path
 from typing import Any
 
-from learned_facts import open_learned
 from local_dashboard import start_dashboard
 from test_dashboard_ui_browser import chromium, expect, page, pytestmark  # noqa: F401
+
+from learned_facts import open_learned
 
 QUOTE = "why a server? </q><img src=x onerror=alert(1)><script>alert(2)</script>"
 

@@ -1,10 +1,10 @@
 """The databases that a review covers: the shared one and, for its owner, the private one."""
 
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import TypeVar
 
-from contextlib import suppress
 from cortex.errors import Unavailable
 from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact
