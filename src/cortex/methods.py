@@ -50,6 +50,7 @@ from cortex.ops.facts.pin import PinFact, PinResult, UnpinFact
 from cortex.ops.facts.projects import ListProjects, ProjectSummary, RenameProject
 from cortex.ops.facts.read import FactHistory, FactView, ListFacts, ReadHistory, ShowFact
 from cortex.ops.facts.retract_many import RetractedFacts, RetractFacts
+from cortex.ops.facts.share_request import SharedFacts, SharePrivate
 from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoredFacts, StoreFact, StoreFacts
 from cortex.ops.ledger.checkpoints import CheckpointList, ListCheckpoints
 from cortex.ops.ledger.ledger import (
@@ -83,11 +84,10 @@ from cortex.ops.node_state.cluster import ClusterNodes, ClusterStatus, JoinToken
 from cortex.ops.node_state.hub_state import HubInfo
 from cortex.ops.operation import Request
 from cortex.ops.private.enable import EnablePrivate, PrivateFile
-from cortex.ops.private.sharing import SharedFacts, SharePrivate
 from cortex.ops.review.model import DecideReview, ListReview, ProposeReview, ReviewOutcome, ReviewQueue, UndoReview
 from cortex.ops.search.candidates import ReadCandidates
 from cortex.ops.search.embed import Embedded, EmbedFacts
-from cortex.ops.search.hook_facts import SelectHookFacts
+from cortex.ops.search.hook_request import SelectHookFacts
 from cortex.ops.search.model import ModelStatus, PulledModel, PullModel, ReadModelStatus
 from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts

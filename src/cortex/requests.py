@@ -31,6 +31,7 @@ from cortex.ops.facts.pin import PinFact, UnpinFact
 from cortex.ops.facts.projects import ListProjects, RenameProject
 from cortex.ops.facts.read import ListFacts, ReadHistory, ShowFact
 from cortex.ops.facts.retract_many import RetractFacts
+from cortex.ops.facts.share_request import SharePrivate
 from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFact, StoreFacts
 from cortex.ops.ledger.checkpoints import ListCheckpoints
 from cortex.ops.ledger.ledger import (
@@ -48,11 +49,10 @@ from cortex.ops.node.doctor import Diagnose
 from cortex.ops.node.edge import InvalidateCache, ReadEdgeHealth, ReadEdgeMetrics
 from cortex.ops.node.health import ReadHealth
 from cortex.ops.private.enable import EnablePrivate
-from cortex.ops.private.sharing import SharePrivate
 from cortex.ops.review.model import DecideReview, ListReview, ProposeReview, UndoReview
 from cortex.ops.search.candidates import ReadCandidates
 from cortex.ops.search.embed import EmbedFacts
-from cortex.ops.search.hook_facts import SelectHookFacts
+from cortex.ops.search.hook_request import SelectHookFacts
 from cortex.ops.search.model import PullModel, ReadModelStatus
 from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts

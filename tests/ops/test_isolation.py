@@ -53,7 +53,7 @@ from cortex.ops.permissions import Permissions
 from cortex.ops.review.model import DecideReview, ListReview, ProposeReview, UndoReview
 from cortex.ops.search.candidates import ReadCandidates
 from cortex.ops.search.embed import EmbedFacts
-from cortex.ops.search.hook_facts import SelectHookFacts
+from cortex.ops.search.hook_request import SelectHookFacts
 from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts
 from cortex.ops.transfer.export import ExportFacts

@@ -45,11 +45,12 @@ from cortex.ops.client.vote_signing import LocalSigner
 from cortex.ops.consistency import involves_following, involves_repository
 from cortex.ops.context import Caller, Context
 from cortex.ops.facts.projects import ListProjects
+from cortex.ops.facts.share_request import SharePrivate
 from cortex.ops.facts.write import StoreFact
 from cortex.ops.node.health import health
 from cortex.ops.operation import Operation, Request
 from cortex.ops.private.enable import EnablePrivate, enable_for_client
-from cortex.ops.private.sharing import SharePrivate, refuse_unknown
+from cortex.ops.private.sharing import refuse_unknown
 from cortex.ops.verification import offline_verifier
 from cortex.ops.votes.ballots import CastVote, CastVotes
 from cortex.ops.votes.resubmit import ResubmitVotes

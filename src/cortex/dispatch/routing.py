@@ -230,6 +230,7 @@ ROUTES: dict[str, Route] = {
     "fact.revise": _defer("replacing", "revise"),
     "fact.forget": _wrap_forget(_defer("forgetting", "forget")),
     "private.share": _defer("sharing", "share_facts"),
+    "team.link": _defer("sharing", "link_team_files"),
     "project.rename": _defer("writing", "rename_project"),
     "fact.list": _defer("listing", "list_facts"),
     "project.list": _defer("listing", "list_projects"),

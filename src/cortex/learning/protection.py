@@ -16,7 +16,8 @@ async def explain_protection(target: LearnTarget, fact: Fact) -> str | None:
             target.shared.database, lambda private, shared: protection.find_protection([shared, private], fact)
         )
     reason = await database.read(lambda tx: protection.find_protection([tx], fact))
-    if reason or await database.read(lambda tx: captured.is_used(tx, fact.id)):
+    is_private = await database.read(lambda tx: captured.is_used(tx, fact.id))
+    if reason or is_private:
         return reason
     if fact.revision > 1 and protection.is_corrected((await target.call(ReadHistory(id=fact.id))).revisions):
         return protection.CORRECTED

@@ -46,7 +46,7 @@ SHARED_ONLY = {
     "search": "semantic",
     "memory": "candidates",  # a client ranks its private facts itself
     "session": "abandon clean diff extend list merge preview resolve show start status update use",
-    "team": "link read update",
+    "team": "read update",
     "vfs": "copy create_file delete diff drop edit forget history list move read restore snapshot status"
     " update_file watch write",
     "vote_ledger": "accept checkpoint export exports init prove resubmit verify",
@@ -70,7 +70,7 @@ def test_every_operation_is_routed_or_known_to_be_shared() -> None:
     assert shared_only == {one.name for one in OPERATIONS if not one.reads_sources} - ROUTES.keys()
     assert ROUTES.keys() <= {one.name for one in OPERATIONS}
     not_facts = {"key.revoke", "cluster.settle", "command.results"}  # their `id` is not a fact's
-    refusing_private = {"team.link", "team.read", "team.update"}  # they refuse `user`, the only private project
+    refusing_private = {"team.read", "team.update"}  # they refuse `user`, the only private project
     assert not_facts | refusing_private | {"memory.candidates", "fact.dismissals"} == naming & shared_only
 
 

@@ -39,6 +39,7 @@ from cortex.ops.facts.audit import AuditReport
 from cortex.ops.facts.forget_many import ForgottenFacts
 from cortex.ops.facts.graph import EntityList, EntityPath, Neighbourhood
 from cortex.ops.facts.retract_many import RetractedFacts
+from cortex.ops.facts.share_request import SharedFacts
 from cortex.ops.ledger.ledger import ExportedLedger, LedgerHead, LedgerHistory, ProofOfFact
 from cortex.ops.ledger.verify_external import ExternalReport
 from cortex.ops.node.api_keys import ApiKey, ApiKeys, NewApiKey
@@ -46,7 +47,6 @@ from cortex.ops.node.database_file import Initialized
 from cortex.ops.node.doctor import Diagnosis
 from cortex.ops.node.health import Health
 from cortex.ops.node_state.cluster import ClusterNodes, ClusterStatus, JoinToken, MembershipChange
-from cortex.ops.private.sharing import SharedFacts
 from cortex.ops.review.model import ReviewOutcome, ReviewQueue
 from cortex.ops.sync.hub import HubSynced
 from cortex.ops.sync.hub_status import HubStatus

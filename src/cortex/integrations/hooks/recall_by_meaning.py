@@ -12,7 +12,8 @@ from cortex.dispatch.invoke import invoke
 from cortex.integrations.hooks.recall_from_file import HOOK_BUSY_MS
 from cortex.memory.background import backlog
 from cortex.memory.prompts.hook_query import HookFacts, HookQuery
-from cortex.ops.search.hook_facts import SelectHookFacts, select_hook_facts
+from cortex.ops.search.hook_facts import select_hook_facts
+from cortex.ops.search.hook_request import SelectHookFacts
 from cortex.settings import Settings
 
 # The time limits for embedding the facts stored since the last search. A large backlog gets less time, because it would

@@ -16,7 +16,7 @@ LAST_SESSION_SHARE = 0.08
 RESERVED_SHARE = 0.06
 RESERVED_PREFERENCE_SHARE = 0.2
 # Learned preferences leave the rest to other learned facts.
-LEARNED_SHARE = 0.6
+LEARNED_SHARE = 0.7
 # A line is never abridged to fewer tokens than this.
 LINE_TOKENS_MIN = 56
 

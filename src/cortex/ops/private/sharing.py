@@ -1,9 +1,9 @@
 """The operation that moves private facts to the shared database."""
 
 from functools import partial
-from typing import Annotated, Any, ClassVar, NoReturn
+from typing import Any, ClassVar, NoReturn
 
-from msgspec import Meta, Struct, structs
+from msgspec import structs
 
 from cortex.base.ids import shorten_id
 from cortex.db.connect import Tx
@@ -25,22 +25,21 @@ from cortex.memory import (
 )
 from cortex.memory.changes import bulk_erase
 from cortex.memory.erasure_plan import plan_erasure
-from cortex.memory.learned.records import QUOTE_KEY
+from cortex.memory.learned.records import QUOTE_KEY, ModelMark, delete_record
 from cortex.memory.model import SHARED_AS_KEY, Fact
 from cortex.memory.project_access import EVERYWHERE
 from cortex.memory.review import exporting
-from cortex.ops import fields
 from cortex.ops.agents.persons import is_person
 from cortex.ops.context import Context
 from cortex.ops.facts.erase import scrub_erased
 from cortex.ops.facts.pin import PinFact
+from cortex.ops.facts.share_request import SharedFact, SharedFacts, SharePrivate
 from cortex.ops.facts.write import StoreFact
 from cortex.ops.journal import Command
-from cortex.ops.operation import Cli, Order, Request, operation
+from cortex.ops.operation import Cli, Order, operation
 from cortex.ops.private.files import BothFiles
 from cortex.ops.review.carrying import DecidedFact, PlacedFact, carry_decisions
 
-SHARE_FACTS_MAX = 100
 # Meta keys that are not shared: a local path, the user's words, and links that are valid only in the private database.
 _PRIVATE_META = (
     captured.ORIGIN_KEY,
@@ -50,29 +49,6 @@ _PRIVATE_META = (
     replacements.REPLACED_BY,
     replacements.REPLACES_SHARED,
 )
-
-
-class SharedFact(Struct, frozen=True, kw_only=True):
-    """A shared fact, with its new `id` and its former private id."""
-
-    id: str
-    private_id: str
-    project: str
-    content: str
-
-
-class SharedFacts(Struct, frozen=True, kw_only=True):
-    """The shared facts, in request order."""
-
-    facts: list[SharedFact]
-
-
-class SharePrivate(Request[SharedFacts], frozen=True, kw_only=True):
-    """Move private facts to the shared database."""
-
-    ids: Annotated[
-        list[fields.FactId], Meta(description="The ids of private facts.", min_length=1, max_length=SHARE_FACTS_MAX)
-    ]
 
 
 @operation(
@@ -155,6 +131,19 @@ async def erase_private(ctx: Context, fact: Fact, shared_id: str) -> None:
         )
     )
     await scrub_erased(ctx, samples)
+
+
+async def link_team_files(both: BothFiles, request: Any) -> Any:
+    """Drop a model's marks from facts that go into the team's files. A server's facts do not show that they did."""
+    linked = await both.shared(request)
+
+    def drop_marks(tx: Tx) -> None:
+        for link in request.links:
+            delete_record(tx, ModelMark, link.fact)
+
+    if both.is_remote:
+        await both.ctx.database.write(drop_marks)
+    return linked
 
 
 async def follow_shares(both: BothFiles, request: Any) -> Any:

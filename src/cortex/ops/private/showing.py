@@ -25,7 +25,7 @@ async def show(both: BothFiles, request: ShowFact) -> FactView:
     if not await learned.has_learned(sources):
         return fact
     named = {}
-    if both.is_remote and await both.ctx.database.read(lambda tx: read_record(tx, ModelMark, fact.id)):
+    if both.is_remote and await both.ctx.database.read(lambda tx: read_record(tx, ModelMark, fact.id) is not None):
         with suppress(Unavailable):  # Private facts stay usable while the server is down.
             named = await learned.fetch_named(sources)
 

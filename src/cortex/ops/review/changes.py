@@ -20,9 +20,9 @@ from cortex.memory.review.undo_log import ReviewStep, StepKind
 from cortex.ops.facts import replacing
 from cortex.ops.facts.pin import PinFact
 from cortex.ops.facts.read import ShowFact
+from cortex.ops.facts.share_request import SharePrivate
 from cortex.ops.facts.write import RetractFact, ReviseFact
 from cortex.ops.operation import Request
-from cortex.ops.private.sharing import SharePrivate
 from cortex.ops.refuse_secrets import TO_ALLOW
 from cortex.ops.review.commands import NewMark, ReviewRecorded, RevisionRepeated
 from cortex.ops.review.files import ReviewFiles

@@ -1,14 +1,10 @@
 """The operation through which hooks get facts from a server."""
 
-from typing import Annotated
-
 import msgspec
-from msgspec import Meta, structs
+from msgspec import structs
 
-from cortex.base import limits
 from cortex.errors import CortexError, Invalid
 from cortex.memory.activity.record import ActivityRecord
-from cortex.memory.learned.opening import NAMED_FACTS_MAX
 from cortex.memory.learned.reading import CurrentFacts
 from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact
@@ -19,54 +15,15 @@ from cortex.memory.sources import FactSource
 from cortex.memory.time_view import TimeView
 from cortex.ops import fields
 from cortex.ops.context import Context
-from cortex.ops.operation import Cli, Request, operation
+from cortex.ops.operation import Cli, operation
 from cortex.ops.search import learned
+from cortex.ops.search.hook_request import SelectHookFacts
 from cortex.ops.search.search_plan import prepare_searches
 from cortex.ops.sources import Sources, open_sources
 from cortex.retrieval.embed import model_files
-from cortex.settings.known_folders import FORMER_NAMES_MAX
 
-DOCUMENTS_MAX = 100
 # Stored vectors have 8 bits per number, so more digits would only lengthen the response.
 _VECTOR_DIGITS = 4
-
-
-class SelectHookFacts(Request[HookFacts], frozen=True, kw_only=True):
-    """Select facts for a hook."""
-
-    prompt: Annotated[str, Meta(description="The user's prompt. Omit it at the start of a session.")] | None = None
-    project: fields.Project | None = None
-    without_documents: Annotated[
-        list[str], Meta(description="Imported files that the client reads itself.", max_length=DOCUMENTS_MAX)
-    ] = []
-    former_projects: Annotated[
-        list[str], Meta(description="Earlier project names of the folder.", max_length=FORMER_NAMES_MAX)
-    ] = []
-    max_tokens: Annotated[
-        int,
-        Meta(
-            description="The token budget when there is no prompt.",
-            ge=limits.RECALL_TOKENS_MIN,
-            le=limits.HOOK_RECALL_TOKENS,
-        ),
-    ] = limits.HOOK_RECALL_TOKENS
-    anchored: Annotated[
-        bool, Meta(description="Return the facts anchored to code instead, without checking their anchors.")
-    ] = False
-    loosely: Annotated[bool, Meta(description="Include facts that share only one rare word with the prompt.")] = False
-    without_tag: Annotated[str, Meta(description="Leave out the private facts with this tag.")] | None = None
-    raw_scores: Annotated[
-        bool, Meta(description="Add near misses and raw scores, for a client with private facts.")
-    ] = False
-    named: Annotated[
-        list[fields.FactId], Meta(description="Also return these facts, by full id.", max_length=NAMED_FACTS_MAX)
-    ] = []
-
-    def check(self) -> None:
-        fields.check_name("without_tag", self.without_tag)
-        fields.check_bytes("the prompt", self.prompt or "", limits.QUERY_BYTES_MAX)
-        fields.check_bytes("former_projects", "".join(self.former_projects), limits.QUERY_BYTES_MAX)
-        fields.check_bytes("without_documents", "".join(self.without_documents), limits.QUERY_BYTES_MAX)
 
 
 @operation(

@@ -22,7 +22,7 @@ async def fetch_named(sources: Sources, *, with_marked: bool = False) -> dict[st
     server = sources.contexts[-1].server
     if server is None or not await has_learned(sources):
         return {}
-    from cortex.ops.search.hook_facts import SelectHookFacts  # only a server's client needs it
+    from cortex.ops.search.hook_request import SelectHookFacts  # only a server's client needs it
 
     def list_ids(files: list[FactSource], now: str) -> list[str]:
         records = open_records(files, TimeView(now), {})

@@ -23,7 +23,7 @@ from cortex.ops.node.health import ReadHealth
 from cortex.ops.operation import Request
 from cortex.ops.review.files import open_files
 from cortex.ops.review.model import ListReview, ReviewQueue
-from cortex.ops.search.hook_facts import SelectHookFacts
+from cortex.ops.search.hook_request import SelectHookFacts
 from cortex.server.dashboard import rendering
 from cortex.server.dashboard.request import PageRequest
 from cortex.settings.project_detection import USER
