@@ -62,7 +62,7 @@ def write_one_line(shop: Path) -> int:
 
 def write_small_values(shop: Path) -> int:
     with write_transcript(shop.parent, shop, ["start"]).open("a") as file:
-        for megabytes in (3, 3, MEGABYTES):
+        for megabytes in (1, 1, 3, MEGABYTES):
             file.writelines(['{"data":[', *[fill_megabyte('{"a":"bc"},')] * megabytes, "0]}\n"])
         file.write(format_line("use pnpm"))
     return 2

@@ -248,7 +248,7 @@ def test_text_of_clients_and_agents_is_left_out() -> None:
 
 @each_client
 def test_turn_that_runs_learn_is_left_out(client: str) -> None:
-    for command in ("cortex learn --print", "cd a && '/my bin/cortex' --db a.db learn", "grep 'cortex learn' a"):
+    for command in ("cortex-memory learn --print", "cd a && '/my bin/cortex' --db a.db learn", "grep 'cortex learn' a"):
         calls = {
             "claude-code": message([{"type": "tool_use", "input": {"command": command}}], "assistant"),
             "codex": {"payload": {"type": "function_call", "arguments": json.dumps({"cmd": command})}},
@@ -304,6 +304,7 @@ def test_pasted_instructions_are_not_typed(client: str) -> None:
     "prompt",
     [
         "Why did you run npm? We use pnpm.",
+        "I already said we use pnpm, always",
         "Important: we use pnpm",
         "always run 'make lint fix' and `npm run a:b` first, we use pnpm",
         "set frozen: true because we use pnpm",

@@ -92,15 +92,17 @@ _DEPENDS_ON_CONTEXT = compile_lazily(
 )
 # Labels that users put before their own words.
 OWN_LABEL = "(?:note|important|rule|reminder|also|btw|fyi|ps|nb|tip|feedback|preference|convention|policy|ok|okay)"
+_REPORTING_VERB = "says?|said|wrote|writes|reads|told (?:me|us)|saying|stating|telling|announcing"
 # Matches reported speech, or text that the model is asked to write.
 _REPORTED = compile_lazily(
-    r"(?i)\b(?:says?|said|wrote|writes|reads|told (?:me|us)|saying|stating|telling|announcing"
+    rf"(?i)\b(?:{_REPORTING_VERB}"
     r"|translate|rephrase|proofread|summari[sz]e)\b"
     # The name of a speaker in a pasted chat.
     rf"|^(?!{OWN_LABEL}\b)"
     r"@?[\w.-]+(?-i: [A-Z]\w+)?(?: [\[(]?\d+:\d\d(?: ?[ap]m)?[\])]?)?: *$"
     r"|\b(?:text|label|message|banner|title|comment|line|sentence)(?: \w+)?: *$"
 )
+_OTHER_SPEAKER = compile_lazily(rf"(?i)^(?!.*\b(?:i|we)\b).*\b(?:{_REPORTING_VERB})\b")
 _INTRODUCES_PASTE = compile_lazily(
     r"(?i)\b(?:says?|said|wrote|reads|sent|pasted?|quote|e-?mail|message|comment|issue|ticket|log|output|text|readme"
     r"|transcript|thread|review|translate|rephrase|proofread|summari[sz]e|here(?:'s| is| are))\b"
@@ -173,6 +175,13 @@ def hints_at_rule(prompt: str) -> bool:
         _HINT().search(own) or _EXPLICIT().search(own) or _FOR_INSTRUCTION_FILE().search(sentence)
         for sentence, own in _split_typed(prompt)
     )
+
+
+def is_relayed(sentence: str) -> bool:
+    """Check whether a sentence passes on a rule of another person, or the advice of a program."""
+    cue = _EXPLICIT().search(sentence) or _ORDER().search(sentence)
+    lead_in = sentence[: cue.start()] if cue else ""
+    return bool(_OTHER_SPEAKER().search(lead_in) or _PURPOSE().search(lead_in))
 
 
 def is_instruction(rule: str) -> bool:

@@ -10,12 +10,11 @@ from pathlib import Path
 from msgspec import Struct
 
 from cortex.base import token_count
-from cortex.base.sensitive import credentials, personal
-from cortex.base.sensitive.match import redact
 from cortex.base.sentences import split_sentences
 from cortex.importers.transcripts.outcomes import extract_prose, find_former_lessons, find_lessons
 from cortex.importers.transcripts.private_text import PrivateWords, strip_wrappers
 from cortex.importers.transcripts.rules import StatedRules
+from cortex.importers.transcripts.secret_text import SessionSecrets, remove_sensitive
 from cortex.integrations.hooks.transcripts import SessionLog, SessionTurn
 from cortex.memory import session_turns
 from cortex.memory.kept_sessions import COMMITS, FILES, FOUND, OUTCOME, remove_sentences
@@ -44,9 +43,6 @@ SESSION_LESSONS_MAX = 12
 # A session that wrote no files is saved only if a prompt and its answer have at least these sizes.
 FINDING_ASKED_BYTES = 12
 FINDING_BYTES = 40
-# A secret from a prompt is also removed wherever it is repeated. These limit the number and length of such secrets.
-REPEATED_SECRETS_MAX = 100
-REPEATED_SECRET_CHARS_MIN = 6
 
 
 class SessionSummary(Struct, frozen=True):
@@ -86,22 +82,8 @@ class _Screen:
     def __init__(self, log: SessionLog, forgotten: Sequence[str] = ()) -> None:
         self._forgotten = forgotten
         self.private = PrivateWords(log.private, log.prompts)
-        # Plain words are exempt, since the password of a local database is often "postgres".
-        self._kinds = {text[one.start : one.end]: one.kind for text in log.prompts for one in credentials.find(text)}
-        secrets = [
-            secret for secret in self._kinds if len(secret) >= REPEATED_SECRET_CHARS_MIN and not secret.isalpha()
-        ]
-        self._secrets = sorted(secrets[-REPEATED_SECRETS_MAX:], key=len, reverse=True)
+        self.remove_secrets = SessionSecrets(log.prompts).remove_from
         self.rules = StatedRules(map(self.remove_secrets, log.prompts), log.notes)
-
-    def remove_secrets(self, text: str) -> str:
-        """Remove the secrets found in prompts. Elsewhere they may appear without a cue such as "password"."""
-        if self._secrets:
-            # Remove complete credentials first. Once a part is replaced, the rest would not be detected.
-            text = redact(text, credentials.find(text))
-        for secret in self._secrets:
-            text = text.replace(secret, f"[{self._kinds[secret]} removed]")
-        return text
 
     def read_answer(self, answer: str) -> str:
         prose = extract_prose(remove_sensitive(self.remove_secrets(answer)))
@@ -254,11 +236,6 @@ def _make_relative(path: str, folder: Path) -> str:
         return Path(path).relative_to(folder).as_posix()
     except ValueError:
         return path
-
-
-def remove_sensitive(text: str) -> str:
-    text = redact(text, credentials.find(text))
-    return redact(text, personal.find(text))
 
 
 def _shorten(text: str, max_chars: int) -> str:

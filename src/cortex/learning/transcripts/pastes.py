@@ -10,7 +10,7 @@ from itertools import groupby
 from typing import Literal, NamedTuple
 
 from cortex.base.sentences import find_sentence_spans
-from cortex.importers.transcripts.rules import OWN_LABEL, hints_at_rule, strip_opener
+from cortex.importers.transcripts.rules import OWN_LABEL, hints_at_rule, is_relayed, strip_opener
 
 # Stands for a paste that the client recorded.
 RECORDED_PASTE = "\0"
@@ -136,17 +136,14 @@ def _opens_with_typing(lines: list[str]) -> bool:
         return True
     if first.split()[:1] == lines[1].split()[:1]:
         return False  # a log's prefix, or a list
-    if _is_informal(first) or (first[0].islower() and not lines[1] and lines[-1][:1].islower()):
-        return bool(_LEAD_IN.search(first)) or not _OUTPUT.search(lines[1][:_TYPED_LINE_CHARS])
-    if lines[1] and not _LIST_ITEM.match(lines[1]):
-        return False
     # A paste that opens the prompt is followed by a remark about it.
     last = lines[-1]
-    if _LIST_ITEM.match(last) or _OUTPUT.search(last[:_TYPED_LINE_CHARS]):
-        return True
-    if first[-1].isalnum():
-        return False  # a heading
-    return not (last.endswith(_QUESTION_MARKS) or _is_informal(last) or len(last) < len(first))
+    if _is_informal(first) or (first[0].islower() and not lines[1] and last[:1].islower()):
+        has_remark = last.endswith(_QUESTION_MARKS) and any(lines[1:-1])
+        return bool(_LEAD_IN.search(first)) or not (has_remark or _OUTPUT.search(lines[1][:_TYPED_LINE_CHARS]))
+    if lines[1] and not _LIST_ITEM.match(lines[1]):
+        return False
+    return bool(_LIST_ITEM.match(last) or _OUTPUT.search(last[:_TYPED_LINE_CHARS]))
 
 
 def _continues_typing(lines: list[str], number: int) -> bool:
@@ -181,10 +178,11 @@ def _mask_names(line: str) -> str:
 
 
 def _split_sentences(line: str) -> Iterator[PromptPart]:
-    """Doubt quotations, and well-formed sentences next to an informal one."""
+    """Doubt quotations, relayed rules, and well-formed sentences next to an informal one."""
     masked = _mask_names(line)
     spans = [match.span() for match in _QUOTATION.finditer(masked)]
     sentences = {span: masked[span[0] : span[1]].strip() for span in find_sentence_spans(masked)}
+    spans += [span for span, text in sentences.items() if is_relayed(text)]
     if any(text[:1].islower() and _is_informal(text) for text in sentences.values()):
         spans += [span for span, text in sentences.items() if _is_well_formed(text)]
     position = 0

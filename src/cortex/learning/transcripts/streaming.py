@@ -4,9 +4,8 @@ import sys
 from collections.abc import Iterable, Iterator
 from enum import Enum
 from functools import partial
-from io import BufferedIOBase
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any, BinaryIO, TypeAlias
 
 import msgspec
 
@@ -25,11 +24,12 @@ else:
 _CHUNK_BYTES = 256 << 10
 OMITTED = "\ufffc"
 # The size of a transcript's record without its long strings. Decoding can take 25 times as much memory.
-TRANSCRIPT_RECORD_BYTES_MAX = 4 << 20
+TRANSCRIPT_RECORD_BYTES_MAX = 2 << 20
 
 READ_ERRORS = (OSError, EOFError, ValueError, RecursionError, zstd.ZstdError)
 
 Line: TypeAlias = dict[str, Any]
+_File: TypeAlias = BinaryIO | zstd.ZstdFile
 _DECODER = msgspec.json.Decoder(Line)
 
 
@@ -47,7 +47,7 @@ def read_lines(path: Path) -> Iterator[Line | LineFault]:
                 yield from map(dict, list_objects(get_object(line, "$set").get("messages")))
 
 
-def _read_document(file: BufferedIOBase) -> Iterator[Line | LineFault]:
+def _read_document(file: _File) -> Iterator[Line | LineFault]:
     """Read the single document of an older Gemini CLI. Its own fields come after its messages."""
     chunks = filter(None, _omit_long_strings(iter(partial(file.read, _CHUNK_BYTES), b"")))
     stream = JsonStream(lambda _: next(chunks, b"").decode(errors="replace"), TRANSCRIPT_RECORD_BYTES_MAX)
@@ -56,7 +56,7 @@ def _read_document(file: BufferedIOBase) -> Iterator[Line | LineFault]:
             yield record.value if isinstance(record.value, dict) else LineFault.DAMAGED
 
 
-def _read_json_lines(file: BufferedIOBase) -> Iterator[Line | LineFault]:
+def _read_json_lines(file: _File) -> Iterator[Line | LineFault]:
     while start := file.readline(_CHUNK_BYTES):
         data = start if start.endswith(b"\n") else _finish_line(start, file)
         if len(data) > TRANSCRIPT_RECORD_BYTES_MAX:
@@ -67,7 +67,7 @@ def _read_json_lines(file: BufferedIOBase) -> Iterator[Line | LineFault]:
             yield LineFault.DAMAGED  # but the client may still be writing the last line
 
 
-def _finish_line(start: bytes, file: BufferedIOBase) -> bytes:
+def _finish_line(start: bytes, file: _File) -> bytes:
     def read_chunks() -> Iterator[bytes]:
         chunk = start
         yield chunk

@@ -48,7 +48,7 @@ _IMAGE = re.compile(r"\[Image(?: #\d+|: [^\]\n]{1,500})\]")
 _LEARN_PROMPT = re.compile(r"(?:\A\[?|<command-name>)[/$][\w:]*cortex[-:_]+learn\b")
 _LEARN_COMMAND = re.compile(
     r"""(?:^|[;&|(]|\b(?:run|uvx|cmd"?:)| -m) *(?:\w+=\S* )*(?:["'][^"'\n]{0,300}[/\\]|["']|\S{0,300}[/\\])?"""
-    r"""cortex(?:\.exe)?["']?(?: --?\w\S*(?: [^\s-]\S*)?){0,6} learn\b""",
+    r"""cortex(?:-memory)?(?:\.exe)?["']?(?: --?\w\S*(?: [^\s-]\S*)?){0,6} learn\b""",
     re.MULTILINE,
 )
 
