@@ -24,7 +24,7 @@ from cortex.bench.steps import Options, make_temporary_folder
 from cortex.bench.task import Task
 from cortex.errors import Invalid, Unavailable
 from cortex.importers.transcripts.private_text import PrivateWords, split_private
-from cortex.integrations.hooks.session_summary import remove_sensitive
+from cortex.importers.transcripts.secret_text import remove_sensitive
 
 BENCH_REPLAY_SECONDS = 12 * 3_600
 

@@ -238,17 +238,16 @@ def _parse_line(line: _Line, log: SessionLog) -> None:
         _parse_message(message.role, message.content, log)
     elif message is not None and message.aside and message.role == "assistant" and not line.get("isSidechain"):
         log.client_answer = "\n".join(get_first_text(part, "text") for part in list_objects(message.content)).strip()
-    # Gemini CLI writes each result into its call.
-    outcomes = list_objects(line.get("toolCalls"))
-    for call, tool, arguments in list_tool_calls(line):
-        log.add_call(call, tool, arguments)
-        if outcomes:
-            outcome = outcomes.pop(0)
-            log.add_result(call, outcome.get("result"))
-            if outcome.get("status") in ("error", "cancelled"):
-                log.finish_call(call, failed=True)
     if isinstance(payload := line.get("payload"), Mapping):
         _parse_codex_payload(payload, log)
+        for call_id, tool, arguments in list_tool_calls(line):
+            log.add_call(call_id, tool, arguments)
+    elif line.get("type") == "gemini":
+        for call in list_objects(line.get("toolCalls")):
+            log.add_call(get_first_text(call, "id"), get_first_text(call, "name"), call.get("args"))
+            log.add_result(get_first_text(call, "id"), call.get("result"))
+            if call.get("status") in ("error", "cancelled"):
+                log.finish_call(get_first_text(call, "id"), failed=True)
     elif isinstance(data := line.get("data"), Mapping):
         _parse_copilot_event(line, data, log)
 
@@ -273,7 +272,9 @@ def _parse_message(role: object, content: object, log: SessionLog) -> None:
     if isinstance(content, str):
         add_text(content)
     for part in list_objects(content):
-        if part.get("type") == "tool_result":
+        if part.get("type") == "tool_use":
+            log.add_call(get_first_text(part, "id"), get_first_text(part, "name"), part.get("input"))
+        elif part.get("type") == "tool_result":
             log.add_result(get_first_text(part, "tool_use_id"), part.get("content"))
             log.finish_call(get_first_text(part, "tool_use_id"), failed=part.get("is_error") is True)
         elif text := get_first_text(part, "text"):
