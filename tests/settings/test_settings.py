@@ -261,6 +261,11 @@ def test_settings_can_be_set_in_the_config_file(person: Path, repo: Path) -> Non
         ca = "ca"
         cert = "cert"
         key = "key"
+        [learn]
+        url = "http://host/v1"
+        model = "small"
+        key = "sk-2"
+        timeout_seconds = 16
         [sync]
         seconds = 11
         [surreal]
@@ -305,7 +310,8 @@ def test_settings_can_be_set_in_the_config_file(person: Path, repo: Path) -> Non
     cluster = (*member, home / "etcd", ("http://host:2379",), home / "ca", home / "cert", home / "key", *hub, 11)
     surreal = (("ws://one", "wss://two"), "ns", "db", "ann", "word", "database", 160, 0, "off")
     code = ("off", "off", 12, 53, 14, 15, 15, "on")
-    expected = (*paths_and_names, *figures, *embedder, 999, "rrf", *votes, *node, *cluster, *surreal, *code, "on")
+    models = (*embedder, "http://host/v1", "small", "sk-2", 16)
+    expected = (*paths_and_names, *figures, *models, 999, "rrf", *votes, *node, *cluster, *surreal, *code, "on")
     assert expected == msgspec.structs.astuple(loaded.settings)
     assert {"home", "admin_passphrase", "backup_passphrase", "cluster_token", "cluster_secret"} == {
         name for name, origin in loaded.origins.items() if origin == "default"
@@ -323,6 +329,7 @@ def test_every_setting_has_an_environment_variable(person: Path, repo: Path) -> 
         "mcp_tool_names": "dotted",
         "embedder_kind": "none",
         "embedder_url": "https://host/v1",
+        "learn_url": "https://host/v1",
         "search_fusion": "rrf",
         "store_personal": "refuse",
         "witnesses": "file:a, git:~/b",
