@@ -1,1 +1,1 @@
-"""The stored results of `cortex learn`. Hooks import this package, so it uses no model and no operations."""
+"""The stored results of `cortex learn`, which hooks read without a model or operations."""
