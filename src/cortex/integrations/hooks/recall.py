@@ -113,11 +113,16 @@ def answer_start(
     if event.source == "fork":
         briefing = _omit_inherited(briefing, by_id, conversation)
         has_news = bool(briefing.facts)
-    if has_news:
-        activity.record_reply(config, event, location.name, "briefing", briefing.text, briefing.facts)
-    else:  # record it anyway, since the session's tool calls are matched to this event
-        activity.record_reply(config, event, location.name, "briefing", "")
-    return [briefing.text] if has_news else []
+    return _deliver_briefing(config, event, location.name, briefing if has_news else None)
+
+
+def _deliver_briefing(config: Settings, event: Event, project: str, briefing: briefings.Briefing | None) -> list[str]:
+    """Record a start event and return its reply. Even without a briefing, later tool calls are matched to it."""
+    if briefing is None:
+        activity.record_reply(config, event, project, "briefing", "")
+        return []
+    activity.record_reply(config, event, project, "briefing", briefing.text, briefing.facts)
+    return [briefing.text]
 
 
 def _omit_inherited(
