@@ -249,3 +249,13 @@ def test_status_is_only_for_the_local_owner(own_node, monkeypatch):
 
 def test_learn_is_not_forwarded():
     assert not thin_client.is_forwardable(["learn", "--print"])
+
+
+def test_learned_facts_follow_the_project_when_it_gets_a_remote():
+    subprocess.run(["git", "init", "-q"], check=True)
+    say(PNPM)
+    read_json("learn", "--yes")
+    subprocess.run(["git", "remote", "add", "origin", "https://example.com/acme/shop.git"], check=True)
+
+    assert [fact["project"] for fact in read_json("list")["facts"]] == ["acme/shop"]
+    assert "erased 1 fact" in cortex("learn", "--undo")[1]

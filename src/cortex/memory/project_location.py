@@ -2,6 +2,7 @@
 
 import os
 import time
+from collections.abc import Sequence
 from contextlib import closing, suppress
 from pathlib import Path
 
@@ -106,14 +107,28 @@ def _locate(tx: Tx, settings: Settings, name: str, checkout: Checkout | None) ->
         is_empty = not projects.has_facts(tx, name)
     if checkout is None or (entry := known_folders.record_checkout(settings, checkout)) is None:
         return ProjectLocation(name)
-    former = known_folders.prune_former_names(settings, entry, projects.keep_with_facts(tx, entry.former))
+    former = known_folders.prune_former_names(settings, entry, _keep_with_facts(tx, settings, entry.former))
     former = tuple(old for old in former if old != name)
     abandoned = tuple(old for old in former if not _is_name_of_a_folder(settings, old))
-    if not is_empty:
+    if not is_empty or (former and _keep_with_facts(tx, settings, [name])):
         return ProjectLocation(name, elsewhere=abandoned)
     if len(former) == len(abandoned) == 1 and _can_rename_safely(tx, checkout, entry, former[0]):
         return ProjectLocation(former[0], rename_to=name)
-    return ProjectLocation(name, elsewhere=former or projects.keep_with_facts(tx, _guess_names(tx, settings, checkout)))
+    if not former:
+        former = _keep_with_facts(tx, settings, [old for old in _guess_names(tx, settings, checkout) if old != name])
+    return ProjectLocation(name, elsewhere=former)
+
+
+def _keep_with_facts(tx: Tx, settings: Settings, names: Sequence[str]) -> tuple[str, ...]:
+    """Return the projects that have shared or private facts. After `cortex learn`, all may be private."""
+    used = set(projects.keep_with_facts(tx, names))
+    if used != set(names):
+        with (
+            suppress(CortexError, apsw.Error),  # there may be no private database
+            closing(connect_reader(settings.private_db, busy_timeout_ms=LOCATION_BUSY_MS)) as private,
+        ):
+            used.update(projects.keep_with_facts(private, names))
+    return tuple(name for name in dict.fromkeys(names) if name in used)
 
 
 def _spell_project(tx: Tx, settings: Settings, name: str) -> str:
