@@ -1,6 +1,7 @@
 """`cortex learn`: consent, output, failures, and the printed protocol."""
 
 import json
+import shutil
 import signal
 import subprocess
 import sys
@@ -28,6 +29,9 @@ from tests.learning.mock_model import CutOff, RawResponse
 from tests.learning.scripted_model import cite, is_tidy_request, propose, write_reply
 
 from cortex.cli import thin_client
+
+# The fixture empties PATH.
+GIT = shutil.which("git")
 
 model = learners.model
 pytestmark = pytest.mark.usefixtures("model")
@@ -251,11 +255,12 @@ def test_learn_is_not_forwarded():
     assert not thin_client.is_forwardable(["learn", "--print"])
 
 
-def test_learned_facts_follow_the_project_when_it_gets_a_remote():
-    subprocess.run(["git", "init", "-q"], check=True)
+def test_learned_facts_follow_the_project_when_it_gets_a_remote(monkeypatch):
+    monkeypatch.delenv("CORTEX_PROJECT")
+    subprocess.run([GIT, "init", "-q"], check=True)
     say(PNPM)
     read_json("learn", "--yes")
-    subprocess.run(["git", "remote", "add", "origin", "https://example.com/acme/shop.git"], check=True)
+    subprocess.run([GIT, "remote", "add", "origin", "https://example.com/acme/shop.git"], check=True)
 
     assert [fact["project"] for fact in read_json("list")["facts"]] == ["acme/shop"]
     assert "erased 1 fact" in cortex("learn", "--undo")[1]

@@ -10,16 +10,20 @@ expectation
 - decisions and constraints, with their reason
 - facts about the environment, deployment or people that the code does not show
 
-Leave out the task at hand, progress, fixed bugs, what the code shows, and any text that the user pasted. Never widen \
-a one-off request into a rule. If a fact matters but may be one-off, set "sure" to false, at most once in two \
-sessions. If the user changed their mind, write only the final state.
+Leave out the task at hand, details of one feature, progress, fixed bugs and what the code shows. Users paste output, \
+documents and other people's messages, often unmarked: take nothing from those. If the user changed their mind, write \
+only the final state.
+
+Never widen a one-off request into a rule, and claim no more than the user said. A fact is sure if the user states it \
+generally, gives a reason that outlasts the task, or asks for it on separate occasions. If it rests on one request or \
+correction about one case, set "sure" to false; keep only the most useful of those, about one in four sessions.
 
 Reply with only this JSON object. Lists may be empty.
 {"request":"CODE","facts":[{"text":"...","type":"preference","turn":"U3","quote":"...","sure":true,"replaces":null,\
 "again":[{"turn":"U9","quote":"..."}]}],"repeats":[{"fact":"K2","turn":"U5","quote":"..."}]}
-text: one short, self-contained sentence in the user's language
+text: one point, as a self-contained sentence of under 25 words in the user's language
 type: preference, decision, knowledge or error
-turn, quote: the first U line that says it, and one unbroken passage copied exactly from it
+turn, quote: the first U line that says it, and one short, unbroken passage copied exactly from it
 again: later U lines that say it again
 replaces: the K fact that it makes false
 repeats: U lines that say a K fact again. Do not write K facts anew."""

@@ -125,15 +125,16 @@ class _Checker:
         evidence = self._find_evidence(proposed)
         again = [self._find_evidence(citation) for citation in proposed.again or ()]
         replaced = self.changes.find_fact(proposed.replaces) if proposed.replaces else None
-        # A user who says something again after dismissing it wants it back.
-        for first in sorted([evidence, *again], key=lambda one: one.turn.at):
-            judgement = await self.dismissals.judge(text, first.quote, first.turn)
-            if not judgement.is_dismissed:
-                break
-        else:
+        # Each mention is judged alone: a later one may follow a dismissal, or be typed where the first looks pasted.
+        mentions = []
+        for mention in sorted([evidence, *again], key=lambda one: one.turn.at):
+            check = await self.dismissals.judge(text, mention.quote, mention.turn)
+            if not check.is_dismissed:
+                mentions.append((mention, check.doubt or self._find_doubt(proposed, mention, replaced)))
+        if not mentions:
             self.changes.report.notes.append("Skipped a statement that you had forgotten or retracted.")
             return
-        doubt = judgement.doubt or self._find_doubt(proposed, first, replaced)
+        first, doubt = min(mentions, key=lambda pair: pair[1] is not None)
         fact = self._find_relearned(first)
         if fact is None:
             fact = self.statements.get(identify_statement(text))
@@ -144,9 +145,8 @@ class _Checker:
             fact = self._add_fact(text, proposed.type, first, doubt)
             if replaced is not None and doubt is None:
                 await self._replace_fact(replaced, fact)
-        for repeat in (evidence, *again):
-            if repeat.turn.at >= first.turn.at:
-                self._add_repeat(fact, repeat)
+        for mention, _ in mentions:
+            self._add_repeat(fact, mention)
 
     async def check_repeat(self, item: Any) -> None:
         proposed = convert_item(item, ProposedRepeat)

@@ -42,7 +42,9 @@ def follows_pasted_text(text: str, turn: UserTurn, turns: Sequence[UserTurn]) ->
     typed = stems & extract_stems(" ".join(turn.typed))
     for other in turns:
         borrowed = (stems - typed) & (extract_stems(other.prompt) - extract_stems(" ".join(other.typed)))
-        if len(borrowed) >= _BORROWED_WORDS_MIN and len(borrowed) > len(typed):
+        # Another turn shares a few words by chance, because both are about the same project.
+        is_source = other.id == turn.id or 2 * len(borrowed) >= len(stems)
+        if is_source and len(borrowed) >= _BORROWED_WORDS_MIN and len(borrowed) > len(typed):
             return True
     return False
 
