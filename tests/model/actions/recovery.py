@@ -176,6 +176,10 @@ def restore_damaged_database(world: World, database: Path, table: int | str) -> 
     name = _destroy_root_page(database, table)
     code, _ = world.run_command("restore", world.backup.path, exit_codes=(0, 1))
     is_private_lost = database == world.private_db and name == "revision"  # this table has the texts
+    if database == world.private_db and name == "hub_state":  # without its turn, a retracted fact may enter the review
+        for statement in world.expected.statements:
+            if statement.state.status == "retracted":
+                statement.said = ()
     _resume_work(world, may_lack_decisions=code == 1, is_private_lost=is_private_lost)
 
 
