@@ -178,8 +178,9 @@ async def check_shared_lessons(config: Settings) -> None:
     if config.url is None or not private_record.has_content(config.private_db):
         return
     async with _open(config) as ctx:
-        has_quotes = await ctx.database.read(partial(forgotten_quotes.list_flagged, flag=forgotten_quotes.HAS_COPIES))
-        if has_quotes or await ctx.database.read(captured.list_shared_lessons):
+        quoted = await ctx.database.read(partial(forgotten_quotes.list_flagged, flag=forgotten_quotes.HAS_COPIES))
+        lessons = await ctx.database.read(captured.list_shared_lessons)
+        if quoted or lessons:
             await _check_shares(config, ctx)
 
 
