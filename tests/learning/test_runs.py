@@ -249,7 +249,7 @@ def test_facts_cannot_hide_each_other(project):
     forward = {"fact": "K:Redis", "by": "K:Memcached"}
     backward = {"fact": "K:Memcached", "by": "K:Redis"}
     report = project.tidy(outdated=[backward], repeats=[forward, backward], passing=["K9"])
-    assert len(report.problems) == 3
+    assert len(report.problems) == 2
     assert project.brief() == [NEW]
 
 

@@ -8,10 +8,12 @@ from typing import Any
 
 from cortex.app import App, open_app
 from cortex.client.client import Client
+from cortex.errors import Invalid
 from cortex.learning import planning, runs
 from cortex.learning.model import LearnReport
 from cortex.learning.models.function import FunctionModel
 from cortex.learning.target import LearnTarget
+from cortex.memory.project_location import locate_project
 from cortex.settings import Settings
 
 
@@ -46,5 +48,10 @@ async def learn_with_function(
 ) -> LearnReport:
     model = FunctionModel(function)
     target = await make_target(app)
+    if (project := locate_project(target.settings, folder).name) != target.project:
+        raise Invalid(
+            f"cannot learn into {target.project} from a folder of the project {project}",
+            f"open the memory with `project={project!r}`",
+        )
     plan = await planning.plan_run(target, await planning.read_unread(target, folder, since, clients), max_tokens)
     return await runs.execute_run(target, plan, dict.fromkeys(plan.sizes, model))

@@ -1,5 +1,6 @@
 """The stored facts that may be shown to a model."""
 
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 
@@ -7,6 +8,7 @@ from msgspec import structs
 
 from cortex.base import limits, quoting, token_count
 from cortex.errors import Forbidden
+from cortex.importers.transcripts.secret_text import SessionSecrets
 from cortex.learning.target import LearnTarget
 from cortex.learning.transcripts.screening import is_sendable
 from cortex.memory import application_data, captured, kept_sessions, marks
@@ -39,22 +41,36 @@ class SendableFacts:
     unjudged: list[Fact]
     marks: dict[str, ModelMark]
     is_complete: bool
+    # All learned facts, including those that are not sent.
+    learned: list[Fact]
+    # The kind of each stored secret, and the ids of the facts of which no revision may be sent.
+    secrets: dict[str, str]
+    withheld: set[str]
 
 
 async def read_known_facts(target: LearnTarget) -> SendableFacts:
     """List the facts without a query, since a query would reveal the user's prompts to a server."""
     facts = await _list_facts(target, ListFacts(project=target.project))
     is_complete = len(facts) < KNOWN_FACTS_MAX
-    facts += await _list_personal_facts(target)
-    unvouched = await _find_unvouched(target, {fact.actor for fact in facts})
-    usable = {fact.id: fact for fact in facts if fact.actor not in unvouched and _is_statement(fact)}
+    stored = await _list_facts(target, ListFacts(project=target.project, retracted=True))
+    with suppress(Forbidden):  # the API key is limited to other projects
+        facts += await _list_facts(target, ListFacts(project=USER))
+        stored += await _list_facts(target, ListFacts(project=USER, retracted=True))
+    stored += facts
+    secrets = _collect_secrets(stored)
+    unvouched = await _find_unvouched(target, {fact.actor for fact in stored})
+    withheld = {fact.id for fact in stored if fact.actor in unvouched or not may_send(fact, secrets)}
+    usable = {fact.id: fact for fact in facts if fact.id not in withheld and fact.verdict != "disputed"}
 
     tags = [records.LEARNED_TAG, captured.CANDIDATE_TAG]
     page = await target.private.call(ListFacts(project=target.project, tags=tags, every=True, limit=limits.PAGE_MAX))
-    waiting = {fact.id: fact for fact in page.facts if captured.is_candidate(fact) and is_sendable(fact.content)}
+    unsure = [fact for fact in page.facts if captured.is_candidate(fact) and may_send(fact, secrets)]
+    # A lapsed mark counts too: the user has dismissed the fact that took this one's place.
+    marked = await target.private.database.read(partial(records.list_records, kind=ModelMark))
+    waiting = {fact.id: fact for fact in unsure if fact.id not in marked}
 
     judged = await target.private.database.read(partial(records.list_records, kind=JudgedFact))
-    active = await _read_active_marks(target, usable | waiting)
+    active = await _read_active_marks(target, usable)
     hidden = {fact_id for fact_id, mark in active.items() if mark.kind != "partly outdated"}
     current = {fact.id: fact for fact in usable.values() if fact.id not in hidden}
     unjudged = [
@@ -62,8 +78,16 @@ async def read_known_facts(target: LearnTarget) -> SendableFacts:
         for fact in current.values()
         if fact.project == target.project and _needs_judging(fact, judged.get(fact.id))
     ]
-    waiting = {fact.id: fact for fact in waiting.values() if fact.id not in hidden}
-    return SendableFacts(current, waiting, unjudged, active, is_complete)
+    learned = [fact for fact in (*facts, *unsure) if records.LEARNED_TAG in fact.tags]
+    return SendableFacts(current, waiting, unjudged, active, is_complete, learned, secrets, withheld)
+
+
+def may_send(fact: Fact, secrets: dict[str, str]) -> bool:
+    if fact.type in _SKIPPED_TYPES or fact.thread is not None:
+        return False
+    if any(secret in fact.content for secret in secrets):
+        return False
+    return all(map(is_sendable, _list_readings(fact)))
 
 
 def shorten_text(fact: Fact) -> str:
@@ -89,22 +113,24 @@ async def _read_active_marks(target: LearnTarget, facts: dict[str, Fact]) -> dic
     return await sources.read(Filters(projects=(target.project, USER)).without_false(), read)
 
 
-def _is_statement(fact: Fact) -> bool:
-    if fact.type in _SKIPPED_TYPES or fact.thread is not None or fact.verdict == "disputed":
-        return False
-    return is_sendable(fact.content)
+def _list_readings(fact: Fact) -> list[str]:
+    """A fact key such as `db.password` may be the only sign that the text is a secret."""
+    if fact.key is None or " " in fact.content:
+        return [fact.content]
+    return [fact.content, f"{fact.key}={fact.content}"]
+
+
+def _collect_secrets(facts: list[Fact]) -> dict[str, str]:
+    secrets: dict[str, str] = {}
+    for fact in facts:
+        if not kept_sessions.is_saved_session(fact.type, fact.key):  # the hooks have screened those
+            secrets |= SessionSecrets(_list_readings(fact)).kinds
+    return secrets
 
 
 def _needs_judging(fact: Fact, judged: JudgedFact | None) -> bool:
     """Skip the sections of documents, which their authors keep up to date."""
     return ranks.find_document(fact) is None and (judged is None or judged.recorded_at != fact.recorded_at)
-
-
-async def _list_personal_facts(target: LearnTarget) -> list[Fact]:
-    try:
-        return await _list_facts(target, ListFacts(project=USER))
-    except Forbidden:  # the API key is limited to other projects
-        return []
 
 
 async def _list_facts(target: LearnTarget, request: ListFacts) -> list[Fact]:

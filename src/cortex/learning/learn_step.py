@@ -135,7 +135,7 @@ class _Checker:
             self.changes.report.notes.append("Skipped a statement that you had forgotten or retracted.")
             return
         first, doubt = min(mentions, key=lambda pair: pair[1] is not None)
-        fact = self._find_relearned(first)
+        fact = self._find_relearned(text, first)
         if fact is None:
             fact = self.statements.get(identify_statement(text))
             if fact is not None and fact.id in self.changes.known.waiting and doubt is None:
@@ -175,11 +175,18 @@ class _Checker:
             return CONTRADICTS_LATER
         return None if proposed.sure else MAY_BE_ONE_OFF
 
-    def _find_relearned(self, evidence: _Evidence) -> Fact | RevisionContent | None:
+    def _find_relearned(self, text: str, evidence: _Evidence) -> Fact | RevisionContent | None:
         """Return the fact that an earlier reply took from the same words, perhaps with another wording."""
-        for fact in (*self.changes.known.current.values(), *self.changes.known.waiting.values()):
-            quote = records.read_quote(fact) if fact.valid_from == evidence.turn.at else None
-            if quote and (quote.text in evidence.quote or evidence.quote in quote.text):
+        stems = quotes.extract_stems(text)
+        for fact in self.changes.known.learned:
+            if fact.valid_from != evidence.turn.at:
+                continue
+            quote = records.read_quote(fact)  # a shared fact has none
+            if quote and quote.text not in evidence.quote and evidence.quote not in quote.text:
+                continue
+            # One quote can support several facts.
+            earlier = quotes.extract_stems(fact.content)
+            if 2 * len(stems & earlier) >= min(len(stems), len(earlier)):
                 return fact
         return None
 

@@ -63,7 +63,17 @@ async def read_unread(
     now = target.private.now()
     start = times.read_span(since or f"{DEFAULT_DAYS}d", now)[0]
     skip = await list_read_turns(target, is_daily=is_daily)
-    return await asyncio.to_thread(read_digests, target.settings, folder, since=start, clients=clients, skip=skip)
+    return await read_sessions(target, folder, start, clients, skip)
+
+
+async def read_sessions(
+    target: LearnTarget, folder: Path, since: str, clients: Collection[str], skip: Collection[str] = ()
+) -> Digests:
+    """Digest the transcripts without the stored secrets, which an agent may have recalled and repeated."""
+    secrets = (await read_known_facts(target)).secrets
+    return await asyncio.to_thread(
+        read_digests, target.settings, folder, since=since, clients=clients, skip=skip, secrets=secrets
+    )
 
 
 async def plan_run(
@@ -97,7 +107,7 @@ async def _plan_batches(
 ) -> list[PlannedBatch]:
     if not sessions:
         return []
-    rejected = await prompts.list_rejected(target, sessions)
+    rejected = await prompts.list_rejected(target, sessions, known)
     overhead = prompts.LEARN_OVERHEAD_TOKENS + sum(map(count_line_tokens, rejected))
     digest_max = prompts.DIGEST_TOKENS_MAX
     if max_tokens is not None:

@@ -1,6 +1,5 @@
 """`learn --print` and `learn --apply`, with which the user or their agent carries the requests to a model."""
 
-import asyncio
 from collections.abc import Collection
 from functools import partial
 from pathlib import Path
@@ -11,16 +10,15 @@ from msgspec import structs
 from cortex.base import times, token_count
 from cortex.base.plurals import format_count
 from cortex.db.connect import Tx
-from cortex.errors import Invalid
+from cortex.errors import Conflict, Invalid
 from cortex.learning import planning, progress, prompts, runs
 from cortex.learning.known_facts import read_known_facts
 from cortex.learning.model import LearnReport, SessionDigest
 from cortex.learning.nearness import Nearness
 from cortex.learning.replies import ModelReply, parse_reply
 from cortex.learning.target import LearnTarget
-from cortex.learning.transcripts.digests import read_digests
 from cortex.memory.learned import records
-from cortex.memory.learned.records import LearnRun, PrintedRequest
+from cortex.memory.learned.records import LearnRun, PrintedRequest, ReadTurn
 
 PRINTED_REQUESTS_MAX = 20
 # Replies that are applied at most this long after each other form one run.
@@ -45,7 +43,7 @@ async def print_request(
     sessions = next(prompts.split_batches(digests.sessions, prompts.DIGEST_TOKENS_MAX), [])
     request: prompts.ModelRequest | None
     if sessions:
-        rejected = await prompts.list_rejected(target, sessions)
+        rejected = await prompts.list_rejected(target, sessions, known)
         budget = prompts.choose_known_budget(sessions)
         request = await prompts.build_learn_request(sessions, known, rejected, Nearness(target), budget)
     else:
@@ -83,10 +81,16 @@ async def apply_reply(target: LearnTarget, folder: Path, text: str) -> LearnRepo
         if shown and not cited:
             raise Invalid(f"the sessions of request {code} are no longer in the transcripts", _PRINT_AGAIN)
         run = await _continue_run(target)
-        run = structs.replace(run, tokens=run.tokens + request.tokens)
+        if run.run == request.run:  # a corrected reply, whose request is already counted
+            run = structs.replace(run, sessions=run.sessions - len(cited))
+        else:
+            run = structs.replace(run, tokens=run.tokens + request.tokens)
         report = LearnReport(run=run.run, sessions=len(cited), tokens=request.tokens)
         run = await runs.store_reply(target, run, request.labels, cited, reply, report)
-        if not report.problems:
+        if report.problems:
+            answered = structs.replace(request, run=run.run)
+            await target.private.database.write(partial(records.write_record, name=code, record=answered))
+        else:
             await target.private.database.write(partial(records.delete_record, kind=PrintedRequest, name=code))
         await progress.finish_run(target, run, report)
         await runs.count_remaining(target, sessions, report)
@@ -102,6 +106,10 @@ async def _find_request(target: LearnTarget, reply: ModelReply) -> tuple[str, Pr
         raise Invalid("the reply's request is unknown, or was already applied", _PRINT_AGAIN)
     if request.project != target.project:
         raise Invalid(f"the reply belongs to the project {request.project}", "apply it in that project's folder")
+    turns = await target.private.database.read(partial(records.list_records, kind=ReadTurn))
+    for turn in map(turns.get, request.labels.turns.values()):
+        if turn is not None and turn.state == "read" and turn.run != request.run:
+            raise Conflict(f"another run has read the sessions of request {code}", _PRINT_AGAIN)
     return code, request
 
 
@@ -109,8 +117,7 @@ async def _read_sessions(target: LearnTarget, folder: Path, request: PrintedRequ
     """Read the transcripts again, because no digest is stored."""
     if request.since is None:
         return []
-    read = partial(read_digests, target.settings, folder, since=request.since, clients=request.clients)
-    return (await asyncio.to_thread(read)).sessions
+    return (await planning.read_sessions(target, folder, request.since, request.clients)).sessions
 
 
 async def _continue_run(target: LearnTarget) -> LearnRun:

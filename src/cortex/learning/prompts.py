@@ -9,11 +9,10 @@ from msgspec import structs
 
 from cortex.base import token_count
 from cortex.learning import dismissed, instructions
-from cortex.learning.known_facts import SendableFacts, count_line_tokens, shorten_text
+from cortex.learning.known_facts import SendableFacts, count_line_tokens, may_send, shorten_text
 from cortex.learning.model import MAY_BE_ONE_OFF, SessionDigest, UserTurn
 from cortex.learning.nearness import Nearness
 from cortex.learning.target import LearnTarget
-from cortex.learning.transcripts.screening import is_sendable
 from cortex.memory.learned import records
 from cortex.memory.learned.records import RequestLabels
 from cortex.memory.model import Fact
@@ -62,11 +61,12 @@ def choose_known_budget(sessions: Sequence[SessionDigest]) -> int:
     return min(KNOWN_TOKENS_MAX, max(KNOWN_TOKENS_PER_SESSION * len(sessions), count_digest_tokens(sessions) // 4))
 
 
-async def list_rejected(target: LearnTarget, sessions: Sequence[SessionDigest]) -> list[Fact]:
+async def list_rejected(target: LearnTarget, sessions: Sequence[SessionDigest], known: SendableFacts) -> list[Fact]:
     """List the facts that the user rejected after the first of these turns."""
     since = min(turn.at for session in sessions for turn in session.turns)
     retracted = (await dismissed.read_dismissals(target, since)).retracted
-    return [fact for fact in retracted if is_sendable(fact.content)][: dismissed.RETRACTED_SHOWN_MAX]
+    sendable = [fact for fact in retracted if fact.id not in known.withheld and may_send(fact, known.secrets)]
+    return sendable[: dismissed.RETRACTED_SHOWN_MAX]
 
 
 async def build_learn_request(
@@ -78,7 +78,7 @@ async def build_learn_request(
     if sum(map(count_line_tokens, facts)) > budget:
         scores = (await nearness.score([turn.prompt for turn in turns], list(map(shorten_text, facts)))).max(axis=0)
         scores += [_PREFERENCE_BONUS * (fact.type == "preference") for fact in facts]
-        facts = list(_take_facts((facts[column] for column in (-scores).argsort(kind="stable")), budget))
+        facts = list(take_facts((facts[column] for column in (-scores).argsort(kind="stable")), budget))
     labelled = _label_facts(facts)
     groups = (
         [f"{label} {shorten_text(fact)}" for label, fact in labelled.items() if fact.id in known.current],
@@ -97,7 +97,7 @@ async def build_tidy_request(
 ) -> ModelRequest | None:
     """Build a request with the first subjects and their nearest facts. Return None if not even one fits."""
     room = min(max_tokens, TIDY_REQUEST_TOKENS_MAX) - TIDY_OVERHEAD_TOKENS
-    subjects = list(_take_facts(subjects, room))
+    subjects = list(take_facts(subjects, room))
     facts = list(known.current.values())
     scores = await nearness.score(list(map(shorten_text, subjects)), list(map(shorten_text, facts)))
     shown: dict[str, Fact] = {}
@@ -164,7 +164,7 @@ def _may_be_one_off(fact: Fact) -> bool:
     return quote is not None and quote.doubt == MAY_BE_ONE_OFF
 
 
-def _take_facts(facts: Iterable[Fact], budget: int) -> Iterator[Fact]:
+def take_facts(facts: Iterable[Fact], budget: int) -> Iterator[Fact]:
     for fact in facts:
         budget -= count_line_tokens(fact)
         if budget < 0:

@@ -10,6 +10,7 @@ import msgspec
 from msgspec import Struct
 
 from cortex.errors import Invalid, TooLarge
+from cortex.learning import instructions
 
 REPLY_CHARS_MAX = 200_000
 REPLY_ITEMS_MAX = 500
@@ -79,6 +80,11 @@ def parse_reply(text: str) -> ModelReply:
     except (ValueError, RecursionError, OverflowError):
         fault = "is cut off" if text.count("{") > text.count("}") else "is not valid JSON"
         raise Invalid(f"the model's reply {fault}", _NOTHING_STORED) from None
+    # The example's labels exist in most requests, so it would pass as a judgement.
+    if msgspec.json.encode(fields | {"request": "CODE"}).decode() in instructions.LEARN + instructions.TIDY:
+        raise Invalid(
+            "the reply is only the example from the request", "pass a model's reply, or use a more capable model"
+        )
     if _REPLY_START.search(text, end):
         raise Invalid("the model's reply has more than one JSON object", _NOTHING_STORED)
     return ModelReply(fields, has_prose=bool(_FENCE.sub("", text[: match.start()] + text[end:]).strip()))

@@ -71,10 +71,10 @@ class _Execution:
             sessions = select_turns(batch.sessions, lambda turn_id: turn_id not in read)
             if model is None or model.recipient in self.failed_recipients or not sessions:
                 continue
-            rejected = await prompts.list_rejected(self.target, sessions)
             room = batch.tokens - prompts.LEARN_OVERHEAD_TOKENS - prompts.count_digest_tokens(sessions)
-            room -= sum(map(count_line_tokens, rejected))
             known = await read_known_facts(self.target)
+            rejected = list(prompts.take_facts(await prompts.list_rejected(self.target, sessions, known), room))
+            room -= sum(map(count_line_tokens, rejected))
             request = await prompts.build_learn_request(sessions, known, rejected, self.nearness, room)
             await self._ask(model, request, sessions)
 

@@ -35,7 +35,9 @@ async def _mark_outdated(changes: ReplyChanges, proposed: ProposedMark) -> None:
         return
     fact, later = pair
     if later.valid_from < fact.valid_from:
-        raise Invalid("an earlier fact cannot outdate a later one")
+        # A model would say the same again, so a rejection would keep these facts unjudged in every run.
+        changes.report.notes.append(f"Did not mark {shorten_id(fact.id)} as outdated: the other fact is older.")
+        return
     if not proposed.keep:
         await changes.mark_fact(fact, "outdated", later.id)
         return

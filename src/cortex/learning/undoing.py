@@ -15,7 +15,7 @@ from cortex.ledger.chain import LogAppender
 from cortex.memory import histories, lookup
 from cortex.memory.changes import bulk_erase
 from cortex.memory.learned import records
-from cortex.memory.learned.records import FactOrigin, JudgedFact, LearnRun, ModelMark
+from cortex.memory.learned.records import FactOrigin, JudgedFact, LearnRun, ModelMark, ReadTurn, UserRepeat
 from cortex.memory.model import Fact
 from cortex.ops.facts.erase import scrub_erased
 from cortex.ops.journal import Command
@@ -47,6 +47,7 @@ class RunUndone(Command[UndoneRun], frozen=True, kw_only=True, tag="run_undone")
             fact = _find_fact(tx, fact_id)
             if fact is not None and fact.revision == 1 and not fact.pinned and fact_id not in self.protected:
                 erased.append(fact_id)
+                _release_turns(tx, fact_id, origin)
                 continue
             # The user has decided about this fact, so it no longer belongs to the run.
             records.write_record(tx, fact_id, structs.replace(origin, run=""))
@@ -82,6 +83,16 @@ async def _find_run(target: LearnTarget, run_id: str | None) -> LearnRun:
         if not run.is_undone and (run.sessions or run.marks or run.run in judging):
             return run
     raise NotFound(f"the project {target.project} has no run to undo", "`cortex status` shows the last run")
+
+
+def _release_turns(tx: Tx, fact_id: str, origin: FactOrigin) -> None:
+    """Make every turn that states a fact unread. A later run that read one stored no second fact for it."""
+    turn_ids = [origin.turn]
+    for name in records.list_records(tx, UserRepeat, f"{fact_id} "):
+        records.delete_record(tx, UserRepeat, name)
+        turn_ids.append(name.partition(" ")[2])
+    for turn_id in turn_ids:
+        records.write_record(tx, turn_id, ReadTurn(run=origin.run, state="undone"))
 
 
 def _list_own(tx: Tx, kind: type[records.R], run_id: str) -> dict[str, records.R]:

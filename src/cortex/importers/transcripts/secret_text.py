@@ -1,6 +1,6 @@
 """Removal of secrets from the texts of an agent session."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
 from cortex.base.sensitive import credentials, personal
 from cortex.base.sensitive.match import redact
@@ -13,8 +13,10 @@ REPEATED_SECRET_CHARS_MIN = 6
 class SessionSecrets:
     """The secrets found in a session's prompts. Elsewhere they may appear without a cue such as "password"."""
 
-    def __init__(self, prompts: Iterable[str] = ()) -> None:
-        self._kinds: dict[str, str] = {}
+    def __init__(self, prompts: Iterable[str] = (), known: Mapping[str, str] | None = None) -> None:
+        # The kind of each secret. Those that are `known` from elsewhere do not count towards the limit.
+        self.kinds: dict[str, str] = {}
+        self._known = known or {}
         # True if there were too many secrets to remember them all.
         self.is_incomplete = False
         for prompt in prompts:
@@ -27,21 +29,22 @@ class SessionSecrets:
             secret = prompt[match.start : match.end]
             # Plain words are exempt, since the password of a local database is often "postgres".
             if len(secret) >= REPEATED_SECRET_CHARS_MIN and not secret.isalpha():
-                self._kinds[secret] = match.kind
-            if len(self._kinds) > REPEATED_SECRETS_MAX:
-                del self._kinds[next(iter(self._kinds))]
+                self.kinds[secret] = match.kind
+            if len(self.kinds) > REPEATED_SECRETS_MAX:
+                del self.kinds[next(iter(self.kinds))]
                 self.is_incomplete = True
         return self._replace_known(redact(prompt, matches))
 
     def remove_from(self, text: str) -> str:
-        if not self._kinds:
+        if not (self.kinds or self._known):
             return text
         # Remove complete credentials first. Once a part is replaced, the rest would not be detected.
         return self._replace_known(redact(text, credentials.find(text)))
 
     def _replace_known(self, text: str) -> str:
-        for secret in sorted(self._kinds, key=len, reverse=True):
-            text = text.replace(secret, f"[{self._kinds[secret]} removed]")
+        kinds = {**self._known, **self.kinds}
+        for secret in sorted(kinds, key=len, reverse=True):
+            text = text.replace(secret, f"[{kinds[secret]} removed]")
         return text
 
 

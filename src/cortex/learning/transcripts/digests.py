@@ -1,13 +1,15 @@
 """The digests of a project's agent sessions: what the user typed, and the start of each answer."""
 
-from collections.abc import Collection, Container
+from collections.abc import Collection, Container, Mapping
 from pathlib import Path
 
 from cortex.base import times
 from cortex.errors import Invalid, Unavailable
+from cortex.importers.transcripts.secret_text import SessionSecrets
 from cortex.learning.model import Digests, SessionDigest, UserTurn
 from cortex.learning.transcripts.finding import TranscriptFile, TranscriptSearch, describe_failure
 from cortex.learning.transcripts.paste_records import read_paste_history
+from cortex.learning.transcripts.screening import screen_again
 from cortex.learning.transcripts.session_reader import SessionReader
 from cortex.learning.transcripts.streaming import READ_ERRORS, LineFault
 from cortex.memory.activity.keeping import is_recording
@@ -20,14 +22,24 @@ CLIENTS = ("claude-code", "codex", "gemini")
 # The turns that one run of `cortex learn` reads. The next run continues after them.
 DIGEST_TURNS_MAX = 10_000
 _NAMED_FOLDERS = 3
+# A fact from a later turn would not be valid yet, and its turn would seem to follow a decision to forget it.
+_CLOCK_SKEW_SECONDS = 60
+_FUTURE_NOTE = "left out prompts that are dated in the future; check this machine's clock"
 
 
 def read_digests(
-    settings: Settings, folder: Path, *, since: str, clients: Collection[str] = (), skip: Container[str] = ()
+    settings: Settings,
+    folder: Path,
+    *,
+    since: str,
+    clients: Collection[str] = (),
+    skip: Container[str] = (),
+    secrets: Mapping[str, str] | None = None,
 ) -> Digests:
     """Digest the sessions of the project in `folder`. Without `clients`, read those of all clients.
 
     Turns before `since`, and those whose ids are in `skip`, are left out. A turn with several copies appears once.
+    `secrets` has the kind of each stored secret.
     """
     if unknown := sorted(set(clients) - set(CLIENTS)):
         raise Invalid(f"cannot read the transcripts of {unknown[0]!r}", f"choose from {', '.join(CLIENTS)}")
@@ -48,17 +60,22 @@ def read_digests(
     if search.unassigned:
         named = ", ".join(map(str, sorted(search.unassigned)[:_NAMED_FOLDERS]))
         notes.append(f"left out sessions in folders that may have held another project, such as {named}")
-    digests = _read_files(search, sorted(files), since, skip)
+    digests = _read_files(search, sorted(files), since, skip, dict(secrets or {}))
     return Digests(sessions=digests.sessions, problems=search.problems + digests.problems, notes=notes + digests.notes)
 
 
-def _read_files(search: TranscriptSearch, files: list[TranscriptFile], since: str, skip: Container[str]) -> Digests:
+def _read_files(
+    search: TranscriptSearch, files: list[TranscriptFile], since: str, skip: Container[str], secrets: dict[str, str]
+) -> Digests:
     digests = Digests(sessions=[])
     sessions: dict[tuple[str, str], list[UserTurn]] = {}
     seen: set[str] = set()
+    latest = times.add_seconds(times.now(), seconds=_CLOCK_SKEW_SECONDS)
 
     def is_wanted(turn_id: str, at: str) -> bool:
-        return at >= since and turn_id not in seen and turn_id not in skip
+        if at > latest and _FUTURE_NOTE not in digests.notes:
+            digests.notes.append(_FUTURE_NOTE)
+        return since <= at <= latest and turn_id not in seen and turn_id not in skip
 
     pastes = {}
     if claude_sessions := {file.path.stem for file in files if file.client == "claude-code"}:
@@ -68,12 +85,13 @@ def _read_files(search: TranscriptSearch, files: list[TranscriptFile], since: st
             digests.problems.append(describe_failure(search.paste_history, error))
     for file in files:
         room = DIGEST_TURNS_MAX - len(seen)
-        reader = SessionReader(file, search.project, pastes.get(file.path.stem, ()), is_wanted)
+        reader = SessionReader(file, search.project, pastes.get(file.path.stem, ()), is_wanted, secrets)
         try:
             turns = reader.read(room)
         except READ_ERRORS as error:
             digests.problems.append(describe_failure(file.path, error))
             continue
+        secrets |= reader.screen.secrets.kinds
         _report_gaps(digests, file.path, reader, has_turns=bool(turns))
         for turn in turns[:room]:
             sessions.setdefault((file.client, reader.id), []).append(turn)
@@ -83,7 +101,8 @@ def _read_files(search: TranscriptSearch, files: list[TranscriptFile], since: st
             break
     for (client, session), turns in sessions.items():
         turns.sort(key=lambda turn: turn.at)
-        digests.sessions.append(SessionDigest(client=client, id=session, turns=tuple(turns)))
+        screened = tuple(screen_again(turn, SessionSecrets(known=secrets)) for turn in turns)
+        digests.sessions.append(SessionDigest(client=client, id=session, turns=screened))
     digests.sessions.sort(key=lambda session: session.turns[0].at)
     return digests
 

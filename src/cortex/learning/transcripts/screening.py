@@ -1,11 +1,15 @@
 """Removal of everything that must not be sent to a model: secrets, private text, and text that may quote it."""
 
 from collections import deque
+from collections.abc import Mapping
+
+from msgspec.structs import replace
 
 from cortex.base.sentences import find_sentence_spans
 from cortex.importers.transcripts.outcomes import extract_prose
 from cortex.importers.transcripts.private_text import PrivateWords, split_private
 from cortex.importers.transcripts.secret_text import SessionSecrets, remove_sensitive
+from cortex.learning.model import UserTurn
 
 # After this much private text, the rest of a session is left out.
 SESSION_PRIVATE_CHARS_MAX = 100_000
@@ -22,11 +26,24 @@ def is_sendable(text: str) -> bool:
     return split_private(text)[0] == text and remove_sensitive(text) == text
 
 
+def screen_again(turn: UserTurn, secrets: SessionSecrets) -> UserTurn:
+    """Remove secrets that only a later prompt revealed as such, or that joining lines made recognizable."""
+
+    def clean(text: str) -> str:
+        return remove_sensitive(secrets.remove_from(text))
+
+    prompt = clean(turn.prompt)
+    typed = turn.typed
+    if prompt != turn.prompt:
+        typed = tuple(text for text in map(clean, typed) if text in prompt)
+    return replace(turn, prompt=prompt, typed=typed, answer=clean(turn.answer))
+
+
 class SessionScreen:
     """The filter for one session. It must see every prompt in order, including those that are not sent."""
 
-    def __init__(self) -> None:
-        self.secrets = SessionSecrets()
+    def __init__(self, secrets: Mapping[str, str]) -> None:
+        self.secrets = SessionSecrets(known=secrets)
         # An agent can paraphrase or translate private text, so no answer is safe once it may have seen any.
         self.hides_answers = False
         self._private: list[PrivateWords] = []

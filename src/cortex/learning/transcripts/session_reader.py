@@ -2,7 +2,7 @@
 
 import hashlib
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
@@ -51,10 +51,11 @@ class SessionReader:
         project: ProjectFolders,
         pastes: Sequence[tuple[int, str]],
         is_wanted: Callable[[str, str], bool],
+        secrets: Mapping[str, str],
     ) -> None:
         self.id = file.path.stem if file.client == "claude-code" else ""
         self.faults: set[LineFault] = set()
-        self.screen = SessionScreen()
+        self.screen = SessionScreen(secrets)
         self._file = file
         self._project = project
         self._pastes = pastes
@@ -95,7 +96,7 @@ class SessionReader:
         is_empty = not (self._has_answers or self.faults) and count <= _EMPTY_SESSION_LINES
         if not (self.id and (self._has_prompts or is_empty)):
             raise ValueError(UNRECOGNIZED)
-        return [self._screen_again(turn) for turn in self._turns.values()]
+        return list(self._turns.values())
 
     def _add_fault(self, fault: LineFault) -> None:
         self._finish_turn()
@@ -228,14 +229,3 @@ class SessionReader:
             self._turns[turn.id] = replace(turn, answer=shorten_answer(self.screen.read_answer(self._answer)))
         self._current = ""
         self._answer = ""
-
-    def _screen_again(self, turn: UserTurn) -> UserTurn:
-        """Remove secrets that only a later prompt revealed as such, or that joining lines made recognizable."""
-        prompt = self._remove_secrets(turn.prompt)
-        typed = turn.typed
-        if prompt != turn.prompt:
-            typed = tuple(text for text in map(self._remove_secrets, typed) if text in prompt)
-        return replace(turn, prompt=prompt, typed=typed, answer=self._remove_secrets(turn.answer))
-
-    def _remove_secrets(self, text: str) -> str:
-        return remove_sensitive(self.screen.secrets.remove_from(text))
