@@ -239,6 +239,7 @@ def test_text_of_clients_and_agents_is_left_out() -> None:
         "<task-notification>done</task-notification>\nRead the output",
         "I ran the following shell command:\n```sh\nls\n```\n\nThis produced the following result:",
         "[Request interrupted by user]",
+        message([{"type": "tool_result", "content": []}, {"type": "text", "text": "Tool loaded."}]),
         "$cortex-learn all of it",
         "<command-name>/mcp__cortex__learn</command-name><command-args>all</command-args>",
     )

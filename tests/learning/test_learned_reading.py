@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import pytest
 
@@ -12,8 +13,10 @@ import cortex
 from cortex.cli.review.session import ReviewSession
 from cortex.client.client import Client
 from cortex.errors import Forbidden, Invalid
+from cortex.memory.learned.records import FactOrigin
 from cortex.memory.review import waiting
 from cortex.requests import ListReview
+from cortex.retrieval.embed.stub import WordEmbedder
 from learned_facts import QUOTE, SAID_AT, LearnedMemory, open_learned
 from nodes import Node, running
 
@@ -63,7 +66,7 @@ def test_a_match_is_replaced_by_the_end_of_its_chain(learned: LearnedMemory) -> 
         assert OLD not in reply
 
 
-@pytest.mark.parametrize("change", ["pin", "revise", "retract", "forget", "cycle"])
+@pytest.mark.parametrize("change", ["pin", "verify", "revise", "retract", "forget", "cycle"])
 def test_a_mark_lapses(learned: LearnedMemory, change: str) -> None:
     memory = learned.memory
     old, new = map(memory.store, (OLD, NEW))
@@ -72,6 +75,7 @@ def test_a_mark_lapses(learned: LearnedMemory, change: str) -> None:
 
     {
         "pin": lambda: memory.pin(old.id),
+        "verify": lambda: memory.resolve(old.id, "true"),
         "revise": lambda: memory.revise(old.id, tags=["mail"]),
         "retract": lambda: memory.retract(new.id),
         "forget": lambda: memory.forget(new.id),
@@ -100,6 +104,49 @@ def test_only_a_persons_correction_protects(learned: LearnedMemory) -> None:
         learned.mark(agent.revise(memory.store("Another sketch").id, content=NEW), "passing")
 
     assert [OLD] == learned.brief()
+
+
+def test_a_correction_still_protects_after_sharing(learned: LearnedMemory) -> None:
+    memory = learned.memory
+    corrected = memory.revise(learned.learn(NEW).id, content=OLD)
+    learned.mark(memory.show(memory.share_private([corrected.id]).facts[0].id), "passing")
+
+    assert [OLD] == learned.brief()
+
+
+@only_locally
+def test_a_mark_hides_a_semantic_match(learned: LearnedMemory) -> None:
+    prompt = "which vendor delivers customer bills?"
+
+    class Embedder(WordEmbedder):
+        def embed(self, texts: Any, /) -> Any:
+            return super().embed([OLD if "vendor" in text else text for text in texts])
+
+    old, new = map(learned.memory.store, (OLD, NEW))
+    with cortex.open(home=learned.home / ".cortex", project=old.project, embedder=Embedder()) as memory:
+        memory.embed()
+        assert [old.id] == [fact.id for fact in memory.hook_facts(prompt).facts]
+        learned.mark(old, "outdated", new)
+        assert [new.id] == [fact.id for fact in memory.hook_facts(prompt).facts]
+
+
+@only_locally
+def test_show_says_why_a_fact_waits(learned: LearnedMemory) -> None:
+    fact = learned.learn(RULE, "It may be a one-off.")
+
+    assert "It may be a one-off. Agents" in learned.run("show", fact.id)
+    assert "It may be a one-off. Agents" in learned.find_item("unconfirmed").why
+
+
+@pytest.mark.parametrize("learned", ["client"], indirect=True)
+def test_the_id_of_a_fact_that_a_restore_dropped_stays_private(learned: LearnedMemory) -> None:
+    dropped = "01a2bc74-6c78-7d2f-96a1-4e38ed3ced86"
+    learned.write(dropped, FactOrigin(run="", turn="turn"))
+
+    with mock.patch.object(Client, "_send_request", autospec=True, side_effect=Client._send_request) as sent:
+        learned.brief()
+
+    assert dropped not in str(sent.call_args_list)
 
 
 def test_a_partly_outdated_fact_comes_with_its_later_fact(learned: LearnedMemory) -> None:

@@ -29,3 +29,8 @@ def test_one_key_accepts_or_shares_a_quoted_fact(page: Any, tmp_path: Path) -> N
             [f"You wrote in codex on 2026-03-04: {QUOTE}", "You have repeated it 1 time."]
         )
         assert [unsure.content, sure.content] == learned.brief()
+
+        page.once("dialog", lambda dialog: dialog.accept())
+        page.get_by_role("button", name="Share").click()
+
+        expect(page.get_by_text("Shared the fact, without your quote.")).to_be_visible()

@@ -205,6 +205,8 @@ def render_fact_details(fact: "FactView", screen: Screen) -> Iterator[str]:
     yield format_fact_line(fact, screen, content=[(f"revision {fact.revision}", False)])
     yield from format_block(fact.content, _QUOTED)
     yield from format_evidence(fact.quote, fact.user_repeats)
+    if fact.quote and is_candidate(fact) and fact.retired_at is None:
+        yield one_line(f"Unsure: {fact.quote.doubt} Agents see it once you accept it in `cortex review`.")
     yield from format_pairs(_list_details(fact))
     yield from format_anchors(fact.anchors)
     yield from _format_replacement_chain(fact, fact, screen)

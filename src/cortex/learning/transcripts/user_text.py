@@ -30,6 +30,7 @@ _CLIENT_MESSAGES = (
     "# AGENTS.md instructions for ",
     "Generate a file named AGENTS.md that serves as a contributor guide",
     "System: Please continue.",
+    "Tool loaded.",
 )
 # The starts of messages in which an agent hands its work over to a new context.
 _HANDOVERS = (

@@ -3,6 +3,8 @@
 from collections.abc import Container, Sequence
 from itertools import pairwise
 
+from msgspec import structs
+
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.ledger.mark_entries import DECISION
 from cortex.memory import import_marks, lookup, team
@@ -14,6 +16,8 @@ IN_TEAM_FILES = "it is in the team's files"
 CORRECTED = "a person corrected it"
 _KEPT = "a person kept it in the review"
 
+# The `hub_state` row of a shared fact that was corrected or kept while it was private. Its value is the revision.
+_CARRIED = "protected "
 _SALT = "SELECT salt FROM revision WHERE fact_id = ? AND number = ?"
 _IMPORTED = (
     f"SELECT r.number FROM revision AS r WHERE r.fact_id = ? AND ({import_marks.build_is_import_sql('r.log', 'r.idx')})"
@@ -28,11 +32,20 @@ def find_protection(databases: Sequence[Tx], fact: Fact) -> str | None:
         return "it is verified"
     if TEAM_META_KEY in (fact.meta or ()):
         return IN_TEAM_FILES
+    carried = query_value(databases[-1], "SELECT value FROM hub_state WHERE name = ?", (_CARRIED + fact.id,))
+    if carried == str(fact.revision):
+        return "a person corrected or kept it before sharing it"
     for tx in databases:
         salt = query_value(tx, _SALT, (fact.id, fact.revision))
         if isinstance(salt, bytes):
             return _find_stored_protection(tx, fact, salt)
     return _KEPT if _was_kept(databases[-1], fact, make_server_salt(fact)) else None
+
+
+def carry_protection(tx: Tx, private: Fact, shared: Fact) -> None:
+    """Keep a fact protected when it is shared, which erases its private history."""
+    if find_protection([tx], structs.replace(private, pinned=False)):
+        tx.execute("INSERT OR REPLACE INTO hub_state VALUES (?, ?)", (_CARRIED + shared.id, str(shared.revision)))
 
 
 def make_server_salt(fact: Fact) -> bytes:

@@ -204,7 +204,9 @@ class RecordReader:
         for fact_id in dict.fromkeys(wanted):
             self.current.follow(fact_id)
         marked = [fact_id for fact_id in marks if with_marked and not captured.is_used(self._private, fact_id)]
-        return list(dict.fromkeys([*self.current.unknown_ids, *marked]))
+        # A restore can drop a learned fact and keep its origin. That id is unknown here, but still private.
+        learned = records.list_records(self._private, FactOrigin)
+        return [fact_id for fact_id in dict.fromkeys([*self.current.unknown_ids, *marked]) if fact_id not in learned]
 
     def _replace_hidden(self, facts: Iterable[Fact]) -> list[Fact]:
         return list({fact.id: fact for fact in map(self.find_shown, facts) if fact}.values())

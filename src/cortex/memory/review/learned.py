@@ -42,7 +42,7 @@ def find_cases(
         elif (row.is_candidate or (row.holds and ranks.is_unaccepted(fact))) and (quote := find_quote(private, fact)):
             why = "A model learned this from your words. Agents already see it."
             if row.is_candidate:
-                why = f"Unsure: {quote.doubt or 'the model gave no reason'}. Agents see it once you accept it."
+                why = f"Unsure: {quote.doubt or 'The model gave no reason.'} Agents see it once you accept it."
             cases[row.id] = make_case("unconfirmed", row, why)._replace(is_learned=True)
     return cases
 

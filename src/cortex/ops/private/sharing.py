@@ -25,6 +25,7 @@ from cortex.memory import (
 )
 from cortex.memory.changes import bulk_erase
 from cortex.memory.erasure_plan import plan_erasure
+from cortex.memory.learned.protection import carry_protection
 from cortex.memory.learned.records import QUOTE_KEY, ModelMark, delete_record
 from cortex.memory.model import SHARED_AS_KEY, Fact
 from cortex.memory.project_access import EVERYWHERE
@@ -87,6 +88,7 @@ async def share_facts(both: BothFiles, request: SharePrivate) -> SharedFacts:
             if fact.pinned:
                 await both.shared(PinFact(id=stored.id))
             await _copy_decisions(both, fact, stored.id)
+            await both.ctx.database.write(partial(carry_protection, private=fact, shared=stored))
             await _record_lesson_link(both, fact, stored.id)
             await erase_private(both.ctx, fact, stored.id)
         except CortexError as error:

@@ -10,8 +10,10 @@ from cortex.memory.model import Fact, WrittenFact
 from cortex.ops.facts import pin, write
 from cortex.ops.facts.pin import PinFact, UnpinFact
 from cortex.ops.facts.read import FactView, ShowFact
+from cortex.ops.facts.share_request import SharePrivate
 from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact, StoreFact
 from cortex.ops.operation import Operation
+from cortex.ops.private import sharing
 from cortex.ops.votes import ballots, resolve
 from cortex.ops.votes.ballots import CastVote
 from cortex.ops.votes.last_resolution import Truth
@@ -129,6 +131,11 @@ async def _unpin(request: PageRequest, fact: Fact) -> ActionResult:
     return _report("Unpinned the fact.", fact, (await request.call(UnpinFact(id=fact.id))).notes)
 
 
+async def _share(request: PageRequest, fact: Fact) -> ActionResult:
+    [shared] = (await request.call(SharePrivate(ids=[fact.id]))).facts
+    return ActionResult(ActionNotice("Shared the fact, without your quote."), shared.id)
+
+
 async def _retract(request: PageRequest, fact: Fact) -> ActionResult:
     retracted = await request.call(RetractFact(id=fact.id, if_revision=fact.revision))
     return _report("Retracted the fact. Its history stays.", fact, retracted.notes)
@@ -178,6 +185,7 @@ ACTIONS = {
     "reopen": FactAction(write.revise, _reopen),
     "pin": FactAction(pin.pin, _pin),
     "unpin": FactAction(pin.unpin, _unpin),
+    "share": FactAction(sharing.share_private, _share),
     "retract": FactAction(write.retract, _retract),
     "forget": FactAction(write.forget, _forget),
     "vote_for": _make_vote(1, "Voted for the fact."),

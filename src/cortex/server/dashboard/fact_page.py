@@ -102,6 +102,8 @@ def _list_offered(request: PageRequest, fact: FactView, votes: FactVotes | None)
         offered |= {"replace", "replace_by_later"}
     if not (fact.pinned or fact.replaced_by):
         offered.add("pin")
+    if fact.quote is not None and fact.valid_until is None:
+        offered.add("share")
     if votes is not None:
         offered |= {"vote_for", "vote_against", "resolve_true", "resolve_false"}
         if votes.more or any(vote.vote and vote.agent == request.context.caller.actor for vote in votes.votes):
