@@ -82,6 +82,13 @@ def test_agreed_size_holds_if_the_memory_changes_after_the_plan(project):
     assert 0 < report.tokens <= plan.sizes["claude-code"].tokens
 
 
+def test_printed_requests_fit_in_a_tool_result(project):
+    project.say(*["make sure that this test runs well " * 15] * 60)
+    while request := print_request(project):
+        assert len(request) < 30_000
+        assert apply_facts(project, request).problems == []
+
+
 def test_request_is_not_taken_for_its_reply(project):
     for number in range(8):
         project.memory.store(f"Warehouse {number} ships on weekdays.")

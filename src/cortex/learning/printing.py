@@ -12,7 +12,7 @@ from cortex.base.plurals import format_count
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, Invalid
 from cortex.learning import planning, progress, prompts, runs
-from cortex.learning.known_facts import read_known_facts
+from cortex.learning.known_facts import SendableFacts, read_known_facts
 from cortex.learning.model import LearnReport, SessionDigest
 from cortex.learning.nearness import Nearness
 from cortex.learning.replies import ModelReply, parse_reply
@@ -21,6 +21,10 @@ from cortex.memory.learned import records
 from cortex.memory.learned.records import LearnRun, PrintedRequest, ReadTurn
 
 PRINTED_REQUESTS_MAX = 20
+# Claude Code shows 30,000 characters of a command's output, notes included.
+PRINTED_CHARS_MAX = 28_000
+# A longer request is built again with a smaller share of the token budgets. With the last, any text fits.
+_BUDGET_SHARES = (1, 0.85, 0.7, 0.5, 0.2)
 # Replies that are applied at most this long after each other form one run.
 SAME_RUN_SECONDS = 1_800
 _PRINT_AGAIN = "run `cortex learn --print` for the next request"
@@ -40,16 +44,11 @@ async def print_request(
     """Build the next request, and record its labels. It is the same until its reply is applied."""
     digests = await planning.read_unread(target, folder, since, clients)
     known = await read_known_facts(target)
-    sessions = next(prompts.split_batches(digests.sessions, prompts.DIGEST_TOKENS_MAX), [])
-    request: prompts.ModelRequest | None
-    if sessions:
-        rejected = await prompts.list_rejected(target, sessions, known)
-        budget = prompts.choose_known_budget(sessions)
-        request = await prompts.build_learn_request(sessions, known, rejected, Nearness(target), budget)
-    else:
-        run = await _continue_run(target)
-        room = max(planning.TIDY_ONLY_TOKENS, planning.TOKENS_PER_SESSION * run.sessions) - run.tokens
-        request = await prompts.build_tidy_request(known.unjudged, known, Nearness(target), room)
+    for share in _BUDGET_SHARES:
+        sessions = next(prompts.split_batches(digests.sessions, int(share * prompts.DIGEST_TOKENS_MAX)), [])
+        request = await _build_request(target, sessions, known, share)
+        if request is None or len(request.text) <= PRINTED_CHARS_MAX:
+            break
     if request is None:
         notes = list(digests.notes)
         if known.unjudged:
@@ -68,6 +67,19 @@ async def print_request(
     )
     await target.private.database.write(partial(_save_request, code=request.code, request=printed))
     return PrintedText(request.text, digests.problems, digests.notes)
+
+
+async def _build_request(
+    target: LearnTarget, sessions: list[SessionDigest], known: SendableFacts, share: float
+) -> prompts.ModelRequest | None:
+    if sessions:
+        rejected = await prompts.list_rejected(target, sessions, known)
+        budget = int(share * prompts.choose_known_budget(sessions))
+        return await prompts.build_learn_request(sessions, known, rejected, Nearness(target), budget)
+    run = await _continue_run(target)
+    room = max(planning.TIDY_ONLY_TOKENS, planning.TOKENS_PER_SESSION * run.sessions) - run.tokens
+    room = min(room, int(share * prompts.TIDY_REQUEST_TOKENS_MAX))
+    return await prompts.build_tidy_request(known.unjudged, known, Nearness(target), room)
 
 
 async def apply_reply(target: LearnTarget, folder: Path, text: str) -> LearnReport:

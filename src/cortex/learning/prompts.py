@@ -18,7 +18,6 @@ from cortex.memory.learned.records import RequestLabels
 from cortex.memory.model import Fact
 
 BATCH_SESSIONS_MAX = 10
-# These limits keep a printed request within the 30,000 characters that Claude Code shows of a command's output.
 DIGEST_TOKENS_MAX = 6_500
 KNOWN_TOKENS_MAX = 2_400
 TIDY_REQUEST_TOKENS_MAX = 9_000
