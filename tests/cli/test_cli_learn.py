@@ -3,6 +3,7 @@
 import json
 import shutil
 import signal
+import socket
 import subprocess
 import sys
 from datetime import UTC, datetime, timedelta
@@ -127,6 +128,41 @@ def test_client_without_a_model_does_not_block_others():
     assert TABS not in log.read_text()
 
 
+def test_skipped_sessions_are_named_before_consent(monkeypatch):
+    install_fake_claude()
+    say(PNPM)
+    say(TABS, client="gemini")
+    answer_questions(monkeypatch, Send=False)
+
+    assert "skipped 1 session of gemini" in cortex("learn")[2]
+
+
+def test_run_without_sessions_says_where_it_looked():
+    code, out, _ = cortex("learn", "--client", "codex")
+
+    assert code == 0
+    assert "of codex in the project here" in out
+    assert "30 days" in out
+
+
+def test_sandbox_that_blocks_sockets_is_reported(monkeypatch):
+    def refuse(*_):
+        raise PermissionError
+
+    monkeypatch.setattr(socket.socket, "send", refuse)
+
+    assert "outside the sandbox" in cortex("learn", "--print")[2]
+
+
+def test_apply_does_not_end_before_another_clients_sessions():
+    for _ in range(10):
+        say(PNPM, at=datetime.now(UTC) - timedelta(days=1))
+    say(TABS, client="codex")
+    reply = write_reply(cortex("learn", "--print")[1], facts=[])
+
+    assert "print the next request" in cortex("learn", "--apply", "-", stdin=reply.encode())[1]
+
+
 def test_status_shows_a_failure_before_sending():
     learners.configure_model(None)
     say(PNPM)
@@ -148,6 +184,7 @@ def test_control_characters_do_not_reach_the_terminal(model):
     _, out, err = cortex("learn", "--yes", "--max-tokens", "9000")
 
     assert "running" in out, err
+    assert "Request to tidy" in err
     assert (out + err).replace("\n", "").isprintable()
 
 

@@ -11,7 +11,7 @@ from msgspec import Struct
 
 from cortex.base import times
 from cortex.base.system.invocation import get_current_folder
-from cortex.cli import exit_codes, terminal
+from cortex.cli import exit_codes, sandbox, terminal
 from cortex.cli.click_classes import CommandLine, read_explicit_options, read_globals
 from cortex.cli.load_settings import load
 from cortex.cli.output import learning as output
@@ -121,6 +121,7 @@ def learn(
         project = locate_project(settings, get_current_folder()).name
         daily.replace_consent(settings, project, None)
         return _print_daily(settings, project, options)
+    sandbox.check_event_loop()
     follow_project(settings)
     if is_daily:
         return enable_daily(settings, options)
@@ -171,16 +172,23 @@ def run_once(settings: Settings, options: LearnOptions) -> int:
             plan, models = await consent.plan_for_models(target, digests, choice, options.max_tokens)
             if models:
                 terminal.note(output.describe_plan(target.project, plan, models))
+            elif not (options.as_json or plan.digests.problems):
+                terminal.say(output.describe_no_sessions(target.project, options.since, options.clients))
             return plan, models
 
-    def show_reply(part: LearnReport, done: int, total: int) -> None:
-        terminal.note([f"Request {done} of {total}: {'had a problem' if part.problems else 'done'}"])
+    def show_reply(part: LearnReport, done: int, _total: int) -> None:
+        # The number of tidy requests is not known in advance.
+        is_tidying = part.judged or done > len(plan.batches)
+        step = "Request to tidy stored facts" if is_tidying else f"Request {done} of {len(plan.batches)}"
+        terminal.note([f"{step}: {'had a problem' if part.problems else 'done'}"])
         _print_changes(part, options)
 
     async def execute() -> LearnReport:
         async with open_target(settings, folder) as target:
             return await runs.execute_run(target, plan, models, on_reply=show_reply)
 
+    if terminal.is_interactive():
+        terminal.note(["Reading sessions and stored facts on this machine."])
     plan, models = asyncio.run(prepare())
     if models:
         _ask_for_consent("Send this now?", options)
@@ -212,7 +220,7 @@ def _print_daily(settings: Settings, project: str, options: LearnOptions) -> int
         return print_result(result, as_json=True)
     terminal.say([f"Daily learning is {'on' if result.daily else 'off'} for {terminal.one_line(project)}."])
     if result.daily:
-        terminal.say(["It needs the hooks of `cortex install --hooks`. To end it, run `cortex learn --no-daily`."])
+        terminal.say(["The hooks of `cortex install --hooks` start it.", "To end it, run `cortex learn --no-daily`."])
     return exit_codes.DONE
 
 
@@ -224,7 +232,7 @@ async def _print_request(settings: Settings, options: LearnOptions) -> int:
     if options.as_json:
         print_result(NextRequest(request.text, request.problems, request.notes), as_json=True)
     elif request.text is None:
-        terminal.note(["Nothing is left to learn."])
+        terminal.note([f"No request is left for {terminal.one_line(target.project)}."])
     elif terminal.is_terminal(sys.stdout):
         terminal.say(terminal.format_block(request.text, ""))
     else:

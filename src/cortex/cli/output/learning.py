@@ -1,6 +1,6 @@
 """Text output of `cortex learn`."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 
 from cortex.base import times
 from cortex.base.ids import shorten_id
@@ -8,14 +8,16 @@ from cortex.base.plurals import format_count
 from cortex.cli.output.plain import format_pairs
 from cortex.cli.terminal import Screen, one_line, wrap
 from cortex.learning.model import LanguageModel, LearnedFact, LearnReport
-from cortex.learning.planning import RunPlan
+from cortex.learning.planning import DEFAULT_DAYS, RunPlan
+from cortex.learning.transcripts.digests import CLIENTS
 from cortex.learning.undoing import UndoneRun
 from cortex.memory.learned.daily import DailyConsent
 
 _INDENT = " " * 10
 _CONTENTS = (
-    "The requests contain your prompts, the start of each answer, and stored facts, including private ones.",
-    "Tool output, <private> text and detected secrets are left out.",
+    "The requests contain your prompts, the start of each answer, and stored facts,",
+    "including private ones. Tool output, <private> text and detected secrets are",
+    "left out.",
 )
 
 
@@ -31,6 +33,14 @@ def describe_plan(project: str, plan: RunPlan, models: Mapping[str | None, Langu
         rows.append((f"  {subject}", f"to {_name_recipient(model.recipient)}, up to {size.tokens:,} tokens"))
     yield from format_pairs(rows)
     yield from _CONTENTS
+    for problem in plan.digests.problems:
+        yield f"warning: {one_line(problem)}"
+
+
+def describe_no_sessions(project: str, since: str | None, clients: Sequence[str]) -> Iterator[str]:
+    yield f"No unread sessions of {', '.join(clients or CLIENTS)} in the project {one_line(project)}."
+    if since is None:
+        yield f"That covers the last {DEFAULT_DAYS} days. To read further back, run `cortex learn --since 90d`."
 
 
 def describe_daily(consent: DailyConsent) -> Iterator[str]:
@@ -69,7 +79,8 @@ def _describe_fact(fact: LearnedFact, label: str) -> Iterator[str]:
 
 def render_summary(report: LearnReport, *, is_printed: bool) -> Iterator[str]:
     if not (report.sessions or report.judged or report.learned or report.marked):
-        yield "Nothing was learned." if report.problems else "No unread sessions. For older ones, use --since."
+        if report.problems or report.tokens:
+            yield "Nothing was learned."
         return
     unsure = sum(fact.doubt is not None for fact in report.learned)
     if report.sessions:
@@ -80,10 +91,13 @@ def render_summary(report: LearnReport, *, is_printed: bool) -> Iterator[str]:
     if report.judged:
         yield f"Checked {format_count(report.judged, 'stored fact')}."
     yield f"The requests had about {report.tokens:,} tokens."
-    if report.sessions_left or report.facts_left:
+    if is_printed:
+        # The report counts only the sessions of this request's clients.
+        yield "To continue, print the next request."
+    elif report.sessions_left or report.facts_left:
         sessions = format_count(report.sessions_left, "session")
         left = f"{sessions} to read, {format_count(report.facts_left, 'fact')} to tidy"
-        yield f"Left: {left}. To continue, {'print the next request' if is_printed else 'run the command again'}."
+        yield f"Left: {left}. To continue, run `cortex learn` again."
     steps = []
     if report.learned or report.marked:
         steps.append(("cortex review", "accept, correct or share the results"))
@@ -95,5 +109,6 @@ def render_summary(report: LearnReport, *, is_printed: bool) -> Iterator[str]:
 def render_undone(result: UndoneRun) -> Iterator[str]:
     erased = format_count(len(result.erased), "fact")
     yield f"Undid run {result.run}: erased {erased} and removed {format_count(result.marks, 'mark')}."
+    yield "Its repeats no longer count, and the next `cortex learn` reads its sessions again."
     if result.kept:
         yield f"Kept the facts that were accepted, changed, pinned or shared: {' '.join(map(shorten_id, result.kept))}"
