@@ -62,12 +62,12 @@ def test_earlier_revision_of_private_text_is_not_sent(project):
     assert "Initech" not in read_sent(project)
 
 
-def test_unsure_wording_of_a_forgotten_fact_is_not_sent(project):
+def test_unsure_wording_of_a_forgotten_fact_is_named_and_not_sent(project):
     project.say(QUESTION, days_ago=3)
-    project.learn(propose(RULE, QUESTION, sure=False))
+    (unsure,) = project.learn(propose(RULE, QUESTION, sure=False)).learned
     project.say("never boot anything for a check")
     (sure,) = project.learn(propose("Checks boot nothing.", "never boot anything", replaces="K:must not start")).learned
-    project.memory.forget(sure.id)
+    assert project.memory.forget(sure.id).copies == [unsure.id]
     project.prompts.clear()
     project.say("rename the helper")
     assert RULE not in read_sent(project)

@@ -11,7 +11,7 @@ from typing import Any
 from msgspec import structs
 
 from cortex.base.ids import shorten_id
-from cortex.db.connect import Tx
+from cortex.db.connect import Tx, query_value
 from cortex.errors import CortexError
 from cortex.memory import (
     captured,
@@ -24,7 +24,7 @@ from cortex.memory import (
     projects,
 )
 from cortex.memory.forgotten_quotes import ForgottenQuotes
-from cortex.memory.learned.records import QUOTE_KEY, read_quote
+from cortex.memory.learned.records import QUOTE_KEY, ModelMark, list_records, read_quote
 from cortex.memory.model import Fact, ForgetReceipt
 from cortex.ops.context import Context
 from cortex.ops.facts import erasure_notes, pin, write
@@ -80,6 +80,7 @@ async def remove_quotes(private: Context, shared: Context | None) -> QuoteRemova
         quotes = await private.database.read(partial(ForgottenQuotes, secret=secret, fact_ids=fact_ids))
         for ctx in filter(None, (private, shared)):
             await _clean_database(ctx, project, quotes, removal)
+        removal.copies += await private.database.read(partial(_list_rewordings, fact_ids=fact_ids))
         await private.database.write(partial(_clear_flags, fact_ids=fact_ids))
     return removal
 
@@ -93,6 +94,13 @@ async def _list_due(private: Context, shared: Context | None) -> dict[str, set[s
         if shared_id is None or (shared and await shared.database.read(partial(is_forgotten, fact_id=shared_id))):
             due.setdefault(project, set()).add(fact_id)
     return due
+
+
+def _list_rewordings(tx: Tx, fact_ids: set[str]) -> list[str]:
+    """List the private facts that a model hid as repeats of these. The user may never have seen them."""
+    marks = list_records(tx, ModelMark)
+    hidden = [fact_id for fact_id, mark in marks.items() if mark.kind == "repeat" and mark.other in fact_ids]
+    return [one for one in hidden if query_value(tx, "SELECT 1 FROM revision WHERE fact_id = ?", (one,))]
 
 
 def _clear_flags(tx: Tx, fact_ids: set[str]) -> None:
