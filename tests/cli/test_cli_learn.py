@@ -152,6 +152,7 @@ def test_sandbox_that_blocks_sockets_is_reported(monkeypatch):
     monkeypatch.setattr(socket.socket, "send", refuse)
 
     assert "outside the sandbox" in cortex("learn", "--print")[2]
+    assert "outside the sandbox" in cortex("store", PNPM)[2]
 
 
 def test_apply_does_not_end_before_another_clients_sessions():

@@ -14,7 +14,7 @@ from msgspec import Struct, structs
 from cortex.app import create_context_without_database, open_app
 from cortex.base import resident
 from cortex.base.system.invocation import get_current_folder, require_own_process
-from cortex.cli import exit_codes, local_node, terminal
+from cortex.cli import exit_codes, local_node, sandbox, terminal
 from cortex.cli.click_classes import Globals
 from cortex.cli.forwarding import admit_operation, await_interruptibly
 from cortex.cli.load_settings import load
@@ -214,6 +214,8 @@ def _note_new_project(options: Globals, request: Request[Any], result: Struct) -
 
 
 def _run_on_database(settings: Settings, operation: Operation, request: Request[Any], stream: _Stream) -> Struct:
+    if request.opens(operation.file) != "unused":  # the database works in threads
+        sandbox.check_event_loop()
     with _open_context(request.opens(operation.file), settings) as opened:
         caller = replace(opened.caller, at_terminal=terminal.is_interactive())
         context = replace(opened, emit=stream.emit, caller=caller)
