@@ -20,10 +20,10 @@ Scores = NDArray[np.float32]
 class Nearness:
     """Scores texts by their rare words, plus their meaning if the local model is installed. It caches the vectors."""
 
-    def __init__(self, target: LearnTarget) -> None:
+    def __init__(self, target: LearnTarget, *, embeds: bool = True) -> None:
         self._embedder = target.private.semantic_index.embedder
         # An embedding server is not a recipient that the user agreed to.
-        self._is_local = target.settings.embedder_kind == "local"
+        self._embeds = embeds and target.settings.embedder_kind == "local"
         self._vectors: dict[str, Scores] = {}
 
     async def score(self, queries: Sequence[str], candidates: Sequence[str]) -> Scores:
@@ -32,7 +32,7 @@ class Nearness:
 
     def _score(self, queries: Sequence[str], candidates: Sequence[str]) -> Scores:
         scores = _score_words(queries, candidates)
-        if scores.size and self._is_local and not self._embedder.absent:
+        if scores.size and self._embeds and not self._embedder.absent:
             columns = np.argsort(-scores.max(axis=0), kind="stable")[:EMBEDDED_MAX]
             scores[:, columns] += self._embed(queries) @ self._embed([candidates[one] for one in columns]).T
         return scores

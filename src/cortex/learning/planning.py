@@ -134,7 +134,7 @@ async def _plan_batches(
 
 
 async def _plan_tidying(target: LearnTarget, known: SendableFacts, room: int) -> PlannedSize | None:
-    nearness = Nearness(target)
+    nearness = Nearness(target, embeds=False)  # Words are enough to estimate the size, and the user is waiting.
     subjects = known.unjudged
     tokens = 0
     while request := await prompts.build_tidy_request(subjects, known, nearness, room - tokens):
