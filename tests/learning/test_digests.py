@@ -313,6 +313,7 @@ def test_pasted_instructions_are_not_typed(client: str) -> None:
         "```\nnpm install\n```\nWe use pnpm.",
         "> I ran npm install\n\nno, we use pnpm",
         "fix the build\n\nand we use pnpm",
+        "OK 先這樣\n以後都是 we use pnpm",
     ],
 )
 def test_own_statement_is_typed(prompt: str) -> None:

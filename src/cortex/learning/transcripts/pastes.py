@@ -49,6 +49,7 @@ _COMMAND = re.compile(r"\A\s*[/$][\w:-]+(?:\s+|\Z)")
 _LIST_ITEM = re.compile(r"\s*(?:[-*]|\w[.)]) ")
 # Two characters of a script without spaces count as one word.
 _WORD = re.compile(r"[\u0e00-\u0eff\u3040-\u9fff]{1,2}|[^\s\u0e00-\u0eff\u3040-\u9fff]+")
+_CASELESS = re.compile(r"[\u0e00-\u0eff\u3040-\u9fff\uac00-\ud7af]")
 _QUESTION_MARKS = ("?", "？", "؟")
 _FULL_STOPS = (".", "。", "!", "！")
 
@@ -124,7 +125,9 @@ def _split_lines(text: str, *, is_trusted: bool) -> Iterator[PromptPart]:
 
 def _is_informal(line: str) -> bool:
     """Check for text that no document would have: it lacks both a leading capital and a full stop."""
-    return line[:1].isalpha() and not line[0].isupper() and not line.removesuffix("...").endswith(_FULL_STOPS)
+    # In a script without capitals, a line may begin with a name or "OK".
+    has_capital = line[:1].isupper() and not _CASELESS.search(line)
+    return line[:1].isalpha() and not has_capital and not line.removesuffix("...").endswith(_FULL_STOPS)
 
 
 def _opens_with_typing(lines: list[str]) -> bool:
