@@ -1,6 +1,7 @@
 """Runs of `learn` together with stored secrets, other runs, undo, sharing and wrong clocks."""
 
 import subprocess
+from functools import partial
 
 import pytest
 from tests.learning.scripted_model import cite, propose, write_reply
@@ -39,6 +40,23 @@ def test_stored_secret_is_not_sent_where_it_has_no_cue(project, content, key, is
     sent = read_sent(project)
     assert "I connected with" in sent
     assert "hunter2" not in sent
+
+
+@pytest.mark.parametrize("private", [False, True])
+def test_secrets_of_other_projects_and_of_history_are_not_sent(project, private):
+    store = partial(project.memory.store, allow_secret=True, private=private)
+    store(f"The password is {SECRET}1", project="mall")
+    store(f"{SECRET}2", key="db.password")
+    store("It is in the vault.", key="db.password")
+    project.memory.revise(store(f"The cache password is {SECRET}3").id, content="The cache is open.")
+    store("The queue needs a login.", meta={"password": f"{SECRET}4"})
+    store("correcthorsebattery", key="mail.password")
+    store("postgres", key="local.password")
+    project.say(f"try {SECRET}1 or {SECRET}2 or {SECRET}3 or {SECRET}4 or correcthorsebattery on postgres")
+    sent = read_sent(project)
+    assert "on postgres" in sent
+    assert "hunter2" not in sent
+    assert "horse" not in sent
 
 
 def test_secret_from_one_session_is_removed_from_the_others(project):

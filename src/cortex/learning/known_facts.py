@@ -4,11 +4,11 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 
-from msgspec import structs
+from msgspec import json, structs
 
 from cortex.base import limits, quoting, token_count
 from cortex.errors import Forbidden
-from cortex.importers.transcripts.secret_text import SessionSecrets
+from cortex.learning.stored_secrets import list_readings
 from cortex.learning.target import LearnTarget
 from cortex.learning.transcripts.screening import is_sendable
 from cortex.memory import application_data, captured, kept_sessions, marks
@@ -57,7 +57,7 @@ async def read_known_facts(target: LearnTarget) -> SendableFacts:
         facts += await _list_facts(target, ListFacts(project=USER))
         stored += await _list_facts(target, ListFacts(project=USER, retracted=True))
     stored += facts
-    secrets = _collect_secrets(stored)
+    secrets = await read_secrets(target)
     unvouched = await _find_unvouched(target, {fact.actor for fact in stored})
     withheld = {fact.id for fact in stored if fact.actor in unvouched or not may_send(fact, secrets)}
     usable = {fact.id: fact for fact in facts if fact.id not in withheld and fact.verdict != "disputed"}
@@ -82,12 +82,30 @@ async def read_known_facts(target: LearnTarget) -> SendableFacts:
     return SendableFacts(current, waiting, unjudged, active, is_complete, learned, secrets, withheld)
 
 
+async def read_secrets(target: LearnTarget) -> dict[str, str]:
+    """Return the kind of each secret in the local databases, and in a server's facts of this project and `user`."""
+    await target.private.database.read(target.secrets.scan_database)
+    if target.shared is not None:
+        await target.shared.database.read(target.secrets.scan_database)
+        return target.secrets.kinds
+    facts: list[Fact] = []
+    for project in (target.project, USER):
+        with suppress(Forbidden):  # the API key is limited to other projects
+            listed = await _list_facts(target, ListFacts(project=project, every=True))
+            if len(listed) >= KNOWN_FACTS_MAX:  # replaced facts must not crowd out current ones
+                listed += await _list_facts(target, ListFacts(project=project))
+            facts += listed + await _list_facts(target, ListFacts(project=project, retracted=True))
+    for fact in facts:
+        target.secrets.scan_fact(fact.type, fact.key, fact.content, fact.source, json.encode(fact.meta).decode())
+    return target.secrets.kinds
+
+
 def may_send(fact: Fact, secrets: dict[str, str]) -> bool:
     if fact.type in _SKIPPED_TYPES or fact.thread is not None:
         return False
     if any(secret in fact.content for secret in secrets):
         return False
-    return all(map(is_sendable, _list_readings(fact)))
+    return all(map(is_sendable, list_readings(fact.key, fact.content)))
 
 
 def shorten_text(fact: Fact) -> str:
@@ -111,21 +129,6 @@ async def _read_active_marks(target: LearnTarget, facts: dict[str, Fact]) -> dic
         return {fact.id: mark.record for fact in facts.values() if (mark := reader.find_mark(fact))}
 
     return await sources.read(Filters(projects=(target.project, USER)).without_false(), read)
-
-
-def _list_readings(fact: Fact) -> list[str]:
-    """A fact key such as `db.password` may be the only sign that the text is a secret."""
-    if fact.key is None or " " in fact.content:
-        return [fact.content]
-    return [fact.content, f"{fact.key}={fact.content}"]
-
-
-def _collect_secrets(facts: list[Fact]) -> dict[str, str]:
-    secrets: dict[str, str] = {}
-    for fact in facts:
-        if not kept_sessions.is_saved_session(fact.type, fact.key):  # the hooks have screened those
-            secrets |= SessionSecrets(_list_readings(fact)).kinds
-    return secrets
 
 
 def _needs_judging(fact: Fact, judged: JudgedFact | None) -> bool:

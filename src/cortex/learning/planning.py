@@ -9,7 +9,7 @@ from typing import NamedTuple
 from cortex.base import times, token_count
 from cortex.errors import Invalid
 from cortex.learning import prompts
-from cortex.learning.known_facts import SendableFacts, count_line_tokens, read_known_facts
+from cortex.learning.known_facts import SendableFacts, count_line_tokens, read_known_facts, read_secrets
 from cortex.learning.model import Digests, SessionDigest
 from cortex.learning.nearness import Nearness
 from cortex.learning.progress import list_read_turns, list_runs
@@ -70,7 +70,7 @@ async def read_sessions(
     target: LearnTarget, folder: Path, since: str, clients: Collection[str], skip: Collection[str] = ()
 ) -> Digests:
     """Digest the transcripts without the stored secrets, which an agent may have recalled and repeated."""
-    secrets = (await read_known_facts(target)).secrets
+    secrets = await read_secrets(target)
     return await asyncio.to_thread(
         read_digests, target.settings, folder, since=since, clients=clients, skip=skip, secrets=secrets
     )

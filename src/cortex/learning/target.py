@@ -1,7 +1,8 @@
 """The memory that a run reads and writes."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
+from cortex.learning.stored_secrets import StoredSecrets
 from cortex.ops.context import Context
 from cortex.ops.private.files import Run
 from cortex.settings import Settings
@@ -15,6 +16,7 @@ class LearnTarget:
     call: Run
     private: Context
     shared: Context | None
+    secrets: StoredSecrets = field(default_factory=StoredSecrets)
 
     @property
     def project(self) -> str:

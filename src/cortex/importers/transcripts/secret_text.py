@@ -8,6 +8,8 @@ from cortex.base.sensitive.match import redact
 # A secret from a prompt is also removed wherever it is repeated. These limit the number and length of such secrets.
 REPEATED_SECRETS_MAX = 100
 REPEATED_SECRET_CHARS_MIN = 6
+# Shorter words are exempt, since the password of a local database is often "postgres".
+REPEATED_SECRET_LETTERS_MIN = 12
 
 
 class SessionSecrets:
@@ -27,8 +29,7 @@ class SessionSecrets:
         matches = credentials.find(prompt)
         for match in matches:
             secret = prompt[match.start : match.end]
-            # Plain words are exempt, since the password of a local database is often "postgres".
-            if len(secret) >= REPEATED_SECRET_CHARS_MIN and not secret.isalpha():
+            if is_distinctive(secret):
                 self.kinds[secret] = match.kind
             if len(self.kinds) > REPEATED_SECRETS_MAX:
                 del self.kinds[next(iter(self.kinds))]
@@ -46,6 +47,11 @@ class SessionSecrets:
         for secret in sorted(kinds, key=len, reverse=True):
             text = text.replace(secret, f"[{kinds[secret]} removed]")
         return text
+
+
+def is_distinctive(secret: str) -> bool:
+    """Check that a secret is unlikely to occur in other text by chance."""
+    return len(secret) >= (REPEATED_SECRET_LETTERS_MIN if secret.isalpha() else REPEATED_SECRET_CHARS_MIN)
 
 
 def remove_sensitive(text: str) -> str:
