@@ -137,6 +137,23 @@ def test_skipped_sessions_are_named_before_consent(monkeypatch):
     assert "skipped 1 session of gemini" in cortex("learn")[2]
 
 
+@pytest.mark.parametrize("options", [(), ("--private",)])
+def test_reply_is_refused_after_a_rename(model, options):
+    read_json("store", "The cache is Redis.", *options)
+    say(PNPM)
+    command = [sys.executable, "-m", "cortex", "learn", "--yes"]
+    with hold_request(model, 1) as arrived:
+        running = subprocess.Popen(command, stderr=subprocess.PIPE)
+        assert arrived.wait(WAIT_SECONDS)
+        read_json("project", "rename", "here", "there")
+
+    assert b"was renamed" in running.communicate()[1]
+    assert running.returncode == 1
+    assert PNPM not in cortex("list", "--all-projects")[1]
+    read_json("learn", "--yes")
+    assert list_learned() == [PNPM]
+
+
 def test_run_without_sessions_says_where_it_looked():
     code, out, _ = cortex("learn", "--client", "codex")
 

@@ -86,6 +86,7 @@ async def apply_reply(target: LearnTarget, folder: Path, text: str) -> LearnRepo
     """Store the valid items of the reply to a printed request. If some are rejected, a corrected reply can follow."""
     reply = parse_reply(text)
     with progress.lock_runs(target):
+        renames = await progress.list_rename_times(target)
         code, request = await _find_request(target, reply)
         sessions = await _read_sessions(target, folder, request)
         shown = set(request.labels.turns.values())
@@ -98,7 +99,7 @@ async def apply_reply(target: LearnTarget, folder: Path, text: str) -> LearnRepo
         else:
             run = structs.replace(run, tokens=run.tokens + request.tokens)
         report = LearnReport(run=run.run, sessions=len(cited), tokens=request.tokens)
-        run = await runs.store_reply(target, run, request.labels, cited, reply, report)
+        run = await runs.store_reply(target, run, request.labels, cited, reply, report, renames)
         if report.problems:
             answered = structs.replace(request, run=run.run)
             await target.private.database.write(partial(records.write_record, name=code, record=answered))

@@ -2,19 +2,20 @@
 
 import os
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 
 from msgspec import structs
 
 from cortex.base.ids import shorten_id
 from cortex.base.system.file_lock import hold_lock
-from cortex.errors import Conflict, Unavailable
+from cortex.errors import Conflict, Invalid, Unavailable
 from cortex.learning.model import LearnReport
 from cortex.learning.target import LearnTarget
 from cortex.memory.learned import records, status
 from cortex.memory.learned.records import LearnRun, ReadTurn
 from cortex.memory.learned.status import locate_run_lock
+from cortex.ops.facts.projects import ListProjects
 
 
 def make_run(target: LearnTarget) -> LearnRun:
@@ -36,6 +37,15 @@ async def finish_run(target: LearnTarget, run: LearnRun, report: LearnReport) ->
 async def list_runs(target: LearnTarget) -> list[LearnRun]:
     """List the project's runs, oldest first."""
     return await target.private.database.read(partial(status.list_project_runs, project=target.project))
+
+
+async def list_rename_times(target: LearnTarget) -> set[str]:
+    """Return when a project with this name was renamed. Earlier projects may have had the name too."""
+    renames = []
+    for call in (target.call, target.private.call):
+        with suppress(Invalid):  # an older server does not list its renames
+            renames += (await call(ListProjects(renamed=True))).renames or []
+    return {rename.at for rename in renames if rename.old == target.project}
 
 
 @contextmanager

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from msgspec import structs
 
 from cortex.base import token_count
-from cortex.errors import CortexError
+from cortex.errors import Conflict, CortexError
 from cortex.learning import prompts
 from cortex.learning.changes import ReplyChanges
 from cortex.learning.known_facts import KNOWN_FACTS_MAX, count_line_tokens, read_known_facts
@@ -14,7 +14,7 @@ from cortex.learning.learn_step import check_learn_reply
 from cortex.learning.model import LanguageModel, LearnReport, SessionDigest
 from cortex.learning.nearness import Nearness
 from cortex.learning.planning import RunPlan
-from cortex.learning.progress import finish_run, list_read_turns, lock_runs, make_run, save_run
+from cortex.learning.progress import finish_run, list_read_turns, list_rename_times, lock_runs, make_run, save_run
 from cortex.learning.prompts import ModelRequest
 from cortex.learning.replies import ModelReply, parse_reply
 from cortex.learning.target import LearnTarget
@@ -36,7 +36,7 @@ async def execute_run(
         run = structs.replace(make_run(target), recipients=recipients, is_daily=plan.is_daily)
         report = LearnReport(run=run.run, problems=[*plan.digests.problems], notes=[*plan.digests.notes])
         total = sum(batch.client in models for batch in plan.batches) + (None in plan.sizes and None in models)
-        execution = _Execution(target, run, report, Nearness(target), on_reply, total)
+        execution = _Execution(target, run, report, Nearness(target), on_reply, total, await list_rename_times(target))
         try:
             await execution.learn(plan, models)
             if None in plan.sizes and None in models:
@@ -59,6 +59,7 @@ class _Execution:
     nearness: Nearness
     on_reply: OnReply | None
     total: int
+    renames: set[str]
     done: int = 0
     failed_recipients: set[str] = field(default_factory=set)
     counted_sessions: set[str] = field(default_factory=set)
@@ -98,7 +99,7 @@ class _Execution:
         part = LearnReport(run=self.run.run, tokens=tokens, sessions=len(session_ids - self.counted_sessions))
         try:
             reply = parse_reply(await model.ask(request.text))
-            self.run = await store_reply(self.target, self.run, request.labels, sessions, reply, part)
+            self.run = await store_reply(self.target, self.run, request.labels, sessions, reply, part, self.renames)
             self.counted_sessions |= session_ids
         except CortexError as error:
             self.failed_recipients.add(model.recipient)
@@ -117,8 +118,12 @@ async def store_reply(
     sessions: Sequence[SessionDigest],
     reply: ModelReply,
     report: LearnReport,
+    renames: set[str],
 ) -> LearnRun:
-    """Store the valid items of a reply, and add them to `report`. Return the run with its new counts."""
+    """Store the valid items of a reply, and add them to `report`. Return the run with its new counts.
+
+    `renames` is the result of `list_rename_times` from the start of the work.
+    """
     changes = ReplyChanges(target, labels, await read_known_facts(target), report)
     if reply.has_prose:
         report.notes.append("Ignored the text around the JSON in the model's reply.")
@@ -126,6 +131,8 @@ async def store_reply(
         await check_learn_reply(changes, reply, sessions)
     else:
         await check_tidy_reply(changes, reply)
+    if await list_rename_times(target) - renames:
+        raise Conflict(f"cannot store the reply: the project {target.project} was renamed", "run `cortex learn` again")
     return await changes.commit(run)
 
 
