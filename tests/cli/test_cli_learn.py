@@ -170,6 +170,9 @@ def test_sandbox_that_blocks_sockets_is_reported(monkeypatch):
 
     assert "outside the sandbox" in cortex("learn", "--print")[2]
     assert "outside the sandbox" in cortex("store", PNPM)[2]
+    assert "outside the sandbox" in cortex("doctor")[2]
+    assert "outside the sandbox" in cortex("quickstart")[2]
+    assert "outside the sandbox" in cortex("install", "--client", "codex")[2]
 
 
 def test_apply_does_not_end_before_another_clients_sessions():

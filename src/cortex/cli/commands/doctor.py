@@ -10,6 +10,7 @@ from msgspec import structs
 from cortex.base.plurals import format_count
 from cortex.base.system.invocation import get_current_folder
 from cortex.base.version import DISTRIBUTION, FORMER_DISTRIBUTION
+from cortex.cli import sandbox
 from cortex.cli.click_classes import read_globals
 from cortex.cli.load_settings import load
 from cortex.cli.operation_command import OperationCommand
@@ -50,6 +51,7 @@ class DoctorCommand(OperationCommand):
     def _run(self, **options: object) -> int:
         global_options = read_globals(click.get_current_context())
         settings = load(global_options).settings
+        sandbox.check_event_loop()
         repairs = [_repair_clock(settings)] if options.get("repair_clock") else []
         checks = [
             *repairs,

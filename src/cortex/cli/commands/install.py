@@ -11,7 +11,7 @@ from msgspec import structs
 from cortex import settings
 from cortex.app import App, open_app
 from cortex.base.system.invocation import get_current_folder
-from cortex.cli import terminal
+from cortex.cli import sandbox, terminal
 from cortex.cli.click_classes import CommandLine, read_globals
 from cortex.cli.commands.install_consent import ask_for_consent, confirm_clients
 from cortex.cli.commands.install_learning import end_daily_learning, offer_learning
@@ -135,6 +135,7 @@ def install(
         return print_installed(
             [*_install_driver(git_config, loaded, dry_run=True), *map(_preview_plan, plans)], options
         )
+    sandbox.check_event_loop()
     shown: set[PlanItem] = set()
     if not (yes or options.json) and terminal.is_interactive():
         if not (client or confirm_clients(plans, shown)):

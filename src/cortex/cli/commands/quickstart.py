@@ -24,7 +24,7 @@ from cortex.app import App, open_app
 from cortex.base.ids import shorten_id
 from cortex.base.plurals import format_count
 from cortex.base.system.python_command import build_python_command
-from cortex.cli import terminal
+from cortex.cli import sandbox, terminal
 from cortex.cli.click_classes import CommandLine, read_globals
 from cortex.cli.load_settings import load
 from cortex.cli.progress import show_progress
@@ -106,6 +106,7 @@ def quickstart(ctx: click.Context, document: Path | None) -> int:
     """
     options = read_globals(ctx)
     user_settings = load(options).settings
+    sandbox.check_event_loop()
     with tempfile.TemporaryDirectory(prefix="cortex-quickstart-") as folder:
         settings = _build_settings(Path(folder), user_settings)
         app = open_app(settings, face="cli")
