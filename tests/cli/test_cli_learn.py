@@ -90,6 +90,7 @@ def test_failure_is_reported_and_loses_nothing(model, process, reply, message):
     assert message in json.loads(failed.stdout)["problems"][0]
     assert len(model.requests) == 1
     assert message in cortex("status")[1]
+    assert read_learning()["last_run"]["state"] == "failed"
     model.reply = answer
     read_json("learn", "--yes")
     assert list_learned() == [TABS, PNPM]
@@ -152,6 +153,19 @@ def test_reply_is_refused_after_a_rename(model, options):
     assert PNPM not in cortex("list", "--all-projects")[1]
     read_json("learn", "--yes")
     assert list_learned() == [PNPM]
+
+
+def test_run_that_skipped_sessions_is_incomplete():
+    install_fake_claude()
+    say(PNPM)
+    say(TABS, client="gemini")
+
+    assert cortex("learn", "--yes")[0] == 1
+
+    run = read_learning()["last_run"]
+    assert run["state"] == "incomplete"
+    assert "--client" in run["failure"]
+    assert cortex("learn", "--yes", "--client", "claude-code")[0] == 0
 
 
 def test_run_without_sessions_says_where_it_looked():

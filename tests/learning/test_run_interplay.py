@@ -163,6 +163,12 @@ def test_backward_mark_is_not_asked_for_again(project):
     assert report.facts_left == 0
 
 
+def test_run_that_only_judged_facts_can_be_incomplete(project):
+    store_cache_facts(project)
+    project.tidy(passing=["K99"])
+    assert project.memory.status().learning.last_run.state == "incomplete"
+
+
 def test_turn_from_the_future_waits(project):
     project.say(QUESTION, days_ago=-2)
     report = project.learn()

@@ -80,6 +80,7 @@ class ReplyChanges:
             run,
             sessions=run.sessions + self.report.sessions,
             facts=run.facts + len(self.facts),
+            judged=run.judged + self.report.judged,
             marks=run.marks + len(self.report.marked),
         )
         ctx = self.target.private

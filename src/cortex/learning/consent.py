@@ -63,6 +63,7 @@ async def plan_for_models(
     counts = Counter(session.client for session in digests.sessions)
     skipped = [
         f"skipped {format_count(counts[client], 'session')} of {client}: {error}"
+        "; to leave them out, name only the other clients with --client"
         for client, error in choice.errors.items()
         if counts[client]
     ]

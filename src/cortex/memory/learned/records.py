@@ -98,6 +98,7 @@ class LearnRun(LearnRecord, frozen=True, kw_only=True):
     recipients: tuple[str, ...] = ()
     sessions: int = 0
     facts: int = 0
+    judged: int = 0
     marks: int = 0
     tokens: int = 0
     failure: str | None = None

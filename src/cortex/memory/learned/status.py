@@ -15,7 +15,7 @@ from cortex.settings import Settings
 
 _INTERRUPTED = "the run was stopped before it finished; `cortex learn` continues it"
 
-LearnRunState = Literal["running", "finished", "failed", "interrupted", "undone"]
+LearnRunState = Literal["running", "finished", "incomplete", "failed", "interrupted", "undone"]
 
 
 class LastLearnRun(Struct, frozen=True, kw_only=True):
@@ -117,7 +117,9 @@ def _find_state(settings: Settings, run: LearnRun) -> LearnRunState:
         return "undone"
     if run.ended_at is None:
         return "running" if _is_locked(locate_run_lock(settings)) else "interrupted"
-    return "failed" if run.failure else "finished"
+    if not run.failure:
+        return "finished"
+    return "incomplete" if run.sessions or run.judged else "failed"
 
 
 def _is_locked(path: Path) -> bool:
