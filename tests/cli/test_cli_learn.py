@@ -168,6 +168,23 @@ def test_run_that_skipped_sessions_is_incomplete():
     assert cortex("learn", "--yes", "--client", "claude-code")[0] == 0
 
 
+@pytest.mark.parametrize(
+    "words", ["make sure that this test runs well ", "请确认这个测试可以正常运行。"], ids=["en", "zh"]
+)
+def test_smaller_printed_requests_cover_every_turn(words):
+    for number in range(12):
+        say(f"step {number} {words * 40}")
+    cortex("learn", "--print")
+    shown = ""
+
+    while request := cortex("learn", "--print", "--max-tokens", "3000")[1]:
+        assert len(request.strip().encode()) <= 9_000
+        assert cortex("learn", "--apply", "-", stdin=write_reply(request).encode())[0] == 0
+        shown += request
+
+    assert all(f"step {number} " in shown for number in range(12))
+
+
 def test_run_without_sessions_says_where_it_looked():
     code, out, _ = cortex("learn", "--client", "codex")
 

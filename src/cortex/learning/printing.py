@@ -23,8 +23,10 @@ from cortex.memory.learned.records import LearnRun, PrintedRequest, ReadTurn
 PRINTED_REQUESTS_MAX = 20
 # Claude Code shows 30,000 characters of a command's output, notes included.
 PRINTED_CHARS_MAX = 28_000
-# A longer request is built again with a smaller share of the token budgets. With the last, any text fits.
-_BUDGET_SHARES = (1, 0.85, 0.7, 0.5, 0.2)
+# A longer request is built again with a smaller share of the token budgets.
+_BUDGET_SHARES = (1, 0.85, 0.7, 0.5, 0.35, 0.2)
+# Clients cut output by its length, so `max_tokens` limits that too. Codex may show only 10,000 bytes.
+_PRINTED_BYTES_PER_TOKEN = 3
 # Replies that are applied at most this long after each other form one run.
 SAME_RUN_SECONDS = 1_800
 _PRINT_AGAIN = "run `cortex learn --print` for the next request"
@@ -39,22 +41,30 @@ class PrintedText(NamedTuple):
 
 
 async def print_request(
-    target: LearnTarget, folder: Path, since: str | None = None, clients: Collection[str] = ()
+    target: LearnTarget,
+    folder: Path,
+    since: str | None = None,
+    clients: Collection[str] = (),
+    max_tokens: int | None = None,
 ) -> PrintedText:
     """Build the next request, and record its labels. It is the same until its reply is applied."""
     digests = await planning.read_unread(target, folder, since, clients)
     known = await read_known_facts(target)
-    for share in _BUDGET_SHARES:
+    scale = 1 if max_tokens is None else min(1, max_tokens / prompts.TIDY_REQUEST_TOKENS_MAX)
+    for share in (scale * one for one in _BUDGET_SHARES):
         sessions = next(prompts.split_batches(digests.sessions, int(share * prompts.DIGEST_TOKENS_MAX)), [])
         request = await _build_request(target, sessions, known, share)
-        if request is None or len(request.text) <= PRINTED_CHARS_MAX:
+        if request is None or _fits_output(request.text, max_tokens):
             break
+    else:
+        raise Invalid("the next request does not fit in the token limit", "raise --max-tokens")
     if request is None:
         notes = list(digests.notes)
         if known.unjudged:
-            notes.append(
-                f"This run has used its budget. A later one judges {format_count(len(known.unjudged), 'fact')}."
-            )
+            reason = "This run has used its budget"
+            if max_tokens is not None:
+                reason += ", or --max-tokens is too low"
+            notes.append(f"{reason}. A later one judges {format_count(len(known.unjudged), 'fact')}.")
         return PrintedText(None, digests.problems, notes)
     printed = PrintedRequest(
         run="",
@@ -69,11 +79,19 @@ async def print_request(
     return PrintedText(request.text, digests.problems, digests.notes)
 
 
+def _fits_output(text: str, max_tokens: int | None) -> bool:
+    if len(text) > PRINTED_CHARS_MAX:
+        return False
+    size = max(token_count.count(text), len(text.encode(errors="replace")) / _PRINTED_BYTES_PER_TOKEN)
+    return max_tokens is None or size <= max_tokens
+
+
 async def _build_request(
     target: LearnTarget, sessions: list[SessionDigest], known: SendableFacts, share: float
 ) -> prompts.ModelRequest | None:
     if sessions:
         rejected = await prompts.list_rejected(target, sessions, known)
+        rejected = list(prompts.take_facts(rejected, int(share * prompts.DIGEST_TOKENS_MAX)))
         budget = int(share * prompts.choose_known_budget(sessions))
         return await prompts.build_learn_request(sessions, known, rejected, Nearness(target), budget)
     run = await _continue_run(target)

@@ -32,7 +32,7 @@ REPLY_FILE_BYTES_MAX = 1 << 20
 _LAST_RUN = "last"
 # The options that select an action other than a run, and the further options that each one accepts.
 _ACTIONS = {
-    "--print": {"--client", "--since", "--yes"},
+    "--print": {"--client", "--since", "--max-tokens", "--yes"},
     "--apply": {"--client", "--yes"},
     "--undo": {"--yes"},
     "--daily": {"--client", "--via", "--max-tokens", "--yes"},
@@ -85,7 +85,7 @@ class DailyChoice(Struct, frozen=True):
     "--max-tokens",
     metavar="N",
     type=click.IntRange(min=planning.TOKENS_PER_SESSION),
-    help=f"Send at most this many tokens. The default for --daily is {consent.DAILY_TOKENS:,}.",
+    help=f"Send or print at most this many tokens. The default for --daily is {consent.DAILY_TOKENS:,}.",
 )
 @click.option("--yes", is_flag=True, help="Agree without asking. With --print, show an agent other clients' sessions.")
 @click.option("--print", "print_only", is_flag=True, help="Print the next request, and send nothing.")
@@ -228,7 +228,7 @@ async def _print_request(settings: Settings, options: LearnOptions) -> int:
     folder = get_current_folder()
     clients = options.clients if options.yes else consent.restrict_to_caller(options.clients)
     async with open_target(settings, folder) as target:
-        request = await printing.print_request(target, folder, options.since, clients)
+        request = await printing.print_request(target, folder, options.since, clients, options.max_tokens)
     if options.as_json:
         print_result(NextRequest(request.text, request.problems, request.notes), as_json=True)
     elif request.text is None:
