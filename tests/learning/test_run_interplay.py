@@ -10,6 +10,7 @@ from tests.learning.test_runs import project as project  # noqa: PLC0414  # a fi
 
 from cortex.errors import Conflict, Invalid
 from cortex.learning import planning, printing, runs, undoing
+from cortex.learning.model import Digests
 from cortex.learning.models.function import FunctionModel
 
 SECRET = "hunter2-Xk9!pq"
@@ -165,7 +166,8 @@ def test_backward_mark_is_not_asked_for_again(project):
 
 def test_run_that_only_judged_facts_can_be_incomplete(project):
     store_cache_facts(project)
-    project.tidy(passing=["K99"])
+    plan = call(project, planning.plan_run, Digests(sessions=[], problems=["skipped 1 session of gemini"]))
+    call(project, runs.execute_run, plan, {None: FunctionModel(write_reply)})
     assert project.memory.status().learning.last_run.state == "incomplete"
 
 

@@ -119,7 +119,7 @@ def _find_state(settings: Settings, run: LearnRun) -> LearnRunState:
         return "running" if _is_locked(locate_run_lock(settings)) else "interrupted"
     if not run.failure:
         return "finished"
-    return "incomplete" if run.sessions or run.judged else "failed"
+    return "incomplete" if run.sessions or run.judged or run.marks else "failed"
 
 
 def _is_locked(path: Path) -> bool:
