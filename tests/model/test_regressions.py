@@ -7,6 +7,9 @@ from tests.model.invariants import list_facts, sync_and_check
 from tests.model.sequences import Sequence, replay
 
 SCRIPTS = {
+    "a chain of replacements survives a restore although its middle was shared": """
+        start(); store(); back_up(); replace(is_private=True); share_private(); replace(is_private=True); restore()
+    """,
     "a retracted team fact stays out if its restored copy misses a rename": """
         start(sources=('team',), has_hub=True); back_up(); add_entry(); rename_project(); retract()
         restore_damaged_database(table='ledger_log')

@@ -1,5 +1,6 @@
 """The operation that moves private facts to the shared database."""
 
+from contextlib import suppress
 from functools import partial
 from typing import Any, ClassVar, NoReturn
 
@@ -34,8 +35,9 @@ from cortex.ops.agents.persons import is_person
 from cortex.ops.context import Context
 from cortex.ops.facts.erase import scrub_erased
 from cortex.ops.facts.pin import PinFact
+from cortex.ops.facts.read import ShowFact
 from cortex.ops.facts.share_request import SharedFact, SharedFacts, SharePrivate
-from cortex.ops.facts.write import StoreFact
+from cortex.ops.facts.write import ReviseFact, StoreFact
 from cortex.ops.journal import Command
 from cortex.ops.operation import Cli, Order, operation
 from cortex.ops.private.files import BothFiles
@@ -90,6 +92,7 @@ async def share_facts(both: BothFiles, request: SharePrivate) -> SharedFacts:
             await _copy_decisions(both, fact, stored.id)
             await both.ctx.database.write(partial(carry_protection, private=fact, shared=stored))
             await _record_lesson_link(both, fact, stored.id)
+            await _link_replaced(both, fact, stored.id)
             await erase_private(both.ctx, fact, stored.id)
         except CortexError as error:
             done = ", ".join(shorten_id(one.private_id) for one in shared) or "none"
@@ -176,6 +179,16 @@ async def _copy_decisions(both: BothFiles, fact: Fact, shared_id: str) -> None:
     if decided := (await both.ctx.database.read(exporting.read_all_decisions)).get(fact.id[-ENDING_DIGITS:]):
         copy = DecidedFact(PlacedFact(0, shared_id, fact.project), decided, fact.content, fact.valid_until)
         await carry_decisions((both.shared_ctx, both.ctx), [copy])
+
+
+async def _link_replaced(both: BothFiles, fact: Fact, shared_id: str) -> None:
+    """Point the shared facts that this one replaced to its new id. Their only link is erased with the private fact."""
+    for old_id in replacements.read_shared_predecessors(fact):
+        with suppress(NotFound, Forbidden):  # it was forgotten, or the API key may no longer change it
+            old = await both.shared(ShowFact(id=old_id))
+            if replacements.read_link(old) == replacements.PRIVATE and not old.retired_at and old.id != shared_id:
+                meta = {**old.meta, replacements.REPLACED_BY: shared_id}
+                await both.shared(ReviseFact(id=old.id, meta=meta, if_revision=old.revision, allow_secret=True))
 
 
 async def _record_lesson_link(both: BothFiles, fact: Fact, shared_id: str) -> None:
