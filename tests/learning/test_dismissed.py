@@ -280,6 +280,55 @@ def test_forget_finds_a_changed_copy_of_the_quote(world, before, quote):
     assert find_files(world) == []
 
 
+@pytest.mark.parametrize("is_shared", [False, True])
+def test_forget_names_an_episode_with_a_short_quote(world, is_shared):
+    save_session(world, "Hold on, no zeppelin!", "The fixture is now in memory.")
+    [episode] = world.memory.list_facts(types=["episode"])
+    fact = learn(world, TEXT, "no zeppelin")
+    other = learn(world, OTHER[0], "per customer")
+
+    assert world.memory.forget(other.id).copies == []
+    assert world.memory.forget(share(world, fact) if is_shared else fact.id).copies == [episode.id]
+
+
+@pytest.mark.parametrize("is_shared", [False, True])
+@pytest.mark.parametrize("repeats", [9, 14], ids=["also in full", "only truncated"])
+def test_forget_reports_a_prompt_that_ends_in_the_first_words(world, repeats, is_shared):
+    quote = "the zeppelin server is too slow for this test"
+    save_session(world, "Hold on. " * repeats + quote, "The fixture is now in memory.")
+    fact = learn(world, TEXT, quote)
+    assert world.memory.forget(learn(world, *OTHER).id).copies == []
+
+    receipt = world.memory.forget(share(world, fact) if is_shared else fact.id)
+
+    [episode] = world.memory.list_facts(types=["episode"])
+    assert receipt.copies == ([] if is_shared else [episode.id])
+    assert is_shared == ("saved prompt may still" in receipt.note)
+
+
+def test_forget_finds_the_quote_in_another_project(world):
+    save_session(world, "Please always use the zeppelin runner.", "Done: always use the zeppelin runner.")
+    world.run_hook("UserPromptSubmit", prompt="Please always use the zeppelin runner.")
+    world.use_project("mall")
+
+    receipt = world.memory.forget(learn(world, TEXT, "always use the zeppelin runner").id)
+
+    [candidate_id] = receipt.copies
+    world.memory.forget(candidate_id)
+    assert "quoted your words" in receipt.note
+    assert find_files(world) == []
+
+
+@pytest.mark.parametrize("world", ["client"], indirect=True)
+def test_forget_warns_only_if_the_server_has_episodes(world):
+    save_session(world)
+    fact = learn(world)
+    assert "server's episodes" not in world.memory.forget(learn(world, *OTHER).id).note
+    share(world, *world.memory.list_facts(types=["episode"]))
+
+    assert "server's episodes" in world.memory.forget(fact.id).note
+
+
 def test_forget_erases_a_candidate_from_the_same_prompt(world):
     world.run_hook("UserPromptSubmit", prompt="Please always use the zeppelin runner.")
     assert find_files(world)

@@ -49,6 +49,16 @@ def hash_quote(secret: bytes, quote: str) -> bytes:
     return hash_words(secret, b"quote", _read_words(quote)[:PHRASE_WORDS_MAX])
 
 
+def ends_in_opening(truncated: str, quote: str) -> bool:
+    """Check whether a text ends in the first few words of a quote, or of one of its sentences.
+
+    This needs the quote's text. Marks for such openings would let the quote be guessed one word at a time.
+    """
+    words = _read_words(truncated)
+    parts = map(_read_words, (quote, *split_sentences(quote)))
+    return any(words[-count:] == part[:count] for part in parts for count in range(1, _OPENING_WORDS))
+
+
 class ForgottenQuotes:
     """The quotes of some erased facts."""
 
@@ -70,6 +80,12 @@ class ForgottenQuotes:
         lines = value.split("\n")
         self._cleaned |= {line: self._clean_line(line) for line in lines if line not in self._cleaned}
         return "\n".join(self._cleaned[line] for line in lines)
+
+    def has_short_quote(self, text: str) -> bool:
+        """Check for a quote that is too short to remove, because unrelated texts have the same words."""
+        words = _read_words(text)
+        phrases = {words[start : start + count] for start in range(len(words)) for count in range(1, PHRASE_WORDS_MIN)}
+        return any(hash_words(self._secret, b"quote", phrase) in self._marks for phrase in phrases)
 
     def _clean_line(self, line: str) -> str:
         located = [(word, token) for token in _TOKEN.finditer(line) for word in split_words(token[0])]

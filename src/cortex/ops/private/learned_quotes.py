@@ -1,11 +1,12 @@
 """Removes the quotes of forgotten learned facts from the episodes and candidates that the hooks saved.
 
-Any other fact with such a quote states something of its own, so `forget` only names it.
+Any other fact with such a quote states something of its own, so `forget` only names it. It also names a fact that has
+too few of the words to be sure that they are the quote.
 """
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
-from functools import partial
+from functools import cache, partial
 from typing import Any
 
 from msgspec import structs
@@ -22,6 +23,7 @@ from cortex.memory import (
     kept_sessions,
     lookup,
     projects,
+    session_turns,
 )
 from cortex.memory.forgotten_quotes import ForgottenQuotes
 from cortex.memory.learned.records import QUOTE_KEY, ModelMark, list_records, read_quote
@@ -29,6 +31,7 @@ from cortex.memory.model import Fact, ForgetReceipt
 from cortex.ops.context import Context
 from cortex.ops.facts import erasure_notes, pin, write
 from cortex.ops.facts.erase import is_forgotten
+from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.write import ForgetFact
 from cortex.ops.private import lesson_quotes, moving
 from cortex.ops.private.files import BothFiles
@@ -37,10 +40,13 @@ from cortex.settings.project_detection import USER
 # These run without routing, which would start the removal again.
 _OPERATIONS = {operation.request: operation for operation in (write.forget, write.store, pin.pin)}
 _CAPTURED = (
-    f"SELECT r.log, {lookup.COLUMNS} {lookup.FROM} WHERE (?1 IN (p.name, '{USER}') OR p.name IN (?2, '{USER}'))"
-    f" AND ({kept_sessions.IS_SAVED_SESSION} OR {captured.IS_CANDIDATE} OR instr(r.meta, '{QUOTE_KEY}')"
+    f"SELECT r.log, {lookup.COLUMNS} {lookup.FROM}"
+    f" WHERE ({kept_sessions.IS_SAVED_SESSION} OR {captured.IS_CANDIDATE} OR instr(r.meta, '{QUOTE_KEY}')"
     f" OR instr(r.tags, '{captured.RULE_TAG}') OR instr(r.tags, '{captured.LESSON_TAG}'))"
 )
+_QUOTED = f"SELECT {lookup.COLUMNS} {lookup.FROM} WHERE instr(r.meta, '{QUOTE_KEY}')"
+_MAY_BE_TRUNCATED = "The session's saved prompt may still end in the first words of the quote."
+_MAY_BE_ON_SERVER = "The server's episodes were not searched, and an answer in one may repeat your words."
 
 
 @dataclass
@@ -50,21 +56,26 @@ class QuoteRemoval:
     notes: dict[str, str] = field(default_factory=dict)
     receipts: list[ForgetReceipt] = field(default_factory=list)
     copies: list[str] = field(default_factory=list)
+    warnings: set[str] = field(default_factory=set)
+    has_searched: bool = False
 
 
 async def forget_with_quotes(forget: Callable[[BothFiles, Any], Awaitable[Any]], both: BothFiles, request: Any) -> Any:
+    texts = await both.ctx.database.read(_read_quotes)
     result = await forget(both, request)
     if not getattr(request, "yes", True):
         return result
     try:
-        removal = await remove_quotes(both.ctx, both.shared_ctx)
+        removal = await remove_quotes(both.ctx, both.shared_ctx, texts)
     except CortexError as error:
         error.message = f"forgot the facts, but an episode may still have the quote of a learned fact: {error.message}"
         error.hint = "the next `cortex forget` of any fact tries again"
         raise
     result = erasure_notes.add_copies(result, sorted(set(removal.copies).difference(result.copies)), [])
     result = erasure_notes.drop_copies(result, removal.notes)
-    notes = [*removal.notes.values(), result.note]
+    if removal.has_searched and both.is_remote and await _may_have_episodes(both):
+        removal.warnings.add(_MAY_BE_ON_SERVER)
+    notes = [*removal.notes.values(), *sorted(removal.warnings), result.note]
     incomplete = [one.note for one in removal.receipts if one.state == "erased"]
     if incomplete and result.state == "scrubbed":  # for example, a backup is older than the fact but has its prompt
         result = structs.replace(result, state="erased")
@@ -72,14 +83,37 @@ async def forget_with_quotes(forget: Callable[[BothFiles, Any], Awaitable[Any]],
     return structs.replace(result, note=" ".join(notes))
 
 
-async def remove_quotes(private: Context, shared: Context | None) -> QuoteRemoval:
-    """Remove the quotes that are due. A flag is cleared last, so the next call completes an interrupted one."""
+def _read_quotes(tx: Tx) -> dict[str, str]:
+    facts = map(lookup.decode_fact, tx.execute(_QUOTED))
+    return {fact.id: quote.text for fact in facts if (quote := read_quote(fact))}
+
+
+async def _may_have_episodes(both: BothFiles) -> bool:
+    episodes = partial(ListFacts, types=[kept_sessions.TYPE], all_projects=True, limit=1)
+    try:
+        pages = [await both.shared(request) for request in (episodes(every=True), episodes(retracted=True))]
+    except CortexError:  # a private fact can be forgotten while the server is down
+        return True
+    return any(page.facts for page in pages)
+
+
+async def remove_quotes(
+    private: Context, shared: Context | None, texts: Mapping[str, str] | None = None
+) -> QuoteRemoval:
+    """Remove the quotes that are due. A flag is cleared last, so the next call completes an interrupted one.
+
+    `texts` has the quotes from before the erasure, by fact id. With it, the few words that remain are reported.
+    """
     removal = QuoteRemoval()
     for project, fact_ids in (await _list_due(private, shared)).items():
         secret = import_marks.derive_secret(private.node_key) or b""
         quotes = await private.database.read(partial(ForgottenQuotes, secret=secret, fact_ids=fact_ids))
         for ctx in filter(None, (private, shared)):
             await _clean_database(ctx, project, quotes, removal)
+            if texts is not None:
+                known = [texts.get(fact_id) for fact_id in fact_ids]
+                await ctx.database.read(partial(_report_remains, quotes=quotes, texts=known, removal=removal))
+        removal.has_searched = True
         removal.copies += await private.database.read(partial(_list_rewordings, fact_ids=fact_ids))
         await private.database.write(partial(_clear_flags, fact_ids=fact_ids))
     return removal
@@ -114,23 +148,42 @@ async def _clean_database(ctx: Context, project: str, quotes: ForgottenQuotes, r
             removal.receipts.append(result)
         return result
 
-    for fact, is_own in await ctx.database.read(partial(_find_holders, ctx=ctx, project=project, quotes=quotes)):
+    names = (project, USER, await ctx.database.read(lambda tx: projects.follow_renames(tx, project)))
+    for fact, is_own in await ctx.database.read(partial(_find_holders, ctx=ctx, quotes=quotes)):
         if any(fact.id in receipt.erased for receipt in removal.receipts):
             continue
+        is_in_project = project == USER or fact.project in names
         if is_own and kept_sessions.is_saved_session(fact.type, fact.key):
             removal.notes[fact.id] = await lesson_quotes.replace_episode(run, fact, quotes.remove_from, "your words")
-        elif is_own and captured.is_candidate(fact) and read_quote(fact) is None:
+        elif is_own and is_in_project and captured.is_candidate(fact) and read_quote(fact) is None:
             await run(ForgetFact(id=fact.id))
             removal.notes[fact.id] = f"The candidate {shorten_id(fact.id)} quoted your words, so it was erased."
         else:
             removal.copies.append(fact.id)
 
 
-def _find_holders(tx: Tx, ctx: Context, project: str, quotes: ForgottenQuotes) -> list[tuple[Fact, bool]]:
+def _report_remains(tx: Tx, quotes: ForgottenQuotes, texts: list[str | None], removal: QuoteRemoval) -> None:
+    """Name the facts with a short quote, or with a prompt that was cut early in a quote. An erased text is None."""
+    has_short_quote = cache(quotes.has_short_quote)  # revisions repeat most of their lines
+    for _, *row in tx.execute(_CAPTURED):
+        fact = lookup.decode_fact(tuple(row))
+        saved = [(fact.meta or {}).get(name) for name in ("asked", session_turns.PROMPTS_KEY)]
+        prompts = [str(prompt) for part in saved if isinstance(part, list) for prompt in part]
+        truncated = [prompt for prompt in prompts if prompt.endswith("…")]
+        has_opening = any(forgotten_quotes.ends_in_opening(one, text) for one in truncated for text in texts if text)
+        if quote := read_quote(fact):
+            prompts.append(quote.text)
+        if has_opening or any(map(has_short_quote, (*fact.content.splitlines(), *prompts))):
+            removal.copies.append(histories.list_versions(tx, fact.id)[-1])
+        elif truncated and None in texts:
+            removal.warnings.add(_MAY_BE_TRUNCATED)
+
+
+def _find_holders(tx: Tx, ctx: Context, quotes: ForgottenQuotes) -> list[tuple[Fact, bool]]:
     """Return the latest version of each captured fact that ever had a quote, and whether this machine wrote that."""
     own_logs = {log.id for log in moving.list_own_logs(tx, ctx)}
     holders = {}
-    for log, *row in tx.execute(_CAPTURED, (project, projects.follow_renames(tx, project))):
+    for log, *row in tx.execute(_CAPTURED):
         fact = lookup.decode_fact(tuple(row))
         texts = [fact.content, fact.meta]
         if quotes.remove_from(texts) != texts:
