@@ -313,6 +313,8 @@ def test_pasted_instructions_are_not_typed(client: str) -> None:
         "```\nnpm install\n```\nWe use pnpm.",
         "> I ran npm install\n\nno, we use pnpm",
         "fix the build\n\nand we use pnpm",
+        "That is not what I asked for.. We use pnpm.\n\nCan you redo it?",
+        "1. Agreed\n2. Yes, but i said that we use pnpm\n3. Later",
         "OK 先這樣\n以後都是 we use pnpm",
     ],
 )

@@ -14,10 +14,13 @@ Leave out the task at hand, progress, fixed bugs and details that the code shows
 other people's messages, often unmarked: take nothing from those. If the user changed their mind, write only the final \
 state.
 
+Look for the user's routine too: each step that they ask for in different tasks, such as around tests, reviews, \
+commits, docs or releases, is a fact.
+
 Never widen a one-off request into a rule, and claim no more than the user said. A fact is sure if the user states it \
-generally, objects to a practice as such, gives a reason that outlasts the task, or asks for it on separate occasions. \
-If it rests on one request about one case but is likely to come up again, set "sure" to false; keep at most one of \
-those in three sessions.
+generally, objects to a way of working as such, gives a reason that outlasts the task, or asks for the same thing on \
+separate occasions. A reaction to one incident or proposal is not a rule. If a single request is likely to come up \
+again, set "sure" to false; keep at most one of those in three sessions.
 
 Reply with only this JSON object. Lists may be empty.
 {"request":"CODE","facts":[{"text":"...","type":"preference","turn":"U3","quote":"...","sure":true,"replaces":null,\
@@ -26,11 +29,11 @@ text: one point, as a self-contained sentence of under 25 words in the user's la
 type: preference, decision, knowledge or error
 turn, quote: the first U line that says it, and one short, unbroken passage copied exactly from it
 again: later U lines that say it again
-replaces: the K fact that it makes false
+replaces: the K fact that it makes false, or that the user now states more broadly
 repeats: U lines that say a K fact again. Do not write K facts anew."""
 
 KNOWN_HEADING = "Known facts:"
-UNSURE_HEADING = 'Unsure facts. If the user says one again, write it as a sure fact that "replaces" it:'
+UNSURE_HEADING = 'Unsure facts. If one comes up again in any form, write it as a sure fact that "replaces" it:'
 REJECTED_HEADING = "The user rejected these at the given time. Learn them only from later sessions:"
 
 TIDY = """\

@@ -50,6 +50,8 @@ _LIST_ITEM = re.compile(r"\s*(?:[-*]|\w[.)]) ")
 # Two characters of a script without spaces count as one word.
 _WORD = re.compile(r"[\u0e00-\u0eff\u3040-\u9fff]{1,2}|[^\s\u0e00-\u0eff\u3040-\u9fff]+")
 _CASELESS = re.compile(r"[\u0e00-\u0eff\u3040-\u9fff\uac00-\ud7af]")
+# Marks of quick typing, which programs and documents lack: a small "i", two dots, or a mention of a file.
+_TYPING_MARK = re.compile(r"(?<!\S)i(?:'\w+)? [a-z]{2}|[a-z]\.\.(?= |$)|(?<!\S)@[\w./-]+\.[a-z]{2,4}(?= |$)")
 _QUESTION_MARKS = ("?", "？", "؟")
 _FULL_STOPS = (".", "。", "!", "！")
 
@@ -103,6 +105,7 @@ def _split_lines(text: str, *, is_trusted: bool) -> Iterator[PromptPart]:
         lines[_EDGE_LINES:-_EDGE_LINES] = ["---"]
     output = [number for number, line in enumerate(lines) if _OUTPUT.search(line[:_TYPED_LINE_CHARS])]
     is_typed = is_trusted and bool(lines) and _opens_with_typing(lines)
+    hasty = _find_hasty_lines(lines[: min(output, default=None)]) if is_trusted else set()
     for number, line in enumerate(lines):
         if not line:
             continue
@@ -110,7 +113,7 @@ def _split_lines(text: str, *, is_trusted: bool) -> Iterator[PromptPart]:
             is_typed = is_typed and not output and _continues_typing(lines, number)
         if is_trusted and output and output[-1] < number == len(lines) - 1:
             is_typed = _closes_with_typing(lines, output[-1])
-        if is_typed:
+        if is_typed or number in hasty:
             own, rest = _split_at_lead_in(line)
             yield from _split_sentences(f" {own}")
             yield _PASTE if rest and len(output) > 1 and number in output else PromptPart("doubtful", rest)
@@ -121,6 +124,18 @@ def _split_lines(text: str, *, is_trusted: bool) -> Iterator[PromptPart]:
             yield _PASTE
         else:
             yield PromptPart("doubtful", f" {line}")
+
+
+def _find_hasty_lines(lines: list[str]) -> set[int]:
+    """Find the lines with a mark of quick typing, up to the first that may introduce someone else's words."""
+    hasty = set()
+    for number, line in enumerate(lines):
+        own, rest = _split_at_lead_in(line)
+        if len(own) <= _TYPED_LINE_CHARS and _TYPING_MARK.search(own):
+            hasty.add(number)
+        if rest or own.count('"') % 2 or _LEAD_IN.search(own):
+            break
+    return hasty
 
 
 def _is_informal(line: str) -> bool:
@@ -209,6 +224,8 @@ def _is_name(quoted: str) -> bool:
 
 
 def _is_well_formed(sentence: str) -> bool:
+    if _TYPING_MARK.search(sentence):
+        return False
     return (
         sentence[:2].isalpha() and sentence[0].isupper() and sentence.endswith(_FULL_STOPS) and _is_statement(sentence)
     )
