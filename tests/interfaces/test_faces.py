@@ -33,6 +33,7 @@ from cortex.ops.cluster.rejoin import RejoinCluster
 from cortex.ops.cluster.status import ListClusterNodes, ReadClusterStatus
 from cortex.ops.facts.audit import AuditFacts
 from cortex.ops.facts.day_counts import CountDays
+from cortex.ops.facts.dismissals import ListDismissals
 from cortex.ops.facts.forget_many import DeleteProject, ForgetFacts, ForgetTagged
 from cortex.ops.facts.graph import FindPath, ListEntities, RelateEntities, ShowGraph
 from cortex.ops.facts.pin import PinFact, UnpinFact
@@ -278,6 +279,7 @@ STEPS: list[Step] = [
     lambda s: ProposeReview(items=["junk-0123456789ab-012345"], action="retract"),
     lambda s: DecideReview(items=["no item"], action="keep"),
     lambda s: UndoReview(),
+    lambda s: ListDismissals(project="acme/shop"),
 ]
 
 # What a node refuses to do for somebody on another machine.

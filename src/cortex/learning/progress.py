@@ -15,6 +15,7 @@ from cortex.learning.target import LearnTarget
 from cortex.memory.learned import records, status
 from cortex.memory.learned.records import LearnRun, ReadTurn
 from cortex.memory.learned.status import locate_run_lock
+from cortex.memory.projects import ProjectRename
 from cortex.ops.facts.projects import ListProjects
 
 
@@ -41,7 +42,7 @@ async def list_runs(target: LearnTarget) -> list[LearnRun]:
 
 async def list_rename_times(target: LearnTarget) -> set[str]:
     """Return when a project with this name was renamed. Earlier projects may have had the name too."""
-    renames = []
+    renames: list[ProjectRename] = []
     for call in (target.call, target.private.call):
         with suppress(Invalid):  # an older server does not list its renames
             renames += (await call(ListProjects(renamed=True))).renames or []
