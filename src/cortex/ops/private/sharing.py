@@ -8,7 +8,7 @@ from msgspec import structs
 
 from cortex.base.ids import shorten_id
 from cortex.db.connect import Tx
-from cortex.errors import Conflict, CortexError, Forbidden, NotFound
+from cortex.errors import Conflict, CortexError, Forbidden, NotFound, RevisionConflict
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.ledger.mark_entries import ENDING_DIGITS
@@ -184,7 +184,8 @@ async def _copy_decisions(both: BothFiles, fact: Fact, shared_id: str) -> None:
 async def _link_replaced(both: BothFiles, fact: Fact, shared_id: str) -> None:
     """Point the shared facts that this one replaced to its new id. Their only link is erased with the private fact."""
     for old_id in replacements.read_shared_predecessors(fact):
-        with suppress(NotFound, Forbidden):  # it was forgotten, or the API key may no longer change it
+        # It may be forgotten, have a later version from its file, or be beyond the API key by now.
+        with suppress(NotFound, RevisionConflict, Forbidden):
             old = await both.shared(ShowFact(id=old_id))
             if replacements.read_link(old) == replacements.PRIVATE and not old.retired_at and old.id != shared_id:
                 meta = {**old.meta, replacements.REPLACED_BY: shared_id}
