@@ -7,6 +7,9 @@ from tests.model.invariants import list_facts, sync_and_check
 from tests.model.sequences import Sequence, replay
 
 SCRIPTS = {
+    "a replacement can be shared after its predecessor's entry was edited": """
+        start(sources=('imported', 'handbook')); replace(is_private=True); edit_entry(); share_private(pick=1)
+    """,
     "a chain of replacements survives a restore although its middle was shared": """
         start(); store(); back_up(); replace(is_private=True); share_private(); replace(is_private=True); restore()
     """,
