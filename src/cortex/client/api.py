@@ -7,6 +7,7 @@ import threading
 import warnings
 from collections.abc import Awaitable, Callable, Collection
 from contextlib import AbstractContextManager
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from types import TracebackType
@@ -32,6 +33,7 @@ if TYPE_CHECKING:
 METHOD_NAME_CHARS = 60
 
 R = TypeVar("R", bound=Struct)
+T = TypeVar("T")
 
 _URL = re.compile("https?://", re.IGNORECASE)
 # Maps each setting to the `Cortex` argument that sets it, for use in error messages.
@@ -113,6 +115,14 @@ class Cortex(Methods):
             return await app.call(request)
         return await app.call(request, progress=self._progress)
 
+    async def _call_in(self, project: str, request: Request[R]) -> R:
+        """Run a request as a caller whose default project is `project`."""
+        app = self._get_app()
+        if isinstance(app, App):
+            caller = replace(app.context.caller, project=project)
+            return await app.call(request, context=replace(app.context, caller=caller))
+        return await app.for_project(project).call(request, progress=self._progress)
+
     async def learn(
         self,
         model: Callable[[str], str | Awaitable[str]],
@@ -154,6 +164,19 @@ class SyncCortex:
         self._portal = portal
         self._ended = ended
 
+    def _call_in(self, project: str, request: Request[R]) -> R:
+        return self._run(partial(self._memory._call_in, project, request))  # noqa: SLF001
+
+    def _run(self, work: Callable[[], Awaitable[T]]) -> T:
+        """Run an async function that uses the async memory, and wait for its result."""
+        try:
+            running = self._portal.start_task_soon(work)
+        except RuntimeError:
+            if self._ended.is_set():
+                raise _make_closed_error() from None
+            raise
+        return running.result()
+
     def __getattr__(self, name: str) -> Callable[..., Any]:
         method = None if name.startswith("_") else getattr(type(self._memory), name, None)
         if not callable(method):
@@ -161,13 +184,7 @@ class SyncCortex:
         method = getattr(self._memory, name)
 
         def call_blocking(*arguments: Any, **named: Any) -> Any:
-            try:
-                running = self._portal.start_task_soon(partial(method, *arguments, **named))
-            except RuntimeError:
-                if self._ended.is_set():
-                    raise _make_closed_error() from None
-                raise
-            return running.result()
+            return self._run(partial(method, *arguments, **named))
 
         call_blocking.__doc__, call_blocking.__name__ = method.__doc__, name
         return call_blocking

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import copy
 import secrets
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
@@ -108,6 +109,8 @@ class Client:
         self._url = settings.url.rstrip("/")
         self._host = urlsplit(self._url).netloc
         self._project = get_default_project(settings, cwd)
+        # Headers that override those of the connection pool.
+        self._headers: dict[str, str] = {}
         is_local, secure = is_loopback_url(self._url), self._url.lower().startswith("https:")
         self.warning: str | None = None
         if settings.key is not None and not is_local and not secure:
@@ -126,6 +129,12 @@ class Client:
     @property
     def settings(self) -> Settings:
         return self._settings
+
+    def for_project(self, project: str) -> "Client":
+        """Return a client with another default project, which uses only the server. It shares the connections."""
+        client = copy.copy(self)
+        vars(client).update(_project=project, _may_route=False, _headers=headers.build_project_header(project))
+        return client
 
     async def __aenter__(self) -> Self:
         return self
@@ -388,7 +397,7 @@ class Client:
     async def _send_once(self, http_call: HttpCall, headers: dict[str, str]) -> _StatusAndBody:
         address = self._url + http_call.path
         async with self._http.stream(
-            http_call.method, address, headers=headers, **_build_request_options(http_call)
+            http_call.method, address, headers=self._headers | headers, **_build_request_options(http_call)
         ) as response:
             return response.status_code, await self._read_body(response)
 
@@ -410,7 +419,7 @@ class Client:
                 headers["content-type"] = multipart.content_type
             try:
                 async with self._http.stream(
-                    http_call.method, self._url + http_call.path, headers=headers, **options
+                    http_call.method, self._url + http_call.path, headers=self._headers | headers, **options
                 ) as response:
                     is_multipart = response.headers.get("content-type", "").startswith("multipart/")
                     return response.status_code, await (received.read if is_multipart else self._read_body)(response)

@@ -11,7 +11,7 @@ from cortex.settings import Settings, known_folders
 
 def build_headers(settings: Settings, project: str, *, for_model: bool = False) -> dict[str, str]:
     """Return headers with the client's version and project, plus its agent name and API key if they are set."""
-    values = {"user-agent": f"cortex/{__version__}", PROJECT: quote(project, safe="")}
+    values = {"user-agent": f"cortex/{__version__}"} | build_project_header(project)
     if settings.agent is not None:
         values[AGENT] = quote(settings.agent, safe="")
     if settings.key is not None:
@@ -19,6 +19,10 @@ def build_headers(settings: Settings, project: str, *, for_model: bool = False) 
     if for_model:
         values[FOR_MODEL] = "1"
     return values
+
+
+def build_project_header(project: str) -> dict[str, str]:
+    return {PROJECT: quote(project, safe="")}
 
 
 def build_folder_header(folder: Path | None) -> dict[str, str]:
