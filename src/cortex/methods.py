@@ -292,8 +292,10 @@ class Methods:
         *,
         project: str | None = None,
         all_projects: bool | None = None,
+        project_prefix: str | None = None,
         types: list[str] | None = None,
         tags: list[str] | None = None,
+        meta: dict[str, Any] | None = None,
         format: Literal["jsonl", "csv", "markdown"] | None = None,
         history: bool | None = None,
         believed_only: bool | None = None,
@@ -339,8 +341,10 @@ class Methods:
         *,
         project: str | None = None,
         all_projects: bool | None = None,
+        project_prefix: str | None = None,
         types: list[str] | None = None,
         tags: list[str] | None = None,
+        meta: dict[str, Any] | None = None,
         as_of: Time | None = None,
         known_at: Time | None = None,
         since: Time | None = None,
@@ -367,8 +371,10 @@ class Methods:
         *,
         project: str | None = None,
         all_projects: bool | None = None,
+        project_prefix: str | None = None,
         types: list[str] | None = None,
         tags: list[str] | None = None,
+        meta: dict[str, Any] | None = None,
         as_of: Time | None = None,
         known_at: Time | None = None,
         max_tokens: int | None = None,
@@ -408,8 +414,10 @@ class Methods:
         *,
         project: str | None = None,
         all_projects: bool | None = None,
+        project_prefix: str | None = None,
         types: list[str] | None = None,
         tags: list[str] | None = None,
+        meta: dict[str, Any] | None = None,
         as_of: Time | None = None,
         known_at: Time | None = None,
         since: Time | None = None,
@@ -471,8 +479,10 @@ class Methods:
         *,
         project: str | None = None,
         all_projects: bool | None = None,
+        project_prefix: str | None = None,
         types: list[str] | None = None,
         tags: list[str] | None = None,
+        meta: dict[str, Any] | None = None,
         key: str | None = None,
         thread: str | None = None,
         verdicts: list[Literal["contested", "verified", "disputed"]] | None = None,
@@ -690,7 +700,7 @@ class Methods:
         """Find a shortest path between two entities, with the facts behind each step."""
         return await self.call(FindPath(**_drop_unset(locals())))
 
-    async def projects(self, *, renamed: bool | None = None) -> list[ProjectSummary]:
+    async def projects(self, *, renamed: bool | None = None, project_prefix: str | None = None) -> list[ProjectSummary]:
         """List the projects and their number of facts."""
         return (await self.call(ListProjects(**_drop_unset(locals())))).projects
 

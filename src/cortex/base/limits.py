@@ -16,6 +16,7 @@ SERVE_PORT = 8484
 #: Facts
 CONTENT_BYTES_MAX = 1 << 20  #: Size of a fact's text.
 META_BYTES_MAX = 64 << 10  #: Size of a fact's metadata.
+FILTER_CONDITIONS_MAX = 64  #: Conditions in a filter on metadata.
 META_DEPTH_MAX = 32  #: Nesting depth of a fact's metadata.
 NAME_CHARS_MAX = 128  #: Length of a project name.
 KEY_CHARS_MAX = 512  #: Length of a fact key or a thread name.

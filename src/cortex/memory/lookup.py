@@ -4,7 +4,7 @@ import heapq
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 
@@ -22,6 +22,9 @@ from cortex.memory.tally_sql import SAME_STATEMENT, select_tally
 from cortex.memory.time_view import TimeView
 from cortex.memory.unvouched import APART, build_unvouched_sql
 from cortex.votes import tally
+
+if TYPE_CHECKING:
+    from cortex.memory.meta_filter import MetaFilter
 
 OBJECTION_CHARS_MAX = 200
 NEARBY_CHARS_MAX = 160
@@ -174,7 +177,7 @@ def resolve(tx: Tx, name: str, reach: ProjectAccess, *, forgotten: bool = False)
         )
     first, backward = add_dashes(digits), digits[::-1]
     within, bindings = reach.to_sql("name")
-    inside = f"WHERE project_id IN (SELECT id FROM project WHERE {within})" if reach.limited else ""
+    inside = f"WHERE (SELECT {within} FROM project WHERE id = project_id)" if reach.limited else ""
     rows: list[Any] = tx.execute(
         f"SELECT id, erased_at FROM ({_BY_FULL_ID if len(digits) == _ID_DIGITS else _BY_PARTIAL_ID})"
         f" {inside} ORDER BY erased_at IS NOT NULL, id LIMIT 4",
@@ -252,6 +255,7 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
     until: str | None = None
     agent: str | None = None
     stale: Staleness | None = None
+    meta: "MetaFilter | None" = None
 
     def with_dates(self, since: str | None, until: str | None) -> "Filters":
         return msgspec.structs.replace(self, since=since and str(since), until=until and str(until))
@@ -276,6 +280,9 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
         parts += [f"EXISTS (SELECT 1 FROM json_each(r.tags) WHERE value GLOB :{name})" for name in names]
         if self.verdicts:
             parts.append(f"{_VERDICT} IN ({_bind_placeholders('verdict', self.verdicts, bindings)})")
+        if self.meta is not None:
+            parts.append(self.meta.sql)
+            bindings.update(self.meta.bindings)
         if self.pinned:
             parts.append(f"r.fact_id IN ({pins.PINNED_IDS})")
         parts += [*self._build_exclusions(bindings), *([self.stale.to_sql(bindings)] if self.stale else [])]

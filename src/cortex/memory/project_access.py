@@ -5,36 +5,57 @@ from typing import Any
 
 from cortex.base.project_patterns import match_globs, to_glob
 
+# Sorts after every character, because no UTF-8 text has this byte.
+_PAST = "CAST(x'ff' AS TEXT)"
+
 
 class ProjectAccess:
-    """A set of project name patterns, in which `*` is the only wildcard. None allows all projects."""
+    """A set of project name patterns, in which `*` is the only wildcard. None allows all projects.
 
-    def __init__(self, patterns: tuple[str, ...] | None = None) -> None:
+    A request may narrow the set to the names that begin with a literal `prefix`.
+    """
+
+    def __init__(self, patterns: tuple[str, ...] | None = None, prefix: str = "") -> None:
         # Project names are stored in NFC, but some systems produce decomposed input.
         self.patterns = patterns and tuple(unicodedata.normalize("NFC", pattern) for pattern in patterns)
+        self.prefix = unicodedata.normalize("NFC", prefix)
 
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, ProjectAccess) and other.patterns == self.patterns
+        return isinstance(other, ProjectAccess) and (other.patterns, other.prefix) == (self.patterns, self.prefix)
 
     def __hash__(self) -> int:
-        return hash(self.patterns)
+        return hash((self.patterns, self.prefix))
 
     def __repr__(self) -> str:
-        return f"ProjectAccess({self.patterns!r})"
+        return f"ProjectAccess({self.patterns!r}, {self.prefix!r})"
 
     @property
     def limited(self) -> bool:
-        return self.patterns is not None
+        return self.patterns is not None or bool(self.prefix)
 
     def includes(self, project: str) -> bool:
         """Check whether a project name is accessible. The project need not exist."""
+        if not project.startswith(self.prefix):
+            return False
         return self.patterns is None or match_globs(map(to_glob, self.patterns), project)
 
     def to_sql(self, column: str) -> tuple[str, dict[str, Any]]:
-        if self.patterns is None:
+        """Return a condition that can use the index of names, which a GLOB with a bound pattern cannot."""
+        if not self.limited:
             return "1", {}
-        globs = {f"reach_{n}": to_glob(pattern) for n, pattern in enumerate(self.patterns)}
-        return "(" + " OR ".join([f"{column} GLOB :{name}" for name in globs] or ["0"]) + ")", globs
+        bindings: dict[str, Any] = {}
+        tests = []
+        for number, pattern in enumerate(("*",) if self.patterns is None else self.patterns):
+            name = f"reach_{number}"
+            start, wildcard, _ = pattern.partition("*")
+            if not wildcard and pattern.startswith(self.prefix):
+                bindings[name] = pattern
+                tests.append(f"{column} = :{name}")
+            elif wildcard and (start.startswith(self.prefix) or self.prefix.startswith(start)):
+                bindings[name] = max(start, self.prefix, key=len)
+                bindings[f"{name}_glob"] = to_glob(pattern)
+                tests.append(f"{column} >= :{name} AND {column} < :{name} || {_PAST} AND {column} GLOB :{name}_glob")
+        return f"({' OR '.join(tests) or '0'})", bindings
 
 
 EVERYWHERE = ProjectAccess()

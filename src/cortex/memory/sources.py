@@ -32,7 +32,7 @@ def build_sources(shared: Tx | None, private: Tx | None, filters: Filters) -> li
         # The tag marks notes that the reader's client loads itself. A shared note may come from another machine.
         visible = structs.replace(filters, without_tag=None)
         if private is not None and has_private_user_project(private):
-            visible = _hide_user(shared, visible)
+            visible = hide_user(shared, visible)
         sources.append(FactSource(shared, visible))
     if private is not None:
         sources.append(FactSource(private, filters))
@@ -69,10 +69,11 @@ def has_private_user_project(tx: Tx) -> bool:
     return query_value(tx, "SELECT 1 FROM hub_state WHERE name = 'keeps_user'") is not None
 
 
-def _hide_user(shared: Tx, filters: Filters) -> Filters:
+def hide_user(shared: Tx, filters: Filters) -> Filters:
     names = filters.projects
     if names is None:
-        if projects.find_number(shared, USER) is None:
+        if not filters.reach.includes(USER) or projects.find_number(shared, USER) is None:
             return filters
-        names = tuple(str(name) for (name,) in shared.execute("SELECT name FROM project"))
+        within, bindings = filters.reach.to_sql("name")
+        names = tuple(str(name) for (name,) in shared.execute(f"SELECT name FROM project WHERE {within}", bindings))
     return structs.replace(filters, projects=tuple(name for name in names if name != USER))

@@ -11,10 +11,12 @@ from msgspec import Meta
 from cortex.base import limits
 from cortex.base.request_base import Deadline, Instant, LastInstant
 from cortex.base.system import files
+from cortex.base.user_projects import is_user_project
 from cortex.errors import Forbidden, Invalid, TooLarge
 from cortex.ledger.fact_fields import FACT_FIELDS, list_fields_of_type
 from cortex.memory.lookup import Filters
 from cortex.memory.model import get_fact_fields
+from cortex.memory.project_access import ProjectAccess
 from cortex.memory.time_view import TimeView
 from cortex.ops.context import Context
 from cortex.settings import project_detection
@@ -93,6 +95,17 @@ ByAgent = Annotated[
     ),
 ]
 AllProjects = Annotated[bool, Meta(description="Include all projects.")]
+ProjectPrefix = Annotated[
+    str,
+    Meta(
+        description="Read the projects whose names begin with this.",
+        min_length=1,
+        max_length=limits.NAME_CHARS_MAX,
+    ),
+]
+HasMeta = Annotated[
+    dict[str, Any], Meta(description='Only facts whose meta matches, such as {"kind": "a", "n": {"$gt": 3}}.')
+]
 Limit = Annotated[int, Meta(description="Maximum number of results.", ge=1, le=limits.PAGE_MAX)]
 # Paths refer to the caller's machine. See `file_fields.py` for how files are sent over a network.
 FilePath = Annotated[str, Meta(min_length=1, max_length=4096, extra={"file": "read"})]
@@ -136,8 +149,10 @@ def list_projects(ctx: Context, project: str | None, *, every: bool) -> tuple[st
 def search_projects(ctx: Context, project: str | None, *, every: bool) -> tuple[str, ...] | None:
     """Return the projects that a search covers, including `user` if accessible, or None for all projects."""
     names = list_projects(ctx, project, every=every)
+    if names is None or is_user_project(names[0]):
+        return names
     personal = (project_detection.USER,) if ctx.reach.includes(project_detection.USER) and not ctx.hides_user else ()
-    return None if names is None else tuple(dict.fromkeys((*names, *personal)))
+    return tuple(dict.fromkeys((*names, *personal)))
 
 
 def filters(
@@ -160,6 +175,44 @@ def filters(
         key=key,
         thread=thread,
     )
+
+
+def imply_all_projects(request: Any) -> None:
+    """Make a new request with a prefix one for all projects, so that it is routed like one. The prefix narrows it."""
+    if request.project_prefix is not None:
+        msgspec.structs.force_setattr(request, "all_projects", True)  # noqa: FBT003  # it takes no keywords
+
+
+def check_prefix(prefix: str | None, project: str | None = None) -> None:
+    if prefix is None:
+        return
+    if project is not None:
+        raise Invalid("`project` and `project_prefix` cannot be combined", "pass only one of them")
+    check_bytes("project_prefix", prefix, limits.QUERY_BYTES_MAX)
+
+
+def check_filters(request: Any) -> None:
+    """Check `project_prefix`, and that `meta` is JSON within the limits. `narrow_filters` checks its operators."""
+    check_prefix(request.project_prefix, request.project)
+    if request.meta:
+        encode_meta(request.meta)
+
+
+def narrow_reach(reach: ProjectAccess, request: object) -> ProjectAccess:
+    """Return the accessible projects under the request's prefix, if it has one."""
+    prefix = getattr(request, "project_prefix", None)
+    return reach if prefix is None else ProjectAccess(reach.patterns, prefix)
+
+
+def narrow_filters(wide: Filters, request: Any) -> Filters:
+    """Add a request's `project_prefix` and `meta` to filters. Raises Invalid or TooLarge for an invalid filter."""
+    if request.project_prefix is not None:
+        wide = msgspec.structs.replace(wide, reach=narrow_reach(wide.reach, request))
+    if not request.meta:
+        return wide
+    from cortex.memory.meta_filter import compile_filter  # imported late: most requests have no such filter
+
+    return msgspec.structs.replace(wide, meta=compile_filter(request.meta))
 
 
 def view(as_of: str | None, known_at: str | None, now: str) -> TimeView:

@@ -89,11 +89,10 @@ async def respell_labels(ctx: Context, operation: Operation, request: Any) -> An
 
 async def respell_filters(ctx: Context, request: Any) -> Any:
     """Adapt the type and key filters of a request to the spellings in the database of `ctx`."""
-    from cortex.ops import label_spelling
+    from cortex.ops import fields, label_spelling
 
-    respell = partial(
-        label_spelling.respell_filters, request=request, default_project=ctx.caller.project, reach=ctx.reach
-    )
+    reach = fields.narrow_reach(ctx.reach, request)
+    respell = partial(label_spelling.respell_filters, request=request, default_project=ctx.caller.project, reach=reach)
     return await (ctx.database.read(respell) if request.all_projects else _read(ctx, respell))
 
 

@@ -9,7 +9,7 @@ from cortex.base import limits
 from cortex.db.connect import Tx
 from cortex.errors import Invalid
 from cortex.memory.projects import IN_USE, ProjectRename, find_number, has_facts, list_renames
-from cortex.ops import refuse_secrets, spelling
+from cortex.ops import fields, refuse_secrets, spelling
 from cortex.ops.context import Context
 from cortex.ops.facts.commands import ProjectRenamed
 from cortex.ops.node_state import code_files
@@ -37,6 +37,10 @@ class ListProjects(Request[Projects], frozen=True, kw_only=True):
     """List projects."""
 
     renamed: Annotated[bool, Meta(description="List the renames instead of the projects.")] = False
+    project_prefix: fields.ProjectPrefix | None = None
+
+    def check(self) -> None:
+        fields.check_prefix(self.project_prefix)
 
 
 @operation(
@@ -52,17 +56,18 @@ class ListProjects(Request[Projects], frozen=True, kw_only=True):
 )
 async def list_projects(ctx: Context, request: ListProjects) -> Projects:
     """List the projects and their number of facts."""
+    reach = fields.narrow_reach(ctx.reach, request)
     if request.renamed:
         renames = await ctx.database.read(list_renames)
-        visible = [one for one in renames if ctx.reach.includes(one.old) and ctx.reach.includes(one.new)]
+        visible = [one for one in renames if ctx.reach.includes(one.old) and reach.includes(one.new)]
         return Projects(projects=[], current=None, renames=visible)
-    within, patterns = ctx.reach.to_sql("p.name")
+    within, patterns = reach.to_sql("p.name")
 
     def read(tx: Tx) -> Projects:
         rows = tx.execute(
             "SELECT p.name, count(r.id), max(r.recorded_at) FROM project AS p LEFT JOIN revision AS r"
             f" ON r.project_id = p.id AND r.retired_at IS NULL WHERE {within} AND {IN_USE}"
-            " GROUP BY p.id ORDER BY p.name",
+            " GROUP BY p.name ORDER BY p.name",
             patterns,
         )
         return Projects(

@@ -263,8 +263,10 @@ class ListFacts(Request[FactPage], frozen=True, kw_only=True):
 
     project: fields.Project | None = None
     all_projects: fields.AllProjects = False
+    project_prefix: fields.ProjectPrefix | None = None
     types: fields.Types = []
     tags: fields.HasTags = []
+    meta: fields.HasMeta | None = None
     key: fields.Key | None = None
     thread: fields.Thread | None = None
     verdicts: Annotated[
@@ -285,7 +287,11 @@ class ListFacts(Request[FactPage], frozen=True, kw_only=True):
     limit: fields.Limit = limits.PAGE_DEFAULT
     cursor: fields.Cursor | None = None
 
+    def __post_init__(self) -> None:
+        fields.imply_all_projects(self)
+
     def check(self) -> None:
+        fields.check_filters(self)
         fields.check_name("agent", self.agent)
         fields.check_range(self.since, self.until)
         if self.retracted and (self.as_of or self.known_at or self.stale):
@@ -337,6 +343,7 @@ async def list_facts(ctx: Context, request: ListFacts) -> FactPage:
     """
     names = fields.list_projects(ctx, request.project, every=request.all_projects)
     list_filters = fields.filters(ctx, names, request.types, request.tags, request.key, request.thread)
+    list_filters = fields.narrow_filters(list_filters, request)
     list_filters = structs.replace(
         list_filters, verdicts=tuple(request.verdicts), pinned=request.pinned, agent=request.agent
     )
@@ -384,8 +391,9 @@ def _hash_request(request: ListFacts, names: tuple[str, ...] | None) -> str:
     del plain["since"], plain["until"]
     if request.agent is None and not request.stale:  # keeps cursors compatible with older servers
         del plain["agent"], plain["stale"]
-    if not request.retracted:
-        del plain["retracted"]
+    for name in ("retracted", "meta", "project_prefix"):
+        if not plain[name]:
+            del plain[name]
     plain["projects"] = names
     return hashlib.blake2b(repr(plain).encode(), digest_size=9).hexdigest()
 

@@ -18,10 +18,11 @@ from cortex.ops.transfer.export import ExportFacts
 async def export(both: BothFiles, request: ExportFacts) -> Any:
     """Export facts. Only an export of all projects includes both databases.
 
-    An export of one shared project is often meant for other people, so it omits private facts.
+    An export of one shared project or of a prefix is often meant for other people, so it omits private facts.
     """
     if not request.all_projects:
-        return await (both.private if both.is_only_private(request) else both.shared)(request)
+        is_private = request.project_prefix is None and both.is_only_private(request)
+        return await (both.private if is_private else both.shared)(request)
     if request.output is None and both.ctx.emit is None:
         raise Invalid("the export has no destination", "pass `output`")
     file_format: Any = request.choose_format()

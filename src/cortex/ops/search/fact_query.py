@@ -32,17 +32,23 @@ class FactQuery(Request[R], frozen=True, kw_only=True):
     query: SearchWords
     project: fields.Project | None = None
     all_projects: fields.AllProjects = False
+    project_prefix: fields.ProjectPrefix | None = None
     types: fields.Types = []
     tags: fields.HasTags = []
+    meta: fields.HasMeta | None = None
     as_of: fields.AsOf | None = None
     known_at: fields.KnownAt | None = None
     since: fields.Since | None = None
     until: fields.Until | None = None
     mode: Mode = "hybrid"
 
+    def __post_init__(self) -> None:
+        fields.imply_all_projects(self)
+
     def check(self) -> None:
         """Raise TooLarge for an overlong query, and Invalid for an empty time range."""
         fields.check_bytes("the query", self.query, limits.QUERY_BYTES_MAX)
+        fields.check_filters(self)
         fields.check_range(self.since, self.until)
 
 
@@ -74,7 +80,7 @@ async def open_query(ctx: Context, request: FactQuery[Any], *, for_briefing: boo
     if names and ctx.server is not None:  # The server respells the project only for its own facts.
         names = (await spelling.spell_project(ctx, names[0]), *names[1:])
     filters = fields.filters(ctx, names, types, request.tags).without_false(request.known_at)
-    filters = filters.with_dates(request.since, request.until)
+    filters = fields.narrow_filters(filters, request).with_dates(request.since, request.until)
     if not for_briefing:
         filters = session_questions.exclude_sessions(filters)
     elif ctx.caller.face == "mcp" and (own_tag := captured.find_own_tag(ctx.caller.actor)) not in request.tags:

@@ -40,8 +40,10 @@ class Recall(Request[briefings.Briefing], frozen=True, kw_only=True):
     )
     project: fields.Project | None = None
     all_projects: fields.AllProjects = False
+    project_prefix: fields.ProjectPrefix | None = None
     types: fields.Types = []
     tags: fields.HasTags = []
+    meta: fields.HasMeta | None = None
     as_of: fields.AsOf | None = None
     known_at: fields.KnownAt | None = None
     max_tokens: (
@@ -58,7 +60,11 @@ class Recall(Request[briefings.Briefing], frozen=True, kw_only=True):
     mode: Mode = "hybrid"
     consistency: Consistency = "local"
 
+    def __post_init__(self) -> None:
+        fields.imply_all_projects(self)
+
     def check(self) -> None:
+        fields.check_filters(self)
         if self.query is not None:
             fields.check_bytes("the query", self.query, limits.QUERY_BYTES_MAX)
 

@@ -12,7 +12,7 @@ from cortex.base.system import files
 from cortex.db.connect import Tx
 from cortex.errors import Invalid
 from cortex.importers.records import exported_facts
-from cortex.memory import histories, lookup
+from cortex.memory import histories, lookup, sources
 from cortex.memory.model import Fact
 from cortex.memory.review import exporting
 from cortex.ops import fields
@@ -20,13 +20,11 @@ from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Request, operation
 from cortex.ops.transfer import export_markdown
 from cortex.ops.transfer.export_retired import RetiredRevisions
-from cortex.settings.project_detection import USER
 
 EXPORT_PROGRESS_FACTS = 1_000
 
 # These columns need no protection against spreadsheet formulas, because Cortex generates their values.
 _UNGUARDED_COLUMNS = frozenset({"id", "seq", "revision", "valid_from", "valid_until", "recorded_at", "retired_at"})
-_OTHER_PROJECTS = "SELECT name FROM project WHERE name != ?"
 _IS_LAST_REVISION = (
     "r.id = (SELECT o.id FROM revision AS o WHERE o.fact_id = r.fact_id"
     " ORDER BY o.retired_at IS NULL DESC, o.number DESC LIMIT 1)"
@@ -48,8 +46,10 @@ class ExportFacts(Request[ExportReport], frozen=True, kw_only=True):
     ) = None
     project: fields.Project | None = None
     all_projects: fields.AllProjects = False
+    project_prefix: fields.ProjectPrefix | None = None
     types: fields.Types = []
     tags: fields.HasTags = []
+    meta: fields.HasMeta | None = None
     format: (
         Annotated[
             Literal["jsonl", "csv", "markdown"],
@@ -64,7 +64,7 @@ class ExportFacts(Request[ExportReport], frozen=True, kw_only=True):
 
     def nests_retired(self) -> bool:
         """Check whether this is a complete JSON lines export. Such an export nests retired revisions in its lines."""
-        narrowed = self.types or self.tags or self.believed_only
+        narrowed = self.types or self.tags or self.meta or self.project_prefix or self.believed_only
         return self.all_projects and self.choose_format() == "jsonl" and not (narrowed or self.history)
 
     def choose_format(self) -> str:
@@ -72,6 +72,7 @@ class ExportFacts(Request[ExportReport], frozen=True, kw_only=True):
         return self.format or ("csv" if output.endswith(".csv") else "jsonl")
 
     def check(self) -> None:
+        fields.check_filters(self)
         if self.history and self.believed_only:
             raise Invalid("--history and --believed-only cannot be combined", "leave one of them out")
         if self.format == "markdown" and self.output is None:
@@ -96,11 +97,11 @@ async def export_facts(ctx: Context, request: ExportFacts) -> ExportReport:
 
     Includes all unretracted facts, past and future ones too. `import` can read the result.
     """
-    names = fields.list_projects(ctx, request.project, every=request.all_projects)
+    names = fields.list_projects(ctx, request.project, every=request.all_projects or bool(request.project_prefix))
+    filters = fields.narrow_filters(fields.filters(ctx, names, request.types, request.tags), request)
     # Omit other people's `user` facts, or an import would treat them as the owner's.
     if names is None and ctx.hides_user:
-        names = await ctx.database.read(lambda tx: tuple(str(name) for (name,) in tx.execute(_OTHER_PROJECTS, (USER,))))
-    filters = fields.filters(ctx, names, request.types, request.tags)
+        filters = await ctx.database.read(partial(sources.hide_user, filters=filters))
     if request.output is not None:
         target = Path(request.output)
         return await ctx.database.read(

@@ -171,7 +171,10 @@ def _describe_parameters(route: HttpRoute, schema: Schema) -> list[Schema]:
         needed = place == "path" or name in schema.get("required", ())
         plain = _remove_null(part)
         about = plain.pop("description", "")
-        parameters.append({"name": name, "in": place, "required": needed, "description": about, "schema": plain})
+        form: Schema = {"schema": plain}
+        if plain.get("type") == "object":
+            form = {"content": {"application/json": form}}
+        parameters.append({"name": name, "in": place, "required": needed, "description": about, **form})
     return parameters
 
 

@@ -23,7 +23,8 @@ def make_reader(operation: Operation, *, by_query: bool) -> Reader:
 
 
 def _make_query_reader(operation: Operation) -> Reader:
-    lists = {field.encode_name for field in _list_fields(operation) if _is_list_type(field.type)}
+    lists = {field.encode_name for field in _list_fields(operation) if _has_type(field.type, inspect.ListType)}
+    objects = {field.encode_name for field in _list_fields(operation) if _has_type(field.type, inspect.DictType)}
 
     def read(path_fields: dict[str, Any], query: bytes, _body: bytes) -> Request[Any]:
         fields: dict[str, Any] = {}
@@ -32,6 +33,8 @@ def _make_query_reader(operation: Operation) -> Reader:
                 fields.setdefault(name, []).append(value)
             elif name in fields or name in path_fields:
                 raise _make_duplicate_error(name)
+            elif name in objects:
+                fields[name] = _decode_object(value.encode(), name)
             else:
                 fields[name] = value
         _refuse_private_keys(operation, fields)
@@ -72,15 +75,15 @@ def _make_duplicate_error(name: str) -> Invalid:
     return Invalid(f"{name[:60]} is specified twice", "specify it once")
 
 
-def _decode_object(body: bytes) -> dict[str, Any]:
+def _decode_object(body: bytes, name: str = "the body") -> dict[str, Any]:
     try:
         fields = msgspec.json.decode(body) if body.strip() else {}
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
-        raise Invalid(f"the body is not JSON ({error})", "send a JSON object") from None
+        raise Invalid(f"{name} is not JSON ({error})", "send a JSON object") from None
     except RecursionError:
-        raise Invalid("the body is nested too deeply", "flatten it") from None
+        raise Invalid(f"{name} is nested too deeply", "flatten it") from None
     if not isinstance(fields, dict):
-        raise Invalid("the body is not an object", "send a JSON object")
+        raise Invalid(f"{name} is not an object", "send a JSON object")
     return fields
 
 
@@ -106,9 +109,9 @@ def _list_fields(operation: Operation) -> tuple[inspect.Field, ...]:
     return kind.fields
 
 
-def _is_list_type(kind: inspect.Type) -> bool:
+def _has_type(kind: inspect.Type, wanted: type[inspect.Type]) -> bool:
     if isinstance(kind, inspect.Metadata):
-        return _is_list_type(kind.type)
+        return _has_type(kind.type, wanted)
     if isinstance(kind, inspect.UnionType):
-        return any(map(_is_list_type, kind.types))
-    return isinstance(kind, inspect.ListType)
+        return any(_has_type(part, wanted) for part in kind.types)
+    return isinstance(kind, wanted)
