@@ -2,13 +2,15 @@
 
 from collections import defaultdict
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
-from cortex.db.connect import Tx
+from cortex.base.user_projects import is_user_project
+from cortex.db.connect import Tx, query_value
 from cortex.memory import projects
 from cortex.memory.project_access import EVERYWHERE
 from cortex.memory.updates import by_words, status, texts, weights, wording
 from cortex.memory.updates.reading import MAYBE_STATUS, STATUS
+from cortex.memory.updates.tables import LINKABLE
 from cortex.memory.updates.texts import ComparedText
 from cortex.memory.updates.weights import WORDS
 from cortex.retrieval.embed import model_files
@@ -51,8 +53,7 @@ class FileReader:
                 by_project[text.project].append(text)
         neighbours: dict[ComparedText, list[Neighbour]] = {}
         for name, group in by_project.items():
-            # A fact about the user is recalled in every project.
-            scope = projects.find_numbers(self.tx, None if name == USER else (name, USER), EVERYWHERE)
+            scope = _choose_scope(self.tx, name)
             if scope != ():
                 neighbours |= self._find_by_meaning([text for text in group if text.codes], scope)
                 neighbours |= {text: self._find_by_words(text, scope) for text in group if not text.codes}
@@ -85,6 +86,19 @@ class FileReader:
         if missing := {row_id for row_id in row_ids if row_id not in self._texts}:
             self._texts |= dict.fromkeys(missing) | texts.read_texts(self.tx, self._file, missing)
         return [text for row_id in dict.fromkeys(row_ids) if (text := self._texts[row_id])]
+
+
+def _choose_scope(tx: Tx, name: str) -> tuple[int, ...] | None:
+    """Return the projects (None: all) that a project is compared with. An application's users are kept apart."""
+    if name != USER:
+        return projects.find_numbers(tx, (name,) if is_user_project(name) else (name, USER), EVERYWHERE)
+    # A fact in `user` is recalled in every ordinary project.
+    rows: list[Any] = tx.execute("SELECT id, name FROM project").fetchall()
+    ordinary = [number for number, other in rows if not is_user_project(other)]
+    if len(ordinary) == len(rows):
+        return None
+    has_linkable = f"SELECT 1 FROM revision AS r WHERE r.project_id = ? AND {LINKABLE}"
+    return tuple(number for number in ordinary if query_value(tx, has_linkable, (number,)))
 
 
 def _choose_trait(text: ComparedText) -> int | None:

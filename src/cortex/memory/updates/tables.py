@@ -3,6 +3,7 @@
 from typing import Any
 
 from cortex.db.connect import Tx, query_integer, query_value
+from cortex.memory.application_data import TYPES as ADAPTER_TYPES
 from cortex.memory.updates import status
 from cortex.memory.updates.reading import HAS_CURRENT_RULES, REPLACED_SCORE, RULES_NAME, RULES_VERSION, STATUS
 
@@ -13,8 +14,9 @@ BULK_FACTS = 200
 # When a fact is forgotten, up to this many links on each side are reconnected.
 _BRIDGED_MAX = 4
 
-# SQL that excludes dialogue turns (`r`). Document sections also have a thread, but their key keeps them in.
-LINKABLE = "r.retired_at IS NULL AND (r.thread IS NULL OR instr(r.key, '#'))"
+# SQL that excludes dialogue turns and the adapters' items (`r`). Document sections also have a thread, but their key
+# keeps them in.
+LINKABLE = f"r.retired_at IS NULL AND (r.thread IS NULL OR instr(r.key, '#')) AND r.type NOT IN {ADAPTER_TYPES}"
 
 HAS_OLD_LINKS = (
     f"(NOT {HAS_CURRENT_RULES} AND (EXISTS (SELECT 1 FROM fact_link) OR EXISTS (SELECT 1 FROM fact_repeat)))"
@@ -22,7 +24,8 @@ HAS_OLD_LINKS = (
 
 _STATUS_FIELDS = f"substr(r.content, 1, {status.STATUS_CHARS_MAX + 1}), r.type, r.key, r.thread"
 _ADDED = (
-    f"SELECT r.fact_id, {LINKABLE}, o.id, (o.content, o.valid_from) IS NOT (r.content, r.valid_from), {_STATUS_FIELDS}"
+    f"SELECT r.fact_id, {LINKABLE}, o.id, (o.content, o.valid_from) IS NOT (r.content, r.valid_from)"
+    f" OR r.type IN {ADAPTER_TYPES}, {_STATUS_FIELDS}"
     " FROM revision AS r LEFT JOIN revision AS o ON o.id ="
     " (SELECT id FROM revision WHERE fact_id = r.fact_id AND id <> r.id ORDER BY number DESC LIMIT 1) WHERE r.id = ?"
 )

@@ -7,9 +7,10 @@ from typing import Any
 
 from msgspec import structs
 
+from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx
 from cortex.errors import CortexError
-from cortex.memory import kept_sessions, lookup, projects
+from cortex.memory import application_data, kept_sessions, lookup, projects
 from cortex.memory.language_share import is_foreign
 from cortex.memory.model import NEAREST_MAX, ComparedBy, NearbyFact, RevisionContent, StoredFact
 from cortex.memory.nearest import word_overlap
@@ -37,8 +38,8 @@ _Scored = tuple[float, NearbyFact]
 
 
 def should_compare(ctx: Context, fact: RevisionContent | StoredFact, now: str) -> bool:
-    """Decide whether to look for similar facts by default. Episodes, conversation turns and bulk loads skip it."""
-    if fact.thread is not None or fact.type == kept_sessions.TYPE:
+    """Decide whether to look for similar facts by default. Episodes, turns, items and bulk loads skip it."""
+    if fact.thread is not None or fact.type in (kept_sessions.TYPE, *application_data.TYPES):
         return False
     if ctx.caller.face == "mcp":
         return True
@@ -164,13 +165,14 @@ def _read_nearest(tx: Tx, ctx: Context, fact: StoredFact, cosines: dict[int, flo
     return scored
 
 
-def _choose_project(ctx: Context, fact: StoredFact) -> str:
-    return ctx.caller.project if fact.project == USER else fact.project
+def _choose_projects(ctx: Context, fact: StoredFact) -> tuple[str, ...]:
+    """Return the projects that a fact is compared with. An application's users are kept apart."""
+    project = ctx.caller.project if fact.project == USER else fact.project
+    return (fact.project,) if is_user_project(project) else (USER, project)
 
 
 def _filter_others(tx: Tx, ctx: Context, fact: StoredFact) -> VectorFilter:
-    projects_compared = (USER, _choose_project(ctx, fact))
-    names = tuple(name for name in projects_compared if name != USER or not ctx.hides_user)
+    names = tuple(name for name in _choose_projects(ctx, fact) if name != USER or not ctx.hides_user)
     filters = lookup.Filters(projects=names, reach=ctx.reach, sessions="without", hide_false=True)
     view = TimeView(as_of=compute_effective_now(tx, ctx.now()))
     condition = build_vector_filter(filters, view, projects.find_numbers(tx, names, ctx.reach))
