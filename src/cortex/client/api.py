@@ -20,6 +20,9 @@ from cortex import settings as settings_module
 from cortex.app import App, open_app
 from cortex.base.progress import Progress, ignore_progress
 from cortex.base.system.invocation import make_absolute
+from cortex.base.user_projects import DEFAULT_PREFIX, make_user_project
+from cortex.client.messages import AddedMessages, ChatInput, add_messages
+from cortex.client.user_memory import SyncUserMemory, UserMemory
 from cortex.errors import Invalid
 from cortex.methods import Methods
 from cortex.ops.operation import Request
@@ -123,6 +126,28 @@ class Cortex(Methods):
             return await app.call(request, context=replace(app.context, caller=caller))
         return await app.for_project(project).call(request, progress=self._progress)
 
+    def for_user(self, id: str, prefix: str = DEFAULT_PREFIX) -> UserMemory:  # noqa: A002
+        """Return the view of one user of your application. Any non-empty string is an id, and ids must match exactly.
+
+        `prefix` keeps the users of several applications apart. An API key for `users/*` covers the default.
+        """
+        return UserMemory(make_user_project(id, prefix), self._call_in)
+
+    async def add(
+        self,
+        messages: ChatInput,
+        *,
+        thread: str | None = None,
+        meta: dict[str, Any] | None = None,
+        tags: list[str] | None = None,
+        project: str | None = None,
+        allow_secret: bool = False,
+    ) -> AddedMessages:
+        """Append chat messages to a conversation in a project, as `for_user(id).add` does for one user."""
+        return await add_messages(
+            self.call, messages, thread=thread, meta=meta, tags=tags, project=project, allow_secret=allow_secret
+        )
+
     async def learn(
         self,
         model: Callable[[str], str | Awaitable[str]],
@@ -163,6 +188,10 @@ class SyncCortex:
         self._memory = memory
         self._portal = portal
         self._ended = ended
+
+    def for_user(self, id: str, prefix: str = DEFAULT_PREFIX) -> SyncUserMemory:  # noqa: A002
+        """Return the view of one user of your application. See `Cortex.for_user`."""
+        return SyncUserMemory(self._memory.for_user(id, prefix), self._run)
 
     def _call_in(self, project: str, request: Request[R]) -> R:
         return self._run(partial(self._memory._call_in, project, request))  # noqa: SLF001

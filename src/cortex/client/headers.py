@@ -3,9 +3,10 @@
 from pathlib import Path
 from urllib.parse import quote
 
+from cortex.base.user_projects import is_user_project
 from cortex.base.version import __version__
 from cortex.errors import Unauthenticated
-from cortex.server.headers import AGENT, FOLDER, FOR_MODEL, FORMER_PROJECTS, PROJECT
+from cortex.server.headers import AGENT, FOLDER, FOR_MODEL, FORMER_PROJECTS, PROJECT, USER_VIEW_MARK
 from cortex.settings import Settings, known_folders
 
 
@@ -22,7 +23,8 @@ def build_headers(settings: Settings, project: str, *, for_model: bool = False) 
 
 
 def build_project_header(project: str) -> dict[str, str]:
-    return {PROJECT: quote(project, safe="")}
+    mark = USER_VIEW_MARK if is_user_project(project) else ""
+    return {PROJECT: quote(mark + project, safe="")}
 
 
 def build_folder_header(folder: Path | None) -> dict[str, str]:

@@ -13,6 +13,7 @@ from msgspec import Struct
 from cortex.base import limits, metrics, tracing
 from cortex.base.system.files import locate_restore_plan
 from cortex.dispatch.catalog import BY_REQUEST
+from cortex.dispatch.confinement import confine
 from cortex.errors import Corrupt, CortexError, Forbidden, Internal, Invalid
 from cortex.memory.private_record import PrivateLoss
 from cortex.ops import consistency, spelling, validation_errors
@@ -29,6 +30,7 @@ async def invoke(ctx: Context, operation: Operation, request: Struct, *, decoded
     result = "internal"
     acting = ACTING_KEY.set(ctx.caller.grant.key)
     try:
+        ctx = confine(ctx)
         permit(ctx.caller.grant, operation)
         if os.access(locate_restore_plan(ctx.settings.db), os.F_OK):
             from cortex.db.restore_journal import finish_restore  # a restore is rarely unfinished
@@ -42,7 +44,8 @@ async def invoke(ctx: Context, operation: Operation, request: Struct, *, decoded
             # A context from `create_context_without_database` has none.
             if ctx.database and checked.opens(operation.file) not in {"unused", "beside"}:
                 ctx.database.refuse_replaced()
-                ctx, checked = await spelling.respell_projects(ctx, checked)
+                if not ctx.caller.grant.is_user_view:
+                    ctx, checked = await spelling.respell_projects(ctx, checked)
             answer = await _check_and_follow(ctx, operation, checked)
         result = "ok"
         return answer
@@ -63,6 +66,8 @@ async def invoke_request(ctx: Context, request: Request[Any], *, decoded: bool =
 
 async def _check_and_follow(ctx: Context, operation: Operation, request: Request[Any]) -> Struct:
     """Check the facts against the owner's repositories. A caller with an API key checks them in its own clone."""
+    if ctx.caller.grant.is_user_view:
+        return await _run_shared(ctx, operation, request)
     is_owner = ctx.caller.grant.key is None and not ctx.settings.is_private_file
     if not (is_owner and ctx.database and consistency.involves_repository(operation)):
         return await _follow_and_route(ctx, operation, request)
@@ -121,9 +126,15 @@ async def _run_shared(ctx: Context, operation: Operation, request: Request[Any])
 
 
 def permit(grant: Permissions, operation: Operation) -> None:
-    if not grant.allows(operation.scope):
+    scope = operation.scope
+    if grant.is_user_view:
+        if not operation.confined:
+            raise Forbidden(f"{operation.name} is not available in a user's view", "run it in another project")
+        if operation.name == "fact.forget_many":
+            scope = "write"  # An application must be able to erase a user without an admin's key.
+    if not grant.allows(scope):
         raise Forbidden(
-            f"{operation.name} needs the scope {operation.scope!r}, but this API key has {grant.scope!r}",
+            f"{operation.name} needs the scope {scope!r}, but this API key has {grant.scope!r}",
             "ask for an API key with that scope",
         )
     if grant.reach.limited and not operation.confined:

@@ -1,7 +1,7 @@
 """The permissions of a caller: its scope, its project access and the agent that it may act as."""
 
 from contextvars import ContextVar
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Literal
 
 from cortex.errors import Forbidden
@@ -28,6 +28,18 @@ class Permissions:
     taken: frozenset[str] = frozenset()
     # When the API key expires; None if it does not.
     expires_at: str | None = None
+    # True if `reach` is narrowed to the project of one user of an application.
+    is_user_view: bool = False
+
+    def confine_to(self, project: str) -> "Permissions":
+        """Narrow the access to a user's project. Raises Forbidden if the caller may not access it."""
+        self.check_project(project)
+        return replace(self, reach=ProjectAccess((project,)), is_user_view=True)
+
+    @property
+    def is_owner(self) -> bool:
+        """Whether the caller acts for the database's owner, who also has private facts and local files."""
+        return self.key is None and not self.is_user_view
 
     def allows(self, scope: Scope) -> bool:
         """Check whether the caller has `scope` or a higher one."""
@@ -35,8 +47,11 @@ class Permissions:
 
     def check_project(self, name: str) -> None:
         """Raise Forbidden if the caller may not access a project. The error does not reveal if the project exists."""
-        if not self.reach.includes(name):
-            raise Forbidden(f"this API key has no access to the project {name!r}", self.reached)
+        if self.reach.includes(name):
+            return
+        if self.is_user_view:
+            raise Forbidden(f"a user's view has no access to the project {name!r}", "leave the project out")
+        raise Forbidden(f"this API key has no access to the project {name!r}", self.reached)
 
     def check_agent(self, name: str, *, signed: bool = False) -> None:
         """Raise Forbidden if the caller may not act as this agent.

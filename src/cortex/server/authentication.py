@@ -8,11 +8,12 @@ from pathlib import Path
 from urllib.parse import unquote
 
 from cortex.app import App, sanitize_actor_name
+from cortex.dispatch.confinement import confine
 from cortex.errors import Invalid, Unauthenticated
 from cortex.ops.context import Caller, Context
 from cortex.ops.node.api_key_cache import ApiKeyAccess, ApiKeyCache
 from cortex.ops.permissions import EVERYTHING
-from cortex.server.headers import AGENT, FOLDER, FOR_MODEL, PROJECT
+from cortex.server.headers import AGENT, FOLDER, FOR_MODEL, PROJECT, USER_VIEW_MARK
 from cortex.settings import project_detection
 
 CALLERS_MAX = 1_000
@@ -80,7 +81,8 @@ class Authenticator:
         return secrets.compare_digest(secret.encode(), self.own_secret.encode())
 
     def _create_context(self, admitted: ApiKeyAccess, agent: str, project: str, face: str) -> Context:
-        return replace(self._app.context, caller=self._create_caller(admitted, unquote(agent), unquote(project), face))
+        caller = self._create_caller(admitted, unquote(agent), unquote(project), face)
+        return confine(replace(self._app.context, caller=caller))
 
     def _create_caller(self, admitted: ApiKeyAccess, agent: str, project: str, face: str) -> Caller:
         grant = admitted.grant
@@ -101,7 +103,7 @@ class Authenticator:
 
     def _choose_project(self, admitted: ApiKeyAccess, requested: str) -> str:
         if requested:
-            return project_detection.check_name(requested)
+            return project_detection.check_name(requested.removeprefix(USER_VIEW_MARK))
         patterns = admitted.grant.reach.patterns
         if patterns is not None and len(patterns) == 1 and "*" not in patterns[0]:
             return patterns[0]

@@ -10,6 +10,9 @@ from cortex.base import limits
 # The client's current project and agent name, both percent-encoded.
 PROJECT = "cortex-project"
 AGENT = "cortex-agent"
+# Precedes the name of a user's project in PROJECT. An older server would not confine the caller to that project, but it
+# refuses a name that begins with a dash.
+USER_VIEW_MARK = "-user-view-needs-a-newer-server."
 # The client's working folder. It is used only if the caller is the database's owner.
 FOLDER = "cortex-folder"
 # The former project names of the client's folder, percent-encoded and comma-separated.

@@ -21,6 +21,8 @@ def load_code_jobs(ctx: Context) -> "AnchorJobs":
 
 
 async def check_facts(ctx: Context, facts: Iterable[Fact], *, wait: bool = False) -> stored.AnchorStates:
+    if ctx.caller.grant.is_user_view:
+        return {}
     records = stored.collect_records(facts)
     return (await load_code_jobs(ctx).check(records, wait=wait)).by_record if records else {}
 

@@ -8,6 +8,7 @@ from msgspec import Meta, structs
 from cortex.base import limits
 from cortex.base.anchors import ANCHORS_MAX, AnchorRecord
 from cortex.base.ids import shorten_id
+from cortex.base.user_projects import is_user_project
 from cortex.errors import CortexError, Invalid, TooLarge, Unavailable
 from cortex.memory import kept_sessions
 from cortex.memory.anchors import stored
@@ -123,6 +124,8 @@ async def _cite_mentioned(ctx: Context, fact: RevisionContent, *, wait: bool = F
 
     Episodes and conversation turns get none. They describe the past, so a code change cannot make them false.
     """
+    if is_user_project(fact.project):
+        return []
     if fact.type == kept_sessions.TYPE or fact.thread is not None or not (names := find_mentions(fact.content)):
         return []
     records = list(filter(_is_storable, await load_code_jobs(ctx).cite_mentions(names, wait=wait)))[:ANCHORS_MAX]

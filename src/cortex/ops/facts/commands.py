@@ -6,11 +6,12 @@ from typing import ClassVar
 
 from msgspec import Struct, structs
 
+from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_integer
-from cortex.errors import CortexError, RevisionConflict
+from cortex.errors import CortexError, Invalid, RevisionConflict
 from cortex.ledger.chain import LogAppender
 from cortex.memory import entry_marks, lookup, pins, projects, slots, team
-from cortex.memory.changes import bulk_insert, facts, import_runs, merge_projects
+from cortex.memory.changes import bulk_insert, facts, import_runs, merge_projects, thread_numbers
 from cortex.memory.model import (
     NEAREST_MAX,
     ChainFact,
@@ -59,6 +60,8 @@ class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="fac
     reach: tuple[str, ...] | None = None
 
     def apply(self, tx: Tx, log: LogAppender) -> list[StoredFact]:
+        if any(map(thread_numbers.lacks_number, self.facts)):
+            return structs.replace(self, facts=tuple(thread_numbers.number_turns(tx, self.facts))).apply(tx, log)
         # Bulk loads skip comparison and fingerprinting, for speed.
         if len(self.facts) > STORED_COMPARED_MAX:
             return self._store_bulk(tx, log)
@@ -247,6 +250,9 @@ class ProjectRenamed(Command[int], frozen=True, kw_only=True, tag="project_renam
     join: bool = False
 
     def apply(self, tx: Tx, log: LogAppender) -> int:
+        if is_user_project(self.old) or is_user_project(self.new):
+            # Synced facts and followed files follow a rename, and erasing the user would miss the renamed facts.
+            raise Invalid("cannot rename a project to or from a user's project", "export the facts and import them")
         if self.join:
             merge_projects.join(tx, self.old, self.new)
         projects.rename(tx, log, self.old, self.new)

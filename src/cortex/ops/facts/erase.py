@@ -227,7 +227,7 @@ async def _check_copies(
     holders = await ctx.database.read(lambda tx: [slots.find_current_id(tx, *key, ctx.now()) for key in plan.keys])
     if revived := [one for one in holders if one is not None]:
         notes.append(f"An earlier value of the same key is current again: {erasure_notes.format_ids(revived)}")
-    is_local = ctx.caller.grant.key is None
+    is_local = ctx.caller.grant.is_owner
     traces = [plan.unchecked] if plan.unchecked else []
     if plan.former_places:
         traces.append(erasure_notes.describe_former_places(plan.former_places))

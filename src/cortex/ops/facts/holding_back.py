@@ -66,7 +66,7 @@ async def _write_both(ctx: Context, statement: str, rows: Sequence[tuple[bytes |
 def open_counterpart(ctx: Context, *, writes: bool = False) -> Iterator[Tx | None]:
     """Connect to the other database of this memory, if it exists. A caller with an API key has only the shared one."""
     path = locate_shared_database(ctx.settings) if ctx.settings.is_private_file else ctx.settings.private_db
-    if ctx.caller.grant.key is not None or stat_or_none(path) is None:
+    if not ctx.caller.grant.is_owner or stat_or_none(path) is None:
         yield None
         return
     open_database = connect if writes else connect_reader

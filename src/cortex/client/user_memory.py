@@ -1,0 +1,257 @@
+"""The memory of one user of an application. `dispatch/confinement.py` enforces the isolation."""
+
+# ruff: noqa: A002  # The arguments are the requests' fields, and are passed on through `locals()`.
+
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial, wraps
+from typing import Any, Concatenate, ParamSpec, TypeVar
+
+from msgspec import Struct
+
+from cortex.base import limits
+from cortex.client.messages import AddedMessages, ChatInput, add_messages
+from cortex.errors import Invalid, NotFound, Unavailable
+from cortex.memory.model import ChangedFact, Confidence, Fact, ForgetReceipt, StoredFact, WrittenFact
+from cortex.memory.recall.briefings import Briefing
+from cortex.memory.search.search import Boost, Hit, Mode
+from cortex.methods import Time, _drop_unset
+from cortex.ops.facts.forget_many import ForgetFacts, ForgottenFacts
+from cortex.ops.facts.read import FactHistory, FactView, ListFacts, ReadHistory, ShowFact
+from cortex.ops.facts.write import Clearable, ForgetFact, RetractFact, ReviseFact, StoreFact
+from cortex.ops.operation import Request
+from cortex.ops.search.recall import Recall
+from cortex.ops.search.search import SearchFacts
+from cortex.server.headers import USER_VIEW_MARK
+
+P = ParamSpec("P")
+R = TypeVar("R", bound=Struct)
+T = TypeVar("T")
+
+
+class PagedFacts(list[Fact]):
+    """A list of facts. `next` is the `cursor` of the next page, or None on the last."""
+
+    next: str | None = None
+
+
+class UserMemory:
+    """One user's view of a memory, from `memory.for_user(id)`. It holds no resources and needs no closing.
+
+    `project` names the project that has the user's facts. To the view, all other facts do not exist.
+    """
+
+    def __init__(self, project: str, call_in: Callable[[str, Any], Awaitable[Any]]) -> None:
+        self.project = project
+        self._call_in = call_in
+
+    async def call(self, request: Request[R]) -> R:
+        """Run any request within this user's facts, and return the complete response."""
+        try:
+            response: R = await self._call_in(self.project, request)
+        except Invalid as error:
+            if USER_VIEW_MARK + self.project not in error.message:
+                raise
+            raise Unavailable("the server's version of Cortex cannot keep users apart", "upgrade the server") from None
+        return response
+
+    async def add(
+        self,
+        messages: ChatInput,
+        *,
+        thread: str | None = None,
+        meta: dict[str, Any] | None = None,
+        tags: list[str] | None = None,
+        allow_secret: bool = False,
+    ) -> AddedMessages:
+        """Append chat messages to a conversation (`thread`, by default "chat"). Either all are stored or none.
+
+        Pass a string, a message or a list, with only the messages that are new. A message has `role` and `content`, and
+        optionally `name` and `created_at`. System messages, tool results and messages without text are skipped.
+        Credentials are masked unless `allow_secret` is set. The result reports both.
+        """
+        return await add_messages(self.call, messages, thread=thread, meta=meta, tags=tags, allow_secret=allow_secret)
+
+    async def store(
+        self,
+        content: str,
+        *,
+        type: str | None = None,
+        tags: list[str] | None = None,
+        key: str | None = None,
+        source: str | None = None,
+        meta: dict[str, Any] | None = None,
+        confidence: Confidence | None = None,
+        thread: str | None = None,
+        seq: int | None = None,
+        valid_from: Time | None = None,
+        valid_until: Time | None = None,
+        replaces: list[str] | None = None,
+        allow_secret: bool | None = None,
+        compare: bool | None = None,
+    ) -> StoredFact:
+        """Store one fact about the user. A newer fact with the same `key` replaces the older one."""
+        return await self.call(StoreFact(**_drop_unset(locals())))
+
+    async def search(
+        self,
+        query: str,
+        *,
+        top_k: int | None = None,
+        types: list[str] | None = None,
+        tags: list[str] | None = None,
+        meta: dict[str, Any] | None = None,
+        since: Time | None = None,
+        until: Time | None = None,
+        as_of: Time | None = None,
+        known_at: Time | None = None,
+        mode: Mode | None = None,
+        min_score: float | None = None,
+        boost: list[Boost] | None = None,
+        context: int | None = None,
+        explain: bool | None = None,
+        use_cache: bool | None = None,
+    ) -> list[Hit]:
+        """Search the user's messages and facts, best first. `context` adds that many turns around each hit."""
+        return (await self.call(SearchFacts(**_drop_unset(locals())))).hits
+
+    async def recall(
+        self,
+        query: str | None = None,
+        *,
+        max_tokens: int | None = None,
+        types: list[str] | None = None,
+        tags: list[str] | None = None,
+        meta: dict[str, Any] | None = None,
+        as_of: Time | None = None,
+        known_at: Time | None = None,
+        mode: Mode | None = None,
+    ) -> Briefing:
+        """Recall the user's preferences, then the messages and facts that match. Put `text` in the system prompt."""
+        return await self.call(Recall(**_drop_unset(locals())))
+
+    async def list_facts(
+        self,
+        *,
+        types: list[str] | None = None,
+        tags: list[str] | None = None,
+        meta: dict[str, Any] | None = None,
+        key: str | None = None,
+        thread: str | None = None,
+        since: Time | None = None,
+        until: Time | None = None,
+        as_of: Time | None = None,
+        known_at: Time | None = None,
+        every: bool | None = None,
+        retracted: bool | None = None,
+        limit: int | None = None,
+        cursor: str | None = None,
+    ) -> PagedFacts:
+        """List a page of facts, most recently changed first. Pass the list's `next` as `cursor` for the next page."""
+        page = await self.call(ListFacts(**_drop_unset(locals())))
+        facts = PagedFacts(page.facts)
+        facts.next = page.next
+        return facts
+
+    async def show(self, id: str, *, known_at: Time | None = None, history: bool | None = None) -> FactView:
+        """Show one fact in full. Raises NotFound unless it is this user's."""
+        return await self.call(ShowFact(**_drop_unset(locals())))
+
+    async def history(self, id: str) -> FactHistory:
+        """Show every revision of a fact."""
+        return await self.call(ReadHistory(id=id))
+
+    async def revise(
+        self,
+        id: str,
+        *,
+        content: str | None = None,
+        type: str | None = None,
+        tags: list[str] | None = None,
+        key: str | None = None,
+        source: str | None = None,
+        meta: dict[str, Any] | None = None,
+        confidence: Confidence | None = None,
+        thread: str | None = None,
+        seq: int | None = None,
+        valid_from: Time | None = None,
+        valid_until: Time | None = None,
+        replaces: list[str] | None = None,
+        clear: list[Clearable] | None = None,
+        if_revision: int | None = None,
+        allow_secret: bool | None = None,
+    ) -> WrittenFact:
+        """Change a fact. Omitted fields keep their values, and the earlier revision stays in its history."""
+        return await self.call(ReviseFact(**_drop_unset(locals())))
+
+    async def retract(self, id: str, *, if_revision: int | None = None) -> ChangedFact:
+        """Hide a fact from search and recall, but keep its history."""
+        return await self.call(RetractFact(id=id, if_revision=if_revision))
+
+    async def forget(self, id: str) -> ForgetReceipt:
+        """Permanently erase one fact and its history."""
+        return await self.call(ForgetFact(id=id))
+
+    async def export(self, *, history: bool = False) -> list[Fact]:
+        """Return all the user's messages and facts, least recently changed first, also retracted and expired ones.
+
+        `history` adds their earlier revisions. These and the retracted facts have a `retired_at`.
+        """
+        latest: dict[str, Fact] = {}
+        for retracted in (False, True):  # in this order, a concurrent retraction hides no fact from both lists
+            cursor = None
+            while True:
+                page = await self.list_facts(every=True, retracted=retracted, limit=limits.PAGE_MAX, cursor=cursor)
+                latest.update((fact.id, fact) for fact in page)
+                if (cursor := page.next) is None:
+                    break
+        facts = []
+        for fact in reversed(latest.values()):
+            if history and fact.revision > 1:
+                with suppress(NotFound):  # forgotten in the meantime
+                    facts += (await self.history(fact.id)).revisions
+            else:
+                facts.append(fact)
+        return sorted(facts, key=lambda fact: fact.recorded_at)
+
+    async def erase(self) -> ForgottenFacts:
+        """Permanently erase everything about the user, and remove its traces from the database's files.
+
+        Raises Unavailable if traces may remain there; calling it again finishes the work. Backups keep the text, and so
+        do the synced machines in `unconfirmed` until they sync. The id can be used again, with an empty memory.
+        """
+        return await self.call(ForgetFacts(whole_project=True, yes=True))
+
+
+def _block(method: Callable[Concatenate[UserMemory, P], Awaitable[T]]) -> Callable[Concatenate["SyncUserMemory", P], T]:
+    """Derive a blocking method, with the same signature and docstring."""
+
+    @wraps(method)
+    def run(self: "SyncUserMemory", /, *arguments: P.args, **named: P.kwargs) -> T:
+        result: T = self._run(partial(method, self._view, *arguments, **named))
+        return result
+
+    return run
+
+
+class SyncUserMemory:
+    """The methods of `UserMemory` without await."""
+
+    def __init__(self, view: UserMemory, run: Callable[[Callable[[], Awaitable[Any]]], Any]) -> None:
+        self.project = view.project
+        self._view = view
+        self._run = run
+
+    call = _block(UserMemory.call)
+    add = _block(UserMemory.add)
+    store = _block(UserMemory.store)
+    search = _block(UserMemory.search)
+    recall = _block(UserMemory.recall)
+    list_facts = _block(UserMemory.list_facts)
+    show = _block(UserMemory.show)
+    history = _block(UserMemory.history)
+    revise = _block(UserMemory.revise)
+    retract = _block(UserMemory.retract)
+    forget = _block(UserMemory.forget)
+    export = _block(UserMemory.export)
+    erase = _block(UserMemory.erase)
