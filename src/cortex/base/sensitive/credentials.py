@@ -96,6 +96,13 @@ _SECRET_ARN = compile_lazily(r"\barn:[^\s\"']*secret\Z")
 _ARN_CHARS_MAX = 100
 # A `page_token` names a position in a list.
 _PAGING = compile_lazily(r"(?:page|pagination|continuation|next)[ _-]?\Z")
+# The tokens that APIs use as positions or ids, and fields that only identify a credential, such as `api_key_id`.
+_POSITION_TOKEN = compile_lazily(
+    r"(?:pag(?:e|ing|ination)|continu(?:e|ation)|next|prev(?:ious)?|(?:for|back)ward|start(?:ing)?|cursor|scroll|skip"
+    r"|sync|delta|change|resum(?:e|ption)|sequence|idempotency|request|device|push)[ _-]?token\Z"
+)
+_ID_LABEL = compile_lazily(r"[\w-]{0,32}(?:[_-](?i:id|uuid|address)|Id|ID|Address)\b")
+_AWS_SECRET_CHARS = 40
 
 _URL_SAFE = str.maketrans("-_", "+/")
 _ENCODED_CHARS_MIN = 16
@@ -109,7 +116,25 @@ _LABELLED_DATA = compile_lazily(r"[a-z]{4,}:v[0-9]:")
 
 
 def find(text: str) -> tuple[Match, ...]:
-    """Return the credentials in a text, in order and without overlaps."""
+    """Return the credentials in a text, in order and without overlaps. Any random string counts as one."""
+    matches = _list_matches(text, skips_ids=False)
+    return remove_overlaps(matches) if matches else ()
+
+
+def find_recognisable(text: str) -> tuple[Match, ...]:
+    """Like `find`, but only for credentials that their format or label identifies. Random ids and page tokens pass."""
+    matches = _list_matches(text, skips_ids=True)
+    has_aws_key = any(match.kind == "AWS access key" for match in matches)
+
+    def is_recognisable(match: Match) -> bool:
+        if match.kind != "random string" or text.endswith(("Bearer ", "bearer "), 0, match.start):
+            return True
+        return has_aws_key and match.end - match.start == _AWS_SECRET_CHARS  # the secret half has no format
+
+    return remove_overlaps(list(filter(is_recognisable, matches)))
+
+
+def _list_matches(text: str, *, skips_ids: bool) -> list[Match]:
     matches: list[Match] = []
     if _LONG_RUN in text.encode("ascii", "replace").translate(_MASK_WORDS):
         for word in _LONG_WORD().finditer(text):
@@ -121,14 +146,14 @@ def find(text: str) -> tuple[Match, ...]:
     if "@" in text or "=" in text:
         matches += connection_strings.find_passwords(text, lowered)
     if _contains_any(lowered, _NAME_PARTS):
-        matches += _find_named_values(text, lowered)
+        matches += _find_named_values(text, lowered, skips_ids=skips_ids)
     if password_sentences.mentions_password(lowered):
         matches += password_sentences.find_passwords(text, lowered)
     if password_syntax.may_have_password(lowered):
         matches += password_syntax.find_passwords(text, lowered)
     if "@" in text:
         matches += _find_before_addresses(text)
-    return remove_overlaps(matches) if matches else ()
+    return matches
 
 
 def _contains_any(text: str, parts: tuple[str, ...]) -> bool:
@@ -182,7 +207,7 @@ def _find_before_addresses(text: str) -> Iterator[Match]:
             yield Match("password", *login.span("password"))
 
 
-def _find_named_values(text: str, lowered: str) -> Iterator[Match]:
+def _find_named_values(text: str, lowered: str, *, skips_ids: bool) -> Iterator[Match]:
     first = _NAME().search(lowered)
     if first is None or _SECRET_HINT().search(text, first.end()) is None:
         return
@@ -196,7 +221,7 @@ def _find_named_values(text: str, lowered: str) -> Iterator[Match]:
             text, max(0, name.start() - _ARN_CHARS_MAX), name.end()
         ):
             continue
-        if _is_page_token(name, value):
+        if _is_page_token(name, value) or (skips_ids and _is_id_label(name, text)):
             continue
         if secret_values.is_password(value) and (
             (kind == "password" and assignment["bare"] is None) or secret_values.is_key(value)
@@ -208,6 +233,11 @@ def _find_named_values(text: str, lowered: str) -> Iterator[Match]:
 def _is_page_token(name: re.Match[str], value: str) -> bool:
     paging = _PAGING().search(name.string, max(0, name.start() - _LABEL_CHARS_MAX), name.start())
     return paging is not None and name[0] == "token" and _is_encoded_identifier(value)
+
+
+def _is_id_label(name: re.Match[str], text: str) -> bool:
+    position = _POSITION_TOKEN().search(name.string, max(0, name.start() - _LABEL_CHARS_MAX), name.end())
+    return position is not None or _ID_LABEL().match(text, name.end()) is not None
 
 
 def _extract_value(assignment: re.Match[str]) -> str:
