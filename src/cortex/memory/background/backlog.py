@@ -26,13 +26,14 @@ from cortex.memory.project_access import EVERYWHERE, ProjectAccess
 from cortex.memory.search import dialogue_windows, passages
 from cortex.memory.updates import tables as updates
 from cortex.memory.updates import weights
-from cortex.retrieval.index import vector_store
+from cortex.retrieval.index import small_projects, vector_store
 
 PENDING_LOOKED = 1_000
 EXTRACT_BATCH_BYTES = 64 << 10
 # A round stops adding texts for a task once it has this many characters.
 ROUND_CHARS = 1 << 20
 
+_EMBED_TASKS = (EMBED_PASSAGES, EMBED_WINDOW)
 _TURN_PROMPTS = (
     f"SELECT coalesce(r.meta -> '$.{session_turns.PROMPTS_KEY}', r.meta -> '$.asked', '[]') FROM revision AS r"
     f" WHERE r.id = ? AND {kept_sessions.IS_SAVED_SESSION}"
@@ -72,6 +73,34 @@ def count_pending_in(tx: Tx, projects: tuple[str, ...] | None, reach: ProjectAcc
         " AND p.name IN (SELECT value FROM json_each(?))",
         (EMBED_PASSAGES, EMBED_WINDOW, json.dumps(projects)),
     ), True
+
+
+def has_pending(tx: Tx) -> bool:
+    return query_value(tx, f"SELECT 1 FROM pending WHERE task IN {_EMBED_TASKS} LIMIT 1") is not None
+
+
+def list_pending_in(tx: Tx, projects: tuple[int, ...], limit: int) -> list[tuple[int, int]]:
+    """Return pending embeddings as (task, revision). For small projects, the backlog of the others is not read."""
+    if small_projects.has_few_rows(tx, projects, PENDING_LOOKED):
+        source = f"{small_projects.REVISIONS} CROSS JOIN pending AS w ON w.revision_id = r.id"
+    else:
+        source = (
+            "pending AS w CROSS JOIN revision AS r ON r.id = w.revision_id"
+            " AND +r.project_id IN (SELECT value FROM json_each(:project_ids))"
+        )
+    sql = f"SELECT w.task, r.id FROM {source} WHERE w.task IN {_EMBED_TASKS} LIMIT {limit}"
+    rows: list[Any] = tx.execute(sql, small_projects.bind_projects(projects)).fetchall()
+    return rows
+
+
+def read_tasks(tx: Tx, pending: Sequence[tuple[int, int]], bytes_max: int) -> list[EmbedTask]:
+    """Return the texts to embed for these (task, revision) pairs. Contents larger than `bytes_max` are skipped."""
+    sql = "SELECT content, rev FROM revision WHERE id = ? AND octet_length(content) <= ?"
+    return [
+        _make_task(tx, task, row_id, content, rev)
+        for task, row_id in pending
+        for content, rev in tx.execute(sql, (row_id, bytes_max))
+    ]
 
 
 def count_missed(tx: Tx) -> int:

@@ -37,6 +37,8 @@ if TYPE_CHECKING:
 EXTRACT_BEFORE_READ_SECONDS = 5
 REFUSED_MAX = 1_000
 EMBED_BEFORE_SEARCH_BYTES = 64 << 10
+# A search stops waiting for an embedder that hangs on a pending text after this long.
+EMBED_WAIT_SECONDS_MAX = 5
 # The round size while requests have priority. A local model on a machine with few cores always uses it.
 WORKER_SMALL_ROUND = 8
 # While a caller waits for the backlog, rounds grow up to this many texts if they finish within ROUND_SECONDS.
@@ -262,6 +264,33 @@ class SemanticIndex:
                 return
             remaining = await self.embed_pending(progress, for_ms=for_ms)
             self._idle_version = None if remaining else version
+        except CortexError as error:
+            self.record_error(error)
+
+    async def embed_revisions(self, list_pending: Callable[[Tx], list[tuple[int, int]]], *, for_ms: int) -> None:
+        """Embed some (task, revision) pairs ahead of the backlog, for about `for_ms`. Errors are only recorded."""
+        if self._database.try_read_now(backlog.has_pending) is False:
+            return
+        name = self.embedder.name
+        if name is None or not self._database.writable or self.hindered():
+            return
+
+        def choose_tasks(tx: Tx) -> list[embed_batch.EmbedTask]:
+            if self.find_foreign_embedder(tx) is not None:
+                return []
+            pending = [pair for pair in list_pending(tx) if pair not in self._refused]
+            return backlog.read_tasks(tx, pending, EMBED_BEFORE_SEARCH_BYTES)
+
+        until = time.monotonic() + for_ms / 1000
+        try:
+            if units := await self._database.read(choose_tasks):
+                result = await call_with_timeout(
+                    lambda: embed_batch.embed_tasks(units, self.embedder, lambda: time.monotonic() > until),
+                    EMBED_WAIT_SECONDS_MAX,
+                )
+                self._note_refused(result)
+                if result.done:
+                    await self._database.write(lambda tx: backlog.store_vectors(tx, name, result.done))
         except CortexError as error:
             self.record_error(error)
 

@@ -1,18 +1,37 @@
 """The full-text and vector rankings of a search. Filters are applied inside each list."""
 
+import json
+import re
+from contextlib import closing
 from dataclasses import dataclass, field
 from itertools import islice, takewhile
 from typing import Any
 
+from msgspec import structs
+
 from cortex.base import limits
-from cortex.db.connect import Tx
+from cortex.db.connect import Tx, query_integer
 from cortex.memory import change_order
 from cortex.memory.search import scoped_bm25
 from cortex.memory.search.scoped_bm25 import WordStatistics
 from cortex.retrieval.index import full_text
 from cortex.retrieval.index.fuse import ListName, Ranked
+from cortex.retrieval.index.small_projects import bind_projects
 from cortex.retrieval.index.vector_query import VectorFilter, VectorHit, VectorSearch
 from cortex.retrieval.index.vector_store import PASSAGE, WINDOW
+
+# Projects make up most of a database if they have this many of a sample of evenly spaced rows.
+SAMPLED_ROWS = 13
+SAMPLED_INSIDE_MIN = 11
+
+_SAMPLED_INSIDE = (
+    f"SELECT count(*) FROM json_each('{list(range(SAMPLED_ROWS))}') AS j CROSS JOIN revision AS r"
+    f" ON r.id = 1 + j.value * (SELECT max(id) FROM revision) / {SAMPLED_ROWS}"
+    " WHERE +r.project_id IN (SELECT value FROM json_each(:project_ids))"
+)
+_REVS = "SELECT r.id, r.rev FROM json_each(?) AS j CROSS JOIN revision AS r ON r.id = j.value"
+# The project column has words such as `p12`, which only a prefix or a word with a digit can match.
+_MAY_MATCH_PROJECT = re.compile(r"[0-9*]")
 
 
 @dataclass
@@ -56,7 +75,9 @@ class ListReader:
         index = full_text.WINDOWS if name == "text-window" else full_text.FACTS
         facts_alone = self.facts_alone and name == "text"
         if narrow.apart:
-            ranked, words = scoped_bm25.rank_scoped(tx, parsed, index, narrow, self.depth, facts_alone=facts_alone)
+            ranked, words = scoped_bm25.rank_scoped(
+                tx, parsed, index, narrow, self.depth, facts_alone=facts_alone, is_pooled=self.is_pooled
+            )
         elif facts_alone and (facts := scoped_bm25.count_facts_among_sessions(tx)) is not None:
             ranked, words = scoped_bm25.rank_among(tx, parsed, index, narrow, facts, self.depth)
         else:
@@ -64,7 +85,8 @@ class ListReader:
             if not self.is_pooled:
                 return ranked
             words = scoped_bm25.read_statistics(tx, parsed, index, [row for row, _ in ranked])
-        self.words.setdefault(name, words).matches.update(words.matches)
+        if words is not None:
+            self.words.setdefault(name, words).matches.update(words.matches)
         return ranked
 
 
@@ -73,17 +95,34 @@ def to_ranked(near: list[VectorHit]) -> Ranked:
 
 
 def _rank_in_index(tx: Tx, parsed: full_text.Query, index: full_text.Index, narrow: VectorFilter, depth: int) -> Ranked:
-    merged = change_order.is_merged(tx)
-    # CROSS JOIN keeps the index as the outer loop, so rows come best first and reading stops at the limit.
-    rows: Any = tx.execute(
-        f"SELECT f.rank, {'r.rev' if merged else 'r.id'}, r.id"
-        f" FROM {index.table} AS f CROSS JOIN revision AS r ON r.id = f.rowid"
-        " JOIN project AS p ON p.id = r.project_id"
-        f" WHERE f.{index.table} MATCH :match AND f.rank MATCH 'bm25({index.weights})' AND {narrow.sql}"
-        " ORDER BY f.rank LIMIT :limit",
-        {**narrow.bindings, "match": parsed.to_expression(index), "limit": depth + merged * change_order.TIES_MAX},
+    table = index.table
+    # Ordering by FTS5's `rank` would prepare two more statements each time, and copy the positions of every match.
+    matches: Any = tx.execute(
+        f"SELECT rowid, -bm25({table}, {index.weights}) FROM {table} WHERE {table} MATCH ? ORDER BY 2 DESC, 1",
+        (_choose_expression(tx, parsed, index, narrow),),
     )
-    best = list(islice(rows, depth))
-    # In a merged database each node orders ties differently, so read all rows that tie with the last.
-    best += takewhile(lambda row: row[0] == best[-1][0], rows)
-    return [(row_id, -rank) for rank, _, row_id in sorted(best)[:depth]]
+    with closing(matches):
+        passing = scoped_bm25.iter_passing(tx, matches, narrow, depth)
+        best = list(islice(passing, depth))
+        if not change_order.is_merged(tx):
+            return best
+        # In a merged database each node orders ties differently, so read all rows that tie with the last.
+        best += takewhile(lambda one: one[1] == best[-1][1], islice(passing, change_order.TIES_MAX))
+    rows: Any = tx.execute(_REVS, (json.dumps([row for row, _ in best]),))
+    revs = dict(rows)
+    return sorted(best, key=lambda one: (-one[1], revs[one[0]]))[:depth]
+
+
+def _choose_expression(tx: Tx, parsed: full_text.Query, index: full_text.Index, narrow: VectorFilter) -> str:
+    """Omit the parts of the expression that cost more than they save. The scores are the same without them.
+
+    To score a match, SQLite first counts all rows of each project in the expression. `narrow` checks the project too.
+    """
+    words = parsed.words
+    if _MAY_MATCH_PROJECT.search(words):
+        words = structs.replace(parsed, project="").to_expression(index)
+    if narrow.projects is None:
+        return words
+    if query_integer(tx, _SAMPLED_INSIDE, bind_projects(narrow.projects)) >= SAMPLED_INSIDE_MIN:
+        return words
+    return f"{parsed.project}({words})"

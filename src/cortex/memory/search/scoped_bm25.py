@@ -1,4 +1,4 @@
-"""BM25 computed from a subset of projects, for callers with limited project access.
+"""BM25 computed from a subset of projects, for callers with limited project access and for an application's users.
 
 SQLite's bm25 counts words over the entire index, so its scores would reveal what inaccessible projects mention. Here,
 word frequencies and average row lengths come only from the searched projects.
@@ -11,7 +11,8 @@ A search of several sources adds up their statistics and scores all matches agai
 import json
 import math
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import islice
 from typing import Any
 from weakref import WeakSet
 
@@ -29,6 +30,7 @@ from cortex.retrieval.index.vector_query import VectorFilter
 SEEN_WORDS_MAX = 1_000
 SMALL_FILE_ROWS = 5_000
 SESSIONS_ONE_IN = 10
+CHECKED_ROWS_MAX = 1_000
 
 # The BM25 parameters k1 and b, and the minimum IDF, as in SQLite.
 _SATURATION, _BY_LENGTH, _RARITY_MIN = 1.2, 0.75, 1e-6
@@ -53,9 +55,9 @@ class WordStatistics(Struct, frozen=True, kw_only=True):
 
 
 def rank_scoped(
-    tx: Tx, parsed: Query, index: Index, narrow: VectorFilter, depth: int, *, facts_alone: bool
-) -> tuple[Ranked, WordStatistics]:
-    """Return the best `depth` matches and their statistics. `facts_alone` omits sessions from word counts."""
+    tx: Tx, parsed: Query, index: Index, narrow: VectorFilter, depth: int, *, facts_alone: bool, is_pooled: bool
+) -> tuple[Ranked, WordStatistics | None]:
+    """Return the best `depth` matches and, if pooled, their statistics. `facts_alone` omits sessions from counts."""
     assert narrow.projects, "a caller with limited access searches specific projects"
     counter = WordCounter(tx, index, narrow.projects)
     phrases = parsed.words.split(_OR)
@@ -68,7 +70,9 @@ def rank_scoped(
     scores = _score_rows(counts, lengths, counter.rows, mean_length, UNITS)
     # The sort is stable, so equal scores stay in the order of their rows.
     matches.sort(key=scores.__getitem__, reverse=True)
-    best = _take_passing(tx, matches, narrow, depth)
+    best = dict(islice(iter_passing(tx, ((row, scores[row]) for row in matches), narrow, depth), depth))
+    if not is_pooled:
+        return list(best.items()), None
     statistics = WordStatistics(
         rows=counter.rows,
         mean_length=mean_length,
@@ -76,7 +80,7 @@ def rank_scoped(
         having=[phrase.rows for phrase in counts],
         matches={row: [lengths[row], *[phrase.by_row.get(row, 0) / UNITS for phrase in counts]] for row in best},
     )
-    return [(row, scores[row]) for row in best], statistics
+    return list(best.items()), statistics
 
 
 def _find_sessions(tx: Tx, projects: tuple[int, ...]) -> set[int]:
@@ -93,20 +97,20 @@ def _leave_out(phrase: PhraseCounts, rows: set[int]) -> PhraseCounts:
     return PhraseCounts(remaining, phrase.rows - len(phrase.by_row) + len(remaining))
 
 
-def _take_passing(tx: Tx, rows: list[int], narrow: VectorFilter, depth: int) -> list[int]:
-    """Return the first `depth` rows that pass `narrow`. Most rows pass, so few extra ones are checked."""
-    passing: list[int] = []
-    start, size = 0, depth
-    while start < len(rows) and len(passing) < depth:
-        batch = rows[start : start + size]
-        matches: Any = tx.execute(
-            "SELECT r.id FROM json_each(:rows) AS j CROSS JOIN revision AS r ON r.id = j.value"
+def iter_passing(
+    tx: Tx, ranked: Iterator[tuple[int, float]], narrow: VectorFilter, expected: int
+) -> Iterator[tuple[int, float]]:
+    """Yield the results that pass `narrow`. Most do, so at first only the `expected` number is checked."""
+    size = expected
+    while batch := dict(islice(ranked, size)):
+        passing: Any = tx.execute(
+            "SELECT r.id FROM json_each(:checked) AS j CROSS JOIN revision AS r ON r.id = j.value"
             f" CROSS JOIN project AS p ON p.id = r.project_id WHERE {narrow.sql}",
-            {**narrow.bindings, "rows": json.dumps(batch)},
+            {**narrow.bindings, "checked": str(list(batch))},
         )
-        passing += filter({row for (row,) in matches}.__contains__, batch)
-        start, size = start + size, 2 * size
-    return passing[:depth]
+        # CROSS JOIN keeps the list as the outer loop, so the rows stay in their order.
+        yield from [(row, batch[row]) for (row,) in passing]
+        size = min(2 * size, CHECKED_ROWS_MAX)
 
 
 def rank_among(

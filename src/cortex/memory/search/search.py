@@ -9,9 +9,10 @@ from msgspec import structs
 
 from cortex.base import limits
 from cortex.db.connect import Tx, query_value
-from cortex.memory import lookup
+from cortex.memory import lookup, projects
 from cortex.memory.model import Fact
 from cortex.memory.search import collecting, passages, period_ranking, ranking, reranking, snippets
+from cortex.memory.search.application_scope import selects_items
 from cortex.memory.search.candidates import Lists, pool_candidates
 from cortex.memory.search.query import Boost, Explanation, Hit, Mode, SearchQuery
 from cortex.memory.search.snippets import Snippet
@@ -143,7 +144,10 @@ class _Pool:
         text_matches = {row for row, _ in lists.get("text", ())}
         by_row = {}
         for place, collected in enumerate(self.collected):
-            matcher = snippets.Matcher(self._sources[place].tx, collected.parsed) if collected.parsed else None
+            tx, filters = self._sources[place]
+            matcher = None
+            if collected.parsed and not selects_items(filters):
+                matcher = snippets.Matcher(tx, collected.parsed)
             for row in list_own_rows(place, facts):
                 pooled = pool_row(place, row)
                 near = collected.parts.get(row)
@@ -168,11 +172,12 @@ def _drop_copies(hits: list[Hit]) -> list[Hit]:
 def find_passage(sources: Sequence[FactSource], wanted: SearchQuery, fact: Fact) -> str:
     """Return the part of a fact that matches the query. A server has already chosen it for its own facts."""
     anywhere = VectorFilter(sql="1", bindings={}, projects=None, believed=False)
-    for place, (tx, _) in enumerate(sources):
+    for place, (tx, filters) in enumerate(sources):
         row = query_value(tx, "SELECT id FROM revision WHERE fact_id = ? AND number = ?", (fact.id, fact.revision))
         if isinstance(row, int):
             near = wanted.near[place](tx, PASSAGE, 1, anywhere, among=[row]) if place in wanted.near else []
-            return _read_passage(tx, row, spellings.parse_search(tx, wanted.words, None), near[0] if near else None)
+            parsed = spellings.parse_search(tx, wanted.words, projects.find_numbers(tx, (fact.project,), filters.reach))
+            return _read_passage(tx, row, parsed, near[0] if near else None)
     return fact.content
 
 

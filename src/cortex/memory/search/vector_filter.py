@@ -1,6 +1,7 @@
 """Conversion of query filters for the vector index. It is separate so that storing a fact need not import search."""
 
 from cortex.memory import lookup
+from cortex.memory.search.application_scope import selects_user_data
 from cortex.memory.time_view import TimeView
 from cortex.retrieval.index.vector_query import VectorFilter
 
@@ -13,5 +14,5 @@ def build_vector_filter(filters: lookup.Filters, view: TimeView, numbers: tuple[
         bindings={**params, **bindings},
         projects=numbers,
         believed=view.known_at is None and view.before is None,
-        apart=filters.reach.limited,
+        apart=filters.reach.limited or selects_user_data(filters),
     )

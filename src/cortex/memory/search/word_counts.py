@@ -1,12 +1,14 @@
 """BM25 statistics of selected projects, read from the full-text index: matching rows, phrase counts, row lengths.
 
-SQLite does the per-row work. There are several ways to read the same numbers, and the size of the other projects
-decides which is used. All ways must agree exactly, so all numbers are integers.
+There are several ways to read the same numbers, and the size of these projects and of the others decides which is
+used. All ways must agree exactly, so all numbers are integers.
 """
 
 import operator
 from collections import Counter
 from collections.abc import Collection
+from functools import cached_property
+from itertools import product
 from typing import Any, NamedTuple
 from weakref import WeakKeyDictionary, WeakSet
 
@@ -15,7 +17,7 @@ import msgspec
 
 from cortex.db.connect import Tx, query_integer
 from cortex.memory.change_versions import Versions, read_versions
-from cortex.retrieval.index import full_text
+from cortex.retrieval.index import full_text, small_projects
 from cortex.retrieval.index.full_text import Index
 from cortex.retrieval.index.stemming import open_tokenizer
 
@@ -28,6 +30,7 @@ LOOKUP_SHARE = 0.1
 # If the projects hold less than this fraction of all rows, count with a callback per match. A callback costs about ten
 # times as much as an entry in SQLite's occurrence list, but that list covers all projects.
 CALLBACK_SHARE = 0.08
+CACHED_ROWS_MIN = 500
 # The value of one occurrence in a column of weight 1. This scale makes all weights integers.
 UNITS = 10
 
@@ -53,20 +56,23 @@ class WordCounter:
         self._tx, self._index, self._projects = tx, index, projects
         self._weights = [round(float(weight) * UNITS) for weight in index.weights.split(",")]
         self._tokenizer = open_tokenizer(tx)
-        # If most projects are included, it is faster to list and exclude the others.
-        self._names_others = 2 * len(projects) > query_integer(tx, "SELECT count(*) FROM project")
-        self._named = tuple(self._read_json(_OTHER_PROJECTS, _encode(projects))) if self._names_others else projects
-        self.rows, total = (
-            _count_revisions(tx, projects),
-            query_integer(tx, "SELECT coalesce(max(id), 0) FROM revision"),
-        )
-        self._named_rows = total - self.rows if self._names_others else self.rows
-        self._is_small = self.rows < CALLBACK_SHARE * total
+        self.rows = _count_revisions(tx, projects)
+        texts = small_projects.read_texts(tx, index, projects) if self.rows <= small_projects.ROWS_MAX else None
+        # For small projects, the tokens in each column of each row.
+        self._tokens = None if texts is None else {row[0]: list(map(self._tokenize, row[1:])) for row in texts}
+
+    @cached_property
+    def _total_rows(self) -> int:
+        return query_integer(self._tx, "SELECT coalesce(max(id), 0) FROM revision")
 
     def count_phrases(self, phrases: list[str]) -> list[PhraseCounts]:
         """Count each phrase in the rows that contain it. For a very common phrase, only the latest rows are read."""
         limit = MATCHES_MAX // len(phrases)
-        listed = [[] if self._is_small else self._list_occurrences(phrase, limit) for phrase in phrases]
+        if self._tokens is not None and self.rows < limit:
+            return [self._count_in_tokens(self._tokens, phrase, limit) for phrase in phrases]
+        if self.rows < CALLBACK_SHARE * self._total_rows:
+            return [self._count_by_callback(phrase, limit) for phrase in phrases]
+        listed = [self._list_occurrences(phrase, limit) for phrase in phrases]
         inside = self._keep_inside(set().union(*(rows for columns in listed for rows in columns)), phrases)
         return [
             self._weigh_columns(columns, inside) if columns else self._count_by_callback(phrase, limit)
@@ -74,6 +80,8 @@ class WordCounter:
         ]
 
     def read_lengths(self, rows: Collection[int]) -> dict[int, int]:
+        if self._tokens is not None:
+            return {row: 1 + sum(map(len, self._tokens[row])) for row in rows}  # the project is one more token
         sizes: Any = self._tx.execute(
             "SELECT group_concat(hex(d.sz)) FROM json_each(?) AS j"
             f" LEFT JOIN {self._index.table}_docsize AS d ON d.id = j.value",
@@ -82,32 +90,63 @@ class WordCounter:
         lengths = {size: _sum_varints(bytes.fromhex(size)) for size in set(sizes)}
         return dict(zip(rows, map(lengths.__getitem__, sizes), strict=True))
 
+    def _tokenize(self, text: bytes) -> list[str]:
+        if not text:
+            return []
+        tokens: Any = self._tokenizer(
+            text, apsw.FTS5_TOKENIZE_DOCUMENT, None, include_offsets=False, include_colocated=False
+        )
+        return list(tokens)
+
+    def _find_only_token(self, phrase: str) -> str | None:
+        tokens = self._tokenize(phrase.removesuffix(" *").strip('"').encode())
+        # The stemmer works on bytes. If it splits a character, the token that Python gets differs from the indexed one.
+        if len(tokens) != 1 or "\N{REPLACEMENT CHARACTER}" in tokens[0]:
+            return None
+        return tokens[0]
+
+    def _count_in_tokens(self, rows: dict[int, list[list[str]]], phrase: str, limit: int) -> PhraseCounts:
+        token = self._find_only_token(phrase)
+        if token is None:
+            return self._count_by_callback(phrase, limit)
+        wanted = {token}
+        if phrase.endswith("*"):
+            wanted = {one for columns in rows.values() for column in columns for one in column if one.startswith(token)}
+        counts: dict[int, int] = {}
+        for word, (place, weight) in product(wanted, enumerate(self._weights[:-1])):
+            for row, columns in rows.items():
+                if word in columns[place]:
+                    counts[row] = counts.get(row, 0) + weight * columns[place].count(word)
+        return PhraseCounts(counts, len(counts))
+
     def _list_occurrences(self, phrase: str, limit: int) -> list[list[int]]:
         """For each searched column, return the row of each occurrence of the phrase in the entire index.
 
         The result is empty if there are `limit` or more occurrences, or if the phrase is not a single token.
         """
-        text = phrase.removesuffix(" *").strip('"').encode()
-        tokens: Any = self._tokenizer(
-            text, apsw.FTS5_TOKENIZE_QUERY, None, include_offsets=False, include_colocated=False
-        )
-        # The stemmer works on bytes. If it splits a character, the token that Python gets differs from the indexed one.
-        if len(tokens) != 1 or "\N{REPLACEMENT CHARACTER}" in tokens[0]:
+        token = self._find_only_token(phrase)
+        if token is None:
             return []
         terms = "term >= ?1 AND term <= ?1 || x'ff'" if phrase.endswith("*") else "term = ?1"
         lists = ", ".join(f"json_group_array(doc) FILTER (WHERE col = '{name}')" for name in self._index.searched)
         total, *columns = self._tx.execute(
             f"SELECT count(*), {lists} FROM (SELECT doc, col FROM {self._index.table}_instance WHERE {terms} LIMIT ?2)",
-            (tokens[0], limit),
+            (token, limit),
         ).get
         return [msgspec.json.decode(rows) for rows in columns] if total < limit else []
 
     def _keep_inside(self, rows: set[int], phrases: list[str]) -> set[int]:
         """Return the rows that belong to the projects. Each row must contain one of the phrases."""
-        named = self._named
+        named = self._projects
+        named_rows = self.rows
+        # If most projects are included, it is faster to list and exclude the others.
+        names_others = 2 * len(named) > query_integer(self._tx, "SELECT count(*) FROM project")
+        if names_others:
+            named = tuple(self._read_json(_OTHER_PROJECTS, _encode(named)))
+            named_rows = self._total_rows - self.rows
         if not rows or not named:
             return rows
-        if len(named) > PROJECTS_NAMED_MAX or len(rows) < LOOKUP_SHARE * self._named_rows:
+        if len(named) > PROJECTS_NAMED_MAX or len(rows) < LOOKUP_SHARE * named_rows:
             matches = self._read_json(
                 "SELECT json_group_array(r.id) FROM json_each(?) AS j CROSS JOIN revision AS r ON r.id = j.value"
                 " WHERE +r.project_id IN (SELECT value FROM json_each(?))",
@@ -117,7 +156,7 @@ class WordCounter:
         else:
             table, match = self._index.table, full_text.match_phrases(phrases, named, self._index)
             matches = self._read_json(f"SELECT json_group_array(rowid) FROM {table} WHERE {table} MATCH ?", match)
-        return rows.difference(matches) if self._names_others else rows.intersection(matches)
+        return rows.difference(matches) if names_others else rows.intersection(matches)
 
     def _weigh_columns(self, columns: list[list[int]], inside: set[int]) -> PhraseCounts:
         counts: dict[int, int] = {}
@@ -151,8 +190,10 @@ class WordCounter:
             matches = f"{table} AS f WHERE f.{table} MATCH ?"
             bindings = (full_text.match_phrases([phrase], self._projects, self._index),)
         weighed = f"weigh_last_phrase({table}, {', '.join(map(str, self._weights))})"
+        # FTS5 is much slower at skipping other projects' rows backwards.
+        order = "DESC" if self.rows > limit else "ASC"
         rows: Any = tx.execute(
-            f"SELECT f.rowid, {weighed} FROM {matches} ORDER BY f.rowid DESC LIMIT ?", (*bindings, limit)
+            f"SELECT f.rowid, {weighed} FROM {matches} ORDER BY f.rowid {order} LIMIT ?", (*bindings, limit)
         )
         counts = dict(rows)
         is_complete = len(counts) < limit
@@ -165,7 +206,10 @@ class WordCounter:
 
 
 def _count_revisions(tx: Tx, projects: tuple[int, ...]) -> int:
-    """Count the projects' revisions. Counting scans an index, so each count is cached until its project changes."""
+    """Count the projects' revisions. Counting scans an index, so a large count is cached until its project changes."""
+    sql = f"SELECT count(*) FROM (SELECT 1 FROM {small_projects.REVISIONS} LIMIT {CACHED_ROWS_MIN})"
+    if (count := query_integer(tx, sql, small_projects.bind_projects(projects))) < CACHED_ROWS_MIN:
+        return count
     sizes, of_file = _sizes.setdefault(tx, {}), read_versions(tx, ())
     rows: list[Any] = tx.execute(_VERSIONS, (_encode(projects),)).fetchall()
     for project, *project_versions in rows:

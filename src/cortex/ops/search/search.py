@@ -17,6 +17,7 @@ from cortex.memory.background import backlog
 from cortex.memory.learned.opening import open_records
 from cortex.memory.runtime.answer_cache import CachedResult, read_last_row
 from cortex.memory.search import cache_rerank, cache_revalidate, near_duplicates, relevance, search, session_questions
+from cortex.memory.search.application_scope import selects_items, selects_user_data
 from cortex.memory.search.cache_revalidate import CachedAnswer
 from cortex.memory.search.query import ServerMatches
 from cortex.memory.search.ranking import find_recency_expiry
@@ -30,7 +31,7 @@ from cortex.ops.operation import Cli, Tool, operation
 from cortex.ops.search import later_facts, learned
 from cortex.ops.search.cached_answers import CacheSlot, stamp_result
 from cortex.ops.search.fact_query import FactQuery, OpenQuery, open_query
-from cortex.ops.search.search_plan import SearchPlan, check_embedder, plan_search, resolve_period
+from cortex.ops.search.search_plan import SearchPlan, check_embedder, list_own_pending, plan_search, resolve_period
 
 PENDING_COUNT_CACHE_SECONDS = 1
 # A client asks for this many more hits than it needs, because its private facts change their order slightly.
@@ -103,10 +104,17 @@ async def find(ctx: Context, request: SearchFacts) -> SearchResult:
     Use plain words; there are no query operators. A time such as "last week" favours facts from then. Search before
     making a decision, in case one exists.
     """
-    query = await open_query(ctx, request)
+    return await run_query(ctx, request, await open_query(ctx, request))
+
+
+async def run_query(ctx: Context, request: SearchFacts, query: OpenQuery) -> SearchResult:
+    run = _search_with_server if ctx.server else _search_cached
+    if selects_items(query.filters):
+        return await run(ctx, request, query)
     await query.sources.link_new_facts(embeds=request.mode != "text")
-    result = await (_search_with_server if ctx.server else _search_cached)(ctx, request, query)
-    if not (result.close or request.all_projects) and (split := await spelling.describe_split(ctx, request.project)):
+    result = await run(ctx, request, query)
+    may_be_split = not (result.close or query.filters.projects is None or selects_user_data(query.filters))
+    if may_be_split and (split := await spelling.describe_split(ctx, request.project)):
         result = structs.replace(result, notes=[*result.notes, split])
     if result.hits and await learned.has_learned(query.sources):
         result = structs.replace(result, hits=await _add_mark_caveats(query, result.hits))
@@ -148,27 +156,31 @@ async def _search_with_server(ctx: Context, request: SearchFacts, query: OpenQue
         if hit.fact.project != hidden
     ]
     server = ServerMatches(hits, remote.close and bool(hits), await fetch_candidates(ctx, query, request.top_k))
-    result = (await _search_sources(ctx, request, query, server)).answer
+    result = await _search_uncached(ctx, request, query, server)
     notes = dict.fromkeys([*(note for note in remote.notes if note != relevance.FAR_NOTE), *result.notes])
     return structs.replace(result, mode=remote.mode, notes=list(notes), pending=remote.pending + result.pending)
 
 
 async def _search_cached(ctx: Context, request: SearchFacts, query: OpenQuery) -> SearchResult:
+    if not request.use_cache:
+        return await _search_uncached(ctx, request, query, None)
     embedder_problem = ctx.semantic_index.embedder.explain_unavailable()
     slot = CacheSlot(ctx, query, request, embedder_problem)
 
     def renew(tx: Tx, before: CachedResult[SearchResult]) -> CachedResult[SearchResult] | None:
         return _revalidate(tx, ctx, request, query.filters, before)
 
-    if request.use_cache and (cached := await slot.find(SearchResult, renew)):
+    if cached := await slot.find(SearchResult, renew):
         return cached
-    entry = await _search_sources(ctx, request, query, None)
+    plan = await plan_search(ctx, query, None, tell=True)
+    entry = await query.sources.read(
+        query.filters, lambda files, now: _run_search(files, ctx, request, query, plan, now)
+    )
     result = entry.answer
+    _wake_indexing(query, result)
     # Do not cache a fallback result, because the failure may be temporary. The exception is an embedder that was
     # already known to be unavailable.
-    if request.use_cache and (
-        result.notes in ([], [relevance.FAR_NOTE]) or (embedder_problem is not None and request.mode != "deep")
-    ):
+    if result.notes in ([], [relevance.FAR_NOTE]) or (embedder_problem is not None and request.mode != "deep"):
         # The note about a missing model is shown only once, so do not cache it.
         notes = [] if ctx.semantic_index.embedder.absent else result.notes
         cacheable = replace(entry, answer=structs.replace(result, notes=notes))
@@ -176,17 +188,21 @@ async def _search_cached(ctx: Context, request: SearchFacts, query: OpenQuery) -
     return result
 
 
-async def _search_sources(
+async def _search_uncached(
     ctx: Context, request: SearchFacts, query: OpenQuery, server: ServerMatches | None
-) -> CachedResult[SearchResult]:
+) -> SearchResult:
     plan = await plan_search(ctx, query, server, tell=True)
-    entry = await query.sources.read(
-        query.filters, lambda files, now: _run_search(files, ctx, request, query, plan, now)
+    result, _ = await query.sources.read(
+        query.filters, lambda files, now: _rank_hits(files, ctx, request, query.make_view(now), plan, now)
     )
-    if entry.answer.pending:
+    _wake_indexing(query, result)
+    return result
+
+
+def _wake_indexing(query: OpenQuery, result: SearchResult) -> None:
+    if result.pending:
         for each in query.sources.contexts:
             each.semantic_index.on_pending_work()  # Another process may have stored facts without embedding them.
-    return entry
 
 
 def _run_search(
@@ -202,7 +218,8 @@ def _run_search(
         until = min(until, times.add_seconds(entry.since, seconds=PENDING_COUNT_CACHE_SECONDS))
     if "recency" in request.boost:
         until = min(until, find_recency_expiry(now))
-    if not query.sources.is_single:
+    # A user has few facts, so each new one changes the scores too much for revalidation.
+    if not query.sources.is_single or selects_user_data(query.filters):
         return replace(entry, until=until)
     tx, filters = files[0]
     lists = cache_rerank.keep_rankings(tx, ranking, filters.projects, pending=bool(result.pending)) if exact else None
@@ -219,6 +236,9 @@ def _run_search(
 
 
 def _count_pending(files: list[FactSource]) -> list[tuple[int, bool]]:
+    if selects_user_data(files[0].filters):
+        lists = (list_own_pending(file, 2 * limits.PENDING_COUNTED_MAX) for file in files)  # up to two tasks a fact
+        return [(min(len({row for _, row in pending}), limits.PENDING_COUNTED_MAX), True) for pending in lists]
     return [backlog.count_pending_in(tx, filters.projects, filters.reach) for tx, filters in files]
 
 
@@ -248,7 +268,7 @@ def _revalidate(
     now = compute_effective_now(tx, ctx.now())
     view = fields.view(request.as_of, request.known_at, now)
     reranked = cache_rerank.rerank(tx, lists, result.hits, added, _build_query(request, plan, now), filters, view)
-    pending, exact = backlog.count_pending_in(tx, filters.projects, ctx.reach)
+    pending, exact = backlog.count_pending_in(tx, filters.projects, filters.reach)
     if reranked is None or (pending and not exact):
         return None
     return replace(before, answer=structs.replace(result, hits=reranked[0], pending=pending), basis=(plan, reranked[1]))
@@ -264,12 +284,14 @@ def _rank_hits(
 ) -> tuple[SearchResult, search.Ranking]:
     plan, period = resolve_period(files, check_embedder(files, ctx, initial_plan), view)
     hits, parsed, ranking = session_questions.search_with_sessions(files, _build_query(request, plan, now), view)
-    by_file = [near_duplicates.find_similar(file.tx, [hit.fact for hit in hits], view) for file in files]
-    similar = [list(chain(*ids)) for ids in zip(*by_file, strict=True)]
-    later = later_facts.find_later(files, view, [hit.fact for hit in hits])
-    hits = [structs.replace(hit, later=later[hit.fact.id]) if hit.fact.id in later else hit for hit in hits]
+    if not selects_items(files[0].filters):
+        hits = _add_related(files, hits, view)
+    if request.context:
+        hits = [_add_turns(files, hit, view, request.context) for hit in hits]
+    if not request.explain:
+        hits = [structs.replace(hit, explain=[]) if hit.explain else hit for hit in hits]
     result = SearchResult(
-        hits=[_complete_hit(files, hit, near, view, request) for hit, near in zip(hits, similar, strict=True)],
+        hits=hits,
         terms=list(parsed.terms) if parsed else [],
         ignored=list(parsed.ignored[: limits.QUERY_TERMS_MAX]) if parsed else [],
         mode=plan.mode,
@@ -291,17 +313,20 @@ def _build_query(request: SearchFacts, plan: SearchPlan, now: str) -> search.Sea
     )
 
 
-def _complete_hit(
-    files: list[FactSource], hit: search.Hit, similar: list[str], view: TimeView, request: SearchFacts
-) -> search.Hit:
-    """Add near duplicates and neighbouring turns. A server's hit already has those on the server."""
+def _add_related(files: list[FactSource], hits: list[search.Hit], view: TimeView) -> list[search.Hit]:
+    """Add near duplicates and later facts. A server's hit already has those on the server."""
+    facts = [hit.fact for hit in hits]
+    by_file = [near_duplicates.find_similar(file.tx, facts, view) for file in files]
+    later = later_facts.find_later(files, view, facts)
+    return [
+        structs.replace(hit, similar_to=list(chain(hit.similar_to, *similar)), later=later.get(hit.fact.id, hit.later))
+        for hit, *similar in zip(hits, *by_file, strict=True)
+    ]
+
+
+def _add_turns(files: list[FactSource], hit: search.Hit, view: TimeView, distance: int) -> search.Hit:
     turns = list(hit.context)
     for tx, filters in files:
         if filters.projects is None or hit.fact.project in filters.projects:
-            turns += lookup.find_neighbours(tx, hit.fact, view, request.context)
-    return structs.replace(
-        hit,
-        similar_to=[*hit.similar_to, *similar],
-        context=sorted(turns, key=lambda turn: turn.seq or 0),
-        explain=hit.explain if request.explain else [],
-    )
+            turns += lookup.find_neighbours(tx, hit.fact, view, distance)
+    return structs.replace(hit, context=sorted(turns, key=lambda turn: turn.seq or 0))

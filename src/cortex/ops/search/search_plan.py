@@ -5,9 +5,12 @@ from typing import Any
 
 from msgspec import Struct, structs
 
+from cortex.db.connect import Tx
 from cortex.errors import CortexError, Unavailable
 from cortex.memory import projects
+from cortex.memory.background import backlog
 from cortex.memory.search import period_ranking, search, speakers
+from cortex.memory.search.application_scope import selects_items, selects_user_data
 from cortex.memory.search.query import ServerMatches
 from cortex.memory.search.relevance import Floor
 from cortex.memory.search.reranking import ScoreTexts
@@ -23,6 +26,7 @@ from cortex.retrieval.index.fuse import Fusion
 from cortex.retrieval.index.vector_query import VectorSearch
 
 EMBED_BEFORE_SEARCH_MS = 1_000
+EMBED_BEFORE_SEARCH_TASKS = 500
 
 # Cosine thresholds by embedder name. Other embedders get no threshold, because their scales are unknown.
 FLOORS = {model_files.ENGLISH.version: Floor(0.21, 0.30), model_files.MULTILINGUAL.version: Floor(0.21, 0.33)}
@@ -70,8 +74,9 @@ async def plan_search(ctx: Context, query: OpenQuery, server: ServerMatches | No
     request = query.request
     mode = request.mode
     words = period_ranking.choose_words(request.query, query.phrase)
+    is_items = selects_items(query.filters)
     # Windows and speakers cover only current facts.
-    windows = not (request.as_of or request.known_at)
+    windows = not (request.as_of or request.known_at or is_items)
     plan = SearchPlan(
         mode="text",
         near={},
@@ -86,6 +91,8 @@ async def plan_search(ctx: Context, query: OpenQuery, server: ServerMatches | No
     speaker_info = await _find_speakers(query, words, server) if windows and mode != "semantic" else None
     # Little of the query may remain without the speaker's name. All cosines are then low, so use no threshold.
     uses_floor = mode != "semantic" and not (speaker_info and speaker_info.named)
+    # A framework expects its store to rank every item.
+    uses_floor = uses_floor and not is_items
     try:
         near = await prepare_searches(query.sources, speaker_info.subject if speaker_info else words, alike=uses_floor)
     except CortexError as error:
@@ -94,6 +101,8 @@ async def plan_search(ctx: Context, query: OpenQuery, server: ServerMatches | No
         note = f"used full-text search only: {error}"
         notes = [note] if mode == "deep" else await ctx.semantic_index.filter_fallback_note(note) if tell else []
         return structs.replace(plan, notes=notes)
+    if selects_user_data(query.filters):
+        await _embed_own_facts(query)
     understood = ctx.semantic_index.embedder.knows_words(words)
     floor = FLOORS.get(ctx.semantic_index.embedder.name or "") if uses_floor else None
     plan = structs.replace(plan, mode=mode, near=near, speakers=speaker_info, floor=floor, understood=understood)
@@ -109,6 +118,24 @@ async def prepare_searches(sources: Sources, text: str, *, alike: bool) -> dict[
             # There may be no other process to embed pending facts.
             await ctx.semantic_index.try_embed_pending(ctx.progress, for_ms=EMBED_BEFORE_SEARCH_MS)
     return near
+
+
+async def _embed_own_facts(query: OpenQuery) -> None:
+    """Embed the facts that the user has just stored. A large backlog is left to the indexing thread."""
+
+    def list_few(tx: Tx) -> list[tuple[int, int]]:
+        pending = list_own_pending(FactSource(tx, query.filters), EMBED_BEFORE_SEARCH_TASKS + 1)
+        return pending if len(pending) <= EMBED_BEFORE_SEARCH_TASKS else []
+
+    await query.sources.contexts[0].semantic_index.embed_revisions(list_few, for_ms=EMBED_BEFORE_SEARCH_MS)
+
+
+def list_own_pending(source: FactSource, limit: int) -> list[tuple[int, int]]:
+    """Return the pending embeddings of the user data that the source's filters select, as (task, revision)."""
+    tx, filters = source
+    if not backlog.has_pending(tx):
+        return []
+    return backlog.list_pending_in(tx, projects.find_numbers(tx, filters.projects, filters.reach) or (), limit)
 
 
 async def _add_reranker(ctx: Context, plan: SearchPlan) -> SearchPlan:

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from msgspec import structs
 
 from cortex.db.connect import Tx
-from cortex.retrieval.index import full_text
+from cortex.retrieval.index import full_text, small_projects
 from cortex.retrieval.index.full_text import Query
 
 # Limits on the number of words to respell, their length, and the spellings per word.
@@ -39,6 +39,8 @@ def parse_search(tx: Tx, words: str, project_ids: tuple[int, ...] | None) -> Que
     # The stemmer also changes prefixes ("getuser" to "getus", "getkey" to "getkei"). Append an e, so that it strips
     # only the e.
     extended = [name for name in names if _has_match(tx, parsed, f'"{name}e" * NOT "{name}"')]
+    if words.isascii() and not extended and _lacks_special_letters(tx, project_ids):
+        return parsed
     prefixes = [*(f"{name}e" for name in extended), *_respell(tx, parsed, parsed.prefixes)]
     # An exact name is listed twice, so that it ranks above longer names that start with it.
     others = [*extended, *_respell(tx, parsed, parsed.terms)]
@@ -46,6 +48,16 @@ def parse_search(tx: Tx, words: str, project_ids: tuple[int, ...] | None) -> Que
     return structs.replace(
         parsed, words=" OR ".join(phrases), prefixes=(*parsed.prefixes, *prefixes), spellings=tuple(others)
     )
+
+
+def _lacks_special_letters(tx: Tx, project_ids: tuple[int, ...] | None) -> bool:
+    """Check whether the projects are small and have none of the letters. This saves about ten index lookups."""
+    rows = None if project_ids is None else small_projects.read_texts(tx, full_text.FACTS, project_ids)
+    if rows is None:
+        return False
+    text = b" ".join([column for row in rows for column in row[1:] if not column.isascii()]).decode(errors="replace")
+    folded = unicodedata.normalize("NFD", text.lower())
+    return not any(letter in folded for letter in _LETTERS)
 
 
 def _respell(tx: Tx, parsed: Query, words: tuple[str, ...]) -> list[str]:

@@ -12,6 +12,7 @@ many results as exist, up to the limit.
 import json
 import threading
 from collections.abc import Iterator, Sequence
+from contextlib import closing
 from itertools import islice
 from typing import Any, TypeAlias
 
@@ -20,7 +21,7 @@ from numpy.typing import NDArray
 
 from cortex.base import limits
 from cortex.db.connect import Tx, query_integer
-from cortex.retrieval.index import vector_segments, vector_store
+from cortex.retrieval.index import small_projects, vector_segments, vector_store
 from cortex.retrieval.index.hnsw import GraphInput, Sidecars
 from cortex.retrieval.index.sign_bits import SignBits
 from cortex.retrieval.index.vector_query import VectorFilter, VectorHit
@@ -31,6 +32,8 @@ CANDIDATES_ONE_IN = 200
 SHORTLIST_MIN = 64
 SHORTLIST_ONE_IN = 1_000
 EXACT_MAX = 1_000
+# Small projects with up to this many vectors are searched without the in-memory index.
+DIRECT_VECTORS_MAX = 300
 # The cache size for recently scored vector rows. With the local model, it holds about 10,000 rows.
 VECTOR_ROWS_KEPT_BYTES = 6 << 20
 # Request this many candidates from the HNSW graph. Use the graph only if this share of vectors passes the filter.
@@ -43,6 +46,11 @@ Query: TypeAlias = NDArray[np.float32]
 _Row: TypeAlias = list[Any]
 # The memory overhead of a cached row, excluding its codes.
 _ROW_BYTES = 250
+_SOUND_VECTORS = (
+    "SELECT revision_id, part_start, part_end, scale, codes FROM vector WHERE kind = :vector_kind"
+    " AND embedder_id = (SELECT id FROM embedder WHERE name = :embedder AND dimension = :dimension)"
+    f" AND {vector_store.SOUND.replace('?', ':dimension')}"
+)
 
 
 class VectorIndex:
@@ -73,6 +81,8 @@ class VectorIndex:
 
         Each revision is scored by its best vector of `kind`. Ties are ordered by revision ID.
         """
+        if (rows := self._read_small_projects(tx, kind, len(query), narrow)) is not None:
+            return list(islice(_rank_revisions(rows, query, each_passage=False), depth))
         current = self.catch_up(tx)
         signs = self._signs.get(kind)
         if signs is None or narrow.projects == () or len(query) != self._dimension:
@@ -106,15 +116,31 @@ class VectorIndex:
         *,
         each_passage: bool = False,
     ) -> list[VectorHit]:
-        self.catch_up(tx)
-        if len(query) != self._dimension:
-            return []
-        rows: Any = tx.execute(
-            "SELECT id FROM vector WHERE revision_id IN (SELECT value FROM json_each(?)) AND kind = ?",
-            (json.dumps(list(revisions)), kind),
+        source = "(SELECT DISTINCT value FROM json_each(:among)) AS j CROSS JOIN revision AS r ON r.id = j.value"
+        bindings = {"among": json.dumps(list(revisions))}
+        rows = self._select_rows(tx, source, bindings, kind, len(query), narrow).fetchall()
+        return list(islice(_rank_revisions(rows, query, each_passage=each_passage), depth))
+
+    def _read_small_projects(self, tx: Tx, kind: int, dimension: int, narrow: VectorFilter) -> list[_Row] | None:
+        """Return all vectors that pass if they are few. The search then need not load or scan those of other users."""
+        projects = narrow.projects
+        if not (narrow.apart and projects and small_projects.has_few_rows(tx, projects, small_projects.ROWS_MAX)):
+            return None
+        bindings = small_projects.bind_projects(projects)
+        with closing(self._select_rows(tx, small_projects.REVISIONS, bindings, kind, dimension, narrow)) as cursor:
+            rows = list(islice(cursor, DIRECT_VECTORS_MAX + 1))
+        return rows if len(rows) <= DIRECT_VECTORS_MAX else None
+
+    def _select_rows(
+        self, tx: Tx, source: str, bindings: dict[str, Any], kind: int, dimension: int, narrow: VectorFilter
+    ) -> Any:
+        """Return a cursor over the vectors of the revisions `r` in `source` that pass `narrow`."""
+        return tx.execute(
+            f"SELECT r.id, v.part_start, v.part_end, v.scale, v.codes FROM {source}"
+            f" CROSS JOIN project AS p ON p.id = r.project_id CROSS JOIN ({_SOUND_VECTORS}) AS v"
+            f" ON v.revision_id = r.id WHERE {narrow.sql}",
+            {**narrow.bindings, **bindings, "vector_kind": kind, "dimension": dimension, "embedder": self._embedder},
         )
-        ids = np.array([row_id for (row_id,) in rows], dtype=np.int64)
-        return self._rank_vectors(tx, query, ids, depth, narrow, each_passage=each_passage)
 
     def _search_filtered(
         self, tx: Tx, query: Query, signs: SignBits, depth: int, narrow: VectorFilter
@@ -275,23 +301,11 @@ class VectorIndex:
                 signs.add(these["id"], these["revision"], these["project"], these["signs"])
 
     def _rank_vectors(
-        self,
-        tx: Tx,
-        query: Query,
-        ids: NDArray[np.int64],
-        depth: int,
-        narrow: VectorFilter,
-        *,
-        each_passage: bool = False,
+        self, tx: Tx, query: Query, ids: NDArray[np.int64], depth: int, narrow: VectorFilter
     ) -> list[VectorHit]:
         """Score these vectors from their rows, and return the best `depth` revisions that pass `narrow`."""
         rows = self._read_rows(tx, ids.tolist())
-        if not rows:
-            return []
-        codes = np.frombuffer(b"".join([row[4] for row in rows]), dtype=np.int8).reshape(len(rows), -1)
-        # Use float64, because in float32 identical vectors can get slightly different sums and would not tie.
-        cosines = (codes.astype(np.float64) @ query.astype(np.float64)) * np.array([row[3] for row in rows])
-        return _filter_hits(tx, _rank_revisions(rows, cosines.round(6), each_passage=each_passage), depth, narrow)
+        return _filter_hits(tx, _rank_revisions(rows, query, each_passage=False), depth, narrow)
 
     def _read_rows(self, tx: Tx, ids: list[int]) -> list["_Row"]:
         # The cache may be newer than the snapshot, so use it only if both are at the same commit.
@@ -327,7 +341,7 @@ def _pack_query(query: Query) -> NDArray[np.uint64]:
 def _select_matching_revisions(tx: Tx, narrow: VectorFilter) -> NDArray[np.int64]:
     rows: Any = tx.execute(
         "SELECT r.id FROM revision AS r JOIN project AS p ON p.id = r.project_id"
-        f" WHERE {narrow.sql} AND r.id IN (SELECT revision_id FROM vector)",
+        f" WHERE {narrow.sql} AND EXISTS (SELECT 1 FROM vector WHERE revision_id = r.id)",
         narrow.bindings,
     )
     return np.array([row_id for (row_id,) in rows], dtype=np.int64)
@@ -352,13 +366,18 @@ def _filter_hits(tx: Tx, ranked: Iterator[VectorHit], depth: int, narrow: Vector
 _SPARE = 6
 
 
-def _rank_revisions(rows: Sequence[_Row], cosines: NDArray[np.float64], *, each_passage: bool) -> Iterator[VectorHit]:
+def _rank_revisions(rows: Sequence[_Row], query: Query, *, each_passage: bool) -> Iterator[VectorHit]:
     """Yield each revision's nearest passage, or all of its passages. The nearest comes first."""
+    if not rows:
+        return
+    codes = np.frombuffer(b"".join([row[4] for row in rows]), dtype=np.int8).reshape(len(rows), -1)
+    # Use float64, because in float32 identical vectors can get slightly different sums and would not tie.
+    cosines = ((codes.astype(np.float64) @ query.astype(np.float64)) * np.array([row[3] for row in rows])).round(6)
     revisions = np.array([row[0] for row in rows], dtype=np.int64)
     order = np.lexsort((revisions, -cosines))
     seen: set[int] = set()
     for place, cosine in zip(order.tolist(), cosines[order].tolist(), strict=True):
-        revision_id, start, end, *_ = rows[place]
+        revision_id, start, end, _, _ = rows[place]
         if each_passage or revision_id not in seen:
             seen.add(revision_id)
             yield VectorHit(revision_id, cosine, start, end)
