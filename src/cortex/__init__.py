@@ -4,8 +4,7 @@
         fact = await memory.store("Invoices are sent on the 3rd", project="billing")
         hits = await memory.search("when do invoices go out", project="billing")
 
-`cortex.open(...)` is the synchronous equivalent, for scripts and notebooks. Names are imported on first use, so
-importing the package is fast.
+`cortex.open(...)` is the synchronous equivalent. Names are imported on first use, so importing the package is fast.
 """
 
 from cortex.base import aliases
@@ -15,7 +14,8 @@ if TYPE_CHECKING:
     from typing import Any
 
     from cortex.base.version import __version__
-    from cortex.client.api import Cortex, open  # noqa: A004 - `cortex.open` reads as it should
+    from cortex.client.api import Cortex, SyncCortex, open  # noqa: A004 - `cortex.open` reads as it should
+    from cortex.client.user_memory import SyncUserMemory, UserMemory
     from cortex.errors import (
         Conflict,
         Corrupt,
@@ -42,9 +42,12 @@ __all__ = [
     "NotFound",
     "RateLimited",
     "RevisionConflict",
+    "SyncCortex",
+    "SyncUserMemory",
     "TooLarge",
     "Unauthenticated",
     "Unavailable",
+    "UserMemory",
     "__version__",
     "open",
 ]
@@ -57,7 +60,8 @@ def __getattr__(name: str) -> "Any":
         raise AttributeError(f"module 'cortex' has no attribute {name!r}")
     from importlib import import_module
 
-    modules = {"Cortex": "cortex.client.api", "open": "cortex.client.api", "__version__": "cortex.base.version"}
+    modules = dict.fromkeys(("open", "Cortex", "SyncCortex", "UserMemory", "SyncUserMemory"), "cortex.client.api")
+    modules["__version__"] = "cortex.base.version"
     module = import_module(modules.get(name, "cortex.errors"))
     return module if name == "errors" else getattr(module, name)
 

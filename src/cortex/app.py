@@ -63,13 +63,25 @@ class App:
         """Run the operation for `request`. `context`, if given, replaces the application's own."""
         return cast("R", await invoke_request(context or self.current_context(), request))
 
+    def reopen_after_fork(self, embedder: "Embedder | None") -> "App":
+        """Open the same database for the same caller in a forked child, which shares the parent's loaded model."""
+        context = self.context
+        if embedder is None:
+            embedder = context.semantic_index.embedder.local_model
+        database = _open_database(context.settings, create=False)
+        app = create_app(database, context.settings, context.caller, progress=context.progress, embedder=embedder)
+        app.renames = self.renames
+        return app
+
     def close(self) -> None:
         self.context.sync.close()
         self.context.private.close()
         for end in self.context.ending:
             end()
-        self.context.semantic_index.close()
-        self.context.database.close()
+        try:
+            self.context.semantic_index.close()
+        finally:
+            self.context.database.close()
         # Alerts are closed last because they may wait for a webhook, and the database should not stay open meanwhile.
         self.context.alerts.close()
 
@@ -91,14 +103,7 @@ def open_app(
         from cortex.importers.following import sources  # a database is rarely created
 
         sources.expire_imports(settings)
-    database = Database.open(
-        settings.db,
-        create=create,
-        readers=settings.readers,
-        batch_ops=settings.batch_size,
-        busy_timeout_ms=settings.busy_timeout_ms,
-        pages_kib=SMALL_PAGES_KIB if settings.edge_mode == "on" else limits.PAGES_KIB,
-    )
+    database = _open_database(settings, create=create)
     project = settings.project or locate_project(settings, cwd or get_current_folder()).name
     folder = None if face == "node" else cwd or locate_folder()
     caller = Caller(actor=get_default_actor(settings), face=face, project=project, alone=face == "cli", folder=folder)
@@ -106,6 +111,17 @@ def open_app(
     if settings.project is None:
         app.renames = RenameWatcher(settings, cwd or get_current_folder())
     return app
+
+
+def _open_database(settings: Settings, *, create: bool) -> Database:
+    return Database.open(
+        settings.db,
+        create=create,
+        readers=settings.readers,
+        batch_ops=settings.batch_size,
+        busy_timeout_ms=settings.busy_timeout_ms,
+        pages_kib=SMALL_PAGES_KIB if settings.edge_mode == "on" else limits.PAGES_KIB,
+    )
 
 
 def open_private_app(settings: Settings, *, face: str, cwd: Path | None = None) -> App:

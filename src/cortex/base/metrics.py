@@ -4,15 +4,16 @@ prometheus-client is used only to format them when a server is scraped. Importin
 and incrementing a number under a lock is cheaper than using its counters.
 """
 
-import threading
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Generic, Literal, TypeVar
 
+from cortex.base.system import forks
+
 METRIC_SERIES_MAX = 1_000
 
-_changing = threading.Lock()
+_changing = forks.make_lock()
 
 
 class MetricValue:

@@ -95,7 +95,13 @@ class Client:
     """A client of the server at `settings.url`, for callers in the folder `cwd`. Use it on one event loop only."""
 
     def __init__(
-        self, settings: Settings, cwd: Path | None = None, *, same_machine: bool = False, face: str = "python"
+        self,
+        settings: Settings,
+        cwd: Path | None = None,
+        *,
+        same_machine: bool = False,
+        face: str = "python",
+        project: str | None = None,
     ) -> None:
         assert settings.url is not None, "the client needs a server URL"
         self._settings, self._cwd, self._face = settings, cwd, face
@@ -108,7 +114,7 @@ class Client:
         self._renames_checked = ("", 0.0)
         self._url = settings.url.rstrip("/")
         self._host = urlsplit(self._url).netloc
-        self._project = get_default_project(settings, cwd)
+        self._project = project or get_default_project(settings, cwd)
         # Headers that override those of the connection pool.
         self._headers: dict[str, str] = {}
         is_local, secure = is_loopback_url(self._url), self._url.lower().startswith("https:")
@@ -129,6 +135,10 @@ class Client:
     @property
     def settings(self) -> Settings:
         return self._settings
+
+    @property
+    def project(self) -> str:
+        return self._project
 
     def for_project(self, project: str) -> "Client":
         """Return a client with another default project, which uses only the server. It shares the connections."""

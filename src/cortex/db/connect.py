@@ -5,6 +5,7 @@ import stat
 import sys
 import time
 import urllib.parse
+import weakref
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, TypeAlias
@@ -12,6 +13,7 @@ from typing import Any, TypeAlias
 import apsw
 
 from cortex.base import limits
+from cortex.base.system import forks
 from cortex.base.system.files import stat_or_none
 from cortex.db.idle_file import open_if_idle
 from cortex.db.sqlite_errors import is_out_of_space, translate
@@ -44,6 +46,28 @@ PRAGMA cell_size_check = ON;
 """
 
 
+class _TrackedConnection(apsw.Connection):
+    """A connection that is listed in `_open_connections` until it is closed."""
+
+    def close(self, force: bool = False) -> None:
+        super().close(force)
+        _open_connections.pop(weakref.ref(self), None)
+
+
+_open_connections: dict[weakref.ref[apsw.Connection], Path] = {}
+# The connections that were open during a fork. Even closing one could damage its database, so they stay referenced.
+_inherited: dict[apsw.Connection | None, Path] = {}
+
+
+def is_connected(path: Path) -> bool:
+    return path in _open_connections.copy().values()
+
+
+def record_inherited() -> None:
+    """Make a forked child refuse the databases that its parent could not close (see base/system/forks.py)."""
+    _inherited.update({reference(): path for reference, path in _open_connections.copy().items()})
+
+
 def create_file(path: Path) -> None:
     """Create an empty file with mode 0600 unless it exists. SQLite gives -wal and -shm the same mode."""
     try:
@@ -63,6 +87,11 @@ def connect(
 
     Raises Invalid for a folder or a file that is not SQLite, and Unavailable if it cannot be opened.
     """
+    if path in _inherited.values():
+        raise Unavailable(
+            f"cannot use {path}: this process was forked during a transaction",
+            "fork when no long call is running, or start processes with the method `spawn`",
+        )
     if not _database_exists(path):
         raise Unavailable(f"database {path} does not exist", "create it with `cortex init`")
     # Retry, because a read-only open fails while the file's owner creates or removes the write-ahead log.
@@ -93,10 +122,17 @@ def connect_reader(
 
 def _connect_once(path: Path, busy_timeout_ms: int, vfs: str | None, pages_kib: int) -> apsw.Connection:
     try:
-        connection = _open(path, vfs)
+        with forks.GATE.delay_fork():
+            connection = _open(path, vfs)
+            if isinstance(connection, _TrackedConnection):
+                _open_connections[weakref.ref(connection, _untrack)] = path
     except apsw.Error as error:
         raise translate(error, str(path)) from error
     return _configure(connection, path, busy_timeout_ms, pages_kib)
+
+
+def _untrack(reference: weakref.ref[apsw.Connection]) -> None:
+    _open_connections.pop(reference, None)
 
 
 def _configure(connection: apsw.Connection, path: Path, busy_timeout_ms: int, pages_kib: int) -> apsw.Connection:
@@ -150,11 +186,11 @@ def _open(path: Path, vfs: str | None) -> apsw.Connection:
     flags = apsw.SQLITE_OPEN_URI | apsw.SQLITE_OPEN_NOMUTEX
     size = STATEMENTS
     if is_writable(path):
-        return apsw.Connection(str(path), flags=flags | apsw.SQLITE_OPEN_READWRITE, vfs=vfs, statementcachesize=size)
+        return _TrackedConnection(str(path), flags=flags | apsw.SQLITE_OPEN_READWRITE, vfs=vfs, statementcachesize=size)
     if not os.access(path.parent, os.W_OK) and (idle := open_if_idle(path)) is not None:
         return idle
     uri = f"file:{urllib.parse.quote(str(path))}?mode=ro"
-    return apsw.Connection(uri, flags=flags | apsw.SQLITE_OPEN_READONLY, vfs=vfs, statementcachesize=size)
+    return _TrackedConnection(uri, flags=flags | apsw.SQLITE_OPEN_READONLY, vfs=vfs, statementcachesize=size)
 
 
 def enable_wal(connection: apsw.Connection, wait_ms: int) -> None:

@@ -3,7 +3,7 @@
 import asyncio
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, nullcontext
+from contextlib import contextmanager, nullcontext, suppress
 from functools import partial
 from pathlib import Path
 from typing import TypeVar
@@ -11,6 +11,7 @@ from typing import TypeVar
 import apsw
 
 from cortex.base import limits, tracing
+from cortex.base.system import blocking, forks
 from cortex.base.system.files import stat_or_none
 from cortex.db import migrate
 from cortex.db.backup import check_integrity, copy_to
@@ -20,18 +21,20 @@ from cortex.db.connect import (
     connect_reader,
     create_file,
     enable_wal,
+    is_connected,
     is_writable,
     query_integer,
     set_lock_wait,
 )
 from cortex.db.idle_file import is_outdated
-from cortex.db.readers import Readers
+from cortex.db.readers import BUSY, Readers
 from cortex.db.sqlite_errors import translate
 from cortex.db.writer import Scope, Writer
-from cortex.errors import Corrupt, Unavailable
+from cortex.errors import Corrupt, CortexError, Unavailable
 
 SCRUB_WAIT_MS = 1_000
 SCHEMA_COPIES_MAX = 100
+_VERSIONS_PER_CONNECTION = 1 << 32
 
 T = TypeVar("T")
 S = TypeVar("S")
@@ -44,7 +47,7 @@ class Database:
         self,
         path: Path,
         open_connection: Callable[[], apsw.Connection],
-        watch: apsw.Connection,
+        open_reader: Callable[[], apsw.Connection],
         writer: Writer,
         readers: Readers,
         schema_backup: Path | None,
@@ -53,14 +56,18 @@ class Database:
         # The backup taken before a schema migration, or None if no migration ran.
         self.kept = schema_backup
         self._open_connection = open_connection
+        self._open_reader = open_reader
         self._writer = writer
         self._readers = readers
         # This connection never writes, so its `data_version` changes with every commit.
-        self._watch: apsw.Connection | None = watch
-        self._watch.set_busy_timeout(0)
+        self._watch: apsw.Connection | None = self._open_watch()
+        # Each new connection counts from the start, so this offset keeps a version from being repeated.
+        self._version_offset = 0
         self._watch_lock = threading.Lock()
         # The event loop and the version cached for its current iteration.
         self._round: tuple[asyncio.AbstractEventLoop | None, int | None] = None, None
+        self._is_closed = False
+        forks.GATE.owners.add(self)
 
     @classmethod
     def open(
@@ -96,9 +103,7 @@ class Database:
             raise translate(error, str(path)) from error
         writer = Writer(str(path), open_connection, len(known), batch_ops)
         writer.start()
-        return cls(
-            path, open_connection, open_reader(), writer, Readers(str(path), open_reader, readers), schema_backup
-        )
+        return cls(path, open_connection, open_reader, writer, Readers(str(path), open_reader, readers), schema_backup)
 
     async def write(self, run: Callable[[Tx], T]) -> T:
         """Run `run` in the writer's next transaction, and return its result after COMMIT.
@@ -119,10 +124,19 @@ class Database:
 
     async def read(self, run: Callable[[Tx], T]) -> T:
         """Run `run` on a snapshot that includes all earlier commits from every process."""
+        result: T
         with tracing.start_span("database.read"):
+            if blocking.is_blocking_call():
+                try:
+                    result = self._readers.try_run(run)
+                finally:
+                    if blocking.is_interrupted():
+                        await asyncio.sleep(0)  # receive the cancellation
+                if result is not BUSY:
+                    return result
             reading = self._readers.submit(run)
             try:
-                result: T = await asyncio.wrap_future(reading.future)
+                result = await asyncio.wrap_future(reading.future)
             except asyncio.CancelledError:
                 reading.interrupt()
                 raise
@@ -146,11 +160,18 @@ class Database:
         try:
             loop = asyncio.get_running_loop()
         except RuntimeError:
-            return self.try_read_now(_read_data_version)
-        if self._round[0] is not loop:
-            self._round = loop, self.try_read_now(_read_data_version)
+            return self.try_read_now(self._read_version)
+        if blocking.is_blocking_call():  # the whole call may be one iteration
+            return self.try_read_now(self._read_version)
+        cached_loop, version = self._round
+        if cached_loop is not loop:
+            version = self.try_read_now(self._read_version)
+            self._round = loop, version
             loop.call_soon(self._end_round)
-        return self._round[1]
+        return version
+
+    def _read_version(self, tx: Tx) -> int:
+        return self._version_offset + query_integer(tx, "PRAGMA data_version")
 
     def is_replaced(self) -> bool:
         """Check whether the path now leads to another file, as after the restore of a deleted database."""
@@ -244,16 +265,39 @@ class Database:
 
     def close(self) -> None:
         """Finish queued work and close every connection. Safe to call twice."""
+        self._is_closed = True
         self._writer.close()
         self._readers.close()
+        self._close_watch()
+        forks.GATE.owners.discard(self)
+
+    def disconnect(self) -> bool:
+        """Close the idle connections before a fork. Return True if this process has no others to the file."""
+        self._writer.disconnect()
+        self._readers.disconnect()
+        self._close_watch()
+        return not is_connected(self.path)
+
+    def reconnect(self) -> None:
+        with suppress(CortexError):  # Without this connection, callers use normal reads, which report the error.
+            watch = self._open_watch()
+            with self._watch_lock:
+                if self._is_closed or self._watch is not None:
+                    watch.close()
+                else:
+                    self._version_offset += _VERSIONS_PER_CONNECTION
+                    self._watch = watch
+
+    def _open_watch(self) -> apsw.Connection:
+        watch = self._open_reader()
+        watch.set_busy_timeout(0)
+        return watch
+
+    def _close_watch(self) -> None:
         with self._watch_lock:
             if self._watch is not None:
                 self._watch.close()
                 self._watch = None
-
-
-def _read_data_version(tx: Tx) -> int:
-    return query_integer(tx, "PRAGMA data_version")
 
 
 def _prepare_schema(

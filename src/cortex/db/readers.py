@@ -1,20 +1,24 @@
-"""A small pool of reader threads, each with a read-only connection. Each read sees one snapshot."""
+"""Small pools of read-only connections and reader threads. Each read sees one snapshot."""
 
 import threading
 from collections.abc import Callable
-from concurrent.futures import Future, ThreadPoolExecutor
+from concurrent.futures import Future
+from contextlib import suppress
+from queue import Empty, SimpleQueue
 from typing import Any
 
 import apsw
 
 from cortex.base import limits
-from cortex.base.system import machine
+from cortex.base.system import blocking, forks, machine
+from cortex.base.system.thread_pool import ThreadPool
 from cortex.db.connect import Tx
 from cortex.db.idle_file import is_outdated
 from cortex.db.sqlite_errors import to_caller_error
 from cortex.errors import Unavailable
 
 READ_TURN_SECONDS = 0.02
+BUSY = object()
 
 # A read checks for interruption after this many SQLite VM steps, which take well under a millisecond.
 _STEPS_BETWEEN_CHECKS = 10_000
@@ -27,16 +31,8 @@ class ReadJob:
         self.future: Future[Any] = Future()
         self._stopped = False
 
-    def run(self, connection: apsw.Connection, read: Callable[[Tx], Any]) -> Any:
-        connection.execute("BEGIN")
-        # `connection.interrupt` would stop only the running statement, and the read would start its next one.
-        connection.set_progress_handler(lambda: self._stopped, _STEPS_BETWEEN_CHECKS)
-        try:
-            return read(connection)
-        finally:
-            connection.set_progress_handler(None)
-            if connection.in_transaction:
-                connection.execute("ROLLBACK")
+    def is_stopped(self) -> bool:
+        return self._stopped
 
     def interrupt(self) -> None:
         """Stop the read. If it is queued, it never starts. If it is running, it raises Unavailable."""
@@ -45,17 +41,22 @@ class ReadJob:
 
 
 class Readers:
-    """A bounded pool of reader threads. Each opens its connection on first use."""
+    """A bounded pool of reader threads. Connections are opened on first use, and are not tied to a thread."""
 
     def __init__(self, path: str, connect: Callable[[], apsw.Connection], count: int) -> None:
         self._path = path
         self._connect = connect
-        self._local = threading.local()
-        self._pool = ThreadPoolExecutor(count, thread_name_prefix="cortex-reader")
+        self._pool = ThreadPool(count, "cortex-reader")
         # With more concurrent reads than cores, the threads only contend for the GIL on every row.
         self._turns = threading.Semaphore(machine.count_cores())
         self._slots = threading.BoundedSemaphore(limits.READ_QUEUE_MAX)
-        self._open: list[apsw.Connection] = []
+        # Each running read holds one permit, which limits the number of connections.
+        self._permits: SimpleQueue[None] = SimpleQueue()
+        for _ in range(count):
+            self._permits.put(None)
+        # A stack, so that the connection with the warmest cache is used first.
+        self._idle: list[apsw.Connection] = []
+        self._is_closed = False
         self._lock = threading.Lock()
         self._waiting = 0
 
@@ -75,6 +76,21 @@ class Readers:
             raise Unavailable(f"{self._path} is closed", "open it again") from None
         return reading
 
+    def try_run(self, read: Callable[[Tx], Any]) -> Any:
+        """Run `read` on this thread, until Ctrl-C. Return BUSY if it has to be queued instead."""
+        if self._waiting or self._is_closed:
+            return BUSY
+        try:
+            self._permits.get_nowait()
+        except Empty:
+            return BUSY
+        try:
+            return self._read_snapshot(read, blocking.is_interrupted)
+        except (apsw.Error, UnicodeDecodeError, StopIteration) as error:
+            raise to_caller_error(error, self._path) from error
+        finally:
+            self._permits.put(None)
+
     @property
     def waiting(self) -> int:
         return self._waiting
@@ -84,9 +100,16 @@ class Readers:
             self._waiting += delta
 
     def close(self) -> None:
+        """Wait for the queued reads. A read on its caller's thread closes its own connection when it ends."""
         self._pool.shutdown(wait=True)
-        for connection in self._open:
-            connection.close()
+        self._is_closed = True
+        self.disconnect()
+
+    def disconnect(self) -> None:
+        """Close the idle connections."""
+        with suppress(IndexError):
+            while True:
+                self._idle.pop().close()
 
     def _run(self, reading: ReadJob, read: Callable[[Tx], Any]) -> None:
         self._adjust_waiting(-1)
@@ -110,23 +133,34 @@ class Readers:
     def _run_throttled(self, reading: ReadJob, read: Callable[[Tx], Any]) -> Any:
         """Wait briefly for a free core, then run the read. The wait is limited so slow reads cannot block others."""
         acquired = self._turns.acquire(timeout=READ_TURN_SECONDS)
+        self._permits.get()
         try:
-            return reading.run(self._get_connection(), read)
+            return self._read_snapshot(read, reading.is_stopped)
         finally:
+            self._permits.put(None)
             if acquired:
                 self._turns.release()
 
-    def _get_connection(self) -> apsw.Connection:
-        connection: apsw.Connection | None = getattr(self._local, "connection", None)
-        if connection is not None and is_outdated(connection):
-            with self._lock:
-                self._open.remove(connection)
-            connection.close()
-            connection = self._local.connection = None
-        if connection is None:
-            connection = self._connect()
-            connection.execute("PRAGMA query_only = ON")
-            self._local.connection = connection
-            with self._lock:
-                self._open.append(connection)
+    def _read_snapshot(self, read: Callable[[Tx], Any], is_stopped: Callable[[], bool]) -> Any:
+        connection = self._take_connection()
+        try:
+            connection.execute("BEGIN")
+            # `connection.interrupt` would stop only the running statement, and the read would start its next one.
+            connection.set_progress_handler(is_stopped, _STEPS_BETWEEN_CHECKS)
+            return read(connection)
+        finally:
+            connection.set_progress_handler(None)
+            if connection.in_transaction:
+                connection.execute("ROLLBACK")
+            self._idle.append(connection)
+            if self._is_closed or forks.GATE.is_closed:
+                self.disconnect()
+
+    def _take_connection(self) -> apsw.Connection:
+        with suppress(IndexError):
+            while is_outdated(connection := self._idle.pop()):
+                connection.close()
+            return connection
+        connection = self._connect()
+        connection.execute("PRAGMA query_only = ON")
         return connection

@@ -23,6 +23,7 @@ from typing import Any, NamedTuple, TypeAlias, TypeVar
 import apsw
 
 from cortex.base import limits, metrics, tracing
+from cortex.base.system import forks
 from cortex.base.system.files import locate_restore_plan
 from cortex.db.connect import Tx, query_value
 from cortex.db.sqlite_errors import to_caller_error
@@ -88,6 +89,8 @@ class Writer:
         self._connection: apsw.Connection | None = None
         self._thread = threading.Thread(target=self._process_queue, name="cortex-writer", daemon=True)
         self._lock = threading.Lock()
+        # Held while the connection is in use.
+        self._busy = threading.Lock()
         self._closed = False
 
     def is_replaced(self) -> bool:
@@ -131,14 +134,24 @@ class Writer:
             self._closed = True
             self._queue.put(None)
         self._thread.join()
-        if self._connection is not None:
-            self._connection.close()
+        with self._busy:
+            if self._connection is not None:
+                self._connection.close()
+
+    def disconnect(self) -> None:
+        """Close the connection unless it is in use. The next write opens it again."""
+        if self._busy.acquire(blocking=False):
+            try:
+                self._drop_connection()
+            finally:
+                self._busy.release()
 
     def _process_queue(self) -> None:
         while (job := self._queue.get()) is not None:
             drain = _Drain(self._queue, job, self._batch_ops)
             started = time.monotonic()
-            _deliver(self._run_batch(drain))
+            with self._busy:
+                _deliver(self._run_batch(drain))
             if drain.closed:
                 return
             if len(drain.taken) > 1:
@@ -180,6 +193,8 @@ class Writer:
         return outcomes
 
     def _begin(self) -> apsw.Connection:
+        if forks.GATE.is_closed:
+            self._drop_connection()
         if self._connection is None:
             self._connection = self._open_connection()
         self._connection.execute("BEGIN IMMEDIATE")

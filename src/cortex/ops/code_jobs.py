@@ -5,12 +5,13 @@ import contextvars
 import re
 import threading
 from collections.abc import Awaitable, Callable
-from concurrent.futures import ThreadPoolExecutor
 from typing import Any, TypeVar
 
 from msgspec import Struct, structs
 
+from cortex.base.system import forks
 from cortex.base.system.invocation import ENVIRON
+from cortex.base.system.thread_pool import ThreadPool
 from cortex.code.jobs import Job, JobCaller, find_result_type
 from cortex.code.worker.client import CodeClient
 from cortex.errors import Unavailable
@@ -24,8 +25,8 @@ WAITING_JOBS_MAX = 32
 
 # Jobs get their own thread pool. While they wait for a long indexing run, they would otherwise use up the event loop's
 # default threads and block all other operations.
-_threads = ThreadPoolExecutor(WAITING_JOBS_MAX, thread_name_prefix="cortex-code")
-_opening = threading.Lock()
+_threads = ThreadPool(WAITING_JOBS_MAX, "cortex-code")
+_opening = forks.make_lock()
 
 
 def declare(

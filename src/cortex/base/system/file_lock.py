@@ -31,10 +31,12 @@ def hold_lock(handle: int, name: object, *, seconds: float | None = None) -> Ite
                 f"{name} is locked by another process", "try again; if this persists, find that process", 1_000
             )
         time.sleep(_POLL_SECONDS)
+    owner = os.getpid()
     try:
         yield
     finally:
-        _release(handle)
+        if os.getpid() == owner:  # A forked child would release its parent's lock.
+            _release(handle)
 
 
 @contextmanager

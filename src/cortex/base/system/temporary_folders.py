@@ -7,7 +7,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 from cortex.base.system.file_lock import hold_lock, try_lock
@@ -22,17 +22,34 @@ _ABANDONED_SECONDS = 24 * 3600
 
 @contextmanager
 def make_temporary_folder() -> Iterator[Path]:
-    """Create an empty folder, and remove it on exit. Raises OSError."""
+    """Create an empty folder, and remove it on exit, though not in a forked child. Raises OSError."""
     remove_abandoned_folders()
-    with tempfile.TemporaryDirectory(prefix=_PREFIX, ignore_cleanup_errors=True) as name:
-        content = Path(name, _CONTENT_NAME)
-        with Path(name, _LOCK_NAME).open("xb") as lock, hold_lock(lock.fileno(), name):
-            content.mkdir(0o700)
-            try:
-                yield content
-            finally:
-                # The lock file goes last, so that a half-removed folder is still recognised.
-                shutil.rmtree(content, ignore_errors=True)
+    owner = os.getpid()
+    folder = Path(tempfile.mkdtemp(prefix=_PREFIX))
+
+    def remove(path: Path) -> None:
+        if os.getpid() == owner:
+            _remove_tree(path)
+
+    with ExitStack() as stack:
+        stack.callback(remove, folder)
+        lock = stack.enter_context((folder / _LOCK_NAME).open("xb"))
+        stack.enter_context(hold_lock(lock.fileno(), folder))
+        content = folder / _CONTENT_NAME
+        content.mkdir(0o700)
+        # The lock file goes last, so that a half-removed folder is still recognised.
+        stack.callback(remove, content)
+        yield content
+
+
+def _remove_tree(folder: Path) -> None:
+    """Remove a folder as far as possible, even if a command left read-only entries in it."""
+    shutil.rmtree(folder, ignore_errors=True)
+    if folder.exists():
+        # The clean-up of a `TemporaryDirectory` resets permissions.
+        with suppress(OSError), tempfile.TemporaryDirectory(prefix=_PREFIX, ignore_cleanup_errors=True) as trash:
+            folder.chmod(0o700)
+            folder.rename(Path(trash, _CONTENT_NAME))
 
 
 def remove_abandoned_folders() -> None:

@@ -16,11 +16,11 @@ from msgspec import Struct, structs
 from cortex.base import ids, metrics
 from cortex.base.progress import Progress, ignore_progress
 from cortex.base.system.circuit_breaker import compute_backoff
-from cortex.cluster.sync.loop_thread import LoopThread
+from cortex.base.system.loop_thread import LoopThread
 from cortex.cluster.sync.peer import Peer, PeerConnection
 from cortex.cluster.sync.round import SyncRound, send_message
 from cortex.db.connect import Tx, query_value
-from cortex.errors import CortexError, Forgotten, Internal, NotFound, RevisionConflict
+from cortex.errors import CortexError, Forgotten, Internal, NotFound, RevisionConflict, Unavailable
 from cortex.ledger import chain
 from cortex.ledger.exchange.messages import SyncMessage
 from cortex.ops.context import Context
@@ -74,7 +74,7 @@ class SyncLoop:
 
     def __init__(self, ctx: Context, node: str, peers: Callable[[], Sequence[Peer]]) -> None:
         self._ctx, self._node, self._peers = ctx, node, peers
-        self._thread = LoopThread(self._finish)
+        self._thread = LoopThread("cortex-sync", self._finish, _make_stopped_error)
         self._links: dict[str, _Link] = {}
         self._tasks: set[asyncio.Task[Any]] = set()
         self._started = False
@@ -306,3 +306,7 @@ def _build_missing_check(ctx: Context, request: Struct, error: CortexError) -> C
         return any(project is None or not ctx.reach.includes(str(project)) for project in projects)
 
     return is_missing
+
+
+def _make_stopped_error() -> Unavailable:
+    return Unavailable("syncing has stopped: the node is closing, or its hub was changed", "try again", 1_000)

@@ -2,7 +2,6 @@
 
 import asyncio
 import contextvars
-import os
 import threading
 from collections import deque
 from collections.abc import Callable
@@ -10,6 +9,7 @@ from concurrent.futures import Future
 from queue import SimpleQueue
 from typing import TypeVar
 
+from cortex.base.system import forks
 from cortex.errors import Unavailable
 
 APART_MAX = 16
@@ -22,7 +22,11 @@ class _Slots:
     """A first-in, first-out semaphore that works across event loops."""
 
     def __init__(self, count: int) -> None:
-        self._free = count
+        self._count = count
+        self.reset()
+
+    def reset(self) -> None:
+        self._free = self._count
         self._lock = threading.Lock()
         self._waiting: deque[asyncio.Future[None]] = deque()
 
@@ -61,8 +65,8 @@ class _Slots:
 _slots = _Slots(APART_MAX)
 # The inboxes of idle threads. Starting a new thread for each call would slow a search by about 3%.
 _idle: list[SimpleQueue[Callable[[], None]]] = []
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_idle.clear)  # threads do not survive a fork
+forks.call_in_child(_idle.clear)  # threads do not survive a fork
+forks.call_in_child(_slots.reset)
 
 
 def _submit(work: Callable[[], None]) -> None:

@@ -5,9 +5,11 @@ import threading
 import time
 from collections import OrderedDict
 from collections.abc import Sequence
+from contextlib import nullcontext
 from typing import TYPE_CHECKING, Any
 
 from cortex.base import limits, metrics, tracing
+from cortex.base.system import blocking, forks
 from cortex.base.system.circuit_breaker import Breaker
 from cortex.errors import CortexError, Unavailable
 from cortex.memory.background.bounded_call import call_with_timeout
@@ -66,6 +68,11 @@ class EmbedderHandle:
         return self._in_process and self._embedder is not None and self._last_error is None
 
     @property
+    def local_model(self) -> "Embedder | None":
+        """Cortex's own model, if this process has loaded it."""
+        return self._embedder if getattr(self._embedder, "is_local_model", False) else None
+
+    @property
     def unwanted(self) -> bool:
         return self._embedder is None and self._settings.embedder_kind == "none"
 
@@ -78,10 +85,12 @@ class EmbedderHandle:
         if self._last_error is not None and not self.breaker.allow_request():
             raise self._last_error
         try:
-            embedder = self._open_embedder()
-            started = time.perf_counter()
-            with tracing.start_span("embedder.embed", texts=len(texts)):
-                embeddings: Vectors = _import_protocol().embed_texts(embedder, texts)
+            # A child would inherit a half-loaded model, or the locks that the model holds.
+            with forks.GATE.delay_fork() if self._in_process else nullcontext():
+                embedder = self._open_embedder()
+                started = time.perf_counter()
+                with tracing.start_span("embedder.embed", texts=len(texts)):
+                    embeddings: Vectors = _import_protocol().embed_texts(embedder, texts)
             metrics.EMBEDDING_SECONDS.labels().observe(time.perf_counter() - started)
             self._check_dimension(embeddings.shape[1])
         except CortexError as error:
@@ -117,7 +126,10 @@ class EmbedderHandle:
             self.questions += 1
         self._in_flight[text] = done = threading.Event()
         try:
-            vector = (await self.embed_in_thread([text]))[0]
+            if self.local_model is not None and blocking.is_blocking_call():
+                vector = self.embed_texts([text])[0]
+            else:
+                vector = (await self.embed_in_thread([text]))[0]
             if len(text) <= QUERY_REMEMBERED_CHARS_MAX:
                 with self._queries_lock:
                     self._queries[text] = vector

@@ -3,7 +3,6 @@
 import os
 import re
 from collections.abc import Callable, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 # Set this before importing onnxruntime. Without it, some builds log telemetry events and upload them.
@@ -15,6 +14,7 @@ from onnxruntime.capi import onnxruntime_pybind11_state as refusals  # type: ign
 from tokenizers import Tokenizer
 
 from cortex.base.system import machine
+from cortex.base.system.thread_pool import ThreadPool
 from cortex.errors import Unavailable
 from cortex.retrieval.embed import model_files
 from cortex.retrieval.embed.embedder import Vectors
@@ -42,12 +42,15 @@ _SHARED_TEXTS_MIN = 4
 class LocalEmbedder:
     """A local model, loaded from a folder and verified. `embed` may be called from several threads at once."""
 
+    # It cannot hang, and it works in a forked child.
+    is_local_model = True
+
     def __init__(self, folder: Path, model: LocalModel = model_files.ENGLISH) -> None:
         """Load the model. Raises NotFound if it is missing, and Corrupt if it was truncated or altered."""
         model_files.check(folder, model)
         self.name = model.version
         self._multilingual = model == model_files.MULTILINGUAL
-        self._pool = ThreadPoolExecutor(THREADS, thread_name_prefix="cortex-model")
+        self._pool = ThreadPool(THREADS, "cortex-model")
         self._tokenize = open_tokenizer(folder, model)
         self._session = open_session(folder, model)
 

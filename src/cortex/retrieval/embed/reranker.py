@@ -1,11 +1,11 @@
 """The reranker: a cross-encoder that scores how well a text answers a question."""
 
 from collections.abc import Sequence
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import numpy as np
 
+from cortex.base.system.thread_pool import ThreadPool
 from cortex.retrieval.embed import local, model_files
 from cortex.retrieval.embed.model_files import RERANKER
 
@@ -22,7 +22,7 @@ class Reranker:
     def __init__(self, folder: Path) -> None:
         """Load the model. Raises NotFound if it is missing, and Corrupt if it was truncated or altered."""
         model_files.check(folder, RERANKER)
-        self._pool = ThreadPoolExecutor(local.THREADS, thread_name_prefix="cortex-model")
+        self._pool = ThreadPool(local.THREADS, "cortex-model")
         self._tokenize = local.open_tokenizer(folder, RERANKER)
         self._session = local.open_session(folder, RERANKER)
 

@@ -7,7 +7,8 @@ from concurrent.futures import Future
 from typing import Any, TypeVar
 
 from cortex.base.system import invocation
-from cortex.errors import Unavailable
+from cortex.base.system.blocking import make_event_loop
+from cortex.errors import CortexError
 
 STOP_SECONDS = 5
 
@@ -17,28 +18,36 @@ T = TypeVar("T")
 class LoopThread:
     """Runs coroutines for callers on any thread. `finish` is the last coroutine, and runs on close."""
 
-    def __init__(self, finish: Callable[[], Coroutine[Any, Any, None]]) -> None:
+    def __init__(
+        self, name: str, finish: Callable[[], Coroutine[Any, Any, None]], make_stopped_error: Callable[[], CortexError]
+    ) -> None:
+        self._name = name
+        self._make_stopped_error = make_stopped_error
         self._finish = finish
         self._lock = threading.Lock()
         self._running: tuple[asyncio.AbstractEventLoop, threading.Thread] | None = None
         self._stop = asyncio.Event()
         self._closed = False
 
+    def is_current(self) -> bool:
+        running = self._running
+        return running is not None and running[1] is threading.current_thread()
+
     def submit(self, work: Coroutine[Any, Any, T]) -> Future[T]:
-        """Start `work`. Raises Unavailable after `close`."""
+        """Start `work`. Raises the stopped error after `close`."""
         with self._lock:
             if self._closed:
                 work.close()
-                raise _make_stopped_error()
+                raise self._make_stopped_error()
             if self._running is None:
-                loop = asyncio.new_event_loop()
-                thread = threading.Thread(target=self._run, args=(loop,), name="cortex-sync", daemon=True)
+                loop = make_event_loop()
+                thread = threading.Thread(target=self._run, args=(loop,), name=self._name, daemon=True)
                 self._running = loop, thread
                 thread.start()
             return asyncio.run_coroutine_threadsafe(work, self._running[0])
 
     async def run(self, work: Coroutine[Any, Any, T]) -> T:
-        """Run `work` and return its result. Raises Unavailable if the thread is closed first."""
+        """Run `work` and return its result. Raises the stopped error if the thread is closed first."""
         if invocation.CURRENT.get().is_forwarded:  # The resident process never uses the network.
             work.close()
             raise invocation.RunLocally
@@ -48,7 +57,7 @@ class LoopThread:
             task = asyncio.current_task()
             if task is not None and task.cancelling():
                 raise
-            raise _make_stopped_error() from None
+            raise self._make_stopped_error() from None
 
     def close(self) -> None:
         """Run `finish`, cancel everything else and end the thread. Safe to call twice."""
@@ -62,7 +71,3 @@ class LoopThread:
         with asyncio.Runner(loop_factory=lambda: loop) as runner:
             runner.run(self._stop.wait())
             runner.run(self._finish())
-
-
-def _make_stopped_error() -> Unavailable:
-    return Unavailable("syncing has stopped: the node is closing, or its hub was changed", "try again", 1_000)

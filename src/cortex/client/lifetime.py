@@ -1,0 +1,199 @@
+"""The lifetime of a memory of the Python API. It opens once in each process, and closes at the latest on exit."""
+
+import _thread
+import asyncio
+import atexit
+import threading
+import warnings
+from collections.abc import Awaitable, Callable
+from concurrent.futures import CancelledError
+from contextlib import ExitStack, suppress
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from cortex import settings as settings_module
+from cortex.app import App, open_app
+from cortex.base.progress import Progress
+from cortex.base.system import forks
+from cortex.base.system.blocking import BlockingLoop
+from cortex.base.system.loop_thread import LoopThread
+from cortex.client import temporary_memory
+from cortex.db import connect
+from cortex.errors import CortexError, Invalid
+from cortex.settings import Settings
+
+if TYPE_CHECKING:
+    from cortex.client.client import Client
+    from cortex.retrieval.embed.embedder import Embedder
+
+# This many synchronous calls run on their callers' threads at once. Further calls share one background loop.
+BLOCKING_LOOPS_MAX = 8
+# The number of frames from a warning to the code that called `cortex.open`.
+_OPEN_CALLER_DEPTH = 5
+
+T = TypeVar("T")
+
+# Maps each setting to the `Cortex` argument that sets it, for use in error messages.
+_ARGUMENT_LABELS = {name: f"argument {'path' if name == 'db' else name}" for name in Settings.__struct_fields__}
+
+
+class MemoryLifetime:
+    """The resources behind one `Cortex`. Every method may be called from any thread."""
+
+    def __init__(self, flags: dict[str, Any], progress: Progress, embedder: "Embedder | None") -> None:
+        self._flags = flags
+        self._progress = progress
+        self._embedder = embedder
+        self._is_temporary = flags.get("db") == temporary_memory.NAME
+        self._cleanup = ExitStack()
+        self._settings: Settings | None = None
+        # The app of the process that forked this one. It has no threads here, so it is never used or closed.
+        self._parent: App | Client | None = None
+        self.app: App | Client | None = None
+        self.is_closed = False
+        self.enter_process()
+        _unclosed.add(self)
+
+    def enter_process(self) -> None:
+        """Start with no threads and no open app, as a new memory or a forked child does."""
+        self._parent = self.app or self._parent
+        self.app = None
+        self._changing = threading.RLock()
+        self._thread = LoopThread("cortex-api", self._close_client, _make_closed_error)
+        self._client: Client | None = None
+        # A stack, in which None stands for a loop that was not needed yet.
+        self._idle_loops: list[BlockingLoop | None] = [None] * BLOCKING_LOOPS_MAX
+
+    def open(self) -> "App | Client":
+        """Return this process's app or client, opening it if needed. Raises Invalid after `close`."""
+        if (app := self.app) is not None:
+            return app
+        with self._changing, forks.GATE.delay_fork():
+            if self.is_closed:
+                raise _make_closed_error()
+            if self.app is None:
+                settings = self._settings or self._load_settings()
+                self.app = self._open_local(settings) if settings.url is None else self._open_client(settings)
+                self._settings = settings
+            return self.app
+
+    def close(self) -> None:
+        with self._changing, self._cleanup:
+            app, self.app = self.app, None
+            self.is_closed = True
+            _unclosed.discard(self)
+            try:
+                if isinstance(app, App):
+                    app.close()
+                    if self._is_temporary and self._embedder is None:
+                        temporary_memory.keep_model(app.context)
+            finally:
+                self._thread.close()
+                self.close_idle_loops()
+
+    def close_in_background(self) -> None:
+        """Close a memory that is no longer referenced. The garbage collector may hold any lock when it calls this."""
+        if not self.is_closed:
+            with suppress(RuntimeError):  # the process is exiting, which closes it too
+                _thread.start_new_thread(self.close, ())
+
+    def run(self, work: Callable[[], Awaitable[T]]) -> T:
+        """Run `work` and wait for it. For a local database it runs on this thread, which saves the thread switches."""
+        if not isinstance(self.open(), App) or _has_running_loop():
+            return self._run_in_background(work)
+        loop = self._take_idle_loop()
+        if loop is None:
+            return self._run_in_background(work)
+        try:
+            return loop.run(work)
+        finally:
+            self._idle_loops.append(loop)
+            if self.is_closed:
+                self.close_idle_loops()
+
+    def close_idle_loops(self) -> None:
+        with suppress(IndexError):
+            while True:
+                if loop := self._idle_loops.pop():
+                    loop.close()
+
+    def _take_idle_loop(self) -> BlockingLoop | None:
+        try:
+            return self._idle_loops.pop() or BlockingLoop()
+        except IndexError:
+            return None
+
+    def _run_in_background(self, work: Callable[[], Awaitable[T]]) -> T:
+        if self._thread.is_current():
+            raise Invalid("cannot call the memory from one of its own callbacks", "make the call afterwards")
+
+        async def run() -> T:
+            return await work()
+
+        running = self._thread.submit(run())
+        try:
+            return running.result()
+        except CancelledError:
+            raise _make_closed_error() from None
+        finally:
+            running.cancel()  # after Ctrl-C
+
+    def _load_settings(self) -> Settings:
+        if self._is_temporary:
+            return temporary_memory.make_settings(self._flags, _ARGUMENT_LABELS, self._cleanup)
+        return settings_module.load(flags=self._flags, written=_ARGUMENT_LABELS)
+
+    def _open_local(self, settings: Settings) -> App:
+        if isinstance(self._parent, App):
+            return self._parent.reopen_after_fork(self._embedder)
+        embedder = self._embedder
+        if embedder is None and self._is_temporary:
+            embedder = temporary_memory.find_model(settings)
+        return open_app(settings, face="python", progress=self._progress, embedder=embedder)
+
+    def _open_client(self, settings: Settings) -> "Client":
+        if self._embedder is not None:
+            raise Invalid(
+                "cannot use an embedder with a server URL: the server has its own", "remove the embedder argument"
+            )
+        from cortex.client.shared_client import SharedClient  # slow to import, and a local database does not need it
+
+        parent = self._parent if isinstance(self._parent, SharedClient) else None
+        self._client = SharedClient(settings, self._thread, parent)
+        if self._client.warning is not None and parent is None:
+            warnings.warn(self._client.warning, stacklevel=_OPEN_CALLER_DEPTH)
+        return self._client
+
+    async def _close_client(self) -> None:
+        if self._client is not None:
+            await self._client.close()
+
+
+def _has_running_loop() -> bool:
+    try:
+        asyncio.get_running_loop()
+    except RuntimeError:
+        return False
+    return True
+
+
+def _make_closed_error() -> CortexError:
+    return Invalid("the memory is closed", "open it again")
+
+
+def _enter_child() -> None:
+    connect.record_inherited()
+    for lifetime in _unclosed.copy():
+        lifetime.close_idle_loops()
+        lifetime.enter_process()
+
+
+def _close_all() -> None:
+    for lifetime in _unclosed.copy():
+        with suppress(RuntimeError):  # Python 3.12 starts no thread now. The next process links the newest facts.
+            lifetime.close()
+
+
+_unclosed: set[MemoryLifetime] = set()
+forks.guard_forks()
+forks.call_in_child(_enter_child)
+atexit.register(_close_all)
