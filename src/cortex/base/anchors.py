@@ -5,6 +5,7 @@ from typing import Annotated, Literal, TypeAlias
 from msgspec import Meta, Struct
 
 from cortex.base.quoting import format_label
+from cortex.base.result import Result
 
 ANCHORS_MAX = 20
 _ADDRESS_CHARS_MAX = 200
@@ -36,7 +37,7 @@ class AnchorRecord(Struct, frozen=True, kw_only=True, omit_defaults=True):
         return format_address(self.path, self.name)
 
 
-class Anchor(Struct, frozen=True, kw_only=True):
+class Anchor(Result, frozen=True, kw_only=True):
     """The current state, in `tree`, of a symbol that a fact cites."""
 
     path: str
@@ -66,7 +67,7 @@ class Anchor(Struct, frozen=True, kw_only=True):
         return f"{self.state} {preposition} {format_label(self.address, _ADDRESS_CHARS_MAX)}{origin}"
 
 
-class CodeFact(Struct, frozen=True, kw_only=True):
+class CodeFact(Result, frozen=True, kw_only=True):
     """A fact that is shown with the code that it cites. `text` is its quoted line.
 
     `later` has the id of a later fact that is possibly related. It is shown after this one, and need not cite any code.

@@ -5,10 +5,9 @@ from datetime import date
 from itertools import islice
 from typing import Any, Protocol, TypeAlias
 
-from msgspec import Struct
-
 from cortex.base import limits, times
 from cortex.base.request_base import Instant
+from cortex.base.result import Result
 from cortex.errors import CortexError, Invalid, TooLarge
 from cortex.memory.model import StoredFact
 from cortex.ops import fields
@@ -40,14 +39,14 @@ class MessageObject(Protocol):
 ChatInput: TypeAlias = str | Mapping[str, Any] | MessageObject | Sequence[Any]
 
 
-class SkippedMessage(Struct, frozen=True):
+class SkippedMessage(Result, frozen=True):
     """A message that was not stored: its position in the input, and the reason."""
 
     index: int
     reason: str
 
 
-class AddedMessages(Struct, frozen=True, kw_only=True):
+class AddedMessages(Result, frozen=True, kw_only=True):
     """The stored turns, in order. `masked` has the positions of the messages in which a credential was replaced."""
 
     facts: list[StoredFact]

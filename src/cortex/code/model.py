@@ -2,8 +2,7 @@
 
 from typing import Literal, TypeAlias
 
-from msgspec import Struct
-
+from cortex.base.result import Result
 from cortex.code.trees.model import SkippedPath, TreeInfo, Worktree
 
 WorkspaceType: TypeAlias = Literal["python", "rust_cargo", "typescript", "go_modules", "mixed"]
@@ -14,7 +13,7 @@ SessionState: TypeAlias = Literal["active", "merging", "merged", "abandoned", "e
 Isolation: TypeAlias = Literal["snapshot", "read_committed", "serializable"]
 
 
-class WorkspaceRecord(Struct, frozen=True, kw_only=True):
+class WorkspaceRecord(Result, frozen=True, kw_only=True):
     """A registered repository or folder. `id` names its folder in Cortex's home; `revision` counts detected changes."""
 
     id: str
@@ -29,7 +28,7 @@ class WorkspaceRecord(Struct, frozen=True, kw_only=True):
     revision: int = 0
 
 
-class WorkspaceList(Struct, frozen=True):
+class WorkspaceList(Result, frozen=True):
     """The workspaces that the caller may access, and the errors for workspace databases that cannot be read."""
 
     workspaces: list[WorkspaceRecord]
@@ -44,14 +43,14 @@ class WorkspaceDetails(WorkspaceRecord, frozen=True, kw_only=True):
     work_bytes: int
 
 
-class WorkspaceDeleted(Struct, frozen=True):
+class WorkspaceDeleted(Result, frozen=True):
     """A workspace that was removed from Cortex. Its source folder is untouched."""
 
     name: str
     root: str
 
 
-class WorkspaceVerification(Struct, frozen=True, kw_only=True):
+class WorkspaceVerification(Result, frozen=True, kw_only=True):
     """The result of verifying a workspace.
 
     `problems` are faults in the workspace database. It must then be restored from a backup. `repairs` are faults in the
@@ -66,7 +65,7 @@ class WorkspaceVerification(Struct, frozen=True, kw_only=True):
     repairs: list[str]
 
 
-class IndexStatus(Struct, frozen=True, kw_only=True):
+class IndexStatus(Result, frozen=True, kw_only=True):
     """Index statistics for one tree. `skipped` and `syntax_errors` (path to first line) list at most 200 each.
 
     `parsed` counts the files that this request parsed. `scan_reason` says why each query must scan the folder, and is
@@ -90,7 +89,7 @@ class IndexStatus(Struct, frozen=True, kw_only=True):
     scan_reason: str | None
 
 
-class ConflictResolution(Struct, frozen=True):
+class ConflictResolution(Result, frozen=True):
     """A decision on the conflict with the id `conflict`."""
 
     conflict: str
@@ -100,7 +99,7 @@ class ConflictResolution(Struct, frozen=True):
     text: str | None = None
 
 
-class CodeSession(Struct, frozen=True, kw_only=True):
+class CodeSession(Result, frozen=True, kw_only=True):
     """A session. `target` is the tree that it merges into: a folder, a virtual tree, or "." for the main checkout."""
 
     id: int
@@ -122,7 +121,7 @@ class CodeSession(Struct, frozen=True, kw_only=True):
     ended_at: str | None = None
 
 
-class SessionMergeRecord(Struct, frozen=True, kw_only=True):
+class SessionMergeRecord(Result, frozen=True, kw_only=True):
     """A completed merge. `overwritten` lists the files in which `force` replaced changes of the target.
 
     A merge with commits put `branch` at `commit`. `merged_commit` is the session's last commit, if none was held back.

@@ -5,6 +5,7 @@ from typing import Any, Literal
 import msgspec
 
 from cortex.base import limits, times
+from cortex.base.result import Result
 from cortex.base.sensitive import credentials
 from cortex.base.sensitive.match import redact
 from cortex.errors import Invalid
@@ -63,7 +64,7 @@ class Origin(msgspec.Struct, frozen=True, kw_only=True):
     nested: bool = False
 
 
-class Skip(msgspec.Struct, frozen=True):
+class Skip(Result, frozen=True):
     """An entry that is not imported, with a printable location and reason.
 
     If `loss` is true, the import exits with 1. It is false for intended omissions: a deleted memory, a tool call.

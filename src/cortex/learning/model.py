@@ -4,6 +4,7 @@ from typing import Protocol
 
 from msgspec import Struct
 
+from cortex.base.result import Result
 from cortex.memory.learned.records import MarkKind
 
 # The doubt about a fact of which the model was not sure. Stored facts are recognized by this text.
@@ -52,7 +53,7 @@ class LanguageModel(Protocol):
         """Return the complete reply, or raise a CortexError. It never retries."""
 
 
-class LearnedFact(Struct, frozen=True, kw_only=True):
+class LearnedFact(Result, frozen=True, kw_only=True):
     """A fact that the user stated or repeated. If `doubt` is set, the fact waits in the review for that reason."""
 
     id: str
@@ -63,7 +64,7 @@ class LearnedFact(Struct, frozen=True, kw_only=True):
     doubt: str | None = None
 
 
-class MarkedFact(Struct, frozen=True, kw_only=True):
+class MarkedFact(Result, frozen=True, kw_only=True):
     """A stored fact that the model judged to be passing, outdated or a repeat."""
 
     id: str
@@ -71,7 +72,7 @@ class MarkedFact(Struct, frozen=True, kw_only=True):
     mark: MarkKind
 
 
-class LearnReport(Struct, kw_only=True):
+class LearnReport(Result, kw_only=True):
     """The result of a run, or of one of its requests. `tokens` estimates what was sent.
 
     `problems` lists everything that failed or was rejected. `notes` are not failures.

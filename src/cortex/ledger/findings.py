@@ -6,10 +6,11 @@ from contextlib import contextmanager
 from typing import Annotated
 
 import apsw
-from msgspec import Meta, MsgspecError, Struct
+from msgspec import Meta, MsgspecError
 from nacl.exceptions import CryptoError
 
 from cortex.base import limits
+from cortex.base.result import Result
 from cortex.errors import CortexError, Unavailable
 
 # The dashboard and docs/reference/findings.md show these descriptions. Run `make lists` after editing them.
@@ -66,7 +67,7 @@ PASSING = (
 )  # fmt: skip
 
 
-class Finding(Struct, frozen=True, kw_only=True):
+class Finding(Result, frozen=True, kw_only=True):
     """One problem that a verification found: a stable code, its location and a description."""
 
     code: str
@@ -118,7 +119,7 @@ def report_unexpected_errors(
         findings.add(code, f"{what} could not be checked completely ({excerpt})", origin=origin)
 
 
-class LogChecked(Struct, frozen=True, kw_only=True):
+class LogChecked(Result, frozen=True, kw_only=True):
     """A summary of what was checked in one log."""
 
     origin: str
@@ -131,7 +132,7 @@ class LogChecked(Struct, frozen=True, kw_only=True):
     memory: Annotated[str, Meta(description="The earlier verification, saved outside the database, that was compared.")]
 
 
-class Verification(Struct, frozen=True, kw_only=True):
+class Verification(Result, frozen=True, kw_only=True):
     """The report of a verification. `ok` is true if the checks that ran found no problem."""
 
     ok: bool

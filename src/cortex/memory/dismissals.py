@@ -9,6 +9,7 @@ from typing import Annotated, Any
 import msgspec
 from msgspec import Meta, Struct, structs
 
+from cortex.base.result import Result
 from cortex.db.connect import Tx, query_value
 from cortex.ledger.mark_entries import HELD_BACK
 from cortex.memory import (
@@ -58,7 +59,7 @@ _WAS_IMPORTED_HERE = (
 )
 
 
-class Dismissal(Struct, frozen=True, kw_only=True):
+class Dismissal(Result, frozen=True, kw_only=True):
     """A decision against a fact."""
 
     id: str
@@ -67,7 +68,7 @@ class Dismissal(Struct, frozen=True, kw_only=True):
     fact: Annotated[Fact | None, Meta(description="The dismissed revision, shortened; null if it is erased.")] = None
 
 
-class DismissalList(Struct, frozen=True, kw_only=True):
+class DismissalList(Result, frozen=True, kw_only=True):
     """Dismissals, newest first."""
 
     dismissals: list[Dismissal]

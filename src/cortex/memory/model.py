@@ -4,9 +4,10 @@ from collections.abc import Callable
 from operator import attrgetter
 from typing import Annotated, Any, Generic, Literal, TypeVar
 
-from msgspec import Meta, Struct, structs
+from msgspec import Meta, structs
 
 from cortex.base.anchors import Anchor
+from cortex.base.result import Result
 from cortex.ledger.fact_fields import FACT_FIELDS, list_fields_of_type
 from cortex.votes.tally import Verdict
 
@@ -28,7 +29,7 @@ Tags = TypeVar("Tags")
 Data = TypeVar("Data")
 
 
-class FactFields(Struct, Generic[Tags, Data], frozen=True, kw_only=True):
+class FactFields(Result, Generic[Tags, Data], frozen=True, kw_only=True):
     """The FACT_FIELDS of a fact, in the order used in responses. Times are RFC 3339 in UTC.
 
     `tags` and `meta` are a list and an object in responses, and JSON text in the database.
@@ -55,7 +56,7 @@ get_fact_fields = attrgetter(*FACT_FIELDS)
 NAMED_FIELDS = tuple(name for name in list_fields_of_type("line", "number") if name != "type")
 
 
-class Objection(Struct, frozen=True, kw_only=True):
+class Objection(Result, frozen=True, kw_only=True):
     """The highest-weighted vote against a fact that has a reason. A long reason is truncated.
 
     `others` counts the other votes against it. `vouched` is false if the agent is unvouched.
@@ -117,7 +118,7 @@ class ChangedFact(Fact, frozen=True, kw_only=True):
     notes: list[str] = []
 
 
-class ChainFact(Struct, frozen=True, kw_only=True):
+class ChainFact(Result, frozen=True, kw_only=True):
     """A fact that replaced another or was replaced, with a shortened text."""
 
     id: str
@@ -140,7 +141,7 @@ class WrittenFact(ChangedFact, frozen=True, kw_only=True):
     replaced: Annotated[list[ChainFact], Meta(description="Facts ended by the request's `replaces`.")] = []
 
 
-class NearbyFact(Struct, frozen=True, kw_only=True):
+class NearbyFact(Result, frozen=True, kw_only=True):
     """A related fact in the response to a store request. A long text is truncated."""
 
     id: str
@@ -180,7 +181,7 @@ class RevisionContent(FactFields[str, str], frozen=True, kw_only=True):
     pinned: bool = False
 
 
-class SlotValue(Struct, frozen=True, kw_only=True):
+class SlotValue(Result, frozen=True, kw_only=True):
     """One value of a fact key and the time in which it is valid. `until` is null if it has no end."""
 
     id: str
@@ -196,7 +197,7 @@ CopyIds = Annotated[list[str], Meta(description="Ids of independent facts that s
 SourceFiles = Annotated[list[str], Meta(description="Imported files that the text came from. They are unchanged.")]
 
 
-class ForgetReceipt(Struct, frozen=True, kw_only=True):
+class ForgetReceipt(Result, frozen=True, kw_only=True):
     """The result of forgetting a fact.
 
     `state` is `erased` once text, salt and index rows are deleted from the database, and `scrubbed` once they are also

@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
+from cortex.base.result import Result
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Conflict, NotFound
 from cortex.memory.project_access import ProjectAccess
@@ -18,7 +19,7 @@ TO_JOIN = ", or merge the two permanently with `join` (`--join`)"
 IN_USE = "EXISTS (SELECT 1 FROM revision WHERE project_id = p.id)"
 
 
-class ProjectRename(msgspec.Struct, frozen=True):
+class ProjectRename(Result, frozen=True):
     """A former name, the project's present name, and when it changed. `is_reused` if the old name has facts again."""
 
     old: str

@@ -6,10 +6,11 @@ from typing import Any
 from msgspec import Struct
 
 from cortex.base import limits, times
+from cortex.base.result import Result
 from cortex.db.connect import Tx
 
 
-class Period(Struct, frozen=True, kw_only=True):
+class Period(Result, frozen=True, kw_only=True):
     """The period that a query's time phrase was resolved to. Both ends are inclusive, and `label` uses local dates."""
 
     phrase: str

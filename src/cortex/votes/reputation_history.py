@@ -7,6 +7,7 @@ from typing import Annotated, Any
 from msgspec import Meta, Struct
 
 from cortex.base import times
+from cortex.base.result import Result
 from cortex.db.connect import Tx
 from cortex.votes import policy, vote_weights
 from cortex.votes.log import Log
@@ -19,7 +20,7 @@ CAREER_DAYS_MAX = 1_000
 CAREER_FADING_POINTS = 60
 
 
-class Milestone(Struct, frozen=True, kw_only=True):
+class Milestone(Result, frozen=True, kw_only=True):
     """An agent's reputation on one day. `agreed` and `disagreed` count its votes that were judged that day."""
 
     at: str

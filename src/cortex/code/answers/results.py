@@ -2,9 +2,8 @@
 
 from typing import Literal, TypeAlias
 
-from msgspec import Struct
-
 from cortex.base.anchors import CodeFact
+from cortex.base.result import Result
 from cortex.code.trees.model import TreeInfo
 
 # The certainty of an edge to a symbol in the tree, from most to least certain.
@@ -28,7 +27,7 @@ def is_guess(certainty: str, relation: str) -> bool:
     return certainty == "possible" and relation not in _REASONED_RELATIONS and relation not in _FRAMEWORK_RELATIONS
 
 
-class EdgeCounts(Struct, frozen=True, kw_only=True):
+class EdgeCounts(Result, frozen=True, kw_only=True):
     """The number of edges that a query found, including those omitted because of its limit."""
 
     certain: int = 0
@@ -41,14 +40,14 @@ class EdgeCounts(Struct, frozen=True, kw_only=True):
         return self.certain + self.argument + self.possible + self.outside
 
 
-class UnparsedFile(Struct, frozen=True):
+class UnparsedFile(Result, frozen=True):
     """A file that is relevant to the query but could not be fully parsed."""
 
     path: str
     reason: str
 
 
-class CodeAnswer(Struct, frozen=True, kw_only=True):
+class CodeAnswer(Result, frozen=True, kw_only=True):
     """The fields common to all results. `partial` means the deadline passed; `omitted` counts items over the limit."""
 
     tree: TreeInfo
@@ -59,7 +58,7 @@ class CodeAnswer(Struct, frozen=True, kw_only=True):
     notes: list[str] = []
 
 
-class UnitLocation(Struct, frozen=True, kw_only=True):
+class UnitLocation(Result, frozen=True, kw_only=True):
     """A symbol and its location. `qualified_name` is its name within the file, and is empty for the file itself."""
 
     name: str
@@ -125,7 +124,7 @@ class RelatedUnit(UnitLocation, frozen=True, kw_only=True):
         return is_guess(self.certainty, self.relation)
 
 
-class OutsideName(Struct, frozen=True, kw_only=True):
+class OutsideName(Result, frozen=True, kw_only=True):
     """A called, extended or imported name that is not in the tree. If `resolved` is false, its origin is unknown."""
 
     name: str
@@ -139,14 +138,14 @@ class ChangedUnit(UnitLocation, frozen=True, kw_only=True):
     change: ChangeKind
 
 
-class ChangeRisk(Struct, frozen=True):
+class ChangeRisk(Result, frozen=True):
     """The risk level of a change, with the reasons for it."""
 
     level: RiskLevel
     reasons: list[str]
 
 
-class GuessSummary(Struct, frozen=True, kw_only=True):
+class GuessSummary(Result, frozen=True, kw_only=True):
     """The number of items of a list that only a matching name connects to `via`, including those over the limit."""
 
     listed_in: CallList
@@ -157,7 +156,7 @@ class GuessSummary(Struct, frozen=True, kw_only=True):
     role: CodeRole = "production"
 
 
-class TextMatch(Struct, frozen=True, kw_only=True):
+class TextMatch(Result, frozen=True, kw_only=True):
     """A line that has a symbol's name but no edge to it. In a configuration file, `code` is only the name."""
 
     path: str
@@ -166,7 +165,7 @@ class TextMatch(Struct, frozen=True, kw_only=True):
     code: str
 
 
-class FileCounts(Struct, frozen=True, kw_only=True):
+class FileCounts(Result, frozen=True, kw_only=True):
     """The number of items of one role, in total and for each file. A token budget may shorten `files`."""
 
     role: CodeRole
@@ -225,7 +224,7 @@ class TypeHierarchy(CodeAnswer, frozen=True, kw_only=True):
     outside: list[OutsideName]
 
 
-class FileDependency(Struct, frozen=True, kw_only=True):
+class FileDependency(Result, frozen=True, kw_only=True):
     """An import or call from the file `path` into `target`. `line` is its first occurrence."""
 
     path: str
@@ -243,7 +242,7 @@ class DependencyReport(CodeAnswer, frozen=True, kw_only=True):
     outside: list[OutsideName]
 
 
-class DependencyCycle(Struct, frozen=True, kw_only=True):
+class DependencyCycle(Result, frozen=True, kw_only=True):
     """A group of files or symbols that all depend on each other, and a shortest loop among them.
 
     The cycle is `deferred` if every loop includes an import that is type-only or inside a function.
@@ -283,7 +282,7 @@ class UnusedReport(CodeAnswer, frozen=True, kw_only=True):
     possibly_used_total: int = 0
 
 
-class CallPath(Struct, frozen=True, kw_only=True):
+class CallPath(Result, frozen=True, kw_only=True):
     """A chain of calls. Its certainty is that of its least certain step."""
 
     start: UnitLocation
@@ -298,7 +297,7 @@ class PathReport(CodeAnswer, frozen=True, kw_only=True):
     depth: int
 
 
-class CodeNode(Struct, frozen=True, kw_only=True):
+class CodeNode(Result, frozen=True, kw_only=True):
     """A symbol or file in a graph. A node outside the tree has the kind `outside` and no path."""
 
     id: str
@@ -307,7 +306,7 @@ class CodeNode(Struct, frozen=True, kw_only=True):
     line: int | None = None
 
 
-class CodeLink(Struct, frozen=True, gc=False):
+class CodeLink(Result, frozen=True, gc=False):
     """An edge between the nodes with these ids."""
 
     source: str

@@ -2,12 +2,12 @@
 
 from typing import Literal, TypeAlias
 
-from msgspec import Struct
+from cortex.base.result import Result
 
 RunOutcome: TypeAlias = Literal["passed", "failed", "timeout", "too_much_output"]
 
 
-class WorkspaceCommand(Struct, frozen=True):
+class WorkspaceCommand(Result, frozen=True):
     """A stored shell command that runs on request, with `search_path` as its PATH."""
 
     name: str
@@ -17,13 +17,13 @@ class WorkspaceCommand(Struct, frozen=True):
     search_path: str
 
 
-class WorkspaceCommands(Struct, frozen=True):
+class WorkspaceCommands(Result, frozen=True):
     """The commands of a workspace."""
 
     commands: list[WorkspaceCommand]
 
 
-class CommandRun(Struct, frozen=True, kw_only=True):
+class CommandRun(Result, frozen=True, kw_only=True):
     """One run of a command on a tree at a revision.
 
     A long `output` is cut down to its start and end. `left_out` lists the files that were too large to be copied to the
@@ -47,7 +47,7 @@ class CommandRun(Struct, frozen=True, kw_only=True):
         return self.outcome == "passed"
 
 
-class CommandRuns(Struct, frozen=True):
+class CommandRuns(Result, frozen=True):
     """Stored runs, newest first."""
 
     runs: list[CommandRun]

@@ -2,29 +2,28 @@
 
 from typing import Literal, TypeAlias
 
-from msgspec import Struct
-
+from cortex.base.result import Result
 from cortex.code.commands.model import CommandRun
 from cortex.code.merge.results import AutoResolution
 
 FileAction: TypeAlias = Literal["added", "changed", "deleted"]
 
 
-class FlushedFile(Struct, frozen=True):
+class FlushedFile(Result, frozen=True):
     """A file that a flush adds, changes or deletes in its target."""
 
     path: str
     change: FileAction
 
 
-class FlushConflict(Struct, frozen=True):
+class FlushConflict(Result, frozen=True):
     """A path that cannot be written without losing something in the target."""
 
     path: str
     reason: str
 
 
-class FlushReport(Struct, frozen=True, kw_only=True):
+class FlushReport(Result, frozen=True, kw_only=True):
     """The plan of a flush to a `folder` or a `branch`, and whether it was carried out.
 
     `plan` is a digest of the changes. `blocked` is any reason other than conflicts that prevents the flush, such as a
@@ -65,7 +64,7 @@ class FlushReport(Struct, frozen=True, kw_only=True):
         return int(not self.ok or bool(self.secrets or self.submodules or self.untracked))
 
 
-class ResolvedFlush(Struct, frozen=True):
+class ResolvedFlush(Result, frozen=True):
     """The paths that were resolved, and the conflicts that are left."""
 
     resolved: list[str]

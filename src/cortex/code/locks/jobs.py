@@ -2,9 +2,10 @@
 
 from typing import Annotated, ClassVar, Literal, TypeAlias
 
-from msgspec import Meta, Struct
+from msgspec import Meta
 
 from cortex.base.quoting import format_label, quote
+from cortex.base.result import Result
 from cortex.code.jobs import TreeJob
 
 TTL_SECONDS_DEFAULT = 600
@@ -20,7 +21,7 @@ LockToken = Annotated[int, Meta(ge=1, le=2**53)]
 _NAME_CHARS_MAX = 200
 
 
-class HeldLock(Struct, frozen=True, kw_only=True):
+class HeldLock(Result, frozen=True, kw_only=True):
     """A lock held by an agent that works in `tree`. Each new lock has a higher `token` than all earlier ones."""
 
     token: int
@@ -46,13 +47,13 @@ class TakenLock(HeldLock, frozen=True, kw_only=True):
     renewed: bool
 
 
-class LockList(Struct, frozen=True):
+class LockList(Result, frozen=True):
     """Locks that have not expired, the oldest first."""
 
     locks: list[HeldLock]
 
 
-class ReleasedLocks(Struct, frozen=True):
+class ReleasedLocks(Result, frozen=True):
     """The locks that were released."""
 
     released: list[HeldLock]

@@ -4,6 +4,7 @@ from typing import Literal
 
 from msgspec import Struct
 
+from cortex.base.result import Result
 from cortex.errors import Invalid
 
 Side = Literal["ours", "theirs"]
@@ -22,7 +23,7 @@ ConflictKind = Literal[
 ]
 
 
-class LineSpan(Struct, frozen=True):
+class LineSpan(Result, frozen=True):
     """`count` lines starting at line `start` (1-based). A count of 0 means the position before that line."""
 
     start: int
@@ -36,7 +37,7 @@ class PartSpan(Struct, frozen=True):
     lines: LineSpan
 
 
-class AutoResolution(Struct, frozen=True):
+class AutoResolution(Result, frozen=True):
     """Lines of a merged file that Cortex decided where git would have stopped with a conflict.
 
     `check` is the outcome of the user's check commands on the result. Cortex's own syntax checks do not count.

@@ -5,6 +5,7 @@ from typing import Annotated, ClassVar, Literal, TypeAlias
 
 from msgspec import Meta, Struct
 
+from cortex.base.result import Result
 from cortex.code.answers.questions import CodeQuestion, UnitName
 from cortex.code.answers.results import CodeAnswer, UnitLocation
 from cortex.code.jobs import TreeJob
@@ -39,7 +40,7 @@ class CodeHit(UnitLocation, frozen=True, kw_only=True):
     captures: dict[str, str] = {}
 
 
-class VectorCoverage(Struct, frozen=True):
+class VectorCoverage(Result, frozen=True):
     """The number of a tree's distinct symbol descriptions that have a vector."""
 
     model: str
@@ -61,7 +62,7 @@ class CodeHits(CodeAnswer, frozen=True, kw_only=True):
     more: bool = False
 
 
-class EmbeddedTree(Struct, frozen=True, kw_only=True):
+class EmbeddedTree(Result, frozen=True, kw_only=True):
     """A tree and the state of its vectors."""
 
     tree: TreeInfo

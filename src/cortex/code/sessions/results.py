@@ -2,8 +2,7 @@
 
 from typing import Literal, TypeAlias
 
-from msgspec import Struct
-
+from cortex.base.result import Result
 from cortex.code.answers.results import ChangedUnit
 from cortex.code.merge.results import AutoResolution
 from cortex.code.merge.worktree.model import TreeConflict
@@ -18,7 +17,7 @@ from cortex.code.model import (
 CollisionRelation: TypeAlias = Literal["same_unit", "calls", "called_by", "same_file"]
 
 
-class SessionDetails(Struct, frozen=True, kw_only=True):
+class SessionDetails(Result, frozen=True, kw_only=True):
     """A session with its merges. `notes` report side effects of the operation, and anything that it could not do."""
 
     workspace: str
@@ -28,7 +27,7 @@ class SessionDetails(Struct, frozen=True, kw_only=True):
     notes: list[str] = []
 
 
-class SessionList(Struct, frozen=True, kw_only=True):
+class SessionList(Result, frozen=True, kw_only=True):
     """Sessions, newest first. `total` includes those beyond the limit.
 
     `done` names the open sessions whose commits were all merged elsewhere.
@@ -40,7 +39,7 @@ class SessionList(Struct, frozen=True, kw_only=True):
     done: list[str] = []
 
 
-class SessionFile(Struct, frozen=True, kw_only=True):
+class SessionFile(Result, frozen=True, kw_only=True):
     """A changed file. `units` is set only in a status, and `patch` only in a diff or a preview with patches."""
 
     path: str
@@ -50,7 +49,7 @@ class SessionFile(Struct, frozen=True, kw_only=True):
     patch: str | None = None
 
 
-class SessionCollision(Struct, frozen=True, kw_only=True):
+class SessionCollision(Result, frozen=True, kw_only=True):
     """A change in another tree that may be incompatible with ours. Symbols are addresses, such as `pay.py:charge`."""
 
     tree: str
@@ -61,7 +60,7 @@ class SessionCollision(Struct, frozen=True, kw_only=True):
     message: str
 
 
-class SessionChanges(Struct, frozen=True, kw_only=True):
+class SessionChanges(Result, frozen=True, kw_only=True):
     """A session's changes. `session` is None in a worktree without one. `omitted` counts items beyond the limit."""
 
     workspace: str
@@ -73,7 +72,7 @@ class SessionChanges(Struct, frozen=True, kw_only=True):
     notes: list[str] = []
 
 
-class MergeCheck(Struct, frozen=True, kw_only=True):
+class MergeCheck(Result, frozen=True, kw_only=True):
     """The result of a check command on the merged tree, with the end of its output."""
 
     command: str
@@ -81,7 +80,7 @@ class MergeCheck(Struct, frozen=True, kw_only=True):
     output: str
 
 
-class SessionCommit(Struct, frozen=True, kw_only=True):
+class SessionCommit(Result, frozen=True, kw_only=True):
     """A commit that a merge created. `author` has the form `Name <address>`."""
 
     id: str
@@ -89,7 +88,7 @@ class SessionCommit(Struct, frozen=True, kw_only=True):
     subject: str
 
 
-class SessionMerge(Struct, frozen=True, kw_only=True):
+class SessionMerge(Result, frozen=True, kw_only=True):
     """A merge or its preview. `ok` is true if nothing blocks it, and `merged` if the work was written.
 
     `files` are the changes that take the target from `target_revision` to `result_revision`. `conflicts` lists the open
@@ -134,7 +133,7 @@ class SessionResolved(SessionMerge, frozen=True, kw_only=True):
         return 0
 
 
-class SessionCleanup(Struct, frozen=True, kw_only=True):
+class SessionCleanup(Result, frozen=True, kw_only=True):
     """The folders that were removed, and the number of deleted sessions. `notes` explain why others remain.
 
     `refused` lists the sessions that matched the request, but that the caller's API key may not end.
@@ -150,7 +149,7 @@ class SessionCleanup(Struct, frozen=True, kw_only=True):
         return int(bool(self.refused))
 
 
-class SessionStep(Struct, frozen=True, kw_only=True, omit_defaults=True):
+class SessionStep(Result, frozen=True, kw_only=True, omit_defaults=True):
     """The result of the `cortex_session` tool. Exactly one field is set, depending on the action."""
 
     details: SessionDetails | None = None

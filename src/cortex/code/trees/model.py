@@ -6,6 +6,7 @@ from typing import Final, Literal, TypeAlias
 from msgspec import Struct
 
 from cortex.base.plurals import format_count
+from cortex.base.result import Result
 
 # File modes, as git writes them.
 REGULAR: Final = 0o100644
@@ -42,7 +43,7 @@ class SeenChange(PathChange, frozen=True):
     content: bytes | None = None
 
 
-class SkippedPath(Struct, frozen=True):
+class SkippedPath(Result, frozen=True):
     """A path whose code is missing from query results, and the reason."""
 
     path: str
@@ -50,7 +51,7 @@ class SkippedPath(Struct, frozen=True):
     detail: str = ""
 
 
-class TreeInfo(Struct, frozen=True, kw_only=True):
+class TreeInfo(Result, frozen=True, kw_only=True):
     """The tree that a result describes.
 
     `revision` is a digest of all its files. `pending` counts source files that are not indexed yet, and `absent`
@@ -96,7 +97,7 @@ def compare_files(old: Mapping[str, FileEntry], new: Mapping[str, FileEntry]) ->
     return [PathChange(path, old.get(path), new.get(path)) for path in sorted(paths)]
 
 
-class Worktree(Struct, frozen=True):
+class Worktree(Result, frozen=True):
     """A folder on disk that belongs to a workspace."""
 
     id: str

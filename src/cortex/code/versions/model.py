@@ -2,8 +2,7 @@
 
 from typing import Literal, TypeAlias
 
-from msgspec import Struct
-
+from cortex.base.result import Result
 from cortex.code.trees.model import REGULAR, FileEntry
 
 StoredKind: TypeAlias = Literal["disk", "virtual", "snapshot", "source"]
@@ -18,7 +17,7 @@ OMISSION_TEXTS: dict[Omission | None, str] = {
 }
 
 
-class StoredTree(Struct, frozen=True):
+class StoredTree(Result, frozen=True):
     """A row of the `tree` table in the workspace database. `base` is the revision that the tree began with."""
 
     id: int
@@ -40,7 +39,7 @@ class StoredTree(Struct, frozen=True):
         return self.kind != "disk" and "/" not in self.name
 
 
-class FileVersion(Struct, frozen=True):
+class FileVersion(Result, frozen=True):
     """One state of a path in one tree. `blob` is None for a deletion; `omitted` says why the content is not stored.
 
     `cause` is `base` (the tree began with it), `found` (present at the first scan), `seen` (detected by the watcher or

@@ -2,8 +2,7 @@
 
 from typing import Literal, TypeAlias
 
-from msgspec import Struct
-
+from cortex.base.result import Result
 from cortex.code.trees.model import TreeInfo
 from cortex.code.versions.model import FileVersion, StoredTree
 
@@ -16,7 +15,7 @@ class TreeFileVersion(FileVersion, frozen=True, kw_only=True):
     tree: str
 
 
-class FileContent(Struct, frozen=True, kw_only=True):
+class FileContent(Result, frozen=True, kw_only=True):
     """A file of `size` bytes, or the part from the byte `offset` to `next_offset`. Binary content is in base64."""
 
     tree: TreeInfo
@@ -37,14 +36,14 @@ class WrittenFile(FileVersion, frozen=True, kw_only=True):
     language: str | None
 
 
-class ChangedFiles(Struct, frozen=True, kw_only=True):
+class ChangedFiles(Result, frozen=True, kw_only=True):
     """The versions that a move, copy or deletion created."""
 
     tree: TreeInfo
     files: list[FileVersion]
 
 
-class FolderItem(Struct, frozen=True):
+class FolderItem(Result, frozen=True):
     """A file, link or folder. A folder has only its path and the number of files below it."""
 
     path: str
@@ -55,7 +54,7 @@ class FolderItem(Struct, frozen=True):
     files: int | None = None
 
 
-class FolderItems(Struct, frozen=True, kw_only=True):
+class FolderItems(Result, frozen=True, kw_only=True):
     """A page of the `total` items of a folder."""
 
     tree: TreeInfo
@@ -63,7 +62,7 @@ class FolderItems(Struct, frozen=True, kw_only=True):
     total: int
 
 
-class FileHistory(Struct, frozen=True, kw_only=True):
+class FileHistory(Result, frozen=True, kw_only=True):
     """Versions, newest first, and the folders of the most recently removed worktrees."""
 
     tree: TreeInfo
@@ -72,7 +71,7 @@ class FileHistory(Struct, frozen=True, kw_only=True):
     removed_worktrees: list[str]
 
 
-class FileDifference(Struct, frozen=True):
+class FileDifference(Result, frozen=True):
     """The change to one file, as a unified diff."""
 
     path: str
@@ -82,7 +81,7 @@ class FileDifference(Struct, frozen=True):
     diff: str
 
 
-class FileDifferences(Struct, frozen=True, kw_only=True):
+class FileDifferences(Result, frozen=True, kw_only=True):
     """The first of the `total` files that differ."""
 
     tree: TreeInfo
@@ -90,7 +89,7 @@ class FileDifferences(Struct, frozen=True, kw_only=True):
     total: int
 
 
-class RestoredFile(Struct, frozen=True):
+class RestoredFile(Result, frozen=True):
     """A file that was restored to `from_version`, or deleted. Restoring `replaced_version` undoes that."""
 
     path: str
@@ -99,7 +98,7 @@ class RestoredFile(Struct, frozen=True):
     replaced_version: int | None
 
 
-class RestoredFiles(Struct, frozen=True, kw_only=True):
+class RestoredFiles(Result, frozen=True, kw_only=True):
     """The result of a restore. `skipped` maps unrestored files to reasons. A dry run includes the `history`.
 
     `ok` is false if a file was skipped, no lost work was found, or newer work may have been lost unrecorded.
@@ -115,7 +114,7 @@ class RestoredFiles(Struct, frozen=True, kw_only=True):
     notes: list[str] = []
 
 
-class CopiedTree(Struct, frozen=True, kw_only=True):
+class CopiedTree(Result, frozen=True, kw_only=True):
     """A new snapshot, fork or source. `left_out` lists the skipped secrets files and files over 16 MB."""
 
     name: str
@@ -123,13 +122,13 @@ class CopiedTree(Struct, frozen=True, kw_only=True):
     left_out: list[str]
 
 
-class DroppedTree(Struct, frozen=True):
+class DroppedTree(Result, frozen=True):
     """A stored tree that was deleted."""
 
     name: str
 
 
-class ForgottenVersions(Struct, frozen=True, kw_only=True):
+class ForgottenVersions(Result, frozen=True, kw_only=True):
     """The number of erased contents and their paths. `remaining` lists files on disk that may still contain them."""
 
     contents: int
@@ -138,7 +137,7 @@ class ForgottenVersions(Struct, frozen=True, kw_only=True):
     dry_run: bool
 
 
-class VersionsStatus(Struct, frozen=True, kw_only=True):
+class VersionsStatus(Result, frozen=True, kw_only=True):
     """Version statistics of a workspace. `delay_seconds` is None without a watcher; lists have at most 200 items."""
 
     workspace: str

@@ -5,8 +5,7 @@ import re
 from collections.abc import Collection
 from pathlib import Path
 
-from msgspec import Struct
-
+from cortex.base.result import Result
 from cortex.errors import CortexError, TooLarge
 from cortex.importers import conflict_copies, file_kinds
 from cortex.importers.notes.decisions import FOLDER_NAMES
@@ -31,7 +30,7 @@ _RECORD_TEMPLATE = re.compile(r"(?i)(?:adr|[\W0_xn]|(?!))*+template(?:-(?:bare|m
 _CORTEX_RULE = re.compile(r"cortex(?:\.instructions)?\.mdc?")
 
 
-class SkippedFile(Struct, frozen=True, kw_only=True):
+class SkippedFile(Result, frozen=True, kw_only=True):
     """A skipped file or folder and the reason. If `unread` is true, it may hold notes, so the import is incomplete."""
 
     path: str

@@ -2,9 +2,10 @@
 
 from typing import Annotated, Any
 
-from msgspec import Meta, Struct, json
+from msgspec import Meta, json
 
 from cortex.base import limits
+from cortex.base.result import Result
 from cortex.db.connect import Tx
 from cortex.ingest.imports.document_facts import DocumentIndex
 from cortex.memory import import_marks
@@ -18,7 +19,7 @@ _IMPORTS = (
 )
 
 
-class ImportCount(Struct, frozen=True, kw_only=True):
+class ImportCount(Result, frozen=True, kw_only=True):
     """The number of a document's revisions that imports wrote, and the time of the last one, if any."""
 
     name: str
@@ -26,7 +27,7 @@ class ImportCount(Struct, frozen=True, kw_only=True):
     last_at: str
 
 
-class ImportCounts(Struct, frozen=True, kw_only=True):
+class ImportCounts(Result, frozen=True, kw_only=True):
     """The counts, in the order of the requested names."""
 
     documents: list[ImportCount]

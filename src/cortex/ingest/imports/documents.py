@@ -3,9 +3,10 @@
 from collections.abc import Awaitable, Callable
 from typing import Annotated
 
-from msgspec import Meta, Struct
+from msgspec import Meta
 
 from cortex.base import limits
+from cortex.base.result import Result
 from cortex.db.connect import Tx
 from cortex.errors import Invalid, NotFound
 from cortex.ingest.imports import document_endings, document_facts
@@ -15,7 +16,7 @@ from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Request, operation
 
 
-class ImportedDocument(Struct, frozen=True, kw_only=True):
+class ImportedDocument(Result, frozen=True, kw_only=True):
     """An imported document: its name in fact keys, its number of current facts, and the time of its last change."""
 
     name: str
@@ -25,7 +26,7 @@ class ImportedDocument(Struct, frozen=True, kw_only=True):
     private: Annotated[bool, Meta(description="True if its facts stay on this machine.")] = False
 
 
-class FollowedPath(Struct, frozen=True, kw_only=True):
+class FollowedPath(Result, frozen=True, kw_only=True):
     """A path that this machine follows, for the listed project or for `user`.
 
     `kind` is `file`, `folder`, `rules` (found by discovery), `team` (shared through git) or `notes` (kept by clients).
@@ -39,7 +40,7 @@ class FollowedPath(Struct, frozen=True, kw_only=True):
     problems: dict[str, str] = {}
 
 
-class ImportedDocuments(Struct, frozen=True, kw_only=True):
+class ImportedDocuments(Result, frozen=True, kw_only=True):
     """A project's documents, sorted by name. If `ended` is true, the counts are of the facts that were just ended."""
 
     project: str

@@ -10,9 +10,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
-from msgspec import Struct
-
 from cortex.base import ids, limits
+from cortex.base.result import Result
 from cortex.base.system import files
 from cortex.db.connect import Tx
 from cortex.errors import NotFound, Retracted, Sensitive
@@ -42,7 +41,7 @@ T = TypeVar("T")
 _SUFFIX_CHARS = 8
 
 
-class TrustImported(Struct, frozen=True, kw_only=True):
+class TrustImported(Result, frozen=True, kw_only=True):
     """The result of importing agents and votes from an earlier Cortex's database.
 
     The `_known` counts are those already imported before. `findings` are the checks of its hash-chained tables. `notes`

@@ -2,9 +2,10 @@
 
 from typing import Annotated, Literal
 
-from msgspec import Meta, Struct
+from msgspec import Meta
 
 from cortex.base import limits
+from cortex.base.result import Result
 from cortex.errors import Invalid
 from cortex.importers import readers
 from cortex.importers.items import ReadOptions
@@ -18,7 +19,7 @@ _Option = Annotated[str, Meta(min_length=1, max_length=limits.KEY_CHARS_MAX)]
 _OPTIONS_MAX = 64
 
 
-class Skipped(Struct, frozen=True, kw_only=True):
+class Skipped(Result, frozen=True, kw_only=True):
     """A skipped entry, with its position in the file and the reason. `loss` is false if skipping it was intended."""
 
     where: str
@@ -26,7 +27,7 @@ class Skipped(Struct, frozen=True, kw_only=True):
     loss: bool = True
 
 
-class FileImported(Struct, frozen=True, kw_only=True):
+class FileImported(Result, frozen=True, kw_only=True):
     """The result for one file: `parts` = `stored` + `revised` + `duplicates` + `skipped` + `passages`.
 
     `passages` are parts with no text of their own. `lost` counts the skipped parts that lose data, and `skips` lists
@@ -69,7 +70,7 @@ def report_unread(path: str, file_format: str, *, error: str | None = None, ende
     )  # fmt: skip
 
 
-class ImportReport(Struct, frozen=True, kw_only=True):
+class ImportReport(Result, frozen=True, kw_only=True):
     """The result of an import, in total and per file. `pending` counts the facts that are not embedded yet.
 
     `passed_over` lists the files in folders and archives that were not read. `complete` is false if anything was lost.

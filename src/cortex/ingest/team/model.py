@@ -6,6 +6,7 @@ import msgspec
 from msgspec import Meta, Struct
 
 from cortex.base import limits
+from cortex.base.result import Result
 from cortex.ingest.team.files import TEAM_FILES_MAX, FileId, FilePath, TeamFile
 from cortex.memory.model import Fact
 from cortex.memory.team import FILE_FIELDS, META_KEY
@@ -46,7 +47,7 @@ class TextOrigin(Struct, frozen=True, kw_only=True):
     ] = []
 
 
-class TeamVersion(Struct, frozen=True, kw_only=True):
+class TeamVersion(Result, frozen=True, kw_only=True):
     """The commit that a repository's files were last read from. `seconds` is its Unix time, and never decreases."""
 
     repository: str
@@ -55,7 +56,7 @@ class TeamVersion(Struct, frozen=True, kw_only=True):
     number: int
 
 
-class TeamLink(Struct, frozen=True, kw_only=True):
+class TeamLink(Result, frozen=True, kw_only=True):
     """A revision of a fact that was written to a file."""
 
     fact: fields.FactId
@@ -63,7 +64,7 @@ class TeamLink(Struct, frozen=True, kw_only=True):
     revision: Annotated[int, Meta(ge=1)]
 
 
-class TeamMemory(Struct, frozen=True, kw_only=True):
+class TeamMemory(Result, frozen=True, kw_only=True):
     """A project's team memory. `awaited` has the ids of the shared files that were not read from git yet."""
 
     versions: list[TeamVersion]
@@ -86,7 +87,7 @@ class LinkTeamFiles(Request[TeamMemory], frozen=True, kw_only=True):
     project: fields.Project | None = None
 
 
-class TeamUpdate(Struct, frozen=True, kw_only=True):
+class TeamUpdate(Result, frozen=True, kw_only=True):
     """The changes that team files caused, the problems by path, and the paths whose text was forgotten."""
 
     stored: int = 0

@@ -6,6 +6,7 @@ from typing import Annotated, Any, Literal, TypeAlias, TypeVar
 import msgspec
 from msgspec import Meta, Struct
 
+from cortex.base.result import Result
 from cortex.memory import kept_sessions
 from cortex.memory.model import Fact
 
@@ -22,7 +23,7 @@ OutcomeBasis: TypeAlias = Literal["stated", "tested", "assumed"]
 _Count = Annotated[int, Meta(ge=0, le=1_000_000)]
 
 
-class EpisodeData(Struct, frozen=True, kw_only=True):
+class EpisodeData(Result, frozen=True, kw_only=True):
     """The record of a piece of work. `units` are symbol addresses. `patterns` are the ids of the patterns applied."""
 
     task: str
@@ -46,7 +47,7 @@ class Episode(EpisodeData, frozen=True, kw_only=True):
     happened_at: str
 
 
-class PatternData(Struct, frozen=True, kw_only=True):
+class PatternData(Result, frozen=True, kw_only=True):
     """The common traits of similar episodes. `evidence` holds their ids, oldest first."""
 
     task: str

@@ -9,9 +9,10 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Annotated, Any, NamedTuple
 
 import msgspec
-from msgspec import Meta, Struct
+from msgspec import Meta
 
 from cortex.base import limits
+from cortex.base.result import Result
 from cortex.db.connect import Tx, query_value
 from cortex.memory.graph import relation_words, tables
 from cortex.memory.time_view import TimeView
@@ -55,7 +56,7 @@ _TOGETHER = (
 )
 
 
-class EntitySummary(Struct, frozen=True, kw_only=True):
+class EntitySummary(Result, frozen=True, kw_only=True):
     """An entity of a project. `facts` counts the current facts that mention it, whatever their valid time."""
 
     name: str
@@ -69,7 +70,7 @@ class GraphNode(EntitySummary, frozen=True, kw_only=True):
     hops: int
 
 
-class GraphEdge(Struct, frozen=True, kw_only=True):
+class GraphEdge(Result, frozen=True, kw_only=True):
     """A relation between two entities: a stated predicate, or `mentioned_with` if they only appear together."""
 
     subject: str

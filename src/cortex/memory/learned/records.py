@@ -9,6 +9,7 @@ from typing import Any, ClassVar, Literal, TypeVar
 import msgspec
 from msgspec import Struct
 
+from cortex.base.result import Result
 from cortex.db.connect import Tx, query_value
 from cortex.memory.model import Fact
 
@@ -19,7 +20,7 @@ QUOTE_KEY = "cortex.learned"
 MarkKind = Literal["passing", "outdated", "partly outdated", "repeat"]
 
 
-class Quote(Struct, frozen=True, kw_only=True, omit_defaults=True):
+class Quote(Result, frozen=True, kw_only=True, omit_defaults=True):
     """The user's words from which a fact was learned. `doubt` says why the fact had to wait in the review."""
 
     text: str

@@ -4,8 +4,7 @@ import os
 from pathlib import Path
 from typing import Literal
 
-from msgspec import Struct
-
+from cortex.base.result import Result
 from cortex.base.system import file_lock
 from cortex.db.connect import Tx
 from cortex.memory import projects
@@ -18,7 +17,7 @@ _INTERRUPTED = "the run was stopped before it finished; `cortex learn` continues
 LearnRunState = Literal["running", "finished", "incomplete", "failed", "interrupted", "undone"]
 
 
-class LastLearnRun(Struct, frozen=True, kw_only=True):
+class LastLearnRun(Result, frozen=True, kw_only=True):
     """A run of `cortex learn`. `tokens` estimates what it sent."""
 
     run: str
@@ -31,7 +30,7 @@ class LastLearnRun(Struct, frozen=True, kw_only=True):
     failure: str | None
 
 
-class DailyLearning(Struct, frozen=True, kw_only=True):
+class DailyLearning(Result, frozen=True, kw_only=True):
     """The agreed daily run, with the recipient of each client's sessions, and its last attempt."""
 
     recipients: dict[str, str]
@@ -41,7 +40,7 @@ class DailyLearning(Struct, frozen=True, kw_only=True):
     failure: str | None
 
 
-class LearningStatus(Struct, frozen=True, kw_only=True):
+class LearningStatus(Result, frozen=True, kw_only=True):
     """The state of `cortex learn` in the current project.
 
     `repeats` counts the times that the user stated a known fact again, and `repeats_after_shown` those of them in which

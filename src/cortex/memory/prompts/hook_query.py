@@ -3,6 +3,7 @@
 from msgspec import Struct, structs
 
 from cortex.base import limits
+from cortex.base.result import Result
 from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact
 from cortex.memory.recall.arranging import Selection
@@ -29,14 +30,14 @@ class HookQuery(Struct, frozen=True, kw_only=True, omit_defaults=True):
         )
 
 
-class TermCounts(Struct, frozen=True):
+class TermCounts(Result, frozen=True):
     """The number of facts, and the number that contain each term of a prompt."""
 
     size: int
     having: dict[str, int]
 
 
-class PromptEmbedding(Struct, frozen=True, kw_only=True):
+class PromptEmbedding(Result, frozen=True, kw_only=True):
     """The vectors of a prompt and of a neutral one, and the score from which their model's matches count."""
 
     embedder: str
@@ -45,7 +46,7 @@ class PromptEmbedding(Struct, frozen=True, kw_only=True):
     score_min: float
 
 
-class PromptScores(Struct, frozen=True, kw_only=True):
+class PromptScores(Result, frozen=True, kw_only=True):
     """The data from which a client scores a server's facts again, together with its private facts.
 
     `by_words` maps a fact's id to the text that matched. `by_meaning` maps it to its cosines with the prompt and with a

@@ -2,8 +2,9 @@
 
 from collections.abc import Collection, Mapping, Sequence
 
-from msgspec import Struct, structs
+from msgspec import structs
 
+from cortex.base.result import Result
 from cortex.memory.anchors import stored
 from cortex.memory.learned.opening import open_records
 from cortex.memory.model import Fact
@@ -13,7 +14,7 @@ from cortex.memory.updates import reading
 from cortex.memory.updates.reading import Source
 
 
-class Arrangement(Struct, frozen=True, kw_only=True):
+class Arrangement(Result, frozen=True, kw_only=True):
     """Facts in display order.
 
     `later` maps a fact's id to the id of the later fact that may update it. An older server may list several.

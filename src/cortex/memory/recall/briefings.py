@@ -3,12 +3,13 @@
 from collections.abc import Callable, Collection, Mapping, Sequence
 
 import msgspec
-from msgspec import Struct, structs
+from msgspec import structs
 
 from cortex.base import limits, times, token_count
 from cortex.base.anchors import Anchor
 from cortex.base.plurals import format_count
 from cortex.base.quoting import flatten
+from cortex.base.result import Result
 from cortex.memory import unvouched
 from cortex.memory.model import Confidence, Contradicts, Fact, Objection
 from cortex.memory.recall import arranging, fact_lines, folding
@@ -30,7 +31,7 @@ NOTHING_CLOSE = "Found nothing close to the question."
 ONLY_NEAREST = "Found nothing close to the question; these are only the nearest facts."
 
 
-class Recalled(Struct, frozen=True, kw_only=True):
+class Recalled(Result, frozen=True, kw_only=True):
     """One fact of a briefing. `abridged` is true if only part of it fitted.
 
     `vouched` is false if neither the fact nor its author is vouched for. `later` holds the id of a later fact that is
@@ -62,7 +63,7 @@ class Recalled(Struct, frozen=True, kw_only=True):
     confidence: Confidence = "stated"
 
 
-class Briefing(Struct, frozen=True, kw_only=True):
+class Briefing(Result, frozen=True, kw_only=True):
     """A briefing. `text` is for the model, and has at most `max_tokens` tokens (see docs/concepts/search.md)."""
 
     text: str

@@ -7,8 +7,9 @@ from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import TypeAlias
 
-from msgspec import Struct, structs
+from msgspec import structs
 
+from cortex.base.result import Result
 from cortex.memory.search import scoped_bm25
 from cortex.memory.search.dialogue_scores import Turn
 from cortex.memory.search.relevance import Relevance
@@ -26,7 +27,7 @@ WHOLE_QUERY = "whole-query"
 _NEAREST_FIRST: tuple[Relevance, ...] = ("close", "far", "none")
 
 
-class CandidateTraits(Struct, kw_only=True, omit_defaults=True):
+class CandidateTraits(Result, kw_only=True, omit_defaults=True):
     """The properties of a candidate that affect its rank. Only those that the query needs are filled in."""
 
     fact_id: str = ""
@@ -47,7 +48,7 @@ class CandidateTraits(Struct, kw_only=True, omit_defaults=True):
     subject_words: tuple[str, ...] = ()
 
 
-class Candidates(Struct, frozen=True, kw_only=True):
+class Candidates(Result, frozen=True, kw_only=True):
     """The best matches for a query as lists of (candidate number, BM25 or cosine), before they are ranked together.
 
     `more` has matches that these lists may be too short for, such as those from the query's period. `whole_query` ranks

@@ -10,8 +10,7 @@ from collections.abc import Collection, Mapping
 from functools import cache, partial
 from typing import Any
 
-from msgspec import Struct
-
+from cortex.base.result import Result
 from cortex.db.connect import Tx
 from cortex.memory.search.dialogue_roles import Role, classify_speaker, read_role
 from cortex.memory.search.speakers import IS_TURN, SPEAKER, Speakers, build_name_pattern
@@ -48,7 +47,7 @@ _MENTION_CHARS = 4_000
 _LABEL = f"substr(content, 1, {_LABEL_CHARS}), coalesce(json_extract(meta, '$.role'), json_extract(meta, '$.speaker'))"
 
 
-class Turn(Struct, frozen=True):
+class Turn(Result, frozen=True):
     """The properties of a turn other than its words."""
 
     speaker: str

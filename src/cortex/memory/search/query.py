@@ -8,6 +8,7 @@ from typing import Annotated, Literal
 from msgspec import Meta, Struct
 
 from cortex.base import limits
+from cortex.base.result import Result
 from cortex.memory.model import Fact, Later
 from cortex.memory.search import period_ranking, relevance, reranking
 from cortex.memory.search.candidates import Candidates
@@ -20,7 +21,7 @@ Mode = Literal["hybrid", "text", "semantic", "deep"]
 Boost = Literal["recency", "consensus"]
 
 
-class Explanation(Struct, frozen=True, kw_only=True):
+class Explanation(Result, frozen=True, kw_only=True):
     """A hit's rank and score in one of the lists that found it.
 
     The score is BM25 in a text list and the cosine in a vector list.
@@ -31,7 +32,7 @@ class Explanation(Struct, frozen=True, kw_only=True):
     score: float
 
 
-class Hit(Struct, frozen=True, kw_only=True):
+class Hit(Result, frozen=True, kw_only=True):
     """A search result. `highlights` are [start, end) character offsets in `snippet`."""
 
     fact: Fact

@@ -17,8 +17,9 @@ from typing import Any
 from weakref import WeakSet
 
 import apsw
-from msgspec import Struct, structs
+from msgspec import structs
 
+from cortex.base.result import Result
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.memory import kept_sessions
 from cortex.memory.search.word_counts import UNITS, PhraseCounts, WordCounter
@@ -40,7 +41,7 @@ _OR = " OR "
 _ready: WeakSet[Tx] = WeakSet()
 
 
-class WordStatistics(Struct, frozen=True, kw_only=True):
+class WordStatistics(Result, frozen=True, kw_only=True):
     """The inputs of BM25 for one query in one source.
 
     Of `rows` texts, `having` counts those with each of the `phrases`. `matches` maps a candidate to its length,

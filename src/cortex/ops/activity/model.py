@@ -4,6 +4,7 @@ from typing import Annotated, Literal, TypeAlias
 
 from msgspec import Meta, Struct
 
+from cortex.base.result import Result
 from cortex.memory.activity.events import EventKind
 from cortex.ops.operation import Request
 
@@ -16,7 +17,7 @@ LOOKUPS_MAX = 1_000
 FactState: TypeAlias = Literal["current", "revised", "replaced", "expired", "retracted", "false", "unknown"]
 
 
-class ToldFact(Struct, frozen=True, kw_only=True):
+class ToldFact(Result, frozen=True, kw_only=True):
     """A fact revision that an agent was shown, with its present state. Long content is truncated.
 
     `state` is `false` if a person resolved the fact as false. It is `unknown`, and `content` is empty, if the revision
@@ -34,7 +35,7 @@ class ToldFact(Struct, frozen=True, kw_only=True):
     private: bool = False
 
 
-class ActivityEvent(Struct, frozen=True, kw_only=True):
+class ActivityEvent(Result, frozen=True, kw_only=True):
     """One reply from a hook or tool, or one save by a hook. `tokens` is the size of the reply."""
 
     at: str
@@ -45,7 +46,7 @@ class ActivityEvent(Struct, frozen=True, kw_only=True):
     changed: list[ToldFact]
 
 
-class ActivityTotal(Struct, frozen=True, kw_only=True):
+class ActivityTotal(Result, frozen=True, kw_only=True):
     """The number of events, distinct facts and tokens for one kind of event in a session."""
 
     events: int
@@ -53,7 +54,7 @@ class ActivityTotal(Struct, frozen=True, kw_only=True):
     tokens: int
 
 
-class AgentSession(Struct, frozen=True, kw_only=True):
+class AgentSession(Result, frozen=True, kw_only=True):
     """One conversation of an agent. `tokens` is the total that Cortex added to its context.
 
     `prompts` includes the notes shown after edits, and `briefing` includes the code map. `changes` counts the tokens of
@@ -75,7 +76,7 @@ class AgentSession(Struct, frozen=True, kw_only=True):
     omitted_events: int = 0
 
 
-class ClientActivity(Struct, frozen=True, kw_only=True):
+class ClientActivity(Result, frozen=True, kw_only=True):
     """A client that is installed or has used Cortex. `keeps_sessions` is false if --no-keep applies to it."""
 
     name: str
@@ -84,7 +85,7 @@ class ClientActivity(Struct, frozen=True, kw_only=True):
     keeps_sessions: bool = True
 
 
-class Activity(Struct, frozen=True, kw_only=True):
+class Activity(Result, frozen=True, kw_only=True):
     """Recent agent sessions and clients, most recent first. `more` is true if there are earlier sessions.
 
     If the requested client has no sessions, `other_clients` names the clients that do.
@@ -116,7 +117,7 @@ class ToldRevision(Struct, frozen=True, kw_only=True):
     at: Annotated[str, Meta(max_length=40)] = ""
 
 
-class ToldFacts(Struct, frozen=True, kw_only=True):
+class ToldFacts(Result, frozen=True, kw_only=True):
     """One fact for each requested revision, or null if it is forgotten, unknown or not accessible."""
 
     facts: list[ToldFact | None]

@@ -3,8 +3,9 @@
 import asyncio
 from typing import Annotated, Any
 
-from msgspec import Meta, Struct
+from msgspec import Meta
 
+from cortex.base.result import Result
 from cortex.db.connect import Tx
 from cortex.errors import Forbidden
 from cortex.ops.agents import key_rotation, signing
@@ -20,7 +21,7 @@ from cortex.votes.keys.keyring import make_signer, sign
 from cortex.votes.log import Log
 
 
-class AdminStatus(Struct, frozen=True, kw_only=True):
+class AdminStatus(Result, frozen=True, kw_only=True):
     """The admin key of the votes log, and the local file that holds the private key."""
 
     origin: str
@@ -137,7 +138,7 @@ async def _set_locked(ctx: Context, *, locked: bool) -> AdminStatus:
     return await asyncio.to_thread(_read_status, ctx, log, file)
 
 
-class AdminChange(Struct, frozen=True, kw_only=True):
+class AdminChange(Result, frozen=True, kw_only=True):
     """The new admin key, and the entry of the votes log that records it."""
 
     admin: str

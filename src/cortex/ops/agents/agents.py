@@ -4,9 +4,10 @@ import asyncio
 from typing import Annotated, Any
 
 import msgspec
-from msgspec import Meta, Struct
+from msgspec import Meta
 
 from cortex.base import limits
+from cortex.base.result import Result
 from cortex.db.connect import Tx, query_integer
 from cortex.errors import Conflict, Invalid, NotFound
 from cortex.memory.project_access import ProjectAccess
@@ -130,7 +131,7 @@ async def _find_vouching_key(ctx: Context, trust: str | None) -> EventSigner | N
     )
 
 
-class AgentSummary(Struct, frozen=True, kw_only=True):
+class AgentSummary(Result, frozen=True, kw_only=True):
     """An agent in a list. `weight` is the weight of its next vote, and `custody` says who holds its valid keys."""
 
     name: str
@@ -142,7 +143,7 @@ class AgentSummary(Struct, frozen=True, kw_only=True):
     custody: Annotated[str | None, Meta(description="agent, server (Cortex signs for it) or both.")]
 
 
-class AgentList(Struct, frozen=True, kw_only=True):
+class AgentList(Result, frozen=True, kw_only=True):
     """The agents of the votes log, by name."""
 
     origin: str | None
@@ -230,7 +231,7 @@ def _summarize_agent(ctx: Context, tx: Tx, log: Log, name: str, now: str) -> Age
     )
 
 
-class AgentView(Struct, frozen=True, kw_only=True):
+class AgentView(Result, frozen=True, kw_only=True):
     """An agent, its keys, and the values needed to sign events for this log on another machine."""
 
     name: str

@@ -1,7 +1,6 @@
 """The operation that returns the history of an agent's reputation."""
 
-from msgspec import Struct
-
+from cortex.base.result import Result
 from cortex.db.connect import Tx
 from cortex.ops.agents.trust_level import Name
 from cortex.ops.consistency import Consistency
@@ -12,7 +11,7 @@ from cortex.votes import reputation_history, verdicts
 from cortex.votes.reputation_history import Milestone
 
 
-class AgentHistory(Struct, frozen=True, kw_only=True):
+class AgentHistory(Result, frozen=True, kw_only=True):
     """An agent's reputation from its registration until now, oldest first."""
 
     name: str

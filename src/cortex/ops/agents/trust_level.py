@@ -7,10 +7,11 @@ key more projects than it has itself.
 from pathlib import Path
 from typing import Annotated, Any, Literal
 
-from msgspec import Meta, Struct
+from msgspec import Meta
 
 from cortex.base import limits
 from cortex.base.project_patterns import match_globs
+from cortex.base.result import Result
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, Forbidden, KeyNotValid
 from cortex.ops import fields
@@ -45,7 +46,7 @@ Globs = Annotated[
 Change = Literal["registered", "trust set", "revoked", "key added", "key rotated", "key revoked"]
 
 
-class AgentChange(Struct, frozen=True, kw_only=True):
+class AgentChange(Result, frozen=True, kw_only=True):
     """A change to an agent, and the entry of the votes log that records it."""
 
     change: Change
@@ -62,7 +63,7 @@ class AgentChange(Struct, frozen=True, kw_only=True):
     notes: list[str]
 
 
-class ShownKey(Struct, frozen=True, kw_only=True):
+class ShownKey(Result, frozen=True, kw_only=True):
     """An agent's key, valid from the entry `since` until the entry `until`."""
 
     public: str

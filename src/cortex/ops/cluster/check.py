@@ -2,13 +2,12 @@
 
 from typing import Literal
 
-from msgspec import Struct
-
+from cortex.base.result import Result
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Request, operation
 
 
-class PeerCheck(Struct, frozen=True, kw_only=True):
+class PeerCheck(Result, frozen=True, kw_only=True):
     """The comparison with one peer.
 
     `buckets` counts the groups of facts whose digests differ, and `facts` lists the first differing ids. The state
@@ -24,7 +23,7 @@ class PeerCheck(Struct, frozen=True, kw_only=True):
     error: str | None = None
 
 
-class ClusterCheck(Struct, frozen=True, kw_only=True):
+class ClusterCheck(Result, frozen=True, kw_only=True):
     """The result of the comparison. `ok` is true if every peer has the same facts."""
 
     ok: bool

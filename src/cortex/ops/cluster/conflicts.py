@@ -2,9 +2,10 @@
 
 from typing import Annotated, Any, ClassVar, Literal
 
-from msgspec import Meta, Struct
+from msgspec import Meta
 
 from cortex.base import limits
+from cortex.base.result import Result
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.errors import Conflict, NotFound, RevisionConflict
 from cortex.ledger.chain import LogAppender
@@ -21,7 +22,7 @@ from cortex.ops.operation import Cli, Order, Request, operation
 Choice = Literal["kept", "other"]
 
 
-class ConflictSide(Struct, frozen=True, kw_only=True):
+class ConflictSide(Result, frozen=True, kw_only=True):
     """One of two competing revisions. If it was retracted, `origin`, `actor` and `at` describe the retraction.
 
     `fields` holds the fields, other than the content, in which the two revisions differ.
@@ -37,7 +38,7 @@ class ConflictSide(Struct, frozen=True, kw_only=True):
     fields: dict[str, Any]
 
 
-class FactConflict(Struct, frozen=True, kw_only=True):
+class FactConflict(Result, frozen=True, kw_only=True):
     """A conflict. `kept` is the fact's newest revision on every node, and `other` is the change that lost."""
 
     fact_id: str
@@ -48,7 +49,7 @@ class FactConflict(Struct, frozen=True, kw_only=True):
     settled_at: str | None
 
 
-class ConflictList(Struct, frozen=True, kw_only=True):
+class ConflictList(Result, frozen=True, kw_only=True):
     """A page of conflicts, newest first. `open` counts the unresolved conflicts on all pages."""
 
     conflicts: list[FactConflict]
@@ -138,7 +139,7 @@ def _read_side(tx: Tx, rev: str, fact: Fact, differing: list[str]) -> ConflictSi
     )
 
 
-class SettledConflict(Struct, frozen=True, kw_only=True):
+class SettledConflict(Result, frozen=True, kw_only=True):
     """The fact after the change, and the number of conflicts that were resolved."""
 
     fact: Fact

@@ -3,15 +3,16 @@
 import asyncio
 from functools import partial
 
-from msgspec import Struct, structs
+from msgspec import structs
 
+from cortex.base.result import Result
 from cortex.errors import CortexError
 from cortex.ledger import verified_state
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Request, operation
 
 
-class RejoinedLog(Struct, frozen=True, kw_only=True):
+class RejoinedLog(Result, frozen=True, kw_only=True):
     """A forked log, the number of entries that both histories share, and the number that were stored again."""
 
     origin: str
@@ -19,7 +20,7 @@ class RejoinedLog(Struct, frozen=True, kw_only=True):
     stored_again: int
 
 
-class Rejoined(Struct, frozen=True, kw_only=True):
+class Rejoined(Result, frozen=True, kw_only=True):
     """The forks that were repaired, if any."""
 
     logs: list[RejoinedLog]

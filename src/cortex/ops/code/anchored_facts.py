@@ -6,11 +6,12 @@ from contextlib import closing
 from typing import Annotated
 
 import apsw
-from msgspec import Meta, Struct, structs
+from msgspec import Meta, structs
 
 from cortex.base import limits, times, token_count
 from cortex.base.anchors import Anchor, AnchorState, CodeFact, is_within
 from cortex.base.plurals import format_count
+from cortex.base.result import Result
 from cortex.code.anchors.jobs import CheckAnchors, SelectAnchors
 from cortex.code.answers.budget import fit_listing
 from cortex.code.answers.questions import ShowCode
@@ -105,7 +106,7 @@ async def _read_anchored_facts(ctx: Context) -> Arrangement:
     return await asyncio.to_thread(read_file) if ctx.settings.db.exists() else nothing
 
 
-class AnchoredFacts(Struct, frozen=True, kw_only=True):
+class AnchoredFacts(Result, frozen=True, kw_only=True):
     """Facts with their matching anchors, outdated ones first. `total` counts all matches.
 
     `later` maps a fact's id to the later fact that is possibly related.

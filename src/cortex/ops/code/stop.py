@@ -2,15 +2,14 @@
 
 import asyncio
 
-from msgspec import Struct
-
+from cortex.base.result import Result
 from cortex.code.worker.launch import stop_workers
 from cortex.errors import Unavailable
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Output, Request, operation
 
 
-class StoppedWorkers(Struct, frozen=True, kw_only=True):
+class StoppedWorkers(Result, frozen=True, kw_only=True):
     """The process ids of the workers that were stopped."""
 
     pids: list[int]

@@ -3,11 +3,12 @@
 from collections.abc import Iterator
 from typing import Annotated
 
-from msgspec import Meta, Struct
+from msgspec import Meta
 
 from cortex.base import limits
 from cortex.base.ids import shorten_id
 from cortex.base.quoting import format_label, quote
+from cortex.base.result import Result
 from cortex.errors import Invalid
 from cortex.memory.episodes.model import EPISODE_UNITS_MAX, Episode, EpisodeOutcome, WorkPattern, format_units
 from cortex.ops import fields, refuse_secrets
@@ -67,7 +68,7 @@ class RecordEpisode(Request[RecordedEpisode], frozen=True, kw_only=True):
             raise Invalid("`at` and `since` cannot be combined", "pass only one of them")
 
 
-class EpisodeList(Struct, frozen=True, kw_only=True):
+class EpisodeList(Result, frozen=True, kw_only=True):
     """Episodes, newest first."""
 
     episodes: list[Episode]
@@ -84,7 +85,7 @@ class ListEpisodes(Request[EpisodeList], frozen=True, kw_only=True):
     limit: fields.Limit = limits.PAGE_DEFAULT
 
 
-class PatternList(Struct, frozen=True, kw_only=True):
+class PatternList(Result, frozen=True, kw_only=True):
     """Patterns, highest rank first."""
 
     patterns: list[WorkPattern]

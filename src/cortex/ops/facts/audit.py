@@ -9,11 +9,12 @@ from functools import partial
 from typing import Annotated, Any, TypeVar
 
 import msgspec
-from msgspec import Meta, Struct
+from msgspec import Meta
 from msgspec.structs import asdict, replace
 
 from cortex.base import limits
 from cortex.base.ids import shorten_id
+from cortex.base.result import Result
 from cortex.base.sensitive import credentials
 from cortex.errors import Invalid, NotFound
 from cortex.importers import readers
@@ -35,7 +36,7 @@ from cortex.settings.project_detection import USER
 FLAWS_SHOWN = 10
 
 
-class Audited(Struct, frozen=True, kw_only=True):
+class Audited(Result, frozen=True, kw_only=True):
     """A fact that a finding refers to.
 
     `id` is the fact's id, or the entry's position if a file was audited. `says` is the start of its text.
@@ -45,7 +46,7 @@ class Audited(Struct, frozen=True, kw_only=True):
     says: str
 
 
-class AuditSuggestion(Struct, frozen=True, kw_only=True):
+class AuditSuggestion(Result, frozen=True, kw_only=True):
     """A finding, with the commands that fix it in `settle`.
 
     If `either` is true, run only the command that applies. Otherwise run them all. Findings in files have no commands.
@@ -59,7 +60,7 @@ class AuditSuggestion(Struct, frozen=True, kw_only=True):
     either: bool
 
 
-class AuditedProject(Struct, frozen=True, kw_only=True):
+class AuditedProject(Result, frozen=True, kw_only=True):
     """The number of facts examined in a project, and the number of findings of each kind."""
 
     name: str
@@ -72,7 +73,7 @@ class AuditedProject(Struct, frozen=True, kw_only=True):
     updates: int = 0
 
 
-class AuditReport(Struct, frozen=True, kw_only=True):
+class AuditReport(Result, frozen=True, kw_only=True):
     """The result of an audit. `looked_at` facts were examined, out of `facts` in total.
 
     `findings` lists the first findings of each kind in each project, while the counts include all of them. Pass `next`

@@ -2,14 +2,15 @@
 
 from typing import Annotated, Any
 
-from msgspec import Meta, Struct
+from msgspec import Meta
 
 from cortex.base import limits
+from cortex.base.result import Result
 from cortex.db.connect import Tx
 from cortex.ledger import attribution
 
 
-class AuthorKey(Struct, frozen=True, kw_only=True):
+class AuthorKey(Result, frozen=True, kw_only=True):
     """The API key that was used for a change."""
 
     id: str
@@ -20,7 +21,7 @@ class AuthorKey(Struct, frozen=True, kw_only=True):
         return f"{'synced with' if self.synced else 'with'} API key {self.name}"
 
 
-class FactChange(Struct, frozen=True, kw_only=True):
+class FactChange(Result, frozen=True, kw_only=True):
     """One change to a fact. `actor` is the name that the caller declared."""
 
     kind: Annotated[str, Meta(description="The kind of change: fact, revise, retract, settle or erase.")]

@@ -2,8 +2,9 @@
 
 from typing import Annotated
 
-from msgspec import Meta, Struct
+from msgspec import Meta
 
+from cortex.base.result import Result
 from cortex.db.connect import Tx, query_integer
 from cortex.ops import fields
 from cortex.ops.context import Context
@@ -13,14 +14,14 @@ DAYS_FACTS_MAX = 10_000
 DAYS_MAX = 10_000
 
 
-class DayCount(Struct, frozen=True, kw_only=True):
+class DayCount(Result, frozen=True, kw_only=True):
     """The number of facts that became valid on one day (UTC)."""
 
     day: str
     facts: int
 
 
-class DayCounts(Struct, frozen=True, kw_only=True):
+class DayCounts(Result, frozen=True, kw_only=True):
     """The days on which facts became valid, oldest first."""
 
     days: list[DayCount]

@@ -3,9 +3,10 @@
 import asyncio
 from typing import Annotated, Literal
 
-from msgspec import Meta, Struct, structs
+from msgspec import Meta, structs
 
 from cortex.base import limits
+from cortex.base.result import Result
 from cortex.errors import NotFound
 from cortex.memory.model import CopyIds, ErasedIds, Fact, KeptIds, SourceFiles
 from cortex.ops import fields
@@ -16,7 +17,7 @@ from cortex.ops.node_state.code_files import describe_kept_code
 from cortex.ops.operation import Cli, Request
 
 
-class ForgottenFacts(Struct, frozen=True, kw_only=True):
+class ForgottenFacts(Result, frozen=True, kw_only=True):
     """The number of facts that were erased, or that would be.
 
     `state` is `scrubbed` if no traces remain in the raw files, and `erased` if some may. A preview lists the ten

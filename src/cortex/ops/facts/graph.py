@@ -8,6 +8,7 @@ import apsw
 from msgspec import Meta, Struct, structs
 
 from cortex.base import limits
+from cortex.base.result import Result
 from cortex.db.sqlite_errors import is_out_of_space
 from cortex.errors import Conflict, CortexError, Invalid, NotFound
 from cortex.memory import projects
@@ -58,7 +59,7 @@ R = TypeVar("R", bound=Struct)
 _TYPE = "relation"
 
 
-class EntityList(Struct, frozen=True, kw_only=True):
+class EntityList(Result, frozen=True, kw_only=True):
     """Entities, most mentioned first.
 
     `pending` counts the facts not yet scanned for entities. `more` is true if the list was truncated.
@@ -116,7 +117,7 @@ async def entities(ctx: Context, request: ListEntities) -> EntityList:
     return await _read_graph(ctx, request, read)
 
 
-class Neighbourhood(Struct, frozen=True, kw_only=True):
+class Neighbourhood(Result, frozen=True, kw_only=True):
     """An entity and its neighbours.
 
     `evidence` lists the latest facts that mention the entity. `more` is true if some neighbours were left out.
@@ -186,7 +187,7 @@ async def show(ctx: Context, request: ShowGraph) -> Neighbourhood:
     return await _read_graph(ctx, request, read)
 
 
-class EntityPath(Struct, frozen=True, kw_only=True):
+class EntityPath(Result, frozen=True, kw_only=True):
     """A shortest path: its entities in order, and the edges between them. Both are empty if no path was found.
 
     `complete` is false if the search reached its limit before it had covered the graph.

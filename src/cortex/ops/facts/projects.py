@@ -3,9 +3,10 @@
 import asyncio
 from typing import Annotated
 
-from msgspec import Meta, Struct
+from msgspec import Meta
 
 from cortex.base import limits
+from cortex.base.result import Result
 from cortex.db.connect import Tx
 from cortex.errors import Invalid
 from cortex.memory.projects import IN_USE, ProjectRename, find_number, has_facts, list_renames
@@ -17,7 +18,7 @@ from cortex.ops.operation import Cli, Request, Tool, operation
 from cortex.settings import project_detection
 
 
-class ProjectSummary(Struct, frozen=True, kw_only=True):
+class ProjectSummary(Result, frozen=True, kw_only=True):
     """A project, its number of unretracted facts, and the time of its last change."""
 
     name: str
@@ -25,7 +26,7 @@ class ProjectSummary(Struct, frozen=True, kw_only=True):
     changed_at: str | None
 
 
-class Projects(Struct, frozen=True, kw_only=True, omit_defaults=True):
+class Projects(Result, frozen=True, kw_only=True, omit_defaults=True):
     """The projects, sorted by name. `current` is the default project, or null if the caller must specify one."""
 
     projects: list[ProjectSummary]

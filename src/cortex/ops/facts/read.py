@@ -9,6 +9,7 @@ import msgspec
 from msgspec import Meta, Struct, structs
 
 from cortex.base import limits, times
+from cortex.base.result import Result
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Invalid, NotFound
 from cortex.ledger import chain
@@ -49,7 +50,7 @@ SHOWN_VOTES = 20
 SHOWN_VERSIONS = 50
 
 
-class Entry(Struct, frozen=True, kw_only=True):
+class Entry(Result, frozen=True, kw_only=True):
     """The ledger entry of a revision, with the salt needed to recompute its digest."""
 
     origin: str
@@ -181,7 +182,7 @@ def _read_entry(tx: Tx, fact: Fact) -> Entry:
     return Entry(origin=row[0], idx=row[1], digest=row[2] or "", salt=row[3], meta=meta)
 
 
-class FactHistory(Struct, frozen=True, kw_only=True):
+class FactHistory(Result, frozen=True, kw_only=True):
     """A fact's revisions (oldest first), the values of its fact key (`slot`), and the author of each change."""
 
     revisions: list[Fact]
@@ -239,7 +240,7 @@ def _resolve_or_name_eraser(tx: Tx, ctx: Context, name: str) -> str:
         raise NotFound(f"{error.message} by {author}", f"`cortex ledger history {fact_id}` lists its changes") from None
 
 
-class FactPage(Struct, frozen=True, kw_only=True):
+class FactPage(Result, frozen=True, kw_only=True):
     """A page of facts, most recently changed first. `next` is the cursor of the next page, or null on the last."""
 
     facts: list[Fact]

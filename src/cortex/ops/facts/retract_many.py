@@ -2,8 +2,7 @@
 
 from typing import ClassVar, Literal
 
-from msgspec import Struct
-
+from cortex.base.result import Result
 from cortex.db.connect import Tx, query_value
 from cortex.ledger.chain import LogAppender
 from cortex.memory import team, versions
@@ -32,7 +31,7 @@ class FactsRetracted(Command[None], frozen=True, kw_only=True, tag="facts_retrac
                 facts.retract(tx, log, fact_id, None)
 
 
-class RetractedFacts(Struct, frozen=True, kw_only=True):
+class RetractedFacts(Result, frozen=True, kw_only=True):
     """The number of facts that were retracted, or that would be.
 
     `newest` lists the ten newest as they were before. `digest` identifies the complete selection.

@@ -2,15 +2,16 @@
 
 from typing import Annotated
 
-from msgspec import Meta, Struct
+from msgspec import Meta
 
+from cortex.base.result import Result
 from cortex.ops import fields
 from cortex.ops.operation import Request
 
 SHARE_FACTS_MAX = 100
 
 
-class SharedFact(Struct, frozen=True, kw_only=True):
+class SharedFact(Result, frozen=True, kw_only=True):
     """A shared fact, with its new `id` and its former private id."""
 
     id: str
@@ -19,7 +20,7 @@ class SharedFact(Struct, frozen=True, kw_only=True):
     content: str
 
 
-class SharedFacts(Struct, frozen=True, kw_only=True):
+class SharedFacts(Result, frozen=True, kw_only=True):
     """The shared facts, in request order."""
 
     facts: list[SharedFact]

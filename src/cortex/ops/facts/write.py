@@ -9,6 +9,7 @@ from msgspec import Meta, Struct, structs
 
 from cortex.base import limits
 from cortex.base.ids import shorten_id, to_hex
+from cortex.base.result import Result
 from cortex.db.connect import Tx
 from cortex.errors import Forbidden, Invalid, NotFound, RevisionConflict, TooLarge, Unavailable
 from cortex.ledger.fact_fields import FACT_FIELDS, list_fields_of_type
@@ -173,7 +174,7 @@ class StoreFacts(Request["StoredFacts"], frozen=True, kw_only=True):
             raise TooLarge(f"the batch has {size} bytes of content", f"at most {limits.BATCH_BYTES_MAX} are accepted")
 
 
-class StoredFacts(Struct, frozen=True, kw_only=True):
+class StoredFacts(Result, frozen=True, kw_only=True):
     """The facts of a batch, in request order."""
 
     facts: list[StoredFact]

@@ -2,9 +2,10 @@
 
 from typing import Annotated, Any
 
-from msgspec import Meta, Struct
+from msgspec import Meta
 
 from cortex.base import limits
+from cortex.base.result import Result
 from cortex.db.connect import Tx
 from cortex.ops import fields
 from cortex.ops.context import Context
@@ -12,7 +13,7 @@ from cortex.ops.operation import Request, operation
 from cortex.ops.verification.witnesses import LogName
 
 
-class SignedHead(Struct, frozen=True, kw_only=True):
+class SignedHead(Result, frozen=True, kw_only=True):
     """A signed checkpoint. `signatures` counts the log's own signature and those of witnesses."""
 
     log: LogName
@@ -25,7 +26,7 @@ class SignedHead(Struct, frozen=True, kw_only=True):
     note: Annotated[str, Meta(description="The C2SP signed note.")]
 
 
-class CheckpointList(Struct, frozen=True, kw_only=True):
+class CheckpointList(Result, frozen=True, kw_only=True):
     """Checkpoints, newest first. `more` counts those beyond the limit."""
 
     checkpoints: list[SignedHead]

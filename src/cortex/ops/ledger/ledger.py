@@ -4,9 +4,10 @@ import asyncio
 from contextlib import suppress
 from typing import Annotated, Any
 
-from msgspec import Meta, Struct, structs
+from msgspec import Meta, structs
 
 from cortex.base import limits
+from cortex.base.result import Result
 from cortex.db.connect import Tx
 from cortex.errors import Corrupt, NotFound, Unavailable
 from cortex.ledger import chain, checkpoint_signing, export, proof
@@ -23,7 +24,7 @@ from cortex.ops.verification.facts_log import VerificationTask
 from cortex.ops.verification.witnesses import StampedNote, StoredCheckpoint, WitnessResult
 
 
-class LedgerHead(Struct, frozen=True, kw_only=True):
+class LedgerHead(Result, frozen=True, kw_only=True):
     """A log's signed state. `vkey` is the public key for verifiers, and `note` is the C2SP signed note."""
 
     origin: str
@@ -130,7 +131,7 @@ async def accept(ctx: Context, request: AcceptLedger) -> Verification:
     return await run.verify_transactions(ctx, task)
 
 
-class ProofOfFact(Struct, frozen=True, kw_only=True, omit_defaults=True):
+class ProofOfFact(Result, frozen=True, kw_only=True, omit_defaults=True):
     """A proof that a fact is in the ledger, which can be checked with only the log's public key.
 
     `leaf` is the entry's bytes and `proof` is a C2SP tlog-proof. `disclosure` has the fact's fields and salt, from
@@ -231,7 +232,7 @@ def _build_disclosure(row: tuple[Any, ...]) -> dict[str, Any]:
     return {"salt": salt, "fields": {name: None if value is None else str(value) for name, value in named_values}}
 
 
-class ExportedLedger(Struct, frozen=True, kw_only=True):
+class ExportedLedger(Result, frozen=True, kw_only=True):
     """The result of an export. `others` lists the database's logs that were not exported.
 
     `digest` is the SHA-256 of the file, or for a folder, of leaves.jsonl followed by checkpoints.jsonl. `trust` is the
@@ -310,7 +311,7 @@ async def export_ledger(ctx: Context, request: ExportLedger) -> ExportedLedger:
     return await ctx.database.read(write)
 
 
-class LedgerEntry(Struct, frozen=True, kw_only=True):
+class LedgerEntry(Result, frozen=True, kw_only=True):
     """One entry of the ledger that concerns a fact."""
 
     origin: str
@@ -326,7 +327,7 @@ class LedgerEntry(Struct, frozen=True, kw_only=True):
     api_key: AuthorKey | None = None
 
 
-class LedgerHistory(Struct, frozen=True, kw_only=True):
+class LedgerHistory(Result, frozen=True, kw_only=True):
     """The entries that concern a fact, oldest first. They remain after the fact is forgotten."""
 
     fact: str

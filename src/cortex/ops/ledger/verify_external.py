@@ -5,8 +5,9 @@ import os
 from itertools import islice
 from typing import Annotated, Literal, cast
 
-from msgspec import Meta, Struct, structs
+from msgspec import Meta, structs
 
+from cortex.base.result import Result
 from cortex.errors import Invalid
 from cortex.ops import fields
 from cortex.ops.context import Context
@@ -17,7 +18,7 @@ VERIFY_JOBS_MAX = 4
 EARLIER_FINDINGS_MAX = 100
 
 
-class ExternalReport(Struct, frozen=True, kw_only=True):
+class ExternalReport(Result, frozen=True, kw_only=True):
     """The offline verifier's report. `reason` says why the export could not be checked, if so."""
 
     status: Literal["valid", "tampered", "unchecked"]

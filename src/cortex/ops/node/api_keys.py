@@ -6,9 +6,10 @@ import secrets
 from typing import Annotated, Any, TypeVar
 
 import msgspec
-from msgspec import Meta, Struct, structs
+from msgspec import Meta, structs
 
 from cortex.base import limits, times
+from cortex.base.result import Result
 from cortex.db.connect import Tx, query_integer
 from cortex.errors import Conflict, Invalid, NotFound
 from cortex.ops import fields
@@ -33,7 +34,7 @@ VALID = "revoked_at IS NULL AND (expires_at IS NULL OR expires_at > ?)"
 _decode_patterns = msgspec.json.Decoder(tuple[str, ...]).decode
 
 
-class ApiKey(Struct, frozen=True, kw_only=True):
+class ApiKey(Result, frozen=True, kw_only=True):
     """The details of an API key. The secret is not included: it is shown only once, when the key is created."""
 
     id: str
@@ -196,7 +197,7 @@ def decide_creation(tx: Tx, key: ApiKey, hashed: bytes) -> KeysChanged:
     return KeysChanged((*(structs.replace(old, revoked_at=key.created_at) for old in same_name), record))
 
 
-class ApiKeys(Struct, frozen=True, kw_only=True):
+class ApiKeys(Result, frozen=True, kw_only=True):
     """API keys, newest first."""
 
     keys: list[ApiKey]

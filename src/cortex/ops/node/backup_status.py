@@ -8,6 +8,7 @@ import msgspec
 from msgspec import Struct, field
 
 from cortex.base import times
+from cortex.base.result import Result
 from cortex.base.system import file_lock, files
 from cortex.errors import CortexError, Unavailable
 from cortex.settings import Settings
@@ -19,7 +20,7 @@ OVERDUE_GRACE_SECONDS = 600
 _INTERRUPTED = "it was interrupted"
 
 
-class BackupStatus(Struct, kw_only=True):
+class BackupStatus(Result, kw_only=True):
     """The time and `path` of the last successful backup, and the `error` of a later attempt."""
 
     succeeded_at: str | None = None

@@ -6,9 +6,10 @@ from pathlib import Path
 from typing import Annotated, Any, Literal
 
 import apsw
-from msgspec import Meta, Struct, structs
+from msgspec import Meta, structs
 
 from cortex.base import resident, times
+from cortex.base.result import Result
 from cortex.base.system.files import stat_or_none
 from cortex.base.version import __version__
 from cortex.db import backup, migrate
@@ -38,7 +39,7 @@ from cortex.votes import log as logs
 from cortex.votes.log import Log
 
 
-class Initialized(Struct, frozen=True, kw_only=True):
+class Initialized(Result, frozen=True, kw_only=True):
     """The paths of the database and its keys, and the public keys needed to verify the ledger and the votes log."""
 
     path: str
@@ -117,7 +118,7 @@ def _list_verifier_keys(tx: Tx, key: NodeKey) -> list[str]:
     return [vkey for origin, vkey in rows if vkey == key.vkey(origin)]
 
 
-class VotesFigures(Struct, frozen=True, kw_only=True):
+class VotesFigures(Result, frozen=True, kw_only=True):
     """Statistics of the votes log. If it currently accepts no votes, `closed` gives the reason."""
 
     origin: str
@@ -129,7 +130,7 @@ class VotesFigures(Struct, frozen=True, kw_only=True):
     closed: str | None
 
 
-class Status(Struct, frozen=True, kw_only=True):
+class Status(Result, frozen=True, kw_only=True):
     """Statistics of the database. Sizes are in bytes.
 
     `facts` counts unretracted facts, and `origins` the logs in the ledger. `embedder` is the model that computed the
@@ -272,7 +273,7 @@ def _measure_file(path: Path) -> int:
     return 0 if at is None else at.st_size
 
 
-class BackedUp(Struct, frozen=True, kw_only=True):
+class BackedUp(Result, frozen=True, kw_only=True):
     """A backup that was verified after writing. It does not contain the signing key."""
 
     path: str
@@ -333,7 +334,7 @@ def _write_backup(tx: Tx, target: Path, ctx: Context) -> BackedUp:
     )
 
 
-class Reindexed(Struct, frozen=True, kw_only=True):
+class Reindexed(Result, frozen=True, kw_only=True):
     """The number of revisions that were indexed, and the number of facts waiting to be embedded."""
 
     revisions: int

@@ -10,10 +10,10 @@ from itertools import pairwise
 from pathlib import Path
 
 import apsw
-from msgspec import Struct
 
 from cortex.base import limits, times
 from cortex.base.plurals import format_count
+from cortex.base.result import Result
 from cortex.base.system.files import stat_or_none
 from cortex.base.version import __version__
 from cortex.db.connect import Tx
@@ -48,7 +48,7 @@ _LOG_BYTES_MAX = 256 << 20
 _NO_TRACES = "no traces of forgotten facts remain in the raw files"
 
 
-class Check(Struct, frozen=True, kw_only=True):
+class Check(Result, frozen=True, kw_only=True):
     """The result of one check. `found` describes the state, and `hint` says how to fix a problem.
 
     `warning` is true if the check could not rule a problem out. A warning alone does not fail the check.
@@ -61,7 +61,7 @@ class Check(Struct, frozen=True, kw_only=True):
     warning: bool = False
 
 
-class Diagnosis(Struct, frozen=True, kw_only=True):
+class Diagnosis(Result, frozen=True, kw_only=True):
     """The results of all checks. `ok` is true if every check passed."""
 
     ok: bool

@@ -2,16 +2,17 @@
 
 from typing import Annotated, Literal
 
-from msgspec import Meta, Struct
+from msgspec import Meta
 
 from cortex.base import metrics as process_metrics
+from cortex.base.result import Result
 from cortex.base.system.circuit_breaker import Breaker, State
 from cortex.base.system.process_memory import measure_resident_mb
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Request, operation
 
 
-class BreakerState(Struct, frozen=True, kw_only=True):
+class BreakerState(Result, frozen=True, kw_only=True):
     """The state of a circuit breaker. `open` means that the service failed and is not called for a while."""
 
     name: Literal["redis", "embedder"]
@@ -19,7 +20,7 @@ class BreakerState(Struct, frozen=True, kw_only=True):
     retry_ms: Annotated[int, Meta(description="Milliseconds until the next attempt; 0 unless the breaker is open.")]
 
 
-class EdgeHealth(Struct, frozen=True, kw_only=True):
+class EdgeHealth(Result, frozen=True, kw_only=True):
     """The resource usage and limits of this process. A limit of 0 means no limit."""
 
     edge_mode: bool
@@ -79,7 +80,7 @@ def _describe_breaker(name: Literal["redis", "embedder"], breaker: Breaker) -> B
     return BreakerState(name=name, state=breaker.state, retry_ms=breaker.left_ms)
 
 
-class EdgeMetrics(Struct, frozen=True, kw_only=True):
+class EdgeMetrics(Result, frozen=True, kw_only=True):
     """Statistics since this process started. Rates are null before the first lookup.
 
     The latencies are upper bounds, in milliseconds, for the median and the 99th percentile of HTTP requests.
@@ -137,7 +138,7 @@ def _estimate_latency_ms(quantile: float) -> float | None:
     return None if bound is None or bound == float("inf") else bound * 1000
 
 
-class Invalidated(Struct, frozen=True, kw_only=True):
+class Invalidated(Result, frozen=True, kw_only=True):
     """The number of cached results that this process dropped.
 
     `shared` is true if the Redis cache was cleared too, and null if Redis is not used.

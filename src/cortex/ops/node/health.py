@@ -2,9 +2,10 @@
 
 from typing import Annotated, Literal
 
-from msgspec import Meta, Struct
+from msgspec import Meta
 
 from cortex.base import limits, metrics
+from cortex.base.result import Result
 from cortex.db.connect import Tx, query_integer
 from cortex.memory.runtime.resource_guard import is_disk_full
 from cortex.ops.context import Context
@@ -22,7 +23,7 @@ State = Literal["ok", "degraded", "failed"]
 _STATES: tuple[State, ...] = ("ok", "degraded", "failed")
 
 
-class HealthCheck(Struct, frozen=True, kw_only=True):
+class HealthCheck(Result, frozen=True, kw_only=True):
     """One health check. Anyone who can connect to the server can read `found`."""
 
     name: Literal["database", "ledger", "embeddings", "connections", "cluster"]
@@ -30,7 +31,7 @@ class HealthCheck(Struct, frozen=True, kw_only=True):
     found: str
 
 
-class Health(Struct, frozen=True, kw_only=True):
+class Health(Result, frozen=True, kw_only=True):
     """The worst status among the checks. A `degraded` server still works; a `failed` one returns HTTP status 503."""
 
     status: Annotated[State, Meta(description="ok, degraded or failed.")]

@@ -2,7 +2,7 @@
 
 from typing import Literal, Protocol
 
-from msgspec import Struct
+from cortex.base.result import Result
 
 # The states are `single` (no cluster), `stopped` (no server runs this member), `forming` (initial members are missing),
 # `degraded` (votes work, but something needs attention), `no_majority` (only facts work) and `removed` (the other
@@ -13,7 +13,7 @@ ClusterState = Literal["single", "stopped", "forming", "ok", "degraded", "no_maj
 MemberRole = Literal["leader", "follower", "learner", "waiting", "member"]
 
 
-class ClusterNode(Struct, frozen=True, kw_only=True):
+class ClusterNode(Result, frozen=True, kw_only=True):
     """One cluster member, as last seen by the responding node.
 
     `vote_lag` and `fact_lag` count the votes log and ledger entries that this member lacks. `url` is for clients, and
@@ -33,13 +33,13 @@ class ClusterNode(Struct, frozen=True, kw_only=True):
     seen_at: str | None = None
 
 
-class ClusterNodes(Struct, frozen=True, kw_only=True):
+class ClusterNodes(Result, frozen=True, kw_only=True):
     """The members, sorted by name."""
 
     nodes: list[ClusterNode]
 
 
-class ClusterStatus(Struct, frozen=True, kw_only=True):
+class ClusterStatus(Result, frozen=True, kw_only=True):
     """The cluster as seen by the member `node`. `summary` describes its state in one sentence."""
 
     state: ClusterState
@@ -54,7 +54,7 @@ class ClusterStatus(Struct, frozen=True, kw_only=True):
     warnings: list[str] = []
 
 
-class JoinToken(Struct, frozen=True, kw_only=True):
+class JoinToken(Result, frozen=True, kw_only=True):
     """A token that lets `uses` nodes join through the member `node`. It is shown only once."""
 
     token: str
@@ -65,7 +65,7 @@ class JoinToken(Struct, frozen=True, kw_only=True):
     notes: list[str] = []
 
 
-class MembershipChange(Struct, frozen=True, kw_only=True):
+class MembershipChange(Result, frozen=True, kw_only=True):
     """The node that joined or left, and the resulting members."""
 
     change: Literal["joined", "left"]

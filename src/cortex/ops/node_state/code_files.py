@@ -6,16 +6,15 @@ The functions import code memory late, so that a process without workspaces neve
 import shlex
 from pathlib import Path
 
-from msgspec import Struct
-
 from cortex.base.plurals import format_count
 from cortex.base.progress import Progress
+from cortex.base.result import Result
 from cortex.db.connect import Tx
 from cortex.errors import Corrupt
 from cortex.settings import Settings
 
 
-class WorkspaceFigures(Struct, frozen=True, kw_only=True):
+class WorkspaceFigures(Result, frozen=True, kw_only=True):
     """A workspace, with the sizes of its index and its workspace database."""
 
     name: str

@@ -7,6 +7,7 @@ import msgspec
 from msgspec import Meta, Struct
 
 from cortex.base import times
+from cortex.base.result import Result
 from cortex.db.connect import Tx, query_value
 from cortex.ledger.exchange import heads
 from cortex.ledger.exchange.messages import LogRange
@@ -46,7 +47,7 @@ class DeviceRecord(Struct, frozen=True):
     unseen_erasures: dict[str, str] = {}
 
 
-class DeviceState(Struct, frozen=True, kw_only=True):
+class DeviceState(Result, frozen=True, kw_only=True):
     """A device as its hub last saw it. `to_send` and `to_receive` count entries from the device's point of view."""
 
     name: str

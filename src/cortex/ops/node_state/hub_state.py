@@ -5,6 +5,7 @@ from typing import Annotated
 import msgspec
 from msgspec import Meta, Struct
 
+from cortex.base.result import Result
 from cortex.base.sensitive import personal
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Forbidden
@@ -20,7 +21,7 @@ RESTORED = "restored"
 UNCHECKED_QUOTES = "unchecked quotes"
 
 
-class HubInfo(Struct, frozen=True, kw_only=True):
+class HubInfo(Result, frozen=True, kw_only=True):
     """The hub's report on its own state and on the caller's API key."""
 
     route: Annotated[

@@ -4,9 +4,10 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Annotated, Literal
 
-from msgspec import Meta, Struct
+from msgspec import Meta
 
 from cortex.base.plurals import format_count
+from cortex.base.result import Result
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, Unavailable
 from cortex.memory import change_order
@@ -26,7 +27,7 @@ Episodes = Annotated[
 ]
 
 
-class PrivateFile(Struct, frozen=True, kw_only=True):
+class PrivateFile(Result, frozen=True, kw_only=True):
     """The result of making `user` private.
 
     `moved` counts the facts removed from the shared database. `copied` counts those that had already reached the hub,

@@ -2,9 +2,10 @@
 
 from typing import Annotated, Literal
 
-from msgspec import Meta, Struct, structs
+from msgspec import Meta, structs
 
 from cortex.base.plurals import format_count
+from cortex.base.result import Result
 from cortex.errors import Invalid
 from cortex.memory.anchors.gone import GONE_NAMES_MAX
 from cortex.memory.learned.records import Quote
@@ -38,7 +39,7 @@ GoneNames = Annotated[
 ]
 
 
-class ReviewAction(Struct, frozen=True, kw_only=True):
+class ReviewAction(Result, frozen=True, kw_only=True):
     """One way to decide an item. `key` is its keyboard shortcut. With `needs_text`, the action takes a new text."""
 
     name: ActionName
@@ -50,7 +51,7 @@ class ReviewAction(Struct, frozen=True, kw_only=True):
     ] = None
 
 
-class ReviewFact(Struct, frozen=True, kw_only=True):
+class ReviewFact(Result, frozen=True, kw_only=True):
     """A fact in a review item, with its role, such as `older` or `newer`. A stale fact's anchors include the diff."""
 
     role: str
@@ -60,14 +61,14 @@ class ReviewFact(Struct, frozen=True, kw_only=True):
     user_repeats: UserRepeats = 0
 
 
-class ReviewProposal(Struct, frozen=True, kw_only=True):
+class ReviewProposal(Result, frozen=True, kw_only=True):
     """The action that an agent suggests for an item."""
 
     agent: str
     action: ActionName
 
 
-class ReviewItem(Struct, frozen=True, kw_only=True):
+class ReviewItem(Result, frozen=True, kw_only=True):
     """One decision to make. `why` is empty if the kind needs no explanation. `edit` changes the first of `facts`."""
 
     id: str
@@ -86,7 +87,7 @@ class ReviewItem(Struct, frozen=True, kw_only=True):
         return action != "replace" if offered.in_bulk is None else offered.in_bulk
 
 
-class ReviewGroup(Struct, frozen=True, kw_only=True):
+class ReviewGroup(Result, frozen=True, kw_only=True):
     """The heading and the item count of one kind of review item."""
 
     kind: ReviewKind
@@ -94,7 +95,7 @@ class ReviewGroup(Struct, frozen=True, kw_only=True):
     count: int
 
 
-class ReviewQueue(Struct, frozen=True, kw_only=True):
+class ReviewQueue(Result, frozen=True, kw_only=True):
     """A page of the review queue, most harmful items first."""
 
     items: list[ReviewItem]
@@ -140,7 +141,7 @@ class ListReview(Request[ReviewQueue], frozen=True, kw_only=True):
         return structs.replace(queue, incomplete=True, notes=list(dict.fromkeys((*queue.notes, *reasons))))
 
 
-class ItemOutcome(Struct, frozen=True, kw_only=True):
+class ItemOutcome(Result, frozen=True, kw_only=True):
     """The result for one item. With an `error`, `summary` says what went wrong."""
 
     item: str
@@ -149,7 +150,7 @@ class ItemOutcome(Struct, frozen=True, kw_only=True):
     undo: Annotated[str | None, Meta(description="Pass it to `review_undo` to undo the decision.")] = None
 
 
-class ReviewOutcome(Struct, frozen=True, kw_only=True):
+class ReviewOutcome(Result, frozen=True, kw_only=True):
     """The result of deciding or undoing. `ok` is false if any item failed."""
 
     ok: bool

@@ -4,8 +4,9 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Annotated
 
-from msgspec import Meta, Struct
+from msgspec import Meta
 
+from cortex.base.result import Result
 from cortex.db.connect import Tx, query_integer
 from cortex.errors import Unavailable
 from cortex.ops.context import Context
@@ -16,7 +17,7 @@ PAUSE_SECONDS_MAX = 120
 FRUITLESS_PAUSES_MAX = 3
 
 
-class Embedded(Struct, frozen=True, kw_only=True):
+class Embedded(Result, frozen=True, kw_only=True):
     """The embedder in use, the number of stored vectors, and the number of facts that have none yet."""
 
     embedder: str

@@ -5,9 +5,10 @@ import threading
 from pathlib import Path
 from typing import Annotated, Literal
 
-from msgspec import Meta, Struct
+from msgspec import Meta
 
 from cortex.base import limits
+from cortex.base.result import Result
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Request, operation
@@ -17,7 +18,7 @@ from cortex.settings import Settings
 from cortex.settings.settings import CONFIG_FILE
 
 
-class PulledModel(Struct, frozen=True, kw_only=True):
+class PulledModel(Result, frozen=True, kw_only=True):
     """A downloaded model: its folder, its source, and the `next` step needed to use it."""
 
     name: str
@@ -99,7 +100,7 @@ def _describe_next_step(settings: Settings, model: LocalModel) -> str:
     )
 
 
-class ModelSummary(Struct, frozen=True, kw_only=True):
+class ModelSummary(Result, frozen=True, kw_only=True):
     """A local model: its name for `model pull`, its full name, and whether it is installed."""
 
     model: ModelChoice
@@ -107,7 +108,7 @@ class ModelSummary(Struct, frozen=True, kw_only=True):
     state: model_files.State
 
 
-class ModelStatus(Struct, frozen=True, kw_only=True):
+class ModelStatus(Result, frozen=True, kw_only=True):
     """The state of the local model and the configured embedder. If the embedder is not ready, `reason` says why."""
 
     model: str

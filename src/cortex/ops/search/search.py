@@ -5,10 +5,11 @@ from dataclasses import replace
 from itertools import chain
 from typing import Annotated
 
-from msgspec import Meta, Struct, structs
+from msgspec import Meta, structs
 
 from cortex.base import limits, times
 from cortex.base.plurals import format_count
+from cortex.base.result import Result
 from cortex.db.connect import Tx
 from cortex.errors import Invalid
 from cortex.memory import lookup
@@ -38,7 +39,7 @@ PENDING_COUNT_CACHE_SECONDS = 1
 SERVER_SPARE_HITS = 10
 
 
-class SearchResult(Struct, frozen=True, kw_only=True):
+class SearchResult(Result, frozen=True, kw_only=True):
     """The hits, best first. `terms` are the words that were searched for, and `ignored` those that were dropped.
 
     `mode` is the mode that was used. If hybrid search fell back to `text`, `notes` says why. `pending` counts the facts

@@ -2,8 +2,9 @@
 
 from typing import Annotated
 
-from msgspec import Meta, Struct, structs
+from msgspec import Meta, structs
 
+from cortex.base.result import Result
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, NotFound
 from cortex.ops.context import Context
@@ -11,7 +12,7 @@ from cortex.ops.node_state import devices
 from cortex.ops.operation import Cli, Request, operation
 
 
-class AdmittedEntries(Struct, frozen=True, kw_only=True):
+class AdmittedEntries(Result, frozen=True, kw_only=True):
     """The number of entries that the hub will admit or skip at the device's next sync."""
 
     device: str

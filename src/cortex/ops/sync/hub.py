@@ -8,9 +8,10 @@ from http import HTTPStatus
 from typing import Annotated
 
 import msgspec
-from msgspec import Meta, Struct, structs
+from msgspec import Meta, structs
 
 from cortex.base.plurals import format_count
+from cortex.base.result import Result
 from cortex.base.system import files, http_post
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.errors import Conflict, CortexError, Invalid, NotFound, Unavailable
@@ -303,7 +304,7 @@ async def unset_hub(ctx: Context, request: UnsetHub) -> HubStatus:
     return await _read_status(ctx)
 
 
-class HubSynced(Struct, frozen=True, kw_only=True):
+class HubSynced(Result, frozen=True, kw_only=True):
     """The result of one sync. `received` and `sent` count ledger entries.
 
     `ok` is false if a log is forked or a vote was refused.

@@ -4,9 +4,10 @@ from collections.abc import Iterator
 from typing import Annotated, Any
 
 import msgspec
-from msgspec import Meta, Struct
+from msgspec import Meta
 
 from cortex.base.plurals import format_count
+from cortex.base.result import Result
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.errors import Unavailable
 from cortex.ledger.exchange import heads
@@ -20,7 +21,7 @@ HUB = "hub"
 REFUSED_VOTES_MAX = 100
 
 
-class RefusedVote(Struct, frozen=True):
+class RefusedVote(Result, frozen=True):
     """A vote that was queued on this device and that the hub refused."""
 
     vote_id: str
@@ -29,7 +30,7 @@ class RefusedVote(Struct, frozen=True):
     why: str
 
 
-class HubStatus(Struct, frozen=True, kw_only=True):
+class HubStatus(Result, frozen=True, kw_only=True):
     """The sync status. `url` is null if no hub is set.
 
     `to_send` and `to_receive` count ledger entries, based on the hub's last known state.

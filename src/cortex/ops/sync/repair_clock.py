@@ -4,9 +4,10 @@ import asyncio
 from functools import partial
 from typing import Annotated
 
-from msgspec import Meta, Struct, structs
+from msgspec import Meta, structs
 
 from cortex.base import limits, times
+from cortex.base.result import Result
 from cortex.db.connect import Tx, query_value
 from cortex.errors import ClockAhead
 from cortex.ledger import chain, verified_state
@@ -17,7 +18,7 @@ from cortex.ops.node_state import hub_state
 from cortex.ops.operation import Request, operation
 
 
-class RepairedClock(Struct, frozen=True, kw_only=True):
+class RepairedClock(Result, frozen=True, kw_only=True):
     """The result of the repair. `repaired` is false if the ledger was not ahead of the clock."""
 
     repaired: bool

@@ -3,8 +3,9 @@
 from typing import Annotated, Any
 
 import msgspec
-from msgspec import Meta, Struct
+from msgspec import Meta
 
+from cortex.base.result import Result
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.memory import change_versions, lookup
 from cortex.memory.unvouched import build_unvouched_sql
@@ -32,7 +33,7 @@ _LAST_REWEIGHING = (
 )
 
 
-class HubObjection(Struct, frozen=True):
+class HubObjection(Result, frozen=True):
     """The reason shown with a fact that has votes against it."""
 
     agent: str
@@ -41,7 +42,7 @@ class HubObjection(Struct, frozen=True):
     unvouched: int
 
 
-class HubVerdict(Struct, frozen=True):
+class HubVerdict(Result, frozen=True):
     """The vote tally for one text of a fact. Sums are in millionths."""
 
     fact: str
@@ -54,7 +55,7 @@ class HubVerdict(Struct, frozen=True):
     objection: HubObjection | None
 
 
-class HubVerdicts(Struct, frozen=True, kw_only=True):
+class HubVerdicts(Result, frozen=True, kw_only=True):
     """A page of verdicts. `reset` means that the cursor was from another history, so earlier pages are invalid."""
 
     verdicts: list[HubVerdict]

@@ -6,8 +6,9 @@ from pathlib import Path
 from typing import Annotated, Any, Literal
 
 import msgspec
-from msgspec import Meta, Struct
+from msgspec import Meta
 
+from cortex.base.result import Result
 from cortex.base.system import files
 from cortex.db.connect import Tx
 from cortex.errors import Invalid
@@ -31,7 +32,7 @@ _IS_LAST_REVISION = (
 )
 
 
-class ExportReport(Struct, frozen=True, kw_only=True):
+class ExportReport(Result, frozen=True, kw_only=True):
     """The number of facts exported, and the output path (null if streamed)."""
 
     facts: int

@@ -13,6 +13,7 @@ import msgspec
 from msgspec import Meta, Struct
 
 from cortex.base import limits, times
+from cortex.base.result import Result
 from cortex.base.system import files, private_files
 from cortex.db.connect import Tx
 from cortex.errors import CortexError
@@ -68,7 +69,7 @@ class EndedRun(Struct, frozen=True, kw_only=True):
     unchecked: bool
 
 
-class LastRun(Struct, frozen=True, kw_only=True):
+class LastRun(Result, frozen=True, kw_only=True):
     """The last recorded verification of a log, with the codes of its findings."""
 
     log: str

@@ -9,6 +9,7 @@ from msgspec import Meta, Struct, structs
 from cortex.base import times
 from cortex.base.plurals import format_count
 from cortex.base.progress import Progress
+from cortex.base.result import Result
 from cortex.db.connect import Tx, query_value
 from cortex.ledger import verified_state
 from cortex.ledger.findings import UNFORESEEN, Finding, Findings, report_unexpected_errors
@@ -39,7 +40,7 @@ class VoteTask(LedgerTask, frozen=True, kw_only=True):
     reuse: bool = False
 
 
-class VoteVerification(Struct, frozen=True, kw_only=True):
+class VoteVerification(Result, frozen=True, kw_only=True):
     """The report of a verification. `ok` is true if the checks that ran found no problem."""
 
     ok: bool

@@ -10,6 +10,7 @@ from msgspec import Meta, Struct, structs
 
 from cortex.base import limits
 from cortex.base.plurals import format_count
+from cortex.base.result import Result
 from cortex.base.system.files import read_start
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, CortexError, Invalid, Unavailable
@@ -33,7 +34,7 @@ Witness = Annotated[bool, Meta(description="Send the checkpoint to the configure
 Timestamp = Annotated[bool, Meta(description="Ask the configured authority for an RFC 3161 timestamp.")]
 
 
-class WitnessResult(Struct, frozen=True, kw_only=True):
+class WitnessResult(Result, frozen=True, kw_only=True):
     """One witness's outcome: it `cosigned` or `kept` the checkpoint, has `seen` a different history, or `failed`."""
 
     witness: str
@@ -42,7 +43,7 @@ class WitnessResult(Struct, frozen=True, kw_only=True):
     told: str | None = None
 
 
-class StampedNote(Struct, frozen=True, kw_only=True):
+class StampedNote(Result, frozen=True, kw_only=True):
     """A checkpoint's timestamp. `at` and `by` are set if it was verified against root certificates."""
 
     bytes: int

@@ -6,9 +6,10 @@ from pathlib import Path
 from typing import Annotated, Any
 
 import msgspec
-from msgspec import Meta, Struct
+from msgspec import Meta
 
 from cortex.base import limits
+from cortex.base.result import Result
 from cortex.db.connect import Tx
 from cortex.errors import Corrupt, CortexError, Invalid, KeyNotValid, NotFound
 from cortex.ops import fields, refuse_secrets
@@ -131,7 +132,7 @@ class CastVotes(Request["CountedVotes"], frozen=True, kw_only=True):
                 seen.add(vote_id)
 
 
-class CountedVotes(Struct, frozen=True, kw_only=True):
+class CountedVotes(Result, frozen=True, kw_only=True):
     """The votes of a batch, in the order of the request."""
 
     votes: list[CountedVote]

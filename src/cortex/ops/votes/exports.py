@@ -4,9 +4,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Annotated, Any
 
-from msgspec import Meta, Struct, structs
+from msgspec import Meta, structs
 
 from cortex.base import limits
+from cortex.base.result import Result
 from cortex.base.system import files
 from cortex.db.connect import Tx, query_integer
 from cortex.errors import CortexError
@@ -21,7 +22,7 @@ from cortex.votes import checkpoint_signing, export
 from cortex.votes import log as logs
 
 
-class ExportedVotes(Struct, frozen=True, kw_only=True):
+class ExportedVotes(Result, frozen=True, kw_only=True):
     """The result of an export.
 
     `digest` is the SHA-256 of the file, or for a folder, of leaves.jsonl followed by checkpoints.jsonl. `trust` has the
@@ -140,7 +141,7 @@ def _finish_export(tx: Tx, number: int, exported: ExportedVotes) -> None:
     )
 
 
-class AuditExport(Struct, frozen=True, kw_only=True):
+class AuditExport(Result, frozen=True, kw_only=True):
     """A recorded export: its actor, path, the log's size and root, and the SHA-256 of the output.
 
     An export without a `digest` did not finish, and its file may or may not exist.
@@ -156,7 +157,7 @@ class AuditExport(Struct, frozen=True, kw_only=True):
     digest: str | None
 
 
-class VoteExports(Struct, frozen=True, kw_only=True):
+class VoteExports(Result, frozen=True, kw_only=True):
     """The exports of this database's votes log, newest first."""
 
     exports: list[AuditExport]

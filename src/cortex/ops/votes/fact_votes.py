@@ -2,9 +2,10 @@
 
 from typing import Annotated, Any
 
-from msgspec import Meta, Struct
+from msgspec import Meta
 
 from cortex.base import limits
+from cortex.base.result import Result
 from cortex.db.connect import Tx
 from cortex.memory import vote_target
 from cortex.ops import fields
@@ -17,7 +18,7 @@ from cortex.votes import log as logs
 from cortex.votes import standing
 
 
-class ShownVote(Struct, frozen=True, kw_only=True):
+class ShownVote(Result, frozen=True, kw_only=True):
     """One agent's current vote on a fact, and its contribution to the sum. `why_zero` explains a weight of 0."""
 
     agent: str

@@ -4,9 +4,10 @@ import asyncio
 import json
 from typing import Annotated, Any
 
-from msgspec import Meta, Struct, structs
+from msgspec import Meta, structs
 
 from cortex.base import limits
+from cortex.base.result import Result
 from cortex.base.system import files
 from cortex.db.connect import Tx
 from cortex.errors import CortexError, Invalid, NotFound
@@ -28,7 +29,7 @@ from cortex.votes.vote_weights import UNIT
 ENTRY_DIGITS_MAX = 16
 
 
-class VoteLogEntry(Struct, frozen=True, kw_only=True):
+class VoteLogEntry(Result, frozen=True, kw_only=True):
     """A vote on a fact, or an admin's resolution (`truth`: 1 true, -1 false, 0 reopened).
 
     `revision` is the revision that it applied to, or null if the fact was forgotten.
@@ -49,7 +50,7 @@ class VoteLogEntry(Struct, frozen=True, kw_only=True):
     hash: str
 
 
-class VoteHistory(Struct, frozen=True, kw_only=True):
+class VoteHistory(Result, frozen=True, kw_only=True):
     """A fact's entries in the votes log, oldest first. `next` is the cursor for the next page."""
 
     fact: str
@@ -140,7 +141,7 @@ ORDER BY l.id
 """
 
 
-class ProofOfVote(Struct, frozen=True, kw_only=True, omit_defaults=True):
+class ProofOfVote(Result, frozen=True, kw_only=True, omit_defaults=True):
     """A proof that a vote is in the log, which can be checked with only the log's public key.
 
     `leaf` is the entry's bytes, `proof` is a C2SP tlog-proof, and `disclosure` has the reason and its salt.

@@ -2,14 +2,13 @@
 
 from typing import Any, Literal
 
-from msgspec import Struct
-
+from cortex.base.result import Result
 from cortex.db.connect import Tx
 
 Truth = Literal["true", "false", "open"]
 
 
-class AdminResolution(Struct, frozen=True, kw_only=True):
+class AdminResolution(Result, frozen=True, kw_only=True):
     """The latest resolution of a revision. The log records the admin key, but not who used it."""
 
     truth: Truth

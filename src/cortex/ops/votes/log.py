@@ -2,10 +2,11 @@
 
 from typing import Annotated
 
-from msgspec import Meta, Struct, structs
+from msgspec import Meta, structs
 
 from cortex.base import ids, times
 from cortex.base.plurals import format_count
+from cortex.base.result import Result
 from cortex.db.connect import Tx
 from cortex.errors import ClockAhead, CortexError, Invalid
 from cortex.ledger import merkle
@@ -29,7 +30,7 @@ from cortex.votes.keys.keyring import EventSigner, sign
 from cortex.votes.log import Log
 
 
-class VoteLogHead(Struct, frozen=True, kw_only=True):
+class VoteLogHead(Result, frozen=True, kw_only=True):
     """The votes log's signed state. Verifiers pin `vkey` and `genesis`, and `note` is a C2SP signed note.
 
     `restored` is true if this request resumed the log after a restore or a change of the node's key. `by` describes the

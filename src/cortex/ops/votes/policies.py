@@ -4,9 +4,10 @@ from collections.abc import Iterator
 from typing import Annotated, Any, Literal
 
 import msgspec
-from msgspec import Meta, Struct, inspect
+from msgspec import Meta, inspect
 
 from cortex.base import limits
+from cortex.base.result import Result
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, Invalid
 from cortex.ops import clock_check
@@ -26,7 +27,7 @@ _LINEAR = "the linear rule counts all registered agents equally, including untru
 _SIDES = {"for": 0, "against": 1}
 
 
-class PolicyView(Struct, frozen=True, kw_only=True):
+class PolicyView(Result, frozen=True, kw_only=True):
     """The current voting policy and, if this request changed it, the entry of the votes log that records the change."""
 
     origin: str | None
@@ -182,7 +183,7 @@ def _iter_int_fields(kind: inspect.Type) -> Iterator[tuple[str, inspect.IntType]
 _RANGES = _collect_ranges()
 
 
-class ClockConfirmed(Struct, frozen=True, kw_only=True):
+class ClockConfirmed(Result, frozen=True, kw_only=True):
     """The confirmed gap from the last event (`before`) to `at`. `entry` is null for a preview."""
 
     before: str

@@ -5,9 +5,10 @@ from pathlib import Path
 from typing import Annotated, Any
 
 import msgspec
-from msgspec import Meta, Struct
+from msgspec import Meta
 
 from cortex.base import limits
+from cortex.base.result import Result
 from cortex.db.connect import Tx, query_value
 from cortex.errors import (
     Corrupt,
@@ -31,7 +32,7 @@ from cortex.votes.receipts.comparison import HeldReceipt
 from cortex.votes.receipts.receipt import AgentReceipt
 
 
-class LeftBallot(Struct, frozen=True, kw_only=True):
+class LeftBallot(Result, frozen=True, kw_only=True):
     """A ballot that could not be resubmitted, with the error kind and message."""
 
     vote_id: str
@@ -41,7 +42,7 @@ class LeftBallot(Struct, frozen=True, kw_only=True):
     told: str
 
 
-class Resubmitted(Struct, frozen=True, kw_only=True):
+class Resubmitted(Result, frozen=True, kw_only=True):
     """The outcome of resubmitting the ballots in receipts.
 
     `present` counts those that were already in the log, and `taken` those that were added. `outdated` lists ballots on

@@ -3,8 +3,9 @@
 from typing import Annotated, Any, Literal
 
 import msgspec
-from msgspec import Meta, Struct
+from msgspec import Meta
 
+from cortex.base.result import Result
 from cortex.db.connect import Tx
 from cortex.errors import Invalid
 from cortex.memory import vote_target
@@ -24,7 +25,7 @@ from cortex.votes.keys import agent_keys
 from cortex.votes.log import Log
 
 
-class SubmittedEvent(Struct, frozen=True, kw_only=True):
+class SubmittedEvent(Result, frozen=True, kw_only=True):
     """An event in the votes log. `repeated` is true if it was already there, so nothing changed."""
 
     kind: str

@@ -2,8 +2,9 @@
 
 from typing import Annotated, Any
 
-from msgspec import Meta, Struct
+from msgspec import Meta
 
+from cortex.base.result import Result
 from cortex.db.connect import Tx
 from cortex.memory.vote_target import VoteTarget
 from cortex.votes import standing
@@ -12,7 +13,7 @@ from cortex.votes.standing import Standing
 from cortex.votes.tally import Verdict
 
 
-class Tally(Struct, frozen=True, kw_only=True):
+class Tally(Result, frozen=True, kw_only=True):
     """The tally of a fact's newest revision. `sigma` is the weighted sum of its votes."""
 
     fact: str

@@ -3,13 +3,13 @@
 As in git, `ours` is the tree that is merged into and `theirs` the one that is merged.
 """
 
-from msgspec import Struct
 from msgspec.structs import replace
 
+from cortex.base.result import Result
 from cortex.code.model import ResolutionChoice
 
 
-class TreeConflict(Struct, frozen=True, kw_only=True):
+class TreeConflict(Result, frozen=True, kw_only=True):
     """A conflict that needs a decision. `id` is a digest of the conflicting content, so it changes with either side.
 
     `line` refers to the `theirs` version. A text is None if that side has no such file or the file is binary.
