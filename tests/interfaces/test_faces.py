@@ -280,6 +280,12 @@ STEPS: list[Step] = [
     lambda s: DecideReview(items=["no item"], action="keep"),
     lambda s: UndoReview(),
     lambda s: ListDismissals(project="acme/shop"),
+    lambda s: StoreFact(content="Green tea", project="shops/a", meta={"kind": "a", "n": 4}),
+    lambda s: StoreFact(content="Black tea is sold out", project="shops/b", meta={"kind": "b"}),
+    lambda s: SearchFacts(query="tea", project_prefix="shops/", meta={"n": {"$gt": 3}}),
+    lambda s: ListFacts(project_prefix="shops/", meta={"n": None}),
+    lambda s: ListFacts(meta={"n": {"$near": 3}}),
+    lambda s: ListProjects(project_prefix="shops/"),
 ]
 
 # What a node refuses to do for somebody on another machine.

@@ -293,6 +293,13 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
                 bindings[f"only_{name}"] = wanted
         return " AND ".join(parts) or "1", bindings
 
+    def matches_meta(self, tx: Tx, fact: Fact) -> bool:
+        """Apply the filter on `meta` to a fact that need not be in this database."""
+        if self.meta is None:
+            return True
+        bindings = dict(self.meta.bindings, meta=msgspec.json.encode(fact.meta).decode())
+        return bool(query_integer(tx, f"SELECT {self.meta.sql} FROM (SELECT :meta AS meta) AS r", bindings))
+
     def _build_exclusions(self, bindings: dict[str, Any]) -> Iterator[str]:
         if self.agent is not None:
             bindings["only_agent"] = self.agent

@@ -58,19 +58,26 @@ def check_secrets(
     for name, text in zip(_TEXTS, _get_texts(new), strict=True):
         if text is None or text in _DEFAULT_TEXTS or name not in names:
             continue
-        if not allow_secret:
-            refuse_secret(name, text, _SECRET_HINT)
+        if not allow_secret and _find_secrets(text):
+            _check_field(new, name, text)
         if matches := personal.find(text):
             findings += [f"{name}: {_describe_match(text, one)}" for one in matches]
     if not allow_secret:
-        _check_name("project's name", new.project)
-        _check_name("agent's name", ctx.caller.actor)
+        check_identifier("project's name", new.project, _SECRET_HINT)
+        _check_actor(ctx.caller.actor)
     if findings and ctx.settings.store_personal == "refuse":
         raise Sensitive(
             f"the fact contains personal data: {findings[0]}{_format_more(len(findings))}",
             "leave it out: `store.personal` refuses such facts",
         )
     return structs.replace(new, personal=tuple(findings)) if findings else new
+
+
+def _check_field(new: RevisionContent, name: str, text: str) -> None:
+    from cortex.memory import fact_secrets  # imported late: few texts have anything that looks like a secret
+
+    in_application = fact_secrets.is_application_data(new.project, new.type, new.thread)
+    _refuse_matches(name, text, fact_secrets.find_secrets(name, text, in_application=in_application), _SECRET_HINT)
 
 
 def check_reason(reason: str | None, *, allow_secret: bool) -> None:
@@ -92,14 +99,24 @@ def _find_secrets(text: str) -> tuple[Match, ...]:
 
 
 @lru_cache(limits.CLEAN_NAMES_MAX)
-def _check_name(name: str, text: str) -> None:
+def check_identifier(name: str, text: str, hint: str) -> None:
+    """Raise Sensitive if an identifier contains a recognisable credential. It may look random."""
+    _refuse_matches(name, text, credentials.find_recognisable(text), hint)
+
+
+@lru_cache(limits.CLEAN_NAMES_MAX)
+def _check_actor(actor: str) -> None:
     """Call `refuse_secret` with a cache, because the same few names come with every fact."""
-    refuse_secret(name, text, _SECRET_HINT)
+    refuse_secret("agent's name", actor, _SECRET_HINT)
 
 
 def refuse_secret(name: str, text: str, hint: str) -> None:
     """Raise Sensitive if a text contains a secret. The error never quotes the secret."""
-    if secrets := _find_secrets(text):
+    _refuse_matches(name, text, _find_secrets(text), hint)
+
+
+def _refuse_matches(name: str, text: str, secrets: tuple[Match, ...], hint: str) -> None:
+    if secrets:
         location = f"{_describe_match(text, secrets[0])}{_format_more(len(secrets))}"
         raise Sensitive(f"the {name} appears to contain a secret: {location}", hint)
 

@@ -32,12 +32,15 @@ def submit(visitor: Visitor, path: str, **fields: Any) -> str:
 
 def test_the_list_filters_by_project_agent_type_and_date(memory: Memory, visitor: Visitor) -> None:
     old = memory.store("Rent is due monthly", project="home", valid_from="2025-05-01T23:30:00Z").id
-    decision = memory.store("We chose SQLite", type="decision").id
+    decision = memory.store("We chose SQLite", type="decision", meta={"kind": "a", "n": 4}).id
     scouted = memory.call(r.StoreFact(content="The API is slow"), actor="scout").id
 
     for query, expected in {
         "": [scouted, decision, old],
         "project=home": [old],
+        "project_prefix=ho": [old],
+        "meta=kind=a": [decision],
+        'meta={"n":{"$gt":3}}': [decision],
         "agent=scout": [scouted],
         "type=decision": [decision],
         "since=2025-05-02": [scouted, decision],
@@ -45,7 +48,11 @@ def test_the_list_filters_by_project_agent_type_and_date(memory: Memory, visitor
         "agent=scout&type=decision": [],
     }.items():
         assert expected == list_ids(visitor.get(f"/facts?{query}").text), query
-    for query in ("since=soon", "since=2025-05-02&until=2025-05-01", "until=2025-13-45", "cursor=x"):
+    for query in ("meta=kind=a", "project_prefix=wo"):
+        page = visitor.get(f"/search?q=rent+sqlite&{query}").text
+        assert decision in page
+        assert old not in page
+    for query in ("meta=kind", "since=soon", "since=2025-05-02&until=2025-05-01", "until=2025-13-45", "cursor=x"):
         answer = visitor.get(f"/facts?{query}")
         assert (400, True) == (answer.status_code, 'role="alert"' in answer.text), query
 

@@ -59,6 +59,7 @@ _FORMS: tuple[tuple[str, str], ...] = (
     ("CircleCI token", r"CCI(?:PAT|PRJ)_[A-Za-z0-9]{22}_[0-9a-f]{40}"),
     ("Azure shared access signature", r"sig=[A-Za-z0-9%]{43,}+(?<=%3[Dd])"),
     ("Zapier webhook", r"hooks\.zapier\.com/hooks/catch/[0-9]{4,}+/\w{6,}+"),
+    ("Cortex API key", r"ctx_(?=[a-z0-9_-]{0,42}+[A-Z])[\w-]{43}"),
     ("JSON web token", r"eyJ[\w-]{10,}+\.eyJ[\w-]{10,}+\.[\w-]{10,}+"),
 )
 

@@ -13,7 +13,7 @@ from msgspec import Struct
 
 from cortex.base import limits, times
 from cortex.base.sensitive import credentials, match
-from cortex.memory import application_data
+from cortex.memory import application_data, fact_secrets
 from cortex.memory.checks import junk
 from cortex.memory.statements.judge import JudgedText, compute_digest
 from cortex.memory.statements.related_pairs import StoredVector, find_related
@@ -102,15 +102,17 @@ def make_audited_text(
     apart: bool = False,
     document: str | None = None,
     is_record: bool = False,
+    stored_project: str | None = None,
     standing: float = 1.0,
     vector: StoredVector | None = None,
 ) -> AuditedText:
     """Summarise one fact for the audit. `texts` holds all its text fields, by name.
 
-    If it `is_record`, its key is only its id in an imported file, which does not name a subject.
+    If it `is_record`, its key is only its id in an imported file, which does not name a subject. `stored_project` is
+    the project that an entry of a file names, whereas its `project` is a label.
     """
     digest = compute_digest(texts["content"])  # before redaction, which makes different secrets look the same
-    secret = next(_find_secrets(texts), None)
+    secret = next(_find_secrets(stored_project or project, texts), None)
     if secret is not None:
         texts = {name: match.redact(text, credentials.find(text)) for name, text in texts.items()}
     content, kind, key, thread = texts["content"], texts["type"], texts.get("key"), texts.get("thread")
@@ -142,9 +144,10 @@ def make_audited_text(
     )
 
 
-def _find_secrets(texts: Mapping[str, str]) -> Iterator[str]:
+def _find_secrets(project: str, texts: Mapping[str, str]) -> Iterator[str]:
+    in_application = fact_secrets.is_application_data(project, texts["type"], texts.get("thread"))
     for name, text in texts.items():
-        for credential in credentials.find(text):
+        for credential in fact_secrets.find_secrets(name, text, in_application=in_application):
             place = match.describe_place(text, credential)
             yield f"the {name} holds what looks like a credential: {credential.kind} at {place}"
 

@@ -209,6 +209,7 @@ def _convert_item(item: Item, file: str, now: str) -> AuditedText:
         id=item.where,
         project=f"{file}: {item.project}" if item.project else file,
         texts=dict(refuse_secrets.texts(item)),
+        stored_project=item.project,
         actor=file,
         is_record=item.record_id is not None,
         since=since,

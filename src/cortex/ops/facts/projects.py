@@ -115,7 +115,7 @@ async def rename(ctx: Context, request: RenameProject) -> ProjectSummary:
         new = existing
     for name in (old, new):
         ctx.caller.grant.check_project(name)
-    refuse_secrets.refuse_secret("new name", new, "choose another name")
+    refuse_secrets.check_identifier("new name", new, "choose another name")
     is_deleted = await ctx.database.read(lambda tx: find_number(tx, new) is not None and not has_facts(tx, new))
     facts = await ctx.journal.commit(
         ProjectRenamed(actor=ctx.caller.actor, at=ctx.now(), old=old, new=new, join=request.join or is_deleted)

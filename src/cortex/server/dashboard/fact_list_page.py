@@ -21,7 +21,7 @@ from cortex.server.problems import get_http_status
 
 FACTS_PER_PAGE = 50
 
-_FILTERS = ("project", "agent", "type", "since", "until", "stale", "pinned", "every")
+_FILTERS = ("project", "project_prefix", "agent", "type", "meta", "since", "until", "stale", "pinned", "every")
 _DATE = re.compile(r"\d{4}-\d\d-\d\d", re.ASCII)
 # A checkbox is named `fact:ID`, and its value is the revision that the list showed.
 _SELECTED = "fact:"
@@ -41,7 +41,7 @@ async def show(request: PageRequest, fault: CortexError | None = None) -> Respon
     listed = FactPage(facts=[], next=None)
     try:
         listed = await request.call(_build_query(request))
-    except Invalid as error:
+    except (Invalid, TooLarge) as error:
         fault = fault or error
     return rendering.render_page(
         "facts.html",
@@ -83,6 +83,8 @@ def _build_query(request: PageRequest) -> ListFacts:
     return ListFacts(
         project=filters.get("project"),
         all_projects="project" not in filters,
+        project_prefix=filters.get("project_prefix"),
+        meta=forms.parse_meta(filters.get("meta")),
         agent=filters.get("agent"),
         types=forms.split_words(filters.get("type")),
         since=Instant(since) if since else None,

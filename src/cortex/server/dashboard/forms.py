@@ -1,5 +1,8 @@
 """Helpers for reading the forms that change facts, and for redirecting afterwards."""
 
+from typing import Any
+
+import msgspec
 from starlette.responses import RedirectResponse, Response
 
 from cortex.errors import Invalid
@@ -25,6 +28,19 @@ def read_line(request: PageRequest, name: str) -> str | None:
 
 def split_words(text: str | None) -> list[str]:
     return [word.strip() for word in (text or "").split(",") if word.strip()]
+
+
+def parse_meta(text: str | None) -> dict[str, Any] | None:
+    """Parse a filter on `meta`, which is a JSON object or `key=text` as on the command line."""
+    if text is None:
+        return None
+    key, sign, value = text.partition("=")
+    if key and sign and not key.startswith("{"):
+        return {key: value}
+    try:
+        return msgspec.json.decode(text, type=dict[str, Any])
+    except (msgspec.DecodeError, RecursionError):
+        raise Invalid("invalid filter on meta", 'enter kind=a, or a JSON object such as {"n": {"$gt": 3}}') from None
 
 
 def parse_revision(text: str) -> int:

@@ -18,7 +18,7 @@ from cortex.ops.operation import Instant
 from cortex.ops.search.search import SearchFacts
 from cortex.server.dashboard import rendering
 from cortex.server.dashboard.charts import TimeScale
-from cortex.server.dashboard.forms import split_words
+from cortex.server.dashboard.forms import parse_meta, split_words
 from cortex.server.dashboard.request import PageRequest
 
 _SHOWN = 20
@@ -96,6 +96,8 @@ def _build_filters(request: PageRequest, at: dict[str, str | None]) -> dict[str,
     return {
         "project": project,
         "all_projects": project is None,
+        "project_prefix": request.get_query_value("project_prefix"),
+        "meta": parse_meta(request.get_query_value("meta")),
         "types": split_words(request.get_query_value("type")),
         "tags": split_words(request.get_query_value("tag")),
         **{name: None if value is None else Instant(value) for name, value in at.items()},
