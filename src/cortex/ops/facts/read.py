@@ -333,6 +333,7 @@ class _CursorState(Struct, frozen=True, array_like=True, omit_defaults=True):
     http=(
         "GET /v1/facts",
         "GET /v1/projects/{project}/facts",
+        "POST /v1/list",
     ),
     confined=True,
     example={"project": "billing", "limit": 20},
