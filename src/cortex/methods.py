@@ -47,6 +47,7 @@ from cortex.ops.facts.day_counts import CountDays, DayCounts
 from cortex.ops.facts.dismissals import ListDismissals
 from cortex.ops.facts.forget_many import DeleteProject, ForgetFacts, ForgetTagged, ForgottenFacts
 from cortex.ops.facts.graph import EntityPath, FindPath, ListEntities, Neighbourhood, RelateEntities, ShowGraph
+from cortex.ops.facts.items import ItemNamespaces, ItemPage, ListItemNamespaces, SearchItems
 from cortex.ops.facts.pin import PinFact, PinResult, UnpinFact
 from cortex.ops.facts.projects import ListProjects, ProjectSummary, RenameProject
 from cortex.ops.facts.read import FactHistory, FactView, ListFacts, ReadHistory, ShowFact
@@ -519,6 +520,28 @@ class Methods:
         `cortex learn` calls this, so that it does not learn them again from older sessions.
         """
         return await self.call(ListDismissals(**_drop_unset(locals())))
+
+    async def search_items(
+        self,
+        *,
+        prefix: str | None = None,
+        namespace: str | None = None,
+        query: str | None = None,
+        where: str | None = None,
+        order: Literal["oldest", "newest"] | None = None,
+        state: Literal["current", "expired", "swept"] | None = None,
+        offset: int | None = None,
+        limit: int | None = None,
+    ) -> ItemPage:
+        """Search or list the items of a LangGraph store.
+
+        `CortexStore` calls this. The filter applies before ranking.
+        """
+        return await self.call(SearchItems(**_drop_unset(locals())))
+
+    async def list_item_namespaces(self, *, prefix: str | None = None, namespace: str | None = None) -> ItemNamespaces:
+        """List the namespaces of a LangGraph store that have a current item."""
+        return await self.call(ListItemNamespaces(**_drop_unset(locals())))
 
     async def revise(
         self,

@@ -27,6 +27,7 @@ from cortex.ops.facts.day_counts import CountDays
 from cortex.ops.facts.dismissals import ListDismissals
 from cortex.ops.facts.forget_many import DeleteProject, ForgetFacts, ForgetTagged
 from cortex.ops.facts.graph import FindPath, ListEntities, RelateEntities, ShowGraph
+from cortex.ops.facts.items import ListItemNamespaces, SearchItems
 from cortex.ops.facts.pin import PinFact, UnpinFact
 from cortex.ops.facts.projects import ListProjects, RenameProject
 from cortex.ops.facts.read import ListFacts, ReadHistory, ShowFact
@@ -257,6 +258,7 @@ __all__ = [
     "ListFacts",
     "ListFiles",
     "ListHubVerdicts",
+    "ListItemNamespaces",
     "ListKeys",
     "ListLocks",
     "ListPatterns",
@@ -322,6 +324,7 @@ __all__ = [
     "RunFlush",
     "SearchCode",
     "SearchFacts",
+    "SearchItems",
     "SearchSemantic",
     "SelectHookFacts",
     "SetCommand",

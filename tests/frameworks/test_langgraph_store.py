@@ -1,13 +1,17 @@
 """The LangGraph store, compared with LangGraph's own and used by real graphs."""
 
 import asyncio
+import itertools
+import math
 import random
 import subprocess
 import sys
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
+from uuid import UUID
 
 import pytest
 from framework_samples import RANDOM_ID, SECRET, USERS, is_on_disk
@@ -15,7 +19,7 @@ from langchain_core.language_models import FakeListChatModel
 from langgraph.graph import MessagesState, StateGraph
 from langgraph.runtime import Runtime
 from langgraph.store.base import BaseStore, GetOp, Item, ListNamespacesOp, MatchCondition, Op, PutOp, SearchOp
-from langgraph.store.memory import InMemoryStore
+from langgraph.store.sqlite import SqliteStore
 
 import cortex
 from cortex.client.api import SyncCortex
@@ -30,61 +34,58 @@ from sampling import examples
 ANA = ("users", "ana")
 LABELS = ["a", "A", "a/b", "b", "*", "é" * 30]
 KEYS = ["k", "K", "", "a/b", "k.1", "ü" * 200]
-SCALARS = [0, 1, 1.0, 2.5, -3, True, None, "2", "", "x", 'X\n\t\\n"\x00\ud800', 10**30]
+DAYS = [datetime(2026, 1, day, tzinfo=UTC) for day in (1, 2, 10)]
+SCALARS = [0, 1, 1.0, 2.5, -3, True, None, "2", "", "x", 'X\n\t\\n"é', UUID(int=7), DAYS[0].date()]
 
 
-class ReferenceStore(InMemoryStore):
-    """LangGraph's store, which also remembers every namespace that was ever read or emptied. This drops those."""
-
-    def batch(self, ops: Any) -> list[Any]:
-        ops = list(ops)
-        results = [None if isinstance(op, PutOp) else self.run_and_prune([op])[0] for op in ops]
-        last_writes = {(op.namespace, op.key): op for op in ops if isinstance(op, PutOp)}
-        self.run_and_prune(sorted(last_writes.values(), key=lambda op: op.value is None))
-        return results
-
-    def run_and_prune(self, ops: list[Op]) -> list[Any]:
-        results = super().batch(ops)
-        for namespace in [namespace for namespace, items in self._data.items() if not items]:
-            del self._data[namespace]
-        return results
+@pytest.fixture
+def reference() -> Iterator[SqliteStore]:
+    """LangGraph's store. Its clock counts whole seconds, so this makes it tick with every put."""
+    ticks = (str(DAYS[0] + timedelta(seconds=second)) for second in itertools.count())
+    with SqliteStore.from_conn_string(":memory:") as store:
+        store.conn.create_function("current_timestamp", 0, lambda: next(ticks))
+        store.setup()
+        yield store
 
 
 def draw_value(rng: random.Random) -> dict[str, Any]:
-    value = {"n": rng.randrange(4), "s": rng.choice(SCALARS), "o": {"n": rng.randrange(3), "l": [rng.randrange(2)]}}
-    return {name: part for name, part in value.items() if rng.random() < 0.95} if rng.random() < 0.97 else {}
+    nested = {"n": rng.randrange(3), "l": [rng.randrange(2)]}
+    value = {"n": rng.choice([0, 1, 2.5, 3, "2", None]), "s": rng.choice(SCALARS), "o": nested, "at": rng.choice(DAYS)}
+    return {name: part for name, part in value.items() if rng.random() < 0.8}
 
 
 def draw_filter(rng: random.Random) -> dict[str, Any] | None:
-    def compare() -> Any:
+    def compare(operands: list[Any]) -> Any:
         operators = rng.sample(["$eq", "$ne", "$gt", "$gte", "$lt", "$lte"], rng.randint(1, 2))
-        return rng.choice([rng.randrange(3), {operator: rng.randrange(4) for operator in operators}])
+        return rng.choice([rng.choice(operands), {operator: rng.choice(operands) for operator in operators}])
 
+    scalar = rng.choice([*SCALARS[:-2], *map(str, SCALARS[-2:])])
     conditions = [
-        {"n": compare()},
-        {"s": rng.choice(SCALARS)},
-        {"s": {"$ne": rng.choice(SCALARS)}, "n": compare()},
-        {"o": {"n": compare()}},
-        {"o": {"l": [compare()]}},
-        rng.choice([{}, {"missing": None}, {"n": {"$unknown": 1}}, {"s": compare()}]),
+        {"n": compare([0, 1, 2, 3, math.inf])},
+        {"s": scalar},
+        {"s": {"$ne": scalar}, "n": {"$gte": 1}},
+        {"o.n": compare([0, 1, 2])},
+        {"o.l": [rng.randrange(2)]},
+        {"at": compare([day.isoformat() for day in DAYS])},
+        rng.choice([{}, {"missing": None}, {"n.deeper": None}, {"n": {"$unknown": 1}}]),
     ]
-    return rng.choice([None, None, *conditions])
+    return rng.choice([None, *conditions])
 
 
 def draw_op(rng: random.Random, namespaces: list[tuple[str, ...]]) -> Op:
     namespace, key, kind = rng.choice(namespaces), rng.choice(KEYS), rng.random()
-    limit, offset = rng.choice([0, 1, 3, 10, 100]), rng.choice([0, 0, 1, 4])
+    limit, offset = rng.choice([-1, 0, 1, 3, 10, 100]), rng.choice([0, 0, 1, 4])
     if kind < 0.35:
         return PutOp(namespace, key, draw_value(rng), rng.choice([None, False, ["s"], ["o.l[*]", "none"], ["$"]]))
-    if kind < 0.55:
+    if kind < 0.45:
         return PutOp(namespace, key, None)
-    if kind < 0.65:
+    if kind < 0.55:
         return GetOp(namespace, key)
     if kind < 0.88:
         return SearchOp(namespace[: rng.randrange(4)], draw_filter(rng), limit, offset)
     pattern = tuple("*" if rng.random() < 0.3 else label for label in namespace)
     conditions = [MatchCondition("prefix", pattern[: rng.randint(1, 3)]), MatchCondition("suffix", pattern[-2:])]
-    return ListNamespacesOp(tuple(rng.sample(conditions, rng.randrange(3))), rng.choice([None, 0, 1, 2]), limit, offset)
+    return ListNamespacesOp(tuple(rng.sample(conditions, rng.randrange(3))), rng.choice([None, 1, 2]), limit, offset)
 
 
 def describe(result: Any) -> Any:
@@ -96,16 +97,18 @@ def describe(result: Any) -> Any:
 def run_ops(store: BaseStore, ops: list[Op], *, use_async: bool = False) -> Any:
     try:
         return describe(asyncio.run(store.abatch(ops)) if use_async else store.batch(ops))
-    except (TypeError, ValueError) as error:  # a filter compared something that is not a number
+    except ValueError as error:  # a filter has an unknown operator
         return type(error)
 
 
 @pytest.mark.parametrize("seed", range(examples(2, 100)))
-def test_results_equal_those_of_the_in_memory_store(anywhere: SyncCortex, prefix: str, seed: int) -> None:
+def test_results_equal_those_of_the_sqlite_store(
+    anywhere: SyncCortex, reference: SqliteStore, prefix: str, seed: int
+) -> None:
     rng = random.Random(seed)
     namespaces = [tuple(rng.choices(LABELS, k=rng.randint(1, 3))) for _ in range(5)]
     namespaces += [(*namespaces[0], "b"), namespaces[1][:1]]
-    stores, reference = [CortexStore(anywhere, prefix=prefix) for _ in range(2)], ReferenceStore()
+    stores = [CortexStore(anywhere, prefix=prefix, order="newest") for _ in range(2)]
 
     for _ in range(100):
         ops = [draw_op(rng, namespaces) for _ in range(rng.choice([1, 1, 1, 3, 8]))]
@@ -114,9 +117,9 @@ def test_results_equal_those_of_the_in_memory_store(anywhere: SyncCortex, prefix
     assert run_ops(reference, [SearchOp((), limit=100)]) == run_ops(stores[0], [SearchOp((), limit=100)])
 
 
-def test_a_batch_reads_before_it_writes(local: SyncCortex) -> None:
+def test_a_batch_reads_before_it_writes(local: SyncCortex, reference: SqliteStore) -> None:
     ops: list[Op] = [PutOp(ANA, "k", {"n": 1}), GetOp(ANA, "k"), PutOp(ANA, "k", None), PutOp(ANA, "k", {"n": 2})]
-    store, reference = CortexStore(local), InMemoryStore()
+    store = CortexStore(local)
 
     assert [run_ops(reference, ops) for _ in range(2)] == [run_ops(store, ops) for _ in range(2)]
 
@@ -205,7 +208,7 @@ def test_large_deep_and_secret_values_come_back(local: SyncCortex) -> None:
     store, deep = CortexStore(local, allow_secret=True), {"n": 1}
     for _ in range(50):
         deep = {"n": deep}
-    for value in ({"a": "x", "b": "word " * 30_000}, deep, {"a": SECRET}):
+    for value in ({"a": "x", "b": "word " * 30_000}, deep, {"a": SECRET}, {"a": "\x00\ud800", "b": 10**30}):
         store.put(("n",) * 70, "k", value, index=["a"])
         assert [value] == [item.value for item in store.search(("n",) * 69)]
 
@@ -325,12 +328,11 @@ def test_graphs_use_the_store_with_and_without_async(local: SyncCortex, tmp_path
 
 def test_a_random_id_is_not_a_secret(local: SyncCortex) -> None:
     store = CortexStore(local)
-    store.put(("users",), "ana", {"user_id": RANDOM_ID})
-    for field in ("session_id", "valid", "note"):
-        with pytest.raises(Sensitive):
-            store.put(("users",), "ana", {"user_id": RANDOM_ID, field: RANDOM_ID})
+    value = dict.fromkeys(("user_id", "next_page_token", "spreadsheet", "note"), RANDOM_ID)
 
-    assert [{"user_id": RANDOM_ID}] == [item.value for item in store.search(("users",))]
+    store.put(("users", RANDOM_ID), RANDOM_ID, value)
+
+    assert [value] == [item.value for item in store.search(("users",))]
 
 
 def test_erasing_delete_covers_an_earlier_plain_delete(local: SyncCortex, tmp_path: Path) -> None:

@@ -36,6 +36,7 @@ from cortex.ops.facts.day_counts import CountDays
 from cortex.ops.facts.dismissals import ListDismissals
 from cortex.ops.facts.forget_many import DeleteProject, ForgetFacts, ForgetTagged
 from cortex.ops.facts.graph import FindPath, ListEntities, RelateEntities, ShowGraph
+from cortex.ops.facts.items import ListItemNamespaces, SearchItems
 from cortex.ops.facts.pin import PinFact, UnpinFact
 from cortex.ops.facts.projects import ListProjects, RenameProject
 from cortex.ops.facts.read import ListFacts, ReadHistory, ShowFact
@@ -286,6 +287,8 @@ STEPS: list[Step] = [
     lambda s: ListFacts(project_prefix="shops/", meta={"n": None}),
     lambda s: ListFacts(meta={"n": {"$near": 3}}),
     lambda s: ListProjects(project_prefix="shops/"),
+    lambda s: SearchItems(prefix="acme", where='{"n": 1}'),
+    lambda s: ListItemNamespaces(prefix="acme"),
 ]
 
 # What a node refuses to do for somebody on another machine.

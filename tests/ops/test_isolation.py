@@ -41,6 +41,7 @@ from cortex.ops.facts.day_counts import CountDays
 from cortex.ops.facts.dismissals import ListDismissals
 from cortex.ops.facts.forget_many import DeleteProject, ForgetFacts, ForgetTagged
 from cortex.ops.facts.graph import FindPath, ListEntities, RelateEntities, ShowGraph
+from cortex.ops.facts.items import ListItemNamespaces, SearchItems
 from cortex.ops.facts.pin import PinFact, UnpinFact
 from cortex.ops.facts.projects import ListProjects, RenameProject
 from cortex.ops.facts.read import ListFacts, ReadHistory, ShowFact
@@ -299,6 +300,8 @@ ASKED: dict[str, list[Request[Any]]] = {
         *(ListFacts(project=project) for project in PROJECTS),
     ],
     "fact.history": [ReadHistory(id=name) for name in NAMES],
+    "item.search": [SearchItems(prefix=name, query="invoices") for name in ("billing", "secret")],
+    "item.namespaces": [ListItemNamespaces(prefix=name) for name in ("billing", "secret")],
     "fact.dismissals": [ListDismissals(project=name) for name in PROJECTS],
     "fact.revise": [
         *(ReviseFact(id=name, content=TEXTS[1]) for name in NAMES),

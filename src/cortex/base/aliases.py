@@ -90,6 +90,8 @@ ALIASES = {
     "ids": "base.ids",
     "importers.batches": "ingest.imports.import_file",
     "index": "retrieval.index",
+    "integrations.frameworks.json_text": "memory.items.json_text",
+    "integrations.frameworks.names": "memory.items.names",
     "integrations.hooks.memory_changes": "ingest.notes.changes",
     "integrations.hooks.memory_notes": "ingest.notes.splitting",
     "integrations.access_check": "integrations.find_installed",

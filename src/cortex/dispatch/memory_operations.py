@@ -6,7 +6,19 @@ from cortex.ingest.team import operations as team
 from cortex.ops.activity import operations as activity
 from cortex.ops.agents import operations as agents
 from cortex.ops.cluster import check, conflicts, membership, rejoin, status
-from cortex.ops.facts import audit, day_counts, dismissals, forget_many, graph, pin, projects, read, retract_many, write
+from cortex.ops.facts import (
+    audit,
+    day_counts,
+    dismissals,
+    forget_many,
+    graph,
+    items,
+    pin,
+    projects,
+    read,
+    retract_many,
+    write,
+)
 from cortex.ops.ledger import operations as ledger
 from cortex.ops.node import api_keys, database_file, doctor, edge, health
 from cortex.ops.operation import Operation
@@ -39,6 +51,8 @@ OPERATIONS: tuple[Operation, ...] = (
     read.list_facts,
     read.history,
     dismissals.list_dismissals,
+    items.search_items,
+    items.list_namespaces,
     write.revise,
     pin.pin,
     pin.unpin,

@@ -1,23 +1,36 @@
 """A LangGraph store that keeps each item as a fact, and each namespace as a project."""
 
+import asyncio
+import dataclasses
 import math
-from collections.abc import Iterable, Mapping, Sequence
-from contextlib import suppress
-from datetime import UTC, datetime, timedelta
-from typing import Any, cast
+import warnings
+from collections import defaultdict
+from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import Future
+from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
+from datetime import UTC, date, datetime, time, timedelta
+from enum import Enum
+from pathlib import Path
+from typing import Any, Self, get_args
+from uuid import UUID
 
-from msgspec import Struct, ValidationError, convert, structs, to_builtins
+from msgspec import Struct, structs, to_builtins
 
 from cortex.base import limits, times
 from cortex.base.request_base import Deadline, Instant
+from cortex.client import api
 from cortex.client.api import Cortex, SyncCortex
 from cortex.errors import Conflict, Forbidden, Invalid, NotFound
-from cortex.integrations.frameworks import json_text, names, secret_values
+from cortex.integrations.frameworks import item_reader, langgraph_index, secret_values
 from cortex.integrations.frameworks.connection import ATTEMPTS_MAX, AdapterConnection, make_contention_error
 from cortex.integrations.frameworks.extras import require_extra
+from cortex.integrations.frameworks.ttl_sweeper import TtlSweeper
 from cortex.memory.application_data import ITEM_TYPE, UNINDEXED_TYPE
+from cortex.memory.items import json_text, names
+from cortex.memory.items.item_format import ITEM_TYPES, ItemMeta, ItemOrder, ItemScope, decode_value
+from cortex.memory.items.value_filter import compile_value_filter
 from cortex.memory.model import Fact
-from cortex.requests import ListFacts, NewFact, ReviseFact, SearchFacts
+from cortex.requests import ListFacts, NewFact, RetractFact, ReviseFact, SearchItems
 
 with require_extra("langgraph"):
     from langgraph.store.base import (
@@ -25,70 +38,44 @@ with require_extra("langgraph"):
         GetOp,
         Item,
         ListNamespacesOp,
+        MatchCondition,
         Op,
         PutOp,
         Result,
         SearchItem,
         SearchOp,
         TTLConfig,
-        get_text_at_path,
     )
-    from langgraph.store.memory import InMemoryStore
 
-__all__ = ["CortexStore"]
+__all__ = ["AsyncCortexStore", "CortexStore"]
 
 # Each refresh of a TTL is a revision, so a read refreshes it only after this share of it has passed.
 REFRESH_SHARE = 0.05
 TTL_MINUTES_MAX = 1_000 * 365 * 24 * 60
 # With a shorter TTL, an item could expire before it reaches the database, which refuses such a fact.
 SHORT_TTL_MINUTES = 1
-# Fields that are not indexed go into `meta` if they take at most this much of it.
-UNINDEXED_BYTES_MAX = limits.META_BYTES_MAX // 4
+SWEEP_MINUTES_DEFAULT = 5
+SWEEP_BATCH_ITEMS = 5_000
 
 Namespace = tuple[str, ...]
 
 
-class _ItemMeta(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The `meta` of an item's fact. The namespace and key are encoded paths."""
-
-    namespace: str
-    key: str
-    # When the namespace and the item were created, in microseconds. Searches without a query sort by this.
-    order: tuple[int, int] = (0, 0)
-    ttl: float | None = None
-    # With a TTL, the time of the last put. The fact's own time also changes when the TTL is refreshed.
-    put_at: str | None = None
-    # The value as JSON, with null in place of the fields that are in the fact's content.
-    unindexed: str | None = None
-
-
 class _StoredItem(Struct, frozen=True):
     fact: Fact
-    meta: _ItemMeta
-    namespace: Namespace
-
-    def decode_value(self) -> dict[str, Any]:
-        indexed = json_text.decode_object(self.fact.content)
-        unindexed = json_text.decode_object(self.meta.unindexed) if self.meta.unindexed else None
-        return (unindexed or {}) | ({"content": self.fact.content} if indexed is None else indexed)
+    meta: ItemMeta
 
     def decode_fields(self) -> dict[str, Any]:
         return {
-            "namespace": self.namespace,
+            "namespace": names.decode_path(self.meta.namespace),
             "key": names.decode_path(self.meta.key)[0],
-            "value": self.decode_value(),
+            "value": decode_value(self.fact.content, self.meta),
             "created_at": times.parse(self.fact.valid_from),
             "updated_at": times.parse(self.meta.put_at or self.fact.recorded_at),
         }
 
 
-class CortexStore(BaseStore):
-    """A store for `graph.compile(store=...)`. The namespace `("users", "ana")` is the project `PREFIX/users/ana`.
-
-    A memory from `cortex.open` supports all methods, and a `cortex.Cortex` only the async ones. Deleting an item
-    retracts it, or erases it with its history if `erase` is set. A value with a secret is refused unless
-    `allow_secret` is set. Expired items are hidden, and stay in the database until they are deleted.
-    """
+class _ItemStore(BaseStore):
+    """The methods that the synchronous and the asynchronous store have in common."""
 
     supports_ttl = True
 
@@ -97,14 +84,48 @@ class CortexStore(BaseStore):
         memory: Cortex | SyncCortex,
         *,
         prefix: str = "langgraph",
+        index: Mapping[str, Any] | None = None,
+        order: ItemOrder = "oldest",
         ttl: TTLConfig | None = None,
         allow_secret: bool = False,
         erase: bool = False,
     ) -> None:
+        if order not in get_args(ItemOrder):
+            raise Invalid(f"invalid order {order!r}", "pass 'oldest' or 'newest'")
+        if index and index.keys() & {"embed", "dims"}:
+            warnings.warn(
+                "the index's `embed` and `dims` are not used, because an open memory has its own embedder; "
+                "leave them out, or create the store with `from_conn_string`",
+                stacklevel=2,
+            )
         self._connection = AdapterConnection(memory, allow_secret=allow_secret, erase=erase)
         self._prefix = names.check_identifier("prefix", prefix)
-        self._last_position = 0
+        self._indexed_paths = langgraph_index.read_indexed_paths(index or {})
+        self._order = order
+        self._last_put = datetime.min.replace(tzinfo=UTC)
+        self.index_config = index
         self.ttl_config = ttl
+        self._sweeper: TtlSweeper | None = None
+        self._sweep_minutes: float = SWEEP_MINUTES_DEFAULT
+        if ttl and (minutes := ttl.get("sweep_interval_minutes")):
+            self._start_sweeper(minutes)
+
+    @classmethod
+    @contextmanager
+    def _open(cls, path: str | Path, index: Mapping[str, Any] | None, options: dict[str, Any]) -> Iterator[Self]:
+        paths = langgraph_index.read_indexed_paths(index or {})
+        embedder = None
+        if index and "embed" in index:
+            embedder = langgraph_index.IndexEmbedder(index)
+        elif index and "dims" in index:
+            raise Invalid("the index has `dims` but no `embed`", "pass both or neither")
+        with api.open(path, embedder=embedder) as memory:
+            store = cls(memory, index={"fields": paths}, **options)
+            store.index_config = index
+            try:
+                yield store
+            finally:
+                store._stop_sweeper(None)
 
     def batch(self, ops: Iterable[Op]) -> list[Result]:
         return self._connection.run(self._run_batch, list(ops))
@@ -114,13 +135,15 @@ class CortexStore(BaseStore):
 
     async def _run_batch(self, ops: list[Op]) -> list[Result]:
         """Run all reads before the writes. The last write to a key wins, as in LangGraph's own stores."""
+        if self._sweeper and self._sweeper.is_lost:
+            self._start_sweeper(None)
         results = [await self._read(op) for op in ops]
         await self._write({(tuple(op.namespace), op.key): op for op in ops if isinstance(op, PutOp)})
         return results
 
     async def _read(self, op: Op) -> Result:
         if isinstance(op, GetOp):
-            if (item := await self._find(op.namespace, op.key)) is None:
+            if (item := await self._find(self._make_scope(op.namespace), op.key)) is None:
                 return None
             if op.refresh_ttl:
                 await self._refresh_ttl(item)
@@ -133,78 +156,48 @@ class CortexStore(BaseStore):
             raise Invalid(f"unknown store operation {type(op).__name__}", "upgrade Cortex")
         return None
 
-    def _name_project(self, namespace: Sequence[str]) -> str:
-        return names.make_project_name((self._prefix, *namespace))
+    def _make_scope(self, namespace: Sequence[str]) -> ItemScope:
+        return ItemScope.from_labels(self._prefix, namespace)
 
-    def _list_tags(self, namespace: Sequence[str]) -> list[str]:
-        """Return a tag for each prefix of a namespace, so that one request covers all projects below a prefix."""
-        return [self._name_project(namespace[:depth]) for depth in range(min(len(namespace) + 1, limits.TAGS_MAX))]
+    async def _find(self, scope: ItemScope, key: str) -> _StoredItem | None:
+        page = await self._connection.call(ListFacts(project=scope.project, key=names.make_fact_key([key]), limit=1))
+        return next(iter(_parse_items(page.facts, scope)), None)
 
-    def _parse_items(self, facts: Iterable[Fact], prefix: Sequence[str]) -> list[_StoredItem]:
-        """Return the items below a prefix. A fact counts only in its namespace's project, whatever its tags claim."""
-        items: list[_StoredItem] = []
-        namespaces: dict[tuple[str, str], Namespace | None] = {}
-        for fact in facts:
-            with suppress(ValidationError, UnicodeError):  # the fact is not an item
-                meta = convert(fact.meta, _ItemMeta)
-                if (place := (fact.project, meta.namespace)) not in namespaces:
-                    labels = names.decode_path(meta.namespace)
-                    is_inside = labels[: len(prefix)] == tuple(prefix)
-                    is_inside = is_inside and fact.project.lower() == self._name_project(labels)
-                    namespaces[place] = labels if is_inside else None
-                if (namespace := namespaces[place]) is not None:
-                    items.append(_StoredItem(fact, meta, namespace))
-        return items
-
-    async def _find_first(self, namespace: Namespace, fact_key: str | None) -> _StoredItem | None:
-        types = [] if fact_key else [ITEM_TYPE, UNINDEXED_TYPE]
-        request = ListFacts(project=self._name_project(namespace), key=fact_key, types=types, limit=1)
-        return next(iter(self._parse_items((await self._connection.call(request)).facts, namespace)), None)
-
-    async def _find(self, namespace: Namespace, key: str) -> _StoredItem | None:
-        return await self._find_first(namespace, names.make_fact_key([key]))
-
-    async def _list_items(self, prefix: Sequence[str]) -> list[_StoredItem]:
-        request = ListFacts(all_projects=True, tags=self._list_tags(prefix)[-1:])
-        items = self._parse_items(await self._connection.list_all(request), prefix)
-        # Two processes may have created a namespace at once. Its items must still be listed together.
-        created: dict[Namespace, int] = {}
-        for item in items:
-            created[item.namespace] = min(item.meta.order[0], created.get(item.namespace, item.meta.order[0]))
-        return sorted(items, key=lambda item: (created[item.namespace], item.namespace, item.meta.order[1]))
-
-    async def _list_namespaces(self, op: ListNamespacesOp) -> Result:
-        path = next((each.path for each in op.match_conditions or () if each.match_type == "prefix"), ())
-        items = await self._list_items(path[: path.index("*")] if "*" in path else path)
-        matcher = InMemoryStore()
-        matcher.batch(PutOp(namespace, "", {}) for namespace in {item.namespace for item in items})
-        return matcher.batch([op])[0]
+    async def _list_namespaces(self, op: ListNamespacesOp) -> list[Namespace]:
+        conditions = op.match_conditions or ()
+        path = next((each.path for each in conditions if each.match_type == "prefix"), ())
+        scope = self._make_scope(path[: path.index("*")] if "*" in path else path)
+        namespaces = list(map(names.decode_path, await item_reader.list_namespaces(self._connection, scope)))
+        for condition in conditions:
+            namespaces = [namespace for namespace in namespaces if _match_namespace(namespace, condition)]
+        start, end = _locate_page(op)
+        return sorted(dict.fromkeys(namespace[: op.max_depth] for namespace in namespaces))[start:end]
 
     async def _search(self, op: SearchOp) -> list[SearchItem]:
         """Return the hits of the query, followed by the other items that match the filter, which have no score."""
-        ranked, scores = await self._rank(op)
-        items = _filter_items(ranked, op.filter)
-        if not ranked or len(items) < op.offset + op.limit or min(op.offset, op.limit) < 0:
-            others = [item for item in await self._list_items(op.namespace_prefix) if item.fact.id not in scores]
-            items += _filter_items(others, op.filter)
-        page = items[op.offset : op.offset + op.limit]
-        for item in page if op.refresh_ttl else ():
-            await self._refresh_ttl(item)
-        return [SearchItem(**item.decode_fields(), score=scores.get(item.fact.id)) for item in page]
-
-    async def _rank(self, op: SearchOp) -> tuple[list[_StoredItem], dict[str, float]]:
-        if not op.query or op.query.isspace():
-            return [], {}
-        # The number of hits can affect their order, so it must not depend on the page.
-        request = SearchFacts(
-            query=op.query,
-            all_projects=True,
-            types=[ITEM_TYPE],
-            tags=self._list_tags(op.namespace_prefix)[-1:],
-            top_k=limits.TOP_K_MAX,
-        )
-        hits = (await self._connection.call(request)).hits
-        return self._parse_items((hit.fact for hit in hits), op.namespace_prefix), {h.fact.id: h.score for h in hits}
+        scope = self._make_scope(op.namespace_prefix)
+        start, end = _locate_page(op)
+        where = _encode_filter(op.filter)
+        if start == end:
+            return []
+        request = SearchItems(prefix=scope.prefix, namespace=scope.namespace, where=where, order=self._order, limit=end)
+        scores: dict[str, float] = {}
+        if op.query and not op.query.isspace():
+            ranked = await item_reader.rank_items(self._connection, structs.replace(request, query=op.query))
+            facts = list(ranked.facts)
+            scores = ranked.scores
+            if len(facts) < end:
+                others = await item_reader.list_items(self._connection, request)
+                facts += [fact for fact in others if fact.id not in scores]
+            facts = facts[start:end]
+        else:
+            request = structs.replace(request, offset=start, limit=end - start)
+            facts = await item_reader.list_items(self._connection, request)
+        items = _parse_items(facts, scope)
+        if op.refresh_ttl:
+            for item in items:
+                await self._refresh_ttl(item)
+        return [SearchItem(**item.decode_fields(), score=scores.get(item.fact.id)) for item in items]
 
     async def _refresh_ttl(self, item: _StoredItem) -> None:
         if item.meta.ttl is None or item.fact.valid_until is None:
@@ -221,48 +214,69 @@ class CortexStore(BaseStore):
 
     async def _write(self, puts: Mapping[tuple[Namespace, str], PutOp]) -> None:
         # Check every value first, so that an invalid one leaves the store unchanged.
-        drafts = {place: self._draft_fact(op, op.value) for place, op in puts.items() if op.value is not None}
-        created: dict[Namespace, int] = {}
+        drafts: dict[ItemScope, dict[str, tuple[NewFact, ItemMeta]]] = defaultdict(dict)
+        for op in puts.values():
+            if op.value is not None:
+                scope = self._make_scope(op.namespace)
+                drafts[scope][op.key] = self._draft_fact(scope, op, op.value)
         new_facts = []
-        for (namespace, key), (fact, meta) in drafts.items():
-            if await self._try_update(namespace, key, fact, meta):
-                continue
-            if namespace not in created:
-                sibling = await self._find_first(namespace, None)
-                created[namespace] = sibling.meta.order[0] if sibling else self._take_position()
-            order = created[namespace], self._take_position()
-            new_facts.append(structs.replace(fact, meta=to_builtins(structs.replace(meta, order=order))))
+        for scope, by_key in drafts.items():
+            new_facts += await self._update_existing(scope, by_key)
         await self._connection.store_checked(new_facts)
         deleted = []
-        for namespace, key in puts.keys() - drafts.keys():
-            # A key has several facts if it expired and was put again, or if two processes created it at once.
-            request = ListFacts(project=self._name_project(namespace), key=names.make_fact_key([key]))
-            facts = await self._connection.list_removable(request)
-            deleted += [item.fact for item in self._parse_items(facts, namespace)]
+        for op in puts.values():
+            if op.value is None:
+                deleted += await self._list_values(self._make_scope(op.namespace), names.make_fact_key([op.key]))
         await self._connection.remove(deleted)
 
-    def _take_position(self) -> int:
-        self._last_position = max(self._last_position + 1, times.to_micros(times.to_stored(_read_clock())))
-        return self._last_position
+    async def _list_values(self, scope: ItemScope, fact_key: str) -> list[Fact]:
+        """List a key's facts. It has several if it expired and was put again, or two processes created it at once."""
+        facts = await self._connection.list_removable(ListFacts(project=scope.project, key=fact_key))
+        return [item.fact for item in _parse_items(facts, scope)]
 
-    def _draft_fact(self, op: PutOp, value: Mapping[str, Any]) -> tuple[NewFact, _ItemMeta]:
-        content, unindexed = _encode_value(dict(value), op.index or [])
+    async def _update_existing(self, scope: ItemScope, drafts: dict[str, tuple[NewFact, ItemMeta]]) -> list[NewFact]:
+        """Revise the items of one namespace that exist. Return the facts for the others."""
+        request = ListFacts(project=scope.project, types=list(ITEM_TYPES), limit=min(len(drafts), limits.PAGE_MAX))
+        page = await self._connection.call(request)
+        siblings = _parse_items(page.facts, scope)
+        keys = {item.meta.key for item in siblings}
+        created = siblings[0].meta.order[0] if siblings else min(meta.order[0] for _, meta in drafts.values())
+        new_facts = []
+        for key, (fact, meta) in drafts.items():
+            may_exist = page.next is not None or meta.key in keys
+            if not (may_exist and await self._try_update(scope, key, fact, meta)):
+                order = created, meta.order[1]
+                new_facts.append(structs.replace(fact, meta=to_builtins(structs.replace(meta, order=order))))
+        return new_facts
+
+    def _take_put_time(self) -> datetime:
+        """Return a time that increases with every put, even within one tick of the clock."""
+        self._last_put = max(self._last_put + timedelta.resolution, _read_clock())
+        return self._last_put
+
+    def _draft_fact(self, scope: ItemScope, op: PutOp, value: Mapping[str, Any]) -> tuple[NewFact, ItemMeta]:
+        text = json_text.encode_text(dict(value), _convert_to_json)
+        parts = None if op.index is False else langgraph_index.split_value(text, op.index or self._indexed_paths)
+        content, unindexed = parts or (text, None)
+        put_at = times.to_stored(self._take_put_time())
+        position = times.to_micros(put_at)
         now = _read_clock()
-        meta = _ItemMeta(
-            namespace=names.encode_path(op.namespace),
+        meta = ItemMeta(
+            namespace=scope.namespace,
             key=names.encode_path([op.key]),
+            order=(position, position),
             ttl=op.ttl,
-            put_at=None if op.ttl is None else times.to_stored(now),
+            put_at=put_at if op.ttl is not None or self._order == "newest" else None,
             unindexed=unindexed,
         )
         fact = NewFact(
             content=content,
-            type=UNINDEXED_TYPE if op.index is False else ITEM_TYPE,
-            project=self._name_project(op.namespace),
+            type=ITEM_TYPE if parts else UNINDEXED_TYPE,
+            project=scope.project,
             key=names.make_fact_key([op.key]),
-            tags=self._list_tags(op.namespace),
+            tags=scope.list_tags(),
             meta=to_builtins(meta),
-            valid_from=Instant(meta.put_at) if op.ttl is not None and op.ttl < SHORT_TTL_MINUTES else None,
+            valid_from=Instant(times.to_stored(now)) if op.ttl is not None and op.ttl < SHORT_TTL_MINUTES else None,
             valid_until=None if op.ttl is None else _compute_expiry(now, op.ttl),
         )
         fact.check()
@@ -270,10 +284,10 @@ class CortexStore(BaseStore):
             secret_values.refuse_secrets(content + (unindexed or ""))
         return fact, meta
 
-    async def _try_update(self, namespace: Namespace, key: str, fact: NewFact, meta: _ItemMeta) -> bool:
+    async def _try_update(self, scope: ItemScope, key: str, fact: NewFact, meta: ItemMeta) -> bool:
         """Revise an item. Return False if it does not exist."""
         for _ in range(ATTEMPTS_MAX):
-            if (item := await self._find(namespace, key)) is None:
+            if (item := await self._find(scope, key)) is None:
                 return False
             request = ReviseFact(
                 id=item.fact.id,
@@ -290,6 +304,115 @@ class CortexStore(BaseStore):
                 return True
         raise make_contention_error(f"the item {key!r}")
 
+    async def _sweep(self) -> int:
+        request = SearchItems(prefix=self._make_scope(()).prefix, state="expired", limit=SWEEP_BATCH_ITEMS)
+        count = 0
+        while True:
+            expired = await item_reader.list_items(self._connection, request)
+            count += sum([await self._retract_expired(item) for item in _parse_items(expired, self._make_scope(()))])
+            if len(expired) < SWEEP_BATCH_ITEMS:
+                break
+        # Erasing is a second step, so that it also covers a sweep that was interrupted or did not erase.
+        while self._connection.erase:
+            swept = await item_reader.list_items(self._connection, structs.replace(request, state="swept"))
+            await self._connection.remove(swept)
+            if len(swept) < SWEEP_BATCH_ITEMS:
+                break
+        return count
+
+    async def _retract_expired(self, item: _StoredItem) -> bool:
+        """Retract an item. Return False if another process has renewed or removed it."""
+        scope = self._make_scope(names.decode_path(item.meta.namespace))
+        values = await self._list_values(scope, item.fact.key) if item.fact.key else []
+        # An earlier value of the key would become current again, unless it has expired too.
+        earlier = [fact for fact in values if fact.valid_from < item.fact.valid_from]
+        expiry = item.fact.valid_until or ""
+        await self._connection.remove([fact for fact in earlier if not fact.valid_until or fact.valid_until > expiry])
+        try:
+            await self._connection.call(RetractFact(id=item.fact.id, if_revision=item.fact.revision))
+        except (Conflict, NotFound):
+            return False
+        return True
+
+    def _sweep_in_background(self) -> bool:
+        return self._connection.run_in_background(self._sweep)
+
+    def _start_sweeper(self, minutes: float | None) -> Future[None]:
+        if minutes is not None and not minutes > 0:
+            raise Invalid(f"invalid sweep_interval_minutes {minutes}", "pass a positive number")
+        if self._sweeper and self._sweeper.is_running:
+            if minutes in {None, self._sweep_minutes}:
+                return self._sweeper.finished
+            self._sweeper.stop(0)
+        self._connection.remember_loop()
+        self._sweep_minutes = minutes or self._sweep_minutes
+        self._sweeper = TtlSweeper(self._sweep_in_background, self._sweep_minutes)
+        return self._sweeper.finished
+
+    def _stop_sweeper(self, timeout: float | None) -> bool:
+        return self._sweeper is None or self._sweeper.stop(timeout)
+
+
+class CortexStore(_ItemStore):
+    """A store for `graph.compile(store=...)`. The namespace `("users", "ana")` is the project `PREFIX/users/ana`.
+
+    A memory from `cortex.open` supports all methods, and a `cortex.Cortex` only the async ones. `index["fields"]` names
+    the fields that a query searches. Without a query, `order` lists the oldest or the most recently put items first.
+    Deleting or sweeping an item retracts it, or erases it with its history if `erase` is set. A value with a credential
+    is refused unless `allow_secret` is set.
+    """
+
+    @classmethod
+    @contextmanager
+    def from_conn_string(
+        cls, conn_string: str | Path, *, index: Mapping[str, Any] | None = None, **options: Any
+    ) -> Iterator[Self]:
+        """Open a memory that embeds with `index["embed"]`, and a store in it. `options` are those of the store."""
+        with cls._open(conn_string, index, options) as store:
+            yield store
+
+    def setup(self) -> None:
+        """Do nothing, because opening a memory creates its tables. Programs for LangGraph's stores call this."""
+
+    def sweep_ttl(self) -> int:
+        """Delete the expired items, and return their number."""
+        return self._connection.run(self._sweep)
+
+    def start_ttl_sweeper(self, sweep_interval_minutes: float | None = None) -> Future[None]:
+        """Sweep at an interval in the background. Cancelling the result stops that."""
+        return self._start_sweeper(sweep_interval_minutes)
+
+    def stop_ttl_sweeper(self, timeout: float | None = None) -> bool:
+        """Stop sweeping. Return False if a sweep is still running after `timeout` seconds."""
+        return self._stop_sweeper(timeout)
+
+
+class AsyncCortexStore(_ItemStore):
+    """`CortexStore` for programs written for `AsyncSqliteStore`, which also await the methods below."""
+
+    @classmethod
+    @asynccontextmanager
+    async def from_conn_string(
+        cls, conn_string: str | Path, *, index: Mapping[str, Any] | None = None, **options: Any
+    ) -> AsyncIterator[Self]:
+        stack = ExitStack()
+        try:
+            yield await asyncio.to_thread(stack.enter_context, cls._open(conn_string, index, options))
+        finally:
+            await asyncio.to_thread(stack.close)
+
+    async def setup(self) -> None:
+        """Do nothing, because opening a memory creates its tables."""
+
+    async def sweep_ttl(self) -> int:
+        return await self._connection.run_async(self._sweep)
+
+    async def start_ttl_sweeper(self, sweep_interval_minutes: float | None = None) -> asyncio.Future[None]:
+        return asyncio.wrap_future(self._start_sweeper(sweep_interval_minutes))
+
+    async def stop_ttl_sweeper(self, timeout: float | None = None) -> bool:  # noqa: ASYNC109  # LangGraph's signature
+        return await asyncio.to_thread(self._stop_sweeper, timeout)
+
 
 def _read_clock() -> datetime:
     return datetime.now(UTC)
@@ -301,23 +424,43 @@ def _compute_expiry(now: datetime, ttl_minutes: float) -> Deadline:
     return Deadline(times.to_stored(now + max(timedelta(minutes=ttl_minutes), timedelta.resolution)))
 
 
-def _encode_value(value: dict[str, Any], index: list[str]) -> tuple[str, str | None]:
-    """Return the text to search, and the rest of the value. A path in `index` selects its whole top-level field."""
-    text = json_text.encode_text(value)
-    indexed = {name: part for name, part in value.items() if any(get_text_at_path({name: part}, p) for p in index)}
-    if not index or len(indexed) == len(value):
-        return text, None
-    unindexed = json_text.encode_text(value | dict.fromkeys(indexed))
-    if len(unindexed.encode()) > UNINDEXED_BYTES_MAX:
-        return text, None
-    return json_text.encode_text(indexed), unindexed
+def _parse_items(facts: Iterable[Fact], scope: ItemScope) -> list[_StoredItem]:
+    return [_StoredItem(fact, meta) for fact in facts if (meta := scope.read_meta(fact))]
 
 
-def _filter_items(items: list[_StoredItem], conditions: dict[str, Any] | None) -> list[_StoredItem]:
-    """Apply a filter. LangGraph's own store evaluates it, so that every operator has the same meaning."""
+def _locate_page(op: SearchOp | ListNamespacesOp) -> tuple[int, int]:
+    """Return the start and end of a page. As in SQLite, a negative limit means no limit."""
+    start = max(op.offset, 0)
+    return start, start + (limits.SEQ_MAX if op.limit < 0 else op.limit)
+
+
+def _match_namespace(namespace: Namespace, condition: MatchCondition) -> bool:
+    if condition.match_type not in {"prefix", "suffix"}:
+        raise ValueError(f"unsupported match type {condition.match_type!r}; use 'prefix' or 'suffix'")
+    if len(namespace) < len(condition.path):
+        return False
+    if condition.match_type == "suffix":
+        namespace = namespace[len(namespace) - len(condition.path) :]
+    return all(wanted in {"*", label} for wanted, label in zip(condition.path, namespace, strict=False))
+
+
+def _encode_filter(conditions: dict[str, Any] | None) -> str | None:
+    """Encode a filter. Like LangGraph's own stores, raise ValueError for an unknown operator."""
     if not conditions:
-        return items
-    matcher = InMemoryStore()
-    matcher.batch(PutOp((), str(number), item.decode_value()) for number, item in enumerate(items))
-    matches = cast("list[SearchItem]", matcher.batch([SearchOp((), conditions, limit=len(items))])[0])
-    return [items[int(match.key)] for match in matches]
+        return None
+    text = json_text.encode_text(dict(conditions), _convert_to_json)
+    compile_value_filter(json_text.decode_object(text) or {})
+    return text
+
+
+def _convert_to_json(value: object) -> object:
+    """Convert the types that SqliteStore accepts besides those of JSON."""
+    if isinstance(value, date | time):
+        return value.isoformat()
+    if isinstance(value, UUID):
+        return str(value)
+    if isinstance(value, Enum):
+        return value.value
+    if dataclasses.is_dataclass(value) and not isinstance(value, type):
+        return dataclasses.asdict(value)
+    raise TypeError(f"it contains a {type(value).__name__}")

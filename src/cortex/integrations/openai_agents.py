@@ -11,15 +11,16 @@ from msgspec import Struct, ValidationError, convert, structs, to_builtins
 from cortex.base import limits
 from cortex.client.api import Cortex, SyncCortex
 from cortex.errors import Conflict, Invalid, NotFound
-from cortex.integrations.frameworks import json_text, names, secret_values
+from cortex.integrations.frameworks import secret_values
 from cortex.integrations.frameworks.connection import ATTEMPTS_MAX, AdapterConnection, logger, make_contention_error
 from cortex.integrations.frameworks.extras import require_extra
+from cortex.memory.items import json_text, names
 from cortex.memory.model import Fact
 from cortex.requests import ListFacts, NewFact, RetractFact
 
 with require_extra("openai-agents"):
     from agents import TResponseInputItem
-    from agents.memory.session_settings import SessionSettings, resolve_session_limit
+    from agents.memory.session_settings import SessionSettings, coerce_session_settings, resolve_session_limit
 
 __all__ = ["CortexSession"]
 
@@ -62,12 +63,12 @@ class CortexSession:
         memory: Cortex | SyncCortex,
         *,
         prefix: str = "openai-agents",
-        session_settings: SessionSettings | None = None,
+        session_settings: SessionSettings | dict[str, Any] | None = None,
         allow_secret: bool = False,
         erase: bool = False,
     ) -> None:
         self.session_id = names.check_identifier("session_id", session_id)
-        self.session_settings = session_settings
+        self.session_settings: SessionSettings | None = coerce_session_settings(session_settings or {})
         self._connection = AdapterConnection(memory, allow_secret=allow_secret, erase=erase)
         self._project = names.make_project_name([names.check_identifier("prefix", prefix), session_id])
 

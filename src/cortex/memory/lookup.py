@@ -250,6 +250,7 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
     without_documents: tuple[str, ...] = ()
     without_tag: str | None = None
     without_ids: tuple[str, ...] = ()
+    only_ids: tuple[str, ...] | None = None
     pinned: bool = False
     since: str | None = None
     until: str | None = None
@@ -311,6 +312,9 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
         if self.without_tag is not None:
             bindings["without_tag"] = self.without_tag
             yield "NOT EXISTS (SELECT 1 FROM json_each(r.tags) WHERE value = :without_tag)"
+        if self.only_ids is not None:
+            bindings["only_ids"] = msgspec.json.encode(self.only_ids).decode()
+            yield "+r.fact_id IN (SELECT value FROM json_each(:only_ids))"  # the plus keeps the query's own index
         if self.without_ids:
             bindings["without_ids"] = msgspec.json.encode(self.without_ids).decode()
             yield "r.fact_id NOT IN (SELECT value FROM json_each(:without_ids))"

@@ -14,7 +14,7 @@ from cortex.memory.time_view import LogSizes, TimeView
 # A cursor lists at most this many logs. It identifies each log's origin by this many characters.
 NAMED_LOGS_MAX = 8
 _NAME_CHARS = 8
-_IS_RETRACTED = (
+IS_RETRACTED = (
     "r.retired_at IS NOT NULL AND NOT EXISTS (SELECT 1 FROM revision AS o WHERE o.fact_id = r.fact_id"
     " AND (o.number > r.number OR o.retired_at IS NULL))"
 )
@@ -62,7 +62,7 @@ def read_page(
     is an extra filter that SQL cannot express. With `retracted`, the page has retracted facts and ignores `view`.
     """
     narrow, params = filters.to_sql()
-    visible, bindings = (_IS_RETRACTED, {}) if retracted else view.to_sql()
+    visible, bindings = (IS_RETRACTED, {}) if retracted else view.to_sql()
     source, position = lookup.FROM, "r.id"
     if change_order.is_merged(tx) if before is None else isinstance(before, str):
         within, names = lookup.Filters(projects=filters.projects, key=filters.key, thread=filters.thread).to_sql()

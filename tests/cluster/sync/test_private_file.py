@@ -36,6 +36,7 @@ SHARED_ONLY = {
     "fact": "dismissals",
     "flush": "preview resolve run",
     "hub": "admit info set status sync unset verdicts",
+    "item": "namespaces search",
     "key": "create list revoke",
     "ledger": "accept checkpoint checkpoints export verify_external",
     "lock": "list release take",

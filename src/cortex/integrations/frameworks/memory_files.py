@@ -11,9 +11,9 @@ from typing import Any
 from urllib.parse import unquote
 
 from cortex.errors import Conflict, Invalid, NotFound
-from cortex.integrations.frameworks import names
 from cortex.integrations.frameworks.connection import ATTEMPTS_MAX, AdapterConnection, make_contention_error
 from cortex.memory.application_data import FILE_TYPE
+from cortex.memory.items import names
 from cortex.memory.model import Fact
 from cortex.requests import ListFacts, RetractFact, ReviseFact, StoreFact
 

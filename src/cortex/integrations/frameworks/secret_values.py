@@ -7,11 +7,8 @@ from typing import Any
 from cortex.base.sensitive import credentials
 from cortex.base.sensitive.match import Match, describe_place, redact
 from cortex.errors import Sensitive
-from cortex.integrations.frameworks import json_text
+from cortex.memory.items import json_text
 
-# An application's ids and inline images are random, but not secret. Session ids are secret.
-_PUBLIC_LABEL = re.compile(r"(?:(?<!(?i:session))(?<!(?i:session)_)(?:(?<![A-Za-z])id|Id|ID)[\"':= ]+|;base64,)\Z")
-_LABEL_CHARS_MAX = 20
 # The fields of model protocols that must be sent back unchanged.
 _OPAQUE_FIELD = re.compile(r"(?:.*_)?(?:id|signature|encrypted_content)|provider_data")
 
@@ -19,7 +16,7 @@ _OPAQUE_FIELD = re.compile(r"(?:.*_)?(?:id|signature|encrypted_content)|provider
 def refuse_secrets(encoded: str) -> None:
     """Raise Sensitive if JSON contains a secret."""
     text = encoded.replace('\\"', '"')  # A string may hold JSON itself, and the escapes would hide its labels.
-    if secrets := _find_secrets(text):
+    if secrets := credentials.find_recognisable(text):
         raise Sensitive(
             f"the value appears to contain a secret: {secrets[0].kind} at {describe_place(text, secrets[0])}",
             "leave it out, or create the adapter with `allow_secret=True`",
@@ -53,18 +50,9 @@ def _replace_in_text(text: str, field: str) -> str:
     label = f'"{field}": "'
     secrets = [
         Match(each.kind, max(0, each.start - len(label)), each.end - len(label))
-        for each in _find_secrets(f'{label}{text}"')
+        for each in credentials.find_recognisable(f'{label}{text}"')
         if each.end > len(label)
     ]
     if secrets and secrets[0].start == 0 and text.startswith('"', secrets[0].end):
         secrets = [secrets[0]._replace(end=len(text))]  # the quote is part of the secret
     return redact(text, tuple(secrets))
-
-
-def _find_secrets(text: str) -> list[Match]:
-    return [
-        match
-        for match in credentials.find(text)
-        if match.kind != "random string"
-        or not _PUBLIC_LABEL.search(text, max(0, match.start - _LABEL_CHARS_MAX), match.start)
-    ]

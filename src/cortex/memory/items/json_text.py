@@ -2,18 +2,20 @@
 
 import json
 import re
+from collections.abc import Callable
 
 from cortex.errors import Invalid
 
 _ESCAPE = re.compile(r"\\.")
 _WHITE_SPACE = {r"\n": "\n", r"\r": "\r", r"\t": "\t"}
 _SURROGATE = re.compile("[\ud800-\udfff]")
+_decode = json.JSONDecoder(strict=False).decode
 
 
-def encode_text(value: object) -> str:
+def encode_text(value: object, convert: Callable[[object], object] | None = None) -> str:
     """Encode a value. Line breaks and tabs stay unescaped, because an escape would stick to the next word."""
     try:
-        text = json.dumps(value, ensure_ascii=False)
+        text = json.dumps(value, ensure_ascii=False, default=convert)
     except (TypeError, ValueError, RecursionError) as error:
         raise Invalid(f"the value is not JSON ({error})", "use only strings, numbers, lists and dicts") from None
     text = _ESCAPE.sub(lambda match: _WHITE_SPACE.get(match[0], match[0]), text)
@@ -29,7 +31,7 @@ def decode_object(text: str) -> dict[str, object] | None:
 def decode_collection(text: str) -> dict[str, object] | list[object] | None:
     """Decode an object or a list. Return None for any other text."""
     try:
-        value = json.loads(text, strict=False)
+        value = _decode(text)
     except (ValueError, RecursionError):
         return None
     return value if isinstance(value, dict | list) else None

@@ -13,6 +13,8 @@ from cortex.base import limits
 from cortex.errors import Invalid
 
 _DIGEST_CHARS = 32
+# The start of a shortened project name that comes before its digest.
+PROJECT_CHARS_KEPT = limits.NAME_CHARS_MAX - _DIGEST_CHARS - 1
 _EMPTY = "%"
 # A project name cannot begin with a dash.
 _ESCAPED = re.compile(r"[^a-z0-9._@-]|\A-")
@@ -28,12 +30,22 @@ def decode_path(path: str) -> tuple[str, ...]:
     return tuple(map(_decode_label, path.split("/"))) if path else ()
 
 
+def is_path(text: str) -> bool:
+    """Check whether `decode_path` can read a text."""
+    if "%" in text:
+        try:
+            decode_path(text)
+        except UnicodeError:
+            return False
+    return text.isascii() and text.isprintable()
+
+
 def make_project_name(labels: Iterable[str]) -> str:
-    return _shorten(encode_path(labels), limits.NAME_CHARS_MAX)
+    return shorten_path(encode_path(labels), limits.NAME_CHARS_MAX)
 
 
 def make_fact_key(labels: Iterable[str]) -> str:
-    return _shorten(encode_path(labels), limits.KEY_CHARS_MAX)
+    return shorten_path(encode_path(labels), limits.KEY_CHARS_MAX)
 
 
 def check_identifier(name: str, identifier: object) -> str:
@@ -54,10 +66,12 @@ def _escape_character(match: re.Match[str]) -> str:
 
 
 def _decode_label(text: str) -> str:
+    if text.isalnum():
+        return text
     return "" if text == _EMPTY else unquote(_CAPITAL.sub(lambda match: match[1].upper(), text), errors="surrogatepass")
 
 
-def _shorten(path: str, chars_max: int) -> str:
+def shorten_path(path: str, chars_max: int) -> str:
     """Replace the end of a long path with a digest. No encoded path contains `~`, so this cannot equal one."""
     if len(path) <= chars_max:
         return path
