@@ -169,11 +169,15 @@ def find_similar(tx: Tx, facts: Sequence[Fact], view: TimeView) -> list[list[str
     Near duplicates are in the same project but may have any type. Only current revisions are compared. If many
     revisions share a mark, only the latest of them are compared.
     """
-    # Check all facts in one query first, since most facts share no mark with another fact.
+    # Most facts share no mark with another fact, and need only this query.
     named = msgspec.json.encode([(fact.id, fact.revision) for fact in facts]).decode()
-    sharing = {fact_id for (fact_id,) in tx.execute(_SHARING, (named,))}
+    buckets: dict[str, list[int]] = {}
+    rows: Any = tx.execute(_BUCKETS, (named,))
+    for fact_id, bucket in rows:
+        buckets.setdefault(fact_id, []).extend(msgspec.json.decode(bucket))
     return [
-        _rank_similar(tx, fact, compute_fingerprint(fact.content), view) if fact.id in sharing else [] for fact in facts
+        _rank_similar(tx, fact, extract_words(fact.content), buckets[fact.id], view) if fact.id in buckets else []
+        for fact in facts
     ]
 
 
@@ -187,7 +191,8 @@ def find_similar_to_stored(
         (revision_id, *(_add_project_bits(project_id, mark) for mark in text_print.marks)),
     )
     shared_marks = tuple(mark for mark, also in zip(text_print.marks, shared.fetchone(), strict=True) if also)
-    return _rank_similar(tx, fact, TextFingerprint(text_print.words, shared_marks), view) if shared_marks else []
+    sharing = [row[0] for mark in shared_marks for row in tx.execute(_LATEST, (_add_project_bits(project_id, mark),))]
+    return _rank_similar(tx, fact, text_print.words, sharing, view) if sharing else []
 
 
 # One prepared query per number of marks. For each mark, it tests whether another revision has that mark.
@@ -197,49 +202,48 @@ _SHARED = tuple(
     for count in range(_MINIMA)
 )
 
-_SHARING = (
-    "SELECT r.fact_id FROM json_each(?) AS j CROSS JOIN revision AS r ON r.fact_id = j.value ->> 0"
-    " AND r.number = j.value ->> 1 WHERE EXISTS (SELECT 1 FROM marked AS own CROSS JOIN marked AS other"
+# Only the latest rows of each mark are read, so very common marks cost no extra time.
+_LATEST = f"SELECT revision_id FROM marked WHERE mark = ? ORDER BY revision_id DESC LIMIT {limits.LIKENESS_BUCKET}"
+# Those rows for each mark of the facts that share any mark.
+_BUCKETS = (
+    f"SELECT r.fact_id, (SELECT json_group_array(revision_id) FROM ({_LATEST.replace('?', 'each.value')}))"
+    " FROM json_each(?) AS j CROSS JOIN revision AS r ON r.fact_id = j.value ->> 0 AND r.number = j.value ->> 1"
+    " CROSS JOIN json_each((SELECT json_group_array(mark) FROM (SELECT mark FROM likeness WHERE revision_id = r.id"
+    " UNION ALL SELECT mark FROM likeness_recent WHERE revision_id = r.id))) AS each"
+    " WHERE EXISTS (SELECT 1 FROM marked AS own CROSS JOIN marked AS other"
     " ON other.mark = own.mark AND other.revision_id <> own.revision_id WHERE own.revision_id = r.id)"
+)
+_OTHER_TEXTS = (
+    "SELECT r.id, r.fact_id, r.content FROM json_each(?) AS j CROSS JOIN revision AS r ON r.id = j.value"
+    " WHERE r.fact_id <> ?"
 )
 
 
-def _rank_similar(tx: Tx, fact: Fact, text_print: TextFingerprint, view: TimeView) -> list[str]:
-    project_id = projects.find_number(tx, fact.project)
-    own_words, marks = text_print
-    if project_id is None or not marks:
+def _rank_similar(tx: Tx, fact: Fact, words: frozenset[str], sharing: list[int], view: TimeView) -> list[str]:
+    """Return the visible near duplicates of a fact. `sharing` lists a revision once for each mark that it shares."""
+    rows: Any = tx.execute(_OTHER_TEXTS, (str(_choose_candidates(sharing)), fact.id))
+    alike = [
+        (score, fact_id, row_id)
+        for row_id, fact_id, content in rows
+        if (score := measure_likeness(words, extract_words(content))) >= ALIKE
+    ]
+    if not alike:
         return []
     visible, bindings = view.to_sql()
-    # Read one row at a time. Preparing a single statement for all rows would take longer.
-    read = (
-        "SELECT r.content, r.fact_id FROM revision AS r WHERE r.id = :row_id AND r.fact_id <> :fact_id"
-        f" AND r.project_id = :project_id AND {visible}"
-    )
-    bindings |= {"fact_id": fact.id, "project_id": project_id}
-    scored: list[tuple[float, str]] = []
-    for row_id in _list_candidates(tx, project_id, marks):
-        bindings["row_id"] = row_id
-        row: Any = tx.execute(read, bindings).fetchone()
-        if row is not None:
-            scored.append((measure_likeness(own_words, extract_words(row[0])), row[1]))
-    return [fact_id for score, fact_id in sorted(scored, reverse=True) if score >= ALIKE][:SIMILAR_MAX]
+    check = f"SELECT 1 FROM revision AS r WHERE r.id = :row_id AND r.project_id = :project_id AND {visible}"
+    bindings["project_id"] = projects.find_number(tx, fact.project)
+    alike.sort(reverse=True)
+    similar = (fact_id for _, fact_id, row_id in alike if tx.execute(check, {**bindings, "row_id": row_id}).get)
+    return list(itertools.islice(similar, SIMILAR_MAX))
 
 
-def _list_candidates(tx: Tx, project_id: int, marks: tuple[int, ...]) -> list[int]:
-    """Return the revisions that share marks, most shared first.
-
-    Only the latest rows of each mark are read, so very common marks cost no extra time.
-    """
-    hits: Counter[int] = Counter()
-    for mark in marks:
-        hits.update(row[0] for row in tx.execute(_LATEST, (_add_project_bits(project_id, mark),)))
+def _choose_candidates(sharing: list[int]) -> list[int]:
+    """Return the revisions that share the most marks, the latest first among equals."""
+    hits = Counter(sorted(sharing, reverse=True))
+    best = sorted(hits, key=hits.__getitem__, reverse=True)[: limits.LIKENESS_CANDIDATES]
+    several = sum(hits[row_id] > 1 for row_id in best)
     # A single shared mark is usually chance, so only the latest such rows are worth reading.
-    several = sorted((row_id for row_id in hits if hits[row_id] > 1), key=lambda row_id: (-hits[row_id], -row_id))
-    once = sorted((row_id for row_id in hits if hits[row_id] == 1), reverse=True)[:LIKENESS_CHANCES]
-    return [*several, *once][: limits.LIKENESS_CANDIDATES]
-
-
-_LATEST = f"SELECT revision_id FROM marked WHERE mark = ? ORDER BY revision_id DESC LIMIT {limits.LIKENESS_BUCKET}"
+    return best[: several + LIKENESS_CHANCES]
 
 
 def find_contradicting(tx: Tx, fact: Fact, known_at: str | None = None) -> list[str]:

@@ -17,7 +17,7 @@ from msgspec import structs
 
 from cortex.base import times
 from cortex.db.connect import Tx, query_value
-from cortex.memory import lookup
+from cortex.memory import lookup, projects
 from cortex.memory.model import Fact
 from cortex.memory.search import session_languages, snippets
 from cortex.memory.search.candidates import WHOLE_QUERY, Candidates, CandidateTraits, Lists, list_rows
@@ -116,7 +116,8 @@ def _find_latest_date(
     visible, bindings = view.to_sql()
     inside = " OR ".join(f"(r.valid_from >= '{since}' AND r.valid_from < '{until}')" for since, until in readings)
     sql = f"SELECT max(r.valid_from) {lookup.FROM} WHERE ({inside}) AND {narrow} AND {visible}"
-    subject = full_text.parse(" ".join(find_subject(phrase)), None)
+    numbers = projects.find_numbers(source.tx, source.filters.projects, source.filters.reach)
+    subject = full_text.parse(" ".join(find_subject(phrase)), numbers or None)
     if subject is not None:
         matching = f"{sql} AND r.id IN (SELECT rowid FROM revision_fts WHERE revision_fts MATCH :match)"
         match = subject.to_expression(full_text.FACTS)

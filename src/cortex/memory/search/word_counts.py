@@ -30,11 +30,14 @@ LOOKUP_SHARE = 0.1
 # If the projects hold less than this fraction of all rows, count with a callback per match. A callback costs about ten
 # times as much as an entry in SQLite's occurrence list, but that list covers all projects.
 CALLBACK_SHARE = 0.08
-CACHED_ROWS_MIN = 500
+# Projects with up to this many rows are listed, which is faster than a query for their matches.
+LISTED_ROWS_MAX = 2_000
+CACHED_ROWS_MIN = 100
 # The value of one occurrence in a column of weight 1. This scale makes all weights integers.
 UNITS = 10
 
 _VERSIONS = "SELECT p.id, p.version, p.altered FROM json_each(?) AS j CROSS JOIN project AS p ON p.id = j.value"
+_ROWS = f"SELECT json_group_array(r.id) FROM {small_projects.REVISIONS}"
 _OTHER_PROJECTS = "SELECT json_group_array(id) FROM project WHERE id NOT IN (SELECT value FROM json_each(?))"
 
 _has_callback: WeakSet[Tx] = WeakSet()
@@ -146,6 +149,8 @@ class WordCounter:
             named_rows = self._total_rows - self.rows
         if not rows or not named:
             return rows
+        if self.rows <= LISTED_ROWS_MAX:
+            return rows.intersection(self._read_json(_ROWS, _encode(self._projects)))
         if len(named) > PROJECTS_NAMED_MAX or len(rows) < LOOKUP_SHARE * named_rows:
             matches = self._read_json(
                 "SELECT json_group_array(r.id) FROM json_each(?) AS j CROSS JOIN revision AS r ON r.id = j.value"
@@ -207,8 +212,7 @@ class WordCounter:
 
 def _count_revisions(tx: Tx, projects: tuple[int, ...]) -> int:
     """Count the projects' revisions. Counting scans an index, so a large count is cached until its project changes."""
-    sql = f"SELECT count(*) FROM (SELECT 1 FROM {small_projects.REVISIONS} LIMIT {CACHED_ROWS_MIN})"
-    if (count := query_integer(tx, sql, small_projects.bind_projects(projects))) < CACHED_ROWS_MIN:
+    if (count := small_projects.count_rows(tx, projects, CACHED_ROWS_MIN)) < CACHED_ROWS_MIN:
         return count
     sizes, of_file = _sizes.setdefault(tx, {}), read_versions(tx, ())
     rows: list[Any] = tx.execute(_VERSIONS, (_encode(projects),)).fetchall()
@@ -229,6 +233,8 @@ def _weigh_last_phrase(api: apsw.FTS5ExtensionApi, *weights: Any) -> int:
 
 def _sum_varints(packed: bytes) -> int:
     """Sum the column sizes in a row of FTS5's `docsize` table."""
+    if packed.isascii():
+        return sum(packed)
     total = number = 0
     for byte in packed:
         number = number << 7 | byte & 0x7F

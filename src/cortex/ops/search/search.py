@@ -2,7 +2,6 @@
 
 import math
 from dataclasses import replace
-from itertools import chain
 from typing import Annotated
 
 from msgspec import Meta, structs
@@ -10,6 +9,7 @@ from msgspec import Meta, structs
 from cortex.base import limits, times
 from cortex.base.plurals import format_count
 from cortex.base.result import Result
+from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx
 from cortex.errors import Invalid
 from cortex.memory import lookup
@@ -316,12 +316,17 @@ def _build_query(request: SearchFacts, plan: SearchPlan, now: str) -> search.Sea
 
 def _add_related(files: list[FactSource], hits: list[search.Hit], view: TimeView) -> list[search.Hit]:
     """Add near duplicates and later facts. A server's hit already has those on the server."""
-    facts = [hit.fact for hit in hits]
-    by_file = [near_duplicates.find_similar(file.tx, facts, view) for file in files]
+    # A user's chat messages record what was said, so none of them duplicates or updates another.
+    facts = [hit.fact for hit in hits if hit.fact.thread is None or not is_user_project(hit.fact.project)]
+    if not facts:
+        return hits
+    similar = {hit.fact.id: list(hit.similar_to) for hit in hits}
+    for file in files:
+        for fact, ids in zip(facts, near_duplicates.find_similar(file.tx, facts, view), strict=True):
+            similar[fact.id] += ids
     later = later_facts.find_later(files, view, facts)
     return [
-        structs.replace(hit, similar_to=list(chain(hit.similar_to, *similar)), later=later.get(hit.fact.id, hit.later))
-        for hit, *similar in zip(hits, *by_file, strict=True)
+        structs.replace(hit, similar_to=similar[hit.fact.id], later=later.get(hit.fact.id, hit.later)) for hit in hits
     ]
 
 

@@ -73,27 +73,32 @@ def fuse(
     default_weights = weights if how == "scores" else dict.fromkeys(lists, 1.0)
     total_weight = sum(default_weights[name] for name in normalized)
     sums = {id_: 0.0 for ranked in lists.values() for id_, _ in ranked}
-    for name, values in normalized.items():
-        weight = default_weights[name] / total_weight
-        for id_, value in values.items():
-            sums[id_] += weight * value
-    shares = window_shares if how == "scores" else {}
-    for id_ in sums.keys() & (unjudged.keys() | shares.keys()):
-        judged = [name for name in normalized if name not in unjudged.get(id_, ())]
-        result_weights = (
-            weigh_turn_lists(shares[id_], judged, max(TURN_WORDS, weights["text"]))
-            if id_ in shares
-            else default_weights
-        )
-        judged_weight = sum(result_weights[name] for name in judged)
-        sums[id_] = (
-            sum(result_weights[name] * normalized[name].get(id_, 0.0) for name in judged) / judged_weight
-            if judged_weight
-            else 0.0
-        )
-    # Round so that the order of floating-point additions cannot affect the ranking.
-    ordered = sorted((-round(score, 9), id_) for id_, score in sums.items())
-    return [Fused(id_, -score) for score, id_ in ordered]
+    shares = {id_: share for id_, share in window_shares.items() if id_ in sums} if how == "scores" else {}
+    if len(shares) < len(sums):
+        for name, values in normalized.items():
+            weight = default_weights[name] / total_weight
+            for id_, value in values.items():
+                sums[id_] += weight * value
+    for id_ in (sums.keys() & unjudged.keys()).difference(shares):
+        judged = [name for name in normalized if name not in unjudged[id_]]
+        judged_weight = sum(default_weights[name] for name in judged)
+        weighed = sum(default_weights[name] * normalized[name].get(id_, 0.0) for name in judged)
+        sums[id_] = weighed / judged_weight if judged_weight else 0.0
+    if shares:
+        sums |= score_turns(normalized, unjudged, shares, max(TURN_WORDS, weights["text"]))
+    return order_scores(round_scores(sums))
+
+
+def round_scores(scores: Mapping[int, float]) -> dict[int, float]:
+    """Round to nine digits, so that the order of floating-point additions cannot affect the ranking."""
+    return {id_: (score * 1e9 + 0.5) // 1 / 1e9 for id_, score in scores.items()}  # much faster than `round`
+
+
+def order_scores(scores: Mapping[int, float]) -> list[Fused]:
+    """Return the results best first, with ties ordered by ID."""
+    ids = sorted(scores)
+    ids.sort(key=scores.__getitem__, reverse=True)
+    return [Fused(id_, scores[id_]) for id_ in ids]
 
 
 def normalize_lists(lists: Mapping[ListName, Ranked], how: Fusion) -> dict[ListName, dict[int, float]]:
@@ -108,15 +113,29 @@ def normalize_lists(lists: Mapping[ListName, Ranked], how: Fusion) -> dict[ListN
     return normalized
 
 
-def weigh_turn_lists(share: float, judged: list[ListName], by_words: float) -> dict[ListName, float]:
-    """Return a dialogue turn's list weights. If its window has no score, the turn gets the window's weight too."""
-    words, meaning = share * ("text-window" in judged), share * ("vector-window" in judged)
-    return {
-        "text": by_words * (1 - words),
-        "text-window": by_words * words,
-        "vector": (1 - by_words) * (1 - meaning),
-        "vector-window": (1 - by_words) * meaning,
-    }
+def score_turns(
+    normalized: Mapping[ListName, Mapping[int, float]],
+    unjudged: Mapping[int, frozenset[ListName]],
+    window_shares: Mapping[int, float],
+    by_words: float,
+) -> dict[int, float]:
+    """Score the dialogue turns in `window_shares`. If a window has no score, its turn gets the window's weight too."""
+    text = normalized.get("text", {})
+    text_window = normalized.get("text-window", {})
+    vector = normalized.get("vector", {})
+    vector_window = normalized.get("vector-window", {})
+    absent = WEIGHTS.keys() - normalized.keys()
+    scores = {}
+    for id_, share in window_shares.items():
+        missing = absent | unjudged[id_] if id_ in unjudged else absent
+        window_words = 0.0 if "text-window" in missing else by_words * share
+        words = 0.0 if "text" in missing else by_words - window_words
+        window_meaning = 0.0 if "vector-window" in missing else (1.0 - by_words) * share
+        meaning = 0.0 if "vector" in missing else 1.0 - by_words - window_meaning
+        score = words * text.get(id_, 0.0) + window_words * text_window.get(id_, 0.0)
+        score += meaning * vector.get(id_, 0.0) + window_meaning * vector_window.get(id_, 0.0)
+        scores[id_] = score / (words + window_words + meaning + window_meaning or 1.0)
+    return scores
 
 
 def find_positions(lists: Mapping[ListName, Ranked], ids: Iterable[int]) -> dict[int, list[ListPosition]]:

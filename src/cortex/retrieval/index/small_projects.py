@@ -7,7 +7,7 @@ from typing import Any
 
 import msgspec
 
-from cortex.db.connect import Tx, query_value
+from cortex.db.connect import Tx, query_integer
 from cortex.retrieval.index.full_text import Index
 
 # Above these limits, the indexes are faster.
@@ -22,14 +22,16 @@ def bind_projects(projects: tuple[int, ...]) -> dict[str, Any]:
     return {"project_ids": msgspec.json.encode(projects).decode()}
 
 
+def count_rows(tx: Tx, projects: tuple[int, ...], limit: int) -> int:
+    return query_integer(tx, f"SELECT count(*) FROM (SELECT 1 FROM {REVISIONS} LIMIT {limit})", bind_projects(projects))
+
+
 def has_few_rows(tx: Tx, projects: tuple[int, ...], rows_max: int) -> bool:
-    return query_value(tx, f"SELECT 1 FROM {REVISIONS} LIMIT 1 OFFSET {rows_max}", bind_projects(projects)) is None
+    return count_rows(tx, projects, rows_max + 1) <= rows_max
 
 
 def read_texts(tx: Tx, index: Index, projects: tuple[int, ...]) -> list[Any] | None:
-    """Return the id and the searched columns of each indexed row, in UTF-8. Return None if there is too much text."""
-    if not has_few_rows(tx, projects, ROWS_MAX):
-        return None
+    """Return the id and the searched columns of each row of small projects, in UTF-8. None if the texts are long."""
     bindings = bind_projects(projects)
     size = tx.execute(f"SELECT total(octet_length(r.content) + octet_length(r.tags)) FROM {REVISIONS}", bindings).get
     if size > TEXT_BYTES_MAX:

@@ -7,9 +7,12 @@ the query instead of the index. That keeps writes cheap and adds no data to eras
 import re
 import unicodedata
 from collections.abc import Iterator
+from contextlib import closing
+from typing import Any
 
 from msgspec import structs
 
+from cortex.base.sensitive.lazy_pattern import compile_lazily
 from cortex.db.connect import Tx
 from cortex.retrieval.index import full_text, small_projects
 from cortex.retrieval.index.full_text import Query
@@ -18,6 +21,9 @@ from cortex.retrieval.index.full_text import Query
 WORDS_MAX = 16
 WORD_CHARS_MAX = 40
 SPELLINGS_MAX = 8
+# Projects below these sizes are first scanned for special letters.
+SCANNED_ROWS_MAX = 750
+SCANNED_BYTES_MAX = 512 << 10
 
 # Each letter with the ways to write it in ASCII, the usual one first.
 _LETTERS = {
@@ -26,6 +32,14 @@ _LETTERS = {
 }  # fmt: skip
 _TO_ASCII = [str.maketrans({letter: forms[which] for letter, forms in _LETTERS.items()}) for which in (0, -1)]
 _PAIRS = [(form, letter) for letter, forms in _LETTERS.items() for form in forms]
+# The letters in both cases, and those of them that have an accent.
+_SPECIAL_LETTER = compile_lazily(f"[{''.join(_LETTERS)}ẞŁØÆŒĐÐÞĦǢǣǼ-ǿ]")
+# The indexed texts that are not plain ASCII, and NULL for each that is too long to check.
+_NOT_ASCII = (
+    "SELECT iif(octet_length(r.content) > :bytes_max, NULL, concat(r.content, r.key, r.tags))"
+    f" FROM {small_projects.REVISIONS} WHERE octet_length(r.content) > :bytes_max OR "
+    + " OR ".join(f"length(r.{name}) <> octet_length(r.{name})" for name in ("content", "key", "tags"))
+)
 _CAMEL_CASE = re.compile(r"(?<![^\W_])[A-Z]*[a-z][a-z0-9]*[A-Z][A-Za-z0-9]*(?![^\W_])")
 
 
@@ -51,13 +65,16 @@ def parse_search(tx: Tx, words: str, project_ids: tuple[int, ...] | None) -> Que
 
 
 def _lacks_special_letters(tx: Tx, project_ids: tuple[int, ...] | None) -> bool:
-    """Check whether the projects are small and have none of the letters. This saves about ten index lookups."""
-    rows = None if project_ids is None else small_projects.read_texts(tx, full_text.FACTS, project_ids)
-    if rows is None:
+    """Check whether the projects are small and have none of the letters. That is faster than a lookup per letter."""
+    if (
+        project_ids is None
+        or (rows := small_projects.count_rows(tx, project_ids, SCANNED_ROWS_MAX)) == SCANNED_ROWS_MAX
+    ):
         return False
-    text = b" ".join([column for row in rows for column in row[1:] if not column.isascii()]).decode(errors="replace")
-    folded = unicodedata.normalize("NFD", text.lower())
-    return not any(letter in folded for letter in _LETTERS)
+    bindings = {**small_projects.bind_projects(project_ids), "bytes_max": SCANNED_BYTES_MAX // max(1, rows)}
+    texts: Any = tx.execute(_NOT_ASCII, bindings)
+    with closing(texts):
+        return not any(text is None or _SPECIAL_LETTER().search(text) for (text,) in texts)
 
 
 def _respell(tx: Tx, parsed: Query, words: tuple[str, ...]) -> list[str]:
