@@ -5,11 +5,13 @@ from pathlib import Path
 
 from cortex.importers import files
 from cortex.importers.dates import DateReader
-from cortex.importers.items import Entry, Item, ReadOptions, Skip, check_item
+from cortex.importers.items import Entry, Item, Notice, ReadOptions, Skip, check_item
 from cortex.importers.memories import sqlite_tables
-from cortex.importers.memories.memory_items import build_memory
+from cortex.importers.memories.memory_items import build_memory, warn_of_merged_users
 from cortex.importers.records import json_records, record_ids
 from cortex.importers.records.json_records import Record
+
+NO_USERS = "mem0's history.db does not say which user a memory belongs to"
 
 _WRAPPERS = ("results", "memories", "relations")
 
@@ -18,11 +20,16 @@ def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
     return record_ids.assign_keys(lambda: _read_entries(path, name, options), name)
 
 
+def read_records(path: Path, options: ReadOptions) -> Iterator[Record | Skip]:
+    return _read_history(path) if files.is_sqlite(path) else json_records.read(path, options.encoding, _WRAPPERS)
+
+
 def _read_entries(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
     dates = DateReader(options)
-    records = _read_history(path) if files.is_sqlite(path) else json_records.read(path, options.encoding, _WRAPPERS)
-    for record in records:
-        if isinstance(record, Skip):
+    if files.is_sqlite(path):
+        yield Notice(f"{NO_USERS}, so all users are merged; --user-prefix keeps them apart in a JSON export")
+    for record in warn_of_merged_users(read_records(path, options)):
+        if not isinstance(record, Record):
             yield record
         elif record.group == "relations":
             yield _build_relation(record, name)

@@ -1,11 +1,12 @@
 """Conversion of mem0, OpenMemory and mcp-memory-service records into items, honouring deletion and expiry."""
 
 import re
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 from cortex.base import times
 from cortex.importers.dates import DateReader
-from cortex.importers.items import FormerReading, Item, Skip, check_item
+from cortex.importers.items import FormerReading, Item, Notice, Skip, check_item
 from cortex.importers.records import record_ids, record_roles
 from cortex.importers.records.json_records import Record, decode_cell
 from cortex.importers.records.record_ids import DeletedRecord, IdentifiedItem
@@ -20,14 +21,23 @@ _QUALIFYING_METADATA = frozenset({"user_id", "agent_id", "run_id", "actor_id", "
 _CAMEL_HUMP = re.compile(r"(?<=[a-z])(?=[A-Z])")
 
 
-def build_memory(record: Record, source: str, program: str, dates: DateReader) -> Item | Skip:
-    """Build an item. Its meta holds the memory's metadata, plus all other keys nested under `program`."""
+def build_memory(
+    record: Record, source: str, program: str, dates: DateReader, *, is_for_user: bool = False
+) -> Item | Skip:
+    """Build an item. Its meta holds the memory's metadata, plus all other keys nested under `program`.
+
+    If it `is_for_user`, its project says whose it is. The user's id is then left out, and the text stays as it is.
+    """
     # JavaScript clients write the same names in camel case.
     rest = {_CAMEL_HUMP.sub("_", key).lower(): value for key, value in record.value.items() if value is not None}
     meta = _take_metadata(rest)
     state = "superseded" if rest.get("superseded_by") else str(rest.get("state", rest.get("status", ""))).lower()
     text = next((rest.pop(key) for key in _TEXT if isinstance(rest.get(key), str)), None)
-    qualifiers = _read_qualifiers(meta, rest, state)
+    if is_for_user:
+        rest.pop("user_id", None)
+        qualifiers = record_roles.UNQUALIFIED
+    else:
+        qualifiers = _read_qualifiers(meta, rest, state)
     record_id = record_ids.read_id(rest.get("id", rest.get("memory_id")))
     content = qualifiers.add_to("", text) if text and text.strip() else text
 
@@ -71,6 +81,28 @@ def build_memory(record: Record, source: str, program: str, dates: DateReader) -
             changed=record_ids.read_change_time(rest.get("updated_at")),
         )
     )
+
+
+def find_user(record: Record) -> object:
+    """Return the id of a memory's user, or None if it has none."""
+    for values in (record.value, _take_metadata(dict(record.value))):
+        for key in ("user_id", "userId"):
+            if values.get(key) not in (None, ""):
+                return values[key]
+    return None
+
+
+def warn_of_merged_users(records: Iterable[Record | Skip]) -> Iterator[Record | Skip | Notice]:
+    """Yield the records, and then a warning if they belong to several users."""
+    users = set()
+    for record in records:
+        if isinstance(record, Record) and (user := find_user(record)) is not None:
+            users.add(str(user))
+        yield record
+    if len(users) > 1:
+        yield Notice(
+            f"the memories of {len(users):,} users are merged into one project; --user-prefix users keeps them apart"
+        )
 
 
 def _is_deleted(rest: dict[str, Any], state: str) -> bool:

@@ -8,7 +8,7 @@ from cortex.importers import files
 from cortex.importers.dates import DateReader
 from cortex.importers.items import Entry, ReadOptions, Skip
 from cortex.importers.memories import sqlite_tables
-from cortex.importers.memories.memory_items import build_memory
+from cortex.importers.memories.memory_items import build_memory, warn_of_merged_users
 from cortex.importers.records import json_keys, json_records, record_ids
 from cortex.importers.records.json_records import Record
 
@@ -22,8 +22,15 @@ def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
 
 
 def _read_entries(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
-    names, users, links = _read_lookups(path, options)
     dates = DateReader(options, zone=UTC)
+    for record in warn_of_merged_users(read_memories(path, options)):
+        yield build_memory(record, name, "mem0", dates) if isinstance(record, Record) else record
+    yield from dates.list_notices()
+
+
+def read_memories(path: Path, options: ReadOptions) -> Iterator[Record | Skip]:
+    """Yield the memories, with the names of their users and categories in place of internal ids."""
+    names, users, links = _read_lookups(path, options)
     for record in _read_records(path, options):
         if isinstance(record, Skip):
             yield record
@@ -33,8 +40,7 @@ def _read_entries(path: Path, name: str, options: ReadOptions) -> Iterator[Entry
             ids = record.value.pop("category_ids", None) or links.get(str(record.value.get("id")))
             if isinstance(ids, list):
                 record.value.setdefault("categories", [names.get(str(one)) for one in ids])
-            yield build_memory(record, name, "mem0", dates)
-    yield from dates.list_notices()
+            yield record
 
 
 def _read_lookups(

@@ -663,6 +663,8 @@ class DocumentUpdate:
         if remaining:
             count = format_count(len(remaining), "section" if all(map(is_section, remaining)) else "fact")
             advice = "nothing ends until the file is repaired" if task.request.end_missing else "see --end-missing"
+            if task.request.user_prefix is not None:
+                advice = f"they are in the project {task.project!r}"
             task.notice(f"still current, but no longer in the file: {count}; {advice}")
         return ending
 

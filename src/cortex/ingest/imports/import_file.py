@@ -14,7 +14,7 @@ from cortex.base.letter_case import fold_case
 from cortex.base.version import __version__
 from cortex.db.connect import Tx
 from cortex.errors import CortexError
-from cortex.importers import files, readers
+from cortex.importers import files
 from cortex.importers.cortex4 import facts as cortex4_facts
 from cortex.importers.cortex4 import votes as cortex4_votes
 from cortex.importers.detect import detect
@@ -78,22 +78,18 @@ def _choose_format(task: ImportTask) -> str:
     return exported.FORMAT if may_be_export and exported.is_export(task.path) else file_format
 
 
-def _read_entries(task: ImportTask) -> Iterator[Entry]:
-    return readers.read(task.path, task.format, name=task.name, options=task.request.read_options())
-
-
 def _spell_projects(task: ImportTask, loop: asyncio.AbstractEventLoop) -> Iterator[Entry]:
     """Yield the file's entries, and look up the present name of each project that they name. Run it in a thread.
 
     Two spellings that both occur in the file stay apart.
     """
     in_file: set[str | None] | None = None
-    for entry in _read_entries(task):
+    for entry in task.read_entries():
         name = entry.project if isinstance(entry, Item) and task.request.project is None else None
         if name is not None and name not in task.spellings:
             existing = asyncio.run_coroutine_threadsafe(spelling.spell_project(task.ctx, name), loop).result()
             if existing != name and in_file is None:
-                in_file = {other.project for other in _read_entries(task) if isinstance(other, Item)}
+                in_file = {other.project for other in task.read_entries() if isinstance(other, Item)}
             task.spellings[name] = name if existing in (in_file or ()) else existing
             if isinstance(entry, Item) and entry.origin is not None:
                 follow = partial(task.follow_rename, name=task.spellings[name], origin_id=entry.origin.id)
@@ -116,7 +112,7 @@ def _spell_keys(task: ImportTask, entries: Iterator[Entry], loop: asyncio.Abstra
 
     @cache
     def list_in_file() -> set[str | None]:
-        return {entry.key for entry in _read_entries(task) if isinstance(entry, Item)}
+        return {entry.key for entry in task.read_entries() if isinstance(entry, Item)}
 
     for entry in entries:
         if isinstance(entry, Item) and entry.key and entry.origin is None and not spellings.is_imported_key(entry.key):
@@ -325,7 +321,7 @@ async def _find_voted_facts(task: ImportTask, voted_ids: frozenset[int | str]) -
                 if fact_id := facts.find_duplicate(tx, task.decide(item, now), now, task.ctx.caller.actor):
                     local_ids[old_id] = fact_id
 
-    entries = _read_entries(task) if voted_ids else iter(())
+    entries = task.read_entries() if voted_ids else iter(())
     while batch := await asyncio.to_thread(take_batch, entries):
         await task.ctx.database.read(partial(look_up, batch=batch))
     return local_ids

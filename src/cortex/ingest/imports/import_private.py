@@ -72,6 +72,11 @@ class FileRouter:
 
     async def import_file(self, source: SourceFile) -> FileImported:
         ctx = self._ctx
+        if self._request.user_prefix is not None:
+            from cortex.ingest.imports.import_users import import_by_user  # imported late: it loads mem0's readers
+
+            _, decisions, _ = self._state[False]
+            return await import_by_user(ctx, source, self._project, self._request, decisions)
         if ctx.settings.is_private_file:
             return await import_file(self._create_task(_WholeTask, ctx, source, is_private=True))
         shared = self._create_task(_PartTask, ctx, source, is_private=False)

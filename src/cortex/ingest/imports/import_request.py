@@ -6,6 +6,7 @@ from msgspec import Meta
 
 from cortex.base import limits
 from cortex.base.result import Result
+from cortex.base.user_projects import make_user_project
 from cortex.errors import Invalid
 from cortex.importers import readers
 from cortex.importers.items import ReadOptions
@@ -144,8 +145,18 @@ class ImportFiles(Request[ImportReport], frozen=True, kw_only=True):
     replace: Annotated[
         bool, Meta(description="Replace a file's records even if the new ones have only their ids in common with them.")
     ] = False
+    user_prefix: (
+        Annotated[_Option, Meta(description="Keep mem0's users apart, under this prefix. `for_user` reads `users`.")]
+        | None
+    ) = None
 
     def check(self) -> None:
+        if self.user_prefix is not None:
+            make_user_project("any user", self.user_prefix)  # checks the prefix
+            if self.follow or self.end_missing:
+                raise Invalid(
+                    "`user_prefix` cannot be combined with `follow` or `end_missing`", "import the files without them"
+                )
         if self.follow and (self.all_projects or self.restore_forgotten or not STANDARD_INPUT.isdisjoint(self.paths)):
             raise Invalid(
                 "`follow` cannot be combined with standard input, `all_projects` or `restore_forgotten`",

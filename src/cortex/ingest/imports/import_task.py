@@ -11,6 +11,7 @@ from cortex.base import limits
 from cortex.base.sensitive import credentials
 from cortex.db.connect import Tx
 from cortex.errors import CortexError, Invalid, Sensitive, Unavailable
+from cortex.importers import readers
 from cortex.importers.items import Entry, Item, Notice, Passage, Skip
 from cortex.importers.notes.exported import ExportedItem
 from cortex.importers.sources.collect import SourceFile
@@ -71,18 +72,34 @@ class ImportTask:
         self.outdated: list[str] | None = None
         # The agents and votes of a Cortex 4 database.
         self.trust: VotesImport | None = None
-        self._skipped_by_loss: Counter[bool] = Counter()
-        self._notices: dict[str, None] = {}
+        self.skipped_by_loss: Counter[bool] = Counter()
+        self.notices: dict[str, None] = {}
+
+    def read_entries(self) -> Iterator[Entry]:
+        return readers.read(self.path, self.format, name=self.name, options=self.request.read_options())
+
+    def add_results(self, other: "ImportTask") -> None:
+        """Add the results of a task that imported a part of the same file."""
+        for name in ("stored", "revised", "duplicates", "passages", "ended", "personal"):
+            setattr(self, name, getattr(self, name) + getattr(other, name))
+        skipped = self.skipped_by_loss + other.skipped_by_loss
+        for skip in other.skips:
+            self.skip(skip.where, skip.reason, loss=skip.loss)
+        self.skipped_by_loss = skipped
+        for text in other.notices:
+            self.notice(text)
+        self.projects |= other.projects
+        self.file_digest = other.file_digest
 
     def skip(self, where: str, reason: str, *, loss: bool = True) -> None:
         """Count a skipped entry. Losses have their own quota in the report, so harmless skips cannot hide them."""
-        self._skipped_by_loss[loss] += 1
-        if self._skipped_by_loss[loss] <= limits.IMPORT_SKIPS_SHOWN:
+        self.skipped_by_loss[loss] += 1
+        if self.skipped_by_loss[loss] <= limits.IMPORT_SKIPS_SHOWN:
             self.skips.append(Skipped(where=where, reason=reason, loss=loss))
 
     def notice(self, text: str) -> None:
-        if text not in self._notices:
-            self._notices[text if len(self._notices) < limits.IMPORT_SKIPS_SHOWN else "more notices were omitted"] = (
+        if text not in self.notices:
+            self.notices[text if len(self.notices) < limits.IMPORT_SKIPS_SHOWN else "more notices were omitted"] = (
                 None
             )
 
@@ -189,7 +206,7 @@ class ImportTask:
         """Create a run from the start of this file. `variant` distinguishes it from other runs in the same format."""
         try:
             with self.path.open("rb") as file:
-                self.file_digest = hashlib.file_digest(file, "sha256").digest()
+                self.file_digest = self.file_digest or hashlib.file_digest(file, "sha256").digest()
         except OSError as error:
             raise Unavailable(f"cannot read {self.path} ({error.strerror})", "check its permissions") from None
         digest = b"" if self.request.dry_run else import_marks.hide_digest(self.ctx.node_key, self.file_digest)
@@ -201,7 +218,7 @@ class ImportTask:
         )  # fmt: skip
 
     def report(self, error: str | None = None) -> FileImported:
-        skipped = self._skipped_by_loss.total()
+        skipped = self.skipped_by_loss.total()
         return FileImported(
             path=str(self.path),
             format=self.format,
@@ -211,9 +228,9 @@ class ImportTask:
             duplicates=self.duplicates,
             skipped=skipped,
             passages=self.passages,
-            lost=self._skipped_by_loss[True],
+            lost=self.skipped_by_loss[True],
             skips=self.skips,
-            notices=list(self._notices),
+            notices=list(self.notices),
             resumed_at=self.resumed_at,
             projects=sorted(self.projects),
             error=error,
