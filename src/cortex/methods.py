@@ -48,6 +48,7 @@ from cortex.ops.facts.dismissals import ListDismissals
 from cortex.ops.facts.forget_many import DeleteProject, ForgetFacts, ForgetTagged, ForgottenFacts
 from cortex.ops.facts.graph import EntityPath, FindPath, ListEntities, Neighbourhood, RelateEntities, ShowGraph
 from cortex.ops.facts.items import ItemNamespaces, ItemPage, ListItemNamespaces, SearchItems
+from cortex.ops.facts.learned_messages import FactFromMessage, ListUnreadMessages, StoreLearned, UnreadMessages
 from cortex.ops.facts.pin import PinFact, PinResult, UnpinFact
 from cortex.ops.facts.projects import ListProjects, ProjectSummary, RenameProject
 from cortex.ops.facts.read import FactHistory, FactView, ListFacts, ReadHistory, ShowFact
@@ -256,6 +257,7 @@ class Methods:
         follow: bool | None = None,
         private: bool | None = None,
         replace: bool | None = None,
+        user_prefix: str | None = None,
     ) -> ImportReport:
         """Import facts from files, folders and zip archives.
 
@@ -542,6 +544,19 @@ class Methods:
     async def list_item_namespaces(self, *, prefix: str | None = None, namespace: str | None = None) -> ItemNamespaces:
         """List the namespaces of a LangGraph store that have a current item."""
         return await self.call(ListItemNamespaces(**_drop_unset(locals())))
+
+    async def list_unread_messages(self) -> UnreadMessages:
+        """List the messages that a user view's `learn` has not read."""
+        return await self.call(ListUnreadMessages())
+
+    async def store_learned(
+        self, *, read: list[str], shown: dict[str, int] | None = None, facts: list[FactFromMessage] | None = None
+    ) -> StoredFacts:
+        """Store the facts from a user view's `learn`, and mark their messages as read.
+
+        Nothing is stored if a message has been read meanwhile, or a fact in `shown` has changed.
+        """
+        return await self.call(StoreLearned(**_drop_unset(locals())))
 
     async def revise(
         self,
@@ -2416,6 +2431,8 @@ class SyncMethods:
     list_facts = make_blocking(Methods.list_facts)
     history = make_blocking(Methods.history)
     list_dismissals = make_blocking(Methods.list_dismissals)
+    list_unread_messages = make_blocking(Methods.list_unread_messages)
+    store_learned = make_blocking(Methods.store_learned)
     revise = make_blocking(Methods.revise)
     pin = make_blocking(Methods.pin)
     unpin = make_blocking(Methods.unpin)

@@ -28,6 +28,7 @@ from cortex.ops.facts.dismissals import ListDismissals
 from cortex.ops.facts.forget_many import DeleteProject, ForgetFacts, ForgetTagged
 from cortex.ops.facts.graph import FindPath, ListEntities, RelateEntities, ShowGraph
 from cortex.ops.facts.items import ListItemNamespaces, SearchItems
+from cortex.ops.facts.learned_messages import FactFromMessage, ListUnreadMessages, StoreLearned
 from cortex.ops.facts.pin import PinFact, UnpinFact
 from cortex.ops.facts.projects import ListProjects, RenameProject
 from cortex.ops.facts.read import ListFacts, ReadHistory, ShowFact
@@ -218,6 +219,7 @@ __all__ = [
     "ExportLedger",
     "ExportVotes",
     "ExtendSession",
+    "FactFromMessage",
     "FindCallPaths",
     "FindCallees",
     "FindCallers",
@@ -266,6 +268,7 @@ __all__ = [
     "ListReview",
     "ListSessions",
     "ListUnits",
+    "ListUnreadMessages",
     "ListVoteExports",
     "ListWorkspaces",
     "LockAdmin",
@@ -349,6 +352,7 @@ __all__ = [
     "StopCodeWorker",
     "StoreFact",
     "StoreFacts",
+    "StoreLearned",
     "SubmitEvent",
     "SyncHub",
     "TakeLock",

@@ -37,6 +37,7 @@ from cortex.ops.facts.dismissals import ListDismissals
 from cortex.ops.facts.forget_many import DeleteProject, ForgetFacts, ForgetTagged
 from cortex.ops.facts.graph import FindPath, ListEntities, RelateEntities, ShowGraph
 from cortex.ops.facts.items import ListItemNamespaces, SearchItems
+from cortex.ops.facts.learned_messages import ListUnreadMessages, StoreLearned
 from cortex.ops.facts.pin import PinFact, UnpinFact
 from cortex.ops.facts.projects import ListProjects, RenameProject
 from cortex.ops.facts.read import ListFacts, ReadHistory, ShowFact
@@ -289,6 +290,8 @@ STEPS: list[Step] = [
     lambda s: ListProjects(project_prefix="shops/"),
     lambda s: SearchItems(prefix="acme", where='{"n": 1}'),
     lambda s: ListItemNamespaces(prefix="acme"),
+    lambda s: ListUnreadMessages(),
+    lambda s: StoreLearned(read=["4f3a9c2e"]),
 ]
 
 # What a node refuses to do for somebody on another machine.

@@ -42,6 +42,7 @@ from cortex.ops.facts.dismissals import ListDismissals
 from cortex.ops.facts.forget_many import DeleteProject, ForgetFacts, ForgetTagged
 from cortex.ops.facts.graph import FindPath, ListEntities, RelateEntities, ShowGraph
 from cortex.ops.facts.items import ListItemNamespaces, SearchItems
+from cortex.ops.facts.learned_messages import ListUnreadMessages, StoreLearned
 from cortex.ops.facts.pin import PinFact, UnpinFact
 from cortex.ops.facts.projects import ListProjects, RenameProject
 from cortex.ops.facts.read import ListFacts, ReadHistory, ShowFact
@@ -303,6 +304,8 @@ ASKED: dict[str, list[Request[Any]]] = {
     "item.search": [SearchItems(prefix=name, query="invoices") for name in ("billing", "secret")],
     "item.namespaces": [ListItemNamespaces(prefix=name) for name in ("billing", "secret")],
     "fact.dismissals": [ListDismissals(project=name) for name in PROJECTS],
+    "message.unread": [ListUnreadMessages()],
+    "message.learn": [StoreLearned(read=[name]) for name in NAMES],
     "fact.revise": [
         *(ReviseFact(id=name, content=TEXTS[1]) for name in NAMES),
         ReviseFact(id=hidden(1), content="x", if_revision=7),

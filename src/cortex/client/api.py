@@ -121,7 +121,7 @@ class Cortex(Methods):
 
         `prefix` keeps the users of several applications apart. An API key for `users/*` covers the default.
         """
-        return UserMemory(make_user_project(id, prefix), self._call_in)
+        return UserMemory(make_user_project(id, prefix), self._call_in, self._get_app)
 
     async def add(
         self,

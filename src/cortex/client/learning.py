@@ -9,8 +9,11 @@ from typing import Any
 from cortex.app import App, open_app
 from cortex.client.client import Client
 from cortex.errors import Invalid
+from cortex.ingest.imports.memory_access import RequestRunner
 from cortex.learning import planning, runs
-from cortex.learning.model import LearnReport
+from cortex.learning.messages import learn_from_messages
+from cortex.learning.model import LearnReport, UserLearnReport
+from cortex.learning.models.choosing import choose_application_model
 from cortex.learning.models.function import FunctionModel
 from cortex.learning.target import LearnTarget
 from cortex.memory.project_location import locate_project
@@ -35,6 +38,13 @@ async def make_target(app: App | Client) -> LearnTarget:
         return LearnTarget(app.settings, app.call, await app.open_private(), shared=None)
     ctx = app.current_context()
     return LearnTarget(ctx.settings, app.call, await ctx.private.open(ctx), shared=ctx)
+
+
+async def learn_in_view(
+    app: App | Client, call: RequestRunner, function: Callable[[str], Any] | None
+) -> UserLearnReport:
+    settings = app.settings if isinstance(app, Client) else app.current_context().settings
+    return await learn_from_messages(call, choose_application_model(settings, function))
 
 
 async def learn_with_function(

@@ -12,6 +12,7 @@ from msgspec import Struct
 from cortex.base import limits
 from cortex.client.messages import AddedMessages, ChatInput, add_messages
 from cortex.errors import Invalid, NotFound, Unavailable
+from cortex.learning.model import UserLearnReport
 from cortex.memory.model import ChangedFact, Confidence, Fact, ForgetReceipt, StoredFact, WrittenFact
 from cortex.memory.recall.briefings import Briefing
 from cortex.memory.search.search import Boost, Hit, Mode
@@ -41,8 +42,9 @@ class UserMemory:
     `project` names the project that has the user's facts. To the view, all other facts do not exist.
     """
 
-    def __init__(self, project: str, call_in: Callable[[str, Any], Awaitable[Any]]) -> None:
+    def __init__(self, project: str, call_in: Callable[[str, Any], Awaitable[Any]], get_app: Callable[[], Any]) -> None:
         self.project = project
+        self._get_app = get_app
         self._call_in = call_in
 
     async def call(self, request: Request[R]) -> R:
@@ -192,6 +194,16 @@ class UserMemory:
         """Permanently erase one fact and its history."""
         return await self.call(ForgetFact(id=id))
 
+    async def learn(self, model: Callable[[str], str | Awaitable[str]] | None = None) -> UserLearnReport:
+        """Send the user's new messages and related facts to a language model, and store the facts that it finds.
+
+        `model` takes a prompt and returns the reply. By default, the settings `learn.url` and `learn.model` name it.
+        Check the result's `problems`: if the model fails, the next call sends the same messages again.
+        """
+        from cortex.client.learning import learn_in_view  # slow to import
+
+        return await learn_in_view(self._get_app(), self.call, model)
+
     async def export(self, *, history: bool = False) -> list[Fact]:
         """Return all the user's messages and facts, least recently changed first, also retracted and expired ones.
 
@@ -253,5 +265,6 @@ class SyncUserMemory:
     revise = _block(UserMemory.revise)
     retract = _block(UserMemory.retract)
     forget = _block(UserMemory.forget)
+    learn = _block(UserMemory.learn)
     export = _block(UserMemory.export)
     erase = _block(UserMemory.erase)

@@ -121,7 +121,9 @@ class _Checker:
 
     async def check_fact(self, item: Any) -> None:
         proposed = convert_item(item, ProposedFact)
-        text = _check_text(proposed.text)
+        text = check_text(proposed.text)
+        if not is_sendable(text):
+            raise Invalid("its text contains a secret or private text")
         evidence = self._find_evidence(proposed)
         again = [self._find_evidence(citation) for citation in proposed.again or ()]
         replaced = self.changes.find_fact(proposed.replaces) if proposed.replaces else None
@@ -241,14 +243,12 @@ class _Checker:
         self.changes.report.repeated.append(_describe_fact(fact, evidence))
 
 
-def _check_text(text: str) -> str:
+def check_text(text: str) -> str:
     text = quoting.flatten(text)
     if not any(character.isalpha() for character in text):
         raise Invalid("its text has no words")
     if len(text) > SHOWN_CHARS_MAX:
         raise Invalid(f"its text has more than {SHOWN_CHARS_MAX} characters")
-    if not is_sendable(text):
-        raise Invalid("its text contains a secret or private text")
     return text
 
 

@@ -6,6 +6,7 @@ from msgspec import Struct
 
 from cortex.base.result import Result
 from cortex.memory.learned.records import MarkKind
+from cortex.memory.model import StoredFact
 
 # The doubt about a fact of which the model was not sure. Stored facts are recognized by this text.
 MAY_BE_ONE_OFF = "It may have been a one-off request."
@@ -89,3 +90,17 @@ class LearnReport(Result, kw_only=True):
     facts_left: int = 0
     problems: list[str] = []
     notes: list[str] = []
+
+
+class UserLearnReport(Result, kw_only=True):
+    """The result of learning from a user's messages. `tokens` estimates what was sent.
+
+    `messages` counts the user's own messages that were read, and `messages_left` those that the next call will send.
+    `problems` lists everything that failed or was rejected.
+    """
+
+    learned: list[StoredFact] = []
+    messages: int = 0
+    messages_left: int = 0
+    tokens: int = 0
+    problems: list[str] = []

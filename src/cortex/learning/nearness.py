@@ -31,7 +31,7 @@ class Nearness:
         return await asyncio.to_thread(self._score, queries, candidates)
 
     def _score(self, queries: Sequence[str], candidates: Sequence[str]) -> Scores:
-        scores = _score_words(queries, candidates)
+        scores = score_words(queries, candidates)
         if scores.size and self._embeds and not self._embedder.absent:
             columns = np.argsort(-scores.max(axis=0), kind="stable")[:EMBEDDED_MAX]
             scores[:, columns] += self._embed(queries) @ self._embed([candidates[one] for one in columns]).T
@@ -43,7 +43,7 @@ class Nearness:
         return np.stack([self._vectors[text] for text in texts])
 
 
-def _score_words(queries: Sequence[str], candidates: Sequence[str]) -> Scores:
+def score_words(queries: Sequence[str], candidates: Sequence[str]) -> Scores:
     """Return the cosines of the texts' stems, weighted by inverse document frequency."""
     holders = defaultdict(list)
     for column, text in enumerate(candidates):

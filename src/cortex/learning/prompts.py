@@ -78,7 +78,7 @@ async def build_learn_request(
         scores = (await nearness.score([turn.prompt for turn in turns], list(map(shorten_text, facts)))).max(axis=0)
         scores += [_PREFERENCE_BONUS * (fact.type == "preference") for fact in facts]
         facts = list(take_facts((facts[column] for column in (-scores).argsort(kind="stable")), budget))
-    labelled = _label_facts(facts)
+    labelled = label_facts(facts)
     groups = (
         [f"{label} {shorten_text(fact)}" for label, fact in labelled.items() if fact.id in known.current],
         [f"{label} {shorten_text(fact)}" for label, fact in labelled.items() if fact.id in known.waiting],
@@ -111,7 +111,7 @@ async def build_tidy_request(
             judged.append(subject.id)
     if not judged:
         return None
-    labelled = _label_facts(shown.values())
+    labelled = label_facts(shown.values())
     lines = [f"{label} {fact.valid_from[:10]} {shorten_text(fact)}" for label, fact in labelled.items()]
     labels = RequestLabels(facts=_identify_revisions(labelled), subjects=tuple(judged))
     return _make_request(instructions.TIDY, ["\n".join(lines)], labels)
@@ -171,7 +171,7 @@ def take_facts(facts: Iterable[Fact], budget: int) -> Iterator[Fact]:
         yield fact
 
 
-def _label_facts(facts: Iterable[Fact]) -> dict[str, Fact]:
+def label_facts(facts: Iterable[Fact]) -> dict[str, Fact]:
     ordered = sorted(facts, key=lambda fact: (fact.valid_from, fact.id))
     return {f"K{number}": fact for number, fact in enumerate(ordered, 1)}
 

@@ -37,6 +37,12 @@ class ProposedFact(Citation, frozen=True, kw_only=True):
     again: list[Citation] | None = None
 
 
+class ProposedUserFact(Citation, frozen=True, kw_only=True):
+    text: str
+    type: str | None = None
+    replaces: Label | None = None
+
+
 class ProposedRepeat(Citation, frozen=True, kw_only=True):
     fact: Label
 
@@ -81,7 +87,8 @@ def parse_reply(text: str) -> ModelReply:
         fault = "is cut off" if text.count("{") > text.count("}") else "is not valid JSON"
         raise Invalid(f"the model's reply {fault}", _NOTHING_STORED) from None
     # The example's labels exist in most requests, so it would pass as a judgement.
-    if msgspec.json.encode(fields | {"request": "CODE"}).decode() in instructions.LEARN + instructions.TIDY:
+    is_example = msgspec.json.encode(fields | {"request": "CODE"}).decode() in instructions.LEARN + instructions.TIDY
+    if is_example or msgspec.json.encode(fields).decode() in instructions.LEARN_USER:
         raise Invalid(
             "the reply is only the example from the request", "pass a model's reply, or use a more capable model"
         )

@@ -6,7 +6,9 @@ An application expects to read back all that it wrote, so the review and the aud
 ITEM_TYPE = "store-item"
 UNINDEXED_TYPE = "unindexed-store-item"
 FILE_TYPE = "memory-file"
-TYPES = (ITEM_TYPE, UNINDEXED_TYPE, FILE_TYPE)
+# The type and tag of a record of the messages that `learn` has read.
+PROGRESS_TYPE = "learn-progress"
+TYPES = (ITEM_TYPE, UNINDEXED_TYPE, FILE_TYPE, PROGRESS_TYPE)
 
 # An SQL condition on a revision aliased `r`.
 IS_APPLICATION_DATA = f"r.type IN {TYPES}"

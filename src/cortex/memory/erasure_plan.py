@@ -12,6 +12,7 @@ from cortex.db.connect import Tx
 from cortex.memory import histories, import_marks, lookup, projects, slots, text_lines, versions
 from cortex.memory.forgotten_lines import list_phrases
 from cortex.memory.import_marks import FilePart
+from cortex.memory.learned.messages import list_learned_ids
 from cortex.memory.learned.records import FactOrigin, list_records
 from cortex.memory.project_access import ProjectAccess
 from cortex.memory.text_lines import PHRASE_WORDS_MAX, PHRASE_WORDS_MIN, Words
@@ -117,6 +118,9 @@ class _Revision(NamedTuple):
 def plan_erasure(tx: Tx, fact_ids: Sequence[str], reach: ProjectAccess, now: str) -> ErasurePlan:
     now = compute_effective_now(tx, now)
     erased = _read_facts(tx, histories.collect_ids(tx, fact_ids, with_former_names=True))
+    # A fact may repeat the words of the message from which it was learned, so it is erased with it, and first.
+    learned = _read_facts(tx, histories.collect_ids(tx, list_learned_ids(tx, erased)))
+    erased |= learned
     text = ForgottenText(one.part for revisions in erased.values() for one in revisions)
     copies = _read_facts(tx, text.find_facts(tx, reach, erased))
     kept: dict[str, list[_Revision]] = {}
@@ -136,7 +140,7 @@ def plan_erasure(tx: Tx, fact_ids: Sequence[str], reach: ProjectAccess, now: str
     current = [revisions[-1] for one, revisions in erased.items() if versions.is_current(tx, one, now)]
     files = _list_files(tx, recorded)
     return ErasurePlan(
-        erased=sorted(erased, key=lambda one: (erased[one][-1].valid_from, erased[one][0].rev)),
+        erased=sorted(erased, key=lambda one: (one not in learned, erased[one][-1].valid_from, erased[one][0].rev)),
         kept=sorted(kept),
         shadowed=[one for one in kept if versions.is_shadowed(tx, one, now, erased)],
         copies=list(copies),

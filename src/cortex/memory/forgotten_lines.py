@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import msgspec
 from msgspec import structs
 
+from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_value
 from cortex.ledger.mark_entries import HELD_BACK
 from cortex.memory import (
@@ -37,6 +38,7 @@ from cortex.memory import (
     text_lines,
 )
 from cortex.memory.import_marks import FilePart, hash_words
+from cortex.memory.learned.messages import LEARNED_FROM
 from cortex.memory.marks import was_marked
 from cortex.memory.model import Fact, RevisionContent
 from cortex.memory.text_lines import PHRASE_WORDS_MAX, PHRASE_WORDS_MIN, Line, Words
@@ -77,6 +79,9 @@ def mark_forgotten(tx: Tx, key: "NodeKey", fact_ids: Iterable[str]) -> None:
         parts = [FilePart(*row[2:]) for row in rows]
         if parts and was_marked(tx, HELD_BACK, fact_id):
             _mark_held_back(tx, secret, fact_id, parts)
+            continue
+        may_return = any(part.list_files() or LEARNED_FROM in (part.meta or "") for part in parts)
+        if parts and not may_return and is_user_project(lookup.get_current(tx, fact_id).project):
             continue
         is_team_fact = team.is_team_fact(tx, fact_id)
         if is_team_fact:  # a team file is recognized by its text alone, and after an edit by its id

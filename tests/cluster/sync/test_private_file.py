@@ -40,6 +40,7 @@ SHARED_ONLY = {
     "key": "create list revoke",
     "ledger": "accept checkpoint checkpoints export verify_external",
     "lock": "list release take",
+    "message": "learn unread",
     "model": "pull status",
     "node": "backup health init repair_clock",  # a backup copies the private database without opening it for requests
     "policy": "confirm_clock set",

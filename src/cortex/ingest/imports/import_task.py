@@ -99,9 +99,7 @@ class ImportTask:
 
     def notice(self, text: str) -> None:
         if text not in self.notices:
-            self.notices[text if len(self.notices) < limits.IMPORT_SKIPS_SHOWN else "more notices were omitted"] = (
-                None
-            )
+            self.notices[text if len(self.notices) < limits.IMPORT_SKIPS_SHOWN else "more notices were omitted"] = None
 
     def count_remarks(self, entries: Iterable[Entry]) -> Iterator[Item | Skip]:
         """Count passages, collect notices and review decisions, and yield the remaining entries."""

@@ -1,5 +1,6 @@
 """Choosing the model that receives a client's transcripts."""
 
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from pathlib import Path
 
@@ -9,6 +10,7 @@ from cortex.learning.model import LanguageModel
 from cortex.learning.models.claude_code import ClaudeCodeModel
 from cortex.learning.models.codex import CodexModel
 from cortex.learning.models.endpoint import EndpointModel, describe_endpoint
+from cortex.learning.models.function import FunctionModel
 from cortex.learning.models.program import OTHER_MODEL_HINT, ClientModel
 from cortex.settings import Settings
 
@@ -36,6 +38,17 @@ def choose_model(
         hint = f"use {', '.join(CLIENT_MODELS)}, or a URL such as http://localhost:11434/v1"
         raise Invalid("--via is neither a supported client nor a URL", hint)
     return CLIENT_MODELS[choice](folder, settings.learn_timeout_seconds)
+
+
+def choose_application_model(
+    settings: Settings, function: Callable[[str], str | Awaitable[str]] | None
+) -> LanguageModel:
+    """Return the model for the messages of an application's user. They never go to the developer's coding client."""
+    if function is not None:
+        return FunctionModel(function)
+    if settings.learn_url is None:
+        raise Invalid("no model is configured", "pass a function as `model`, or set learn.url and learn.model")
+    return _choose_endpoint(settings, settings.learn_url)
 
 
 def _choose_installed_client(settings: Settings, folder: Path) -> LanguageModel:

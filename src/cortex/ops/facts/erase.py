@@ -20,6 +20,7 @@ from cortex.memory.activity.record import list_records
 from cortex.memory.changes import bulk_erase
 from cortex.memory.episodes.queries import find_citing_patterns
 from cortex.memory.erasure_plan import ErasurePlan, plan_erasure
+from cortex.memory.learned.messages import list_learned_ids
 from cortex.memory.model import ForgetReceipt
 from cortex.ops.context import Context
 from cortex.ops.facts import erase_files, erasure_notes, holding_back
@@ -187,7 +188,7 @@ async def erase_remaining(ctx: Context, fact_ids: Sequence[str]) -> dict[str, Er
     """Erase what is left of the histories of erased facts, such as an edit that another process just imported."""
 
     def read(tx: Tx) -> list[str]:
-        ids = histories.collect_ids(tx, fact_ids, with_former_names=True)
+        ids = histories.collect_ids(tx, [*fact_ids, *list_learned_ids(tx, fact_ids)], with_former_names=True)
         return sorted(one for one in ids if query_value(tx, "SELECT 1 FROM revision WHERE fact_id = ?", (one,)))
 
     if remaining := await ctx.database.read(read):

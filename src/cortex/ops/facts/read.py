@@ -15,6 +15,7 @@ from cortex.errors import Invalid, NotFound
 from cortex.ledger import chain
 from cortex.memory import change_order, lookup, pages, replacements, slots
 from cortex.memory.anchors import stored
+from cortex.memory.application_data import PROGRESS_TYPE
 from cortex.memory.checks import fact_texts
 from cortex.memory.learned.records import Quote
 from cortex.memory.lookup import Filters
@@ -349,6 +350,8 @@ async def list_facts(ctx: Context, request: ListFacts) -> FactPage:
     list_filters = structs.replace(
         list_filters, verdicts=tuple(request.verdicts), pinned=request.pinned, agent=request.agent
     )
+    if request.every and ctx.caller.grant.is_user_view:
+        list_filters = structs.replace(list_filters, without_tag=PROGRESS_TYPE)
     cursor_state = _decode_cursor(request.cursor)
     request_hash, now = _hash_request(request, names or ctx.reach.patterns), ctx.now()
     if cursor_state is not None:

@@ -1,0 +1,81 @@
+"""Which of a user's chat messages a model has read, and the facts that it learned from them."""
+
+from collections.abc import Collection
+from typing import Any
+
+import msgspec
+
+from cortex.base.user_projects import is_user_project
+from cortex.db.connect import Tx, query_value
+from cortex.memory import lookup
+from cortex.memory.application_data import PROGRESS_TYPE
+from cortex.memory.model import Fact
+from cortex.memory.time_view import TimeView
+
+# The `meta` key of a learned fact that names its message, and that of a progress fact that lists the messages read.
+LEARNED_FROM = "cortex.learned_from"
+READ = "read"
+
+_IN_PROJECT = "r.project_id = (SELECT id FROM project WHERE name = :project)"
+# Both keys hold a message's original id, because an export and import gives it a new one.
+_ORIGINAL_ID = (
+    "SELECT ifnull(o.meta ->> '$.imported.id', o.fact_id) FROM revision AS o WHERE o.number = 1 AND o.fact_id ="
+)
+_READ_IDS = (
+    f"SELECT j.value FROM revision AS r, json_each(r.meta, '$.{READ}') AS j"
+    f" WHERE {_IN_PROJECT} AND r.type = '{PROGRESS_TYPE}' AND j.value IS NOT NULL"
+)
+
+
+def find_original_id(tx: Tx, fact_id: str) -> str:
+    return str(query_value(tx, f"{_ORIGINAL_ID} ?", (fact_id,)) or fact_id)
+
+
+def list_unread_ids(tx: Tx, project: str, now: str) -> list[str]:
+    """List the user's own messages that no model has read, oldest first."""
+    visible, bindings = TimeView(now).to_sql()
+    rows: Any = tx.execute(
+        f"SELECT r.fact_id FROM revision AS r WHERE {_IN_PROJECT} AND r.thread IS NOT NULL AND {visible}"
+        f" AND r.meta ->> '$.role' = 'user' AND ({_ORIGINAL_ID} r.fact_id) NOT IN ({_READ_IDS})"
+        " ORDER BY r.valid_from, r.thread, r.seq",
+        {**bindings, "project": project},
+    )
+    return [fact_id for (fact_id,) in rows]
+
+
+def find_question(tx: Tx, message: Fact, now: str) -> Fact | None:
+    """Return the assistant's message to which a message replies."""
+    condition = "r.thread = :thread AND r.seq = :seq - 1 AND r.meta ->> '$.role' = 'assistant'"
+    return next(
+        iter(_select_current(tx, message.project, now, condition, thread=message.thread, seq=message.seq)), None
+    )
+
+
+def list_statements(tx: Tx, project: str, now: str, limit: int) -> list[Fact]:
+    """List the current facts other than messages, most recently changed first."""
+    return _select_current(tx, project, now, "r.thread IS NULL ORDER BY r.id DESC LIMIT :limit", limit=limit)
+
+
+def list_learned_ids(tx: Tx, fact_ids: Collection[str]) -> list[str]:
+    """List the facts that were learned from any of these, which may be erased already."""
+    rows: Any = tx.execute(
+        "SELECT DISTINCT p.name FROM json_each(?) AS j CROSS JOIN fact AS f ON f.id = j.value"
+        " CROSS JOIN project AS p ON p.id = f.project_id",
+        (msgspec.json.encode(list(fact_ids)).decode(),),
+    )
+    names = [name for (name,) in rows if is_user_project(name)]
+    if not names:
+        return []
+    wanted = {*fact_ids, *(find_original_id(tx, one) for one in fact_ids)}
+    rows = tx.executemany(
+        f"""SELECT r.fact_id, r.source, r.meta ->> '$."{LEARNED_FROM}"' AS origin FROM revision AS r"""
+        f" WHERE {_IN_PROJECT} AND origin IS NOT NULL",
+        [{"project": name} for name in names],
+    )
+    return sorted({fact_id for fact_id, source, origin in rows if source in wanted or origin in wanted})
+
+
+def _select_current(tx: Tx, project: str, now: str, condition: str, **values: Any) -> list[Fact]:
+    visible, bindings = TimeView(now).to_sql()
+    query = f"SELECT {lookup.COLUMNS} {lookup.FROM} WHERE {_IN_PROJECT} AND {visible} AND {condition}"
+    return list(map(lookup.decode_fact, tx.execute(query, {**bindings, **values, "project": project})))

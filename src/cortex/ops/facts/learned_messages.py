@@ -1,0 +1,227 @@
+"""The operations behind a user view's `learn`. The caller asks the model in between, so a server needs none."""
+
+from typing import Annotated, ClassVar
+
+from msgspec import Meta, Struct, structs
+
+from cortex.base import limits
+from cortex.base.request_base import Deadline, Instant
+from cortex.base.result import Result
+from cortex.db.connect import Tx, query_value
+from cortex.errors import Invalid, RevisionConflict
+from cortex.ledger.chain import LogAppender
+from cortex.memory import import_marks, lookup
+from cortex.memory.application_data import PROGRESS_TYPE
+from cortex.memory.learned import messages
+from cortex.memory.learned.records import LEARNED_TAG
+from cortex.memory.model import Fact, StoredFact
+from cortex.memory.time_view import compute_effective_now
+from cortex.ops import fields
+from cortex.ops.context import Context
+from cortex.ops.facts import replacing, write
+from cortex.ops.facts.commands import FactsStored
+from cortex.ops.facts.write import NewFact, StoredFacts
+from cortex.ops.journal import Command
+from cortex.ops.operation import Order, Request, operation
+
+# One request to a model has at most this many of the user's messages.
+LEARN_MESSAGES_MAX = 50
+# Its known facts are chosen from this many, most recently changed first.
+LEARN_STATEMENTS_MAX = 1_000
+
+_IS_UNCHANGED = f"SELECT 1 {lookup.FROM} WHERE p.name = ? AND r.fact_id = ? AND r.number = ? AND r.retired_at IS NULL"
+_WAS_ERASED = (
+    "SELECT 1 FROM fact AS f JOIN project AS p ON p.id = f.project_id WHERE p.name = ? AND f.erased_at > ? AND f.id = ?"
+)
+_WAS_RETRACTED = (
+    f"SELECT 1 {lookup.FROM} WHERE p.name = ? AND r.retired_at > ? AND r.content = ? AND NOT EXISTS"
+    " (SELECT 1 FROM revision AS n WHERE n.fact_id = r.fact_id AND n.retired_at IS NULL AND n.content = r.content)"
+)
+
+
+class UnreadMessage(Result, frozen=True, kw_only=True):
+    """A user's message, and the assistant's message to which it replies."""
+
+    message: Fact
+    question: Fact | None
+
+
+class UnreadMessages(Result, frozen=True, kw_only=True):
+    """The oldest of the `total` unread messages, and the facts that are `known` about their user."""
+
+    messages: list[UnreadMessage]
+    total: int
+    known: list[Fact]
+
+
+class ListUnreadMessages(Request[UnreadMessages], frozen=True, kw_only=True):
+    """List the messages that `learn` has not read."""
+
+
+@operation(
+    "message.unread",
+    effect="read",
+    order="local",
+    method="list_unread_messages",
+    http=("GET /v1/messages/unread",),
+    confined=True,
+)
+async def list_unread(ctx: Context, request: ListUnreadMessages) -> UnreadMessages:
+    """List the messages that a user view's `learn` has not read."""
+    project = _require_user(ctx)
+
+    def read(tx: Tx) -> UnreadMessages:
+        now = compute_effective_now(tx, ctx.now())
+        ids = messages.list_unread_ids(tx, project, now)
+        oldest = [lookup.get_current(tx, one) for one in ids[:LEARN_MESSAGES_MAX]]
+        return UnreadMessages(
+            messages=[UnreadMessage(message=one, question=messages.find_question(tx, one, now)) for one in oldest],
+            total=len(ids),
+            known=messages.list_statements(tx, project, now, LEARN_STATEMENTS_MAX) if ids else [],
+        )
+
+    return await ctx.database.read(read)
+
+
+class FactFromMessage(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """A fact that a model found in a message."""
+
+    content: fields.Content
+    type: fields.Type
+    message: fields.FactId
+    replaces: fields.FactId | None = None
+
+
+class StoreLearned(Request[StoredFacts], frozen=True, kw_only=True):
+    """Store what a model learned from messages."""
+
+    read: Annotated[
+        list[fields.FactId],
+        Meta(description="Full ids of the messages read.", min_length=1, max_length=LEARN_MESSAGES_MAX),
+    ]
+    shown: Annotated[
+        dict[str, fields.IfRevision],
+        Meta(
+            description="The revision of each fact that the model saw, by its full id.",
+            max_length=2 * LEARN_STATEMENTS_MAX,
+        ),
+    ] = {}
+    facts: Annotated[
+        list[FactFromMessage], Meta(description="The facts learned.", max_length=limits.BATCH_FACTS_MAX)
+    ] = []
+
+    def check(self) -> None:
+        if any(fact.message not in self.read for fact in self.facts):
+            raise Invalid("a fact names a message that was not read", "add its full id to `read`")
+        if sum(fact.replaces is not None for fact in self.facts) > replacing.REPLACES_MAX:
+            raise Invalid("too many facts are replaced", f"replace at most {replacing.REPLACES_MAX} at once")
+
+
+class MessagesLearned(Command[list[StoredFact]], frozen=True, kw_only=True, tag="messages_learned"):
+    """The command that stores a reply's facts and its progress, unless what the model saw has changed."""
+
+    order: ClassVar[Order] = "gossip"
+
+    project: str
+    read: tuple[str, ...]
+    shown: dict[str, int]
+    store: FactsStored
+
+    def apply(self, tx: Tx, log: LogAppender) -> list[StoredFact]:
+        is_unread = set(self.read).issubset(messages.list_unread_ids(tx, self.project, log.ts))
+        if not is_unread or not all(query_value(tx, _IS_UNCHANGED, (self.project, *one)) for one in self.shown.items()):
+            raise RevisionConflict("the user's memory changed while the model was reading it", "learn again")
+        return self.store.apply(tx, log)
+
+
+@operation(
+    "message.learn",
+    effect="write",
+    order="gossip",
+    file="needed",
+    method="store_learned",
+    http=("POST /v1/messages/learned",),
+    confined=True,
+    growing=True,
+    example={"read": ["01a0c4f2-7b3e-7c11-9d52-6e8a4f3a9c2e"]},
+)
+async def store_learned(ctx: Context, request: StoreLearned) -> StoredFacts:
+    """Store the facts from a user view's `learn`, and mark their messages as read.
+
+    Nothing is stored if a message has been read meanwhile, or a fact in `shown` has changed.
+    """
+    project = _require_user(ctx)
+
+    def build(tx: Tx) -> list[NewFact]:
+        read = [messages.find_original_id(tx, lookup.resolve(tx, one, ctx.reach)) for one in request.read]
+        learned = (_build_fact(tx, ctx, fact) for fact in request.facts)
+        return [*filter(None, learned), _build_progress(read)]
+
+    new = await ctx.database.read(build)
+    store = await write.resolve_replaced(
+        ctx, write.decide_all(ctx, new, allow_secret=False), [one.replaces for one in new]
+    )
+    *stored, _ = await ctx.journal.commit(
+        MessagesLearned(
+            actor=store.actor, at=store.at, project=project, read=tuple(request.read), shown=request.shown, store=store
+        )
+    )
+    duplicates = sum(fact.duplicate for fact in stored)
+    return StoredFacts(facts=stored, stored=len(stored) - duplicates, duplicates=duplicates)
+
+
+def _require_user(ctx: Context) -> str:
+    if not ctx.caller.grant.is_user_view:
+        raise Invalid("cannot learn from messages outside a user's view", "call `memory.for_user(id).learn()`")
+    return ctx.caller.project
+
+
+def _build_fact(tx: Tx, ctx: Context, fact: FactFromMessage) -> NewFact | None:
+    message = lookup.get_current(tx, lookup.resolve(tx, fact.message, ctx.reach))
+    if _was_dismissed(tx, ctx, fact.content, message):
+        return None
+    # The application's own labels carry over, so that a filter finds a fact wherever it finds the message.
+    meta = {name: value for name, value in (message.meta or {}).items() if not _describes_message(name)}
+    new = NewFact(
+        content=fact.content,
+        type=fact.type,
+        tags=list(dict.fromkeys([*message.tags, LEARNED_TAG]))[: limits.TAGS_MAX],
+        source=message.id,
+        meta={**meta, messages.LEARNED_FROM: messages.find_original_id(tx, message.id)},
+        confidence="inferred",
+        valid_from=Instant(message.valid_from),
+    )
+    new.check()
+    if fact.replaces is None:
+        return new
+    old = lookup.get_current(tx, lookup.resolve(tx, fact.replaces, ctx.reach))
+    if old.valid_from > message.valid_from:  # an old conversation was added late
+        return structs.replace(new, valid_until=Deadline(old.valid_from))
+    return structs.replace(new, replaces=[old.id])
+
+
+def _describes_message(meta_key: str) -> bool:
+    return meta_key in {"role", "name", "imported"} or meta_key.startswith("cortex.")
+
+
+def _was_dismissed(tx: Tx, ctx: Context, text: str, message: Fact) -> bool:
+    """Check whether a fact with this text was forgotten, retracted or corrected after the message was written."""
+    from cortex.memory import forgotten_lines  # imported late for fast start-up
+
+    marked = forgotten_lines.find_marked(tx, import_marks.derive_secret(ctx.node_key) or b"", text, "")
+    if any(query_value(tx, _WAS_ERASED, (message.project, message.valid_from, one)) for one in marked):
+        return True
+    return bool(query_value(tx, _WAS_RETRACTED, (message.project, message.valid_from, text)))
+
+
+def _build_progress(read: list[str]) -> NewFact:
+    """Build the record of the messages read. It ended long ago, so no search or briefing finds it."""
+    return NewFact(
+        content="Read by a model",
+        type=PROGRESS_TYPE,
+        tags=[PROGRESS_TYPE],
+        key=f"read {read[0]}",
+        meta={messages.READ: read},
+        valid_from=Instant("1971-01-01T00:00:00.000001Z"),
+        valid_until=Deadline("1971-01-01T00:00:00.000002Z"),
+    )
