@@ -14,7 +14,7 @@ from cortex.memory.search.word_counts import WordCounter
 from cortex.ops.facts.write import ForgetFact, NewFact, StoreFacts
 from cortex.ops.permissions import Permissions
 from cortex.ops.search.search import SearchFacts
-from cortex.retrieval.index import full_text
+from cortex.retrieval.index import full_text, small_projects
 from opened import Clock, Memory
 
 TEXTS = (
@@ -27,10 +27,12 @@ TEXTS = (
 )
 QUERIES = ("invoice p1", "請求 書 redis", "wann sind die Rechnungen fällig", "ใบแจ้งหนี้", "aપing word", "nothing")
 WAYS = {
+    "direct": {},
+    "list and own rows": {"CALLBACK_SHARE": 0},
     "callback": {"CALLBACK_SHARE": 2},
     "callback, many projects": {"CALLBACK_SHARE": 2, "PROJECTS_NAMED_MAX": 0},
-    "list and query": {"CALLBACK_SHARE": 0, "LOOKUP_SHARE": 0},
-    "list and lookup": {"CALLBACK_SHARE": 0, "PROJECTS_NAMED_MAX": 0},
+    "list and query": {"CALLBACK_SHARE": 0, "LISTED_ROWS_MAX": 0, "LOOKUP_SHARE": 0},
+    "list and lookup": {"CALLBACK_SHARE": 0, "LISTED_ROWS_MAX": 0, "PROJECTS_NAMED_MAX": 0},
 }
 
 
@@ -72,6 +74,8 @@ def test_counts_match_sqlite(
 ) -> None:
     for name, setting in WAYS[way].items():
         monkeypatch.setattr(word_counts, name, setting)
+    if way != "direct":
+        monkeypatch.setattr(small_projects, "ROWS_MAX", 0)
     counter = WordCounter(tx, index, projects)
 
     assert len(TEXTS) * len(projects) == counter.rows
@@ -103,7 +107,8 @@ def test_tokenizer_matches_the_full_text_indexes(tx: Tx) -> None:
     assert ["revision_fts", "window_fts"] == tx.execute(declared, (f"tokenize = '{full_text.TOKENIZER}'",)).get
 
 
-def test_a_project_is_counted_again_when_it_changes(memory: Memory) -> None:
+def test_a_project_is_counted_again_when_it_changes(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(word_counts, "CACHED_ROWS_MIN", 0)
     first = memory.store("One")
     with closing(memory.sql()) as tx:
         sizes = [WordCounter(tx, full_text.FACTS, (1,)).rows]

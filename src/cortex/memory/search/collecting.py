@@ -16,7 +16,7 @@ from cortex.memory.search.ranked_lists import ListReader
 from cortex.memory.search.vector_filter import build_vector_filter
 from cortex.memory.sources import FactSource
 from cortex.memory.time_view import TimeView
-from cortex.retrieval.index import full_text, spellings
+from cortex.retrieval.index import full_text, small_projects, spellings
 from cortex.retrieval.index.fuse import ListName, Ranked
 from cortex.retrieval.index.vector_query import VectorHit, VectorSearch
 from cortex.retrieval.index.vector_store import PASSAGE, WINDOW
@@ -68,7 +68,7 @@ def collect_candidates(
     if wanted.phrase is not None:
         dated = period_ranking.PeriodSearch(reader, wanted.query, wanted.phrase, narrow)
         more, whole_query = period_ranking.collect_dated(dated, lists, traits)
-    if filters.sessions == "without" and not filters.types:
+    if filters.sessions == "without" and not filters.types and _has_episodes(tx, numbers):
         episodes = _find_episodes(tx, list_rows(lists, *more))
         for row in episodes:
             traits[row].is_episode = True
@@ -113,6 +113,11 @@ def has_turns(tx: Tx, numbers: tuple[int, ...] | None) -> bool:
     return any(tx.execute(sql, (number,)).fetchone() is not None for number in numbers)
 
 
+def _has_episodes(tx: Tx, numbers: tuple[int, ...] | None) -> bool:
+    sql = f"SELECT 1 FROM {small_projects.REVISIONS} WHERE r.type = '{kept_sessions.TYPE}' LIMIT 1"
+    return numbers is None or tx.execute(sql, small_projects.bind_projects(numbers)).fetchone() is not None
+
+
 def _find_episodes(tx: Tx, rows: list[int]) -> list[int]:
     episodes: Any = tx.execute(f"SELECT r.id {_AMONG} WHERE {_IS_EPISODE}", (json.dumps(rows),))
     return [row for (row,) in episodes]
@@ -137,6 +142,8 @@ def _read_revisions(tx: Tx, rows: list[int], traits: defaultdict[int, CandidateT
 def _find_unembedded(tx: Tx, lists: Mapping[ListName, Ranked]) -> dict[int, frozenset[ListName]]:
     """Map each result that has no embedding yet to the vector lists that it is missing from."""
     if "vector" not in lists or "text" not in lists:
+        return {}
+    if tx.execute("SELECT 1 FROM pending LIMIT 1").fetchone() is None:
         return {}
     row_ids = {row_id for ranked in lists.values() for row_id, _ in ranked}
     rows: list[Any] = tx.execute(

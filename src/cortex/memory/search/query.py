@@ -76,6 +76,7 @@ class SearchQuery:
     # The time phrase of the query. Facts from its period rank higher.
     phrase: TimePhrase | None = None
     server: ServerMatches | None = None
+    explains: bool = True
 
     @cached_property
     def words(self) -> str:

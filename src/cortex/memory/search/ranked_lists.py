@@ -13,7 +13,7 @@ from cortex.base import limits
 from cortex.db.connect import Tx, query_integer
 from cortex.memory import change_order
 from cortex.memory.search import scoped_bm25
-from cortex.memory.search.scoped_bm25 import WordStatistics
+from cortex.memory.search.scoped_bm25 import ScopedMatches, WordStatistics
 from cortex.retrieval.index import full_text
 from cortex.retrieval.index.fuse import ListName, Ranked
 from cortex.retrieval.index.small_projects import bind_projects
@@ -50,6 +50,8 @@ class ListReader:
     words: dict[str, WordStatistics] = field(default_factory=dict)
     parts: dict[int, VectorHit] = field(default_factory=dict)
     spare: Ranked = ()
+    # A query with a time phrase reads each list several times, with different filters.
+    _scoped: dict[str, ScopedMatches] = field(default_factory=dict)
 
     def read(self, narrow: VectorFilter, among: list[int] | None = None) -> dict[ListName, Ranked]:
         """Return the best results that pass `narrow`. `among` lists the candidate rows, if they are few and known."""
@@ -75,9 +77,13 @@ class ListReader:
         index = full_text.WINDOWS if name == "text-window" else full_text.FACTS
         facts_alone = self.facts_alone and name == "text"
         if narrow.apart:
-            ranked, words = scoped_bm25.rank_scoped(
-                tx, parsed, index, narrow, self.depth, facts_alone=facts_alone, is_pooled=self.is_pooled
-            )
+            assert narrow.projects, "a search that ignores other projects names its own"
+            if name not in self._scoped:
+                self._scoped[name] = ScopedMatches(tx, parsed, index, narrow.projects, facts_alone=facts_alone)
+            ranked = self._scoped[name].take_best(narrow, self.depth)
+            if not self.is_pooled:
+                return ranked
+            words = self._scoped[name].make_statistics(ranked)
         elif facts_alone and (facts := scoped_bm25.count_facts_among_sessions(tx)) is not None:
             ranked, words = scoped_bm25.rank_among(tx, parsed, index, narrow, facts, self.depth)
         else:
@@ -85,8 +91,7 @@ class ListReader:
             if not self.is_pooled:
                 return ranked
             words = scoped_bm25.read_statistics(tx, parsed, index, [row for row, _ in ranked])
-        if words is not None:
-            self.words.setdefault(name, words).matches.update(words.matches)
+        self.words.setdefault(name, words).matches.update(words.matches)
         return ranked
 
 

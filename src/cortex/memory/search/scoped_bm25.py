@@ -13,6 +13,7 @@ import math
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import islice
+from operator import itemgetter
 from typing import Any
 from weakref import WeakSet
 
@@ -55,33 +56,38 @@ class WordStatistics(Result, frozen=True, kw_only=True):
     matches: dict[int, list[float]]
 
 
-def rank_scoped(
-    tx: Tx, parsed: Query, index: Index, narrow: VectorFilter, depth: int, *, facts_alone: bool, is_pooled: bool
-) -> tuple[Ranked, WordStatistics | None]:
-    """Return the best `depth` matches and, if pooled, their statistics. `facts_alone` omits sessions from counts."""
-    assert narrow.projects, "a caller with limited access searches specific projects"
-    counter = WordCounter(tx, index, narrow.projects)
-    phrases = parsed.words.split(_OR)
-    counts = counter.count_phrases(phrases)
-    if facts_alone and counter.rows <= SMALL_FILE_ROWS and (sessions := _find_sessions(tx, narrow.projects)):
-        counts = [_leave_out(phrase, sessions) for phrase in counts]
-    matches = sorted(set().union(*(phrase.by_row for phrase in counts)))
-    lengths = counter.read_lengths(matches) if matches else {}
-    mean_length = sum(lengths.values()) / max(1, len(lengths))
-    scores = _score_rows(counts, lengths, counter.rows, mean_length, UNITS)
-    # The sort is stable, so equal scores stay in the order of their rows.
-    matches.sort(key=scores.__getitem__, reverse=True)
-    best = dict(islice(iter_passing(tx, ((row, scores[row]) for row in matches), narrow, depth), depth))
-    if not is_pooled:
-        return list(best.items()), None
-    statistics = WordStatistics(
-        rows=counter.rows,
-        mean_length=mean_length,
-        phrases=phrases,
-        having=[phrase.rows for phrase in counts],
-        matches={row: [lengths[row], *[phrase.by_row.get(row, 0) / UNITS for phrase in counts]] for row in best},
-    )
-    return list(best.items()), statistics
+class ScopedMatches:
+    """The scored matches of a query in some projects. `facts_alone` omits sessions from word counts."""
+
+    def __init__(self, tx: Tx, parsed: Query, index: Index, projects: tuple[int, ...], *, facts_alone: bool) -> None:
+        self._tx = tx
+        counter = WordCounter(tx, index, projects)
+        self._rows = counter.rows
+        self._phrases = parsed.words.split(_OR)
+        self._counts = counter.count_phrases(self._phrases)
+        if facts_alone and counter.rows <= SMALL_FILE_ROWS and (sessions := _find_sessions(tx, projects)):
+            self._counts = [_leave_out(phrase, sessions) for phrase in self._counts]
+        matches = sorted(set().union(*(phrase.by_row for phrase in self._counts)))
+        self._lengths = counter.read_lengths(matches) if matches else {}
+        self._mean_length = sum(self._lengths.values()) / max(1, len(matches))
+        scores = _score_rows(self._counts, self._lengths, counter.rows, self._mean_length, UNITS)
+        # The sort is stable, so equal scores stay in the order of their rows.
+        self._ranked = sorted(scores.items(), key=itemgetter(1), reverse=True)
+
+    def take_best(self, narrow: VectorFilter, depth: int) -> Ranked:
+        return list(islice(iter_passing(self._tx, iter(self._ranked), narrow, depth), depth))
+
+    def make_statistics(self, best: Ranked) -> WordStatistics:
+        return WordStatistics(
+            rows=self._rows,
+            mean_length=self._mean_length,
+            phrases=self._phrases,
+            having=[phrase.rows for phrase in self._counts],
+            matches={
+                row: [self._lengths[row], *[phrase.by_row.get(row, 0) / UNITS for phrase in self._counts]]
+                for row, _ in best
+            },
+        )
 
 
 def _find_sessions(tx: Tx, projects: tuple[int, ...]) -> set[int]:

@@ -64,7 +64,7 @@ def search(
 
         fused = quoting_episodes.put_answers_first(sources[0].tx, wanted, pool.candidates, ranked, pool.read_facts)
     best = ranking.take_best(wanted, pool.keep_readable(fused))
-    hits = pool.make_hits(best, ranked.lists, chars)
+    hits = pool.make_hits(best, ranked.lists, chars, explains=wanted.explains)
     close = ranked.close
     if (server := wanted.server) is not None:
         close = close and bool(hits)
@@ -125,11 +125,11 @@ class _Pool:
         collected = self.collected[place]
         return reranking.read_text(tx, row, _read_passage(tx, row, collected.parsed, collected.parts.get(row)))
 
-    def make_hits(self, best: list[Fused], lists: Lists, chars: int | None) -> list[Hit]:
+    def make_hits(self, best: list[Fused], lists: Lists, chars: int | None, *, explains: bool) -> list[Hit]:
         facts = self.read_facts([one.id for one in best], chars)
         if chars is not None:
             return [_make_hit(one, facts[one.id], ("", []), ()) for one in best]
-        positions = find_positions(lists, facts)
+        positions = find_positions(lists if explains else {}, facts)
         by_row = self._make_snippets(facts, lists)
         hits = []
         for one in best:
