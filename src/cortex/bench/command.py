@@ -33,26 +33,28 @@ class _Sizes(click.ParamType[tuple[int, ...]]):
     default="memory",
     metavar="NAME",
     help="Suite to run: memory, commands, vectors, retrieval, sessions, notes, month, trust, ledger, edge, cluster,"
-    " code.",
+    " code, applications.",
 )
 @click.option(
     "--against",
     default="",
     metavar="LIST",
-    help="Products to compare with, if installed: chromadb, lancedb, sqlite-vec, usearch.",
+    help="Products to compare with, if installed: chromadb, lancedb, sqlite-vec, usearch. For applications:"
+    " SqliteStore, mem0, mem0-faiss.",
 )
 @click.option("--facts", type=_Sizes(), default=(), metavar="LIST", help="Numbers of facts to search: 10000,100000.")
 @click.option("--entries", type=_Sizes(), default=(), metavar="LIST", help="Ledger sizes to verify: 10000,100000.")
 @click.option(
     "--files", type=_Sizes(), default=(), metavar="LIST", help="Project sizes for the code suite: 1500,15000."
 )
+@click.option("--users", type=_Sizes(), default=(), metavar="LIST", help="Numbers of users for applications: 100,1000.")
 @click.option("--repository", default="", metavar="PATH", help="Run the code suite on a clone of this repository.")
 @click.option(
     "--data",
     default="",
     metavar="PATH",
     help="Dataset for the retrieval suite (LoCoMo, LongMemEval, JSONL or a BEIR folder), a story for month,"
-    " a git clone for notes, or a folder of Claude Code transcripts for sessions.",
+    " LoCoMo for applications, a git clone for notes, or a folder of Claude Code transcripts for sessions.",
 )
 @click.option(
     "--results", default="", metavar="FILE", help="Write the details to a new file (retrieval, sessions, month)."

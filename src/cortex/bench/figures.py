@@ -122,6 +122,16 @@ def make_mean_figure(
     return _build_figure(name, unit, statistics.fmean(samples), samples, target, note)
 
 
+def make_ratio_figure(
+    name: str, samples: Sequence[float], baselines: Sequence[float], target: Target | None = None
+) -> Figure:
+    """Return the median ratio of each round's sample to the baseline of the same round."""
+    if not all(baselines):  # Windows counts CPU time in steps of 16 ms.
+        return skip_figure(name, "times", "too fast for this system's clock", target)
+    ratios = [sample / baseline for sample, baseline in zip(samples, baselines, strict=True)]
+    return make_figure(name, "times", ratios, target)
+
+
 def build_memory_figure(name: str, samples_mib: Sequence[float | None], target: Target | None = None) -> Figure:
     """Return the median memory use. A sample is None if the system does not report memory."""
     reported = [sample for sample in samples_mib if sample is not None]

@@ -76,6 +76,8 @@ def build_environment(folder: Path) -> dict[str, str]:
             "PYTHONUSERBASE": site.getuserbase(),
             "ANONYMIZED_TELEMETRY": "False",
             "DO_NOT_TRACK": "1",
+            "MEM0_TELEMETRY": "False",
+            "MEM0_DIR": str(folder / ".mem0"),
             "HF_HUB_OFFLINE": "1",
         }
     )

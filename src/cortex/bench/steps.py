@@ -32,6 +32,7 @@ class Options(Struct, frozen=True, kw_only=True):
     facts: tuple[int, ...] = ()
     entries: tuple[int, ...] = ()
     files: tuple[int, ...] = ()
+    users: tuple[int, ...] = ()
     repository: str = ""
     data: str = ""
     results: str = ""

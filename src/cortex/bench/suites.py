@@ -13,6 +13,8 @@ from cortex.base import limits, times
 from cortex.base.progress import Progress, ignore_progress
 from cortex.base.system import files
 from cortex.bench import figures, machine, steps
+from cortex.bench.applications import products
+from cortex.bench.applications import suite as applications
 from cortex.bench.attacks import matrix
 from cortex.bench.figures import AttackRow, Benchmark, Figure
 from cortex.bench.memory import peers
@@ -50,7 +52,7 @@ _ENTRIES, _ENTRIES_QUICK = (10_000, 100_000), (200,)
 _ENTRIES_OF = MappingProxyType({"ledger": (10_000, 1_000_000), "edge": (1_000_000,)})
 # Appends are timed at these log sizes and at the verified sizes, to check that they do not slow down.
 _APPENDED, _APPENDED_QUICK = (1, 1_000, 100_000), (1,)
-_PEERS = MappingProxyType({"memory": peers.PEERS, "vectors": peers.VECTOR_PEERS})
+_PEERS = MappingProxyType({"memory": peers.PEERS, "vectors": peers.VECTOR_PEERS, "applications": products.PEERS})
 # The options that each suite accepts. All suites accept `suite` and `quick`.
 _SUITE_OPTIONS = MappingProxyType(
     {
@@ -58,6 +60,7 @@ _SUITE_OPTIONS = MappingProxyType(
         "commands": {"facts"},
         "vectors": {"against", "facts"},
         "retrieval": {"data", "results"},
+        "applications": {"against", "data", "users"},
         "month": {"data", "results", "agent"},
         "sessions": {"data", "results", "first", "labels"},
         "notes": {"data"},
@@ -83,6 +86,8 @@ def run(
     _check_options(options)
     _check_plot(options)
     _check_repository(options)
+    if options.suite == "applications":
+        return applications.run(options, progress)
     if options.suite == "sessions":
         return sessions.run(options, progress)
     if options.suite == "notes":
@@ -139,7 +144,8 @@ def _check_options(options: Options) -> None:
     for name in options.against:
         if name not in _PEERS[options.suite]:
             raise Invalid(f"cannot compare with {name!r}", f"choose from {', '.join(_PEERS[options.suite])}")
-    for name, sizes in (("facts", options.facts), ("entries", options.entries), ("files", options.files)):
+    for name in ("facts", "entries", "files", "users"):
+        sizes = getattr(options, name)
         if len(sizes) > BENCH_SIZES_MAX or not all(0 < size <= limits.BENCH_FACTS_MAX for size in sizes):
             raise Invalid(
                 f"invalid --{name}: {', '.join(map(str, sizes))}",

@@ -212,6 +212,9 @@ def _format_peer(peer: PeerProduct) -> Iterator[str]:
     if peer.version is None:
         yield f"{peer.name}: {peer.note}"
         return
+    if not peer.figures:
+        yield f"{peer.name} {peer.version}"
+        return
     yield f"{peer.name} {peer.version}, with each result as a multiple of Cortex's"
     ratios = {
         ratio.name: (f"{_format_number(ratio.value)} times", _format_ratio_target(ratio)) for ratio in peer.ratios

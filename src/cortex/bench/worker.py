@@ -44,6 +44,8 @@ _PROBES = MappingProxyType(
         "store questions": ("cortex.bench.retrieval.probes", "store"),
         "embed questions": ("cortex.bench.retrieval.probes", "embed"),
         "ask questions": ("cortex.bench.retrieval.probes", "ask"),
+        "many users": ("cortex.bench.applications.growth", "probe"),
+        "conversations": ("cortex.bench.applications.conversations", "probe"),
         "play month": ("cortex.bench.month.player", "play"),
         "ask month": ("cortex.bench.month.player", "ask"),
         "review month": ("cortex.bench.month.player", "review"),

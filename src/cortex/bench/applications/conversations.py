@@ -1,0 +1,162 @@
+"""Recall and CPU time on labelled conversations. Each is one user's, and is added an exchange at a time."""
+
+import gc
+import statistics
+from collections import defaultdict
+from collections.abc import Iterator
+from contextlib import ExitStack
+from dataclasses import dataclass, field
+from itertools import groupby
+from pathlib import Path
+
+import msgspec
+
+from cortex.bench import figures, fixture
+from cortex.bench.applications import products
+from cortex.bench.applications.products import FOR_USER, MEM0, MEM0_FAISS, ChatProduct, ChatTurn
+from cortex.bench.applications.suite import read_plan
+from cortex.bench.clock import Lap
+from cortex.bench.figures import Figure
+from cortex.bench.retrieval import probes, scores
+from cortex.bench.retrieval.collection import Collection, Question
+from cortex.bench.task import Task
+from cortex.errors import Unavailable
+from cortex.retrieval.embed import choose
+from cortex.retrieval.embed.embedder import Embedder
+
+_LOADER = "retrieval suite's loader"
+_AT_ONCE = "for_user, searched at once"
+_BARE = "for_user, role and content only"
+_QUESTIONS_PER_ROUND = 32
+_RECALL_LOSS_TARGET = figures.at_most(0.02)
+_SEARCH_TARGET = figures.at_most(0.5)
+
+# Each user's exchanges, in order.
+_Exchanges = dict[str, list[list[ChatTurn]]]
+
+
+@dataclass
+class _ChatSamples:
+    """A product's recall for each question, and the CPU milliseconds of one call in each round."""
+
+    recalls: list[float] = field(default_factory=list)
+    search_ms: list[float] = field(default_factory=list)
+    add_ms: list[float] = field(default_factory=list)
+
+
+def probe(task: Task) -> list[Figure]:
+    plan = read_plan(task)
+    collection = plan.conversations
+    assert collection is not None, "this probe runs only with --data"
+    settings = fixture.load_settings(task.path / "none.db", {})
+    if (why := choose.explain_unavailable(settings)) is not None:
+        raise Unavailable(why)
+    embedder = choose.open_embedder(settings)
+    exchanges = _split_exchanges(collection)
+    bare = {user: list(map(_strip_turns, chat)) for user, chat in exchanges.items()}
+    samples = _compare_products(task, plan.products, embedder, exchanges, collection.questions)
+    samples[_AT_ONCE] = _ask_at_once(task.path / "at-once.db", embedder, exchanges, collection.questions)
+    samples[_BARE] = _ask_at_once(task.path / "bare.db", embedder, bare, collection.questions)
+    samples[_LOADER] = _run_loader(task, collection, sum(map(len, exchanges.values())))
+    return list(_list_figures(samples))
+
+
+def _split_exchanges(collection: Collection) -> _Exchanges:
+    """Pair the turns of each session. The first speaker of a conversation is its user."""
+    exchanges: _Exchanges = defaultdict(list)
+    first_speakers: dict[str, str] = {}
+    for (user, thread), documents in groupby(collection.documents, lambda document: (document.part, document.thread)):
+        turns = []
+        for document in documents:
+            speaker, _, text = document.text.partition(": ")
+            if not text:
+                raise Unavailable(f"turn {document.id} of {user} has no speaker")
+            role = "user" if first_speakers.setdefault(user, speaker) == speaker else "assistant"
+            turns.append(
+                ChatTurn(id=document.id, role=role, text=text, speaker=speaker, thread=thread, date=document.date)
+            )
+        exchanges[user] += [turns[start : start + 2] for start in range(0, len(turns), 2)]
+    return exchanges
+
+
+def _strip_turns(turns: list[ChatTurn]) -> list[ChatTurn]:
+    return [ChatTurn(id=turn.id, role=turn.role, text=turn.text) for turn in turns]
+
+
+def _compare_products(
+    task: Task, names: list[str], embedder: Embedder, exchanges: _Exchanges, questions: list[Question]
+) -> dict[str, _ChatSamples]:
+    """Add all conversations, then ask all questions. The products take turns, so that they see the same machine."""
+    samples = {name: _ChatSamples() for name in names}
+    with ExitStack() as stack:
+        opened: dict[str, ChatProduct] = {}
+        for name in names:
+            if name in (MEM0, MEM0_FAISS):
+                opened[name] = products.Mem0Product(name, list(exchanges), task.path, embedder)
+            else:
+                opened[name] = products.open_product(stack, name, task.path / f"{name}.db", embedder)
+        for user, chat in exchanges.items():
+            for name, product in opened.items():
+                gc.freeze()  # Otherwise one product would pay for collections of the others' objects.
+                with products.time_writes(name, quick=task.quick) as lap:
+                    for exchange in chat:
+                        product.add(user, exchange)
+                    product.search(user, "warm up", scores.TOP_K)
+                samples[name].add_ms.append(lap.cpu_ms / len(chat))
+        for start in range(0, len(questions), _QUESTIONS_PER_ROUND):
+            batch = questions[start : start + _QUESTIONS_PER_ROUND]
+            for name, product in opened.items():
+                with Lap() as lap:
+                    samples[name].recalls += [_measure_recall(product, question) for question in batch]
+                samples[name].search_ms.append(lap.cpu_ms / len(batch))
+    return samples
+
+
+def _ask_at_once(path: Path, embedder: Embedder, exchanges: _Exchanges, questions: list[Question]) -> _ChatSamples:
+    """Ask right after each user's last message. Nothing is timed, because the adds' work overlaps the searches."""
+    samples = _ChatSamples()
+    with ExitStack() as stack:
+        product = products.open_product(stack, FOR_USER, path, embedder)
+        for user, chat in exchanges.items():
+            for exchange in chat:
+                product.add(user, exchange)
+            samples.recalls += [_measure_recall(product, question) for question in questions if question.part == user]
+    return samples
+
+
+def _run_loader(task: Task, collection: Collection, exchange_count: int) -> _ChatSamples:
+    """Run the retrieval suite's probes. Their times include opening the database and loading the model."""
+    (task.path / "0").mkdir()
+    (task.path / "0" / probes.COLLECTION).write_bytes(msgspec.json.encode(collection))
+    with Lap() as adding:
+        probes.store(task)
+        probes.embed(task)
+    with Lap() as asking:
+        probes.ask(msgspec.structs.replace(task, mode="hybrid"))
+    encoded = probes.locate_answers_file(task.path, "hybrid").read_bytes()
+    answers = msgspec.json.decode(encoded, type=list[scores.Answered])
+    recalls = [scores.judge(*pair).recall_10 for pair in zip(collection.questions, answers, strict=True)]
+    return _ChatSamples(recalls, [asking.cpu_ms / len(answers)], [adding.cpu_ms / exchange_count])
+
+
+def _measure_recall(product: ChatProduct, question: Question) -> float:
+    turn_ids = product.search(question.part, question.text, scores.TOP_K)
+    return scores.judge(question, scores.Answered(turn_ids, ms=0)).recall_10
+
+
+def _list_figures(samples: dict[str, _ChatSamples]) -> Iterator[Figure]:
+    recalls = {name: statistics.fmean(measured.recalls) for name, measured in samples.items()}
+    for name, measured in samples.items():
+        yield figures.make_figure(f"{name}: recall@10", "", [recalls[name]])
+        if measured.search_ms:
+            yield figures.make_figure(f"{name}: search", "ms", measured.search_ms)
+            yield figures.make_figure(f"{name}: add", "ms", measured.add_ms)
+    loss = round(recalls[_LOADER] - recalls[_AT_ONCE], 4)
+    yield figures.make_figure(f"loader minus {_AT_ONCE}: recall@10", "", [loss], _RECALL_LOSS_TARGET)
+    for name in products.PEERS:
+        if name in samples:
+            label = f"{FOR_USER} against {name}"
+            ours = samples[FOR_USER]
+            target = _SEARCH_TARGET if name == MEM0 else None
+            yield figures.make_ratio_figure(f"{label}: search", ours.search_ms, samples[name].search_ms, target)
+            yield figures.make_ratio_figure(f"{label}: add", ours.add_ms, samples[name].add_ms)

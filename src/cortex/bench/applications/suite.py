@@ -1,0 +1,96 @@
+"""The runner of the `applications` suite. It measures growth with the number of users, and recall on conversations."""
+
+import time
+from pathlib import Path
+
+import msgspec
+from msgspec import Struct
+
+from cortex.base import times
+from cortex.base.progress import Progress
+from cortex.bench import figures, machine, steps
+from cortex.bench.applications import products
+from cortex.bench.figures import Benchmark, PeerProduct
+from cortex.bench.memory.peers import find_version
+from cortex.bench.retrieval import datasets, locomo
+from cortex.bench.retrieval.collection import Collection
+from cortex.bench.retrieval.suite import shorten_collection
+from cortex.bench.steps import Options, Step, StepCounter
+from cortex.bench.task import Task
+from cortex.errors import Invalid
+
+ITEMS_PER_USER = 20
+BENCH_APPLICATIONS_SECONDS = 3 * 3_600
+# The disk space for one item in all products together.
+BENCH_ITEM_BYTES = 16 << 10
+
+_USERS = (100, 1_000, 10_000)
+_USERS_QUICK = (2, 4)
+_PLAN_FILE = "plan.json"
+
+
+class ApplicationsPlan(Struct, frozen=True):
+    """The probes' input: the products that can run, the numbers of users, and the conversations."""
+
+    products: list[str]
+    users: list[int]
+    conversations: Collection | None
+
+
+def run(options: Options, progress: Progress) -> Benchmark:
+    started_at = times.now()
+    started = time.monotonic()
+    reasons = {name: _explain_skipped(name, options) for name in (*products.OWN, *options.against)}
+    names = [name for name, why in reasons.items() if why is None]
+    plan = ApplicationsPlan(names, _choose_users(options), _read_conversations(options))
+    items = ITEMS_PER_USER * sum(plan.users)
+    probes = ["many users"] if plan.users else []
+    if plan.conversations is not None:
+        items += len(plan.conversations.documents)
+        probes.append("conversations")
+    planned = [Step(name=probe, probe=probe, seconds=BENCH_APPLICATIONS_SECONDS) for probe in probes]
+    with steps.make_temporary_folder(BENCH_ITEM_BYTES * items) as folder:
+        described = machine.describe(folder, quick=options.quick)
+        (folder / _PLAN_FILE).write_bytes(msgspec.json.encode(plan))
+        results = steps.run_steps(planned, folder, StepCounter(progress, len(planned)), quick=options.quick)
+    results += [figures.skip_figure(name, "", why) for name in products.OWN if (why := reasons[name])]
+    return Benchmark(
+        suite=options.suite,
+        started_at=started_at,
+        seconds=round(time.monotonic() - started, 1),
+        machine=described,
+        figures=results,
+        peers=[_describe_peer(name, why) for name, why in reasons.items() if name in products.PEERS],
+    )
+
+
+def read_plan(task: Task) -> ApplicationsPlan:
+    return msgspec.json.decode((task.path / _PLAN_FILE).read_bytes(), type=ApplicationsPlan)
+
+
+def _explain_skipped(name: str, options: Options) -> str | None:
+    if name in (products.MEM0, products.MEM0_FAISS) and not options.data:
+        return "it is compared only with --data"
+    return products.explain_missing(name)
+
+
+def _choose_users(options: Options) -> list[int]:
+    if options.users or options.data:
+        return sorted(set(options.users))
+    return list(_USERS_QUICK if options.quick else _USERS)
+
+
+def _read_conversations(options: Options) -> Collection | None:
+    if not options.data:
+        return None
+    collection = datasets.read(Path(options.data))
+    if collection.form != locomo.FORM:
+        raise Invalid(f"{options.data} has no conversations", "pass a file in LoCoMo's format")
+    return shorten_collection(collection) if options.quick else collection
+
+
+def _describe_peer(name: str, why_skipped: str | None) -> PeerProduct:
+    """Return a peer's version or the reason to skip it. Its figures are listed with Cortex's."""
+    if why_skipped is not None:
+        return PeerProduct(name=name, version=None, figures=[], ratios=[], note=f"skipped, because {why_skipped}")
+    return PeerProduct(name=name, version=find_version(products.PACKAGES[name][0]), figures=[], ratios=[])
