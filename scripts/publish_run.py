@@ -80,6 +80,8 @@ def collect_cells(result: Benchmark | RetrievalSets) -> Cells:
         }
     if result.suite == "commands":
         return run | _list_command_cells(result.figures)
+    if result.suite == "applications":
+        return _list_application_cells(result, run[result.suite])
     cells: dict[str, dict[str, str]] = {
         one.name: _format_figure(one) for one in result.figures if one.value is not None
     }
@@ -118,6 +120,28 @@ def _list_command_cells(figures: list[Figure]) -> Cells:
         row[variant] = f"**{value}**" if figure.verdict == "missed" else value
         row[f"target {variant}"] = "" if figure.target is None else f"{figure.target.value:g}"
     return cells
+
+
+def _list_application_cells(result: Benchmark, run: dict[str, str]) -> Cells:
+    """Return the cells of figures named `row: column`. The suite's two parts are published as separate runs."""
+    cells: dict[str, dict[str, str]] = {}
+    for figure in result.figures:
+        if figure.value is None:
+            continue
+        name, _, column = figure.name.rpartition(": ")
+        text = _format_figure(figure)["figure"] if figure.unit else f"{figure.value:.3f}"
+        cells.setdefault(name, {})[column.lower()] = f"**{text}**" if figure.verdict == "missed" else text
+    for peer in result.peers:
+        if peer.version and peer.name in cells:
+            cells[peer.name]["version"] = peer.version
+    return cells | {name_section(result): run}
+
+
+def name_section(result: Benchmark | RetrievalSets) -> str:
+    """Return the bold name above a run's rows."""
+    if isinstance(result, Benchmark) and any(figure.name == "for_user: recall@10" for figure in result.figures):
+        return "applications --data"
+    return result.suite
 
 
 def fill_tables(tables: Tables, suite: str, cells: Cells) -> list[str]:
@@ -206,7 +230,7 @@ def main() -> None:
         result = msgspec.json.decode(content, type=kind)
         if isinstance(result, RetrievalSets):
             _publish_scores(result)
-        for name in fill_tables(tables, result.suite, collect_cells(result)):
+        for name in fill_tables(tables, name_section(result), collect_cells(result)):
             print(f"{path} has no figure for: {name}", file=sys.stderr)
     page = render_page(tables)
     FIGURES.write_text(render_figures(tables))

@@ -111,6 +111,19 @@ def test_command_measurements_share_a_row_and_reach_the_readme(publishing: Modul
     )
 
 
+def test_application_figures_fill_columns_and_misses_are_bold(publishing: ModuleType) -> None:
+    figures = [
+        make_figure("for_user: recall@10", "", [0.5]),
+        make_figure("for_user: search", "ms", [12], at_most(10)),
+    ]
+    result = structs.replace(run_of(), suite="applications", figures=figures)
+    tables = {"Chats": [["", "Recall@10", "Search"], ["**applications --data**", "", ""], ["for_user", "", ""]]}
+
+    publishing.fill_tables(tables, publishing.name_section(result), publishing.collect_cells(result))
+
+    assert publishing.render_page(tables).endswith("| for_user | 0.500 | **12 ms** |\n")
+
+
 def test_readme_matches_the_results_page(publishing: ModuleType) -> None:
     readme, page = publishing.README.read_text(), publishing.PAGE.read_text()
 
