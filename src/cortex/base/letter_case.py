@@ -1,11 +1,13 @@
 """Matching of names that differ only in letter case, in any script."""
 
 from collections.abc import Callable, Iterable, Iterator
+from functools import lru_cache
 
 # No case mapping leads to the final sigma, although it is the same letter as the other two.
 _FINAL_SIGMA = "\N{GREEK SMALL LETTER FINAL SIGMA}"
 
 
+@lru_cache(1_024)
 def _list_forms(char: str) -> str:
     """Return the upper and lower case forms of a character, in code point order."""
     forms = {char, char.lower(), char.upper(), char.upper().lower(), char.title(), _FINAL_SIGMA}

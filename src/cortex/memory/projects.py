@@ -56,7 +56,7 @@ def find_number(tx: Tx, name: str) -> int | None:
 
 
 def has_facts(tx: Tx, name: str) -> bool:
-    return query_value(tx, "SELECT 1 FROM revision WHERE project_id = ? LIMIT 1", (find_number(tx, name),)) is not None
+    return query_value(tx, f"SELECT 1 FROM project AS p WHERE name = ? AND {IN_USE}", (name,)) is not None
 
 
 def may_have_other_spelling(tx: Tx, name: str) -> bool:

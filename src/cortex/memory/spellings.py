@@ -9,7 +9,7 @@ from cortex.base import letter_case
 from cortex.db.connect import Tx, query_value
 from cortex.memory import captured, projects
 from cortex.memory.project_access import EVERYWHERE, ProjectAccess
-from cortex.retrieval.index import full_text
+from cortex.retrieval.index import full_text, small_projects
 from cortex.settings.project_detection import USER
 
 # Tags have no index of their own. This many of the latest facts that have a tag's words in a tag or key are examined.
@@ -62,12 +62,16 @@ def list_types(tx: Tx, project_id: int, kind: str) -> list[str]:
 
 
 def list_tags(tx: Tx, project_id: int, tag: str) -> list[str]:
+    source = "SELECT id FROM revision WHERE project_id = :project_id"
+    if not small_projects.has_few_rows(tx, (project_id,), TAG_ROWS_MAX):
+        source = f"SELECT rowid AS id FROM {full_text.FACTS.table}(:match)"
     phrase = '"' + tag.replace('"', '""') + '"'
+    match = f"labels:{phrase} AND project:p{project_id}"
     rows: Any = tx.execute(
-        f"SELECT DISTINCT t.value FROM (SELECT rowid AS id FROM {full_text.FACTS.table}(?)"
-        f" ORDER BY rowid DESC LIMIT {TAG_ROWS_MAX}) AS hit CROSS JOIN revision AS r ON r.id = hit.id,"
-        " json_each(r.tags) AS t WHERE r.retired_at IS NULL AND t.value GLOB ?",
-        (f"labels:{phrase} AND project:p{project_id}", letter_case.build_glob(tag)),
+        f"SELECT DISTINCT t.value FROM ({source} ORDER BY rowid DESC LIMIT {TAG_ROWS_MAX}) AS hit"
+        " CROSS JOIN revision AS r ON r.id = hit.id, json_each(r.tags) AS t"
+        " WHERE r.retired_at IS NULL AND t.value GLOB :glob",
+        {"project_id": project_id, "match": match, "glob": letter_case.build_glob(tag)},
     )
     return [value for (value,) in rows]
 

@@ -8,7 +8,7 @@ from msgspec import structs
 from cortex.base.letter_case import fold_case
 from cortex.db.connect import Tx
 from cortex.errors import CortexError
-from cortex.memory import lookup, projects, spellings
+from cortex.memory import application_data, lookup, projects, spellings
 from cortex.memory.model import KNOWN_TYPES
 from cortex.memory.project_access import ProjectAccess
 from cortex.settings import project_detection
@@ -27,6 +27,8 @@ class _ProjectLabels:
         }
 
     def respell(self, fact: Any) -> Any:
+        if getattr(fact, "type", None) in application_data.TYPES:
+            return fact
         changes: dict[str, Any] = {}
         if getattr(fact, "key", None) and not spellings.is_imported_key(fact.key):
             changes["key"] = self._choose(spellings.list_keys, fact.key)

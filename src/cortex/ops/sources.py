@@ -7,6 +7,7 @@ from typing import TypeVar
 from cortex.db.connect import Tx
 from cortex.memory.lookup import Filters
 from cortex.memory.sources import FactSource, build_sources, compute_now, has_private_user_project
+from cortex.memory.updates.progress import has_waiting_in
 from cortex.ops.context import Context
 from cortex.settings.project_detection import USER
 
@@ -44,7 +45,11 @@ class Sources:
 
     async def link_new_facts(self, *, embeds: bool) -> None:
         """Spend a short time linking newly stored facts. The private database's index also links the shared one."""
-        await self.contexts[-1].semantic_index.link_before_read(embeds=embeds)
+        ctx = self.contexts[-1]
+        is_view = ctx.caller.grant.is_user_view
+        if is_view and ctx.database.try_read_now(lambda tx: has_waiting_in(tx, ctx.caller.project)) is False:
+            return  # a user does not wait for the links of other users
+        await ctx.semantic_index.link_before_read(embeds=embeds)
 
 
 async def open_sources(ctx: Context) -> Sources:

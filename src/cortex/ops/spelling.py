@@ -12,7 +12,7 @@ from msgspec import structs
 
 from cortex.db.connect import Tx
 from cortex.errors import CortexError
-from cortex.memory import projects
+from cortex.memory import application_data, projects
 from cortex.memory.model import KNOWN_TYPES
 from cortex.ops.context import Context
 from cortex.ops.operation import Operation
@@ -72,7 +72,7 @@ async def respell_labels(ctx: Context, operation: Operation, request: Any) -> An
     """Give the fact keys, types and tags of a request the spelling of existing ones in the database of `ctx`."""
     is_store = operation.name in _STORES
     facts = getattr(request, "facts", [request]) if is_store or operation.name == "fact.revise" else []
-    labels = sum(len(_list_labels(fact)) for fact in facts)
+    labels = sum(map(_count_labels, facts))
     if not (labels or getattr(request, "types", None) or (operation.name == "fact.list" and request.key)):
         return request
     if not labels:
@@ -116,6 +116,9 @@ async def _read(ctx: Context, look_up: Callable[[Tx], T]) -> T:
     return await ctx.database.read(look_up) if result is None else result
 
 
-def _list_labels(fact: Any) -> list[str]:
+def _count_labels(fact: Any) -> int:
     kind = getattr(fact, "type", None)
-    return list(filter(None, (getattr(fact, "key", None), None if kind in KNOWN_TYPES else kind, *(fact.tags or ()))))
+    if kind in application_data.TYPES:
+        return 0  # an adapter reads its items back by their exact names
+    has_own_type = bool(kind) and kind not in KNOWN_TYPES
+    return bool(getattr(fact, "key", None)) + has_own_type + len(fact.tags or ())

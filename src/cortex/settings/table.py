@@ -1,5 +1,6 @@
 """The table of all settings, with each one's key, scope, accepted values and default."""
 
+import os
 from pathlib import Path
 from typing import Literal
 
@@ -179,6 +180,11 @@ class Settings(Struct, frozen=True, kw_only=True):
     def hub_file(self) -> Path:
         """The file with the hub's URL and API key. It exists only on a device."""
         return self.hub_folder / "hub.json"
+
+    @property
+    def has_hub_file(self) -> bool:
+        """Whether this is a device. Every write checks it, and building a Path takes longer than the system call."""
+        return os.access(f"{self.db}.hub", os.F_OK) and self.hub_file.exists()
 
 
 # The definition of all settings. docs/reference/settings.md is generated from it (run `make lists`).

@@ -9,7 +9,8 @@ import json
 import random
 from collections.abc import Collection, Sequence
 from contextlib import closing
-from typing import Any
+from itertools import islice
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -75,6 +76,11 @@ def count_pending_in(tx: Tx, projects: tuple[str, ...] | None, reach: ProjectAcc
     ), True
 
 
+def count_tasks_up_to(tx: Tx, limit: int) -> int:
+    sql = f"SELECT count(*) FROM (SELECT 1 FROM pending WHERE task IN {_EMBED_TASKS} LIMIT ?)"
+    return query_integer(tx, sql, (limit,))
+
+
 def has_pending(tx: Tx) -> bool:
     return query_value(tx, f"SELECT 1 FROM pending WHERE task IN {_EMBED_TASKS} LIMIT 1") is not None
 
@@ -93,14 +99,15 @@ def list_pending_in(tx: Tx, projects: tuple[int, ...], limit: int) -> list[tuple
     return rows
 
 
-def read_tasks(tx: Tx, pending: Sequence[tuple[int, int]], bytes_max: int) -> list[EmbedTask]:
-    """Return the texts to embed for these (task, revision) pairs. Contents larger than `bytes_max` are skipped."""
+def read_tasks(tx: Tx, pending: Sequence[tuple[int, int]], bytes_max: int, limit: int) -> list[EmbedTask]:
+    """Return the texts for up to `limit` of these (task, revision) pairs. Skip contents over `bytes_max`."""
     sql = "SELECT content, rev FROM revision WHERE id = ? AND octet_length(content) <= ?"
-    return [
+    tasks = (
         _make_task(tx, task, row_id, content, rev)
         for task, row_id in pending
-        for content, rev in tx.execute(sql, (row_id, bytes_max))
-    ]
+        for content, rev in tx.execute(sql, (row_id, bytes_max)).fetchall()
+    )
+    return list(islice(tasks, limit))
 
 
 def count_missed(tx: Tx) -> int:
@@ -153,28 +160,39 @@ async def renew_outdated_graph(database: Database) -> None:
         await database.write(derived_data.queue_outdated_graph)
 
 
-async def extract_entities(database: Database, limit: int = limits.EXTRACT_BATCH) -> int:
+class ExtractedBatch(NamedTuple):
+    """Pending revisions and their entities. `has_more` is true if other revisions are pending too."""
 
-    def read(tx: Tx) -> list[int]:
-        rows: list[Any] = tx.execute(
-            "SELECT p.revision_id, octet_length(r.content) FROM pending AS p LEFT JOIN revision AS r"
-            " ON r.id = p.revision_id WHERE p.task = ? ORDER BY p.revision_id LIMIT ?",
-            (EXTRACT, limit),
-        ).fetchall()
-        chosen: list[int] = []
-        size = 0
-        for row_id, length in rows:
-            if chosen and size + (length or 0) > EXTRACT_BATCH_BYTES:
-                break
-            chosen.append(row_id)
-            size += length or 0
-        return chosen
+    row_ids: list[int]
+    entities: list[tables.RevisionEntities]
+    has_more: bool
 
-    chosen = await database.read(read)
-    if chosen:
-        entities = await database.read(lambda tx: tables.find_entities(tx, chosen))
-        await database.write(lambda tx: derived_data.store_extracted(tx, chosen, entities))
-    return len(chosen)
+    def store(self, tx: Tx) -> None:
+        if self.row_ids:
+            derived_data.store_extracted(tx, self.row_ids, self.entities)
+
+
+def extract_batch(tx: Tx, limit: int = limits.EXTRACT_BATCH) -> ExtractedBatch:
+    rows: list[Any] = tx.execute(
+        "SELECT p.revision_id, octet_length(r.content) FROM pending AS p LEFT JOIN revision AS r"
+        " ON r.id = p.revision_id WHERE p.task = ? ORDER BY p.revision_id LIMIT ?",
+        (EXTRACT, limit + 1),
+    ).fetchall()
+    chosen: list[int] = []
+    size = 0
+    for row_id, length in rows[:limit]:
+        if chosen and size + (length or 0) > EXTRACT_BATCH_BYTES:
+            break
+        chosen.append(row_id)
+        size += length or 0
+    return ExtractedBatch(chosen, tables.find_entities(tx, chosen) if chosen else [], len(chosen) < len(rows))
+
+
+async def extract_entities(database: Database) -> int:
+    batch = await database.read(extract_batch)
+    if batch.row_ids:
+        await database.write(batch.store)
+    return len(batch.row_ids)
 
 
 def choose_batch(

@@ -6,7 +6,9 @@ import math
 import threading
 import time
 from collections import OrderedDict
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -18,6 +20,7 @@ from cortex.db.database import Database
 from cortex.errors import CortexError, Unavailable
 from cortex.memory.background import backlog, embed_batch, one_time_notices
 from cortex.memory.background.bounded_call import call_with_timeout
+from cortex.memory.background.embed_lock import EmbedLock
 from cortex.memory.background.embedder_handle import EmbedderHandle
 from cortex.memory.background.hnsw_build import HnswBuilder
 from cortex.memory.background.link_schedule import LINK_BEFORE_READ_SECONDS, LINK_SHARE, LinkThread, run_before_close
@@ -35,10 +38,14 @@ if TYPE_CHECKING:
     from cortex.retrieval.index.vector_index import VectorIndex
 
 EXTRACT_BEFORE_READ_SECONDS = 5
+# A round costs as much as a store, so the indexing thread rests after it has caught up. Without an embedder it can rest
+# longer, because a graph query extracts pending entities itself.
+EMBED_REST_SECONDS = 0.05
+EXTRACT_REST_SECONDS = 0.5
 REFUSED_MAX = 1_000
 EMBED_BEFORE_SEARCH_BYTES = 64 << 10
-# A search stops waiting for an embedder that hangs on a pending text after this long.
-EMBED_WAIT_SECONDS_MAX = 5
+# A search stops waiting for the embedder this long after its time for pending texts has run out.
+EMBED_GRACE_SECONDS = 1
 # The round size while requests have priority. A local model on a machine with few cores always uses it.
 WORKER_SMALL_ROUND = 8
 # While a caller waits for the backlog, rounds grow up to this many texts if they finish within ROUND_SECONDS.
@@ -82,7 +89,8 @@ class SemanticIndex:
         self.private: SemanticIndex | None = None
         self._sidecar_from = sidecar_from
         self._graph_builder = HnswBuilder(database, self._open_index, sidecar_from, self.record_error)
-        self._foreground = 0
+        self._foreground: set[object] = set()
+        self._embed_lock = EmbedLock(database.path)
         self._index: VectorIndex | None = None
         self._index_lock = threading.Lock()
         # The (task, revision) pairs that the embedder rejected. The next process tries them again.
@@ -91,6 +99,8 @@ class SemanticIndex:
         self._home = home
         self._shown_notices: set[str] = set()
         self._has_embedded = False
+        # Whether the indexing thread had an embedder in its last round.
+        self._has_embedder = True
         # The database version at which nothing was left to embed.
         self._idle_version: int | None = None
         self._reranker: ScoreTexts | None = None
@@ -99,12 +109,12 @@ class SemanticIndex:
     def on_commit(self) -> None:
         self.commits += 1
         if self._background:
-            self._worker.wake()
+            self._wake_threads()
 
     def on_pending_work(self) -> None:
         """Wake the indexing thread. A caller noticed pending work, which another process may have left."""
         if self._background and self._database.writable:
-            self._worker.wake()
+            self._wake_threads()
 
     def link_across(self, shared: "SemanticIndex") -> None:
         """Make the private database's index also link its facts to facts in the shared database."""
@@ -222,8 +232,7 @@ class SemanticIndex:
 
         Raises a CortexError if the embedder fails. Entities are extracted even without an embedder.
         """
-        self._foreground += 1
-        try:
+        with self._pause_worker():
             started = time.monotonic()
             await self._process_backlog(progress, math.inf if for_ms is None else started + for_ms / 1000)
             await self.linker.run(large=False, seconds=math.inf if for_ms is None else LINK_BEFORE_READ_SECONDS)
@@ -231,10 +240,17 @@ class SemanticIndex:
                 await self.link_backlog(seconds=LINK_SHARE * (time.monotonic() - started))
                 await self._build_graphs(progress)
             return await self._database.read(backlog.count_pending)
+
+    @contextmanager
+    def _pause_worker(self) -> Iterator[None]:
+        """Keep the indexing thread from starting a round while a caller does its work."""
+        self._foreground.add(caller := object())
+        try:
+            yield
         finally:
-            self._foreground -= 1
+            self._foreground.remove(caller)
             if self._background:
-                self._worker.wake()
+                self._wake_threads()
 
     async def _process_backlog(self, progress: Progress, until: float) -> None:
         total = remaining = await self._database.read(backlog.count_pending)
@@ -271,26 +287,26 @@ class SemanticIndex:
         """Embed some (task, revision) pairs ahead of the backlog, for about `for_ms`. Errors are only recorded."""
         if self._database.try_read_now(backlog.has_pending) is False:
             return
-        name = self.embedder.name
-        if name is None or not self._database.writable or self.hindered():
+        if self.embedder.name is None or not self._database.writable or self.hindered():
             return
 
         def choose_tasks(tx: Tx) -> list[embed_batch.EmbedTask]:
             if self.find_foreign_embedder(tx) is not None:
                 return []
             pending = [pair for pair in list_pending(tx) if pair not in self._refused]
-            return backlog.read_tasks(tx, pending, EMBED_BEFORE_SEARCH_BYTES)
+            return backlog.read_tasks(tx, pending, EMBED_BEFORE_SEARCH_BYTES, limits.EMBED_BATCH)
 
         until = time.monotonic() + for_ms / 1000
         try:
-            if units := await self._database.read(choose_tasks):
-                result = await call_with_timeout(
-                    lambda: embed_batch.embed_tasks(units, self.embedder, lambda: time.monotonic() > until),
-                    EMBED_WAIT_SECONDS_MAX,
-                )
-                self._note_refused(result)
-                if result.done:
-                    await self._database.write(lambda tx: backlog.store_vectors(tx, name, result.done))
+            units = await self._database.read(choose_tasks)
+            if not units:
+                return
+            # A search does not wait for its turn. It takes the lock to keep other processes from the same texts.
+            with self._pause_worker(), self._embed_lock.take_turn():
+                while units and (seconds := until - time.monotonic()) > 0:
+                    embed = partial(embed_batch.embed_tasks, units, self.embedder, lambda: time.monotonic() > until)
+                    await self._store_round(None, await call_with_timeout(embed, seconds + EMBED_GRACE_SECONDS))
+                    units = await self._database.read(choose_tasks) if len(units) == limits.EMBED_BATCH else []
         except CortexError as error:
             self.record_error(error)
 
@@ -351,46 +367,83 @@ class SemanticIndex:
                 self._index = importlib.import_module("cortex.retrieval.index.vector_index").VectorIndex(name, graphs)
             return self._index
 
+    def _wake_threads(self) -> None:
+        self._worker.wake()
+        if not self._has_embedder:
+            self._wake_linking()  # there are no vectors to wait for
+
+    def _wake_linking(self) -> None:
+        for index in filter(None, (self, self.private)):
+            index.linking.wake()
+
     async def _round_in_background(self) -> bool:
-        has_more = await self._run_round()
+        had_embedder = self._has_embedder
+        self._has_embedder = not self.embedder.absent
+        if not self._has_embedder:
+            if had_embedder:
+                self._wake_linking()
+            self._worker.rest_seconds = EXTRACT_REST_SECONDS
+            return await self._run_round()
+        self._worker.rest_seconds = EMBED_REST_SECONDS
+        with self._embed_lock.take_turn() as has_turn:
+            if not has_turn:
+                self._worker.wake()  # try again after a rest
+                return False
+            has_more = await self._run_round()
         if not has_more:
-            for index in filter(None, (self, self.private)):
-                index.linking.wake()
+            self._wake_linking()
         return has_more
 
     async def _run_round(
         self, stopped: Callable[[], bool] | None = None, bytes_max: int | None = None, size: int = limits.EMBED_BATCH
     ) -> bool:
-        """Process one batch of pending work. Return False if nothing can be done now."""
+        """Process one batch of pending work in one commit. Return False if nothing more can be done now.
+
+        The indexing thread passes no `stopped`. It is woken again for work that arrives during the round.
+        """
         if stopped is None and (self._foreground or self.hindered()):
-            return False  # `embed_pending` does the work, and wakes the thread afterwards
-        should_stop = stopped or (lambda: self._worker.stopped)
+            return False  # a caller does the work, and wakes the thread afterwards
+        name = self.embedder.name if self.embedder.explain_unavailable() is None else None
         small = stopped is None and self._worker.crowded
-        extracted = await backlog.extract_entities(
-            self._database, WORKER_SMALL_ROUND if small else limits.EXTRACT_BATCH
-        )
-        name = self.embedder.name
-        if name is None or self.embedder.explain_unavailable() is not None:
-            return extracted > 0
         # A local model occupies a core, so a request that arrives during a round has to wait for it to end.
-        heavy = stopped is None and has_few_cores() and model_files.find_embedder(name) is not None
+        heavy = stopped is None and model_files.find_embedder(name) is not None and has_few_cores()
         limit = WORKER_SMALL_ROUND if small or heavy else size
-        units = await self._database.read(lambda tx: self._choose_tasks(tx, bytes_max, limit))
-        if not units:
-            packed = await self._pack_segments()
-            if not packed and stopped is None:
-                self._graph_builder.begin()
-            return packed > 0 or extracted > 0
-        if stopped is None:
-            # blocking is fine on the indexing thread
-            result = embed_batch.embed_tasks(units, self.embedder, should_stop)
-        else:
-            result = await call_with_timeout(lambda: embed_batch.embed_tasks(units, self.embedder, should_stop))
-        self._note_refused(result)
-        if result.done:
-            await self._database.write(lambda tx: backlog.store_vectors(tx, name, result.done))
-            self.linker.bulk_facts += len(result.done)
-        return bool(result.done or result.refused)
+
+        def read(tx: Tx) -> tuple[backlog.ExtractedBatch, list[embed_batch.EmbedTask], bool]:
+            extracted = backlog.extract_batch(tx, WORKER_SMALL_ROUND if small else limits.EXTRACT_BATCH)
+            units = self._choose_tasks(tx, bytes_max, limit) if name else []
+            return extracted, units, bool(units) and backlog.count_tasks_up_to(tx, len(units) + 1) > len(units)
+
+        extracted, units, has_more_tasks = await self._database.read(read)
+        result = embed_batch.EmbedResult([], [])
+        try:
+            if units and stopped is None:
+                # blocking is fine on the indexing thread
+                result = embed_batch.embed_tasks(units, self.embedder, lambda: self._worker.stopped)
+            elif units and stopped is not None:
+                result = await call_with_timeout(lambda: embed_batch.embed_tasks(units, self.embedder, stopped))
+        finally:
+            await self._store_round(extracted, result)  # the entities do not depend on the embedder
+        if units and (stopped or has_more_tasks or len(result.done) < len(units)):
+            return bool(result.done or result.refused)
+        if name and await self._pack_segments():
+            return True
+        if name and stopped is None:
+            self._graph_builder.begin()
+        return extracted.has_more
+
+    async def _store_round(self, extracted: backlog.ExtractedBatch | None, result: embed_batch.EmbedResult) -> None:
+        def write(tx: Tx) -> None:
+            if extracted:
+                extracted.store(tx)
+            if result.done:
+                backlog.store_vectors(tx, self.embedder.name or "", result.done)
+
+        if result.done or result.refused:
+            self._note_refused(result)
+        if result.done or (extracted and extracted.row_ids):
+            await self._database.write(write)
+        self.linker.bulk_facts += len(result.done)
 
     def _note_refused(self, result: embed_batch.EmbedResult) -> None:
         if not self._refused:

@@ -1,12 +1,14 @@
 """The background thread that processes pending work after commits."""
 
-import asyncio
+import math
 import threading
 import time
 from collections.abc import Awaitable, Callable
+from contextlib import closing
 
 from cortex.base import limits
 from cortex.base.system import machine
+from cortex.base.system.blocking import BlockingLoop
 from cortex.errors import CortexError
 
 WORKER_STOP_SECONDS = 2
@@ -46,6 +48,8 @@ class Worker:
         self._starting = threading.Lock()
         self._thread: threading.Thread | None = None
         self._count_requests = count_requests
+        # Once no work is left, the next round waits at least this long.
+        self.rest_seconds = 0.0
         self.crowded = False
         self.stopped = False
 
@@ -66,21 +70,24 @@ class Worker:
             self._thread.join(WORKER_STOP_SECONDS)
 
     def _work(self) -> None:
-        with asyncio.Runner() as runner:
+        with closing(BlockingLoop()) as runner:
             retry_seconds: float | None = None
+            ended = -math.inf
             while not self.stopped:
                 self._woken.wait(retry_seconds)
                 # Wait briefly, so that commits in quick succession are processed together.
-                self._ending.wait(WORKER_GATHER_SECONDS)
+                self._ending.wait(max(WORKER_GATHER_SECONDS, ended + self.rest_seconds - time.monotonic()))
                 self._woken.clear()
                 retry_seconds = limits.EMBEDDER_PAUSE_SECONDS_MAX if self._run_rounds(runner) else None
+                ended = time.monotonic()
 
-    def _run_rounds(self, runner: asyncio.Runner) -> bool:
+    def _run_rounds(self, runner: BlockingLoop) -> bool:
         """Run rounds until no work is left. Return True if the thread should retry later without being woken."""
         try:
             while not self.stopped:
                 requests_before, started = self._count_requests(), time.monotonic()
-                if not runner.run(self._run_round()):
+                if not runner.run(self._round):
+                    self.crowded = False
                     break
                 self.crowded = has_few_cores() and self._count_requests() - requests_before > WORKER_CROWD
                 if self.crowded:
@@ -92,9 +99,6 @@ class Worker:
         except Exception as error:  # noqa: BLE001  # status, doctor and searches report the error
             self._on_error(error)
         return self._is_unfinished()
-
-    async def _run_round(self) -> bool:
-        return await self._round()
 
 
 def has_few_cores() -> bool:

@@ -40,11 +40,17 @@ class Inserted(NamedTuple):
 
 
 def insert(
-    tx: Tx, log: LogAppender, new: RevisionContent, fingerprint: near_duplicates.TextFingerprint | None = None
+    tx: Tx,
+    log: LogAppender,
+    new: RevisionContent,
+    fingerprint: near_duplicates.TextFingerprint | None = None,
+    *,
+    adds_window: bool = True,
 ) -> Inserted:
     """Store a fact, unless it is a duplicate.
 
     `fingerprint` is the content's fingerprint, for finding near duplicates. If omitted, it is added after the commit.
+    Without `adds_window`, the caller must pass a new turn to `dialogue_windows.add_turn`.
 
     A duplicate is a current fact with the same project, type, content, key, thread and seq. If the caller dated the new
     fact, the validity intervals must be equal too. Otherwise the existing fact must be valid now. A trusted author's
@@ -65,7 +71,9 @@ def insert(
         digest=compute_fact_digest(new.salt, get_fact_fields(new)),
         versioned=True,
     )
-    row_id = _write_revision(tx, new, project_id, 1, None, position, log.actor, mark, fingerprint)
+    row_id = _write_revision(
+        tx, new, project_id, 1, None, position, log.actor, mark, fingerprint, adds_window=adds_window
+    )
     fact = _make_fact(new, 1, position, log.actor)
     return Inserted(fact, row_id, project_id, duplicate=False, new_project=existing_project is None)
 
@@ -187,9 +195,11 @@ def _write_revision(
     actor: str,
     mark: int,
     fingerprint: near_duplicates.TextFingerprint | None,
+    *,
+    adds_window: bool = True,
 ) -> int:
     tx.execute(INSERT_REVISION, make_revision_row(new, project_id, number, parent, position, actor, mark))
-    turn = new.thread is not None and new.seq is not None
+    turn = adds_window and new.thread is not None and new.seq is not None
     row_id = tx.last_insert_rowid()
     derived_data.index_revision(tx, row_id, turn=turn)
     if fingerprint is not None:

@@ -6,6 +6,7 @@ name, which may change. The rules prefer missing a name to inventing one, so an 
 
 from collections import defaultdict
 from collections.abc import Iterator
+from itertools import chain
 from typing import Any, NamedTuple
 
 import msgspec
@@ -167,6 +168,8 @@ def _collect_stated_relation(collector: _Collector, subject: object, predicate: 
 
 def _collect_from_text(collector: _Collector, text: str) -> None:
     parsed = [sentence for sentence in sentences.read_sentences(text) if sentence.items]
+    if next(_iter_names(parsed), None) is None:
+        return
     _demote_doubtful_names(parsed)
     if next(_iter_names(parsed), None) is None:
         return
@@ -185,7 +188,7 @@ def _iter_names(parsed: list[Sentence]) -> Iterator[Name]:
 
 def _demote_doubtful_names(parsed: list[Sentence]) -> None:
     """Turn capitalised names back into plain words if capitalisation alone is too weak as evidence."""
-    signs = {word for sentence in parsed for word in sentence.items if word in word_lists.NOUN_CAPITAL_WORDS}
+    signs = word_lists.NOUN_CAPITAL_WORDS.intersection(chain.from_iterable(sentence.items for sentence in parsed))
     nouns_capital = len(signs) >= _NOUN_CAPITAL_SIGNS
     for sentence in parsed:
         titled = _is_titled(sentence)
@@ -193,13 +196,11 @@ def _demote_doubtful_names(parsed: list[Sentence]) -> None:
             _infer_kind(name, sentence.items, place)
             if titled or sentences.is_number(name.name) or (nouns_capital and _can_be_noun(name)):
                 sentence.items[place] = name.name.lower()
-    sure = {name_patterns.make_comparison_key(name.name) for name in _iter_names(parsed) if not name.unsure}
-    sure |= {
-        word
-        for name in _iter_names(parsed)
-        if name.words > 1
-        for word in name_patterns.make_comparison_key(name.name).split()
-    }
+    names = list(_iter_names(parsed))
+    if not any(name.unsure for name in names):
+        return
+    sure = {name_patterns.make_comparison_key(name.name) for name in names if not name.unsure}
+    sure |= {word for name in names if name.words > 1 for word in name_patterns.make_comparison_key(name.name).split()}
     for sentence in parsed:
         for place, name in _list_capitalised_names(sentence):
             known = not name.unsure or name_patterns.make_comparison_key(name.name) in sure

@@ -170,7 +170,14 @@ class _LineParser:
         for place, (code, unspaced, piece) in enumerate(self._pieces):
             if place < self._skipped_to:
                 continue
-            if piece:
+            is_plain = piece.isascii() and piece.islower() and piece.isalpha()
+            if is_plain and not self._run and piece not in word_lists.INSTALLERS:
+                # A shortcut for most words, with the same effect as `_read_piece`.
+                sentence = self.sentences[-1]
+                sentence.items.append(piece)
+                sentence.lower = True
+                self._at_start = False
+            elif piece:
                 self._read_in_context(piece, place)
             elif code:
                 self._read_code(code)

@@ -12,7 +12,7 @@ import msgspec
 
 from cortex.db.connect import Tx
 from cortex.memory.nearest import subjects
-from cortex.retrieval.index import full_text, unspaced
+from cortex.retrieval.index import full_text, small_projects, unspaced
 from cortex.retrieval.index.stemming import stem_word
 from cortex.retrieval.index.vector_query import VectorFilter
 
@@ -23,6 +23,8 @@ _WORDS_LOOKED_UP = 16
 _FACTS_PER_WORD = 300
 _CANDIDATES_FILTERED = 150
 _CANDIDATES_COMPARED = 20
+# Comparing all texts of projects up to this size is faster than looking up words in the index of a large database.
+_ROWS_COMPARED_MAX = 40
 # Tuned on tests/ops/updated_facts.txt. One shared word is enough only if both texts start with it or are short.
 _OVERLAP_MIN = 0.35
 _ONE_WORD_OVERLAP_MIN = 0.45
@@ -40,7 +42,11 @@ _FILLERS = frozenset(
 
 def find_overlapping(tx: Tx, text: str, narrow: VectorFilter, *, lenient: bool) -> dict[int, float]:
     """Return the revisions that pass `narrow` and share enough words with the text, with their scores."""
-    return score_overlaps(text, _read_candidates(tx, _list_content_words(text), narrow), lenient=lenient)
+    if narrow.projects and small_projects.has_few_rows(tx, narrow.projects, _ROWS_COMPARED_MAX):
+        candidates = _read_all(tx, narrow.projects, narrow)
+    else:
+        candidates = _read_candidates(tx, _list_content_words(text), narrow)
+    return score_overlaps(text, candidates, lenient=lenient)
 
 
 def score_overlaps(text: str, candidates: Iterable[tuple[int, str]], *, lenient: bool) -> dict[int, float]:
@@ -81,6 +87,15 @@ def _stem_words(words: list[str]) -> list[str]:
     """Return the stems of the words. Numbers are dropped, since they often differ between a fact and its correction."""
     stems = (stem_word(subjects.get_canonical_name(word)) for word in words if not word[0].isdigit())
     return list(dict.fromkeys(stems))
+
+
+def _read_all(tx: Tx, projects: tuple[int, ...], narrow: VectorFilter) -> list[tuple[int, str]]:
+    rows: list[Any] = tx.execute(
+        f"SELECT r.id, substr(r.content, 1, {COMPARED_CHARS}) FROM {small_projects.REVISIONS}"
+        f" CROSS JOIN project AS p ON p.id = r.project_id WHERE {narrow.sql}",
+        {**narrow.bindings, **small_projects.bind_projects(projects)},
+    ).fetchall()
+    return rows
 
 
 def _read_candidates(tx: Tx, words: list[str], narrow: VectorFilter) -> list[tuple[int, str]]:

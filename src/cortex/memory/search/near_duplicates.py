@@ -15,6 +15,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from cortex.base import limits
+from cortex.db.bulk_rows import insert_rows
 from cortex.db.connect import Tx
 from cortex.memory import change_versions, projects
 from cortex.memory.model import Fact
@@ -40,7 +41,7 @@ _SPREAD = 0x9E3779B97F4A7C15
 
 _WORD = re.compile(r"[^\W_]+(?:'t(?![^\W_]))?")
 # A translation table for ASCII that lowercases letters and turns separators into spaces.
-_ASCII_FOLDING = {code: chr(code).lower() if chr(code).isalnum() else " " for code in range(128)}
+_ASCII_FOLDING = bytes(code if chr(code).isalnum() else ord(" ") for code in range(256)).lower()
 NEGATIONS = frozenset(
     """
     not no never none nor neither nothing nobody nowhere without cannot ain't aren't can't couldn't didn't doesn't
@@ -70,7 +71,8 @@ def extract_words(content: str) -> frozenset[str]:
     """
     content = content[: limits.LIKENESS_CHARS]
     if content.isascii() and "'" not in content:
-        distinct = frozenset(content.translate(_ASCII_FOLDING).split())  # same result as below, three times faster
+        # The result is the same as below, but this is several times faster.
+        distinct = frozenset(content.encode().translate(_ASCII_FOLDING).decode().split())
         return distinct - _IGNORED_WORDS or distinct
     text = fold_text(content)
     distinct = frozenset(_WORD.findall(text))
@@ -107,7 +109,7 @@ def compute_marks(distinct: frozenset[str]) -> tuple[int, ...]:
     if len(hashes) < _WORDS_MIN:
         return (_hash_pair(zlib.crc32(repr(hashes).encode()), len(hashes)),) if hashes else ()
     smallest = hashes[:_MINIMA]
-    return tuple(_hash_pair(low, high) for low, high in itertools.pairwise(smallest))
+    return tuple(map(_hash_pair, smallest, smallest[1:]))
 
 
 def _hash_pair(one: int, other: int) -> int:
@@ -145,8 +147,14 @@ def add_missing_marks(tx: Tx, revision_ids: Sequence[int]) -> None:
         " WHERE r.retired_at IS NULL AND NOT EXISTS (SELECT 1 FROM marked AS l WHERE l.revision_id = r.id)",
         (msgspec.json.encode(list(revision_ids)).decode(),),
     ).fetchall()
-    for revision_id, project_id, content in rows:
-        _add(tx, "likeness", revision_id, project_id, compute_text_marks(content))
+    if not rows:
+        return
+    marks = [
+        (_add_project_bits(project_id, mark), revision_id)
+        for revision_id, project_id, content in rows
+        for mark in compute_text_marks(content)
+    ]
+    insert_rows(tx, "INSERT OR IGNORE INTO likeness (mark, revision_id) VALUES (?, ?)", marks)
     change_versions.mark_changed_by(tx, [row[0] for row in rows])
 
 

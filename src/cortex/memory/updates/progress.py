@@ -40,6 +40,16 @@ def count_waiting(tx: Tx) -> Waiting:
     return Waiting(*row)
 
 
+def has_waiting_in(tx: Tx, project: str) -> bool:
+    """Check whether one of a project's latest revisions is waiting. The cost does not depend on other projects."""
+    sql = (
+        "SELECT 1 FROM (SELECT id FROM revision WHERE project_id = (SELECT id FROM project WHERE name = ?)"
+        f" ORDER BY id DESC LIMIT {tables.BULK_FACTS}) AS r CROSS JOIN link_queue AS w ON w.revision_id = r.id"
+        f" WHERE w.task IN ({FRESH}, {BACKLOG}) AND EXISTS (SELECT 1 FROM link_queue)"
+    )
+    return query_value(tx, sql, (project,)) is not None
+
+
 def choose_rows(tx: Tx, task: int, limit: int, *, embedded: bool) -> list[int]:
     """Return the last waiting row and earlier rows of its project. With `embedded`, return only rows with vectors."""
     rows: list[Any] = tx.execute(

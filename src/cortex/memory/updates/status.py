@@ -97,7 +97,7 @@ def is_status(text: str, kind: str, key: str | None, thread: str | None) -> bool
     opening = _BY_FIRST_WORD.get(plain.partition(" ")[0].partition("-")[0].rstrip(":,."))
     has_phrase = (
         (opening is not None and opening().match(plain))
-        or (kind != "error" and any(word in plain for word in _RESULT_WORDS) and _RESULT().search(plain))
+        or (kind != "error" and any(map(plain.__contains__, _RESULT_WORDS)) and _RESULT().search(plain))
         or (kind == "task" and not is_open_task(text) and _PROGRESS().search(plain))
     )
     return bool(has_phrase) and not sounds_lasting(text)

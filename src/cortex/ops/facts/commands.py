@@ -25,7 +25,7 @@ from cortex.memory.model import (
     make_written_fact,
 )
 from cortex.memory.project_access import EVERYWHERE, ProjectAccess
-from cortex.memory.search import near_duplicates
+from cortex.memory.search import dialogue_windows, near_duplicates
 from cortex.memory.time_view import TimeView, clamp_clock_step
 from cortex.ops.facts import replacing
 from cortex.ops.journal import Command
@@ -40,8 +40,13 @@ def name_position(number: int, *, is_batch: bool = True) -> Iterator[None]:
         yield
     except CortexError as error:
         if is_batch:
-            error.message = f"facts[{number}]: {error.message}"
+            add_position(error, number)
         raise
+
+
+def add_position(error: CortexError, number: int) -> None:
+    """Name the fact of a batch that caused an error. Long loops call this, because `name_position` is slower."""
+    error.message = f"facts[{number}]: {error.message}"
 
 
 class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="facts_stored"):
@@ -67,13 +72,18 @@ class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="fac
             return self._store_bulk(tx, log)
         fingerprints = [near_duplicates.compute_fingerprint(new.content) for new in self.facts]
         previous_holders = [slots.find_current_id(tx, new.project, new.key, log.ts) for new in self.facts]
+        # Adding the windows after all turns indexes each only once. Ending a turn needs them to be up to date.
+        adds_windows = any(new.replaces for new in self.facts)
         inserted, ended = [], []
         for number, (new, fingerprint) in enumerate(zip(self.facts, fingerprints, strict=True)):
             with name_position(number, is_batch=len(self.facts) > 1):
-                inserted.append(facts.insert(tx, log, new, fingerprint))
+                inserted.append(facts.insert(tx, log, new, fingerprint, adds_window=adds_windows))
                 ended.append(
                     self._replace_predecessors(tx, log, new, inserted[-1].fact.id, duplicate=inserted[-1].duplicate)
                 )
+        for one in inserted:
+            if one.fact.seq is not None and not (adds_windows or one.duplicate):
+                dialogue_windows.add_turn(tx, one.row_id)
         # Compare only after all inserts, so that facts in the same request are compared with each other.
         view = TimeView(as_of=log.ts)
         new_projects = {one.fact.project for one in inserted if one.new_project}
@@ -105,9 +115,11 @@ class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="fac
         try:
             answers.extend(_build_bulk_response(tx, log, one) for one in bulk_insert.insert_all(tx, log, self.facts))
         except CortexError as error:
-            error.message = f"facts[{len(answers)}]: {error.message}"
+            add_position(error, len(answers))
             raise
         for number, (new, answer) in enumerate(zip(self.facts, answers, strict=True)):
+            if not (answer.duplicate or new.replaces) and new.key is None:
+                continue
             with name_position(number):
                 ended = self._replace_predecessors(tx, log, new, answer.id, duplicate=answer.duplicate)
             answers[number] = _add_succession(tx, log, answer, ended)

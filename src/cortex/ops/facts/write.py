@@ -11,7 +11,7 @@ from cortex.base import limits
 from cortex.base.ids import shorten_id, to_hex
 from cortex.base.result import Result
 from cortex.db.connect import Tx
-from cortex.errors import Forbidden, Invalid, NotFound, RevisionConflict, TooLarge, Unavailable
+from cortex.errors import CortexError, Forbidden, Invalid, NotFound, RevisionConflict, TooLarge, Unavailable
 from cortex.ledger.fact_fields import FACT_FIELDS, list_fields_of_type
 from cortex.ledger.mark_entries import PIN_EXPORT_KEY, REVIEW_EXPORT_KEY
 from cortex.memory import captured, lookup, slots
@@ -33,7 +33,14 @@ from cortex.ops import fields, journal, refuse_secrets
 from cortex.ops.anchors.reading import attach_anchors, attach_to_all
 from cortex.ops.context import Context
 from cortex.ops.facts import anchoring, nearest, preferences, replacing, write_guard
-from cortex.ops.facts.commands import STORED_COMPARED_MAX, FactRetracted, FactRevised, FactsStored, name_position
+from cortex.ops.facts.commands import (
+    STORED_COMPARED_MAX,
+    FactRetracted,
+    FactRevised,
+    FactsStored,
+    add_position,
+    name_position,
+)
 from cortex.ops.operation import Cli, Request, Tool, operation
 from cortex.settings.project_detection import USER
 
@@ -165,8 +172,11 @@ class StoreFacts(Request["StoredFacts"], frozen=True, kw_only=True):
 
     def check(self) -> None:
         for number, fact in enumerate(self.facts):
-            with name_position(number):
+            try:
                 fact.check()
+            except CortexError as error:
+                add_position(error, number)
+                raise
         if (ended := sum(len(fact.replaces) for fact in self.facts)) > replacing.REPLACES_MAX:
             raise TooLarge(f"the batch replaces {ended} facts", f"replace at most {replacing.REPLACES_MAX} at once")
         size = sum(len(fact.content.encode()) for fact in self.facts)
@@ -433,8 +443,12 @@ def decide_all(ctx: Context, new: list[Any], allow_secret: bool) -> FactsStored:
     now = ctx.now()
     decided = []
     for number, fact in enumerate(new):
-        with name_position(number, is_batch=len(new) > 1):
+        try:
             decided.append(decide(ctx, _drop_team_state(fact), now, allow_secret=allow_secret))
+        except CortexError as error:
+            if len(new) > 1:
+                add_position(error, number)
+            raise
     return FactsStored(actor=ctx.caller.actor, at=now, facts=tuple(decided))
 
 

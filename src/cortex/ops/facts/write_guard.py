@@ -43,7 +43,7 @@ def _find_warnings(tx: Tx, settings: Settings, now: str) -> list[str]:
             )
         elif -gap_seconds > limits.CLOCK_STEP_SECONDS:
             warnings.append(f"the ledger is dated {last}, ahead of the clock; run `cortex doctor`")
-    if not settings.hub_file.exists():
+    if not settings.has_hub_file:
         return warnings
     key = hub_state.read_limits(tx, settings) or hub_state.KeyLimits()
     if key.expires_at is not None and key.expires_at <= now:

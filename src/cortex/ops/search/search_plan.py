@@ -5,6 +5,7 @@ from typing import Any
 
 from msgspec import Struct, structs
 
+from cortex.base import limits
 from cortex.db.connect import Tx
 from cortex.errors import CortexError, Unavailable
 from cortex.memory import projects
@@ -26,7 +27,9 @@ from cortex.retrieval.index.fuse import Fusion
 from cortex.retrieval.index.vector_query import VectorSearch
 
 EMBED_BEFORE_SEARCH_MS = 1_000
-EMBED_BEFORE_SEARCH_TASKS = 500
+# A user's search first embeds up to this many of that user's passages and windows, for about this long.
+EMBED_BEFORE_SEARCH_TASKS = 2 * limits.BATCH_FACTS_MAX + 1
+EMBED_OWN_FACTS_MS = 10_000
 
 # Cosine thresholds by embedder name. Other embedders get no threshold, because their scales are unknown.
 FLOORS = {model_files.ENGLISH.version: Floor(0.21, 0.30), model_files.MULTILINGUAL.version: Floor(0.21, 0.33)}
@@ -127,7 +130,7 @@ async def _embed_own_facts(query: OpenQuery) -> None:
         pending = list_own_pending(FactSource(tx, query.filters), EMBED_BEFORE_SEARCH_TASKS + 1)
         return pending if len(pending) <= EMBED_BEFORE_SEARCH_TASKS else []
 
-    await query.sources.contexts[0].semantic_index.embed_revisions(list_few, for_ms=EMBED_BEFORE_SEARCH_MS)
+    await query.sources.contexts[0].semantic_index.embed_revisions(list_few, for_ms=EMBED_OWN_FACTS_MS)
 
 
 def list_own_pending(source: FactSource, limit: int) -> list[tuple[int, int]]:

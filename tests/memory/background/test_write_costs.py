@@ -1,0 +1,141 @@
+"""The work that writes cause, counted in commits, statements and embedded texts."""
+
+import threading
+from collections.abc import Sequence
+from contextlib import closing
+from typing import Any
+
+import apsw
+import pytest
+
+from cortex.base.user_projects import make_user_project
+from cortex.memory.application_data import ITEM_TYPE
+from cortex.memory.background import embed_lock
+from cortex.requests import NewFact, SearchFacts, StoreFacts
+from cortex.retrieval.embed.stub import WordEmbedder
+from embedders import WAIT_SECONDS, Blocked, Opening, contents
+from opened import Memory
+
+ANNA = make_user_project("anna")
+BEN = make_user_project("ben")
+
+
+class Recording(WordEmbedder):
+    """Records the texts that it embeds."""
+
+    def __init__(self) -> None:
+        super().__init__(64)
+        self.texts: list[str] = []
+        self.called = threading.Event()
+
+    def embed(self, texts: Sequence[str], /) -> Any:
+        self.texts += texts
+        self.called.set()
+        return super().embed(texts)
+
+
+@pytest.fixture
+def statements(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    """The SQL of every connection that is opened from now on."""
+    executed: list[str] = []
+
+    def record(_cursor: object, sql: str, _bindings: object) -> bool:
+        executed.append(sql)
+        return True
+
+    monkeypatch.setattr(apsw, "connection_hooks", [lambda connection: connection.set_exec_trace(record)])
+    return executed
+
+
+def stop_threads(memory: Memory) -> Memory:
+    memory.app.context.semantic_index._worker.stop()
+    memory.app.context.semantic_index.linking.stop()
+    return memory
+
+
+def add_turns(memory: Memory, project: str, count: int, word: str = "tea") -> None:
+    memory.call(
+        StoreFacts(facts=[NewFact(content=f"{word} {n}", thread="chat") for n in range(count)]), project=project
+    )
+
+
+def test_a_store_runs_few_statements(statements: list[str], opening: Opening) -> None:
+    memory = stop_threads(opening())
+    memory.store("Invoices are sent on the third")
+    statements.clear()
+
+    memory.store("The gateway retries failed payments twice", compare=False)
+
+    assert 10 < len(statements) <= 32
+
+
+def test_entities_and_vectors_share_a_commit(statements: list[str], opening: Opening) -> None:
+    memory = stop_threads(opening(embedder=Recording()))
+    add_turns(memory, ANNA, 2)
+    statements.clear()
+
+    assert 0 == memory.run(memory.app.context.semantic_index.embed_pending())
+    assert 1 == statements.count("COMMIT")
+
+
+@pytest.mark.parametrize("fields", [{"project": ANNA}, {"project": "langgraph/anna", "type": ITEM_TYPE}])
+def test_a_users_store_does_not_search_the_shared_index(
+    statements: list[str], opening: Opening, fields: dict[str, str]
+) -> None:
+    memory = stop_threads(opening())
+    memory.store("Likes green tea", tags=["food"], **fields)
+    statements.clear()
+
+    memory.store("Likes black tea now", tags=["food"], **fields)
+    memory.run(memory.app.context.semantic_index.link_backlog())
+
+    assert ["INSERT"] == [sql.split()[0] for sql in statements if "revision_fts" in sql]
+
+
+def test_adding_turns_rewrites_only_the_previous_window(statements: list[str], opening: Opening) -> None:
+    memory = stop_threads(opening())
+    add_turns(memory, ANNA, 2)
+    statements.clear()
+
+    add_turns(memory, ANNA, 6)
+
+    assert 1 == sum(sql.startswith("DELETE FROM turn_window") for sql in statements)
+    with closing(memory.sql()) as tx:
+        assert 8 == tx.execute("SELECT count(*) FROM turn_window").get
+
+
+def test_a_search_does_only_its_users_pending_work(opening: Opening) -> None:
+    writer = stop_threads(opening(embedder=Recording()))
+    add_turns(writer, ANNA, 300)
+    add_turns(writer, BEN, 100, "coffee")
+    writer.store("Likes coffee", project=BEN)
+    embedder = Recording()
+    reader = stop_threads(opening(embedder=embedder))
+    request = SearchFacts(query="tea 7", use_cache=False)
+
+    at_once = reader.call(request, project=ANNA)
+
+    assert 0 == at_once.pending
+    assert not any("coffee" in text for text in embedder.texts)
+    with closing(reader.sql()) as tx:
+        assert 1 == tx.execute("SELECT count(*) FROM link_queue").get
+    reader.run(reader.app.context.semantic_index.embed_pending())
+    assert "tea 7" in contents(at_once)
+    assert contents(at_once) == contents(reader.call(request, project=ANNA))
+
+
+def test_processes_take_turns_until_one_is_stuck(opening: Opening, monkeypatch: pytest.MonkeyPatch) -> None:
+    stuck = Blocked()
+    stuck.block()
+    opening(embedder=stuck).store("Likes green tea", project=ANNA)
+    assert stuck.entered.wait(WAIT_SECONDS)
+    embedder = Recording()
+    other = opening(embedder=embedder)
+    try:
+        other.run(other.app.context.semantic_index._round_in_background())
+        assert [] == embedder.texts
+
+        monkeypatch.setattr(embed_lock, "EMBED_LOCK_WAIT_SECONDS", 0)
+        assert embedder.called.wait(WAIT_SECONDS)
+    finally:
+        stuck.release()
