@@ -263,7 +263,11 @@ def steps() -> Iterator[list[None]]:
     apsw.connection_hooks.pop()
 
 
-def test_reads_do_not_grow_with_other_projects(steps: list[None], opening: Opening) -> None:
+@pytest.mark.parametrize("is_merged", [False, True])
+def test_reads_do_not_grow_with_other_projects(
+    steps: list[None], opening: Opening, monkeypatch: pytest.MonkeyPatch, is_merged: bool
+) -> None:
+    monkeypatch.setattr("cortex.memory.change_order.is_merged", lambda _: is_merged)
     memory = opening()
     memory.hold_background()
     fact = memory.store("Green tea", project="a/1", key="drink", meta={"n": 1})

@@ -294,8 +294,11 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
                 bindings[f"only_{name}"] = wanted
         return " AND ".join(parts) or "1", bindings
 
-    def matches_meta(self, tx: Tx, fact: Fact) -> bool:
-        """Apply the filter on `meta` to a fact that need not be in this database."""
+    def covers(self, tx: Tx, fact: Fact) -> bool:
+        """Apply the filters on projects and `meta` to a fact that need not be in this database."""
+        is_named = self.projects is None or fact.project in self.projects
+        if not (is_named and self.reach.includes(fact.project)):
+            return False
         if self.meta is None:
             return True
         bindings = dict(self.meta.bindings, meta=msgspec.json.encode(fact.meta).decode())

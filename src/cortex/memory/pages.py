@@ -65,7 +65,8 @@ def read_page(
     visible, bindings = (IS_RETRACTED, {}) if retracted else view.to_sql()
     source, position = lookup.FROM, "r.id"
     if change_order.is_merged(tx) if before is None else isinstance(before, str):
-        within, names = lookup.Filters(projects=filters.projects, key=filters.key, thread=filters.thread).to_sql()
+        indexed = lookup.Filters(projects=filters.projects, reach=filters.reach, key=filters.key, thread=filters.thread)
+        within, names = indexed.to_sql()
         source, position = change_order.choose_source(tx, within, names), "r.rev"
     below = "" if before is None else f"AND {position} < :before"
     # The plus makes SQLite use the index of fact keys, instead of scanning the project in order.

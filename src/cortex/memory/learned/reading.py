@@ -50,11 +50,11 @@ class CurrentFacts:
         # A fact that the client reads in its own notes still makes an older one outdated.
         self._sources = [widen_filters(FactSource(tx, structs.replace(one, without_tag=None))) for tx, one in sources]
         self._view = view
-        projects = sources[-1].filters.projects
+        tx, filters = sources[-1]
         self._facts: dict[str, Fact | None] = {
             fact_id: fact
             for fact_id, fact in named.items()
-            if (projects is None or fact.project in projects) and fact.valid_from <= str(view.as_of)
+            if filters.covers(tx, fact) and fact.valid_from <= str(view.as_of)
         }
         # The ids that were followed, but are in no local database.
         self.unknown_ids: list[str] = []

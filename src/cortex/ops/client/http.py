@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 from functools import cache
+from itertools import starmap
 from typing import Any
 from urllib.parse import quote
 
@@ -11,6 +12,9 @@ from msgspec import Struct, structs
 from cortex.errors import BY_KIND, CortexError, Invalid, Unavailable
 from cortex.ops import file_fields
 from cortex.ops.operation import Operation, encode_custom
+
+# A longer filter goes in a body. A short one keeps the usual route, where an older server names the unknown field.
+URL_FILTER_BYTES_MAX = 1_000
 
 _fields_of = cache(structs.fields)
 
@@ -32,6 +36,8 @@ def to_http(operation: Operation, request: Struct) -> HttpCall:
     """Encode `request` as an HTTP call. Raises Invalid if the operation has no HTTP route."""
     plain = _drop_defaults(request, msgspec.to_builtins(request, enc_hook=encode_custom))
     fields = {name: value for name, value in plain.items() if value is not None}
+    if operation.effect == "read" and fields.get("meta") == {}:
+        del fields["meta"]  # An older server would refuse even an empty filter.
     method, _, path = _choose_route(operation, fields).partition(" ")
     for name in [name for name in fields if f"{{{name}}}" in path]:
         path = path.replace(f"{{{name}}}", _quote_segment(str(fields.pop(name))))
@@ -60,8 +66,12 @@ def _choose_route(operation: Operation, fields: dict[str, Any]) -> str:
     has_upload = any(
         field.use == "read" and fields.get(field.name) for field in file_fields.file_fields(operation.request)
     )
-    needs_body = has_upload or any(isinstance(value, dict) for value in fields.values())
+    needs_body = has_upload or any(starmap(_needs_body, fields.items()))
     return next((route for route in operation.http if needs_body and route.startswith("POST ")), operation.http[0])
+
+
+def _needs_body(name: str, value: object) -> bool:
+    return isinstance(value, dict) and (name != "meta" or len(msgspec.json.encode(value)) > URL_FILTER_BYTES_MAX)
 
 
 def _quote_segment(value: str) -> str:
