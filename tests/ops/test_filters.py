@@ -18,6 +18,8 @@ from cortex import requests as r
 from cortex.base import limits
 from cortex.base.user_projects import make_user_project
 from cortex.memory.project_access import ProjectAccess
+from cortex.ops.client import http
+from cortex.ops.facts.read import list_facts
 from cortex.ops.permissions import Permissions
 from cortex.retrieval.embed.stub import WordEmbedder
 from embedders import Opening, embed
@@ -252,6 +254,14 @@ def test_a_query_string_takes_json(shared_node: Node) -> None:
     assert ["tea 2"] == [hit["fact"]["content"] for hit in hits]
     assert 400 == refused.status_code
     assert "meta is not JSON" in refused.text
+
+
+def test_an_older_server_gets_no_empty_filter_and_is_named_as_the_fault() -> None:
+    refusal = {"kind": "invalid", "detail": "fact.list has no field 'meta'"}
+
+    assert {} == http.to_http(list_facts, r.ListFacts(meta={})).fields
+    assert "/v1/facts" == http.to_http(list_facts, r.ListFacts(meta={"n": 1})).path
+    assert "hub runs an older Cortex" in http.decode_error(json.dumps(refusal).encode(), "hub").hint
 
 
 @pytest.fixture

@@ -92,6 +92,8 @@ def decode_error(body: bytes, place: str) -> CortexError:
     """Decode a server's error response. For a non-Cortex error, return an Unavailable that names `place`."""
     try:
         problem = msgspec.json.decode(body, type=Problem)
+        if problem.kind == Invalid.kind and " has no field '" in problem.detail:  # the client has validated the request
+            return Invalid(problem.detail, f"{place} runs an older Cortex: upgrade it, or leave the field out")
         return BY_KIND[problem.kind](problem.detail, problem.hint, problem.retry_after_ms)
     except (msgspec.DecodeError, UnicodeDecodeError, KeyError):
         return Unavailable(
