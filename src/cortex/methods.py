@@ -2431,6 +2431,8 @@ class SyncMethods:
     list_facts = make_blocking(Methods.list_facts)
     history = make_blocking(Methods.history)
     list_dismissals = make_blocking(Methods.list_dismissals)
+    search_items = make_blocking(Methods.search_items)
+    list_item_namespaces = make_blocking(Methods.list_item_namespaces)
     list_unread_messages = make_blocking(Methods.list_unread_messages)
     store_learned = make_blocking(Methods.store_learned)
     revise = make_blocking(Methods.revise)

@@ -80,9 +80,14 @@ def _build_security_headers(style: str) -> dict[str, str]:
     }
 
 
+def _get_schema(parameter: dict[str, Any]) -> Any:
+    holder = parameter["content"]["application/json"] if "content" in parameter else parameter
+    return holder["schema"]
+
+
 def _describe_route(route: HttpRoute, spec: dict[str, Any], document: dict[str, Any]) -> dict[str, Any]:
     fields = [
-        _describe_field(part["name"], part["in"], part["schema"], part["description"], needed=part["required"])
+        _describe_field(part["name"], part["in"], _get_schema(part), part["description"], needed=part["required"])
         for part in spec["parameters"]
         if "$ref" not in part
     ]
