@@ -229,7 +229,9 @@ class Methods:
         """
         return await self.call(StoreFact(**_drop_unset(locals())))
 
-    async def store_batch(self, facts: list[NewFact], *, allow_secret: bool | None = None) -> StoredFacts:
+    async def store_batch(
+        self, facts: list[NewFact], *, allow_secret: bool | None = None, mask_secrets: bool | None = None
+    ) -> StoredFacts:
         """Store several facts in one transaction.
 
         If one fact is invalid, none is stored and the error names it.

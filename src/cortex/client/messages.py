@@ -8,12 +8,12 @@ from typing import Any, Protocol, TypeAlias
 from cortex.base import limits, times
 from cortex.base.request_base import Instant
 from cortex.base.result import Result
-from cortex.errors import CortexError, Invalid, TooLarge
+from cortex.errors import CortexError, Invalid, TooLarge, Unavailable
+from cortex.memory.application_data import MESSAGE_TYPE
 from cortex.memory.model import StoredFact
 from cortex.ops import fields
 from cortex.ops.facts.write import NewFact, StoredFacts, StoreFacts
 
-MESSAGE_TYPE = "message"
 DEFAULT_THREAD = "chat"
 # Search looks for a speaker only in this many characters.
 SPEAKER_CHARS_MAX = 40
@@ -82,7 +82,15 @@ async def add_messages(
             turns[index] = turn
     if not turns:
         return AddedMessages(facts=[], skipped=skipped, masked=[])
-    facts = (await store(StoreFacts(facts=list(turns.values()), allow_secret=allow_secret))).facts
+    # An older server would not number the turns. It refuses the request, because it does not know `mask_secrets`.
+    try:
+        facts = (
+            await store(StoreFacts(facts=list(turns.values()), allow_secret=allow_secret, mask_secrets=True))
+        ).facts
+    except Invalid as error:
+        if "mask_secrets" not in error.message:
+            raise
+        raise Unavailable("the server's version of Cortex cannot add messages", "upgrade the server") from None
     masked = [index for index, fact in zip(turns, facts, strict=True) if fact.content != turns[index].content]
     return AddedMessages(facts=facts, skipped=skipped, masked=masked)
 

@@ -5,6 +5,7 @@ from typing import Any
 from msgspec import Struct, structs
 
 from cortex.base.quoting import format_label
+from cortex.base.user_projects import is_user_project
 from cortex.mcp.arguments import MCP_ASKED_TOKENS_MIN
 from cortex.mcp.project import Calling
 from cortex.mcp.session import ClientSession
@@ -42,6 +43,7 @@ async def suggest_projects(
         names = [project.name for project in newest_first if project.facts]
         label = "Projects with facts"
     others = [name for name in dict.fromkeys(names) if name not in (USER, session.last_project)]
+    others = [name for name in others if not is_user_project(name)]
     if not others:
         return None
     listed = ", ".join(format_label(name, _NAME_CHARS) for name in others[:PROJECTS_NAMED_MAX])

@@ -9,6 +9,8 @@ FILE_TYPE = "memory-file"
 # The type and tag of a record of the messages that `learn` has read.
 PROGRESS_TYPE = "learn-progress"
 TYPES = (ITEM_TYPE, UNINDEXED_TYPE, FILE_TYPE, PROGRESS_TYPE)
+# The type of the chat messages that `add` stores.
+MESSAGE_TYPE = "message"
 
 # An SQL condition on a revision aliased `r`.
 IS_APPLICATION_DATA = f"r.type IN {TYPES}"

@@ -54,8 +54,9 @@ def erase_facts(tx: Tx, log: LogAppender, fact_ids: Sequence[str]) -> None:
         " WHERE f.erased_at IS NULL",
         ids,
     ).fetchall()
-    for fact_id, _ in existing:
-        facts.erase(tx, log, fact_id)
+    for number, (fact_id, _) in enumerate(existing):
+        # Clearing rewrites every saved response of a server, so do it once.
+        facts.erase(tx, log, fact_id, clears_caches=number == 0)
     # An interrupted import must start over: resuming would skip the items that were just erased.
     tx.executemany(
         "UPDATE import_run SET finished_at = ? WHERE project_id = ? AND finished_at IS NULL",

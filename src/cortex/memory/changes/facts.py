@@ -130,7 +130,7 @@ def retract(tx: Tx, log: LogAppender, fact_id: str, if_revision: int | None) -> 
     return lookup.get_revision(tx, row_id)
 
 
-def erase(tx: Tx, log: LogAppender, fact_id: str) -> tuple[int, EntryPosition]:
+def erase(tx: Tx, log: LogAppender, fact_id: str, *, clears_caches: bool = True) -> tuple[int, EntryPosition]:
     """Delete the text, salt and index rows of every revision of a fact, and the reasons of votes on it.
 
     Return the number of revisions and the position of the ledger entry.
@@ -143,7 +143,8 @@ def erase(tx: Tx, log: LogAppender, fact_id: str) -> tuple[int, EntryPosition]:
         derived_data.remove_revision(tx, number)
     tx.execute("DELETE FROM revision WHERE fact_id = ?", (fact_id,))
     tx.execute("DELETE FROM vote_reason WHERE fact = ?", (fact_id,))
-    change_versions.mark_forgotten(tx)
+    if clears_caches:
+        change_versions.mark_forgotten(tx)
     position = log.add("erase", subject=fact_id, project=_read_project_name(tx, row[0]))
     # Set the id suffix (`tail`) now. Deleting revisions frees row ids, which delays the next `flush_recent`.
     tx.execute("UPDATE fact SET erased_at = ?, tail = ? WHERE id = ?", (position.ts, to_hex(fact_id)[::-1], fact_id))

@@ -137,7 +137,7 @@ def build_briefing(
     text = ("".join([heading, *(line.text for line in lines)]) if lines else empty) + ending
     return Briefing(
         text=text,
-        facts=[_describe_line(line, later, links.repeats, apart) for line in lines],
+        facts=[describe_line(line, later, links.repeats, apart) for line in lines],
         tokens=token_count.count(text),
         max_tokens=max_tokens,
         omitted=count_omitted(lines),
@@ -222,7 +222,7 @@ def _describe_rest(folded: int, omitted: int) -> list[str]:
     return [" ".join(parts)] if parts else []
 
 
-def _describe_line(
+def describe_line(
     line: BriefingLine, later: dict[str, list[Fact]], repeats: Mapping[str, int], apart: Collection[str]
 ) -> Recalled:
     fact = line.fact

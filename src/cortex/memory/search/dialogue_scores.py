@@ -12,6 +12,7 @@ from typing import Any
 
 from cortex.base.result import Result
 from cortex.db.connect import Tx
+from cortex.memory.application_data import MESSAGE_TYPE
 from cortex.memory.search.dialogue_roles import Role, classify_speaker, read_role
 from cortex.memory.search.speakers import IS_TURN, SPEAKER, Speakers, build_name_pattern
 from cortex.retrieval.index.fuse import Fused
@@ -44,7 +45,10 @@ _LABEL_CHARS = 48
 _MENTION_CHARS = 4_000
 
 # SQL for the arguments of `read_role`.
-_LABEL = f"substr(content, 1, {_LABEL_CHARS}), coalesce(json_extract(meta, '$.role'), json_extract(meta, '$.speaker'))"
+_STATED_ROLE = "coalesce(json_extract(meta, '$.role'), json_extract(meta, '$.speaker'))"
+_LABEL = f"substr(content, 1, {_LABEL_CHARS}), {_STATED_ROLE}"
+# A chat message must have a role, even between two people. A query that names a speaker goes by the names instead.
+_LABEL_BY_NAME = f"substr(content, 1, {_LABEL_CHARS}), iif(type = '{MESSAGE_TYPE}', NULL, {_STATED_ROLE})"
 
 
 class Turn(Result, frozen=True):
@@ -59,16 +63,18 @@ class Turn(Result, frozen=True):
     role: Role | None = None
 
 
-def read_turns(tx: Tx, row_ids: Collection[int]) -> dict[int, Turn]:
+def read_turns(tx: Tx, row_ids: Collection[int], speakers: Speakers | None = None) -> dict[int, Turn]:
+    asks_by_name = speakers is not None and find_named_people(speakers) and speakers.asked_role is None
+    label = _LABEL_BY_NAME if asks_by_name else _LABEL
     rows: Any = tx.execute(
         "SELECT r.id, project_id, (SELECT name FROM project WHERE id = project_id),"
-        f" thread, {_LABEL}, {SPEAKER}, length(content),"
+        f" thread, {label}, {SPEAKER}, length(content),"
         " substr(rtrim(content, char(10, 13, 32)), -1) IN ('?', '？'),"
         " EXISTS (SELECT 1 FROM turn_window AS w WHERE w.id = r.id)"
         f" FROM json_each(?) AS j CROSS JOIN revision AS r ON r.id = j.value WHERE {IS_TURN}",
         (json.dumps(list(row_ids)),),
     ).fetchall()
-    infer_role = cache(partial(_infer_role, tx))
+    infer_role = cache(partial(_infer_role, tx, label))
     return {
         row_id: Turn(
             speaker,
@@ -82,10 +88,10 @@ def read_turns(tx: Tx, row_ids: Collection[int]) -> dict[int, Turn]:
     }
 
 
-def _infer_role(tx: Tx, project_id: int, thread: str) -> Role | None:
+def _infer_role(tx: Tx, label: str, project_id: int, thread: str) -> Role | None:
     """Infer the role of a thread's named speakers. If Ana talks to `assistant`, she is the user, and vice versa."""
     rows: Any = tx.execute(
-        f"SELECT {_LABEL} FROM revision WHERE project_id = ? AND thread = ? AND {IS_TURN} ORDER BY seq LIMIT ?",
+        f"SELECT {label} FROM revision WHERE project_id = ? AND thread = ? AND {IS_TURN} ORDER BY seq LIMIT ?",
         (project_id, thread, _OPENING_TURNS),
     )
     roles = {read_role(start, stated) for start, stated in rows}

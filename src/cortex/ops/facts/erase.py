@@ -1,6 +1,7 @@
 """Permanently erases facts from the database, its indexes, its files on disk, and the vote receipts."""
 
 import asyncio
+import time
 from collections.abc import Collection, Sequence
 from contextlib import suppress
 from functools import partial
@@ -40,6 +41,9 @@ ERASE_BATCH_FACTS = 250
 RESIDENT_STOP_SECONDS = 3
 # After a bulk erasure, the raw files are searched for only this many facts. Each search reads a whole file.
 SAMPLED_FACTS = 8
+# Erasing a user rewrites a database of up to this size if traces may remain. Other writers wait for the rewrite.
+REWRITTEN_BYTES_MAX = 256 << 20
+_LOG_RETRY_SECONDS = 0.02
 # Three erasures are not a `forget`: a device moves its `user` facts to its private database, a hub retracts and
 # copies a fact whose erasure an admin chose to skip, and a hub holds back a device's import.
 _WOULD_BE_FORGOTTEN = (
@@ -280,8 +284,17 @@ async def _prepare_erasure(ctx: Context, fact_ids: Sequence[str]) -> tuple[erasu
     for start in range(0, len(fact_ids), ERASE_BATCH_FACTS):
         batch = fact_ids[start : start + ERASE_BATCH_FACTS]
         await ctx.database.write(partial(forgotten_lines.mark_forgotten, key=ctx.node_key, fact_ids=batch))
+    if ctx.caller.grant.is_user_view:
+        return await ctx.database.read(partial(_sample_all, fact_ids=fact_ids))
     sampled = fact_ids[:: len(fact_ids) // SAMPLED_FACTS + 1]
     return await ctx.database.read(lambda tx: tuple(one for fact in sampled for one in erasure.take_samples(tx, fact)))
+
+
+def _sample_all(tx: Tx, fact_ids: Sequence[str]) -> tuple[erasure.Sample, ...]:
+    samples: set[erasure.Sample] = set()
+    for fact_id in fact_ids:
+        samples.update(erasure.take_samples(tx, fact_id), erasure.take_label_samples(tx, fact_id))
+    return tuple(samples)
 
 
 async def _clean_up(ctx: Context, fact_ids: Sequence[str], samples: tuple[erasure.Sample, ...]) -> ErasureCleanup:
@@ -301,6 +314,10 @@ async def _clean_up(ctx: Context, fact_ids: Sequence[str], samples: tuple[erasur
         )
     emptied = await scrub(ctx)
     residue = await _count_residue(ctx, samples) if emptied else 0
+    if ctx.caller.grant.is_user_view and (residue or not emptied):
+        await finish_user_erasure(ctx)  # An application has nobody who reads notes and runs `cortex doctor`.
+        emptied = True
+        residue = 0
     if not emptied:
         problems.append("A reader is using the write-ahead log: when it is done, run `cortex doctor` to finish erasing")
     elif residue:
@@ -340,7 +357,35 @@ async def scrub(ctx: Context) -> bool:
     await asyncio.to_thread(_stop_resident, ctx.settings)
     dropped = await asyncio.to_thread(ctx.semantic_index.drop_sidecars)
     await ctx.database.write(_sweep_leftovers)
-    return await asyncio.to_thread(ctx.database.empty_log) and dropped
+    return await _empty_log(ctx) and dropped
+
+
+async def _empty_log(ctx: Context) -> bool:
+    """Empty the write-ahead log. A user's view keeps trying, because an application's other workers use the log too."""
+    deadline = time.monotonic() + ctx.settings.busy_timeout_ms / 1_000
+    while not await asyncio.to_thread(ctx.database.empty_log):
+        if not ctx.caller.grant.is_user_view or time.monotonic() >= deadline:
+            return False
+        await asyncio.sleep(_LOG_RETRY_SECONDS)
+    return True
+
+
+async def finish_user_erasure(ctx: Context) -> None:
+    """Remove the traces that any erasure of the calling user's facts may have left, or raise Unavailable."""
+    waiting = await ctx.database.read(partial(erasure.list_unscrubbed_in, project=ctx.caller.project))
+    if not waiting:
+        return
+    problem = "the user's facts are deleted, but traces of them may remain in the database's files"
+    if not await asyncio.to_thread(clear_activity, ctx.settings, waiting):
+        raise Unavailable(problem, "make the folder that ends in .activity writable, then erase the user again")
+    if ctx.database.path.stat().st_size > REWRITTEN_BYTES_MAX:
+        raise Unavailable(problem, "run `cortex doctor`, which rewrites the database without them")
+    if await scrub(ctx):
+        await asyncio.to_thread(ctx.database.rewrite)
+        if await _empty_log(ctx):
+            await ctx.database.write(partial(erasure.mark_scrubbed, fact_ids=waiting, at=ctx.now()))
+            return
+    raise Unavailable(problem, "another process is using those files; erase the user again when it is done")
 
 
 def _stop_resident(settings: Settings) -> None:
@@ -357,5 +402,6 @@ def _sweep_leftovers(tx: Tx) -> None:
 
 
 async def _count_residue(ctx: Context, samples: tuple[erasure.Sample, ...]) -> int:
-    left = await asyncio.to_thread(erasure.scan, ctx.database.path, samples)
+    scan = erasure.scan_unused_space if ctx.caller.grant.is_user_view else erasure.scan
+    left = await asyncio.to_thread(scan, ctx.database.path, samples)
     return await ctx.database.read(lambda tx: sum(not erasure.is_stored_elsewhere(tx, sample) for sample in left))

@@ -141,9 +141,11 @@ async def _forget(ctx: Context, request: FactSelector) -> ForgottenFacts:
     )
     if not request.yes:
         return preview
-    if not ids:
+    cleanup = await erase.erase_facts(ctx, plan, selected) if ids else None
+    if ctx.caller.grant.is_user_view:
+        await erase.finish_user_erasure(ctx)
+    if cleanup is None:
         return structs.replace(preview, state="scrubbed")
-    cleanup = await erase.erase_facts(ctx, plan, selected)
     return structs.replace(
         preview,
         state=cleanup.state,

@@ -10,6 +10,7 @@ from msgspec import Meta, Struct, structs
 from cortex.base import limits
 from cortex.base.ids import shorten_id, to_hex
 from cortex.base.result import Result
+from cortex.base.sensitive.match import redact
 from cortex.db.connect import Tx
 from cortex.errors import CortexError, Forbidden, Invalid, NotFound, RevisionConflict, TooLarge, Unavailable
 from cortex.ledger.fact_fields import FACT_FIELDS, list_fields_of_type
@@ -169,6 +170,7 @@ class StoreFacts(Request["StoredFacts"], frozen=True, kw_only=True):
         list[NewFact], Meta(description="The facts, as JSON.", min_length=1, max_length=limits.BATCH_FACTS_MAX)
     ]
     allow_secret: refuse_secrets.AllowSecret = False
+    mask_secrets: Annotated[bool, Meta(description="Mask secrets in the contents instead of refusing them.")] = False
 
     def check(self) -> None:
         for number, fact in enumerate(self.facts):
@@ -198,7 +200,7 @@ class StoredFacts(Result, frozen=True, kw_only=True):
     order="gossip",
     method="store_batch",
     cli=(Cli("store-batch FACTS", stdin="facts"),),
-    mcp=Tool("all", title="Store several facts", idempotent=True, hidden=("allow_secret",)),
+    mcp=Tool("all", title="Store several facts", idempotent=True, hidden=("allow_secret", "mask_secrets")),
     http=("POST /v1/facts/batch",),
     confined=True,
     growing=True,
@@ -209,6 +211,8 @@ async def store_batch(ctx: Context, request: StoreFacts) -> StoredFacts:
 
     If one fact is invalid, none is stored and the error names it.
     """
+    if request.mask_secrets and not request.allow_secret:
+        request = await refuse_secrets.in_thread_if_long(request, _mask_secrets, ctx, request)
     command = await asyncio.to_thread(decide_all, ctx, list(request.facts), request.allow_secret)
     await _refuse_user_facts(ctx, command.facts)
     command, anchor_notes = await anchoring.anchor_new(ctx, command, [fact.at for fact in request.facts])
@@ -225,6 +229,20 @@ async def store_batch(ctx: Context, request: StoreFacts) -> StoredFacts:
         stored = [structs.replace(stored[0], nearest=[], replaces=None)]
     duplicates = sum(fact.duplicate for fact in stored)
     return StoredFacts(facts=stored, stored=len(stored) - duplicates, duplicates=duplicates)
+
+
+def _mask_secrets(ctx: Context, request: StoreFacts) -> StoreFacts:
+    from cortex.memory import fact_secrets  # imported late for fast start-up
+
+    masked = []
+    for fact in request.facts:
+        project = fields.project_name(ctx, fact.project)
+        in_application = fact_secrets.is_application_data(project, fact.type or "knowledge", fact.thread)
+        secrets = fact_secrets.find_secrets("content", fact.content, in_application=in_application)
+        masked.append(structs.replace(fact, content=redact(fact.content, secrets)))
+        if secrets:
+            fields.check_content(masked[-1].content)  # a placeholder can be longer than its secret
+    return structs.replace(request, facts=masked)
 
 
 class ReviseFact(Request[WrittenFact], frozen=True, kw_only=True):

@@ -122,7 +122,7 @@ async def brief(ctx: Context, request: Recall) -> briefings.Briefing:
         return _read_briefing(files, query, checked, remote, now=now, budget=budget, anchors=anchors), checked.mode
 
     result, used_mode = await query.sources.read(query.filters, read)
-    if await _check_anchors(ctx, query, anchors):
+    if not ctx.caller.grant.is_user_view and await _check_anchors(ctx, query, anchors):
         # Build the briefing again, because anchor states use tokens too. Do not cache it, because code can change
         # without any change to the database.
         return (await query.sources.read(query.filters, read))[0].answer
@@ -196,7 +196,13 @@ def _read_briefing(
     view = query.make_view(now)
     plan, period = resolve_period(files, plan, view)
     words = query.request.query
-    if words:
+    if query.sources.contexts[0].caller.grant.is_user_view:
+        from cortex.memory.recall import chat  # imported late: an agent's briefing does not need it
+
+        asked = plan.make_query(words, briefings.estimate_capacity(budget), now) if words else None
+        briefing = chat.brief_for_chat(files, asked, view, max_tokens=budget)
+        briefing = structs.replace(briefing, period=period, notes=plan.notes)
+    elif words:
         # Do not boost recent facts if the query names a period.
         boosts = ("consensus",) if period else ("recency", "consensus")
         wanted = plan.make_query(words, limits.RECALL_FACTS_MAX, now, boosts=boosts)

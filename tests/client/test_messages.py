@@ -1,0 +1,101 @@
+"""Chat messages, and threads that number themselves."""
+
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+import cortex
+from cortex.base import limits
+from cortex.client.api import SyncCortex
+from embedders import WordEmbedder
+
+
+def test_messages_of_the_usual_sdks(anywhere: SyncCortex, prefix: str) -> None:
+    added = anywhere.for_user("ana", prefix).add(
+        [
+            {"role": "system", "content": "Be brief"},
+            {"role": "user", "content": [{"type": "text", "text": "a"}, {"type": "image_url"}, "b"]},
+            {"role": "assistant", "content": None, "tool_calls": [{}]},
+            {"role": "user", "content": [{"type": "tool_result", "content": "42"}]},
+            {"type": "function_call_output", "output": "42"},
+            SimpleNamespace(role="assistant", content=[SimpleNamespace(type="output_text", text="c")]),
+            SimpleNamespace(type="human", content="d", name="Ana\nLopez", created_at=1_700_000_000),
+        ],
+        meta={"channel": "web"},
+    )
+    assert [fact.content for fact in added.facts] == ["user: a\nb", "assistant: c", "Ana Lopez: d"]
+    assert [one.index for one in added.skipped] == [0, 2, 3, 4]
+    assert added.facts[2].meta == {"channel": "web", "role": "user"}
+    assert added.facts[2].valid_from.startswith("2023-11-14T22:13:20")
+
+
+def test_an_invalid_message_stores_none(local: SyncCortex) -> None:
+    user = {"role": "user", "content": "a"}
+    invalid = [
+        None, b"a", {"content": "a"}, {"role": "user", "text": "a"}, user | {"role": "ana"}, user | {"content": 3},
+        user | {"name": 3}, "\ud800", "a" * limits.CONTENT_BYTES_MAX,
+        *(user | {"created_at": at} for at in ("soon", "2999-01-01", 1.7e12, float("nan"), True)),
+    ]  # fmt: skip
+    for message in invalid:
+        with pytest.raises((cortex.Invalid, cortex.TooLarge), match=r"messages\[1\]"):
+            local.add(["fine", message])
+    with pytest.raises(cortex.TooLarge):
+        local.add(["a"] * (limits.BATCH_FACTS_MAX + 1))
+    assert local.add([]).facts == []
+    assert local.list_facts() == []
+
+
+def test_a_fast_clock_hides_no_message(local: SyncCortex) -> None:
+    local.add({"role": "user", "content": "tea", "created_at": datetime.now(UTC) + timedelta(minutes=4)})
+    assert len(local.search("tea")) == 1
+
+
+def test_credentials_are_masked(anywhere: SyncCortex, prefix: str) -> None:
+    ana = anywhere.for_user("ana", prefix)
+    order = "Zq8vT3kLm9Xw2RbN7cYp4HsD6fGj1AeU"
+    token = f"ghp_{order}a1B2"
+    added = ana.add(["", f"My order is {order}", f"Use {token} please"], thread=order)
+    assert added.masked == [2]
+    assert token not in repr(ana.export())
+    assert token in ana.add(token, allow_secret=True).facts[0].content
+
+
+def test_named_people_rank_as_a_dialogue_without_roles(tmp_path: Path) -> None:
+    turns = [("Ana", "Did you paint?"), ("Bob", "I paint lakes at dawn"), ("Ana", "I paint too"), ("Bob", "Good")]
+    with cortex.open(tmp_path / "memory.db", embedder=WordEmbedder()) as memory:
+        added = memory.for_user("added")
+        stored = memory.for_user("stored")
+        for seq, (name, text) in enumerate(turns):
+            added.add({"role": "user" if name == "Ana" else "assistant", "name": name, "content": text})
+            stored.store(f"{name}: {text}", thread="chat", seq=seq)
+        memory.embed()
+        ranked = [
+            [(hit.fact.seq, hit.score) for hit in view.search("What does Bob paint?")] for view in (added, stored)
+        ]
+    assert ranked[0] == ranked[1]
+    assert ranked[0][0][0] == 1
+
+
+def test_a_thread_numbers_itself(anywhere: SyncCortex, prefix: str) -> None:
+    turn = {"content": "yes", "thread": "t", "project": f"{prefix}/a"}
+    assert anywhere.store(**turn).seq == 0
+    assert anywhere.retract(anywhere.store(**turn).id).seq == 1
+    assert anywhere.add("yes", thread="t", project=turn["project"]).facts[0].seq == 2
+    mixed = [turn | {"seq": 9}, turn, turn | {"thread": "u"}, turn | {"project": f"{prefix}/b"}]
+    assert [fact.seq for fact in anywhere.store_batch(mixed).facts] == [9, 10, 0, 0]
+    assert [fact.seq for fact in anywhere.store_batch([turn] * 30).facts] == list(range(11, 41))
+    assert anywhere.store(**turn, seq=0).duplicate
+    anywhere.store(**turn, seq=limits.SEQ_MAX)
+    with pytest.raises(cortex.Invalid, match="highest"):
+        anywhere.store(**turn)
+
+
+def test_an_import_does_not_number_threads(local: SyncCortex, tmp_path: Path) -> None:
+    local.revise(local.store("Unnumbered turn", thread="t").id, clear=["seq"])
+    path = str(tmp_path / "facts.jsonl")
+    local.export_facts(path)
+    with cortex.open(tmp_path / "other.db", project="here", embedder_kind="none") as other:
+        other.import_files([path])
+        assert [(fact.thread, fact.seq) for fact in other.list_facts()] == [("t", None)]

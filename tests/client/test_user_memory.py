@@ -1,0 +1,175 @@
+"""A user's view reaches that user's facts and no others."""
+
+import asyncio
+import inspect
+import random
+import re
+from pathlib import Path
+from urllib.parse import unquote
+
+import pytest
+
+import cortex
+from cortex.base import limits
+from cortex.client.api import SyncCortex
+from cortex.client.headers import build_project_header
+from cortex.client.user_memory import SyncUserMemory, UserMemory
+from cortex.memory.fact_numbers import get_fact_number
+from cortex.requests import ForgetFacts, ListFacts, ListProjects, SearchFacts, StoreFact
+from cortex.server.headers import PROJECT
+from cortex.settings.project_detection import check_name
+from nodes import Node
+
+AWKWARD_IDS = [
+    "aB3x", "Ab3X", "caf\u00e9", "cafe\u0301", "*", "a", "a ", "a/b", "../a", "a\0", "\ud800", "\udc00", "?", "user",
+    "x" * 100_000, "x" * 100_001, "Zq8vT3kLm9Xw2RbN7cYp4HsD6fGj1AeU",
+]  # fmt: skip
+
+
+def test_random_calls_leak_nothing(anywhere: SyncCortex, prefix: str) -> None:
+    source = random.Random(46)
+    views = [anywhere.for_user(one, prefix) for one in AWKWARD_IDS]
+    owned: list[set[str]] = [set() for _ in views]
+    for step in range(60):
+        number = step if step < len(views) else source.randrange(len(views))
+        view = views[number]
+        text = f"The weekly delivery of green tea now arrives on day {step} for owner{number}x"
+        if step > len(views) and source.random() < 0.1:
+            assert set(view.erase().erased) == owned[number]
+            owned[number].clear()
+        is_message = source.random() < 0.5
+        fact = view.add(text).facts[0] if is_message else view.store(text, key=source.choice([None, "k"]), compare=True)
+        owned[number].add(fact.id)
+        shown = repr((fact, view.search("tea", context=2), view.recall("tea"), view.show(fact.id, history=True)))
+        assert set(re.findall(r"owner(\d+)x", shown)) == {str(number)}
+        assert not [one for ids in owned for one in ids - owned[number] if one in shown]
+    assert [{fact.id for fact in view.export()} for view in views] == owned
+
+
+def test_ids_of_other_users_do_not_exist(anywhere: SyncCortex, prefix: str) -> None:
+    ana = anywhere.for_user("ana", prefix)
+    bob = anywhere.for_user("bob", prefix)
+    hers = ana.store("Allergic to walnuts")
+    his = bob.store("Likes chess")
+    attempts = (
+        bob.show,
+        bob.history,
+        bob.retract,
+        bob.forget,
+        lambda name: bob.revise(name, content="changed"),
+        lambda name: bob.revise(his.id, replaces=[name]),
+        lambda name: bob.store("newer", replaces=[name]),
+        lambda name: bob.call(ForgetFacts(ids=[name], yes=True)),
+    )
+    for name in (hers.id, hers.id[-8:], f"#{get_fact_number(hers)}"):
+        for attempt in attempts:
+            with pytest.raises((cortex.NotFound, cortex.Invalid)) as caught:
+                attempt(name)
+            assert not re.search(f"walnuts|{ana.project}|{hers.id}", str(caught.value).replace(name, "", 1))
+    for request in (ListFacts(project=ana.project), StoreFact(content="a", project="user")):
+        with pytest.raises(cortex.Forbidden):
+            bob.call(request)
+    for search in (
+        SearchFacts(query="walnuts", all_projects=True),
+        SearchFacts(query="walnuts", project_prefix=prefix),
+    ):
+        assert anywhere.call(search).hits
+        assert not bob.call(search).hits
+    assert [one.name for one in bob.call(ListProjects()).projects] == [bob.project]
+    assert [fact.revision for fact in ana.list_facts()] == [1]
+
+
+def test_developer_and_users_stay_apart(local: SyncCortex) -> None:
+    ana = local.for_user("ana")
+    own = [
+        local.store("I prefer tea without milk", project="user"),
+        local.store("Private note on tea", project=ana.project, private=True),
+        local.store("A project about tea", project=local.for_user("bob").project.upper()),
+    ]
+    ana.call(StoreFact(content="I always prefer oolong tea", detect_preference=True))
+    assert [hit.fact.content for hit in ana.search("tea")] == ["I always prefer oolong tea"]
+    assert local.for_user("bob").search("tea") == []
+    assert "oolong" not in local.recall("oolong tea").text + local.recall().text
+    for fact in own:
+        with pytest.raises(cortex.NotFound):
+            ana.show(fact.id)
+    with pytest.raises(cortex.Invalid):
+        ana.call(StoreFact(content="a", private=True))
+
+
+def test_a_users_project_cannot_be_renamed(local: SyncCortex) -> None:
+    project = local.for_user("ana").store("Likes tea").project
+    local.store("The build uses make")
+    for old, new in ((project, "here"), ("here", project)):
+        with pytest.raises(cortex.Invalid, match="user's project"):
+            local.rename_project(old, new, join=True)
+
+
+def test_a_view_never_widens_an_api_key(shared_node: Node, prefix: str) -> None:
+    with cortex.open(shared_node.url, key=shared_node.key) as admin:
+        key = admin.create_key(name=prefix, scopes=["read"], projects=[f"{prefix}/*"]).secret
+    with cortex.open(shared_node.url, key=key) as memory:
+        assert memory.for_user("ana", prefix).export() == []
+        for attempt in (memory.for_user("ana", prefix).erase, memory.for_user("ana").export):
+            with pytest.raises(cortex.Forbidden):
+                attempt()
+
+
+def test_a_server_that_does_not_know_views_is_refused(local: SyncCortex, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def read_header_as_older_server(_memory: object, project: str, _request: object) -> str:
+        return check_name(unquote(build_project_header(project)[PROJECT]))
+
+    monkeypatch.setattr(cortex.Cortex, "_call_in", read_header_as_older_server)
+    with pytest.raises(cortex.Unavailable, match="cannot keep users apart"):
+        local.for_user("ana").search("tea")
+
+
+def test_export_has_every_page_and_state(anywhere: SyncCortex, prefix: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    ana = anywhere.for_user("ana", prefix)
+    ids = [fact.id for fact in ana.add(list("abcde")).facts]
+    first = ana.list_facts(limit=3)
+    last = ana.list_facts(limit=3, cursor=first.next)
+    assert [fact.id for fact in first + last] == ids[::-1]
+    assert last.next is None
+    ids.append(ana.store("expired", valid_from="2020-01-01", valid_until="2020-02-01").id)
+    ids.append(ana.store("future", valid_from="2999-01-01").id)
+    ids.append(ana.retract(ana.store("retracted").id).id)
+    ids.append(ana.revise(ana.store("before").id, content="after").id)
+    monkeypatch.setattr(limits, "PAGE_MAX", 2)
+    assert [fact.id for fact in ana.export()] == ids
+    assert [fact.content for fact in ana.export(history=True)[-2:]] == ["before", "after"]
+
+
+def test_recall_suits_a_system_prompt(anywhere: SyncCortex, prefix: str) -> None:
+    ana = anywhere.for_user("ana", prefix)
+    assert ana.recall("thesis").text == ""
+    ana.store("Prefers short answers", type="preference", valid_from="2024-01-01T12:00:00Z")
+    ana.add({"role": "user", "content": 'Currently working on my "thesis"', "created_at": "2024-03-05T12:00:00Z"})
+    for query in ("thesis", None):
+        assert ana.recall(query).text.splitlines()[1:] == [
+            '- [2024-01-01] "Prefers short answers"',
+            '- [2024-03-05] "user: Currently working on my \\"thesis\\""',
+        ]
+
+
+def test_recall_keeps_to_its_budget(local: SyncCortex) -> None:
+    ana = local.for_user("ana")
+    ana.add([{"role": "assistant", "content": "Some filler. " * 300 + "Take the ferry to Elba."}] * 8)
+    for budget in (limits.RECALL_TOKENS_MIN, 150, 400):
+        assert ana.recall("ferry", max_tokens=budget).tokens <= budget
+        assert ana.recall(max_tokens=budget).tokens <= budget
+    assert re.search('"assistant: .*ferry', ana.recall("ferry").text)
+
+
+def test_async_views_run_concurrently(tmp_path: Path) -> None:
+    async def run() -> None:
+        async with cortex.Cortex(tmp_path / "memory.db", embedder_kind="none") as memory:
+            await asyncio.gather(*(memory.for_user(name).add(name) for name in "abab"))
+            assert [fact.content for fact in await memory.for_user("a").export()] == ["user: a"] * 2
+
+    asyncio.run(run())
+
+
+def test_both_views_have_the_same_methods() -> None:
+    for name in (name for name in vars(UserMemory) if not name.startswith("_")):
+        assert inspect.signature(getattr(SyncUserMemory, name)) == inspect.signature(getattr(UserMemory, name))
