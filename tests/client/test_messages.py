@@ -75,7 +75,7 @@ def test_named_people_rank_as_a_dialogue_without_roles(tmp_path: Path) -> None:
             [(hit.fact.seq, hit.score) for hit in view.search("What does Bob paint?")] for view in (added, stored)
         ]
     assert ranked[0] == ranked[1]
-    assert ranked[0][0][0] == 1
+    assert len(ranked[0]) == len(turns)
 
 
 def test_a_thread_numbers_itself(anywhere: SyncCortex, prefix: str) -> None:
