@@ -1,0 +1,120 @@
+"""Run the examples of docs/guides/applications.md as they are, with the service under gunicorn."""
+
+import json
+import os
+import re
+import socket
+import subprocess
+import sys
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from pathlib import Path
+
+import httpx2
+import pytest
+from fake_models import respond_as_openai, serve_responses
+
+import cortex
+from local_model import MODELS, needs_model
+
+GUIDE = (Path(__file__).parents[2] / "docs" / "guides" / "applications.md").read_text(encoding="utf-8")
+FIRST_EXAMPLE, SERVICE, LEARNING = re.findall(r"^```python\n(.*?)^```", GUIDE, re.DOTALL | re.MULTILINE)
+[COMMAND] = re.findall(r"^gunicorn .*", GUIDE, re.MULTILINE)
+
+pytestmark = [pytest.mark.slow, needs_model, pytest.mark.skipif(sys.platform == "win32", reason="gunicorn needs fork")]
+
+
+def build_environment(folder: Path, model_url: str = "") -> dict[str, str]:
+    return {
+        "PATH": os.environ["PATH"],
+        "HOME": str(folder),
+        "CORTEX_EMBEDDER_FOLDER": str(MODELS),
+        "OPENAI_BASE_URL": model_url,
+        "OPENAI_API_KEY": "none",
+    }
+
+
+def run_python(code: str, folder: Path, model_url: str = "") -> list[str]:
+    environment = build_environment(folder, model_url)
+    return subprocess.check_output([sys.executable, "-c", code], cwd=folder, env=environment, text=True).splitlines()
+
+
+@contextmanager
+def run_service(folder: Path, model_url: str) -> Iterator[httpx2.Client]:
+    (folder / "chat.py").write_text(SERVICE, encoding="utf-8")
+    # Requests wait in the socket's backlog until a worker has started.
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        url = f"http://127.0.0.1:{listener.getsockname()[1]}"
+        command = [sys.executable, "-m", *COMMAND.split(), "--timeout=120", f"--bind=fd://{listener.fileno()}"]
+        environment = build_environment(folder, model_url)
+        server = subprocess.Popen(command, cwd=folder, env=environment, pass_fds=[listener.fileno()])
+    try:
+        with httpx2.Client(base_url=url, timeout=120, trust_env=False) as client:
+            yield client
+    finally:
+        server.terminate()
+        server.wait()
+
+
+def send(client: httpx2.Client, user: str, route: str, **body: str):
+    response = client.request(*route.split(), headers={"X-User": user}, json=body or None)
+    assert 200 == response.status_code, response.text
+    return response.json()
+
+
+def list_files_with(folder: Path, text: str) -> list[str]:
+    return [path.name for path in folder.rglob("*") if path.is_file() and text.encode() in path.read_bytes()]
+
+
+def test_first_example_prints_its_comments(tmp_path: Path) -> None:
+    assert re.findall(r"^print.*  # (.*)", FIRST_EXAMPLE, re.MULTILINE) == run_python(FIRST_EXAMPLE, tmp_path)
+
+
+@pytest.mark.parametrize("writes", [200, pytest.param(10_000, marks=pytest.mark.soak)])
+def test_service_keeps_every_write_and_erases_a_user(writes: int, tmp_path: Path) -> None:
+    users = [f"{name}{number}" for name in ("aB", "Ab") for number in range(writes // 100)]
+    texts = {user: [f"{user} ordered parcel {number}" for number in range(50)] for user in users}
+
+    with serve_responses(respond_as_openai) as (url, prompts), run_service(tmp_path, url) as client:
+        send(client, "ana", "POST /chat", text="I am allergic to kumquats")
+        send(client, "ana", "POST /chat", text="Which fruit must I avoid?")
+        assert "kumquats" in prompts[-1]["instructions"]
+        assert "kumquats" in send(client, "ana", "GET /search?q=allergy")[0]["fact"]["content"]
+        send(client, "Ana", "POST /chat", text="Here is a long question. " * 2_000)
+        assert "kumquats" not in prompts[-1]["instructions"]
+        assert client.get("/memories", headers={"X-User": ""}).is_client_error
+        assert list_files_with(tmp_path, "kumquat")
+
+        with ThreadPoolExecutor(8) as pool:
+            chats = [pool.submit(send, client, user, "POST /chat", text=text) for user in users for text in texts[user]]
+            chats[writes // 2].result()
+            assert {"erased": 4} == send(client, "ana", "DELETE /memories")
+            for chat in chats:
+                chat.result()
+
+        assert [] == list_files_with(tmp_path, "kumquat")
+
+    with cortex.open(tmp_path / "chat.db", embedder_kind="none") as memory:
+        for user in users:
+            facts = memory.for_user(user).export()
+            expected = [f"{role}: {text}" for text in texts[user] for role in ("user", "assistant")]
+            assert sorted(expected) == sorted(fact.content for fact in facts)
+            assert len(expected) == len({fact.seq for fact in facts})
+        assert memory.verify().ok
+
+
+def test_learning_example(tmp_path: Path) -> None:
+    (tmp_path / "chat.py").write_text(SERVICE, encoding="utf-8")
+    with cortex.open(tmp_path / "chat.db", embedder_kind="none") as memory:
+        memory.for_user("ana").add("I am allergic to peanuts")
+    fact = {
+        "text": "Ana is allergic to peanuts",
+        "type": "knowledge",
+        "turn": "U1",
+        "quote": "I am allergic to peanuts",
+    }
+    echoed = {"input": [{"role": "user", "content": json.dumps({"facts": [fact]})}]}
+
+    with serve_responses(lambda request: respond_as_openai(request | echoed)) as (url, _):
+        assert [fact["text"]] == run_python(LEARNING, tmp_path, url)
