@@ -94,7 +94,7 @@ def test_a_blocked_erasure_raises_and_can_be_repeated(tmp_path: Path, monkeypatc
                 with pytest.raises(cortex.Unavailable, match="traces"):
                     ana.erase()
         monkeypatch.setattr(erase, "REWRITTEN_BYTES_MAX", 0)
-        with pytest.raises(cortex.Unavailable, match="cortex doctor"):
+        with pytest.raises(cortex.Unavailable, match="rewrites the database"):
             ana.erase()
         monkeypatch.undo()
         assert ana.erase().state == "scrubbed"

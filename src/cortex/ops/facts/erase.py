@@ -375,9 +375,10 @@ async def finish_user_erasure(ctx: Context) -> None:
     waiting = await ctx.database.read(partial(erasure.list_unscrubbed_in, project=ctx.caller.project))
     if not waiting:
         return
-    problem = "the user's facts are deleted, but traces of them may remain in the database's files"
+    problem = "the facts are deleted, but traces of them may remain in the database's files"
+    remedy = "run `cortex doctor`, or repeat the call if it was `erase()`"
     if not await asyncio.to_thread(clear_activity, ctx.settings, waiting):
-        raise Unavailable(problem, "make the folder that ends in .activity writable, then erase the user again")
+        raise Unavailable(problem, f"make the folder that ends in .activity writable, then {remedy}")
     if ctx.database.path.stat().st_size > REWRITTEN_BYTES_MAX:
         raise Unavailable(problem, "run `cortex doctor`, which rewrites the database without them")
     if await scrub(ctx):
@@ -385,7 +386,7 @@ async def finish_user_erasure(ctx: Context) -> None:
         if await _empty_log(ctx):
             await ctx.database.write(partial(erasure.mark_scrubbed, fact_ids=waiting, at=ctx.now()))
             return
-    raise Unavailable(problem, "another process is using those files; erase the user again when it is done")
+    raise Unavailable(problem, f"when other processes have finished reading, {remedy}")
 
 
 def _stop_resident(settings: Settings) -> None:

@@ -218,6 +218,11 @@ def sweep_leftovers(tx: Tx) -> None:
             f" (SELECT 1 FROM {index.table}_data WHERE id = (segid << 37) + (pgno >> 1))"
         )
         if _has_stale_separator(tx, index):
+            # `optimize` skips an index of one segment. Indexing a row again creates a second one.
+            rows: list[Any] = tx.execute(f"SELECT id FROM {index.table}_docsize LIMIT 1").fetchall()
+            for (row_id,) in rows:
+                remove(tx, row_id, index)
+                add(tx, row_id, index)
             tx.execute(f"INSERT INTO {index.table} ({index.table}) VALUES ('optimize')")
 
 
