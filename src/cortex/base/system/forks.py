@@ -63,9 +63,6 @@ class ForkGate:
     def prepare_fork(self) -> None:
         """Close every connection. A fork cannot be refused, so the child checks whether this succeeded."""
         self._forking.acquire()
-        if not (self.owners or self._delaying_threads):
-            self._set_state(is_closed=True)
-            return
         for _ in range(FORK_ATTEMPTS_MAX):
             if self.is_closed:
                 self._set_state(is_closed=False)

@@ -17,17 +17,22 @@ class ThreadPool(ThreadPoolExecutor):
     def __init__(self, size: int | None, name: str) -> None:
         self._size = size
         self._name = name
+        self._is_closed = False
         self.reset()
         _pools.add(self)
 
     def reset(self) -> None:
         super().__init__(self._size, self._name)
 
+    def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
+        self._is_closed = True
+        super().shutdown(wait, cancel_futures=cancel_futures)
+
     def submit(self, function: Callable[..., T], /, *arguments: Any, **named: Any) -> Future[T]:
         try:
             return super().submit(function, *arguments, **named)
         except RuntimeError as error:
-            if "interpreter shutdown" not in str(error):
+            if self._is_closed or "shutdown" not in str(error):
                 raise
         # Python stops all pools when the main thread ends, although other threads and exit handlers still run.
         future: Future[T] = Future()
