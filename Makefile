@@ -39,6 +39,7 @@ check: environment
 	$(BIN)/python scripts/generate_lists.py --check
 	$(BIN)/python scripts/generate_commands.py --check
 	$(BIN)/python scripts/generate_reference.py --check
+	$(BIN)/python scripts/generate_python_reference.py --check
 	$(BIN)/python -m pytest -q -p no:randomly tests/test_tidy.py
 
 # Each platform needs its own cache, or it would invalidate the others'.
@@ -67,6 +68,7 @@ lists: environment
 	$(BIN)/python scripts/generate_lists.py
 	$(BIN)/python scripts/generate_commands.py
 	$(BIN)/python scripts/generate_reference.py
+	$(BIN)/python scripts/generate_python_reference.py
 	$(BIN)/python scripts/generate_plugins.py
 
 model: environment

@@ -64,7 +64,10 @@ ROUTE_SECTIONS = {
 
 
 def main() -> int:
-    pages = {PAGES / template.name: render_page(template) for template in sorted(TEMPLATES.glob("*.md"))}
+    return update_pages({PAGES / template.name: render_page(template) for template in sorted(TEMPLATES.glob("*.md"))})
+
+
+def update_pages(pages: dict[Path, str]) -> int:
     stale = [path for path, text in pages.items() if not path.exists() or path.read_text(encoding="utf-8") != text]
     if stale and "--check" in sys.argv[1:]:
         print(f"out of date in docs/reference: {', '.join(path.name for path in stale)}; run `make lists`")

@@ -125,6 +125,7 @@ def embed_in_children(path: str) -> None:
     wait_for(fork(partial(work, "Ana")))
     work("Ben")
     wait_for(fork(partial(work, "Cleo")))
+    memory.store("This fact is embedded and linked while the program exits")
 
 
 def read_after_child(path: str) -> None:
@@ -141,7 +142,7 @@ def fork_in_transaction(path: str) -> None:
     forks.FORK_ATTEMPT_SECONDS = 0.01
     memory = cortex.open(path)
     started, finish = threading.Event(), threading.Event()
-    read = memory._memory._get_app().context.database.read(lambda _: started.set() or finish.wait())
+    read = memory._lifetime.open().context.database.read(lambda _: started.set() or finish.wait())
     threading.Thread(target=asyncio.run, args=(read,)).start()
     started.wait()
 
@@ -159,7 +160,7 @@ def fork_in_transaction(path: str) -> None:
 
 def interrupt(path: str) -> None:
     memory = cortex.open(path, readers=1)
-    database = memory._memory._get_app().context.database
+    database = memory._lifetime.open().context.database
 
     def read_forever(tx: Any) -> None:
         threading.Thread(target=os.kill, args=(os.getpid(), signal.SIGINT)).start()

@@ -167,7 +167,7 @@ def test_unknown_method_suggests_the_closest(wrong: str, right: str) -> None:
 
 
 def test_unrelated_or_private_attribute_gets_no_suggestion() -> None:
-    for name, hint in (("xyzzy", "; docs/reference/python.md lists the methods"), ("_app_of", "")):
+    for name, hint in (("xyzzy", "; docs/reference/python-methods.md lists the methods"), ("_app_of", "")):
         with pytest.raises(AttributeError) as caught:
             getattr(cortex.Cortex("a.db"), name)
 

@@ -121,7 +121,7 @@ class Cortex(Methods):
 
         `prefix` keeps the users of several applications apart. An API key for `users/*` covers the default.
         """
-        return UserMemory(make_user_project(id, prefix), self._call_in, self._get_app)
+        return UserMemory(make_user_project(id, prefix), self._call_in, self._open_app)
 
     async def add(
         self,
@@ -162,9 +162,6 @@ class Cortex(Methods):
             clients=clients,
             max_tokens=max_tokens,
         )
-
-    def _get_app(self) -> "App | Client":
-        return self._lifetime.open()
 
     if not TYPE_CHECKING:  # hidden from type checkers, so that they still report unknown methods
 
@@ -246,7 +243,9 @@ def _make_unknown_method_error(name: str, owner: object) -> AttributeError:
     if not name.startswith("_"):
         known = {_sort_words(each): each for each in dir(Cortex) if not each.startswith("_")}
         near = difflib.get_close_matches(_sort_words(name[:METHOD_NAME_CHARS]), known, 1)
-        message += f"; did you mean {known[near[0]]}?" if near else "; docs/reference/python.md lists the methods"
+        message += (
+            f"; did you mean {known[near[0]]}?" if near else "; docs/reference/python-methods.md lists the methods"
+        )
     return AttributeError(message, name=name, obj=owner)
 
 

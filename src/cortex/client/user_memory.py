@@ -4,12 +4,12 @@
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from functools import partial, wraps
-from typing import Any, Concatenate, ParamSpec, TypeVar
+from typing import Any, TypeVar
 
 from msgspec import Struct
 
 from cortex.base import limits
+from cortex.base.system.blocking import make_blocking
 from cortex.client.messages import AddedMessages, ChatInput, add_messages
 from cortex.errors import Invalid, NotFound, Unavailable
 from cortex.learning.model import UserLearnReport
@@ -25,9 +25,7 @@ from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts
 from cortex.server.headers import USER_VIEW_MARK
 
-P = ParamSpec("P")
 R = TypeVar("R", bound=Struct)
-T = TypeVar("T")
 
 
 class PagedFacts(list[Fact]):
@@ -42,9 +40,11 @@ class UserMemory:
     `project` names the project that has the user's facts. To the view, all other facts do not exist.
     """
 
-    def __init__(self, project: str, call_in: Callable[[str, Any], Awaitable[Any]], get_app: Callable[[], Any]) -> None:
+    def __init__(
+        self, project: str, call_in: Callable[[str, Any], Awaitable[Any]], open_app: Callable[[], Awaitable[Any]]
+    ) -> None:
         self.project = project
-        self._get_app = get_app
+        self._open_app = open_app
         self._call_in = call_in
 
     async def call(self, request: Request[R]) -> R:
@@ -202,7 +202,7 @@ class UserMemory:
         """
         from cortex.client.learning import learn_in_view  # slow to import
 
-        return await learn_in_view(self._get_app(), self.call, model)
+        return await learn_in_view(await self._open_app(), self.call, model)
 
     async def export(self, *, history: bool = False) -> list[Fact]:
         """Return all the user's messages and facts, least recently changed first, also retracted and expired ones.
@@ -235,36 +235,25 @@ class UserMemory:
         return await self.call(ForgetFacts(whole_project=True, yes=True))
 
 
-def _block(method: Callable[Concatenate[UserMemory, P], Awaitable[T]]) -> Callable[Concatenate["SyncUserMemory", P], T]:
-    """Derive a blocking method, with the same signature and docstring."""
-
-    @wraps(method)
-    def run(self: "SyncUserMemory", /, *arguments: P.args, **named: P.kwargs) -> T:
-        result: T = self._run(partial(method, self._view, *arguments, **named))
-        return result
-
-    return run
-
-
 class SyncUserMemory:
     """The methods of `UserMemory` without await."""
 
     def __init__(self, view: UserMemory, run: Callable[[Callable[[], Awaitable[Any]]], Any]) -> None:
         self.project = view.project
-        self._view = view
+        self._memory = view
         self._run = run
 
-    call = _block(UserMemory.call)
-    add = _block(UserMemory.add)
-    store = _block(UserMemory.store)
-    search = _block(UserMemory.search)
-    recall = _block(UserMemory.recall)
-    list_facts = _block(UserMemory.list_facts)
-    show = _block(UserMemory.show)
-    history = _block(UserMemory.history)
-    revise = _block(UserMemory.revise)
-    retract = _block(UserMemory.retract)
-    forget = _block(UserMemory.forget)
-    learn = _block(UserMemory.learn)
-    export = _block(UserMemory.export)
-    erase = _block(UserMemory.erase)
+    call = make_blocking(UserMemory.call)
+    add = make_blocking(UserMemory.add)
+    store = make_blocking(UserMemory.store)
+    search = make_blocking(UserMemory.search)
+    recall = make_blocking(UserMemory.recall)
+    list_facts = make_blocking(UserMemory.list_facts)
+    show = make_blocking(UserMemory.show)
+    history = make_blocking(UserMemory.history)
+    revise = make_blocking(UserMemory.revise)
+    retract = make_blocking(UserMemory.retract)
+    forget = make_blocking(UserMemory.forget)
+    learn = make_blocking(UserMemory.learn)
+    export = make_blocking(UserMemory.export)
+    erase = make_blocking(UserMemory.erase)

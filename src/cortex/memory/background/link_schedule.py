@@ -3,10 +3,12 @@
 import asyncio
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
+from contextlib import closing
 from functools import partial
 
 from cortex.base.system import process_memory
+from cortex.base.system.blocking import BlockingLoop
 from cortex.errors import CortexError
 from cortex.memory.background.linker import BULK_FACTS, ROUND_FACTS, Linker
 from cortex.memory.background.worker import Worker
@@ -126,12 +128,13 @@ class LinkThread:
                 return
 
 
-def run_before_close(work: Callable[[], object], on_error: Callable[[Exception], None]) -> None:
+def run_before_close(work: Callable[[], Awaitable[object]], on_error: Callable[[Exception], None]) -> None:
     """Run `work` with a time limit. Use a new thread, because the caller may be inside an event loop."""
 
     def run() -> None:
         try:
-            asyncio.run(work())  # type: ignore[arg-type]
+            with closing(BlockingLoop()) as loop:  # unlike `asyncio.run`, it works while the program exits
+                loop.run(work)
         except CortexError as error:
             on_error(error)  # the facts are stored, and the next process will link them
 

@@ -2,9 +2,10 @@
 
 from typing import Annotated
 
-from msgspec import Meta, Struct, structs
+from msgspec import Meta, structs
 
 from cortex.base import limits
+from cortex.base.result import Result
 from cortex.db.connect import Tx
 from cortex.errors import Invalid
 from cortex.memory.application_data import ITEM_TYPE
@@ -34,7 +35,7 @@ NamespacePath = Annotated[
 ValueFilter = Annotated[str, Meta(description="A LangGraph filter, as JSON.", max_length=limits.QUERY_BYTES_MAX)]
 
 
-class ItemPage(Struct, frozen=True, kw_only=True):
+class ItemPage(Result, frozen=True, kw_only=True):
     """The facts of items. With a query, `scores` maps their ids to scores from 0 to 1."""
 
     facts: list[Fact]
@@ -141,7 +142,7 @@ def build_ranked_page(request: SearchItems, result: search.SearchResult) -> Item
     return ItemPage(facts=[hits[fact_id].fact for fact_id in ids], scores=scores)
 
 
-class ItemNamespaces(Struct, frozen=True, kw_only=True):
+class ItemNamespaces(Result, frozen=True, kw_only=True):
     """Namespaces, encoded as in project names."""
 
     namespaces: list[str]
