@@ -5,7 +5,7 @@ from typing import Any
 import msgspec
 
 
-class Result(msgspec.Struct):
+class Result(msgspec.Struct, frozen=True):
     """A value that an operation returns."""
 
     def to_dict(self) -> dict[str, Any]:

@@ -73,7 +73,7 @@ class MarkedFact(Result, frozen=True, kw_only=True):
     mark: MarkKind
 
 
-class LearnReport(Result, kw_only=True):
+class LearnReport(Result, frozen=False, kw_only=True):  # type: ignore[misc]
     """The result of a run, or of one of its requests. `tokens` estimates what was sent.
 
     `problems` lists everything that failed or was rejected. `notes` are not failures.
@@ -92,7 +92,7 @@ class LearnReport(Result, kw_only=True):
     notes: list[str] = []
 
 
-class UserLearnReport(Result, kw_only=True):
+class UserLearnReport(Result, frozen=False, kw_only=True):  # type: ignore[misc]
     """The result of learning from a user's messages. `tokens` estimates what was sent.
 
     `messages` counts the user's own messages that were read, and `messages_left` those that the next call will send.

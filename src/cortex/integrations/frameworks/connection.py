@@ -93,7 +93,7 @@ class AdapterConnection:
         """Run a request. Use this only in work that `run` or `run_async` started."""
         if isinstance(self._memory, Cortex):
             return await self._memory.call(request)
-        return cast("R", self._memory.call(request))
+        return self._memory.call(request)
 
     async def iter_pages(self, request: ListFacts) -> AsyncIterator[list[Fact]]:
         while True:

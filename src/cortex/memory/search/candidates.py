@@ -27,7 +27,7 @@ WHOLE_QUERY = "whole-query"
 _NEAREST_FIRST: tuple[Relevance, ...] = ("close", "far", "none")
 
 
-class CandidateTraits(Result, kw_only=True, omit_defaults=True):
+class CandidateTraits(Result, frozen=False, kw_only=True, omit_defaults=True):  # type: ignore[misc]
     """The properties of a candidate that affect its rank. Only those that the query needs are filled in."""
 
     fact_id: str = ""

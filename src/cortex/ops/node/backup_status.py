@@ -20,7 +20,7 @@ OVERDUE_GRACE_SECONDS = 600
 _INTERRUPTED = "it was interrupted"
 
 
-class BackupStatus(Result, kw_only=True):
+class BackupStatus(Result, frozen=False, kw_only=True):  # type: ignore[misc]
     """The time and `path` of the last successful backup, and the `error` of a later attempt."""
 
     succeeded_at: str | None = None
