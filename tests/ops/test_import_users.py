@@ -106,10 +106,10 @@ def test_dry_run_stores_nothing(memory, write):
     assert memory.list_facts(all_projects=True) == []
 
 
-def test_forgotten_memory_is_held_back_only_for_its_user(memory, write):
+@pytest.mark.parametrize("remove", [lambda view: view.forget(view.list_facts()[0].id), lambda view: view.erase()])
+def test_forgotten_memory_is_held_back_only_for_its_user(memory, write, remove):
     memory.import_files(write(row("ann")), user_prefix="users")
-    ann = memory.for_user("ann")
-    ann.forget(ann.list_facts()[0].id)
+    remove(memory.for_user("ann"))
 
     memory.import_files(write(row("ann"), row("bob")), user_prefix="users")
 

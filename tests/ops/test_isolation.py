@@ -42,7 +42,6 @@ from cortex.ops.facts.dismissals import ListDismissals
 from cortex.ops.facts.forget_many import DeleteProject, ForgetFacts, ForgetTagged
 from cortex.ops.facts.graph import FindPath, ListEntities, RelateEntities, ShowGraph
 from cortex.ops.facts.items import ListItemNamespaces, SearchItems
-from cortex.ops.facts.learned_messages import ListUnreadMessages, StoreLearned
 from cortex.ops.facts.pin import PinFact, UnpinFact
 from cortex.ops.facts.projects import ListProjects, RenameProject
 from cortex.ops.facts.read import ListFacts, ReadHistory, ShowFact
@@ -304,8 +303,6 @@ ASKED: dict[str, list[Request[Any]]] = {
     "item.search": [SearchItems(prefix=name, query="invoices") for name in ("billing", "secret")],
     "item.namespaces": [ListItemNamespaces(prefix=name) for name in ("billing", "secret")],
     "fact.dismissals": [ListDismissals(project=name) for name in PROJECTS],
-    "message.unread": [ListUnreadMessages()],
-    "message.learn": [StoreLearned(read=[name]) for name in NAMES],
     "fact.revise": [
         *(ReviseFact(id=name, content=TEXTS[1]) for name in NAMES),
         ReviseFact(id=hidden(1), content="x", if_revision=7),
@@ -373,7 +370,9 @@ ASKED: dict[str, list[Request[Any]]] = {
 
 
 def test_every_operation_for_limited_callers_is_covered() -> None:
-    assert {operation.name for operation in MEMORY_OPERATIONS if operation.confined} == ASKED.keys()
+    need_view = {"message.unread", "message.learn"}  # tests/learning/test_user_learning.py checks their isolation
+
+    assert {operation.name for operation in MEMORY_OPERATIONS if operation.confined} == ASKED.keys() | need_view
 
 
 @pytest.mark.parametrize("name", ASKED)
