@@ -48,7 +48,7 @@ _MENTION_CHARS = 4_000
 _STATED_ROLE = "coalesce(json_extract(meta, '$.role'), json_extract(meta, '$.speaker'))"
 _LABEL = f"substr(content, 1, {_LABEL_CHARS}), {_STATED_ROLE}"
 # A chat message must have a role, even between two people. A query that names a speaker goes by the names instead.
-_LABEL_BY_NAME = f"substr(content, 1, {_LABEL_CHARS}), iif(type = '{MESSAGE_TYPE}', NULL, {_STATED_ROLE})"
+_LABEL_BY_NAME = f"substr(content, 1, {_LABEL_CHARS}), iif(r.type = '{MESSAGE_TYPE}', NULL, {_STATED_ROLE})"
 
 
 class Turn(Result, frozen=True):
@@ -91,7 +91,7 @@ def read_turns(tx: Tx, row_ids: Collection[int], speakers: Speakers | None = Non
 def _infer_role(tx: Tx, label: str, project_id: int, thread: str) -> Role | None:
     """Infer the role of a thread's named speakers. If Ana talks to `assistant`, she is the user, and vice versa."""
     rows: Any = tx.execute(
-        f"SELECT {label} FROM revision WHERE project_id = ? AND thread = ? AND {IS_TURN} ORDER BY seq LIMIT ?",
+        f"SELECT {label} FROM revision AS r WHERE project_id = ? AND thread = ? AND {IS_TURN} ORDER BY seq LIMIT ?",
         (project_id, thread, _OPENING_TURNS),
     )
     roles = {read_role(start, stated) for start, stated in rows}
