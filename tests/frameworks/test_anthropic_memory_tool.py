@@ -9,7 +9,7 @@ import anthropic
 import pytest
 from anthropic.lib.tools import ToolError
 from fake_models import list_tool_results, script_anthropic, serve_responses
-from framework_samples import SECRET, USERS, is_on_disk
+from framework_samples import RANDOM_ID, SECRET, USERS, is_on_disk
 
 import cortex
 from cortex.client.api import SyncCortex
@@ -203,3 +203,11 @@ def test_erasing_delete_covers_an_earlier_plain_delete(local: SyncCortex, tmp_pa
     CortexMemoryTool(local, user="ana", erase=True).call({"command": "delete", "path": A})
 
     assert not is_on_disk(tmp_path, "quokka")
+
+
+def test_a_random_id_is_not_a_secret(local: SyncCortex) -> None:
+    tool = CortexMemoryTool(local, user=RANDOM_ID)
+
+    tool.call({"command": "create", "path": "/memories/sheet", "file_text": f"The spreadsheet is {RANDOM_ID}"})
+
+    assert RANDOM_ID in str(tool.call({"command": "view", "path": "/memories/sheet"}))

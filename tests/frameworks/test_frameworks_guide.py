@@ -16,14 +16,19 @@ from nodes import Node
 from suites import needs
 
 GUIDE = (Path(__file__).parents[2] / "docs" / "guides" / "frameworks.md").read_text(encoding="utf-8")
-BLOCKS = dict(re.findall(r"^## ([^\n]+)\n.*?^```\w+\n(.*?)^```", GUIDE, re.DOTALL | re.MULTILINE))
+# The blocks of a section form one program.
+BLOCKS = {
+    section.partition("\n")[0]: "".join(re.findall(r"^```\w+\n(.*?)^```", section, re.DOTALL | re.MULTILINE))
+    for section in GUIDE.split("\n## ")
+    if "```" in section
+}
 NODE_MODULES = Path(sys.prefix) / "typescript" / "node_modules"
 TSC_OPTIONS = "--strict --module nodenext --lib es2022 --types node --skipDefaultLibCheck"
 
 CREATE: Json = {"command": "create", "path": "/memories/food.md", "file_text": "Likes pizza"}
 # For each section: the model, a part of the output, and the project in which a search then finds "pizza".
 EXAMPLES: dict[str, tuple[Responder, str, str]] = {
-    "LangGraph": (respond_as_openai, "I like pizza", "langgraph/users/ana"),
+    "LangGraph": (respond_as_openai, "I like pizza\nI live in Graz\n1\ndrink\n", "langgraph/users/ana"),
     "Anthropic's memory tool": (script_anthropic("memory", [CREATE]), "Done.", "anthropic/ana"),
     "OpenAI Agents": (respond_as_openai, "I like pizza | What do I like?", "openai-agents/ana"),
     "Pydantic AI": (partial(respond_as_openai, tool="cortex_store", arguments='{"content": "pizza"}'), "pizza", "shop"),
@@ -41,7 +46,7 @@ def run(command: list[str], folder: Path, **variables: str) -> str:
 
 
 def test_every_block_has_a_test() -> None:
-    assert ({*EXAMPLES, "TypeScript"}, 2 * len(BLOCKS)) == (set(BLOCKS), GUIDE.count("```"))
+    assert {*EXAMPLES, "TypeScript"} == set(BLOCKS)
 
 
 @pytest.mark.parametrize("section", EXAMPLES)

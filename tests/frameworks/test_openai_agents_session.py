@@ -141,10 +141,19 @@ def test_random_ids_and_small_images_are_not_secrets(local: SyncCortex) -> None:
         {"role": "user", "content": [{"type": "input_file", "file_id": RANDOM_ID}]},
         {"type": "function_call_output", "output": f'{{"userId":"{RANDOM_ID}"}}'},
         {"type": "function_call_output", "output": str({"user_id": RANDOM_ID})},
+        {"type": "function_call_output", "output": f'{{"next_page_token": "{RANDOM_ID}"}}'},
+        say(f"Open the spreadsheet {RANDOM_ID}"),
     ]
     asyncio.run(CortexSession("ana", local).add_items(items))
 
     assert items == asyncio.run(CortexSession("ana", local).get_items())
+
+
+def test_settings_are_an_object_or_a_dictionary(local: SyncCortex) -> None:
+    assert SessionSettings() == CortexSession("ana", local).session_settings
+    assert SessionSettings(limit=0) == CortexSession("ana", local, session_settings={"limit": 0}).session_settings
+    with pytest.raises(TypeError, match="limt"):
+        CortexSession("ana", local, session_settings={"limt": 1})
 
 
 def test_a_revised_turn_keeps_its_place(local: SyncCortex) -> None:

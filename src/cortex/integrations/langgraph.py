@@ -305,14 +305,18 @@ class _ItemStore(BaseStore):
         raise make_contention_error(f"the item {key!r}")
 
     async def _sweep(self) -> int:
-        request = SearchItems(prefix=self._make_scope(()).prefix, state="expired", limit=SWEEP_BATCH_ITEMS)
+        scope = self._make_scope(())
+        request = SearchItems(prefix=scope.prefix, state="expired", limit=SWEEP_BATCH_ITEMS)
         count = 0
         while True:
             expired = await item_reader.list_items(self._connection, request)
-            count += sum([await self._retract_expired(item) for item in _parse_items(expired, self._make_scope(()))])
+            retracted = [item.fact for item in _parse_items(expired, scope) if await self._retract_expired(item)]
+            if self._connection.erase:
+                await self._connection.remove(retracted)
+            count += len(retracted)
             if len(expired) < SWEEP_BATCH_ITEMS:
                 break
-        # Erasing is a second step, so that it also covers a sweep that was interrupted or did not erase.
+        # An earlier sweep may have been interrupted, or may not have erased.
         while self._connection.erase:
             swept = await item_reader.list_items(self._connection, structs.replace(request, state="swept"))
             await self._connection.remove(swept)
@@ -340,14 +344,15 @@ class _ItemStore(BaseStore):
     def _start_sweeper(self, minutes: float | None) -> Future[None]:
         if minutes is not None and not minutes > 0:
             raise Invalid(f"invalid sweep_interval_minutes {minutes}", "pass a positive number")
-        if self._sweeper and self._sweeper.is_running:
-            if minutes in {None, self._sweep_minutes}:
-                return self._sweeper.finished
-            self._sweeper.stop(0)
-        self._connection.remember_loop()
+        if self._sweeper and self._sweeper.is_running and minutes in {None, self._sweep_minutes}:
+            return self._sweeper.finished
         self._sweep_minutes = minutes or self._sweep_minutes
-        self._sweeper = TtlSweeper(self._sweep_in_background, self._sweep_minutes)
-        return self._sweeper.finished
+        sweeper = TtlSweeper(self._sweep_in_background, self._sweep_minutes)
+        # Another thread may have started one in the meantime.
+        previous, self._sweeper = self._sweeper, sweeper
+        if previous and previous.is_running:
+            previous.stop(0)
+        return sweeper.finished
 
     def _stop_sweeper(self, timeout: float | None) -> bool:
         return self._sweeper is None or self._sweeper.stop(timeout)

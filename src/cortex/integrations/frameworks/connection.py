@@ -7,7 +7,6 @@ so those coroutines run without an event loop.
 import asyncio
 import logging
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Sequence
-from concurrent import futures
 from contextlib import suppress
 from typing import Any, TypeVar, cast
 
@@ -22,8 +21,6 @@ from cortex.requests import ForgetFact, ForgetFacts, ListFacts, NewFact, Retract
 
 # The number of attempts at a change while other processes keep changing the same fact.
 ATTEMPTS_MAX = 50
-# A background thread that waits for an event loop checks this often whether the loop still runs.
-LOOP_CHECK_SECONDS = 1
 
 R = TypeVar("R", bound=Struct)
 T = TypeVar("T")
@@ -43,7 +40,6 @@ class AdapterConnection:
         self._memory = memory
         self.allow_secret = allow_secret
         self.erase = erase
-        self._loop: asyncio.AbstractEventLoop | None = None
 
     def require_blocking(self) -> None:
         if isinstance(self._memory, Cortex):
@@ -63,26 +59,16 @@ class AdapterConnection:
 
     async def run_async(self, work: Callable[..., Coroutine[Any, Any, T]], *arguments: Any) -> T:
         if isinstance(self._memory, Cortex):
-            self.remember_loop()
             return await work(*arguments)
         return await asyncio.to_thread(self.run, work, *arguments)
-
-    def remember_loop(self) -> None:
-        """Note the caller's event loop, if it has one. Background work on a `Cortex` must run there."""
-        with suppress(RuntimeError):
-            self._loop = asyncio.get_running_loop()
 
     def run_in_background(self, work: Callable[[], Coroutine[Any, Any, object]]) -> bool:
         """Run work for a background thread, and wait for it. Return False if the memory is closed."""
         try:
-            if not isinstance(self._memory, Cortex):
+            if isinstance(self._memory, Cortex):
+                asyncio.run(work())
+            else:
                 self.run(work)
-            elif (loop := self._loop) and loop.is_running():
-                running = asyncio.run_coroutine_threadsafe(work(), loop)
-                while loop.is_running() and not running.done():
-                    futures.wait([running], LOOP_CHECK_SECONDS)
-                if not running.cancel():
-                    running.result()
         except Invalid as error:
             if error.message != "the memory is closed":
                 raise
