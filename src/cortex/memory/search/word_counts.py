@@ -183,9 +183,11 @@ class WordCounter:
         tx, table = self._tx, self._index.table
         if tx not in _has_callback:
             tx.register_fts5_function("weigh_last_phrase", _weigh_last_phrase)
+            tx.register_fts5_function("count_instances", operator.attrgetter("inst_count"))
             _has_callback.add(tx)
         bindings: tuple[str, ...]
-        if len(self._projects) > PROJECTS_NAMED_MAX:
+        names_projects = len(self._projects) <= PROJECTS_NAMED_MAX
+        if not names_projects:
             matches = (
                 f"{table} AS f CROSS JOIN revision AS r ON r.id = f.rowid"
                 f" WHERE f.{table} MATCH ? AND +r.project_id IN (SELECT value FROM json_each(?))"
@@ -195,6 +197,9 @@ class WordCounter:
             matches = f"{table} AS f WHERE f.{table} MATCH ?"
             bindings = (full_text.match_phrases([phrase], self._projects, self._index),)
         weighed = f"weigh_last_phrase({table}, {', '.join(map(str, self._weights))})"
+        if set(self._weights[:-1]) == {UNITS}:
+            # With equal weights, a total is enough, and no Python code runs. It includes the row's project, if named.
+            weighed = f"(count_instances({table}) - {names_projects:d}) * {UNITS}"
         # FTS5 is much slower at skipping other projects' rows backwards.
         order = "DESC" if self.rows > limit else "ASC"
         rows: Any = tx.execute(
