@@ -9,7 +9,8 @@ from msgspec import Struct, structs
 
 from cortex.db.connect import Tx
 from cortex.memory import change_order, kept_sessions, lookup, projects
-from cortex.memory.search import dialogue_scores, period_ranking, relevance
+from cortex.memory.search import dialogue_scores, period_ranking, relevance, scoped_bm25
+from cortex.memory.search.application_scope import selects_user_data
 from cortex.memory.search.candidates import VECTOR_LISTS, Candidates, CandidateTraits, Lists, list_rows
 from cortex.memory.search.query import SearchQuery, choose_depth
 from cortex.memory.search.ranked_lists import ListReader
@@ -58,6 +59,8 @@ def collect_candidates(
     if numbers == ():
         return Collected(Candidates(), full_text.parse(wanted.words, None) if has_words else None, depth)
     parsed = spellings.parse_search(tx, wanted.words, numbers) if has_words else None
+    if parsed and numbers and wanted.speakers and selects_user_data(filters):
+        parsed = scoped_bm25.drop_common_names(tx, parsed, wanted.speakers.named, numbers)
     narrow = build_vector_filter(filters, view, numbers)
     reader = ListReader(tx, parsed, near, depth, windows, has_words, filters.sessions == "without", is_pooled)
     lists = reader.read(narrow)

@@ -7,7 +7,7 @@ import json
 import math
 import re
 from collections.abc import Collection, Mapping
-from functools import cache, partial
+from functools import cache, lru_cache, partial
 from typing import Any
 
 from cortex.base.result import Result
@@ -15,7 +15,7 @@ from cortex.db.connect import Tx
 from cortex.memory.application_data import MESSAGE_TYPE
 from cortex.memory.search.dialogue_roles import Role, classify_speaker, read_role
 from cortex.memory.search.speakers import IS_TURN, SPEAKER, Speakers, build_name_pattern
-from cortex.retrieval.index.fuse import Fused
+from cortex.retrieval.index.fuse import Fused, order_scores, round_scores
 
 # The length at which a turn and its window have equal weight. A shorter turn depends more on its neighbours.
 WINDOW_EVEN_CHARS = 150
@@ -115,24 +115,24 @@ def add_priors(
     people = find_named_people(speakers)
     factors = {row_id: ROLE_FACTORS[speakers.asked_role][turn.role] for row_id, turn in turns.items() if turn.role}
     priors = {
-        row_id: NAMED_SPEAKER * (turn.speaker in people) + (0.0 if turn.role else _score_form(turn))
+        row_id: NAMED_SPEAKER * (turn.speaker in people) + (0.0 if turn.role else _score_form(turn.chars, asks=turn.asks))
         for row_id, turn in turns.items()
         if turn.role or turn.speaker in speakers.known
     }
     priors = dict.fromkeys(mentions, MENTIONS_SPEAKER) | priors
     scores = {one.id: one.score * factors.get(one.id, 1.0) + priors.get(one.id, 0.0) for one in fused}
-    ordered = sorted((-round(score, 9), row_id) for row_id, score in scores.items())
-    return [Fused(row_id, max(0.0, -score)) for score, row_id in ordered]
+    return [one if one.score > 0 else Fused(one.id, 0.0) for one in order_scores(round_scores(scores))]
 
 
 def find_named_people(speakers: Speakers) -> frozenset[str]:
     return frozenset(name for name in speakers.named if classify_speaker(name) is None)
 
 
-def _score_form(turn: Turn) -> float:
+@lru_cache(maxsize=2_048)
+def _score_form(chars: int, *, asks: bool) -> float:
     """Favour long statements. Use this only for human dialogues: a user's short prompts often hold the answer."""
-    length = max(-1.0, min(1.0, math.log(turn.chars / USUAL_CHARS)))
-    return ENDS_IN_QUESTION * turn.asks + LENGTH * length
+    length = max(-1.0, min(1.0, math.log(chars / USUAL_CHARS)))
+    return ENDS_IN_QUESTION * asks + LENGTH * length
 
 
 def find_mentions(tx: Tx, results: Collection[int], turns: Mapping[int, Turn], speakers: Speakers) -> list[int]:

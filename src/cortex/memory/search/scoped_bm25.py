@@ -24,7 +24,7 @@ from cortex.base.result import Result
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.memory import kept_sessions
 from cortex.memory.search.word_counts import UNITS, PhraseCounts, WordCounter
-from cortex.retrieval.index import full_text
+from cortex.retrieval.index import full_text, small_projects
 from cortex.retrieval.index.full_text import Index, Query
 from cortex.retrieval.index.fuse import Ranked
 from cortex.retrieval.index.vector_query import VectorFilter
@@ -88,6 +88,22 @@ class ScopedMatches:
                 for row, _ in best
             },
         )
+
+
+def drop_common_names(tx: Tx, parsed: Query, names: frozenset[str], projects: tuple[int, ...]) -> Query:
+    """Drop the names that occur in half of a long dialogue, unless the query has no other words.
+
+    BM25 gives such a word no weight, but counting it takes longer than the rest of the query.
+    """
+    quoted = {f'"{word}"' for name in names for word in name.lower().split()}
+
+    def is_common(phrase: str) -> bool:
+        match = full_text.match_phrases([phrase], projects, full_text.FACTS)
+        having = query_integer(tx, "SELECT count(*) FROM revision_fts WHERE revision_fts MATCH ?", (match,))
+        return having > small_projects.ROWS_MAX and small_projects.has_few_rows(tx, projects, 2 * having)
+
+    phrases = [phrase for phrase in parsed.words.split(_OR) if not (phrase in quoted and is_common(phrase))]
+    return structs.replace(parsed, words=_OR.join(phrases) or parsed.words)
 
 
 def _find_sessions(tx: Tx, projects: tuple[int, ...]) -> set[int]:

@@ -16,6 +16,7 @@ TEXT_BYTES_MAX = 12 << 10
 
 # The revisions `r` of the projects that `bind_projects` lists.
 REVISIONS = "json_each(:project_ids) AS listed CROSS JOIN revision AS r ON r.project_id = listed.value"
+_COUNT = f"SELECT count(*) FROM (SELECT 1 FROM {REVISIONS} LIMIT ?)"
 
 
 def bind_projects(projects: tuple[int, ...]) -> dict[str, Any]:
@@ -23,7 +24,7 @@ def bind_projects(projects: tuple[int, ...]) -> dict[str, Any]:
 
 
 def count_rows(tx: Tx, projects: tuple[int, ...], limit: int) -> int:
-    return query_integer(tx, f"SELECT count(*) FROM (SELECT 1 FROM {REVISIONS} LIMIT {limit})", bind_projects(projects))
+    return query_integer(tx, _COUNT, (msgspec.json.encode(projects).decode(), limit))
 
 
 def has_few_rows(tx: Tx, projects: tuple[int, ...], rows_max: int) -> bool:
