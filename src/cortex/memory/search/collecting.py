@@ -98,7 +98,7 @@ def add_traits(tx: Tx, wanted: SearchQuery, candidates: Candidates, *, is_pooled
     for row, names in _find_unembedded(tx, lists).items():
         traits[row].unembedded = tuple(sorted(names))
     has_windows = "text-window" in lists or "vector-window" in lists
-    turns = dialogue_scores.read_turns(tx, rows) if has_windows else {}
+    turns = dialogue_scores.read_turns(tx, rows, wanted.speakers) if has_windows else {}
     for row, turn in turns.items():
         traits[row].turn = turn
     if wanted.speakers is not None:

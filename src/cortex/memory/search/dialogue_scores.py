@@ -115,7 +115,8 @@ def add_priors(
     people = find_named_people(speakers)
     factors = {row_id: ROLE_FACTORS[speakers.asked_role][turn.role] for row_id, turn in turns.items() if turn.role}
     priors = {
-        row_id: NAMED_SPEAKER * (turn.speaker in people) + (0.0 if turn.role else _score_form(turn.chars, asks=turn.asks))
+        row_id: NAMED_SPEAKER * (turn.speaker in people)
+        + (0.0 if turn.role else _score_form(turn.chars, asks=turn.asks))
         for row_id, turn in turns.items()
         if turn.role or turn.speaker in speakers.known
     }
