@@ -543,7 +543,9 @@ class Methods:
         """
         return await self.call(SearchItems(**_drop_unset(locals())))
 
-    async def list_item_namespaces(self, *, prefix: str | None = None, namespace: str | None = None) -> ItemNamespaces:
+    async def list_item_namespaces(
+        self, *, prefix: str | None = None, namespace: str | None = None, limit: int | None = None
+    ) -> ItemNamespaces:
         """List the namespaces of a LangGraph store that have a current item."""
         return await self.call(ListItemNamespaces(**_drop_unset(locals())))
 

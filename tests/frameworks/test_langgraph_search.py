@@ -10,6 +10,7 @@ from uuid import UUID
 
 import apsw
 import pytest
+from framework_samples import USERS
 from langgraph.store.base import PutOp
 
 import cortex
@@ -115,6 +116,17 @@ def test_order_without_a_query(local: SyncCortex, order: Any, expected: str) -> 
         store.put(("users", user), key, {})
 
     assert list(expected) == list_keys(store, ("users",))
+
+
+def test_pages_of_namespaces_skip_those_without_items(local: SyncCortex) -> None:
+    store = CortexStore(local)
+    namespaces = sorted([("ana", "x"), ("ana-x",), *((user,) for user in USERS)])
+    store.batch(PutOp(namespace, "k", {}, ttl=None if n % 3 else 0) for n, namespace in enumerate(namespaces))
+
+    pages = [store.list_namespaces(offset=offset, limit=2) for offset in range(0, len(namespaces), 2)]
+
+    del namespaces[::3]
+    assert namespaces == [namespace for page in pages for namespace in page]
 
 
 def test_a_large_page_is_read_in_parts(local: SyncCortex, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -167,10 +167,12 @@ class _ItemStore(BaseStore):
         conditions = op.match_conditions or ()
         path = next((each.path for each in conditions if each.match_type == "prefix"), ())
         scope = self._make_scope(path[: path.index("*")] if "*" in path else path)
-        namespaces = list(map(names.decode_path, await item_reader.list_namespaces(self._connection, scope)))
+        start, end = _locate_page(op)
+        is_plain_prefix = "*" not in path and all(each == MatchCondition("prefix", path) for each in conditions)
+        limit = max(end, 1) if is_plain_prefix and op.max_depth is None else None
+        namespaces = list(map(names.decode_path, await item_reader.list_namespaces(self._connection, scope, limit)))
         for condition in conditions:
             namespaces = [namespace for namespace in namespaces if _match_namespace(namespace, condition)]
-        start, end = _locate_page(op)
         return sorted(dict.fromkeys(namespace[: op.max_depth] for namespace in namespaces))[start:end]
 
     async def _search(self, op: SearchOp) -> list[SearchItem]:

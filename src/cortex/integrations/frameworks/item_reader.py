@@ -39,8 +39,9 @@ async def list_items(connection: AdapterConnection, request: SearchItems) -> lis
     return [facts[fact_id] for fact_id in ids[request.offset : request.offset + request.limit]]
 
 
-async def list_namespaces(connection: AdapterConnection, scope: ItemScope) -> list[str]:
-    request = ListItemNamespaces(prefix=scope.prefix, namespace=scope.namespace)
+async def list_namespaces(connection: AdapterConnection, scope: ItemScope, limit: int | None) -> list[str]:
+    """Return at least the first `limit` encoded namespaces, in any order."""
+    request = ListItemNamespaces(prefix=scope.prefix, namespace=scope.namespace, limit=limit)
     if (result := await _call_if_supported(connection, request)) is not None:
         return result.namespaces
     metas = map(scope.read_meta, await _list_tagged(connection, scope, "current"))

@@ -39,7 +39,9 @@ def find_projects(tx: Tx, scope: ItemScope, reach: ProjectAccess) -> dict[int, s
             " UNION ALL SELECT id, name FROM project WHERE name > ?2 AND name < ?2 || char(0x10ffff)",
             (spelling, spelling + separator),
         )
-        projects.update(row for row in rows if reach.includes(row[1]))
+        projects.update(rows)
+    if reach.limited:
+        return {project_id: name for project_id, name in projects.items() if reach.includes(name)}
     return projects
 
 
@@ -70,13 +72,29 @@ def read_facts(tx: Tx, ids: Iterable[str]) -> list[Fact]:
     return facts
 
 
-def list_namespaces(tx: Tx, scope: ItemScope, reach: ProjectAccess, now: str) -> list[str]:
-    """Return the encoded namespaces that have a current item. This reads one item of each."""
+def list_namespaces(tx: Tx, scope: ItemScope, reach: ProjectAccess, now: str, limit: int | None) -> list[str]:
+    """Return the first encoded namespaces that have a current item, in the order of their labels."""
+    projects = find_projects(tx, scope, reach)
+    ids = sorted(projects, key=lambda project_id: names.make_sort_key(projects[project_id]))
+    # Only its items show where a shortened name belongs.
+    shortened = _read_namespaces(tx, scope, [each for each in ids if "~" in projects[each]], now)
+    ids = [each for each in ids if "~" not in projects[each]]
+    namespaces: set[str] = set()
+    step = limit or len(ids) + 1
+    for start in range(0, len(ids), step):
+        namespaces |= _read_namespaces(tx, scope, ids[start : start + step], now)
+        if len(namespaces) >= step:
+            break
+    return sorted(namespaces | shortened, key=names.make_sort_key)[:limit]
+
+
+def _read_namespaces(tx: Tx, scope: ItemScope, projects: list[int], now: str) -> set[str]:
+    """Return the namespaces of the projects that have a current item. This reads one item of each."""
     visible, bindings = TimeView(now).to_sql()
     rows: Any = tx.execute(
         "SELECT p.id, p.name, (SELECT ifnull(r.meta ->> 'namespace', 0) FROM revision AS r INDEXED BY revision_type"
         f" WHERE {_IS_ITEM} AND {visible} LIMIT 1) FROM {_IN_PROJECTS}",
-        bindings | {"projects": json.encode(list(find_projects(tx, scope, reach))).decode()},
+        bindings | {"projects": json.encode(projects).decode()},
     )
     namespaces: set[str] = set()
     for project_id, project, namespace in rows:
@@ -85,4 +103,4 @@ def list_namespaces(tx: Tx, scope: ItemScope, reach: ProjectAccess, now: str) ->
         elif namespace is not None:  # that fact is not an item, but another one may be
             metas = map(scope.read_meta, iter_rows(tx, [project_id], "current", now, has_content=False))
             namespaces.update(meta.namespace for meta in metas if meta)
-    return sorted(namespaces)
+    return namespaces

@@ -30,6 +30,13 @@ def decode_path(path: str) -> tuple[str, ...]:
     return tuple(map(_decode_label, path.split("/"))) if path else ()
 
 
+def make_sort_key(path: str) -> list[str]:
+    """Return a key that sorts paths by their decoded labels."""
+    if ("%" in path or "^" in path) and is_path(path):
+        return list(decode_path(path.lower()))
+    return path.lower().split("/")
+
+
 def is_path(text: str) -> bool:
     """Check whether `decode_path` can read a text."""
     if "%" in text:

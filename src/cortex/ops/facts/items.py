@@ -153,6 +153,7 @@ class ListItemNamespaces(Request[ItemNamespaces], frozen=True, kw_only=True):
 
     prefix: StorePrefix = "langgraph"
     namespace: NamespacePath = ""
+    limit: Annotated[int, Meta(description="Maximum number of namespaces.", ge=1)] | None = None
 
     def check(self) -> None:
         _check_scope(self)
@@ -172,7 +173,7 @@ async def list_namespaces(ctx: Context, request: ListItemNamespaces) -> ItemName
     scope = ItemScope(request.prefix, request.namespace)
 
     def read(tx: Tx) -> list[str]:
-        return item_queries.list_namespaces(tx, scope, ctx.reach, compute_effective_now(tx, ctx.now()))
+        return item_queries.list_namespaces(tx, scope, ctx.reach, compute_effective_now(tx, ctx.now()), request.limit)
 
     return ItemNamespaces(namespaces=await ctx.database.read(read))
 
