@@ -9,6 +9,7 @@ import pytest
 import cortex
 from cortex.base import limits
 from cortex.client.api import SyncCortex
+from embedders import WordEmbedder
 
 
 def test_messages_of_the_usual_sdks(anywhere: SyncCortex, prefix: str) -> None:
@@ -59,6 +60,22 @@ def test_credentials_are_masked(anywhere: SyncCortex, prefix: str) -> None:
     assert added.masked == [2]
     assert token not in repr(ana.export())
     assert token in ana.add(token, allow_secret=True).facts[0].content
+
+
+def test_named_people_rank_as_a_dialogue_without_roles(tmp_path: Path) -> None:
+    turns = [("Ana", "Did you paint?"), ("Bob", "I paint lakes at dawn"), ("Ana", "I paint too"), ("Bob", "Good")]
+    with cortex.open(tmp_path / "memory.db", embedder=WordEmbedder()) as memory:
+        added = memory.for_user("added")
+        stored = memory.for_user("stored")
+        for seq, (name, text) in enumerate(turns):
+            added.add({"role": "user" if name == "Ana" else "assistant", "name": name, "content": text})
+            stored.store(f"{name}: {text}", thread="chat", seq=seq)
+        memory.embed()
+        ranked = [
+            [(hit.fact.seq, hit.score) for hit in view.search("What does Bob paint?")] for view in (added, stored)
+        ]
+    assert ranked[0] == ranked[1]
+    assert len(ranked[0]) == len(turns)
 
 
 def test_a_thread_numbers_itself(anywhere: SyncCortex, prefix: str) -> None:
