@@ -6,6 +6,7 @@ from contextlib import closing
 from typing import Any
 
 import apsw
+import numpy as np
 import pytest
 
 from cortex.base.user_projects import make_user_project
@@ -13,6 +14,7 @@ from cortex.memory.application_data import ITEM_TYPE
 from cortex.memory.background import embed_lock
 from cortex.requests import NewFact, SearchFacts, StoreFacts
 from cortex.retrieval.embed.stub import WordEmbedder
+from cortex.retrieval.index import vector_segments, vector_store
 from embedders import WAIT_SECONDS, Blocked, Opening, contents
 from opened import Memory
 
@@ -102,6 +104,25 @@ def test_adding_turns_rewrites_only_the_previous_window(statements: list[str], o
     assert 1 == sum(sql.startswith("DELETE FROM turn_window") for sql in statements)
     with closing(memory.sql()) as tx:
         assert 8 == tx.execute("SELECT count(*) FROM turn_window").get
+
+
+def test_continuing_a_dialogue_rewrites_one_small_segment(opening: Opening, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(vector_store, "SEGMENT_VECTORS", 40)
+    monkeypatch.setattr(vector_segments, "DIALOGUE_SEGMENT_VECTORS", 16)
+    memory = stop_threads(opening(embedder=Recording()))
+    add_turns(memory, ANNA, 20)
+    memory.run(memory.app.context.semantic_index.embed_pending())
+    with closing(memory.sql()) as tx:
+        before = tx.execute("SELECT first_id, last_id, packed FROM vector_segment").fetchall()
+
+        add_turns(memory, ANNA, 1)
+
+        after = tx.execute("SELECT first_id, last_id, packed FROM vector_segment").fetchall()
+        stored = tx.execute("SELECT id FROM vector ORDER BY id").get
+    records = np.frombuffer(b"".join(row[2] for row in after), vector_segments.make_record_dtype(64))
+    assert [(1, 16), (17, 32), (33, 40)] == [row[:2] for row in after]
+    assert 1 == len(set(after) - set(before))
+    assert stored == records["id"].tolist()
 
 
 def test_a_search_does_only_its_users_pending_work(opening: Opening) -> None:

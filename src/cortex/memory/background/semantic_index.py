@@ -101,6 +101,8 @@ class SemanticIndex:
         self._has_embedded = False
         # Whether the indexing thread had an embedder in its last round.
         self._has_embedder = True
+        # Looking for gaps reads every segment, so it is done only at the start and after packing or deleting some.
+        self._may_have_gaps = True
         # The database version at which nothing was left to embed.
         self._idle_version: int | None = None
         self._reranker: ScoreTexts | None = None
@@ -336,6 +338,7 @@ class SemanticIndex:
             vector_store.delete_segments(tx, vector_store.find_damaged_segments(tx))  # rebuilt by later rounds
 
         await self._database.write(write)
+        self._may_have_gaps = True
 
     def count_pending(self, tx: Tx, reach: ProjectAccess = EVERYWHERE) -> int:
         return backlog.count_pending(tx, reach)
@@ -467,7 +470,9 @@ class SemanticIndex:
         if name is None:
             return 0
         damaged = tuple(self._index.damaged) if self._index is not None else ()
-        due = await self._database.read(vector_store.find_next_range_to_pack) or damaged
+        find_range = partial(vector_store.find_next_range_to_pack, finds_gaps=self._may_have_gaps)
+        due = await self._database.read(find_range) or damaged
+        self._may_have_gaps = bool(due)
         if not due:
             return 0
         pack_segment = importlib.import_module("cortex.retrieval.index.vector_segments").pack_segment

@@ -1,6 +1,7 @@
 """Segments, which pack the sign bits of many vectors into one row so that the index loads quickly."""
 
 from collections.abc import Sequence
+from itertools import pairwise
 from typing import Any
 
 import numpy as np
@@ -10,6 +11,8 @@ from cortex.db.connect import Tx
 from cortex.retrieval.index import vector_store
 
 VECTOR_CHANGES_MAX = 100_000
+# Continuing a dialogue replaces its last window, which rewrites that window's segment. These are therefore smaller.
+DIALOGUE_SEGMENT_VECTORS = 256
 
 
 def quantise(vectors: NDArray[np.float32]) -> list[tuple[float, bytes]]:
@@ -38,7 +41,7 @@ def read_records(
 
 
 def pack_segment(tx: Tx, embedder: str, damaged: Sequence[int] = ()) -> int:
-    """Pack unpacked vectors into one new segment. Return their number, or 0 if none are left.
+    """Pack unpacked vectors into new segments. Return their number, or 0 if none are left.
 
     Call this in a write transaction. It first deletes the `damaged` segments and prunes old change records.
     """
@@ -49,11 +52,15 @@ def pack_segment(tx: Tx, embedder: str, damaged: Sequence[int] = ()) -> int:
     if row is None or span is None:
         return 0
     records, _ = read_records(tx, row[0], row[1], *span)
-    packed = records.tobytes()
-    tx.execute(
-        "INSERT INTO vector_segment VALUES (?, ?, ?, ?, ?)",
-        (*span, row[0], packed, vector_store.compute_digest(packed)),
-    )
+    has_windows = (records["kind"] == vector_store.WINDOW).any()
+    size = DIALOGUE_SEGMENT_VECTORS if has_windows else vector_store.SEGMENT_VECTORS
+    starts = [span[0], *records["id"][size::size].tolist(), span[1] + 1]
+    for number, (first, following) in enumerate(pairwise(starts)):
+        packed = records[number * size : (number + 1) * size].tobytes()
+        tx.execute(
+            "INSERT INTO vector_segment VALUES (?, ?, ?, ?, ?)",
+            (first, following - 1, row[0], packed, vector_store.compute_digest(packed)),
+        )
     return len(records)
 
 

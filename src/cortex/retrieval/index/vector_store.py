@@ -137,12 +137,13 @@ def _remove(tx: Tx, ids: list[int]) -> None:
     _remove_from_segments(tx, ids)
 
 
-def find_next_range_to_pack(tx: Tx) -> tuple[int, int] | None:
+def find_next_range_to_pack(tx: Tx, *, finds_gaps: bool = True) -> tuple[int, int] | None:
     """Return the next ID range to pack, or None. Gaps between segments come first, then a full new segment."""
     reached = 0
-    spans: list[Any] = tx.execute("SELECT first_id, last_id FROM vector_segment ORDER BY first_id").fetchall()
+    order = "first_id" if finds_gaps else "first_id DESC LIMIT 1"
+    spans: list[Any] = tx.execute(f"SELECT first_id, last_id FROM vector_segment ORDER BY {order}").fetchall()
     for first, last in spans:
-        if first > reached + 1 and _find_nth_id(tx, reached, first, 0) is not None:
+        if finds_gaps and first > reached + 1 and _find_nth_id(tx, reached, first, 0) is not None:
             return reached + 1, _find_nth_id(tx, reached, first, SEGMENT_VECTORS - 1) or first - 1
         reached = last
     # Quick check: if there are fewer new IDs than a segment holds, there cannot be enough new vectors.
@@ -194,7 +195,9 @@ def _remove_from_segments(tx: Tx, ids: Iterable[int]) -> None:
     while remaining:
         row: Any = tx.execute(
             "SELECT s.first_id, s.last_id, s.packed, s.digest, e.dimension FROM vector_segment AS s JOIN embedder AS e"
-            " ON e.id = s.embedder_id WHERE s.last_id >= ? ORDER BY s.first_id LIMIT 1",
+            " ON e.id = s.embedder_id WHERE s.last_id >= ?1"
+            " AND s.first_id >= (SELECT ifnull(max(first_id), 0) FROM vector_segment WHERE first_id <= ?1)"
+            " ORDER BY s.first_id LIMIT 1",
             (remaining[0],),
         ).fetchone()
         if row is None:
