@@ -153,3 +153,25 @@ def test_a_project_with_most_facts_finds_only_its_own(memory: Memory) -> None:
 
     assert [own.id] == [hit.fact.id for hit in memory.call(SearchFacts(query="tea", mode="text", top_k=1)).hits]
     assert [] == memory.call(SearchFacts(query="p1 p2 p3 p4", mode="text")).hits
+
+
+def test_a_long_dialogue_is_searched_by_name_and_subject(memory: Memory) -> None:
+    turns = [f"{name}: remark number {number}" for number in range(130) for name in ("Ana", "Ana", "Ben")]
+    turns[40] = "Ana: I play the cello"
+    turns[302] = "Ben: I play the cello"
+    memory.call(StoreFacts(facts=[NewFact(content=turn, project=ANA, thread="long") for turn in turns]))
+
+    assert turns[40] == ask(memory, SearchFacts(query="Does Ana play the cello?")).hits[0].fact.content
+    assert turns[302] == ask(memory, SearchFacts(query="Does Ben play the cello?")).hits[0].fact.content
+    assert 150 == len(ask(memory, SearchFacts(query="Ana", top_k=150)).hits)
+
+
+def test_a_prefix_of_many_projects_still_filters(memory: Memory) -> None:
+    add_users(memory, range(1, 220), ("coffee",))
+    memory.store("oat tea", project="apple", type=ITEM_TYPE)
+    memory.run(memory.app.context.semantic_index.embed_pending())
+
+    hits = ask(memory, SearchFacts(query="oat tea", project_prefix="app/"), "work").hits
+
+    assert "black tea with oat milk" == hits[0].fact.content
+    assert all(hit.fact.project.startswith("app/") for hit in hits)

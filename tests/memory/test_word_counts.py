@@ -28,11 +28,10 @@ TEXTS = (
 QUERIES = ("invoice p1", "請求 書 redis", "wann sind die Rechnungen fällig", "ใบแจ้งหนี้", "aપing word", "nothing")
 WAYS = {
     "direct": {},
-    "list and own rows": {"CALLBACK_SHARE": 0},
     "callback": {"CALLBACK_SHARE": 2},
     "callback, many projects": {"CALLBACK_SHARE": 2, "PROJECTS_NAMED_MAX": 0},
-    "list and query": {"CALLBACK_SHARE": 0, "LISTED_ROWS_MAX": 0, "LOOKUP_SHARE": 0},
-    "list and lookup": {"CALLBACK_SHARE": 0, "LISTED_ROWS_MAX": 0, "PROJECTS_NAMED_MAX": 0},
+    "list and query": {"CALLBACK_SHARE": 0, "CALLBACK_ROWS_MAX": 0, "LOOKUP_SHARE": 0},
+    "list and lookup": {"CALLBACK_SHARE": 0, "CALLBACK_ROWS_MAX": 0, "PROJECTS_NAMED_MAX": 0},
 }
 
 

@@ -23,6 +23,10 @@ from cortex.retrieval.index.vector_query import VectorHit, VectorSearch
 from cortex.retrieval.index.vector_store import PASSAGE, WINDOW
 from cortex.votes import tally
 
+CONTENDERS_MIN = 25
+# A prefix that covers more projects is searched like the entire database, and only filters the results.
+PREFIX_PROJECTS_MAX = 200
+
 _EARLIEST = "1971-01-01T00:00:00.000000Z"
 # SQL for when revision `r` was first recorded. An imported fact keeps the time from its source database, so a restored
 # database ranks like the original. Since callers control `meta`, that time may only make a fact older.
@@ -55,6 +59,8 @@ def collect_candidates(
     has_words = wanted.mode != "semantic"
     numbers = projects.find_numbers(tx, filters.projects, filters.reach)
     windows = wanted.windows and has_turns(tx, numbers)
+    if filters.projects is None and filters.reach.patterns is None and len(numbers or ()) > PREFIX_PROJECTS_MAX:
+        numbers = None
     depth = choose_depth(wanted, is_reordered=windows or is_pooled)
     if numbers == ():
         return Collected(Candidates(), full_text.parse(wanted.words, None) if has_words else None, depth)
@@ -64,6 +70,8 @@ def collect_candidates(
     narrow = build_vector_filter(filters, view, numbers)
     reader = ListReader(tx, parsed, near, depth, windows, has_words, filters.sessions == "without", is_pooled)
     lists = reader.read(narrow)
+    if windows and near and wanted.phrase is None and not (is_pooled or wanted.boosts) and selects_user_data(filters):
+        lists = _keep_contenders(lists, max(CONTENDERS_MIN, 2 * wanted.top_k))
     spare = reader.spare
     traits: defaultdict[int, CandidateTraits] = defaultdict(CandidateTraits)
     more: list[Lists] = []
@@ -90,6 +98,15 @@ def collect_candidates(
     return Collected(add_traits(tx, wanted, candidates, is_pooled=is_pooled), parsed, depth, reader.parts, spare)
 
 
+def _keep_contenders(lists: Lists, count: int) -> Lists:
+    """Drop the results that no list has among its first `count`. They rarely win, and scoring a turn is slow.
+
+    The last result of each list stays, because it sets the scale of the fusion.
+    """
+    contenders = {row for ranked in lists.values() for row, _ in (*ranked[:count], *ranked[-1:])}
+    return {name: [one for one in ranked if one[0] in contenders] for name, ranked in lists.items()}
+
+
 def add_traits(tx: Tx, wanted: SearchQuery, candidates: Candidates, *, is_pooled: bool) -> Candidates:
     """Read the traits that the ranking of this query needs."""
     traits = defaultdict(CandidateTraits, candidates.traits)
@@ -112,8 +129,8 @@ def add_traits(tx: Tx, wanted: SearchQuery, candidates: Candidates, *, is_pooled
 def has_turns(tx: Tx, numbers: tuple[int, ...] | None) -> bool:
     if numbers is None:
         return tx.execute("SELECT 1 FROM turn_window LIMIT 1").fetchone() is not None
-    sql = "SELECT 1 FROM revision WHERE project_id = ? AND thread IS NOT NULL AND retired_at IS NULL LIMIT 1"
-    return any(tx.execute(sql, (number,)).fetchone() is not None for number in numbers)
+    sql = f"SELECT 1 FROM {small_projects.REVISIONS} WHERE r.thread IS NOT NULL AND r.retired_at IS NULL LIMIT 1"
+    return tx.execute(sql, small_projects.bind_projects(numbers)).fetchone() is not None
 
 
 def _has_episodes(tx: Tx, numbers: tuple[int, ...] | None) -> bool:

@@ -62,7 +62,9 @@ class ListReader:
             if self.has_windows:
                 lists["text-window"] = self.rank_by_text("text-window", self.parsed, narrow)
         if self.near is not None:
-            near = self.near(tx, PASSAGE, depth + limits.LIST_SPARE, narrow, among)
+            # Only the query cache uses the spare results, and not for dialogues.
+            spare = 0 if narrow.apart and self.has_windows else limits.LIST_SPARE
+            near = self.near(tx, PASSAGE, depth + spare, narrow, among)
             self.parts |= {one.revision_id: one for one in near}
             lists["vector"], self.spare = to_ranked(near[:depth]), to_ranked(near[depth:])
             if self.has_windows:

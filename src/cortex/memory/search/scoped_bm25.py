@@ -125,14 +125,9 @@ def iter_passing(
 ) -> Iterator[tuple[int, float]]:
     """Yield the results that pass `narrow`. Most do, so at first only the `expected` number is checked."""
     size = expected
-    while batch := dict(islice(ranked, size)):
-        passing: Any = tx.execute(
-            "SELECT r.id FROM json_each(:checked) AS j CROSS JOIN revision AS r ON r.id = j.value"
-            f" CROSS JOIN project AS p ON p.id = r.project_id WHERE {narrow.sql}",
-            {**narrow.bindings, "checked": str(list(batch))},
-        )
-        # CROSS JOIN keeps the list as the outer loop, so the rows stay in their order.
-        yield from [(row, batch[row]) for (row,) in passing]
+    while batch := list(islice(ranked, size)):
+        passing = narrow.select_passing(tx, [row for row, _ in batch])
+        yield from [one for one in batch if one[0] in passing]
         size = min(2 * size, CHECKED_ROWS_MAX)
 
 

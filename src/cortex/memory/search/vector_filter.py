@@ -9,10 +9,11 @@ from cortex.retrieval.index.vector_query import VectorFilter
 def build_vector_filter(filters: lookup.Filters, view: TimeView, numbers: tuple[int, ...] | None) -> VectorFilter:
     filter_sql, params = filters.to_sql()
     visible, bindings = view.to_sql()
+    has_own_statistics = filters.reach.limited or selects_user_data(filters)
     return VectorFilter(
         sql=f"{filter_sql} AND {visible}",
         bindings={**params, **bindings},
         projects=numbers,
         believed=view.known_at is None and view.before is None,
-        apart=filters.reach.limited or selects_user_data(filters),
+        apart=filters.reach.patterns is not None or (numbers is not None and has_own_statistics),
     )

@@ -30,14 +30,13 @@ LOOKUP_SHARE = 0.1
 # If the projects hold less than this fraction of all rows, count with a callback per match. A callback costs about ten
 # times as much as an entry in SQLite's occurrence list, but that list covers all projects.
 CALLBACK_SHARE = 0.08
-# Projects with up to this many rows are listed, which is faster than a query for their matches.
-LISTED_ROWS_MAX = 2_000
+# Projects with up to this many rows have so few matches that callbacks are always faster.
+CALLBACK_ROWS_MAX = 1_000
 CACHED_ROWS_MIN = 100
 # The value of one occurrence in a column of weight 1. This scale makes all weights integers.
 UNITS = 10
 
 _VERSIONS = "SELECT p.id, p.version, p.altered FROM json_each(?) AS j CROSS JOIN project AS p ON p.id = j.value"
-_ROWS = f"SELECT json_group_array(r.id) FROM {small_projects.REVISIONS}"
 _OTHER_PROJECTS = "SELECT json_group_array(id) FROM project WHERE id NOT IN (SELECT value FROM json_each(?))"
 
 _has_callback: WeakSet[Tx] = WeakSet()
@@ -73,7 +72,7 @@ class WordCounter:
         limit = MATCHES_MAX // len(phrases)
         if self._tokens is not None and self.rows < limit:
             return [self._count_in_tokens(self._tokens, phrase, limit) for phrase in phrases]
-        if self.rows < CALLBACK_SHARE * self._total_rows:
+        if self.rows <= CALLBACK_ROWS_MAX or self.rows < CALLBACK_SHARE * self._total_rows:
             return [self._count_by_callback(phrase, limit) for phrase in phrases]
         listed = [self._list_occurrences(phrase, limit) for phrase in phrases]
         inside = self._keep_inside(set().union(*(rows for columns in listed for rows in columns)), phrases)
@@ -149,8 +148,6 @@ class WordCounter:
             named_rows = self._total_rows - self.rows
         if not rows or not named:
             return rows
-        if self.rows <= LISTED_ROWS_MAX:
-            return rows.intersection(self._read_json(_ROWS, _encode(self._projects)))
         if len(named) > PROJECTS_NAMED_MAX or len(rows) < LOOKUP_SHARE * named_rows:
             matches = self._read_json(
                 "SELECT json_group_array(r.id) FROM json_each(?) AS j CROSS JOIN revision AS r ON r.id = j.value"

@@ -23,6 +23,7 @@ WORD_CHARS_MAX = 40
 SPELLINGS_MAX = 8
 # Projects below these sizes are first scanned for special letters.
 SCANNED_ROWS_MAX = 750
+SCANNED_ROWS_PER_TERM = 200
 SCANNED_BYTES_MAX = 512 << 10
 
 # Each letter with the ways to write it in ASCII, the usual one first.
@@ -53,7 +54,7 @@ def parse_search(tx: Tx, words: str, project_ids: tuple[int, ...] | None) -> Que
     # The stemmer also changes prefixes ("getuser" to "getus", "getkey" to "getkei"). Append an e, so that it strips
     # only the e.
     extended = [name for name in names if _has_match(tx, parsed, f'"{name}e" * NOT "{name}"')]
-    if words.isascii() and not extended and _lacks_special_letters(tx, project_ids):
+    if words.isascii() and not extended and _lacks_special_letters(tx, project_ids, len(parsed.terms)):
         return parsed
     prefixes = [*(f"{name}e" for name in extended), *_respell(tx, parsed, parsed.prefixes)]
     # An exact name is listed twice, so that it ranks above longer names that start with it.
@@ -64,12 +65,10 @@ def parse_search(tx: Tx, words: str, project_ids: tuple[int, ...] | None) -> Que
     )
 
 
-def _lacks_special_letters(tx: Tx, project_ids: tuple[int, ...] | None) -> bool:
+def _lacks_special_letters(tx: Tx, project_ids: tuple[int, ...] | None, terms: int) -> bool:
     """Check whether the projects are small and have none of the letters. That is faster than a lookup per letter."""
-    if (
-        project_ids is None
-        or (rows := small_projects.count_rows(tx, project_ids, SCANNED_ROWS_MAX)) == SCANNED_ROWS_MAX
-    ):
+    rows_max = min(SCANNED_ROWS_MAX, terms * SCANNED_ROWS_PER_TERM)
+    if project_ids is None or (rows := small_projects.count_rows(tx, project_ids, rows_max)) == rows_max:
         return False
     bindings = {**small_projects.bind_projects(project_ids), "bytes_max": SCANNED_BYTES_MAX // max(1, rows)}
     texts: Any = tx.execute(_NOT_ASCII, bindings)

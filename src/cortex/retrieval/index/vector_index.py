@@ -99,6 +99,8 @@ class VectorIndex:
         shortlist_size = max(SHORTLIST_MIN, size // SHORTLIST_ONE_IN, 2 * depth)
         likeliest = signs.shortlist(query, candidates, shortlist_size)
         hits = self._rank_vectors(tx, query, signs.get_ids(likeliest), depth, narrow)
+        if len(hits) < depth and narrow.apart and len(likeliest) < count <= EXACT_MAX:
+            return self._search_filtered(tx, query, signs, depth, narrow)
         if len(hits) < depth and len(likeliest) < len(candidates):
             hits = self._rank_vectors(tx, query, signs.get_ids(candidates), depth, narrow)
         if len(hits) < depth and len(candidates) < count:
@@ -351,13 +353,7 @@ def _filter_hits(tx: Tx, ranked: Iterator[VectorHit], depth: int, narrow: Vector
     """Return the first `depth` hits that pass the filter. Check them in small batches, since most hits pass."""
     hits: list[VectorHit] = []
     while len(hits) < depth and (batch := list(islice(ranked, depth - len(hits) + _SPARE))):
-        # CROSS JOIN forces SQLite to start from these few IDs and apply the filter afterwards.
-        rows = tx.execute(
-            "SELECT r.id FROM json_each(:near) AS j CROSS JOIN revision AS r ON r.id = j.value"
-            f" CROSS JOIN project AS p ON p.id = r.project_id WHERE {narrow.sql}",
-            {**narrow.bindings, "near": json.dumps([near.revision_id for near in batch])},
-        )
-        passed = {row_id for (row_id,) in rows}
+        passed = narrow.select_passing(tx, [near.revision_id for near in batch])
         hits += [near for near in batch if near.revision_id in passed]
     return hits[:depth]
 

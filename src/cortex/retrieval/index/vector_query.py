@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from typing import Any, Protocol
 
-from msgspec import Struct
+from msgspec import Struct, json
 
 from cortex.db.connect import Tx
 
@@ -25,6 +25,15 @@ class VectorFilter(Struct, frozen=True):
     projects: tuple[int, ...] | None
     believed: bool
     apart: bool = False
+
+    def select_passing(self, tx: Tx, revisions: list[int]) -> set[int]:
+        # CROSS JOIN forces SQLite to start from these few IDs and apply the filter afterwards.
+        passing = tx.execute(
+            "SELECT json_group_array(r.id) FROM json_each(:checked) AS j CROSS JOIN revision AS r ON r.id = j.value"
+            f" CROSS JOIN project AS p ON p.id = r.project_id WHERE {self.sql}",
+            {**self.bindings, "checked": json.encode(revisions).decode()},
+        )
+        return set(json.decode(passing.get))
 
 
 class VectorHit(Struct, frozen=True, gc=False):
