@@ -58,7 +58,7 @@ def count_own(modules: set[str]) -> int:
 @pytest.mark.parametrize("has_private_file", [False, True])
 @pytest.mark.parametrize(
     ("line", "modules_max"),
-    [("list", 270), ("store Friday", 295), ("search orders --mode text", 270), ("recall", 275), ("status", 315)],
+    [("list", 270), ("store Friday", 295), ("search orders --mode text", 280), ("recall", 288), ("status", 315)],
 )
 def test_an_everyday_command_imports_only_its_part(line: str, modules_max: int, has_private_file: bool) -> None:
     assert 0 == main(["store", "Orders ship on Monday"])

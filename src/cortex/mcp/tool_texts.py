@@ -16,6 +16,8 @@ class ToolText:
     arguments: Mapping[str, str]
 
 
+META_FILTER = 'JSON filter: {"n":{"$gt":3}}'
+
 TOOL_TEXTS = {
     "cortex_store": ToolText(
         "Store one fact for later sessions, without being asked: a decision with its reason, a preference or "
@@ -38,8 +40,10 @@ TOOL_TEXTS = {
             "query": "Plain words; may name a time: last week.",
             "project": "",
             "all_projects": "",
+            "project_prefix": "",
             "types": "Only these types; episode for past sessions.",
             "tags": "Only facts with all of these.",
+            "meta": META_FILTER,
             "as_of": "What was true at this time.",
             "since": "Only facts from then on: 2026-11-12, 7d.",
             "until": "",

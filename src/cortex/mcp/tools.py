@@ -12,7 +12,7 @@ from cortex.mcp.initialize import NAME
 from cortex.mcp.lists import ALWAYS_LOAD, format_tool_name, list_offered_presets, should_mark_default_tools
 from cortex.mcp.output import json_schema
 from cortex.mcp.tool_table import TOOL_MODULES
-from cortex.mcp.tool_texts import TOOL_TEXTS, ToolText
+from cortex.mcp.tool_texts import META_FILTER, TOOL_TEXTS, ToolText
 from cortex.memory.project_access import EVERYWHERE
 from cortex.ops.operation import Operation
 from cortex.ops.permissions import Permissions
@@ -94,6 +94,9 @@ def describe_tool(operation: Operation, settings: Settings) -> Tool:
     arguments = json_schema.build_request_schema(operation.request, operation.mcp.hidden)
     if "next_offset" in operation.response.__struct_fields__:  # the budget decides where a page ends
         arguments["properties"].setdefault("max_tokens", _MAX_TOKENS)
+    if reads and "meta" in arguments["properties"]:
+        # A free-form object cannot be listed, and a call may pass any object as JSON text.
+        arguments["properties"]["meta"] = {"type": "string", "description": META_FILTER}
     return Tool(
         name=format_tool_name(operation.tool_name, settings),
         title=operation.mcp.title,
