@@ -20,4 +20,4 @@ _HUB_TALLY = _TALLY.replace("vote_tally", "hub_verdict")
 def select_tally(local: str, from_hub: str | None = None) -> str:
     """Return SQL that evaluates an expression on `v`, the tally of revision `r`. It is NULL if there is no tally."""
     copy = f"iif(EXISTS (SELECT 1 FROM hub_verdict), (SELECT {from_hub or local}{_HUB_TALLY}), NULL)"
-    return f"ifnull({copy}, (SELECT {local}{_TALLY}))"
+    return f"ifnull({copy}, iif(EXISTS (SELECT 1 FROM vote_tally), (SELECT {local}{_TALLY}), NULL))"

@@ -23,7 +23,8 @@ from cortex.retrieval.index.vector_query import VectorHit, VectorSearch
 from cortex.retrieval.index.vector_store import PASSAGE, WINDOW
 from cortex.votes import tally
 
-CONTENDERS_MIN = 25
+# In a user's dialogue, at least this many results of each list are scored.
+CONTENDERS_MIN = 20
 # A prefix that covers more projects is searched like the entire database, and only filters the results.
 PREFIX_PROJECTS_MAX = 200
 
@@ -70,7 +71,7 @@ def collect_candidates(
     narrow = build_vector_filter(filters, view, numbers)
     reader = ListReader(tx, parsed, near, depth, windows, has_words, filters.sessions == "without", is_pooled)
     lists = reader.read(narrow)
-    if windows and near and wanted.phrase is None and not (is_pooled or wanted.boosts) and selects_user_data(filters):
+    if windows and near and not (is_pooled or wanted.boosts) and selects_user_data(filters):
         lists = _keep_contenders(lists, max(CONTENDERS_MIN, 2 * wanted.top_k))
     spare = reader.spare
     traits: defaultdict[int, CandidateTraits] = defaultdict(CandidateTraits)

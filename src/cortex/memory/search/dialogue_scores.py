@@ -70,10 +70,12 @@ def read_turns(tx: Tx, row_ids: Collection[int], speakers: Speakers | None = Non
         "SELECT r.id, project_id, (SELECT name FROM project WHERE id = project_id),"
         f" thread, {label}, {SPEAKER}, length(content),"
         " substr(rtrim(content, char(10, 13, 32)), -1) IN ('?', '？'),"
-        " EXISTS (SELECT 1 FROM turn_window AS w WHERE w.id = r.id)"
+        " EXISTS (SELECT 1 FROM turn_window AS w WHERE w.id = r.id), r.type"
         f" FROM json_each(?) AS j CROSS JOIN revision AS r ON r.id = j.value WHERE {IS_TURN}",
         (json.dumps(list(row_ids)),),
     ).fetchall()
+    # If messages go by their names and no name is a role, a thread's opening turns cannot reveal one.
+    has_only_people = asks_by_name and speakers is not None and not any(map(classify_speaker, speakers.known))
     infer_role = cache(partial(_infer_role, tx, label))
     return {
         row_id: Turn(
@@ -82,9 +84,10 @@ def read_turns(tx: Tx, row_ids: Collection[int], speakers: Speakers | None = Non
             bool(asks),
             bool(has_window),
             (name, thread),
-            read_role(start, stated) or infer_role(project, thread),
+            read_role(start, stated)
+            or (None if has_only_people and kind == MESSAGE_TYPE else infer_role(project, thread)),
         )
-        for row_id, project, name, thread, start, stated, speaker, chars, asks, has_window in rows
+        for row_id, project, name, thread, start, stated, speaker, chars, asks, has_window, kind in rows
     }
 
 

@@ -153,7 +153,7 @@ def collect_dated(
             more.append(reader.read(_add_condition(search.narrow, _AMONG, rows=_encode_ids(named)), [*named]))
         results = list_rows(lists, *more)
         for word in dict.fromkeys(subject):
-            if parsed := spellings.parse_search(reader.tx, word, search.narrow.projects):
+            if parsed := _parse_subject_word(search, word):
                 for row in _match_among(reader.tx, parsed.to_expression(full_text.FACTS), results):
                     traits[row].subject_words += (word,)
     else:
@@ -161,6 +161,14 @@ def collect_dated(
     for row in named:
         traits[row].names_time = True
     return more, whole_query
+
+
+def _parse_subject_word(search: PeriodSearch, word: str) -> full_text.Query | None:
+    """Parse one word. Its other spellings are not looked up again if the query had none."""
+    query = search.reader.parsed
+    if query and word.isascii() and word in query.terms[: spellings.WORDS_MAX] and not query.spellings:
+        return full_text.parse(word, search.narrow.projects)
+    return spellings.parse_search(search.reader.tx, word, search.narrow.projects)
 
 
 def find_lifts(
@@ -314,14 +322,12 @@ def _list_period(search: PeriodSearch) -> list[int]:
 def _find_time_mentions(search: PeriodSearch) -> tuple[Ranked, set[int]]:
     """Rank the facts by the entire query, and return those among them that mention the time."""
     tx = search.reader.tx
-    full_query = spellings.parse_search(tx, search.query, search.narrow.projects)
     quoted = ('"' + " ".join(re.findall(r"[^\W_]+", spelling)) + '"' for spelling in search.phrase.spellings)
-    if full_query is None:
-        return (), set()
-    naming = structs.replace(full_query, words=" OR ".join(quoted)).to_expression(full_text.FACTS)
+    naming = full_text.match_phrases(list(quoted), search.narrow.projects, full_text.FACTS)
     is_named = query_value(tx, "SELECT 1 FROM revision_fts WHERE revision_fts MATCH ? LIMIT 1", (naming,))
     if not (is_named or search.reader.is_pooled):
         return (), set()
+    full_query = spellings.parse_search(tx, search.query, search.narrow.projects)
     ranked = search.reader.rank_by_text(WHOLE_QUERY, full_query, search.narrow)
     # The index ignores case, and lowercase "may" is usually a verb.
     is_may = " AND instr(content, 'May')" if "may" in search.phrase.spellings else ""

@@ -106,7 +106,8 @@ async def plan_search(ctx: Context, query: OpenQuery, server: ServerMatches | No
         return structs.replace(plan, notes=notes)
     if selects_user_data(query.filters):
         await _embed_own_facts(query)
-    understood = ctx.semantic_index.embedder.knows_words(words)
+    # This matters only for the threshold, and for the weights of a query that is not ASCII.
+    understood = (request.query.isascii() and not uses_floor) or ctx.semantic_index.embedder.knows_words(words)
     floor = FLOORS.get(ctx.semantic_index.embedder.name or "") if uses_floor else None
     plan = structs.replace(plan, mode=mode, near=near, speakers=speaker_info, floor=floor, understood=understood)
     return await _add_reranker(ctx, plan) if mode == "deep" else plan

@@ -14,7 +14,7 @@ import threading
 from collections.abc import Iterator, Sequence
 from contextlib import closing
 from itertools import islice
-from typing import Any, TypeAlias
+from typing import Any, TypeAlias, cast
 
 import numpy as np
 from numpy.typing import NDArray
@@ -312,6 +312,8 @@ class VectorIndex:
     def _read_rows(self, tx: Tx, ids: list[int]) -> list["_Row"]:
         # The cache may be newer than the snapshot, so use it only if both are at the same commit.
         cache = self._rows if query_integer(tx, "SELECT change_seq FROM file_state") == self._seen else {}
+        if None not in (cached := list(map(cache.get, sorted(ids)))):
+            return cast("list[_Row]", cached)
         known = {row_id: row for row_id in sorted(ids) if (row := cache.get(row_id)) is not None}
         if len(known) < len(ids):
             rows: list[Any] = tx.execute(
