@@ -13,7 +13,7 @@ import msgspec
 
 from cortex.bench import figures, fixture
 from cortex.bench.applications import products
-from cortex.bench.applications.products import FOR_USER, MEM0, MEM0_FAISS, ChatProduct, ChatTurn
+from cortex.bench.applications.products import FOR_USER, MEM0, MEM0_FAISS, BenchTurn, ChatProduct
 from cortex.bench.applications.suite import read_plan
 from cortex.bench.clock import Lap
 from cortex.bench.figures import Figure
@@ -32,7 +32,7 @@ _RECALL_LOSS_TARGET = figures.at_most(0.02)
 _SEARCH_TARGET = figures.at_most(0.5)
 
 # Each user's exchanges, in order.
-_Exchanges = dict[str, list[list[ChatTurn]]]
+_Exchanges = dict[str, list[list[BenchTurn]]]
 
 
 @dataclass
@@ -73,14 +73,14 @@ def _split_exchanges(collection: Collection) -> _Exchanges:
                 raise Unavailable(f"turn {document.id} of {user} has no speaker")
             role = "user" if first_speakers.setdefault(user, speaker) == speaker else "assistant"
             turns.append(
-                ChatTurn(id=document.id, role=role, text=text, speaker=speaker, thread=thread, date=document.date)
+                BenchTurn(id=document.id, role=role, text=text, speaker=speaker, thread=thread, date=document.date)
             )
         exchanges[user] += [turns[start : start + 2] for start in range(0, len(turns), 2)]
     return exchanges
 
 
-def _strip_turns(turns: list[ChatTurn]) -> list[ChatTurn]:
-    return [ChatTurn(id=turn.id, role=turn.role, text=turn.text) for turn in turns]
+def _strip_turns(turns: list[BenchTurn]) -> list[BenchTurn]:
+    return [BenchTurn(id=turn.id, role=turn.role, text=turn.text) for turn in turns]
 
 
 def _compare_products(

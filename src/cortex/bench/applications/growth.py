@@ -15,7 +15,7 @@ import numpy as np
 
 from cortex.bench import corpus, figures
 from cortex.bench.applications import products
-from cortex.bench.applications.products import CORTEX_STORE, SQLITE_STORE, ChatTurn, StoreProduct, ViewProduct
+from cortex.bench.applications.products import CORTEX_STORE, SQLITE_STORE, BenchTurn, StoreProduct, ViewProduct
 from cortex.bench.applications.suite import ITEMS_PER_USER, read_plan
 from cortex.bench.clock import Lap
 from cortex.bench.figures import Figure
@@ -26,7 +26,7 @@ from cortex.retrieval.embed.model_files import DIMENSION
 from cortex.retrieval.embed.stub import WordEmbedder
 
 # The rounds of each operation. Puts come last, because they add to the users' items.
-_ROUNDS = (("get", 9), ("filter", 9), ("search", 9), ("put", 5))
+_ROUNDS = (("get", 21), ("filter", 21), ("search", 11), ("put", 5))
 _CALLS = 100
 _CALLS_QUICK = 3
 _HITS = 5
@@ -60,7 +60,7 @@ class _UserWorkload:
         self._quick = quick
         self._random = random.Random(users)  # noqa: S311  # seeded for repeatable runs
         self._turns = _generate_turns(users * ITEMS_PER_USER + _CALLS * dict(_ROUNDS)["put"])
-        self._first_turns: dict[str, ChatTurn] = {}
+        self._first_turns: dict[str, BenchTurn] = {}
 
     def fill(self) -> None:
         with products.time_writes(self._name, quick=self._quick):
@@ -120,9 +120,9 @@ def probe(task: Task) -> list[Figure]:
     return results
 
 
-def _generate_turns(count: int) -> Iterator[ChatTurn]:
+def _generate_turns(count: int) -> Iterator[BenchTurn]:
     for number, text in enumerate(corpus.generate_facts(count)):
-        yield ChatTurn(id=f"k{number}", role="assistant" if number % 2 else "user", text=text.content)
+        yield BenchTurn(id=f"k{number}", role="assistant" if number % 2 else "user", text=text.content)
 
 
 def _list_figures(operation: str, timings: _Timings, names: list[str], sizes: Sequence[int]) -> Iterator[Figure]:

@@ -46,7 +46,7 @@ _IDLE_CPU_MS_MAX = 25
 _FILTER = MappingProxyType({"role": "user"})
 
 
-class ChatTurn(Struct, frozen=True, kw_only=True):
+class BenchTurn(Struct, frozen=True, kw_only=True):
     """One message. Its id is unique for its user."""
 
     id: str
@@ -68,7 +68,7 @@ class ChatTurn(Struct, frozen=True, kw_only=True):
 class ChatProduct(Protocol):
     """A memory for the messages of many users."""
 
-    def add(self, user: str, turns: Sequence[ChatTurn]) -> None:
+    def add(self, user: str, turns: Sequence[BenchTurn]) -> None:
         """Store turns of one thread in one call."""
 
     def search(self, user: str, query: str, limit: int) -> list[str]:
@@ -83,7 +83,7 @@ class ViewProduct:
         self._turn_ids: dict[str, str] = {}
         self._fact_ids: dict[tuple[str, str], str] = {}
 
-    def add(self, user: str, turns: Sequence[ChatTurn]) -> None:
+    def add(self, user: str, turns: Sequence[BenchTurn]) -> None:
         messages = [
             {"role": turn.role, "content": turn.text, "name": turn.speaker, "created_at": turn.date} for turn in turns
         ]
@@ -109,7 +109,7 @@ class StoreProduct:
         self._store = store
         self._make_put = importlib.import_module("langgraph.store.base").PutOp
 
-    def add(self, user: str, turns: Sequence[ChatTurn]) -> None:
+    def add(self, user: str, turns: Sequence[BenchTurn]) -> None:
         values = {turn.id: {"text": turn.format_text(), "role": turn.role} for turn in turns}
         self._store.batch([self._make_put(("users", user), key, value, ["text"]) for key, value in values.items()])
 
@@ -135,7 +135,7 @@ class Mem0Product:
         self._memories = {user: _open_mem0(name, folder / name / user, embedder) for user in users}
         self._turn_ids: dict[str, str] = {}
 
-    def add(self, user: str, turns: Sequence[ChatTurn]) -> None:
+    def add(self, user: str, turns: Sequence[BenchTurn]) -> None:
         messages = [{"role": turn.role, "content": turn.format_text(), "name": turn.speaker} for turn in turns]
         added = self._memories[user].add(messages, user_id=user, run_id=turns[0].thread, infer=False)
         for turn, stored in zip(turns, added["results"], strict=True):
