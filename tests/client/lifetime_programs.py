@@ -1,6 +1,7 @@
 """Programs that fork, exit or get a signal with a memory open. Run as `lifetime_programs.py NAME PATH`."""
 
 import asyncio
+import hashlib
 import multiprocessing
 import os
 import signal
@@ -126,6 +127,27 @@ def embed_in_children(path: str) -> None:
     work("Ben")
     wait_for(fork(partial(work, "Cleo")))
     memory.store("This fact is embedded and linked while the program exits")
+
+
+def exit_while_embedding(path: str) -> None:
+    from cortex.memory.background import worker
+
+    worker.WORKER_STOP_SECONDS = 0
+    started = threading.Event()
+
+    class SlowEmbedder:
+        name = "slow"
+
+        def embed(self, texts: list[str]) -> list[list[float]]:
+            started.set()
+            threading.main_thread().join()
+            hashlib.pbkdf2_hmac("sha256", b"native", b"code", 1_000_000)
+            print("finished")
+            return [[1.0] * 8 for _ in texts]
+
+    with cortex.open(path, embedder=SlowEmbedder()) as memory:
+        memory.store("a red boat", compare=False)
+        started.wait()
 
 
 def read_after_child(path: str) -> None:

@@ -159,6 +159,11 @@ def test_ctrl_c_stops_a_call_and_leaves_the_memory_usable() -> None:
     assert ["usable"] * 4 == run_program("interrupt", "a.db")
 
 
+@needs_fork
+def test_exit_waits_for_a_running_model() -> None:
+    assert "finished" in run_program("exit_while_embedding", "a.db")
+
+
 def test_temporary_memories_are_separate_and_leave_nothing(tmp_path: Path) -> None:
     with cortex.open(":memory:") as first, cortex.open(":memory:") as second:
         first.store("a red boat")

@@ -6,7 +6,7 @@ import atexit
 import threading
 import warnings
 from collections.abc import Awaitable, Callable
-from concurrent.futures import CancelledError
+from concurrent.futures import CancelledError, Future
 from contextlib import ExitStack, suppress
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -27,6 +27,7 @@ if TYPE_CHECKING:
 
 # This many synchronous calls run on their callers' threads at once. Further calls share one background loop.
 BLOCKING_LOOPS_MAX = 8
+EXIT_WAIT_SECONDS = 10
 # The number of frames from a warning to the code that called `cortex.open`.
 _OPEN_CALLER_DEPTH = 5
 
@@ -126,16 +127,21 @@ class MemoryLifetime:
         if self._thread.is_current():
             raise Invalid("cannot call the memory from one of its own callbacks", "make the call afterwards")
 
+        # Ctrl-C can come before `submit` has returned its own future.
+        waiting: Future[None] = Future()
+
         async def run() -> T:
+            task = asyncio.current_task()
+            assert task is not None, "the loop runs this as a task"
+            waiting.add_done_callback(lambda _: task.done() or task.get_loop().call_soon_threadsafe(task.cancel))
             return await work()
 
-        running = self._thread.submit(run())
         try:
-            return running.result()
+            return self._thread.submit(run()).result()
         except CancelledError:
             raise _make_closed_error() from None
         finally:
-            running.cancel()  # after Ctrl-C
+            waiting.cancel()
 
     def _load_settings(self) -> Settings:
         if self._is_temporary:
@@ -191,6 +197,8 @@ def _close_all() -> None:
     for lifetime in _unclosed.copy():
         with suppress(RuntimeError):  # Python 3.12 starts no thread now. The next process links the newest facts.
             lifetime.close()
+    # Python ends the remaining threads abruptly, which aborts the process if one is in a model's native code.
+    forks.GATE.wait_until_idle(EXIT_WAIT_SECONDS)
 
 
 _unclosed: set[MemoryLifetime] = set()

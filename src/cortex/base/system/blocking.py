@@ -42,7 +42,8 @@ class BlockingLoop:
     def run(self, work: Callable[[], Awaitable[T]]) -> T:
         """Run `work`. Ctrl-C cancels it, because an exception at an arbitrary line could leave a cache half updated."""
         self.is_interrupted = False
-        task = self.task = self._loop.create_task(self._run_as_current(work))
+        task = self._loop.create_task(self._run_as_current(work))
+        self.task = task
         is_main = threading.current_thread() is threading.main_thread()
         handles_signal = is_main and signal.getsignal(signal.SIGINT) is signal.default_int_handler
         try:

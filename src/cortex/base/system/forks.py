@@ -60,6 +60,12 @@ class ForkGate:
         finally:
             self._delaying_threads.discard(thread)
 
+    def wait_until_idle(self, seconds: float) -> None:
+        """Wait until no thread is in `delay_fork`."""
+        deadline = time.monotonic() + seconds
+        while self._delaying_threads and time.monotonic() < deadline:
+            time.sleep(_POLL_SECONDS)
+
     def prepare_fork(self) -> None:
         """Close every connection. A fork cannot be refused, so the child checks whether this succeeded."""
         self._forking.acquire()
