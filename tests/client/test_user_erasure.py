@@ -119,3 +119,16 @@ def test_no_word_remains_as_a_separator_of_index_pages(local: SyncCortex, tmp_pa
         local.for_user(name).erase()
         assert find_files(tmp_path, name + MARK) == []
     assert local.for_user("c").search(f"7c{MARK}7")
+
+
+def test_repeated_erasure_still_reports_a_backup(local: SyncCortex, tmp_path: Path) -> None:
+    ana = local.for_user("ana")
+    ana.add("hello")
+    local.backup(str(tmp_path / "with-ana.db"))
+
+    assert ana.erase().state == "erased"
+    assert ana.erase().state == "erased"
+
+    (tmp_path / "with-ana.db").unlink()
+    local.backup(str(tmp_path / "without-ana.db"))
+    assert ana.erase().state == "scrubbed"

@@ -44,6 +44,12 @@ SAMPLED_FACTS = 8
 # Erasing a user rewrites a database of up to this size if traces may remain. Other writers wait for the rewrite.
 REWRITTEN_BYTES_MAX = 256 << 20
 _LOG_RETRY_SECONDS = 0.02
+_COPIES_NOTE = "Earlier backups, exports and copies still contain the text."
+# When a project's erased facts were in the database.
+_ERASED_PERIOD = (
+    "SELECT min(t.ts), max(f.erased_at) FROM fact AS f CROSS JOIN transactions AS t ON t.subject = f.id"
+    " WHERE f.project_id = (SELECT id FROM project WHERE name = ?) AND f.erased_at IS NOT NULL"
+)
 # Three erasures are not a `forget`: a device moves its `user` facts to its private database, a hub retracts and
 # copies a fact whose erasure an admin chose to skip, and a hub holds back a device's import.
 _WOULD_BE_FORGOTTEN = (
@@ -325,7 +331,7 @@ async def _clean_up(ctx: Context, fact_ids: Sequence[str], samples: tuple[erasur
     elif is_unrecorded:
         at = ctx.now()
         await ctx.database.write(lambda tx: erasure.mark_scrubbed(tx, fact_ids, at))
-    note = ". ".join([*problems, "Earlier backups, exports and copies still contain the text."])
+    note = ". ".join([*problems, _COPIES_NOTE])
     is_scrubbed = emptied and is_unrecorded and not residue
     return ErasureCleanup("scrubbed" if is_scrubbed else "erased", residue, note, reasons_left=reasons_left)
 
@@ -387,6 +393,20 @@ async def finish_user_erasure(ctx: Context) -> None:
             await ctx.database.write(partial(erasure.mark_scrubbed, fact_ids=waiting, at=ctx.now()))
             return
     raise Unavailable(problem, f"when other processes have finished reading, {remedy}")
+
+
+async def report_earlier_erasure(ctx: Context) -> ErasureCleanup | None:
+    """Name the backups and machines that may still have the calling user's erased facts."""
+    stored_at, erased_at = await ctx.database.read(lambda tx: tx.execute(_ERASED_PERIOD, (ctx.caller.project,)).get)
+    if erased_at is None:
+        return None
+    cleanup = ErasureCleanup("scrubbed", 0, _COPIES_NOTE)
+    remarks = []
+    copies = await asyncio.to_thread(kept_copies.list_kept_copies, ctx.settings)
+    if copies := [one for one in copies if one.made_at is None or stored_at <= one.made_at <= erased_at]:
+        cleanup = structs.replace(cleanup, state="erased")
+        remarks.append(erasure_notes.describe_kept_copies(copies, is_local=False))
+    return await _confirm_erasures(ctx, cleanup, remarks)
 
 
 def _stop_resident(settings: Settings) -> None:

@@ -7,7 +7,7 @@ from msgspec import Meta, structs
 
 from cortex.base import limits
 from cortex.base.result import Result
-from cortex.errors import NotFound
+from cortex.errors import CortexError, NotFound, Unavailable
 from cortex.memory.model import CopyIds, ErasedIds, Fact, KeptIds, SourceFiles
 from cortex.ops import fields
 from cortex.ops.context import Context
@@ -85,6 +85,8 @@ async def forget_many(ctx: Context, request: ForgetFacts) -> ForgottenFacts:
 
     Includes retracted and expired facts. Shows a preview first. This cannot be undone.
     """
+    if ctx.caller.grant.is_user_view and request.whole_project and request.yes:
+        return await _erase_user(ctx, request)
     return await _forget(ctx, request)
 
 
@@ -117,6 +119,19 @@ async def delete_project(ctx: Context, request: DeleteProject) -> ForgottenFacts
     return result
 
 
+async def _erase_user(ctx: Context, request: FactSelector) -> ForgottenFacts:
+    """Sync first, because an erasure names its facts and would miss those that only a peer has."""
+    rounds = await ctx.sync.sync_now()
+    result = await _forget(ctx, request)
+    for peer, outcome in rounds.items():
+        if isinstance(outcome, CortexError):
+            raise Unavailable(
+                f"the user is erased on this machine, but {peer} may have more of their facts: {outcome.message}",
+                "erase again when syncing works",
+            )
+    return result
+
+
 async def _forget(ctx: Context, request: FactSelector) -> ForgottenFacts:
     from cortex.ops.facts import erase, erasure_notes  # imported late: `retract` loads this module too
 
@@ -144,6 +159,8 @@ async def _forget(ctx: Context, request: FactSelector) -> ForgottenFacts:
     cleanup = await erase.erase_facts(ctx, plan, selected) if ids else None
     if ctx.caller.grant.is_user_view:
         await erase.finish_user_erasure(ctx)
+        if cleanup is None and request.whole_project:
+            cleanup = await erase.report_earlier_erasure(ctx)
     if cleanup is None:
         return structs.replace(preview, state="scrubbed")
     return structs.replace(

@@ -1,0 +1,86 @@
+"""The users of an application on a hub and its devices."""
+
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
+
+import pytest
+from sites import Site, Sites
+
+import cortex
+from cortex.client.user_memory import SyncUserMemory
+from cortex.cluster.sync.loop import SyncLoop
+
+OpenView = Callable[[Site], SyncUserMemory]
+
+
+@pytest.fixture
+def open_view(sites: Sites, monkeypatch: pytest.MonkeyPatch) -> Iterator[OpenView]:
+    """Opens the same user's view on any site, without syncing in the background."""
+    monkeypatch.setattr(SyncLoop, "start", lambda _: None)
+    with ExitStack() as stack:
+        yield lambda site: stack.enter_context(cortex.open(site.db, home=site.folder, embedder_kind="none")).for_user(
+            "ana"
+        )
+
+
+def test_messages_added_on_two_machines_are_all_kept(hub: Site, laptop: Site, open_view: OpenView) -> None:
+    views = [open_view(hub), open_view(laptop)]
+    views[0].add(["yes", "I like tea"])
+    views[1].add(["yes", "I like figs"])
+    laptop.sync()
+    views[1].add("bye")
+    laptop.sync()
+
+    for view in views:
+        assert sorted(fact.seq for fact in view.list_facts()) == [0, 0, 1, 1, 2]
+        assert view.search("figs")[0].fact.content == "user: I like figs"
+
+
+def test_write_key_cannot_erase_and_keeps_syncing(hub: Site, laptop: Site, open_view: OpenView) -> None:
+    ana = open_view(laptop)
+    first, _ = ana.add(["I live in Vienna", "bye"]).facts
+    assert ana.learn(
+        lambda _: '{"facts": [{"text": "The user lives in Vienna.", "turn": "U1", "quote": "live in Vienna"}]}'
+    ).learned
+
+    with pytest.raises(cortex.Forbidden, match="admin"):
+        ana.erase()
+    ana.forget(first.id)
+    laptop.sync()
+
+    assert [fact.content for fact in open_view(hub).export()] == ["user: bye"]
+
+
+def test_erasure_covers_messages_that_only_the_hub_has(sites: Sites, hub: Site, open_view: OpenView) -> None:
+    laptop = sites("laptop").join(hub, scopes=["admin"])
+    ana = open_view(laptop)
+    ana.add("on the laptop")
+    open_view(hub).add("on the hub")
+
+    erased = ana.erase()
+
+    assert hub.texts() == laptop.texts() == []
+    assert erased.unconfirmed == []
+
+
+def test_erasure_without_the_hub_is_not_a_success(sites: Sites, hub: Site, open_view: OpenView) -> None:
+    laptop = sites("laptop").join(hub, scopes=["admin"])
+    ana = open_view(laptop)
+    laptop.sync()
+    open_view(hub).add("on the hub")
+    hub.online = False
+
+    with pytest.raises(cortex.Unavailable, match="erase again"):
+        ana.erase()
+
+    hub.online = True
+    assert ana.erase().facts == 1
+    assert hub.texts() == []
+
+
+def test_repeated_erasure_still_names_the_devices(hub: Site, laptop: Site, open_view: OpenView) -> None:
+    ana = open_view(hub)
+    ana.add("hello")
+    laptop.sync()
+
+    assert ana.erase().unconfirmed == ana.erase().unconfirmed != []
