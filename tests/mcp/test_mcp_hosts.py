@@ -106,6 +106,17 @@ def test_the_proxy_passes_on_the_name_and_the_setting(shared_node: Node, tmp_pat
         assert (setting == "on") == ("structuredContent" in client.result("cortex_recall"))
 
 
+def test_filters_are_listed_and_meta_is_json_text(program: Client) -> None:
+    for project, days in [("shops/a", 1), ("shops/b", 4), ("depot", 4)]:
+        program.result("cortex_store", {"content": "The parcel is late", "project": project, "meta": {"days": days}})
+    arguments = {"query": "parcel", "project_prefix": "shops/", "meta": '{"days": {"$gt": 3}}'}
+
+    hits = program.result("cortex_search", arguments)["structuredContent"]["hits"]
+
+    assert ["shops/b"] == [hit["fact"]["project"] for hit in hits]
+    jsonschema.validate(arguments, tools_of("mcp")["cortex_search"]["inputSchema"] | {"additionalProperties": False})
+
+
 def test_unlisted_arguments_are_accepted_and_used(program: Client) -> None:
     given = {"content": "Unlisted", "meta": {"a": None, "b": ""}, "thread": "t", "seq": 0, "confidence": "inferred"}
 

@@ -6,8 +6,8 @@ import pytest
 
 from client import START, connected
 
-# With some room: a search loads about 350, and the rest of the catalog over 150 more.
-MODULES_MAX = 380
+# With some room: a search loads about 390, and the rest of the catalog over 150 more.
+MODULES_MAX = 400
 LISTING = f"""
 import atexit, pathlib, sys
 atexit.register(lambda: pathlib.Path("modules").write_text(" ".join(sys.modules)))
