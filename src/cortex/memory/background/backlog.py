@@ -103,7 +103,7 @@ def read_tasks(tx: Tx, pending: Sequence[tuple[int, int]], bytes_max: int, limit
     """Return the texts for up to `limit` of these (task, revision) pairs. Skip contents over `bytes_max`."""
     sql = "SELECT content, rev FROM revision WHERE id = ? AND octet_length(content) <= ?"
     tasks = (
-        _make_task(tx, task, row_id, content, rev)
+        _make_task(tx, task, row_id, str(content), str(rev))
         for task, row_id in pending
         for content, rev in tx.execute(sql, (row_id, bytes_max)).fetchall()
     )
