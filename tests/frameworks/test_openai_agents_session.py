@@ -199,3 +199,12 @@ def test_erasing_clear_covers_an_earlier_plain_pop(local: SyncCortex, tmp_path: 
     asyncio.run(CortexSession("ana", local, erase=True).clear_session())
 
     assert not is_on_disk(tmp_path, "quokka")
+
+
+def test_closing_a_session_leaves_its_memory_open(local: SyncCortex) -> None:
+    session = CortexSession("ana", local)
+    asyncio.run(session.add_items([say("quokka")]))
+
+    session.close()
+
+    assert [say("quokka")] == asyncio.run(CortexSession("ana", local).get_items())

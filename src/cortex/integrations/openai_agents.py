@@ -91,6 +91,10 @@ class CortexSession:
         """Remove all items."""
         await self._connection.run_async(self._clear)
 
+    def close(self) -> None:
+        """Do nothing, for programs written for `SQLiteSession`. The connections belong to the memory."""
+        return
+
     async def _read_latest(self, limit: int | None) -> list[tuple[list[Fact], TResponseInputItem]]:
         facts: list[Fact] = []
         page_size = limits.PAGE_MAX if limit is None else min(limit + limits.PAGE_DEFAULT, limits.PAGE_MAX)
