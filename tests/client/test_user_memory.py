@@ -15,7 +15,7 @@ from cortex.client.api import SyncCortex
 from cortex.client.headers import build_project_header
 from cortex.client.user_memory import SyncUserMemory, UserMemory
 from cortex.memory.fact_numbers import get_fact_number
-from cortex.requests import ForgetFacts, ListFacts, ListProjects, SearchFacts, StoreFact
+from cortex.requests import ForgetFacts, ListFacts, ListProjects, ListReview, SearchFacts, StoreFact
 from cortex.server.headers import PROJECT
 from cortex.settings.project_detection import check_name
 from nodes import Node
@@ -83,7 +83,7 @@ def test_developer_and_users_stay_apart(local: SyncCortex) -> None:
     ana = local.for_user("ana")
     own = [
         local.store("I prefer tea without milk", project="user"),
-        local.store("Private note on tea", project=ana.project, private=True),
+        local.store("Private note on tea", private=True),
         local.store("A project about tea", project=local.for_user("bob").project.upper()),
     ]
     ana.call(StoreFact(content="I always prefer oolong tea", detect_preference=True))
@@ -173,3 +173,51 @@ def test_async_views_run_concurrently(tmp_path: Path) -> None:
 def test_both_views_have_the_same_methods() -> None:
     for name in (name for name in vars(UserMemory) if not name.startswith("_")):
         assert inspect.signature(getattr(SyncUserMemory, name)) == inspect.signature(getattr(UserMemory, name))
+
+
+def test_same_text_with_other_meta_is_no_duplicate(local: SyncCortex) -> None:
+    ana = local.for_user("ana")
+    ana.store("Likes pizza", meta={"agent_id": "chef"})
+
+    second = ana.store("Likes pizza", meta={"agent_id": "coach"})
+
+    assert [hit.fact.id for hit in ana.search("pizza", meta={"agent_id": "coach"})] == [second.id]
+    assert ana.store("Likes pizza", meta={"agent_id": "coach"}).id == second.id
+    assert ana.store("Likes pizza").duplicate
+
+
+def test_related_facts_stay_within_the_meta_filter(local: SyncCortex) -> None:
+    text = "I like green tea with honey and lemon every morning"
+    local.add(text, meta={"tenant": "b"})
+    ids = {fact.id for fact in local.add([text, text], meta={"tenant": "a"}).facts}
+
+    hit = local.search("tea", meta={"tenant": "a"}, context=2)[0]
+
+    assert {turn.id for turn in hit.context} == ids - {hit.fact.id}
+    assert set(hit.similar_to) == ids - {hit.fact.id}
+
+
+def test_private_fact_about_a_user_is_refused(local: SyncCortex) -> None:
+    with pytest.raises(cortex.Invalid, match="private"):
+        local.store("Pays late", project=local.for_user("ana").project, private=True)
+
+
+def test_client_opened_in_a_user_project_sees_no_private_facts(shared_node: Node, prefix: str, tmp_path: Path) -> None:
+    with cortex.open(shared_node.url, key=shared_node.key, home=tmp_path) as memory:
+        private = memory.store("The owner likes tea", project="user", private=True)
+        project = memory.for_user("ana", prefix).project
+
+    with cortex.open(shared_node.url, key=shared_node.key, home=tmp_path, project=project) as memory:
+        assert memory.search("tea", all_projects=True) == []
+        with pytest.raises(cortex.NotFound):
+            memory.show(private.id)
+
+
+def test_review_skips_the_facts_of_users(local: SyncCortex) -> None:
+    for memory in (local, local.for_user("ana")):
+        memory.store("The deploy day for billing is Monday", valid_from="2024-01-01")
+        memory.store("The deploy day for billing is now Friday instead of Monday")
+
+    items = local.call(ListReview(all_projects=True)).items
+
+    assert {one.fact.project for item in items for one in item.facts} == {"here"}

@@ -15,6 +15,8 @@ _DIGEST_CHARS = 32
 _MARK = "/id="
 _PREFIX = rf"[a-z0-9][a-z0-9._/-]{{0,{PREFIX_CHARS_MAX - 1}}}"
 _NAME = rf"{_PREFIX}{_MARK}[0-9a-f]{{{_DIGEST_CHARS}}}"
+# The same names as a pattern for SQL, with any prefix.
+USER_PROJECT_GLOB = f"?*{_MARK}{'[0-9a-f]' * _DIGEST_CHARS}"
 
 
 def make_user_project(user_id: object, prefix: str = DEFAULT_PREFIX) -> str:

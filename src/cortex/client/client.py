@@ -22,6 +22,7 @@ from cortex.base import limits
 from cortex.base.progress import Progress, ignore_progress
 from cortex.base.system.http_client import open_client, read_body
 from cortex.base.system.http_post import is_loopback_url
+from cortex.base.user_projects import is_user_project
 from cortex.base.version import __version__
 from cortex.client import agent_keys, headers, resubmit
 from cortex.client.certificates import load_ssl_context
@@ -105,8 +106,9 @@ class Client:
     ) -> None:
         assert settings.url is not None, "the client needs a server URL"
         self._settings, self._cwd, self._face = settings, cwd, face
-        # A server on the same database routes private requests itself.
-        self._may_route = not same_machine
+        self._project = project or get_default_project(settings, cwd)
+        # A server on the same database routes private requests itself, and a user's view has no private facts.
+        self._may_route = not (same_machine or is_user_project(self._project))
         self._private_app: App | None = None
         self._private_inode: int | None = None
         self._opening = asyncio.Lock()
@@ -114,7 +116,6 @@ class Client:
         self._renames_checked = ("", 0.0)
         self._url = settings.url.rstrip("/")
         self._host = urlsplit(self._url).netloc
-        self._project = project or get_default_project(settings, cwd)
         # Headers that override those of the connection pool.
         self._headers: dict[str, str] = {}
         is_local, secure = is_loopback_url(self._url), self._url.lower().startswith("https:")

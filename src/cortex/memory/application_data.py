@@ -3,6 +3,8 @@
 An application expects to read back all that it wrote, so the review and the audit never propose to tidy these up.
 """
 
+from cortex.base.user_projects import USER_PROJECT_GLOB
+
 ITEM_TYPE = "store-item"
 UNINDEXED_TYPE = "unindexed-store-item"
 FILE_TYPE = "memory-file"
@@ -12,5 +14,5 @@ TYPES = (ITEM_TYPE, UNINDEXED_TYPE, FILE_TYPE, PROGRESS_TYPE)
 # The type of the chat messages that `add` stores.
 MESSAGE_TYPE = "message"
 
-# An SQL condition on a revision aliased `r`.
-IS_APPLICATION_DATA = f"r.type IN {TYPES}"
+# An SQL condition on a revision aliased `r` and its project `p`. It also covers the facts of an application's users.
+IS_APPLICATION_DATA = f"(r.type IN {TYPES} OR p.name GLOB '{USER_PROJECT_GLOB}')"

@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 from msgspec import structs
 
 from cortex.base.ids import to_hex
+from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.errors import Conflict, NotFound, RevisionConflict
 from cortex.ledger.chain import EntryPosition, LogAppender
@@ -288,20 +289,30 @@ def find_duplicate_row(tx: Tx, project_id: int, mark: int, new: RevisionContent,
     return _select_duplicate_row(tx, project_id, mark, new, now, actor)
 
 
+# An application filters a user's facts by `meta`, so a fact is no duplicate of one that lacks its fields.
+# An import of a file revises the fields instead.
+_HAS_LABELS = (
+    "NOT EXISTS (SELECT key, type, value FROM json_each(:meta) WHERE key <> 'imported' AND key NOT GLOB 'cortex.*'"
+    """ AND :meta -> '$."cortex.import"' IS NULL"""
+    " EXCEPT SELECT key, type, value FROM json_each(r.meta))"
+)
+
+
 def _select_duplicate_row(tx: Tx, project_id: int, mark: int, new: RevisionContent, now: str, actor: str) -> int | None:
     visible, bindings = TimeView(as_of=None if new.dated else now).to_sql()
     dated = "AND r.valid_from = :valid_from" if new.dated else ""
+    labelled = f"AND {_HAS_LABELS}" if is_user_project(new.project) else ""
     row_id = query_value(
         tx,
         "SELECT r.id FROM revision AS r INDEXED BY revision_fingerprint WHERE r.fingerprint = :fingerprint "
         f"AND {FINGERPRINTED} AND r.project_id = :project_id "
         "AND r.content = :content AND r.type = :type AND r.key IS :key AND r.thread IS :thread AND r.seq IS :seq "
-        f"AND r.valid_until IS :valid_until {dated} AND {visible} "
+        f"AND r.valid_until IS :valid_until {dated} {labelled} AND {visible} "
         f"AND (NOT {unvouched.APART} OR {unvouched.build_unvouched_sql(':actor')}) ORDER BY r.id LIMIT 1",
         {
             **bindings, "fingerprint": mark, "project_id": project_id, "content": new.content,
             "type": new.type, "key": new.key, "thread": new.thread, "seq": new.seq,
-            "valid_until": new.valid_until, "valid_from": new.valid_from, "actor": actor,
+            "valid_until": new.valid_until, "valid_from": new.valid_from, "actor": actor, "meta": new.meta,
         },
     )  # fmt: skip
     assert row_id is None or isinstance(row_id, int)

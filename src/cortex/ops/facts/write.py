@@ -11,6 +11,7 @@ from cortex.base import limits
 from cortex.base.ids import shorten_id, to_hex
 from cortex.base.result import Result
 from cortex.base.sensitive.match import redact
+from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx
 from cortex.errors import CortexError, Forbidden, Invalid, NotFound, RevisionConflict, TooLarge, Unavailable
 from cortex.ledger.fact_fields import FACT_FIELDS, list_fields_of_type
@@ -493,6 +494,10 @@ def decide(ctx: Context, fact: NewFact, now: str, *, allow_secret: bool = False)
     values["valid_from"] = values["valid_from"] or now
     _check_interval(values["valid_from"], values["valid_until"])
     values["id"], values["project"] = ctx.new_id(), fields.project_name(ctx, fact.project)
+    if ctx.settings.is_private_file and is_user_project(values["project"]):
+        raise Invalid(
+            "cannot store a private fact in a user's project: erasing the user would miss it", "leave out `private`"
+        )
     values["salt"], values["dated"] = ctx.new_salt(), fact.valid_from is not None
     new = RevisionContent(**values)
     return refuse_secrets.check_secrets(ctx, new, allow_secret=allow_secret)

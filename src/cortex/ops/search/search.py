@@ -325,16 +325,19 @@ def _add_related(files: list[FactSource], hits: list[search.Hit], view: TimeView
     similar = {hit.fact.id: list(hit.similar_to) for hit in hits}
     for file in files:
         for fact, ids in zip(facts, near_duplicates.find_similar(file.tx, facts, view), strict=True):
-            similar[fact.id] += ids
+            similar[fact.id] += [one for one in ids if _passes_meta(file, one)]
     later = later_facts.find_later(files, view, facts)
     return [
         structs.replace(hit, similar_to=similar[hit.fact.id], later=later.get(hit.fact.id, hit.later)) for hit in hits
     ]
 
 
+def _passes_meta(file: FactSource, fact_id: str) -> bool:
+    return file.filters.meta is None or file.filters.covers(file.tx, lookup.get_current(file.tx, fact_id))
+
+
 def _add_turns(files: list[FactSource], hit: search.Hit, view: TimeView, distance: int) -> search.Hit:
     turns = list(hit.context)
     for tx, filters in files:
-        if filters.projects is None or hit.fact.project in filters.projects:
-            turns += lookup.find_neighbours(tx, hit.fact, view, distance)
+        turns += [turn for turn in lookup.find_neighbours(tx, hit.fact, view, distance) if filters.covers(tx, turn)]
     return structs.replace(hit, context=sorted(turns, key=lambda turn: turn.seq or 0))
