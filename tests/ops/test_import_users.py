@@ -61,7 +61,7 @@ def test_each_user_finds_their_memories(memory, write):
 
 @pytest.mark.parametrize("form", ["mem0", "openmemory"])
 def test_merging_users_warns(memory, write, form):
-    assert memory.import_files(write(row("ann")), format=form).files[0].notices == []
+    assert memory.import_files(write(row(None), name="other.json"), format=form).files[0].notices == []
 
     (notice,) = memory.import_files(write(row("ann"), row("Ann"), row(7)), format=form).files[0].notices
 
@@ -77,6 +77,13 @@ def test_users_may_share_record_id(memory, write, form):
 
     assert texts(memory, "ann") == ["Tea"]
     assert texts(memory, "bob") == ["Coffee"]
+
+
+def test_merging_one_file_per_user_warns(memory, write):
+    for user in ("ann", "bob"):
+        (notice,) = memory.import_files(write(row(user), name=f"{user}.json")).files[0].notices
+
+        assert "--user-prefix" in notice
 
 
 def test_rows_without_user_are_reported(memory, write):

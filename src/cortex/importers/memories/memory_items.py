@@ -93,7 +93,7 @@ def find_user(record: Record) -> object:
 
 
 def warn_of_merged_users(records: Iterable[Record | Skip]) -> Iterator[Record | Skip | Notice]:
-    """Yield the records, and then a warning if they belong to several users."""
+    """Yield the records, and then a warning if they name users. Other files or imports may hold further users."""
     users = set()
     for record in records:
         if isinstance(record, Record) and (user := find_user(record)) is not None:
@@ -103,6 +103,8 @@ def warn_of_merged_users(records: Iterable[Record | Skip]) -> Iterator[Record | 
         yield Notice(
             f"the memories of {len(users):,} users are merged into one project; --user-prefix users keeps them apart"
         )
+    elif users:
+        yield Notice("this user is merged with any others in the project; --user-prefix users keeps them apart")
 
 
 def _is_deleted(rest: dict[str, Any], state: str) -> bool:
