@@ -49,6 +49,7 @@ class _ConditionCompiler:
     def compile_fields(self, keys: tuple[str, ...], conditions: Mapping[str, Any]) -> Iterator[str]:
         """Yield a test for each operator and nested field in the conditions on the field at `keys`."""
         for key, operand in conditions.items():
+            _refuse_bare_operator(keys, key, operand)
             if keys and key in _OPERATORS:
                 yield self._compile_operator(self._select_field(keys), key, operand)
             elif key.startswith("$"):
@@ -116,6 +117,20 @@ class _ConditionCompiler:
             wanted = f"SELECT 1 FROM json_each({self._bind(json.dumps(collections))}) AS wanted"
             tests.append(f"EXISTS ({wanted} WHERE {_compare_trees(field, 'wanted.value')})")
         return f"({' OR '.join(tests) or '0'})"
+
+
+def _refuse_bare_operator(keys: tuple[str, ...], key: str, operand: Any) -> None:
+    """Refuse operators as mem0 writes them. They would be read as field names, and silently match nothing."""
+    if keys and not isinstance(operand, dict) and (f"${key}" in _OPERATORS or key in ("contains", "icontains")):
+        raise Invalid(
+            f"unsupported operator {key!r} in the filter",
+            f'use one of {", ".join(_OPERATORS)}; for a field of that name, write {{"{key}": {{"$eq": ...}}}}',
+        )
+    if key in ("AND", "OR", "NOT") and isinstance(operand, list | tuple):
+        raise Invalid(
+            f"unsupported operator {key!r} in the filter",
+            "put all conditions in one dictionary, and use $in or $nin for several values",
+        )
 
 
 def _build_path(keys: tuple[str, ...]) -> str:
