@@ -140,6 +140,15 @@ def test_export_has_every_page_and_state(anywhere: SyncCortex, prefix: str, monk
     assert [fact.content for fact in ana.export(history=True)[-2:]] == ["before", "after"]
 
 
+def test_filters_in_mem0_syntax_are_refused(local: SyncCortex) -> None:
+    ana = local.for_user("ana")
+    ana.add("Good tea", meta={"stars": 5, "tokens": {"in": 3}})
+    for meta in ({"stars": {"gte": 4}}, {"kind": {"contains": "a"}}, {"AND": [{"stars": 5}]}):
+        with pytest.raises(cortex.Invalid, match="unsupported operator"):
+            ana.search("tea", meta=meta)
+    assert ana.search("tea", meta={"tokens.in": 3, "tokens": {"in": {"$eq": 3}}})
+
+
 def test_recall_suits_a_system_prompt(anywhere: SyncCortex, prefix: str) -> None:
     ana = anywhere.for_user("ana", prefix)
     assert ana.recall("thesis").text == ""
@@ -150,6 +159,18 @@ def test_recall_suits_a_system_prompt(anywhere: SyncCortex, prefix: str) -> None
             '- [2024-01-01] "Prefers short answers"',
             '- [2024-03-05] "user: Currently working on my \\"thesis\\""',
         ]
+
+
+def test_recall_fills_spare_room_with_latest_messages(local: SyncCortex) -> None:
+    ana = local.for_user("ana")
+    ana.add("We have dinner at eight", thread="first")
+    ana.add([f"Small talk number {number}" for number in range(40)], thread="second")
+    ana.recall("Suggest a dinner", max_tokens=200)  # fills the query cache
+    ana.add("Allergic to peanuts", thread="third")
+    text = ana.recall("Suggest a dinner", max_tokens=200).text
+    assert "at eight" in text
+    assert "peanuts" in text
+    assert ana.recall("Suggest a dinner", meta={"role": "assistant"}).text == ""
 
 
 def test_recall_keeps_to_its_budget(local: SyncCortex) -> None:

@@ -63,6 +63,10 @@ def send(client: httpx2.Client, user: str, route: str, **body: str):
     return response.json()
 
 
+def repeat_question(request: dict) -> dict:
+    return respond_as_openai(request | {"input": request["input"][-1:]})
+
+
 def list_files_with(folder: Path, text: str) -> list[str]:
     return [path.name for path in folder.rglob("*") if path.is_file() and text.encode() in path.read_bytes()]
 
@@ -76,13 +80,15 @@ def test_service_keeps_every_write_and_erases_a_user(writes: int, tmp_path: Path
     users = [f"{name}{number}" for name in ("aB", "Ab") for number in range(writes // 100)]
     texts = {user: [f"{user} ordered parcel {number}" for number in range(50)] for user in users}
 
-    with serve_responses(respond_as_openai) as (url, prompts), run_service(tmp_path, url) as client:
+    with serve_responses(repeat_question) as (url, prompts), run_service(tmp_path, url) as client:
         send(client, "ana", "POST /chat", text="I am allergic to kumquats")
         send(client, "ana", "POST /chat", text="Which fruit must I avoid?")
         assert "kumquats" in prompts[-1]["instructions"]
+        earlier = [{"role": role, "content": "I am allergic to kumquats"} for role in ("user", "assistant")]
+        assert earlier == prompts[-1]["input"][:-1]
         assert "kumquats" in send(client, "ana", "GET /search?q=allergy")[0]["fact"]["content"]
         send(client, "Ana", "POST /chat", text="Here is a long question. " * 2_000)
-        assert "kumquats" not in prompts[-1]["instructions"]
+        assert "kumquats" not in json.dumps(prompts[-1])
         assert client.get("/memories", headers={"X-User": ""}).is_client_error
         assert list_files_with(tmp_path, "kumquat")
 

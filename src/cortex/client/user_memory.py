@@ -129,7 +129,7 @@ class UserMemory:
         known_at: Time | None = None,
         mode: Mode | None = None,
     ) -> Briefing:
-        """Recall the user's preferences, then the messages and facts that match. Put `text` in the system prompt."""
+        """Recall the user's preferences, the best matches, then the latest facts. Put `text` in the system prompt."""
         return await self.call(Recall(**_drop_unset(locals())))
 
     async def list_facts(

@@ -30,26 +30,27 @@ _RANKS = {"preference": 0, MESSAGE_TYPE: 2}
 def brief_for_chat(
     sources: Sequence[FactSource], wanted: search.SearchQuery | None, view: TimeView, *, max_tokens: int
 ) -> briefings.Briefing:
-    """Choose pins and preferences, then the best matches or the latest facts. Without any, the text is empty."""
+    """Choose pins and preferences, the best matches, then the latest facts. Without any, the text is empty."""
     limit = briefings.estimate_capacity(max_tokens)
     standing = essentials.find_pinned(sources, view)
     types = sources[0].filters.types
     if not types or "preference" in types:
         standing += _list_latest(narrow_sources(sources, types=("preference",)), view, limit)
     passage = None
-    if wanted is None:
-        others = _list_latest(sources, view, limit)
-    else:
+    matches = []
+    if wanted is not None:
         hits = session_questions.search_with_sessions(sources, wanted, view, chars=limits.RECALL_FACT_CHARS)[0]
-        others = [hit.fact for hit in hits]
+        matches = [hit.fact for hit in hits]
         passage = partial(search.find_passage, sources, wanted)
-    candidates = {fact.id: fact for fact in (*standing, *others)}
+    # These fill the rest of the budget: "Suggest a dinner" does not match "I am allergic to peanuts", but needs it.
+    latest = _list_latest(sources, view, limit)
+    candidates = {fact.id: fact for fact in (*standing, *matches, *latest)}
     apart = briefings.find_unvouched(sources, list(candidates.values()))
     lines: dict[str, BriefingLine] = {}
     room = max_tokens - token_count.count(HEADING)
     fill = partial(_add_lines, lines, apart=apart, passage=passage)
     room -= fill(standing, min(room, max_tokens // briefings.LASTING_PART))
-    fill([*others, *standing], room)
+    fill([*matches, *standing, *latest], room)
     shown = sorted(lines.values(), key=lambda line: (line.fact.valid_from, line.fact.thread or "", line.fact.seq or 0))
     text = HEADING + "".join(line.text for line in shown) if shown else ""
     return briefings.Briefing(

@@ -229,6 +229,8 @@ def _can_revalidate(query: OpenQuery, plan: SearchPlan) -> bool:
         or session_questions.asks_for_sessions(words)
     ):
         return False
-    # A new fact may be anchored to a symbol in the query without sharing any word with the query.
     ctx = query.sources.contexts[0]
+    if ctx.caller.grant.is_user_view:  # its briefing includes the latest facts
+        return False
+    # A new fact may be anchored to a symbol in the query without sharing any word with the query.
     return not (ctx.code.has_workspaces(ctx.settings) and find_mentions(words))
