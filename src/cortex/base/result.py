@@ -1,6 +1,6 @@
 """The base class of responses and their parts."""
 
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 
@@ -14,3 +14,10 @@ class Result(msgspec.Struct, frozen=True):
 
         fields: dict[str, Any] = msgspec.to_builtins(self, enc_hook=encode_custom, str_keys=True)
         return fields
+
+    if not TYPE_CHECKING:  # hidden from type checkers, so that they still report the mistake
+
+        def __getitem__(self, key: object) -> Any:
+            """Explain `result["name"]`, `dict(result)` and a loop over a result."""
+            fields = ", ".join(self.__struct_fields__)
+            raise TypeError(f"{type(self).__name__} is not a dictionary or list; use to_dict() or a field: {fields}")

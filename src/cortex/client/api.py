@@ -1,7 +1,6 @@
 """The Python API: `Cortex` for async programs, and `open` for all others."""
 
 import asyncio
-import difflib
 import re
 import weakref
 from collections.abc import Awaitable, Callable, Collection
@@ -18,6 +17,7 @@ from cortex.base.progress import Progress, ignore_progress
 from cortex.base.system.blocking import make_blocking
 from cortex.base.system.invocation import make_absolute
 from cortex.base.user_projects import DEFAULT_PREFIX, make_user_project
+from cortex.client.call_hints import explain_wrong_calls
 from cortex.client.lifetime import MemoryLifetime
 from cortex.client.messages import AddedMessages, ChatInput, add_messages
 from cortex.client.user_memory import SyncUserMemory, UserMemory
@@ -30,15 +30,13 @@ if TYPE_CHECKING:
     from cortex.learning.model import LearnReport
     from cortex.retrieval.embed.embedder import Embedder
 
-# The number of characters of an unknown method name that are used to find a suggestion.
-METHOD_NAME_CHARS = 60
-
 R = TypeVar("R", bound=Struct)
 T = TypeVar("T")
 
 _URL = re.compile("https?://", re.IGNORECASE)
 
 
+@explain_wrong_calls
 class Cortex(Methods):
     """A memory for async programs. Its first call or `async with` opens it, and creates a missing database.
 
@@ -163,12 +161,8 @@ class Cortex(Methods):
             max_tokens=max_tokens,
         )
 
-    if not TYPE_CHECKING:  # hidden from type checkers, so that they still report unknown methods
 
-        def __getattr__(self, name: str) -> Any:
-            raise _make_unknown_method_error(name, self)
-
-
+@explain_wrong_calls
 class SyncCortex(SyncMethods):
     """A memory from `cortex.open`. It has the methods of `Cortex`, without await."""
 
@@ -212,11 +206,6 @@ class SyncCortex(SyncMethods):
         """Run an async function that uses the async memory, and wait for its result."""
         return self._lifetime.run(work)
 
-    if not TYPE_CHECKING:
-
-        def __getattr__(self, name: str) -> Any:
-            raise _make_unknown_method_error(name, self)
-
 
 def open(  # noqa: A001  # `cortex.open` is the intended name
     path: str | Path | None = None,
@@ -235,20 +224,3 @@ def open(  # noqa: A001  # `cortex.open` is the intended name
     return SyncCortex(
         Cortex(path, project=project, agent=agent, key=key, progress=progress, embedder=embedder, **options)
     )
-
-
-def _make_unknown_method_error(name: str, owner: object) -> AttributeError:
-    """Return the error for an unknown method, with a suggestion if a similar name exists."""
-    message = f"unknown method {name!r}"
-    if not name.startswith("_"):
-        known = {_sort_words(each): each for each in dir(Cortex) if not each.startswith("_")}
-        near = difflib.get_close_matches(_sort_words(name[:METHOD_NAME_CHARS]), known, 1)
-        message += (
-            f"; did you mean {known[near[0]]}?" if near else "; docs/reference/python-methods.md lists the methods"
-        )
-    return AttributeError(message, name=name, obj=owner)
-
-
-def _sort_words(name: str) -> str:
-    """Sort the words of a name, so that `agent_add` matches `add_agent`."""
-    return "_".join(sorted(name.lower().split("_")))

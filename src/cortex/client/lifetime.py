@@ -8,7 +8,7 @@ import warnings
 from collections.abc import Awaitable, Callable
 from concurrent.futures import CancelledError, Future
 from contextlib import ExitStack, suppress
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, NoReturn, TypeVar
 
 from cortex import settings as settings_module
 from cortex.app import App, open_app
@@ -53,6 +53,9 @@ class MemoryLifetime:
         self.is_closed = False
         self.enter_process()
         _unclosed.add(self)
+
+    def __reduce__(self) -> NoReturn:
+        raise TypeError("cannot pickle a memory or a user's view; open the memory in each process, and pass user ids")
 
     def enter_process(self) -> None:
         """Start with no threads and no open app, as a new memory or a forked child does."""

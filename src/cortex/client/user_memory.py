@@ -10,6 +10,7 @@ from msgspec import Struct
 
 from cortex.base import limits
 from cortex.base.system.blocking import make_blocking
+from cortex.client.call_hints import explain_wrong_calls
 from cortex.client.messages import AddedMessages, ChatInput, add_messages
 from cortex.errors import Invalid, NotFound, Unavailable
 from cortex.learning.model import UserLearnReport
@@ -34,6 +35,7 @@ class PagedFacts(list[Fact]):
     next: str | None = None
 
 
+@explain_wrong_calls
 class UserMemory:
     """One user's view of a memory, from `memory.for_user(id)`. It holds no resources and needs no closing.
 
@@ -235,6 +237,7 @@ class UserMemory:
         return await self.call(ForgetFacts(whole_project=True, yes=True))
 
 
+@explain_wrong_calls
 class SyncUserMemory:
     """The methods of `UserMemory` without await."""
 
