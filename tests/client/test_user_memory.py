@@ -2,8 +2,10 @@
 
 import asyncio
 import inspect
+import json
 import random
 import re
+import subprocess
 from pathlib import Path
 from urllib.parse import unquote
 
@@ -19,6 +21,7 @@ from cortex.requests import ForgetFacts, ListFacts, ListProjects, ListReview, Se
 from cortex.server.headers import PROJECT
 from cortex.settings.project_detection import check_name
 from nodes import Node
+from patient import PATIENT_CORTEX
 
 AWKWARD_IDS = [
     "aB3x", "Ab3X", "caf\u00e9", "cafe\u0301", "*", "a", "a ", "a/b", "../a", "a\0", "\ud800", "\udc00", "?", "user",
@@ -242,3 +245,17 @@ def test_review_skips_the_facts_of_users(local: SyncCortex) -> None:
     items = local.call(ListReview(all_projects=True)).items
 
     assert {one.fact.project for item in items for one in item.facts} == {"here"}
+
+
+def test_hook_in_a_user_project_recalls_only_that_user(local: SyncCortex, tmp_path: Path) -> None:
+    local.store("The owner likes figs", project="user", type="preference")
+    project = local.for_user("ana").store("Ana likes tea", type="preference").project
+    options = [f"--home={tmp_path}", f"--db={tmp_path / 'memory.db'}", f"--project={project}", "--no-keep"]
+    event = json.dumps({"session_id": "one", "cwd": str(tmp_path)})
+
+    reply = subprocess.check_output(
+        [*PATIENT_CORTEX, "hook", "claude-code", "SessionStart", *options], input=event, text=True
+    )
+
+    assert "Ana likes tea" in reply
+    assert "figs" not in reply

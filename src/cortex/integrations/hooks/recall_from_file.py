@@ -9,6 +9,7 @@ import apsw
 
 from cortex.base import times
 from cortex.base.system.files import stat_or_none
+from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, connect_reader, query_value
 from cortex.db.cortex4_file import is_cortex4, make_migration_error
 from cortex.db.sqlite_errors import translate
@@ -123,7 +124,7 @@ class HookFiles:
     @contextmanager
     def _open_sources(self, query: HookQuery) -> Iterator[list[FactSource]]:
         names = dict.fromkeys((query.project, project_detection.USER))
-        if self._lost is not None and self._lost.keeps_user:
+        if is_user_project(query.project) or (self._lost is not None and self._lost.keeps_user):
             del names[project_detection.USER]
         with ExitStack() as stack:
             shared = None
