@@ -230,6 +230,13 @@ def test_delete_retracts_or_erases_every_value(local: SyncCortex, tmp_path: Path
     assert [{"text": "quokka"}] == [item.value for item in store.search(ANA)]
 
 
+def test_new_item_has_equal_times(local: SyncCortex) -> None:
+    store = CortexStore(local)
+    store.put(ANA, "k", {"text": "pizza"}, ttl=60)
+    [item] = store.search(ANA)
+    assert item.created_at == item.updated_at
+
+
 def test_a_correction_in_cortex_reaches_the_graph(local: SyncCortex) -> None:
     store = CortexStore(local)
     store.put(ANA, "k", {"text": "pizza"})

@@ -65,12 +65,14 @@ class _StoredItem(Struct, frozen=True):
     meta: ItemMeta
 
     def decode_fields(self) -> dict[str, Any]:
+        created_at = times.parse(self.fact.valid_from)
+        put_at = times.parse(self.meta.put_at or self.fact.recorded_at)
         return {
             "namespace": names.decode_path(self.meta.namespace),
             "key": names.decode_path(self.meta.key)[0],
             "value": decode_value(self.fact.content, self.meta),
-            "created_at": times.parse(self.fact.valid_from),
-            "updated_at": times.parse(self.meta.put_at or self.fact.recorded_at),
+            "created_at": created_at,
+            "updated_at": max(created_at, put_at),  # the first put begins before its fact is stored
         }
 
 
