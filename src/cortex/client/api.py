@@ -199,9 +199,6 @@ class SyncCortex(SyncMethods):
         """Return the view of one user of your application. See `Cortex.for_user`."""
         return SyncUserMemory(self._memory.for_user(id, prefix), self._run)
 
-    def _call_in(self, project: str, request: Request[R]) -> R:
-        return self._run(partial(self._memory._call_in, project, request))  # noqa: SLF001
-
     def _run(self, work: Callable[[], Awaitable[T]]) -> T:
         """Run an async function that uses the async memory, and wait for its result."""
         return self._lifetime.run(work)
