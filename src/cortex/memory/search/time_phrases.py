@@ -67,6 +67,9 @@ class TimePhrase(NamedTuple):
 
 def find_time_phrase(query: str, now: str) -> TimePhrase | None:
     start = query[:QUERY_CHARS_MAX]
+    plain = start.lower().rstrip("?.").split()
+    if start.isascii() and "".join(plain).isalpha() and _TRIGGERS.isdisjoint(plain):
+        return None  # the usual case, which must be fast because it precedes the query cache
     pattern = _WORD if start.isascii() else rf"{_UNSPACED_DATE}|[\u3040-\ud7af]|[A-Za-z]+(?=[\u3040-\ud7af])|{_WORD}"
     tokens = list(re.finditer(pattern, start))
     try:
