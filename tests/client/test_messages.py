@@ -1,5 +1,7 @@
 """Chat messages, and threads that number themselves."""
 
+import subprocess
+import sys
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from types import SimpleNamespace
@@ -99,3 +101,14 @@ def test_an_import_does_not_number_threads(local: SyncCortex, tmp_path: Path) ->
     with cortex.open(tmp_path / "other.db", project="here", embedder_kind="none") as other:
         other.import_files([path])
         assert [(fact.thread, fact.seq) for fact in other.list_facts()] == [("t", None)]
+
+
+def test_a_missing_model_is_logged_once(tmp_path: Path) -> None:
+    program = (
+        "import cortex; ana = cortex.open('a.db', embedder_kind='local', embedder_folder='models').for_user('ana')\n"
+        "ana.add('I like tea'); assert ana.search('tea'); ana.recall('coffee')"
+    )
+
+    done = subprocess.run([sys.executable, "-c", program], cwd=tmp_path, capture_output=True, text=True, check=True)
+
+    assert done.stderr.count("used full-text search only") == 1
