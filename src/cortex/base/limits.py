@@ -122,7 +122,7 @@ BREAKER_PAUSE_SECONDS = 5.0
 ENDPOINT_URL_CHARS_MAX = 2_048
 # A cached result is rechecked instead of discarded if at most this many facts were added since.
 ADDITIONS_MAX = 100
-EXTRACT_BATCH = 100
+EXTRACT_BATCH = 300
 EMBEDDER_PAUSE_SECONDS_MAX = 60
 
 # How many other facts are compared to find near duplicates.

@@ -155,7 +155,10 @@ class _LineParser:
     """A left-to-right parser for one line. `_run` collects consecutive capitalised words that may form a name."""
 
     def __init__(self, line: str) -> None:
-        self._pieces = _PIECE.findall(line)
+        if line.isascii() and "`" not in line:
+            self._pieces = [("", "", piece) for piece in line.split()]  # the same as below, but faster
+        else:
+            self._pieces = _PIECE.findall(line)
         # In a language written without spaces, a capitalised word is foreign. That is enough to count it as a name.
         self._spaced = line.isascii() or not any(unspaced for _, unspaced, _ in self._pieces)
         self._heading = line.startswith("#")

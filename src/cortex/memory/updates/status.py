@@ -97,10 +97,17 @@ def is_status(text: str, kind: str, key: str | None, thread: str | None) -> bool
     opening = _BY_FIRST_WORD.get(plain.partition(" ")[0].partition("-")[0].rstrip(":,."))
     has_phrase = (
         (opening is not None and opening().match(plain))
-        or (kind != "error" and any(map(plain.__contains__, _RESULT_WORDS)) and _RESULT().search(plain))
+        or (kind != "error" and _reports_result(plain))
         or (kind == "task" and not is_open_task(text) and _PROGRESS().search(plain))
     )
     return bool(has_phrase) and not sounds_lasting(text)
+
+
+def _reports_result(plain: str) -> bool:
+    for word in _RESULT_WORDS:
+        if word in plain:
+            return _RESULT().search(plain) is not None
+    return False
 
 
 def is_open_task(text: str) -> bool:
@@ -124,4 +131,6 @@ def may_be_status(text: str, kind: str, key: str | None) -> bool:
 
 
 def _normalize(text: str) -> str:
-    return " ".join(_OPENER().sub("", text).lower().replace("’", "'").split()).lstrip("-*•[( ")
+    if opener := _OPENER().match(text):  # `sub` would try every position
+        text = text[opener.end() :]
+    return " ".join(text.lower().replace("’", "'").split()).lstrip("-*•[( ")
