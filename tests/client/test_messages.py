@@ -103,7 +103,7 @@ def test_an_import_does_not_number_threads(local: SyncCortex, tmp_path: Path) ->
         assert [(fact.thread, fact.seq) for fact in other.list_facts()] == [("t", None)]
 
 
-def test_a_missing_model_is_logged_once(tmp_path: Path) -> None:
+def test_a_missing_model_is_reported_once(tmp_path: Path) -> None:
     program = (
         "import cortex; ana = cortex.open('a.db', embedder_kind='local', embedder_folder='models').for_user('ana')\n"
         "ana.add('I like tea'); assert ana.search('tea'); ana.recall('coffee')"

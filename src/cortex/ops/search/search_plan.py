@@ -1,8 +1,7 @@
 """The plan for a search: full-text, plus semantic if an embedder is available."""
 
-import logging
+import warnings
 from collections.abc import Sequence
-from functools import lru_cache
 from typing import Any
 
 from msgspec import Struct, structs
@@ -104,12 +103,8 @@ async def plan_search(ctx: Context, query: OpenQuery, server: ServerMatches | No
         if mode == "semantic":
             raise
         note = f"used full-text search only: {error}"
-        if (
-            ctx.caller.face == "python"
-            and selects_user_data(query.filters)
-            and not ctx.semantic_index.embedder.unwanted
-        ):
-            _log_fallback(note)
+        if ctx.caller.face == "python" and ctx.caller.grant.is_user_view and not ctx.semantic_index.embedder.unwanted:
+            warnings.warn(f"Cortex {note}", stacklevel=1)  # A view returns the hits without the notes.
         notes = [note] if mode == "deep" else await ctx.semantic_index.filter_fallback_note(note) if tell else []
         return structs.replace(plan, notes=notes)
     if selects_user_data(query.filters):
@@ -119,12 +114,6 @@ async def plan_search(ctx: Context, query: OpenQuery, server: ServerMatches | No
     floor = FLOORS.get(ctx.semantic_index.embedder.name or "") if uses_floor else None
     plan = structs.replace(plan, mode=mode, near=near, speakers=speaker_info, floor=floor, understood=understood)
     return await _add_reranker(ctx, plan) if mode == "deep" else plan
-
-
-@lru_cache(maxsize=1)
-def _log_fallback(note: str) -> None:
-    """Warn an application, which gets the hits without the notes. The cache keeps the warning from repeating."""
-    logging.getLogger("cortex.search").warning("Cortex %s", note)
 
 
 async def prepare_searches(sources: Sources, text: str, *, alike: bool) -> dict[int, VectorSearch]:
