@@ -154,7 +154,7 @@ def add_missing_marks(tx: Tx, revision_ids: Sequence[int]) -> None:
         for revision_id, project_id, content in rows
         for mark in compute_text_marks(content)
     ]
-    insert_rows(tx, "INSERT OR IGNORE INTO likeness (mark, revision_id) VALUES (?, ?)", marks)
+    insert_rows(tx, "INSERT OR IGNORE INTO likeness (mark, revision_id) VALUES (?, ?)", sorted(marks))
     change_versions.mark_changed_by(tx, [row[0] for row in rows])
 
 

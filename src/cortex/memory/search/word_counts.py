@@ -180,7 +180,8 @@ class WordCounter:
         tx, table = self._tx, self._index.table
         if tx not in _has_callback:
             tx.register_fts5_function("weigh_last_phrase", _weigh_last_phrase)
-            tx.register_fts5_function("count_instances", operator.attrgetter("inst_count"))
+            count_instances: Any = operator.attrgetter("inst_count")
+            tx.register_fts5_function("count_instances", count_instances)
             _has_callback.add(tx)
         bindings: tuple[str, ...]
         names_projects = len(self._projects) <= PROJECTS_NAMED_MAX

@@ -51,15 +51,16 @@ _OPENINGS = {
     ),
 }
 _BY_FIRST_WORD = {word: compile_lazily(pattern) for words, pattern in _OPENINGS.items() for word in words.split()}
-_RESULT_WORDS = ("pass", "fail", "green", "clean", "succeeded", "running", "review", "status:", "were changed")
+_RESULT_WORDS = ("pass", "green", "clean", "succeeded", "running", "for review", "status:", "were changed")
 _RESULT = compile_lazily(
-    rf"\b\d+ (?:\w+ )?(?:{_CHECK} )?(?:passed|passing)\b|\b\d+ (?:{_CHECK} )?failed(?:[,.]|$)"
+    rf"\b\d+ (?:\w+ )?(?:{_CHECK} )?(?:passed|passing)\b"
     rf"|^(?:all |the )?(?:\w+ )?{_CHECK} (?:(?:is|are) (?:still |now )?(?:green|passing|clean|running)"
     r"|green|passed|passing|succeeded|pass(?:es)?(?=[.,;]|$| again| locally| now))\b"
     r"(?! (?:on|in|with|against|by|only|under)\b)"
     r"|\bstatus: (?:in progress|done)|\b(?:is|are|and|,) (?:ready|waiting|up) for review(?:[.,;]|$)"
     r"|\bno files were changed"
 )
+_FAILURES = compile_lazily(rf"\b\d+ (?:{_CHECK} )?failed(?:[,.]|$)")
 # Progress phrases in a fact of the type `task`. An open task, such as "Rotate the token", has none.
 _PROGRESS = compile_lazily(
     r"\b(?:is|are|was|were|been) (?:now |still |\w+ly )?(?:done|finished|completed?|merged|implemented|written|drafted"
@@ -104,6 +105,8 @@ def is_status(text: str, kind: str, key: str | None, thread: str | None) -> bool
 
 
 def _reports_result(plain: str) -> bool:
+    if "failed" in plain and _FAILURES().search(plain):
+        return True
     for word in _RESULT_WORDS:
         if word in plain:
             return _RESULT().search(plain) is not None
