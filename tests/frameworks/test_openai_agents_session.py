@@ -152,8 +152,8 @@ def test_random_ids_and_small_images_are_not_secrets(local: SyncCortex) -> None:
 def test_settings_are_an_object_or_a_dictionary(local: SyncCortex) -> None:
     assert SessionSettings() == CortexSession("ana", local).session_settings
     assert SessionSettings(limit=0) == CortexSession("ana", local, session_settings={"limit": 0}).session_settings
-    with pytest.raises(TypeError, match="limt"):
-        CortexSession("ana", local, session_settings={"limt": 1})
+    with pytest.raises(TypeError, match="maximum"):
+        CortexSession("ana", local, session_settings={"maximum": 1})
 
 
 def test_a_revised_turn_keeps_its_place(local: SyncCortex) -> None:
