@@ -69,10 +69,14 @@ def collect_candidates(
     if parsed and numbers and wanted.speakers and selects_user_data(filters):
         parsed = scoped_bm25.drop_common_names(tx, parsed, wanted.speakers.named, numbers)
     narrow = build_vector_filter(filters, view, numbers)
+    is_user_dialogue = windows and near is not None and not (is_pooled or wanted.boosts) and selects_user_data(filters)
+    contenders = max(CONTENDERS_MIN, 2 * wanted.top_k)
+    if is_user_dialogue:
+        depth = min(depth, 2 * contenders)  # On LoCoMo, longer lists find no more answers.
     reader = ListReader(tx, parsed, near, depth, windows, has_words, filters.sessions == "without", is_pooled)
     lists = reader.read(narrow)
-    if windows and near and not (is_pooled or wanted.boosts) and selects_user_data(filters):
-        lists = _keep_contenders(lists, max(CONTENDERS_MIN, 2 * wanted.top_k))
+    if is_user_dialogue:
+        lists = _keep_contenders(lists, contenders)
     spare = reader.spare
     traits: defaultdict[int, CandidateTraits] = defaultdict(CandidateTraits)
     more: list[Lists] = []
