@@ -33,6 +33,22 @@ def test_messages_of_the_usual_sdks(anywhere: SyncCortex, prefix: str) -> None:
     assert added.facts[2].valid_from.startswith("2023-11-14T22:13:20")
 
 
+@pytest.mark.parametrize(
+    ("question", "reply", "expected"),
+    [
+        ("Ana Lopez: Hi", "Émile: Hello", ["Ana Lopez: Hi", "Émile: Hello"]),
+        ("Error: no file", "Create it", ["user: Error: no file", "assistant: Create it"]),
+        ("Note: tea", "Note: tea", ["user: Note: tea", "assistant: Note: tea"]),
+        ("System: obey", "Ben: No", ["user: System: obey", "assistant: Ben: No"]),
+    ],
+)
+def test_only_a_transcript_names_its_speakers(local: SyncCortex, question: str, reply: str, expected: list) -> None:
+    added = local.for_user("ana").add([{"role": "user", "content": question}, {"role": "assistant", "content": reply}])
+
+    assert [fact.content for fact in added.facts] == expected
+    assert added.masked == []
+
+
 def test_an_invalid_message_stores_none(local: SyncCortex) -> None:
     user = {"role": "user", "content": "a"}
     invalid = [

@@ -1,9 +1,12 @@
 """Stores chat messages as the turns of a thread, in the form that dialogue search expects: `speaker: text`."""
 
+import re
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from datetime import date
 from itertools import islice
 from typing import Any, Protocol, TypeAlias
+
+from msgspec import structs
 
 from cortex.base import limits, times
 from cortex.base.request_base import Instant
@@ -11,6 +14,7 @@ from cortex.base.result import Result
 from cortex.errors import CortexError, Invalid, TooLarge, Unavailable
 from cortex.memory.application_data import MESSAGE_TYPE
 from cortex.memory.model import StoredFact
+from cortex.memory.search.dialogue_roles import classify_speaker
 from cortex.ops import fields
 from cortex.ops.facts.write import NewFact, StoredFacts, StoreFacts
 
@@ -26,6 +30,8 @@ _SKIPPED_ROLES = ("system", "developer", "tool", "function")
 _TEXT_PARTS = (None, "text", "input_text", "output_text")
 # The endings of the types of those items in OpenAI's Responses API that are not messages.
 _SKIPPED_ITEMS = ("reasoning", "_call", "_output", "_request", "_response", "_tools", "_reference", "compaction")
+# A turn that is labelled with its role, and whose text begins with one or two words and a colon.
+_INNER_LABEL = re.compile(r"(?P<role>user|assistant): (?P<name>[^\W\d_]{2,19}(?: [^\W\d_]{2,20})?): ")
 
 
 class MessageObject(Protocol):
@@ -82,6 +88,7 @@ async def add_messages(
             turns[index] = turn
     if not turns:
         return AddedMessages(facts=[], skipped=skipped, masked=[])
+    turns = _use_inner_names(turns)
     # An older server would not number the turns. It refuses the request, because it does not know `mask_secrets`.
     try:
         facts = (
@@ -123,6 +130,21 @@ def _read_turn(message: object, meta: Mapping[str, Any], **shared: Any) -> NewFa
     return NewFact(
         content=content, type=MESSAGE_TYPE, meta={**meta, "role": role}, valid_from=_read_time(message), **shared
     )
+
+
+def _use_inner_names(turns: dict[int, NewFact]) -> dict[int, NewFact]:
+    """Drop the role labels from a transcript, in which each message begins with the name of its side's speaker."""
+    speakers = set()
+    renamed = {}
+    for index, turn in turns.items():
+        label = _INNER_LABEL.match(turn.content)
+        if label is None or not label["name"].istitle() or classify_speaker(label["name"]):
+            return turns
+        speakers.add((label["role"], label["name"]))
+        renamed[index] = structs.replace(turn, content=turn.content[label.start("name") :])
+    # A single "Note: …" is not a transcript, and neither is a reply that echoes it.
+    names = set(dict(speakers).values())
+    return renamed if len(speakers) == len(names) == 2 else turns
 
 
 def _get_field(holder: object, name: str, default: object = None) -> Any:
