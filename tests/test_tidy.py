@@ -206,7 +206,7 @@ def test_docs_mentioned_in_the_source_exist() -> None:
 
 def test_the_python_examples_of_the_documents_run(tmp_path: Path) -> None:
     blocks = re.findall(r"```python\n(.*?)```", (ROOT / "docs" / "reference" / "python.md").read_text(), re.DOTALL)
-    environment = {**os.environ, "HOME": str(tmp_path), "CORTEX_HOME": str(tmp_path)}
+    environment = {**os.environ, "HOME": str(tmp_path), "CORTEX_HOME": str(tmp_path), "CORTEX_EMBEDDER_KIND": "none"}
 
     for block in blocks:
         done = subprocess.run(

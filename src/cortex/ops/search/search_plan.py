@@ -104,7 +104,8 @@ async def plan_search(ctx: Context, query: OpenQuery, server: ServerMatches | No
             raise
         note = f"used full-text search only: {error}"
         if ctx.caller.face == "python" and ctx.caller.grant.is_user_view and not ctx.semantic_index.embedder.unwanted:
-            warnings.warn(f"Cortex {note}", stacklevel=1)  # A view returns the hits without the notes.
+            # A view returns the hits without the notes.
+            warnings.warn(f"Cortex {note}", stacklevel=1)
         notes = [note] if mode == "deep" else await ctx.semantic_index.filter_fallback_note(note) if tell else []
         return structs.replace(plan, notes=notes)
     if selects_user_data(query.filters):
