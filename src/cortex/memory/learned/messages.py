@@ -1,4 +1,4 @@
-"""Which of a user's chat messages a model has read, and the facts that it learned from them."""
+"""Tracks a model's progress through a user's chat messages, and the facts that it learned from them."""
 
 from collections.abc import Collection
 from typing import Any
