@@ -3,35 +3,41 @@
 import asyncio
 import threading
 import weakref
+from collections import Counter
 from collections.abc import Callable, Coroutine, Generator, Iterable, Mapping
 from contextlib import ExitStack
 from datetime import datetime
-from functools import partial
 from pathlib import Path
-from typing import Any, Literal, NoReturn, Self, TypeVar, cast
+from typing import Any, Literal, NoReturn, Self, TypeVar
 
-from anyio.from_thread import start_blocking_portal
-from msgspec import Struct
+from anyio.from_thread import BlockingPortal, start_blocking_portal
+from msgspec import Struct, structs
 
 from cortex import settings
-from cortex.app import open_app
+from cortex.app import App, open_app
 from cortex.base import limits
 from cortex.errors import Invalid, NotFound
 from cortex.importers.cortex4 import facts as cortex4_facts
+from cortex.memory import counts
 from cortex.memory.anchors.stored import strip_records
 from cortex.memory.fact_numbers import get_fact_number
 from cortex.memory.model import Fact
+from cortex.ops.facts.projects import ListProjects
 from cortex.ops.facts.read import ListFacts, ShowFact
 from cortex.ops.facts.write import NewFact, StoreFacts
+from cortex.ops.ledger.ledger import VerifyLedger
+from cortex.ops.node.database_file import read_figures
 from cortex.ops.operation import Request
 from cortex.ops.search.search import SearchFacts
 from cortex.ops.votes.ballots import CastVote
+from cortex.ops.votes.log import VerifyVotes
+from cortex.settings.value_types import READERS_SETTING_MAX
 
 R = TypeVar("R", bound=Struct)
 
 
 class EngineRecord(dict[str, Any]):
-    """A fact or a hit. Some earlier versions returned objects and some dicts, so fields can be read both ways."""
+    """A fact, hit or report. Earlier versions returned either objects or dicts, so fields can be read both ways."""
 
     def __getattr__(self, name: str) -> Any:
         try:
@@ -119,10 +125,17 @@ class CortexEngine:
     """A database, opened on first use. With `auto_embed=False`, no model is loaded and search is full-text only.
 
     Methods ending in `_sync` always block. The others are awaited inside an event loop, and block outside of one.
+    `max_connections` limits the pool of read connections. Further reads wait, and writes have their own connection.
     """
 
-    def __init__(self, db_path: str | Path | None = None, auto_embed: bool = True) -> None:
-        flags = {"db": db_path, "embedder_kind": None if auto_embed else "none"}
+    def __init__(
+        self, db_path: str | Path | None = None, auto_embed: bool = True, *, max_connections: int | None = None
+    ) -> None:
+        flags: dict[str, object] = {"db": db_path, "embedder_kind": None if auto_embed else "none"}
+        if max_connections is not None:
+            if type(max_connections) is not int or max_connections < 1:
+                raise ValueError(f"max_connections must be a positive integer, not {max_connections!r}")
+            flags["readers"] = min(max_connections, READERS_SETTING_MAX)
         self._settings = settings.load(flags={name: value for name, value in flags.items() if value is not None})
         if self._settings.url is not None:
             raise Invalid(
@@ -131,7 +144,7 @@ class CortexEngine:
             )
         self.call_style = _CallStyle()
         self._lock = threading.Lock()
-        self._run: Callable[..., Any] | None = None
+        self._running: tuple[App, BlockingPortal] | None = None
         self._resources = ExitStack()
         weakref.finalize(self, self._resources.close)  # CORTEX 4 programs often exit without `close`
 
@@ -142,7 +155,7 @@ class CortexEngine:
     def close_sync(self) -> None:
         """Close the database. The next call opens it again."""
         with self._lock:
-            self._run = None
+            self._running = None
             self._resources.close()
 
     def store_sync(self, project: str, content: str, *arguments: Any, **named: Any) -> int:
@@ -171,13 +184,22 @@ class CortexEngine:
 
     def recall_sync(self, project: str, limit: int | None = None, offset: int = 0) -> list[EngineRecord]:
         """Return the current facts of a project, ordered by consensus score and then newest first."""
-        page = self._call(ListFacts(project=project, limit=limits.PAGE_MAX))
-        facts = list(page.facts)
-        while page.next is not None:
-            page = self._call(ListFacts(project=project, limit=limits.PAGE_MAX, cursor=page.next))
-            facts += page.facts
+        facts = self._list_facts(ListFacts(project=project))
         facts.sort(key=lambda fact: -fact.consensus_score)
         return [_build_record(fact) for fact in facts[offset:][:limit]]
+
+    def history_sync(self, project: str, as_of: str | datetime | None = None) -> list[EngineRecord]:
+        """Return a project's facts, including ended and retracted ones, with the latest `valid_from` first.
+
+        With `as_of`, return only the unretracted facts that were valid at that time.
+        """
+        if as_of:
+            facts = self._list_facts(ListFacts(project=project, as_of=_read_time(as_of)))
+        else:
+            facts = self._list_facts(ListFacts(project=project, every=True))
+            facts += self._list_facts(ListFacts(project=project, retracted=True))
+        by_id = {fact.id: fact for fact in facts}  # a fact may be retracted between the two lists
+        return [_build_record(fact) for fact in sorted(by_id.values(), key=lambda fact: fact.valid_from, reverse=True)]
 
     def get_fact_sync(self, fact_id: int | str) -> EngineRecord | None:
         """Return a fact by its number or id, or None if it does not exist."""
@@ -190,6 +212,35 @@ class CortexEngine:
         """Vote as `agent` and return the fact's new consensus score."""
         return float(self._call(CastVote(id=_format_fact_reference(fact_id), vote=value, agent=agent)).consensus_score)
 
+    def vote_v2_sync(
+        self, fact_id: int | str, agent_id: str, value: Literal[1, -1, 0], reason: str | None = None
+    ) -> float:
+        """Vote as the agent named `agent_id` and return the new score. An unknown agent's vote has no weight."""
+        if not agent_id:  # otherwise the configured agent would vote
+            raise ValueError("agent_id cannot be empty")
+        request = CastVote(id=_format_fact_reference(fact_id), vote=value, agent=agent_id, reason=reason or None)
+        return float(self._call(request).consensus_score)
+
+    def stats_sync(self) -> EngineRecord:
+        """Return the database's counts and size. A fact is active if it is valid now, and deprecated otherwise."""
+        app, portal = self._open()
+        return portal.call(_read_stats, app)
+
+    def verify_ledger_sync(self) -> EngineRecord:
+        """Verify the facts and the votes. `valid` is also false if a witness or receipt could not be read."""
+        facts = self._call(VerifyLedger())
+        votes = self._call(VerifyVotes())
+        unchecked = [*facts.unchecked, *votes.unchecked]
+        return EngineRecord(
+            valid=facts.ok and votes.ok and not unchecked,
+            violations=[structs.asdict(finding) for finding in (*facts.findings, *votes.findings)],
+            more_violations=facts.more_findings + votes.more_findings,
+            unchecked=unchecked,
+            tx_checked=facts.entries,
+            roots_checked=sum(log.checkpoints for log in facts.logs) + votes.checkpoints,
+            votes_checked=votes.votes,
+        )
+
     init_db = _make_sync_or_async(init_db_sync, returns=False)
     close = _make_sync_or_async(close_sync, returns=False)
     store = _make_sync_or_async(store_sync)
@@ -198,6 +249,10 @@ class CortexEngine:
     recall = _make_sync_or_async(recall_sync)
     get_fact = _make_sync_or_async(get_fact_sync)
     vote = _make_sync_or_async(vote_sync)
+    vote_v2 = _make_sync_or_async(vote_v2_sync)
+    history = _make_sync_or_async(history_sync)
+    stats = _make_sync_or_async(stats_sync)
+    verify_ledger = _make_sync_or_async(verify_ledger_sync)
 
     def __enter__(self) -> Self:
         self.init_db_sync()
@@ -213,23 +268,61 @@ class CortexEngine:
     async def __aexit__(self, *_: object) -> None:
         await self.close()
 
-    def _open(self) -> Callable[..., Any]:
+    def _open(self) -> tuple[App, BlockingPortal]:
         with self._lock:
-            if self._run is None:
+            if self._running is None:
                 app = open_app(self._settings, face="python")
                 self._resources.callback(app.close)
-                self._run = partial(self._resources.enter_context(start_blocking_portal()).call, app.call)
-            return self._run
+                self._running = app, self._resources.enter_context(start_blocking_portal())
+            return self._running
 
     def _call(self, request: Request[R]) -> R:
-        run = self._open()
+        app, portal = self._open()
         try:
-            return cast("R", run(request))
+            return portal.call(app.call, request)
         except Invalid as error:
             raise ValueError(str(error)) from error  # CORTEX 4 programs catch ValueError
 
+    def _list_facts(self, request: ListFacts) -> list[Fact]:
+        page = self._call(structs.replace(request, limit=limits.PAGE_MAX))
+        facts = list(page.facts)
+        while page.next is not None:
+            page = self._call(structs.replace(request, limit=limits.PAGE_MAX, cursor=page.next))
+            facts += page.facts
+        return facts
+
     def _store(self, facts: list[NewFact]) -> list[int]:
         return [get_fact_number(fact) for fact in self._call(StoreFacts(facts=facts)).facts]
+
+
+async def _read_stats(app: App) -> EngineRecord:
+    ctx = app.current_context()
+    status = await read_figures(ctx)
+    projects = [project.name for project in (await app.call(ListProjects())).projects]
+    databases = [ctx.database]
+    if ctx.private.exists():  # `recall` and `history` return private facts too
+        databases.append((await ctx.private.open()).database)
+    total = 0
+    types: Counter[str] = Counter()
+    for database in databases:
+        stored, valid = await database.read(
+            lambda tx: (counts.count_stored_facts(tx), counts.count_valid_by_type(tx, ctx.now()))
+        )
+        total += stored
+        types.update(valid)
+    active = sum(types.values())
+    return EngineRecord(
+        total_facts=total,
+        active_facts=active,
+        deprecated_facts=total - active,
+        projects=projects,
+        project_count=len(projects),
+        types=dict(types),
+        transactions=status.entries,
+        embeddings=status.vectors,
+        db_path=status.path,
+        db_size_mb=round((status.bytes + status.log_bytes) / 2**20, 2),
+    )
 
 
 def _build_fact(

@@ -100,3 +100,21 @@ def test_skill_names_the_clients_memory_and_is_not_taken_for_the_users_words() -
     assert "learn --apply - --db '/my data/a.db'" in text
     assert "CORTEX_HOME=/elsewhere" in text
     assert "" == strip_client_text(text)
+
+
+@pytest.mark.parametrize("source", ["shell", "entry"])
+def test_install_passes_cortex_data_to_server_and_hooks(
+    home: Path, monkeypatch: pytest.MonkeyPatch, source: str
+) -> None:
+    folder = str(home / "old-data")
+    config = home / ".claude.json"
+    if source == "shell":
+        monkeypatch.setenv("CORTEX_DATA", folder)
+    else:
+        entry = {"command": "cortex", "args": ["mcp", "start"], "env": {"CORTEX_DATA": folder}}
+        config.write_text(json.dumps({"mcpServers": {"cortex": entry}}))
+
+    cortex("install", "--client", "claude-code", "--hooks")
+
+    assert folder == json.loads(config.read_text())["mcpServers"]["cortex"]["env"]["CORTEX_HOME"]
+    assert "old-data" in (home / ".claude/settings.json").read_text()

@@ -25,6 +25,7 @@ def test_the_distribution_keeps_both_commands():
 
     assert project["name"] == DISTRIBUTION
     assert {"cortex", "cortex-memory"} <= set(project["scripts"])
+    assert project["scripts"]["cortex"] == project["scripts"]["cortex-server"]
 
 
 def test_leftovers_of_the_former_package_are_ignored_and_reported(tmp_path, monkeypatch):

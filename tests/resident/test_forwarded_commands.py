@@ -305,6 +305,15 @@ def test_hook_uses_the_resident_process_of_its_home(served: Machine, tmp_path: P
     assert (True, True) == (outcome.was_forwarded, FACT.encode() in outcome.out)
 
 
+def test_hook_finds_the_resident_process_through_cortex_data(served: Machine, tmp_path: Path) -> None:
+    here = served.hook_in_time("SessionStart", env={"CORTEX_HOME": "", "CORTEX_DATA": str(served.home)})
+    elsewhere = served.hook_in_time("SessionStart", env={"CORTEX_HOME": str(served.home), "CORTEX_DATA": str(tmp_path)})
+
+    for outcome in (here, elsewhere):
+        assert outcome.was_forwarded
+        assert FACT.encode() in outcome.out
+
+
 # A client that is slow to give up on its input, as on a loaded machine, finds the connection already closed.
 SLOW_TO_GIVE_UP = """
 import select, stat

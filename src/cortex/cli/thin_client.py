@@ -195,7 +195,8 @@ class _PendingInput(io.RawIOBase):
 
 def _find_home(argv: list[str]) -> str | None:
     """Return Cortex's home folder, or None if finding it requires loading the settings."""
-    home = os.environ.get("CORTEX_HOME") or os.path.join("~", ".cortex")
+    values = (os.environ.get(name, "") for name in ("CORTEX_HOME", "CORTEX_DATA"))
+    home = next(filter(str.strip, values), os.path.join("~", ".cortex"))
     if argv[0] == "hook":
         for word, following in zip(argv, [*argv[1:], ""], strict=True):
             if word.partition("=")[0] == "--home":

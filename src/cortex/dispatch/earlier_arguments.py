@@ -1,4 +1,4 @@
-"""Translation of the legacy MCP and REST arguments `fact_type` and `batch`."""
+"""Translation of the legacy MCP and REST arguments `fact_type`, `batch` and `value`."""
 
 from contextlib import suppress
 from typing import Any
@@ -10,6 +10,7 @@ from cortex.dispatch.catalog import BY_REQUEST
 from cortex.errors import Invalid, TooLarge
 from cortex.ops.facts.write import StoreFact, StoreFacts
 from cortex.ops.operation import Operation
+from cortex.ops.votes.ballots import CastVote, CastVotes
 
 # Limits the number of JSON values, because a decoded value takes far more memory than its text. A full batch has about
 # 100,000.
@@ -18,6 +19,11 @@ TEXT_VALUES_MAX = 1 << 18
 
 def translate_arguments(operation: Operation, arguments: dict[str, Any]) -> tuple[Operation, dict[str, Any]]:
     """Return the intended operation and its arguments under their current names. Raises Invalid or TooLarge."""
+    if operation.request is CastVote:
+        return operation, _rename_value(arguments)
+    if operation.request is CastVotes and isinstance(arguments.get("votes"), list):
+        votes = [_rename_value(vote) if isinstance(vote, dict) else vote for vote in arguments["votes"]]
+        return operation, arguments | {"votes": votes}
     arguments = _rename_type(arguments, operation.request.__struct_fields__)
     if operation.request is StoreFacts and isinstance(arguments.get("facts"), list):
         return operation, arguments | {"facts": [_rename_in_fact(fact) for fact in arguments["facts"]]}
@@ -45,6 +51,16 @@ def parse_json_text(name: str, text: str) -> Any:
         raise Invalid(f"{name} is not valid JSON ({error})", "pass JSON, with double quotes") from None
     except RecursionError:
         raise Invalid(f"{name} is nested too deeply", "flatten it") from None
+
+
+def _rename_value(arguments: dict[str, Any]) -> dict[str, Any]:
+    rest = dict(arguments)
+    value = rest.pop("value", None)
+    if value is None:
+        return rest
+    if rest.get("vote") not in (None, value):
+        raise Invalid("value and vote are different", "pass only vote")
+    return rest | {"vote": value}
 
 
 def _rename_type(arguments: dict[str, Any], fields: tuple[str, ...]) -> dict[str, Any]:

@@ -173,6 +173,7 @@ def _remove_wait(host: ClientProgram, text: str) -> str:
 def read_entry_settings(words: Iterable[str], environment: Mapping[str, Json]) -> dict[str, str]:
     _, flags = split_options(words)
     values = {name: flags.get(name, environment.get(variable)) for name, variable in _VARIABLES.items()}
+    values["home"] = values["home"] or environment.get("CORTEX_DATA")
     return {name: value for name, value in values.items() if isinstance(value, str)}
 
 

@@ -1,10 +1,13 @@
 """Row counts of a database."""
 
+from typing import Any
+
 from msgspec import Struct
 
 from cortex.db.connect import Tx, query_integer
 from cortex.memory.erasure import UNSCRUBBED
 from cortex.memory.projects import IN_USE
+from cortex.memory.time_view import TimeView, compute_effective_now
 
 
 class Counts(Struct, frozen=True, kw_only=True):
@@ -18,6 +21,17 @@ class Counts(Struct, frozen=True, kw_only=True):
     origins: int
     entries: int
     checkpoints: int
+
+
+def count_stored_facts(tx: Tx) -> int:
+    """Count all facts that are not forgotten, including ended and retracted ones."""
+    return query_integer(tx, "SELECT count(*) FROM fact WHERE erased_at IS NULL")
+
+
+def count_valid_by_type(tx: Tx, now: str) -> dict[str, int]:
+    valid, bindings = TimeView(as_of=compute_effective_now(tx, now)).to_sql()
+    rows: Any = tx.execute(f"SELECT r.type, count(*) FROM revision AS r WHERE {valid} GROUP BY r.type", bindings)
+    return dict(rows)
 
 
 def count(tx: Tx) -> Counts:

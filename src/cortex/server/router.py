@@ -1,11 +1,16 @@
 """The top-level ASGI routers, which dispatch requests by path or by port."""
 
+import re
 from collections.abc import Mapping
 from typing import Any
+from urllib.parse import quote
 
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from cortex.server.request_info import request_info
+
+# The CORTEX 4 vote route. `CortexEngine` gives new facts 16-digit numbers, which other routes accept only after `#`.
+_LEGACY_VOTE_PATH = re.compile(r"/facts/(?:(?P<number>[0-9]{16})|[^/]+)/vote")
 
 
 class PathRouter:
@@ -23,6 +28,7 @@ class PathRouter:
         if scope["type"] == "lifespan":
             await _acknowledge_lifespan(receive, send)
             return
+        _rewrite_legacy_path(scope)
         first = scope["path"][1:].partition("/")[0]
         if first in self._parts:
             request_info(scope).route = f"/{first}"
@@ -46,6 +52,16 @@ class PortRouter:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         site = self._site if scope["server"][1] == self._port else self._default
         await site(scope, receive, send)
+
+
+def _rewrite_legacy_path(scope: Scope) -> None:
+    """Move a CORTEX 4 vote to its `/v1` route, so that both paths share their checks and idempotency keys."""
+    match = _LEGACY_VOTE_PATH.fullmatch(scope["path"])
+    if match is None:
+        return
+    marker = "#" if match["number"] else ""
+    scope["path"] = f"/v1/facts/{marker}{match[0].removeprefix('/facts/')}"
+    scope["raw_path"] = quote(scope["path"]).encode()
 
 
 async def _acknowledge_lifespan(receive: Receive, send: Send) -> None:

@@ -1,11 +1,12 @@
 """The frozen `Settings`, read from files, environment and flags, and detection of a folder's project."""
 
 from cortex.settings.settings import CONFIG_FILE, REPOSITORY_FILE, Loaded, get_default_project, home, load, resolve
-from cortex.settings.table import ENVIRONMENT_PREFIX, SETTINGS, Setting, Settings
+from cortex.settings.table import ENVIRONMENT_PREFIX, HOME_VARIABLES, SETTINGS, Setting, Settings
 
 __all__ = [
     "CONFIG_FILE",
     "ENVIRONMENT_PREFIX",
+    "HOME_VARIABLES",
     "REPOSITORY_FILE",
     "SETTINGS",
     "Loaded",

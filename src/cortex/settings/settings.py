@@ -13,7 +13,7 @@ from cortex.base.system.files import locate_restore_plan
 from cortex.base.system.invocation import ENVIRON, get_current_folder, make_absolute
 from cortex.errors import Invalid, TooLarge, Unavailable
 from cortex.settings import placeholders, project_detection, toml_file, value_types
-from cortex.settings.table import ENVIRONMENT_PREFIX, SETTINGS, Setting, Settings
+from cortex.settings.table import ENVIRONMENT_PREFIX, HOME_VARIABLES, SETTINGS, Setting, Settings
 from cortex.settings.value_types import RawSetting, Value
 
 # A repository's file has a low limit, because it comes with untrusted code. Parse time is quadratic in the number of
@@ -99,7 +99,7 @@ def resolve(
     return Loaded(
         settings,
         MappingProxyType(origins),
-        (*_list_unknown_variables(environ), *_list_placeholder_warnings(environ, from_environment, folder)),
+        (*_list_unknown_variables(environ), *_list_variable_warnings(environ, from_environment, folder, user_home)),
     )
 
 
@@ -128,7 +128,7 @@ def get_default_project(settings: Settings, cwd: Path | None) -> str:
 def home(environ: Mapping[str, str] = ENVIRON) -> Path:
     """Return the Cortex home from the environment alone, so that it is known even if other settings are invalid."""
     folder, user_home = _resolve_working_folder(None), project_detection.find_user_home(environ)
-    values = _from_environment(environ, folder, user_home, [_BY_NAME["home"]])
+    values = _from_environment(environ, folder, user_home, HOME_VARIABLES)
     path = values["home"][0] if values else _get_default_home(user_home)
     assert isinstance(path, Path), "the home setting is a path"
     return path
@@ -143,7 +143,7 @@ _EDGE_DEFAULTS = {
 
 _BY_NAME = {setting.name: setting for setting in SETTINGS}
 _BY_KEY = {setting.key: setting for setting in SETTINGS if setting.scope != "environment"}
-_BY_VARIABLE = {setting.environment: setting for setting in SETTINGS}
+_BY_VARIABLE = dict.fromkeys(HOME_VARIABLES, _BY_NAME["home"]) | {setting.environment: setting for setting in SETTINGS}
 _TABLES = {key.partition(".")[0] for key in _BY_KEY if "." in key}
 
 assert tuple(_BY_NAME) == Settings.__struct_fields__, "SETTINGS and Settings list the same names"
@@ -181,18 +181,19 @@ def _resolve_working_folder(cwd: Path | None) -> Path:
         raise Unavailable("the working directory no longer exists", "change to a folder that exists") from None
 
 
-def _list_set_variables(environ: Mapping[str, str]) -> list[Setting]:
-    """Return the settings whose environment variables are set, in table order. Hooks call this repeatedly."""
+def _list_set_variables(environ: Mapping[str, str]) -> list[str]:
+    """Return the settings' environment variables that are set, in table order. Hooks call this repeatedly."""
     names = set(environ)
-    return [setting for variable, setting in _BY_VARIABLE.items() if variable in names]
+    return [variable for variable in _BY_VARIABLE if variable in names]
 
 
 def _from_environment(
-    environ: Mapping[str, str], folder: Path, user_home: Path | None, wanted: Iterable[Setting]
+    environ: Mapping[str, str], folder: Path, user_home: Path | None, variables: Iterable[str]
 ) -> ResolvedValues:
     values: ResolvedValues = {}
-    for setting in wanted:
-        variable, is_path = setting.environment, setting.kind is value_types.PATH
+    for variable in variables:
+        setting = _BY_VARIABLE[variable]
+        is_path = setting.kind is value_types.PATH
         if text := placeholders.read_variable(environ.get(variable, ""), environ, user_home, is_path=is_path):
             if setting.secret:  # a secret is often a file's whole content, as with `kubectl create secret --from-file`
                 text = text.removeprefix("\ufeff").rstrip("\r\n")
@@ -238,17 +239,24 @@ def _list_unknown_variables(environ: Mapping[str, str]) -> tuple[str, ...]:
     return tuple(warnings)
 
 
-def _list_placeholder_warnings(environ: Mapping[str, str], read: ResolvedValues, folder: Path) -> list[str]:
-    """Warn about ignored placeholders, and about files that older versions created under an unexpanded name."""
+def _list_variable_warnings(
+    environ: Mapping[str, str], read: ResolvedValues, folder: Path, user_home: Path | None
+) -> list[str]:
+    """Warn about ignored variables, and about files that older versions created under an unexpanded name."""
     warnings = []
-    for setting in _list_set_variables(environ):
-        variable, text = setting.environment, environ[setting.environment]
-        if text.strip() and setting.name not in read:
+    for variable in _list_set_variables(environ):
+        setting = _BY_VARIABLE[variable]
+        text = environ[variable]
+        if not text.strip():
+            continue
+        value, origin = read.get(setting.name, (None, variable))
+        own = read if origin == variable else _from_environment(environ, folder, user_home, [variable])
+        if setting.name not in own:
             warnings.append(f"{variable} is ignored: it contains a placeholder that was not expanded")
+        elif origin != variable and own[setting.name][0] != value:
+            warnings.append(f"{variable} is ignored: {origin} is set to {value}")
         elif setting.kind is value_types.PATH and text.startswith(("$", "%")) and os.path.lexists(folder / text):
-            warnings.append(
-                f"{variable} expands to {read[setting.name][0]}; {folder / text} also exists, but is not used"
-            )
+            warnings.append(f"{variable} expands to {value}; {folder / text} also exists, but is not used")
     return warnings
 
 

@@ -11,6 +11,8 @@ from cortex.settings import value_types
 from cortex.settings.value_types import SettingType, Value
 
 ENVIRONMENT_PREFIX = "CORTEX_"
+# The variables that set `home`. The later one wins. CORTEX_DATA is the name that CORTEX 4 used.
+HOME_VARIABLES = ("CORTEX_DATA", "CORTEX_HOME")
 
 
 class Setting(Struct, frozen=True):
@@ -190,7 +192,7 @@ class Settings(Struct, frozen=True, kw_only=True):
 # The definition of all settings. docs/reference/settings.md is generated from it (run `make lists`).
 SETTINGS: tuple[Setting, ...] = (
     Setting("home", "environment", value_types.PATH, Path(),
-            "The folder for Cortex's own files.", fallback="`~/.cortex`"),
+            "The folder for Cortex's own files.", fallback="`CORTEX_DATA`, or else `~/.cortex`"),
     Setting("db", "config", value_types.PATH, Path("cortex.db"),
             "The database file.", fallback="`cortex.db` in `home`"),
     Setting("project", "repository", value_types.PROJECT, None,

@@ -277,7 +277,8 @@ AGENT = _make_pattern_type(
 )
 PRESETS = SettingType(f"a comma-separated list of {', '.join(TOOL_PRESETS)}", _read_presets)
 STYLE = _make_pattern_type("|".join(TOOL_NAME_STYLES), f"one of {', '.join(TOOL_NAME_STYLES)}")
-READERS = _make_integer_type(1, 4 * limits.READERS_MAX)
+READERS_SETTING_MAX = 4 * limits.READERS_MAX
+READERS = _make_integer_type(1, READERS_SETTING_MAX)
 BATCH = _make_integer_type(1, limits.QUEUE_OPS_MAX)
 BUSY = _make_integer_type(0, BUSY_TIMEOUT_MS_MAX)
 LEAVES = _make_integer_type(1, limits.SEQ_MAX)

@@ -405,7 +405,7 @@ def _collect_overrides(loaded: Loaded) -> dict[str, str]:
                 f"set `{name}` in {current.home / settings.CONFIG_FILE} instead",
             )
     overrides = {}
-    if origins["home"] == "CORTEX_HOME":
+    if origins["home"] in settings.HOME_VARIABLES:
         overrides["home"] = str(current.home)
     if origins["db"] in {"CORTEX_DB", "flag --db"}:
         overrides["db"] = str(current.db)

@@ -5,7 +5,9 @@ import gc
 import click
 
 from cortex.cli.click_classes import CommandLine, read_globals
+from cortex.cli.commands import mcp
 from cortex.cli.load_settings import load
+from cortex.errors import Invalid
 
 
 @click.command(cls=CommandLine)
@@ -14,14 +16,26 @@ from cortex.cli.load_settings import load
 @click.option("--mcp-port", metavar="N", help="A second port that serves only MCP.")
 @click.option("--http2", is_flag=True, help="Also accept HTTP/2.")
 @click.option("--edge-mode", is_flag=True, help="Limit memory use for a small device.")
+@click.option("--stdio", is_flag=True, help="Serve only MCP, over standard input and output, like `cortex mcp start`.")
 @click.pass_context
 def serve(
-    ctx: click.Context, host: str | None, port: str | None, mcp_port: str | None, *, http2: bool, edge_mode: bool
+    ctx: click.Context,
+    host: str | None,
+    port: str | None,
+    mcp_port: str | None,
+    *,
+    http2: bool,
+    edge_mode: bool,
+    stdio: bool,
 ) -> int:
     """Run a server with REST, MCP and a dashboard on one port.
 
     The server prints its URL and runs until you press Ctrl-C. Clients need an API key from `cortex key create`.
     """
+    if stdio:
+        if host or port or mcp_port or http2:
+            raise Invalid("cannot combine --stdio with --host, --port, --mcp-port or --http2", "pass only --stdio")
+        return int(ctx.invoke(mcp.start, edge_mode=edge_mode))
     # Objects created during start-up are never freed, so collecting garbage now would only delay the first response.
     gc.disable()
     from cortex.cli import terminal
