@@ -63,6 +63,7 @@ class _Sizes(click.ParamType[tuple[int, ...]]):
 @click.option("--labels", default="", metavar="FILE", help="Score a results file of sessions that you have labelled.")
 @click.option("--agent", default="", metavar="KIND", help="Run the month suite with one agent: noisy, tidy or silent.")
 @click.option("--plot", default="", metavar="FILE", help="Plot the trust suite to a new .svg or .png file.")
+@click.option("--only", multiple=True, metavar="TEXT", help="Run only the steps with this text in their name.")
 @click.option("--quick", is_flag=True, help="Run a smoke test that takes seconds and measures little.")
 @click.pass_context
 def benchmark(ctx: click.Context, /, named_suite: str | None, **flags: Any) -> int:
@@ -85,6 +86,8 @@ def benchmark(ctx: click.Context, /, named_suite: str | None, **flags: Any) -> i
         terminal.say_json(msgspec.json.encode(result).decode())
     else:
         terminal.say(table.lines(result))
+    if isinstance(result, bench.Benchmark):
+        return int(any(figure.failed for figure in result.figures))
     if isinstance(result, bench.SessionsResult):
         return int(bool(result.problems))
     return int(isinstance(result, bench.MonthResult) and any(run.problems for run in result.runs))

@@ -4,7 +4,7 @@ import statistics
 from collections.abc import Mapping, Sequence
 from typing import Annotated, Literal
 
-from msgspec import Meta, Struct
+from msgspec import Meta, Struct, structs
 
 Verdict = Literal["met", "missed", "not measured", ""]
 
@@ -38,6 +38,7 @@ class Figure(Struct, frozen=True, kw_only=True):
     target: Target | None = None
     verdict: Annotated[Verdict, Meta(description="Whether the target is met; empty if there is no target.")] = ""
     note: str = ""
+    failed: Annotated[bool, Meta(description="Whether this stands for a step that failed; `note` says why.")] = False
 
 
 class Machine(Struct, frozen=True, kw_only=True):
@@ -168,6 +169,10 @@ def skip_figure(name: str, unit: str, why: str, target: Target | None = None) ->
         verdict="not measured",
         note=why,
     )
+
+
+def report_failure(step: str, why: str) -> Figure:
+    return structs.replace(skip_figure(step, "", why), failed=True)
 
 
 def percentile(samples: Sequence[float], percent: int) -> float:

@@ -16,7 +16,7 @@ from cortex.bench import figures
 from cortex.bench.figures import Figure, PeerProduct
 from cortex.bench.probe_process import measure
 from cortex.bench.task import Task
-from cortex.errors import Unavailable
+from cortex.errors import Invalid, Unavailable
 
 BENCH_SPARE_BYTES = 256 << 20
 
@@ -40,11 +40,12 @@ class Options(Struct, frozen=True, kw_only=True):
     labels: str = ""
     agent: str = ""
     plot: str = ""
+    only: tuple[str, ...] = ()
     quick: bool = False
 
 
 class Step(Struct, frozen=True, kw_only=True):
-    """One probe to run. `name` labels it in the results if it fails."""
+    """One probe to run. `name` labels it in the results if it fails, and `prepares` says that later steps need it."""
 
     name: str
     probe: str
@@ -52,6 +53,7 @@ class Step(Struct, frozen=True, kw_only=True):
     peer: str = ""
     mode: str = ""
     seconds: int = limits.BENCH_PROBE_SECONDS
+    prepares: bool = False
 
 
 class StepCounter:
@@ -90,6 +92,19 @@ def make_temporary_folder(needed: int) -> Iterator[Path]:
             shutil.rmtree(folder, ignore_errors=True)
 
 
+def select_steps(plan: list[Step], only: tuple[str, ...]) -> list[Step]:
+    """Return the steps whose name contains one of the texts, and the steps before them that prepare data."""
+    if not only:
+        return plan
+    chosen: set[int] = set()
+    for text in only:
+        matches = {index for index, step in enumerate(plan) if text.casefold() in step.name.casefold()}
+        if not matches:
+            raise Invalid(f"no step matches --only {text!r}", f"the steps are: {'; '.join(step.name for step in plan)}")
+        chosen |= matches
+    return [step for index, step in enumerate(plan[: max(chosen) + 1]) if index in chosen or step.prepares]
+
+
 def run_steps(steps: list[Step], folder: Path, counter: StepCounter, *, quick: bool) -> list[Figure]:
     """Run the steps and return their figures. A failed step yields a placeholder with the reason."""
     results: list[Figure] = []
@@ -105,7 +120,7 @@ def run_steps(steps: list[Step], folder: Path, counter: StepCounter, *, quick: b
                 seconds=step.seconds,
             )
         )
-        results += [figures.skip_figure(step.name, "", answer.failed)] if answer.failed else answer.figures
+        results += [figures.report_failure(step.name, answer.failed)] if answer.failed else answer.figures
         counter.step()
     return results
 

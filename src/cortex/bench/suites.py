@@ -65,10 +65,10 @@ _SUITE_OPTIONS = MappingProxyType(
         "sessions": {"data", "results", "first", "labels"},
         "notes": {"data"},
         "trust": {"plot"},
-        "ledger": {"entries"},
-        "edge": {"facts", "entries"},
-        "cluster": set(),
-        "code": {"files", "repository"},
+        "ledger": {"entries", "only"},
+        "edge": {"facts", "entries", "only"},
+        "cluster": {"only"},
+        "code": {"files", "repository", "only"},
     }
 )
 
@@ -104,7 +104,7 @@ def run(
 def _run_suite(options: Options, progress: Progress) -> Benchmark:
     started_at, started = times.now(), time.monotonic()
     versions = {name: peers.find_version(name) for name in options.against}
-    cortex_steps = _STEP_LISTERS[options.suite](options)
+    cortex_steps = steps.select_steps(_STEP_LISTERS[options.suite](options), options.only)
     peer_steps = {
         name: _PEER_STEP_LISTERS[options.suite](options, name) for name, installed in versions.items() if installed
     }
@@ -282,7 +282,7 @@ def _list_ledger_steps(options: Options) -> list[Step]:
     return [
         Step(name="voting", probe="voting"),
         *(
-            Step(name=f"a log of {size:,} votes", probe="fill votes", size=size)
+            Step(name=f"a log of {size:,} votes", probe="fill votes", size=size, prepares=True)
             for size in _list_votes_log_sizes(options)
         ),
         *(Step(name=f"integrity of {size:,} votes", probe="vote integrity", size=size) for size in options.entries),
@@ -306,7 +306,12 @@ def _list_edge_steps(options: Options) -> list[Step]:
             "start of a node with the embedder": "edge boot, embedding",
             "a node with the embedder": "edge meaning",
         }
-        plan += [Step(name=f"{name}, {size:,} facts", probe=probe, size=size) for name, probe in probes.items()]
+        plan += [
+            Step(
+                name=f"{name}, {size:,} facts", probe=probe, size=size, prepares=probe in {"edge file", "edge vectors"}
+            )
+            for name, probe in probes.items()
+        ]
     plan.append(Step(name="repeated questions among writes", probe="edge fresh"))
     for size in options.entries:
         plan.append(Step(name=f"verifying {size:,} entries beside searches", probe="edge verification", size=size))
@@ -331,7 +336,14 @@ def _list_code_steps(options: Options) -> list[Step]:
             probes |= {"memory of all processes": "code footprint", "versions and sessions": "code teamwork"}
         label = Path(repository).name or f"{size:,} files"
         plan += [
-            Step(name=f"{label}, {name}", probe=probe, size=size, mode=repository, seconds=BENCH_CODE_SECONDS)
+            Step(
+                name=f"{label}, {name}",
+                probe=probe,
+                size=size,
+                mode=repository,
+                seconds=BENCH_CODE_SECONDS,
+                prepares=probe == "code project",
+            )
             for name, probe in probes.items()
         ]
     if len(sizes) > 1:
@@ -351,7 +363,7 @@ def _save_plot(options: Options, folder: Path) -> list[Figure]:
     try:
         files.write_atomically(Path(options.plot), drawn.read_bytes())
     except CortexError as error:
-        return [figures.skip_figure("plot", "", error.message)]
+        return [figures.report_failure("plot", error.message)]
     return []
 
 
