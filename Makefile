@@ -1,5 +1,5 @@
 # `make test` writes only to this checkout, the user's caches and a temporary folder. CONTRIBUTING.md describes each target.
-.PHONY: test test-system programs check audit soak format methods lists environment model large-models browser redis etcd clients
+.PHONY: test test-system coverage programs check audit soak format methods lists environment model large-models browser redis etcd clients
 
 PYTHON ?= $(shell for p in python3 python3.13 python3.12 python3.11; do \
 	$$p -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null && { echo $$p; break; }; done)
@@ -25,6 +25,10 @@ programs: environment model large-models browser redis etcd clients
 # `make check` runs the tidiness tests.
 test-system: programs
 	$(PYTEST) -m "(system or slow) and not soak" --ignore tests/test_tidy.py
+
+# The tests of both targets above, with line coverage. TESTS selects tests, and APPEND=1 adds to the last run.
+coverage: programs
+	$(BIN)/python scripts/line_coverage.py $(if $(APPEND),--append) $(PYTEST) -m "not soak" $(TESTS)
 
 # Lint, types, the import contract, unused and missing dependencies, spelling, tidiness.
 check: environment
