@@ -6,7 +6,6 @@ from cortex.bench import figures, fixture
 from cortex.bench.figures import Figure, Target
 from cortex.bench.node import node_process, rest
 from cortex.bench.task import Task
-from cortex.errors import Unavailable
 
 _BOOTS, _BOOTS_QUICK = 7, 1
 
@@ -27,10 +26,7 @@ def _measure_boots(task: Task, name: str, *, embedding: bool, expected: Target) 
         with node_process.run_server(path, embedding=embedding) as served:
             reply = node_process.send_request(served, rest.build_search(served, f"server deploy {number}"))
             walls.append((time.perf_counter() - started) * 1e3)
-            if reply.status != 200 or (b'"mode":"hybrid"' in reply.body) != embedding:
-                raise Unavailable(
-                    f"unexpected response to the first search, status {reply.status}: {reply.body[-200:]!r}"
-                )
+            rest.require_search_mode(reply, "hybrid" if embedding else "text")
             cpus.append(served.read_cpu_ms())
             weights.append(served.read_resident_mib())
     results = [figures.make_figure(name, "ms", walls, expected)]

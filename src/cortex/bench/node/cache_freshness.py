@@ -40,7 +40,6 @@ _LATER, _ENDING = 0.2, 0.2
 _SOON = (20_000, 1_000_000)
 _NEVER = 1 << 62
 _NAME = "slots"
-_LOOKUPS = re.compile(r'cortex_cache_lookups_total\{[^}]*result="(\w+)"[^}]*\} ([\d.e+]+)')
 
 
 @dataclass
@@ -168,14 +167,12 @@ def probe(task: Task) -> list[Figure]:
         # Query everything once first, to model a server that has been running for a while.
         unasked = iter(slots)
         http_load.drive(served.port, [checker.warm_up(unasked) for _ in range(_CLIENTS)], task.seconds)
-        warm_up_count, checker.repeated, before = checker.answers, 0, _read_cache_lookups(served)
+        warm_up_count = checker.answers
+        checker.repeated = 0
+        lookups = node_process.read_cache_lookups(served)
         http_load.drive(served.port, [checker.run_client() for _ in range(_CLIENTS)], seconds)
-        after = _read_cache_lookups(served)
-    hits, misses = (after[result] - before[result] for result in ("hit", "miss"))
-    hit_percent, per_project_percent = (
-        100 * hits / max(1, hits + misses),
-        100 * checker.repeated / max(1, checker.answers - warm_up_count),
-    )
+        hit_percent = 100 * node_process.measure_hit_share(served, since=lookups)
+    per_project_percent = 100 * checker.repeated / max(1, checker.answers - warm_up_count)
     about = f"{projects * QUESTIONS:,} questions in {projects} projects, {_WRITES:.0%} writes"
     wrong = "; ".join(checker.stale[:3])
     return [
@@ -211,14 +208,6 @@ def _build_query(served: ServedNode, slot: Slot) -> bytes:
     first_words = " ".join(slot.text.split()[:2])
     body = {"query": f"{first_words} {slot.word}", "project": slot.project}
     return served.encode_request("POST", "/v1/search", msgspec.json.encode(body))
-
-
-def _read_cache_lookups(served: ServedNode) -> dict[str, float]:
-    metrics = node_process.send_request(served, served.encode_request("GET", "/metrics")).body.decode()
-    counts = {"hit": 0.0, "miss": 0.0}
-    for result, count in _LOOKUPS.findall(metrics):
-        counts[result] = counts.get(result, 0.0) + float(count)
-    return counts
 
 
 def _read_clock_us() -> int:

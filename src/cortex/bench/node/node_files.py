@@ -15,9 +15,11 @@ from cortex.ops.search.embed import EmbedFacts
 
 
 def make(task: Task) -> list[Figure]:
-    make_file(
-        fixture.locate_facts_db(task.path, task.size), lambda app: fixture.store(app, corpus.generate_facts(task.size))
-    )
+    async def fill(app: App) -> None:
+        await fixture.store(app, corpus.generate_facts(task.size))
+        await _link_all(app)
+
+    make_file(fixture.locate_facts_db(task.path, task.size), fill)
     return []
 
 
@@ -39,9 +41,15 @@ def make_file(path: Path, fill: Callable[[App], Coroutine[Any, Any, None]], *, s
 def embed(task: Task) -> list[Figure]:
     with fixture.open_with_embedder(fixture.locate_facts_db(task.path, task.size)) as app:
         pending = fixture.run_in_loop(app, lambda app: app.call(EmbedFacts())).pending
+        fixture.run_in_loop(app, _link_all)
     if pending:
         raise Unavailable(f"{pending} texts could not be embedded")
     return []
+
+
+async def _link_all(app: App) -> None:
+    """Link the loaded facts now. Otherwise the first servers would do it during their measurements."""
+    await app.context.semantic_index.link_backlog()
 
 
 def read_api_key(path: Path) -> str:

@@ -1,8 +1,10 @@
 """The server under test: an ordinary `cortex serve` process, pinned to its own core."""
 
 import os
+import re
 import subprocess
 import sys
+from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -15,6 +17,8 @@ from cortex.bench import clock
 from cortex.bench.node import http_load, node_files
 from cortex.bench.node.http_load import LoadReply
 from cortex.errors import Unavailable
+
+_LOOKUPS = re.compile(r'cortex_cache_lookups_total\{[^}]*result="(\w+)"[^}]*\} ([\d.e+]+)')
 
 
 @dataclass(frozen=True)
@@ -36,9 +40,9 @@ class ServedNode:
 
 
 @contextmanager
-def run_server(path: Path, *options: str, embedding: bool = False) -> Iterator[ServedNode]:
+def run_server(path: Path, *options: str, embedding: bool = False, **variables: str) -> Iterator[ServedNode]:
     """Run a server on one of the suite's databases during the block. Raises Unavailable if it does not start."""
-    with run_command(path, "serve", "--port", "0", *options, embedding=embedding) as process:
+    with run_command(path, "serve", "--port", "0", *options, embedding=embedding, **variables) as process:
         assert process.stdout is not None
         port = urlsplit(process.stdout.readline().decode().strip()).port
         if port is None:
@@ -47,12 +51,12 @@ def run_server(path: Path, *options: str, embedding: bool = False) -> Iterator[S
 
 
 @contextmanager
-def run_command(path: Path, *command: str, embedding: bool) -> Iterator["subprocess.Popen[bytes]"]:
+def run_command(path: Path, *command: str, embedding: bool, **variables: str) -> Iterator["subprocess.Popen[bytes]"]:
     """Run a Cortex command on the first core during the block, and move this process to the last core.
 
-    If `embedding` is false, the command has no embedder, regardless of the environment.
+    If `embedding` is false, the command has no embedder, regardless of the environment. `variables` are added to it.
     """
-    environment = dict(os.environ) | {"CORTEX_DB": str(path), "CORTEX_PROJECT": "project-0"}
+    environment = dict(os.environ) | {"CORTEX_DB": str(path), "CORTEX_PROJECT": "project-0"} | variables
     if not embedding:
         environment["CORTEX_EMBEDDER_KIND"] = "none"
     # Write the log to disk, as a real deployment does. It is deleted with the folder.
@@ -101,3 +105,18 @@ def send_request(node: ServedNode, asked: bytes) -> LoadReply:
     if not replies:
         raise Unavailable("the server closed the connection without a response")
     return replies[0]
+
+
+def read_cache_lookups(node: ServedNode) -> Counter[str]:
+    """Return the server's own counts of query cache lookups, by result."""
+    metrics = send_request(node, node.encode_request("GET", "/metrics")).body.decode()
+    counts: Counter[str] = Counter()
+    for result, count in _LOOKUPS.findall(metrics):
+        counts[result] += round(float(count))
+    return counts
+
+
+def measure_hit_share(node: ServedNode, *, since: Counter[str]) -> float:
+    """Return the share of hits among the lookups after an earlier call of `read_cache_lookups`."""
+    lookups = read_cache_lookups(node) - since
+    return lookups["hit"] / max(1, lookups["hit"] + lookups["miss"])

@@ -5,6 +5,7 @@ import re
 import shutil
 import subprocess
 from collections.abc import Iterator, Mapping
+from functools import partial
 from itertools import islice
 from urllib.parse import urlencode
 
@@ -13,9 +14,10 @@ import msgspec
 from cortex.bench import corpus, figures, fixture
 from cortex.bench.figures import Figure, Target
 from cortex.bench.node import node_files, node_process, rates
-from cortex.bench.node.http_load import Talk
+from cortex.bench.node.http_load import LoadReply, Talk
 from cortex.bench.node.node_process import ServedNode
 from cortex.bench.task import Task
+from cortex.errors import Unavailable
 
 _CLIENTS, _CLIENTS_QUICK = (1, 8, 32, 100), (1, 32)
 # The targets apply at this number of clients.
@@ -37,7 +39,7 @@ def measure_searches(task: Task) -> list[Figure]:
             node_process.send_request(served, request)
         results = []
         for clients in list_client_counts(quick=task.quick):
-            targets = expected if clients == BUSY else {}
+            targets = {1: {"p99": figures.below(1)}, BUSY: expected}.get(clients, {})
             results += rates.measure_load(
                 "kept search", served, lambda: repeat(requests), clients, targets, quick=task.quick
             )
@@ -50,10 +52,24 @@ def measure_new_searches(served: ServedNode, task: Task, name: str, expected: Ma
     requests = (build_search(served, query) for query in generate_new_queries(task.size))
     results = []
     for clients in list_client_counts(quick=task.quick):
-        targets = expected if clients == BUSY else {}
+        targets = {1: {"p99": figures.below(50)}, BUSY: expected}.get(clients, {})
         results += rates.measure_load(
             name, served, lambda: send_each_once(requests), clients, targets, quick=task.quick
         )
+    return results
+
+
+def measure_recall(task: Task) -> list[Figure]:
+    """Measure the briefing of a project, without a query and with new queries. The query cache is off."""
+    projects = [corpus.make_project_name(number) for number in range(corpus.PROJECTS)]
+    plain = ({"project": project} for project in itertools.cycle(projects))
+    by_query = ({"project": projects[1], "query": query} for query in generate_new_queries(task.size))
+    results = []
+    with node_process.run_server(fixture.locate_facts_db(task.path, task.size), CORTEX_QUERY_CACHE_SIZE="0") as served:
+        for name, bodies in (("uncached recall of a project", plain), ("uncached recall by a query", by_query)):
+            requests = (served.encode_request("POST", "/v1/recall", msgspec.json.encode(body)) for body in bodies)
+            talk = partial(send_each_once, requests)
+            results += rates.measure_load(name, served, talk, 1, {"p50": figures.below(10)}, quick=task.quick)
     return results
 
 
@@ -98,7 +114,7 @@ def measure_server_memory(served: ServedNode, name: str, expected: Target | None
 def measure_store_rates(served: ServedNode, expected: Mapping[str, Target], where: str, *, quick: bool) -> list[Figure]:
     """Measure store and batch rates. `where` is appended to the figure names."""
     texts = corpus.generate_facts(10_000_000, label=f"stores {where}")
-    single = (served.encode_request("POST", "/v1/facts", msgspec.json.encode(_build_fact_body(text))) for text in texts)
+    single = (build_store(served, text) for text in texts)
     results = []
     for clients in list_client_counts(quick=quick):
         targets = expected if clients == BUSY else {}
@@ -119,6 +135,16 @@ def measure_store_rates(served: ServedNode, expected: Mapping[str, Target], wher
 def build_search(served: ServedNode, query: str, **more: object) -> bytes:
     body = {"query": query, "project": corpus.make_project_name(1)} | more
     return served.encode_request("POST", "/v1/search", msgspec.json.encode(body))
+
+
+def build_store(served: ServedNode, text: corpus.Text) -> bytes:
+    return served.encode_request("POST", "/v1/facts", msgspec.json.encode(_build_fact_body(text)))
+
+
+def require_search_mode(reply: LoadReply, mode: str) -> None:
+    """Raise Unavailable if a search failed or fell back to another mode."""
+    if reply.status != 200 or f'"mode":"{mode}"'.encode() not in reply.body:
+        raise Unavailable(f"unexpected response to a {mode} search, status {reply.status}: {reply.body[-200:]!r}")
 
 
 def list_distinct_queries(size: int, count: int) -> list[str]:

@@ -1,0 +1,101 @@
+"""An open-loop load generator, which sends requests on a fixed schedule however slowly the server replies.
+
+Latency counts from a request's scheduled time, so a stall counts against every request that it delays. The loop calls
+`select` directly, because event loops round their timers to a millisecond.
+"""
+
+import select
+import socket
+import time
+from collections.abc import Sequence
+from contextlib import ExitStack
+
+from cortex.bench.node.http_load import BENCH_REPLY_SECONDS, Load, parse_http_reply
+from cortex.errors import Unavailable
+
+# If every connection is busy, a request waits for one. That wait is part of its latency.
+CONNECTIONS = 100
+# Sending stops when it is this far behind the schedule, because the server cannot sustain the rate.
+BEHIND_SECONDS_MAX = 2
+
+_RECEIVE_BYTES = 1 << 16
+
+
+class _ScheduledConnections:
+    """Persistent connections, each with at most one outstanding request."""
+
+    def __init__(self, idle: list[socket.socket]) -> None:
+        self.load = Load()
+        self.idle = idle
+        # The scheduled time of each outstanding request, and the part of its reply that has arrived.
+        self.busy: dict[socket.socket, tuple[float, bytearray]] = {}
+
+    def send(self, request: bytes, scheduled: float) -> None:
+        connection = self.idle.pop(0)
+        try:
+            connection.sendall(request)
+        except OSError:
+            self.load.broken += 1
+        else:
+            self.busy[connection] = scheduled, bytearray()
+
+    def receive(self, seconds: float) -> bool:
+        """Wait up to `seconds` for replies. Return whether any connection had data."""
+        if not self.busy:
+            time.sleep(seconds)
+            return False
+        ready, _, _ = select.select(list(self.busy), [], [], seconds)
+        for connection in ready:
+            self._read(connection)
+        return bool(ready)
+
+    def _read(self, connection: socket.socket) -> None:
+        scheduled, buffer = self.busy[connection]
+        try:
+            data = connection.recv(_RECEIVE_BYTES)
+        except OSError:
+            data = b""
+        if not data:
+            del self.busy[connection]
+            self.load.broken += 1
+            return
+        buffer += data
+        if parsed := parse_http_reply(bytes(buffer)):
+            self.load.times.append(time.perf_counter() - scheduled)
+            self.load.statuses[parsed[1].status] += 1
+            del self.busy[connection]
+            self.idle.append(connection)
+
+
+def send_at_rate(port: int, requests: Sequence[bytes], per_second: float, connections: int = CONNECTIONS) -> Load:
+    """Send the requests at even intervals. If the server falls too far behind, the remaining ones are not sent."""
+    with ExitStack() as stack:
+        pool = _ScheduledConnections([stack.enter_context(_connect(port)) for _ in range(connections)])
+        started = time.perf_counter()
+        sent = 0
+        while sent < len(requests):
+            scheduled = started + sent / per_second
+            behind = time.perf_counter() - scheduled
+            if behind > BEHIND_SECONDS_MAX:
+                break
+            if not pool.idle:
+                pool.receive(BEHIND_SECONDS_MAX)
+            elif behind < 0:
+                pool.receive(-behind)
+            else:
+                pool.send(requests[sent], scheduled)
+                sent += 1
+        while pool.busy and pool.receive(BENCH_REPLY_SECONDS):
+            pass
+        pool.load.broken += len(pool.busy)
+        pool.load.seconds = time.perf_counter() - started
+    return pool.load
+
+
+def _connect(port: int) -> socket.socket:
+    try:
+        connection = socket.create_connection(("127.0.0.1", port))
+    except OSError as error:
+        raise Unavailable(f"cannot connect to the server: {error}") from None
+    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    return connection

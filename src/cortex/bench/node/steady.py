@@ -1,0 +1,137 @@
+"""Latency at a steady request rate, with nine searches to one store and a query cache hit rate of about 80%.
+
+The stores go into the searched projects and use the same words, so they invalidate cached results. A warm-up measures
+how often the repeated queries still hit. New queries are then mixed in to lower the hit rate to 80%.
+"""
+
+import random
+from dataclasses import dataclass
+from itertools import islice
+
+from cortex.bench import corpus, figures, fixture
+from cortex.bench.figures import Figure
+from cortex.bench.node import node_files, node_process, open_load, rest
+from cortex.bench.node.http_load import Load
+from cortex.bench.node.node_process import ServedNode
+from cortex.bench.task import Task
+from cortex.errors import Unavailable
+
+# The first rate is the target. The others are tried in turn until one holds.
+RATES = (1_000, 750, 500, 350, 250, 150, 100, 50)
+P99_MS_MAX = 20
+HIT_SHARE = 0.8
+REQUESTS_PER_STORE = 10
+REPEATED_QUERIES = 100
+
+_RATES_QUICK = RATES[:1]
+_SECONDS, _SECONDS_QUICK = 30, 0.2
+_WARM_UP_SHARE = 1 / 5
+
+
+@dataclass(frozen=True)
+class SteadyRun:
+    """The measurements at one rate. `cpu_ms` is the server's total, or None if the system does not report it."""
+
+    rate: int
+    planned: int
+    load: Load
+    hit_share: float
+    cpu_ms: float | None
+
+    @property
+    def unsent(self) -> int:
+        return self.planned - len(self.load.times) - self.load.broken
+
+    @property
+    def is_held(self) -> bool:
+        return not (self.unsent or self.load.failed) and self.load.percentile_ms(99) < P99_MS_MAX
+
+
+class RequestMix:
+    """A seeded source of searches and stores, spread evenly over all projects."""
+
+    def __init__(self, served: ServedNode, size: int, mode: str) -> None:
+        self._served = served
+        self._random = random.Random("cortex benchmark: steady")  # noqa: S311  # seeded for repeatable runs
+        self._facts = corpus.generate_facts(10_000_000, label="steady")
+        self._searches = (
+            rest.build_search(served, query, project=corpus.make_project_name(number % corpus.PROJECTS), mode=mode)
+            for number, query in enumerate(rest.generate_new_queries(size))
+        )
+        self.repeated = list(islice(self._searches, REPEATED_QUERIES))
+
+    def take(self, count: int, new_share: float) -> list[bytes]:
+        """Return the next requests. `new_share` is the share of searches that have a new query."""
+        requests = []
+        for number in range(1, count + 1):
+            if number % REQUESTS_PER_STORE == 0:
+                requests.append(rest.build_store(self._served, next(self._facts)))
+            elif self._random.random() < new_share:
+                requests.append(next(self._searches))
+            else:
+                requests.append(self._random.choice(self.repeated))
+        return requests
+
+
+def measure_full_text(task: Task) -> list[Figure]:
+    return _step_down(task, "steady full-text load", "text")
+
+
+def measure_hybrid(task: Task) -> list[Figure]:
+    return _step_down(task, "steady hybrid load", "hybrid")
+
+
+def _step_down(task: Task, name: str, mode: str) -> list[Figure]:
+    runs = []
+    for rate in _RATES_QUICK if task.quick else RATES:
+        runs.append(_run_on_new_server(task, mode, rate))
+        if runs[-1].is_held:
+            break
+    return report_runs(name, runs)
+
+
+def _run_on_new_server(task: Task, mode: str, rate: int) -> SteadyRun:
+    count = round(rate * (_SECONDS_QUICK if task.quick else _SECONDS))
+    path = node_files.copy_database(fixture.locate_facts_db(task.path, task.size), f"steady-{task.size}-{mode}-{rate}")
+    with node_process.run_server(path, embedding=mode == "hybrid") as served:
+        mix = RequestMix(served, task.size, mode)
+        for request in mix.repeated:
+            rest.require_search_mode(node_process.send_request(served, request), mode)
+        warm_up = _run_requests(served, mix.take(round(count * _WARM_UP_SHARE), 0), rate)
+        new_share = 1 - HIT_SHARE / max(HIT_SHARE, warm_up.hit_share)
+        run = _run_requests(served, mix.take(count, new_share), rate)
+    path.unlink()
+    return run
+
+
+def _run_requests(served: ServedNode, requests: list[bytes], rate: int) -> SteadyRun:
+    lookups = node_process.read_cache_lookups(served)
+    before_ms = served.read_cpu_ms()
+    load = open_load.send_at_rate(served.port, requests, rate)
+    after_ms = served.read_cpu_ms()
+    if not load.times:
+        raise Unavailable("the server did not reply to any request")
+    cpu_ms = None if before_ms is None or after_ms is None else after_ms - before_ms
+    return SteadyRun(rate, len(requests), load, node_process.measure_hit_share(served, since=lookups), cpu_ms)
+
+
+def report_runs(name: str, runs: list[SteadyRun]) -> list[Figure]:
+    """Return the figures of every run, and the highest rate that held. That rate is 0 if none did."""
+    results = [figure for run in runs for figure in _report_run(f"{name}, {run.rate:,} requests/s", run)]
+    highest = max((run.rate for run in runs if run.is_held), default=0)
+    label = f"{name}: highest rate with p99 below {P99_MS_MAX} ms"
+    return [*results, figures.make_figure(label, "/s", [highest], figures.at_least(RATES[0]))]
+
+
+def _report_run(name: str, run: SteadyRun) -> list[Figure]:
+    target = figures.below(P99_MS_MAX) if run.rate == RATES[0] else None
+    note = f"overloaded: {run.unsent:,} of {run.planned:,} requests were not sent" if run.unsent else ""
+    results = [
+        figures.make_figure(f"{name}: p50", "ms", [run.load.percentile_ms(50)]),
+        figures.make_figure(f"{name}: p99", "ms", [run.load.percentile_ms(99)], target, note),
+        figures.make_figure(f"{name}: errors", "", [run.load.failed], figures.at_most(0)),
+        figures.make_figure(f"{name}: cache hit rate", "%", [100 * run.hit_share]),
+    ]
+    if run.cpu_ms is not None:
+        results.append(figures.make_figure(f"{name}: CPU", "ms", [run.cpu_ms / len(run.load.times)]))
+    return results

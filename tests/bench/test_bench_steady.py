@@ -1,0 +1,70 @@
+"""The open-loop load generator, and the verdict on a steady rate."""
+
+import socket
+from array import array
+from collections import Counter
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+
+import pytest
+
+from cortex.bench.node import open_load, steady
+from cortex.bench.node.http_load import Load
+from cortex.bench.node.node_process import ServedNode
+
+REPLY = b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n{}"
+
+
+@pytest.fixture(autouse=True)
+def _never_give_up(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(open_load, "BEHIND_SECONDS_MAX", 600)
+
+
+def run_load(serve: Callable[[list[socket.socket]], None], requests: int, connections: int) -> Load:
+    """Send one-byte requests that are all due at once."""
+    with ThreadPoolExecutor(1) as pool, socket.create_server(("127.0.0.1", 0)) as server, ExitStack() as stack:
+        load = pool.submit(open_load.send_at_rate, server.getsockname()[1], [b"?"] * requests, 1e12, connections)
+        serve([stack.enter_context(server.accept()[0]) for _ in range(connections)])
+        return load.result()
+
+
+def test_requests_are_sent_before_any_reply_and_failures_are_counted() -> None:
+    def serve(connections: list[socket.socket]) -> None:
+        assert [each.recv(1) for each in connections] == [b"?"] * 3
+        connections[0].sendall(REPLY)
+        connections[1].sendall(REPLY.replace(b"200", b"503"))
+        connections[2].close()
+
+    load = run_load(serve, requests=3, connections=3)
+
+    assert load.statuses == {200: 1, 503: 1}
+    assert load.failed == 2
+
+
+def test_latency_includes_the_wait_behind_earlier_requests() -> None:
+    def serve(connections: list[socket.socket]) -> None:
+        while connections[0].recv(1):
+            connections[0].sendall(REPLY)
+
+    load = run_load(serve, requests=30, connections=1)
+
+    assert len(load.times) == 30
+    assert list(load.times) == pytest.approx(sorted(load.times), abs=1e-9)
+
+
+def test_mix_has_nine_searches_to_one_store() -> None:
+    requests = steady.RequestMix(ServedNode(0, 0, "key"), 100, "text").take(200, 0.1)
+
+    assert Counter(request.split()[1] for request in requests) == {b"/v1/search": 180, b"/v1/facts": 20}
+
+
+def test_slow_failing_or_overloaded_rates_do_not_hold() -> None:
+    def make_run(rate: int, seconds: float = 0.001, status: int = 200, planned: int = 1) -> steady.SteadyRun:
+        return steady.SteadyRun(rate, planned, Load(1, array("d", [seconds]), Counter([status])), 0.8, None)
+
+    runs = [make_run(1_000, seconds=0.02), make_run(750, status=503), make_run(500, planned=2), make_run(350)]
+
+    figures = {figure.name: figure for figure in steady.report_runs("load", runs)}
+    assert figures["load, 1,000 requests/s: p99"].verdict == "missed"
+    assert figures["load: highest rate with p99 below 20 ms"].value == 350
