@@ -251,11 +251,29 @@ def test_read_on_a_server_triggers_deferred_linking(memory: Memory, monkeypatch:
     store_all(memory, OLD, MIDDLE)
     run_round = index.linker.run_round
 
-    async def wake_during_round(*, large: bool, limit: int) -> bool:
+    async def wake_during_round(**options: bool | int) -> bool:
         index.linking.wake()
-        return await run_round(large=large, limit=limit)
+        return await run_round(**options)
 
     monkeypatch.setattr(index.linker, "run_round", wake_during_round)
     index.linking.wake()  # as the deriving thread does, at a time of its own
 
+    assert later_of(memory, "Frankfurt") == [MIDDLE]
+
+
+def test_read_on_a_busy_server_does_not_wait_for_links(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in ("QUIET_SECONDS", "IDLE_SECONDS", "QUIET_WAIT_SECONDS_MAX", "BUSY_SECONDS", "BUSY_WAIT_SECONDS"):
+        monkeypatch.setattr(link_schedule, name, 600)
+    monkeypatch.setattr(link_schedule, "LINK_BEFORE_READ_SECONDS", 600)
+    index = memory.app.context.semantic_index
+    index.links_before_reads = False
+    store_all(memory, OLD, MIDDLE)
+    index.linking.wake()
+    for _ in range(link_schedule.BUSY_READS):
+        later_of(memory, "Frankfurt")
+
+    monkeypatch.setattr(link_schedule, "QUIET_SECONDS", 0)  # the stores pause, as during a slow disk write
+    assert later_of(memory, "Frankfurt") == []
+
+    monkeypatch.setattr(link_schedule, "BUSY_SECONDS", 0)
     assert later_of(memory, "Frankfurt") == [MIDDLE]

@@ -1,9 +1,9 @@
 """Authentication of requests, and construction of the caller from their headers."""
 
 import secrets
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import replace
-from functools import lru_cache
+from functools import lru_cache, partial
 from pathlib import Path
 from urllib.parse import unquote
 
@@ -12,6 +12,7 @@ from cortex.dispatch.confinement import confine
 from cortex.errors import Invalid, Unauthenticated
 from cortex.ops.context import Caller, Context
 from cortex.ops.node.api_key_cache import ApiKeyAccess, ApiKeyCache
+from cortex.ops.node.api_keys import hash_secret
 from cortex.ops.permissions import EVERYTHING
 from cortex.server.headers import AGENT, FOLDER, FOR_MODEL, PROJECT, USER_VIEW_MARK
 from cortex.settings import project_detection
@@ -50,6 +51,10 @@ class Authenticator:
         """
         secret = _read_bearer_token(headers)
         return _OWNER if self._is_owner_secret(secret) else self._keys.find_access(secret)
+
+    def make_unchanged_check(self, admitted: ApiKeyAccess, headers: Headers) -> Callable[[], bool]:
+        """Return a function that checks whether the request's API key still has exactly the `admitted` access."""
+        return partial(self._keys.is_unchanged, hash_secret(_read_bearer_token(headers)), admitted)
 
     def readmit(self, hashed: bytes) -> ApiKeyAccess:
         """Authenticate a dashboard session by its API key's digest. Raises Unauthenticated or RateLimited."""

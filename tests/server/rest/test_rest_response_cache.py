@@ -17,6 +17,7 @@ from cortex.ops.node.api_key_cache import ApiKeyAccess
 from cortex.ops.permissions import EVERYTHING
 from cortex.ops.search.search import SearchFacts
 from cortex.server import node_file
+from cortex.server.request_info import request_info
 from cortex.server.rest import response_cache
 from cortex.server.rest.response_cache import ResponseCache
 from cortex.server.rest.responses import EncodedResponse
@@ -164,3 +165,41 @@ def test_owner_finds_the_first_private_fact(tmp_path: Path) -> None:
             memory.store("a quokka in the garden", private=True)
 
         assert ["a quokka in the garden"] == contents(owner, "quokka")
+
+
+def test_search_response_outlives_only_unrelated_commits(tmp_path: Path) -> None:
+    route = next(route for route in build_routes(OPERATIONS) if route.path == "/v1/search" and route.method == "GET")
+    caller = ApiKeyAccess("guest", replace(EVERYTHING, key="guest"), None)
+    scope = {"type": "http", "method": "GET", "raw_path": b"/v1/search", "query_string": b"", "headers": []}
+    reply = EncodedResponse(200, [], b"a heron")
+
+    with Memory(tmp_path / "a.db", tmp_path / "home", Clock()) as memory:
+        memory.app.context.semantic_index.links_before_reads = False
+        memory.app.context.semantic_index.close()
+        memory.store("a heron")
+        cache = ResponseCache(memory.app.context)
+        asked = SearchFacts(query="heron", mode="text")
+        memory.call(asked)
+        cache.put(scope, b"", caller, route, memory.call(asked), reply, lambda: True)
+
+        memory.store("a wren")
+        assert cache.get(scope, b"", request_info(scope)) is reply
+
+        memory.store("two herons")
+        memory.call(asked)  # the query cache now has a newer result
+        assert cache.get(scope, b"", request_info(scope)) is None
+
+
+def test_key_that_loses_a_project_gets_no_cached_response(shared_node: Node, client: httpx2.Client) -> None:
+    made = client.post("/v1/keys", json={"name": "narrowed", "scopes": ["read"]}).json()
+    guest = {"authorization": f"Bearer {made['secret']}"}
+    store(client, "an avocet on the mud")
+    for _ in range(4):
+        assert 1 == len(contents(client, "avocet", **guest))
+
+    with apsw.Connection(str(shared_node.db)) as other:
+        other.set_busy_timeout(limits.BUSY_TIMEOUT_MS)
+        other.execute("UPDATE api_key SET projects = ? WHERE id = ?", ('["other"]', made["id"]))
+
+    response = client.get("/v1/search", params={"query": "avocet", "project": "p", "mode": "text"}, headers=guest)
+    assert "on the mud" not in response.text

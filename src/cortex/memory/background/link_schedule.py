@@ -3,6 +3,7 @@
 import asyncio
 import threading
 import time
+from collections import deque
 from collections.abc import Awaitable, Callable
 from contextlib import closing
 from functools import partial
@@ -29,6 +30,11 @@ CLOSE_SECONDS_MAX = 2
 LINK_BEFORE_READ_SECONDS = 0.5
 # An import spends this fraction of its embedding time on linking. Remaining facts are linked in the background.
 LINK_SHARE = 0.05
+# A server is busy if this many reads arrived during bursts of writes within BUSY_SECONDS. Reads then do not wait for
+# links, and linking runs in brief rounds at short intervals, because a full round would delay hundreds of requests.
+BUSY_READS = 20
+BUSY_SECONDS = 2
+BUSY_WAIT_SECONDS = 0.25
 
 
 class LinkThread:
@@ -62,6 +68,20 @@ class LinkThread:
         self._caught_up.set()
         # The last request count, and the time at which it was first seen.
         self._quiet = -1, time.monotonic()
+        self._reads_during_stores: deque[float] = deque(maxlen=BUSY_READS)
+
+    @property
+    def is_busy(self) -> bool:
+        reads = self._reads_during_stores
+        return len(reads) == BUSY_READS and time.monotonic() - reads[0] < BUSY_SECONDS
+
+    def let_read_pass(self) -> bool:
+        """Record a read. Return False if it should call `hurry` to wait for new links."""
+        now = time.monotonic()
+        if now - self._woken_at < QUIET_SECONDS:
+            self._reads_during_stores.append(now)
+            return True
+        return self._caught_up.is_set() or self._stopping.is_set() or self.is_busy
 
     def wake(self) -> None:
         with self._waking:
@@ -71,8 +91,9 @@ class LinkThread:
 
     async def hurry(self, *, during_stores: bool = False) -> None:
         """Start the next round now and wait briefly for it. During a burst of writes, this needs `during_stores`."""
-        is_storing = time.monotonic() - self._woken_at < QUIET_SECONDS
-        if self._caught_up.is_set() or self._stopping.is_set() or (is_storing and not during_stores):
+        if not during_stores and self.let_read_pass():
+            return
+        if self._caught_up.is_set() or self._stopping.is_set():
             return
         self._readers.add(reader := object())
         self._hurried.set()
@@ -90,9 +111,10 @@ class LinkThread:
 
     async def _run_round(self) -> bool:
         seconds = QUIET_SECONDS if self.is_eager() else IDLE_SECONDS
-        self._wait_for_quiet(seconds, QUIET_WAIT_SECONDS_MAX, self._hurried.wait)
+        self._wait_for_quiet(seconds, BUSY_WAIT_SECONDS if self.is_busy else QUIET_WAIT_SECONDS_MAX, self._hurried.wait)
         self._woken = False
-        run_round = partial(self._linker.run_round, limit=SMALL_ROUND_FACTS if self.saves_memory() else ROUND_FACTS)
+        limit = SMALL_ROUND_FACTS if self.saves_memory() else ROUND_FACTS
+        run_round = partial(self._linker.run_round, limit=limit, is_brief=self.is_busy and not self._readers)
         try:
             if self._stopping.is_set() or self._is_blocked():
                 return False

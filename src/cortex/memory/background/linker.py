@@ -25,6 +25,8 @@ if TYPE_CHECKING:
 ROUND_FACTS = 256
 ROUND_FACTS_BY_WORDS = 64
 PROVISIONAL_FACTS = 8
+# A brief round is this many times smaller, and takes a few milliseconds.
+BRIEF_ROUND_DIVISOR = 16
 # A new fact needs up to three rounds: discard links of older rules, link within its database, link across databases.
 ROUNDS_OF_A_STORE = 3
 # The time that a read waits for another writer before it continues without the newest links.
@@ -78,11 +80,11 @@ class Linker:
                 break
             rounds += 1
 
-    async def run_round(self, *, large: bool, limit: int = ROUND_FACTS) -> bool:
+    async def run_round(self, *, large: bool, limit: int = ROUND_FACTS, is_brief: bool = False) -> bool:
         """Link up to `limit` waiting facts, latest first. Return False if nothing can be done now."""
         step = None
         if self.database.try_read_now(progress.count_waiting) != (0, 0):
-            step = await self.database.read(partial(self._plan_round, large=large, limit=limit))
+            step = await self.database.read(partial(self._plan_round, large=large, limit=limit, is_brief=is_brief))
         if step is None and self.shared is not None:
             step = await self.database.read_with(self.shared.database, partial(self._plan_crossing, provisional=False))
         if step is not None:
@@ -108,7 +110,7 @@ class Linker:
     async def _is_locked(self) -> bool:
         return await asyncio.to_thread(self.database.is_locked, LOCK_WAIT_MS)
 
-    def _plan_round(self, tx: Tx, *, large: bool, limit: int) -> Callable[[], Any] | None:
+    def _plan_round(self, tx: Tx, *, large: bool, limit: int, is_brief: bool) -> Callable[[], Any] | None:
         """Read the input of the next round. Return a function that completes the round."""
         if tables.has_old_links(tx):
             return partial(self.database.write, tables.adopt_rules)
@@ -119,7 +121,8 @@ class Linker:
             if task == tables.BACKLOG and progress.needs_upgrade_step(tx):
                 return partial(self.database.write, progress.take_upgrade_step)
             method = self.choose_method(tx)
-            rows = progress.choose_rows(tx, task, min(limit, method.round_facts), embedded=method.embeds)
+            size = method.round_facts // BRIEF_ROUND_DIVISOR if is_brief else method.round_facts
+            rows = progress.choose_rows(tx, task, min(limit, size), embedded=method.embeds)
             if rows:
                 judged = _import_linking().judge_rows(self.open_reader(tx, 0, method.model), rows, method.model)
                 self._release_pages(tx, len(rows))

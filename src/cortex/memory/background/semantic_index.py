@@ -42,6 +42,8 @@ EXTRACT_BEFORE_READ_SECONDS = 5
 # longer, because a graph query extracts pending entities itself.
 EMBED_REST_SECONDS = 0.05
 EXTRACT_REST_SECONDS = 0.5
+# On a busy server, a long rest would collect enough work to delay requests.
+BUSY_REST_SECONDS = 0.1
 REFUSED_MAX = 1_000
 EMBED_BEFORE_SEARCH_BYTES = 64 << 10
 # A search stops waiting for the embedder this long after its time for pending texts has run out.
@@ -127,6 +129,10 @@ class SemanticIndex:
         """Start linking facts that a short-lived process left unlinked, so a new session's hooks find the links."""
         if self._background and any(self._database.try_read_now(link_progress.count_waiting) or ()):
             self.on_pending_work()
+
+    def may_link_before_read(self) -> bool:
+        """Check whether `link_before_read` may have work to do. If not, a read can skip it."""
+        return self.links_before_reads or self._shared is not None or not self.linking.let_read_pass()
 
     async def link_before_read(self, *, embeds: bool) -> None:
         """Spend a short time linking newly stored facts. With `embeds`, this may load the local model."""
@@ -385,7 +391,7 @@ class SemanticIndex:
         if not self._has_embedder:
             if had_embedder:
                 self._wake_linking()
-            self._worker.rest_seconds = EXTRACT_REST_SECONDS
+            self._worker.rest_seconds = BUSY_REST_SECONDS if self.linking.is_busy else EXTRACT_REST_SECONDS
             return await self._run_round()
         self._worker.rest_seconds = EMBED_REST_SECONDS
         with self._embed_lock.take_turn() as has_turn:

@@ -2,8 +2,8 @@
 
 A result is cached with the data versions of its snapshot (memory/change_versions.py). It is reused only while the
 database has the same versions, so a write from any process invalidates it. If facts were only added and do not affect
-the result, it is revalidated and gets the new versions (memory/search/cache_revalidate.py). A result also expires when
-a fact becomes valid or invalid, and after a time limit.
+the result, it is revalidated and gets the new versions (recent_additions.py, memory/search/cache_revalidate.py). A
+result also expires when a fact becomes valid or invalid, and after a time limit.
 """
 
 import asyncio
@@ -11,7 +11,7 @@ import threading
 from collections import OrderedDict
 from collections.abc import Callable
 from dataclasses import dataclass, replace
-from typing import Any, Generic, TypeAlias, TypeVar
+from typing import Any, Generic, NamedTuple, TypeAlias, TypeVar
 
 import msgspec
 from msgspec import Struct, structs
@@ -22,6 +22,7 @@ from cortex.db.database import Database
 from cortex.errors import Unavailable
 from cortex.memory import change_order, change_versions
 from cortex.memory.change_versions import Versions
+from cortex.memory.runtime.recent_additions import RecentAdditions
 from cortex.memory.runtime.redis_cache import RedisCache
 from cortex.memory.time_view import compute_effective_now
 
@@ -33,6 +34,8 @@ BASIS_BYTES = 6 << 10
 BOUNDARIES_LOOKED = 100
 # The lifetime of a result if there are more future-dated facts than were examined.
 UNREAD_BOUNDARIES_SECONDS = 1
+# The summaries of recent additions are dropped once they hold this many triggers, which take about 5 MB.
+TRIGGERS_MAX = 50_000
 
 R = TypeVar("R", bound=Struct)
 
@@ -44,7 +47,7 @@ class CachedResult(Generic[R]):
     """A result, the versions that it was computed from, and the period in which it is valid.
 
     `last` is the highest revision row when the result was computed. It is None if the result cannot be revalidated.
-    `basis` holds more data for revalidation and is never shared with other processes.
+    `basis` and `triggers` hold more data for revalidation and are never shared with other processes.
     """
 
     answer: R
@@ -53,6 +56,15 @@ class CachedResult(Generic[R]):
     until: str
     last: int | None = None
     basis: Any = None
+    triggers: tuple[str, ...] | None = None
+
+
+class CacheHit(NamedTuple):
+    """A result that the cache served, and the arguments with which it was looked up."""
+
+    question: bytes
+    projects: tuple[str, ...] | None
+    result: CachedResult[Any]
 
 
 # Updates a result for the facts added after `last`. Returns None if a new search is needed.
@@ -81,15 +93,17 @@ class AnswerCache:
         # The encoded size of all entries.
         self._bytes = 0
         self._lock = threading.Lock()
-        # The number of cache hits, and the latest hit with its expiry time.
+        # The number of cache hits, and the latest hit with the copy that was returned for it.
         self.given = 0
-        self._latest: tuple[Any, str] = None, ""
+        self._latest: tuple[Any, CacheHit | None] = None, None
         # Callbacks that clear dependent caches when this one is cleared.
         self.followers: list[Callable[[], object]] = []
         # The database version, and the project versions that were read at that version.
         self._versions_cache: tuple[int | None, dict[tuple[str, ...] | None, Versions]] = None, {}
         # The cache secret that the entries belong to. It changes when a fact is forgotten.
         self._secret: bytes | None = None
+        self._additions: dict[tuple[str, ...], RecentAdditions] = {}
+        self._trigger_count = 0
 
     def share(self, url: str) -> None:
         """Share results with other processes that use this database, through the Redis server at `url`."""
@@ -110,24 +124,91 @@ class AnswerCache:
 
         This takes microseconds and can run on the event loop.
         """
-        if not self.most:
-            return None
-        current = self.read_versions(projects)
+        current = self._read_current_versions(projects)
         if current is None:
             return None
         with self._lock:
-            if current[0] != self._secret:
-                self._entries.clear()
-                self._bytes = 0
-                self._secret = current[0]
-            entry = self._entries.get(question)
-            if entry is None or entry.made.versions != current or not entry.made.since <= now < entry.made.until:
-                if entry is None or not _can_revalidate(entry.made, current, now):
+            result = self._look_up(question, projects, current, now)
+            if result is None or not _is_valid(result, current, now):
+                if result is None or not _can_revalidate(result, current, now):
                     _MISSES.inc()
                 return None
-            answer = self._serve_hit(question, entry.made.answer)
-        self._latest = answer, entry.made.until
+            answer = self._serve_hit(question, result.answer)
+            self._latest = answer, CacheHit(question, projects, result)
         return answer
+
+    def confirm(self, hit: CacheHit, now: str) -> str | None:
+        """Return the expiry time of an earlier hit if `get` would return the same result now. No lookup is counted."""
+        current = self._read_current_versions(hit.projects)
+        if current is None:
+            return None
+        with self._lock:
+            result = self._look_up(hit.question, hit.projects, current, now)
+            if result is None or result.answer is not hit.result.answer or not _is_valid(result, current, now):
+                return None
+            self._entries.move_to_end(hit.question)
+            self._entries[hit.question].given += 1
+        return result.until
+
+    def _read_current_versions(self, projects: tuple[str, ...] | None) -> Versions | None:
+        """Return the versions for a lookup. Empty the cache first if any process has forgotten a fact."""
+        current = self.read_versions(projects) if self.most else None
+        if current is not None and current[0] != self._secret:
+            self._reset(current[0])
+        return current
+
+    def _look_up(
+        self, question: bytes, projects: tuple[str, ...] | None, current: Versions, now: str
+    ) -> CachedResult[Any] | None:
+        """Return a cached result, which may be outdated. Revalidate it first if that needs no reader thread."""
+        entry = self._entries.get(question)
+        if entry is None:
+            return None
+        result = entry.made
+        if result.versions == current or result.triggers is None or result.last is None or projects is None:
+            return result
+        if not _can_revalidate(result, current, now):
+            return result
+        added = self._additions.get(projects)
+        if added is None or not change_versions.has_only_grown(added.versions, current):
+            added = self._start_additions(projects, result.versions, result.last)
+        if added.versions != current:
+            self._database.try_read_now(lambda tx: self._update_additions(tx, added, projects, current, now))
+        if added.versions != current or not added.first <= result.last <= added.last or added.until <= now:
+            return result
+        if added.has_any_after(result.triggers, result.last):
+            entry.made = replace(result, last=None)
+        else:
+            entry.made = replace(result, versions=current, until=min(result.until, added.until), last=added.last)
+        return entry.made
+
+    def _start_additions(self, projects: tuple[str, ...], versions: Versions, last: int) -> RecentAdditions:
+        if outdated := self._additions.get(projects):
+            self._trigger_count -= len(outdated.latest_row_by_trigger)
+        self._additions[projects] = RecentAdditions(versions, last, last)
+        return self._additions[projects]
+
+    def _update_additions(
+        self, tx: Tx, added: RecentAdditions, projects: tuple[str, ...], current: Versions, wall: str
+    ) -> None:
+        """Bring a summary to the `current` versions, unless the projects have changed again."""
+        count_before = len(added.latest_row_by_trigger)
+        with tx:  # one snapshot
+            if change_versions.read_versions(tx, projects) != current:
+                return
+            if compute_effective_now(tx, wall) != wall:
+                return  # the ledger is ahead of the clock, which only the complete check handles
+            until = compute_expiry(tx, projects, wall, wall)
+            added.extend(tx, projects, read_last_row(tx))
+            added.versions = current
+            added.until = until
+        self._trigger_count += len(added.latest_row_by_trigger) - count_before
+        if self._trigger_count > TRIGGERS_MAX or len(self._additions) > self.most:
+            self._drop_additions()
+
+    def _drop_additions(self) -> None:
+        self._additions.clear()
+        self._trigger_count = 0
 
     def _serve_hit(self, question: bytes, answer: Any) -> Any:
         entry = self._entries.get(question)
@@ -141,8 +222,8 @@ class AnswerCache:
         self.given += 1
         _HITS.inc()
 
-    def get_expiry(self, answer: Struct) -> str | None:
-        """Return the expiry time of `answer` if `get` just returned it. Otherwise return None.
+    def get_hit(self, answer: Struct) -> CacheHit | None:
+        """Return the cache hit behind `answer` if `get` just returned it. Otherwise return None.
 
         Call this in the same iteration of the event loop as `get`, while `Database.version` still matches the result.
         """
@@ -201,7 +282,7 @@ class AnswerCache:
             return None
         encoded = await self.shared.get(question, current[0])
         result = None if encoded is None else _decode_result(encoded, kind)
-        if encoded is None or result is None or result.versions != current or not result.since <= now < result.until:
+        if encoded is None or result is None or not _is_valid(result, current, now):
             return None
         self._insert(question, result, None, len(question) + len(encoded))
         return copy_lists(result.answer)
@@ -254,15 +335,23 @@ class AnswerCache:
 
     def clear(self) -> int:
         """Clear the cache, which may contain a forgotten fact. Return the number of entries removed."""
+        return self._reset(None)
+
+    def _reset(self, secret: bytes | None) -> int:
         with self._lock:
             count = len(self._entries)
-            self._secret = None
+            self._secret = secret
             self._entries.clear()
             self._bytes = 0
-            self._latest = None, ""
+            self._latest = None, None
+            self._drop_additions()
         for empty in self.followers:
             empty()
         return count
+
+
+def _is_valid(result: CachedResult[Any], current: Versions, now: str) -> bool:
+    return result.versions == current and result.since <= now < result.until
 
 
 def _can_revalidate(result: CachedResult[Any], current: Versions, now: str) -> bool:

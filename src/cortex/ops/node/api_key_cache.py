@@ -16,12 +16,14 @@ from cortex.ops.node_state.api_key_records import list_key_agents
 from cortex.ops.node_state.removed_member import MemberRemoved, is_removed
 from cortex.ops.permissions import Permissions
 
+CACHED_KEYS_MAX = 10_000
+
 
 @dataclass(frozen=True, eq=False)
 class ApiKeyAccess:
     """The identity and permissions of an API key.
 
-    Instances compare by identity, so data cached for an instance is dropped when the key is read again.
+    Instances compare by identity, so data cached for an instance is dropped when the key changes.
     """
 
     name: str
@@ -40,8 +42,8 @@ class ApiKeyCache:
     def __init__(self, database: Database, clock: Callable[[], str] = times.now) -> None:
         self._clock = clock
         self._database = database
-        self._version: int | None = None
-        self._known: dict[bytes, ApiKeyAccess] = {}
+        # Each key's access, and the database version at which it was last read.
+        self._known: dict[bytes, tuple[int | None, ApiKeyAccess | None]] = {}
         # For each key: how many requests are left, and when that was computed.
         self._left: dict[str, tuple[float, float]] = {}
         self._noted: dict[str, float] = {}
@@ -79,6 +81,13 @@ class ApiKeyCache:
             None if access is None or access.is_stale or has_expired(access.grant.expires_at, self._clock()) else access
         )
 
+    def is_unchanged(self, hashed: bytes, access: ApiKeyAccess) -> bool:
+        """Check whether a key is known to still have this access. Its expiry is not checked."""
+        try:
+            return self._look_up(hashed) is access
+        except Unavailable:
+            return False
+
     async def flush_usage(self) -> None:
         """Wait for pending last-use updates. Call this before closing the database."""
         if self._noting:
@@ -86,18 +95,22 @@ class ApiKeyCache:
 
     def _look_up(self, hashed: bytes) -> ApiKeyAccess | None:
         version = self._database.version()
-        if version is None or version != self._version:
-            self._known.clear()
-            self._version = version
-        if (cached := self._known.get(hashed)) is not None:
+        read_at, cached = self._known.get(hashed, (None, None))
+        if version is not None and version == read_at:
             return cached
         # The result is a list, because None means that the database could not be read.
         matches = self._database.try_read_now(lambda tx: _read_access(tx, hashed))
         if matches is None:
             raise Unavailable("API keys cannot be looked up now", "try again", retry_after_ms=100)
-        if matches and version is not None:
-            self._known[hashed] = matches[0]
-        return matches[0] if matches else None
+        if not matches:
+            self._known.pop(hashed, None)
+            return None
+        if cached is None or vars(cached) != vars(matches[0]):
+            cached = matches[0]
+        if len(self._known) >= CACHED_KEYS_MAX:
+            self._known.clear()
+        self._known[hashed] = version, cached
+        return cached
 
     def _take_token(self, key: str, per_minute: int) -> None:
         """Take one token from the key's rate-limit bucket. It holds a minute's worth and refills at a constant rate."""

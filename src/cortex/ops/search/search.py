@@ -17,6 +17,7 @@ from cortex.memory.anchors import stored
 from cortex.memory.background import backlog
 from cortex.memory.learned.opening import open_records
 from cortex.memory.runtime.answer_cache import CachedResult, read_last_row
+from cortex.memory.runtime.recent_additions import list_result_triggers
 from cortex.memory.search import cache_rerank, cache_revalidate, near_duplicates, relevance, search, session_questions
 from cortex.memory.search.application_scope import selects_items, selects_user_data
 from cortex.memory.search.cache_revalidate import CachedAnswer
@@ -128,6 +129,17 @@ async def run_query(ctx: Context, request: SearchFacts, query: OpenQuery) -> Sea
     return result
 
 
+def depends_only_on_cached_result(ctx: Context, request: object, result: object) -> bool:
+    """Check whether this is a search whose response stays the same for as long as the query cache has its result.
+
+    A later commit may change how a type or an empty project is respelled, or add a note to a poor result.
+    """
+    if not (isinstance(request, SearchFacts) and isinstance(result, SearchResult)):
+        return False
+    project = request.project or ctx.caller.project
+    return result.close and not request.types and any(hit.fact.project == project for hit in result.hits)
+
+
 async def _add_mark_caveats(query: OpenQuery, hits: list[search.Hit]) -> list[search.Hit]:
     """Add a model's marks to the hits. They do not change the ranking."""
     named = await learned.fetch_named(query.sources)
@@ -233,7 +245,10 @@ def _run_search(
         if steady and plan.phrase is None and ranking.close and (lists or result.mode == "text")
         else None
     )
-    return replace(entry, until=until, last=last, basis=lists and (plan, lists))
+    triggers = None
+    if last is not None and result.mode == "text":
+        triggers = list_result_triggers(request.query, [hit.fact.id for hit in result.hits])
+    return replace(entry, until=until, last=last, basis=lists and (plan, lists), triggers=triggers)
 
 
 def _count_pending(files: list[FactSource]) -> list[tuple[int, bool]]:

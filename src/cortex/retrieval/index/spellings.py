@@ -65,6 +65,18 @@ def parse_search(tx: Tx, words: str, project_ids: tuple[int, ...] | None) -> Que
     )
 
 
+def list_plain_terms(words: str) -> tuple[str, ...] | None:
+    """Return a query's terms if a text without special letters can match only by their whole stems, else None."""
+    if not words.isascii() or _CAMEL_CASE.search(words[: WORDS_MAX * WORD_CHARS_MAX]):
+        return None
+    parsed = full_text.parse(words, None)
+    return None if parsed is None or parsed.prefixes else parsed.terms
+
+
+def has_special_letter(text: str) -> bool:
+    return not text.isascii() and _SPECIAL_LETTER().search(text) is not None
+
+
 def _lacks_special_letters(tx: Tx, project_ids: tuple[int, ...] | None, terms: int) -> bool:
     """Check whether the projects are small and have none of the letters. That is faster than a lookup per letter."""
     rows_max = min(SCANNED_ROWS_MAX, terms * SCANNED_ROWS_PER_TERM)
@@ -73,10 +85,12 @@ def _lacks_special_letters(tx: Tx, project_ids: tuple[int, ...] | None, terms: i
     bindings = {**small_projects.bind_projects(project_ids), "bytes_max": SCANNED_BYTES_MAX // max(1, rows)}
     texts: Any = tx.execute(_NOT_ASCII, bindings)
     with closing(texts):
-        return not any(text is None or _SPECIAL_LETTER().search(text) for (text,) in texts)
+        return not any(text is None or has_special_letter(text) for (text,) in texts)
 
 
 def _respell(tx: Tx, parsed: Query, words: tuple[str, ...]) -> list[str]:
+    if not words:
+        return []
     typed = [_drop_accents(word) for word in words[:WORDS_MAX] if len(word) <= WORD_CHARS_MAX]
     plain = dict.fromkeys(word for each in typed for table in _TO_ASCII if (word := each.translate(table)).isascii())
     spellings = list(plain)

@@ -22,10 +22,14 @@ def open_tokenizer(connection: apsw.Connection) -> apsw.FTS5Tokenizer:
 @functools.lru_cache(_CACHED_WORDS)
 def stem_word(word: str) -> str:
     """Return a word's Porter stem, in lower case and without accents. The parts of "built-in" are joined."""
+    return "".join(list_stems(word))
+
+
+def list_stems(text: str) -> list[str]:
     if not hasattr(_thread, "tokenizer"):
         _thread.tokenizer = open_tokenizer(apsw.Connection(":memory:"))
-    encoded = word.encode(errors="replace")
+    encoded = text.encode(errors="replace")
     stems: Any = _thread.tokenizer(
         encoded, apsw.FTS5_TOKENIZE_DOCUMENT, None, include_offsets=False, include_colocated=False
     )
-    return "".join(stems)
+    return list(stems)

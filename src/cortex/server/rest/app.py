@@ -17,6 +17,7 @@ from cortex.errors import CortexError, Internal, NotFound, RevisionConflict, Una
 from cortex.ops.consistency import is_linearizable
 from cortex.ops.context import Context
 from cortex.ops.operation import Request
+from cortex.ops.search.search import depends_only_on_cached_result
 from cortex.server import problems
 from cortex.server.authentication import Authenticator
 from cortex.server.body_budget import replay_first
@@ -145,7 +146,10 @@ class Rest:
         else:
             reply = responses.encode_write_response(route.form, answer)
         if route.operation.effect == "read" and method != "HEAD" and not is_linearizable(request):
-            self._response_cache.put(scope, body, admitted, route, answer, reply)
+            is_key_unchanged = None
+            if depends_only_on_cached_result(context, request, answer):
+                is_key_unchanged = self._authenticator.make_unchanged_check(admitted, headers)
+            self._response_cache.put(scope, body, admitted, route, answer, reply, is_key_unchanged)
         return reply
 
     def _match_path(self, scope: Scope) -> tuple[dict[str, HttpRoute], dict[str, str]]:

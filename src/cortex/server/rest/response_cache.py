@@ -1,8 +1,8 @@
-"""A cache of encoded responses for identical requests, valid until the next commit to the database.
+"""A cache of encoded responses for identical requests.
 
-The query cache (runtime/answer_cache.py) survives unrelated commits, but requires decoding the request. This cache is
-cleared by any commit from any process. On a hit, neither the API key nor the result can have changed, so comparing the
-request's bytes is enough.
+The query cache (runtime/answer_cache.py) requires decoding the request. Until the next commit from any process, neither
+the API key nor the result can have changed, so comparing the request's bytes is enough. After a commit, a search's
+response is reused only if the key and the query cache's result are confirmed. Other responses are dropped.
 """
 
 import os
@@ -16,6 +16,7 @@ from cortex.base import limits, metrics, times
 from cortex.base.system.files import locate_restore_plan
 from cortex.ingest.following.idle import IdleCheck
 from cortex.memory.project_location import may_follow_files
+from cortex.memory.runtime.answer_cache import CacheHit
 from cortex.ops.context import Context
 from cortex.ops.node.api_key_cache import ApiKeyAccess
 from cortex.server.headers import AGENT, PROJECT
@@ -36,7 +37,7 @@ _VARY_HEADERS = frozenset({
 Question = tuple[str, bytes, bytes, tuple[tuple[bytes, bytes], ...], bytes]
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class _CacheEntry:
     reply: EncodedResponse
     until: str
@@ -44,6 +45,11 @@ class _CacheEntry:
     route: str
     key: str | None
     count: Callable[[], None]
+    size: int
+    # The database version at which the response was last known to be current.
+    version: int | None
+    hit: CacheHit
+    is_key_unchanged: Callable[[], bool] | None
 
 
 class ResponseCache:
@@ -76,9 +82,13 @@ class ResponseCache:
         if may_follow_files(self._context.settings) and not self._following.is_idle():
             return None
         database = self._context.database
-        if database.version() != self._version or database.is_replaced() or os.access(self._restore_plan, os.F_OK):
+        if database.is_replaced() or os.access(self._restore_plan, os.F_OK):
             self._clear()
             return None
+        version = database.version()
+        if version is None or (version != entry.version and not self._confirm(entry)):
+            return None
+        entry.version = version
         if (
             entry.until <= self._context.now()
             or entry.lacking != self._context.semantic_index.embedder.explain_unavailable()
@@ -89,6 +99,18 @@ class ResponseCache:
         self._context.answers.count_hit()
         return entry.reply
 
+    def _confirm(self, entry: _CacheEntry) -> bool:
+        """Check whether a response is still current after a commit."""
+        if entry.is_key_unchanged is None or not entry.is_key_unchanged():
+            return False
+        if self._context.semantic_index.may_link_before_read():
+            return False
+        until = self._context.answers.confirm(entry.hit, self._context.now())
+        if until is None:
+            return False
+        entry.until = min(entry.until, until)
+        return True
+
     def put(
         self,
         scope: Scope,
@@ -97,35 +119,45 @@ class ResponseCache:
         route: HttpRoute,
         answer: Struct,
         reply: EncodedResponse,
+        is_key_unchanged: Callable[[], bool] | None = None,
     ) -> None:
-        """Cache a response whose result is in the query cache, unless the API key is rate-limited."""
+        """Cache a response whose result is in the query cache, unless the API key is rate-limited.
+
+        Only a response with `is_key_unchanged` can outlive a commit.
+        """
         if admitted.grant.key is None:
             return  # The owner's responses also depend on the private database and on the repository.
-        until, version = self._context.answers.get_expiry(answer), self._context.database.version()
-        if until is None or version is None or admitted.per_minute is not None:
+        hit = self._context.answers.get_hit(answer)
+        if hit is None or admitted.per_minute is not None:
             return
-        if version != self._version:
-            # The result may predate this `version`, so start caching with the next response.
-            self._clear()
-            self._version = version
-            return
+        # The result may predate the current version. A response without a version is confirmed before its first use.
+        version = None
+        if is_key_unchanged is None:
+            version = self._context.database.version()
+            if version != self._version:
+                self._version = version
+                return  # start caching with the next response
         question = _build_cache_key(scope, body)
         # Count the request too, as it may be larger than the response.
         _, path, query, headers, _ = question
         size = len(reply.body) + len(path) + len(query) + len(body) + sum(len(value) for _, value in headers)
         if size > REPLY_BYTES_MAX:
             return
+        if outdated := self._entries.pop(question, None):
+            self._bytes -= outdated.size
         if self._bytes + size > REPLIES_BYTES_MAX:
             self._clear()
         if scope["method"] == "POST":
             self._posted.add(path)
         self._bytes += size
         # Expire the entry periodically, so that the API key is checked again and its last use is recorded.
-        until = min(until, times.add_seconds(self._context.now(), seconds=limits.KEY_USED_SECONDS))
+        until = min(hit.result.until, times.add_seconds(self._context.now(), seconds=limits.KEY_USED_SECONDS))
         until = min(until, admitted.grant.expires_at or times.LAST)
         series = metrics.OPERATIONS.labels(route.operation.name, "rest", "ok")
         lacking = self._context.semantic_index.embedder.explain_unavailable()
-        self._entries[question] = _CacheEntry(reply, until, lacking, route.path, admitted.grant.key, series.inc)
+        self._entries[question] = _CacheEntry(
+            reply, until, lacking, route.path, admitted.grant.key, series.inc, size, version, hit, is_key_unchanged
+        )
 
     def _clear(self) -> None:
         self._entries.clear()

@@ -1,0 +1,104 @@
+"""A cached full-text result survives unrelated stores without a reader thread, and never survives a related one."""
+
+from typing import Any
+
+import pytest
+from living import as_counted_then
+
+from cortex.base import times
+from cortex.memory.runtime import answer_cache, recent_additions
+from cortex.ops.search.search import SearchFacts
+from embedders import Opening, contents
+from opened import Clock, Memory
+
+HARBOUR = "ferries leave northern harbour every morning before seven carrying timber, wool, cheese, apples"
+
+
+@pytest.fixture
+def paused(opening: Opening) -> Memory:
+    """A memory without background work, whose commits would invalidate results by themselves."""
+    memory = opening(embedder_kind="none")
+    memory.app.context.semantic_index.links_before_reads = False
+    memory.app.context.semantic_index.close()
+    return memory
+
+
+def search(memory: Memory, query: str) -> list[str]:
+    result = memory.call(SearchFacts(query=query))
+    as_counted_then(memory.call(SearchFacts(query=query, use_cache=False)), result)
+    return contents(result)
+
+
+def test_unrelated_stores_need_no_reader(paused: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
+    paused.store("a red boat")
+    search(paused, "boat")
+
+    for text in ("a quiet meadow", "the café — closed"):
+        paused.store(text)
+        with monkeypatch.context() as patch:
+            patch.setattr(paused.app.context.database, "read", None)
+            assert contents(paused.call(SearchFacts(query="boat"))) == ["a red boat"]
+
+
+@pytest.mark.parametrize(
+    ("query", "added"),
+    [
+        ("sail", {"content": "We went SAILING"}),
+        ("sail", {"content": "a tagged note", "tags": ["sails"]}),
+        ("sail", {"content": "a note with a key", "key": "sail"}),
+        ("sail", {"content": "I sail too", "project": "user"}),
+        ("sail", {"content": "我们sail去"}),
+        ("sail", {"content": "word " * recent_additions.FACT_BYTES_MAX + "sail"}),
+        ("cafe", {"content": "at the Café"}),
+        ("strasse", {"content": "in der Straße"}),
+        ("Łódź", {"content": "trains to lodz"}),
+        ("getUser", {"content": "call getUserName"}),
+        ("this", {"content": "this and that"}),
+    ],
+)
+def test_matching_store_is_in_the_next_result(paused: Memory, query: str, added: dict[str, Any]) -> None:
+    paused.store("green tea", project="user")
+    paused.store(f"{query} first")
+    search(paused, query)
+    search(paused, "first")
+    paused.store(**added)
+    paused.store("a quiet meadow")
+    search(paused, "first")  # another query reads the additions first
+
+    assert added["content"] in search(paused, query)
+
+
+def test_near_duplicate_without_a_query_word_is_listed(paused: Memory) -> None:
+    paused.store(f"{HARBOUR}, zinc")
+    search(paused, "zinc")
+
+    twin = paused.store(HARBOUR)
+
+    assert paused.call(SearchFacts(query="zinc")).hits[0].similar_to == [twin.id]
+
+
+def test_future_fact_appears_when_it_becomes_valid(paused: Memory, clock: Clock) -> None:
+    paused.store("a red boat")
+    search(paused, "boat")
+    paused.store("a blue boat", valid_from=times.add_seconds(clock(), seconds=10))
+    assert len(search(paused, "boat")) == 1
+
+    clock.advance(seconds=11)
+
+    assert len(search(paused, "boat")) == 2
+
+
+@pytest.mark.parametrize("unrelated", [1, recent_additions.ROWS_MAX + 1])
+def test_results_stay_fresh_beyond_the_limits(paused: Memory, monkeypatch: pytest.MonkeyPatch, unrelated: int) -> None:
+    monkeypatch.setattr(answer_cache, "TRIGGERS_MAX", 1)
+    paused.store("a red boat")
+    search(paused, "boat")
+    search(paused, "red")
+    for number in range(unrelated):
+        paused.store(f"meadow {number}")
+    paused.store("a blue boat")
+    search(paused, "red")
+    paused.store("a lantern")
+    search(paused, "red")
+
+    assert len(search(paused, "boat")) == 2
