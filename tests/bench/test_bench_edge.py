@@ -23,6 +23,8 @@ WHAT = (
 )
 LOADS = [
     *(f"{what}, {clients}" for what in WHAT for clients in CLIENTS),
+    "uncached recall of a project, 1 client",
+    "uncached recall by a query, 1 client",
     "batch of 100, 8 clients",
     "kept search through MCP over stdio, 1 client",
 ]
@@ -44,5 +46,6 @@ def test_a_quick_run_loads_nodes_and_no_request_fails(tmp_path: Path) -> None:
     ]
     assert [] == [figure for figure in found.figures if "failed" in figure.note]
     assert [0] == [figure.value for figure in found.figures if figure.name.endswith("wrong answers")]
+    assert [0, 0] == [figure.value for figure in found.figures if figure.name.endswith("1,000 requests/s: errors")]
     assert all(load in "\n".join(lines(found)) for load in LOADS)
     assert [] == list(tmp_path.iterdir())

@@ -296,13 +296,16 @@ def _list_edge_steps(options: Options) -> list[Step]:
     for size in options.facts:
         probes = {
             "a file for nodes": "edge file",
+            "steady full-text load": "edge steady",
             "start of a node": "edge boot",
             "searching by words": "edge searches",
+            "recalling": "edge recall",
             "storing": "edge stores",
             "a node in edge mode": "edge small",
             "MCP over the network": "edge tools",
             "MCP over stdio": "edge stdio",
             "vectors for nodes": "edge vectors",
+            "steady hybrid load": "edge steady, embedding",
             "start of a node with the embedder": "edge boot, embedding",
             "a node with the embedder": "edge meaning",
         }
