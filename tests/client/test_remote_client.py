@@ -21,18 +21,23 @@ from cryptography.x509.oid import NameOID
 
 import cortex
 from cortex.client import client as remote_client
+from cortex.client import retries
 from cortex.client.client import Client
 from cortex.ops.facts.write import ReviseFact, StoreFact
 from cortex.ops.ledger.ledger import ExportLedger
+from cortex.ops.node.api_keys import CreateKey
 from cortex.ops.node.database_file import ReadStatus
 from cortex.ops.node.health import ReadHealth
 from cortex.ops.operation import Request
+from cortex.ops.votes.ballots import CastVote
 from cortex.ops.votes.vote_checker import NewVote
 from cortex.settings import Settings, load
 from cortex.votes.receipts import receipt_file
 from nodes import Node, running
 
 VOTE = "00000000-0000-7000-8000-00000000000a"
+BAD_GATEWAY = 502, {}, b"<html>Bad Gateway</html>"
+BUSY = 503, {}, b'{"kind": "unavailable", "detail": "no majority", "retry_after_ms": 1}'
 
 
 @pytest.fixture
@@ -197,6 +202,53 @@ def test_only_safe_requests_are_retried_after_a_disconnect(home: Path) -> None:
     assert names[2] == names[3] is not None
     assert {None} == {names[0], names[1], names[4]}
     assert "check whether the request took effect before retrying" == caught.value.hint
+
+
+@pytest.mark.parametrize("sent", [ReadStatus(), StoreFact(content="once"), CastVote(id="0" * 8, vote=1)])
+def test_reads_stores_and_votes_are_retried_during_a_failover(home: Path, sent: Request[Any]) -> None:
+    final = 404, {}, b'{"kind": "not_found", "detail": "the last response"}'
+
+    with answering(BAD_GATEWAY, BUSY, final) as (url, asked), pytest.raises(cortex.NotFound, match="last response"):
+        call(settings(home, url=url), sent)
+
+    assert [asked[0]] * 3 == asked
+
+
+@pytest.mark.parametrize(
+    ("sent", "answer"),
+    [
+        (CreateKey(name="twice"), BAD_GATEWAY),
+        (CreateKey(name="twice"), BUSY),
+        (ReadStatus(), (503, {}, b'{"kind": "unavailable", "detail": "permanent"}')),
+        (ReadStatus(), (503, {}, b'{"kind": "unavailable", "detail": "much later", "retry_after_ms": 60000}')),
+    ],
+)
+def test_unsafe_or_futile_retry_is_not_sent(home: Path, sent: Request[Any], answer: Any) -> None:
+    with answering(answer, answer) as (url, asked), pytest.raises(cortex.Unavailable):
+        call(settings(home, url=url), sent)
+
+    assert 1 == len(asked)
+
+
+@pytest.mark.parametrize(("headers", "attempts"), [({}, 2), ({"set-cookie": "cortex-node=node1; path=/"}, 1)])
+def test_other_writes_are_not_resent_through_a_balancer(headers: dict[str, str], attempts: int) -> None:
+    healthy = 200, headers, b'{"status": "ok", "checks": []}'
+
+    with answering(healthy, None, BUSY) as (url, asked), cortex.open(url, key="ctx_x") as memory:
+        memory.health()
+        with pytest.raises(cortex.Unavailable):
+            memory.create_key(name="once")
+
+    assert ["POST"] * attempts == [method for method, _, _ in asked[1:]]
+
+
+def test_retries_end_with_the_error_of_the_proxy(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(retries, "RETRY_PAUSES_SECONDS", (0, 0))
+
+    with answering(*[BAD_GATEWAY] * 4) as (url, asked), pytest.raises(cortex.Unavailable, match=r"proxy .*status 502"):
+        call(settings(home, url=url), ReadStatus())
+
+    assert 3 == len(asked)
 
 
 @pytest.mark.parametrize(

@@ -10,7 +10,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from types import TracebackType
-from typing import Any, Self, TypeAlias, TypeVar, cast
+from typing import Any, Self, TypeVar, cast
 from urllib.parse import urlsplit
 
 import httpx2
@@ -24,10 +24,11 @@ from cortex.base.system.http_client import open_client, read_body
 from cortex.base.system.http_post import is_loopback_url
 from cortex.base.user_projects import is_user_project
 from cortex.base.version import __version__
-from cortex.client import agent_keys, headers, resubmit
+from cortex.client import agent_keys, headers, resubmit, retries
 from cortex.client.certificates import load_ssl_context
 from cortex.client.files import Emit, RequestFiles, ResponseFiles
 from cortex.client.imports import import_into_node
+from cortex.client.retries import StatusAndBody
 from cortex.dispatch.catalog import BY_REQUEST
 from cortex.dispatch.invoke import invoke, validate
 from cortex.dispatch.routing import route_request
@@ -65,8 +66,6 @@ CLIENT_CONNECT_SECONDS = 10
 CLIENT_WAIT_SECONDS = 3_600
 CLIENT_SILENCE_SECONDS = 20
 CLIENT_CONNECTIONS_MAX = 32
-CLIENT_ATTEMPTS_MAX = 3
-CLIENT_PAUSE_MS = 100
 # The delay before a "waiting for" message is shown.
 CLIENT_QUIET_SECONDS = 1
 # A long-running client asks the server for renamed projects this often.
@@ -87,10 +86,6 @@ _SIGNED_LOCALLY: dict[type, Callable[[LocalSigner, Any], Awaitable[Struct | None
 # The name prefixes of the operations that also involve this machine's activity record.
 _WITH_ACTIVITY = ("activity.list", "node.status", "fact.forget", "project.delete")
 
-_StatusAndBody: TypeAlias = tuple[int, bytes]
-
-_UNSENT = (httpx2.ConnectError, httpx2.ConnectTimeout, httpx2.PoolTimeout)
-
 
 class Client:
     """A client of the server at `settings.url`, for callers in the folder `cwd`. Use it on one event loop only."""
@@ -109,6 +104,7 @@ class Client:
         self._project = project or get_default_project(settings, cwd)
         # A server on the same database routes private requests itself, and a user's view has no private facts.
         self._may_route = not (same_machine or is_user_project(self._project))
+        self._same_machine = same_machine
         self._private_app: App | None = None
         self._private_inode: int | None = None
         self._opening = asyncio.Lock()
@@ -353,7 +349,7 @@ class Client:
                 "use the same version on both sides",
             ) from None
 
-    async def _wait_for_response(self, work: Coroutine[Any, Any, _StatusAndBody], progress: Progress) -> _StatusAndBody:
+    async def _wait_for_response(self, work: Coroutine[Any, Any, StatusAndBody], progress: Progress) -> StatusAndBody:
         label = f"waiting for {self._host}"
         progress_timer = asyncio.get_running_loop().call_later(CLIENT_QUIET_SECONDS, progress, 0, 0, label)
         request_task, watchdog = asyncio.ensure_future(work), asyncio.ensure_future(self._wait_until_unresponsive())
@@ -379,6 +375,11 @@ class Client:
     def _make_response_error(self, operation: Operation, http_call: HttpCall, status: int, body: bytes) -> CortexError:
         if httpx2.codes.is_redirect(status):
             return Unavailable(f"{self._host} redirects to another address", "use the URL that it redirects to")
+        if retries.is_gateway_error(status, body):
+            return Unavailable(
+                f"the proxy at {self._host} got no response from a Cortex server (status {status})",
+                "check that the server is running, and whether the request took effect",
+            )
         error = http.decode_error(body, self._host)
         if isinstance(error, Unauthenticated) and self._settings.key is None:
             return headers.make_missing_key_error(self._host)
@@ -388,24 +389,25 @@ class Client:
             )
         return error
 
-    async def _send_with_retries(self, operation: Operation, http_call: HttpCall) -> _StatusAndBody:
-        """Return the status and body. After a broken connection, retry reads and requests with an idempotency key."""
+    async def _send_with_retries(self, operation: Operation, http_call: HttpCall) -> StatusAndBody:
+        """Return the status and body. Only reads and requests with an idempotency key are retried."""
         headers = {}
         if operation.effect == "write" and http_call.method == "POST":
             headers["idempotency-key"] = secrets.token_hex(16)
-        attempts = CLIENT_ATTEMPTS_MAX if headers or operation.effect == "read" else 1
-        for attempt in range(1, attempts + 1):
-            try:
-                return await self._send_once(http_call, headers)
-            except httpx2.TimeoutException as error:
-                raise self._make_connection_error(error) from None
-            except httpx2.HTTPError as error:
-                if attempt == attempts or isinstance(error, _UNSENT):
-                    raise self._make_connection_error(error) from None
-            await asyncio.sleep(CLIENT_PAUSE_MS * attempt / 1_000)
-        raise AssertionError("the last attempt returns or raises")
+        send = partial(self._send_once, http_call, headers)
+        # A health check must report the first failure. So must a local server, as the database itself would.
+        is_final = operation is health or self._same_machine
+        is_balanced = any(cookie.name == retries.BALANCER_COOKIE for cookie in self._http.cookies.jar)
+        try:
+            if retries.is_safe_on_any_member(operation):
+                return await retries.send_with_retries(send, retry_responses=not is_final)
+            if headers and not is_balanced:
+                return await retries.send_with_retries(send, retry_responses=False)
+            return await send()
+        except httpx2.HTTPError as error:
+            raise self._make_connection_error(error) from None
 
-    async def _send_once(self, http_call: HttpCall, headers: dict[str, str]) -> _StatusAndBody:
+    async def _send_once(self, http_call: HttpCall, headers: dict[str, str]) -> StatusAndBody:
         address = self._url + http_call.path
         async with self._http.stream(
             http_call.method, address, headers=self._headers | headers, **_build_request_options(http_call)
@@ -419,7 +421,7 @@ class Client:
         progress: Progress,
         emit: Emit | None,
         uploads: Sequence[SourceFile],
-    ) -> _StatusAndBody:
+    ) -> StatusAndBody:
         sent = RequestFiles(operation, http_call.fields, self._project, uploads)
         with ResponseFiles(operation, http_call.fields, emit) as received:
             http_call.fields.update({name: str(target.absolute()) for name, target in received.targets.items()})
@@ -445,7 +447,7 @@ class Client:
             raise Unavailable(problem, "request fewer results") from None
 
     def _make_connection_error(self, error: httpx2.HTTPError) -> Unavailable:
-        if isinstance(error, _UNSENT):
+        if isinstance(error, retries.UNSENT_ERRORS):
             why = str(error).partition("] ")[2] or str(error) or "no answer"  # drop the "[Errno N]" prefix
             return Unavailable(
                 f"cannot connect to {self._host} ({why})",
