@@ -6,11 +6,13 @@ import pytest
 from scenario import needs_etcd
 
 from cortex.bench import suites
+from suites import needs_program
 
 pytestmark = pytest.mark.soak
 
 
 @needs_etcd
+@needs_program("haproxy")
 def test_a_quick_run_measures_everything_and_loses_nothing() -> None:
     figures = suites.run(suites.Options(suite="cluster", quick=True)).figures
 
@@ -18,6 +20,10 @@ def test_a_quick_run_measures_everything_and_loses_nothing() -> None:
     values = {figure.name: figure.value for figure in figures}
     assert 0 == values["leader killed: violations of any kind"]
     assert values["leader killed: acknowledged"]
+    assert values["under faults: votes acknowledged"]
+    assert values["wiped node rejoined and caught up: slowest"]
+    for name in ("votes lost", "votes doubled", "facts doubled", "nodes differ at the end", "invalid ledgers"):
+        assert 0 == values[f"under faults: {name}"], name
     assert values["three nodes against one, 32 clients: rate"]
 
 
@@ -26,5 +32,5 @@ def test_without_etcd_the_device_is_still_measured(monkeypatch: pytest.MonkeyPat
 
     *clustered, device = suites.run(suites.Options(suite="cluster", quick=True)).figures
 
-    assert [(None, True)] * 2 == [(figure.value, "apt" in figure.note) for figure in clustered], clustered
+    assert [(None, True)] * 3 == [(figure.value, "apt" in figure.note) for figure in clustered], clustered
     assert device.value

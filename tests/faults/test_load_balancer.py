@@ -1,10 +1,8 @@
 """The example configuration in a real HAProxy: REST, MCP and the dashboard, also while nodes die."""
 
 import asyncio
-import dataclasses
-import subprocess
+import signal
 from collections.abc import Iterator
-from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
@@ -14,47 +12,22 @@ from mcp.client.sse import sse_client
 from mcp.client.streamable_http import streamable_http_client
 from scenario import list_others, needs_etcd
 
+from cortex import Cortex
 from cortex.bench.cluster import invariants
+from cortex.bench.cluster.balancer import ask_node_name, create_client_per_node, start_balancer
 from cortex.bench.cluster.local_cluster import LocalCluster
-from cortex.bench.cluster.local_node import LocalNode, reserve_port, wait_for
-from cortex.bench.cluster.workload import Workload
+from cortex.bench.cluster.local_node import WAIT_SECONDS, LocalNode, wait_for
+from cortex.bench.cluster.workload import Workload, store_shared_facts
 from mcp import ClientSession
 from suites import needs_program
-
-EXAMPLE = Path(__file__).parents[2] / "docs" / "haproxy.cfg"
 
 pytestmark = [needs_etcd, pytest.mark.soak, needs_program("haproxy")]
 
 
 @pytest.fixture
 def balancer(cluster: LocalCluster, tmp_path: Path) -> Iterator[LocalNode]:
-    """Called as a node is. Only the ports of the example are changed."""
-    with ExitStack() as stack:
-        front = dataclasses.replace(cluster.nodes[0], name="haproxy", port=reserve_port(stack))
-        text = EXAMPLE.read_text()
-        for port, node in enumerate([front, *cluster.nodes], 8480):
-            text = text.replace(f":{port}", f":{node.port}")
-        (tmp_path / "haproxy.cfg").write_text(text)
-        front.process = stack.enter_context(subprocess.Popen(["haproxy", "-db", "-f", tmp_path / "haproxy.cfg"]))
-        stack.callback(front.kill)
-        front.wait_until_serving()
+    with start_balancer(cluster.nodes, tmp_path) as front:
         yield front
-
-
-def ask_node_name(client: LocalNode) -> str:
-    return str(client.call("GET", "/v1/cluster/status")["node"])
-
-
-def find_client_for_each_node(balancer: LocalNode) -> dict[str, LocalNode]:
-    """Make keys until each node has got one. A key is used at once, mostly on another node than made it."""
-    clients: dict[str, LocalNode] = {}
-    for number in range(200):
-        key = balancer.call("POST", "/v1/keys", {"name": f"client{number}", "scopes": ["write"]})["secret"]
-        client = dataclasses.replace(balancer, key=key)
-        clients[ask_node_name(client)] = client
-        if len(clients) == 3:
-            return clients
-    pytest.fail(f"only {list(clients)} got clients")
 
 
 async def use_mcp(client: LocalNode, fact: str) -> None:
@@ -82,7 +55,7 @@ def use_dashboard(balancer: LocalNode) -> None:
 
 def test_clients_are_served_by_any_node_and_by_the_last_one(cluster: LocalCluster, balancer: LocalNode) -> None:
     workload = Workload(cluster)
-    clients = find_client_for_each_node(balancer)
+    clients = create_client_per_node(balancer, 3)
     fact = balancer.call("POST", "/v1/facts", {"content": "Invoices are sent on the 3rd"})["id"]
     for name, client in clients.items():
         asyncio.run(use_mcp(client, fact))
@@ -110,3 +83,23 @@ def test_clients_are_served_by_any_node_and_by_the_last_one(cluster: LocalCluste
     second.start()
     cluster.wait_until_healthy()
     assert [] == invariants.find_violations(cluster.nodes, workload)
+
+
+def test_client_of_a_hung_node_is_served_by_another(cluster: LocalCluster, balancer: LocalNode, tmp_path: Path) -> None:
+    leader = cluster.wait_for_leader()
+    client = create_client_per_node(balancer, 3)[leader.name]
+    (fact,) = store_shared_facts(cluster.nodes, 1)
+
+    async def vote_and_store() -> None:
+        async with asyncio.timeout(WAIT_SECONDS), Cortex(client.url, key=client.key, home=tmp_path) as memory:
+            await asyncio.gather(memory.vote(fact, 1, agent="ana"), memory.store("Invoices are sent on the 3rd"))
+
+    leader.send_signal(signal.SIGSTOP)
+    asyncio.run(vote_and_store())
+    leader.send_signal(signal.SIGCONT)
+    cluster.wait_until_healthy()
+    invariants.wait_until_equal(cluster.nodes)
+
+    assert [(1,)] == invariants.read_rows(leader, "SELECT count(*) FROM vote_ledger WHERE kind = 'vote'")
+    assert [(2,)] == invariants.read_rows(leader, "SELECT count(*) FROM fact")
+    assert [] == leader.run("cluster", "conflicts")["conflicts"]

@@ -38,8 +38,10 @@ BENCH_COMMANDS_SECONDS = 3_600
 BENCH_VECTOR_BYTES = 4 << 10
 BENCH_VOTE_BYTES = 2 << 10
 BENCH_PEER_FACT_BYTES = 16 << 10
-# Two clusters of three, and each etcd reserves 128 MB for its log.
-BENCH_CLUSTER_BYTES = 1 << 30
+# Three clusters of three, and each etcd reserves 128 MB for its log.
+BENCH_CLUSTER_BYTES = 1_536 << 20
+# The faults take 20 minutes, or longer if nodes recover slowly.
+BENCH_AVAILABILITY_SECONDS = 3_600
 BENCH_CODE_SECONDS = 3_600
 # The disk space for one generated file, across several checkouts and the index.
 BENCH_CODE_FILE_BYTES = 64 << 10
@@ -325,6 +327,7 @@ def _list_cluster_steps(options: Options) -> list[Step]:
     return [
         Step(name="votes through three nodes", probe="cluster votes"),
         Step(name="the leader's death", probe="cluster failover"),
+        Step(name="availability under faults", probe="cluster availability", seconds=BENCH_AVAILABILITY_SECONDS),
         Step(name="a device catching up", probe="cluster device"),
     ]
 

@@ -83,6 +83,7 @@ _PROBES = MappingProxyType(
         "edge fresh": ("cortex.bench.node.cache_freshness", "probe"),
         "cluster votes": ("cortex.bench.cluster.throughput", "probe"),
         "cluster failover": ("cortex.bench.cluster.failover", "probe"),
+        "cluster availability": ("cortex.bench.cluster.availability", "probe"),
         "cluster device": ("cortex.bench.cluster.device", "probe"),
         "code project": ("cortex.bench.code.fixture", "prepare"),
         "code answers": ("cortex.bench.code.answers", "probe"),

@@ -29,10 +29,7 @@ _VOTES = "SELECT id - 1, event_id, fact_id, agent_id, vote FROM vote_ledger WHER
 def find_violations(nodes: Sequence[LocalNode], workload: Workload, seconds: float = WAIT_SECONDS) -> list[str]:
     """Give the nodes `seconds` to converge, then return all violations. The clients must have stopped."""
     violations = [f"refused: {error}" for error in workload.errors]
-    try:
-        wait_until_equal(nodes, seconds)
-    except Unavailable as error:
-        violations.append(f"diverged: {error.message}")
+    violations += find_divergence(nodes, seconds)
     ledger = [LedgerVote(*row) for row in read_rows(nodes[0], _VOTES) if row[2] in workload.facts]
     violations += linearizability.find_violations(workload.history, ledger)
     present = {row[0] for row in read_rows(nodes[0], "SELECT fact_id FROM revision")}
@@ -42,7 +39,16 @@ def find_violations(nodes: Sequence[LocalNode], workload: Workload, seconds: flo
         for fact, node in workload.stored.items()
         if node in nodes and fact not in present
     ]
-    return [*violations, *_verify_ledgers(nodes)]
+    return [*violations, *verify_ledgers(nodes)]
+
+
+def find_divergence(nodes: Sequence[LocalNode], seconds: float = WAIT_SECONDS) -> list[str]:
+    """Return one violation if the nodes' votes or facts still differ after `seconds`."""
+    try:
+        wait_until_equal(nodes, seconds)
+    except Unavailable as error:
+        return [f"diverged: {error.message}"]
+    return []
 
 
 def wait_until_equal(nodes: Sequence[LocalNode], seconds: float = WAIT_SECONDS) -> None:
@@ -68,7 +74,7 @@ def read_rows(node: LocalNode, query: str) -> list[tuple[Any, ...]]:
         return connection.execute(query).fetchall()
 
 
-def _verify_ledgers(nodes: Sequence[LocalNode]) -> Iterator[str]:
+def verify_ledgers(nodes: Sequence[LocalNode]) -> Iterator[str]:
     for node in nodes:
         for ledger in ("ledger", "vote-ledger"):
             report = wait_for("a verification", partial(node.call, "GET", f"/v1/{ledger}/verify", None, WAIT_SECONDS))
