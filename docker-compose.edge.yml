@@ -12,6 +12,7 @@ services:
     read_only: true
     cap_drop: [ALL]
     security_opt: ["no-new-privileges"]
+    cpus: ${EDGE_CPUS:-1}
     # With a limit of 128 MB, the model is not loaded and search is full-text only.
     mem_limit: ${CORTEX_MAX_MEMORY_MB:-256}m
     memswap_limit: ${CORTEX_MAX_MEMORY_MB:-256}m

@@ -23,6 +23,8 @@ from cortex.retrieval.embed.stub import WordEmbedder
 
 FACTS = 100_000
 SEARCH_MODES = {256: "hybrid", 128: "text"}
+# The CPU limit that the manifests pair with each memory limit.
+CORES = {256: 1, 128: 0.5}
 USER_ID = 10001
 STARTS = 3
 
@@ -40,6 +42,14 @@ def make_data(folder: Path) -> None:
 def limit_memory(megabytes: int) -> list[str]:
     """Podman's options for a hard limit without swap."""
     return [f"--memory={megabytes}m", f"--memory-swap={megabytes}m", f"--env=CORTEX_MAX_MEMORY_MB={megabytes}"]
+
+
+def list_profile_options(megabytes: int) -> list[str]:
+    """Return Podman's options for the manifests' profile with this memory limit."""
+    options = [*limit_memory(megabytes), f"--cpus={CORES[megabytes]}"]
+    if SEARCH_MODES[megabytes] == "text":
+        options += ["--env=CORTEX_EMBEDDER_KIND=none", "--env=CORTEX_QUERY_CACHE_SIZE=50"]
+    return options
 
 
 @contextmanager
@@ -89,7 +99,7 @@ def time_first_search(container: Container, mode: str, question: str, *, cold: b
 def report_start_times(podman: Podman, data: Path) -> None:
     image = build_image(podman, "Dockerfile.edge")
     for megabytes, mode in SEARCH_MODES.items():
-        with create_on_copy(podman, image, data, *limit_memory(megabytes)) as device:
+        with create_on_copy(podman, image, data, *list_profile_options(megabytes)) as device:
             for cold in (True, False):
                 times = [time_first_search(device, mode, f"server deploy {n}", cold=cold) for n in range(STARTS)]
                 label = f"{megabytes} MB, {mode}, {'cold' if cold else 'warm'} page cache"

@@ -15,7 +15,7 @@ MANIFESTS = ROOT / "deploy" / "kubernetes"
 KUBECTL = ROOT / ".venv" / "kubernetes" / "bin" / "kubectl"
 COMPOSE = KUBECTL.with_name("docker-compose")
 # The kustomizations with a workload; `monitoring` is the only other one.
-WORKLOADS = (".", "backup", "upgrade", "restore", "edge")
+WORKLOADS = (".", "backup", "upgrade", "restore", "edge", "edge-no-model")
 
 needs_clients = needs("containers", KUBECTL.exists())
 

@@ -6,7 +6,16 @@ from pathlib import Path
 
 import pytest
 from containers import Container, Podman
-from large_device import FACTS, SEARCH_MODES, create_on_copy, evict_files, limit_memory, make_data, read_memory
+from large_device import (
+    FACTS,
+    SEARCH_MODES,
+    create_on_copy,
+    evict_files,
+    limit_memory,
+    list_profile_options,
+    make_data,
+    read_memory,
+)
 
 from cortex.bench import corpus
 from cortex.bench.cluster.local_node import wait_for
@@ -44,7 +53,7 @@ def use_device(device: Container, mode: str) -> None:
 
 @pytest.mark.parametrize("megabytes", SEARCH_MODES)
 def test_a_busy_device_stays_under_its_limit(podman: Podman, edge_image: str, data: Path, megabytes: int) -> None:
-    with create_on_copy(podman, edge_image, data, *limit_memory(megabytes)) as device:
+    with create_on_copy(podman, edge_image, data, *list_profile_options(megabytes)) as device:
         evict_files(device)
         device.start()
 
@@ -62,7 +71,9 @@ def test_a_busy_device_stays_under_its_limit(podman: Podman, edge_image: str, da
             ).raise_for_status()
 
         assert (megabytes, 0) == read_memory(device)
-        assert device.request("GET", "/v1/edge/health")["memory_mb"] < megabytes
+        used_mb = device.request("GET", "/v1/edge/health")["memory_mb"]
+        print(f"the server uses {used_mb} of {megabytes} MB")
+        assert used_mb < megabytes
         assert 0 == device.stop()
 
 

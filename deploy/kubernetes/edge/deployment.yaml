@@ -42,7 +42,7 @@ spec:
             - find /data -mindepth 1 ! -user "$(id -u)" -prune -o ! -type l -perm /077 -exec chmod go= {} +
           resources:
             requests: {cpu: 10m, memory: 32Mi}
-            limits: {memory: 64Mi}
+            limits: {cpu: 500m, memory: 64Mi}
           volumeMounts:
             - {name: data, mountPath: /data}
       containers:
@@ -81,7 +81,7 @@ spec:
             timeoutSeconds: 3
           resources:
             requests: {cpu: 100m, memory: 256Mi}
-            limits: {memory: 256Mi}
+            limits: {cpu: 1000m, memory: 256Mi}
           volumeMounts:
             - {name: data, mountPath: /data}
       volumes:
