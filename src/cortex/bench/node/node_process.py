@@ -1,4 +1,4 @@
-"""The server under test: an ordinary `cortex serve` process, pinned to its own core."""
+"""The server under test: an ordinary `cortex serve` process, by default pinned to its own core."""
 
 import os
 import re
@@ -6,7 +6,7 @@ import subprocess
 import sys
 from collections import Counter
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass
 from pathlib import Path
 from urllib.parse import urlsplit
@@ -40,9 +40,13 @@ class ServedNode:
 
 
 @contextmanager
-def run_server(path: Path, *options: str, embedding: bool = False, **variables: str) -> Iterator[ServedNode]:
+def run_server(
+    path: Path, *options: str, embedding: bool = False, is_pinned: bool = True, **variables: str
+) -> Iterator[ServedNode]:
     """Run a server on one of the suite's databases during the block. Raises Unavailable if it does not start."""
-    with run_command(path, "serve", "--port", "0", *options, embedding=embedding, **variables) as process:
+    with run_command(
+        path, "serve", "--port", "0", *options, embedding=embedding, is_pinned=is_pinned, **variables
+    ) as process:
         assert process.stdout is not None
         port = urlsplit(process.stdout.readline().decode().strip()).port
         if port is None:
@@ -51,16 +55,20 @@ def run_server(path: Path, *options: str, embedding: bool = False, **variables: 
 
 
 @contextmanager
-def run_command(path: Path, *command: str, embedding: bool, **variables: str) -> Iterator["subprocess.Popen[bytes]"]:
+def run_command(
+    path: Path, *command: str, embedding: bool, is_pinned: bool = True, **variables: str
+) -> Iterator["subprocess.Popen[bytes]"]:
     """Run a Cortex command on the first core during the block, and move this process to the last core.
 
     If `embedding` is false, the command has no embedder, regardless of the environment. `variables` are added to it.
+    If `is_pinned` is false, both processes share all cores.
     """
     environment = dict(os.environ) | {"CORTEX_DB": str(path), "CORTEX_PROJECT": "project-0"} | variables
     if not embedding:
         environment["CORTEX_EMBEDDER_KIND"] = "none"
+    pinning = _pin_to_first_core() if is_pinned else nullcontext(lambda: None)
     # Write the log to disk, as a real deployment does. It is deleted with the folder.
-    with path.with_name(f"{path.name}.log").open("wb") as log, _pin_to_first_core() as leave_first_core:
+    with path.with_name(f"{path.name}.log").open("wb") as log, pinning as leave_first_core:
         process = subprocess.Popen(  # noqa: S603 - our own command
             build_python_command("-m", "cortex", *command),
             stdin=subprocess.PIPE,

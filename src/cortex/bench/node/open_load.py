@@ -4,6 +4,7 @@ Latency counts from a request's scheduled time, so a stall counts against every 
 `select` directly, because event loops round their timers to a millisecond.
 """
 
+import math
 import select
 import socket
 import time
@@ -24,7 +25,9 @@ _RECEIVE_BYTES = 1 << 16
 class _ScheduledConnections:
     """Persistent connections, each with at most one outstanding request."""
 
-    def __init__(self, idle: list[socket.socket]) -> None:
+    def __init__(self, idle: list[socket.socket], late_seconds: float) -> None:
+        self._late_seconds = late_seconds
+        self.late = 0
         self.load = Load()
         self.idle = idle
         # The scheduled time of each outstanding request, and the part of its reply that has arrived.
@@ -62,21 +65,34 @@ class _ScheduledConnections:
         buffer += data
         if parsed := parse_http_reply(bytes(buffer)):
             self.load.times.append(time.perf_counter() - scheduled)
+            self.late += self.load.times[-1] >= self._late_seconds
             self.load.statuses[parsed[1].status] += 1
             del self.busy[connection]
             self.idle.append(connection)
 
 
-def send_at_rate(port: int, requests: Sequence[bytes], per_second: float, connections: int = CONNECTIONS) -> Load:
-    """Send the requests at even intervals. If the server falls too far behind, the remaining ones are not sent."""
+def send_at_rate(
+    port: int,
+    requests: Sequence[bytes],
+    per_second: float,
+    connections: int = CONNECTIONS,
+    *,
+    p99_ms_max: float = math.inf,
+) -> Load:
+    """Send the requests at even intervals.
+
+    Stop early if the server falls too far behind, or once the complete run's p99 could not be below `p99_ms_max`.
+    """
     with ExitStack() as stack:
-        pool = _ScheduledConnections([stack.enter_context(_connect(port)) for _ in range(connections)])
+        pool = _ScheduledConnections(
+            [stack.enter_context(_connect(port)) for _ in range(connections)], p99_ms_max / 1000
+        )
         started = time.perf_counter()
         sent = 0
         while sent < len(requests):
             scheduled = started + sent / per_second
             behind = time.perf_counter() - scheduled
-            if behind > BEHIND_SECONDS_MAX:
+            if behind > BEHIND_SECONDS_MAX or pool.late > len(requests) / 100:
                 break
             if not pool.idle:
                 pool.receive(BEHIND_SECONDS_MAX)

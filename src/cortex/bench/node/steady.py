@@ -4,6 +4,7 @@ The stores go into the searched projects and use the same words, so they invalid
 how often the repeated queries still hit. New queries are then mixed in to lower the hit rate to 80%.
 """
 
+import math
 import random
 from dataclasses import dataclass
 from itertools import islice
@@ -93,21 +94,24 @@ def _step_down(task: Task, name: str, mode: str) -> list[Figure]:
 def _run_on_new_server(task: Task, mode: str, rate: int) -> SteadyRun:
     count = round(rate * (_SECONDS_QUICK if task.quick else _SECONDS))
     path = node_files.copy_database(fixture.locate_facts_db(task.path, task.size), f"steady-{task.size}-{mode}-{rate}")
-    with node_process.run_server(path, embedding=mode == "hybrid") as served:
+    is_hybrid = mode == "hybrid"
+    # Only the model can make good use of a second core, because it runs without the GIL.
+    with node_process.run_server(path, embedding=is_hybrid, is_pinned=not is_hybrid) as served:
         mix = RequestMix(served, task.size, mode)
         for request in mix.repeated:
             rest.require_search_mode(node_process.send_request(served, request), mode)
         warm_up = _run_requests(served, mix.take(round(count * _WARM_UP_SHARE), 0), rate)
         new_share = 1 - HIT_SHARE / max(HIT_SHARE, warm_up.hit_share)
-        run = _run_requests(served, mix.take(count, new_share), rate)
+        # A lower rate needs only a verdict, so its run ends as soon as it has missed.
+        run = _run_requests(served, mix.take(count, new_share), rate, math.inf if rate == RATES[0] else P99_MS_MAX)
     path.unlink()
     return run
 
 
-def _run_requests(served: ServedNode, requests: list[bytes], rate: int) -> SteadyRun:
+def _run_requests(served: ServedNode, requests: list[bytes], rate: int, p99_ms_max: float = math.inf) -> SteadyRun:
     lookups = node_process.read_cache_lookups(served)
     before_ms = served.read_cpu_ms()
-    load = open_load.send_at_rate(served.port, requests, rate)
+    load = open_load.send_at_rate(served.port, requests, rate, p99_ms_max=p99_ms_max)
     after_ms = served.read_cpu_ms()
     if not load.times:
         raise Unavailable("the server did not reply to any request")
@@ -125,7 +129,7 @@ def report_runs(name: str, runs: list[SteadyRun]) -> list[Figure]:
 
 def _report_run(name: str, run: SteadyRun) -> list[Figure]:
     target = figures.below(P99_MS_MAX) if run.rate == RATES[0] else None
-    note = f"overloaded: {run.unsent:,} of {run.planned:,} requests were not sent" if run.unsent else ""
+    note = f"stopped early: {run.unsent:,} of {run.planned:,} requests were not sent" if run.unsent else ""
     results = [
         figures.make_figure(f"{name}: p50", "ms", [run.load.percentile_ms(50)]),
         figures.make_figure(f"{name}: p99", "ms", [run.load.percentile_ms(99)], target, note),
