@@ -161,8 +161,9 @@ def _schedule_backups(settings: Settings, *, mcp_alone: bool) -> AbstractContext
 def _resume_garbage_collection() -> None:
     # Exclude the start-up objects from collection. Scanning them would pause every request for 50 ms.
     gc.freeze()
-    # Requests create almost no reference cycles, so collections can be rare.
-    gc.set_threshold(GC_THRESHOLD, 10, 10)
+    # Requests create almost no reference cycles, so collections can be rare. The middle generation is kept small,
+    # because it fills with cached results and every request waits while it is scanned.
+    gc.set_threshold(GC_THRESHOLD, 0, 60)
     gc.enable()
 
 

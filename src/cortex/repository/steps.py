@@ -3,7 +3,7 @@
 import asyncio
 import time
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -130,16 +130,16 @@ async def _mark_result(call: CheckedCall, result: Any) -> Any:
     return _mark_facts(result, names) if names else result
 
 
-def _list_facts(value: object) -> Iterator[Fact]:
-    if isinstance(value, Fact):
-        yield value
-    if isinstance(value, list):
-        for item in value:
-            yield from _list_facts(item)
-    elif type(value) is not Fact:
-        for name in _FACT_FIELDS:
-            if part := getattr(value, name, None):
-                yield from _list_facts(part)
+def _list_facts(result: object) -> list[Fact]:
+    values = [result]
+    for value in values:  # The list grows as nested values are found.
+        if isinstance(value, list):
+            values.extend(value)
+        elif type(value) is not Fact:
+            for name in _FACT_FIELDS:
+                if part := getattr(value, name, None):
+                    values.append(part)
+    return [value for value in values if isinstance(value, Fact)]
 
 
 def _mark_facts(value: Any, names: Mapping[str, list[str]]) -> Any:

@@ -109,9 +109,12 @@ class _Plan:
     ) -> None:
         """Take each fact that fits, with its later facts. With `fills`, abridge one fact to use the remaining room."""
         line_max = max(LINE_TOKENS_MIN, int(line_share * self._budget))
+        type_max = max(LINE_TOKENS_MIN, type_share * self._budget)
         for fact in facts:
             if fact.id in self.allowed:
                 continue
+            if self._by_type[fact.type] + min(self.costs[fact.id], line_max, self._room) > type_max:
+                continue  # Most facts end here, which is much cheaper than the complete check.
             # A guess must not take the room of a pinned fact. It is taken after all of them.
             group = [fact] if fact.pinned else self.list_waiting([fact, *self._later.get(fact.id, ())])
             sizes = [min(self.costs[each.id], line_max) for each in group]
