@@ -138,7 +138,7 @@ def _list_facts(result: object) -> list[Fact]:
         elif type(value) is not Fact:
             for name in _FACT_FIELDS:
                 if part := getattr(value, name, None):
-                    values.append(part)
+                    values.append(part)  # noqa: PERF401 - a generator is slower, and every cached search runs this
     return [value for value in values if isinstance(value, Fact)]
 
 

@@ -11,7 +11,7 @@ import threading
 from collections import OrderedDict
 from collections.abc import Callable
 from dataclasses import dataclass, replace
-from typing import Any, Generic, NamedTuple, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeAlias, TypeVar
 
 import msgspec
 from msgspec import Struct, structs
@@ -22,9 +22,11 @@ from cortex.db.database import Database
 from cortex.errors import Unavailable
 from cortex.memory import change_order, change_versions
 from cortex.memory.change_versions import Versions
-from cortex.memory.runtime.recent_additions import RecentAdditions
 from cortex.memory.runtime.redis_cache import RedisCache
 from cortex.memory.time_view import compute_effective_now
+
+if TYPE_CHECKING:
+    from cortex.memory.runtime.recent_additions import RecentAdditions
 
 # The limit on the encoded size of all cached results. In memory they take two to four times as much.
 ANSWERS_BYTES_MAX = 64 << 20
@@ -182,14 +184,16 @@ class AnswerCache:
             entry.made = replace(result, versions=current, until=min(result.until, added.until), last=added.last)
         return entry.made
 
-    def _start_additions(self, projects: tuple[str, ...], versions: Versions, last: int) -> RecentAdditions:
+    def _start_additions(self, projects: tuple[str, ...], versions: Versions, last: int) -> "RecentAdditions":
+        from cortex.memory.runtime.recent_additions import RecentAdditions  # imported late: only searches need it
+
         if outdated := self._additions.get(projects):
             self._trigger_count -= len(outdated.latest_row_by_trigger)
         self._additions[projects] = RecentAdditions(versions, last, last)
         return self._additions[projects]
 
     def _update_additions(
-        self, tx: Tx, added: RecentAdditions, projects: tuple[str, ...], current: Versions, wall: str
+        self, tx: Tx, added: "RecentAdditions", projects: tuple[str, ...], current: Versions, wall: str
     ) -> None:
         """Bring a summary to the `current` versions, unless the projects have changed again."""
         count_before = len(added.latest_row_by_trigger)
