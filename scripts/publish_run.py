@@ -4,12 +4,14 @@
     python scripts/publish_run.py ledger.json
 
 `published_figures.json` holds the latest figures of all suites. This script updates it from the runs, generates
-docs/reference/benchmark-results.md from it, and updates the README's figures and the scores that a test checks.
+docs/reference/benchmark-results.md from it, and updates the README's figures, the table of service targets and the
+scores that a test checks.
 
 To publish another figure, add a row with its name to that file, below the bold name of its suite. Rows that a run
-lacks keep their values and are reported.
+lacks keep their values and are reported. A run of part of a suite has a section of its own: name it with `--section`.
 """
 
+import argparse
 import json
 import re
 import sys
@@ -19,11 +21,12 @@ from pathlib import Path
 import msgspec
 
 from cortex.bench import published_scores
-from cortex.bench.figures import Benchmark, Figure, Machine
+from cortex.bench.figures import Benchmark, Figure, Machine, Target, at_least, at_most, below
 from cortex.bench.retrieval.suite import RetrievalSets
 
 ROOT = Path(__file__).parent.parent
 PAGE, README = ROOT / "docs" / "reference" / "benchmark-results.md", ROOT / "README.md"
+METHODS = ROOT / "docs" / "reference" / "benchmarks.md"
 FIGURES = ROOT / "scripts" / "published_figures.json"
 SCORES = ROOT / "src" / "cortex" / "bench" / "data" / published_scores.FILE
 
@@ -44,6 +47,11 @@ HEADLINES = {
     "callers after an edit, in a running server": "1,500 files, edit to answer: p50",
 }
 
+# Maps each service target on the benchmarks page to its row on the results page, and the bound in that row's unit.
+SERVICE_TARGETS: dict[str, tuple[str, Target]] = {
+    "Failover under 5 s": ("next acknowledged vote after the leader's death: p99", below(5)),
+}
+
 # The commands table is measured with 5,000 facts, and has one row for all figures of a command.
 COMMAND_FIGURE = re.compile(r"(.+), 5,000 facts, (with|without) resident: (CPU|wall|memory)")
 COMMANDS_HEADING = "| **commands** |"
@@ -59,6 +67,7 @@ PAGE_HEADER = """\
 # Benchmark results
 
 [Benchmarks](benchmarks.md) explains how these figures were measured and how to read them.
+**A bold figure misses its target.**
 """
 
 
@@ -82,9 +91,11 @@ def collect_cells(result: Benchmark | RetrievalSets) -> Cells:
         return run | _list_command_cells(result.figures)
     if result.suite == "applications":
         return _list_application_cells(result, run[result.suite])
-    cells: dict[str, dict[str, str]] = {
-        one.name: _format_figure(one) for one in result.figures if one.value is not None
-    }
+    cells: dict[str, dict[str, str]] = {}
+    for one in result.figures:
+        if one.value is not None:
+            row = _format_figure(one)
+            cells[one.name] = row | {"figure": _mark_miss(row["figure"], one)}
     for peer in result.peers:
         for one in peer.figures:
             if one.value is not None and one.name in cells:
@@ -117,7 +128,7 @@ def _list_command_cells(figures: list[Figure]) -> Cells:
             continue
         digits = 2 if figure.target is not None and figure.target.value < 2 else 1
         value = f"{figure.value:.{digits}f}" if measure == "CPU" else _format_figure(figure)["figure"]
-        row[variant] = f"**{value}**" if figure.verdict == "missed" else value
+        row[variant] = _mark_miss(value, figure)
         row[f"target {variant}"] = "" if figure.target is None else f"{figure.target.value:g}"
     return cells
 
@@ -130,7 +141,7 @@ def _list_application_cells(result: Benchmark, run: dict[str, str]) -> Cells:
             continue
         name, _, column = figure.name.rpartition(": ")
         text = _format_figure(figure)["figure"] if figure.unit else f"{figure.value:.3f}"
-        cells.setdefault(name, {})[column.lower()] = f"**{text}**" if figure.verdict == "missed" else text
+        cells.setdefault(name, {})[column.lower()] = _mark_miss(text, figure)
     for peer in result.peers:
         if peer.version and peer.name in cells:
             cells[peer.name]["version"] = peer.version
@@ -178,7 +189,7 @@ def render_figures(tables: Tables) -> str:
 
 def update_headlines(readme: str, page: str) -> str:
     """Return the README with the figures from the results page."""
-    known = {row[0]: row[1] for row in map(_parse_row, page.split("\n")) if len(row) == 3}
+    known = _read_figures(page)
     commands = page.partition(COMMANDS_HEADING)[2].partition("\n\n")[0].split("\n")[1:]
     for name, with_resident, _, without, _, wall_with, wall_without in map(_parse_row, commands):
         first, second = (cell.strip("*") for cell in (wall_with or with_resident, wall_without or without))
@@ -188,6 +199,31 @@ def update_headlines(readme: str, page: str) -> str:
         for line in readme.split("\n")
     ]
     return "\n".join(lines)
+
+
+def update_service_targets(methods: str, page: str) -> str:
+    """Return the benchmarks page with each service target's figure from the results page, and whether it is met."""
+    known = _read_figures(page)
+    lines = methods.split("\n")
+    for number, row in enumerate(map(_parse_row, lines)):
+        if not row or row[0] not in SERVICE_TARGETS:
+            continue
+        name, target = SERVICE_TARGETS[row[0]]
+        verdict = "Yes" if target.is_met_by(parse_number(known[name])) else "**No**"
+        lines[number] = _format_row([row[0], known[name], verdict, row[-1]])
+    return "\n".join(lines)
+
+
+def parse_number(cell: str) -> float:
+    return float(cell.strip("*").split()[0].replace(",", ""))
+
+
+def _read_figures(page: str) -> dict[str, str]:
+    return {row[0]: row[1].strip("*") for row in map(_parse_row, page.split("\n")) if len(row) == 3}
+
+
+def _mark_miss(text: str, figure: Figure) -> str:
+    return f"**{text}**" if figure.verdict == "missed" else text
 
 
 def _publish_scores(result: RetrievalSets) -> None:
@@ -200,8 +236,11 @@ def _publish_scores(result: RetrievalSets) -> None:
 
 def _format_figure(figure: Figure) -> dict[str, str]:
     assert figure.value is not None, "only measured figures are published"
-    target = "" if figure.target is None else f"{figure.target.bound} {figure.target.value:,g}"
-    return {"figure": f"{format_number(figure.value)} {figure.unit}".strip(), "target": target}
+    target = "" if figure.target is None else f"{figure.target.bound} {figure.target.value:,.10g}"
+    number = format_number(figure.value)
+    if figure.unit == "%" and figure.value > 99:  # Do not round 99.96% up to 100%.
+        number = f"{figure.value:g}"
+    return {"figure": f"{number} {figure.unit}".strip(), "target": target}
 
 
 def _describe_run(machine: Machine, started_at: str, seconds: float) -> dict[str, str]:
@@ -223,19 +262,26 @@ def _format_row(row: list[str]) -> str:
 
 
 def main() -> None:
+    parser = argparse.ArgumentParser(description="Publish benchmark runs.")
+    parser.add_argument("runs", nargs="*", type=Path)
+    parser.add_argument("--section", help="the bold name above the rows to fill (default: the run's suite)")
+    arguments = parser.parse_args()
     tables: Tables = json.loads(FIGURES.read_text())
-    for path in map(Path, sys.argv[1:]):
+    for path in arguments.runs:
         content = path.read_bytes()
         kind = RetrievalSets if msgspec.json.decode(content)["suite"] == "retrieval" else Benchmark
         result = msgspec.json.decode(content, type=kind)
         if isinstance(result, RetrievalSets):
             _publish_scores(result)
-        for name in fill_tables(tables, name_section(result), collect_cells(result)):
+        section = arguments.section or name_section(result)
+        cells = collect_cells(result)
+        for name in fill_tables(tables, section, {**cells, section: cells[name_section(result)]}):
             print(f"{path} has no figure for: {name}", file=sys.stderr)
     page = render_page(tables)
     FIGURES.write_text(render_figures(tables))
     PAGE.write_text(page)
     README.write_text(update_headlines(README.read_text(), page))
+    METHODS.write_text(update_service_targets(METHODS.read_text(), page))
 
 
 if __name__ == "__main__":

@@ -22,6 +22,11 @@ NAMES = [
     "32 voters at once",
     "32 voters at once: acknowledged votes that are there once",
     "a batch of 40 votes",
+    *(
+        f"vote-ledger verify of 70 votes, {level}: {measure}"
+        for level in ("first", "repeated", "hashes only", "incremental")
+        for measure in ("whole command", "checks")
+    ),
     "integrity of 70 votes: CPU",
     "integrity of 70 votes: peak memory",
     "integrity and all signatures of 70 votes: CPU",

@@ -10,7 +10,7 @@ from types import ModuleType
 import pytest
 from msgspec import structs
 
-from cortex.bench.figures import Benchmark, Machine, PeerProduct, at_most, below, make_figure
+from cortex.bench.figures import Benchmark, Machine, PeerProduct, Target, at_least, at_most, below, make_figure
 
 ROOT = Path(__file__).parents[2]
 
@@ -136,3 +136,39 @@ def test_the_results_page_is_up_to_date(publishing: ModuleType) -> None:
 
     assert page == publishing.PAGE.read_text(), "run scripts/publish_run.py"
     assert "| |" not in publishing.update_headlines("\n".join(f"| {label} | |" for label in publishing.HEADLINES), page)
+
+
+@pytest.mark.parametrize(("share", "cell"), [(99.96, "99.96 %"), (99.89, "**99.89 %**")])
+def test_a_miss_is_bold_and_not_rounded_away(publishing, share, cell):
+    result = structs.replace(run_of(), figures=[make_figure("succeeded", "%", [share], at_least(99.9))])
+
+    assert cell == publishing.collect_cells(result)["succeeded"]["figure"]
+
+
+def test_every_published_miss_is_marked(publishing):
+    rows = [row for row in json.loads(publishing.FIGURES.read_text())["Figures"][1:] if row[2]]
+
+    assert rows
+    for name, figure, target in rows:
+        bound, _, limit = target.rpartition(" ")
+        limit = publishing.parse_number(limit)
+        value = publishing.parse_number(figure)
+        if value != limit:  # A rounded figure that equals its bound can be on either side.
+            assert figure.startswith("**") != Target(bound=bound, value=limit).is_met_by(value), name
+
+
+def test_a_slower_run_turns_a_service_target_into_a_miss(publishing):
+    page = "| next acknowledged vote after the leader's death: p99 | **6 s** | below 5 |"
+
+    updated = publishing.update_service_targets("| Failover under 5 s | 2 s | Yes | Three nodes |", page)
+
+    assert "| Failover under 5 s | 6 s | **No** | Three nodes |" == updated
+
+
+def test_service_targets_match_the_results_page(publishing):
+    methods = publishing.METHODS.read_text()
+    section = methods.partition("## Service targets")[2].partition("\n#")[0]
+    labels = [line.split(" | ")[0].removeprefix("| ") for line in section.splitlines() if line.startswith("| ")]
+
+    assert ["Target", *publishing.SERVICE_TARGETS] == labels
+    assert methods == publishing.update_service_targets(methods, publishing.PAGE.read_text())

@@ -283,6 +283,7 @@ def _list_trust_steps(options: Options) -> list[Step]:
 def _list_ledger_steps(options: Options) -> list[Step]:
     return [
         Step(name="voting", probe="voting"),
+        Step(name="the verify command", probe="verify command"),
         *(
             Step(name=f"a log of {size:,} votes", probe="fill votes", size=size, prepares=True)
             for size in _list_votes_log_sizes(options)

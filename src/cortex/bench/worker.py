@@ -91,6 +91,7 @@ _PROBES = MappingProxyType(
         "code footprint": ("cortex.bench.code.footprint", "probe"),
         "code teamwork": ("cortex.bench.code.teamwork", "probe"),
         "code accuracy": ("cortex.bench.code.accuracy", "probe"),
+        "verify command": ("cortex.bench.votes.verify_command", "probe"),
         "trust": ("cortex.bench.votes.simulation_suite", "probe"),
         "plot trust": ("cortex.bench.votes.plots", "probe"),
         "peer vectors": ("cortex.bench.vectors.peers", "probe"),

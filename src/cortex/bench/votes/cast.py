@@ -34,7 +34,7 @@ def probe(task: Task) -> list[Figure]:
 async def _measure_voting(app: App, rounds: int, alone: int, each: int) -> list[Figure]:
     needed = max(alone, each) * (rounds + 1)
     await fixture.store(app, corpus.generate_facts(needed, label="votes"))
-    facts: list[str] = await app.context.database.read(_list_fact_ids)
+    facts: list[str] = await app.context.database.read(list_fact_ids)
     await app.context.database.write(lambda tx: tx.execute(_PLAIN).fetchall())
     results = await _measure_sequential(app, facts, rounds, alone)
     results += await _measure_concurrent(app, facts, rounds, each)
@@ -104,7 +104,7 @@ async def _measure_batches(app: App, facts: Sequence[str], rounds: int) -> list[
     return [figures.make_figure(f"a batch of {size:,} votes", "votes/s", speeds[1:])]
 
 
-def _list_fact_ids(tx: Tx) -> list[str]:
+def list_fact_ids(tx: Tx) -> list[str]:
     return [str(row[0]) for row in tx.execute("SELECT id FROM fact ORDER BY id")]
 
 
