@@ -1,14 +1,20 @@
 """Low memory or disk: caches are dropped first, then heavy operations are refused, but never those that free space."""
 
+import mmap
+import os
+import sys
+from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
 
+import apsw
 import pytest
 
 from cortex.app import App
+from cortex.base.system.process_memory import measure_resident_mb
 from cortex.errors import Unavailable
 from cortex.memory.runtime import resource_guard
-from cortex.memory.runtime.resource_guard import ResourceGuard, measure_resident_mb
+from cortex.memory.runtime.resource_guard import ResourceGuard
 from cortex.ops.facts.write import ForgetFact
 from cortex.ops.search.search import SearchFacts
 from opened import Memory
@@ -84,3 +90,18 @@ def test_the_memory_of_this_process_is_known_on_linux() -> None:
     used = measure_resident_mb()
 
     assert used is None or 10 < used < 100_000
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux reports mapped files")
+def test_mapped_files_do_not_count_as_low_memory():
+    sheds = []
+    limit_mb = int(measure_resident_mb()) + 100
+    guard = ResourceGuard(None, limit_mb, lambda: sheds.append(1))
+
+    with ExitStack() as stack:
+        library = stack.enter_context(Path(apsw.__file__).open("rb"))
+        while measure_resident_mb() < limit_mb + 20:
+            stack.enter_context(mmap.mmap(library.fileno(), 0, access=mmap.ACCESS_READ)).find(os.urandom(16))
+        guard.measure()
+
+    assert [] == sheds

@@ -8,6 +8,8 @@ from pathlib import Path
 
 _PROC = Path("/proc")
 _PS_SECONDS_MAX = 5
+# The part of the mapped files that counts as needed, because running code must stay in memory.
+_MAPPED_NEEDED_MB = 16
 # From macOS's sys/proc_info.h: PROC_PIDTASKINFO, and the 64-bit words of its result. The second is the resident size.
 _TASK_INFO, _TASK_INFO_WORDS = 4, 12
 # From Windows: PROCESS_QUERY_LIMITED_INFORMATION.
@@ -18,6 +20,19 @@ def measure_resident_mb(pid: int | None = None) -> float | None:
     """Return the resident memory of a process (by default this one) in MiB, or None if it is not available."""
     size = _measure_resident_bytes(pid or os.getpid())
     return size / (1 << 20) if size else None
+
+
+def measure_needed_mb() -> float | None:
+    """Return this process's resident memory in MiB, less the mapped files that Linux can drop when memory is low."""
+    resident_mb = measure_resident_mb()
+    if resident_mb is None:
+        return None
+    try:
+        fields = (_PROC / "self/status").read_bytes().split()
+        mapped_mb = int(fields[fields.index(b"RssFile:") + 1]) / 1024
+    except (OSError, ValueError):  # other systems do not report it
+        return resident_mb
+    return resident_mb - max(0, mapped_mb - _MAPPED_NEEDED_MB)
 
 
 if sys.platform == "win32":

@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from cortex.base.system.process_memory import measure_resident_mb, trim
+from cortex.base.system.process_memory import measure_needed_mb, trim
 from cortex.errors import Unavailable
 
 # The interval between checks, the minimum interval between cache clearings, and the retry delay for callers.
@@ -37,7 +37,7 @@ class ResourceGuard:
         memory_mb_max: int,
         shed: Callable[[], object],
         *,
-        resident: Callable[[], float | None] = measure_resident_mb,
+        resident: Callable[[], float | None] = measure_needed_mb,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
         self._folder = folder
