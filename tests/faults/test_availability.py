@@ -46,12 +46,11 @@ def test_lost_and_doubled_writes_are_detected(tmp_path: Path) -> None:
         node.call("POST", "/v1/facts", {"content": markers["store"][0], "project": "other"})
         requests += [
             ScheduledRequest("vote", 0, 10, (facts[0], "absent")),
-            ScheduledRequest("store", 0, 10, ("stored at the wipe",)),
-            ScheduledRequest("store", 0, 5, ("stored long before the wipe",)),
+            ScheduledRequest("store", 0, 10, ("absent",)),
             ScheduledRequest("store", 0, 5, ("never acknowledged",), "no response"),
         ]
 
-        figures = list(availability.check_databases([node], requests, [InjectedFault("wiped", 10, 20)]))
+        figures = list(availability.check_databases([node], requests))
 
     assert {
         "nodes differ at the end": 0,
@@ -59,8 +58,7 @@ def test_lost_and_doubled_writes_are_detected(tmp_path: Path) -> None:
         "votes acknowledged": 2,
         "votes doubled": 1,
         "votes lost": 1,
-        "facts acknowledged": 3,
+        "facts acknowledged": 2,
         "facts doubled": 1,
-        "facts lost with a wiped disk": 1,
-        "other facts lost": 1,
+        "facts lost": 1,
     } == {figure.name.removeprefix("under faults: "): figure.value for figure in figures}

@@ -26,8 +26,6 @@ _FACTS = 500
 _KINDS = ("killed", "paused", "restarted", "wiped")
 _TARGET_PERCENT = 99.9
 _REJOIN_SECONDS_MAX = 300
-# One node acknowledges a fact and then syncs it, so a wipe may destroy the facts of its last moment.
-_UNSYNCED_SECONDS = 1
 
 _VOTE_MARKERS = "SELECT fact_id, agent_id FROM vote_ledger WHERE kind = 'vote'"
 _FACT_MARKERS = "SELECT content FROM revision GROUP BY fact_id, content"
@@ -58,7 +56,7 @@ def probe(task: Task) -> list[Figure]:
         return [
             *summarize_requests(requests, faults),
             *_summarize_faults(faults),
-            *check_databases(cluster.nodes, requests, faults),
+            *check_databases(cluster.nodes, requests),
         ]
 
 
@@ -152,9 +150,7 @@ def _summarize_faults(faults: Sequence[InjectedFault]) -> Iterator[Figure]:
     yield make_figure("wiped node rejoined and caught up: slowest", "s", [max(rejoins)], at_most(_REJOIN_SECONDS_MAX))
 
 
-def check_databases(
-    nodes: Sequence[LocalNode], requests: Sequence[ScheduledRequest], faults: Sequence[InjectedFault]
-) -> Iterator[Figure]:
+def check_databases(nodes: Sequence[LocalNode], requests: Sequence[ScheduledRequest]) -> Iterator[Figure]:
     """Compare the nodes with each other, and with the writes that they acknowledged."""
     none = at_most(0)
     differences = invariants.find_divergence(nodes)
@@ -169,14 +165,4 @@ def check_databases(
         doubled = sum(copies[write.marker] > 1 for write in writes)
         yield make_figure(f"under faults: {unit} acknowledged", unit, [len(acknowledged)])
         yield make_figure(f"under faults: {unit} doubled", unit, [doubled], none)
-        if kind == "vote":
-            yield make_figure("under faults: votes lost", unit, [len(lost)], none)
-            continue
-        unsynced = sum(_is_near_wipe(write, faults) for write in lost)
-        note = f"acknowledged within {_UNSYNCED_SECONDS} s of the wipe"
-        yield make_figure("under faults: facts lost with a wiped disk", unit, [unsynced], note=note)
-        yield make_figure("under faults: other facts lost", unit, [len(lost) - unsynced], none)
-
-
-def _is_near_wipe(write: ScheduledRequest, faults: Sequence[InjectedFault]) -> bool:
-    return any(fault.kind == "wiped" and abs(fault.start - write.end) <= _UNSYNCED_SECONDS for fault in faults)
+        yield make_figure(f"under faults: {unit} lost", unit, [len(lost)], none)

@@ -23,7 +23,7 @@ from cortex.cluster.membership.messages import Heartbeat
 from cortex.cluster.membership.peers import PeerDirectory
 from cortex.cluster.membership.roster import RosterEntry, format_address
 from cortex.cluster.membership.supervisor import EtcdSupervisor
-from cortex.cluster.sync.loop import SyncLoop
+from cortex.cluster.sync.member_loop import MemberLoop
 from cortex.cluster.sync.peer import Peer
 from cortex.errors import CortexError, Unavailable
 from cortex.ledger import chain, checkpoint_signing
@@ -61,7 +61,7 @@ class ClusterMember:
         self.etcd = self._connect_etcd(ctx)
         self._journal = ClusterJournal(ctx, peers.roster.cluster, peers.own.node)
         self.context = replace(ctx, journal=self._journal, cluster=self)
-        self._sync = SyncLoop(self.context, peers.own.node, self._list_sync_peers)
+        self._sync = MemberLoop(self.context, peers.own.node, self._list_sync_peers)
         self._tasks: dict[str, asyncio.Task[None]] = {}
         self._etcd_status: members.EtcdStatus | None = None
         self._ordering_started = False

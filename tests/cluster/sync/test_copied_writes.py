@@ -1,0 +1,49 @@
+"""A member acknowledges a change after a peer has it, and keeps accepting changes when no peer responds."""
+
+import socket
+
+import pytest
+from sites import wait_for
+
+from cortex.cluster.sync import member_loop
+from cortex.cluster.sync.peer import Peer
+from cortex.requests import RetractFact
+
+
+@pytest.fixture
+def silent_peer():
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        yield Peer("silent", f"http://127.0.0.1:{listener.getsockname()[1]}")
+
+
+def connect(site, *peers):
+    loop = member_loop.MemberLoop(site.app.context, "first", lambda: peers)
+    site.app.context.sync.attach(loop)
+    loop.start()
+    wait_for(lambda: len(loop.list_peer_states()) == len(peers))
+    return site
+
+
+def test_a_peer_has_each_acknowledged_change(sites, silent_peer, monkeypatch):
+    monkeypatch.setattr(member_loop, "COPY_SECONDS", 120)
+    second = sites("second").serve()
+    first = connect(sites("first"), silent_peer, Peer("second", second.url, key=second.make_key(scopes=["admin"])))
+
+    fact = first.store("The pump runs at dawn")
+    assert ["The pump runs at dawn"] == second.texts()
+
+    first.call(RetractFact(id=fact.id))
+    assert [] == second.texts()
+
+
+def test_only_the_first_write_waits_for_a_silent_peer(sites, silent_peer, monkeypatch, caplog):
+    monkeypatch.setattr(member_loop, "COPY_SECONDS", 0.05)
+    first = connect(sites("first"), silent_peer)
+    monkeypatch.setattr(member_loop.logger, "handlers", [caplog.handler])
+    monkeypatch.setattr(member_loop.logger, "propagate", False)
+
+    first.store("one")
+    first.store("two")
+
+    assert ["one", "two"] == first.texts()
+    assert 1 == caplog.text.count("write_not_copied")
