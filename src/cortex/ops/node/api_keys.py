@@ -101,7 +101,10 @@ class CreateKey(Request[NewApiKey], frozen=True, kw_only=True):
         for scope in _split_commas(self.scopes):
             if scope not in SCOPES:
                 raise Invalid(f"unknown scope {scope[:60]!r}", f"choose from {', '.join(SCOPES)}")
-        for pattern in _split_commas(self.projects):
+        patterns = _split_commas(self.projects)
+        if self.projects and not patterns:  # `--projects "$UNSET"` must not give access to every project
+            raise Invalid("`projects` names no project", "pass a project or pattern, or leave it out to allow all")
+        for pattern in patterns:
             fields.check_name("a pattern", pattern)
             if len(pattern) > limits.NAME_CHARS_MAX:
                 raise Invalid(
