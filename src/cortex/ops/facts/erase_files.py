@@ -1,5 +1,7 @@
 """Removes forgotten text from the live files next to the database, as listed in `settings/state_files.py`."""
 
+import json
+import re
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -15,6 +17,7 @@ from cortex.settings.project_detection import USER
 
 # These are cleaned by fact id, in `erase.py` and by the step that `ingest/following` adds to `forget`.
 CLEANED_BY_ID = ("database", "private database", "vote receipts", "vector graphs", "activity record", "followed state")
+_JSON_ESCAPES = re.compile(r'(?:\\["\\/bfnrt]|\\u[0-9a-fA-F]{4})+')
 
 
 def clean_files(settings: Settings, text: ForgottenText, projects: set[str]) -> list[Path]:
@@ -46,7 +49,10 @@ def _list_files(settings: Settings, row: state_files.StateFile) -> Iterator[Path
 
 
 def _has_text(path: Path, text: ForgottenText) -> bool:
-    return text.occurs_in(path.read_text("utf-8", "replace").replace("\\n", "\n"))
+    """Search a file as plain text and as JSON, in which an escape such as that of a tab would join the next word."""
+    content = path.read_text("utf-8", "replace")
+    unescaped = _JSON_ESCAPES.sub(lambda match: json.loads(f'"{match[0]}"'), content)
+    return any(map(text.occurs_in, {content, unescaped}))
 
 
 def _clean_queue_entry(settings: Settings, path: Path, text: ForgottenText, projects: set[str]) -> None:
