@@ -134,7 +134,7 @@ def restore(
     Revocations are carried over. So are erasures and retractions, unless `restore_forgotten` is set. A restore that
     fails changes nothing. Raises Corrupt if the backup is damaged or was tampered with.
     """
-    _check_source(settings, source)
+    check_source(settings, source)
     options = RestoreOptions(str(source), only, restore_forgotten, settings.hub_file.exists())
     with open_staging(settings) as staging:
         restored, _ = stage_restore(staging, settings, source, options, progress)
@@ -201,7 +201,7 @@ def stage_restore(
     return restored, erased
 
 
-def _check_source(settings: Settings, source: Path) -> None:
+def check_source(settings: Settings, source: Path) -> None:
     source_stat = stat_or_none(source)
     if source_stat is None:
         raise Unavailable(f"backup file not found: {source}", "pass the path of a file created by `cortex backup`")

@@ -7,6 +7,7 @@ from msgspec import Struct
 
 from cortex.backup import full_backup
 from cortex.backup.full_restore import unpack_archive
+from cortex.backup.restore_database import check_source
 from cortex.backup.staged_workspaces import lock_registry, stage_workspace, unpack_workspaces
 from cortex.backup.staging import open_staging
 from cortex.backup.storage import series
@@ -39,6 +40,7 @@ def restore_workspace(
     """Restore a workspace by name or id. For a folder or prefix, use the newest backup that contains it."""
     try:
         if passphrase is None:
+            check_source(settings, Path(source))
             restored = _install_workspace(settings, Path(source), source, workspace, progress)
         else:
             restored = _search_archives(settings, source, workspace, passphrase, progress)
