@@ -10,8 +10,10 @@ from typing import Any
 import apsw
 import pytest
 
+from cortex.code.index import search_rows
 from cortex.code.index.blob_rows import delete_blobs
 from cortex.code.index.parsers import PARSERS
+from cortex.code.search import spooled_array, tree_vectors
 from cortex.code.search.jobs import EmbedCode, ExchangeVectors, FindSimilarCode, SearchCode, SearchSemantic, VectorSpace
 from cortex.code.worker import embedding
 from cortex.errors import Invalid, NotFound, Unavailable
@@ -114,6 +116,25 @@ def test_words_match_split_stemmed_and_abbreviated_identifiers(shop: Repository)
 
     assert expected == {query: find(shop, query)[0] for query in expected}
     assert [[]] * 5 == [find(shop, junk) for junk in ("zebra", '"', "\0", "NEAR(* ^", "é" * 4096)]
+
+
+@pytest.mark.usefixtures("embedder")
+def test_search_in_blocks_on_disk_gives_the_same_results(shop: Repository, monkeypatch: pytest.MonkeyPatch) -> None:
+    write_functions(shop.write({"copy.py": SHOP["shop/pictures.py"]}), 30)
+    modes = ("words", "meaning", "fused")
+    searches = [SearchCode(query=query, mode=mode, wait=True) for query in ("step", "shop image") for mode in modes]
+    searches.append(SearchCode(query="charge", mode="similar"))
+    in_memory = list(map(shop.ask, searches))
+    shop.home.close()
+    monkeypatch.setattr(spooled_array, "BLOCK_ELEMENTS", 7)
+    monkeypatch.setattr(spooled_array, "RESIDENT_BYTES_MAX", 1)
+    monkeypatch.setattr(tree_vectors, "KEYS_AT_ONCE", 16)
+    monkeypatch.setattr(search_rows, "POSTINGS_AT_ONCE", 2)
+
+    on_disk = list(map(shop.ask, searches))
+
+    assert all(hits.results for hits in on_disk)
+    assert in_memory == on_disk
 
 
 def test_a_named_function_ranks_above_fields_and_tests(shop: Repository) -> None:

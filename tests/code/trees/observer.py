@@ -52,7 +52,7 @@ class Observer:
         return self.ask(lambda view: sorted(view.files), tree)
 
     def names(self, tree: str | None = None) -> list[str]:
-        return self.ask(IndexedTree.list_unit_names, tree)
+        return self.ask(lambda view: list(view.list_unit_names()), tree)
 
     def changed(self, tree: str | None = None) -> list[str]:
         return self.ask(lambda view: [change.path for change in self.workspace.changes(view.tree)], tree)

@@ -206,8 +206,12 @@ def test_oversized_file_keeps_its_placeholder_id(repository, monkeypatch):
 
 
 def test_files_are_read_if_git_prints_its_index_differently(repository, scan, monkeypatch):
-    run = Git.run
-    monkeypatch.setattr(Git, "run", lambda *words, **options: run(*words, **options).replace("ctime", "changed"))
+    stream = Git.stream
+
+    def rename_field(*words, **options):
+        return (part.replace("ctime", "changed") for part in stream(*words, **options))
+
+    monkeypatch.setattr(Git, "stream", rename_field)
 
     assert FILES.keys() == scan(check_out(repository.write(FILES).commit()))
 

@@ -89,7 +89,7 @@ def test_past_its_deadline_a_view_is_partial_and_finished_later(repository: Repo
     while workspace.work():
         pass
 
-    assert (0, ["one"]) == (view.info.pending, view.list_unit_names())
+    assert (0, ["one"]) == (view.info.pending, list(view.list_unit_names()))
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux enforces both limits")
@@ -224,21 +224,23 @@ def test_a_new_view_takes_nothing_outdated_from_its_sibling(repository: Reposito
         (worktree.root / "gone.py").unlink()
     observer.workspace.refresh(observer.workspace.tree())
 
-    found = observer.ask(lambda view: (view.list_unit_names(), list(view.syntax_errors), view.language("tool")), "fix")
+    found = observer.ask(
+        lambda view: (list(view.list_unit_names()), list(view.syntax_errors), view.language("tool")), "fix"
+    )
 
     assert (["new", "same"], ["broken.py"], "shell") == found
 
 
 def test_the_tree_in_use_keeps_its_answers_when_memory_is_short(repository: Repository, observer: Observer) -> None:
-    def find_callers() -> tuple[CodeEdge, ...]:
-        return observer.ask(lambda view: view.resolver.callers(UnitId("a.py", 1)).edges)
+    def find_callers(deadline: float | None = None) -> tuple[CodeEdge, ...]:
+        return observer.ask(lambda view: view.resolver.callers(UnitId("a.py", 1), deadline=deadline).edges)
 
     repository.write({"a.py": define("one") + "one()\n" * 1_000})
     first = find_callers()
 
     observer.workspace.trim_in_use()
 
-    assert find_callers() is first
+    assert first == find_callers(deadline=0)  # only a cached result needs no time
     repository.write({"a.py": define("one") + "one()\n"})
     assert (1_000, 1) == (len(first), len(find_callers()))
 

@@ -86,7 +86,7 @@ def test_a_file_that_changes_during_a_question_is_read_again(repository: Reposit
 
     def edit_and_read(view: IndexedTree) -> tuple[list[str], bytes]:
         repository.write({"a.py": define("new")})
-        return view.list_unit_names(), view.read("a.py")
+        return list(view.list_unit_names()), view.read("a.py")
 
     assert (["new"], define("new").encode()) == observer.ask(edit_and_read)
 
@@ -171,7 +171,7 @@ def ask_everything(view: IndexedTree, chance: random.Random) -> dict[object, obj
             view.info,
             dict(view.files),
             dict(view.syntax_errors),
-            view.list_unit_names(),
+            list(view.list_unit_names()),
             view.list_most_mentioned(2),
         ),
     }

@@ -2,7 +2,7 @@
 
 import textwrap
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from functools import lru_cache, partial
 from typing import NamedTuple
@@ -114,7 +114,7 @@ class UnitReader:
             self.view.memo[key] = bool(git and commit and git.find_commit(commit))
         return bool(self.view.memo[key])
 
-    def list_cited_files(self, record: AnchorRecord) -> dict[str, FileEntry]:
+    def list_cited_files(self, record: AnchorRecord) -> Mapping[str, FileEntry]:
         """List the files of the commit at which a record was created, or nothing if that commit is unknown here."""
         return self.workspace.trees.open_commit(record.commit).files if self.has_commit(record.commit) else {}
 

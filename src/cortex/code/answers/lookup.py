@@ -243,11 +243,12 @@ def _pick_similar(word: str, names: Iterable[str]) -> list[str]:
     """Pick likely misspellings of the word first, then names that contain it."""
     word = word.lower()
     # A typo leaves the start or the end of a word intact. Filtering on that is much faster than comparing every name.
-    spellings = {
-        lower: name
-        for name in sorted(names)
+    candidates = (
+        name
+        for name in names
         if " " not in name and ((lower := name.lower())[:2] == word[:2] or lower[-2:] == word[-2:] or word in lower)
-    }
+    )
+    spellings = {name.lower(): name for name in sorted(candidates)}
     close = difflib.get_close_matches(word, spellings, SUGGESTIONS_MAX, cutoff=0.75)
     containing = sorted((lower for lower in spellings if len(word) > 2 and word in lower), key=len)
     return [spellings[lower] for lower in dict.fromkeys([*close, *containing])][:SUGGESTIONS_MAX]

@@ -134,7 +134,7 @@ class _NameSearch:
         """Return the cached texts of the unindexed files. Few edits change them, and worktrees share them."""
         view = self._inquiry.view
         if _Texts not in view.memo:
-            key = hash(frozenset((path, view.files[path]) for path in view.files.keys() - view.sources.keys()))
+            key = hash(frozenset((path, view.files[path]) for path in view.select_unparsed()))
             view.memo[_Texts] = _recent_texts.get(key) or self._read_until_limit()
             if len(_recent_texts) >= _CACHED_TREES_MAX:
                 _recent_texts.clear()

@@ -222,7 +222,7 @@ def list_unindexed_files(inquiry: Inquiry) -> list[str]:
     """List the files outside the index that may use a symbol. Links are left out, since they may lead to secrets."""
     view = inquiry.view
     if list_unindexed_files not in view.memo:
-        paths = (path for path in view.files.keys() - view.sources.keys() if view.files[path].mode != LINK)
+        paths = (path for path in view.select_unparsed() if view.files[path].mode != LINK)
         view.memo[list_unindexed_files] = sorted(path for path in paths if not is_data_file(path))
     return list(view.memo[list_unindexed_files])
 
@@ -247,7 +247,7 @@ def find_files(inquiry: Inquiry, names: Iterable[str]) -> set[str]:
     # An identifier's last term is the complete identifier.
     terms = {term for name in names for term in list_terms(name.encode(errors="replace"))[-1:]}
     blobs = (blob for term in terms for blob in inquiry.find_blobs_with_term(term))
-    return {path for blob in blobs for path in inquiry.view.paths_by_blob.get(blob, ())}
+    return set(inquiry.view.paths_by_blob.list_paths(blobs))
 
 
 def find_lines(inquiry: Inquiry, path: str, pattern: re.Pattern[str]) -> Iterator[tuple[int, str]]:

@@ -75,7 +75,7 @@ def warn_of_unindexed_languages(view: IndexedTree) -> list[str]:
 
 
 def _describe_share(view: IndexedTree) -> list[str]:
-    extensions = (path.rpartition(".")[2].lower() for path in view.files.keys() - view.sources.keys() if "." in path)
+    extensions = (path.rpartition(".")[2].lower() for path in view.select_unparsed() if "." in path)
     counts = Counter(filter(None, map(_LANGUAGE_BY_EXTENSION.get, extensions)))
     if not counts:
         return []

@@ -1,54 +1,82 @@
 """The paths of a tree by folder and by name, kept up to date one path at a time."""
 
+from bisect import bisect_left
 from collections.abc import Iterable
 
 from cortex.code.trees import paths
 
+# Paths are grouped by a hash of their last name, because a list for each name would take 200 bytes a path.
+_NAME_BUCKETS = 2_048
+_AFTER_SLASH = chr(ord("/") + 1)
+
+
+class _PathsByName:
+    def __init__(self, listed: Iterable[str]) -> None:
+        self._buckets: dict[int, list[str]] = {}
+        for path in listed:
+            self.get_bucket(path).append(path)
+
+    def get_bucket(self, path: str) -> list[str]:
+        return self._buckets.setdefault(hash(path.rpartition("/")[2]) % _NAME_BUCKETS, [])
+
+    def find(self, name: str) -> list[str]:
+        return sorted(path for path in self.get_bucket(name) if path.rpartition("/")[2] == name)
+
 
 class FolderIndex:
-    """An index of files and folders, for the lookups needed to resolve imports."""
+    """An index of files and folders, for the lookups needed to resolve imports. All results are sorted."""
 
     def __init__(self, files: Iterable[str]) -> None:
-        self.files_by_folder: dict[str, set[str]] = {}
-        self.files_by_name: dict[str, list[str]] = {}
-        self.folders_by_name: dict[str, list[str]] = {}
-        # The number of direct children of each folder except the root.
-        self.child_counts: dict[str, int] = {}
-        for path in files:
-            self.add(path)
+        self._files = sorted(files)
+        # These two are built on first use.
+        self._files_by_name: _PathsByName | None = None
+        self._folders_by_name: _PathsByName | None = None
+
+    def has_folder(self, folder: str) -> bool:
+        prefix = f"{folder}/"
+        position = bisect_left(self._files, prefix)
+        return position < len(self._files) and self._files[position].startswith(prefix)
+
+    def list_files_in(self, folder: str) -> list[str]:
+        prefix = paths.join(folder, "")
+        position = bisect_left(self._files, prefix)
+        files = []
+        while position < len(self._files) and (path := self._files[position]).startswith(prefix):
+            slash = path.find("/", len(prefix))
+            if slash < 0:
+                files.append(path)
+                position += 1
+            else:  # skip this subfolder
+                position = bisect_left(self._files, path[:slash] + _AFTER_SLASH)
+        return files
+
+    def list_files_named(self, name: str) -> list[str]:
+        if self._files_by_name is None:
+            self._files_by_name = _PathsByName(self._files)
+        return self._files_by_name.find(name)
+
+    def list_folders_named(self, name: str) -> list[str]:
+        if self._folders_by_name is None:
+            self._folders_by_name = _PathsByName(paths.list_folders(self._files) - {""})
+        return self._folders_by_name.find(name)
 
     def add(self, path: str) -> None:
-        folder, _, name = path.rpartition("/")
-        siblings = self.files_by_folder.setdefault(folder, set())
-        if path in siblings:
-            return
-        siblings.add(path)
-        self.files_by_name.setdefault(name, []).append(path)
-        while folder:
-            self.child_counts[folder] = self.child_counts.get(folder, 0) + 1
-            if self.child_counts[folder] > 1:
-                break
-            self.folders_by_name.setdefault(folder.rpartition("/")[2], []).append(folder)
-            folder = paths.parent(folder)
+        position = bisect_left(self._files, path)
+        if path not in self._files[position : position + 1]:
+            self._note_missing_folder(path)
+            self._files.insert(position, path)
+            if self._files_by_name:
+                self._files_by_name.get_bucket(path).append(path)
 
     def discard(self, path: str) -> None:
-        folder = paths.parent(path)
-        if path not in self.files_by_folder.get(folder, ()):
-            return
-        self.files_by_folder[folder].remove(path)
-        _remove_by_name(self.files_by_name, path)
-        while folder:
-            self.child_counts[folder] -= 1
-            if self.child_counts[folder]:
-                break
-            del self.child_counts[folder]
-            self.files_by_folder.pop(folder, None)
-            _remove_by_name(self.folders_by_name, folder)
-            folder = paths.parent(folder)
+        position = bisect_left(self._files, path)
+        if path in self._files[position : position + 1]:
+            del self._files[position]
+            self._note_missing_folder(path)
+            if self._files_by_name:
+                self._files_by_name.get_bucket(path).remove(path)
 
-
-def _remove_by_name(table: dict[str, list[str]], path: str) -> None:
-    name = path.rpartition("/")[2]
-    table[name].remove(path)
-    if not table[name]:
-        del table[name]
+    def _note_missing_folder(self, path: str) -> None:
+        """Drop the folder names if this file's folder is about to appear, or has just gone."""
+        if "/" in path and not self.has_folder(paths.parent(path)):
+            self._folders_by_name = None

@@ -5,7 +5,8 @@ role letter followed by the name in hexadecimal, so that the tokenizer does not 
 """
 
 import heapq
-from collections.abc import Container, Iterable
+from collections.abc import Container, Iterable, Iterator
+from itertools import groupby
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -36,9 +37,9 @@ def find_blobs(db: "Tx", role: str, name: str) -> list[int]:
     return _BLOB_IDS.decode(listed)
 
 
-def list_defined(db: "Tx", blobs: Container[int]) -> list[str]:
+def list_defined(db: "Tx", blobs: Container[int]) -> Iterator[str]:
     rows = db.execute("SELECT term, doc FROM name_instance WHERE term > ? AND term < ?", (DEFINED, MENTIONED))
-    return [_decode(token) for token in dict.fromkeys(token for token, blob in rows if blob in blobs)]
+    return (_decode(token) for token, _ in groupby(token for token, blob in rows if blob in blobs))
 
 
 def rank_mentioned(db: "Tx", blobs: Container[int], limit: int) -> list[tuple[str, int]]:

@@ -6,6 +6,9 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from cortex.code.index.documents import ORDINAL_BITS, UNIT_RECORD, BlobDocuments
 from cortex.db.connect import Tx, query_integer
 
+POSTINGS_AT_ONCE = 8_192
+CHECKED_VECTORS_AT_ONCE = 65_536
+
 # Matches the tokens `term` and `term!count`. Every character in a term sorts after the quotation mark.
 _TOKENS_OF_TERM = """term >= :term AND term < :term || '"'"""
 
@@ -17,13 +20,26 @@ def insert_documents(tx: Tx, blob: int, documents: BlobDocuments) -> None:
 
 
 def delete_documents(tx: Tx, blobs: Iterable[int]) -> None:
-    unused = {key for (key,) in tx.execute("SELECT key FROM text_vector")}
     for blob in blobs:
         tx.execute("DELETE FROM search_blob WHERE blob = ?", (blob,))
         tx.execute("DELETE FROM word WHERE rowid >= ? AND rowid < ?", (blob << ORDINAL_BITS, blob + 1 << ORDINAL_BITS))
-    for (records,) in tx.execute("SELECT records FROM search_blob"):
-        unused.difference_update(_list_keys(records))
-    tx.executemany("DELETE FROM text_vector WHERE key = ?", [(key,) for key in unused])
+    _delete_unused_vectors(tx)
+
+
+def _delete_unused_vectors(tx: Tx) -> None:
+    """Check the vectors in batches, because a set of a million keys would take 60 MB."""
+    sql = (
+        "SELECT max(id), json_group_array(key) FROM (SELECT id, key FROM text_vector WHERE id > ? ORDER BY id LIMIT ?)"
+    )
+    last_id = 0
+    while True:
+        last_id, keys = tx.execute(sql, (last_id, CHECKED_VECTORS_AT_ONCE)).get
+        if last_id is None:
+            return
+        unused = set(json.loads(keys))
+        for (records,) in tx.execute("SELECT records FROM search_blob"):
+            unused.difference_update(_list_keys(records))
+        tx.executemany("DELETE FROM text_vector WHERE key = ?", ((key,) for key in unused))
 
 
 def read_records(db: Tx, blobs: Sequence[int]) -> dict[int, bytes]:
@@ -32,10 +48,21 @@ def read_records(db: Tx, blobs: Sequence[int]) -> dict[int, bytes]:
 
 
 def read_postings(db: Tx, term: str) -> Iterator[tuple[int, str]]:
-    """Yield each frequency of a term, with the comma-separated row ids of the symbols that have that frequency."""
-    sql = f"SELECT term, group_concat(doc) FROM word_instance WHERE {_TOKENS_OF_TERM} GROUP BY term"
-    for token, row_ids in db.execute(sql, {"term": term}):
-        yield int(token.partition("!")[2] or 1), row_ids
+    """Yield the symbols that have a term, in batches: a frequency, and the comma-separated row ids that have it."""
+    next_term = "SELECT term FROM word_instance WHERE term >= ? AND term < ? LIMIT 1"
+    next_batch = (
+        "SELECT count(*), max(id), group_concat(id)"
+        " FROM (SELECT rowid AS id FROM word WHERE word MATCH ? AND rowid > ? ORDER BY rowid LIMIT ?)"
+    )
+    start = term
+    while token := db.execute(next_term, (start, f'{term}"')).get:
+        count = POSTINGS_AT_ONCE
+        last_id = 0
+        while count == POSTINGS_AT_ONCE:
+            count, last_id, row_ids = db.execute(next_batch, (f'"{token}"', last_id, POSTINGS_AT_ONCE)).get
+            if count:
+                yield int(token.partition("!")[2] or 1), row_ids
+        start = f"{token} "
 
 
 def find_blobs(db: Tx, term: str) -> set[int]:
@@ -53,8 +80,9 @@ def read_vectors(db: Tx, model: str, keys: Sequence[int]) -> Iterator[tuple[int,
     return db.execute(sql, (json.dumps(keys), model))
 
 
-def read_vectors_after(db: Tx, model: str, last_id: int) -> Iterator[tuple[int, bytes]]:
-    return db.execute("SELECT key, vector FROM text_vector WHERE id > ? AND model = ?", (last_id, model))
+def read_vectors_between(db: Tx, model: str, after_id: int, last_id: int) -> Iterator[tuple[int, bytes]]:
+    sql = "SELECT key, vector FROM text_vector WHERE id > ? AND id <= ? AND model = ?"
+    return db.execute(sql, (after_id, last_id, model))
 
 
 def find_last_vector_id(db: Tx) -> int:

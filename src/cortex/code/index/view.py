@@ -1,6 +1,6 @@
 """The indexed view of one tree, which queries and the resolver read."""
 
-from collections.abc import Collection, Hashable, Iterable, Mapping
+from collections.abc import Collection, Hashable, Iterable, Mapping, MutableMapping
 from contextlib import suppress
 from typing import Any
 
@@ -8,21 +8,25 @@ from cortex.base.progress import Progress
 from cortex.base.system import process_memory
 from cortex.code.index import blob_rows, names
 from cortex.code.index.blob_data import BlobKey
+from cortex.code.index.blob_paths import BlobPaths
 from cortex.code.index.blob_rows import BlobRow
 from cortex.code.index.folders import FolderIndex
 from cortex.code.index.indexer import BlobIndexer, make_key
+from cortex.code.index.packed_rows import PackedRows, select_without_row
 from cortex.code.languages.component_names import name_component
 from cortex.code.languages.registry import find_language_rules
 from cortex.code.languages.rules import LanguageRules
 from cortex.code.resolve.cache import PROCESS_CACHE
 from cortex.code.resolve.resolver import Resolver
 from cortex.code.syntax.detection import detect_indexed_language
-from cortex.code.trees.model import LINK, FileEntry, SkippedPath, TreeInfo, name_some
+from cortex.code.trees.model import LINK, FileEntry, SkippedPath, TreeInfo, compare_files, name_some
+from cortex.code.trees.packed_files import PackedFiles
 from cortex.code.trees.tree import Tree
 from cortex.code.units import Unit
 from cortex.errors import Invalid, NotFound, TooLarge
 
 _CACHED_UNITS_MAX = 8_000
+_UNITS_SHARE_MIN = 0.4
 _CACHED_NAMES_MAX = 2_000
 _CACHED_NAME_FILES_MAX = 200
 _LARGE_RUN_FILES = 200
@@ -40,11 +44,13 @@ class IndexedTree:
         self.tree = tree
         self.db = indexer.file.db
         # Maps each parsed file to the row id of its blob. The next field is the reverse mapping.
-        self.sources: dict[str, int] = {}
-        self.paths_by_blob: dict[int, list[str]] = {}
+        self.sources: MutableMapping[str, int] = {}
+        self.paths_by_blob = BlobPaths()
         self.syntax_errors: dict[str, int] = {}
         # A cache for results that depend only on the tree's content. It is cleared on every change.
         self.memo: dict[Hashable, Any] = {}
+        # Identifies the current content. It is replaced on every change.
+        self.state = object()
         self._workspace = workspace
         self._indexer = indexer
         self.script_languages: dict[str, str] = {}
@@ -55,7 +61,7 @@ class IndexedTree:
         self._absent_blobs: set[str] = set()
         self._folder_index: FolderIndex | None = None
         self._resolver: Resolver | None = None
-        tree.unindexed = set(tree.files)
+        tree.start_indexing()
 
     @property
     def files(self) -> Mapping[str, FileEntry]:
@@ -64,6 +70,7 @@ class IndexedTree:
 
     @property
     def resolver(self) -> Resolver:
+        PROCESS_CACHE.source_files = len(self.sources)
         if self._resolver is None:
             self._resolver = Resolver(self, self._find_rules)
         return self._resolver
@@ -98,10 +105,13 @@ class IndexedTree:
         if not self.tree.unindexed:
             return
         self.memo.clear()
+        self.state = object()
         self._absent_blobs.clear()
         if self._resolver is not None:
             recent_units, self._resolver = self._resolver.recent_units, None
             self.resolver.recent_units = recent_units
+        if not self.sources and isinstance(self.files, PackedFiles):
+            self.sources = PackedRows(self.files.listing)
         if sibling is not None:
             self._copy_links(sibling)
         if missing := self._link_indexed():
@@ -115,6 +125,10 @@ class IndexedTree:
         """Return the files that are not indexed because their content is missing, as in a partial clone."""
         waiting = (path for path in self.tree.unindexed if path in self.files) if self._absent_blobs else ()
         return sorted(path for path in waiting if self.files[path].blob in self._absent_blobs)
+
+    def select_unparsed(self) -> set[str]:
+        """Return the files that are not in `sources`."""
+        return select_without_row(self.tree.files, self.sources)
 
     def drop_caches(self) -> None:
         self.memo.clear()
@@ -147,7 +161,7 @@ class IndexedTree:
         if units is None:
             units = blob_rows.read_units(self.db, blob)
             self._cached_units += len(units)
-        while self._units and self._cached_units > _CACHED_UNITS_MAX:
+        while self._units and self._cached_units > _CACHED_UNITS_MAX * max(PROCESS_CACHE.share, _UNITS_SHARE_MIN):
             self._cached_units -= len(self._units.pop(next(iter(self._units))))
         self._units[blob] = units
         return units
@@ -157,7 +171,7 @@ class IndexedTree:
             (path, unit) for path in self.find_files_defining(name) for unit in self.units(path) if unit.name == name
         ]
 
-    def list_unit_names(self) -> list[str]:
+    def list_unit_names(self) -> Iterable[str]:
         return names.list_defined(self.db, self.paths_by_blob)
 
     def list_most_mentioned(self, limit: int) -> list[tuple[str, int]]:
@@ -183,16 +197,16 @@ class IndexedTree:
         return path in self.tree.files
 
     def has_folder(self, folder: str) -> bool:
-        return not folder or folder in self._folders.child_counts
+        return not folder or self._folders.has_folder(folder)
 
     def files_in(self, folder: str) -> Collection[str]:
-        return sorted(self._folders.files_by_folder.get(folder, ()))
+        return self._folders.list_files_in(folder)
 
     def files_named(self, name: str) -> Collection[str]:
-        return sorted(self._folders.files_by_name.get(name, ()))
+        return self._folders.list_files_named(name)
 
     def folders_named(self, name: str) -> Collection[str]:
-        return sorted(self._folders.folders_by_name.get(name, ()))
+        return self._folders.list_folders_named(name)
 
     def form_key(self, path: str) -> Hashable | None:
         if path not in self.sources:
@@ -225,8 +239,8 @@ class IndexedTree:
         files = recent.get((role, name))
         if files is None:
             blobs = names.find_blobs(self.db, role, name)
-            files = sorted([path for blob in blobs for path in self.paths_by_blob.get(blob, ())])
-            if len(recent) >= _CACHED_NAMES_MAX:
+            files = sorted(self.paths_by_blob.list_paths(blobs))
+            if len(recent) >= _CACHED_NAMES_MAX * PROCESS_CACHE.share:
                 recent.clear()
             if len(files) <= _CACHED_NAME_FILES_MAX:
                 recent[role, name] = files
@@ -242,14 +256,15 @@ class IndexedTree:
     def _copy_links(self, sibling: "IndexedTree") -> None:
         """Reuse the blob rows of `sibling` for identical changed paths. Skip scripts and files with errors."""
         left_out = sibling.tree.unindexed.union(sibling.syntax_errors, sibling.script_languages)
-        pending, files, sibling_files = self.tree.unindexed, self.files, sibling.files
+        left_out.update(change.path for change in compare_files(sibling.files, self.files))
+        pending = self.tree.unindexed
         has_links = bool(self.sources or self._skipped or self._folder_index)
         for path, blob in sibling.sources.items():
-            if path in pending and path not in left_out and files.get(path) == sibling_files[path]:
+            if path in pending and path not in left_out:
                 if has_links:
                     self._unlink(path)
                 self.sources[path] = blob
-                self.paths_by_blob.setdefault(blob, []).append(path)
+                self.paths_by_blob.add(blob, path)
                 pending.remove(path)
 
     def _link_indexed(self) -> dict[BlobKey, str]:
@@ -276,7 +291,7 @@ class IndexedTree:
             self._skipped[path] = SkippedPath(path, summary.skip_reason, summary.skip_detail)
             return
         self.sources[path] = row.id
-        self.paths_by_blob.setdefault(row.id, []).append(path)
+        self.paths_by_blob.add(row.id, path)
         if summary.error_line is not None:
             self.syntax_errors[path] = summary.error_line
 
@@ -284,9 +299,7 @@ class IndexedTree:
         for table in (self._skipped, self.script_languages, self.syntax_errors):
             table.pop(path, None)
         if (blob := self.sources.pop(path, None)) is not None:
-            self.paths_by_blob[blob].remove(path)
-            if not self.paths_by_blob[blob]:
-                del self.paths_by_blob[blob]
+            self.paths_by_blob.remove(blob, path)
         if self._folder_index is not None:
             (self._folder_index.add if path in self.files else self._folder_index.discard)(path)
 

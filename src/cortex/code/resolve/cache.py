@@ -1,16 +1,31 @@
 """The memory limit shared by all resolvers in a process. Eviction costs time but never changes a result."""
 
+import math
 import threading
 from collections import OrderedDict
-from collections.abc import Hashable
+from collections.abc import Callable, Hashable
 from typing import Any
 from weakref import WeakKeyDictionary
 
+from msgspec import msgpack
+
+from cortex.code.compression import compress, decompress
 from cortex.code.form.encoding import Form
 from cortex.code.resolve.edges import CodeEdge
 
 FORM_BYTES_MAX = 24 * 1024 * 1024
 MEMO_BYTES_MAX = 28 * 1024 * 1024
+# A large tree leaves less room for caches. They then shrink as the memory left under the process's limit falls from
+# the first value to the second. The rest is needed by the running job. Below RESERVE_FILES source files, a job
+# needs less in proportion.
+AMPLE_ROOM_MB = 45
+RESERVED_ROOM_MB = 28
+RESERVE_FILES = 65_000
+# The smallest share of the budgets is 1 up to this many source files, and falls in proportion down to SHARE_MIN.
+FULL_BUDGET_FILES = 4_000
+SHARE_MIN = 0.125
+# When a table shrinks, larger results are compressed, so that a few common names do not evict all other results.
+PLAIN_EDGES_MAX = 50
 # Decoded expressions may take up this fraction of the file cache. They never cause a file to be evicted.
 _DECODED_SHARE = 1 / 8
 _DECODED_EXPRESSION_BYTES = 220
@@ -21,9 +36,12 @@ _ENTRY_BYTES = 200
 _RESULT_BYTES = 260
 _ITEM_BYTES = 90
 _EDGE_BYTES = 160
+_EDGES = msgpack.Decoder(tuple[CodeEdge, ...])
 
 
-def _estimate_answer_bytes(edges: tuple[CodeEdge, ...]) -> int:
+def _estimate_answer_bytes(edges: tuple[CodeEdge, ...] | bytes) -> int:
+    if isinstance(edges, bytes):
+        return 2 * _ENTRY_BYTES + len(edges)
     return 2 * _ENTRY_BYTES + _EDGE_BYTES * len(edges)
 
 
@@ -32,7 +50,7 @@ class MemoTable:
 
     def __init__(self) -> None:
         self.results: dict[Hashable, Any] = {}
-        self.answers: dict[Hashable, tuple[CodeEdge, ...]] = {}
+        self.answers: dict[Hashable, tuple[CodeEdge, ...] | bytes] = {}
         self.size_bytes = 0
         self._answer_bytes = 0
         self._distinct: dict[Hashable, Any] = {}
@@ -46,6 +64,10 @@ class MemoTable:
         self.results[key] = shared
         self.size_bytes += _ENTRY_BYTES
 
+    def get_answer(self, key: Hashable) -> tuple[CodeEdge, ...] | None:
+        edges = self.answers.get(key)
+        return _EDGES.decode(decompress(edges) or b"") if isinstance(edges, bytes) else edges
+
     def put_answer(self, key: Hashable, edges: tuple[CodeEdge, ...]) -> None:
         self.answers[key] = edges
         size = _estimate_answer_bytes(edges)
@@ -55,7 +77,10 @@ class MemoTable:
     def shrink(self, answer_bytes_max: int) -> None:
         """Drop the intermediate results. Keep the newest final results, which save the most work for their size."""
         answers, self._answer_bytes = [], 0
-        for key, edges in reversed(self.answers.copy().items()):
+        for key, cached in reversed(self.answers.copy().items()):
+            edges = cached
+            if answer_bytes_max and isinstance(cached, tuple) and len(cached) > PLAIN_EDGES_MAX:
+                edges = compress(msgpack.encode(cached))
             if self._answer_bytes + _estimate_answer_bytes(edges) <= answer_bytes_max:
                 answers.append((key, edges))
                 self._answer_bytes += _estimate_answer_bytes(edges)
@@ -71,10 +96,21 @@ class ResolverCache:
         self.form_bytes = 0
         self.form_bytes_max = form_bytes_max
         self.memo_bytes_max = memo_bytes_max
+        # The memory left under the process's limit. Only the worker has one.
+        self.measure_room_mb: Callable[[], float] = lambda: math.inf
+        # The number of source files in the tree that was queried last.
+        self.source_files = 0
+        # The part of the full budgets that is available now.
+        self.share = 1.0
+        self._full_budgets = form_bytes_max, memo_bytes_max
         self._tables: WeakKeyDictionary[MemoTable, None] = WeakKeyDictionary()
         self._counted_bytes: dict[Hashable, int] = {}
         self._additions = 0
         self._lock = threading.Lock()
+
+    def lacks_room(self, needed_mb: float) -> bool:
+        """Check whether a large tree has left less than this much memory under the process's limit."""
+        return self.source_files > FULL_BUDGET_FILES and self.measure_room_mb() < needed_mb
 
     def add_form(self, key: Hashable, form: Form) -> None:
         """Cache a file's intermediate representation, and evict the oldest ones over the size limit."""
@@ -90,9 +126,18 @@ class ResolverCache:
         if self._additions * _RECOUNTS_PER_TURNOVER >= len(self.forms):
             self._counted_bytes = {key: form.size_bytes for key, form in self.forms.items()}
             self.form_bytes, self._additions = sum(self._counted_bytes.values()), 0
+            self._adjust_budgets()
             self._limit_decoded_expressions()
         while self.form_bytes > self.form_bytes_max and len(self.forms) > 1:
             self.form_bytes -= self._counted_bytes.pop(self.forms.popitem(last=False)[0])
+
+    def _adjust_budgets(self) -> None:
+        self.share = 1.0
+        if self.source_files > FULL_BUDGET_FILES:
+            room_mb = self.measure_room_mb() * max(1, RESERVE_FILES / self.source_files)
+            affordable = (room_mb - RESERVED_ROOM_MB) / (AMPLE_ROOM_MB - RESERVED_ROOM_MB)
+            self.share = min(1, max(affordable, FULL_BUDGET_FILES / self.source_files, SHARE_MIN))
+        self.form_bytes_max, self.memo_bytes_max = (int(self.share * budget) for budget in self._full_budgets)
 
     def _limit_decoded_expressions(self) -> None:
         count = sum([len(form.decoded_expressions) for form in self.forms.values()])

@@ -139,7 +139,7 @@ class Resolver:
     ) -> EdgeList:
         solver, key = self._solver, (find, level, arguments)
         with self._lock:
-            if (cached := solver.table.answers.get(key)) is not None:
+            if (cached := solver.table.get_answer(key)) is not None:
                 return EdgeList(cached)
             solver.level, solver.deadline = level, deadline
             collected: list[CodeEdge] = []

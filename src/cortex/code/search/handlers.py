@@ -1,5 +1,6 @@
 """Handlers of the search jobs."""
 
+import sys
 from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING
 
@@ -12,6 +13,10 @@ from cortex.code.search.syntax_search import search_syntax
 
 if TYPE_CHECKING:
     from cortex.code.search.searcher import UnitSearcher
+
+# The memory needed to search a million symbols.
+_SEARCH_MB = 14
+_FIRST_SEARCH_MB = 30
 
 
 def run_search(ctx: JobContext, job: RunCodeSearch) -> CodeAnswer:
@@ -36,6 +41,7 @@ def exchange_vectors(ctx: JobContext, job: ExchangeVectors) -> CodeAnswer:
 
 
 def _use_searcher(ctx: JobContext, inquiry: Inquiry) -> AbstractContextManager["UnitSearcher"]:
+    inquiry.workspace.make_room(_SEARCH_MB if "numpy" in sys.modules else _FIRST_SEARCH_MB)
     from cortex.code.search.searcher import UnitSearcher  # imported late, because NumPy takes 12 MB of memory
 
     return ctx.use((UnitSearcher, inquiry.view.db.filename), UnitSearcher)

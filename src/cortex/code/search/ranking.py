@@ -5,11 +5,11 @@ import re
 import numpy as np
 
 from cortex.code.answers.inquiry import Inquiry
-from cortex.code.index.documents import encode_kind
 from cortex.code.languages.registry import WITH_EDGES
 from cortex.code.search.query import WordQuery
+from cortex.code.search.spooled_array import list_blocks
 from cortex.code.search.tree_vectors import TreeVectors
-from cortex.code.search.unit_table import Mask, Scores, UnitTable, pick_best
+from cortex.code.search.unit_table import Mask, Positions, Scores, UnitTable, pick_best, unite_positions
 from cortex.code.units import VARIABLE_KINDS
 
 WORDS_SHARE = 0.4
@@ -29,71 +29,76 @@ NEAREST_CANDIDATES = 1_000
 WORD_CANDIDATES = 500
 
 _PROGRAMMING_LANGUAGES = {*WITH_EDGES, "shell", "sql"}
-_SIDE_KINDS = [encode_kind(kind) for kind in (*VARIABLE_KINDS, "module")]
+_SIDE_KINDS = (*VARIABLE_KINDS, "module")
+_WEIGHT_BY_SIDE_COUNT = np.cumprod([1, SIDE_FACTOR, SIDE_FACTOR, SIDE_FACTOR], dtype=np.float32)
 _ARTICLES = ("a", "an", "the")
 _NAME_SEPARATOR = re.compile(r"::|[.#/]")
 
 
-def weigh_units(table: UnitTable, query: WordQuery) -> Scores:
+def weigh_units(table: UnitTable, query: WordQuery, scores: Scores) -> Mask:
+    """Lower the scores of tests, documents and variables in place. Return the mask of all other symbols."""
     languages = query.languages or _PROGRAMMING_LANGUAGES
-    weights = np.ones(table.size, np.float32)
-    weights[table.mark_files(lambda file: file.language not in languages)] *= SIDE_FACTOR
-    weights[np.isin(table.kinds, _SIDE_KINDS) | table.is_local] *= SIDE_FACTOR
+    side_counts = table.mark_kinds(_SIDE_KINDS).view(np.uint8)
+    side_counts |= table.is_local.read(slice(0, table.size))
+    side_counts += table.spread(~np.fromiter(map(languages.__contains__, table.files.languages), np.bool_))
     if "test" not in query.weights:
-        weights[table.mark_files(lambda file: file.is_test)] *= SIDE_FACTOR
-    return weights
+        side_counts += table.spread(table.files.is_test)
+    for part in list_blocks(table.size):
+        scores[part] *= _WEIGHT_BY_SIDE_COUNT[side_counts[part]]
+    is_primary: Mask = side_counts == 0
+    return is_primary
 
 
 def score_words(table: UnitTable, query: WordQuery, allowed: Mask) -> Scores:
     """Return each symbol's full-text score, from 0 to 1."""
-    scores: Scores = table.score_words(query.weights, with_paths=True) * allowed
+    scores = table.score_words(query.weights, with_paths=True)
+    scores *= allowed
     scores /= scores.max(initial=CLOSE_WORDS)
     return scores
 
 
-def score_meaning(vectors: TreeVectors, vector: bytes, words: Scores, allowed: Mask, limit: int) -> Scores:
-    """Return the semantic score, from 0 to 1, of the nearest symbols and of the best full-text matches."""
+def score_meaning(
+    vectors: TreeVectors, vector: bytes, words: Scores, allowed: Mask, limit: int
+) -> tuple[Positions, Scores]:
+    """Return the nearest symbols and the best full-text matches, with their semantic scores from 0 to 1."""
     nearest = vectors.find_nearest(vector, allowed, NEAREST_CANDIDATES + limit)
-    candidates = np.union1d(nearest, pick_best(words, WORD_CANDIDATES + limit))
+    candidates = unite_positions(nearest, pick_best(words, WORD_CANDIDATES + limit))
     cosines = vectors.measure_cosines(vector, candidates)
     best = np.fmax.reduce(cosines, initial=CLOSE_COSINE)
     measured = ((cosines - UNRELATED_COSINE) / (best - UNRELATED_COSINE)).clip(min=0)
-    scores = np.zeros_like(words)
-    scores[candidates] = np.where(np.isnan(cosines), ASSUMED_MEANING * words[candidates], measured)
-    return scores
+    return candidates, np.where(np.isnan(cosines), ASSUMED_MEANING * words[candidates], measured)
 
 
-def promote_names(inquiry: Inquiry, table: UnitTable, text: str, scores: Scores, weights: Scores) -> Scores:
-    """Apply the weights to the scores, and raise the symbols that the query names.
+def promote_names(
+    inquiry: Inquiry, table: UnitTable, text: str, scores: Scores, allowed: Mask, is_primary: Mask
+) -> None:
+    """Raise the scores of the symbols that the query names, in place.
 
     These score above 1, functions and types before tests and variables. Without this, a short field would
     outrank a long function of the same name, because full-text scores favor short texts.
     """
-    weighted: Scores = scores * weights
-    is_primary = weights == 1
-    named = _mark_exact_names(inquiry, table, text) & (weights > 0)
-    named |= _mark_spelled_names(inquiry, table, text) & is_primary
-    weighted[named] = 1 + (weighted[named] + is_primary[named]) / 2
-    return weighted
+    spelled = [position for position in _find_spelled_names(inquiry, table, text) if is_primary[position]]
+    named = [position for position in {*spelled, *_find_exact_names(inquiry, table, text)} if allowed[position]]
+    scores[named] = 1 + (scores[named] + is_primary[named]) / 2
 
 
-def _mark_spelled_names(inquiry: Inquiry, table: UnitTable, query: str) -> Mask:
-    """Mark the symbols whose names are the query's words, as `resizeImage` is for "resize an image"."""
+def _find_spelled_names(inquiry: Inquiry, table: UnitTable, query: str) -> list[int]:
+    """Find the symbols whose names are the query's words, as `resizeImage` is for "resize an image"."""
     words = [word for word in query.lower().split() if word not in _ARTICLES]
-    named = np.zeros(table.size, np.bool_)
+    named = []
     if 1 < len(words) <= _SPELLED_WORDS_MAX:
         snake, pascal = "_".join(words), "".join(word.capitalize() for word in words)
         for name in (snake, f"_{snake}", pascal, pascal[0].lower() + pascal[1:]):
-            named[[table.find_position(inquiry.view, unit) for unit in inquiry.find_named(name)]] = True
+            named += [table.find_position(inquiry.view, unit) for unit in inquiry.find_named(name)]
     return named
 
 
-def _mark_exact_names(inquiry: Inquiry, table: UnitTable, query: str) -> Mask:
-    """Mark the symbols that the query names exactly, as in `total`, `Cart.total` or `shop.cart.total`."""
+def _find_exact_names(inquiry: Inquiry, table: UnitTable, query: str) -> list[int]:
+    """Find the symbols that the query names exactly, as in `total`, `Cart.total` or `shop.cart.total`."""
     *qualifiers, name = _NAME_SEPARATOR.split(query.strip().strip("`").removesuffix("()"))
-    named = np.zeros(table.size, np.bool_)
+    named = []
     for unit in inquiry.find_named(name) if name else ():
         place = _NAME_SEPARATOR.split(f"{unit.path}/{inquiry.get_unit(unit).qualified_name}")
         if inquiry.view.language(unit.path) in _PROGRAMMING_LANGUAGES and set(qualifiers) <= set(place):
-            named[table.find_position(inquiry.view, unit)] = True
+            named.append(table.find_position(inquiry.view, unit))
     return named

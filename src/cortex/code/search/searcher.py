@@ -6,11 +6,13 @@ from itertools import islice
 
 import numpy as np
 
+from cortex.base.system import process_memory
 from cortex.code.answers.inquiry import Inquiry
 from cortex.code.context import Resident
 from cortex.code.index import search_rows
-from cortex.code.index.documents import describe_unit, encode_kind
+from cortex.code.index.documents import describe_unit
 from cortex.code.index.view import IndexedTree
+from cortex.code.resolve.cache import PROCESS_CACHE, RESERVED_ROOM_MB
 from cortex.code.search import ranking
 from cortex.code.search.hits import SearchFilter, make_hit
 from cortex.code.search.jobs import CodeHits, ExchangeVectors, RunCodeSearch, SearchCode, TextBatch, VectorSpace
@@ -74,10 +76,11 @@ class UnitSearcher(Resident):
     def _load_table(self, view: IndexedTree) -> UnitTable:
         if (generation := search_rows.read_generation(view.db)) != self._generation:
             self.trim()
-        # Any change to the tree clears its memo, which removes this marker.
-        state = view.memo.setdefault(UnitSearcher, object())
+        state = view.state
         if self._table is None or state is not self._tree_state:
             self._table = UnitTable(view, self._table)
+            if PROCESS_CACHE.lacks_room(RESERVED_ROOM_MB):
+                process_memory.trim()  # scoring cannot reuse the small blocks that loading has freed
         self._generation, self._tree_state = generation, state
         return self._table
 
@@ -90,9 +93,9 @@ class UnitSearcher(Resident):
 
 
 def _mark_allowed(table: UnitTable, wanted: SearchFilter) -> Mask:
-    allowed = table.mark_files(lambda file: any(map(wanted.allows_file, file.paths)))
+    allowed = table.spread(table.files.mark_paths(wanted.allows_file))
     if wanted.kinds:
-        allowed &= np.isin(table.kinds, list(map(encode_kind, wanted.kinds)))
+        allowed &= table.mark_kinds(wanted.kinds)
     return allowed
 
 
@@ -101,14 +104,20 @@ def _score_query(
 ) -> Scores:
     search = job.search
     query = parse_query(search.query, table.languages)
-    scores = words = ranking.score_words(table, query, allowed)
+    # Every step changes this array in place, because a copy takes 4 MB for a million symbols.
+    scores = ranking.score_words(table, query, allowed)
     if vectors and job.query_vector and search.mode == "meaning":
-        scores = ranking.score_meaning(vectors, job.query_vector, np.zeros_like(words), allowed, search.limit)
+        scores.fill(0)
+        candidates, meaning = ranking.score_meaning(vectors, job.query_vector, scores, allowed, search.limit)
+        scores[candidates] = meaning
     elif vectors and job.query_vector:
-        among = words > 0 if job.needs_words else allowed
-        meaning = ranking.score_meaning(vectors, job.query_vector, words, among, search.limit)
-        scores = ranking.WORDS_SHARE * words + ranking.MEANING_SHARE * meaning
-    return ranking.promote_names(inquiry, table, search.query, scores, ranking.weigh_units(table, query) * allowed)
+        among = scores > 0 if job.needs_words else allowed
+        candidates, meaning = ranking.score_meaning(vectors, job.query_vector, scores, among, search.limit)
+        scores *= ranking.WORDS_SHARE
+        scores[candidates] += ranking.MEANING_SHARE * meaning
+    is_primary = ranking.weigh_units(table, query, scores)
+    ranking.promote_names(inquiry, table, search.query, scores, allowed, is_primary)
+    return scores
 
 
 def _list_ranked(table: UnitTable, scores: Scores, count: int) -> Iterator[tuple[UnitId, float]]:
@@ -126,12 +135,16 @@ def _pick_urgent(inquiry: Inquiry, vectors: TreeVectors, search: SearchCode, cou
         best = np.append(similar.position, similar.list_candidates(search.limit))
     else:
         query = parse_query(search.query, table.languages)
-        best = pick_best(ranking.score_words(table, query, allowed) * ranking.weigh_units(table, query), count // 2)
+        scores = ranking.score_words(table, query, allowed)
+        ranking.weigh_units(table, query, scores)
+        best = pick_best(scores, count // 2)
     urgent: Positions = np.concatenate([best, *table.list_newest(NEWEST_FILES)])
     return urgent[pending[urgent]][:count]
 
 
 def _describe_units(inquiry: Inquiry, table: UnitTable, positions: Positions) -> dict[int, str]:
     read_source = lru_cache(1)(lambda path: normalize_source(inquiry.view.read(path)))
-    units = {int(table.keys[position]): table.list_units(position)[0] for position in sorted(positions.tolist())}
+    positions = np.sort(positions)
+    keys = table.keys.take(positions).tolist()
+    units = {key: table.list_units(position)[0] for key, position in zip(keys, positions.tolist(), strict=True)}
     return {key: describe_unit(inquiry.get_unit(unit), read_source(unit.path)) for key, unit in units.items()}

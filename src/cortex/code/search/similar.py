@@ -11,10 +11,9 @@ import numpy as np
 from cortex.code.answers.inquiry import Inquiry
 from cortex.code.answers.lookup import find_units
 from cortex.code.answers.phrases import join_some
-from cortex.code.index.documents import encode_kind
 from cortex.code.index.terms import list_shape_terms, list_terms
 from cortex.code.search.tree_vectors import TreeVectors
-from cortex.code.search.unit_table import Mask, Positions, Scores, UnitTable, pick_best
+from cortex.code.search.unit_table import Mask, Positions, Scores, UnitTable, pick_best, unite_positions
 from cortex.code.units import CALLABLE_KINDS, TYPE_KINDS, VARIABLE_KINDS, UnitId
 from cortex.errors import Invalid
 
@@ -56,33 +55,32 @@ class SimilarUnits:
         self._fingerprint = _take_fingerprint(self._code)
         kind = inquiry.get_unit(self.subject).kind
         family = next((kinds for kinds in (CALLABLE_KINDS, TYPE_KINDS, VARIABLE_KINDS) if kind in kinds), {kind})
-        self._allowed = allowed & np.isin(table.kinds, list(map(encode_kind, family)))
+        self._allowed = allowed & table.mark_kinds(family)
 
     def list_candidates(self, limit: int) -> Positions:
         """List the symbols that share the most terms with the subject, and those closest to it in shape."""
         counts = self._fingerprint.terms
         # Long terms tend to be rare, and rare terms are both distinctive and fast to look up.
         terms = sorted(counts, key=lambda term: -len(term) * math.sqrt(counts[term]))[:SEARCHED_TERMS_MAX]
-        words, shape = (
-            self._table.score_words(dict.fromkeys(searched, 1.0), with_paths=False) * self._allowed
-            for searched in (terms, list_shape_terms(self._code.encode()))
-        )
-        return np.union1d(pick_best(words, CANDIDATES + limit), pick_best(shape, CANDIDATES + limit))
+        shape = list_shape_terms(self._code.encode())
+        return unite_positions(self._pick_matches(terms, limit), self._pick_matches(shape, limit))
 
     def score_units(self, vectors: TreeVectors | None, limit: int) -> Scores:
         """Return each symbol's similarity, from 0 to 1. An exact copy scores 1."""
         candidates = self.list_candidates(limit)
-        cosines = np.full(self._table.size, np.nan, np.float32)
+        cosines = np.full(len(candidates), np.nan, np.float32)
         if vectors and (vector := vectors.read_vector(self.position)):
-            candidates = np.union1d(candidates, vectors.find_nearest(vector, self._allowed, CANDIDATES + limit))
-            cosines[candidates] = vectors.measure_cosines(vector, candidates)
+            candidates = unite_positions(candidates, vectors.find_nearest(vector, self._allowed, CANDIDATES + limit))
+            cosines = vectors.measure_cosines(vector, candidates)
         scores = np.zeros(self._table.size, np.float32)
-        for position in self._inquiry.iterate_until_deadline(candidates.tolist()):
+        for position, cosine in self._inquiry.iterate_until_deadline(
+            zip(candidates.tolist(), cosines.tolist(), strict=True)
+        ):
             other = _take_fingerprint(self._read_code(self._table.list_units(position)[0]))
             score = STRUCTURE_SHARE * _measure_overlap(self._fingerprint.runs, other.runs)
             score += (1 - STRUCTURE_SHARE) * _measure_overlap(self._fingerprint.terms, other.terms)
-            if not np.isnan(cosines[position]):
-                score += MEANING_SHARE * (cosines[position] - score)
+            if not np.isnan(cosine):
+                score += MEANING_SHARE * (cosine - score)
             scores[position] = score if score >= SCORE_MIN else 0
         return scores
 
@@ -90,6 +88,11 @@ class SimilarUnits:
         subject, unit = self._inquiry.get_unit(self.subject), self._inquiry.get_unit(unit_id)
         is_same_file = unit_id.path == self.subject.path
         return is_same_file and unit.start_byte < subject.end_byte and subject.start_byte < unit.end_byte
+
+    def _pick_matches(self, terms: list[str], limit: int) -> Positions:
+        scores = self._table.score_words(dict.fromkeys(terms, 1.0), with_paths=False)
+        scores *= self._allowed
+        return pick_best(scores, CANDIDATES + limit)
 
     def _read_code(self, unit_id: UnitId) -> str:
         unit = self._inquiry.get_unit(unit_id)

@@ -2,18 +2,18 @@
 
 import math
 from collections import Counter
-from collections.abc import Callable, Mapping
-from typing import NamedTuple, TypeAlias
+from collections.abc import Iterable, Mapping
+from typing import Any, TypeAlias
 
 import numpy as np
 from numpy.typing import NDArray
 
-from cortex.code.answers.testing import is_test_code
 from cortex.code.index import search_rows
-from cortex.code.index.documents import ORDINAL_BITS
+from cortex.code.index.documents import ORDINAL_BITS, encode_kind
 from cortex.code.index.index_file import IndexDamaged
-from cortex.code.index.terms import list_terms
 from cortex.code.index.view import IndexedTree
+from cortex.code.search.file_table import FileTable
+from cortex.code.search.spooled_array import SpooledArray, list_blocks
 from cortex.code.units import UnitId
 
 Positions: TypeAlias = NDArray[np.int64]
@@ -24,61 +24,55 @@ BM25_K1 = 1.5
 BM25_B = 0.75
 
 _RECORD = np.dtype([("key", "<i8"), ("length", "<u4"), ("kind", "<u4"), ("is_local", "?")])
-
-
-class SearchedFile(NamedTuple):
-    """A blob in the tree, with the paths of all identical files. `path_terms` has a space around each term."""
-
-    blob: int
-    paths: tuple[str, ...]
-    language: str
-    is_test: bool
-    path_terms: str
+_FILES_AT_ONCE = 500
+# BM25 gives almost the same score to all counts near this one. One more still fits in 16 bits.
+_TERM_COUNT_MAX = 65_534
 
 
 class UnitTable:
     """Arrays with one position per symbol. Positions are in path order, which breaks ties between equal scores."""
 
     def __init__(self, view: IndexedTree, previous: "UnitTable | None" = None) -> None:
-        known = {(file.blob, file.paths): file for file in previous.files} if previous else {}
-        listing = sorted((tuple(sorted(paths)), blob) for blob, paths in view.paths_by_blob.items())
-        self.files: list[SearchedFile] = [
-            known.get((blob, paths)) or _describe_file(view, blob, paths) for paths, blob in listing
-        ]
-        self.languages = Counter(file.language for file in self.files)
+        self.files: FileTable = FileTable(view, previous.files if previous else None)
+        self.languages = Counter(self.files.languages)
+        self.keys = SpooledArray(view.db, np.int64)
+        self.is_local = SpooledArray(view.db, np.bool_)
+        self._lengths = SpooledArray(view.db, np.uint32)
+        self._kinds = SpooledArray(view.db, np.uint32)
         self._db = view.db
-        blobs = [file.blob for file in self.files]
-        stored = search_rows.read_records(view.db, blobs)
-        if len(stored) < len(blobs) or any(len(records) % _RECORD.itemsize for records in stored.values()):
-            raise IndexDamaged(
-                f"{view.db.filename} is damaged: a file's search data is missing", "run `cortex code index --rebuild`"
-            )
-        records = np.frombuffer(b"".join(stored[blob] for blob in blobs), _RECORD)
-        self.size = len(records)
-        self.keys, self.lengths, self.kinds = records["key"], records["length"], records["kind"]
-        self.is_local = records["is_local"]
-        self._counts = np.array([len(stored[blob]) // _RECORD.itemsize for blob in blobs], np.int64)
-        self._starts = self._counts.cumsum() - self._counts
-        # Blobs of other trees map to -1. The last element covers all higher ids.
-        self._start_by_blob = np.full(max(blobs, default=0) + 2, -1, np.int32)
-        self._start_by_blob[blobs] = self._starts
-        self._documents = int(np.count_nonzero(self.lengths))
-        self._mean_length = int(self.lengths.sum()) / max(self._documents, 1)
+        self._counts = np.zeros(len(self.files.blobs), np.int32)
+        for start in range(0, len(self._counts), _FILES_AT_ONCE):
+            self._load_records(slice(start, start + _FILES_AT_ONCE))
+        self.size = self.keys.size
+        self._starts = self._counts.cumsum(dtype=np.int32) - self._counts
+        self._documents = sum(int(np.count_nonzero(lengths)) for _, lengths in self._lengths.read_blocks())
+        total_length = sum(int(lengths.sum()) for _, lengths in self._lengths.read_blocks())
+        self._mean_length = total_length / max(self._documents, 1)
 
     def list_units(self, position: int) -> list[UnitId]:
-        file = int(self._starts.searchsorted(position, "right")) - 1
-        return [UnitId(path, int(position - self._starts[file])) for path in self.files[file].paths]
+        file = int(self._starts.searchsorted(np.int32(position), "right")) - 1
+        return [UnitId(path, int(position - self._starts[file])) for path in self.files.list_paths(file)]
 
     def find_position(self, view: IndexedTree, unit: UnitId) -> int:
-        return int(self._start_by_blob[view.sources[unit.path]]) + unit.ordinal
+        (file,) = self.files.find_rows(np.array([view.sources[unit.path]]))
+        return int(self._starts[file]) + unit.ordinal
 
     def list_newest(self, count: int) -> list[Positions]:
         """List the symbol positions of the most recently indexed files, grouped by file, newest first."""
-        newest = np.argsort([-file.blob for file in self.files])[:count]
+        newest = pick_best(self.files.blobs, count)
         return [self._starts[file] + np.arange(self._counts[file]) for file in newest]
 
-    def mark_files(self, condition: Callable[[SearchedFile], bool]) -> Mask:
-        return np.array([condition(file) for file in self.files], np.bool_).repeat(self._counts)
+    def spread(self, file_marks: Mask) -> Mask:
+        """Mark the symbols of the marked files."""
+        return file_marks.repeat(self._counts)
+
+    def mark_kinds(self, kinds: Iterable[str]) -> Mask:
+        codes = list(map(encode_kind, kinds))
+        marks = np.zeros(self.size, np.bool_)
+        for part, stored in self._kinds.read_blocks():
+            for code in codes:
+                marks[part] |= stored == code
+        return marks
 
     def score_words(self, weights: Mapping[str, float], *, with_paths: bool) -> Scores:
         """Return each symbol's BM25 score, as a fraction of the maximum possible for these terms.
@@ -87,40 +81,62 @@ class UnitTable:
         """
         scores, score_max = np.zeros(self.size, np.float32), 0.0
         for term, weight in weights.items():
-            counts = self._count_term(term)
-            if with_paths:
-                counts += self._mark_paths(term)
-            matching = np.flatnonzero(counts > 0)
-            rarity = math.log(1 + (self._documents - len(matching) + 0.5) / (len(matching) + 0.5))
-            damping = BM25_K1 * (1 - BM25_B + BM25_B * self.lengths[matching] / self._mean_length)
-            scores[matching] += weight * rarity * counts[matching] / (counts[matching] + damping)
-            if len(matching) or weight >= 1:  # terms with a lower weight are guesses, such as two joined words
+            matches, rarity = self._add_term(scores, weight, self._count_term(term, with_paths=with_paths))
+            if matches or weight >= 1:  # terms with a lower weight are guesses, such as two joined words
                 score_max += weight * rarity
         scores /= score_max or 1
         return scores
 
-    def _count_term(self, term: str) -> Scores:
-        counts = np.zeros(self.size, np.float32)
+    def _add_term(self, scores: Scores, weight: float, counts: NDArray[np.uint16]) -> tuple[int, float]:
+        """Add one term's scores. Return the number of symbols that have it, and its rarity."""
+        matches = int(np.count_nonzero(counts))
+        rarity = math.log(1 + (self._documents - matches + 0.5) / (matches + 0.5))
+        for part, lengths in self._lengths.read_blocks():
+            matching = np.flatnonzero(counts[part] > 0)
+            frequencies = counts[part][matching].astype(np.float32)
+            damping = BM25_K1 * (1 - BM25_B + BM25_B * lengths[matching] / self._mean_length)
+            scores[part][matching] += weight * rarity * frequencies / (frequencies + damping)
+        return matches, rarity
+
+    def _count_term(self, term: str, *, with_paths: bool) -> NDArray[np.uint16]:
+        if with_paths:
+            counts = self.files.mark_term(term).astype(np.uint16).repeat(self._counts)
+            for part, lengths in self._lengths.read_blocks():
+                counts[part] *= lengths > 0
+        else:
+            counts = np.zeros(self.size, np.uint16)
         for count, listed in search_rows.read_postings(self._db, term):
             blobs, ordinals = np.divmod(np.fromstring(listed, np.int64, sep=","), 1 << ORDINAL_BITS)
-            starts = self._start_by_blob.take(blobs, mode="clip")
-            counts[(starts + ordinals)[starts >= 0]] = count
+            files = self.files.find_rows(blobs)
+            is_ours = files >= 0
+            counts[self._starts[files[is_ours]] + ordinals[is_ours]] += min(count, _TERM_COUNT_MAX)
         return counts
 
-    def _mark_paths(self, term: str) -> Mask:
-        padded = f" {term} "
-        return self.mark_files(lambda file: padded in file.path_terms) & (self.lengths > 0)
+    def _load_records(self, files: slice) -> None:
+        blobs = self.files.blobs[files].tolist()
+        stored = search_rows.read_records(self._db, blobs)
+        if len(stored) < len(blobs) or any(len(records) % _RECORD.itemsize for records in stored.values()):
+            raise IndexDamaged(
+                f"{self._db.filename} is damaged: a file's search data is missing", "run `cortex code index --rebuild`"
+            )
+        self._counts[files] = [len(stored[blob]) // _RECORD.itemsize for blob in blobs]
+        records = np.frombuffer(b"".join(stored[blob] for blob in blobs), _RECORD)
+        self.keys.append(records["key"])
+        self.is_local.append(records["is_local"])
+        self._lengths.append(records["length"])
+        self._kinds.append(records["kind"])
 
 
-def pick_best(scores: Scores, count: int) -> Positions:
+def pick_best(scores: NDArray[Any], count: int) -> Positions:
     """Return the positions of the highest positive scores, best first. Ties are ordered by position."""
-    positions = np.flatnonzero(scores > 0)
-    if len(positions) > count > 0:
-        positions = positions[scores[positions] >= np.partition(scores[positions], -count)[-count]]
-    return positions[np.argsort(-scores[positions], kind="stable")[:count]]
+    best = np.zeros(0, np.int64)
+    for part in list_blocks(len(scores)):
+        score_to_beat = scores[best[-1]] if len(best) == count > 0 else 0
+        positions = np.concatenate([best, np.flatnonzero(scores[part] > score_to_beat) + part.start])
+        best = positions[np.argsort(-scores[positions].astype(np.float64), kind="stable")[:count]]
+    return best
 
 
-def _describe_file(view: IndexedTree, blob: int, paths: tuple[str, ...]) -> SearchedFile:
-    terms = set(list_terms(" ".join(path.rpartition(".")[0] or path for path in paths).encode()))
-    is_test = all(map(is_test_code, paths))
-    return SearchedFile(blob, paths, view.language(paths[0]) or "", is_test, f" {' '.join(terms)} ")
+def unite_positions(first: Positions, second: Positions) -> Positions:
+    """Return the sorted union. `np.union1d` would import `numpy.ma`, which takes over 1 MB."""
+    return np.array(sorted({*first.tolist(), *second.tolist()}), np.int64)

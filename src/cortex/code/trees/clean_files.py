@@ -7,6 +7,7 @@ content on two conditions: git did not convert the file, and any later write wou
 import re
 import threading
 from array import array
+from collections.abc import Iterator
 from contextlib import suppress
 from functools import lru_cache
 from pathlib import Path
@@ -49,9 +50,7 @@ def read_clean_fingerprints(rules: GitRules) -> "array[int]":
 def _read_index(root: Path, folders: GitFolders, written_ns: int, shares_clock: bool) -> "array[int]":
     """Read fingerprints from git's index. Caching is safe, since an outdated fingerprint matches nothing."""
     git, fingerprints = Git(root, folders), array("q")
-    entries = _ENTRY.findall(git.run("ls-files", "--stage", "-v", "--debug", "-z", "--", _UNFILTERED_FILES))
-    blob_sizes = git.read_sizes([entry[1] for entry in entries])
-    for (mode, blob, ctime, ctime_ns, mtime, mtime_ns, inode, size), blob_size in zip(entries, blob_sizes, strict=True):
+    for (mode, blob, ctime, ctime_ns, mtime, mtime_ns, inode, size), blob_size in _list_entries(git):
         changed_ns = int(ctime) * 1_000_000_000 + int(ctime_ns)
         # A file changed in the index's own clock tick may have been written again without getting new times.
         is_settled = changed_ns < written_ns if shares_clock else blobs.has_tick_passed(changed_ns, written_ns)
@@ -62,3 +61,10 @@ def _read_index(root: Path, folders: GitFolders, written_ns: int, shares_clock: 
                 blobs.combine_fingerprint(blob, file_mode, (file_mode, int(inode), int(size), modified_ns, changed_ns))
             )
     return fingerprints
+
+
+def _list_entries(git: Git) -> Iterator[tuple[tuple[str, ...], int | None]]:
+    """Yield the fields of each usable index entry, with the size of its blob."""
+    for part in git.stream("ls-files", "--stage", "-v", "--debug", "-z", "--", _UNFILTERED_FILES, separator=b"\nH "):
+        entries = _ENTRY.findall(part)
+        yield from zip(entries, git.read_sizes([entry[1] for entry in entries]), strict=True)

@@ -3,6 +3,7 @@
 import os
 import sys
 from array import array
+from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -16,6 +17,7 @@ from cortex.code.trees.git import Git, GitHead
 from cortex.code.trees.git_layout import MAIN_TREE_ID, find_git_folders, name_worktree
 from cortex.code.trees.ignore import GitRules
 from cortex.code.trees.model import FileEntry, SeenChange, SkippedPath
+from cortex.code.trees.packed_files import repack_files
 from cortex.code.trees.tree import ReadBlob, Tree
 from cortex.code.trees.walker import FolderWalker
 from cortex.errors import TooLarge, Unavailable
@@ -24,6 +26,7 @@ TREE_FILES_MAX = 500_000
 
 _BATCH_CHANGES_MAX = 2_000
 _BATCH_BYTES_MAX = 4 << 20
+_FINGERPRINT_BUCKETS = 2_048
 _PROGRESS_FILES = 2_000
 
 
@@ -35,19 +38,26 @@ class _KnownFingerprints:
     """The fingerprints from an earlier scan. With `walker`, also those from the git indexes of its repositories."""
 
     def __init__(self, earlier: Sequence[int], walker: FolderWalker | None) -> None:
-        self._fingerprints = set(earlier)
+        # A set would take 60 bytes a file.
+        self._buckets: dict[int, array[int]] = defaultdict(lambda: array("q"))
+        self._add(earlier)
         self._walker = walker
         self._consulted: set[GitRules] = set()
 
     def confirm(self, path: str, fingerprint: int) -> bool:
         """Check whether a file's fingerprint is known. A submodule's git index is read when it is first needed."""
-        if fingerprint in self._fingerprints:
+        bucket = self._buckets[fingerprint % _FINGERPRINT_BUCKETS]
+        if fingerprint in bucket:
             return True
         rules = self._walker.find_repository(path) if self._walker else None
         if rules and rules not in self._consulted:
             self._consulted.add(rules)
-            self._fingerprints.update(read_clean_fingerprints(rules))
-        return fingerprint in self._fingerprints
+            self._add(read_clean_fingerprints(rules))
+        return fingerprint in bucket
+
+    def _add(self, fingerprints: Sequence[int]) -> None:
+        for fingerprint in fingerprints:
+            self._buckets[fingerprint % _FINGERPRINT_BUCKETS].append(fingerprint)
 
 
 class DiskTree(Tree):
@@ -112,6 +122,7 @@ class DiskTree(Tree):
                 batch, size = [], 0
         if batch:
             record(batch)
+        self.files = repack_files(self.files)
         self.head = self.git.read_head() if self.git else GitHead()
         self._suspects = set()
 

@@ -5,8 +5,11 @@ import re
 import shlex
 import subprocess
 import sys
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Set as AbstractSet
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from contextvars import copy_context
 from pathlib import Path
 from typing import NamedTuple
 
@@ -23,10 +26,12 @@ from cortex.code.trees.git_layout import (
     read_text,
 )
 from cortex.code.trees.model import SUBMODULE, FileEntry
+from cortex.code.trees.packed_files import TreeFiles, collect_files, collect_paths
 from cortex.errors import TooLarge, Unavailable
 
 GIT_SECONDS_MAX = 120
 
+_STREAM_BYTES = 512 << 10
 _VARIABLES = {"GIT_OPTIONAL_LOCKS": "0", "GIT_NO_LAZY_FETCH": "1", "GIT_ALLOW_PROTOCOL": "", "LC_ALL": "C"}
 _OPTIONS = {
     "core.fsmonitor": "",
@@ -54,7 +59,7 @@ class GitHead(NamedTuple):
 class TrackedPaths(NamedTuple):
     """The paths in git's index, with the subsets that are submodules and that are marked skip-worktree."""
 
-    files: set[str]
+    files: AbstractSet[str]
     submodules: set[str]
     skip_worktree: set[str]
 
@@ -77,11 +82,31 @@ class Git:
         Pass `writing`, a dict of extra environment variables, for a command that changes the repository. Such a command
         runs outside this process group, since a killed git leaves its lock files behind.
         """
+        return os.fsdecode(self._execute(arguments, stdin, writing, subprocess.PIPE))
+
+    def stream(self, *arguments: str, separator: bytes = b"\0") -> Iterator[str]:
+        """Run a query whose output grows with the repository. Yield it in parts that are cut before a separator."""
+        read_end, write_end = os.pipe()
+        with ThreadPoolExecutor(1, "cortex-git") as thread, os.fdopen(read_end, "rb") as output:
+            running = thread.submit(copy_context().run, self._execute, arguments, b"", None, write_end)
+            running.add_done_callback(lambda _: os.close(write_end))
+            rest = b""
+            while block := output.read(_STREAM_BYTES):
+                block = rest + block
+                end = max(block.rfind(separator), 0) if output.peek() else 0
+                rest = block[end:]
+                if end:
+                    yield os.fsdecode(block[:end])
+            running.result()
+            yield os.fsdecode(rest)
+
+    def _execute(self, arguments: Sequence[str], stdin: bytes, writing: dict[str, str] | None, stdout: int) -> bytes:
         try:
             done = subprocess.run(  # noqa: S603
                 self._build_command(*arguments),
                 input=stdin,
-                capture_output=True,
+                stdout=stdout,
+                stderr=subprocess.PIPE,
                 env=self._build_environment() | (writing or {}),
                 start_new_session=writing is not None,
                 timeout=GIT_SECONDS_MAX,
@@ -92,7 +117,7 @@ class Git:
         if done.returncode not in ({0, 1} if writing is None else {0}):
             reason = done.stderr.decode("utf-8", "replace").partition("\n")[0]
             raise Unavailable(f"git failed in {self.root} ({reason})", self._advise(reason))
-        return os.fsdecode(done.stdout)
+        return done.stdout
 
     def read_head(self) -> GitHead:
         """Return the current branch and commit. Git is run only if the reference is packed or missing."""
@@ -122,19 +147,21 @@ class Git:
     def find_merge_base(self, one: str, other: str) -> str | None:
         return self.run("merge-base", one, other).strip() or None
 
-    def list_commit(self, commit: str) -> dict[str, FileEntry]:
+    def list_commit(self, commit: str) -> TreeFiles:
         """Return the files of a commit, including those of its checked-out submodules."""
-        files = {}
-        for line in self.run("ls-tree", "-r", "-z", "--full-tree", commit).split("\0")[:-1]:
+        return collect_files(self._read_commit(commit))
+
+    def _read_commit(self, commit: str) -> Iterator[tuple[str, FileEntry]]:
+        parts = self.stream("ls-tree", "-r", "-z", "--full-tree", commit)
+        for line in (line for part in parts for line in part.split("\0") if line):
             details, _, path = line.partition("\t")
             mode, _, blob = details.split()
             if paths.printable(path) != path or ".." in path.split("/"):
                 continue
             if int(mode, 8) != SUBMODULE:
-                files[sys.intern(path)] = FileEntry(sys.intern(blob), int(mode, 8))
+                yield path, FileEntry(blob, int(mode, 8))
             elif (submodule := self._find_submodule(path)) and submodule.find_commit(blob):
-                files.update({f"{path}/{inner}": entry for inner, entry in submodule.list_commit(blob).items()})
-        return files
+                yield from ((f"{path}/{inner}", entry) for inner, entry in submodule.list_commit(blob).items())
 
     def open_submodule(self, path: str) -> "Git | None":
         root = self.root / path
@@ -143,8 +170,14 @@ class Git:
 
     def list_tracked(self) -> TrackedPaths:
         """Return the paths in git's index. `clean_files` reads the blob ids separately."""
-        listing = "\0" + self.run("ls-files", "--stage", "-t", "-z")
-        return TrackedPaths(*(set(map(sys.intern, pattern.findall(listing))) for pattern in _TRACKED_PATTERNS))
+        files: list[str] = []
+        submodules: list[str] = []
+        skip_worktree: list[str] = []
+        for part in self.stream("ls-files", "--stage", "-t", "-z"):
+            listing = "\0" + part
+            for matches, pattern in zip((files, submodules, skip_worktree), _TRACKED_PATTERNS, strict=True):
+                matches.extend(map(sys.intern, pattern.findall(listing)))
+        return TrackedPaths(collect_paths(files), set(submodules), set(skip_worktree))
 
     def select_ignored(self, candidates: Iterable[str]) -> set[str]:
         """Return the paths that git ignores. The `./` prefix keeps a leading colon from being pathspec magic."""

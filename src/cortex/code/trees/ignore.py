@@ -12,6 +12,7 @@ from cortex.code.trees import paths
 from cortex.code.trees.blobs import stamp_file
 from cortex.code.trees.git import Git
 from cortex.code.trees.git_layout import read_text
+from cortex.code.trees.packed_files import share
 from cortex.code.trees.spelling import Spellings
 from cortex.errors import CortexError
 
@@ -82,14 +83,18 @@ class GitRules:
             return {self.top}
         if stamp_file(self.git.folders.private / "index") == self._index_stamp:
             return set()
-        before = self.tracked.files | self._tracked_folders
+        files = self.tracked.files
+        folders = self._tracked_folders
         self._read_index()
-        return {self._prefix + path for path in before ^ (self.tracked.files | self._tracked_folders)}
+        if files == self.tracked.files:
+            return set()
+        changed = (files ^ self.tracked.files) | (folders ^ self._tracked_folders)
+        return {self._prefix + path for path in changed}
 
     def _read_index(self) -> None:
         self._index_stamp = stamp_file(self.git.folders.private / "index")
         self.tracked = self.git.list_tracked()
-        self._tracked_folders = paths.list_folders(self.tracked.files) - {""}
+        self._tracked_folders = share(frozenset(paths.list_folders(self.tracked.files) - {""}))
         self._spellings = Spellings(self.tracked.files, self._fold) if self._fold else None
 
     def _list_rule_files(self) -> list[Path]:

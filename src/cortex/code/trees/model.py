@@ -1,6 +1,7 @@
 """The values that describe trees. Clients import this module, so it imports nothing heavy."""
 
-from collections.abc import Mapping
+from abc import abstractmethod
+from collections.abc import Iterable, Mapping, MutableMapping
 from typing import Final, Literal, TypeAlias
 
 from msgspec import Struct
@@ -91,9 +92,20 @@ def name_some(paths: list[str]) -> str:
     return ", ".join(map(quote_path, paths[:_NAMED_FILES_MAX])) + (f" and {more:,} more" if more > 0 else "")
 
 
+class ComparableFiles(MutableMapping[str, FileEntry]):
+    """Files that can be compared without reading every entry."""
+
+    @abstractmethod
+    def list_candidates(self, other: Mapping[str, FileEntry]) -> Iterable[str]:
+        """Return each path that may differ in `other`, once."""
+
+
 def compare_files(old: Mapping[str, FileEntry], new: Mapping[str, FileEntry]) -> list[PathChange]:
-    paths = [path for path, entry in new.items() if old.get(path) != entry]
-    paths += old.keys() - new.keys()
+    if isinstance(new, ComparableFiles):
+        paths = [path for path in new.list_candidates(old) if old.get(path) != new.get(path)]
+    else:
+        paths = [path for path, entry in new.items() if old.get(path) != entry]
+        paths += old.keys() - new.keys()
     return [PathChange(path, old.get(path), new.get(path)) for path in sorted(paths)]
 
 

@@ -12,6 +12,7 @@ from cortex.code.trees import paths
 from cortex.code.trees.git import GitHead
 from cortex.code.trees.git_layout import real_path
 from cortex.code.trees.model import LINK, FileEntry, PathChange, SkippedPath, TreeKind, compare_files
+from cortex.code.trees.packed_files import PackedFiles, TreeFiles
 from cortex.code.trees.spelling import Spellings
 from cortex.errors import Invalid, NotFound
 
@@ -38,11 +39,12 @@ class Tree:
         self.name = name
         self.kind = kind
         self.head = GitHead()
-        self.files: dict[str, FileEntry] = {}
+        self.files: TreeFiles = {}
         self.unindexed: set[str] = set()
         # The blob that each changed path had before its latest change; None if the path was new.
         self.previous: dict[str, str | None] = {}
         self.read_blob = read_blob
+        self._is_indexed = False
         self._digest = 0
         self._spellings: tuple[int, Spellings] | None = None
 
@@ -65,7 +67,12 @@ class Tree:
             self.unindexed.add(change.path)
 
     def replace_files(self, files: Mapping[str, FileEntry]) -> None:
-        self.apply(compare_files(self.files, files))
+        if self.files or not isinstance(files, PackedFiles):
+            self.apply(compare_files(self.files, files))
+            return
+        for path, entry in files.items():
+            self._digest ^= _hash_entry(path, entry)
+        self.assume_files(files, self.revision)
 
     def copy_files(self, other: "Tree") -> None:
         """Copy another tree's files, like `replace_files` but much faster if this tree is empty."""
@@ -74,10 +81,17 @@ class Tree:
         else:
             self.assume_files(other.files, other.revision)
 
-    def assume_files(self, files: Mapping[str, FileEntry], revision: str) -> None:
+    def assume_files(self, files: TreeFiles, revision: str) -> None:
         """Fill an empty tree with files whose revision is known."""
-        self.files, self._digest = dict(files), int(revision, 16)
-        self.unindexed.update(self.files)
+        self.files = files.copy()
+        self._digest = int(revision, 16)
+        if self._is_indexed:
+            self.unindexed.update(self.files)
+
+    def start_indexing(self) -> None:
+        """Mark all files as not indexed. Most trees are never indexed, so `unindexed` is incomplete until this call."""
+        self._is_indexed = True
+        self.unindexed = set(self.files)
 
     def note_previous(self, changes: Iterable[PathChange]) -> None:
         """Record the blobs that these changes replaced, with the most recent change last."""

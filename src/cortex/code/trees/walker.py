@@ -2,8 +2,10 @@
 
 import os
 import stat
+import sys
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator
+from itertools import chain
 from pathlib import Path
 from typing import TypeAlias
 
@@ -87,14 +89,14 @@ class FolderWalker:
 
         The walk is breadth-first, so that git is run once for all untracked paths of a level.
         """
-        level = self._enter_root() if "" in changed else [p for p in changed if self._folders.get(paths.parent(p))]
+        level = [self._enter_root() if "" in changed else [p for p in changed if self._folders.get(paths.parent(p))]]
         while level:
-            below: list[str] = []
-            for path, status in self._select(level):
+            below: list[Iterable[str]] = []
+            for path, status in self._select(chain.from_iterable(level)):
                 if not stat.S_ISDIR(status.st_mode):
                     yield path, status
                 elif getattr(status, "st_reparse_tag", 0) != _JUNCTION_TAG:
-                    below += self._enter(path, status)
+                    below.append(self._enter(sys.intern(path), status))
             level = below
 
     def skip_unreadable(self, path: str, error: OSError) -> None:
@@ -169,7 +171,7 @@ class FolderWalker:
             self.skip_unreadable(path, error)
             return None
 
-    def _enter_root(self) -> list[str]:
+    def _enter_root(self) -> Iterable[str]:
         self.respelled = {}
         rules = self.open_repository() or FolderRules(self.root)
         status = self._read_status("")
@@ -188,7 +190,7 @@ class FolderWalker:
             self.git_failure = Unavailable(error.message, error.hint)
         return self.repositories.get("")
 
-    def _enter(self, folder: str, status: os.stat_result) -> list[str]:
+    def _enter(self, folder: str, status: os.stat_result) -> Iterable[str]:
         rules = self._folders[paths.parent(folder)]
         assert rules is not None
         names = self._list(folder, status)
@@ -226,8 +228,15 @@ class FolderWalker:
             self.skip_unreadable(folder, error)
             return []
 
-    def _include(self, folder: str, rules: _Rules, names: list[str]) -> list[str]:
+    def _include(self, folder: str, rules: _Rules, names: list[str]) -> Iterable[str]:
         self._folders[folder] = rules
         if isinstance(rules, FolderRules):
             rules.enter(folder)
-        return [paths.join(folder, name) for name in names]
+        return _expand_names(folder, "/".join(names)) if names else []
+
+
+def _expand_names(folder: str, joined_names: str) -> Iterator[str]:
+    """Yield the paths in a folder. Its names wait as one string, because one level can hold most files of a tree."""
+    prefix = paths.join(folder, "")
+    for name in joined_names.split("/"):
+        yield prefix + name

@@ -11,8 +11,9 @@ from cortex.code import work_file
 from cortex.code.storage import transaction, unsynced_transaction
 from cortex.code.trees.blobs import hash_blob
 from cortex.code.trees.git import GitHead
-from cortex.code.trees.model import FileEntry, PathChange, compare_files
+from cortex.code.trees.model import PathChange, compare_files
 from cortex.code.trees.open_trees import OpenTrees
+from cortex.code.trees.packed_files import TreeFiles
 from cortex.code.trees.tree import Tree, advance_revision
 from cortex.code.versions import listings, rows
 from cortex.code.versions.budget import VersionBudget
@@ -93,9 +94,14 @@ class TreeStore:
             if tree.revision != tree.row.revision:
                 tree.replace_files(self.list_files(tree.row))
 
-    def list_files(self, row: StoredTree) -> dict[str, FileEntry]:
-        latest = {version.path: version.entry for version in rows.list_latest(self.db, row.id)}
-        return {path: entry for path, entry in (self.read_listing(row.base) | latest).items() if entry}
+    def list_files(self, row: StoredTree) -> TreeFiles:
+        files = self.read_listing(row.base).copy()
+        for version in rows.list_latest(self.db, row.id):
+            if version.entry:
+                files[version.path] = version.entry
+            else:
+                files.pop(version.path, None)
+        return files
 
     def list_changes(self, row: StoredTree) -> list[PathChange]:
         latest = rows.list_latest(self.db, row.id)

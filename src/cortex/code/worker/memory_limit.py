@@ -31,6 +31,9 @@ class MemoryLimit:
                 _trim(slot, in_use=slot is slots[0])
         return not self._exceeds(BACKGROUND_SHARE)
 
+    def measure_room_mb(self) -> float:
+        return self.limit_mb - (self._measure_mb() or 0)
+
     def _exceeds(self, share: float) -> bool:
         return (self._measure_mb() or 0) > share * self.limit_mb
 

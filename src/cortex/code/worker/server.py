@@ -15,6 +15,7 @@ from msgspec import Raw
 from cortex.base.system.daemon import endpoint
 from cortex.base.system.daemon.server import DaemonServer, run_alone
 from cortex.base.system.git_program import trust_folders
+from cortex.code.resolve.cache import PROCESS_CACHE
 from cortex.code.versions.watch_threads import WATCHERS
 from cortex.code.worker import messages
 from cortex.code.worker.files import WorkerFiles, identify_build
@@ -67,6 +68,7 @@ class WorkerServer(DaemonServer):
         super().__init__(files, idle_seconds=FIRST_JOB_SECONDS, build=identify_build())
         self._worker_files = files
         self._memory = MemoryLimit()
+        PROCESS_CACHE.measure_room_mb = self._memory.measure_room_mb
         self._runner = JobRunner(handlers, in_worker=True, has_room=self._memory.make_room)
         self._job_types = {job.__name__: job for job in self._runner.handlers}
 

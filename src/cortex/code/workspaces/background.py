@@ -5,6 +5,7 @@ import time
 from collections import deque
 from collections.abc import Iterator
 from contextlib import suppress
+from itertools import islice
 
 from cortex.base.progress import ignore_progress
 from cortex.code.index import garbage, tree_rows
@@ -18,6 +19,7 @@ _INDEX_STEP_SECONDS = 0.5
 _WARM_STEP_SECONDS = 0.05
 # Every edit empties the resolver's cache. This limits the background CPU time spent refilling it after one edit.
 _WARM_SECONDS_MAX = 2.0
+_WARM_FILES_MAX = 5_000
 
 
 def finish_indexing(view: IndexedTree) -> Iterator[None]:
@@ -32,7 +34,11 @@ def finish_indexing(view: IndexedTree) -> Iterator[None]:
 def warm_resolver(view: IndexedTree) -> Iterator[None]:
     """Refill the resolver's cache. Repeat recent caller queries first, then resolve calls in recently changed files."""
     if warm_resolver not in view.memo:
-        subjects = [*reversed(view.resolver.recent_units), *reversed(view.tree.previous), *view.sources]
+        subjects = [
+            *reversed(view.resolver.recent_units),
+            *reversed(view.tree.previous),
+            *islice(view.sources, _WARM_FILES_MAX),
+        ]
         view.memo[warm_resolver] = deque(dict.fromkeys(subjects)), 0.0
     pending, seconds = view.memo[warm_resolver]
     while seconds < _WARM_SECONDS_MAX and pending:

@@ -48,6 +48,9 @@ RETRIES_MAX = 3
 WARM_TREES_MAX = 4
 # The embedder is assumed to be still running for this long after a batch of vectors.
 _EMBEDDING_SECONDS = 30
+# The memory needed to open a large tree, and to return to one that is open.
+_NEW_VIEW_MB = 30
+_SWITCH_MB = 15
 
 
 class Workspace(Resident):
@@ -160,6 +163,8 @@ class Workspace(Resident):
     def view(self, tree: Tree, progress: Progress = ignore_progress, deadline: float | None = None) -> IndexedTree:
         """Refresh and index a tree. If the `time.monotonic()` deadline passes, the view is marked as partial."""
         sibling = None if tree in self._views else next(reversed(self._views.values()), None)
+        if self._views and tree is not next(reversed(self._views)):
+            self.make_room(_SWITCH_MB if tree in self._views else _NEW_VIEW_MB)
         view = self._views.pop(tree) if tree in self._views else IndexedTree(self.record.name, tree, self.indexer)
         self._views[tree] = view
         for _ in range(RETRIES_MAX):  # a file may change between being hashed and being parsed
@@ -229,6 +234,13 @@ class Workspace(Resident):
             return False
         self._chores = self._chores or self._do_chores()
         return any(True for _ in self._chores)
+
+    def make_room(self, needed_mb: float) -> None:
+        """Drop caches before a step that needs this much memory, if a large tree has left less."""
+        if PROCESS_CACHE.lacks_room(needed_mb):
+            self.trim_in_use()
+            self.work_db.release_memory()
+            process_memory.trim()
 
     def make_room_for_embedder(self) -> None:
         """Free caches and parsers when a long embedding run begins, and suspend cache warming while it lasts."""

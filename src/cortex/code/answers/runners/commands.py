@@ -65,7 +65,8 @@ def build_commands(inquiry: Inquiry, tests: Iterable[UnitId]) -> list[str]:
 def build_suite_commands(inquiry: Inquiry, changed: Collection[str], tests: Collection[UnitId] = ()) -> list[str]:
     """Build the commands for the whole suites of the projects that have the changed files, and for `tests`."""
     files = ProjectFiles(inquiry.view)
-    test_files = [path for path in inquiry.view.sources if is_test_code(path) and inquiry.has_edges(path)]
+    sources = inquiry.view.sources if changed else ()
+    test_files = [path for path in sources if is_test_code(path) and inquiry.has_edges(path)]
     selected: dict[_Planner, set[str]] = defaultdict(set)
     for test in tests:
         selected[_choose_planner(inquiry, test.path)].add(test.path)

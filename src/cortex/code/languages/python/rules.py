@@ -11,6 +11,7 @@ from cortex.code.languages.tree_view import TreeView
 
 _BUILTINS = frozenset(dir(builtins)) - {"_"} | {"exit", "quit", "help"}
 # A stub is used only if there is no source file.
+_CACHED_MODULES_MAX = 5_000
 _MODULE_ENDINGS = ("/__init__.py", ".py", "/__init__.pyi", ".pyi")
 _SOURCE_FOLDERS = ("src", "lib", "python")
 _LITERAL_TYPES = {"int": "Num", "float": "Num"}
@@ -80,6 +81,8 @@ class PythonRules(LanguageRules):
         while folder and self._is_package(folder):
             folder = posixpath.dirname(folder)
         if (folder, dotted) not in self._modules:
+            if len(self._modules) >= _CACHED_MODULES_MAX:
+                self._modules.clear()
             self._modules[folder, dotted] = self._find_absolute(folder, dotted)
         return self._modules[folder, dotted]
 

@@ -10,7 +10,7 @@ result are pure functions of their key, so any can be evicted, and an interrupti
 import time
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
-from functools import cache, wraps
+from functools import lru_cache, wraps
 from typing import Any, TypeVar, cast
 
 from cortex.code.form.builder import FormBuilder
@@ -49,6 +49,7 @@ _Function = TypeVar("_Function", bound=Callable[..., Values | tuple[Any, ...] | 
 _EMPTY_FORM = FormBuilder(b"").finish().form
 _EXACT = -1
 _CYCLIC: Any = (object(),)
+_CACHED_PATHS_MAX = 5_000
 _TRIMS_PER_BUDGET = 256
 # The function, the level, the remaining depth, and then the function's arguments.
 _Key = tuple[Any, ...]
@@ -106,7 +107,7 @@ def _cache_rules(tree: TreeView, rules_for: RulesLookup) -> Callable[[str], Lang
     """Build the lookup of a file's rules. The files of a language share one instance."""
     rules_by_type: dict[type[LanguageRules], LanguageRules] = {}
 
-    @cache
+    @lru_cache(_CACHED_PATHS_MAX)
     def find_rules(path: str) -> LanguageRules:
         rules_type = rules_for(path) or LanguageRules
         if rules_type not in rules_by_type:
@@ -255,6 +256,8 @@ class Solver:
         """Return a file's intermediate representation, or an empty one if it has none."""
         key = self._form_keys.get(path)
         if key is None:
+            if len(self._form_keys) >= _CACHED_PATHS_MAX:
+                self._form_keys.clear()
             key = self._form_keys[path] = self.tree.form_key(path)
         form = self.cache.forms.get(key)
         if form is None:
