@@ -47,13 +47,21 @@ def test_generated_project_is_deterministic_and_valid() -> None:
 
 
 def test_answers_are_measured_through_a_worker(tmp_path: Path) -> None:
-    task = Task(probe="code answers", folder=str(tmp_path), quick=True, size=6)
-    fixture.prepare(task)
+    measured = []
+    for size in (6, 8):
+        task = Task(probe="code answers", folder=str(tmp_path), quick=True, size=size)
+        fixture.prepare(task)
+        measured += answers.probe(task)
 
-    samples = {figure.name: figure.samples for figure in answers.probe(task)}
+    figures = {figure.name: figure for figure in [*measured, *answers.compare_sizes(task)]}
 
-    assert 4 == samples["6 files, callers, warm: p50"] == samples["6 files, edit to answer: p50"]
-    assert {"6 files, second worktree: first answer", "6 files, second worktree: git status"} <= samples.keys()
+    assert 4 == figures["6 files, callers, warm: p50"].samples == figures["6 files, edit to answer: p50"].samples
+    assert {"6 files, second worktree: first answer", "6 files, second worktree: git status"} <= figures.keys()
+    assert 3 == figures["8 against 6 files, callers, warm: p50"].samples
+    assert 0 == figures["8 files, worker restarts"].value
+    peak = figures["8 files, worker's peak memory: after searches"]
+    assert 110 == peak.target.value
+    assert (sys.platform == "linux") == bool(peak.value)
 
 
 @on_linux
@@ -72,10 +80,10 @@ def test_repository_is_measured_on_a_clone_and_left_unchanged(repository: Reposi
 
 @on_linux
 @pytest.mark.soak
-def test_two_generated_sizes_give_every_published_row() -> None:
-    names = run_quickly(files=(6, 60))
+def test_three_generated_sizes_give_every_published_row() -> None:
+    names = run_quickly(files=(6, 60, 90))
 
-    rows = {row.replace("15,000", "60").replace("1,500", "6") for row in list_published_rows()}
+    rows = {row.replace("65,000", "90").replace("15,000", "60").replace("1,500", "6") for row in list_published_rows()}
     assert set() == {row for row in rows - names if not row.startswith("calls in")}
 
 

@@ -53,9 +53,9 @@ def read_children_cpu_ms() -> float | None:
     return (usage.ru_utime + usage.ru_stime) * 1e3
 
 
-def read_peak_mib() -> float | None:
-    """Return this process's peak resident memory. `getrusage` is not used because it inherits the parent's peak."""
-    return _read_status_mib(None, "VmHWM:")
+def read_peak_mib(pid: int | None = None) -> float | None:
+    """Return the peak resident memory of a process (by default this one). `getrusage` inherits the parent's peak."""
+    return _read_status_mib(pid, "VmHWM:")
 
 
 def _read_status_mib(pid: int | None, name: str) -> float | None:

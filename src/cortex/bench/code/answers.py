@@ -2,13 +2,16 @@
 
 import statistics
 from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager, chdir
+from itertools import pairwise
 from pathlib import Path
 
 import msgspec
 
 from cortex.bench import figures
 from cortex.bench.clock import Lap
-from cortex.bench.code.fixture import SampledFunction, ScratchClone, open_clone, run_git
+from cortex.bench.code.fixture import SampledFunction, ScratchClone, open_clone_in, run_git
+from cortex.bench.code.worker_memory import WorkerGauge
 from cortex.bench.figures import Figure, Target, at_most, make_figure
 from cortex.bench.task import Task
 from cortex.code.answers.results import CallReport
@@ -19,7 +22,8 @@ _CHANGED_FILES = 20
 _IMPACT_QUESTIONS = 40
 _GREP_QUESTIONS = 20
 _COMMAND_RUNS = 5
-_MILLION = 1_000_000
+_COMPARED_ROUNDS = 3
+_SEARCHES = ("validate an invoice", "send the refund to a customer", "return the total amount", "load", "parse a token")
 # The time budget for the first query in a second worktree: a multiple of `git status`, plus a fixed time.
 _STATUS_FACTOR, _SECOND_WORKTREE_EXTRA_MS = 1.5, 1_000
 
@@ -36,44 +40,87 @@ _ANSWER_SIZE = "callers, edges in an answer: p95"
 
 def probe(task: Task) -> list[Figure]:
     """Measure one project, through the command line and the Python interface."""
-    with open_clone(task) as clone:
+    with _open_kept_clone(task, task.size) as clone:
+        gauge = WorkerGauge(clone)
         results = [
             *_measure_first_answer(clone),
+            gauge.read_peak("indexing"),
             *_measure_queries("callers", clone.memory.code_callers, clone.functions, at_most(100), at_most(100)),
             *_measure_queries(
                 "impact", clone.memory.code_impact, clone.functions[:_IMPACT_QUESTIONS], None, at_most(300)
             ),
             *_measure_commands(clone, 1 if task.quick else _COMMAND_RUNS),
             *_measure_edits(clone),
+            gauge.read_peak("queries and edits"),
             *_measure_second_worktree(clone),
+            gauge.read_peak("a second worktree"),
+            *_measure_searches(clone),
+            gauge.read_peak("searches"),
+            gauge.count_restarts(),
         ]
-    values = {figure.name: figure.value for figure in results}
+    values = {figure.name: figure.value for figure in results if figure.value is not None}
     (task.path / f"answers-{task.size}.json").write_bytes(msgspec.json.encode(values))
     return [msgspec.structs.replace(figure, name=f"{clone.label}, {figure.name}") for figure in results]
 
 
 def compare_sizes(task: Task) -> list[Figure]:
-    """Compare the largest measured project with the smallest, and extrapolate linearly to a million symbols."""
+    """Compare each measured project with the next smaller one."""
     runs = {
         int(path.stem.removeprefix("answers-")): msgspec.json.decode(path.read_bytes(), type=dict[str, float])
         for path in task.path.glob("answers-*.json")
     }
     if len(runs) < 2:
         raise Unavailable("fewer than two sizes were measured")
-    small, large = runs[min(runs)], runs[max(runs)]
-    targets = {
-        _FIRST_ANSWER: at_most(max(runs) / min(runs)),
-        **{f"callers, {state}: {rank}": at_most(2) for state in ("first asked", "warm") for rank in ("p50", "p95")},
-        "edit to answer: p50": at_most(2),
-    }
-    label, scale = f"{max(runs):,} against {min(runs):,} files", _MILLION / large[_UNITS]
+    results = []
+    for fewer, more in pairwise(sorted(runs)):
+        targets = {
+            _FIRST_ANSWER: at_most(round(more / fewer, 2)),
+            "callers, first asked: p50": at_most(2),
+            "callers, first asked: p95": at_most(2),
+            "edit to answer: p50": at_most(2),
+        }
+        small = runs[fewer]
+        large = runs[more]
+        ratios = [
+            *(make_figure(name, "times", [large[name] / small[name]], target) for name, target in targets.items()),
+            *_compare_warm_callers(task, fewer, more),
+            # Larger results explain part of the slowdown, because a common name has more possible callers.
+            make_figure(_ANSWER_SIZE, "times", [large[_ANSWER_SIZE] / max(small[_ANSWER_SIZE], 1)]),
+        ]
+        label = f"{more:,} against {fewer:,} files"
+        results += [msgspec.structs.replace(figure, name=f"{label}, {figure.name}") for figure in ratios]
+    return results
+
+
+def _open_kept_clone(task: Task, size: int) -> AbstractContextManager[ScratchClone]:
+    return open_clone_in(msgspec.structs.replace(task, size=size), task.path / f"clone-{size}")
+
+
+def _compare_warm_callers(task: Task, fewer: int, more: int) -> list[Figure]:
+    """Query two projects in turn, so that a change in the machine's speed affects both alike."""
+    with _open_kept_clone(task, fewer) as small, _open_kept_clone(task, more) as large:
+        _time_in_turn(small, large)  # Fill the caches.
+        rounds = [_time_in_turn(small, large) for _ in range(_COMPARED_ROUNDS)]
     return [
-        *(make_figure(f"{label}, {name}", "times", [large[name] / small[name]], aim) for name, aim in targets.items()),
-        # Larger results explain part of the slowdown, because a common name has more possible callers.
-        make_figure(f"{label}, {_ANSWER_SIZE}", "times", [large[_ANSWER_SIZE] / max(small[_ANSWER_SIZE], 1)]),
-        make_figure(f"a million units, extrapolated: {_FIRST_ANSWER}", "s", [large[_FIRST_ANSWER] * scale]),
-        make_figure(f"a million units, extrapolated: {_DISK}", "MB", [large[_DISK] * scale]),
+        figures.make_ratio_figure(
+            f"callers, warm: p{percent}",
+            [figures.percentile(walls, percent) for _, walls in rounds],
+            [figures.percentile(walls, percent) for walls, _ in rounds],
+            at_most(2),
+        )
+        for percent in (50, 95)
     ]
+
+
+def _time_in_turn(*clones: ScratchClone) -> list[list[float]]:
+    """Query the callers of each clone's functions, and return each clone's times in ms."""
+    walls: list[list[float]] = [[] for _ in clones]
+    for functions in zip(*(clone.functions for clone in clones), strict=False):
+        for clone, function, own_walls in zip(clones, functions, walls, strict=True):
+            with chdir(clone.root), Lap() as lap:
+                clone.memory.code_callers(function.address)
+            own_walls.append(lap.wall_ms)
+    return walls
 
 
 def _measure_first_answer(clone: ScratchClone) -> list[Figure]:
@@ -145,15 +192,14 @@ def _measure_edits(clone: ScratchClone) -> list[Figure]:
 
 def _measure_second_worktree(clone: ScratchClone) -> list[Figure]:
     """Time the first command in a new worktree with edits, and compare it with `git status` there."""
-    before_mb = clone.measure_disk_mb()
-    clone.memory.code_callers(clone.functions[0].address)  # Restart the worker.
+    before_mb = clone.measure_databases_mb()
     worktree, changed = clone.add_worktree("second"), clone.functions[-_CHANGED_FILES:]
     for function in changed:
         _edit_function(worktree, function)
     with Lap() as lap:
         output = clone.run_cortex("code", "callers", changed[0].address, "--tree", str(worktree), "--json")
     _check_edit_is_shown(msgspec.json.decode(output, type=CallReport), changed[0])
-    more_mb = clone.measure_disk_mb() - before_mb
+    more_mb = clone.measure_databases_mb() - before_mb
     status_ms = _time_git_status(worktree)
     target = at_most(round(_STATUS_FACTOR * statistics.median(status_ms) + _SECOND_WORKTREE_EXTRA_MS))
     return [
@@ -161,6 +207,21 @@ def _measure_second_worktree(clone: ScratchClone) -> list[Figure]:
         make_figure("second worktree: first answer", "ms", [lap.wall_ms], target),
         make_figure("second worktree: git status", "ms", status_ms),
         make_figure("second worktree: more on disk", "MB", [more_mb], at_most(2)),
+    ]
+
+
+def _measure_searches(clone: ScratchClone) -> list[Figure]:
+    """Time full-text searches. The first one loads the tree's search data."""
+    walls: list[float] = []
+    for query in (clone.functions[0].qualified_name, *_SEARCHES):
+        with Lap() as lap:
+            hits = clone.memory.code_search(query, mode="words")
+        if not (walls or hits.results):
+            raise Unavailable(f"the search for {query} found nothing")
+        walls.append(lap.wall_ms)
+    return [
+        make_figure("full-text search: first", "ms", walls[:1]),
+        make_figure("full-text search: p50", "ms", walls[1:]),
     ]
 
 

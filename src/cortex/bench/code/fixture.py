@@ -9,10 +9,11 @@ import shutil
 import subprocess
 import tempfile
 from collections.abc import Iterator
-from contextlib import chdir, contextmanager
+from contextlib import chdir, closing, contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
+import apsw
 import msgspec
 
 import cortex
@@ -22,6 +23,7 @@ from cortex.bench.figures import Figure
 from cortex.bench.task import Task
 from cortex.client.api import SyncCortex
 from cortex.code.languages.registry import WITH_EDGES, lower_file
+from cortex.code.storage import BUSY_TIMEOUT_MS
 from cortex.code.syntax.detection import detect_language
 from cortex.errors import Unavailable
 
@@ -67,6 +69,15 @@ class ScratchClone(NamedTuple):
         run_git(self.root, "worktree", "add", "-q", "-b", f"benchmark-{name}", str(folder))
         return folder
 
+    def measure_databases_mb(self) -> float:
+        """Return the size that code memory's databases have after a checkpoint, without stopping the worker."""
+        size = 0
+        for path in (self.home / "code").rglob("*.db"):
+            with closing(apsw.Connection(str(path), apsw.SQLITE_OPEN_READONLY)) as db:
+                db.set_busy_timeout(BUSY_TIMEOUT_MS)
+                size += db.pragma("page_count") * db.pragma("page_size")
+        return size / 1e6
+
     def measure_disk_mb(self, pattern: str = "*") -> float:
         """Return the size of code memory's files, after stopping the worker so that SQLite checkpoints its WALs."""
         self.memory.code_stop()
@@ -92,19 +103,31 @@ def prepare(task: Task) -> list[Figure]:
 
 @contextmanager
 def open_clone(task: Task) -> Iterator[ScratchClone]:
+    """Open a fresh clone, and delete it afterwards."""
+    with (
+        tempfile.TemporaryDirectory(dir=task.path, ignore_cleanup_errors=True) as folder,
+        open_clone_in(task, Path(folder)) as clone,
+    ):
+        yield clone
+
+
+@contextmanager
+def open_clone_in(task: Task, folder: Path) -> Iterator[ScratchClone]:
+    """Open the clone in a folder, creating it if needed. It keeps its index for later steps."""
     origin = _locate_origin(task)
     if not origin.with_suffix(".json").exists():
         raise Unavailable("no project has been prepared for this benchmark")
     functions = msgspec.json.decode(origin.with_suffix(".json").read_bytes(), type=list[SampledFunction])
     label = Path(task.mode).name if task.mode else f"{task.size:,} files"
-    with tempfile.TemporaryDirectory(dir=task.path, ignore_cleanup_errors=True) as folder:
-        root, home = Path(folder, "project"), Path(folder, "home")
+    root = folder / "project"
+    home = folder / "home"
+    if not root.exists():
         run_git(task.path, "clone", "-q", str(origin), str(root))
-        with chdir(root), cortex.open(home=home, embedder_kind="none") as memory:
-            try:
-                yield ScratchClone(label, root, home, memory, functions)
-            finally:
-                memory.code_stop()
+    with chdir(root), cortex.open(home=home, embedder_kind="none") as memory:
+        try:
+            yield ScratchClone(label, root, home, memory, functions)
+        finally:
+            memory.code_stop()
 
 
 def run_git(folder: Path, *words: str) -> bytes:
