@@ -6,7 +6,7 @@ how often the repeated queries still hit. New queries are then mixed in to lower
 
 import math
 import random
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import islice
 
 from cortex.bench import corpus, figures, fixture
@@ -22,7 +22,8 @@ RATES = (1_000, 750, 500, 350, 250, 150, 100, 50)
 P99_MS_MAX = 20
 HIT_SHARE = 0.8
 REQUESTS_PER_STORE = 10
-REPEATED_QUERIES = 100
+# Each number of repeated queries is tried in turn, until they alone reach the hit rate.
+REPEATED_QUERIES = (100, 30, 10)
 
 _RATES_QUICK = RATES[:1]
 _SECONDS, _SECONDS_QUICK = 30, 0.2
@@ -38,6 +39,7 @@ class SteadyRun:
     load: Load
     hit_share: float
     cpu_ms: float | None
+    queries: str = ""
 
     @property
     def unsent(self) -> int:
@@ -59,7 +61,7 @@ class RequestMix:
             rest.build_search(served, query, project=corpus.make_project_name(number % corpus.PROJECTS), mode=mode)
             for number, query in enumerate(rest.generate_new_queries(size))
         )
-        self.repeated = list(islice(self._searches, REPEATED_QUERIES))
+        self.repeated = list(islice(self._searches, REPEATED_QUERIES[0]))
 
     def take(self, count: int, new_share: float) -> list[bytes]:
         """Return the next requests. `new_share` is the share of searches that have a new query."""
@@ -100,12 +102,21 @@ def _run_on_new_server(task: Task, mode: str, rate: int) -> SteadyRun:
         mix = RequestMix(served, task.size, mode)
         for request in mix.repeated:
             rest.require_search_mode(node_process.send_request(served, request), mode)
-        warm_up = _run_requests(served, mix.take(round(count * _WARM_UP_SHARE), 0), rate)
-        new_share = 1 - HIT_SHARE / max(HIT_SHARE, warm_up.hit_share)
+        new_share = _calibrate_mix(served, mix, round(count * _WARM_UP_SHARE), rate)
         # A lower rate needs only a verdict, so its run ends as soon as it has missed.
         run = _run_requests(served, mix.take(count, new_share), rate, math.inf if rate == RATES[0] else P99_MS_MAX)
     path.unlink()
-    return run
+    return replace(run, queries=f"{len(mix.repeated)} repeated queries, and {new_share:.0%} new ones")
+
+
+def _calibrate_mix(served: ServedNode, mix: RequestMix, count: int, rate: int) -> float:
+    """Warm the server up and choose the repeated queries. Return the share of new queries that gives HIT_SHARE."""
+    for repeated in REPEATED_QUERIES:
+        del mix.repeated[repeated:]
+        warm_up = _run_requests(served, mix.take(count, 0), rate)
+        if warm_up.hit_share >= HIT_SHARE or warm_up.unsent:
+            break
+    return 1 - HIT_SHARE / max(HIT_SHARE, warm_up.hit_share)
 
 
 def _run_requests(served: ServedNode, requests: list[bytes], rate: int, p99_ms_max: float = math.inf) -> SteadyRun:
@@ -134,7 +145,7 @@ def _report_run(name: str, run: SteadyRun) -> list[Figure]:
         figures.make_figure(f"{name}: p50", "ms", [run.load.percentile_ms(50)]),
         figures.make_figure(f"{name}: p99", "ms", [run.load.percentile_ms(99)], target, note),
         figures.make_figure(f"{name}: errors", "", [run.load.failed], figures.at_most(0)),
-        figures.make_figure(f"{name}: cache hit rate", "%", [100 * run.hit_share]),
+        figures.make_figure(f"{name}: cache hit rate", "%", [100 * run.hit_share], note=run.queries),
     ]
     if run.cpu_ms is not None:
         results.append(figures.make_figure(f"{name}: CPU", "ms", [run.cpu_ms / len(run.load.times)]))
