@@ -27,8 +27,10 @@ from cortex.memory import lookup
 from cortex.memory.model import RevisionContent, StoredFact
 from cortex.ops.context import Context
 from cortex.ops.facts.commands import FactsStored
+from cortex.ops.facts.write import StoreFact, StoreFacts
 from cortex.ops.journal import Command, Journal, Proposal
 from cortex.ops.operation import Operation, Order, Request
+from cortex.ops.votes.ballots import CastVote, CastVotes, CountedVote
 from cortex.ops.votes.keyed_vote_ids import add_vote_ids
 from cortex.votes.apply import Applied
 
@@ -153,15 +155,17 @@ class IdempotentRequests:
             request = await add_vote_ids(ctx.database, request, claim.id_seed, _compute_cutoff(claim))
         may_save = not operation.secret
         recorded: object = None
+        needs_claim = False
 
         def record_claim(tx: Tx, result: object) -> None:
-            nonlocal recorded
+            nonlocal recorded, needs_claim
             # Most operations return their command's result, so the response can be saved together with the change.
             only = result[0] if isinstance(result, list) and len(result) == 1 else result
             is_saved = _write_claim(
                 tx, claim, _encode_response(only) if may_save and type(only) is operation.response else None
             )
             recorded = only if is_saved else None
+            needs_claim |= _would_apply_twice(request, result)
 
         journal = _ClaimingJournal(ctx.journal, record_claim, None if ctx.cluster is None else claim)
         try:
@@ -171,6 +175,8 @@ class IdempotentRequests:
             assert known is not None, "another attempt must have written its claim"
             return await _read_response(ctx, operation, known)
         except Exception:
+            if needs_claim and ctx.cluster is None:
+                raise  # Only the claim prevents a second copy. In a cluster, the derived ids do.
             # Release the claim, because a rejected request may succeed when retried.
             with suppress(CortexError):
                 await ctx.database.write(lambda tx: _release_claim(tx, claim))
@@ -186,6 +192,16 @@ class IdempotentRequests:
             if recorded is None:
                 raise
         return answer
+
+
+def _would_apply_twice(request: Request[Any], result: object) -> bool:
+    """Check whether a commit has the request's facts or votes, and a retry would not recognize them by their ids."""
+    if not (isinstance(result, list) and any(isinstance(item, StoredFact | CountedVote) for item in result)):
+        return False  # a preparation, such as the creation of the votes log
+    if isinstance(request, CastVote | CastVotes):
+        votes = request.votes if isinstance(request, CastVotes) else [request]
+        return any(vote.vote_id is None and vote.ballot is None for vote in votes)
+    return isinstance(request, StoreFact | StoreFacts)
 
 
 class _ClaimingJournal:

@@ -8,10 +8,15 @@ import pytest
 from tests.conftest import Opening
 
 from cortex.dispatch import idempotency
+from cortex.errors import Unavailable
 from web import Web
 
 FACT = {"content": "Invoices leave on the 3rd"}
 ONCE = {"idempotency-key": "one"}
+
+
+async def refuse(*_: object) -> None:
+    raise Unavailable("the read queue is full", "try again", retry_after_ms=100)
 
 
 def count(web: Web) -> int:
@@ -175,3 +180,38 @@ def test_idempotency_key_expires_after_a_day(web: Web, monkeypatch: pytest.Monke
 
 def wal(web: Web) -> bytes:
     return web.memory.path.with_name(f"{web.memory.path.name}-wal").read_bytes()
+
+
+@pytest.mark.parametrize(
+    ("path", "body", "status"),
+    [
+        ("/v1/facts", {"content": "Yes", "thread": "chat", "meta": {"role": "user"}}, 201),
+        ("/v1/facts/batch", {"facts": [{"content": port, "key": "port"} for port in ("80", "81")]}, 409),
+    ],
+)
+def test_store_that_fails_after_its_commit_is_not_applied_again(
+    web: Web, monkeypatch: pytest.MonkeyPatch, path: str, body: dict[str, Any], status: int
+) -> None:
+    with monkeypatch.context() as patch:
+        patch.setattr("cortex.ops.facts.write.anchoring.describe_stored", refuse)
+        patch.setattr("cortex.ops.facts.write.attach_to_all", refuse)
+        assert 503 == web.ask("POST", path, json=body, headers=ONCE).status_code
+    before = web.memory.sql().execute("SELECT count(*) FROM revision").fetchone()
+
+    again = web.ask("POST", path, json=body, headers=ONCE)
+
+    assert before == web.memory.sql().execute("SELECT count(*) FROM revision").fetchone()
+    assert status == again.status_code
+
+
+def test_vote_that_fails_after_its_commit_is_not_cast_again(web: Web, monkeypatch: pytest.MonkeyPatch) -> None:
+    path = f"/v1/facts/{web.memory.store('Invoices leave on the 5th').id}/votes"
+    web.ask("POST", path, json={"vote": 1, "agent": "ana"})
+    with monkeypatch.context() as patch:
+        patch.setattr("cortex.ops.votes.ballots._add_registration_notes", refuse)
+        assert 503 == web.ask("POST", path, json={"vote": 1, "agent": "ben"}, headers=ONCE).status_code
+
+    again = web.ask("POST", path, json={"vote": 1, "agent": "ben"}, headers=ONCE)
+
+    assert again.is_success
+    assert (2,) == web.memory.sql().execute("SELECT count(*) FROM vote_ledger WHERE kind = 'vote'").fetchone()
