@@ -1,5 +1,6 @@
 """A member acknowledges a change after a peer has it, and keeps accepting changes when no peer responds."""
 
+import asyncio
 import socket
 
 import pytest
@@ -47,3 +48,25 @@ def test_only_the_first_write_waits_for_a_silent_peer(sites, silent_peer, monkey
 
     assert ["one", "two"] == first.texts()
     assert 1 == caplog.text.count("write_not_copied")
+
+
+def test_each_period_without_copies_is_logged_once(sites, monkeypatch, caplog):
+    monkeypatch.setattr(member_loop, "COPY_SECONDS", 120)
+    second = sites("second").serve()
+    working = Peer("second", second.url, key=second.make_key(scopes=["admin"]))
+    refusing = Peer("second", second.url, key="ctx_revoked")
+    first = sites("first")
+    peers = []
+    loop = member_loop.MemberLoop(first.app.context, "first", lambda: peers)
+    first.app.context.sync.attach(loop)
+    monkeypatch.setattr(member_loop.logger, "handlers", [caplog.handler])
+    monkeypatch.setattr(member_loop.logger, "propagate", False)
+
+    warnings = []
+    for number, current in enumerate([[], [refusing], [refusing], [working], [refusing]]):
+        peers[:] = current
+        asyncio.run(loop.sync_now())
+        first.store(f"fact {number}")
+        warnings.append(caplog.text.count("write_not_copied"))
+
+    assert [0, 1, 1, 1, 2] == warnings
