@@ -10,8 +10,8 @@ from cortex.code.languages.rules import LanguageRules, LibraryResult
 from cortex.code.languages.tree_view import TreeView
 
 _BUILTINS = frozenset(dir(builtins)) - {"_"} | {"exit", "quit", "help"}
-# A stub is used only if there is no source file.
 _CACHED_MODULES_MAX = 5_000
+# A stub is used only if there is no source file.
 _MODULE_ENDINGS = ("/__init__.py", ".py", "/__init__.pyi", ".pyi")
 _SOURCE_FOLDERS = ("src", "lib", "python")
 _LITERAL_TYPES = {"int": "Num", "float": "Num"}
