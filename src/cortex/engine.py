@@ -16,6 +16,7 @@ from msgspec import Struct, structs
 from cortex import settings
 from cortex.app import App, open_app
 from cortex.base import limits
+from cortex.client import temporary_memory
 from cortex.errors import Invalid, NotFound
 from cortex.importers.cortex4 import facts as cortex4_facts
 from cortex.memory import counts
@@ -126,6 +127,7 @@ class CortexEngine:
 
     Methods ending in `_sync` always block. The others are awaited inside an event loop, and block outside of one.
     `max_connections` limits the pool of read connections. Further reads wait, and writes have their own connection.
+    The path ":memory:" opens a temporary database, which `close` deletes.
     """
 
     def __init__(
@@ -136,8 +138,10 @@ class CortexEngine:
             if type(max_connections) is not int or max_connections < 1:
                 raise ValueError(f"max_connections must be a positive integer, not {max_connections!r}")
             flags["readers"] = min(max_connections, READERS_SETTING_MAX)
-        self._settings = settings.load(flags={name: value for name, value in flags.items() if value is not None})
-        if self._settings.url is not None:
+        self._flags = {name: value for name, value in flags.items() if value is not None}
+        # A temporary database gets a new folder, and so new settings, each time it opens.
+        self._settings = None if db_path == temporary_memory.NAME else settings.load(flags=self._flags)
+        if self._settings is not None and self._settings.url is not None:
             raise Invalid(
                 "CortexEngine cannot connect to a server, but the setting url is set",
                 "pass db_path, or use cortex.Cortex",
@@ -271,7 +275,8 @@ class CortexEngine:
     def _open(self) -> tuple[App, BlockingPortal]:
         with self._lock:
             if self._running is None:
-                app = open_app(self._settings, face="python")
+                config = self._settings or temporary_memory.make_settings(self._flags, {}, self._resources)
+                app = open_app(config, face="python")
                 self._resources.callback(app.close)
                 self._running = app, self._resources.enter_context(start_blocking_portal())
             return self._running
@@ -377,7 +382,9 @@ def _build_record(fact: Fact) -> EngineRecord:
     )
 
 
-def _format_fact_reference(fact_id: int | str) -> str:
+def _format_fact_reference(fact_id: object) -> str:
+    if not isinstance(fact_id, int | str):
+        raise TypeError(f"fact_id must be a fact's number or id, not {type(fact_id).__name__}")
     return f"#{fact_id}" if isinstance(fact_id, int) or (fact_id.isdecimal() and len(fact_id) != 8) else fact_id
 
 

@@ -134,3 +134,23 @@ def test_verification_reports_edited_facts_and_votes(engine: CortexEngine, edit:
 
     assert not report["valid"]
     assert report["violations"][0]["code"]
+
+
+def test_a_memory_database_is_private_and_removed_on_closing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    with CortexEngine(":memory:", auto_embed=False) as first, CortexEngine(":memory:", auto_embed=False) as second:
+        first.vote_v2(first.store("shop", "Invoices go out on the 3rd"), "ana", 1)
+        folder = Path(first.stats().db_path).parent
+
+        assert 1 == first.verify_ledger().votes_checked
+        assert [] == second.history("shop")
+
+    assert not folder.exists()
+    with first:
+        assert [] == first.history("shop")
+
+
+@pytest.mark.parametrize("fact_id", [None, 1.0, {"id": 1}, [1]])
+def test_a_fact_id_of_the_wrong_type_is_refused(engine: CortexEngine, fact_id: Any) -> None:
+    with pytest.raises(TypeError, match="fact_id must be"):
+        engine.vote_v2(fact_id, "ana", 1)
