@@ -52,6 +52,12 @@ class _ScheduledConnections:
             self._read(connection)
         return bool(ready)
 
+    def finish(self) -> None:
+        """Wait for the outstanding replies, and count those that never arrive as broken."""
+        while self.busy and self.receive(BENCH_REPLY_SECONDS):
+            pass
+        self.load.broken += len(self.busy)
+
     def _read(self, connection: socket.socket) -> None:
         scheduled, buffer = self.busy[connection]
         try:
@@ -78,15 +84,18 @@ def send_at_rate(
     connections: int = CONNECTIONS,
     *,
     p99_ms_max: float = math.inf,
+    greeting: bytes = b"",
 ) -> Load:
     """Send the requests at even intervals.
 
     Stop early if the server falls too far behind, or once the complete run's p99 could not be below `p99_ms_max`.
+    Each connection first sends the request `greeting`, so that the server has accepted it before the schedule starts.
     """
     with ExitStack() as stack:
-        pool = _ScheduledConnections(
-            [stack.enter_context(_connect(port)) for _ in range(connections)], p99_ms_max / 1000
-        )
+        opened = [stack.enter_context(_connect(port)) for _ in range(connections)]
+        if greeting:
+            _greet(opened, greeting)
+        pool = _ScheduledConnections(opened, p99_ms_max / 1000)
         started = time.perf_counter()
         sent = 0
         while sent < len(requests):
@@ -101,11 +110,18 @@ def send_at_rate(
             else:
                 pool.send(requests[sent], scheduled)
                 sent += 1
-        while pool.busy and pool.receive(BENCH_REPLY_SECONDS):
-            pass
-        pool.load.broken += len(pool.busy)
+        pool.finish()
         pool.load.seconds = time.perf_counter() - started
     return pool.load
+
+
+def _greet(connections: list[socket.socket], request: bytes) -> None:
+    pool = _ScheduledConnections(list(connections), math.inf)
+    for _ in connections:
+        pool.send(request, time.perf_counter())
+    pool.finish()
+    if pool.load.failed:
+        raise Unavailable(f"the first request failed on {pool.load.failed} connections")
 
 
 def _connect(port: int) -> socket.socket:

@@ -122,7 +122,8 @@ def _calibrate_mix(served: ServedNode, mix: RequestMix, count: int, rate: int) -
 def _run_requests(served: ServedNode, requests: list[bytes], rate: int, p99_ms_max: float = math.inf) -> SteadyRun:
     lookups = node_process.read_cache_lookups(served)
     before_ms = served.read_cpu_ms()
-    load = open_load.send_at_rate(served.port, requests, rate, p99_ms_max=p99_ms_max)
+    greeting = served.encode_request("OPTIONS", "/v1/search")
+    load = open_load.send_at_rate(served.port, requests, rate, p99_ms_max=p99_ms_max, greeting=greeting)
     after_ms = served.read_cpu_ms()
     if not load.times:
         raise Unavailable("the server did not reply to any request")
