@@ -49,7 +49,40 @@ HEADLINES = {
 
 # Maps each service target on the benchmarks page to its row on the results page, and the bound in that row's unit.
 SERVICE_TARGETS: dict[str, tuple[str, Target]] = {
+    "99.9% of requests succeed under faults": ("under faults: succeeded", at_least(99.9)),
+    "No acknowledged vote is lost": ("under faults: votes lost", at_most(0)),
+    "No node ends with different facts": ("under faults: nodes differ at the end", at_most(0)),
+    "A wiped node is back within 5 minutes": ("wiped node rejoined and caught up: slowest", at_most(300)),
     "Failover under 5 s": ("next acknowledged vote after the leader's death: p99", below(5)),
+    "A cold query under 50 ms": ("new search, by words, 1 client: p99", below(50)),
+    "A cached query under 1 ms": ("kept search, 1 client: p50", below(1)),
+    "1,000 MCP requests/s": ("kept search through MCP over HTTP, 32 clients: rate", at_least(1_000)),
+    "10,000 cached requests/s": ("kept search, 32 clients: rate", at_least(10_000)),
+    "A cache hit rate of 80%": ("10,000 questions in 100 projects, 5% writes: kept answers", at_least(80)),
+    "256 MB with the model": ("memory of a node in edge mode with the embedder, 10,000 facts", at_most(256)),
+    "128 MB without the model": ("memory of a node in edge mode, 10,000 facts", at_most(128)),
+    "A start under 3 s": ("start to first search by meaning", below(3_000)),
+    "Recall in 10 ms": ("uncached recall of a project, 1 client: p50", at_most(10)),
+    "p99 under 20 ms at 1,000 requests/s, full-text": ("steady full-text load, 1,000 requests/s: p99", below(20)),
+    "p99 under 20 ms at 1,000 requests/s, hybrid": ("steady hybrid load, 1,000 requests/s: p99", below(20)),
+    "A million symbols indexed within 110 MB": ("65,000 files, worker's peak memory: after indexing", at_most(110)),
+    "Warm `callers` at most twice as slow with a million symbols": (
+        "65,000 against 15,000 files, callers, warm: p50",
+        at_most(2),
+    ),
+    "Verify 10,000 votes in 100 ms: the hash pass": ("integrity of 10,000 votes: CPU", below(100)),
+    "Verify 10,000 votes in 100 ms: the first command": (
+        "vote-ledger verify of 10,000 votes, first: whole command",
+        below(100),
+    ),
+    "Verify 10,000 votes in 100 ms: a repeated command": (
+        "vote-ledger verify of 10,000 votes, repeated: whole command",
+        below(100),
+    ),
+    "Verify 10,000 votes in 100 ms: `--incremental`": (
+        "vote-ledger verify of 10,000 votes, incremental: whole command",
+        below(100),
+    ),
 }
 
 # The commands table is measured with 5,000 facts, and has one row for all figures of a command.

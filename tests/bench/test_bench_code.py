@@ -31,7 +31,7 @@ def run_quickly(**options: object) -> set[str]:
 
 def list_published_rows() -> list[str]:
     table = PAGE.read_text().partition("| **code** |")[2].partition("\n\n")[0]
-    return re.findall(r"^\| (.+?) \|", table, re.MULTILINE)
+    return re.findall(r"^\| ([^*].*?) \|", table, re.MULTILINE)
 
 
 def test_generated_project_is_deterministic_and_valid() -> None:
