@@ -355,10 +355,10 @@ def test_older_snapshot_sees_only_its_own_vectors(memory: Memory) -> None:
     query = WordEmbedder(64).embed(["red boat"])[0]
     fill(memory, ["the red boat"])
     embed(memory)
-    fill(memory, ["a red boat"])
     old = memory.sql()
     old.execute("BEGIN")
     (first,) = index.find_nearest(old, query, PASSAGE, 10, narrow)
+    fill(memory, ["a red boat"])
     embed(memory)
     new = memory.sql()
 
