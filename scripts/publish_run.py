@@ -55,7 +55,7 @@ SERVICE_TARGETS: dict[str, tuple[str, Target]] = {
     "A wiped node is back within 5 minutes": ("wiped node rejoined and caught up: slowest", at_most(300)),
     "Failover under 5 s": ("next acknowledged vote after the leader's death: p99", below(5)),
     "A cold query under 50 ms": ("new search, by words, 1 client: p99", below(50)),
-    "A cached query under 1 ms": ("kept search, 1 client: p50", below(1)),
+    "A cached query under 1 ms": ("kept search, 1 client: p99", below(1)),
     "1,000 MCP requests/s": ("kept search through MCP over HTTP, 32 clients: rate", at_least(1_000)),
     "10,000 cached requests/s": ("kept search, 32 clients: rate", at_least(10_000)),
     "A cache hit rate of 80%": ("10,000 questions in 100 projects, 5% writes: kept answers", at_least(80)),
