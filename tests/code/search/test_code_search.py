@@ -1,6 +1,7 @@
 """Code search: full-text, semantic, pattern and similarity."""
 
 import json
+import tempfile
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import closing
@@ -15,7 +16,9 @@ from cortex.code.index.blob_rows import delete_blobs
 from cortex.code.index.parsers import PARSERS
 from cortex.code.search import spooled_array, tree_vectors
 from cortex.code.search.jobs import EmbedCode, ExchangeVectors, FindSimilarCode, SearchCode, SearchSemantic, VectorSpace
+from cortex.code.vfs.jobs import ForgetVersions
 from cortex.code.worker import embedding
+from cortex.code.workspaces.jobs import DeleteWorkspace
 from cortex.errors import Invalid, NotFound, Unavailable
 from cortex.retrieval.embed import choose, model_files
 from cortex.retrieval.embed.embedder import Vectors
@@ -322,3 +325,23 @@ def test_a_long_run_of_embedding_ends_the_idle_parsers(
     shop.ask(EmbedCode())
 
     assert 0 in closed
+
+
+@pytest.mark.usefixtures("embedder")
+@pytest.mark.parametrize("erase", [ForgetVersions(containing="gateway"), DeleteWorkspace(workspace="shop", force=True)])
+def test_erasing_closes_the_temporary_files_of_search(
+    shop: Repository, monkeypatch: pytest.MonkeyPatch, erase: Any
+) -> None:
+    files = []
+
+    def open_on_disk(_size: int, **options: Any) -> Any:
+        files.append(tempfile.TemporaryFile(**options))  # noqa: SIM115 - the array closes it
+        return files[-1]
+
+    monkeypatch.setattr(spooled_array, "SpooledTemporaryFile", open_on_disk)
+    shop.ask(EmbedCode())
+    assert not all(file.closed for file in files)
+
+    shop.write({"shop/billing.py": None}).ask(erase)
+
+    assert all(file.closed for file in files)

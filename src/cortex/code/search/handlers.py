@@ -44,7 +44,7 @@ def _use_searcher(ctx: JobContext, inquiry: Inquiry) -> AbstractContextManager["
     inquiry.workspace.make_room(_SEARCH_MB if "numpy" in sys.modules else _FIRST_SEARCH_MB)
     from cortex.code.search.searcher import UnitSearcher  # imported late, because NumPy takes 12 MB of memory
 
-    return ctx.use((UnitSearcher, inquiry.view.db.filename), UnitSearcher)
+    return ctx.use(inquiry.workspace.searcher_key, UnitSearcher)
 
 
 HANDLERS = (run_search, exchange_vectors)

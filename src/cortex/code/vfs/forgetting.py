@@ -31,6 +31,7 @@ def forget_versions(ctx: JobContext, job: jobs.ForgetVersions) -> results.Forgot
                 remaining += [str(root / path) for path in chosen if opened.store.read_latest(row, path).blob in blobs]
         stored = blobs.intersection(work_file.list_contents(db))
         if not job.dry_run:
+            ctx.discard(workspace.searcher_key)
             erase_contents(workspace, stored)
         return results.ForgottenVersions(contents=len(stored), paths=chosen, remaining=remaining, dry_run=job.dry_run)
 

@@ -98,6 +98,7 @@ def delete_workspace(ctx: JobContext, job: jobs.DeleteWorkspace) -> WorkspaceDel
             raise Conflict(
                 f"{record.name} has {format_count(sessions, 'open session')}", "add --force to delete it anyway"
             )
+        ctx.discard(workspace.searcher_key)
         ctx.discard(workspace.folder)
         registry.delete_workspace(ctx.settings.folder, record)
     return WorkspaceDeleted(record.name, record.root)

@@ -62,6 +62,8 @@ class Workspace(Resident):
         self.record = record
         self.settings = settings
         self.folder = settings.folder / record.id
+        # The key of the searcher in the resident pool. It holds data derived from this workspace, partly on disk.
+        self.searcher_key = (self.folder, "searcher")
         self.listeners = listeners
         # True if the caller of the current job may read secrets files and ignored files.
         self.may_read_secrets = True
