@@ -6,6 +6,7 @@ import hashlib
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass
+from functools import cached_property
 
 from nacl.exceptions import CryptoError
 from nacl.signing import SigningKey, VerifyKey
@@ -75,7 +76,7 @@ class Key:
         return f"{self.name}+{self.key_id.hex()}+{encode_base64(self._typed)}"
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Signer:
     """A name and the seed of its Ed25519 key. The name of a log's key is the log's origin."""
 
@@ -93,11 +94,16 @@ class Signer:
     def __repr__(self) -> str:
         return f"Signer({self.name!r})"
 
-    @property
-    def key(self) -> Key:
-        return Key(self.name, bytes(SigningKey(self.seed).verify_key))
+    @cached_property
+    def signing_key(self) -> SigningKey:
+        """The expanded key. Deriving it costs as much as a signature."""
+        return SigningKey(self.seed)
 
     @property
+    def key(self) -> Key:
+        return Key(self.name, bytes(self.signing_key.verify_key))
+
+    @cached_property
     def vkey(self) -> str:
         return self.key.vkey
 
@@ -143,7 +149,7 @@ def sign(checkpoint: Checkpoint, signer: Signer) -> str:
 
 
 def sign_text(text: str, signer: Signer) -> str:
-    signature = SigningKey(signer.seed).sign(text.encode()).signature
+    signature = signer.signing_key.sign(text.encode()).signature
     return f"{text}\n— {signer.name} {encode_base64(signer.key.key_id + signature)}\n"
 
 

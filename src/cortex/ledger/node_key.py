@@ -95,13 +95,17 @@ class NodeKey:
         self.secret_file = SeedFile(Path(f"{path}.cluster"), "cortex-cluster-secret/v1", "cluster secret", *hints)
         self._seed: bytes | None = None
         self._votes_seeds: dict[str, bytes] = {}
-        self._vkeys: dict[str, str] = {}
+        self._signers: dict[str, Signer] = {}
 
     def exists(self) -> bool:
         return self._file.exists()
 
     def load_signer(self, origin: str) -> Signer:
-        return Signer(origin, self.read_seed(origin))
+        signer = self._signers.get(origin)
+        if signer is None:
+            signer = Signer(origin, self.read_seed(origin))
+            self._signers[origin] = signer
+        return signer
 
     def read_seed(self, origin: str) -> bytes:
         if self._seed is None:
@@ -116,9 +120,7 @@ class NodeKey:
         """Sign the votes log with a cluster's key from now on."""
         self.votes_file.replace(seed)
         self._votes_seeds.clear()
-        self._vkeys.clear()
+        self._signers.clear()
 
     def vkey(self, origin: str) -> str:
-        if origin not in self._vkeys:
-            self._vkeys[origin] = self.load_signer(origin).vkey
-        return self._vkeys[origin]
+        return self.load_signer(origin).vkey
