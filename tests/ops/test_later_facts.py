@@ -1,8 +1,11 @@
 """Inferred links, repeats and status facts in search, show and audit."""
 
+import queue
 import threading
+import time
 from collections.abc import Callable
 from contextlib import closing
+from types import SimpleNamespace
 
 import pytest
 
@@ -276,4 +279,40 @@ def test_read_on_a_busy_server_does_not_wait_for_links(memory: Memory, monkeypat
     assert later_of(memory, "Frankfurt") == []
 
     monkeypatch.setattr(link_schedule, "BUSY_SECONDS", 0)
+    assert later_of(memory, "Frankfurt") == [MIDDLE]
+
+
+def test_loaded_server_links_once_it_has_spare_time(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in ("QUIET_SECONDS", "QUIET_WAIT_SECONDS_MAX", "BUSY_SECONDS"):
+        monkeypatch.setattr(link_schedule, name, 600)
+    monkeypatch.setattr(link_schedule, "BUSY_WAIT_SECONDS", 0.001)
+    index = memory.app.context.semantic_index
+    index.links_before_reads = False
+    index.close()
+    store_all(memory, OLD, MIDDLE)
+    thread = link_schedule.LinkThread(index.linker, index.record_error, lambda: 0, lambda: False)
+    thread.record_commit()
+    for _ in range(link_schedule.BUSY_READS):
+        thread.let_read_pass()
+    cpu_seconds = queue.Queue()
+    monkeypatch.setattr(link_schedule, "time", SimpleNamespace(monotonic=time.monotonic, process_time=cpu_seconds.get))
+    linked = threading.Event()
+    unread_at_round = []
+    run_round = index.linker.run_round
+
+    async def record_round(**options: object) -> bool:
+        unread_at_round.append(cpu_seconds.qsize())
+        has_linked = await run_round(**options)
+        linked.set()
+        return has_linked
+
+    monkeypatch.setattr(index.linker, "run_round", record_round)
+    for seconds in (0, 1, 1, 2, 2, 2):  # two loaded periods, then an idle one
+        cpu_seconds.put(seconds)
+
+    thread.wake()
+    assert linked.wait(60)
+    thread.stop()
+
+    assert unread_at_round == [0]
     assert later_of(memory, "Frankfurt") == [MIDDLE]

@@ -35,6 +35,9 @@ LINK_SHARE = 0.05
 BUSY_READS = 20
 BUSY_SECONDS = 2
 BUSY_WAIT_SECONDS = 0.25
+# Even a brief round delays requests, and its links invalidate cached results. While a busy server uses more than this
+# share of a core, rounds are therefore QUIET_WAIT_SECONDS_MAX apart.
+LOADED_CPU_SHARE = 0.15
 
 
 class LinkThread:
@@ -57,6 +60,7 @@ class LinkThread:
         self._waking = threading.Lock()
         self._woken = False
         self._woken_at = 0.0
+        self._committed_at = 0.0
         # If this returns True, the next round waits only for QUIET_SECONDS.
         self.is_eager: Callable[[], bool] = lambda: False
         # If this returns True, rounds are limited to SMALL_ROUND_FACTS.
@@ -75,11 +79,16 @@ class LinkThread:
         reads = self._reads_during_stores
         return len(reads) == BUSY_READS and time.monotonic() - reads[0] < BUSY_SECONDS
 
+    def record_commit(self) -> None:
+        self._committed_at = time.monotonic()
+
     def let_read_pass(self) -> bool:
         """Record a read. Return False if it should call `hurry` to wait for new links."""
         now = time.monotonic()
-        if now - self._woken_at < QUIET_SECONDS:
+        # An embedder that has fallen behind does not wake this thread, so commits count too.
+        if now - max(self._woken_at, self._committed_at) < QUIET_SECONDS:
             self._reads_during_stores.append(now)
+        if now - self._woken_at < QUIET_SECONDS:
             return True
         return self._caught_up.is_set() or self._stopping.is_set() or self.is_busy
 
@@ -110,8 +119,11 @@ class LinkThread:
         self._worker.stop()
 
     async def _run_round(self) -> bool:
-        seconds = QUIET_SECONDS if self.is_eager() else IDLE_SECONDS
-        self._wait_for_quiet(seconds, BUSY_WAIT_SECONDS if self.is_busy else QUIET_WAIT_SECONDS_MAX, self._hurried.wait)
+        if self.is_busy:
+            self._wait_for_spare_time()
+        else:
+            seconds = QUIET_SECONDS if self.is_eager() else IDLE_SECONDS
+            self._wait_for_quiet(seconds, QUIET_WAIT_SECONDS_MAX, self._hurried.wait)
         self._woken = False
         limit = SMALL_ROUND_FACTS if self.saves_memory() else ROUND_FACTS
         run_round = partial(self._linker.run_round, limit=limit, is_brief=self.is_busy and not self._readers)
@@ -137,6 +149,16 @@ class LinkThread:
             self._linker.bulk_facts = 0
             process_memory.trim()
         return False
+
+    def _wait_for_spare_time(self) -> None:
+        """Wait until the process uses little CPU or a read needs the links, for up to QUIET_WAIT_SECONDS_MAX."""
+        until = time.monotonic() + QUIET_WAIT_SECONDS_MAX
+        while time.monotonic() < until and not self._stopping.is_set():
+            cpu_before = time.process_time()
+            if self._hurried.wait(BUSY_WAIT_SECONDS):
+                return
+            if time.process_time() - cpu_before < LOADED_CPU_SHARE * BUSY_WAIT_SECONDS:
+                return
 
     def _wait_for_quiet(self, seconds: float, wait_max: float, sleep: Callable[[float], bool]) -> None:
         """Wait for `seconds` without a request, or until `sleep` returns True. Blocks only this thread's event loop."""

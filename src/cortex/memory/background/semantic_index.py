@@ -112,6 +112,7 @@ class SemanticIndex:
 
     def on_commit(self) -> None:
         self.commits += 1
+        self.linking.record_commit()
         if self._background:
             self._wake_threads()
 
