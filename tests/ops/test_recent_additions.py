@@ -8,7 +8,9 @@ from living import as_counted_then
 from cortex.base import times
 from cortex.memory.runtime import answer_cache, recent_additions
 from cortex.ops.search.search import SearchFacts
-from embedders import Opening, contents
+from cortex.retrieval.embed.stub import WordEmbedder
+from cortex.retrieval.index import spellings
+from embedders import Opening, contents, embed
 from opened import Clock, Memory
 
 HARBOUR = "ferries leave northern harbour every morning before seven carrying timber, wool, cheese, apples"
@@ -102,3 +104,35 @@ def test_results_stay_fresh_beyond_the_limits(paused: Memory, monkeypatch: pytes
     search(paused, "red")
 
     assert len(search(paused, "boat")) == 2
+
+
+@pytest.fixture
+def hybrid(opening: Opening) -> Memory:
+    memory = opening(embedder=WordEmbedder())
+    memory.app.context.semantic_index.links_before_reads = False
+    memory.app.context.semantic_index.close()
+    memory.store(f"{HARBOUR}, zinc")
+    embed(memory)
+    assert memory.call(SearchFacts(query="zinc", top_k=1)).mode == "hybrid"
+    return memory
+
+
+def test_hybrid_result_survives_unrelated_stores_without_a_full_text_lookup(
+    hybrid: Memory, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    hybrid.store("a quiet meadow")
+    monkeypatch.setattr(spellings, "parse_search", None)
+
+    assert hybrid.call(SearchFacts(query="zinc", top_k=1)).pending == 1
+
+
+@pytest.mark.parametrize("added", [{"content": "zinc"}, {"content": HARBOUR}, {"content": "zinc", "key": "metal"}])
+def test_hybrid_result_changes_after_a_related_store(hybrid: Memory, added: dict[str, Any]) -> None:
+    hybrid.store("a quiet meadow")
+    before = hybrid.call(SearchFacts(query="zinc", top_k=1))
+    hybrid.store(**added)
+
+    after = hybrid.call(SearchFacts(query="zinc", top_k=1))
+
+    assert after.hits != before.hits
+    assert after == hybrid.call(SearchFacts(query="zinc", top_k=1, use_cache=False))

@@ -49,7 +49,8 @@ class CachedResult(Generic[R]):
     """A result, the versions that it was computed from, and the period in which it is valid.
 
     `last` is the highest revision row when the result was computed. It is None if the result cannot be revalidated.
-    `basis` and `triggers` hold more data for revalidation and are never shared with other processes.
+    `basis` and `triggers` hold more data for revalidation and are never shared with other processes. The rows after
+    `last` and up to `unmatched_up_to` are known to have none of the triggers.
     """
 
     answer: R
@@ -59,6 +60,7 @@ class CachedResult(Generic[R]):
     last: int | None = None
     basis: Any = None
     triggers: tuple[str, ...] | None = None
+    unmatched_up_to: int = 0
 
 
 class CacheHit(NamedTuple):
@@ -180,6 +182,8 @@ class AnswerCache:
             return result
         if added.has_any_after(result.triggers, result.last):
             entry.made = replace(result, last=None)
+        elif result.basis is not None:
+            entry.made = replace(result, unmatched_up_to=added.last)  # a reader thread still has to compare the vectors
         else:
             entry.made = replace(result, versions=current, until=min(result.until, added.until), last=added.last)
         return entry.made

@@ -3,7 +3,7 @@
 Each new fact is read once and reduced to *triggers*: the stems of its words, and the ids of its possible near
 duplicates. A cached result has triggers too: the stems of its query, and the ids of its hits. The result stays valid
 while no later fact shares a trigger with it. Facts that can affect a result in other ways are left to the complete
-check in memory/search/cache_revalidate.py.
+check in memory/search/cache_revalidate.py. For a hybrid result, the summary replaces that check's comparison of words.
 """
 
 from collections.abc import Iterable

@@ -22,6 +22,7 @@ class CachedAnswer:
 
     `hits` are the facts for which the result also lists near duplicates. `counted` is true if facts that are not shown
     can affect the ranking or a count. Facts of the type in `always` are included even if they do not match.
+    The added rows up to `unmatched_up_to` were already checked for query words and near duplicates.
     """
 
     query: str
@@ -29,6 +30,7 @@ class CachedAnswer:
     hits: frozenset[str] = frozenset()
     counted: bool = True
     always: str | None = None
+    unmatched_up_to: int = 0
 
 
 @dataclass(frozen=True)
@@ -56,9 +58,9 @@ def find_harmless_additions(tx: Tx, shown: CachedAnswer, narrow: lookup.Filters,
     if shown.always is not None and shown.always in {row[1] for row in rows} | {row[2] for row in slots}:
         return None
     added = NewFacts([row[0] for row in rows], [row[0] for row in slots])
-    if added.rows and (
-        _has_query_word(tx, shown, numbers, last, added.hidden) or _has_new_near_duplicate(tx, shown.hits, last)
-    ):
+    if all(row <= shown.unmatched_up_to for row in added.rows):
+        return added
+    if _has_query_word(tx, shown, numbers, last, added.hidden) or _has_new_near_duplicate(tx, shown.hits, last):
         return None
     return added
 

@@ -246,7 +246,7 @@ def _run_search(
         else None
     )
     triggers = None
-    if last is not None and result.mode == "text":
+    if last is not None and result.mode != "semantic":
         triggers = list_result_triggers(request.query, [hit.fact.id for hit in result.hits])
     return replace(entry, until=until, last=last, basis=lists and (plan, lists), triggers=triggers)
 
@@ -258,13 +258,18 @@ def _count_pending(files: list[FactSource]) -> list[tuple[int, bool]]:
     return [backlog.count_pending_in(tx, filters.projects, filters.reach) for tx, filters in files]
 
 
-def _summarize_for_cache(request: SearchFacts, answer: SearchResult) -> CachedAnswer:
+def _summarize_for_cache(request: SearchFacts, cached: CachedResult[SearchResult]) -> CachedAnswer:
+    answer = cached.answer
     hits = frozenset(hit.fact.id for hit in answer.hits)
     related = {fact_id for hit in answer.hits for fact_id in hit.similar_to}
     related |= {fact.id for hit in answer.hits for fact in (*hit.context, *hit.later)}
     query = request.query if answer.mode != "semantic" else ""
     return CachedAnswer(
-        query=query, facts=hits | related, hits=hits, counted=answer.mode == "text" and bool(request.boost)
+        query=query,
+        facts=hits | related,
+        hits=hits,
+        counted=answer.mode == "text" and bool(request.boost),
+        unmatched_up_to=cached.unmatched_up_to,
     )
 
 
@@ -274,7 +279,7 @@ def _revalidate(
     """Update a cached result after facts were added. Return None if a new search is needed."""
     result = before.answer
     added = cache_revalidate.find_harmless_additions(
-        tx, _summarize_for_cache(request, result), filters, before.last or 0
+        tx, _summarize_for_cache(request, before), filters, before.last or 0
     )
     if added is None or before.basis is None:
         return None if added is None else before
