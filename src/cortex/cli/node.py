@@ -37,7 +37,9 @@ from cortex.server.router import PathRouter, PortRouter
 from cortex.settings import Settings
 
 # The net number of allocations between two garbage collections.
-GC_THRESHOLD = 20_000
+GC_THRESHOLD = 3_000
+# The number of collections of the middle generation between two full ones.
+GC_ROUNDS_PER_FULL = 400
 # How often a server checks whether its database has joined or left a cluster.
 MEMBERSHIP_POLL_SECONDS = 0.5
 
@@ -161,9 +163,9 @@ def _schedule_backups(settings: Settings, *, mcp_alone: bool) -> AbstractContext
 def _resume_garbage_collection() -> None:
     # Exclude the start-up objects from collection. Scanning them would pause every request for 50 ms.
     gc.freeze()
-    # Requests create almost no reference cycles, so collections can be rare. The middle generation is kept small,
-    # because it fills with cached results and every request waits while it is scanned.
-    gc.set_threshold(GC_THRESHOLD, 0, 60)
+    # Requests create almost no reference cycles, so full collections can be rare. The younger generations are kept
+    # small, because they fill with cached results and every request waits while they are scanned.
+    gc.set_threshold(GC_THRESHOLD, 0, GC_ROUNDS_PER_FULL)
     gc.enable()
 
 

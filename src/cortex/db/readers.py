@@ -47,8 +47,8 @@ class Readers:
         self._path = path
         self._connect = connect
         self._pool = ThreadPool(count, "cortex-reader")
-        # With more concurrent reads than cores, the threads only contend for the GIL on every row.
-        self._turns = threading.Semaphore(machine.count_cores())
+        # The event loop and the writer need a core too. More reads at once would only contend for the GIL on every row.
+        self._turns = threading.Semaphore(max(1, machine.count_cores() - 1))
         self._slots = threading.BoundedSemaphore(limits.READ_QUEUE_MAX)
         # Each running read holds one permit, which limits the number of connections.
         self._permits: SimpleQueue[None] = SimpleQueue()
