@@ -68,3 +68,4 @@ def test_slow_failing_or_overloaded_rates_do_not_hold() -> None:
     figures = {figure.name: figure for figure in steady.report_runs("load", runs)}
     assert figures["load, 1,000 requests/s: p99"].verdict == "missed"
     assert figures["load: highest rate with p99 below 20 ms"].value == 350
+    assert figures["load: highest rate with p99 below 100 ms"].value == 1_000

@@ -20,6 +20,8 @@ from cortex.errors import Unavailable
 # The first rate is the target. The others are tried in turn until one holds.
 RATES = (1_000, 750, 500, 350, 250, 150, 100, 50)
 P99_MS_MAX = 20
+# On a slow machine, one hybrid search can exceed the target by itself. This limit shows the rate that is still usable.
+USABLE_P99_MS_MAX = 100
 HIT_SHARE = 0.8
 REQUESTS_PER_STORE = 10
 # Each number of repeated queries is tried in turn, until they alone reach the hit rate.
@@ -47,7 +49,10 @@ class SteadyRun:
 
     @property
     def is_held(self) -> bool:
-        return not (self.unsent or self.load.failed) and self.load.percentile_ms(99) < P99_MS_MAX
+        return self.is_within(P99_MS_MAX)
+
+    def is_within(self, p99_ms_max: float) -> bool:
+        return not (self.unsent or self.load.failed) and self.load.percentile_ms(99) < p99_ms_max
 
 
 class RequestMix:
@@ -85,26 +90,32 @@ def measure_hybrid(task: Task) -> list[Figure]:
 
 
 def _step_down(task: Task, name: str, mode: str) -> list[Figure]:
-    runs = []
+    runs: list[SteadyRun] = []
     for rate in _RATES_QUICK if task.quick else RATES:
-        runs.append(_run_on_new_server(task, mode, rate))
+        runs.append(_run_on_new_server(task, mode, rate, _choose_stop_limit_ms(runs)))
         if runs[-1].is_held:
             break
     return report_runs(name, runs)
 
 
-def _run_on_new_server(task: Task, mode: str, rate: int) -> SteadyRun:
+def _choose_stop_limit_ms(earlier: list[SteadyRun]) -> float:
+    """Return the p99 at which the next run may end early. A rate below the target needs only a verdict."""
+    if not earlier:
+        return math.inf
+    if any(run.is_within(USABLE_P99_MS_MAX) for run in earlier):
+        return P99_MS_MAX
+    return USABLE_P99_MS_MAX
+
+
+def _run_on_new_server(task: Task, mode: str, rate: int, p99_ms_max: float) -> SteadyRun:
     count = round(rate * (_SECONDS_QUICK if task.quick else _SECONDS))
     path = node_files.copy_database(fixture.locate_facts_db(task.path, task.size), f"steady-{task.size}-{mode}-{rate}")
-    is_hybrid = mode == "hybrid"
-    # Only the model can make good use of a second core, because it runs without the GIL.
-    with node_process.run_server(path, embedding=is_hybrid, is_pinned=not is_hybrid) as served:
+    with node_process.run_server(path, embedding=mode == "hybrid", is_pinned=False) as served:
         mix = RequestMix(served, task.size, mode)
         for request in mix.repeated:
             rest.require_search_mode(node_process.send_request(served, request), mode)
         new_share = _calibrate_mix(served, mix, round(count * _WARM_UP_SHARE), rate)
-        # A lower rate needs only a verdict, so its run ends as soon as it has missed.
-        run = _run_requests(served, mix.take(count, new_share), rate, math.inf if rate == RATES[0] else P99_MS_MAX)
+        run = _run_requests(served, mix.take(count, new_share), rate, p99_ms_max)
     path.unlink()
     return replace(run, queries=f"{len(mix.repeated)} repeated queries, and {new_share:.0%} new ones")
 
@@ -132,11 +143,14 @@ def _run_requests(served: ServedNode, requests: list[bytes], rate: int, p99_ms_m
 
 
 def report_runs(name: str, runs: list[SteadyRun]) -> list[Figure]:
-    """Return the figures of every run, and the highest rate that held. That rate is 0 if none did."""
+    """Return the figures of every run, and the highest rate within each limit. That rate is 0 if there is none."""
     results = [figure for run in runs for figure in _report_run(f"{name}, {run.rate:,} requests/s", run)]
-    highest = max((run.rate for run in runs if run.is_held), default=0)
-    label = f"{name}: highest rate with p99 below {P99_MS_MAX} ms"
-    return [*results, figures.make_figure(label, "/s", [highest], figures.at_least(RATES[0]))]
+    for limit_ms, target in ((USABLE_P99_MS_MAX, None), (P99_MS_MAX, figures.at_least(RATES[0]))):
+        highest = max((run.rate for run in runs if run.is_within(limit_ms)), default=0)
+        results.append(
+            figures.make_figure(f"{name}: highest rate with p99 below {limit_ms} ms", "/s", [highest], target)
+        )
+    return results
 
 
 def _report_run(name: str, run: SteadyRun) -> list[Figure]:
