@@ -16,9 +16,9 @@ from nodes import Node
 from suites import needs
 
 GUIDE = (Path(__file__).parents[2] / "docs" / "guides" / "frameworks.md").read_text(encoding="utf-8")
-# The blocks of a section form one program.
+# The blocks of a section form one program. tests/docs runs the shell blocks.
 BLOCKS = {
-    section.partition("\n")[0]: "".join(re.findall(r"^```\w+\n(.*?)^```", section, re.DOTALL | re.MULTILINE))
+    section.partition("\n")[0]: "".join(re.findall(r"^```(?:python|ts)\n(.*?)^```", section, re.DOTALL | re.MULTILINE))
     for section in GUIDE.split("\n## ")
     if "```" in section
 }
