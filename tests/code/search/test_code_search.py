@@ -340,6 +340,8 @@ def test_erasing_closes_the_temporary_files_of_search(
 
     monkeypatch.setattr(spooled_array, "SpooledTemporaryFile", open_on_disk)
     shop.ask(EmbedCode())
+    with pytest.raises(NotFound) as _traceback_with_arrays:
+        find(shop, "missing", mode="similar")
     assert not all(file.closed for file in files)
 
     shop.write({"shop/billing.py": None}).ask(erase)

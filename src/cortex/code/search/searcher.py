@@ -18,11 +18,13 @@ from cortex.code.search.hits import SearchFilter, make_hit
 from cortex.code.search.jobs import CodeHits, ExchangeVectors, RunCodeSearch, SearchCode, TextBatch, VectorSpace
 from cortex.code.search.query import parse_query
 from cortex.code.search.similar import SimilarUnits
+from cortex.code.search.spooled_array import close_arrays
 from cortex.code.search.tree_vectors import TreeVectors
 from cortex.code.search.unit_table import Mask, Positions, Scores, UnitTable, pick_best
 from cortex.code.storage import transaction
 from cortex.code.syntax.decoding import normalize_source
 from cortex.code.units import UnitId
+from cortex.db.connect import Tx
 
 NEWEST_FILES = 5
 
@@ -31,6 +33,7 @@ class UnitSearcher(Resident):
     """A searcher that caches arrays only for the last searched tree, so that memory does not grow with worktrees."""
 
     def __init__(self) -> None:
+        self._connections: set[Tx] = set()
         self._table: UnitTable | None = None
         self._vectors: TreeVectors | None = None
         self._generation: int | None = None
@@ -38,6 +41,10 @@ class UnitSearcher(Resident):
 
     def trim(self) -> None:
         self._table = self._vectors = None
+
+    def close(self) -> None:
+        self.trim()
+        close_arrays(self._connections)
 
     def rank_units(self, inquiry: Inquiry, job: RunCodeSearch) -> CodeHits:
         search, wanted, table = job.search, SearchFilter(inquiry, job.search), self._load_table(inquiry.view)
@@ -74,6 +81,7 @@ class UnitSearcher(Resident):
         return inquiry.answer(TextBatch, vectors=vectors.coverage, texts=texts, query_text=query_text)
 
     def _load_table(self, view: IndexedTree) -> UnitTable:
+        self._connections.add(view.db)
         if (generation := search_rows.read_generation(view.db)) != self._generation:
             self.trim()
         state = view.state

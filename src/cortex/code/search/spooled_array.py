@@ -16,6 +16,9 @@ from cortex.errors import Unavailable
 BLOCK_ELEMENTS = 16_384
 RESIDENT_BYTES_MAX = 1 << 20
 
+# The open temporary files, and the index connection that each was filled from.
+_connection_by_file: dict["SpooledTemporaryFile[bytes]", Tx] = {}
+
 
 def list_blocks(size: int) -> list[slice]:
     return [slice(start, min(start + BLOCK_ELEMENTS, size)) for start in range(0, size, BLOCK_ELEMENTS)]
@@ -30,6 +33,7 @@ class SpooledArray:
         # An open file in the workspace's own folder would keep Windows from deleting the workspace.
         self._folder = Path(db.filename).parents[1]
         self._file = SpooledTemporaryFile(RESIDENT_BYTES_MAX, dir=str(self._folder))  # noqa: SIM115
+        _connection_by_file[self._file] = db
         weakref.finalize(self, _discard, self._file)
 
     def append(self, values: NDArray[Any]) -> None:
@@ -63,6 +67,14 @@ class SpooledArray:
         return values
 
 
+def close_arrays(connections: set[Tx]) -> None:
+    """Delete these connections' arrays now. A traceback can keep an array alive long after its last use."""
+    for file, connection in _connection_by_file.copy().items():
+        if connection in connections:
+            _discard(file)
+
+
 def _discard(file: "SpooledTemporaryFile[bytes]") -> None:
+    _connection_by_file.pop(file, None)
     with suppress(OSError):  # closing repeats a write that has failed
         file.close()
