@@ -1,6 +1,7 @@
 """Small pools of read-only connections and reader threads. Each read sees one snapshot."""
 
 import threading
+import time
 from collections.abc import Callable
 from concurrent.futures import Future
 from contextlib import suppress
@@ -49,6 +50,7 @@ class Readers:
         self._pool = ThreadPool(count, "cortex-reader")
         # The event loop and the writer need a core too. More reads at once would only contend for the GIL on every row.
         self._turns = threading.Semaphore(max(1, machine.count_cores() - 1))
+        self._turn_taken_at = 0.0
         self._slots = threading.BoundedSemaphore(limits.READ_QUEUE_MAX)
         # Each running read holds one permit, which limits the number of connections.
         self._permits: SimpleQueue[None] = SimpleQueue()
@@ -131,8 +133,11 @@ class Readers:
             future.set_exception(failure)
 
     def _run_throttled(self, reading: ReadJob, read: Callable[[Tx], Any]) -> Any:
-        """Wait briefly for a free core, then run the read. The wait is limited so slow reads cannot block others."""
-        acquired = self._turns.acquire(timeout=READ_TURN_SECONDS)
+        """Wait briefly for a free core, then run the read. A slow read delays others only at its start."""
+        seconds_left = self._turn_taken_at + READ_TURN_SECONDS - time.monotonic()
+        acquired = self._turns.acquire(timeout=max(0, seconds_left))
+        if acquired:
+            self._turn_taken_at = time.monotonic()
         self._permits.get()
         try:
             return self._read_snapshot(read, reading.is_stopped)
