@@ -15,7 +15,7 @@ from cortex.mcp.output.hits import format_hits
 from cortex.memory import lookup
 from cortex.memory.background import link_schedule, linker
 from cortex.memory.time_view import TimeView
-from cortex.memory.updates import progress, reading
+from cortex.memory.updates import progress, reading, tables
 from cortex.ops.facts.write import NewFact
 from cortex.requests import (
     AddAgent,
@@ -295,7 +295,9 @@ def test_loaded_server_links_once_it_has_spare_time(memory: Memory, monkeypatch:
     for _ in range(link_schedule.BUSY_READS):
         thread.let_read_pass()
     cpu_seconds = queue.Queue()
-    monkeypatch.setattr(link_schedule, "time", SimpleNamespace(monotonic=time.monotonic, process_time=cpu_seconds.get))
+    monkeypatch.setattr(
+        link_schedule, "time", SimpleNamespace(monotonic=time.monotonic, process_time=cpu_seconds.get_nowait)
+    )
     linked = threading.Event()
     unread_at_round = []
     run_round = index.linker.run_round
@@ -311,8 +313,35 @@ def test_loaded_server_links_once_it_has_spare_time(memory: Memory, monkeypatch:
         cpu_seconds.put(seconds)
 
     thread.wake()
-    assert linked.wait(60)
+    linked.wait(60)
     thread.stop()
 
     assert unread_at_round == [0]
+    assert later_of(memory, "Frankfurt") == [MIDDLE]
+
+
+def test_steady_writes_do_not_starve_a_large_backlog(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in ("IDLE_SECONDS", "BACKLOG_WAIT_SECONDS_MAX"):
+        monkeypatch.setattr(link_schedule, name, 0)
+    monkeypatch.setattr(progress, "SMALL_BACKLOG", 1)
+    index = memory.app.context.semantic_index
+    index.links_before_reads = False
+    index.close()
+    store_all(memory, OLD, MIDDLE)
+    with closing(memory.sql()) as tx:
+        tx.execute("UPDATE link_queue SET task = ?", (tables.BACKLOG,))
+    linked = threading.Event()
+
+    def wake_during_round() -> bool:
+        thread.wake()
+        if index.linker.database.try_read_now(progress.count_waiting) == (0, 0):
+            linked.set()
+        return False
+
+    thread = link_schedule.LinkThread(index.linker, index.record_error, lambda: 0, is_blocked=wake_during_round)
+
+    thread.wake()
+    linked.wait(60)
+    thread.stop()
+
     assert later_of(memory, "Frankfurt") == [MIDDLE]

@@ -1,6 +1,7 @@
 """Scheduling of fact linking: after a pause in writes, before a search that would miss a link, and on close."""
 
 import asyncio
+import math
 import threading
 import time
 from collections import deque
@@ -61,6 +62,8 @@ class LinkThread:
         self._woken = False
         self._woken_at = 0.0
         self._committed_at = 0.0
+        # When the backlog gets a round even without a pause in writes.
+        self._backlog_due_at = math.inf
         # If this returns True, the next round waits only for QUIET_SECONDS.
         self.is_eager: Callable[[], bool] = lambda: False
         # If this returns True, rounds are limited to SMALL_ROUND_FACTS.
@@ -136,6 +139,8 @@ class LinkThread:
                 if not self._woken:
                     self._caught_up.set()
         has_more = await self._linker.has_work(large=True)
+        if self._take_backlog_turn(has_backlog=has_more) and await run_round(large=True):
+            return True
         if (has_linked and has_more) or not (has_more or self._linker.bulk_facts >= BULK_FACTS):
             return has_more
         self._wait_for_quiet(
@@ -149,6 +154,18 @@ class LinkThread:
             self._linker.bulk_facts = 0
             process_memory.trim()
         return False
+
+    def _take_backlog_turn(self, *, has_backlog: bool) -> bool:
+        """Return True once in BACKLOG_WAIT_SECONDS_MAX while a backlog exists, so steady writes cannot starve it."""
+        if not has_backlog:
+            self._backlog_due_at = math.inf
+            return False
+        now = time.monotonic()
+        self._backlog_due_at = min(self._backlog_due_at, now + BACKLOG_WAIT_SECONDS_MAX)
+        if now < self._backlog_due_at:
+            return False
+        self._backlog_due_at = math.inf
+        return True
 
     def _wait_for_spare_time(self) -> None:
         """Wait until the process uses little CPU or a read needs the links, for up to QUIET_WAIT_SECONDS_MAX."""
