@@ -18,6 +18,7 @@ from typing import Any
 from msgspec import structs
 
 from cortex.app import App
+from cortex.base.system.git_runner import build_git_command
 from cortex.base.system.python_command import build_python_command
 from cortex.bench import clock, corpus, figures, fixture, process_tree
 from cortex.bench.clock import Lap
@@ -193,10 +194,10 @@ def _list_rows(size: int, count: int, root: Path, functions: list[SampledFunctio
         build_hook_row("start hook", "SessionStart"),
         build_hook_row("prompt hook", "UserPromptSubmit"),
         _Row("cortex merge-file", lambda _: merge, (11, 11), is_forwarded=False, expected=b"import re\nimport sys"),
-        _Row("git status", lambda _: ["git", "status"], is_forwarded=False),
+        _Row("git status", lambda _: build_git_command("status"), is_forwarded=False),
         _Row(
             "git grep",
-            lambda n: ["git", "grep", "-nwF", "-e", pick_function(n).qualified_name.rpartition(".")[2]],
+            lambda n: build_git_command("grep", "-nwF", "-e", pick_function(n).qualified_name.rpartition(".")[2]),
             is_forwarded=False,
         ),
         _Row("python -c pass", lambda _: build_python_command("-c", "pass"), is_forwarded=False),

@@ -8,13 +8,13 @@ import hashlib
 import json
 import os
 import shlex
-import shutil
-import subprocess
 from contextlib import suppress
 from pathlib import Path
 from typing import Literal
 
 from cortex.base.system import private_files
+from cortex.base.system.git_program import find_git
+from cortex.base.system.git_runner import run_git
 from cortex.code.merge.lock_files import list_lock_file_patterns
 from cortex.code.syntax.detection import detect_language, list_name_patterns
 from cortex.errors import Conflict, NotFound, Unavailable
@@ -75,7 +75,7 @@ def install_driver(config: Path, program: tuple[str, ...], home: Path) -> bool:
 def uninstall_driver(scope: _Scope | None, home: Path, *, dry_run: bool) -> list[Path]:
     """Remove the driver from a scope, or from everywhere. Returns the files that had it."""
     scopes: list[_Scope] = [scope] if scope else ["user", "project"]
-    configs = {_locate_config(each) for each in scopes} if shutil.which("git") else set()
+    configs = {_locate_config(each) for each in scopes} if find_git() else set()
     if scope is None:
         configs |= {Path(json.loads(record.read_bytes())) for record in (home / _RECORDS_FOLDER).glob("*.json")}
     installed = sorted(config for config in configs if config and _read_driver(config))
@@ -92,7 +92,7 @@ def uninstall_driver(scope: _Scope | None, home: Path, *, dry_run: bool) -> list
 
 def find_outdated_scopes() -> list[_Scope]:
     """Return the scopes whose driver is from another Cortex version. It still works, and `install` updates it."""
-    scopes: list[_Scope] = ["user", "project"] if shutil.which("git") else []
+    scopes: list[_Scope] = ["user", "project"] if find_git() else []
     drivers = {scope: _read_driver(config) for scope in scopes if (config := _locate_config(scope))}
     return [scope for scope, driver in drivers.items() if driver and not driver.startswith(_build_git_first_script())]
 
@@ -159,11 +159,6 @@ def _configure(config: Path, *words: str) -> str:
 
 def _run_git(*words: str, may_fail: bool = False) -> str:
     """Run git and return its output. For a missing setting git exits with 1, and the output is empty."""
-    try:
-        # Use the git on PATH, as the user does.
-        result = subprocess.run(["git", *words], capture_output=True, check=False, timeout=_GIT_SECONDS_MAX)  # noqa: S603, S607
-    except (OSError, subprocess.TimeoutExpired) as error:
-        raise Unavailable(f"cannot run git ({error})", "install git, or put it on PATH") from None
-    if result.returncode not in {0, 1} and not may_fail:
-        raise Unavailable(f"git {words[0]} failed: {result.stderr.decode(errors='replace').strip()}")
+    ok_codes = None if may_fail else (0, 1)
+    result = run_git(Path(), *words, env=os.environ, timeout_seconds=_GIT_SECONDS_MAX, ok_codes=ok_codes)
     return os.fsdecode(result.stdout).removesuffix("\n")

@@ -5,7 +5,6 @@ A task's `size` is the number of files to generate. If its `mode` is set, it is 
 
 import os
 import random
-import shutil
 import subprocess
 import tempfile
 from collections.abc import Iterator
@@ -17,6 +16,7 @@ import apsw
 import msgspec
 
 import cortex
+from cortex.base.system import git_runner
 from cortex.base.system.python_command import build_python_command
 from cortex.bench.code.project import SEED, generate_project
 from cortex.bench.figures import Figure
@@ -32,7 +32,8 @@ CORTEX = build_python_command("-m", "cortex")
 _SAMPLE_SIZE, _SAMPLE_SIZE_QUICK = 100, 4
 _SAMPLED_FILE_BYTES_MAX = 256 << 10
 _SAMPLED_LINE_BYTES_MEAN_MAX = 200
-_GIT = ("git", "-c", "user.name=Benchmark", "-c", "user.email=benchmark@example.org", "-c", "maintenance.auto=false")
+_GIT_SECONDS_MAX = 1800
+_GIT_OPTIONS = ("-c", "user.name=Benchmark", "-c", "user.email=benchmark@example.org", "-c", "maintenance.auto=false")
 
 
 class SampledFunction(NamedTuple):
@@ -131,12 +132,9 @@ def open_clone_in(task: Task, folder: Path) -> Iterator[ScratchClone]:
 
 
 def run_git(folder: Path, *words: str) -> bytes:
-    if shutil.which("git") is None:
-        raise Unavailable("git is not installed")
     environ = {name: value for name, value in os.environ.items() if not name.startswith("GIT_")}
-    return _run_command(
-        [*_GIT, *words], folder, environ | {"GIT_CONFIG_GLOBAL": os.devnull, "GIT_CONFIG_NOSYSTEM": "1"}
-    )
+    environ |= {"GIT_CONFIG_GLOBAL": os.devnull, "GIT_CONFIG_NOSYSTEM": "1"}
+    return git_runner.run_git(folder, *_GIT_OPTIONS, *words, env=environ, timeout_seconds=_GIT_SECONDS_MAX).stdout
 
 
 def _run_command(command: list[str], folder: Path, environ: dict[str, str]) -> bytes:

@@ -2,7 +2,6 @@
 
 import re
 import shlex
-import subprocess
 import sys
 import time
 from collections import Counter
@@ -15,6 +14,7 @@ import apsw
 import msgspec
 
 from cortex import settings
+from cortex.base.system.git_runner import run_git
 from cortex.bench.figures import Figure
 from cortex.bench.month import processes, records
 from cortex.bench.month.client import SimulatedClient
@@ -186,10 +186,5 @@ class _Player:
     def _run_git(self, *arguments: str) -> str:
         identity = {"NAME": "Developer", "EMAIL": "developer@example.com", "DATE": f"{self._user.read_clock():%FT%T%z}"}
         env = {f"GIT_{role}_{name}": value for role in ("AUTHOR", "COMMITTER") for name, value in identity.items()}
-        done = subprocess.run(  # noqa: S603 - no shell
-            ["git", *arguments],  # noqa: S607 - the user's git
-            cwd=self._repository, env=self._user.env | env, stdin=subprocess.DEVNULL, capture_output=True, check=False,
-        )  # fmt: skip
-        if done.returncode:
-            raise Unavailable(f"git {arguments[0]} failed: {done.stderr.decode(errors='replace').strip()}")
+        done = run_git(self._repository, *arguments, env=self._user.env | env)
         return done.stdout.decode(errors="replace")

@@ -1,6 +1,5 @@
 """The runner that plays each story with each kind of agent, and scores the hooks' output on day 31."""
 
-import shutil
 import statistics
 import time
 from contextlib import nullcontext
@@ -13,6 +12,7 @@ from msgspec import Meta, Struct, structs
 from cortex.base import times
 from cortex.base.progress import Progress
 from cortex.base.system import files
+from cortex.base.system.git_program import find_git
 from cortex.bench import machine
 from cortex.bench.figures import Machine
 from cortex.bench.month import records
@@ -112,7 +112,7 @@ def play_story(order: PlayOrder, folder: Path) -> None:
 
     The worker process keeps its scratch files in the parent folder.
     """
-    if shutil.which("git") is None:
+    if find_git() is None:
         raise Unavailable("cannot play a story: git is not installed", "install git and run the suite again")
     folder.mkdir()
     (folder / records.ORDER).write_bytes(msgspec.json.encode(order))

@@ -1,7 +1,6 @@
 """The bullets that ever stood in a repository's agent notes, and the commits that put one in the place of another."""
 
 import re
-import subprocess
 from collections.abc import Collection, Iterator
 from difflib import SequenceMatcher
 from functools import partial
@@ -9,8 +8,8 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from cortex.base.system import git_program
-from cortex.errors import Invalid, Unavailable
+from cortex.base.system import git_runner
+from cortex.errors import Invalid
 
 NOTE_PATHS = ("AGENTS.md", "CLAUDE.md", "memory-bank", ".claude/memory", ".claude/agent-memory", ".serena/memories")
 NOTE_WORDS_MIN = 6
@@ -104,23 +103,7 @@ def read_history(clone: Path) -> NoteHistory:
 
 def run_git(clone: Path, *arguments: str) -> str:
     """Return the output of a git command. Raises Unavailable if it fails."""
-    git = git_program.find_git()
-    if git is None:
-        raise Unavailable("cannot read the notes: git is not installed", "install git and run the suite again")
-    try:
-        done = subprocess.run(  # noqa: S603  # fixed commands
-            [git, "-C", str(clone), *arguments],
-            env=git_program.read_neutral_environment(),
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            check=False,
-            timeout=_GIT_SECONDS_MAX,
-        )
-    except subprocess.TimeoutExpired:
-        raise Unavailable(f"cannot read {clone}: git {arguments[0]} took over {_GIT_SECONDS_MAX} s") from None
-    if done.returncode:
-        reason = done.stderr.decode(errors="replace").strip().partition("\n")[0]
-        raise Unavailable(f"cannot read {clone}: git {arguments[0]} failed: {reason}")
+    done = git_runner.run_git(clone, *arguments, timeout_seconds=_GIT_SECONDS_MAX)
     return done.stdout.decode(errors="replace")
 
 

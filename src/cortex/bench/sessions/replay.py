@@ -14,6 +14,7 @@ import msgspec
 
 from cortex import settings
 from cortex.base import ids, resident, token_count
+from cortex.base.system.git_runner import run_git
 from cortex.base.system.python_command import build_python_command
 from cortex.bench.figures import Figure
 from cortex.bench.month import client, processes
@@ -62,7 +63,7 @@ class _Replayer:
             processes.preload_modules()
         self._user.home.mkdir()
         self._set_clock(calls[0].at - RESIDENT_START_SECONDS)
-        subprocess.run(["git", "init", "-q", str(self._repository)], env=self._user.env, check=True)  # noqa: S603, S607
+        run_git(self._user.home, "init", "-q", str(self._repository), env=self._user.env)
         self._user.run(("install", "--client", "claude-code", "--hooks", "--yes"), self._repository, {})
         hooks = json.loads((self._user.home / ".claude" / "settings.json").read_bytes())["hooks"]
         with self._run_resident():

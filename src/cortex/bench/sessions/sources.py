@@ -1,7 +1,6 @@
 """Readers for recorded Claude Code sessions: a folder of transcripts, or the checkpoint branch of a clone."""
 
 import re
-import subprocess
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
@@ -10,6 +9,7 @@ from typing import NamedTuple
 import msgspec
 
 from cortex.base.system import git_program
+from cortex.base.system.git_runner import run_git
 from cortex.errors import Invalid, NotFound
 
 # The tool Entire commits a copy of a session's transcript to this branch at each checkpoint.
@@ -92,9 +92,8 @@ def _list_checkpoints(clone: Path) -> list[RecordedSession]:
 
 
 def _run_git(clone: Path, *arguments: str, data: bytes = b"") -> bytes:
-    command = [git_program.find_git() or "git", "-C", str(clone), *arguments]
     env = git_program.read_neutral_environment() | {"GIT_NO_LAZY_FETCH": "1"}
-    done = subprocess.run(command, input=data, capture_output=True, env=env, check=False)  # noqa: S603 - it only reads
+    done = run_git(clone, *arguments, stdin=data, env=env, ok_codes=None)
     if done.returncode:
         reason = done.stderr.decode(errors="replace").strip().partition("\n")[0]
         raise Invalid(f"cannot read the checkpoints of {clone}: {reason}", DATA_HINT)

@@ -1,6 +1,5 @@
 """The runner that replays recorded sessions and reports what the hooks added, or scores the user's labels."""
 
-import shutil
 import time
 from collections.abc import Iterator
 from contextlib import nullcontext
@@ -13,6 +12,7 @@ from msgspec import Meta, Struct, structs
 from cortex.base import times
 from cortex.base.progress import Progress
 from cortex.base.system import files
+from cortex.base.system.git_program import find_git
 from cortex.bench import figures, machine
 from cortex.bench.figures import Machine
 from cortex.bench.probe_process import measure
@@ -81,7 +81,7 @@ def run(options: Options, progress: Progress) -> SessionsResult | LabelScore:
         return _score_labels(Path(options.labels))
     if not options.data:
         raise Invalid("the sessions suite needs --data", sources.DATA_HINT)
-    if shutil.which("git") is None:
+    if find_git() is None:
         raise Unavailable("cannot replay sessions: git is not installed", "install git and run the suite again")
     try:
         return _replay_sessions(options, progress)

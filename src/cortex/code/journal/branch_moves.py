@@ -17,12 +17,13 @@ from msgspec import Struct
 
 from cortex.base.system import file_lock
 from cortex.base.system.files import sync_folder
-from cortex.base.system.git_program import find_git, read_neutral_environment
+from cortex.base.system.git_program import read_neutral_environment
+from cortex.base.system.git_runner import GIT_SECONDS_MAX, describe_failure, start_git
 from cortex.base.system.private_files import open_private
 from cortex.code.journal.large_files import LargeFile
 from cortex.code.journal.targets import list_missing_folders
 from cortex.code.storage import LOCK_SECONDS_MAX
-from cortex.code.trees.git import GIT_SECONDS_MAX, Git, make_config_arguments
+from cortex.code.trees.git import Git, make_config_arguments
 from cortex.code.trees.git_layout import find_git_folders, read_text
 from cortex.code.trees.model import SUBMODULE, FileEntry, PathChange
 from cortex.db.connect import Tx
@@ -261,17 +262,16 @@ class _Mover:
                 process.terminate()
                 output = b"it did not finish in time"
         if process.returncode:
-            reason = output.decode("utf-8", "replace").partition("\n")[0]
-            raise Unavailable(f"git failed in {self._move.root} ({reason})", "run `git status` there")
+            raise Unavailable(describe_failure(Path(self._move.root), output), "run `git status` there")
 
     def _start(self, *arguments: str, **variables: str) -> "subprocess.Popen[bytes]":
-        return subprocess.Popen(  # noqa: S603
-            [find_git() or "git", "-C", self._move.root, *make_config_arguments(_OPTIONS), *arguments],
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
+        return start_git(
+            Path(self._move.root),
+            *make_config_arguments(_OPTIONS),
+            *arguments,
             stderr=subprocess.STDOUT,
             env=read_neutral_environment() | variables,
-            start_new_session=True,
+            is_detached=True,
             pass_fds=() if os.name == "nt" else (self._handle,),
         )
 

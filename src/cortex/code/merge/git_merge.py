@@ -7,15 +7,16 @@
 import hashlib
 import os
 import re
-import subprocess
 import sys
 import zlib
 from pathlib import Path
 from typing import NamedTuple
 
 from cortex.base.system.git_program import find_git, read_neutral_environment
+from cortex.base.system.git_runner import run_git
 from cortex.base.system.temporary_folders import make_temporary_folder
 from cortex.code.merge.versions import VERSION_NAMES, Three
+from cortex.errors import Unavailable
 
 # The line that replaces a conflict in `GitMerge.outline`. No text file contains it.
 CONFLICT_LINE = b"\0"
@@ -45,17 +46,16 @@ def merge_with_git(contents: Three[bytes]) -> GitMerge | None:
     """Merge with git's default settings. Return None if git is not installed. Raises OSError if it fails."""
     if (merged := contents.merge_trivially()) is not None:
         return GitMerge((merged,), None)
-    git = find_git()
-    if git is None:
+    if find_git() is None:
         return None
     if any(b"\0" in content[:_SNIFFED_BYTES] for content in contents):
         return GitMerge((), CONFLICT_LINE)
     with make_temporary_folder() as folder:
         base, ours, theirs = _create_repository(folder, contents)
-        _run_git(git, folder, "read-tree", "--reset", "-u", ours)
-        _run_git(git, folder, "merge-recursive", "--histogram", base, "--", ours, theirs)
+        _run_step(folder, "read-tree", "--reset", "-u", ours)
+        _run_step(folder, "merge-recursive", "--histogram", base, "--", ours, theirs)
         by_histogram = (folder / _FILE).read_bytes()
-        _run_git(git, folder, "merge-file", "-L", ours, "-L", base, "-L", theirs, "ours", "base", "theirs")
+        _run_step(folder, "merge-file", "-L", ours, "-L", base, "-L", theirs, "ours", "base", "theirs")
         by_myers = (folder / "ours").read_bytes()
     # The markers are labelled with the trees' hashes, so they cannot be mistaken for markers that the file contains.
     conflict = re.compile(f"(?s)<<<<<<< {ours}.*?>>>>>>> {theirs}".encode())
@@ -85,26 +85,21 @@ def _write_object(git_folder: Path, kind: str, content: bytes) -> str:
     return digest
 
 
-def _run_git(git: str, folder: Path, *words: str) -> None:
+def _run_step(folder: Path, *words: str) -> None:
     """Run git without the user's settings. Raises OSError for a failure, but not for conflicts."""
     environment = {name: value for name, value in read_neutral_environment().items() if "GIT_CONFIG" not in name}
     environment |= {"GIT_DIR": ".git", "GIT_CONFIG_GLOBAL": os.devnull, "GIT_CONFIG_NOSYSTEM": "1", "LC_ALL": "C"}
-    flags = 0
-    if sys.platform == "win32":
-        flags = subprocess.CREATE_NO_WINDOW
     try:
-        done = subprocess.run(  # noqa: S603 - no shell is involved
-            [git, *words],
-            cwd=folder,
+        done = run_git(
+            folder,
+            *words,
             env=environment,
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            check=False,
-            timeout=_GIT_SECONDS_MAX,
-            creationflags=flags,
+            is_detached=sys.platform == "win32",  # otherwise each call could open a window
+            timeout_seconds=_GIT_SECONDS_MAX,
+            ok_codes=None,
         )
-    except subprocess.TimeoutExpired:
-        raise OSError(f"git {words[0]} took more than {_GIT_SECONDS_MAX} s") from None
+    except Unavailable as error:
+        raise OSError(error.message) from None
     # The exit code alone is not enough: conflicts use codes up to 127, and it is always 0 if SIGCHLD is ignored.
     message = done.stderr.decode(errors="replace").strip()
     if not 0 <= done.returncode < 128 or (message and done.returncode) or message.startswith(("fatal:", "error:")):

@@ -13,7 +13,8 @@ from contextvars import copy_context
 from pathlib import Path
 from typing import NamedTuple
 
-from cortex.base.system.git_program import find_git, read_neutral_environment
+from cortex.base.system.git_program import read_neutral_environment
+from cortex.base.system.git_runner import describe_failure, run_git, start_git
 from cortex.base.system.name_folding import find_fold
 from cortex.code.trees import paths
 from cortex.code.trees.blobs import CONTENT_BYTES_MAX, stamp_file
@@ -28,8 +29,6 @@ from cortex.code.trees.git_layout import (
 from cortex.code.trees.model import SUBMODULE, FileEntry
 from cortex.code.trees.packed_files import TreeFiles, collect_files, collect_paths
 from cortex.errors import TooLarge, Unavailable
-
-GIT_SECONDS_MAX = 120
 
 _STREAM_BYTES = 512 << 10
 _VARIABLES = {"GIT_OPTIONAL_LOCKS": "0", "GIT_NO_LAZY_FETCH": "1", "GIT_ALLOW_PROTOCOL": "", "LC_ALL": "C"}
@@ -101,22 +100,19 @@ class Git:
             yield os.fsdecode(rest)
 
     def _execute(self, arguments: Sequence[str], stdin: bytes, writing: dict[str, str] | None, stdout: int) -> bytes:
-        try:
-            done = subprocess.run(  # noqa: S603
-                self._build_command(*arguments),
-                input=stdin,
-                stdout=stdout,
-                stderr=subprocess.PIPE,
-                env=self._build_environment() | (writing or {}),
-                start_new_session=writing is not None,
-                timeout=GIT_SECONDS_MAX,
-                check=False,
-            )
-        except (OSError, subprocess.TimeoutExpired) as error:
-            raise Unavailable(f"cannot run git in {self.root}: {error}", "try again") from None
+        done = run_git(
+            self.root,
+            *make_config_arguments(_OPTIONS),
+            *arguments,
+            stdin=stdin,
+            stdout=stdout,
+            env=self._build_environment() | (writing or {}),
+            is_detached=writing is not None,
+            ok_codes=None,
+        )
         if done.returncode not in ({0, 1} if writing is None else {0}):
             reason = done.stderr.decode("utf-8", "replace").partition("\n")[0]
-            raise Unavailable(f"git failed in {self.root} ({reason})", self._advise(reason))
+            raise Unavailable(describe_failure(self.root, done.stderr), self._advise(reason))
         return done.stdout
 
     def read_head(self) -> GitHead:
@@ -259,13 +255,11 @@ class Git:
         return self.submodules.get(path)
 
     def _read_object(self, blob: str) -> bytes | None:
-        reader = self._object_reader = self._object_reader or subprocess.Popen(  # noqa: S603
-            self._build_command("cat-file", "--batch"),
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.DEVNULL,
-            env=self._build_environment(),
-        )
+        reader = self._object_reader
+        if reader is None:
+            arguments = [*make_config_arguments(_OPTIONS), "cat-file", "--batch"]
+            reader = start_git(self.root, *arguments, env=self._build_environment(), stderr=subprocess.DEVNULL)
+            self._object_reader = reader
         assert reader.stdin is not None
         assert reader.stdout is not None
         with suppress(OSError):  # if git has exited, the empty response below handles it
@@ -283,12 +277,6 @@ class Git:
                     return content
         self.close()
         return None
-
-    def _build_command(self, *arguments: str) -> list[str]:
-        program = find_git()
-        if program is None:
-            raise Unavailable("git is not installed", "install git to work with commits and branches")
-        return [program, "-C", str(self.root), *make_config_arguments(_OPTIONS), *arguments]
 
     def _build_environment(self) -> dict[str, str]:
         return read_neutral_environment() | _VARIABLES | {"GIT_CEILING_DIRECTORIES": str(self.root.parent)}

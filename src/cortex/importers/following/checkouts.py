@@ -7,6 +7,7 @@ from pathlib import Path
 
 from cortex.base.system import files
 from cortex.base.system.folder_identity import FolderIdentity, identify_folder
+from cortex.errors import Unavailable
 from cortex.settings import project_detection
 from cortex.settings.project_detection import GIT_CONFIG_BYTES_MAX, GIT_POINTER_BYTES_MAX, resolve_path
 
@@ -150,22 +151,12 @@ def _is_bare(git_dir: Path) -> bool:
 
 def run_git(folder: Path, *arguments: str) -> bytes | None:
     """Return the output of a git command that only reads, or None if git is missing or fails."""
-    import subprocess  # slow to import, and not needed while nothing changes
+    from cortex.base.system import git_runner  # slow to import, and not needed while nothing changes
 
-    from cortex.base.system import child_process, git_program
-
-    if (git := git_program.find_git()) is None:
-        return None
-    environment = git_program.read_neutral_environment()
     try:
-        with child_process.start_process([git, *arguments], cwd=folder, env=environment, stdout=subprocess.PIPE) as run:
-            try:
-                output = run.communicate(timeout=GIT_OUTPUT_SECONDS)[0]
-            finally:
-                run.kill()
-    except (OSError, subprocess.TimeoutExpired):
+        return git_runner.run_git(folder, *arguments, is_detached=True, timeout_seconds=GIT_OUTPUT_SECONDS).stdout
+    except Unavailable:
         return None
-    return None if run.returncode else output
 
 
 def find_default_branch(git_dir: Path, first_branch: str, retired: Collection[str] = ()) -> str | None:

@@ -6,7 +6,6 @@ the note, and a bare repository works too.
 
 import hashlib
 import os
-import subprocess
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -16,6 +15,7 @@ from cortex.base import limits
 from cortex.base.system import files
 from cortex.base.system.file_lock import hold_lock
 from cortex.base.system.git_program import read_neutral_environment
+from cortex.base.system.git_runner import run_git
 from cortex.errors import Corrupt, Invalid, Unavailable
 
 WITNESS_GIT_SECONDS = 30
@@ -152,22 +152,16 @@ def _run_git(
     ok_codes: tuple[int, ...] = (0,),
     strip: bool = True,
 ) -> str:
-    try:
-        process = subprocess.run(  # noqa: S603  # fixed arguments and paths, no shell
-            ["git", *_SAFE_CONFIG, "-C", str(path), *words],  # noqa: S607  # use the git on the user's PATH
-            input=stdin.encode(),
-            capture_output=True,
-            check=False,
-            timeout=WITNESS_GIT_SECONDS,
-            env=_build_environment() | dict(extra or {}),
-        )
-    except subprocess.TimeoutExpired:
-        raise Unavailable(f"git in {path} took over {WITNESS_GIT_SECONDS} s", "check what is blocking git") from None
-    except (OSError, ValueError) as error:
-        raise Unavailable(f"cannot run git: {error}", "install git, or use another witness") from None
-    if process.returncode not in ok_codes:
-        stderr = " ".join(process.stderr.decode(errors="replace").split())[: limits.WITNESS_SAID_CHARS]
-        raise Unavailable(f"git {words[0]} in {path} failed ({stderr!a})", "run `git status` in that folder")
+    env = _build_environment() | dict(extra or {})
+    process = run_git(
+        path,
+        *_SAFE_CONFIG,
+        *words,
+        stdin=stdin.encode(),
+        env=env,
+        timeout_seconds=WITNESS_GIT_SECONDS,
+        ok_codes=ok_codes,
+    )
     try:
         output = process.stdout.decode()
     except UnicodeDecodeError:

@@ -10,7 +10,7 @@ from typing import NamedTuple
 from cortex.base.quoting import quote
 from cortex.base.sensitive import credentials
 from cortex.base.sensitive.match import redact
-from cortex.base.system.git_program import find_git
+from cortex.base.system.git_runner import build_git_command
 from cortex.code.commands import environments
 from cortex.code.commands.shell import run_shell
 from cortex.code.context import JobContext
@@ -153,7 +153,7 @@ def _run_commit(
     if draft.source:
         name, email, date = draft.source.author
         environ |= {"GIT_AUTHOR_NAME": name, "GIT_AUTHOR_EMAIL": email, "GIT_AUTHOR_DATE": f"@{date}"}
-    words = [find_git() or "git", "-c", f"core.hooksPath={launchers}", "commit", *_COMMIT_OPTIONS, f"--file={file}"]
+    words = build_git_command("-c", f"core.hooksPath={launchers}", "commit", *_COMMIT_OPTIONS, f"--file={file}")
     return _run_program(ctx, words, repository.root, environ)
 
 
