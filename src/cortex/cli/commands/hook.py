@@ -6,12 +6,13 @@ import click
 
 from cortex.cli.click_classes import CommandLine, read_globals
 from cortex.integrations.hooks import command
+from cortex.integrations.hooks.options import CODE
 
 
 @click.command(cls=CommandLine, remote=True)
 @click.argument("host")
 @click.argument("event")
-@click.option(command.CODE, is_flag=True, help="Also print a map of the code when a session starts.")
+@click.option(CODE, is_flag=True, help="Also print a map of the code when a session starts.")
 @click.pass_context
 def hook(ctx: click.Context, host: str, event: str, *, code: bool) -> NoReturn:
     """Handle a hook event from an AI tool such as Claude Code.
@@ -22,4 +23,4 @@ def hook(ctx: click.Context, host: str, event: str, *, code: bool) -> NoReturn:
     Run `cortex hook --waiting` to save the items that earlier hooks have queued.
     """
     options = [f"--{name}={value}" for name, value in read_globals(ctx).flags.items()]
-    command.run([host, event, *options, *([command.CODE] if code else [])])
+    command.run([host, event, *options, *([CODE] if code else [])])

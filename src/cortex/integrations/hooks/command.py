@@ -8,7 +8,7 @@ import gc
 import os
 import threading
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from contextlib import closing, suppress
 from pathlib import Path
 from typing import NoReturn
@@ -24,19 +24,11 @@ from cortex.importers.transcripts import cues
 from cortex.integrations import clients
 from cortex.integrations.hooks import error_log, events, hub_sync, late_briefing, save_queue, sessions
 from cortex.integrations.hooks.events import Event, get_action
+from cortex.integrations.hooks.options import CODE, FOLLOW_MEMORY, NO_KEEP, PLUGIN, split_options
 
 # The maximum size of the input from the client.
 HOOK_EVENT_BYTES_MAX = 4 << 20
 
-_OPTIONS = ("--home", "--db", "--url", "--project")
-# The option for hooks that only recall facts and save nothing.
-NO_KEEP = "--no-keep"
-# The option for hooks that also describe the code.
-CODE = "--code"
-# The option for hooks that also follow the memory folders of Claude Code and Codex.
-FOLLOW_MEMORY = "--follow-memory"
-# The option for the hooks of a plugin, which give way to those from `cortex install`.
-PLUGIN = "--plugin"
 # Omit code memory results that take longer, so that the rest of the reply arrives in time.
 CODE_SECONDS = 0.75 * limits.HOOK_SECONDS
 # Cursor also runs Claude Code's hooks. Before a command, it treats exit code 0 as a permission decision, and blocks the
@@ -341,22 +333,6 @@ def _capture_rules(event: events.Event, flags: dict[str, str], texts: list[str],
         notices.append(reply.notice)
     if reply.has_queued:
         save_queue.start_saving(settings.home())
-
-
-def split_options(words: Iterable[str]) -> tuple[list[str], dict[str, str]]:
-    """Split a hook's command line into positional arguments and the settings from its options."""
-    arguments: list[str] = []
-    flags: dict[str, str] = {}
-    rest = iter(words)
-    for word in rest:
-        if word == ";":  # cmd passes on the part of the command line that is meant for other shells
-            break
-        option, equals, value = word.partition("=")
-        if option in _OPTIONS:
-            flags[option[2:]] = value if equals else next(rest, "")
-        elif word not in (NO_KEEP, CODE, FOLLOW_MEMORY, PLUGIN):
-            arguments.append(word)
-    return arguments, flags
 
 
 def _read_standard_input() -> bytes:

@@ -4,6 +4,7 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from cortex.db.connect import Tx, query_value
+from cortex.memory.learned.presence import has_records
 from cortex.memory.model import Fact
 from cortex.memory.sources import FactSource
 from cortex.memory.time_view import TimeView
@@ -13,13 +14,6 @@ if TYPE_CHECKING:
 
 # One request asks a server for at most this many facts by id.
 NAMED_FACTS_MAX = 1_000
-
-_ANY_RECORD = "SELECT 1 FROM hub_state WHERE name > 'learn ' AND name < 'learn!' LIMIT 1"
-
-
-def has_records(tx: Tx) -> bool:
-    """Check whether `cortex learn` has written to a database. Only a private one has records."""
-    return tx.table_exists("main", "hub_state") and query_value(tx, _ANY_RECORD) is not None
 
 
 def read_version(tx: Tx) -> tuple[object, ...]:

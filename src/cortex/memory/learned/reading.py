@@ -12,7 +12,7 @@ from cortex.base.ids import shorten_id
 from cortex.db.connect import Tx, query_value
 from cortex.memory import captured, histories, lookup, replacements, slots
 from cortex.memory.learned import records
-from cortex.memory.learned.opening import has_records
+from cortex.memory.learned.presence import has_records
 from cortex.memory.learned.protection import find_protection
 from cortex.memory.learned.records import FactOrigin, ModelMark, UserRepeat
 from cortex.memory.model import USER_REPEATED, Fact

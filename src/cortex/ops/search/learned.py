@@ -1,7 +1,8 @@
 """The records of `cortex learn` in operations that read, and the server's facts that they name."""
 
 from cortex.errors import Invalid, NotFound
-from cortex.memory.learned.opening import NAMED_FACTS_MAX, has_records, open_records
+from cortex.memory.learned.opening import NAMED_FACTS_MAX, open_records
+from cortex.memory.learned.presence import has_records
 from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact
 from cortex.memory.sources import FactSource
