@@ -1,4 +1,4 @@
-"""Embedders for tests that put a limit on time, or on what can be trusted."""
+"""Embedders that block or fail on demand, and helpers for tests of semantic search."""
 
 import threading
 from collections.abc import Callable, Sequence
@@ -14,12 +14,12 @@ from opened import Memory
 
 WAIT_SECONDS = 60
 
-# Opens memories in a test's own folder, with options of Memory: what the fixture of this name gives.
+# The type of the `opening` fixture, which accepts the options of Memory.
 Opening = Callable[..., Memory]
 
 
 class Blocked(WordEmbedder):
-    """Waits in the middle of every answer until it is let go; at first it does not wait."""
+    """An embedder whose calls wait between `block` and `release`. It starts unblocked."""
 
     def __init__(self, dimension: int = 64) -> None:
         super().__init__(dimension)
@@ -28,12 +28,12 @@ class Blocked(WordEmbedder):
         self._free.set()
 
     def block(self) -> None:
-        """From now on, wait."""
+        """Make later calls to `embed` wait."""
         self.entered.clear()
         self._free.clear()
 
     def release(self) -> None:
-        """Wait no more."""
+        """Let waiting and later calls proceed."""
         self._free.set()
 
     def embed(self, texts: Sequence[str], /) -> Any:
@@ -43,7 +43,7 @@ class Blocked(WordEmbedder):
 
 
 class Ill(WordEmbedder):
-    """Answers rightly unless `fault` is set: that answers instead, given the right answer."""
+    """An embedder that passes its correct result through the function `fault`, if that is set."""
 
     def __init__(self, dimension: int = 64) -> None:
         super().__init__(dimension)
@@ -55,20 +55,20 @@ class Ill(WordEmbedder):
 
 
 def embed(memory: Memory, **request: Any) -> Embedded:
-    """Embed what is pending."""
+    """Embed the pending facts."""
     return memory.call(EmbedFacts(**request))
 
 
 def meant(memory: Memory, query: str, **request: Any) -> SearchResult:
-    """Search by meaning alone."""
+    """Run a semantic search, without full-text matching."""
     return memory.call(SearchFacts(query=query, mode="semantic", **request))
 
 
 def forget(memory: Memory, fact_id: str) -> None:
-    """Forget a fact until nothing of it is in the files.
+    """Forget a fact, and check that no trace of it remains in the files.
 
-    SQLite leaves copies of rows behind that it moves from page to page. Such a trace of a vector is seldom; it is found
-    and told, and the doctor ends it.
+    SQLite can leave a stale copy of a row that it moves between pages. In the rare case that this affects a vector, the
+    receipt reports it and the doctor removes it.
     """
     receipt = memory.call(ForgetFact(id=fact_id))
     if receipt.residue:
@@ -81,12 +81,12 @@ def forget(memory: Memory, fact_id: str) -> None:
 
 
 def contents(result: SearchResult) -> list[str]:
-    """The texts of the hits."""
+    """Return the texts of the hits."""
     return [hit.fact.content for hit in result.hits]
 
 
 def cosine(embedder: WordEmbedder, query: str, content: str) -> float:
-    """The cosine of a query with a text of one passage, as far as signed bytes can tell it."""
+    """Return the cosine similarity of a query and a one-passage text whose vector is quantised to signed bytes."""
     vectors = embedder.embed([query, content])
     vectors /= (vectors.astype("f8") ** 2).sum(axis=1, keepdims=True) ** 0.5
     ((scale, codes),) = quantise(vectors[1:])

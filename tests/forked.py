@@ -1,4 +1,4 @@
-"""Processes of tests that begin at once: they are forked from one that has imported Cortex."""
+"""Child processes that start quickly, because they are forked from a server that has already imported Cortex."""
 
 import multiprocessing
 import os
@@ -9,7 +9,7 @@ from typing import Any
 
 
 class Child:
-    """A process that runs a function of some module. What it prints, complaints too, is read from `said`."""
+    """A process that runs a module-level function. `said` is a pipe with its standard output and standard error."""
 
     def __init__(self, run: Callable[..., object], *arguments: Any) -> None:
         context = multiprocessing.get_context("forkserver")
@@ -17,7 +17,7 @@ class Child:
             ["cortex.app", "cortex.cli.main", "cortex.dispatch.catalog", "cortex.retrieval.embed.stub"]
         )
         reading, writing = context.Pipe(duplex=False)
-        self._arguments = arguments  # a barrier is gone once nobody here holds it
+        self._arguments = arguments  # keep a reference, or a barrier among them would be destroyed
         self._process = context.Process(target=_begin, args=(writing, run, arguments))
         self._process.start()
         writing.close()
@@ -25,16 +25,16 @@ class Child:
         reading.close()
 
     def runs(self) -> bool:
-        """Whether it has not ended yet."""
+        """Check whether the process is still running."""
         return self._process.is_alive()
 
     def kill(self, how: signal.Signals = signal.SIGKILL) -> None:
-        """Send a signal. Safe where it has ended."""
+        """Send a signal, unless the process has already exited."""
         if self._process.is_alive() and self._process.pid is not None:
             os.kill(self._process.pid, how)
 
     def end(self) -> tuple[int | None, str]:
-        """Its exit code, and what it said that nobody has read yet, once it has ended by itself or by a signal."""
+        """Wait for the process to exit. Return its exit code and its unread output."""
         with self.said:
             rest = self.said.read().decode()
         self._process.join()

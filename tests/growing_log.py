@@ -1,4 +1,4 @@
-"""A log that only grows, with its checkpoints and proofs; and one that is the same up to a leaf and then another."""
+"""A synthetic append-only log with checkpoints and consistency proofs. It can fork at a chosen leaf."""
 
 from collections.abc import Callable
 
@@ -9,7 +9,7 @@ ORIGIN = "cortex/votes/0123456789abcdef/fedcba9876543210"
 
 
 class GrowingLog:
-    """Leaves whose hashes are made of their numbers. `forked_at` is the first leaf that is another."""
+    """A log whose leaf hashes derive from their indexes. From leaf `forked_at` on, it differs from an unforked log."""
 
     def __init__(self, origin: str = ORIGIN, seed: bytes = b"\x01" * 32, forked_at: int | None = None) -> None:
         self.signer = Signer(origin, seed)

@@ -1,4 +1,4 @@
-"""The Pythons of this machine, for what has to run in each."""
+"""Find the installed Python interpreters, for code that must run on every version."""
 
 import os
 import re
@@ -14,7 +14,7 @@ MINORS = range(9, 16)
 
 
 def named() -> list[str]:
-    """The one that runs this test, and one for each minor version that seems to be installed. None is started."""
+    """List the current interpreter and one for each other minor version that seems installed, without starting any."""
     homes = Path(os.environ.get("PYENV_ROOT", Path.home() / ".pyenv")) / "versions"
     found = {minor: path for minor in MINORS if (path := shutil.which(f"python3.{minor}"))}
     for path in sorted(homes.glob("3.*/bin/python")) if os.access(homes, os.R_OK) else ():
@@ -27,7 +27,7 @@ def named() -> list[str]:
 
 @cache
 def needed(python: str) -> None:
-    """Skip where this one does not run: pyenv leaves names for versions that are not there."""
+    """Skip the test if this interpreter does not run. pyenv leaves shims for versions that are missing."""
     asked = subprocess.run([python, "-c", "print(1)"], capture_output=True, check=False)
     if asked.returncode:
         pytest.skip(f"{python} does not run")

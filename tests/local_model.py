@@ -1,4 +1,4 @@
-"""The local models of this machine, for tests that need meaning. They are looked for before tests change HOME."""
+"""The installed models, for tests that need real embeddings. They are located before the tests change HOME."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""A node as people start it: `cortex serve` in a process of its own."""
+"""Run `cortex serve` in a subprocess."""
 
 import os
 import signal
@@ -15,7 +15,7 @@ from cortex.ops.node.database_file import InitNode
 
 @dataclass(frozen=True)
 class Node:
-    """Where it answers, a key with every scope, its file, and the id of its process."""
+    """A running server: its URL, an API key with every scope, its database, and its process id."""
 
     url: str
     key: str
@@ -25,7 +25,7 @@ class Node:
 
 @contextmanager
 def running(folder: Path, *options: str, **variables: str) -> Iterator[Node]:
-    """A node with a home of its own in `folder`, for as long as the block lasts."""
+    """Run a server for the duration of the block, with a new home inside `folder`."""
     home = folder / "node"
     home.mkdir()
     kept = {name: value for name, value in os.environ.items() if not name.startswith("CORTEX_")}

@@ -1,4 +1,4 @@
-"""An open memory for tests: requests are called without await, time stands still until it is moved."""
+"""A synchronous wrapper around a Cortex application, with a fake clock."""
 
 import asyncio
 import dataclasses
@@ -30,7 +30,7 @@ START = "2026-03-02T09:00:00.000000Z"
 
 
 class Clock:
-    """The wall clock of a memory under test."""
+    """A fake wall clock that moves only when the test changes it."""
 
     def __init__(self, at: str = START) -> None:
         self.at = times.to_stored(at)
@@ -39,18 +39,18 @@ class Clock:
         return self.at
 
     def set(self, at: str) -> None:
-        """Let it be `at`, earlier or later."""
+        """Set the time. It may move backwards."""
         self.at = times.to_stored(at)
 
     def advance(self, **units: float) -> str:
-        """Let time go by, in the units of timedelta. Returns what it is then."""
+        """Advance the clock by `timedelta(**units)`, and return the new time."""
         self.at = times.to_stored(times.parse(self.at) + timedelta(**units))
         return self.at
 
 
 @cache
 def empty_file() -> bytes:
-    """A file without facts. Making one takes most of a small test."""
+    """Return the bytes of an empty database. They are cached, because creating one dominates a small test."""
     with tempfile.TemporaryDirectory() as folder:
         path = Path(folder) / "memory.db"
         Database.open(path).close()
@@ -58,7 +58,7 @@ def empty_file() -> bytes:
 
 
 class Memory:
-    """An open file, a clock, and a loop to run requests in."""
+    """An open database with a fake clock, and an event loop that runs its requests."""
 
     def __init__(
         self,
@@ -70,12 +70,12 @@ class Memory:
         **options: Any,
     ) -> None:
         self.path, self.home, self.clock, self.embedder, self.options = path, home, clock, embedder, options
-        # Processes that a test starts may open one file at the same time, and each makes it as Cortex does.
+        # Child processes may open the same file concurrently, so they let Cortex create it instead of copying one.
         alone = multiprocessing.parent_process() is None
         if alone and path.parent.is_dir() and not path.exists() and not path.is_symlink():
             create_file(path)
             path.write_bytes(empty_file())
-        # The HOME of the machine has nothing to do with a test, and nor has the folder it runs in.
+        # Isolate the test from the real home folder and working directory.
         environ = {"HOME": str(home), "USERPROFILE": str(home), "CORTEX_HOME": str(home)}
         flags = {"db": path, "project": "work", "agent": "tester", **options}
         chosen = settings.load(flags=flags, environ=environ, cwd=path.parent)
@@ -90,7 +90,7 @@ class Memory:
         self.close()
 
     def call(self, request: Request[R], **caller: Any) -> R:
-        """The response to one request; `caller` changes who calls."""
+        """Run a request and return its response. `caller` overrides fields of the Caller."""
         own = self.app.context
         context = dataclasses.replace(own, caller=dataclasses.replace(own.caller, **caller)) if caller else None
         return self._runner.run(self.app.call(request, context=context))
@@ -99,7 +99,7 @@ class Memory:
         return self._runner.run(awaitable)
 
     def together(self, requests: Sequence[Request[Any]]) -> list[Any]:
-        """The responses, or errors, to requests that run at the same time."""
+        """Run requests concurrently, and return the response or exception of each."""
 
         async def gathered() -> list[Any]:
             return await asyncio.gather(*(self.app.call(request) for request in requests), return_exceptions=True)
@@ -111,17 +111,17 @@ class Memory:
         return self.call(StoreFact(content=content, **fields))
 
     def hold_background(self) -> None:
-        """Keep the thread that embeds and finds entities idle: it commits at times of its own, which ends kept answers."""
+        """Pause background embedding and entity extraction, whose commits would invalidate the query cache."""
         self.app.context.semantic_index.hindered = lambda: True
 
     def sql(self) -> apsw.Connection:
-        """A connection of an outsider with write access to the file."""
+        """Open a writable SQLite connection that bypasses Cortex."""
         connection = apsw.Connection(str(self.path))
         connection.set_busy_timeout(10_000)
         return connection
 
     def reopen(self) -> "Memory":
-        """Another process, as it were, on the same file."""
+        """Open the same database again, as a second process would."""
         return Memory(self.path, self.home, self.clock, embedder=self.embedder, **self.options)
 
     def close(self) -> None:

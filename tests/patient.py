@@ -1,4 +1,4 @@
-"""Commands whose hooks have more than two seconds, so that a busy machine does not make them give up."""
+"""A `cortex` command with a longer hook timeout, so that hooks do not time out on a busy machine."""
 
 import sys
 

@@ -47,12 +47,12 @@ class CodeHome:
         self.close()
 
     def ask(self, request: Request[R], **caller: Any) -> R:
-        """The answer to a request, or to a job that is no operation. `caller` changes who calls."""
+        """Run a request or a bare job, and return its result. `caller` overrides fields of the Caller."""
         context = dataclasses.replace(self.context, caller=dataclasses.replace(self.context.caller, **caller))
         return asyncio.run(App(context).call(request) if type(request) in BY_REQUEST else run_job(context, request))
 
     def close(self) -> None:
-        """Close all that is open and end the worker. The next question starts cold, on the same files."""
+        """Close all resources and stop the worker. The next request starts cold, on the same files."""
         while self.context.ending:
             self.context.ending.pop()()
         self.context.code.client = None
@@ -80,7 +80,7 @@ class Repository:
         return self
 
     def git(self, *words: str) -> str:
-        """The output of a git command."""
+        """Run a git command, and return its output."""
         return subprocess.check_output([*_GIT, *words], cwd=self.root, env=self.home.environ, text=True).strip()
 
     def commit(self, message: str = "Change") -> Self:
@@ -90,17 +90,17 @@ class Repository:
         return self
 
     def add_worktree(self, name: str, folder: Path | None = None) -> "Repository":
-        """A worktree on a new branch `name`, beside this one unless `folder` is given."""
+        """Add a worktree on a new branch `name`, in `folder` or else next to this one."""
         folder = folder or self.root.parent / name
         self.git("worktree", "add", "-q", "-b", name, str(folder))
         return Repository(folder, self.home)
 
     def ask(self, request: Request[R], **caller: Any) -> R:
-        """The answer for a caller that works in this folder."""
+        """Run a request as a caller whose working directory is this folder."""
         return self.home.ask(request, **{"folder": self.root, "project": self.root.name, **caller})
 
     def run_cli(self, *words: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
-        """Run `cortex` in this folder, as a process of its own."""
+        """Run `cortex` in a subprocess in this folder."""
         command = [sys.executable, "-P", "-m", "cortex", *words]
         return subprocess.run(
             command, cwd=self.root, env=self.home.environ, input=stdin, capture_output=True, text=True, check=False

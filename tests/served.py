@@ -1,4 +1,4 @@
-"""A witness as people start it: `cortex witness serve` in a process of its own."""
+"""Run `cortex witness serve` in a subprocess."""
 
 import os
 import subprocess
@@ -10,7 +10,7 @@ from pathlib import Path
 
 @contextmanager
 def serving(folder: Path, *vkeys: str, options: tuple[str, ...] = ()) -> Iterator[str]:
-    """A witness that knows the logs of these keys; what it prints first, which is how it is named as a target."""
+    """Run a witness for the logs with these verifier keys. Yield its first output line, the target for clients."""
     folder.mkdir(exist_ok=True)
     (folder / "logs").write_text("".join(f"log {vkey}\n" for vkey in vkeys))
     command = [sys.executable, "-m", "cortex", "witness", "serve", "--port", "0"]

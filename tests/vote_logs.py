@@ -1,7 +1,7 @@
-"""Builds votes logs in memory by the words of trust/DESIGN.md: JSON by the standard library, signatures by PyNaCl.
+"""Build votes logs in memory as trust/DESIGN.md specifies, using only the standard library and PyNaCl.
 
-Nothing here is computed by the verifier that the logs are for, and no rule is applied: whoever casts a vote says what
-it weighs, unless it is the weight of a fresh agent.
+This module shares no code with the verifier under test, and applies no voting rules. The caller passes each vote's
+weight, which defaults to that of a new agent.
 """
 
 import base64
@@ -33,7 +33,7 @@ POLICY: dict[str, Any] = {
     "settle_s": 86_400,
     "threshold_e6": 2_944_439,
 }
-# ln(3) and ln(9) in millionths; Beta(1, 1) less one deviation is .2113, whose odds are below 1.
+# ln(3) and ln(9) in millionths. The mean of Beta(1, 1) minus one standard deviation is .2113, whose odds are below 1.
 FRESH = {"standard": 1_098_612, "trusted": 2_197_224, "untrusted": 0}
 
 Row = dict[str, Any]
@@ -56,7 +56,7 @@ def leaf_hash(line: bytes) -> bytes:
 
 
 def tree_root(hashes: list[bytes]) -> bytes:
-    """RFC 9162, 2.1.1, as it is written."""
+    """Compute the Merkle tree hash exactly as in RFC 9162, section 2.1.1."""
     if len(hashes) < 2:
         return hashes[0] if hashes else hashlib.sha256().digest()
     split = 1 << (len(hashes) - 1).bit_length() - 1
@@ -64,7 +64,7 @@ def tree_root(hashes: list[bytes]) -> bytes:
 
 
 def tree_path(index: int, hashes: list[bytes]) -> list[bytes]:
-    """RFC 9162, 2.1.3.1."""
+    """Compute an inclusion proof as in RFC 9162, section 2.1.3.1."""
     if len(hashes) == 1:
         return []
     split = 1 << (len(hashes) - 1).bit_length() - 1
@@ -91,7 +91,7 @@ def sign_note(text: str, key: SigningKey, name: str = ORIGIN) -> str:
 
 
 def cosign(note: str, key: SigningKey, name: str, seconds: int = 1_772_000_000) -> str:
-    """The note with the line of a witness (C2SP tlog-cosignature)."""
+    """Append a witness's signature line to a note (C2SP tlog-cosignature)."""
     told = f"cosignature/v1\ntime {seconds}\n{note.partition(chr(10) * 2)[0]}\n".encode()
     raw = key_id(key, name, 4) + seconds.to_bytes(8, "big") + key.sign(told).signature
     return f"{note}— {name} {base64_of(raw)}\n"
@@ -111,7 +111,7 @@ def reason_digest(salt: bytes, reason: str) -> str:
 
 @dataclasses.dataclass
 class VotesLog:
-    """A votes log, to be changed and written. Keys are known by names; `log` is the key that signs checkpoints."""
+    """An editable votes log. Signing keys are identified by name, and `log` names the one that signs checkpoints."""
 
     rows: list[Row] = dataclasses.field(default_factory=list)
     notes: list[str] = dataclasses.field(default_factory=list)
@@ -133,7 +133,7 @@ class VotesLog:
         return self.at.isoformat(timespec="microseconds").replace("+00:00", "Z")
 
     def put(self, kind: str, signers: list[str], weight: int | None = None, **members: Any) -> Row:
-        """Append a leaf whose event is signed by keys of these names."""
+        """Append a leaf whose event is signed by the keys named in `signers`."""
         event = {"at": self.ts, "id": fact(10**6 + len(self.rows)), "log": self.origin, "v": 1, **members}
         row = {
             "event": event,
@@ -174,7 +174,7 @@ class VotesLog:
         return self.put("vote", [self.keys[name]], weight, **{**told, **members})
 
     def change_key(self, op: str, name: str, new: str = "", by: str = "") -> Row:
-        """`new` is the key that comes in; `by` the name of the key that says so, unless it is the agent's own."""
+        """Append a key change. `new` names the new key, and `by` overrides the key that authorizes the change."""
         by = by or (self.admin if op == "revoke" else self.keys[name])
         key = key_of(self.keys[name] if op == "revoke" else new)
         told: Row = {"agent": name, "by": public(key_of(by)), "key": public(key), "op": op}
@@ -206,7 +206,7 @@ class VotesLog:
         told = {"root": tree_root(self.hashes).hex(), "size": len(self.rows), "vkey": self.vkey}
         return self.by_admin("restored", **{**told, **members})
 
-    # What holds leaves together.
+    # Hashes, links and checkpoints.
 
     @property
     def lines(self) -> list[bytes]:
@@ -228,20 +228,20 @@ class VotesLog:
         return self
 
     def note(self, size: int | None = None, log: str = "") -> str:
-        """A signed checkpoint of so many leaves."""
+        """Return a signed checkpoint of the first `size` leaves (default: all)."""
         size = len(self.rows) if size is None else size
         text = f"{self.origin}\n{size}\n{base64_of(tree_root(self.hashes[:size]))}\n"
         return sign_note(text, key_of(log or self.log), self.origin)
 
     def seal(self, *sizes: int) -> "VotesLog":
-        """Checkpoints of these sizes, or of all leaves, in the place of what there was."""
+        """Replace the checkpoints with ones of these sizes, or with one that covers all leaves."""
         self.notes = [self.note(size) for size in sizes or (len(self.rows),)]
         return self
 
     def copy(self) -> "VotesLog":
         return copy.deepcopy(self)
 
-    # What goes out.
+    # Export formats.
 
     def directory(self, path: Path) -> Path:
         path.mkdir()
@@ -254,7 +254,7 @@ class VotesLog:
         return json.dumps({**told, "checkpoints": self.notes, **changes})
 
     def proof(self, index: int, size: int | None = None) -> str:
-        """A tlog-proof (C2SP) of a leaf under a checkpoint."""
+        """Return a leaf's inclusion proof and checkpoint (C2SP tlog-proof)."""
         size = len(self.rows) if size is None else size
         path = "".join(f"{base64_of(part)}\n" for part in tree_path(index, self.hashes[:size]))
         return f"c2sp.org/tlog-proof@v1\nindex {index}\n{path}\n{self.note(size)}"
@@ -264,7 +264,7 @@ class VotesLog:
         return sign_note(text, key_of(log or self.log), self.origin)
 
     def receipt(self, index: int, **parts: Any) -> str:
-        """A line of an agent's receipts, with the promise and the proof that are given."""
+        """Return a line of an agent's receipts file. Pass its promise and proof in `parts`."""
         row = self.rows[index]
         told = {"ballot": row["event"], "sig": row["sigs"][0], "idx": index, "leaf": self.lines[index].decode()}
         return json.dumps({**told, "promise": None, "proof": None, **parts}) + "\n"

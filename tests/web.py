@@ -1,4 +1,4 @@
-"""A node's REST face on an open memory, asked without a network between."""
+"""Call a memory's REST API in this process, without a network."""
 
 from typing import Any
 
@@ -15,7 +15,7 @@ from opened import Memory
 
 
 class Web:
-    """Requests to a memory, by default with a key to everything."""
+    """A REST client that uses an admin API key by default."""
 
     def __init__(self, memory: Memory, name: str = "everything") -> None:
         self.memory = memory
@@ -24,15 +24,15 @@ class Web:
         self.secret = self.key(name=name, scopes=["admin"]).secret
 
     def key(self, **fields: Any) -> NewApiKey:
-        """A new API key."""
+        """Create an API key."""
         return self.memory.call(CreateKey(**fields))
 
     def ask(self, method: str, path: str, **options: Any) -> httpx2.Response:
-        """The answer to one request; options as for `asked`."""
+        """Send a request, and return its response. See `asked` for the options."""
         return self.memory._runner.run(self.asked(method, path, **options))
 
     async def asked(self, method: str, path: str, *, key: str | None = "", **options: Any) -> httpx2.Response:
-        """The answer to one request. `key` is another than the one to everything; None sends none."""
+        """Send a request, and return its response. `key` replaces the admin API key, and None sends no key."""
         headers = [*httpx2.Headers(options.pop("headers", {})).raw]
         if key is not None:
             headers.append((b"authorization", f"Bearer {key or self.secret}".encode()))

@@ -12,7 +12,7 @@ TOKYO = "JST-9"
 
 @contextmanager
 def local_zone(rule: str) -> Iterator[None]:
-    """Make this the zone of the process."""
+    """Set the process's time zone for the duration of the block."""
     before = os.environ.get("TZ")
     os.environ["TZ"] = rule
     time.tzset()

@@ -1,4 +1,4 @@
-"""An attacker who owns the database file: edits rows, and recomputes as much as the means at hand allow."""
+"""Simulate an attacker who can write to the database file: edit rows, then recompute hashes and signatures."""
 
 import shutil
 from collections.abc import Iterator
@@ -21,18 +21,19 @@ from cortex.ops.votes.ballots import CastVote
 from cortex.verify import Report, verify_path
 from opened import Clock, Memory
 
-# How far an attacker goes after an edit: nothing; the hash of the row; everything that needs no key (the rest of the
-# chain, the tree and its state); also every checkpoint, signed with a key of the attacker's own, or with the log's.
+# How much the attacker recomputes after an edit. Each level includes the earlier ones.
+# edit: nothing. rehashed: the row's hash. relinked: the rest of the chain, the tree and its state.
+# forged: every checkpoint, signed with the attacker's key. resigned: the same, but signed with the log's key.
 LEVELS = ("edit", "rehashed", "relinked", "forged", "resigned")
 
-# What an attacker who removes a revision removes with it.
+# Deletes the facts that have no revision left after an attack.
 ORPHANS = "DELETE FROM fact WHERE erased_at IS NULL AND id NOT IN (SELECT fact_id FROM revision)"
 
 TRIGGERS = ("transactions_keep", "transactions_stay")
 
 
 def build(folder: Path) -> Path:
-    """A ledger with every kind of entry, batches, and checkpoints in the middle and at the end."""
+    """Build a ledger with every kind of entry, batches, and checkpoints in the middle and at the end."""
     folder.mkdir(exist_ok=True)
     path, clock = folder / "memory.db", Clock()
     (folder / "notes.jsonl").write_text('{"content": "imported one"}\n{"content": "imported two"}\n')
@@ -59,14 +60,14 @@ def build(folder: Path) -> Path:
 
 
 def store_facts(path: Path, home: Path, name: str) -> None:
-    """What a process stores while others verify."""
+    """Store facts while other processes verify the ledger."""
     with Memory(path, home, Clock(), checkpoint_leaves=7) as memory:
         for number in range(60):
             memory.store(f"{name} {number}")
 
 
 def cast_votes(path: Path, home: Path, name: str) -> None:
-    """How an agent votes while others verify."""
+    """Cast votes while other processes verify the ledger."""
     with Memory(path, home, Clock(), checkpoint_leaves=7) as memory:
         for number in range(30):
             fact = memory.store(f"{name} {number}")
@@ -75,7 +76,7 @@ def cast_votes(path: Path, home: Path, name: str) -> None:
 
 @dataclass
 class Attacked:
-    """A copy of a ledger that an attacker works on, and the people who check it afterwards."""
+    """A copy of a ledger, with methods to tamper with it and to verify it afterwards."""
 
     path: Path
     home: Path
@@ -83,7 +84,7 @@ class Attacked:
 
     @classmethod
     def copy(cls, built: Path, folder: Path, *, remembered: bool = False) -> "Attacked":
-        """A copy in `folder`; `remembered` lets its owner verify it once before the attack."""
+        """Copy a ledger into `folder`. If `remembered` is true, its owner verifies it once before the attack."""
         path = folder / "memory.db"
         shutil.copy(built, path)
         shutil.copy(f"{built}.key", f"{path}.key")
@@ -97,31 +98,31 @@ class Attacked:
         return Memory(self.path, self.home, Clock("2026-03-03T00:00:00Z"), checkpoint_leaves=1_000_000)
 
     def verified(self, *, accept: bool = False, **request: Any) -> Verification:
-        """What the ledger's owner is told; with `accept`, after taking the file as it is."""
+        """Verify the ledger as its owner. With `accept`, first accept its current state as valid."""
         with self.opened() as memory:
             return memory.call(AcceptLedger() if accept else VerifyLedger(**request))
 
     def exported(self, name: str = "bundle") -> Path:
-        """The bundle that the owner hands out."""
+        """Export the ledger, and return the path of the bundle."""
         target = self.path.parent / name
         with self.opened() as memory:
             memory.call(ExportLedger(path=str(target)))
         return target
 
     def checked(self, bundle: Path, *, trust: bool = True, saved: Path | None = None) -> Report:
-        """What an outsider finds in a bundle, who has the log's key or not, and a checkpoint saved before or not."""
+        """Verify a bundle offline, optionally with the log's public key (`trust`) and a saved checkpoint."""
         keys = self.path.parent / "trust.txt"
         keys.write_text(f"log {self.value('SELECT vkey FROM ledger_log ORDER BY id LIMIT 1')}\n")
         return verify_path(bundle, keys if trust else None, [saved] if saved else [])
 
     def saved_checkpoint(self, size: int | None = None) -> Path:
-        """The newest checkpoint, or the one of `size`, as somebody keeps it elsewhere."""
+        """Save the newest checkpoint, or the one closest to `size`, to a file outside the database."""
         order = "seq DESC" if size is None else f"abs(tree_size - {size})"
         file = self.path.parent / "kept.txt"
         file.write_text(self.value(f"SELECT note FROM ledger_checkpoint ORDER BY {order} LIMIT 1"))
         return file
 
-    # What the attacker does.
+    # Tampering.
 
     def value(self, sql: str, bindings: Any = ()) -> Any:
         row = self.sql.execute(sql, bindings).fetchone()
@@ -132,7 +133,7 @@ class Attacked:
 
     @contextmanager
     def unlocked(self) -> Iterator[apsw.Connection]:
-        """Without the triggers, which are back afterwards."""
+        """Drop the append-only triggers for the duration of the block."""
         texts = [self.value("SELECT sql FROM sqlite_schema WHERE name = ?", (name,)) for name in TRIGGERS]
         for name in TRIGGERS:
             self.sql.execute(f"DROP TRIGGER {name}")
@@ -143,12 +144,12 @@ class Attacked:
                 self.sql.execute(text)
 
     def edit(self, sql: str, bindings: Any = ()) -> None:
-        """Change rows of the ledger or of anything else."""
+        """Run a SQL statement with the append-only triggers disabled."""
         with self.unlocked() as connection:
             connection.execute(sql, bindings)
 
     def go_on(self, level: str, since: int) -> None:
-        """Recompute what `level` allows from entry `since` on."""
+        """Hide an edit by recomputing as much as `level` allows, starting at entry `since`."""
         if level == "rehashed":
             self.rehash(since)
         if level in {"relinked", "forged", "resigned"}:
@@ -158,7 +159,7 @@ class Attacked:
             self.resign(self.path.parent / "attacker.key" if level == "forged" else None)
 
     def rehash(self, idx: int) -> None:
-        """The hash of one row from its columns."""
+        """Recompute the hash of one row from its columns."""
         self.edit("UPDATE transactions SET hash = ? WHERE idx = ?", (self.hashed(idx), idx))
 
     def hashed(self, idx: int) -> bytes:
@@ -166,7 +167,7 @@ class Attacked:
         return merkle.hash_leaf(chain.encode_row(row))
 
     def relink(self, since: int) -> None:
-        """Links and hashes from entry `since` to the end."""
+        """Recompute the links and hashes from entry `since` to the end."""
         origin = bytes.fromhex(encoding.hash_origin(self.value("SELECT origin FROM ledger_log")))
         before = self.value("SELECT hash FROM transactions WHERE idx < ? ORDER BY idx DESC LIMIT 1", (since,)) or origin
         with self.unlocked() as connection, connection:
@@ -178,7 +179,7 @@ class Attacked:
                 connection.execute("UPDATE transactions SET hash = ? WHERE idx = ?", (before, idx))
 
     def retree(self) -> None:
-        """The state row and the stored nodes from the hashes."""
+        """Recompute the state row and the stored tree nodes from the entry hashes."""
         rows = self.sql.execute("SELECT hash, ts FROM transactions ORDER BY idx").fetchall()
         range_: list[bytes] = []
         nodes: list[merkle.Node] = []
@@ -188,7 +189,7 @@ class Attacked:
         for node in nodes:
             if node[0] >= limits.NODE_LEVEL_MIN:
                 self.sql.execute("INSERT INTO ledger_node SELECT id, ?, ?, ? FROM ledger_log", node)
-        # How many entries before the last one bear its time; the first entry counts twice.
+        # Count the earlier entries that have the last entry's timestamp. The first entry counts twice.
         clock = sum(ts == rows[-1][1] for _, ts in rows) - (rows[-1][1] != rows[0][1])
         self.sql.execute(
             "UPDATE ledger_log SET size = ?, head = ?, range = ?, ts = ?, clock = ?",
@@ -200,7 +201,7 @@ class Attacked:
         return merkle.compute_root(row[0] for row in rows)
 
     def resign(self, key: Path | None = None) -> None:
-        """Every checkpoint anew, with the log's key unless another one is given; those beyond the log are gone."""
+        """Sign every checkpoint again with `key` (default: the log's key). Drop those past the end of the log."""
         origin, size = self.sql.execute("SELECT origin, size FROM ledger_log").fetchone()
         signer = NodeKey(key or Path(f"{self.path}.key")).load_signer(origin)
         sizes = [min(row[0], size) for row in self.sql.execute("SELECT tree_size FROM ledger_checkpoint ORDER BY seq")]
@@ -225,7 +226,7 @@ class Attacked:
 
 
 def codes(found: Verification | Report) -> set[str]:
-    """The set of codes in a report."""
+    """Return the codes of a report's findings."""
     if isinstance(found, Report):
         return {finding["code"] for finding in found.findings}
     return {finding.code for finding in found.findings}

@@ -1,4 +1,4 @@
-"""The ledgers that are attacked."""
+"""Ledger fixtures for the tampering tests."""
 
 from pathlib import Path
 
@@ -11,17 +11,17 @@ from cortex.bench.attacks.fixture import BuiltLedger
 
 @pytest.fixture(scope="session")
 def built(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Made once; each test attacks a copy."""
+    """A facts ledger that is built once. Each test attacks a copy."""
     return build(tmp_path_factory.mktemp("built"))
 
 
 @pytest.fixture(scope="session")
 def voted(tmp_path_factory: pytest.TempPathFactory) -> BuiltLedger:
-    """A votes ledger, made once; each test attacks a copy."""
+    """A votes ledger that is built once. Each test attacks a copy."""
     return fixture.build(tmp_path_factory.mktemp("voted"))
 
 
 @pytest.fixture(scope="session")
 def crowded(tmp_path_factory: pytest.TempPathFactory) -> BuiltLedger:
-    """A votes ledger with a complete batch of votes, and stored nodes."""
+    """A votes ledger that is large enough to have a complete batch of votes and stored tree nodes."""
     return fixture.build(tmp_path_factory.mktemp("crowded"), crowd_facts=matrix.CROWD_FACTS)

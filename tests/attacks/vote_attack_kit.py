@@ -1,6 +1,7 @@
-"""What an attack on a votes ledger shows at each level of means and to each memory, written down as a table.
+"""Tables of the findings that each attack on a votes ledger must produce.
 
-What depends on the level and the memory alone stands here, once for each shape that an attack gives the log.
+The findings depend on the attacker's level (which hashes and keys they can use) and on the verifier's memory (the
+evidence that it saved before the attack). Attacks that change the log in the same way share a `Shape`.
 """
 
 from collections.abc import Iterable
@@ -13,31 +14,31 @@ from cortex.bench.attacks.attacker import EDIT, LEVELS, LOG_KEY, OWN_KEY, REHASH
 from cortex.bench.attacks.verifiers import CHECKPOINT, MEMORIES, NOTHING, RECEIPTS, REMEMBERED, AttackFindings
 
 Codes = set[str]
-# To the owner, by `cortex vote-ledger verify`, and to an outsider, by `verify.py`.
+# The codes reported to the owner by `cortex vote-ledger verify`, and to an outsider by `verify.py`.
 Both = tuple[Codes, Codes]
 
 NONE: Codes = set()
 SIGNATURE, REWRITTEN, SPLIT, SHORT = {"CHECKPOINT_SIG"}, {"HISTORY_REWRITTEN"}, {"SPLIT_VIEW"}, {"TRUNCATED"}
 ROLLED_BACK, MISSING, BROKEN = {"ROLLBACK"}, {"RECEIPT_MISSING"}, {"PROMISE_BROKEN"}
 
-# Checkpoints signed with a key of the attacker's own are bad to everybody. With the key of the log they are good to the
-# owner; an outsider asks for the cosignatures, too. With the keys of the witnesses they are good to both.
+# Both verifiers reject checkpoints signed with the attacker's key. The owner accepts those signed with the log's key,
+# but an outsider also requires cosignatures. If the attacker has the witnesses' keys too, both accept them.
 _SIGNED = {OWN_KEY: (SIGNATURE, SIGNATURE), LOG_KEY: (NONE, SIGNATURE), WITNESS_KEYS: (NONE, NONE)}
 
 
 class Shape(NamedTuple):
-    """What an attack makes of the log, and what that alone shows without memory and with."""
+    """The findings that one kind of change to the log produces, without and with saved evidence."""
 
     shown: dict[str, Both]
     remembered: Codes
     checkpoint: dict[str, Both]
 
 
-# The entries are as they were.
+# The entries are unchanged.
 SAME = Shape({EDIT: (NONE, NONE), REHASHED: (NONE, NONE), **_SIGNED}, NONE, dict.fromkeys(LEVELS, (NONE, NONE)))
 
-# As many entries, and other ones. A bundle has no hashes beside the entries: an edit is a broken link there. A note of
-# the same size and another root, signed by the key of the log, is a split view.
+# The number of entries is the same, but their content differs. A bundle stores no entry hashes, so an edit appears
+# there as a broken link. A checkpoint with the same size and another root, signed by the log's key, is a split view.
 CHANGED = Shape(
     {
         EDIT: ({"LEAF_HASH", "TREE_STATE"} | REWRITTEN, {"CHAIN_LINK"} | REWRITTEN),
@@ -54,8 +55,8 @@ CHANGED = Shape(
     },
 )
 
-# Fewer entries. A log that has lost entries is signed no more: who exports it hands out what was signed before. An edited
-# log has the state row of before: a witness's note is held against that size.
+# Entries were removed. A truncated log is never signed again, so an export contains the earlier checkpoints. A plain
+# edit leaves the old state row, so a witness's checkpoint is compared with the old size.
 SHORTER = Shape(
     {
         EDIT: ({"TREE_STATE", "STATE_POLICY"} | SHORT, SHORT),
@@ -66,16 +67,16 @@ SHORTER = Shape(
     {level: (REWRITTEN if level == EDIT else ROLLED_BACK, ROLLED_BACK) for level in LEVELS},
 )
 
-# More entries. The last checkpoint does not cover what was only put into the table: it is in no bundle. Where the state
-# row knows of it, whoever exports signs it, and no witness has cosigned that.
+# Entries were added. Rows that were only inserted are not covered by the last checkpoint, so no bundle has them. If the
+# state row includes them, the export signs them, but no witness has cosigned that checkpoint.
 LONGER = Shape(
     {EDIT: ({"TREE_STATE"}, NONE), REHASHED: (NONE, SIGNATURE), **_SIGNED},
     NONE,
     dict.fromkeys(LEVELS, (NONE, NONE)),
 )
 
-# What receipts show: after an edit, and where what follows was recomputed. Some agents have proofs, which are missing
-# then, and some have promises alone, which are broken.
+# The findings from receipts: after a plain edit, and after the later entries were recomputed. Receipts with an
+# inclusion proof give RECEIPT_MISSING, and those with only a promise give PROMISE_BROKEN.
 Receipts = tuple[Both, Both]
 NO_RECEIPT: Receipts = ((NONE, NONE), (NONE, NONE))
 OF_THE_VOTE: Receipts = ((MISSING, MISSING), (MISSING | BROKEN, MISSING | BROKEN))
@@ -85,9 +86,10 @@ OF_THE_LAST: Receipts = ((MISSING, MISSING), (MISSING, MISSING))
 
 
 def mark_levels(table: Iterable[tuple[str, str]]) -> list[Any]:
-    """Every attack at its plainest and its strongest level, the first of them at all; `make soak` has the rest.
+    """Return the test parameters for a table of attacks, with most cases marked for `make soak`.
 
-    By the plainest means an attack shows without any memory, so that those with one look at it in `make soak`.
+    A normal run tries the first attack at every level, and the others at their weakest and strongest. The weakest level
+    is detected without saved evidence, so only `make soak` checks it with evidence.
     """
     cases = list(table)
     found = []
@@ -103,20 +105,21 @@ def mark_levels(table: Iterable[tuple[str, str]]) -> list[Any]:
 
 
 def told_to(memories: Iterable[str], told: AttackFindings) -> AttackFindings:
-    """What those with one of `memories` are told of all that is told."""
+    """Return only the findings of the verifiers that have one of `memories`."""
     outsider = {name: codes for name, codes in told.outsider.items() if name in memories}
     return AttackFindings({name: told.owner[name] for name in memories}, told.facts, outsider)
 
 
 def unseen(told: AttackFindings) -> bool:
-    """Whether nobody finds anything, with any memory."""
+    """Check whether every verifier missed the attack, whatever evidence it had."""
     return not any((told.facts, *told.owner.values(), *told.outsider.values()))
 
 
 class Row(NamedTuple):
-    """The codes of one attack: besides those of its shape, after an edit and where what follows was recomputed.
+    """The codes that one attack produces in addition to those of its shape.
 
-    What is exported after an edit alone has no entries that were only added: there `edit` says nothing of them.
+    `edit` applies after a plain edit, and `later` after the following entries were recomputed. An export after a plain
+    edit omits added entries, so `edit` has no outsider's codes for them.
     """
 
     name: str
@@ -127,7 +130,7 @@ class Row(NamedTuple):
     facts: Codes = NONE
 
     def told(self, level: str) -> AttackFindings:
-        """What everybody has to be told at a level."""
+        """Return the findings that each verifier must report at `level`."""
         number = 0 if level == EDIT else 1
         own = (self.edit, self.later)[number]
         owner, outsider = (one | other for one, other in zip(self.shape.shown[level], own, strict=True))
@@ -149,7 +152,7 @@ class Row(NamedTuple):
 
 
 class Case(NamedTuple):
-    """An attack that fits no shape, at some levels: the codes without memory, and what each memory adds."""
+    """An attack that fits no shape: its codes without saved evidence, and the codes that each kind of evidence adds."""
 
     name: str
     levels: tuple[str, ...]
@@ -160,7 +163,7 @@ class Case(NamedTuple):
     facts: Codes = NONE
 
     def told(self, level: str) -> AttackFindings:
-        """What everybody has to be told at a level."""
+        """Return the findings that each verifier must report at `level`."""
         assert level in self.levels
         shape = Shape({level: (NONE, NONE)}, self.remembered, {level: self.checkpoint})
         return Row(self.name, shape, self.codes, self.codes, (self.receipts, self.receipts), self.facts).told(level)

@@ -1,4 +1,4 @@
-"""A request as the command line that means it, and the answer of that line: what comparisons of the faces run on."""
+"""Convert a request to a command line and run it, for tests that compare the interfaces."""
 
 import contextlib
 import io
@@ -18,7 +18,7 @@ _OPTION = re.compile(r"--[a-z][a-z0-9-]*(=.*)?|-h", re.DOTALL)
 
 @dataclass(frozen=True)
 class Answer:
-    """What a line came to. `body` is its JSON, None where it printed none."""
+    """The result of a command. `body` is its parsed JSON output, or None if it printed no JSON."""
 
     exit_code: int
     body: Any
@@ -30,10 +30,10 @@ class Answer:
 
 
 def argv_for(operation: Operation, request: Request[Any], *, line: int = 0) -> list[str]:
-    """The arguments that mean `request`, command words first. ValueError for what no command line can say.
+    """Return the command-line arguments for `request`, starting with the command name.
 
-    That is: NUL characters, `-` as a text that standard input could stand for, null or an empty list where the default
-    is something else, and an optional place that is left out before one that is given.
+    Raise ValueError if no command line can express it. That applies to NUL characters, a literal `-` that would mean
+    standard input, null or an empty list that overrides a default, and a positional argument after an omitted one.
     """
     command = OperationCommand(operation, operation.cli[line])
     plain = msgspec.to_builtins(request, enc_hook=encode_custom)
@@ -47,9 +47,9 @@ def argv_for(operation: Operation, request: Request[Any], *, line: int = 0) -> l
 
 
 def call(operation: Operation, request: Request[Any], *flags: str, line: int = 0) -> Answer:
-    """Run `request` over the command line in this process, with `--json` and `flags` such as `--db=PATH`.
+    """Run `request` through the command line in this process, with `--json` and `flags` such as `--db=PATH`.
 
-    Not to be called where an event loop is running.
+    Do not call this from a running event loop.
     """
     return run(["--json", *flags, *argv_for(operation, request, line=line)])
 
@@ -65,7 +65,7 @@ def run(argv: list[str], stdin: bytes = b"") -> Answer:
 
 
 def drive(argv: list[str], stdin: bytes = b"") -> tuple[int, bytes, bytes]:
-    """Run a command line in this process: exit code, standard output, standard error."""
+    """Run a command line in this process. Return its exit code, standard output and standard error."""
     out, err = (io.TextIOWrapper(io.BytesIO(), encoding="utf-8", write_through=True) for _ in range(2))
     before, sys.stdin = sys.stdin, io.TextIOWrapper(io.BytesIO(stdin), encoding="utf-8")
     try:
@@ -77,7 +77,7 @@ def drive(argv: list[str], stdin: bytes = b"") -> tuple[int, bytes, bytes]:
 
 
 def _places(command: OperationCommand, data: dict[str, Any]) -> list[list[str]]:
-    """The values that stand without an option, taken out of `data`."""
+    """Remove the positional arguments from `data`, and return their values."""
     texts: list[list[str]] = []
     skipped = False
     for place in command.usage.positionals:

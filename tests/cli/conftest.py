@@ -1,4 +1,4 @@
-"""A command line with a home of its own."""
+"""Fixtures that run the command line with a temporary home folder."""
 
 import os
 import subprocess
@@ -11,7 +11,7 @@ import pytest
 
 from patient import PATIENT_CORTEX
 
-# Where programs in which agents work are told to keep their files.
+# Environment variables that relocate the configuration of AI clients.
 HOST_FOLDERS = {
     "AMP_SETTINGS_FILE", "CLAUDE_CONFIG_DIR", "CLINE_DATA_DIR", "CLINE_DIR", "CLINE_MCP_SETTINGS_PATH", "CODEX_HOME",
     "COPILOT_HOME", "FLATPAK_XDG_CONFIG_HOME", "GEMINI_CLI_HOME", "GOOSE_PATH_ROOT", "KIRO_HOME", "OPENCODE_CONFIG",
@@ -23,7 +23,7 @@ Process = Callable[..., "subprocess.CompletedProcess[bytes]"]
 
 @pytest.fixture(autouse=True)
 def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """A home and a working directory that nothing else uses."""
+    """A temporary home folder that contains the working directory."""
     for name in [*os.environ]:
         if (name.startswith(("CORTEX_", "_CORTEX_")) and name != "CORTEX_RESIDENT") or name in {
             "NO_COLOR",
@@ -44,7 +44,7 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 @pytest.fixture
 def process() -> Process:
-    """Runs `cortex` as a process of its own."""
+    """A function that runs `cortex` in a subprocess."""
 
     def run(*argv: str, **options: Any) -> "subprocess.CompletedProcess[bytes]":
         piped: dict[str, Any] = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}

@@ -1,4 +1,4 @@
-"""The real worker with jobs that tests steer through files. Run as a script, it is that worker."""
+"""The real code worker, with extra jobs that tests control through files. Run it as a script."""
 
 import os
 import signal
@@ -28,7 +28,7 @@ class Inspect(Job[Process], frozen=True, kw_only=True):
 
 
 class Hold(Job[Process], frozen=True, kw_only=True):
-    """Keeps the resident `key` until the file `until` exists, and then deletes that."""
+    """A job that holds the resident object `key` until the file `until` exists, and then deletes the file."""
 
     key: str
     until: str

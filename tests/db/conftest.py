@@ -1,4 +1,4 @@
-"""A place for a file, a database in it, and a disk that can fail."""
+"""Fixtures for the database layer: a path, a database, and a disk that can fail."""
 
 import shutil
 import tempfile
@@ -14,7 +14,7 @@ from cortex.db.database import Database
 
 @pytest.fixture
 def path(tmp_path: Path) -> Path:
-    """Where the file will be."""
+    """The path of a database that does not exist yet."""
     return tmp_path / "memory.db"
 
 
@@ -27,7 +27,7 @@ def database(path: Path) -> Iterator[Database]:
 
 @pytest.fixture
 def disk() -> Iterator[Disk]:
-    """A disk in order, until it is told to fail."""
+    """A disk that works normally until the test calls `fail`."""
     disk = Disk("faulty")
     yield disk
     disk.unregister()
@@ -35,7 +35,7 @@ def disk() -> Iterator[Disk]:
 
 @pytest.fixture
 def shared_folder() -> Iterator[Path]:
-    """A folder that another user can reach: those of pytest are closed to others."""
+    """A folder that other users can access, unlike pytest's temporary folders."""
     folder = Path(tempfile.mkdtemp(prefix="cortex-test-"))
     folder.chmod(0o755)
     yield folder

@@ -1,4 +1,4 @@
-"""Opening memories and files for the tests of the database layer, in this process and in others."""
+"""Helpers to open and inspect databases, in this process and in subprocesses."""
 
 import asyncio
 import os
@@ -27,14 +27,14 @@ WAIT_SECONDS = 60
 
 
 def settings_of(path: Path) -> settings.Settings:
-    """Settings that know nothing of this machine."""
+    """Return settings that ignore this machine's environment and configuration."""
     flags = {"db": path, "home": path.parent / "home", "project": "tests", "agent": "tester"}
     return settings.load(flags=flags, environ={"HOME": str(path.parent)}, cwd=path.parent)
 
 
 @contextmanager
 def memory(path: Path, **options: Any) -> Iterator[App]:
-    """An application on `path`, with options of `Database.open`."""
+    """Open an application on `path`. `options` are passed to `Database.open`."""
     chosen = settings_of(path)
     app = create_app(
         Database.open(path, **options), chosen, Caller(actor="tester", face="python", project="tests", alone=True)
@@ -47,7 +47,7 @@ def memory(path: Path, **options: Any) -> Iterator[App]:
 
 @contextmanager
 def opened(path: Path, **options: Any) -> Iterator[Database]:
-    """A database, closed in the end."""
+    """Open a database for the duration of the block."""
     database = Database.open(path, **options)
     try:
         yield database
@@ -56,13 +56,13 @@ def opened(path: Path, **options: Any) -> Iterator[Database]:
 
 
 def verified(path: Path) -> Verification:
-    """What a verification of every pass finds in the file, opened anew."""
+    """Reopen the database, and run a full verification."""
     with memory(path) as app:
         return asyncio.run(app.call(VerifyLedger()))
 
 
 def contents(path: Path) -> list[str]:
-    """The texts of what is believed in the file, in the order stored, by a plain connection."""
+    """Read the texts of the current facts in insertion order, through a plain SQLite connection."""
     connection = apsw.Connection(str(path))
     try:
         return [
@@ -73,7 +73,7 @@ def contents(path: Path) -> list[str]:
 
 
 def as_a_crash_leaves_it(path: Path, copy: Path) -> Path:
-    """A copy of the files as they are on the disk now. Without -shm: shared memory does not outlive a machine."""
+    """Copy the database files as a power failure would leave them. The -shm file would not survive one."""
     for ending in ("", "-wal", ".key"):
         if Path(f"{path}{ending}").exists():
             shutil.copy(f"{path}{ending}", f"{copy}{ending}")
@@ -81,7 +81,7 @@ def as_a_crash_leaves_it(path: Path, copy: Path) -> Path:
 
 
 def insert(name: str) -> Callable[[apsw.Connection], str]:
-    """A small write: a project of this name."""
+    """Return a transaction function that inserts a project with this name."""
 
     def write(tx: apsw.Connection) -> str:
         tx.execute("INSERT INTO project (name) VALUES (?)", (name,))
@@ -91,12 +91,12 @@ def insert(name: str) -> Callable[[apsw.Connection], str]:
 
 
 def names(tx: apsw.Connection) -> list[str]:
-    """The projects, in the order written."""
+    """Return the project names in insertion order."""
     return [row[0] for row in tx.execute("SELECT name FROM project ORDER BY id")]
 
 
 class Gate:
-    """A function of a transaction that waits inside the database's thread until it is let go."""
+    """A transaction function that blocks the database thread until `release` is called."""
 
     def __init__(self) -> None:
         self._entered = threading.Event()
@@ -109,27 +109,27 @@ class Gate:
         return "gate"
 
     async def entered(self) -> None:
-        """Wait until the database's thread is inside."""
+        """Wait until the database thread is blocked in this function."""
         assert await asyncio.to_thread(self._entered.wait, WAIT_SECONDS)
 
     def release(self) -> None:
-        """Let it go on."""
+        """Unblock the database thread."""
         self._released.set()
 
 
 async def outcomes(*running: Coroutine[Any, Any, Any]) -> list[Any]:
-    """What each came to: its result, or its error."""
+    """Run coroutines concurrently, and return the result or exception of each."""
     return await asyncio.gather(*running, return_exceptions=True)
 
 
 def kinds(results: list[Any]) -> list[str]:
-    """The kind of each error; other results and errors by their type's name."""
+    """Return the kind of each CortexError, and the type name of any other result."""
     return [result.kind if isinstance(result, CortexError) else type(result).__name__ for result in results]
 
 
 @contextmanager
 def child(code: str, *argv: object) -> Iterator["subprocess.Popen[str]"]:
-    """A Python process that runs `code`, talked to through its pipes; killed in the end if it still runs."""
+    """Run `code` in a Python subprocess with piped input and output. Kill it if it outlives the block."""
     process = subprocess.Popen(
         [sys.executable, "-c", code, *map(str, argv)],
         stdin=subprocess.PIPE,
@@ -146,13 +146,13 @@ def child(code: str, *argv: object) -> Iterator["subprocess.Popen[str]"]:
 
 
 def said(process: "subprocess.Popen[str]") -> str:
-    """The next line of a process."""
+    """Read one line from the process's standard output."""
     assert process.stdout is not None
     return process.stdout.readline().rstrip("\n")
 
 
 def tell(process: "subprocess.Popen[str]", line: object = "") -> None:
-    """Give a process a line."""
+    """Write one line to the process's standard input."""
     assert process.stdin is not None
     process.stdin.write(f"{line}\n")
     process.stdin.flush()

@@ -1,4 +1,4 @@
-"""A disk that fails when it is told to: a shim over SQLite's own way to files."""
+"""A SQLite VFS that injects disk errors."""
 
 import apsw
 
@@ -8,7 +8,7 @@ FOR_GOOD = 1_000_000
 
 
 class Disk(apsw.VFS):
-    """Everything goes through to the real disk until `fail` says otherwise. Use as `Database.open(vfs=disk.name)`."""
+    """A VFS that uses the real disk until `fail` is called. Use it as `Database.open(vfs=disk.name)`."""
 
     def __init__(self, name: str) -> None:
         super().__init__(name, "")
@@ -19,17 +19,17 @@ class Disk(apsw.VFS):
         return _File(self, name, flags)
 
     def fail(self, operation: str, at: int, error: Failure, *, times: int = 1) -> None:
-        """Let the `at`-th coming `operation` ("write", "sync") fail, and those after it, as many as `times`."""
+        """Make `operation` ("write" or "sync") fail `times` times in a row, starting at its `at`-th call from now."""
         self._operation, self._failing, self._error = operation, range(at, at + times), error
         self.seen = 0
 
     def mend(self) -> None:
-        """Fail no more. `failed` still says whether anything did."""
+        """Stop injecting errors, and reset `failed`."""
         self.fail("nothing", 0, apsw.IOError)
         self.failed = False
 
     def step(self, operation: str) -> None:
-        """Count one operation, and raise if it is to fail."""
+        """Count one operation, and raise the error if it is due."""
         if operation != self._operation:
             return
         self.seen += 1
@@ -47,7 +47,7 @@ class _File(apsw.VFSFile):
         try:
             self._disk.step("write")
         except apsw.Error:
-            # A write that fails has often got somewhere.
+            # A real write that fails has often written part of its data.
             super().xWrite(bytes(data[: len(data) // 2]), offset)
             raise
         super().xWrite(data, offset)

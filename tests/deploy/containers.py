@@ -1,4 +1,4 @@
-"""Podman and buildah with a store and a configuration of their own, and the containers that a test starts."""
+"""Run podman and buildah with an isolated store and configuration, and manage the containers of a test."""
 
 import json
 import os
@@ -71,7 +71,7 @@ def can_mount() -> bool:
 
 
 def find_obstacle() -> str | None:
-    """Why containers cannot be tested on this machine."""
+    """Return the reason why containers cannot be tested on this machine, or None."""
     if not (TOOLS.parent / "ready").exists():
         return "podman and buildah are missing: `make containers` unpacks them on Debian"
     if not can_mount():
@@ -80,7 +80,7 @@ def find_obstacle() -> str | None:
 
 
 class Podman:
-    """Runs `podman ARGUMENTS` when called. Containers are on the host's network, and no registry is ever asked."""
+    """A callable that runs `podman ARGUMENTS`. Containers use the host's network, and no registry is contacted."""
 
     def __init__(self, home: Path) -> None:
         folder = home / ".config" / "containers"
@@ -108,7 +108,7 @@ class Podman:
         return self.run_tool("podman", *arguments, stdin=stdin)
 
     def run_tool(self, *command: str | Path, stdin: str = "") -> str:
-        """The standard output of podman, buildah or another program. Raises CommandFailed."""
+        """Run podman, buildah or another program, and return its standard output. Raises CommandFailed."""
         done = subprocess.run(command, env=self.environment, input=stdin, capture_output=True, text=True, check=False)
         if done.returncode:
             output = done.stdout[-ERROR_CHARS:] + done.stderr[-ERROR_CHARS:]
@@ -116,12 +116,12 @@ class Podman:
         return done.stdout.strip()
 
     def read_log(self, container: str) -> str:
-        """What a container wrote to both of its streams."""
+        """Return a container's standard output and standard error."""
         return self.run_tool("sh", "-c", 'podman logs "$0" 2>&1', container)
 
     @contextmanager
     def volume(self) -> Iterator[str]:
-        """The name of an empty volume."""
+        """Create a temporary volume, and yield its name."""
         name = self("volume", "create", make_name())
         try:
             yield name
@@ -147,7 +147,7 @@ class Podman:
 
     @contextmanager
     def start(self, image: str, *options: str, **variables: str) -> Iterator["Container"]:
-        """As `create`, once it answers."""
+        """Create a container, start it, and wait until it responds."""
         with self.create(image, *options, **variables) as container:
             container.start()
             yield container
@@ -174,7 +174,7 @@ class Container:
         return f"http://127.0.0.1:{self.port}"
 
     def start(self) -> None:
-        """Start it, and wait until it answers."""
+        """Start the container, and wait until it responds."""
         self.podman("start", self.name)
         process = Path("/proc", str(self.inspect()["State"]["Pid"]))
         deadline = time.monotonic() + WAIT_SECONDS
@@ -200,16 +200,16 @@ class Container:
         self.podman("exec", *options, self.name, *command)
 
     def cortex(self, *arguments: str, stdin: str = "") -> Any:
-        """The result of a command of Cortex inside it."""
+        """Run a Cortex command in the container, and return its JSON output."""
         options = ["--interactive"] if stdin else []
         return json.loads(self.podman("exec", *options, self.name, "cortex", *arguments, "--json", stdin=stdin))
 
     def create_key(self) -> None:
-        """Make the first key as the docs do."""
+        """Create the first API key, as the docs describe."""
         self.key = self.cortex("key", "create", "--name", "me", "--scopes", "admin")["secret"]
 
     def request(self, method: str, path: str, /, **fields: Any) -> Any:
-        """The answer to a REST request that has to succeed."""
+        """Send a REST request that must succeed, and return its JSON body."""
         content: dict[str, Any] = {"params" if method == "GET" else "json": fields}
         answer = self.client.request(
             method, self.url + path, headers={"authorization": f"Bearer {self.key}"}, **content
@@ -218,7 +218,7 @@ class Container:
         return answer.json()
 
     def call_tool(self, name: str, **arguments: Any) -> str:
-        """The answer of a tool to a new client of the MCP port."""
+        """Call a tool in a new MCP session, and return the response body."""
         url = f"http://127.0.0.1:{self.mcp_port}/mcp"
         headers = {"authorization": f"Bearer {self.key}", "accept": "application/json, text/event-stream"}
 

@@ -21,9 +21,9 @@ from pathlib import Path
 
 from containers import CACHE, ROOT, TOOLS, CommandFailed, Podman, find_obstacle
 
-# As the Dockerfiles' default base.
+# The Debian release of the Dockerfiles' default base image.
 SUITE = "trixie"
-# Of each stage, so many of the most recently used images stay.
+# The number of most recently used images to retain for each stage.
 IMAGES_KEPT = 2
 
 _BUNDLE = "/etc/build-certificates.pem"
@@ -48,7 +48,7 @@ def open_store(home: Path) -> Iterator[Podman]:
 
 
 def build_base(podman: Podman) -> str:
-    """The tag of a minimal Debian that downloads as this machine does: from its mirror, with its certificates."""
+    """Build a minimal Debian image that uses this machine's mirror and certificates. Return its tag."""
     bundle = Path(ssl.get_default_verify_paths().cafile or "/etc/ssl/certs/ca-certificates.crt")
     variables = [
         f"{name}={value}" for name, value in sorted(os.environ.items()) if name.startswith(_DOWNLOAD_VARIABLES)
@@ -61,7 +61,7 @@ def build_base(podman: Podman) -> str:
 
 
 def build_image(podman: Podman, dockerfile: str) -> str:
-    """The tag of the image that a Dockerfile at the root makes of this checkout."""
+    """Build this checkout with one of its Dockerfiles, and return the image's tag."""
     base, tags = build_base(podman), dict[str, str]()
     # The stage extras is built together with the next one, which is all that needs it.
     _, *stages = re.split(
@@ -111,7 +111,7 @@ def _bootstrap(podman: Podman, bundle: Path, variables: list[str], apt_config: s
         root = Path(podman.run_tool("buildah", "mount", container))
         # In a mount namespace of its own, an interrupted run leaves nothing mounted.
         podman.run_tool("unshare", "--mount", "env", "-u", "TMPDIR", "debootstrap", *options, SUITE, root, *mirrors[:1])
-        # What Debian's slim images leave out too.
+        # Debian's slim images omit these folders too.
         for folder in ("usr/share/doc", "usr/share/locale", "usr/share/man", "var/cache/apt", "var/lib/apt/lists"):
             shutil.rmtree(root / folder)
             (root / folder).mkdir()
@@ -127,7 +127,7 @@ def _bootstrap(podman: Podman, bundle: Path, variables: list[str], apt_config: s
 
 
 def _build_once(podman: Podman, name: str, inputs: list[str], build: Callable[[str], None]) -> str:
-    """Build an image unless it is there; other processes that need it wait. A marker file records its last use."""
+    """Build an image unless it exists. Other processes that need it wait. A marker file records its last use."""
     import fcntl
 
     marker = CACHE / "stages" / name / hashlib.sha256(repr(inputs).encode()).hexdigest()[:16]

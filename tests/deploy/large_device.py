@@ -30,7 +30,7 @@ STARTS = 3
 
 
 def make_data(folder: Path) -> None:
-    """Fill a folder for /data. The vectors have the model's name and size, but are made of words: that takes seconds."""
+    """Fill a folder for /data. For speed, a stub embedder creates vectors with the real model's name and size."""
     path = folder / "cortex.db"
     node_files.make_file(path, lambda app: fixture.store(app, corpus.generate_facts(FACTS)))
     embedder = WordEmbedder(model_files.DIMENSION)
@@ -75,7 +75,7 @@ def evict_files(container: Container) -> None:
 
 
 def read_memory(container: Container) -> tuple[int, int]:
-    """The limit of its cgroup in MB, and how many processes the kernel killed for it."""
+    """Return the container's memory limit in MB, and its number of out-of-memory kills."""
     script = """cd /sys/fs/cgroup
         if [ -d memory ]; then cat memory/memory.limit_in_bytes memory/memory.oom_control
         else cat memory.max memory.events; fi"""

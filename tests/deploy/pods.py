@@ -67,7 +67,7 @@ class PodRunner:
         (self._folder / "hosts").chmod(0o644)
 
     def probe(self, name: str, kind: str) -> Any:
-        """Ask as the kubelet does: at the pod's address, which is also the Host header."""
+        """Send a probe as the kubelet does: to the pod's address, which is also the Host header."""
         [container] = self._specs[name]["containers"]
         request, ports = container[kind]["httpGet"], {port["name"]: port for port in container["ports"]}
         assert self.nodes[name].port == ports[request["port"]]["containerPort"]

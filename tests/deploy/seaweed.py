@@ -82,7 +82,7 @@ def _start(folder: Path) -> Iterator[Seaweed]:
 
 
 def _find_free_ports() -> Iterator[int]:
-    """Below the range that the system hands to other tests."""
+    """Yield free ports below the ephemeral range, which other tests use."""
     for port in random.SystemRandom().sample(range(12_000, 18_000), 100):
         with suppress(OSError):
             socket.create_server(("127.0.0.1", port)).close()

@@ -22,7 +22,7 @@ def ip(arguments: str) -> None:
 
 
 class PrivateNetwork:
-    """It has no link to the machine's own network."""
+    """A network that has no link to the machine's own."""
 
     def __init__(self, stack: ExitStack, size: int) -> None:
         self.switch = f"cortex-{secrets.token_hex(4)}"
@@ -64,7 +64,7 @@ def enter_namespace(namespace: IO[bytes]) -> None:
 
 @contextmanager
 def private_network(size: int) -> Iterator[PrivateNetwork]:
-    """Runs the block at the switch. Skips the test where namespaces are not allowed."""
+    """Run the block in the switch's namespace. Skip the test if namespaces are not permitted."""
     with ExitStack() as stack:
         try:
             network = PrivateNetwork(stack, size)

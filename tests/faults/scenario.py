@@ -1,4 +1,4 @@
-"""The frame of every fault test: clients before, during and after the fault, and then all invariants."""
+"""The structure of every fault test: run clients before, during and after the fault, then check all invariants."""
 
 import shutil
 import sys
@@ -16,7 +16,7 @@ needs_etcd = needs("etcd", sys.platform == "linux" and shutil.which("etcd"))
 
 @contextmanager
 def under_load(cluster: LocalCluster, workload: Workload | None = None) -> Iterator[Workload]:
-    """Clients run through the block, which must leave all members started. Then nothing may be lost or differ."""
+    """Run clients during the block, then check for lost or diverging data. The block must leave all members running."""
     workload = workload or Workload(cluster)
     with workload.run_clients():
         workload.wait_for_progress()
@@ -31,7 +31,7 @@ def list_others(cluster: LocalCluster, node: LocalNode) -> list[LocalNode]:
 
 
 def assert_only_facts_work(node: LocalNode, workload: Workload) -> None:
-    """A node without a majority says so, acknowledges no vote and no linearizable read, and still stores facts."""
+    """Assert that a node reports its lost majority, refuses votes and linearizable reads, and still stores facts."""
     wait_for("no_majority", lambda: node.call("GET", "/v1/cluster/status")["state"] == "no_majority")
     assert workload.cast_vote([node]).entry is None
     assert workload.read_votes(node) is None

@@ -1,4 +1,4 @@
-"""Shorthands of the import tests: a file of given bytes, and what a format makes of it."""
+"""Helpers for the import tests: write a file, and parse it in a given format."""
 
 from pathlib import Path
 
@@ -20,7 +20,7 @@ def read(path: Path, format_name: str, options: ReadOptions = DETECT_ALL) -> lis
 
 
 def _simplify(entry: Item | Skip) -> Item | Skip:
-    """Drop what only helps a later import to find a record again."""
+    """Drop the fields that only identify a record for a later import."""
     if isinstance(entry, SkippedEntry) and (entry.texts or not entry.keys):
         return Skip(entry.where, entry.reason, entry.loss)
     if isinstance(entry, Item) and (entry.row or isinstance(entry, IdentifiedItem)):
@@ -33,14 +33,14 @@ def notices(path: Path, format_name: str) -> str:
 
 
 def items(path: Path, format_name: str) -> list[Item]:
-    """The items of a file in which nothing may be skipped."""
+    """Return the items of a file, and assert that none was skipped."""
     found = read(path, format_name)
     assert [] == [entry for entry in found if isinstance(entry, Skip)]
     return [entry for entry in found if isinstance(entry, Item)]
 
 
 def skip(path: Path, format_name: str) -> Skip:
-    """The only entry of a file, which is skipped."""
+    """Return the only entry of a file, and assert that it was skipped."""
     (found,) = read(path, format_name)
     assert isinstance(found, Skip)
     return found

@@ -1,4 +1,4 @@
-"""Fixtures for hosts."""
+"""Fixtures for the tests of AI client integrations."""
 
 from pathlib import Path
 
@@ -8,5 +8,5 @@ from homes import Home
 
 @pytest.fixture
 def home(tmp_path: Path) -> Home:
-    """A home that nothing else uses."""
+    """A temporary home folder."""
     return Home(tmp_path)

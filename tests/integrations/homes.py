@@ -1,4 +1,4 @@
-"""A person's home in which hosts run `cortex hook`, as processes of their own."""
+"""A user's home folder in which tests run `cortex hook` as an AI client would."""
 
 import json
 import os
@@ -30,10 +30,10 @@ class Home:
         self.environ = kept | {"HOME": str(folder), "USERPROFILE": str(folder), "CORTEX_EMBEDDER_KIND": "none"}
         self.environ["CORTEX_RESIDENT"] = "off"
         self.environ["CORTEX_PROJECT"] = "here"
-        self.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # a hook that compiles its modules first is too late
+        self.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # without cached bytecode, a hook misses its deadline
 
     def start(self, *words: str, **environ: str) -> "subprocess.Popen[bytes]":
-        """A process of Cortex in the project folder, its three streams open."""
+        """Start Cortex in the project folder, with pipes for its three standard streams."""
         streams: Any = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
         program = (
             PATIENT_CORTEX if self.is_patient and words[:1] == ("hook",) else (sys.executable, "-P", "-m", "cortex")
@@ -41,18 +41,18 @@ class Home:
         return subprocess.Popen([*program, *words], cwd=self.work, env=self.environ | environ, **streams)
 
     def run(self, *words: str, said: bytes = b"", **environ: str) -> str:
-        """What Cortex prints; it must end well and complain of nothing."""
+        """Run Cortex and return its output. It must exit with 0 and write nothing to standard error."""
         process = self.start(*words, **environ)
         out, complaint = process.communicate(said, _SECONDS)
         assert (0, b"") == (process.returncode, complaint), complaint
         return out.decode()
 
     def hook(self, host: str, event: str, **told: Any) -> str:
-        """What a hook answers to an event."""
+        """Run a hook in a subprocess, and return its reply."""
         return self.run("hook", host, event, said=json.dumps({"cwd": str(self.work), **told}).encode())
 
     def open(self, db: Path | None = None, agent: str = "tester") -> Any:
-        """The memory that hooks use, where nobody names another."""
+        """Open the database `db`, by default the one that hooks use."""
         return cortex.open(
             db or self.own / "cortex.db", home=self.own, project="here", agent=agent, embedder_kind="none"
         )
@@ -63,18 +63,18 @@ class Home:
             memory.store(content, **fields)
 
     def save(self) -> None:
-        """Save in this process what hooks left to be saved, once no other process is at it."""
+        """Save the data that hooks have queued. Wait first if another process is saving it."""
         with mock.patch.dict(os.environ, self.environ, clear=True):
             command._save_waiting(patient=True)
 
     def episodes(self) -> list[Fact]:
-        """What is kept of sessions, once all that waits is saved."""
+        """Save the queued data, and return the episodes."""
         self.save()
         with self.open() as memory:
             return list(memory.list_facts(types=["episode"]))
 
     def answer(self, host: str, event: str, *options: str, **told: Any) -> str:
-        """As `hook`, but in this process. Nothing is saved until `save` is called."""
+        """Run a hook in this process, and return its reply. Nothing is saved until `save` is called."""
         told = {"cwd": str(self.work), "session_id": "1", "transcript_path": "", **told}
         with (
             mock.patch.dict(os.environ, self.environ, clear=True),
@@ -89,7 +89,7 @@ class Home:
         self.save()
 
     def private_facts(self) -> list[Fact]:
-        """The current facts of the private file, once all that waits is saved."""
+        """Save the queued data, and return the current facts of the private database."""
         self.save()
         path = self.own / "cortex.db.private"
         if not path.exists():
@@ -98,11 +98,11 @@ class Home:
             return list(memory.list_facts(all_projects=True))
 
     def trouble(self) -> str:
-        """What hooks wrote down of what went wrong."""
+        """Return the hooks' error log."""
         return "\n".join(error_log.read_lines(self.own))
 
     def transcript(self, *lines: dict[str, Any]) -> str:
-        """The path of a transcript with these lines."""
+        """Write a transcript with these lines, and return its path."""
         path = self.folder / "transcript.jsonl"
         path.write_text("".join(json.dumps(line) + "\n" for line in lines))
         return str(path)

@@ -31,7 +31,7 @@ class ScriptedModel:
     requests: list[str] = field(default_factory=list)
 
     def next_call(self, tools: list[Json], results: list[Any]) -> tuple[str, Json] | None:
-        """The next tool by the client's name for it, and its arguments; None where there is nothing to call."""
+        """Return the next tool's name in the client and its arguments, or None if there is nothing to call."""
         ours = [tool for tool in tools if "cortex_" in tool.get("name", "")]
         if not ours:
             return None
@@ -149,7 +149,7 @@ APIS = {
 
 @contextmanager
 def serve_model(calls: list[tuple[str, Json]]) -> Iterator[ScriptedModel]:
-    """The mock, for as long as the block lasts. As a proxy it refuses everything, so that no client calls home."""
+    """Run the mock until the block ends. As a proxy it refuses everything, so that no client reaches another host."""
     model = ScriptedModel(calls)
 
     class Handler(BaseHTTPRequestHandler):

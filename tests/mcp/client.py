@@ -1,4 +1,4 @@
-"""A client of the MCP server as a real process: line by line, or with the SDK's own client.
+"""Clients for an MCP server in a subprocess: a raw JSON-RPC client, and the SDK's client.
 
 with connected(tmp_path) as client:
     client.call("cortex_store", {"content": "Invoices are sent on the 3rd"})["id"]
@@ -33,14 +33,14 @@ INITIALIZE = {
 
 @dataclass(frozen=True)
 class Refused:
-    """A tool's error: its kind, and the whole text."""
+    """A tool error, with its kind and its full text."""
 
     kind: str
     text: str = field(compare=False, default="")
 
 
 def environment(folder: Path, **variables: str) -> dict[str, str]:
-    """An environment whose home, database and project lie in `folder`. Names are those of settings, in capitals."""
+    """Return an environment whose home and database are in `folder`, with `variables` added."""
     kept = {
         name: value for name, value in os.environ.items() if not name.startswith(("CORTEX_", "CLAUDE_", "WORKSPACE_"))
     }
@@ -49,7 +49,7 @@ def environment(folder: Path, **variables: str) -> dict[str, str]:
 
 @dataclass
 class Client:
-    """A spawned server and its lines."""
+    """A client that exchanges JSON-RPC lines with a server process."""
 
     process: subprocess.Popen[bytes] | Forked
     last_id: int = 0
@@ -74,7 +74,7 @@ class Client:
         return found
 
     def ask(self, method: str, params: dict[str, Any] | None = None) -> dict[str, Any]:
-        """Send a request and wait for its answer; what comes meanwhile is dropped."""
+        """Send a request and wait for its response. Other messages are discarded."""
         number = self.send(method, params)
         while (found := self.receive()).get("id") != number or "method" in found:
             pass
@@ -87,14 +87,14 @@ class Client:
         return answer
 
     def result(self, tool: str, arguments: dict[str, Any] | None = None) -> dict[str, Any]:
-        """The whole result of a call."""
+        """Call a tool, and return the complete result."""
         answer = self.ask("tools/call", {"name": tool, "arguments": arguments or {}})
         assert "result" in answer, answer
         found: dict[str, Any] = answer["result"]
         return found
 
     def call(self, tool: str, arguments: dict[str, Any] | None = None) -> Any:
-        """The structured content of a call, or how it was refused."""
+        """Call a tool, and return its structured content or its error."""
         result = self.result(tool, arguments)
         if result.get("isError"):
             text = result["content"][0]["text"]
@@ -105,7 +105,7 @@ class Client:
         return str(self.result(tool, arguments)["content"][0]["text"])
 
     def close(self) -> int:
-        """End the input; the exit code."""
+        """Close the server's input, and return its exit code."""
         assert self.process.stdin is not None
         assert self.process.stdout is not None
         self.process.stdin.close()
@@ -117,7 +117,7 @@ class Client:
 def run_with(
     folder: Path, data: bytes, *, code: str = START, fresh: bool = False, **variables: str
 ) -> subprocess.CompletedProcess[bytes]:
-    """A server that is told all at once, and ends with its input. `fresh` as for `spawned`."""
+    """Run a server with `data` as its entire input, and wait for it to exit. See `spawned` for `fresh`."""
     with tempfile.TemporaryFile() as errors:
         process = started(folder, code, variables, errors=errors.fileno(), fresh=fresh)
         assert process.stdin is not None
@@ -143,7 +143,7 @@ def started(
 
 
 def message(method: str, number: int | str | None = None, params: dict[str, Any] | None = None) -> bytes:
-    """A message as a line; a request where it has a number."""
+    """Encode a JSON-RPC line: a request if it has an id (`number`), otherwise a notification."""
     body: dict[str, Any] = {"jsonrpc": "2.0", "method": method}
     body |= {"id": number} if number is not None else {}
     body |= {"params": params} if params is not None else {}
@@ -152,7 +152,7 @@ def message(method: str, number: int | str | None = None, params: dict[str, Any]
 
 @contextmanager
 def spawned(folder: Path, *, code: str = START, fresh: bool = False, **variables: str) -> Iterator[Client]:
-    """A server that nothing was said to yet. One that is `fresh` has imported nothing, and takes seconds for that."""
+    """Start a server without the handshake. `fresh` starts a new interpreter, which is seconds slower than a fork."""
     process = started(folder, code, variables, fresh=fresh)
     client = Client(process)
     try:
@@ -170,7 +170,7 @@ def spawned(folder: Path, *, code: str = START, fresh: bool = False, **variables
 
 @contextmanager
 def connected(folder: Path, *, code: str = START, fresh: bool = False, **variables: str) -> Iterator[Client]:
-    """A server past the handshake. Variables are settings: `CORTEX_MCP_TOOLS="all"`."""
+    """Start a server and complete the handshake. `variables` are settings, such as `CORTEX_MCP_TOOLS="all"`."""
     with spawned(folder, code=code, fresh=fresh, **variables) as client:
         client.initialize()
         yield client
@@ -180,7 +180,7 @@ def connected(folder: Path, *, code: str = START, fresh: bool = False, **variabl
 async def session(
     folder: Path, *, code: str = START, fresh: bool = False, options: dict[str, Any] | None = None, **variables: str
 ) -> AsyncIterator[ClientSession]:
-    """The SDK's own session with a spawned server, past the handshake. One that is `fresh` the SDK starts itself."""
+    """Start a server, and yield an initialized SDK session. With `fresh`, the SDK starts the process itself."""
     own = environment(folder, **variables)
     server = StdioServerParameters(command=sys.executable, args=["-c", code], env=own, cwd=folder)
     streams = stdio_client(server) if fresh else _streams(folder, code, variables)

@@ -1,6 +1,6 @@
-"""What the protocol's conformance suites expect of a server, behind our transports; run as a script.
+"""A server for the MCP conformance suites that uses Cortex's transports. Run it as a script.
 
-The tools, resources and prompts are those that the suites name. Nothing of Cortex is served: only how messages travel.
+It has only the tools, resources and prompts that the suites require, so only the transports are tested.
 """
 
 import asyncio
@@ -126,7 +126,7 @@ ENUMS = {
 }
 
 
-# Of the version without sessions: a server asks by its answer, and the client calls again with what was asked for.
+# In the sessionless protocol version, the server requests input in its result, and the client repeats the call with it.
 
 
 def form(message: str, name: str, kind: str = "string") -> Answer:
@@ -157,7 +157,7 @@ def opened(state: Any) -> str | None:
 
 
 def asking(*rounds: dict[str, Answer], keeps: bool = True, says: str = "state-ok") -> Tool:
-    """Asks for each round in turn; what the rounds before brought is in the state."""
+    """Return a tool that requests each round of input in turn. The request state records the current round."""
 
     async def tool(_calling: Calling, params: Answer) -> Answer:
         step = opened(params.get("requestState")) if keeps else None
@@ -356,7 +356,7 @@ async def complete(_calling: Calling, _params: Any) -> Answer:
 
 
 def complete_by_itself(handler: Callable[[Calling, Any], Awaitable[Any]]) -> Callable[[Calling, Any], Awaitable[Any]]:
-    """What every result of the newest version has, and those of older ones lose."""
+    """Wrap a handler to add `resultType`, which only the newest protocol version has."""
 
     async def answered(calling: Calling, params: Any) -> Any:
         result = await handler(calling, params)
@@ -397,7 +397,7 @@ def build() -> Server[Any]:
 
 
 class Everybody:
-    """Lets in whoever calls: the suites have no keys."""
+    """An authenticator that accepts every caller, because the suites send no API keys."""
 
     def authenticate(self, scope: Scope) -> IncomingMessage:
         return IncomingMessage(decode_headers(scope["headers"]))
@@ -413,7 +413,7 @@ CHOSEN = settings.load(environ={"HOME": "/nowhere"})
 
 
 class Lazy:
-    """The application is made on the loop that serves it."""
+    """An ASGI application that is created on first use, in the event loop that serves it."""
 
     app: ASGIApp | None = None
 

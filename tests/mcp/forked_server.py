@@ -1,7 +1,7 @@
-"""Servers that begin with their imports done: forks of one process, which is started once for a run of tests.
+"""Start MCP servers quickly by forking them from one process that has already imported their modules.
 
-Importing is nine tenths of what a short-lived server takes of the processor. Each has an environment, a folder and pipes of
-its own, and ends as any interpreter does. Tests of how a server starts, or of how large it is, start one by `subprocess`.
+Imports take 90% of a short-lived server's CPU time. Each fork has its own environment, folder and pipes, and exits like
+a normal interpreter. Tests of start-up or memory use must start their server with `subprocess` instead.
 """
 
 import atexit
@@ -36,7 +36,7 @@ def is_ready(stream: object, seconds: float | None, event: int = select.POLLIN) 
 
 
 class Forked:
-    """A process that runs `code`, with what tests use of `subprocess.Popen`."""
+    """A forked process that runs `code`. It implements the part of `subprocess.Popen` that the tests use."""
 
     def __init__(self, code: str, environ: Mapping[str, str], folder: Path, errors: int = 2) -> None:
         task = {"code": code, "environ": dict(environ), "folder": str(folder)}
@@ -78,7 +78,7 @@ class Forked:
 
 @cache
 def _first() -> socket.socket:
-    """The way to the process that the others are forks of. It ends when this one does."""
+    """Start the fork server, and return the socket to it. The server exits when this process does."""
     ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     process = subprocess.Popen(
         [sys.executable, __file__, str(theirs.fileno())],
@@ -92,7 +92,7 @@ def _first() -> socket.socket:
 
 
 def _serve(tasks: socket.socket) -> None:
-    """Fork for each task. Returns in the forks, when they have done theirs, and at the end of the tests."""
+    """Fork once for each task. A fork returns after its task, and the server returns when the socket closes."""
     for name in IMPORTED:
         importlib.import_module(name)
     gc.freeze()
@@ -110,7 +110,7 @@ def _serve(tasks: socket.socket) -> None:
 
 
 def _run(task: dict[str, str], incoming: int, outgoing: int, errors: int, told: int) -> None:
-    """Run the code in another fork, and tell its id and its exit code."""
+    """Run the code in another fork, and report that fork's process id and exit code."""
     if process := os.fork():
         for descriptor in (incoming, outgoing, errors):
             os.close(descriptor)

@@ -1,4 +1,4 @@
-"""The two streams that the SDK's client reads and writes, over anything that carries texts."""
+"""Adapt any text transport to the pair of streams that the SDK's client uses."""
 
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager

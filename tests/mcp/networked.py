@@ -1,4 +1,4 @@
-"""Clients of a node's MCP on each network transport, all with the SDK's own session."""
+"""MCP clients for each of a node's network transports, built on the SDK's session."""
 
 import json
 from collections.abc import AsyncIterator
@@ -28,7 +28,7 @@ def headers(key: str, **more: str) -> dict[str, str]:
 
 
 def address(node: Node, transport: str, query: str = "") -> str:
-    """Where a node is reached by a transport."""
+    """Return the node's URL for a transport."""
     place = {
         "http": f"{node.url}/mcp",
         "sse": f"{node.url}/sse",
@@ -46,7 +46,7 @@ async def session(
     options: dict[str, Any] | None = None,
     **more: str,
 ) -> AsyncIterator[ClientSession]:
-    """A session past the handshake. `more` are headers, `options` those of the SDK's session."""
+    """Open an initialized session with a node. Extra keywords are headers, and `options` go to the SDK's session."""
     given = headers(key or node.key, **more)
     async with connected(transport, address(node, transport, query), given, options) as opened:
         yield opened
@@ -56,7 +56,7 @@ async def session(
 async def connected(
     transport: str, url: str, given: dict[str, str], options: dict[str, Any] | None = None
 ) -> AsyncIterator[ClientSession]:
-    """A session with whatever answers at `url`, for a client that sends the headers `given`."""
+    """Open an initialized session with the server at `url`."""
     async with (
         _streams(transport, url, given) as (read, write),
         ClientSession(read, write, **(options or {})) as opened,
@@ -84,7 +84,7 @@ async def _streams(transport: str, url: str, given: dict[str, str]) -> AsyncIter
 
 @asynccontextmanager
 async def _websocket(url: str, given: dict[str, str]) -> AsyncIterator[Any]:
-    """The SDK has no client for WebSockets: this one passes messages on."""
+    """Relay messages over a WebSocket, for which the SDK has no client."""
     async with (
         websockets.connect(url, subprotocols=["mcp"], additional_headers=given) as socket,  # type: ignore[list-item]
         message_streams(socket, socket.send) as streams,
@@ -99,7 +99,7 @@ def message(method: str, number: int | None = None, params: dict[str, Any] | Non
 
 
 def begun(http: httpx2.Client, url: str, version: str = "2025-11-25") -> str:
-    """The id of a session that a plain HTTP client begins."""
+    """Complete the handshake with a plain HTTP client, and return the session id."""
     answer = http.post(
         f"{url}/mcp", json=message("initialize", 0, INITIALIZE | {"protocolVersion": version}), headers=ACCEPTED
     )

@@ -1,4 +1,4 @@
-"""What the SDK's server says to lines, as it stands on the wire."""
+"""Capture the exact bytes with which the SDK's server responds."""
 
 import asyncio
 
@@ -14,7 +14,7 @@ from cortex.settings import Settings, load
 
 
 def sdk_answers(*lines: bytes, settings: Settings | None = None) -> list[bytes]:
-    """The answers to requests, each of which waits for the one before. No operation may be needed for them."""
+    """Send requests one at a time, and return the responses. The requests must not need a Cortex operation."""
 
     async def ask() -> list[bytes]:
         found: list[bytes] = []

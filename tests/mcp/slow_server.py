@@ -1,6 +1,6 @@
-"""A server with more operations, run as a script: they report progress, read without end, hang, or fail.
+"""An MCP server with extra operations that report progress, read forever, hang or fail.
 
-With the argument `node` it serves them over the network.
+Run it as a script. With the argument `node` it serves them over the network.
 """
 
 import asyncio
@@ -50,11 +50,11 @@ async def count(ctx: Context, request: Count) -> Counted:
 
 @operation("test.wait", effect="read", order="local", method="wait", mcp=Tool("memory", title="Wait"))
 async def wait(ctx: Context, request: Wait) -> Counted:
-    """Read without end."""
+    """Run a query that never ends."""
     endless = "WITH RECURSIVE n(i) AS (SELECT begun() UNION ALL SELECT i + 1 FROM n) SELECT count(*) FROM n"
 
     def read(tx: apsw.Connection) -> Counted:
-        # Told by the statement itself: only one that runs can be interrupted.
+        # The statement itself prints this, because only a running statement can be interrupted.
         tx.create_scalar_function("begun", lambda: print("reading", file=sys.stderr, flush=True) or 1, 0)
         try:
             tx.execute(endless).fetchone()
@@ -68,14 +68,14 @@ async def wait(ctx: Context, request: Wait) -> Counted:
 
 @operation("test.stuck", effect="read", order="local", method="stuck", mcp=Tool("memory", title="Hang"))
 async def stuck(ctx: Context, request: Stuck) -> Counted:
-    """Never end, whatever is asked."""
+    """Hang, and ignore cancellation."""
     ctx.progress(1, 0, "begun")
     return await ctx.database.read(lambda tx: threading.Event().wait() and Counted(done=0))
 
 
 @operation("test.break", effect="read", order="local", method="break_down", mcp=Tool("memory", title="Fail"))
 async def break_down(ctx: Context, request: Break) -> Counted:
-    """Fail in a way that nobody expects."""
+    """Raise an unexpected exception."""
     raise ZeroDivisionError("the inner secret")
 
 

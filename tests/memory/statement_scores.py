@@ -1,6 +1,6 @@
-"""Precision and recall of folding and of the audit on model-labelled pairs. Run it to see the figures.
+"""Precision and recall of folding and of the audit on model-labelled pairs. Run it to print them.
 
-The pairs were written before the rules. No rule was tuned on those of the split "held-out".
+The pairs were written before the rules. No rule was tuned on the "held-out" split.
 """
 
 import json
@@ -16,7 +16,7 @@ LABELS = {"duplicate": "same", "contradiction": "conflict"}
 
 
 def score(guesses: dict[int, str], label: str, split: str) -> tuple[int, int, int]:
-    """How many pairs were rightly given the label, were given it at all, and have it."""
+    """Return the numbers of true positives, predicted positives and actual positives for a label."""
     places = [place for place, pair in enumerate(PAIRS) if pair["split"] == split]
     guessed = {place for place in places if guesses.get(place) == label}
     labelled = {place for place in places if PAIRS[place]["label"] == label}
@@ -28,7 +28,7 @@ def fold_pairs() -> dict[int, str]:
 
 
 def audit_pairs(folder: Path, *, vectors: bool) -> dict[int, str]:
-    """What an audit says of each pair, stored in a project of its own."""
+    """Store each pair in a separate project, and return the labels that an audit assigns."""
     with cortex.open(folder / f"{vectors}.db", embedder_kind="local" if vectors else "none") as memory:
         for place, pair in enumerate(PAIRS):
             memory.store(pair["one"], project=f"p{place}")

@@ -1,4 +1,4 @@
-"""Two processes that write to one file at random, and a third that keeps no answers and says what is right."""
+"""A random workload for the query cache. Cached results are compared with those of an uncached reader."""
 
 import itertools
 import random
@@ -23,16 +23,16 @@ from embedders import Opening
 from opened import Clock, Memory
 
 WORDS = ("boat", "car", "red", "blue", "zeppelin", "harbour", "invoice", "engine", "late", "green")
-# What no question asks for.
+# Words that appear in no query.
 QUIET = ("meadow", "pebble", "lantern", "thimble", "orchard", "saddle", "violin", "glacier", "walnut", "ferry")
 PROJECTS = ("work", "home", "user")
 FAR = "far"
 
 
 class Life:
-    """Two processes on one file that write at random, and a third that keeps no answers.
+    """Two random writers and one uncached reader on the same database.
 
-    So many of the texts as `quiet` says have no word of WORDS. Without `meaning` all searches go by words.
+    `quiet` is the fraction of texts that contain none of WORDS. If `meaning` is false, all searches are full-text.
     """
 
     def __init__(
@@ -55,7 +55,7 @@ class Life:
         self.fresh = opening(**by, query_cache_size=0)
         self.ids: list[str] = []
         self.kept = 0
-        # How many answers were given again though their projects had changed since.
+        # The number of cache hits that were served although their projects had changed.
         self.renewed = 0
         self._seen: dict[tuple[int, str], Any] = {}
         self.steps: tuple[Callable[[], None], ...] = (
@@ -72,7 +72,7 @@ class Life:
         return " ".join(self.random.choices(words, k=self.random.randint(2, 9)))
 
     def fill(self, count: int) -> None:
-        """So many facts and turns in a project that nobody asks: one more moves no count of words by much."""
+        """Store `count` turns in a project that is never queried, so that one more fact barely changes word counts."""
         words = (*QUIET, *QUIET, *QUIET, *QUIET, *WORDS)
         texts = (" ".join(self.random.choices(words, k=5)) for _ in range(count))
         facts = [NewFact(content=text, project=FAR, thread=FAR, seq=number) for number, text in enumerate(texts)]
@@ -94,7 +94,7 @@ class Life:
         self.ids.append(self.writer.store(**self.new()).id)
 
     def many(self) -> None:
-        # So many that what near duplicates are found by follows later.
+        # The batch is so large that indexing for near duplicates is deferred.
         facts = [NewFact(**self.new()) for _ in range(commands.STORED_COMPARED_MAX + 1)]
         self.writer.call(StoreFacts(facts=facts))
 
@@ -134,16 +134,16 @@ class Life:
         try:
             self.random.choice(self.steps)()
         except (CortexError, IndexError):
-            pass  # what is retracted, forgotten or renamed is not there to be changed again
+            pass  # the target does not exist, or was already retracted, forgotten or renamed
 
     def ask(self, request: Any, compare: Callable[[Any, Any], None]) -> None:
-        """Ask twice, so that an answer is kept, and compare with a search that keeps none."""
+        """Run a request twice so that its result is cached, and compare both results with an uncached one."""
         for memory in self.writers:
             while True:
                 before = memory.app.context.answers.read_versions(None)
                 answers = [self._answered(memory, request), memory.call(request)]
                 right = self.fresh.call(request)
-                # What follows a commit in a thread may come in between.
+                # Retry if a background thread committed in the meantime.
                 if before is not None and before == memory.app.context.answers.read_versions(None):
                     break
             self.kept = sum(each.app.context.answers.given for each in self.writers)
@@ -164,10 +164,10 @@ def exactly(right: Struct, answer: Struct) -> None:
 
 
 def as_counted_then(right: Struct, answer: Struct) -> None:
-    """The same facts and texts, in the same order but where they are about equally good.
+    """Assert that both results have the same facts and texts, in the same order except for near ties.
 
-    How rare a word is is counted over the whole file, and a kept answer has the scores of the counts that it was made
-    with.
+    Word frequencies are counted over the whole database, and a cached result still has the scores that were computed
+    from the earlier frequencies.
     """
     if isinstance(right, SearchResult) and isinstance(answer, SearchResult):
         assert _unscored(right) == _unscored(answer)
@@ -180,7 +180,7 @@ def as_counted_then(right: Struct, answer: Struct) -> None:
         assert _unordered(right) == _unordered(answer)
 
 
-# By how much of the best score the counts of words may have moved one.
+# How far changed word frequencies may move a score, as a fraction of the best score.
 MOVED = 0.05
 
 

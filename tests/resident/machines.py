@@ -48,7 +48,7 @@ def wait_until(condition: Callable[[], Any]) -> Any:
 
 
 def is_gone(pid: int) -> bool:
-    """Whether a process has ended. Nothing may reap an orphan in a container."""
+    """Check whether a process has exited. A zombie counts, because a container may never reap orphans."""
     state = subprocess.run(["ps", "-o", "stat=", "-p", str(pid)], capture_output=True, text=True, check=False).stdout
     return state.strip()[:1] in ("", "Z")
 
@@ -96,7 +96,7 @@ class Machine:
 
     @contextmanager
     def open(self, db: Path | None = None) -> Iterator[Memory]:
-        """The memory, with a clock two days ago: the ages that commands print do not change during a test."""
+        """Open the memory with a clock set two days back, so that printed ages do not change during a test."""
         with Memory(
             db or self.db, self.home, Clock(times.add_seconds(times.now(), seconds=-2.5 * 86_400)), embedder_kind="none"
         ) as memory:
@@ -105,7 +105,7 @@ class Machine:
 
     @contextmanager
     def start(self, *words: str, cwd: Path | None = None, env: Any = None, **streams: Any) -> Iterator[Any]:
-        """A running command. Its `finish` takes its input and returns its outcome."""
+        """Start a command, and yield its process. `process.finish(data)` sends the input and returns the outcome."""
         with tempfile.NamedTemporaryFile() as record:
             command = [sys.executable, "-P", "-c", CORTEX, record.name, *words]
             streams = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE) | streams
@@ -131,7 +131,7 @@ class Machine:
         return self.run(*words, env={**(env or {}), "CORTEX_RESIDENT": "off"}, **options)
 
     def run_at_terminal(self, *words: str, columns: int = 80, typed: bytes = b"", **options: Any) -> Outcome:
-        """All three streams are one terminal; `out` is what it shows."""
+        """Run a command with all three streams on one pseudo-terminal. `out` is the terminal's output."""
         import termios
 
         screen, terminal = os.openpty()
@@ -140,7 +140,7 @@ class Machine:
         with self.start(*words, stdin=terminal, stdout=terminal, stderr=terminal, **options) as process:
             os.close(terminal)
             os.write(screen, typed)
-            with suppress(OSError):  # Linux reports the end of a terminal so
+            with suppress(OSError):  # Linux raises EIO when the terminal closes
                 while block := os.read(screen, 65_536):
                     shown += block
             os.close(screen)
@@ -152,7 +152,7 @@ class Machine:
         return self.run("hook", "claude-code", event, *options, data=json.dumps(payload).encode(), env=env)
 
     def hook_in_time(self, event: str, *options: str, **fields: Any) -> Outcome:
-        """The first answer to an event in a new session. A hook gives up after two seconds, as on a loaded machine."""
+        """Retry a hook in new sessions until it replies. On a busy machine it may hit its two-second timeout."""
 
         def answer() -> Outcome | None:
             outcome = self.hook(event, *options, session_id=os.urandom(8).hex(), **fields)
@@ -161,7 +161,7 @@ class Machine:
         return wait_until(answer)
 
     def start_resident(self) -> int:
-        """Start it as a user does, by a command, and wait until it is ready."""
+        """Start the resident process by running a command, and wait until it is ready."""
         assert 0 == self.run("projects").code
         return wait_until(self.find_pid)
 

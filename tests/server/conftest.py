@@ -1,4 +1,4 @@
-"""A node that is watched, and its log."""
+"""Fixtures for an in-process server and its log."""
 
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
@@ -17,7 +17,7 @@ def node(opening: Callable[..., Memory]) -> Watched:
 
 @pytest.fixture
 def logging_as() -> Iterator[Callable[..., Log]]:
-    """Opens a log in a format, and closes it."""
+    """A function that starts capturing the log in a given format. Capturing stops after the test."""
     with ExitStack() as stack:
 
         def opened(form: str = "json", level: str = "info") -> Log:

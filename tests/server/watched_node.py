@@ -1,4 +1,4 @@
-"""A node's site on an open memory, asked without a network between."""
+"""Call a node's complete ASGI application without a network, and capture its log."""
 
 import io
 import json
@@ -21,7 +21,7 @@ LOCAL = ("127.0.0.1", 50_000)
 
 
 class Watched:
-    """Requests to a memory as a node answers them."""
+    """An in-process server for a memory, with an access log."""
 
     def __init__(self, memory: Memory, traced: Wrap = lambda site: site) -> None:
         self.memory = memory
@@ -29,19 +29,19 @@ class Watched:
         self.site = memory._runner.run(self._made(traced))
 
     async def _made(self, traced: Wrap) -> Any:
-        """Parts of a node may begin tasks of their own."""
+        """Build the application inside the event loop, because some of its parts start tasks."""
         authenticator = Authenticator(self.memory.app)
         return build_site(self.memory.app, authenticator, self.access, traced, Mcp(self.memory.app, authenticator))
 
     def key(self, **fields: Any) -> dict[str, str]:
-        """The header of a new API key."""
+        """Create an API key, and return its Authorization header."""
         return {"authorization": f"Bearer {self.memory.call(CreateKey(**fields)).secret}"}
 
     def get(self, path: str, **options: Any) -> httpx2.Response:
         return self.ask("GET", path, **options)
 
     def ask(self, method: str, path: str, *, client: tuple[str, int] = LOCAL, **options: Any) -> httpx2.Response:
-        """The answer to one request, from this machine or another."""
+        """Send a request that appears to come from the address `client`."""
 
         async def asked() -> httpx2.Response:
             transport = httpx2.ASGITransport(app=self.site, raise_app_exceptions=False, client=client)
@@ -52,7 +52,7 @@ class Watched:
 
 
 class Log:
-    """What a log holds once it is closed."""
+    """A captured server log. Reading it stops the capture."""
 
     def __init__(self, form: str, level: str) -> None:
         self.stream = io.StringIO()
@@ -65,7 +65,7 @@ class Log:
 
     @property
     def lines(self) -> list[str]:
-        """The lines as whoever collects them splits them."""
+        """The log's lines, split only at line feeds as a log collector would."""
         self.close()
         return self.stream.getvalue().removesuffix("\n").split("\n")
 

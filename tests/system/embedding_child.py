@@ -1,4 +1,4 @@
-"""A process that stores turns and embeds them until it is killed, and says each time that everything is embedded."""
+"""A process that stores and embeds turns until it is killed. It prints a line whenever all are embedded."""
 
 import asyncio
 import random
@@ -16,7 +16,7 @@ from cortex.retrieval.embed.stub import WordEmbedder
 
 
 def application(path: Path, vfs: str | None = None) -> App:
-    """An application with an embedder that knows nothing of this machine."""
+    """Open an application with a stub embedder, isolated from this machine's settings."""
     flags = {"db": path, "home": path.parent / "home", "project": "tests", "agent": "child"}
     chosen = settings.load(flags=flags, environ={"HOME": str(path.parent)}, cwd=path.parent)
     caller = Caller(actor="child", face="python", project="tests")
@@ -24,7 +24,7 @@ def application(path: Path, vfs: str | None = None) -> App:
 
 
 async def _embed_on(app: App, life: int, chance: random.Random) -> None:
-    """Store, change and embed without end."""
+    """Store, change and embed facts forever."""
     mine: list[str] = []
     for number in range(10**9):
         texts = [
@@ -45,7 +45,7 @@ async def _embed_on(app: App, life: int, chance: random.Random) -> None:
 
 
 def live(path: Path, life: int, seed: str, writes: int | None) -> None:
-    """Live until the end; with `writes` that is in the middle of so many writes to the disk."""
+    """Run until killed. If `writes` is set, the process kills itself during that disk write."""
     disk = FatalDisk(writes) if writes else None
     app = application(path, "fatal" if disk else None)
     asyncio.run(_embed_on(app, life, random.Random(seed)))

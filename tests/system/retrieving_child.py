@@ -1,4 +1,4 @@
-"""A process that does what it is told and answers, on a file that others use too."""
+"""A process that runs commands from a test on a shared database, and returns their results."""
 
 import multiprocessing
 from collections.abc import Callable, Iterator
@@ -17,8 +17,10 @@ from opened import Clock, Memory
 
 @contextmanager
 def other_process(path: Path, home: Path) -> Iterator[Callable[..., Any]]:
-    """Such a process on a file, to be called with `store TEXT`, `revise ID TEXT`, `retract ID`, `forget ID`, `embed`,
-    `text QUERY` or `semantic QUERY`. It ends with the block.
+    """Run the process for the duration of the block, and yield a function that sends it a command.
+
+    The commands are `store TEXT`, `revise ID TEXT`, `retract ID`, `forget ID`, `embed`, `text QUERY` and `semantic
+    QUERY`.
     """
     ours, theirs = multiprocessing.get_context("forkserver").Pipe()
     child = Child(_obey, path, home, theirs)

@@ -1,7 +1,7 @@
-"""A process that writes and searches for a while, and ends with an error if a search missed anything.
+"""A process that writes and searches, and fails if a search misses a fact.
 
-What was acknowledged and what is embedded it tells in a file with its name, line by line, once it is so; before each
-search it reads what the other process told in its own.
+Each process appends its acknowledged writes and embeddings to its own progress file. Before each search it reads the
+other process's file to learn which facts it must find.
 """
 
 import random
@@ -15,19 +15,19 @@ from embedders import contents, embed
 from opened import Clock, Memory
 
 RECENT = 6
-# So many that the signs of a vector alone tell a few thousand texts apart: with 64 one in some hundreds is missed.
+# Enough for a vector's sign bits to distinguish a few thousand texts. With 64, one in several hundred is missed.
 DIMENSION = 256
 
 
 class _Running(Clock):
-    """The clock on the wall."""
+    """A clock that returns the real time."""
 
     def __call__(self) -> str:
         return times.now()
 
 
 class Told:
-    """What a process told so far: words in facts, those whose vectors are there, and those that were forgotten."""
+    """A reader of one process's progress file: the words that it has stored, embedded and removed."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -37,7 +37,7 @@ class Told:
         self._read = 0
 
     def catch_up(self) -> None:
-        """Read what was told since."""
+        """Read the complete lines that were appended since the last call."""
         whole, _, _ = self.path.read_text()[self._read :].rpartition("\n")
         self._read += len(whole) + bool(whole)
         for line in filter(None, whole.split("\n")):
@@ -51,7 +51,7 @@ class Told:
 
 
 class Searching:
-    """A life of writing and searching."""
+    """One process's workload of writes and searches."""
 
     def __init__(self, memory: Memory, folder: Path, name: str, other: str) -> None:
         self.memory, self.name = memory, name
@@ -62,13 +62,13 @@ class Searching:
         self.searches = 0
 
     def write(self, number: int) -> None:
-        """Store a word of its own, now and then revise or forget one."""
+        """Store a unique word. Sometimes also revise, forget or embed facts."""
         word = f"{self.name}{number}"
         self.mine[word] = self.memory.store(f"{word} was written by {self.name}").id
         self.tell("stored", word)
         if self.chance.random() < 0.3:
             old, new = self.chance.choice(list(self.mine)), f"{self.name}{number}revised"
-            self.tell("gone", old)  # before: a search may begin between
+            self.tell("gone", old)  # report it first, because a search may start in between
             self.mine[new] = self.mine.pop(old)
             self.memory.call(ReviseFact(id=self.mine[new], content=f"{new} was written by {self.name}"))
             self.tell("stored", new)
@@ -83,11 +83,11 @@ class Searching:
                 self.tell("embedded", word)
 
     def tell(self, what: str, word: str) -> None:
-        """Say that it is so."""
+        """Append an event to this process's progress file."""
         self.log.write(f"{what} {word}\n")
 
     def search(self) -> None:
-        """Search what was told last, by words and by meaning, and some of it twice."""
+        """Search for the most recently reported words in full-text, semantic and hybrid mode."""
         for told in self.others:
             told.catch_up()
             for word in told.stored[-RECENT:]:
@@ -98,7 +98,7 @@ class Searching:
                 self.look(told, "hybrid", word)
 
     def look(self, told: Told, mode: str, word: str) -> None:
-        """One search: the fact with this word is there, and first but where lists are fused, unless it went meanwhile."""
+        """Check that a search finds the word, unless it was just removed. It must rank first except in hybrid mode."""
         found = contents(self.memory.call(SearchFacts(query=word, mode=mode)))  # type: ignore[arg-type]
         self.searches += 1
         words = [content.split()[0] for content in found]
@@ -108,7 +108,7 @@ class Searching:
 
 
 def live(folder: Path, name: str, other: str, rounds: int) -> None:
-    """Write and search so many times. Prints the number of searches."""
+    """Write and search for `rounds` rounds, then print the number of searches."""
     embedder = WordEmbedder(DIMENSION)
     with Memory(folder / "memory.db", folder / "home", _Running(times.now()), embedder=embedder) as memory:
         living = Searching(memory, folder, name, other)

@@ -1,4 +1,4 @@
-"""Processes that store facts on one file, beginning together."""
+"""Processes that wait at a barrier, then store facts in the same database."""
 
 import asyncio
 from pathlib import Path
@@ -26,7 +26,7 @@ def store_one_by_one(path: Path, name: str, together: Barrier) -> None:
 
 
 def store_batches(path: Path, name: str, together: Barrier) -> None:
-    """Store twenty times five facts."""
+    """Store twenty batches of five facts."""
 
     async def store() -> None:
         for number in range(20):

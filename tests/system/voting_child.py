@@ -35,5 +35,5 @@ async def _vote(path: Path, name: str, facts: list[str]) -> None:
 
 
 def live(path: Path, name: str, facts: list[str]) -> None:
-    """Vote on these facts until the end."""
+    """Vote on these facts until killed."""
     asyncio.run(_vote(path, name, facts))

@@ -1,4 +1,4 @@
-"""A witness in a process of its own, which says where it is and goes on until it is stopped."""
+"""A witness process that prints its address and serves until it is stopped."""
 
 import logging
 import os
@@ -11,7 +11,7 @@ from cortex.server import witness
 
 
 def live(state: Path, logs: Path, name: str, bounds: dict[str, int]) -> None:
-    """Serve, or say why not. `bounds` are made small so that a test reaches them."""
+    """Serve, or exit with the error. `bounds` overrides limit constants, so that a test can reach them."""
     logging.basicConfig(stream=sys.stderr, format="%(message)s")
     for bound, number in bounds.items():
         (owner,) = (module for module in (witness, state_file) if hasattr(module, bound))

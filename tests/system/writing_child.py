@@ -1,6 +1,6 @@
-"""A process that stores, revises, forgets and imports until it is killed, and says what it was promised.
+"""A process that stores, revises, forgets and imports facts until it is killed.
 
-Each change is told twice, as JSON lines: `try` before it, `done` after it was acknowledged.
+It prints two JSON lines for each change: `try` before the change, and `done` after it was acknowledged.
 """
 
 import asyncio
@@ -24,7 +24,7 @@ IMPORT_LINES = 450
 
 
 class FatalDisk(apsw.VFS):
-    """A disk on which one write, or the sync after it, is the process's last."""
+    """A SQLite VFS that kills the process at a chosen write or sync."""
 
     def __init__(self, writes: int) -> None:
         super().__init__("fatal", "")
@@ -34,7 +34,7 @@ class FatalDisk(apsw.VFS):
         return _File(self, name, flags)
 
     def step(self) -> None:
-        """Count down to the end."""
+        """Count one operation, and kill the process if it was the last."""
         self.left -= 1
         if self.left == 0:
             os.kill(os.getpid(), signal.SIGKILL)
@@ -57,12 +57,12 @@ class _File(apsw.VFSFile):
 
 
 def say(what: str, **told: Any) -> None:
-    """One line, past every buffer."""
+    """Print one JSON line, unbuffered."""
     os.write(1, json.dumps({what: told}).encode() + b"\n")
 
 
 def application(path: Path, vfs: str | None = None) -> App:
-    """An application that knows nothing of this machine; a checkpoint every 50 leaves."""
+    """Open an application that ignores this machine's settings and signs a checkpoint every 50 leaves."""
     flags = {"db": path, "home": path.parent / "home", "project": "tests", "agent": "child", "checkpoint_leaves": 50}
     chosen = settings.load(flags=flags, environ={"HOME": str(path.parent)}, cwd=path.parent)
     return create_app(Database.open(path, vfs=vfs), chosen, Caller(actor="child", face="python", project="tests"))
@@ -134,8 +134,10 @@ class _Life:
 
 
 def live(path: Path, life: int, seed: str, writes: int | None) -> None:
-    """Live until the end. With `writes` it kills itself in the middle of that many writes to the disk, where no signal
-    from outside would hit so precisely.
+    """Run until killed.
+
+    If `writes` is set, the process kills itself during that disk write. An external signal could not be timed so
+    precisely.
     """
     disk = FatalDisk(writes) if writes else None
     app = application(path, "fatal" if disk else None)

@@ -1,4 +1,4 @@
-"""The command line in a process that is forked, and killed on the way if it is to be."""
+"""Run the command line in a forked process, and optionally kill it partway."""
 
 import os
 import signal
@@ -13,7 +13,7 @@ CHANGES = {"open", "os.rename", "os.link", "os.remove"}
 
 
 def run_command(memory: Memory, *argv: str, kill_at: int = 0, folder: str = "") -> Child:
-    """`cortex` on the same file; killed when so many files in a folder were opened, moved or removed."""
+    """Start `cortex` on the memory's database. Kill it at its `kill_at`-th file operation in `folder`."""
     home = str(memory.home)
     environ = {"HOME": home, "CORTEX_HOME": home, "CORTEX_EMBEDDER_KIND": "none"}
     environ |= {"CORTEX_AGENT": "tester", "CORTEX_PROJECT": "work"}
@@ -21,7 +21,7 @@ def run_command(memory: Memory, *argv: str, kill_at: int = 0, folder: str = "") 
 
 
 def end_all(running: Iterable[Child]) -> list[int | None]:
-    """The exit codes of processes, once all have ended."""
+    """Wait for all processes to exit, and return their exit codes."""
     return [child.end()[0] for child in running]
 
 

@@ -1,4 +1,4 @@
-"""What the tests of restored votes logs share: a backup, and putting it in the place of the file."""
+"""Backup and restore helpers for the tests of votes logs."""
 
 from pathlib import Path
 
@@ -10,14 +10,14 @@ from opened import Memory
 
 
 def backed_up(memory: Memory) -> Path:
-    """A backup beside the file."""
+    """Write a backup next to the database, and return its path."""
     target = memory.path.with_name("backup.db")
     memory.call(Backup(target=str(target)))
     return target
 
 
 def restored(memory: Memory, backup: Path) -> maintenance.Restored:
-    """What restoring a backup says; the memory is closed first."""
+    """Close the memory, restore a backup over it, and return the report."""
     memory.close()
     flags: dict[str, object] = {"db": memory.path, "agent": "tester"}
     chosen = settings.load(flags=flags, environ={"CORTEX_HOME": str(memory.home)}, cwd=memory.path.parent)

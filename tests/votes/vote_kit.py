@@ -1,4 +1,4 @@
-"""Makes votes logs for tests: real keys and signatures, put into the log by `trust.apply` itself."""
+"""Build votes logs for tests, with real keys and signatures. Events are appended by `trust.apply`."""
 
 import copy
 import shutil
@@ -30,22 +30,22 @@ TRIGGERS = ("vote_ledger_keep", "vote_ledger_stay")
 
 
 def fact_id(number: int) -> str:
-    """The id of a fact that nobody stored."""
+    """Return a synthetic fact id."""
     return f"00000000-0000-7000-8000-{number:012x}"
 
 
 def digest_of(number: int) -> str:
-    """A digest of a text that nobody wrote."""
+    """Return a synthetic content digest."""
     return f"{number:064x}"
 
 
 def seed_of(name: str, number: int = 0) -> SigningKey:
-    """The key of a name: the same in every run."""
+    """Derive a deterministic signing key from a name."""
     return SigningKey(f"{name}/{number}".encode().ljust(32, b".")[:32])
 
 
 class VoteLog:
-    """A file with a votes log that a test writes to, and the keys of everyone in it."""
+    """A database with a votes log, and the signing keys of its admin and agents."""
 
     def __init__(self, folder: Path, *, policy: Policy = WEIGHTED, origin: str = "cortex/votes/n/i") -> None:
         folder.mkdir(parents=True, exist_ok=True)
@@ -62,7 +62,7 @@ class VoteLog:
             apply.start(self.tx, self.signed(genesis, self.admin), self.at)
 
     def copy(self, folder: Path) -> "VoteLog":
-        """The same log in another file, with the same keys."""
+        """Copy the log to another folder. The copy uses the same keys."""
         folder.mkdir(parents=True, exist_ok=True)
         other = copy.copy(self)
         other.path, other.home, other.keys = folder / "votes.db", folder / "home", dict(self.keys)
@@ -78,7 +78,7 @@ class VoteLog:
     # Events.
 
     def event(self, struct: type[Any], **members: Any) -> Any:
-        """An event with the members that all kinds have."""
+        """Create an event, with defaults for the fields that all kinds share."""
         self._number += 1
         name = uuid7(times.to_micros(self.at), self._number.to_bytes(10, "big"))
         return struct(**({"at": self.at, "id": name, "log": self.origin, "v": 1} | members))
@@ -88,7 +88,7 @@ class VoteLog:
         return Signed(event, tuple(key.sign(told).signature for key in keys))
 
     def put(self, signed: Signed, at: str | None = None) -> Applied:
-        """Into the log, as a node does it that received the event."""
+        """Apply an event to the log, as a node does when it receives one."""
         with self.tx:
             log = logs.require_log(self.tx)
             applied = apply.apply(self.tx, log, signed, at or self.at)
@@ -96,7 +96,7 @@ class VoteLog:
         return applied
 
     def put_all(self, signed: Iterable[Signed]) -> None:
-        """Many events in one transaction."""
+        """Apply many events in one transaction."""
         with self.tx:
             log = logs.require_log(self.tx)
             for one in signed:
@@ -119,7 +119,7 @@ class VoteLog:
         return names
 
     def ballot(self, name: str, fact: int | str, vote: int = 1, **members: Any) -> Signed:
-        """A signed ballot that is not in the log yet."""
+        """Create a signed ballot without adding it to the log."""
         number = fact if isinstance(fact, int) else 0
         event = self.event(
             events.Ballot,
@@ -137,7 +137,7 @@ class VoteLog:
         return self.put(self.ballot(name, fact, vote, **members))
 
     def add_key(self, name: str, number: int = 1) -> Applied:
-        """Another device, which signs from here on."""
+        """Add a key for another device. The agent signs with it from now on."""
         before, self.keys[name] = self.keys[name], seed_of(name, number)
         return self._key(name, "add", before, self.keys[name])
 
@@ -175,7 +175,7 @@ class VoteLog:
         return self.put(self.signed(event, before, self.admin))
 
     def restored(self, node_key: NodeKey | None = None) -> Applied:
-        """The admin says that the log goes on from here, with another node key if one is given."""
+        """Append the admin's confirmation of a restore, optionally with a new node key."""
         self.node_key = node_key or self.node_key
         log = logs.require_log(self.tx)
         return self.by_admin(
@@ -185,14 +185,14 @@ class VoteLog:
     def by_admin(self, struct: type[Any], **members: Any) -> Applied:
         return self.put(self.signed(self.event(struct, key=public(self.admin), **members), self.admin))
 
-    # The node's own.
+    # Operations of the node.
 
     def seal(self) -> str:
         with self.tx:
             return checkpoint_signing.seal(self.tx, logs.require_log(self.tx), self.node_key)
 
     def verified(self, *, text: bool = False, **options: Any) -> VoteVerification:
-        """What the node's owner is told. The facts that are voted on are nowhere, so that texts are left out."""
+        """Verify the log as its owner. Fact texts are not checked by default, because the facts do not exist."""
         task = VoteTask(
             database=str(self.path), home=str(self.home), key=str(self.node_key.path), busy_timeout_ms=1_000,
             text=text, **({"incremental": False, "accept": False} | options),
@@ -205,16 +205,16 @@ class VoteLog:
         told = "; ".join(told for told in (examined.report.not_remembered, unsaved) if told) or None
         return structs.replace(examined.report, not_remembered=told)
 
-    # What somebody does who owns the file.
+    # Tampering.
 
     def edit(self, sql: str, bindings: Any = ()) -> None:
-        """Change rows."""
+        """Run a SQL statement with the append-only triggers disabled."""
         with self.unlocked():
             self.tx.execute(sql, bindings)
 
     @contextmanager
     def unlocked(self) -> Iterator[None]:
-        """Without the triggers, which are back afterwards."""
+        """Drop the append-only triggers for the duration of the block."""
         texts = [self.value("SELECT sql FROM sqlite_schema WHERE name = ?", (name,)) for name in TRIGGERS]
         with self.tx:
             for name in TRIGGERS:
@@ -236,12 +236,12 @@ def public(key: SigningKey) -> str:
 
 
 def codes(report: VoteVerification) -> set[str]:
-    """The set of codes in a report."""
+    """Return the codes of a report's findings."""
     return {finding.code for finding in report.findings}
 
 
 def busy(folder: Path, votes: int = 60) -> VoteLog:
-    """A log with events of every kind, votes that were settled, and checkpoints in the middle and at the end."""
+    """Build a log with every kind of event, finalized votes, and checkpoints in the middle and at the end."""
     log = VoteLog(folder)
     names = log.agents(4) + log.agents(2, "untrusted", "u") + log.agents(1, "trusted", "t")
     log.put_all(log.ballot(names[n % 7], n % 9, -1 if n % 5 == 4 else 1) for n in range(votes))
@@ -273,7 +273,7 @@ def busy(folder: Path, votes: int = 60) -> VoteLog:
 
 
 def forge(log: VoteLog, signed: Signed, weight: int | None = None) -> int:
-    """Append an event as somebody does who owns the file and its key, and asks no rules. Returns its index."""
+    """Append an event without validation, as an attacker with the file and its key could. Return its index."""
     with log.tx:
         state = logs.require_log(log.tx)
         if isinstance(signed.event, events.Ballot) and weight is None:
@@ -284,7 +284,7 @@ def forge(log: VoteLog, signed: Signed, weight: int | None = None) -> int:
 
 
 def relink(log: VoteLog, since: int) -> None:
-    """Make every hash, link, node and state row anew from leaf `since` on, and seal that."""
+    """Recompute the hashes, links, tree nodes and state row from leaf `since` on, and sign a new checkpoint."""
     rows: list[Any] = log.tx.execute("SELECT id FROM vote_ledger WHERE id > ? ORDER BY id", (since,)).fetchall()
     stored = log.value("SELECT hash FROM vote_ledger WHERE id = ?", (since,))
     before = stored or bytes.fromhex(encoding.hash_origin(log.origin))

@@ -1,4 +1,4 @@
-"""What the tests of the self-verification share: a look of a watch, and the runs that are written down."""
+"""Helpers for the tests of scheduled verification: run the scheduler, and read its recorded runs and alarms."""
 
 import asyncio
 import json
@@ -21,21 +21,21 @@ from cortex.ops.verification import runner
 from cortex.ops.verification.schedule import VerificationScheduler
 from opened import Memory
 
-# Text that is none: SQLite takes it, and no reader of text does.
+# Invalid UTF-8, which SQLite stores as text but Python cannot decode.
 NO_TEXT = "CAST(x'ff41' AS TEXT)"
 
 
 def look(memory: Memory, *, workers: bool = False) -> None:
-    """One look of a watch over the memory's file."""
+    """Run the due verifications once, with a new scheduler."""
     watch = VerificationScheduler(memory.app.context)
     looks(memory, watch, 1, workers=workers)
     watch.close()
 
 
 def looks(memory: Memory, watch: VerificationScheduler, times: int, *, workers: bool = False) -> None:
-    """Several looks of one watch, one right after the other.
+    """Run a scheduler's due verifications several times in a row.
 
-    Unless there are to be `workers`, a thread verifies what a process of its own would: to start one takes longer.
+    Unless `workers` is true, they run in a thread, because a worker process is slow to start.
     """
     with asyncio.Runner() as loop, pytest.MonkeyPatch.context() as changed:
         if not workers:
@@ -58,21 +58,21 @@ def _verify(module: str, task: Any, progress: Progress) -> Any:
 
 
 def runs(memory: Memory) -> list[tuple[Any, ...]]:
-    """The runs that are written down: of which log, whether nothing was found, whether of what was new only."""
+    """Return the recorded verification runs as (log, ok, incremental)."""
     with memory.sql() as connection:
         rows = connection.execute("SELECT CAST(log AS BLOB), ok, incremental FROM vote_integrity_checks ORDER BY id")
         return [(log.decode(errors="replace"), ok, part) for log, ok, part in rows.fetchall()]
 
 
 def edit(memory: Memory, *statements: str) -> None:
-    """Change the file as an outsider."""
+    """Run SQL statements directly on the database, bypassing Cortex."""
     with memory.sql() as connection:
         for statement in statements:
             connection.execute(statement)
 
 
 def alarms(caplog: pytest.LogCaptureFixture, event: str = "verification") -> list[tuple[str, str]]:
-    """The log and the code of everything that was told as found."""
+    """Return the ledger's name and the finding's code for each logged alarm."""
     told = [json.loads(record.message) for record in caplog.records if record.levelno == logging.ERROR]
     return [(each["log"], each["code"]) for each in told if each["event"] == event]
 
@@ -81,7 +81,7 @@ def alarms(caplog: pytest.LogCaptureFixture, event: str = "verification") -> lis
 def webhook(
     *statuses: int, asked: threading.Event | None = None, answer: threading.Event | None = None
 ) -> Iterator[tuple[str, list[Any]]]:
-    """A place that answers with these statuses, one after the other, and keeps what it was sent."""
+    """Run a webhook that responds with these statuses in turn. Yield its URL and the list of received requests."""
     got: list[Any] = []
 
     class Handler(BaseHTTPRequestHandler):

@@ -1,6 +1,6 @@
-"""Made-up credentials in the documented forms of services, and texts without any. Run it to see the figures.
+"""Fake credentials in each service's documented format, and texts without any. Run it to print detection rates.
 
-Each credential is put together when it is asked for: no scanner should take this file for a leak.
+The credentials are assembled at run time, so that secret scanners do not flag this file.
 """
 
 import json
@@ -20,20 +20,20 @@ BASE64 = LETTERS + "+/"
 HEX = "0123456789abcdef"
 CAPITALS = string.ascii_uppercase + "234567"
 PRINTED = LETTERS + string.punctuation
-# What people can be asked to type: the symbols of Bitwarden and others.
+# The characters that password generators such as Bitwarden use.
 TYPED = LETTERS + "!@#$%^&*"
 
 Made = Callable[["Maker"], str]
 
 
 class Maker(random.Random):
-    """Random characters from a seed."""
+    """A seeded generator of random strings."""
 
     def of(self, chars: str, count: int) -> str:
         return "".join(self.choices(chars, k=count))
 
 
-# By service: what its documentation calls a secret.
+# The secret formats that each service documents.
 SERVICES: dict[str, tuple[Made, ...]] = {
     "AWS": (lambda r: f"AK{'IA'}{r.of(CAPITALS, 16)}", lambda r: f"aws_secret_access_key = {r.of(BASE64, 40)}"),
     "Azure": (
@@ -144,7 +144,7 @@ _NAMES = ("billing", "OAuth2Client", "http2-proxy", "x509", "ledger", "tokenizer
 
 
 def leaks(service: str, count: int = 100) -> Iterator[str]:
-    """Texts that each hold one credential of a service."""
+    """Yield texts that each contain one credential of a service."""
     made = Maker(service)
     for number in range(count):
         forms = SERVICES[service]
@@ -152,7 +152,7 @@ def leaks(service: str, count: int = 100) -> Iterator[str]:
 
 
 def messages(count: int = 1_000) -> Iterator[str]:
-    """What commits say: names, versions, hashes, and talk of tokens and passwords."""
+    """Yield harmless commit messages that contain names, versions and hashes, and mention tokens and passwords."""
     made = Maker("messages")
     for _ in range(count):
         words: dict[str, object] = {
@@ -167,7 +167,7 @@ def messages(count: int = 1_000) -> Iterator[str]:
 
 
 def sources(pattern: str) -> Iterator[tuple[str, str]]:
-    """The standard library's modules by their path, without what was installed beside them."""
+    """Yield the path and source of standard library modules, excluding site-packages."""
     library = Path(sysconfig.get_path("stdlib"))
     for path in sorted(library.glob(pattern)):
         if "site-packages" not in path.parts:
@@ -175,12 +175,12 @@ def sources(pattern: str) -> Iterator[tuple[str, str]]:
 
 
 def missed(service: str) -> list[str]:
-    """The credentials of a service that are not found."""
+    """Return the texts in which the scanner misses the service's credential."""
     return [text for text in leaks(service) if not credentials.find(text)]
 
 
 def main() -> None:
-    """Print what is found of each service, and what is taken for a secret and is none."""
+    """Print the detection rate for each service, and the false positives."""
     found = {service: 100 - len(missed(service)) for service in SERVICES}
     for service, percent in found.items():
         print(f"{service:22} {percent} of 100 found")

@@ -1,4 +1,4 @@
-"""Members in one process, each with its own file and home, on one real etcd whose calls a test can disturb."""
+"""Cluster members in one process, each with its own database and home. They share a real etcd with fault injection."""
 
 import asyncio
 import secrets
@@ -55,7 +55,7 @@ class Member:
         self.is_running = False
         environ = {"HOME": str(folder), "CORTEX_HOME": str(folder), "CORTEX_EMBEDDER": "none"}
         self.settings = settings.load(flags={"db": self.path, "project": "work", "agent": "me"}, environ=environ)
-        # What a command or a program has that opens the file beside the node.
+        # The database as a separate command or program would open it, bypassing the node.
         self.beside = self.app = open_app(self.settings, face="cli")
 
     def start(self) -> None:
@@ -96,7 +96,7 @@ class Member:
 
 
 class Members:
-    """Every file begins with the same fact, since nothing exchanges facts here."""
+    """A test cluster. Every database starts with the same fact, because these members do not replicate facts."""
 
     def __init__(self, folder: Path, socket: Path) -> None:
         self.folder, self.socket, self.id = folder, socket, ""

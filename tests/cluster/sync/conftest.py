@@ -13,7 +13,7 @@ from cortex.ops.sync import hub as hub_operations
 
 @pytest.fixture
 def sites(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Sites]:
-    """Opens sites by name. No wait runs out because the machine is slow."""
+    """A function that opens a site by name. Timeouts are raised so that a slow machine does not hit them."""
     for name in ("PULL_SECONDS", "CONFIRM_SECONDS", "FLUSH_SECONDS"):
         monkeypatch.setattr(loop, name, 120)
     for name in ("CONNECT_SECONDS", "SILENCE_SECONDS"):

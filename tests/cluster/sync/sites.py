@@ -30,7 +30,7 @@ R = TypeVar("R", bound=Struct)
 
 
 class Site:
-    """A memory in a folder of its own. With the face `cli` it syncs only when asked."""
+    """A hub or device in its own folder. With `face="cli"` it syncs only on request."""
 
     def __init__(self, folder: Path, face: str = "cli", embedder: Any = None, **options: Any) -> None:
         self.folder, self.db = folder, folder / "memory.db"
@@ -44,7 +44,7 @@ class Site:
         self.app = open_app(self.settings, face=face, embedder=embedder)
         self.url = ""
         self.online = True
-        # The path whose answers are lost on the way back.
+        # Requests to this path are processed, but their responses are dropped.
         self.loses = ""
         self._server: tuple[uvicorn.Server, threading.Thread] | None = None
 

@@ -1,4 +1,4 @@
-"""Short ways to commit in sessions, to install git hooks, and to read the resulting history."""
+"""Helpers to commit in work sessions, install git hooks, and read the resulting history."""
 
 from collections.abc import Mapping
 from pathlib import Path

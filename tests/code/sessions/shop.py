@@ -1,4 +1,4 @@
-"""A small project, and short ways to work on it in sessions."""
+"""A small project, and helpers to change it in work sessions."""
 
 from pathlib import Path
 from typing import Any
@@ -16,7 +16,7 @@ FILES = {"billing.py": BILLING, "notes.txt": NOTES, ".gitignore": ".env\n.venv/\
 
 
 def start(shop: Repository, name: str = "task", **options: Any) -> Repository:
-    """The folder of a new session."""
+    """Start a work session, and return its folder."""
     return Repository(Path(str(shop.ask(StartSession(name=name, **options)).session.folder)), shop.home)
 
 

@@ -1,4 +1,4 @@
-"""What must hold of a node in the simulation. The merge rule is written a second time here, naively."""
+"""The invariants of a node in the simulation, with a second, naive implementation of the merge rule."""
 
 from collections import defaultdict
 from typing import Any
@@ -20,7 +20,7 @@ EVERYTHING = lookup.Filters(projects=None)
 
 
 def check_rule(node: Replica) -> None:
-    """Nodes could agree on a wrong result, so the rows are compared with the rule as the docs state it."""
+    """Compare the rows with the documented merge rule, because all nodes could agree on a wrong result."""
     by_fact, renames = defaultdict(list), []
     for kind, subject, project, rev, parent, ts in node.rows(
         "SELECT kind, subject, project, rev, parent, t.ts FROM transactions AS t JOIN ledger_log AS l ON l.id = t.log"
@@ -75,7 +75,7 @@ def list_facts(node: Replica, view: TimeView) -> list[Any]:
 
 
 def read_answers(node: Replica, moments: list[str]) -> dict[str, Any]:
-    """What readers see, in the order in which they see it."""
+    """Return the results of each kind of read, preserving their order."""
     tx, believed = node.tx, TimeView(None)
     latest = lookup.list_ranked_facts(tx, EVERYTHING, believed, ranks={"decision": 0}, other=1, limit=50, chars=100)
     fact_ids = node.rows("SELECT id, erased_at FROM fact ORDER BY id")
@@ -95,7 +95,7 @@ def read_answers(node: Replica, moments: list[str]) -> dict[str, Any]:
 
 
 def work_off_backlog(node: Replica) -> None:
-    """What the background worker does, with constant vectors."""
+    """Do the background worker's pending tasks, with constant vectors."""
     with node.tx as tx:
         pending = defaultdict(list)
         for task, row_id in node.rows("DELETE FROM pending RETURNING task, revision_id"):
@@ -118,7 +118,7 @@ _DERIVED = (
 
 
 def check_derived(node: Replica) -> None:
-    """Everything derived equals what a rebuild gives."""
+    """Check that a rebuild does not change the derived data."""
     work_off_backlog(node)
     for index in ("revision_fts", "window_fts"):
         node.rows(f"INSERT INTO {index} ({index}, rank) VALUES ('integrity-check', 1)")

@@ -75,7 +75,7 @@ class Replica:
         self.write(checkpoint_signing.begin_origin, chain.find_active_log(self.tx))
 
     async def write_in_scope(self, scope: Any, run: Any) -> Any:
-        """All that the journal needs of a Database."""
+        """Implement the only method of Database that the journal calls."""
         with self.tx, scope(self.tx) as entered:
             return run(entered)
 
@@ -115,7 +115,7 @@ class Replica:
         self.commit(ProjectRenamed, old=old, new=new, join=True)
 
     def offer(self, other: "Replica", shuffle: Callable[[Any], None] = len, **limits: int) -> list[LogRange]:
-        """What `other` lacks, after a trip through JSON."""
+        """Return the log ranges that `other` lacks, after a round trip through JSON."""
         self.write(outgoing.seal_own_log)
         starts = list(heads.compare_heads(self.tx, heads.read_heads(other.tx)).starts.items())
         shuffle(starts)
@@ -123,14 +123,14 @@ class Replica:
         return msgspec.json.decode(msgspec.json.encode(message), type=SyncMessage).logs
 
     def take(self, ranges: list[LogRange], seconds: float = YEAR, **options: Any) -> intake.SliceResult:
-        """One slice, by default without a deadline."""
+        """Apply one slice of the received ranges, by default without a deadline."""
         checked, refused = validation.check_ranges(ranges)
         result = self.write(intake.take_slice, checked, seconds=seconds, **options)
         result.refused |= refused
         return result
 
     def pull(self, other: "Replica") -> int:
-        """A whole round in one direction. Returns the number of entries that this node gained."""
+        """Pull everything from `other`, and return the number of new entries."""
         gained = 0
         while (ranges := other.offer(self)) and (taken := self.take(ranges).entries):
             gained += taken
@@ -144,7 +144,7 @@ class Replica:
 
 
 def sync(*nodes: Replica) -> None:
-    """Exchange around the ring until nothing moves."""
+    """Sync the nodes in a ring until none receives new entries."""
     for _ in range(20):
         if not sum(node.pull(nodes[number - 1]) for number, node in enumerate(nodes)):
             return

@@ -34,7 +34,7 @@ EVENTS = {
 
 
 def run_seed(seed: int, keys: Path) -> Counter[str]:
-    """Raises AssertionError where an invariant breaks. Returns how often each thing happened."""
+    """Run one simulation, and return its event counts. Raise AssertionError if an invariant is violated."""
     names = random.Random(seed)
     with patch.object(chain, "secrets", SimpleNamespace(token_hex=lambda size: names.randbytes(size).hex())):
         try:
@@ -98,7 +98,7 @@ class World:
         return self.random.choice([other for other in self.nodes if other is not node])
 
     def pick_fact(self, node: Replica) -> str:
-        """Mostly the same few on all nodes, so that changes collide."""
+        """Pick a fact. All nodes prefer the same few, so that their changes conflict."""
         rows = node.rows("SELECT fact_id FROM revision WHERE retired_at IS NULL ORDER BY 1")
         return rows[int(self.random.random() ** 2 * len(rows))][0] if rows else self.store(node)
 
@@ -157,7 +157,7 @@ class World:
             self.counts["settled"] += 1
 
     def exchange(self, node: Replica) -> None:
-        """The answer is cut short, and arrives now, late, twice or never."""
+        """Pull from a peer. The response may be truncated, delayed, duplicated or lost."""
         peer = self.pick_peer(node)
         if {node, peer} in self.cut:
             return
@@ -180,7 +180,7 @@ class World:
         query = f"SELECT p.name, p.version, p.altered, r.rev, r.number, r.retired_at {lookup.FROM}"
         node.rows("UPDATE fact SET scrubbed_at = erased_at")
         before, secret = set(node.rows(query)), node.rows("SELECT secret FROM answer_lock")
-        # With no time for a second slice the round is as if interrupted.
+        # A deadline of zero leaves no time for a second slice, which simulates an interrupted round.
         result = node.take(ranges, seconds=self.random.choice((0, YEAR, YEAR, YEAR)))
         after = set(node.rows(query))
         assert ([], {}) == (result.forks, result.refused), "an honest range was not taken"
@@ -204,7 +204,7 @@ class World:
             self.counts["restored"] += 1
 
     def forget_and_restore(self, node: Replica) -> None:
-        """A peer learns that a text is gone, and the entry that says so is lost."""
+        """Let a peer learn that a text was erased, then lose the erasure's entry in a restore."""
         fact_id, peer = self.store(node), self.pick_peer(node)
         self.backups[node] = [node.dump()]
         node.restart()
@@ -216,7 +216,7 @@ class World:
         node.restart()
 
     def copy_file(self, node: Replica) -> None:
-        """A copy becomes another node. Sometimes it has the key too, is written to first, and must rejoin."""
+        """Add a node from a copied database. Sometimes it also has the signing key, writes first, and must rejoin."""
         if len(self.nodes) == 4:
             return
         copy, shared = self.add_node(), chain.find_active_log(node.tx)
@@ -242,7 +242,7 @@ class World:
             node.skew = self.random.choice((-YEAR, YEAR))
 
     def inspect(self, node: Replica) -> None:
-        """Check a node that is not in step, and begin to read a list there."""
+        """Check a node that is not fully synced, and read the first page of a list from it."""
         invariants.work_off_backlog(node)
         invariants.check_rule(node)
         invariants.check_texts(node)
@@ -252,7 +252,7 @@ class World:
                 self.first_pages[node] = snapshot, invariants.list_facts(node, TimeView(None))
 
     def check_second_page(self, node: Replica) -> None:
-        """A list goes on as it began, on any node, whatever arrived since."""
+        """Check that pagination continues from the same snapshot on any node, despite later changes."""
         snapshot, first = self.first_pages[node]
         peer = self.pick_peer(node)
         later = invariants.list_facts(peer, TimeView(None, before=pages.resolve_snapshot(peer.tx, snapshot)))

@@ -1,4 +1,4 @@
-"""What agents do: their hooks capture rules and sessions, and they read briefings and search results."""
+"""Actions of agents: their hooks capture rules and sessions, and they read briefings and search results."""
 
 import json
 from typing import Any

@@ -1,4 +1,4 @@
-"""What a user does to facts by hand: storing, correcting, removing, reviewing and renaming."""
+"""Manual actions on facts: storing, correcting, removing, reviewing and renaming."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""What happens to the files that Cortex reads: edits, moves, deletions and damage."""
+"""Actions on the files that Cortex reads: edits, moves, deletions and damage."""
 
 import json
 from collections.abc import Callable

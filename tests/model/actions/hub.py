@@ -1,4 +1,4 @@
-"""What a colleague does on the hub, while the laptop may have changes that it has not sent."""
+"""A colleague's actions on the hub, while the laptop may have changes that it has not sent."""
 
 from tests.model.actions.registry import action, current
 from tests.model.expected import Statement, write_text

@@ -1,4 +1,4 @@
-"""REST on an open memory."""
+"""A fixture for an in-process REST client."""
 
 import pytest
 
