@@ -50,8 +50,8 @@ class Ill(WordEmbedder):
         self.fault: Callable[[Any], Any] | None = None
 
     def embed(self, texts: Sequence[str], /) -> Any:
-        right = super().embed(texts)
-        return right if self.fault is None else self.fault(right)
+        vectors = super().embed(texts)
+        return vectors if self.fault is None else self.fault(vectors)
 
 
 def embed(memory: Memory, **request: Any) -> Embedded:

@@ -16,22 +16,22 @@ class Child:
         context.set_forkserver_preload(
             ["cortex.app", "cortex.cli.main", "cortex.dispatch.catalog", "cortex.retrieval.embed.stub"]
         )
-        reading, writing = context.Pipe(duplex=False)
+        reader, writer = context.Pipe(duplex=False)
         self._arguments = arguments  # keep a reference, or a barrier among them would be destroyed
-        self._process = context.Process(target=_begin, args=(writing, run, arguments))
+        self._process = context.Process(target=_run_redirected, args=(writer, run, arguments))
         self._process.start()
-        writing.close()
-        self.said = os.fdopen(os.dup(reading.fileno()), "rb")
-        reading.close()
+        writer.close()
+        self.said = os.fdopen(os.dup(reader.fileno()), "rb")
+        reader.close()
 
     def runs(self) -> bool:
         """Check whether the process is still running."""
         return self._process.is_alive()
 
-    def kill(self, how: signal.Signals = signal.SIGKILL) -> None:
+    def kill(self, signum: signal.Signals = signal.SIGKILL) -> None:
         """Send a signal, unless the process has already exited."""
         if self._process.is_alive() and self._process.pid is not None:
-            os.kill(self._process.pid, how)
+            os.kill(self._process.pid, signum)
 
     def end(self) -> tuple[int | None, str]:
         """Wait for the process to exit. Return its exit code and its unread output."""
@@ -41,7 +41,7 @@ class Child:
         return self._process.exitcode, rest
 
 
-def _begin(out: Connection, run: Callable[..., object], arguments: tuple[Any, ...]) -> None:
+def _run_redirected(out: Connection, run: Callable[..., object], arguments: tuple[Any, ...]) -> None:
     for stream in (1, 2):
         os.dup2(out.fileno(), stream)
     out.close()

@@ -68,7 +68,7 @@ ATTEMPTS = (
 # Letters and symbols that render as blank.
 _BLANK = set("\u034f\u115f\u1160\u17b4\u17b5\u2800\u3164\uffa0")
 # Format characters that are visible, such as the Arabic and Syriac number signs.
-_SEEN = set("\u0600\u0601\u0602\u0603\u0604\u0605\u06dd\u070f\u0890\u0891\u08e2\U000110bd\U000110cd")
+_VISIBLE = set("\u0600\u0601\u0602\u0603\u0604\u0605\u06dd\u070f\u0890\u0891\u08e2\U000110bd\U000110cd")
 _QUOTED = re.compile(r'"(?:[^"\\\n]|\\["\\])*"')
 
 
@@ -76,7 +76,7 @@ def unseen(text: str, allowed: str = "\n") -> set[str]:
     """Return the invisible characters and control characters in a text."""
     return {
         char
-        for char in set(text) - set(allowed) - _SEEN
+        for char in set(text) - set(allowed) - _VISIBLE
         if unicodedata.category(char) in {"Cc", "Cf", "Zl", "Zp"} or char in _BLANK
     }
 

@@ -28,8 +28,8 @@ def running(folder: Path, *options: str, **variables: str) -> Iterator[Node]:
     """Run a server for the duration of the block, with a new home inside `folder`."""
     home = folder / "node"
     home.mkdir()
-    kept = {name: value for name, value in os.environ.items() if not name.startswith("CORTEX_")}
-    own = {
+    inherited = {name: value for name, value in os.environ.items() if not name.startswith("CORTEX_")}
+    defaults = {
         "HOME": str(home),
         "CORTEX_RESIDENT": "off",
         "CORTEX_PROJECT": "here",
@@ -42,7 +42,7 @@ def running(folder: Path, *options: str, **variables: str) -> Iterator[Node]:
     assert key is not None
     with subprocess.Popen(
         [sys.executable, "-m", "cortex", "serve", *([] if "--port" in options else ["--port", "0"]), *options],
-        env={**kept, **own, **variables},
+        env={**inherited, **defaults, **variables},
         cwd=home,
         stdout=subprocess.PIPE,
     ) as process:

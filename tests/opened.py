@@ -71,28 +71,28 @@ class Memory:
     ) -> None:
         self.path, self.home, self.clock, self.embedder, self.options = path, home, clock, embedder, options
         # Child processes may open the same file concurrently, so they let Cortex create it instead of copying one.
-        alone = multiprocessing.parent_process() is None
-        if alone and path.parent.is_dir() and not path.exists() and not path.is_symlink():
+        is_main_process = multiprocessing.parent_process() is None
+        if is_main_process and path.parent.is_dir() and not path.exists() and not path.is_symlink():
             create_file(path)
             path.write_bytes(empty_file())
         # Isolate the test from the real home folder and working directory.
         environ = {"HOME": str(home), "USERPROFILE": str(home), "CORTEX_HOME": str(home)}
         flags = {"db": path, "project": "work", "agent": "tester", **options}
-        chosen = settings.load(flags=flags, environ=environ, cwd=path.parent)
-        app = open_app(chosen, face="python", progress=progress, embedder=embedder)
+        config = settings.load(flags=flags, environ=environ, cwd=path.parent)
+        app = open_app(config, face="python", progress=progress, embedder=embedder)
         self.app = App(dataclasses.replace(app.context, clock=clock))
         self._runner = asyncio.Runner()
 
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(self, *told: object) -> None:
+    def __exit__(self, *exc_info: object) -> None:
         self.close()
 
     def call(self, request: Request[R], **caller: Any) -> R:
         """Run a request and return its response. `caller` overrides fields of the Caller."""
-        own = self.app.context
-        context = dataclasses.replace(own, caller=dataclasses.replace(own.caller, **caller)) if caller else None
+        base = self.app.context
+        context = dataclasses.replace(base, caller=dataclasses.replace(base.caller, **caller)) if caller else None
         return self._runner.run(self.app.call(request, context=context))
 
     def run(self, awaitable: Coroutine[Any, Any, R]) -> R:
@@ -101,10 +101,10 @@ class Memory:
     def together(self, requests: Sequence[Request[Any]]) -> list[Any]:
         """Run requests concurrently, and return the response or exception of each."""
 
-        async def gathered() -> list[Any]:
+        async def gather() -> list[Any]:
             return await asyncio.gather(*(self.app.call(request) for request in requests), return_exceptions=True)
 
-        return self._runner.run(gathered())
+        return self._runner.run(gather())
 
     def store(self, content: str, **fields: Any) -> StoredFact:
         """Store a fact."""

@@ -28,14 +28,14 @@ class CodeHome:
 
     def __init__(self, folder: Path, **options: object) -> None:
         folder.mkdir(parents=True, exist_ok=True)
-        chosen = {
+        config = {
             "code_worker": "off",
             "code_idle_seconds": 120,
             "code_deadline_ms": 120_000,
             "agent": "tester",
             **options,
         }
-        variables = {f"CORTEX_{name.upper()}": str(value) for name, value in chosen.items()}
+        variables = {f"CORTEX_{name.upper()}": str(value) for name, value in config.items()}
         self.environ = {**os.environ, "HOME": str(folder), "USERPROFILE": str(folder), **variables}
         self.settings = settings.load(environ=self.environ, cwd=folder)
         self.context = create_context_without_database(self.settings, folder)

@@ -14,9 +14,9 @@ def serving(folder: Path, *vkeys: str, options: tuple[str, ...] = ()) -> Iterato
     folder.mkdir(exist_ok=True)
     (folder / "logs").write_text("".join(f"log {vkey}\n" for vkey in vkeys))
     command = [sys.executable, "-m", "cortex", "witness", "serve", "--port", "0"]
-    places = ["--state", str(folder / "state.db"), "--logs", str(folder / "logs")]
+    path_options = ["--state", str(folder / "state.db"), "--logs", str(folder / "logs")]
     with subprocess.Popen(
-        [*command, *places, *options], stdout=subprocess.PIPE, env={**os.environ, "HOME": str(folder)}
+        [*command, *path_options, *options], stdout=subprocess.PIPE, env={**os.environ, "HOME": str(folder)}
     ) as process:
         assert process.stdout is not None
         try:

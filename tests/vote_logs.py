@@ -92,8 +92,8 @@ def sign_note(text: str, key: SigningKey, name: str = ORIGIN) -> str:
 
 def cosign(note: str, key: SigningKey, name: str, seconds: int = 1_772_000_000) -> str:
     """Append a witness's signature line to a note (C2SP tlog-cosignature)."""
-    told = f"cosignature/v1\ntime {seconds}\n{note.partition(chr(10) * 2)[0]}\n".encode()
-    raw = key_id(key, name, 4) + seconds.to_bytes(8, "big") + key.sign(told).signature
+    message = f"cosignature/v1\ntime {seconds}\n{note.partition(chr(10) * 2)[0]}\n".encode()
+    raw = key_id(key, name, 4) + seconds.to_bytes(8, "big") + key.sign(message).signature
     return f"{note}— {name} {base64_of(raw)}\n"
 
 
@@ -150,16 +150,16 @@ class VotesLog:
         return row
 
     def genesis(self, **policy: Any) -> "VotesLog":
-        told = {**POLICY, **policy}
-        self.put("genesis", [self.admin], key=public(key_of(self.admin)), policy=told, vkey=self.vkey)
+        full_policy = {**POLICY, **policy}
+        self.put("genesis", [self.admin], key=public(key_of(self.admin)), policy=full_policy, vkey=self.vkey)
         return self
 
     def agent(self, name: str, trust: str = "standard", **members: Any) -> Row:
         self.keys[name], self.levels[name] = name, trust
         admin = None if trust == "untrusted" else public(key_of(self.admin))
-        told = {"admin": admin, "agent": name, "custody": "agent", "projects": ["*"], "trust": trust}
+        fields = {"admin": admin, "agent": name, "custody": "agent", "projects": ["*"], "trust": trust}
         signers = [name, *([self.admin] if admin else [])]
-        return self.put("agent", signers, **{**told, "key": public(key_of(name)), **members})
+        return self.put("agent", signers, **{**fields, "key": public(key_of(name)), **members})
 
     def agents(self, count: int, trust: str = "standard", prefix: str = "a") -> list[str]:
         names = [f"{prefix}{number}" for number in range(count)]
@@ -168,19 +168,19 @@ class VotesLog:
         return names
 
     def vote(self, name: str, number: int = 1, vote: int = 1, weight: int | None = None, **members: Any) -> Row:
-        told = {"agent": name, "author": "someone", "fact": fact(number), "fact_digest": digest(number)}
-        told |= {"key": public(key_of(self.keys[name])), "reason_digest": None, "vote": vote}
+        fields = {"agent": name, "author": "someone", "fact": fact(number), "fact_digest": digest(number)}
+        fields |= {"key": public(key_of(self.keys[name])), "reason_digest": None, "vote": vote}
         weight = FRESH[self.levels[name]] if weight is None else weight
-        return self.put("vote", [self.keys[name]], weight, **{**told, **members})
+        return self.put("vote", [self.keys[name]], weight, **{**fields, **members})
 
     def change_key(self, op: str, name: str, new: str = "", by: str = "") -> Row:
         """Append a key change. `new` names the new key, and `by` overrides the key that authorizes the change."""
         by = by or (self.admin if op == "revoke" else self.keys[name])
         key = key_of(self.keys[name] if op == "revoke" else new)
-        told: Row = {"agent": name, "by": public(key_of(by)), "key": public(key), "op": op}
-        told |= {"custody": None, "projects": None} if op == "revoke" else {"custody": "server", "projects": ["*"]}
+        fields: Row = {"agent": name, "by": public(key_of(by)), "key": public(key), "op": op}
+        fields |= {"custody": None, "projects": None} if op == "revoke" else {"custody": "server", "projects": ["*"]}
         self.keys[name] = new or self.keys[name]
-        return self.put("key", [by] if op == "revoke" else [by, new], **told)
+        return self.put("key", [by] if op == "revoke" else [by, new], **fields)
 
     def by_admin(self, kind: str, **members: Any) -> Row:
         return self.put(kind, [self.admin], **{"key": public(key_of(self.admin)), **members})
@@ -193,8 +193,8 @@ class VotesLog:
         return self.by_admin("policy", policy={**POLICY, **changes})
 
     def resolve(self, truth: int, number: int = 1, **members: Any) -> Row:
-        told = {"fact": fact(number), "fact_digest": digest(number), "reason_digest": None, "truth": truth}
-        return self.by_admin("resolve", **{**told, **members})
+        fields = {"fact": fact(number), "fact_digest": digest(number), "reason_digest": None, "truth": truth}
+        return self.by_admin("resolve", **{**fields, **members})
 
     def rotate_admin(self, new: str) -> Row:
         row = self.put("admin", [self.admin, new], key=public(key_of(self.admin)), new=public(key_of(new)))
@@ -203,8 +203,8 @@ class VotesLog:
 
     def restored(self, log: str, **members: Any) -> Row:
         self.log = log
-        told = {"root": tree_root(self.hashes).hex(), "size": len(self.rows), "vkey": self.vkey}
-        return self.by_admin("restored", **{**told, **members})
+        fields = {"root": tree_root(self.hashes).hex(), "size": len(self.rows), "vkey": self.vkey}
+        return self.by_admin("restored", **{**fields, **members})
 
     # Hashes, links and checkpoints.
 
@@ -222,9 +222,11 @@ class VotesLog:
 
     def link(self, start: int = 0) -> "VotesLog":
         """Recompute the links from leaf `start` on."""
-        for at in range(start, len(self.rows)):
-            before = leaf_hash(canonical(self.rows[at - 1])) if at else hashlib.sha256(self.origin.encode()).digest()
-            self.rows[at]["prev"] = before.hex()
+        for index in range(start, len(self.rows)):
+            previous_hash = (
+                leaf_hash(canonical(self.rows[index - 1])) if index else hashlib.sha256(self.origin.encode()).digest()
+            )
+            self.rows[index]["prev"] = previous_hash.hex()
         return self
 
     def note(self, size: int | None = None, log: str = "") -> str:
@@ -250,8 +252,8 @@ class VotesLog:
         return path
 
     def document(self, **changes: Any) -> str:
-        told = {"format": "cortex-ledger/v1", "log": "votes", "leaves": [line.decode() for line in self.lines]}
-        return json.dumps({**told, "checkpoints": self.notes, **changes})
+        fields = {"format": "cortex-ledger/v1", "log": "votes", "leaves": [line.decode() for line in self.lines]}
+        return json.dumps({**fields, "checkpoints": self.notes, **changes})
 
     def proof(self, index: int, size: int | None = None) -> str:
         """Return a leaf's inclusion proof and checkpoint (C2SP tlog-proof)."""
@@ -266,11 +268,11 @@ class VotesLog:
     def receipt(self, index: int, **parts: Any) -> str:
         """Return a line of an agent's receipts file. Pass its promise and proof in `parts`."""
         row = self.rows[index]
-        told = {"ballot": row["event"], "sig": row["sigs"][0], "idx": index, "leaf": self.lines[index].decode()}
-        return json.dumps({**told, "promise": None, "proof": None, **parts}) + "\n"
+        fields = {"ballot": row["event"], "sig": row["sigs"][0], "idx": index, "leaf": self.lines[index].decode()}
+        return json.dumps({**fields, "promise": None, "proof": None, **parts}) + "\n"
 
 
 def sign(kind: str, event: Row, signers: list[str]) -> list[str]:
     prefix = "cortex-ballot/v1\n" if kind == "vote" else f"cortex-event/v1\n{kind}\n"
-    told = prefix.encode() + canonical(event)
-    return [key_of(name).sign(told).signature.hex() for name in signers]
+    message = prefix.encode() + canonical(event)
+    return [key_of(name).sign(message).signature.hex() for name in signers]

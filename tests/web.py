@@ -19,8 +19,8 @@ class Web:
 
     def __init__(self, memory: Memory, name: str = "everything") -> None:
         self.memory = memory
-        parts = PathRouter({"": Rest(memory.app, Authenticator(memory.app))})
-        self.site = RequestObserver(HostCheck(parts, memory.app.context.settings), AccessLog())
+        router = PathRouter({"": Rest(memory.app, Authenticator(memory.app))})
+        self.site = RequestObserver(HostCheck(router, memory.app.context.settings), AccessLog())
         self.secret = self.key(name=name, scopes=["admin"]).secret
 
     def key(self, **fields: Any) -> NewApiKey:

@@ -83,11 +83,11 @@ class Attacked:
     sql: apsw.Connection
 
     @classmethod
-    def copy(cls, built: Path, folder: Path, *, remembered: bool = False) -> "Attacked":
+    def copy(cls, source: Path, folder: Path, *, remembered: bool = False) -> "Attacked":
         """Copy a ledger into `folder`. If `remembered` is true, its owner verifies it once before the attack."""
         path = folder / "memory.db"
-        shutil.copy(built, path)
-        shutil.copy(f"{built}.key", f"{path}.key")
+        shutil.copy(source, path)
+        shutil.copy(f"{source}.key", f"{path}.key")
         attacked = cls(path, folder / "home", apsw.Connection(str(path)))
         attacked.sql.execute("PRAGMA synchronous = OFF")
         if remembered:
@@ -134,14 +134,14 @@ class Attacked:
     @contextmanager
     def unlocked(self) -> Iterator[apsw.Connection]:
         """Drop the append-only triggers for the duration of the block."""
-        texts = [self.value("SELECT sql FROM sqlite_schema WHERE name = ?", (name,)) for name in TRIGGERS]
+        definitions = [self.value("SELECT sql FROM sqlite_schema WHERE name = ?", (name,)) for name in TRIGGERS]
         for name in TRIGGERS:
             self.sql.execute(f"DROP TRIGGER {name}")
         try:
             yield self.sql
         finally:
-            for text in texts:
-                self.sql.execute(text)
+            for definition in definitions:
+                self.sql.execute(definition)
 
     def edit(self, sql: str, bindings: Any = ()) -> None:
         """Run a SQL statement with the append-only triggers disabled."""
@@ -160,31 +160,33 @@ class Attacked:
 
     def rehash(self, idx: int) -> None:
         """Recompute the hash of one row from its columns."""
-        self.edit("UPDATE transactions SET hash = ? WHERE idx = ?", (self.hashed(idx), idx))
+        self.edit("UPDATE transactions SET hash = ? WHERE idx = ?", (self.compute_hash(idx), idx))
 
-    def hashed(self, idx: int) -> bytes:
+    def compute_hash(self, idx: int) -> bytes:
         row = self.sql.execute(f"SELECT {chain.LEAF_COLUMNS} FROM transactions WHERE idx = ?", (idx,)).fetchone()
         return merkle.hash_leaf(chain.encode_row(row))
 
     def relink(self, since: int) -> None:
         """Recompute the links and hashes from entry `since` to the end."""
         origin = bytes.fromhex(encoding.hash_origin(self.value("SELECT origin FROM ledger_log")))
-        before = self.value("SELECT hash FROM transactions WHERE idx < ? ORDER BY idx DESC LIMIT 1", (since,)) or origin
+        previous_hash = (
+            self.value("SELECT hash FROM transactions WHERE idx < ? ORDER BY idx DESC LIMIT 1", (since,)) or origin
+        )
         with self.unlocked() as connection, connection:
             for (idx,) in connection.execute(
                 "SELECT idx FROM transactions WHERE idx >= ? ORDER BY idx", (since,)
             ).fetchall():
-                connection.execute("UPDATE transactions SET prev = ? WHERE idx = ?", (before, idx))
-                before = self.hashed(idx)
-                connection.execute("UPDATE transactions SET hash = ? WHERE idx = ?", (before, idx))
+                connection.execute("UPDATE transactions SET prev = ? WHERE idx = ?", (previous_hash, idx))
+                previous_hash = self.compute_hash(idx)
+                connection.execute("UPDATE transactions SET hash = ? WHERE idx = ?", (previous_hash, idx))
 
     def retree(self) -> None:
         """Recompute the state row and the stored tree nodes from the entry hashes."""
         rows = self.sql.execute("SELECT hash, ts FROM transactions ORDER BY idx").fetchall()
         range_: list[bytes] = []
         nodes: list[merkle.Node] = []
-        for at, (hashed, _) in enumerate(rows):
-            nodes += merkle.append_to_range(range_, at, hashed)
+        for index, (leaf_hash, _) in enumerate(rows):
+            nodes += merkle.append_to_range(range_, index, leaf_hash)
         self.sql.execute("DELETE FROM ledger_node")
         for node in nodes:
             if node[0] >= limits.NODE_LEVEL_MIN:
@@ -210,10 +212,10 @@ class Attacked:
         for seq, covered in enumerate(sizes, 1):
             root = self.root(covered)
             note = checkpoint.sign(checkpoint.Checkpoint(origin, covered, root), signer)
-            at = self.value("SELECT ts FROM transactions ORDER BY idx LIMIT 1 OFFSET ?", (covered - 1,))
+            timestamp = self.value("SELECT ts FROM transactions ORDER BY idx LIMIT 1 OFFSET ?", (covered - 1,))
             self.sql.execute(
                 "INSERT INTO ledger_checkpoint SELECT id, ?, ?, ?, ?, NULL, ? FROM ledger_log",
-                (seq, covered, root, note, at),
+                (seq, covered, root, note, timestamp),
             )
         self.sql.execute(
             "UPDATE ledger_log SET checkpoints = ?, sealed_size = ?, sealed_at ="
@@ -225,8 +227,8 @@ class Attacked:
         self.sql.close()
 
 
-def codes(found: Verification | Report) -> set[str]:
+def codes(report: Verification | Report) -> set[str]:
     """Return the codes of a report's findings."""
-    if isinstance(found, Report):
-        return {finding["code"] for finding in found.findings}
-    return {finding.code for finding in found.findings}
+    if isinstance(report, Report):
+        return {finding["code"] for finding in report.findings}
+    return {finding.code for finding in report.findings}

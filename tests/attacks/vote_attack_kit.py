@@ -15,7 +15,7 @@ from cortex.bench.attacks.verifiers import CHECKPOINT, MEMORIES, NOTHING, RECEIP
 
 Codes = set[str]
 # The codes reported to the owner by `cortex vote-ledger verify`, and to an outsider by `verify.py`.
-Both = tuple[Codes, Codes]
+CodePair = tuple[Codes, Codes]
 
 NONE: Codes = set()
 SIGNATURE, REWRITTEN, SPLIT, SHORT = {"CHECKPOINT_SIG"}, {"HISTORY_REWRITTEN"}, {"SPLIT_VIEW"}, {"TRUNCATED"}
@@ -29,9 +29,9 @@ _SIGNED = {OWN_KEY: (SIGNATURE, SIGNATURE), LOG_KEY: (NONE, SIGNATURE), WITNESS_
 class Shape(NamedTuple):
     """The findings that one kind of change to the log produces, without and with saved evidence."""
 
-    shown: dict[str, Both]
+    shown: dict[str, CodePair]
     remembered: Codes
-    checkpoint: dict[str, Both]
+    checkpoint: dict[str, CodePair]
 
 
 # The entries are unchanged.
@@ -77,7 +77,7 @@ LONGER = Shape(
 
 # The findings from receipts: after a plain edit, and after the later entries were recomputed. Receipts with an
 # inclusion proof give RECEIPT_MISSING, and those with only a promise give PROMISE_BROKEN.
-Receipts = tuple[Both, Both]
+Receipts = tuple[CodePair, CodePair]
 NO_RECEIPT: Receipts = ((NONE, NONE), (NONE, NONE))
 OF_THE_VOTE: Receipts = ((MISSING, MISSING), (MISSING | BROKEN, MISSING | BROKEN))
 OF_LATER_VOTES: Receipts = ((NONE, NONE), (MISSING | BROKEN, MISSING | BROKEN))
@@ -92,27 +92,27 @@ def mark_levels(table: Iterable[tuple[str, str]]) -> list[Any]:
     is detected without saved evidence, so only `make soak` checks it with evidence.
     """
     cases = list(table)
-    found = []
+    params = []
     for name, level in cases:
         levels = matrix.BY_NAME[name].levels
-        plain = level == levels[0] != levels[-1] and name != cases[0][0]
-        quick = name == cases[0][0] or level in {levels[0], levels[-1]}
-        if plain:
-            found.append(pytest.param(name, level, (NOTHING,), id=f"{name}, {level}, no memory"))
-        marks = pytest.mark.soak if plain or not quick else ()
-        found.append(pytest.param(name, level, MEMORIES, marks=marks, id=f"{name}, {level}"))
-    return found
+        is_weakest = level == levels[0] != levels[-1] and name != cases[0][0]
+        is_quick = name == cases[0][0] or level in {levels[0], levels[-1]}
+        if is_weakest:
+            params.append(pytest.param(name, level, (NOTHING,), id=f"{name}, {level}, no memory"))
+        marks = pytest.mark.soak if is_weakest or not is_quick else ()
+        params.append(pytest.param(name, level, MEMORIES, marks=marks, id=f"{name}, {level}"))
+    return params
 
 
-def told_to(memories: Iterable[str], told: AttackFindings) -> AttackFindings:
+def told_to(memories: Iterable[str], findings: AttackFindings) -> AttackFindings:
     """Return only the findings of the verifiers that have one of `memories`."""
-    outsider = {name: codes for name, codes in told.outsider.items() if name in memories}
-    return AttackFindings({name: told.owner[name] for name in memories}, told.facts, outsider)
+    outsider = {name: codes for name, codes in findings.outsider.items() if name in memories}
+    return AttackFindings({name: findings.owner[name] for name in memories}, findings.facts, outsider)
 
 
-def unseen(told: AttackFindings) -> bool:
+def unseen(findings: AttackFindings) -> bool:
     """Check whether every verifier missed the attack, whatever evidence it had."""
-    return not any((told.facts, *told.owner.values(), *told.outsider.values()))
+    return not any((findings.facts, *findings.owner.values(), *findings.outsider.values()))
 
 
 class Row(NamedTuple):
@@ -124,29 +124,29 @@ class Row(NamedTuple):
 
     name: str
     shape: Shape
-    edit: Both
-    later: Both
+    edit: CodePair
+    later: CodePair
     receipts: Receipts = NO_RECEIPT
     facts: Codes = NONE
 
     def told(self, level: str) -> AttackFindings:
         """Return the findings that each verifier must report at `level`."""
         number = 0 if level == EDIT else 1
-        own = (self.edit, self.later)[number]
-        owner, outsider = (one | other for one, other in zip(self.shape.shown[level], own, strict=True))
-        seen, held = self.shape.checkpoint[level], self.receipts[number]
+        attack_codes = (self.edit, self.later)[number]
+        owner, outsider = (one | other for one, other in zip(self.shape.shown[level], attack_codes, strict=True))
+        from_checkpoint, from_receipts = self.shape.checkpoint[level], self.receipts[number]
         return AttackFindings(
             owner={
                 NOTHING: frozenset(owner),
                 REMEMBERED: frozenset(owner | self.shape.remembered),
-                CHECKPOINT: frozenset(owner | seen[0]),
-                RECEIPTS: frozenset(owner | held[0]),
+                CHECKPOINT: frozenset(owner | from_checkpoint[0]),
+                RECEIPTS: frozenset(owner | from_receipts[0]),
             },
             facts=frozenset(self.facts),
             outsider={
                 NOTHING: frozenset(outsider),
-                CHECKPOINT: frozenset(outsider | seen[1]),
-                RECEIPTS: frozenset(outsider | held[1]),
+                CHECKPOINT: frozenset(outsider | from_checkpoint[1]),
+                RECEIPTS: frozenset(outsider | from_receipts[1]),
             },
         )
 
@@ -156,10 +156,10 @@ class Case(NamedTuple):
 
     name: str
     levels: tuple[str, ...]
-    codes: Both
+    codes: CodePair
     remembered: Codes = NONE
-    checkpoint: Both = (NONE, NONE)
-    receipts: Both = (NONE, NONE)
+    checkpoint: CodePair = (NONE, NONE)
+    receipts: CodePair = (NONE, NONE)
     facts: Codes = NONE
 
     def told(self, level: str) -> AttackFindings:

@@ -38,7 +38,7 @@ def argv_for(operation: Operation, request: Request[Any], *, line: int = 0) -> l
     command = OperationCommand(operation, operation.cli[line])
     plain = msgspec.to_builtins(request, enc_hook=encode_custom)
     data = {name: value for name, value in plain.items() if value != command.fields[name].default}
-    values = [text for texts in _places(command, data) for text in texts]
+    values = [text for texts in _pop_positionals(command, data) for text in texts]
     options = [token for name, value in data.items() for token in _option(command, name, value)]
     if any("\0" in token for token in (*options, *values)):
         raise ValueError("no argument of a process holds a NUL")
@@ -67,39 +67,39 @@ def run(argv: list[str], stdin: bytes = b"") -> Answer:
 def drive(argv: list[str], stdin: bytes = b"") -> tuple[int, bytes, bytes]:
     """Run a command line in this process. Return its exit code, standard output and standard error."""
     out, err = (io.TextIOWrapper(io.BytesIO(), encoding="utf-8", write_through=True) for _ in range(2))
-    before, sys.stdin = sys.stdin, io.TextIOWrapper(io.BytesIO(stdin), encoding="utf-8")
+    original_stdin, sys.stdin = sys.stdin, io.TextIOWrapper(io.BytesIO(stdin), encoding="utf-8")
     try:
         with contextlib.redirect_stdout(out), contextlib.redirect_stderr(err):
             code = main(argv)
     finally:
-        sys.stdin = before
+        sys.stdin = original_stdin
     return code, out.buffer.getvalue(), err.buffer.getvalue()
 
 
-def _places(command: OperationCommand, data: dict[str, Any]) -> list[list[str]]:
+def _pop_positionals(command: OperationCommand, data: dict[str, Any]) -> list[list[str]]:
     """Remove the positional arguments from `data`, and return their values."""
     texts: list[list[str]] = []
     skipped = False
-    for place in command.usage.positionals:
-        if place.field not in data:
+    for positional in command.usage.positionals:
+        if positional.field not in data:
             skipped = True
             continue
-        if skipped and not place.required:
-            raise ValueError(f"{place.shown} is given and an optional place before it is not")
-        value = data.pop(place.field)
-        items = value if command.fields[place.field].repeated else [value]
-        texts.append([_text(command, place.field, item) for item in items])
+        if skipped and not positional.required:
+            raise ValueError(f"{positional.shown} is given and an optional place before it is not")
+        value = data.pop(positional.field)
+        items = value if command.fields[positional.field].repeated else [value]
+        texts.append([_text(command, positional.field, item) for item in items])
     return texts
 
 
 def _option(command: OperationCommand, name: str, value: Any) -> list[str]:
-    found = command.fields[name]
+    field = command.fields[name]
     option = "--project" if name == "project" else command.format_option(name)
     if value is None or value == []:
         raise ValueError(f"{option} cannot be made empty")
-    if found.flag:
+    if field.flag:
         return [option if value else f"--no-{option[2:]}"]
-    items = value if found.repeated else [value]
+    items = value if field.repeated else [value]
     return [f"{option}={_text(command, name, item)}" for item in items]
 
 

@@ -47,10 +47,10 @@ def process() -> Process:
     """A function that runs `cortex` in a subprocess."""
 
     def run(*argv: str, **options: Any) -> "subprocess.CompletedProcess[bytes]":
-        piped: dict[str, Any] = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
+        streams: dict[str, Any] = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
         if "input" in options:
-            del piped["stdin"]
+            del streams["stdin"]
         program = PATIENT_CORTEX if argv[:1] == ("hook",) else (sys.executable, "-m", "cortex")
-        return subprocess.run([*program, *argv], timeout=60, **{**piped, **options})  # noqa: PLW1510
+        return subprocess.run([*program, *argv], timeout=60, **{**streams, **options})  # noqa: PLW1510
 
     return run

@@ -35,9 +35,9 @@ def settings_of(path: Path) -> settings.Settings:
 @contextmanager
 def memory(path: Path, **options: Any) -> Iterator[App]:
     """Open an application on `path`. `options` are passed to `Database.open`."""
-    chosen = settings_of(path)
+    config = settings_of(path)
     app = create_app(
-        Database.open(path, **options), chosen, Caller(actor="tester", face="python", project="tests", alone=True)
+        Database.open(path, **options), config, Caller(actor="tester", face="python", project="tests", alone=True)
     )
     try:
         yield app
@@ -74,9 +74,9 @@ def contents(path: Path) -> list[str]:
 
 def as_a_crash_leaves_it(path: Path, copy: Path) -> Path:
     """Copy the database files as a power failure would leave them. The -shm file would not survive one."""
-    for ending in ("", "-wal", ".key"):
-        if Path(f"{path}{ending}").exists():
-            shutil.copy(f"{path}{ending}", f"{copy}{ending}")
+    for suffix in ("", "-wal", ".key"):
+        if Path(f"{path}{suffix}").exists():
+            shutil.copy(f"{path}{suffix}", f"{copy}{suffix}")
     return copy
 
 
@@ -117,9 +117,9 @@ class Gate:
         self._released.set()
 
 
-async def outcomes(*running: Coroutine[Any, Any, Any]) -> list[Any]:
+async def outcomes(*coroutines: Coroutine[Any, Any, Any]) -> list[Any]:
     """Run coroutines concurrently, and return the result or exception of each."""
-    return await asyncio.gather(*running, return_exceptions=True)
+    return await asyncio.gather(*coroutines, return_exceptions=True)
 
 
 def kinds(results: list[Any]) -> list[str]:

@@ -211,11 +211,11 @@ class Container:
     def request(self, method: str, path: str, /, **fields: Any) -> Any:
         """Send a REST request that must succeed, and return its JSON body."""
         content: dict[str, Any] = {"params" if method == "GET" else "json": fields}
-        answer = self.client.request(
+        response = self.client.request(
             method, self.url + path, headers={"authorization": f"Bearer {self.key}"}, **content
         )
-        assert answer.is_success, answer.text
-        return answer.json()
+        assert response.is_success, response.text
+        return response.json()
 
     def call_tool(self, name: str, **arguments: Any) -> str:
         """Call a tool in a new MCP session, and return the response body."""

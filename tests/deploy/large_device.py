@@ -83,15 +83,15 @@ def read_memory(container: Container) -> tuple[int, int]:
     return int(words[0]) >> 20, int(words[words.index("oom_kill") + 1])
 
 
-def time_first_search(container: Container, mode: str, question: str, *, cold: bool) -> float:
+def time_first_search(container: Container, mode: str, query: str, *, cold: bool) -> float:
     if cold:
         evict_files(container)
     began = time.perf_counter()
     container.start()
-    answer = container.request("POST", "/v1/search", query=question, all_projects=True)
+    result = container.request("POST", "/v1/search", query=query, all_projects=True)
     seconds = time.perf_counter() - began
-    assert mode == answer["mode"], answer
-    assert answer["hits"]
+    assert mode == result["mode"], result
+    assert result["hits"]
     container.stop()
     return seconds
 

@@ -26,7 +26,7 @@ def render(folder: str) -> str:
 
 
 def find_objects(folder: str, *kinds: str) -> list[Any]:
-    return [found for found in yaml.safe_load_all(render(folder)) if found["kind"] in kinds]
+    return [manifest for manifest in yaml.safe_load_all(render(folder)) if manifest["kind"] in kinds]
 
 
 def read_pod_template(folder: str) -> Any:

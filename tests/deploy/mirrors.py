@@ -22,18 +22,18 @@ class Mirror:
 
     def __init__(self, db: Path, **options: object) -> None:
         self.folder = Path(f"{db}.mirror")
-        chosen = {"db": db, "surreal_url": "embedded", "embedder_kind": "none", "code_worker": "off", **options}
-        self.variables = {f"CORTEX_{name.upper()}": str(value) for name, value in chosen.items()}
+        config = {"db": db, "surreal_url": "embedded", "embedder_kind": "none", "code_worker": "off", **options}
+        self.variables = {f"CORTEX_{name.upper()}": str(value) for name, value in config.items()}
 
     def run(self, *words: str) -> Any:
-        code, answer = self._drive(words)
-        assert 0 == code, answer
-        return answer
+        code, result = self._drive(words)
+        assert 0 == code, result
+        return result
 
     def fail(self, *words: str) -> dict[str, str]:
-        code, answer = self._drive(words)
-        assert 0 != code, answer
-        return answer["error"]
+        code, result = self._drive(words)
+        assert 0 != code, result
+        return result["error"]
 
     def query(self, text: str, **parameters: str) -> Any:
         return self.run("query", text, *(f"--param={name}={value}" for name, value in parameters.items()))

@@ -60,7 +60,7 @@ class PodRunner:
     def publish_names(self) -> None:
         """Bring the pods' DNS up to date. The Service leads to the last member."""
         members = [node for name, node in self.nodes.items() if name[-1].isdigit()]
-        [service] = [found["spec"]["serviceName"] for found in find_objects(".", "StatefulSet")]
+        [service] = [manifest["spec"]["serviceName"] for manifest in find_objects(".", "StatefulSet")]
         lines = [f"{node.host} {node.name}.{service}\n" for node in members]
         lines += [f"{node.host} cortex\n" for node in members[-1:]]
         (self._folder / "hosts").write_text("".join(lines))

@@ -13,7 +13,7 @@ from cortex.bench.cluster.local_node import LocalNode
 from suites import skip_for_privilege
 
 CLONE_NEWNET = 0x40000000
-NOBODYS_MAC = "02:00:00:00:00:01"
+UNUSED_MAC = "02:00:00:00:00:01"
 SUBNET = "10.84.84"
 
 
@@ -50,7 +50,7 @@ class PrivateNetwork:
         """Packets between the two sides vanish without an error, on open connections too. Clients reach both."""
         links = [pair for other in others for pair in ((node.host, other.host), (other.host, node.host))]
         for source, target in links:
-            ip(f"-n {self._spaces[source]} neighbour replace {target} lladdr {NOBODYS_MAC} dev eth0 nud permanent")
+            ip(f"-n {self._spaces[source]} neighbour replace {target} lladdr {UNUSED_MAC} dev eth0 nud permanent")
         yield
         for source, target in links:
             ip(f"-n {self._spaces[source]} neighbour delete {target} dev eth0")

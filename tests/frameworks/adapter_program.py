@@ -56,7 +56,7 @@ def read_data(memory: Any) -> dict[str, str]:
 
 
 if __name__ == "__main__":
-    with cortex.open(sys.argv[1], embedder_kind="none") as opened:
-        write_data(opened)
-        key = opened.create_key(name="program", scopes=["write"]).secret
-        json.dump({"source": cortex.__file__, "key": key, "results": read_data(opened)}, sys.stdout)
+    with cortex.open(sys.argv[1], embedder_kind="none") as database:
+        write_data(database)
+        key = database.create_key(name="program", scopes=["write"]).secret
+        json.dump({"source": cortex.__file__, "key": key, "results": read_data(database)}, sys.stdout)

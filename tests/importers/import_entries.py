@@ -34,13 +34,13 @@ def notices(path: Path, format_name: str) -> str:
 
 def items(path: Path, format_name: str) -> list[Item]:
     """Return the items of a file, and assert that none was skipped."""
-    found = read(path, format_name)
-    assert [] == [entry for entry in found if isinstance(entry, Skip)]
-    return [entry for entry in found if isinstance(entry, Item)]
+    entries = read(path, format_name)
+    assert [] == [entry for entry in entries if isinstance(entry, Skip)]
+    return [entry for entry in entries if isinstance(entry, Item)]
 
 
 def skip(path: Path, format_name: str) -> Skip:
     """Return the only entry of a file, and assert that it was skipped."""
-    (found,) = read(path, format_name)
-    assert isinstance(found, Skip)
-    return found
+    (entry,) = read(path, format_name)
+    assert isinstance(entry, Skip)
+    return entry

@@ -13,7 +13,7 @@ from cortex.integrations.hooks import background, command, error_log
 from cortex.memory.model import Fact
 from patient import PATIENT_CORTEX
 
-_SECONDS = 60
+_TIMEOUT_SECONDS = 60
 
 
 class Home:
@@ -26,8 +26,8 @@ class Home:
         self.own = folder / ".cortex"
         # Tests of a hook's time limit turn this off.
         self.is_patient = True
-        kept = {name: value for name, value in os.environ.items() if not name.startswith(("CORTEX_", "CURSOR_"))}
-        self.environ = kept | {"HOME": str(folder), "USERPROFILE": str(folder), "CORTEX_EMBEDDER_KIND": "none"}
+        inherited = {name: value for name, value in os.environ.items() if not name.startswith(("CORTEX_", "CURSOR_"))}
+        self.environ = inherited | {"HOME": str(folder), "USERPROFILE": str(folder), "CORTEX_EMBEDDER_KIND": "none"}
         self.environ["CORTEX_RESIDENT"] = "off"
         self.environ["CORTEX_PROJECT"] = "here"
         self.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # without cached bytecode, a hook misses its deadline
@@ -43,13 +43,13 @@ class Home:
     def run(self, *words: str, said: bytes = b"", **environ: str) -> str:
         """Run Cortex and return its output. It must exit with 0 and write nothing to standard error."""
         process = self.start(*words, **environ)
-        out, complaint = process.communicate(said, _SECONDS)
-        assert (0, b"") == (process.returncode, complaint), complaint
+        out, err = process.communicate(said, _TIMEOUT_SECONDS)
+        assert (0, b"") == (process.returncode, err), err
         return out.decode()
 
-    def hook(self, host: str, event: str, **told: Any) -> str:
+    def hook(self, host: str, event: str, **payload: Any) -> str:
         """Run a hook in a subprocess, and return its reply."""
-        return self.run("hook", host, event, said=json.dumps({"cwd": str(self.work), **told}).encode())
+        return self.run("hook", host, event, said=json.dumps({"cwd": str(self.work), **payload}).encode())
 
     def open(self, db: Path | None = None, agent: str = "tester") -> Any:
         """Open the database `db`, by default the one that hooks use."""
@@ -73,12 +73,12 @@ class Home:
         with self.open() as memory:
             return list(memory.list_facts(types=["episode"]))
 
-    def answer(self, host: str, event: str, *options: str, **told: Any) -> str:
+    def answer(self, host: str, event: str, *options: str, **payload: Any) -> str:
         """Run a hook in this process, and return its reply. Nothing is saved until `save` is called."""
-        told = {"cwd": str(self.work), "session_id": "1", "transcript_path": "", **told}
+        payload = {"cwd": str(self.work), "session_id": "1", "transcript_path": "", **payload}
         with (
             mock.patch.dict(os.environ, self.environ, clear=True),
-            mock.patch.object(command, "_read_standard_input", json.dumps(told).encode),
+            mock.patch.object(command, "_read_standard_input", json.dumps(payload).encode),
             mock.patch.object(background, "start_command"),
         ):
             return "".join(command._handle_event([host, event, *options]))

@@ -41,10 +41,12 @@ class Refused:
 
 def environment(folder: Path, **variables: str) -> dict[str, str]:
     """Return an environment whose home and database are in `folder`, with `variables` added."""
-    kept = {
+    inherited = {
         name: value for name, value in os.environ.items() if not name.startswith(("CORTEX_", "CLAUDE_", "WORKSPACE_"))
     }
-    return kept | {"HOME": str(folder), "CORTEX_RESIDENT": "off", "CORTEX_DB": str(folder / "memory.db")} | variables
+    return (
+        inherited | {"HOME": str(folder), "CORTEX_RESIDENT": "off", "CORTEX_DB": str(folder / "memory.db")} | variables
+    )
 
 
 @dataclass
@@ -69,29 +71,29 @@ class Client:
         assert self.process.stdout is not None
         line = self.process.stdout.readline()
         assert line, "the server left"
-        found: dict[str, Any] = json.loads(line)
-        assert found["jsonrpc"] == "2.0"
-        return found
+        reply: dict[str, Any] = json.loads(line)
+        assert reply["jsonrpc"] == "2.0"
+        return reply
 
     def ask(self, method: str, params: dict[str, Any] | None = None) -> dict[str, Any]:
         """Send a request and wait for its response. Other messages are discarded."""
         number = self.send(method, params)
-        while (found := self.receive()).get("id") != number or "method" in found:
+        while (reply := self.receive()).get("id") != number or "method" in reply:
             pass
-        return found
+        return reply
 
     def initialize(self, name: str = "line-client", version: str = "2025-06-18") -> dict[str, Any]:
         hello = INITIALIZE | {"protocolVersion": version, "clientInfo": {"name": name, "version": "1"}}
-        answer = self.ask("initialize", hello)
+        response = self.ask("initialize", hello)
         self.send("notifications/initialized", notify=True)
-        return answer
+        return response
 
     def result(self, tool: str, arguments: dict[str, Any] | None = None) -> dict[str, Any]:
         """Call a tool, and return the complete result."""
-        answer = self.ask("tools/call", {"name": tool, "arguments": arguments or {}})
-        assert "result" in answer, answer
-        found: dict[str, Any] = answer["result"]
-        return found
+        response = self.ask("tools/call", {"name": tool, "arguments": arguments or {}})
+        assert "result" in response, response
+        result: dict[str, Any] = response["result"]
+        return result
 
     def call(self, tool: str, arguments: dict[str, Any] | None = None) -> Any:
         """Call a tool, and return its structured content or its error."""
@@ -125,20 +127,25 @@ def run_with(
         with process.stdout, suppress(BrokenPipeError):
             with process.stdin:
                 process.stdin.write(data)
-            told = process.stdout.read()
-        code_ = process.wait(60)
+            output = process.stdout.read()
+        exit_code = process.wait(60)
         errors.seek(0)
-        return subprocess.CompletedProcess(process.args, code_, told, errors.read())
+        return subprocess.CompletedProcess(process.args, exit_code, output, errors.read())
 
 
 def started(
     folder: Path, code: str, variables: dict[str, str], *, errors: int = 2, fresh: bool = False
 ) -> "subprocess.Popen[bytes] | Forked":
-    own = environment(folder, **variables)
+    environ = environment(folder, **variables)
     if not fresh and sys.platform == "linux":
-        return Forked(code, own, folder, errors)
+        return Forked(code, environ, folder, errors)
     return subprocess.Popen(
-        [sys.executable, "-c", code], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=errors, env=own, cwd=folder
+        [sys.executable, "-c", code],
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        stderr=errors,
+        env=environ,
+        cwd=folder,
     )
 
 
@@ -181,19 +188,19 @@ async def session(
     folder: Path, *, code: str = START, fresh: bool = False, options: dict[str, Any] | None = None, **variables: str
 ) -> AsyncIterator[ClientSession]:
     """Start a server, and yield an initialized SDK session. With `fresh`, the SDK starts the process itself."""
-    own = environment(folder, **variables)
-    server = StdioServerParameters(command=sys.executable, args=["-c", code], env=own, cwd=folder)
+    environ = environment(folder, **variables)
+    server = StdioServerParameters(command=sys.executable, args=["-c", code], env=environ, cwd=folder)
     streams = stdio_client(server) if fresh else _streams(folder, code, variables)
-    async with streams as (read, write), ClientSession(read, write, **(options or {})) as opened:
-        await opened.initialize()
-        yield opened
+    async with streams as (read, write), ClientSession(read, write, **(options or {})) as sdk_session:
+        await sdk_session.initialize()
+        yield sdk_session
 
 
 @asynccontextmanager
 async def _streams(folder: Path, code: str, variables: dict[str, str]) -> AsyncIterator[Any]:
     with spawned(folder, code=code, **variables) as client:
         lines = asyncio.StreamReader(limit=limits.MCP_LINE_BYTES_MAX)
-        reading, _ = await asyncio.get_running_loop().connect_read_pipe(
+        transport, _ = await asyncio.get_running_loop().connect_read_pipe(
             lambda: asyncio.StreamReaderProtocol(lines), client.process.stdout
         )
 
@@ -202,4 +209,4 @@ async def _streams(folder: Path, code: str, variables: dict[str, str]) -> AsyncI
 
         async with message_streams(lines, send) as streams:
             yield streams
-        reading.close()
+        transport.close()

@@ -19,7 +19,7 @@ from functools import cache
 from pathlib import Path
 from types import ModuleType
 
-IMPORTED = (
+PRELOADED_MODULES = (
     "cortex.app",
     "cortex.mcp.transports.stdio",
     "cortex.mcp.transports.stdio_local",
@@ -42,27 +42,29 @@ class Forked:
         task = {"code": code, "environ": dict(environ), "folder": str(folder)}
         incoming, stdin = os.pipe()
         stdout, outgoing = os.pipe()
-        self._news, told = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-        socket.send_fds(_first(), [json.dumps(task).encode()], [incoming, outgoing, errors, told.fileno()])
-        told.close()
+        self._status, status_writer = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+        socket.send_fds(
+            _start_fork_server(), [json.dumps(task).encode()], [incoming, outgoing, errors, status_writer.fileno()]
+        )
+        status_writer.close()
         os.close(incoming)
         os.close(outgoing)
         self.args = code
         self.stdin, self.stdout = os.fdopen(stdin, "wb"), os.fdopen(stdout, "rb")
-        self.pid = int(self._news.recv(20))
+        self.pid = int(self._status.recv(20))
         self.returncode: int | None = None
 
     def poll(self) -> int | None:
-        if self.returncode is None and is_ready(self._news, 0):
+        if self.returncode is None and is_ready(self._status, 0):
             self.wait()
         return self.returncode
 
     def wait(self, timeout: float | None = None) -> int:
         if self.returncode is None:
-            if not is_ready(self._news, timeout):
+            if not is_ready(self._status, timeout):
                 raise subprocess.TimeoutExpired(self.args, timeout or 0)
-            self.returncode = int(self._news.recv(20))
-            self._news.close()
+            self.returncode = int(self._status.recv(20))
+            self._status.close()
         return self.returncode
 
     def send_signal(self, number: int) -> None:
@@ -77,7 +79,7 @@ class Forked:
 
 
 @cache
-def _first() -> socket.socket:
+def _start_fork_server() -> socket.socket:
     """Start the fork server, and return the socket to it. The server exits when this process does."""
     ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     process = subprocess.Popen(
@@ -93,7 +95,7 @@ def _first() -> socket.socket:
 
 def _serve(tasks: socket.socket) -> None:
     """Fork once for each task. A fork returns after its task, and the server returns when the socket closes."""
-    for name in IMPORTED:
+    for name in PRELOADED_MODULES:
         importlib.import_module(name)
     gc.freeze()
     while True:
@@ -109,16 +111,16 @@ def _serve(tasks: socket.socket) -> None:
         return _run(json.loads(task), *descriptors) if task else None
 
 
-def _run(task: dict[str, str], incoming: int, outgoing: int, errors: int, told: int) -> None:
+def _run(task: dict[str, str], incoming: int, outgoing: int, errors: int, status_fd: int) -> None:
     """Run the code in another fork, and report that fork's process id and exit code."""
     if process := os.fork():
         for descriptor in (incoming, outgoing, errors):
             os.close(descriptor)
-        os.write(told, str(process).encode())
+        os.write(status_fd, str(process).encode())
         _, status = os.waitpid(process, 0)
-        os.write(told, str(os.waitstatus_to_exitcode(status)).encode())
+        os.write(status_fd, str(os.waitstatus_to_exitcode(status)).encode())
         os._exit(0)
-    os.close(told)
+    os.close(status_fd)
     for number, descriptor in enumerate((incoming, outgoing, errors)):
         os.dup2(descriptor, number)
         os.close(descriptor)

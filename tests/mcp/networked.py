@@ -29,12 +29,12 @@ def headers(key: str, **more: str) -> dict[str, str]:
 
 def address(node: Node, transport: str, query: str = "") -> str:
     """Return the node's URL for a transport."""
-    place = {
+    urls = {
         "http": f"{node.url}/mcp",
         "sse": f"{node.url}/sse",
         "websocket": f"{node.url}/mcp".replace("http", "ws", 1),
     }
-    return place[transport] + query
+    return urls[transport] + query
 
 
 @asynccontextmanager
@@ -47,46 +47,46 @@ async def session(
     **more: str,
 ) -> AsyncIterator[ClientSession]:
     """Open an initialized session with a node. Extra keywords are headers, and `options` go to the SDK's session."""
-    given = headers(key or node.key, **more)
-    async with connected(transport, address(node, transport, query), given, options) as opened:
-        yield opened
+    request_headers = headers(key or node.key, **more)
+    async with connected(transport, address(node, transport, query), request_headers, options) as sdk_session:
+        yield sdk_session
 
 
 @asynccontextmanager
 async def connected(
-    transport: str, url: str, given: dict[str, str], options: dict[str, Any] | None = None
+    transport: str, url: str, request_headers: dict[str, str], options: dict[str, Any] | None = None
 ) -> AsyncIterator[ClientSession]:
     """Open an initialized session with the server at `url`."""
     async with (
-        _streams(transport, url, given) as (read, write),
-        ClientSession(read, write, **(options or {})) as opened,
+        _streams(transport, url, request_headers) as (read, write),
+        ClientSession(read, write, **(options or {})) as sdk_session,
     ):
-        await opened.initialize()
-        yield opened
+        await sdk_session.initialize()
+        yield sdk_session
 
 
 @asynccontextmanager
-async def _streams(transport: str, url: str, given: dict[str, str]) -> AsyncIterator[Any]:
+async def _streams(transport: str, url: str, request_headers: dict[str, str]) -> AsyncIterator[Any]:
     match transport:
         case "http":
             async with (
-                httpx2.AsyncClient(headers=given, timeout=60) as http,
+                httpx2.AsyncClient(headers=request_headers, timeout=60) as http,
                 streamable_http_client(url, http_client=http) as streams,
             ):
                 yield streams[0], streams[1]
         case "sse":
-            async with sse_client(url, headers=given, timeout=60) as streams:
+            async with sse_client(url, headers=request_headers, timeout=60) as streams:
                 yield streams
         case "websocket":
-            async with _websocket(url, given) as streams:
+            async with _websocket(url, request_headers) as streams:
                 yield streams
 
 
 @asynccontextmanager
-async def _websocket(url: str, given: dict[str, str]) -> AsyncIterator[Any]:
+async def _websocket(url: str, request_headers: dict[str, str]) -> AsyncIterator[Any]:
     """Relay messages over a WebSocket, for which the SDK has no client."""
     async with (
-        websockets.connect(url, subprotocols=["mcp"], additional_headers=given) as socket,  # type: ignore[list-item]
+        websockets.connect(url, subprotocols=["mcp"], additional_headers=request_headers) as socket,  # type: ignore[list-item]
         message_streams(socket, socket.send) as streams,
     ):
         yield streams
@@ -100,16 +100,16 @@ def message(method: str, number: int | None = None, params: dict[str, Any] | Non
 
 def begun(http: httpx2.Client, url: str, version: str = "2025-11-25") -> str:
     """Complete the handshake with a plain HTTP client, and return the session id."""
-    answer = http.post(
+    response = http.post(
         f"{url}/mcp", json=message("initialize", 0, INITIALIZE | {"protocolVersion": version}), headers=ACCEPTED
     )
-    assert 200 == answer.status_code, answer.text
-    name = str(answer.headers["mcp-session-id"])
-    posted = http.post(
-        f"{url}/mcp", json=message("notifications/initialized"), headers=ACCEPTED | {"mcp-session-id": name}
+    assert 200 == response.status_code, response.text
+    session_id = str(response.headers["mcp-session-id"])
+    notification_response = http.post(
+        f"{url}/mcp", json=message("notifications/initialized"), headers=ACCEPTED | {"mcp-session-id": session_id}
     )
-    assert 202 == posted.status_code
-    return name
+    assert 202 == notification_response.status_code
+    return session_id
 
 
 def events(text: str) -> list[dict[str, Any]]:

@@ -17,21 +17,21 @@ def sdk_answers(*lines: bytes, settings: Settings | None = None) -> list[bytes]:
     """Send requests one at a time, and return the responses. The requests must not need a Cortex operation."""
 
     async def ask() -> list[bytes]:
-        found: list[bytes] = []
+        responses: list[bytes] = []
 
         async def deliver(item: SessionMessage) -> None:
-            found.append(jsonrpc.encode(item.message) + b"\n")
+            responses.append(jsonrpc.encode(item.message) + b"\n")
 
         client = ClientSession(settings or load(), None, None, None, connection=identify_stdio())  # type: ignore[arg-type]
         channel = Channel(deliver)
-        serving = asyncio.create_task(channel.run(build(lambda _calling: client)))
+        server_task = asyncio.create_task(channel.run(build(lambda _ctx: client)))
         for line in lines:
             message = jsonrpc.read(line)
             assert isinstance(message, JSONRPCRequest)
             await channel.feed(message)
             await channel.drain()
         channel.close()
-        await serving
-        return found
+        await server_task
+        return responses
 
     return asyncio.run(ask())

@@ -19,41 +19,41 @@ from cortex.ops.context import Context
 from cortex.ops.operation import Request, Tool, operation
 
 
-class Counted(Struct, frozen=True, kw_only=True):
+class CountResult(Struct, frozen=True, kw_only=True):
     done: int
 
 
-class Count(Request[Counted], frozen=True, kw_only=True):
+class Count(Request[CountResult], frozen=True, kw_only=True):
     steps: Annotated[int, Meta(description="How far.")] = 3
 
 
-class Wait(Request[Counted], frozen=True, kw_only=True):
+class Wait(Request[CountResult], frozen=True, kw_only=True):
     pass
 
 
-class Stuck(Request[Counted], frozen=True, kw_only=True):
+class Stuck(Request[CountResult], frozen=True, kw_only=True):
     pass
 
 
-class Break(Request[Counted], frozen=True, kw_only=True):
+class Break(Request[CountResult], frozen=True, kw_only=True):
     pass
 
 
 @operation("test.count", effect="read", order="local", method="count", mcp=Tool("memory", title="Count"))
-async def count(ctx: Context, request: Count) -> Counted:
+async def count(ctx: Context, request: Count) -> CountResult:
     """Count."""
     print("a stray print")
     for step in range(request.steps):
         ctx.progress(step + 1, request.steps, "steps")
-    return Counted(done=request.steps)
+    return CountResult(done=request.steps)
 
 
 @operation("test.wait", effect="read", order="local", method="wait", mcp=Tool("memory", title="Wait"))
-async def wait(ctx: Context, request: Wait) -> Counted:
+async def wait(ctx: Context, request: Wait) -> CountResult:
     """Run a query that never ends."""
     endless = "WITH RECURSIVE n(i) AS (SELECT begun() UNION ALL SELECT i + 1 FROM n) SELECT count(*) FROM n"
 
-    def read(tx: apsw.Connection) -> Counted:
+    def read(tx: apsw.Connection) -> CountResult:
         # The statement itself prints this, because only a running statement can be interrupted.
         tx.create_scalar_function("begun", lambda: print("reading", file=sys.stderr, flush=True) or 1, 0)
         try:
@@ -61,52 +61,52 @@ async def wait(ctx: Context, request: Wait) -> Counted:
         except apsw.InterruptError:
             print("interrupted", file=sys.stderr, flush=True)
             raise
-        return Counted(done=0)
+        return CountResult(done=0)
 
     return await ctx.database.read(read)
 
 
 @operation("test.stuck", effect="read", order="local", method="stuck", mcp=Tool("memory", title="Hang"))
-async def stuck(ctx: Context, request: Stuck) -> Counted:
+async def stuck(ctx: Context, request: Stuck) -> CountResult:
     """Hang, and ignore cancellation."""
     ctx.progress(1, 0, "begun")
-    return await ctx.database.read(lambda tx: threading.Event().wait() and Counted(done=0))
+    return await ctx.database.read(lambda tx: threading.Event().wait() and CountResult(done=0))
 
 
 @operation("test.break", effect="read", order="local", method="break_down", mcp=Tool("memory", title="Fail"))
-async def break_down(ctx: Context, request: Break) -> Counted:
+async def break_down(ctx: Context, request: Break) -> CountResult:
     """Raise an unexpected exception."""
     raise ZeroDivisionError("the inner secret")
 
 
-class Hold(Request[Counted], frozen=True, kw_only=True):
+class Hold(Request[CountResult], frozen=True, kw_only=True):
     release: bool = False
 
 
-HELD: list[asyncio.Future[None]] = []
+PENDING_CALLS: list[asyncio.Future[None]] = []
 
 
 @operation("test.hold", effect="read", order="local", method="hold", mcp=Tool("memory", title="Hold"))
-async def hold(ctx: Context, request: Hold) -> Counted:
+async def hold(ctx: Context, request: Hold) -> CountResult:
     """Wait to be released; with `release`, release and count the calls that still wait."""
     if request.release:
-        waiting = [held for held in HELD if not held.done()]
-        for held in waiting:
-            held.set_result(None)
-        return Counted(done=len(waiting))
-    HELD.append(asyncio.get_running_loop().create_future())
+        waiting = [call for call in PENDING_CALLS if not call.done()]
+        for call in waiting:
+            call.set_result(None)
+        return CountResult(done=len(waiting))
+    PENDING_CALLS.append(asyncio.get_running_loop().create_future())
     ctx.progress(1, 0, "held")
-    await HELD[-1]
-    return Counted(done=1)
+    await PENDING_CALLS[-1]
+    return CountResult(done=1)
 
 
-ADDED = (hold, count, wait, stuck, break_down)
+EXTRA_OPERATIONS = (hold, count, wait, stuck, break_down)
 
 if __name__ == "__main__":
-    memory_operations.OPERATIONS += ADDED
+    memory_operations.OPERATIONS += EXTRA_OPERATIONS
     catalog.load_operations.cache_clear()
-    TOOL_MODULES.update({operation.tool_name: ("memory", __name__) for operation in ADDED})
-    catalog.BY_REQUEST.loaded |= {operation.request: operation for operation in ADDED}
+    TOOL_MODULES.update({operation.tool_name: ("memory", __name__) for operation in EXTRA_OPERATIONS})
+    catalog.BY_REQUEST.loaded |= {operation.request: operation for operation in EXTRA_OPERATIONS}
     if sys.argv[1:] == ["node"]:
         from cortex.cli import node
 

@@ -17,22 +17,22 @@ LABELS = {"duplicate": "same", "contradiction": "conflict"}
 
 def score(guesses: dict[int, str], label: str, split: str) -> tuple[int, int, int]:
     """Return the numbers of true positives, predicted positives and actual positives for a label."""
-    places = [place for place, pair in enumerate(PAIRS) if pair["split"] == split]
-    guessed = {place for place in places if guesses.get(place) == label}
-    labelled = {place for place in places if PAIRS[place]["label"] == label}
+    indexes = [index for index, pair in enumerate(PAIRS) if pair["split"] == split]
+    guessed = {index for index in indexes if guesses.get(index) == label}
+    labelled = {index for index in indexes if PAIRS[index]["label"] == label}
     return len(guessed & labelled), len(guessed), len(labelled)
 
 
 def fold_pairs() -> dict[int, str]:
-    return {place: "same" for place, pair in enumerate(PAIRS) if are_identical(pair["one"], pair["other"])}
+    return {index: "same" for index, pair in enumerate(PAIRS) if are_identical(pair["one"], pair["other"])}
 
 
 def audit_pairs(folder: Path, *, vectors: bool) -> dict[int, str]:
     """Store each pair in a separate project, and return the labels that an audit assigns."""
     with cortex.open(folder / f"{vectors}.db", embedder_kind="local" if vectors else "none") as memory:
-        for place, pair in enumerate(PAIRS):
-            memory.store(pair["one"], project=f"p{place}")
-            memory.store(pair["other"], project=f"p{place}")
+        for index, pair in enumerate(PAIRS):
+            memory.store(pair["one"], project=f"p{index}")
+            memory.store(pair["other"], project=f"p{index}")
         if vectors:
             memory.embed()
         findings = memory.audit(all_projects=True, kinds=list(LABELS)).findings
@@ -45,8 +45,8 @@ def main() -> None:
     for name, guesses in {"folding": fold_pairs(), "audit by words": words, "audit with vectors": vectors}.items():
         for split in ("tuning", "held-out"):
             for label in sorted(set(guesses.values())):
-                right, guessed, labelled = score(guesses, label, split)
-                print(f"{name:18} {split:8} {label:8} precision {right}/{guessed}, recall {right}/{labelled}")
+                correct, guessed, labelled = score(guesses, label, split)
+                print(f"{name:18} {split:8} {label:8} precision {correct}/{guessed}, recall {correct}/{labelled}")
 
 
 if __name__ == "__main__":

@@ -50,17 +50,17 @@ class Life:
         self.clock = clock
         self.projects = projects
         self.quiet, self.meaning = quiet, meaning
-        by: dict[str, Any] = {"embedder": WordEmbedder(64)} if meaning else {"embedder_kind": "none"}
-        self.writers = [opening(**by, **options) for _ in range(2)]
-        self.fresh = opening(**by, query_cache_size=0)
+        embedder_options: dict[str, Any] = {"embedder": WordEmbedder(64)} if meaning else {"embedder_kind": "none"}
+        self.writers = [opening(**embedder_options, **options) for _ in range(2)]
+        self.fresh = opening(**embedder_options, query_cache_size=0)
         self.ids: list[str] = []
         self.kept = 0
         # The number of cache hits that were served although their projects had changed.
         self.renewed = 0
-        self._seen: dict[tuple[int, str], Any] = {}
+        self._last_versions: dict[tuple[int, str], Any] = {}
         self.steps: tuple[Callable[[], None], ...] = (
             self.store, self.store, self.store, self.revise, self.retract, self.forget, self.vote, self.resolve,
-            self.many, self.embed, self.rename, self.reindex, self.wait, self.wait, self.wait,
+            self.store_batch, self.embed, self.rename, self.reindex, self.wait, self.wait, self.wait,
         )  # fmt: skip
 
     @property
@@ -93,7 +93,7 @@ class Life:
     def store(self) -> None:
         self.ids.append(self.writer.store(**self.new()).id)
 
-    def many(self) -> None:
+    def store_batch(self) -> None:
         # The batch is so large that indexing for near duplicates is deferred.
         facts = [NewFact(**self.new()) for _ in range(commands.STORED_COMPARED_MAX + 1)]
         self.writer.call(StoreFacts(facts=facts))
@@ -141,54 +141,56 @@ class Life:
         for memory in self.writers:
             while True:
                 before = memory.app.context.answers.read_versions(None)
-                answers = [self._answered(memory, request), memory.call(request)]
-                right = self.fresh.call(request)
+                results = [self._call_and_count(memory, request), memory.call(request)]
+                expected = self.fresh.call(request)
                 # Retry if a background thread committed in the meantime.
                 if before is not None and before == memory.app.context.answers.read_versions(None):
                     break
             self.kept = sum(each.app.context.answers.given for each in self.writers)
-            for answer in answers:
-                compare(right, answer)
+            for result in results:
+                compare(expected, result)
 
-    def _answered(self, memory: Memory, request: Any) -> Any:
-        kept = memory.app.context.answers
-        given, versions, asked = kept.given, kept.read_versions(self.projects), (id(memory), repr(request))
-        answer = memory.call(request)
-        self.renewed += kept.given > given and self._seen.get(asked, versions) != versions
-        self._seen[asked] = versions
-        return answer
-
-
-def exactly(right: Struct, answer: Struct) -> None:
-    assert right == answer
+    def _call_and_count(self, memory: Memory, request: Any) -> Any:
+        cache = memory.app.context.answers
+        hits, versions, key = cache.given, cache.read_versions(self.projects), (id(memory), repr(request))
+        result = memory.call(request)
+        self.renewed += cache.given > hits and self._last_versions.get(key, versions) != versions
+        self._last_versions[key] = versions
+        return result
 
 
-def as_counted_then(right: Struct, answer: Struct) -> None:
+def exactly(expected: Struct, result: Struct) -> None:
+    assert expected == result
+
+
+def as_counted_then(expected: Struct, result: Struct) -> None:
     """Assert that both results have the same facts and texts, in the same order except for near ties.
 
     Word frequencies are counted over the whole database, and a cached result still has the scores that were computed
     from the earlier frequencies.
     """
-    if isinstance(right, SearchResult) and isinstance(answer, SearchResult):
-        assert _unscored(right) == _unscored(answer)
-        scores = {hit.fact.id: hit.score for hit in right.hits}
-        found = [scores[hit.fact.id] for hit in answer.hits]
-        assert all(later <= earlier + MOVED * abs(found[0]) for earlier, later in itertools.pairwise(found)), found
+    if isinstance(expected, SearchResult) and isinstance(result, SearchResult):
+        assert _strip_scores(expected) == _strip_scores(result)
+        scores = {hit.fact.id: hit.score for hit in expected.hits}
+        ranked_scores = [scores[hit.fact.id] for hit in result.hits]
+        assert all(
+            later <= earlier + MOVED * abs(ranked_scores[0]) for earlier, later in itertools.pairwise(ranked_scores)
+        ), ranked_scores
     else:
-        assert isinstance(right, Briefing)
-        assert isinstance(answer, Briefing)
-        assert _unordered(right) == _unordered(answer)
+        assert isinstance(expected, Briefing)
+        assert isinstance(result, Briefing)
+        assert _sort_briefing(expected) == _sort_briefing(result)
 
 
 # How far changed word frequencies may move a score, as a fraction of the best score.
 MOVED = 0.05
 
 
-def _unscored(answer: SearchResult) -> Any:
-    hits = sorted((structs.replace(hit, score=0, explain=[]) for hit in answer.hits), key=lambda hit: hit.fact.id)
-    return structs.replace(answer, hits=hits)
+def _strip_scores(result: SearchResult) -> Any:
+    hits = sorted((structs.replace(hit, score=0, explain=[]) for hit in result.hits), key=lambda hit: hit.fact.id)
+    return structs.replace(result, hits=hits)
 
 
-def _unordered(answer: Briefing) -> Any:
-    lines = "\n".join(sorted(answer.text.splitlines()))
-    return structs.replace(answer, facts=sorted(answer.facts, key=lambda fact: fact.id), text=lines)
+def _sort_briefing(result: Briefing) -> Any:
+    lines = "\n".join(sorted(result.text.splitlines()))
+    return structs.replace(result, facts=sorted(result.facts, key=lambda fact: fact.id), text=lines)

@@ -20,9 +20,9 @@ def logging_as() -> Iterator[Callable[..., Log]]:
     """A function that starts capturing the log in a given format. Capturing stops after the test."""
     with ExitStack() as stack:
 
-        def opened(form: str = "json", level: str = "info") -> Log:
-            log = Log(form, level)
+        def open_log(log_format: str = "json", level: str = "info") -> Log:
+            log = Log(log_format, level)
             stack.callback(log.close)
             return log
 
-        yield opened
+        yield open_log

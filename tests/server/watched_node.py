@@ -26,9 +26,9 @@ class Watched:
     def __init__(self, memory: Memory, traced: Wrap = lambda site: site) -> None:
         self.memory = memory
         self.access = AccessLog(clock=lambda: 0)
-        self.site = memory._runner.run(self._made(traced))
+        self.site = memory._runner.run(self._build_site(traced))
 
-    async def _made(self, traced: Wrap) -> Any:
+    async def _build_site(self, traced: Wrap) -> Any:
         """Build the application inside the event loop, because some of its parts start tasks."""
         authenticator = Authenticator(self.memory.app)
         return build_site(self.memory.app, authenticator, self.access, traced, Mcp(self.memory.app, authenticator))
@@ -43,25 +43,25 @@ class Watched:
     def ask(self, method: str, path: str, *, client: tuple[str, int] = LOCAL, **options: Any) -> httpx2.Response:
         """Send a request that appears to come from the address `client`."""
 
-        async def asked() -> httpx2.Response:
+        async def send() -> httpx2.Response:
             transport = httpx2.ASGITransport(app=self.site, raise_app_exceptions=False, client=client)
-            async with httpx2.AsyncClient(transport=transport, base_url="http://localhost") as asking:
-                return await asking.request(method, path, **options)
+            async with httpx2.AsyncClient(transport=transport, base_url="http://localhost") as http:
+                return await http.request(method, path, **options)
 
-        return self.memory._runner.run(asked())
+        return self.memory._runner.run(send())
 
 
 class Log:
     """A captured server log. Reading it stops the capture."""
 
-    def __init__(self, form: str, level: str) -> None:
+    def __init__(self, log_format: str, level: str) -> None:
         self.stream = io.StringIO()
-        self._open = ExitStack()
-        chosen = settings.load(flags={"log_format": form, "log_level": level}, environ={"HOME": "/nowhere"})
-        self._open.enter_context(node_log.log_to(chosen, self.stream))
+        self._stack = ExitStack()
+        config = settings.load(flags={"log_format": log_format, "log_level": level}, environ={"HOME": "/nowhere"})
+        self._stack.enter_context(node_log.log_to(config, self.stream))
 
     def close(self) -> None:
-        self._open.close()
+        self._stack.close()
 
     @property
     def lines(self) -> list[str]:

@@ -23,45 +23,45 @@ def other_process(path: Path, home: Path) -> Iterator[Callable[..., Any]]:
     QUERY`.
     """
     ours, theirs = multiprocessing.get_context("forkserver").Pipe()
-    child = Child(_obey, path, home, theirs)
+    child = Child(_serve_commands, path, home, theirs)
     theirs.close()
 
-    def told(*words: str) -> Any:
+    def send_command(*words: str) -> Any:
         ours.send(words)
         return ours.recv()
 
     try:
-        yield told
+        yield send_command
     finally:
         ours.close()
-        ended = child.end()
-    assert (0, "") == ended
+        outcome = child.end()
+    assert (0, "") == outcome
 
 
-def _obey(path: Path, home: Path, orders: Connection) -> None:
+def _serve_commands(path: Path, home: Path, commands: Connection) -> None:
     with Memory(path, home, Clock(), embedder=WordEmbedder(64)) as memory:
         while True:
             try:
-                words = orders.recv()
+                words = commands.recv()
             except EOFError:
                 return
-            orders.send(_done(memory, *words))
+            commands.send(_execute(memory, *words))
 
 
-def _done(memory: Memory, what: str, *given: str) -> Any:
-    match what:
+def _execute(memory: Memory, command: str, *arguments: str) -> Any:
+    match command:
         case "store":
-            return memory.store(*given).id
+            return memory.store(*arguments).id
         case "revise":
-            fact_id, content = given
+            fact_id, content = arguments
             return memory.call(ReviseFact(id=fact_id, content=content)).revision
         case "retract":
-            return memory.call(RetractFact(id=given[0])).id
+            return memory.call(RetractFact(id=arguments[0])).id
         case "forget":
-            return memory.call(ForgetFact(id=given[0])).state
+            return memory.call(ForgetFact(id=arguments[0])).state
         case "embed":
             return embed(memory).pending
         case "text" | "semantic" as mode:
-            return contents(memory.call(SearchFacts(query=given[0], mode=mode)))
+            return contents(memory.call(SearchFacts(query=arguments[0], mode=mode)))
         case _:
-            raise ValueError(what)
+            raise ValueError(command)

@@ -11,7 +11,7 @@ from cortex.ops.facts.write import NewFact, StoreFact, StoreFacts
 STORES = 100
 
 
-def store_one_by_one(path: Path, name: str, together: Barrier) -> None:
+def store_one_by_one(path: Path, name: str, barrier: Barrier) -> None:
     """Store STORES facts, and print the id of each once it was acknowledged."""
 
     async def store() -> None:
@@ -19,20 +19,20 @@ def store_one_by_one(path: Path, name: str, together: Barrier) -> None:
             stored = await app.call(StoreFact(content=f"process {name} fact {number}"))
             print(stored.id, flush=True)
 
-    together.wait(60)
+    barrier.wait(60)
     app = application(path)
     asyncio.run(store())
     app.close()
 
 
-def store_batches(path: Path, name: str, together: Barrier) -> None:
+def store_batches(path: Path, name: str, barrier: Barrier) -> None:
     """Store twenty batches of five facts."""
 
     async def store() -> None:
         for number in range(20):
             await app.call(StoreFacts(facts=[NewFact(content=f"{name} {number} {n}") for n in range(5)]))
 
-    together.wait(60)
+    barrier.wait(60)
     app = application(path)
     asyncio.run(store())
     app.close()

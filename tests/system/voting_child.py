@@ -16,22 +16,22 @@ TOGETHER = 8
 
 async def _vote(path: Path, name: str, facts: list[str]) -> None:
     app = application(path)
-    chance = random.Random(name)
+    rng = random.Random(name)
     number = 0
     while True:
         requests = [
             CastVote(
-                id=chance.choice(facts),
-                vote=chance.choice((1, -1, 0)),
-                agent=f"{name}-{chance.randrange(AGENTS)}",
-                vote_id=uuid7(number * 1_000 + at),
+                id=rng.choice(facts),
+                vote=rng.choice((1, -1, 0)),
+                agent=f"{name}-{rng.randrange(AGENTS)}",
+                vote_id=uuid7(number * 1_000 + index),
             )
-            for at in range(TOGETHER)
+            for index in range(TOGETHER)
         ]
         number += 1
-        for counted in await asyncio.gather(*(app.call(request) for request in requests)):
-            told = {"id": counted.vote_id, "entry": counted.entry, "hash": counted.hash, "repeated": counted.repeated}
-            print(json.dumps(told), flush=True)
+        for vote in await asyncio.gather(*(app.call(request) for request in requests)):
+            record = {"id": vote.vote_id, "entry": vote.entry, "hash": vote.hash, "repeated": vote.repeated}
+            print(json.dumps(record), flush=True)
 
 
 def live(path: Path, name: str, facts: list[str]) -> None:

@@ -17,6 +17,6 @@ def live(state: Path, logs: Path, name: str, bounds: dict[str, int]) -> None:
         (owner,) = (module for module in (witness, state_file) if hasattr(module, bound))
         setattr(owner, bound, number)
     try:
-        witness.serve(state, logs, name=name, ready=lambda told: os.write(1, told.encode() + b"\n"))
+        witness.serve(state, logs, name=name, ready=lambda address: os.write(1, address.encode() + b"\n"))
     except CortexError as error:
         sys.exit(f"{type(error).__name__}: {error}")

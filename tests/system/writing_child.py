@@ -28,15 +28,15 @@ class FatalDisk(apsw.VFS):
 
     def __init__(self, writes: int) -> None:
         super().__init__("fatal", "")
-        self.left = writes
+        self.remaining = writes
 
     def xOpen(self, name: Any, flags: Any) -> "_File":  # noqa: N802 - SQLite's name
         return _File(self, name, flags)
 
     def step(self) -> None:
         """Count one operation, and kill the process if it was the last."""
-        self.left -= 1
-        if self.left == 0:
+        self.remaining -= 1
+        if self.remaining == 0:
             os.kill(os.getpid(), signal.SIGKILL)
 
 
@@ -46,7 +46,7 @@ class _File(apsw.VFSFile):
         self._disk = disk
 
     def xWrite(self, data: bytes, offset: int) -> None:  # noqa: N802 - SQLite's name
-        if self._disk.left == 1:
+        if self._disk.remaining == 1:
             super().xWrite(bytes(data[: len(data) // 2]), offset)
         self._disk.step()
         super().xWrite(data, offset)
@@ -56,62 +56,62 @@ class _File(apsw.VFSFile):
         super().xSync(flags)
 
 
-def say(what: str, **told: Any) -> None:
+def say(event: str, **fields: Any) -> None:
     """Print one JSON line, unbuffered."""
-    os.write(1, json.dumps({what: told}).encode() + b"\n")
+    os.write(1, json.dumps({event: fields}).encode() + b"\n")
 
 
 def application(path: Path, vfs: str | None = None) -> App:
     """Open an application that ignores this machine's settings and signs a checkpoint every 50 leaves."""
     flags = {"db": path, "home": path.parent / "home", "project": "tests", "agent": "child", "checkpoint_leaves": 50}
-    chosen = settings.load(flags=flags, environ={"HOME": str(path.parent)}, cwd=path.parent)
-    return create_app(Database.open(path, vfs=vfs), chosen, Caller(actor="child", face="python", project="tests"))
+    config = settings.load(flags=flags, environ={"HOME": str(path.parent)}, cwd=path.parent)
+    return create_app(Database.open(path, vfs=vfs), config, Caller(actor="child", face="python", project="tests"))
 
 
-class _Life:
-    def __init__(self, app: App, life: int, chance: random.Random, folder: Path) -> None:
+class _Workload:
+    def __init__(self, app: App, run_number: int, rng: random.Random, folder: Path) -> None:
         self.app = app
-        self.life = life
-        self.chance = chance
+        self.run_number = run_number
+        self.rng = rng
         self.folder = folder
-        self.mine: list[str] = []
+        self.fact_ids: list[str] = []
         self.count = 0
 
     def text(self) -> str:
         self.count += 1
-        return f"life {self.life} text {self.count} " + "word " * self.chance.choice([1, 20, 300])
+        return f"life {self.run_number} text {self.count} " + "word " * self.rng.choice([1, 20, 300])
 
     async def store(self) -> None:
         text = self.text()
         say("try", add=[[text]])
         stored = await self.app.call(StoreFact(content=text))
         say("done", add={stored.id: text})
-        self.mine.append(stored.id)
+        self.fact_ids.append(stored.id)
 
-    async def store_together(self) -> None:
+    async def store_concurrently(self) -> None:
         texts = [self.text() for _ in range(6)]
         say("try", add=[[text] for text in texts])
         for stored, text in zip(
             await asyncio.gather(*(self.app.call(StoreFact(content=text)) for text in texts)), texts, strict=True
         ):
             say("done", add={stored.id: text})
-            self.mine.append(stored.id)
+            self.fact_ids.append(stored.id)
 
     async def store_batch(self) -> None:
         texts = [self.text() for _ in range(5)]
         say("try", add=[texts])
-        made = await self.app.call(StoreFacts(facts=[NewFact(content=text) for text in texts]))
-        say("done", add={fact.id: text for fact, text in zip(made.facts, texts, strict=True)})
-        self.mine += [fact.id for fact in made.facts]
+        batch = await self.app.call(StoreFacts(facts=[NewFact(content=text) for text in texts]))
+        say("done", add={fact.id: text for fact, text in zip(batch.facts, texts, strict=True)})
+        self.fact_ids += [fact.id for fact in batch.facts]
 
     async def revise(self) -> None:
-        fact_id, text = self.chance.choice(self.mine), self.text()
+        fact_id, text = self.rng.choice(self.fact_ids), self.text()
         say("try", change=fact_id, to=text)
         await self.app.call(ReviseFact(id=fact_id, content=text))
         say("done", change=fact_id, to=text)
 
     async def forget(self) -> None:
-        fact_id = self.mine.pop(self.chance.randrange(len(self.mine)))
+        fact_id = self.fact_ids.pop(self.rng.randrange(len(self.fact_ids)))
         say("try", change=fact_id, to=None)
         await self.app.call(ForgetFact(id=fact_id))
         say("done", change=fact_id, to=None)
@@ -122,18 +122,18 @@ class _Life:
         report = await self.app.call(ImportFiles(paths=[str(file)], format="jsonl"))
         say("done", lines=str(file), error=report.files[0].error)
 
-    async def live(self) -> None:
+    async def run(self) -> None:
         await self.store()
         while True:
-            change = self.chance.choice([self.store, self.store_together, self.store_batch, self.revise, self.forget])
-            if change == self.forget and len(self.mine) < 3:
+            change = self.rng.choice([self.store, self.store_concurrently, self.store_batch, self.revise, self.forget])
+            if change == self.forget and len(self.fact_ids) < 3:
                 change = self.store
             await change()
-            if self.chance.random() < 0.1:
+            if self.rng.random() < 0.1:
                 await self.import_lines()
 
 
-def live(path: Path, life: int, seed: str, writes: int | None) -> None:
+def live(path: Path, run_number: int, seed: str, writes: int | None) -> None:
     """Run until killed.
 
     If `writes` is set, the process kills itself during that disk write. An external signal could not be timed so
@@ -141,4 +141,4 @@ def live(path: Path, life: int, seed: str, writes: int | None) -> None:
     """
     disk = FatalDisk(writes) if writes else None
     app = application(path, "fatal" if disk else None)
-    asyncio.run(_Life(app, life, random.Random(seed), path.parent).live())
+    asyncio.run(_Workload(app, run_number, random.Random(seed), path.parent).run())

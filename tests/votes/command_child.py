@@ -20,20 +20,20 @@ def run_command(memory: Memory, *argv: str, kill_at: int = 0, folder: str = "") 
     return Child(_run, environ, [*argv, f"--db={memory.path}"], kill_at, folder)
 
 
-def end_all(running: Iterable[Child]) -> list[int | None]:
+def end_all(children: Iterable[Child]) -> list[int | None]:
     """Wait for all processes to exit, and return their exit codes."""
-    return [child.end()[0] for child in running]
+    return [child.end()[0] for child in children]
 
 
 def _run(environ: dict[str, str], argv: list[str], kill_at: int, folder: str) -> None:
     os.environ |= environ
-    left = kill_at
+    remaining = kill_at
 
-    def watch(event: str, told: object) -> None:
-        nonlocal left
-        if event in CHANGES and folder in str(told):
-            left -= 1
-            if left == 0:
+    def watch(event: str, arguments: object) -> None:
+        nonlocal remaining
+        if event in CHANGES and folder in str(arguments):
+            remaining -= 1
+            if remaining == 0:
                 os.kill(os.getpid(), signal.SIGKILL)
 
     if kill_at:

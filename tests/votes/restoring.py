@@ -20,5 +20,5 @@ def restored(memory: Memory, backup: Path) -> maintenance.Restored:
     """Close the memory, restore a backup over it, and return the report."""
     memory.close()
     flags: dict[str, object] = {"db": memory.path, "agent": "tester"}
-    chosen = settings.load(flags=flags, environ={"CORTEX_HOME": str(memory.home)}, cwd=memory.path.parent)
-    return maintenance.restore(chosen, backup, ignore_progress)
+    config = settings.load(flags=flags, environ={"CORTEX_HOME": str(memory.home)}, cwd=memory.path.parent)
+    return maintenance.restore(config, backup, ignore_progress)

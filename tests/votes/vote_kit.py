@@ -84,8 +84,8 @@ class VoteLog:
         return struct(**({"at": self.at, "id": name, "log": self.origin, "v": 1} | members))
 
     def signed(self, event: Event, *keys: SigningKey) -> Signed:
-        told = events.build_message(event)
-        return Signed(event, tuple(key.sign(told).signature for key in keys))
+        message = events.build_message(event)
+        return Signed(event, tuple(key.sign(message).signature for key in keys))
 
     def put(self, signed: Signed, at: str | None = None) -> Applied:
         """Apply an event to the log, as a node does when it receives one."""
@@ -138,12 +138,12 @@ class VoteLog:
 
     def add_key(self, name: str, number: int = 1) -> Applied:
         """Add a key for another device. The agent signs with it from now on."""
-        before, self.keys[name] = self.keys[name], seed_of(name, number)
-        return self._key(name, "add", before, self.keys[name])
+        old_key, self.keys[name] = self.keys[name], seed_of(name, number)
+        return self._key(name, "add", old_key, self.keys[name])
 
     def rotate(self, name: str, number: int = 1) -> Applied:
-        before, self.keys[name] = self.keys[name], seed_of(name, number)
-        return self._key(name, "rotate", before, self.keys[name])
+        old_key, self.keys[name] = self.keys[name], seed_of(name, number)
+        return self._key(name, "rotate", old_key, self.keys[name])
 
     def _key(self, name: str, op: str, by: SigningKey, key: SigningKey) -> Applied:
         event = self.event(
@@ -170,9 +170,9 @@ class VoteLog:
         )
 
     def rotate_admin(self, number: int = 1) -> Applied:
-        before, self.admin = self.admin, seed_of("admin", number)
-        event = self.event(events.AdminRotated, key=public(before), new=public(self.admin))
-        return self.put(self.signed(event, before, self.admin))
+        old_key, self.admin = self.admin, seed_of("admin", number)
+        event = self.event(events.AdminRotated, key=public(old_key), new=public(self.admin))
+        return self.put(self.signed(event, old_key, self.admin))
 
     def restored(self, node_key: NodeKey | None = None) -> Applied:
         """Append the admin's confirmation of a restore, optionally with a new node key."""
@@ -202,8 +202,8 @@ class VoteLog:
         if examined.remember is None:
             return examined.report
         unsaved = save_verified(task, examined.remember)
-        told = "; ".join(told for told in (examined.report.not_remembered, unsaved) if told) or None
-        return structs.replace(examined.report, not_remembered=told)
+        reasons = "; ".join(reason for reason in (examined.report.not_remembered, unsaved) if reason) or None
+        return structs.replace(examined.report, not_remembered=reasons)
 
     # Tampering.
 
@@ -215,13 +215,13 @@ class VoteLog:
     @contextmanager
     def unlocked(self) -> Iterator[None]:
         """Drop the append-only triggers for the duration of the block."""
-        texts = [self.value("SELECT sql FROM sqlite_schema WHERE name = ?", (name,)) for name in TRIGGERS]
+        definitions = [self.value("SELECT sql FROM sqlite_schema WHERE name = ?", (name,)) for name in TRIGGERS]
         with self.tx:
             for name in TRIGGERS:
                 self.tx.execute(f"DROP TRIGGER {name}")
             yield
-            for text in texts:
-                self.tx.execute(text)
+            for definition in definitions:
+                self.tx.execute(definition)
 
     def value(self, sql: str, bindings: Any = ()) -> Any:
         row = self.tx.execute(sql, bindings).fetchone()
@@ -287,18 +287,18 @@ def relink(log: VoteLog, since: int) -> None:
     """Recompute the hashes, links, tree nodes and state row from leaf `since` on, and sign a new checkpoint."""
     rows: list[Any] = log.tx.execute("SELECT id FROM vote_ledger WHERE id > ? ORDER BY id", (since,)).fetchall()
     stored = log.value("SELECT hash FROM vote_ledger WHERE id = ?", (since,))
-    before = stored or bytes.fromhex(encoding.hash_origin(log.origin))
+    previous_hash = stored or bytes.fromhex(encoding.hash_origin(log.origin))
     with log.unlocked():
         for (number,) in rows:
-            log.tx.execute("UPDATE vote_ledger SET prev_hash = ? WHERE id = ?", (before, number))
-            before = merkle.hash_leaf(logs.read_leaf_bytes(log.tx, log.origin, number - 1))
-            log.tx.execute("UPDATE vote_ledger SET hash = ? WHERE id = ?", (before, number))
+            log.tx.execute("UPDATE vote_ledger SET prev_hash = ? WHERE id = ?", (previous_hash, number))
+            previous_hash = merkle.hash_leaf(logs.read_leaf_bytes(log.tx, log.origin, number - 1))
+            log.tx.execute("UPDATE vote_ledger SET hash = ? WHERE id = ?", (previous_hash, number))
         range_: list[bytes] = []
         log.tx.execute("DELETE FROM vote_tree")
-        for at, (leaf,) in enumerate(log.tx.execute("SELECT hash FROM vote_ledger ORDER BY id").fetchall()):
-            for node in merkle.append_to_range(range_, at, leaf)[limits.NODE_LEVEL_MIN :]:
+        for index, (leaf,) in enumerate(log.tx.execute("SELECT hash FROM vote_ledger ORDER BY id").fetchall()):
+            for node in merkle.append_to_range(range_, index, leaf)[limits.NODE_LEVEL_MIN :]:
                 log.tx.execute("INSERT INTO vote_tree VALUES (?, ?, ?)", node)
-        log.tx.execute("UPDATE vote_log SET range = ?, head = ?", (b"".join(range_), before))
+        log.tx.execute("UPDATE vote_log SET range = ?, head = ?", (b"".join(range_), previous_hash))
         log.tx.execute("DELETE FROM vote_checkpoints")
         log.tx.execute("UPDATE vote_seal SET checkpoints = 0, sealed_size = 0, sealed_at = NULL")
     log.seal()

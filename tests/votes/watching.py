@@ -27,21 +27,21 @@ NO_TEXT = "CAST(x'ff41' AS TEXT)"
 
 def look(memory: Memory, *, workers: bool = False) -> None:
     """Run the due verifications once, with a new scheduler."""
-    watch = VerificationScheduler(memory.app.context)
-    looks(memory, watch, 1, workers=workers)
-    watch.close()
+    scheduler = VerificationScheduler(memory.app.context)
+    looks(memory, scheduler, 1, workers=workers)
+    scheduler.close()
 
 
-def looks(memory: Memory, watch: VerificationScheduler, times: int, *, workers: bool = False) -> None:
+def looks(memory: Memory, scheduler: VerificationScheduler, times: int, *, workers: bool = False) -> None:
     """Run a scheduler's due verifications several times in a row.
 
     Unless `workers` is true, they run in a thread, because a worker process is slow to start.
     """
-    with asyncio.Runner() as loop, pytest.MonkeyPatch.context() as changed:
+    with asyncio.Runner() as loop, pytest.MonkeyPatch.context() as patch:
         if not workers:
-            changed.setattr(runner, "run_in_worker", _in_thread)
+            patch.setattr(runner, "run_in_worker", _in_thread)
         for _ in range(times):
-            watch.run_due(loop)
+            scheduler.run_due(loop)
 
 
 async def _in_thread(module: str, task: Any, result: type[Any], progress: Progress) -> Any:
@@ -61,7 +61,7 @@ def runs(memory: Memory) -> list[tuple[Any, ...]]:
     """Return the recorded verification runs as (log, ok, incremental)."""
     with memory.sql() as connection:
         rows = connection.execute("SELECT CAST(log AS BLOB), ok, incremental FROM vote_integrity_checks ORDER BY id")
-        return [(log.decode(errors="replace"), ok, part) for log, ok, part in rows.fetchall()]
+        return [(log.decode(errors="replace"), ok, incremental) for log, ok, incremental in rows.fetchall()]
 
 
 def edit(memory: Memory, *statements: str) -> None:
@@ -73,8 +73,8 @@ def edit(memory: Memory, *statements: str) -> None:
 
 def alarms(caplog: pytest.LogCaptureFixture, event: str = "verification") -> list[tuple[str, str]]:
     """Return the ledger's name and the finding's code for each logged alarm."""
-    told = [json.loads(record.message) for record in caplog.records if record.levelno == logging.ERROR]
-    return [(each["log"], each["code"]) for each in told if each["event"] == event]
+    entries = [json.loads(record.message) for record in caplog.records if record.levelno == logging.ERROR]
+    return [(entry["log"], entry["code"]) for entry in entries if entry["event"] == event]
 
 
 @contextmanager
@@ -82,7 +82,7 @@ def webhook(
     *statuses: int, asked: threading.Event | None = None, answer: threading.Event | None = None
 ) -> Iterator[tuple[str, list[Any]]]:
     """Run a webhook that responds with these statuses in turn. Yield its URL and the list of received requests."""
-    got: list[Any] = []
+    received: list[Any] = []
 
     class Handler(BaseHTTPRequestHandler):
         def do_POST(self) -> None:
@@ -90,19 +90,19 @@ def webhook(
                 asked.set()
                 answer.wait(60)
             body = self.rfile.read(int(self.headers["Content-Length"]))
-            got.append((self.path, self.headers["Content-Type"], json.loads(body)))
-            self.send_response(statuses[min(len(got), len(statuses)) - 1])
+            received.append((self.path, self.headers["Content-Type"], json.loads(body)))
+            self.send_response(statuses[min(len(received), len(statuses)) - 1])
             self.send_header("Content-Length", "0")
             self.end_headers()
 
-        def log_message(self, *told: object) -> None:
+        def log_message(self, *arguments: object) -> None:
             pass
 
-    with HTTPServer(("127.0.0.1", 0), Handler) as place:
-        thread = threading.Thread(target=place.serve_forever, args=(0.01,))
+    with HTTPServer(("127.0.0.1", 0), Handler) as server:
+        thread = threading.Thread(target=server.serve_forever, args=(0.01,))
         thread.start()
         try:
-            yield f"http://127.0.0.1:{place.server_address[1]}/hook?key=s3cret", got
+            yield f"http://127.0.0.1:{server.server_address[1]}/hook?key=s3cret", received
         finally:
-            place.shutdown()
+            server.shutdown()
             thread.join()

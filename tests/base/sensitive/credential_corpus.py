@@ -23,7 +23,7 @@ PRINTED = LETTERS + string.punctuation
 # The characters that password generators such as Bitwarden use.
 TYPED = LETTERS + "!@#$%^&*"
 
-Made = Callable[["Maker"], str]
+CredentialFormat = Callable[["Maker"], str]
 
 
 class Maker(random.Random):
@@ -34,7 +34,7 @@ class Maker(random.Random):
 
 
 # The secret formats that each service documents.
-SERVICES: dict[str, tuple[Made, ...]] = {
+SERVICES: dict[str, tuple[CredentialFormat, ...]] = {
     "AWS": (lambda r: f"AK{'IA'}{r.of(CAPITALS, 16)}", lambda r: f"aws_secret_access_key = {r.of(BASE64, 40)}"),
     "Azure": (
         lambda r: f"AccountName=acme;Account{'Key'}={r.of(BASE64, 86)}==",
@@ -113,7 +113,7 @@ SERVICES: dict[str, tuple[Made, ...]] = {
     ),
 }
 
-_AROUND = ("{}", "CI uses {} since May.", "key: {}", "`{}`", '"{}", as Ana said', "export KEY={}")
+_CONTEXTS = ("{}", "CI uses {} since May.", "key: {}", "`{}`", '"{}", as Ana said', "export KEY={}")
 
 _SUBJECTS = (
     "Fix a race in {name}: the token was refreshed twice",
@@ -145,25 +145,25 @@ _NAMES = ("billing", "OAuth2Client", "http2-proxy", "x509", "ledger", "tokenizer
 
 def leaks(service: str, count: int = 100) -> Iterator[str]:
     """Yield texts that each contain one credential of a service."""
-    made = Maker(service)
+    generator = Maker(service)
     for number in range(count):
-        forms = SERVICES[service]
-        yield _AROUND[number % len(_AROUND)].replace("{}", forms[number % len(forms)](made))
+        formats = SERVICES[service]
+        yield _CONTEXTS[number % len(_CONTEXTS)].replace("{}", formats[number % len(formats)](generator))
 
 
 def messages(count: int = 1_000) -> Iterator[str]:
     """Yield harmless commit messages that contain names, versions and hashes, and mention tokens and passwords."""
-    made = Maker("messages")
+    generator = Maker("messages")
     for _ in range(count):
         words: dict[str, object] = {
-            "name": made.choice(_NAMES),
-            "number": made.randrange(10, 60),
-            "sha1": made.of(HEX, 40),
-            "sha256": made.of(HEX, 64),
-            "sri": made.of(BASE64, 86),
-            "go": made.of(BASE64, 43),
+            "name": generator.choice(_NAMES),
+            "number": generator.randrange(10, 60),
+            "sha1": generator.of(HEX, 40),
+            "sha256": generator.of(HEX, 64),
+            "sri": generator.of(BASE64, 86),
+            "go": generator.of(BASE64, 43),
         }
-        yield "\n\n".join(made.choice(part).format(**words) for part in (_SUBJECTS, _BODIES, _BODIES))
+        yield "\n\n".join(generator.choice(part).format(**words) for part in (_SUBJECTS, _BODIES, _BODIES))
 
 
 def sources(pattern: str) -> Iterator[tuple[str, str]]:
@@ -181,15 +181,15 @@ def missed(service: str) -> list[str]:
 
 def main() -> None:
     """Print the detection rate for each service, and the false positives."""
-    found = {service: 100 - len(missed(service)) for service in SERVICES}
-    for service, percent in found.items():
+    rates = {service: 100 - len(missed(service)) for service in SERVICES}
+    for service, percent in rates.items():
         print(f"{service:22} {percent} of 100 found")
-    print(f"all services: {sum(found.values()) / len(found):.1f}%")
+    print(f"all services: {sum(rates.values()) / len(rates):.1f}%")
     alarms = [text for text in messages() if credentials.find(text)]
     print(f"commit messages: {len(alarms)} of 1000 taken for a secret")
-    taken = {path: credentials.find(text) for path, text in sources("**/*.py")}
-    wrong = [path for path, sightings in taken.items() if sightings]
-    print(f"standard library: {len(wrong)} of {len(taken)} files: {' '.join(wrong)}")
+    matches_by_path = {path: credentials.find(text) for path, text in sources("**/*.py")}
+    false_positives = [path for path, matches in matches_by_path.items() if matches]
+    print(f"standard library: {len(false_positives)} of {len(matches_by_path)} files: {' '.join(false_positives)}")
 
 
 if __name__ == "__main__":

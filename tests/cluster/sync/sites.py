@@ -58,12 +58,12 @@ class Site:
                 await site(scope, receive, lambda _: asyncio.sleep(0))
             return await Response(status_code=502)(scope, receive, send)
 
-        listening = socket.create_server(("127.0.0.1", 0))
-        listening.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self.url = f"{'https' if tls else 'http'}://127.0.0.1:{listening.getsockname()[1]}"
+        listener = socket.create_server(("127.0.0.1", 0))
+        listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self.url = f"{'https' if tls else 'http'}://127.0.0.1:{listener.getsockname()[1]}"
         config = uvicorn.Config(proxy, lifespan="off", ws="none", log_config=None, timeout_keep_alive=600, **tls)
         server = uvicorn.Server(config)
-        self._server = server, threading.Thread(target=lambda: asyncio.run(server.serve([listening])), daemon=True)
+        self._server = server, threading.Thread(target=lambda: asyncio.run(server.serve([listener])), daemon=True)
         self._server[1].start()
         wait_for(lambda: server.started)
         return self

@@ -43,5 +43,5 @@ def add_hook(repository: Repository, name: str, script: str, folder: str = ".git
 def list_debris(repository: Repository) -> list[str]:
     """The locks, temporary files and scratch folders that a merge has left."""
     git, code = repository.root / ".git", repository.home.settings.code_folder
-    found = [*git.rglob("*.lock"), *git.glob("cortex-*"), *repository.root.glob(".cortex-*")]
-    return [str(path) for path in (*found, *code.glob("*/committing"), *code.glob("*/endings/*"))]
+    paths = [*git.rglob("*.lock"), *git.glob("cortex-*"), *repository.root.glob(".cortex-*")]
+    return [str(path) for path in (*paths, *code.glob("*/committing"), *code.glob("*/endings/*"))]

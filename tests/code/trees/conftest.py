@@ -9,5 +9,5 @@ from tests.repositories import Repository
 
 @pytest.fixture(params=["watched", "scanned"])
 def observer(request: pytest.FixtureRequest, repository: Repository) -> Iterator[Observer]:
-    with Observer(repository.root, repository.root.parent / "code", watch=request.param == "watched") as opened:
-        yield opened
+    with Observer(repository.root, repository.root.parent / "code", watch=request.param == "watched") as instance:
+        yield instance

@@ -32,24 +32,24 @@ def check_rule(node: Replica) -> None:
             by_fact[subject].append((kind, rev, parent, ts, project, len(renames)))
     for fact_id, erased_at in node.rows("SELECT id, erased_at FROM fact"):
         entries = by_fact[fact_id]
-        held = node.rows(
+        revisions = node.rows(
             f"SELECT r.number, r.rev, r.retired_at, p.name {lookup.FROM} WHERE r.fact_id = ? ORDER BY 1", fact_id
         )
         erasures = [entry[3] for entry in entries if entry[0] == "erase"]
         assert not erasures or erasures[0] == erased_at, "the earliest erasure counts"
-        assert ([] if erased_at else _expect_revisions(entries, renames)) == held, "rows differ from the rule"
+        assert ([] if erased_at else _expect_revisions(entries, renames)) == revisions, "rows differ from the rule"
 
 
 def _expect_revisions(entries: list[Any], renames: list[Any]) -> list[Any]:
-    left = [entry for entry in entries if entry[1]]
-    project, earlier_renames = left[0][4:]
+    remaining = [entry for entry in entries if entry[1]]
+    project, earlier_renames = remaining[0][4:]
     for old, new in renames[earlier_renames:]:
         project = new if old == project else project
     expected = []
-    while left:
-        rev = min(entry[1] for entry in left if all(entry[2] != other[1] for other in left))
-        left = [entry for entry in left if entry[1] != rev]
-        ends = [entry[3] for entry in entries if entry in left or (entry[0], entry[2]) == ("retract", rev)]
+    while remaining:
+        rev = min(entry[1] for entry in remaining if all(entry[2] != other[1] for other in remaining))
+        remaining = [entry for entry in remaining if entry[1] != rev]
+        ends = [entry[3] for entry in entries if entry in remaining or (entry[0], entry[2]) == ("retract", rev)]
         expected.append((len(expected) + 1, rev, min(ends, default=None), project))
     return expected
 
@@ -76,15 +76,15 @@ def list_facts(node: Replica, view: TimeView) -> list[Any]:
 
 def read_answers(node: Replica, moments: list[str]) -> dict[str, Any]:
     """Return the results of each kind of read, preserving their order."""
-    tx, believed = node.tx, TimeView(None)
-    latest = lookup.list_ranked_facts(tx, EVERYTHING, believed, ranks={"decision": 0}, other=1, limit=50, chars=100)
+    tx, current = node.tx, TimeView(None)
+    latest = lookup.list_ranked_facts(tx, EVERYTHING, current, ranks={"decision": 0}, other=1, limit=50, chars=100)
     fact_ids = node.rows("SELECT id, erased_at FROM fact ORDER BY id")
     answers = {
         "latest": latest,
-        "export": list(lookup.iter_facts(tx, EVERYTHING, believed)),
+        "export": list(lookup.iter_facts(tx, EVERYTHING, current)),
         "history": [(row, lookup.read_history(tx, row[0])) for row in fact_ids],
         "slots": [slots.list_values(tx, project, "k") for project in "abc"],
-        "neighbours": [lookup.find_neighbours(tx, fact, believed, 2) for fact in latest],
+        "neighbours": [lookup.find_neighbours(tx, fact, current, 2) for fact in latest],
         "conflicts": node.rows("SELECT * FROM conflict_log"),
         "windows": node.rows("SELECT r.rev, w.content FROM window_text AS w JOIN revision AS r USING (id) ORDER BY 1"),
     }

@@ -123,9 +123,11 @@ class World:
         fact_id, fields = self.pick_fact(node), self.pick_fields() | {"valid_from": LONG_AGO}
         [(newest,)] = node.rows("SELECT max(ts) FROM ledger_log")
         node.revise(fact_id, **fields)
-        held = lookup.get_current(node.tx, fact_id)
-        assert (fields["content"], node.name, None) == (held.content, held.actor, held.retired_at), "own revision lost"
-        assert held.recorded_at >= newest or not self.good_clocks, "a change is older than what its node had seen"
+        current = lookup.get_current(node.tx, fact_id)
+        assert (fields["content"], node.name, None) == (current.content, current.actor, current.retired_at), (
+            "own revision lost"
+        )
+        assert current.recorded_at >= newest or not self.good_clocks, "a change is older than what its node had seen"
 
     def retract(self, node: Replica) -> None:
         node.retract(fact_id := self.pick_fact(node))
@@ -230,10 +232,10 @@ class World:
         for change in self.random.choices((self.revise, self.retract, self.forget, self.rename, self.restart), k=4):
             with suppress(Conflict, NotFound):
                 change(copy)
-        believed = "SELECT fact_id, content FROM revision WHERE retired_at IS NULL ORDER BY 1"
-        before = copy.rows(believed)
+        current_query = "SELECT fact_id, content FROM revision WHERE retired_at IS NULL ORDER BY 1"
+        before = copy.rows(current_query)
         copy.write(rejoin.rejoin_log, shared.origin, shared.size)
-        assert before == copy.rows(believed) or not self.good_clocks, "rejoining changed a fact"
+        assert before == copy.rows(current_query) or not self.good_clocks, "rejoining changed a fact"
         self.counts["rejoined"] += 1
 
     def set_clock(self, node: Replica) -> None:
@@ -256,5 +258,5 @@ class World:
         snapshot, first = self.first_pages[node]
         peer = self.pick_peer(node)
         later = invariants.list_facts(peer, TimeView(None, before=pages.resolve_snapshot(peer.tx, snapshot)))
-        held = {rev for (rev,) in peer.rows("SELECT rev FROM revision")}
-        assert [rev for rev, _ in first if rev in held] == [rev for rev, _ in later], "a later page differs"
+        revisions = {rev for (rev,) in peer.rows("SELECT rev FROM revision")}
+        assert [rev for rev, _ in first if rev in revisions] == [rev for rev, _ in later], "a later page differs"
