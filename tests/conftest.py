@@ -1,4 +1,4 @@
-"""Fixtures that every folder of tests may use."""
+"""Fixtures shared by all tests."""
 
 import gc
 import os
@@ -20,12 +20,13 @@ from repositories import CodeHome, Repository
 from sampling import PROFILE
 from suites import Suites, skip_for_privilege
 
-# A loaded machine is slow at times; that is no fault of the code under test. What fails is printed with what repeats it.
-# The quick run is seeded, so that it says the same each time; the full one looks for new examples.
+# Deadlines are off because a busy machine can be slow. A failure prints the blob that reproduces it.
+# The quick profile is deterministic, and the full profile searches for new examples.
 settings.register_profile("quick", deadline=None, print_blob=True, max_examples=20, derandomize=True)
 settings.register_profile("full", deadline=None, print_blob=True)
 settings.load_profile(PROFILE)
-# A shell has what it starts in the background ignore Ctrl-C, and so would every process that a test starts and stops by it.
+# A shell starts background jobs with SIGINT ignored. Subprocesses would inherit that, and tests could not interrupt
+# them.
 signal.signal(signal.SIGINT, signal.default_int_handler)
 
 Opening = Callable[..., Memory]
@@ -36,26 +37,26 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def pytest_collection_finish() -> None:
-    """Thousands of tests and all that they import stay to the end: the garbage collector need not visit them again."""
+    """Exclude the collected tests and their imports from garbage collection, since they live until the run ends."""
     gc.freeze()
 
 
 @pytest.fixture(scope="session", autouse=True)
 def _home(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
-    """Whoever runs the tests has a home and settings of their own: no test reads them or writes there."""
+    """Use a temporary home, so that no test reads or changes the developer's files and settings."""
     home = str(tmp_path_factory.mktemp("home"))
-    with pytest.MonkeyPatch.context() as changed:
+    with pytest.MonkeyPatch.context() as patch:
         for name in [name for name in os.environ if name.startswith(("CORTEX_", "GIT_AUTHOR_", "GIT_COMMITTER_"))]:
-            changed.delenv(name)
-        changed.setenv("CORTEX_RESIDENT", "off")  # each test's home would get a process of its own
-        changed.setenv("HOME", home)
-        changed.setenv("USERPROFILE", home)
+            patch.delenv(name)
+        patch.setenv("CORTEX_RESIDENT", "off")  # otherwise each test's home would start a resident process
+        patch.setenv("HOME", home)
+        patch.setenv("USERPROFILE", home)
         yield
 
 
 @pytest.fixture(scope="session")
 def shared_node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
-    """A node for all tests that need one as it is: each keeps to projects and names of its own, and leaves it running."""
+    """A server shared by all tests. Each test must use unique projects and names, and leave the server running."""
     with running(tmp_path_factory.mktemp("shared")) as node:
         yield node
 
@@ -69,24 +70,24 @@ def own_node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
 
 @pytest.fixture
 def clock() -> Clock:
-    """The clock of the memories of a test."""
+    """The fake clock that all memories of a test share."""
     return Clock()
 
 
 @pytest.fixture
 def opening(tmp_path: Path, clock: Clock) -> Iterator[Opening]:
-    """Opens memories in the test's own folder, and closes them."""
+    """A function that opens a memory in the test's folder. The memories are closed after the test."""
     with ExitStack() as stack:
 
-        def opened(name: str = "memory.db", **options: Any) -> Memory:
+        def open_one(name: str = "memory.db", **options: Any) -> Memory:
             return stack.enter_context(Memory(tmp_path / name, tmp_path / "home", clock, **options))
 
-        yield opened
+        yield open_one
 
 
 @pytest.fixture
 def memory(opening: Opening) -> Memory:
-    """An open memory with a clock that the test moves: `memory.clock`."""
+    """An open memory with a fake clock, `memory.clock`."""
     return opening()
 
 
@@ -99,13 +100,13 @@ def repository(tmp_path: Path) -> Iterator[Repository]:
 
 @pytest.fixture
 def libsodium(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Has the offline verifier ask libsodium whether a signature is good: its own plain Python takes most of a test."""
+    """Make the offline verifier check signatures with libsodium, because its pure Python code is slow."""
     monkeypatch.setattr(verify, "verify_ed25519", events.is_valid_signature)
 
 
 @pytest.fixture
 def small_disk(tmp_path: Path) -> Iterator[Path]:
-    """A file system of 1,300 KiB, where the system lets us have one."""
+    """A file system of 1,300 KiB. The test is skipped if mounting is not permitted."""
     folder = tmp_path / "small"
     folder.mkdir()
     mount = ["mount", "-t", "tmpfs", "-o", "size=1300k", "tmpfs", str(folder)]

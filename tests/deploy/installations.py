@@ -1,4 +1,4 @@
-"""The package as the release workflow builds it, and what installs and tries it."""
+"""Build the package as the release workflow does, then install and check it."""
 
 import atexit
 import os
@@ -40,7 +40,7 @@ def scratch_folder() -> Path:
 
 
 def run(*command: object, cwd: Path | None = None, attempts: int = 1, **variables: object) -> str:
-    """The standard output of a command that has to succeed."""
+    """Run a command that must succeed, and return its standard output."""
     environment = os.environ | {
         "PATH": PATH,
         "PYTHONDONTWRITEBYTECODE": "",
@@ -85,7 +85,7 @@ def read_step(job: str, step_id: str) -> list[str]:
 
 @cache
 def copy_sources() -> Path:
-    """The work tree without what git ignores. A build writes beside its sources."""
+    """Copy the worktree without its ignored files, because a build writes into the source folder."""
     copy = scratch_folder() / "sources"
     ignored = [line.rstrip("/") for line in (ROOT / ".gitignore").read_text().splitlines()]
     shutil.copytree(ROOT, copy, ignore=shutil.ignore_patterns(".git", *ignored))

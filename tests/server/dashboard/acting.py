@@ -57,7 +57,7 @@ class Desk:
         return str(self.act_as(agent).ask("POST", "/v1/facts", content=content, project=self.project, **fields)["id"])
 
     def act_as(self, name: str, scope: str = "write") -> Asked:
-        """The node as seen with an API key of this name and scope."""
+        """Return a client for the node that uses an API key with this name and scope."""
         return replace(self.node, key=_create_key(self.node, name, scope))
 
     def show(self, fact: str) -> Any:
@@ -85,7 +85,7 @@ class Desk:
         return str(fact)
 
     def open_page(self, path: str, scope: str = "admin", **options: Any) -> Any:
-        """A page in a new browser context. Refused forms are no fault."""
+        """Sign in and open a page in a new browser context. Rejected forms do not count as errors."""
         key = self.act_as({"admin": "ana", "write": "writer", "read": "reader"}[scope], scope).key
         context = self.chromium.new_context(**options)
         context.request.post(
@@ -97,14 +97,14 @@ class Desk:
         return reader.page
 
     def close(self) -> None:
-        """Close the pages, and fail if a script or the content security policy complained."""
+        """Close the pages, and fail on any script error or content security policy violation."""
         for reader in self.readers:
             reader.page.context.close()
         assert [] == [fault for one in self.readers for fault in one.faults if "Failed to load resource" not in fault]
 
 
 def check_layout(page: Any) -> None:
-    """The page fits its window, its controls have names, and no stored markup became an element."""
+    """Check that the page fits its window, its controls have names, and no stored markup became an element."""
     assert page.evaluate("document.documentElement.scrollWidth <= innerWidth")
     assert [] == page.evaluate(_UNNAMED)
     assert 0 == page.locator("main img, main b").count()

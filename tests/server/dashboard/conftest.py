@@ -1,4 +1,4 @@
-"""Somebody who is signed in to the dashboard of an open memory."""
+"""A fixture for a client that is signed in to the dashboard."""
 
 import pytest
 from visiting import Visitor

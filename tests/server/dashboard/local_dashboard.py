@@ -1,4 +1,4 @@
-"""`cortex ui` in a process of its own, as people start it."""
+"""Run `cortex ui` in a subprocess."""
 
 import os
 import subprocess
@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 _BROWSER_VARIABLES = ("BROWSER", "DISPLAY", "WAYLAND_DISPLAY")
-# Stands in for a system that cannot tell who opened a connection.
+# Simulates a system that cannot identify the user who opened a connection.
 WITHOUT_USER_CHECK = "from cortex.base.system import socket_owner; socket_owner.can_identify_browser = lambda: False"
 
 
@@ -27,19 +27,27 @@ class LocalDashboard:
         return int(self.url.rpartition(":")[2])
 
     def wait(self) -> tuple[int, str]:
-        """The exit code and standard error, once it has stopped."""
+        """Wait for the process to exit, and return its exit code and standard error."""
         errors = self.process.communicate(timeout=60)[1]
         return self.process.returncode, errors
 
 
 def _make_environment(home: Path) -> dict[str, str]:
-    kept = {name: value for name, value in os.environ.items() if not name.startswith(("CORTEX_", *_BROWSER_VARIABLES))}
-    return {**kept, "HOME": str(home), "CORTEX_AGENT": "ana", "CORTEX_RESIDENT": "off", "CORTEX_EMBEDDER_KIND": "none"}
+    inherited = {
+        name: value for name, value in os.environ.items() if not name.startswith(("CORTEX_", *_BROWSER_VARIABLES))
+    }
+    return {
+        **inherited,
+        "HOME": str(home),
+        "CORTEX_AGENT": "ana",
+        "CORTEX_RESIDENT": "off",
+        "CORTEX_EMBEDDER_KIND": "none",
+    }
 
 
 @contextmanager
 def start_dashboard(home: Path, *options: str, before: str = "", **variables: str) -> Iterator[LocalDashboard]:
-    """Run it in the folder `shop` of `home`. `before` is Python code to run first in its process."""
+    """Run `cortex ui` in `home / "shop"`. `before` is Python code to run first in its process."""
     folder = home / "shop"
     folder.mkdir(exist_ok=True)
     program = f"{before}\nimport runpy; runpy.run_module('cortex', run_name='__main__')"

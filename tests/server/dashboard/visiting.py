@@ -1,4 +1,4 @@
-"""Somebody with a browser's manners, but no browser: cookies are kept, forms say where they come from."""
+"""A dashboard client that stores cookies and sends the Origin header, as a browser does."""
 
 from html.parser import HTMLParser
 from typing import Any
@@ -14,47 +14,47 @@ HOST = "http://localhost"
 
 
 class Visitor:
-    """Asks a memory's dashboard, without a network between."""
+    """A client that calls a memory's dashboard in this process, without a network."""
 
     def __init__(self, memory: Memory, *, host: str = HOST, dashboard: Dashboard | None = None) -> None:
         self.memory, self.host = memory, host
         self.cookies: dict[str, str] = {}
-        self.dashboard = dashboard or self._run(self._made())
+        self.dashboard = dashboard or self._run(self._create_dashboard())
 
-    async def _made(self) -> Dashboard:
+    async def _create_dashboard(self) -> Dashboard:
         return Dashboard(self.memory.app, Authenticator(self.memory.app))
 
-    def _run(self, what: Any) -> Any:
-        return self.memory._runner.run(what)
+    def _run(self, coroutine: Any) -> Any:
+        return self.memory._runner.run(coroutine)
 
     def get(self, path: str, **options: Any) -> httpx2.Response:
-        """A page. Redirects are not followed."""
+        """Request a page, without following redirects."""
         return self.ask("GET", path, **options)
 
     def post(self, path: str, origin: str | None = "", **fields: str) -> httpx2.Response:
-        """A form, sent from a page of the dashboard unless `origin` says otherwise."""
+        """Submit a form. `origin` defaults to the dashboard's own, and None omits the header."""
         headers = {} if origin is None else {"origin": origin or self.host}
         return self.ask("POST", path, headers=headers, data=fields)
 
     def ask(self, method: str, path: str, **options: Any) -> httpx2.Response:
-        async def asked() -> httpx2.Response:
+        async def send() -> httpx2.Response:
             transport = httpx2.ASGITransport(app=self.dashboard, raise_app_exceptions=False)
             async with httpx2.AsyncClient(transport=transport, base_url=self.host, cookies=self.cookies) as client:
-                answer = await client.request(method, path, **options)
+                response = await client.request(method, path, **options)
                 self.cookies = dict(client.cookies)
-                return answer
+                return response
 
-        answer: httpx2.Response = self._run(asked())
-        return answer
+        response: httpx2.Response = self._run(send())
+        return response
 
     def key(self, **fields: Any) -> str:
-        """A new API key."""
+        """Create an API key, and return its secret."""
         return self.memory.call(CreateKey(**{"name": "visitor", "scopes": ["admin"], **fields})).secret
 
     def enter(self, **fields: Any) -> "Visitor":
         """Sign in with a new key."""
-        answer = self.post("/login", key=self.key(**fields))
-        assert 303 == answer.status_code, answer.text
+        response = self.post("/login", key=self.key(**fields))
+        assert 303 == response.status_code, response.text
         return self
 
 
