@@ -4,8 +4,8 @@
     python scripts/publish_run.py ledger.json
 
 `published_figures.json` holds the latest figures of all suites. This script updates it from the runs, generates
-docs/reference/benchmark-results.md from it, and updates the README's figures, the table of service targets and the
-scores that a test checks.
+docs/reference/benchmark-results.md from it, and updates the table of service targets and the scores that a test
+checks.
 
 To publish another figure, add a row with its name to that file, below the bold name of its suite. Rows that a run
 lacks keep their values and are reported. A run of part of a suite has a section of its own: name it with `--section`.
@@ -25,27 +25,11 @@ from cortex.bench.figures import Benchmark, Figure, Machine, Target, at_least, a
 from cortex.bench.retrieval.suite import RetrievalSets
 
 ROOT = Path(__file__).parent.parent
-PAGE, README = ROOT / "docs" / "reference" / "benchmark-results.md", ROOT / "README.md"
+PAGE = ROOT / "docs" / "reference" / "benchmark-results.md"
 METHODS = ROOT / "docs" / "reference" / "benchmarks.md"
 FIGURES = ROOT / "scripts" / "published_figures.json"
 SCORES = ROOT / "src" / "cortex" / "bench" / "data" / published_scores.FILE
 
-# Maps each row label in the README to the name of its row on the results page.
-HEADLINES = {
-    "`cortex list`, 5,000 facts": "cortex list",
-    "`cortex search`, hybrid, 5,000 facts": "cortex search",
-    "first search of 100,000 facts in a new process": "first answer from 100,000 facts: from the start of the process",
-    "hybrid search of 100,000 facts in a running server": "search 100,000 facts, all projects, hybrid: p50",
-    "store a fact on disk in a running server": "add one by one: wall per fact",
-    "verify the hashes of 10,000 ledger entries, processor time": "integrity of 10,000 entries: CPU",
-    "verify 10,000 votes with all signatures, processor time": "integrity and all signatures of 10,000 votes: CPU",
-    "repeated searches over HTTP on one core, from the cache": "kept search, 32 clients: rate",
-    "memory of each MCP server after a hybrid search, 5,000 facts": "MCP server: memory",
-    "memory of the resident process, with the model": "resident process: memory",
-    "first `cortex code callers` in a generated project of 1,500 files": "1,500 files, first answer in a fresh clone",
-    "each later `cortex code callers` command": "cortex code callers",
-    "callers after an edit, in a running server": "1,500 files, edit to answer: p50",
-}
 
 # Maps each service target on the benchmarks page to its row on the results page, and the bound in that row's unit.
 SERVICE_TARGETS: dict[str, tuple[str, Target]] = {
@@ -87,7 +71,6 @@ SERVICE_TARGETS: dict[str, tuple[str, Target]] = {
 
 # The commands table is measured with 5,000 facts, and has one row for all figures of a command.
 COMMAND_FIGURE = re.compile(r"(.+), 5,000 facts, (with|without) resident: (CPU|wall|memory)")
-COMMANDS_HEADING = "| **commands** |"
 
 # Cell texts by row name and column heading.
 Cells = Mapping[str, Mapping[str, str]]
@@ -220,20 +203,6 @@ def render_figures(tables: Tables) -> str:
     return "{\n" + ",\n".join(members) + "\n}\n"
 
 
-def update_headlines(readme: str, page: str) -> str:
-    """Return the README with the figures from the results page."""
-    known = _read_figures(page)
-    commands = page.partition(COMMANDS_HEADING)[2].partition("\n\n")[0].split("\n")[1:]
-    for name, with_resident, _, without, _, wall_with, wall_without in map(_parse_row, commands):
-        first, second = (cell.strip("*") for cell in (wall_with or with_resident, wall_without or without))
-        known[name] = f"{first} ({second} without the resident process)" if second else first
-    lines = [
-        _format_row([row[0], known[HEADLINES[row[0]]]]) if (row := _parse_row(line)) and row[0] in HEADLINES else line
-        for line in readme.split("\n")
-    ]
-    return "\n".join(lines)
-
-
 def update_service_targets(methods: str, page: str) -> str:
     """Return the benchmarks page with each service target's figure from the results page, and whether it is met."""
     known = _read_figures(page)
@@ -313,7 +282,6 @@ def main() -> None:
     page = render_page(tables)
     FIGURES.write_text(render_figures(tables))
     PAGE.write_text(page)
-    README.write_text(update_headlines(README.read_text(), page))
     METHODS.write_text(update_service_targets(METHODS.read_text(), page))
 
 

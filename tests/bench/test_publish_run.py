@@ -1,4 +1,4 @@
-"""Publishing a run updates the results page, and the README matches that page."""
+"""Publishing a run updates the results page and the service targets."""
 
 import importlib
 import json
@@ -91,7 +91,7 @@ def test_run_without_peers_preserves_peer_comparisons(publishing: ModuleType, ta
     assert publishing.render_page(tables).endswith("| search: p50 | | | 5 ms |\n")
 
 
-def test_command_measurements_share_a_row_and_reach_the_readme(publishing: ModuleType) -> None:
+def test_command_measurements_share_a_row(publishing: ModuleType) -> None:
     figures = [
         make_figure("cortex list, 5,000 facts, with resident: CPU", "times", [2.54], at_most(4)),
         make_figure("cortex list, 5,000 facts, with resident: wall", "ms", [41]),
@@ -106,9 +106,6 @@ def test_command_measurements_share_a_row_and_reach_the_readme(publishing: Modul
 
     page = publishing.render_page(tables)
     assert "| cortex list | 2.5 | 4 | **27.0** | 26 | 41 ms | 420 ms |\n" in page
-    assert "| 41 ms (420 ms without the resident process) |" in publishing.update_headlines(
-        "| `cortex list`, 5,000 facts | 1 ms |", page
-    )
 
 
 def test_application_figures_fill_columns_and_misses_are_bold(publishing: ModuleType) -> None:
@@ -124,18 +121,10 @@ def test_application_figures_fill_columns_and_misses_are_bold(publishing: Module
     assert publishing.render_page(tables).endswith("| for_user | 0.500 | **12 ms** |\n")
 
 
-def test_readme_matches_the_results_page(publishing: ModuleType) -> None:
-    readme, page = publishing.README.read_text(), publishing.PAGE.read_text()
-
-    assert publishing.update_headlines(readme, page) == readme
-    assert any(f"| {words} | " in readme for words in publishing.HEADLINES)
-
-
 def test_the_results_page_is_up_to_date(publishing: ModuleType) -> None:
     page = publishing.render_page(json.loads(publishing.FIGURES.read_text()))
 
     assert page == publishing.PAGE.read_text(), "run scripts/publish_run.py"
-    assert "| |" not in publishing.update_headlines("\n".join(f"| {label} | |" for label in publishing.HEADLINES), page)
 
 
 @pytest.mark.parametrize(("share", "cell"), [(99.96, "99.96 %"), (99.89, "**99.89 %**")])
