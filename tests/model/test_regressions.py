@@ -7,6 +7,10 @@ from tests.model.invariants import list_facts, sync_and_check
 from tests.model.sequences import Sequence, replay
 
 SCRIPTS = {
+    "forget reaches the restored version of a section whose file was moved and mostly rewritten": """
+        start(sources=('diary',)); back_up(); delete_entry(); edit_entry(); add_entry(sentences=1); move_file()
+        add_entry(sentences=1); restore(); forget(pick=2)
+    """,
     "a replacement can be shared after its predecessor's entry was edited": """
         start(sources=('imported', 'handbook')); replace(is_private=True); edit_entry(); share_private(pick=1)
     """,

@@ -122,7 +122,10 @@ class EntryPairing:
         return all(one.statement.dismissal or one.is_loose for one in entries)
 
     def _pair_moved_file(self, new: list[NewEntry], own: list[OldEntry]) -> Pairs:
-        """Find a vanished file with at least half of the same text, as git does. It may have had the same name."""
+        """Find a vanished file with at least half of the same text, as git does. It may have had the same name.
+
+        Without such a file, pair only the sections that were clearly taken from a file that has just vanished.
+        """
         task = self._task
         clues = task.decisions.read_past(self._tx, task.project).read_clues(self._tx)
         votes: Counter[str] = Counter()
@@ -132,6 +135,7 @@ class EntryPairing:
         others = [name for name, _ in votes.most_common(_MOVES_TRIED + 1) if name != task.name]
         recent = times.add_seconds(self._now, seconds=-MOVED_WITHIN_SECONDS)
         best: Pairs = {}
+        taken_over: Pairs = {}
         for name in (task.name, *others):
             old = _keep_last_version(own if name == task.name else self._read_vanished(name))
             pairs = self._pair_edits(new, old, is_same_file=True)
@@ -145,9 +149,11 @@ class EntryPairing:
             chars = min(sum(len(one.body) for one in side) for side in (new, old))
             if is_linked and 2 * sum(len(ours.body) for ours, _ in alike) >= chars:
                 best = max(best, pairs, key=_rate_pairs)
+            elif name != task.name and not taken_over:
+                taken_over = {ours: theirs for ours, theirs in alike if _is_taken_over(ours, theirs, recent)}
             if _rate_pairs(best) == (len(new), len(new)):  # no other file can match better
                 break
-        return best
+        return best or taken_over
 
     def _read_vanished(self, name: str) -> list[OldEntry]:
         """Return a file's statements if all of them have left it."""
@@ -281,6 +287,13 @@ def _is_distinctive(text: str) -> bool:
 
 def _are_alike(new: NewEntry, old: OldEntry) -> bool:
     return (old.body in new.body and _is_distinctive(old.body)) or likeness.are_alike(new.body, old.body)
+
+
+def _is_taken_over(new: NewEntry, old: OldEntry, recent: str) -> bool:
+    """Check whether a section has the headings of a similar one that has just ended. This never hides a section."""
+    if old.statement.dismissal or old.statement.fact.recorded_at < recent:
+        return False
+    return new.part.is_section and bool(new.anchor) and new.anchor == old.anchor and _is_distinctive(old.body)
 
 
 def _is_back(new: NewEntry, old: OldEntry) -> bool:
