@@ -43,6 +43,7 @@ from cortex.ops.cluster.membership import CreateJoinToken, InitCluster, JoinClus
 from cortex.ops.cluster.rejoin import RejoinCluster, Rejoined
 from cortex.ops.cluster.status import ListClusterNodes, ReadClusterStatus
 from cortex.ops.facts.audit import AuditFacts, AuditReport
+from cortex.ops.facts.copying import MoveFact, UnretractFact
 from cortex.ops.facts.day_counts import CountDays, DayCounts
 from cortex.ops.facts.dismissals import ListDismissals
 from cortex.ops.facts.forget_many import DeleteProject, ForgetFacts, ForgetTagged, ForgottenFacts
@@ -472,6 +473,7 @@ class Methods:
         known_at: Time | None = None,
         history: bool | None = None,
         consistency: Literal["local", "linearizable"] | None = None,
+        by_prefix: bool | None = None,
     ) -> FactView:
         """Show one fact in full.
 
@@ -609,12 +611,28 @@ class Methods:
         """
         return await self.call(RetractFact(**_drop_unset(locals())))
 
+    async def unretract(self, id: str, *, if_revision: int | None = None) -> StoredFact:
+        """Bring back a retracted fact.
+
+        It keeps its date and pin. It gets a new id, with you as its author and without votes.
+        """
+        return await self.call(UnretractFact(**_drop_unset(locals())))
+
+    async def move_fact(self, id: str, project: str, *, if_revision: int | None = None) -> StoredFact:
+        """Move a fact to another project.
+
+        It keeps its date and pin, and a private fact stays private. It gets a new id, with you as its author and
+        without votes. Forgetting either id erases both.
+        """
+        return await self.call(MoveFact(**_drop_unset(locals())))
+
     async def retract_many(
         self,
         ids: list[str] | None = None,
         *,
         tags: list[str] | None = None,
         source: str | None = None,
+        containing: str | None = None,
         types: list[str] | None = None,
         agent: str | None = None,
         since: Time | None = None,
@@ -645,6 +663,7 @@ class Methods:
         *,
         tags: list[str] | None = None,
         source: str | None = None,
+        containing: str | None = None,
         types: list[str] | None = None,
         agent: str | None = None,
         since: Time | None = None,
@@ -2443,6 +2462,8 @@ class SyncMethods:
     pin = make_blocking(Methods.pin)
     unpin = make_blocking(Methods.unpin)
     retract = make_blocking(Methods.retract)
+    unretract = make_blocking(Methods.unretract)
+    move_fact = make_blocking(Methods.move_fact)
     retract_many = make_blocking(Methods.retract_many)
     forget = make_blocking(Methods.forget)
     forget_many = make_blocking(Methods.forget_many)

@@ -23,6 +23,7 @@ from cortex.ops.cluster.membership import CreateJoinToken, InitCluster, JoinClus
 from cortex.ops.cluster.rejoin import RejoinCluster
 from cortex.ops.cluster.status import ListClusterNodes, ReadClusterStatus
 from cortex.ops.facts.audit import AuditFacts
+from cortex.ops.facts.copying import MoveFact, UnretractFact
 from cortex.ops.facts.day_counts import CountDays
 from cortex.ops.facts.dismissals import ListDismissals
 from cortex.ops.facts.forget_many import DeleteProject, ForgetFacts, ForgetTagged
@@ -276,6 +277,7 @@ __all__ = [
     "MakeCheckpoint",
     "MakeVoteCheckpoint",
     "MergeSession",
+    "MoveFact",
     "MoveFiles",
     "NewFact",
     "NewVote",
@@ -364,6 +366,7 @@ __all__ = [
     "UndoReview",
     "UnlockAdmin",
     "UnpinFact",
+    "UnretractFact",
     "UnsetCommand",
     "UnsetHub",
     "UpdateFile",

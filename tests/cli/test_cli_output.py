@@ -76,7 +76,8 @@ def test_a_long_fact_is_cut_to_the_width_and_its_snippet_follows() -> None:
 
     assert 2 == len(lines)
     assert all(terminal.count_cells(line) <= 80 for line in lines)
-    assert lines[0].endswith("…  (claude-code, 2d)")
+    assert lines[0].endswith("…")
+    assert "…漢字 found  (claude-code, 2d)" == lines[1].strip()
 
 
 def test_snippet_from_the_start_of_a_fact_is_not_repeated() -> None:

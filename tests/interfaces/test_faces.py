@@ -32,6 +32,7 @@ from cortex.ops.cluster.membership import CreateJoinToken, InitCluster, JoinClus
 from cortex.ops.cluster.rejoin import RejoinCluster
 from cortex.ops.cluster.status import ListClusterNodes, ReadClusterStatus
 from cortex.ops.facts.audit import AuditFacts
+from cortex.ops.facts.copying import MoveFact, UnretractFact
 from cortex.ops.facts.day_counts import CountDays
 from cortex.ops.facts.dismissals import ListDismissals
 from cortex.ops.facts.forget_many import DeleteProject, ForgetFacts, ForgetTagged
@@ -267,6 +268,8 @@ STEPS: list[Step] = [
     lambda s: RetractFacts(whole_project=True, project="acme/shoq", yes=True),
     lambda s: ForgetFacts(tags=["draft"], all_projects=True),
     lambda s: DeleteProject(name="acme/shoq", yes=True),
+    lambda s: UnretractFact(id=s.id_of(2)),
+    lambda s: MoveFact(id=s.id_of(2), project="billing"),
     lambda s: SetHub(url="no URL"),
     lambda s: SyncHub(),
     lambda s: ReadHubStatus(),

@@ -37,6 +37,7 @@ from cortex.ops.agents.agents import ListAgents
 from cortex.ops.cluster.conflicts import ListConflicts, SettleConflict
 from cortex.ops.context import Context
 from cortex.ops.facts.audit import AuditFacts
+from cortex.ops.facts.copying import MoveFact, UnretractFact
 from cortex.ops.facts.day_counts import CountDays
 from cortex.ops.facts.dismissals import ListDismissals
 from cortex.ops.facts.forget_many import DeleteProject, ForgetFacts, ForgetTagged
@@ -310,6 +311,10 @@ ASKED: dict[str, list[Request[Any]]] = {
     "fact.pin": [PinFact(id=name) for name in NAMES],
     "fact.unpin": [UnpinFact(id=name) for name in NAMES],
     "fact.retract": [RetractFact(id=name) for name in NAMES],
+    "fact.unretract": [RetractFact(id=seen(2)), *(UnretractFact(id=name) for name in (*NAMES, seen(2)))],
+    "fact.move": [
+        MoveFact(id=name, project=project) for name in (*NAMES, seen(2)) for project in ("secret", "billing-eu")
+    ],
     "fact.forget": [ForgetFact(id=name) for name in NAMES],
     "memory.relate": [
         RelateEntities(subject="Ann Miller", predicate="owns", object="Redis", project=project) for project in PROJECTS

@@ -60,7 +60,9 @@ def test_single_objection_from_another_process_is_shown_with_the_fact(memory: Me
     assert Objection(agent="bob", reason=REASON) == memory.call(Recall()).facts[0].objection
     assert ("none", 1.0) == (found.hits[0].fact.verdict, found.hits[0].fact.consensus_score)
     assert renderers.render_result(found, Screen(None, color=False, now=NOW))[0].endswith(f"objection by bob: {REASON}")
-    assert f"    objection by bob: {REASON}" == renderers.render_result(found, Screen(80, color=False, now=NOW))[1]
+    assert (
+        f"          objection by bob: {REASON}" == renderers.render_result(found, Screen(80, color=False, now=NOW))[1]
+    )
 
 
 def test_downvote_without_a_reason_prompts_for_one(memory: Memory, fact: str) -> None:

@@ -26,7 +26,7 @@ IN_REACH: dict[Scope, str] = {
     """,
     "write": """
         fact.store fact.store_batch transfer.import transfer.end_documents fact.revise cluster.settle fact.retract
-        message.learn fact.pin fact.unpin review.decide review.propose
+        message.learn fact.pin fact.unpin fact.move fact.unretract review.decide review.propose
         fact.forget memory.relate vote.cast vote.cast_batch vote_ledger.prove ledger.prove code.index
         vfs.write vfs.create_file vfs.update_file vfs.edit vfs.move vfs.copy vfs.delete vfs.restore vfs.snapshot
         vfs.drop workspace.fork

@@ -72,6 +72,9 @@ EXAMPLES = [
 ]
 MISTAKES = [
     "show ffffffff",
+    "show fffff",
+    "list --ids --tag a,b",
+    "search when are bills mailed --limit 1 --type eror",
     "show ffffffff --json",
     "list --limt 3",
     "list --limit 1 --limit 2",
@@ -141,6 +144,13 @@ def test_forwarded_json_and_narrow_terminal_text_match_local(served: Machine, li
     assert_same(*(served.run_at_terminal(*words, columns=42, env={"CORTEX_RESIDENT": on}) for on in ("on", "off")))
 
 
+def test_piped_text_is_forwarded(served: Machine) -> None:
+    outcome = served.run("store", "--ids", data=f"{FACT}\n".encode())
+
+    assert outcome.was_forwarded
+    assert served.fact_id == outcome.out.decode().strip()
+
+
 @pytest.mark.parametrize("line", MISTAKES)
 def test_errors_and_warnings_are_the_same(served: Machine, line: str) -> None:
     forwarded = served.run(*shlex.split(line))
@@ -154,7 +164,7 @@ def test_errors_and_warnings_are_the_same(served: Machine, line: str) -> None:
     [
         ({}, True),
         ({"NO_COLOR": "1"}, False),
-        ({"COLUMNS": "20"}, False),
+        ({"COLUMNS": "20"}, True),
         ({"PYTHONIOENCODING": "ascii"}, True),
         ({"CORTEX_PROJEKT": "x"}, True),
     ],

@@ -225,7 +225,7 @@ class Side:
 
     @cached_property
     def retracted_in_ledger(self) -> set[str]:
-        """The facts with a retraction that no review has undone."""
+        """The facts with a retraction that was neither undone nor part of a move."""
         if self.current is None:
             return set()
         rows: Any = self.current.execute("SELECT subject, ts FROM transactions WHERE kind = 'retract'")
@@ -235,7 +235,8 @@ class Side:
             " AND substr(digest, 25) = zeroblob(8)"
         )
         undone = [(marks.read_fact_id(digest), at) for digest, at in rows]
-        return set(retracted).difference(one for one, at in undone if at >= retracted.get(one, at))
+        remaining = set(retracted).difference(one for one, at in undone if at >= retracted.get(one, at))
+        return {one for one in remaining if not _was_continued_by_person(self.current, one)}
 
     def was_retracted_since(self, fact_id: str) -> bool:
         """Check whether a person retracted a fact after the backup. It may have been erased since."""
@@ -274,6 +275,12 @@ class Side:
             return None
         copy_id = self.newer_labels.get((version.project_id, "text", import_marks.hash_text(version.content)))
         return None if copy_id == fact_id else copy_id
+
+
+def _was_continued_by_person(tx: Tx, fact_id: str) -> bool:
+    query = "SELECT log, idx FROM transactions WHERE subject = ? AND kind = 'fact'"
+    entries: list[Any] = [row for later in histories.list_later(tx, fact_id) for row in tx.execute(query, (later,))]
+    return any(not import_marks.is_import_entry(tx, *entry) for entry in entries)
 
 
 def read_version(tx: Tx | None, fact_id: str) -> Version | None:

@@ -34,6 +34,11 @@ def to_hex(identifier: str) -> str:
     return identifier.replace("-", "").lower()
 
 
+def is_partial_short_id(name: str) -> bool:
+    """Check whether a name could be the start of an id as `shorten_id` displays it."""
+    return 0 < len(name) < 8 and not name.lower().strip("0123456789abcdef")
+
+
 def shorten_id(identifier: str) -> str:
     """Return the last eight hex digits, for display. A UUIDv7 begins with the time, so prefixes barely differ."""
     return to_hex(identifier)[-8:]

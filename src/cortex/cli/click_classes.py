@@ -1,6 +1,6 @@
 """Click classes that accept global options anywhere on the command line and split the help into sections."""
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -26,6 +26,8 @@ class Globals:
     project: str | None = None
     json: bool = False
     flags: Mapping[str, str] = field(default_factory=dict)
+    # Set by the commands that have --ids.
+    ids_only: bool = False
 
 
 def read_globals(ctx: click.Context) -> Globals:
@@ -33,6 +35,11 @@ def read_globals(ctx: click.Context) -> Globals:
     values: dict[str, Any] = ctx.meta.get(_GLOBALS_META_KEY, {})
     flags: dict[str, str] = {name: values[name] for name in ("db", "url", "project") if name in values}
     return Globals(project=values.get("project"), json=bool(values.get("json")), flags=flags)
+
+
+def complete_as(kind: str) -> Callable[[click.Context, click.Parameter, str], Any]:
+    """Return a callback that completes an id, project, type or tag. `main` passes the lookup as `ctx.obj`."""
+    return lambda ctx, _parameter, incomplete: ctx.obj(ctx, kind, incomplete)
 
 
 def list_global_options() -> frozenset[str]:
@@ -62,6 +69,7 @@ def _make_global_option(name: str) -> click.Option:
         expose_value=False,
         callback=_record_global_option,
         type=None if metavar is None else click.UNPROCESSED,
+        shell_complete=complete_as("project") if name == "project" else None,
     )
 
 

@@ -1,5 +1,6 @@
 """The command tree, built from the operation catalog and the standalone commands."""
 
+import importlib
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import cache
@@ -8,7 +9,7 @@ from typing import TYPE_CHECKING
 import click
 
 from cortex.base.version import __version__
-from cortex.cli.click_classes import add_global_options, warn_of_repeated_options
+from cortex.cli.click_classes import add_global_options, warn_of_repeated_options, write_options
 from cortex.cli.command_table import OPERATION_COMMANDS
 from cortex.cli.extra_commands import EXTRAS, ExtraCommand
 from cortex.cli.usage import parse_usage
@@ -19,13 +20,63 @@ if TYPE_CHECKING:
 
 # Maps other tools' command names to Cortex commands. One is suggested only if the current group has it.
 SYNONYMS = {
-    "add create insert new put remember save write": ("store", "add", "create"),
-    "cat get read view": ("show",),
-    "change correct edit supersede update": ("revise",),
+    "add create insert memorize new note put record remember save write": ("store", "add", "create"),
+    "cat describe get inspect read view": ("show",),
+    "amend change correct edit fix modify supersede update": ("revise",),
     "check verify": ("ledger verify",),
-    "delete drop erase remove rm": ("retract", "forget", "revoke", "end", "delete"),
-    "find query": ("search",),
-    "ls": ("list",),
+    "del delete drop erase purge remove rm": ("retract", "forget", "revoke", "end", "delete"),
+    "ask find grep lookup query": ("search",),
+    "all ls memories recent": ("list",),
+    "archive hide": ("retract",),
+    "blame diff log revisions versions": ("history",),
+    "brief briefing context": ("recall",),
+    "browse dashboard gui open web": ("ui",),
+    "clean cleanup dedup dedupe prune tidy": ("review",),
+    "count info stats": ("status",),
+    "dump": ("export",),
+    "ingest load": ("import",),
+    "favorite star": ("pin",),
+    "connect": ("install",),
+}
+# Guesses that an option or another group covers. For each group, this maps the right command line to the guesses.
+USAGES = {
+    "": {
+        "retract ID --undo": "recover revert undelete undo unretract",
+        "review --undo": "undo",
+        "revise ID --project NAME": "move mv",
+        "revise ID --tag TAG": "label retag tag",
+        "revise ID --clear tags": "untag",
+        "list --tag TAG": "tags",
+        "list --pinned": "pinned pins",
+        "list --retracted": "deleted retracted trash",
+        "store TEXT --replaces ID": "replace",
+        "project rename OLD NEW": "rename",
+        "forget --all": "clear reset wipe",
+        "config show": "configure settings",
+        "config set NAME VALUE": "configure set settings",
+        "--version": "version",
+    },
+    "config": {"config show": "list ls", "config set NAME VALUE": "edit", "config set NAME --unset": "reset unset"},
+    "project": {"projects": "list ls show", "store TEXT --project NAME": "add create new switch use"},
+}
+# The commands with steps that run on the user's machine, even if the operation runs on a server.
+_COMMAND_CLASSES = {
+    "fact.store": "commands.facts:StoreCommand",
+    "fact.list": "commands.facts:FactsCommand",
+    "fact.show": "commands.facts:ShowCommand",
+    "fact.history": "commands.facts:ShowCommand",
+    "memory.search": "commands.facts:SearchCommand",
+    "fact.revise": "commands.revise:ReviseCommand",
+    "fact.retract": "commands.forget:RetractCommand",
+    "fact.forget": "commands.forget:RemoveCommand",
+    "fact.retract_many": "commands.forget:RemoveManyCommand",
+    "fact.forget_many": "commands.forget:RemoveManyCommand",
+    "fact.forget_tagged": "commands.forget:RemoveManyCommand",
+    "project.delete": "commands.forget:RemoveManyCommand",
+    "transfer.import": "commands.import_files:ImportCommand",
+    "transfer.export": "commands.export:ExportCommand",
+    "node.doctor": "commands.doctor:DoctorCommand",
+    "node.backup": "commands.backup:BackupCommand",
 }
 # A mistyped command gets a suggestion only if the two names are at least this similar.
 _SIMILARITY_MIN = 0.7
@@ -81,8 +132,6 @@ class Group(click.Group):
         return super().parse_args(ctx, args)
 
     def list_commands(self, ctx: click.Context) -> list[str]:
-        from cortex.cli.help import list_visible_commands  # running a command does not need the help
-
         return list(dict.fromkeys(spec.words[len(self._prefix)] for spec in list_visible_commands(self._prefix)))
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
@@ -101,15 +150,17 @@ class Group(click.Group):
         if command is None:
             import difflib  # only a mistyped command needs it
 
-            from cortex.cli.help_texts import AREAS
+            from cortex.cli import help_texts
 
             suggestions = self._find_synonyms(word) or difflib.get_close_matches(
                 word, self.list_commands(ctx), 1, _SIMILARITY_MIN
             )
             choices = " or ".join(f"`{ctx.command_path} {name}`" for name in suggestions)
             hint = f"did you mean {choices}?" if suggestions else f"see `{ctx.command_path} --help`"
-            if not self._prefix and word in AREAS:
+            if not self._prefix and word in help_texts.AREAS:
                 hint = f"run `cortex help {word}` to list the commands of this area"
+            if usages := _find_usages(self._prefix, word):
+                hint = f"did you mean {usages}?"
             raise Invalid(f"no such command: {word[:60]!r}", hint)
         return command
 
@@ -126,15 +177,60 @@ class Group(click.Group):
         return args[0], self.find(ctx, args[0]), args[1:]
 
     def format_help(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        from cortex.cli.help import write_group_help  # running a command does not need the help
-
-        write_group_help(self._prefix, ctx, formatter)
+        _write_group_help(self._prefix, ctx, formatter)
 
     def get_short_help_str(self, limit: int = 45) -> str:
         """Return the description that zsh and fish show next to a completion."""
-        from cortex.cli.help_texts import GROUPS  # running a command does not need the help
+        from cortex.cli import help_texts  # only the help needs it
 
-        return click.Command(self.name, help=GROUPS.get(" ".join(self._prefix))).get_short_help_str(limit)
+        return click.Command(self.name, help=help_texts.GROUPS.get(" ".join(self._prefix))).get_short_help_str(limit)
+
+
+def list_visible_commands(prefix: tuple[str, ...]) -> list[CommandSpec]:
+    from cortex.cli import help_texts  # only the help needs it
+
+    return [
+        spec
+        for spec in list_command_specs()
+        if spec.words[: len(prefix)] == prefix and " ".join(spec.words) not in help_texts.HIDDEN
+    ]
+
+
+def _write_group_help(words: tuple[str, ...], ctx: click.Context, formatter: click.HelpFormatter) -> None:
+    """Write the help of a group. Without words, write the overview of `cortex --help`."""
+    from cortex.cli import help_texts  # only the help needs it
+
+    ctx.command.format_usage(ctx, formatter)
+    formatter.write_paragraph()
+    with formatter.indentation():
+        formatter.write_text(help_texts.GROUPS[" ".join(words)] if words else help_texts.TAGLINE)
+    if not words:
+        _write_overview(ctx, formatter)
+        return
+    with formatter.section("Commands"):
+        formatter.write_dl([(spec.words[-1], spec.about()) for spec in list_visible_commands(words)])
+    write_options(ctx.command, ctx, formatter)
+
+
+def _write_overview(ctx: click.Context, formatter: click.HelpFormatter) -> None:
+    from cortex.cli import help_texts  # only the help needs it
+
+    width = max(map(len, help_texts.EVERYDAY))
+    sections = {
+        "Everyday commands": list(help_texts.EVERYDAY.items()),
+        "More commands, by area": [(name.ljust(width), area.summary) for name, area in help_texts.AREAS.items()],
+        "Options": [row for option in ctx.command.get_params(ctx) if (row := option.get_help_record(ctx))],
+    }
+    for heading, rows in sections.items():
+        with formatter.section(heading):
+            formatter.write_dl(rows)
+    formatter.write_paragraph()
+    formatter.write_text(help_texts.FOOTER)
+
+
+def _find_usages(group: tuple[str, ...], word: str) -> str:
+    guesses = USAGES.get(" ".join(group), {})
+    return " or ".join(f"`cortex {usage}`" for usage, words in guesses.items() if word in words.split())
 
 
 def _filter_by_prefix(words: tuple[str, ...], commands: tuple[CommandSpec, ...]) -> tuple[CommandSpec, ...]:
@@ -154,33 +250,11 @@ def _load_operation(words: tuple[str, ...], module: str) -> "tuple[Operation, Cl
 
 def _make_operation_spec(words: tuple[str, ...], module: str) -> CommandSpec:
     def load() -> click.Command:
-        # Each command class is imported only when its command is used, to keep start-up short.
-        from cortex.cli.operation_command import OperationCommand
-
         operation, line = _load_operation(words, module)
-        # These commands have steps that must run on the user's machine, even if the operation runs on a server.
-        if operation.name == "transfer.import":
-            from cortex.cli.commands.import_files import ImportCommand
-
-            return ImportCommand(operation, line)
-        if operation.name == "transfer.export":
-            from cortex.cli.commands.export import ExportCommand
-
-            return ExportCommand(operation, line)
-        if operation.name == "node.doctor":
-            from cortex.cli.commands.doctor import DoctorCommand
-
-            return DoctorCommand(operation, line)
-        if operation.name == "node.backup":
-            from cortex.cli.commands.backup import BackupCommand
-
-            return BackupCommand(operation, line)
-        if operation.name.startswith(("fact.forget", "fact.retract", "project.delete")):
-            from cortex.cli.commands.forget import RemoveCommand, RemoveManyCommand
-
-            by_id = operation.name in ("fact.forget", "fact.retract")
-            return (RemoveCommand if by_id else RemoveManyCommand)(operation, line)
-        return OperationCommand(operation, line)
+        # Each command class is imported only when its command is used, to keep start-up short.
+        place, _, name = _COMMAND_CLASSES.get(operation.name, "operation_command:OperationCommand").partition(":")
+        command: click.Command = getattr(importlib.import_module(f"cortex.cli.{place}"), name)(operation, line)
+        return command
 
     return CommandSpec(words, load, lambda: _summarize(_load_operation(words, module)[0].about))
 

@@ -31,6 +31,15 @@ EXIT_CODES = {
     "internal": UNAVAILABLE,
 }
 
+# Hints for likely slips, by command and by a part of click's message.
+_USAGE_HINTS = {
+    ("cortex list", "extra argument"): "use `cortex list --project NAME`, --type TYPE or --tag TAG",
+    ("cortex export", "extra argument"): "use `cortex export --output FILE`",
+    ("cortex store", "option: --pin"): "store the fact, then run `cortex pin ID`",
+    ("cortex revise", "option: --pin"): "run `cortex pin ID`",
+    ("cortex config", "Missing command"): "run `cortex config show` or `cortex config set NAME VALUE`",
+}
+
 
 @dataclass(frozen=True)
 class ErrorText:
@@ -63,6 +72,9 @@ def describe_usage_error(error: click.ClickException) -> ErrorText:
         elif context is not None and any(isinstance(each, click.Argument) for each in context.command.params):
             hints = ["put -- before an argument that starts with two dashes"]
     if context is not None:
+        for (command, slip), hint in _USAGE_HINTS.items():
+            if command == context.command_path and slip in message:
+                hints = [hint]
         hints.append(f"see `{context.command_path} --help`")
     return ErrorText("invalid", message[:1].lower() + message[1:], "; ".join(hints), USAGE)
 

@@ -50,6 +50,7 @@ EXTRAS: tuple[ExtraCommand, ...] = (
     ExtraCommand("witness serve", "cortex.cli.commands.witness:serve"),
     ExtraCommand("benchmark", "cortex.bench.command:benchmark"),
     ExtraCommand("config show", "cortex.cli.commands.config:show"),
+    ExtraCommand("config set", "cortex.cli.commands.config:set_setting"),
     ExtraCommand("config allow", "cortex.cli.commands.config:allow"),
     ExtraCommand("completion", "cortex.cli.completion:completion"),
     ExtraCommand("help", "cortex.cli.help:show"),

@@ -87,7 +87,7 @@ GROUPS = {
     "hub": "Sync this device with a hub. A hub is a Cortex server that your devices share.",
     "private": "Manage private facts. They are stored in a separate file that never syncs.",
     "cluster": "Run several servers as a cluster that replicates facts and votes.",
-    "config": "Show the settings, or allow a repository to use the project named in its .cortex.toml.",
+    "config": "Show or change the settings, or allow a repository to use the project named in its .cortex.toml.",
     "model": "Download and check the local models that semantic search uses.",
 }
 
@@ -101,6 +101,9 @@ HIDDEN = {
 
 # A paragraph that follows the description of a command.
 NOTES = {
+    "store": "Without CONTENT, piped text is stored. A replacement, or a new value of a key, inherits the old fact's"
+    " type and tags unless you pass them.",
+    "revise": "With only an ID, the text opens in $VISUAL or $EDITOR. --tag replaces all tags.",
     "retract": "To retract several facts, pass several ids or a filter such as --tag."
     " For scripts, `cortex retract-many` also takes --if-digest, which fails if the selection changed after a preview.",
     "forget": "To erase several facts, pass several ids or a filter such as --tag. For scripts, `cortex forget-many`"
@@ -118,14 +121,14 @@ EXAMPLES = {
         '"We deploy on Tuesdays" --type decision --key deploy-day',
         '"Invoices are sent on the 3rd" --project billing --tag dates',
     ),
-    "search": ('"when do we deploy"', '"invoices" --all-projects --since 7d'),
+    "search": ("when do we deploy --limit 3", '"invoices" --all-projects --since 7d'),
     "recall": ('"fix the invoice export" --max-tokens 500',),
     "list": ("--type decision --since 7d", "--all-projects --json"),
     "show": ("7f3a9c2e",),
-    "revise": ('7f3a9c2e "We deploy on Thursdays"',),
+    "revise": ('7f3a9c2e "We deploy on Thursdays"', "7f3a9c2e", "7f3a9c2e --project billing"),
     "history": ("7f3a9c2e",),
-    "retract": ("7f3a9c2e", "--agent codex --since 1d"),
-    "forget": ("7f3a9c2e", "--tag scratch --yes"),
+    "retract": ("7f3a9c2e", "--agent codex --since 1d", "7f3a9c2e --undo"),
+    "forget": ("7f3a9c2e", "--tag scratch --yes", '--containing "Ana Ruiz" --all-projects'),
     "import": ("notes.md docs/", "--discover"),
     "export": ("--all-projects --output memory.jsonl", "--format markdown --output notes/"),
     "review": ("", "--all-projects"),
@@ -146,6 +149,7 @@ EXAMPLES = {
     "command set": ('test "pytest -q"',),
     "ledger verify": ("", "--incremental"),
     "vote": ('7f3a9c2e +1 --agent reviewer --reason "Matches the contract"',),
+    "config set": ("recall.tokens 2000", "recall.tokens --unset"),
     "serve": ("--port 8484",),
     "key create": ("--name laptop --scopes write --expires 90d",),
     "hub set": ("https://memory.example.org:8484",),

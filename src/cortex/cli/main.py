@@ -5,7 +5,7 @@ import sys
 import traceback
 
 import click
-from click.shell_completion import shell_complete
+from click.shell_completion import CompletionItem, shell_complete
 
 from cortex.base.system.invocation import get_stream
 from cortex.cli import exit_codes, terminal
@@ -52,8 +52,14 @@ def _run(argv: list[str]) -> int:
     from cortex.cli.command_tree import build_root
 
     if instruction := os.environ.get(VARIABLE):
-        return shell_complete(build_root(), {}, "cortex", VARIABLE, instruction)
+        return shell_complete(build_root(), {"obj": _complete_value}, "cortex", VARIABLE, instruction)
     return _invoke(build_root(), "cortex", argv or ["--help"])
+
+
+def _complete_value(ctx: click.Context, kind: str, incomplete: str) -> list[CompletionItem]:
+    from cortex.cli.completed_values import list_completions  # completing a command's name needs no database
+
+    return list_completions(ctx, kind, incomplete)
 
 
 def _invoke(command: click.Command, name: str, argv: list[str]) -> int:

@@ -8,12 +8,27 @@ import click
 from click.shell_completion import CompletionItem
 
 from cortex.cli import values
-from cortex.cli.click_classes import CommandLine, Globals, list_global_options, read_explicit_options, read_globals
+from cortex.cli.click_classes import (
+    CommandLine,
+    Globals,
+    complete_as,
+    list_global_options,
+    read_explicit_options,
+    read_globals,
+)
 from cortex.cli.usage import Positional, Usage, assign_values, mark_dash_values, parse_usage, unmark_dash_values
 from cortex.errors import CortexError, Invalid
 from cortex.ops.operation import Cli, Operation
 
 _VALUES = "positional_values"
+# The kinds of value that the shell completes from the memory, by request field.
+_COMPLETED_OPTIONS = {"type": "type", "types": "type", "tags": "tag", "replaces": "id"}
+_COMPLETED_ARGUMENTS = {
+    "fact": {"id": "id", "ids": "id"},
+    "vote": {"id": "id", "fact": "id"},
+    "private": {"ids": "id"},
+    "project": {"name": "project", "old": "project", "new": "project"},
+}
 
 
 class CompletedArgument(click.ParamType[str]):
@@ -92,11 +107,13 @@ class OperationCommand(CommandLine):
         return data
 
     def _run(self, **_options: object) -> int:
+        ctx = click.get_current_context()
+        return self.send(self.read(ctx), read_globals(ctx))
+
+    def send(self, data: dict[str, object], options: Globals) -> int:
+        """Run the operation, print its result, and return the exit code."""
         from cortex.cli.run import run_operation
 
-        ctx = click.get_current_context()
-        data = self.read(ctx)
-        options = read_globals(ctx)
         if "project" in self.fields:
             # The project is a request field here, and the operation validates it.
             flags = {name: value for name, value in options.flags.items() if name != "project"}
@@ -133,7 +150,24 @@ class OperationCommand(CommandLine):
         if not self.usage.positionals:
             return []
         # One click argument collects all values. Their count determines which optional arguments were omitted.
-        return [click.Argument([_VALUES], nargs=-1, required=False, metavar=self.usage.places, type=click.UNPROCESSED)]
+        return [
+            click.Argument(
+                [_VALUES],
+                nargs=-1,
+                required=False,
+                metavar=self.usage.places,
+                type=click.UNPROCESSED,
+                shell_complete=self._complete_argument,
+            )
+        ]
+
+    def _complete_argument(self, ctx: click.Context, parameter: click.Parameter, incomplete: str) -> Any:
+        places = self.usage.positionals
+        position = min(len(ctx.params.get(_VALUES) or ()), len(places) - 1)
+        kinds = _COMPLETED_ARGUMENTS.get(self.operation.name.partition(".")[0], {})
+        if kind := kinds.get(places[position].field):
+            return complete_as(kind)(ctx, parameter, incomplete)
+        return []
 
     def _build_options(self) -> list[click.Parameter]:
         positional = {place.field for place in self.usage.positionals} | {"project"}
@@ -144,7 +178,10 @@ class OperationCommand(CommandLine):
             option = self.format_option(field.name)
             assert option not in list_global_options(), f"{option} of {self.operation.name} is a global option"
             shown = replace(field, required=False) if field.name in positional else field
-            options.append(_make_flag(shown, option) if field.flag else _make_value_option(shown, option))
+            names = [option]
+            if alias := self.line.aliases.get(field.name):
+                names.append(f"--{alias}")
+            options.append(_make_flag(shown, option) if field.flag else _make_value_option(shown, names))
         return options
 
     def _describe_argument(self, place: Positional) -> str:
@@ -174,10 +211,12 @@ def _make_flag(field: values.Field, option: str) -> click.Option:
     return click.Option([f"{option}/--no-{option[2:]}", field.name], default=None, help=field.about)
 
 
-def _make_value_option(field: values.Field, option: str) -> click.Option:
+def _make_value_option(field: values.Field, names: list[str]) -> click.Option:
     repeated = field.repeated or field.mapping
+    kind = _COMPLETED_OPTIONS.get(field.name)
     return click.Option(
-        [option, field.name],
+        [*names, field.name],
+        shell_complete=complete_as(kind) if kind and not field.choices else None,
         type=CompletedArgument(field.choices),
         metavar=values.format_metavar(field),
         multiple=repeated,

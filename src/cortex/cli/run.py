@@ -23,12 +23,13 @@ from cortex.cli.progress import show_progress
 from cortex.dispatch.catalog import BY_REQUEST, find_output
 from cortex.dispatch.invoke import decode, invoke
 from cortex.errors import CortexError, Locked, TooLarge, Unauthenticated, Unavailable
-from cortex.memory.model import StoredFact
+from cortex.memory.model import KNOWN_TYPES, PRIVATE_NOTE, StoredFact
 from cortex.memory.project_location import ProjectLocation, locate_project
 from cortex.ops.context import Context
 from cortex.ops.node_state.code_files import has_only_code
 from cortex.ops.operation import FileUse, Operation, Request
 from cortex.settings import Settings, known_folders
+from cortex.settings.project_detection import USER
 from cortex.settings.value_types import Secret
 
 if TYPE_CHECKING:
@@ -53,7 +54,8 @@ def run_operation(operation: Operation, data: dict[str, object], options: Global
     request = decode(operation, data)
     request.check()  # validate first, so that an invalid request does not create a database
     stream = _Stream()
-    settings = load(options).settings
+    loaded = load(options)
+    settings = loaded.settings
     admit_operation(settings, operation, request)
     if named := getattr(request, "project", None):
         from cortex.settings import project_consent  # most commands name no project
@@ -70,14 +72,17 @@ def run_operation(operation: Operation, data: dict[str, object], options: Global
 
         send = partial(_dispatch, settings, operation, stream=stream)
         result = merge_after_warnings(send, request, as_json=options.json)
+    elif operation.name == "project.list" and loaded.origins["db"] == "default" and _is_new_memory(settings):
+        result = operation.response(projects=[], current=locate_project(settings, get_current_folder()).name)
     else:
         result = _dispatch(settings, operation, request, stream)
-    code = print_result(result, as_json=options.json, to_stderr=stream.used)
+    code = _print_ids(result) if options.ids_only else print_result(result, as_json=options.json, to_stderr=stream.used)
     if not options.json:
         terminal.note(
             [
                 *_note_searched_project(settings, operation, request, result),
                 *_note_new_project(options, request, result),
+                *note_shared_user_fact(settings, result),
                 *(note_team_memory(settings) if operation.name == "node.status" else ()),
             ]
         )
@@ -109,9 +114,18 @@ def require_memory(settings: Settings, options: Globals) -> None:
     """Raise Unavailable, with a hint for new users, if the default database does not exist."""
     if "db" in options.flags:
         return
-    if settings.url is None and not (settings.db.exists() or settings.db.is_symlink() or has_only_code(settings)):
+    if is_database_missing(settings):
         hint = "run `cortex install` to create it and connect your AI tools, or `cortex init` to only create it"
         raise Unavailable(f"no database at {settings.db}", hint)
+
+
+def is_database_missing(settings: Settings) -> bool:
+    return settings.url is None and not (settings.db.exists() or settings.db.is_symlink() or has_only_code(settings))
+
+
+def _is_new_memory(settings: Settings) -> bool:
+    """Check that nothing was ever stored. A lost database leaves its signing key, and must not look empty."""
+    return is_database_missing(settings) and not (settings.node_key_path.exists() or settings.private_db.exists())
 
 
 def call_operation(settings: Settings, request: Request[R]) -> R:
@@ -194,8 +208,12 @@ def _import_with_local_server(
 def _note_searched_project(
     settings: Settings, operation: Operation, request: Request[Any], result: Struct
 ) -> list[str]:
-    """Print the project's name if the result is empty. The user may be in another project's folder."""
+    """Name the project if the result does not. The user may be in another project's folder."""
     list_field = {"memory.search": "hits", "fact.list": "facts"}.get(operation.name)
+    if getattr(request, "all_projects", False) and terminal.detect_screen().width is not None:
+        projects = {hit.fact.project for hit in getattr(result, "hits", ())}
+        if len(projects) == 1:  # the hits then leave it out
+            return [f"all hits are in the project {terminal.one_line(projects.pop())}"]
     is_empty = list_field is not None and not getattr(result, list_field)
     if not is_empty or getattr(request, "all_projects", True):
         return []
@@ -210,7 +228,18 @@ def _note_new_project(options: Globals, request: Request[Any], result: Struct) -
     hint = (
         "" if options.project is not None or " " in result.content else "; put quotes around text that contains spaces"
     )
+    if options.project is None and result.project in KNOWN_TYPES:
+        hint = f"; to set the type instead, pass --type {result.project}"
     return [f"{terminal.one_line(result.project)} is a new project{hint}"]
+
+
+def note_shared_user_fact(settings: Settings, result: Struct) -> list[str]:
+    """Warn if a fact that looks personal went to a server."""
+    is_personal = isinstance(result, StoredFact) and result.project == USER and PRIVATE_NOTE not in result.notes
+    if settings.url is None or not is_personal:
+        return []
+    advice = "run `cortex private enable` to keep new personal facts on this machine"
+    return [f"warning: the server's project `user` is shared, so your whole team can read this fact; {advice}"]
 
 
 def _run_on_database(settings: Settings, operation: Operation, request: Request[Any], stream: _Stream) -> Struct:
@@ -291,6 +320,21 @@ def print_result(result: Struct, *, as_json: bool, to_stderr: bool = False) -> i
         terminal.emit(output.raw(result))
     else:
         terminal.say(render_result(result, screen))
+    return exit_codes.get_exit_code(result)
+
+
+def _print_ids(result: Any) -> int:
+    """Print the ids of a stored fact, a search or a list. Notes go to standard error."""
+    notes = [f"note: {note}" for note in result.notes]
+    if isinstance(result, StoredFact):
+        terminal.say([result.id])
+    elif hasattr(result, "hits"):
+        terminal.say(hit.fact.id for hit in result.hits)
+    else:
+        terminal.say(fact.id for fact in result.facts)
+        if result.next is not None:
+            notes.append(f"more: --cursor {result.next}")
+    terminal.note(map(terminal.one_line, notes))
     return exit_codes.get_exit_code(result)
 
 

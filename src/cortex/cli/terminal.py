@@ -9,6 +9,7 @@ import unicodedata
 from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import datetime
+from itertools import groupby
 from typing import TextIO
 
 from cortex.base import times
@@ -33,6 +34,17 @@ class Screen:
     def line(self, spans: Spans) -> str:
         fitting = spans if self.width is None else cut(spans, self.width)
         return "".join(f"{_BOLD}{text}{_PLAIN}" if bold and self.color else text for text, bold in fitting)
+
+    def wrap(self, spans: Spans, indent: str) -> list[str]:
+        """Wrap the spans to the terminal's width, and indent all lines but the first."""
+        assert self.width is not None, "a pipe has no width"
+        # Wrapping changes only spaces, so the other characters stay in step with their flags.
+        flags = (bold for text, bold in spans for character in text if character != " ")
+        lines = []
+        for line in wrap("".join(text for text, _ in spans), self.width, indent):
+            runs = groupby(line, key=lambda character: character != " " and next(flags))
+            lines.append(self.line([("".join(run), bold) for bold, run in runs]))
+        return lines
 
 
 def detect_screen() -> Screen:

@@ -8,6 +8,7 @@ from cortex.ops.agents import operations as agents
 from cortex.ops.cluster import check, conflicts, membership, rejoin, status
 from cortex.ops.facts import (
     audit,
+    copying,
     day_counts,
     dismissals,
     forget_many,
@@ -60,6 +61,8 @@ OPERATIONS: tuple[Operation, ...] = (
     pin.pin,
     pin.unpin,
     write.retract,
+    copying.unretract,
+    copying.move,
     retract_many.retract_many,
     write.forget,
     forget_many.forget_many,

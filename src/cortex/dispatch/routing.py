@@ -70,7 +70,7 @@ async def route_request(
     try:
         return await route(both, request)
     except NotFound as error:
-        if name not in (*_FOLLOWS_SHARES, "fact.revise", "fact.show", "fact.history"):
+        if name not in (*_FOLLOWS_SHARES, "fact.revise", "fact.move", "fact.unretract", "fact.show", "fact.history"):
             raise
         from cortex.ops.private.sharing import follow_shares  # few requests name a fact that was shared
 
@@ -228,6 +228,8 @@ ROUTES: dict[str, Route] = {
     "fact.store": _defer("writing", "store"),
     "fact.store_batch": _defer("writing", "store_batch"),
     "fact.revise": _defer("replacing", "revise"),
+    "fact.move": _defer("writing", "move"),
+    "fact.unretract": _defer("writing", "unretract"),
     "fact.forget": _wrap_forget(_defer("forgetting", "forget")),
     "private.share": _defer("sharing", "share_facts"),
     "team.link": _defer("sharing", "link_team_files"),

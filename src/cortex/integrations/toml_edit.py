@@ -39,6 +39,35 @@ def set_value(text: str, path: tuple[str, ...], table: dict[str, Json]) -> str:
     return after
 
 
+def set_single_value(text: str, path: tuple[str, ...], value: Json) -> str:
+    """Set a key at the top level or in a top-level table, or remove it if `value` is None. `text` must be valid.
+
+    An inline table is not edited, so the caller must check the result.
+    """
+    newline = detect_line_end(text)
+    if text and not text.endswith("\n"):
+        text += newline
+    table = path[:-1]
+    if table and _find_body(text, table) is not None:
+        return _set_key(text, table, path[-1], value)
+    line = "" if value is None else f"{'.'.join(map(_format_key, path))} = {_format_value(value)}"
+    position = 0
+    for key, start, end in _list_statements(text, 0, len(text)):
+        statement = text[start:end]
+        if statement.lstrip().startswith("["):
+            break
+        if _parse_header(f"[{statement.partition('=')[0]}]") == path:
+            rest = statement[len(_mask(statement).rstrip()) :] if line else ""
+            return text[:start] + line + rest + text[end:]
+        if key is not None:
+            position = end
+    if value is None:
+        return text
+    if table and get_value(parse(text), table) is None:
+        return _put_table(text, table, {path[-1]: value})
+    return text[:position] + line + newline + text[position:]
+
+
 def _put_table(text: str, path: tuple[str, ...], table: dict[str, Json]) -> str:
     if _find_body(text, path) is not None:
         current = get_members(get_value(parse(text), path))

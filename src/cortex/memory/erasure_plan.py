@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterable, Sequence
 from typing import Any, NamedTuple
 
 from cortex.db.connect import Tx
-from cortex.memory import histories, import_marks, lookup, projects, slots, text_lines, versions
+from cortex.memory import histories, import_marks, lookup, moves, projects, slots, text_lines, versions
 from cortex.memory.forgotten_lines import list_phrases
 from cortex.memory.import_marks import FilePart
 from cortex.memory.learned.messages import list_learned_ids
@@ -117,7 +117,8 @@ class _Revision(NamedTuple):
 
 def plan_erasure(tx: Tx, fact_ids: Sequence[str], reach: ProjectAccess, now: str) -> ErasurePlan:
     now = compute_effective_now(tx, now)
-    erased = _read_facts(tx, histories.collect_ids(tx, fact_ids, with_former_names=True))
+    originals = moves.list_copies(tx, fact_ids, reach, onward=False)
+    erased = _read_facts(tx, histories.collect_ids(tx, [*fact_ids, *originals], with_former_names=True))
     # A fact may repeat the words of the message from which it was learned, so it is erased with it, and first.
     learned = _read_facts(tx, histories.collect_ids(tx, list_learned_ids(tx, erased)))
     erased |= learned

@@ -44,7 +44,7 @@ WITH_LINKED = (
 
 
 def join(tx: Tx, log: "LogAppender", earlier_id: str, later_id: str, project: str) -> None:
-    """Record that a fact continues an earlier fact of the same project. This changes neither fact."""
+    """Record that a fact continues an earlier fact. Only a move (`moves.py`) joins facts of two projects."""
     if earlier_id != later_id and earlier_id not in _read_links(tx, CONTINUES, later_id):
         _write_link(log, CONTINUES, later_id, earlier_id, project)
         _write_link(log, CONTINUED_BY, earlier_id, later_id, project)

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from cortex.base import limits
-from cortex.base.ids import add_dashes, to_hex
+from cortex.base.ids import add_dashes, is_partial_short_id, shorten_id, to_hex
 from cortex.base.quoting import abridge
 from cortex.db.connect import Tx, query_integer
 from cortex.errors import Conflict, Invalid, NotFound
@@ -194,7 +194,29 @@ def resolve(tx: Tx, name: str, reach: ProjectAccess, *, forgotten: bool = False)
         return str(matches[0])
     if rows:
         raise NotFound(f"fact {rows[0][0]} was forgotten at {rows[0][1]}", "its content is permanently erased")
+    if is_partial_short_id(name):
+        raise NotFound(f"no such fact: {name}", "pass all 8 digits that `cortex list` and `cortex search` show")
     raise NotFound(f"no such fact: {name}", "`cortex list` and `cortex search` show ids")
+
+
+def resolve_displayed_prefix(tx: Tx, name: str, reach: ProjectAccess) -> str:
+    """Resolve the first digits of a displayed id. No index has them, so this reads all ids."""
+    within, bindings = reach.to_sql("p.name")
+    rows = tx.execute(
+        "SELECT f.id FROM fact AS f JOIN project AS p ON p.id = f.project_id"
+        f" WHERE instr(substr(f.id, -8), :digits) = 1 AND f.erased_at IS NULL AND {within} LIMIT 2",
+        {**bindings, "digits": name.lower()},
+    )
+    return require_one_match(name, [str(fact_id) for (fact_id,) in rows])
+
+
+def require_one_match(name: str, fact_ids: list[str]) -> str:
+    if not fact_ids:
+        raise NotFound(f"no such fact: {name}", "`cortex list` and `cortex search` show ids")
+    if len(fact_ids) > 1:
+        matches = " and ".join(map(shorten_id, fact_ids))
+        raise Conflict(f"ambiguous id {name!r}: it matches {matches}", "pass more digits")
+    return fact_ids[0]
 
 
 def get_current(tx: Tx, fact_id: str, known_at: str | None = None) -> Fact:

@@ -150,6 +150,8 @@ class NearbyFact(Result, frozen=True, kw_only=True):
 
 
 ComparedBy = Literal["meaning", "words"]
+# The note on a fact that was stored in the private database.
+PRIVATE_NOTE = "Private: it stays on this machine."
 # The prefix of the note that is added when storing a fact counts as a vote.
 CONFIRMS_NOTE = "Your store confirms"
 

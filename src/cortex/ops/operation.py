@@ -61,6 +61,8 @@ class Cli:
     rename: Mapping[str, str] = field(default_factory=dict)
     stdin: str | None = None
     also: tuple[str, ...] = ()
+    # A second option name for a field.
+    aliases: Mapping[str, str] = field(default_factory=dict)
     # If set, standard input is read as bytes and base64-encoded. The field named here is then set to "base64".
     stdin_encoding: str | None = None
 

@@ -134,6 +134,28 @@ def home(environ: Mapping[str, str] = ENVIRON) -> Path:
     return path
 
 
+def find_setting(name: str) -> Setting:
+    """Return the setting with this key or name, if a config file may set it. Otherwise raise Invalid."""
+    setting = _BY_NAME.get(name.replace(".", "_").replace("-", "_"))
+    if setting is None:
+        raise Invalid(f"unknown setting {name[:_SHOWN_CHARS]!r}", _suggest_name(name, _BY_KEY))
+    if setting.scope == "environment":
+        raise Invalid(f"{setting.key!r} cannot be set in a file", f"set {setting.environment}")
+    return setting
+
+
+def parse_argument(setting: Setting, text: str) -> Value:
+    """Validate a value from the command line. A relative path starts at the working directory."""
+    user_home = project_detection.find_user_home()
+    raw = RawSetting(text, "VALUE", _resolve_working_folder(None), user_home, text=True, environ=ENVIRON)
+    return _parse_value(setting, raw)[0]
+
+
+def parse_config(text: str, file: Path) -> dict[str, object]:
+    """Return the values of a config file by their dotted keys, without validating them."""
+    return dict(toml_file.flatten(toml_file.parse(text, file), _TABLES))
+
+
 # The defaults in edge mode.
 _EDGE_DEFAULTS = {
     "readers": 2,

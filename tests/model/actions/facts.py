@@ -78,6 +78,20 @@ def retract(world: World, statement: Statement) -> None:
     world.decisions += 1
 
 
+@action(current(), weight=2)
+def retract_and_undo(world: World, statement: Statement) -> None:
+    world.memory.retract(statement.id)
+    world.memory.unretract(statement.id)
+
+
+@action(is_private=(False, True))
+def move_from_other_project(world: World, *, is_private: bool) -> None:
+    """Store a fact in the wrong project and move it. `delete_other_project` must then spare it."""
+    statement = world.expected.add("hand", is_private=is_private)
+    fact = world.memory.store(write_text(statement.state.markers), project="scratch", private=is_private or None)
+    world.memory.move_fact(fact.id, world.project)
+
+
 @action(statements(lambda each: each.state.ids), weight=3, version=("newest", "newest", "oldest"))
 def forget(world: World, statement: Statement, version: str) -> None:
     """Forget a statement, current or not, by any id that it has had."""

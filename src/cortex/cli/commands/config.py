@@ -1,16 +1,21 @@
-"""The `cortex config` commands, which show the settings and allow a repository's project."""
+"""The `cortex config` commands, which show and change the settings, and allow a repository's project."""
 
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
+from typing import Any
 
 import click
 from msgspec import Struct
 
 from cortex import settings
+from cortex.base.system import files
 from cortex.base.system.invocation import get_current_folder
 from cortex.cli import terminal
 from cortex.cli.click_classes import CommandLine, read_globals
-from cortex.settings import project_detection
+from cortex.errors import Conflict, Invalid, Unavailable
+from cortex.settings import project_detection, toml_file
+from cortex.settings.settings import SETTINGS_FILE_BYTES_MAX, find_setting, parse_argument, parse_config
 
 _HIDDEN = "(set, not shown)"
 
@@ -31,19 +36,95 @@ class ShownSettings(Struct, frozen=True, kw_only=True):
 
 
 @click.command(cls=CommandLine, remote=True)
+@click.argument("name", default="", metavar="[NAME]")
 @click.pass_context
-def show(ctx: click.Context) -> int:
-    """Show each setting with its value and its source."""
+def show(ctx: click.Context, name: str) -> int:
+    """Show each setting with its value and its source.
+
+    With NAME, show only the settings whose names contain it.
+    """
     from cortex.cli.load_settings import load
     from cortex.cli.run import print_result
 
     options = read_globals(ctx)
     loaded = load(options)
-    shown = ShownSettings(settings=[_describe_setting(setting, loaded) for setting in settings.SETTINGS])
+    chosen = [setting for setting in settings.SETTINGS if name in setting.key] or [find_setting(name)]
+    shown = ShownSettings(settings=[_describe_setting(setting, loaded) for setting in chosen])
     if options.json:
         return print_result(shown, as_json=True)
     terminal.say(_format_table(shown.settings))
     return 0
+
+
+def _complete_name(_ctx: click.Context, _parameter: click.Parameter, incomplete: str) -> list[str]:
+    return [one.key for one in settings.SETTINGS if one.key.startswith(incomplete) and one.scope != "environment"]
+
+
+@click.command("set", cls=CommandLine)
+@click.argument("name", shell_complete=_complete_name)
+@click.argument("value", required=False)
+@click.option("--unset", is_flag=True, help="Remove the setting from the file.")
+@click.pass_context
+def set_setting(ctx: click.Context, /, name: str, value: str | None, *, unset: bool) -> int:
+    """Change a setting in your config.toml.
+
+    The file's other lines and comments are preserved. A VALUE of `-` reads standard input, which keeps a secret out of
+    your shell's history. Running servers need a restart.
+    """
+    from cortex.cli.run import print_result
+    from cortex.cli.values import Inputs
+
+    if value is None and "=" in name:
+        name, _, value = name.partition("=")
+    setting = find_setting(name)
+    if unset == (value is not None):
+        raise Invalid("expected either a VALUE or --unset", f"{setting.key} takes {setting.kind.accepts}")
+    if value == "-":
+        value = Inputs().read_stdin()
+    parsed = None if value is None else _to_plain(parse_argument(setting, value))
+    file = settings.home() / settings.CONFIG_FILE
+    _write_setting(file, setting.key, parsed)
+    loaded = settings.resolve()
+    shown = _describe_setting(setting, loaded)
+    if not unset and not shown.origin.startswith(str(file)):
+        terminal.note([terminal.one_line(f"warning: saved in {file}, but {shown.origin} overrides it")])
+    if not unset and setting.name == "project":
+        terminal.note([f"warning: this applies in every folder; for one repository, use {settings.REPOSITORY_FILE}"])
+    if read_globals(ctx).json:
+        return print_result(shown, as_json=True)
+    terminal.say(_format_table([shown]))
+    return 0
+
+
+def _write_setting(file: Path, key: str, value: Any) -> None:
+    """Set or remove one key. Write nothing unless all other values stay the same."""
+    from cortex.integrations import toml_edit  # `config show` does not need it
+
+    before = toml_file.read(file, SETTINGS_FILE_BYTES_MAX)
+    wanted = {name: item for name, item in (parse_config(before, file) | {key: value}).items() if item is not None}
+    after = toml_edit.set_single_value(before, tuple(key.split(".")), value)
+    edited = None
+    with suppress(Invalid):
+        edited = parse_config(after, file)
+    if edited != wanted:
+        raise Conflict(f"cannot change {key}: it is not in a standard TOML table", f"edit {file}")
+
+    def refuse_changed() -> None:
+        if toml_file.read(file, SETTINGS_FILE_BYTES_MAX) != before:
+            raise Conflict(f"{file} was changed by another process", "try again")
+
+    try:
+        file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        with files.replace_file(file.resolve(), refuse_changed) as stream:  # a link to a dotfiles folder stays a link
+            stream.write(after.encode())
+    except OSError as error:
+        raise Unavailable(f"cannot write {file}: {error.strerror}", "check its folder's permissions") from None
+
+
+def _to_plain(value: Any) -> Any:
+    if isinstance(value, tuple):
+        return list(value)
+    return str(value) if isinstance(value, Path) else value
 
 
 class AllowedProject(Struct, frozen=True):
@@ -76,8 +157,7 @@ def _describe_setting(setting: settings.Setting, loaded: settings.Loaded) -> Sho
         value = loaded.settings.node_key_path
     if setting.secret and value is not None:
         value = _HIDDEN
-    plain = list(value) if isinstance(value, tuple) else str(value) if isinstance(value, Path) else value
-    return ShownSetting(name=setting.key, value=plain, origin=origin, about=setting.about)
+    return ShownSetting(name=setting.key, value=_to_plain(value), origin=origin, about=setting.about)
 
 
 def _format_table(shown: list[ShownSetting]) -> Iterator[str]:

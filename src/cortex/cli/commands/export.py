@@ -1,5 +1,6 @@
 """`cortex export`, which can also encrypt the export and put it in a folder or bucket."""
 
+import shlex
 from typing import TYPE_CHECKING, BinaryIO, cast
 
 import click
@@ -9,6 +10,7 @@ from cortex.cli.click_classes import read_globals
 from cortex.cli.commands.maintenance import make_passphrase_option
 from cortex.cli.operation_command import OperationCommand
 from cortex.dispatch.invoke import decode
+from cortex.errors import Invalid
 
 if TYPE_CHECKING:
     from cortex.ops.transfer.export import ExportFacts
@@ -27,6 +29,12 @@ class ExportCommand(OperationCommand):
 
     def _run(self, **options: object) -> int:
         ctx = click.get_current_context()
+        stem, _, extension = (ctx.params["output"] or "").rpartition(".")
+        if stem and extension.lower() in ("md", "markdown") and ctx.params["format"] is None:
+            raise Invalid(
+                "cannot export to one Markdown file: a Markdown export is a folder, with files for each project",
+                f"run `cortex export --format markdown --output {shlex.quote(stem)}`, or pass --format jsonl",
+            )
         passphrase_file = cast("BinaryIO | None", ctx.params.pop("passphrase_file"))
         if not (ctx.params.pop("encrypt") or passphrase_file or is_url(ctx.params["output"] or "")):
             return super()._run(**options)

@@ -1,5 +1,7 @@
 """The `cortex retract` and `cortex forget` commands and their bulk forms, which ask before removing facts."""
 
+import re
+import shlex
 import sys
 from typing import NamedTuple, cast
 
@@ -9,10 +11,10 @@ from msgspec import structs
 from cortex.base.ids import shorten_id
 from cortex.base.plurals import format_count
 from cortex.cli import exit_codes, terminal
-from cortex.cli.click_classes import Globals, read_globals
+from cortex.cli.click_classes import Globals, complete_as, read_explicit_options, read_globals
 from cortex.cli.load_settings import load
 from cortex.cli.operation_command import OperationCommand
-from cortex.cli.run import call_operation, print_result
+from cortex.cli.run import call_operation, print_result, run_operation
 from cortex.cli.usage import unmark_dash_values
 from cortex.dispatch.invoke import decode
 from cortex.errors import Invalid
@@ -22,7 +24,8 @@ from cortex.ops.facts.retract_many import retract_many
 from cortex.ops.operation import Operation
 
 SHOWN_TEXT_CHARS = 2_000
-_SELECTORS = ("tags", "source", "types", "agent", "since", "until", "whole_project", "all_projects")
+_NOT_IN_IDS = re.compile(r"[^0-9A-Fa-f#\s-]")
+_SELECTORS = ("containing", "tags", "source", "types", "agent", "since", "until", "whole_project", "all_projects")
 
 
 class _Removal(NamedTuple):
@@ -49,9 +52,20 @@ class RemoveCommand(OperationCommand):
     def _build_options(self) -> list[click.Parameter]:
         return [
             *super()._build_options(),
-            click.Option(["--tag", "tags"], multiple=True, help="Select facts with this tag. May be repeated."),
+            click.Option(["--containing"], help="Select facts that contain this text, in any letter case."),
+            click.Option(
+                ["--tag", "tags"],
+                multiple=True,
+                shell_complete=complete_as("tag"),
+                help="Select facts with this tag. May be repeated.",
+            ),
             click.Option(["--source"], help="Select facts with exactly this source."),
-            click.Option(["--type", "types"], multiple=True, help="Select facts of this type. May be repeated."),
+            click.Option(
+                ["--type", "types"],
+                multiple=True,
+                shell_complete=complete_as("type"),
+                help="Select facts of this type. May be repeated.",
+            ),
             click.Option(["--agent"], help="Select facts by this agent. `codex` includes `codex@laptop`."),
             click.Option(
                 ["--since"], metavar="TIME", help="Select facts dated at or after this time, such as 7d (ago)."
@@ -68,6 +82,9 @@ class RemoveCommand(OperationCommand):
         # Empty strings are passed on, so that `--agent "$UNSET"` is rejected instead of ignored.
         selector = {name: value for name in _SELECTORS if (value := ctx.params.pop(name)) not in (None, (), False)}
         ids = [unmark_dash_values(word) for word in ctx.params[str(self.params[0].name)]]
+        if word := next(filter(_NOT_IN_IDS.search, ids), None):
+            command = f"{ctx.command_path} --containing {shlex.quote(' '.join(ids))}"
+            raise Invalid(f"{word[:60]!r} is not an id", f"pass an id from `cortex list`, or run `{command}`")
         if not ids and global_options.project is not None and not selector:
             if yes:  # if $ID is empty, `forget $ID --project P --yes` must not erase the whole project
                 raise Invalid("no facts selected", "pass ids, a filter such as --tag, or --all for the whole project")
@@ -101,7 +118,32 @@ class RemoveCommand(OperationCommand):
         selection = "this fact and its other versions" if fact.versions else "this fact"
         if not _confirm(_choose_removal(self.operation), selection):
             return exit_codes.REFUSED
-        return print_result(call_operation(settings, decode(self.operation, data | {"id": fact.id})), as_json=False)
+        code = print_result(call_operation(settings, decode(self.operation, data | {"id": fact.id})), as_json=False)
+        if _choose_removal(self.operation) is _RETRACT:
+            terminal.say([f"  to undo: `cortex retract {shorten_id(fact.id)} --undo`"])
+        return code
+
+
+class RetractCommand(RemoveCommand):
+    """The `retract` command, which can also undo a retraction."""
+
+    def _build_options(self) -> list[click.Parameter]:
+        undo = click.Option(["--undo"], is_flag=True, help="Bring back a retracted fact, under a new id.")
+        return [*super()._build_options(), undo]
+
+    def _run(self, **options: object) -> int:
+        ctx = click.get_current_context()
+        if not ctx.params.pop("undo"):
+            return super()._run(**options)
+        from cortex.ops.facts.copying import unretract  # a retraction does not need it
+
+        del ctx.params["yes"]
+        if len(ctx.params[str(self.params[0].name)]) != 1 or read_explicit_options(ctx).keys() & _SELECTORS:
+            raise Invalid(
+                "--undo takes one id and no filters",
+                "find the id with `cortex list --retracted`, then run `cortex retract ID --undo`",
+            )
+        return run_operation(unretract, self.read(ctx), read_globals(ctx))
 
 
 class RemoveManyCommand(OperationCommand):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO
 
@@ -21,6 +22,8 @@ if TYPE_CHECKING:
     from cortex.backup import Restored
     from cortex.backup.restore_database import Part
     from cortex.settings import Settings
+
+_FACT_ID = re.compile(r"[0-9a-f]{8}(-[0-9a-f-]{27})?")
 
 
 def make_passphrase_option() -> click.Option:
@@ -80,6 +83,8 @@ def restore(
     from cortex.cli.run import print_result
 
     options = read_globals(ctx)
+    if _FACT_ID.fullmatch(source) and stat_or_none(Path(source)) is None:
+        raise Invalid(f"no such backup: {source}", f"to bring back a fact, run `cortex retract {source} --undo`")
     # A server's client can restore only its private facts, and only an existing backup can have those.
     may_be_private = only == "private" or (only is None and (is_url(source) or stat_or_none(Path(source)) is not None))
     settings = load(options, file=workspace is not None or not may_be_private).settings

@@ -1,7 +1,9 @@
 """Text output of facts, search hits, briefings and projects."""
 
 import json
+import re
 from collections.abc import Iterator
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from msgspec import structs
@@ -11,6 +13,7 @@ from cortex.base.plurals import format_count
 from cortex.cli.output.later_facts import format_later_facts
 from cortex.cli.output.plain import format_pairs
 from cortex.cli.terminal import Screen, Spans, count_cells, format_block, one_line, printable, wrap
+from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory import team
 from cortex.memory.anchors.lines import format_anchors, summarize_anchors
 from cortex.memory.anchors.stored import strip_records
@@ -44,6 +47,7 @@ if TYPE_CHECKING:  # a command imports only the operation that it runs
     from cortex.ops.search.search import SearchResult
 
 _QUOTED = "  | "
+_CHANGES_INDENT = " " * 6
 _CONTENT_CELLS_MIN = 20
 _BEGINNING_CHARS = 100
 # A list on a terminal shows this much of each fact.
@@ -70,18 +74,32 @@ def wrap_fact(fact: Fact, screen: Screen, chars_max: int = LISTED_CHARS_MAX) -> 
     text = one_line(fact.content[:chars_max])
     if (more := len(fact.content) - chars_max) > 0:
         text += f"… [{format_count(more, 'more character')}: cortex show {shorten_id(fact.id)}]"
-    indent = _NARROW_INDENT if screen.width < _NARROW_CELLS else _INDENT
-    lines, tail = wrap(_format_head(fact) + text, screen.width, indent), _format_tail(fact, screen)
-    for part in filter(None, (tail, _format_objection(fact))):
-        if count_cells(lines[-1] + part) <= screen.width:
+    yield from _wrap_with_tail([(_format_head(fact) + text, False)], fact, screen)
+
+
+def _wrap_with_tail(spans: Spans, fact: Fact, screen: Screen) -> list[str]:
+    """Wrap a fact's text, and append its author, age and objection. Each starts a new line unless it fits."""
+    assert screen.width is not None
+    indent = _choose_indent(screen.width)
+    lines = screen.wrap(spans, indent)
+    used = count_cells(replace(screen, color=False).wrap(spans, indent)[-1])
+    for part in filter(None, (_format_tail(fact, screen), _format_objection(fact))):
+        used += count_cells(part)
+        if used <= screen.width:
             lines[-1] += part
         else:
-            lines += wrap(indent + part.lstrip(), screen.width, indent)
-    yield from lines
+            lines += screen.wrap([(indent + part.lstrip(), False)], indent)
+            used = count_cells(lines[-1])
+    return lines
 
 
-def _format_head(fact: Fact) -> str:
-    return f"{shorten_id(fact.id)}  {one_line(fact.project)}  {one_line(fact.type)}  "
+def _choose_indent(width: int) -> str:
+    return _NARROW_INDENT if width < _NARROW_CELLS else _INDENT
+
+
+def _format_head(fact: Fact, *, with_project: bool = True) -> str:
+    project = f"{one_line(fact.project)}  " if with_project else ""
+    return f"{shorten_id(fact.id)}  {project}{one_line(fact.type)}  "
 
 
 def _format_tail(fact: Fact, screen: Screen) -> str:
@@ -277,8 +295,13 @@ def _format_changes(changes: "list[FactChange]") -> Iterator[str]:
 
 
 def render_search_results(result: "SearchResult", screen: Screen) -> Iterator[str]:
+    with_project = len({hit.fact.project for hit in result.hits}) > 1
     for hit in result.hits:
-        yield from _format_hit(hit, screen)
+        if screen.width is None:
+            yield from _format_piped_hit(hit, screen)
+        else:
+            yield from _wrap_hit(hit, screen, with_project=with_project)
+        yield from _format_hit_details(hit, screen)
     if not result.hits:
         words = f" for {one_line(', '.join(result.terms))}" if result.terms else ""
         ignored = f" (ignored: {one_line(', '.join(result.ignored))})" if result.ignored else ""
@@ -352,10 +375,37 @@ def _list_details(fact: "FactView") -> list[tuple[str, str]]:
 
 
 def _format_revisions(revisions: list[Fact], screen: Screen) -> Iterator[str]:
-    for fact in revisions:
+    for number, fact in enumerate(revisions):
         # Earlier revisions were retired by their successors. Only the last one can have been retracted.
         current = structs.replace(fact, retired_at=None) if fact is not revisions[-1] else fact
-        yield format_fact_line(current, screen, f"  r{fact.revision}  ")
+        line = format_fact_line(current, screen, f"  r{fact.revision}  ")
+        changes = _describe_changes(revisions[number - 1], fact) if number else ""
+        if not changes:
+            yield line
+        elif screen.width is None:
+            yield f"{line}  {changes}"
+        else:
+            yield line
+            yield from wrap(_CHANGES_INDENT + changes, screen.width, _CHANGES_INDENT)
+
+
+def _describe_changes(before: Fact, after: Fact) -> str:
+    """Describe the changes to the fields that a fact's line does not show."""
+    changes = []
+    for name in FACT_FIELDS:
+        old = getattr(before, name)
+        new = getattr(after, name)
+        if old != new and name not in ("content", "type", "meta"):
+            changes.append(f"{name}: {_format_field(new)} (was {_format_field(old)})")
+    if strip_links(before.meta) != strip_links(after.meta) and before.content == after.content:
+        changes.append("meta changed")
+    return "; ".join(changes)
+
+
+def _format_field(value: object) -> str:
+    if value is None or value == []:
+        return "none"
+    return one_line(", ".join(value) if isinstance(value, list) else str(value))
 
 
 def _format_key_values(slot: list[SlotValue], screen: Screen) -> Iterator[str]:
@@ -364,16 +414,56 @@ def _format_key_values(slot: list[SlotValue], screen: Screen) -> Iterator[str]:
         yield screen.line([(times, False), (one_line(span.content), False), (f"  ({shorten_id(span.id)})", False)])
 
 
-def _format_hit(hit: "Hit", screen: Screen) -> Iterator[str]:
+def _format_piped_hit(hit: "Hit", screen: Screen) -> Iterator[str]:
     marked = _highlight_snippet(hit)
     # If the snippet is the start of the fact, a second line would only repeat it.
-    is_snippet_at_start = one_line(hit.fact.content).startswith(one_line(hit.snippet.removesuffix("…")))
-    first = format_fact_line(
-        hit.fact, screen, content=marked if is_snippet_at_start else [(_truncate_content(hit.fact.content), False)]
-    )
-    yield from _append_objection(first, hit.fact, screen)
-    if not is_snippet_at_start:
+    is_at_start = _is_snippet_at_start(hit)
+    content = marked if is_at_start else [(_truncate_content(hit.fact.content), False)]
+    yield format_fact_line(hit.fact, screen, content=content) + _format_objection(hit.fact)
+    if not is_at_start:
         yield screen.line([("    ", False), *marked])
+
+
+def _wrap_hit(hit: "Hit", screen: Screen, *, with_project: bool) -> Iterator[str]:
+    """Yield the matching text. For a section of a document, or a match far into a text, a line of context leads."""
+    assert screen.width is not None
+    head = _format_head(hit.fact, with_project=with_project)
+    headings = _read_headings(hit.fact)
+    # The snippet may begin inside the headings.
+    start = hit.fact.content.find(hit.snippet.strip("…"))
+    skipped = len(headings) - start + hit.snippet.startswith("…") if 0 <= start < len(headings) else 0
+    spans = [(re.sub(" +", " ", text), bold) for text, bold in _highlight_snippet(hit, skipped)]
+    if headings or not _is_snippet_at_start(hit):
+        context = _fit_headings(headings, screen.width - count_cells(head)) or _truncate_content(hit.fact.content)
+        yield screen.line([(head + context, False)])
+        head = _choose_indent(screen.width)
+    yield from _wrap_with_tail([(head, False), *spans], hit.fact, screen)
+
+
+def _read_headings(fact: Fact) -> str:
+    """Return the headings that an import put in front of a section's text."""
+    if not fact.meta:
+        return ""
+    from cortex.memory.import_marks import FilePart  # only imported facts need it
+
+    return FilePart(fact.content, fact.key, fact.source, json.dumps(fact.meta), None, None).split_label()[0]
+
+
+def _fit_headings(headings: str, width: int) -> str:
+    """Drop the outer headings until the rest fits, because the inner ones tell sections apart."""
+    text = one_line(headings).removesuffix(":")
+    names = text.split(" > ")
+    while count_cells(text) > width and len(names) > 1:
+        del names[0]
+        text = " > ".join(["…", *names])
+    return text
+
+
+def _is_snippet_at_start(hit: "Hit") -> bool:
+    return one_line(hit.fact.content).startswith(one_line(hit.snippet.removesuffix("…")))
+
+
+def _format_hit_details(hit: "Hit", screen: Screen) -> Iterator[str]:
     yield from format_later_facts(hit.later, screen, "    ")
     yield from _format_similar(hit.similar_to, "    ")
     for reason in hit.explain:
@@ -387,10 +477,11 @@ def _truncate_content(content: str) -> str:
     return flat if len(content) <= _BEGINNING_CHARS else f"{flat[:_BEGINNING_CHARS].rstrip()}…"
 
 
-def _highlight_snippet(hit: "Hit") -> Spans:
+def _highlight_snippet(hit: "Hit", position: int = 0) -> Spans:
     spans: Spans = []
-    position = 0
     for start, end in hit.highlights:
+        if start < position:
+            continue
         spans += [(printable(hit.snippet[position:start]), False), (printable(hit.snippet[start:end]), True)]
         position = end
     return [*spans, (printable(hit.snippet[position:]), False)]

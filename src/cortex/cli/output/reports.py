@@ -37,6 +37,8 @@ def render_status(result: Status, screen: Screen) -> Iterator[str]:
         *_PRIVATE,
         *_LEADING,
     ]
+    if result.trouble is None:
+        excluded.append("trouble")
     yield from plain.render_fields_except(result, excluded)
     if result.private_path is not None:
         yield ""

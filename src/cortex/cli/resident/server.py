@@ -40,6 +40,7 @@ GC_THRESHOLD = 50_000
 _PRELOADED = (
     "cortex.cli.main",
     "cortex.cli.run",
+    "cortex.cli.commands.facts",
     "cortex.cli.output.reports",
     "cortex.integrations.hooks.command",
     "cortex.integrations.hooks.recall",

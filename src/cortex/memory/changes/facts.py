@@ -175,7 +175,7 @@ def _read_current(tx: Tx, fact_id: str, if_revision: int | None) -> tuple[int, i
             f"fact {fact_id} is at revision {number}, not {if_revision}", "read it again, then retry"
         )
     if retired_at is not None:
-        raise Conflict(f"fact {fact_id} was retracted at {retired_at}", "store it again if it is true after all")
+        raise Conflict(f"fact {fact_id} was retracted at {retired_at}", "`cortex retract ID --undo` brings it back")
     return row_id, number, rev, project_id
 
 

@@ -15,14 +15,15 @@ from cortex.base.system.files import stat_or_none
 from cortex.db.connect import Tx, query_value
 from cortex.errors import CortexError, NotFound, Unavailable
 from cortex.ledger.chain import LogAppender
-from cortex.ledger.mark_entries import HELD_BACK
-from cortex.memory import erasure, forgotten_lines, histories, lookup, slots, team, versions
+from cortex.ledger.mark_entries import HELD_BACK, MOVED
+from cortex.memory import erasure, forgotten_lines, histories, lookup, marks, moves, slots, team, versions
 from cortex.memory.activity.record import list_records
 from cortex.memory.changes import bulk_erase
 from cortex.memory.episodes.queries import find_citing_patterns
 from cortex.memory.erasure_plan import ErasurePlan, plan_erasure
 from cortex.memory.learned.messages import list_learned_ids
 from cortex.memory.model import ForgetReceipt
+from cortex.memory.project_access import EVERYWHERE
 from cortex.ops.context import Context
 from cortex.ops.facts import erase_files, erasure_notes, holding_back
 from cortex.ops.facts.commands import Erased, FactErased
@@ -83,6 +84,17 @@ class VersionsEnded(Command[None], frozen=True, kw_only=True, tag="versions_ende
             versions.end_version(tx, log, fact_id)
 
 
+class MovesSpared(Command[None], frozen=True, kw_only=True, tag="moves_spared"):
+    """The command that keeps a hub from extending a bulk erasure to the facts that were moved elsewhere."""
+
+    order: ClassVar[Order] = "gossip"
+
+    fact_ids: tuple[str, ...]
+
+    def apply(self, tx: Tx, log: LogAppender) -> None:
+        moves.spare_copies(tx, log, self.fact_ids)
+
+
 class ErasureCleanup(Struct, frozen=True):
     """The result of removing erased facts from the raw files. The fields are those of ForgetReceipt."""
 
@@ -94,11 +106,12 @@ class ErasureCleanup(Struct, frozen=True):
     reasons_left: bool = False
 
 
-async def make_plan(ctx: Context, fact_ids: Sequence[str]) -> ErasurePlan:
+async def make_plan(ctx: Context, fact_ids: Sequence[str], *, follows_moves: bool = False) -> ErasurePlan:
     """Find the facts to erase with these, and the independent facts in either database that have their text."""
 
     def read(tx: Tx) -> ErasurePlan:
-        plan = plan_erasure(tx, fact_ids, ctx.reach, ctx.now())
+        moved = moves.list_copies(tx, fact_ids, ctx.reach, onward=True) if follows_moves else []
+        plan = plan_erasure(tx, [*fact_ids, *moved], ctx.reach, ctx.now())
         patterns = find_citing_patterns(tx, plan.erased, ctx.reach) if plan.copies else []
         plan = plan._replace(copies=[one for one in plan.copies if one not in patterns])
         try:
@@ -115,14 +128,15 @@ async def find_remaining_version(ctx: Context, name: str) -> str | None:
     """Return a version that is left of an erased fact, because `forget` was interrupted or ran in an older Cortex."""
 
     def read(tx: Tx) -> list[str]:
-        return histories.list_versions(tx, lookup.resolve(tx, name, ctx.reach, forgotten=True))
+        fact_id = lookup.resolve(tx, name, ctx.reach, forgotten=True)
+        return histories.list_versions(tx, fact_id) or moves.list_copies(tx, [fact_id], ctx.reach, onward=True)
 
     return next(reversed(await ctx.database.read(read)), None)
 
 
 async def erase_fact(ctx: Context, fact_id: str) -> ForgetReceipt:
     """Erase a fact and its other versions."""
-    plan = await make_plan(ctx, [fact_id])
+    plan = await make_plan(ctx, [fact_id], follows_moves=True)
     patterns = await ctx.database.read(lambda tx: find_citing_patterns(tx, plan.erased, ctx.reach))
     remarks = await _list_remarks(ctx, plan.erased, patterns)
     samples = await _prepare_erasure(ctx, [*patterns, *plan.erased])
@@ -157,10 +171,21 @@ async def erase_facts(ctx: Context, plan: ErasurePlan, selected: Sequence[str]) 
     fact_ids = [*patterns, *plan.erased]
     samples = await _prepare_erasure(ctx, fact_ids)
     await _end_versions(ctx, plan.shadowed)
+    await _spare_moved(ctx, plan.erased)
     await _erase_batches(ctx, fact_ids)
     fact_ids += await erase_remaining(ctx, selected)
     cleanup = await _clean_up(ctx, fact_ids, samples)
     return await _confirm_erasures(ctx, await _check_copies(ctx, cleanup, plan, selected), remarks)
+
+
+async def _spare_moved(ctx: Context, fact_ids: Sequence[str]) -> None:
+    def read(tx: Tx) -> list[str]:
+        if not moves.list_copies(tx, fact_ids, EVERYWHERE, onward=True):
+            return []
+        return histories.collect_ids(tx, [one for one in fact_ids if moves.was_moved(tx, one)])
+
+    if originals := await ctx.database.read(read):
+        await ctx.journal.commit(MovesSpared(actor=ctx.caller.actor, at=ctx.now(), fact_ids=tuple(originals)))
 
 
 def would_be_forgotten(tx: Tx, fact_id: str) -> bool:
@@ -199,7 +224,10 @@ async def erase_remaining(ctx: Context, fact_ids: Sequence[str]) -> dict[str, Er
 
     def read(tx: Tx) -> list[str]:
         ids = histories.collect_ids(tx, [*fact_ids, *list_learned_ids(tx, fact_ids)], with_former_names=True)
-        return sorted(one for one in ids if query_value(tx, "SELECT 1 FROM revision WHERE fact_id = ?", (one,)))
+        if marks.is_in_use(tx, MOVED):
+            named = [one for one in fact_ids if moves.was_forgotten_by_id(tx, one)]
+            ids += moves.collect_ids(tx, fact_ids, onward=False) + moves.collect_ids(tx, named, onward=True)
+        return sorted(one for one in set(ids) if query_value(tx, "SELECT 1 FROM revision WHERE fact_id = ?", (one,)))
 
     if remaining := await ctx.database.read(read):
         await _prepare_erasure(ctx, remaining)

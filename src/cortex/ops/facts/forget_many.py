@@ -136,13 +136,15 @@ async def _forget(ctx: Context, request: FactSelector) -> ForgottenFacts:
     from cortex.ops.facts import erase, erasure_notes  # imported late: `retract` loads this module too
 
     selected = await selection.select_ids(ctx, request)
-    plan = await erase.make_plan(ctx, selected)
+    plan = await erase.make_plan(ctx, selected, follows_moves=bool(request.ids or request.containing))
     with_versions = list(dict.fromkeys([*selected, *reversed(plan.erased)]))
     ids, digest, newest, elsewhere = await selection.confirm_selection(ctx, request, with_versions)
     kept_code = ""
     if request.whole_project:
         kept_code = await asyncio.to_thread(describe_kept_code, ctx.settings, fields.project_name(ctx, request.project))
     remarks = [f"{remark}." for remark in erasure_notes.describe_plan(plan, selected, is_preview=True)]
+    if request.containing and ids:
+        remarks.insert(0, "Earlier revisions were searched too. A fact is erased completely if any revision matches.")
     preview = ForgottenFacts(
         state="preview",
         facts=len(ids),

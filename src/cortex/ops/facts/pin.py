@@ -43,7 +43,9 @@ class PinChanged(Command[PinResult], frozen=True, kw_only=True, tag="pin_changed
                 "ask an admin to trust it with `cortex agent trust`",
             )
         if self.pinned and fact.retired_at is not None:
-            raise Conflict(f"cannot pin fact {shorten_id(fact.id)}: it was retracted", "store it again if it is true")
+            raise Conflict(
+                f"cannot pin fact {shorten_id(fact.id)}: it was retracted", "`cortex retract ID --undo` brings it back"
+            )
         changed = pins.set_pinned(tx, log, fact.id, fact.project, pinned=self.pinned)
         holder = slots.find_current_id(tx, fact.project, fact.key, log.ts)
         reason = _explain_absence(tx, fact, holder, log.ts) if self.pinned else None

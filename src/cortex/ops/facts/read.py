@@ -99,6 +99,7 @@ class ShowFact(Request[FactView], frozen=True, kw_only=True):
     known_at: fields.KnownAt | None = None
     history: Annotated[bool, Meta(description="Include all revisions, and all values of its key.")] = False
     consistency: Consistency = "local"
+    by_prefix: Annotated[bool, Meta(description="Match only the start of the 8 digits that lists display.")] = False
 
 
 @operation(
@@ -107,7 +108,7 @@ class ShowFact(Request[FactView], frozen=True, kw_only=True):
     order="local",
     method="show",
     cli=(Cli("show ID"),),
-    mcp=Tool("memory", title="Show a fact"),
+    mcp=Tool("memory", title="Show a fact", hidden=("by_prefix",)),
     http=("GET /v1/facts/{id}",),
     confined=True,
     example={"id": "4f3a9c2e"},
@@ -120,7 +121,8 @@ async def show(ctx: Context, request: ShowFact) -> FactView:
     """
 
     def read(tx: Tx) -> FactView:
-        fact = lookup.get_current(tx, lookup.resolve(tx, request.id, ctx.reach), request.known_at)
+        resolve = lookup.resolve_displayed_prefix if request.by_prefix else lookup.resolve
+        fact = lookup.get_current(tx, resolve(tx, request.id, ctx.reach), request.known_at)
         slot = slots.list_values(tx, fact.project, fact.key, request.known_at) if request.history and fact.key else []
         now = compute_effective_now(tx, ctx.now())
         view = fields.view(None, request.known_at, now)

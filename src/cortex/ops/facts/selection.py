@@ -29,13 +29,20 @@ bulk_removal = partial(
 )
 
 Yes = Annotated[bool, Meta(description="Apply the change. Without this, only a preview is returned.")]
+Containing = Annotated[
+    str,
+    Meta(
+        description="Facts that contain this text, in any letter case. An erasure also searches earlier revisions.",
+        max_length=limits.QUERY_BYTES_MAX,
+    ),
+]
 Digest = Annotated[
     str, Meta(description="The `digest` from a preview. Fail if the selection has changed since.", max_length=64)
 ]
 
 
 class FactSelector(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A selection of facts. The filters (tags, source, types, agent, dates) may be combined."""
+    """A selection of facts. The filters (text, tags, source, types, agent, dates) may be combined."""
 
     ids: Annotated[list[fields.FactId], Meta(description="Ids of the facts.", max_length=limits.BATCH_FACTS_MAX)] = []
     tags: Annotated[
@@ -47,6 +54,7 @@ class FactSelector(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
         ]
         | None
     ) = None
+    containing: Containing | None = None
     types: fields.Types = []
     agent: fields.ByAgent | None = None
     since: fields.Since | None = None
@@ -60,17 +68,19 @@ class FactSelector(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
     def check(self) -> None:
         fields.check_name("agent", self.agent)
         fields.check_range(self.since, self.until)
-        filtered = bool(self.tags or self.source or self.types or self.agent or self.since or self.until)
+        if self.containing is not None and not self.containing.strip():
+            raise Invalid("`containing` is empty", "pass the text to look for")
+        filtered = any((self.containing, self.tags, self.source, self.types, self.agent, self.since, self.until))
         if (ways := bool(self.ids) + filtered + self.whole_project) != 1:
             raise Invalid(
                 "ids, filters and the whole project cannot be combined" if ways else "no facts were selected",
-                "specify one of these: ids, filters (tag, source, type, agent, since, until), or the whole project",
+                "specify one of these: ids, filters (such as containing, tag, type or since), or the whole project",
             )
         if self.all_projects and not filtered:
             raise Invalid("selecting from all projects requires a filter", "add a filter, or select from one project")
 
     def to_filters(self, ctx: Context, projects: tuple[str, ...] | None) -> lookup.Filters:
-        """Convert all filters except `source`. Raises Invalid for an invalid type or tag."""
+        """Convert all filters except `source` and `containing`. Raises Invalid for an invalid type or tag."""
         filters = fields.filters(ctx, projects, self.types, self.tags).with_dates(self.since, self.until)
         return structs.replace(filters, agent=self.agent)
 
@@ -96,7 +106,14 @@ async def select_ids(ctx: Context, selector: FactSelector, *, believed_only: boo
     def read(tx: Tx) -> list[str]:
         named = [versions.find_latest(tx, one, ctx.now()) for one in ids] if believed_only else ids
         return list(
-            bulk_erase.select_facts(tx, filters, ids=named, source=selector.source, believed_only=believed_only)
+            bulk_erase.select_facts(
+                tx,
+                filters,
+                ids=named,
+                source=selector.source,
+                containing=selector.containing,
+                believed_only=believed_only,
+            )
         )
 
     return await ctx.database.read(read)

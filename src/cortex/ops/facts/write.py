@@ -1,7 +1,7 @@
 """Operations that change facts: store, revise, retract, forget."""
 
 import asyncio
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from functools import partial
 from typing import Annotated, Any, Literal
 
@@ -133,9 +133,10 @@ async def store(ctx: Context, request: StoreFact) -> StoredFact:
         place = await preferences.place_preference(ctx, request.project, request.type, request.key)
         request, note = structs.replace(request, project=place.project, type=place.type), place.note
     command = await refuse_secrets.in_thread_if_long(request, decide_all, ctx, [request], request.allow_secret)
-    await _refuse_user_facts(ctx, command.facts)
+    await refuse_user_facts(ctx, command.facts)
     command, anchor_notes = await anchoring.anchor_new(ctx, command, [request.at])
     command = await resolve_replaced(ctx, command, [request.replaces])
+    command = await _inherit_labels(ctx, command, [request])
     compare = nearest.should_compare(ctx, command.facts[0], command.at) if request.compare is None else request.compare
     method = nearest.choose_method(ctx, request.content) if compare else None
     warnings = await write_guard.read_warnings(ctx)
@@ -215,9 +216,10 @@ async def store_batch(ctx: Context, request: StoreFacts) -> StoredFacts:
     if request.mask_secrets and not request.allow_secret:
         request = await refuse_secrets.in_thread_if_long(request, _mask_secrets, ctx, request)
     command = await asyncio.to_thread(decide_all, ctx, list(request.facts), request.allow_secret)
-    await _refuse_user_facts(ctx, command.facts)
+    await refuse_user_facts(ctx, command.facts)
     command, anchor_notes = await anchoring.anchor_new(ctx, command, [fact.at for fact in request.facts])
     command = await resolve_replaced(ctx, command, [fact.replaces for fact in request.facts])
+    command = await _inherit_labels(ctx, command, request.facts)
     warnings = await write_guard.read_warnings(ctx)
     stored = await attach_to_all(ctx, await ctx.journal.commit(command))
     for number, note in anchor_notes.items():
@@ -433,9 +435,13 @@ async def resolve_id(ctx: Context, name: str) -> str:
 
 async def choose_version(ctx: Context, fact_id: str, if_revision: int | None = None) -> tuple[str, list[str]]:
     """Return the id to which a change of this fact applies, with a note if that is a later version."""
-    from cortex.memory import versions  # imported late: a store does not need it
+    from cortex.memory import moves, versions  # imported late: a store does not need them
 
-    find = partial(versions.find_latest, fact_id=fact_id, now=ctx.now())
+    def find(tx: Tx) -> str:
+        latest = versions.find_latest(tx, fact_id, ctx.now())
+        moves.refuse_moved(tx, latest, ctx.reach)
+        return latest
+
     latest = ctx.database.try_read_now(find) or await ctx.database.read(find)
     if latest == fact_id:
         return fact_id, []
@@ -484,6 +490,16 @@ async def resolve_replaced(ctx: Context, command: FactsStored, names: list[list[
         return structs.replace(command, facts=tuple(facts), at=at, reach=ctx.reach.patterns)
 
     return await ctx.database.read(read)
+
+
+async def _inherit_labels(ctx: Context, command: FactsStored, requested: Sequence[NewFact]) -> FactsStored:
+    if not any((fact.key or fact.replaces) and not (fact.type and fact.tags) for fact in requested):
+        return command
+    from cortex.ops.facts.inheriting import inherit_labels  # imported late: most facts succeed no other
+
+    inherit = partial(inherit_labels, facts=command.facts, requested=requested)
+    facts = ctx.database.try_read_now(inherit) if len(requested) == 1 else None
+    return structs.replace(command, facts=facts or await ctx.database.read(inherit))
 
 
 def decide(ctx: Context, fact: NewFact, now: str, *, allow_secret: bool = False) -> RevisionContent:
@@ -552,7 +568,7 @@ def _check_interval(valid_from: str, valid_until: str | None) -> None:
         raise Invalid(f"valid_until {valid_until} is not after valid_from {valid_from}", "pass a later valid_until")
 
 
-async def _refuse_user_facts(ctx: Context, facts: Iterable[RevisionContent]) -> None:
+async def refuse_user_facts(ctx: Context, facts: Iterable[RevisionContent]) -> None:
     """Reject `user` facts from an API key if that project is private. They belong in neither database."""
     if ctx.caller.grant.key is None or not ctx.private.exists() or all(fact.project != USER for fact in facts):
         return

@@ -12,7 +12,7 @@ from msgspec import structs
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Conflict, CortexError, NotFound
 from cortex.ledger.chain import LogAppender
-from cortex.memory import captured, forgotten_lines, histories, import_marks
+from cortex.memory import captured, forgotten_lines, histories, import_marks, moves
 from cortex.memory.changes import bulk_erase
 from cortex.memory.erasure_plan import ForgottenText
 from cortex.memory.import_marks import FilePart
@@ -54,7 +54,7 @@ async def forget(both: BothFiles, request: ForgetFact) -> Any:
         for erased_id in receipt.erased:
             with suppress(NotFound):
                 receipts.append(await both.shared(ForgetFact(id=erased_id)))
-    linked = await _forget_linked(both, {receipt.id, *receipt.erased})
+    linked = await _forget_linked(both, {receipt.id, *receipt.erased}, by_id=True)
     return _merge_results(receipt, [*receipts, *linked], [one.id for one in linked])
 
 
@@ -128,12 +128,28 @@ def _find_linked(tx: Tx, fact_ids: Collection[str]) -> tuple[list[str], list[str
     ]
 
 
-async def _forget_linked(both: BothFiles, erased: Collection[str]) -> list[ForgetReceipt]:
+async def _find_moved(both: BothFiles, erased: Collection[str], *, onward: bool) -> list[str]:
+    """Return the other sides of moves in the shared database. One in the project `user` may be private by now."""
+
+    def read(tx: Tx) -> list[str]:
+        if onward:
+            return moves.collect_ids(tx, erased, onward=True)
+        spared = set(histories.collect_ids(tx, [one for one in erased if moves.was_moved(tx, one)]))
+        return moves.collect_ids(tx, set(erased) - spared, onward=False)
+
+    if both.shared_ctx is None:
+        return []
+    return [one for one in await both.shared_ctx.database.read(read) if one not in erased]
+
+
+async def _forget_linked(both: BothFiles, erased: Collection[str], *, by_id: bool) -> list[ForgetReceipt]:
     """Erase the versions on the other side of a share. The link is closed last, so that a retry can follow it."""
     ctx = both.ctx
     shared, private = await ctx.database.read(partial(_find_linked, fact_ids=erased))
+    moved = await _find_moved(both, erased, onward=by_id)
+    shared_left = [one for one in shared if one not in erased]
     receipts = []
-    for run, fact_ids in ((both.private, private), (both.shared, [one for one in shared if one not in erased])):
+    for run, fact_ids in ((both.private, [*private, *moved]), (both.shared, [*shared_left, *moved])):
         for fact_id in fact_ids:
             with suppress(NotFound):  # it was erased with another version
                 receipts.append(await run(ForgetFact(id=fact_id)))
@@ -238,7 +254,7 @@ async def remove_many(both: BothFiles, request: Any) -> Any:
     if not request.yes:
         shared, private = await both.ctx.database.read(partial(_find_linked, fact_ids=erased))
         return _merge_results(main, results, [one for one in (*shared, *private) if one not in erased])
-    linked = await _forget_linked(both, erased)
+    linked = await _forget_linked(both, erased, by_id=bool(getattr(request, "ids", None)))
     return _merge_results(main, [*results, *linked], [one.id for one in linked])
 
 
@@ -254,7 +270,7 @@ async def _forget_shared_copies(both: BothFiles, request: Any) -> None:
     selector = FactSelector(**values)
     filters = selector.to_filters(both.ctx, (USER,))
     selected = await both.ctx.database.read(
-        lambda tx: bulk_erase.select_facts(tx, filters, ids=[], source=selector.source, believed_only=False)
+        lambda tx: bulk_erase.select_facts(tx, filters, source=selector.source, containing=selector.containing)
     )
     for fact_id in selected:
         with suppress(NotFound):

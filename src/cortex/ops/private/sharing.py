@@ -19,6 +19,7 @@ from cortex.memory import (
     histories,
     kept_sessions,
     lookup,
+    moves,
     replacements,
     session_turns,
     slots,
@@ -120,6 +121,7 @@ class FactShared(Command[None], frozen=True, kw_only=True, tag="fact_shared"):
         for private_id in plan_erasure(tx, [fact.id], EVERYWHERE, log.ts).erased:
             histories.record_share(tx, log, private_id, self.shared_id, fact.project)
         earlier = [one for one in histories.list_versions(tx, fact.id) if not versions.is_current(tx, one, log.ts)]
+        earlier += moves.list_copies(tx, [fact.id], EVERYWHERE, onward=False)
         bulk_erase.erase_facts(tx, log, list(dict.fromkeys([*earlier, fact.id])))
 
 

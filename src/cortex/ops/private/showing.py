@@ -5,11 +5,11 @@ from dataclasses import replace
 
 from msgspec import structs
 
-from cortex.errors import Unavailable
+from cortex.errors import NotFound, Unavailable
 from cortex.memory.learned.evidence import find_quote
 from cortex.memory.learned.opening import open_records
 from cortex.memory.learned.records import ModelMark, read_record
-from cortex.memory.lookup import Filters
+from cortex.memory.lookup import Filters, require_one_match
 from cortex.memory.sources import FactSource
 from cortex.memory.time_view import TimeView
 from cortex.ops.facts.read import FactView, ShowFact
@@ -20,6 +20,8 @@ from cortex.ops.sources import Sources
 
 
 async def show(both: BothFiles, request: ShowFact) -> FactView:
+    if request.by_prefix:
+        request = structs.replace(request, id=await _resolve_prefix(both, request), by_prefix=False)
     fact: FactView = await replacing.show(both, request)
     sources = Sources((both.shared_ctx, both.ctx) if both.shared_ctx else (replace(both.ctx, server=both.shared),))
     if not await learned.has_learned(sources):
@@ -41,3 +43,11 @@ async def show(both: BothFiles, request: ShowFact) -> FactView:
         )
 
     return await sources.read(Filters(projects=None, reach=both.ctx.reach).without_false(), add_evidence)
+
+
+async def _resolve_prefix(both: BothFiles, request: ShowFact) -> str:
+    matches = set()
+    for run in (both.private, both.shared):
+        with suppress(NotFound):
+            matches.add((await run(request)).id)
+    return require_one_match(request.id, sorted(matches))

@@ -6,18 +6,18 @@ from msgspec import structs
 
 from cortex.errors import Invalid, NotFound
 from cortex.memory import kept_sessions, private_record, projects, slots
-from cortex.memory.model import StoredFact
+from cortex.memory.model import PRIVATE_NOTE, StoredFact
 from cortex.memory.personal_preferences import is_about_person
 from cortex.ops.facts import nearest, preferences
+from cortex.ops.facts.read import ShowFact
 from cortex.ops.facts.write import StoreFact, StoreFacts
 from cortex.ops.private import replacing
 from cortex.ops.private.files import BothFiles
 from cortex.settings.project_detection import USER
 
 if TYPE_CHECKING:
+    from cortex.ops.facts.copying import MoveFact, UnretractFact
     from cortex.ops.facts.projects import RenameProject
-
-STORED_NOTE = "Private: it stays on this machine."
 
 
 async def store(both: BothFiles, request: StoreFact) -> Any:
@@ -47,6 +47,11 @@ async def store(both: BothFiles, request: StoreFact) -> Any:
     if not is_private:
         return await _compare_with_private(both, await both.shared(request))
     olds = await replacing.read_replaceable(both, shared_names, USER if is_personal else project, shared=True)
+    if olds and not private_ids:
+        from cortex.ops.facts.inheriting import choose_labels  # most stores replace nothing
+
+        kind, tags = choose_labels(request.type, request.tags, olds[0].type, olds[0].tags)
+        request = structs.replace(request, type=request.type if is_personal else kind, tags=tags)
     fact = await both.private(structs.replace(request, private=False, replaces=private_ids, compare=False))
     if olds:
         since = ctx.now() if fact.duplicate and request.valid_from is None else fact.valid_from
@@ -55,7 +60,33 @@ async def store(both: BothFiles, request: StoreFact) -> Any:
         # A server is not asked: any request would reveal that a private fact was stored.
         fact = structs.replace(fact, compared_by=nearest.choose_method(ctx, fact.content))
         fact = await nearest.add_nearest(both.shared_ctx or ctx, fact)
-    return structs.replace(fact, notes=[*fact.notes, STORED_NOTE], new_project=False)
+    return _note_private(fact)
+
+
+async def move(both: BothFiles, request: "MoveFact") -> Any:
+    """Move a fact within its database. Only `private share` publishes a private fact."""
+    if await both.resolve_private(request.id):
+        return _note_private(await both.private(request))
+    if both.is_private_project(request.project):
+        raise Invalid(
+            f"cannot move the shared fact {request.id}: the project `user` is private",
+            f"run `cortex store TEXT --project user --replaces {request.id}`",
+        )
+    return await both.shared(request)
+
+
+async def unretract(both: BothFiles, request: "UnretractFact") -> Any:
+    if await both.resolve_private(request.id):
+        return _note_private(await both.private(request))
+    if both.keeps_user and (await both.shared(ShowFact(id=request.id))).project == USER:
+        raise Invalid(
+            f"cannot restore the shared fact {request.id}: the project `user` is private", "store its text again"
+        )
+    return await both.shared(request)
+
+
+def _note_private(fact: StoredFact) -> StoredFact:
+    return structs.replace(fact, notes=[*fact.notes, PRIVATE_NOTE], new_project=False)
 
 
 async def _compare_with_private(both: BothFiles, fact: StoredFact) -> StoredFact:

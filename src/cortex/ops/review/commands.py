@@ -7,16 +7,15 @@ from msgspec import structs
 from cortex.db.connect import Tx
 from cortex.errors import Forbidden
 from cortex.ledger.chain import LogAppender
-from cortex.memory import change_versions, entry_marks, histories, lookup, marks
+from cortex.memory import change_versions, lookup, marks
 from cortex.memory.changes import facts
-from cortex.memory.model import TEAM_META_KEY, Fact, RevisionContent, StoredFact
+from cortex.memory.model import TEAM_META_KEY, Fact
 from cortex.memory.project_access import EVERYWHERE
 from cortex.memory.review import decisions, undo_log
 from cortex.memory.review.undo_log import ReviewStep
 from cortex.memory.updates.reading import REPLACED_SCORE
-from cortex.ops import fields
 from cortex.ops.facts import replacing
-from cortex.ops.facts.commands import FactsStored
+from cortex.ops.facts.copying import copy_revision
 from cortex.ops.journal import Command
 from cortex.ops.operation import Order
 
@@ -68,23 +67,6 @@ class RevisionRepeated(Command[Fact], frozen=True, kw_only=True, tag="revision_r
         # The replacement scored this link as certain. Reset that score.
         tx.execute(f"UPDATE fact_link SET score = 0 WHERE earlier = ? AND score >= {REPLACED_SCORE}", (self.fact_id,))
         return lookup.get_current(tx, self.fact_id)
-
-
-class RetractionUndone(FactsStored, frozen=True, kw_only=True, tag="retraction_undone"):
-    """The command that stores the copy of a retracted fact as the next version in its history."""
-
-    retracted_id: str
-
-    def apply(self, tx: Tx, log: LogAppender) -> list[StoredFact]:
-        lookup.resolve(tx, self.retracted_id, EVERYWHERE)  # another process may have forgotten it
-        stored = FactsStored.apply(self, tx, log)
-        histories.join(tx, log, self.retracted_id, stored[0].id, stored[0].project)
-        entry_marks.pass_restated(tx, log, self.retracted_id, stored[0].id, stored[0].project)
-        return stored
-
-
-def copy_revision(fact: Fact, salt: bytes) -> RevisionContent:
-    return RevisionContent(id=fact.id, project=fact.project, salt=salt, dated=True, **fields.as_stored(fact))
 
 
 def refuse_unvouched(tx: Tx, actor: str) -> None:

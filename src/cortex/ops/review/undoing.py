@@ -14,20 +14,21 @@ from cortex.db.connect import Tx, query_value
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, Locked, NotFound
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.ledger.mark_entries import DECISION
-from cortex.memory import captured, lookup
+from cortex.memory import captured, histories, lookup
 from cortex.memory.learned.records import ModelMark, delete_record, read_record, write_record
 from cortex.memory.model import Fact
 from cortex.memory.review import decisions, undo_log
 from cortex.memory.review.rows import RowReader
 from cortex.memory.review.undo_log import DECISION_DIGITS, ITEM_DIGITS, ReviewStep, StepKind
 from cortex.ops.context import Context
+from cortex.ops.facts.copying import RetractionUndone, copy_revision
 from cortex.ops.facts.pin import PinFact, UnpinFact
 from cortex.ops.facts.read import ShowFact
 from cortex.ops.facts.write import ReviseFact, StoreFact
 from cortex.ops.operation import operation
 from cortex.ops.review import listing
 from cortex.ops.review.changes import STAMP_BITS, compute_server_stamp, read_stamp, read_text_stamp, read_truth
-from cortex.ops.review.commands import NewMark, RetractionUndone, ReviewRecorded, RevisionRepeated, copy_revision
+from cortex.ops.review.commands import NewMark, ReviewRecorded, RevisionRepeated
 from cortex.ops.review.deciding import describe_failure, run_to_end
 from cortex.ops.review.files import ReviewFiles, open_files
 from cortex.ops.review.model import ItemOutcome, ReviewOutcome, UndoReview
@@ -143,6 +144,7 @@ async def _undo_step(files: ReviewFiles, ctx: Context, step: ReviewStep, notes: 
         return None
     fact = await ctx.database.read(lambda tx: lookup.get_current(tx, lookup.resolve(tx, step.fact_id, ctx.reach)))
     if step.kind == StepKind.RETRACTED:
+        await ctx.database.read(partial(_refuse_restored, fact=fact))
         copy = await _store_again(ctx, fact)
         await _carry_mark(files, fact, copy)
         if step.argument:
@@ -200,6 +202,17 @@ async def _carry_mark(files: ReviewFiles, earlier: Fact, restored: Fact) -> None
 
     if files.is_private(-1):
         await files.contexts[-1].database.write(carry)
+
+
+def _refuse_restored(tx: Tx, fact: Fact) -> None:
+    """Raise Conflict if `retract --undo` came first. Its copy has the same start, unlike a later edit of a file."""
+    query = "SELECT 1 FROM revision WHERE fact_id = ? AND number = 1 AND valid_from = ? AND content = ?"
+    for later in histories.list_later(tx, fact.id):
+        if query_value(tx, query, (later, fact.valid_from, fact.content)):
+            raise Conflict(
+                f"cannot undo: fact {shorten_id(fact.id)} was already restored as {shorten_id(later)}",
+                "`cortex history` shows its versions",
+            )
 
 
 def _refuse_changed(fact: Fact, recorded_stamp: int, stamp: int) -> None:

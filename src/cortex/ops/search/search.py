@@ -90,7 +90,7 @@ class SearchFacts(FactQuery[SearchResult], frozen=True, kw_only=True):
     order="local",
     method="search",
     returns="hits",
-    cli=(Cli("search QUERY", rename={"types": "type", "tags": "tag"}, stdin="query"),),
+    cli=(Cli("search QUERY", rename={"types": "type", "tags": "tag"}, stdin="query", aliases={"top_k": "limit"}),),
     mcp=Tool("memory", title="Search memory"),
     http=(
         "POST /v1/search",

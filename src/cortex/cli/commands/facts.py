@@ -1,0 +1,132 @@
+"""The everyday commands for facts, with the conveniences and the checks for slips that only a command line needs."""
+
+import re
+import shlex
+from collections.abc import Container
+from contextlib import suppress
+from dataclasses import replace
+from typing import Any
+
+import click
+
+from cortex.base.ids import is_partial_short_id
+from cortex.base.system import invocation
+from cortex.cli import terminal, values
+from cortex.cli.click_classes import Globals, read_globals
+from cortex.cli.load_settings import load
+from cortex.cli.operation_command import OperationCommand
+from cortex.cli.run import call_operation, is_database_missing
+from cortex.errors import Invalid, NotFound
+from cortex.memory.model import KNOWN_TYPES
+
+# A type that is at least this similar to a built-in one is probably a typo.
+_TYPO_SIMILARITY_MIN = 0.75
+_SENTENCE_WORDS_MIN = 3
+_SHORT_OPTION = re.compile(r"-[A-Za-z][0-9]*")
+
+
+class FactsCommand(OperationCommand):
+    """A command whose result is one or more facts, and that can print only their ids."""
+
+    def _build_options(self) -> list[click.Parameter]:
+        ids = click.Option(["--ids"], is_flag=True, help="Print only full ids, one per line.")
+        return [*super()._build_options(), ids]
+
+    def _run(self, **_options: object) -> int:
+        ctx = click.get_current_context()
+        options = replace(read_globals(ctx), ids_only=ctx.params.pop("ids"))
+        if options.ids_only and options.json:
+            raise Invalid("cannot combine --ids with --json", "pass only one of them")
+        data = self.read(ctx)
+        code = self.send(data, options)
+        warn_of_labels(data, options)
+        return code
+
+
+class SearchCommand(FactsCommand):
+    """`cortex search`, whose query needs no quotes."""
+
+    def _read_arguments(self, words: list[str], inputs: values.Inputs, options: Container[str]) -> dict[str, object]:
+        if len(words) > 1:
+            if option := next(filter(_SHORT_OPTION.fullmatch, words), None):
+                raise Invalid(f"no such option: {option}", "use --limit N for the number of hits, or quote the query")
+            words = [" ".join(words)]
+        return super()._read_arguments(words, inputs, options)
+
+
+class StoreCommand(FactsCommand):
+    """`cortex store`, which reads piped text and notices swapped arguments."""
+
+    def _read_arguments(self, words: list[str], inputs: values.Inputs, options: Container[str]) -> dict[str, object]:
+        if not words and is_input_piped() and (text := inputs.read_stdin()):
+            return {"content": text}
+        if len(words) == 2:
+            _refuse_text_as_project(*words)
+        return super()._read_arguments(words, inputs, options)
+
+
+class ShowCommand(OperationCommand):
+    """`cortex show` or `cortex history`. If nothing else matches, they accept the start of a displayed id."""
+
+    def send(self, data: dict[str, object], options: Globals) -> int:
+        name = str(data["id"])
+        try:
+            return super().send(data, options)
+        except NotFound as error:
+            is_unknown = error.message.startswith("no such fact")  # rather than forgotten
+            if not (is_unknown and is_partial_short_id(name) and (fact_id := _find_by_prefix(name, options))):
+                raise
+        return super().send(data | {"id": fact_id}, options)
+
+
+def is_input_piped() -> bool:
+    stream = invocation.get_stream("stdin")
+    return stream is not None and not terminal.is_terminal(stream)
+
+
+def warn_of_labels(data: dict[str, Any], options: Globals) -> None:
+    """Warn about a tag that looks like a list, and about a type that looks like a typo. Both are valid."""
+    if options.json:
+        return
+    warnings = []
+    for tag in data.get("tags", ()):
+        parts = [part.strip() for part in tag.split(",") if part.strip()]
+        if len(parts) > 1:
+            repeated = " ".join(f"--tag {shlex.quote(part)}" for part in parts)
+            warnings.append(f"{tag!r} is one tag; for several, pass {repeated}")
+    for kind in (data.get("type"), *data.get("types", ())):
+        if kind and kind.lower() not in KNOWN_TYPES:
+            import difflib  # only a custom type needs it
+
+            if near := difflib.get_close_matches(kind.lower(), KNOWN_TYPES, 1, _TYPO_SIMILARITY_MIN):
+                warnings.append(f"{kind!r} is not a built-in type; did you mean --type {near[0]}?")
+    terminal.note(f"warning: {terminal.one_line(warning)}" for warning in warnings)
+
+
+def _refuse_text_as_project(project: str, content: str) -> None:
+    """Raise Invalid if the arguments are a sentence and one word, unless a project has that sentence as its name."""
+    is_type = content.lower() in KNOWN_TYPES
+    is_sentence = len(project.split()) >= _SENTENCE_WORDS_MIN or (is_type and " " in project)
+    if not is_sentence or len(content.split()) != 1 or content == "-":
+        return
+    invocation.require_own_process()
+    from cortex.ops.facts.projects import ListProjects  # an ordinary store does not need it
+
+    settings = load(read_globals(click.get_current_context())).settings
+    if not is_database_missing(settings):
+        existing = call_operation(settings, ListProjects()).projects
+        if project.lower() in {one.name.lower() for one in existing}:
+            return
+    meant = shlex.join(["cortex", "store", project, "--type" if is_type else "--project", content])
+    raise Invalid(
+        f"the first of two arguments is the project, but {project[:60]!r} looks like the text",
+        f"run `{meant}`, or name the new project with --project",
+    )
+
+
+def _find_by_prefix(name: str, options: Globals) -> str | None:
+    from cortex.ops.facts.read import ShowFact  # a store does not need it
+
+    with suppress(NotFound, Invalid):  # an older server rejects the field
+        return call_operation(load(options).settings, ShowFact(id=name, by_prefix=True)).id
+    return None

@@ -1,0 +1,102 @@
+"""`cortex revise`, which can also open an editor and move a fact to another project."""
+
+import click
+from msgspec import structs
+
+from cortex.base.ids import shorten_id
+from cortex.cli import exit_codes, terminal
+from cortex.cli.click_classes import Globals, complete_as, read_globals
+from cortex.cli.commands.facts import warn_of_labels
+from cortex.cli.load_settings import load
+from cortex.cli.operation_command import OperationCommand
+from cortex.cli.run import call_operation, note_shared_user_fact, print_result
+from cortex.dispatch.invoke import decode
+from cortex.errors import CortexError, Invalid
+from cortex.memory.model import Fact
+from cortex.ops.facts.read import ShowFact
+from cortex.settings import Settings
+
+# The fields of a request that change nothing by themselves.
+_CONDITIONS = {"id", "if_revision", "allow_secret"}
+
+
+class ReviseCommand(OperationCommand):
+    """Only a --project after `revise` moves the fact. Scripts put the global option before every command."""
+
+    def _build_options(self) -> list[click.Parameter]:
+        about = "Move the fact to this project. It gets a new id."
+        project = click.Option(["--project"], metavar="NAME", help=about, shell_complete=complete_as("project"))
+        return [*super()._build_options(), project]
+
+    def _run(self, **_options: object) -> int:
+        ctx = click.get_current_context()
+        options = read_globals(ctx)
+        project = ctx.params.pop("project")
+        data = self.read(ctx)
+        if project is not None:
+            code = self._move(data, project, options)
+        elif data.keys() - _CONDITIONS:
+            code = self.send(data, options)
+        else:
+            code = self._edit(data, options)
+        warn_of_labels(data, options)
+        return code
+
+    def _edit(self, data: dict[str, object], options: Globals) -> int:
+        if options.json or not terminal.is_interactive():
+            raise Invalid(
+                "nothing to revise",
+                'run `cortex revise ID "New text"`, or pass `-` to read standard input; an editor needs a terminal',
+            )
+        fact = _read_latest(load(options).settings, str(data["id"]))
+        if fact.retired_at is not None:  # let the operation refuse it before the user has typed anything
+            return self.send(data | {"content": fact.content}, options)
+        text = click.edit(fact.content, extension=".md", require_save=False) or ""
+        text = text.rstrip()
+        if not text:
+            raise Invalid("the text is empty", f"to withdraw the fact, run `cortex retract {shorten_id(fact.id)}`")
+        if text == fact.content.replace("\r\n", "\n").rstrip():
+            terminal.note(["nothing was changed"])
+            return exit_codes.DONE
+        try:
+            return self.send({"if_revision": fact.revision, **data, "id": fact.id, "content": text}, options)
+        except CortexError:
+            terminal.note(["your text was not saved:", *terminal.format_block(text, "  ")])
+            raise
+
+    def _move(self, data: dict[str, object], project: str, options: Globals) -> int:
+        """Move the fact before any other change, so that the old project never gets the new text."""
+        from cortex.ops.facts import copying  # an ordinary revision does not need it
+
+        has_changes = bool(data.keys() - _CONDITIONS)
+        settings = load(options).settings
+        if has_changes:
+            decode(self.operation, data).check()
+            if _read_latest(settings, str(data["id"])).project.lower() == project.lower():
+                return self.send(data, options)
+        move = {"id": data["id"], "project": project, "if_revision": data.pop("if_revision", None)}
+        moved = call_operation(settings, decode(copying.move, move))
+        if not options.json:
+            terminal.note(note_shared_user_fact(settings, moved))
+            if moved.new_project:
+                terminal.note([f"{terminal.one_line(moved.project)} is a new project"])
+        if not has_changes:
+            return print_result(moved, as_json=options.json)
+        try:
+            revised = call_operation(settings, decode(self.operation, data | {"id": moved.id}))
+        except CortexError as error:
+            error.message = f"the fact was moved and is now {shorten_id(moved.id)}, but not revised: {error.message}"
+            exit_codes.print_error(exit_codes.describe_error(error), as_json=options.json)
+            return exit_codes.REFUSED
+        return print_result(structs.replace(revised, notes=[*moved.notes, *revised.notes]), as_json=options.json)
+
+
+def _read_latest(settings: Settings, name: str) -> Fact:
+    """Read the version of a statement that a revision would change."""
+    fact = call_operation(settings, ShowFact(id=name))
+    has_ended = fact.retired_at or fact.valid_until or fact.slot_now not in (None, fact.id)
+    if has_ended and fact.versions:
+        last = call_operation(settings, ShowFact(id=fact.versions[-1].id))
+        if last.retired_at is None and last.valid_from >= fact.valid_from:
+            return last
+    return fact

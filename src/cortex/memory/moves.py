@@ -1,0 +1,84 @@
+"""Facts that were moved to another project.
+
+A move retracts a fact, stores a copy, and links the two (`histories.py`). A history ends at its project's border, so
+only erasures follow such a link. They always go back to the original. They go on to the copy only if the statement
+itself was named, because deleting a project must spare the facts that were moved out of it.
+"""
+
+from collections.abc import Iterable
+from typing import TYPE_CHECKING
+
+from cortex.base.ids import shorten_id
+from cortex.db.connect import Tx, query_value
+from cortex.errors import Conflict, Forbidden
+from cortex.ledger.mark_entries import MOVE_SPARED, MOVED
+from cortex.memory import histories, marks
+from cortex.memory.project_access import ProjectAccess
+
+if TYPE_CHECKING:
+    from cortex.ledger.chain import LogAppender
+
+_PROJECT = "SELECT p.name FROM revision AS r JOIN project AS p ON p.id = r.project_id WHERE r.fact_id = ? LIMIT 1"
+_ERASED_ALONE = "SELECT 1 FROM transactions WHERE subject = ? AND kind = 'erase' AND batch_n = 1"
+
+
+def was_moved(tx: Tx, fact_id: str) -> bool:
+    return marks.was_marked(tx, MOVED, fact_id)
+
+
+def refuse_moved(tx: Tx, fact_id: str, reach: ProjectAccess) -> None:
+    """Raise Conflict for the original of a move. The hint names the copy only if the caller may access it."""
+    if not was_moved(tx, fact_id):
+        return
+    hint = "`cortex list --all-projects` shows the facts that you can access"
+    for later in histories.list_later(tx, fact_id):
+        project = query_value(tx, _PROJECT, (later,))
+        if isinstance(project, str) and reach.includes(project):
+            hint = f"use {shorten_id(later)}, its id in {project!r}"
+    raise Conflict(f"fact {shorten_id(fact_id)} was moved to another project", hint)
+
+
+def list_copies(tx: Tx, fact_ids: Iterable[str], reach: ProjectAccess, *, onward: bool) -> list[str]:
+    """Return the versions that these statements had before a move. With `onward`, add those after a move.
+
+    Raises Forbidden if one is out of reach, since an erasure would leave its text behind.
+    """
+    projects = {one: query_value(tx, _PROJECT, (one,)) for one in collect_ids(tx, fact_ids, onward=onward)}
+    copies = [one for one, project in projects.items() if project is not None]
+    if not all(reach.includes(str(projects[one])) for one in copies):
+        raise Forbidden(
+            "cannot erase a fact that was moved from or to a project that this API key cannot access",
+            "use an API key for all projects",
+        )
+    return copies
+
+
+def collect_ids(tx: Tx, fact_ids: Iterable[str], *, onward: bool) -> list[str]:
+    """Return the ids that moves add to the histories of these facts, including erased ones."""
+    if not marks.is_in_use(tx, MOVED):
+        return []
+    waiting = histories.collect_ids(tx, fact_ids)
+    seen = set(waiting)
+    added = []
+    while waiting:
+        fact_id = waiting.pop()
+        linked = [one for one in histories.list_earlier(tx, fact_id) if was_moved(tx, one)]
+        if onward and was_moved(tx, fact_id):
+            linked += histories.list_later(tx, fact_id)
+        new = [one for one in histories.collect_ids(tx, linked) if one not in seen]
+        seen.update(new)
+        waiting += new
+        added += new
+    return added
+
+
+def was_forgotten_by_id(tx: Tx, fact_id: str) -> bool:
+    """Check whether a peer's erasure of a fact also applies to a moved copy, which that peer may not have known."""
+    return bool(query_value(tx, _ERASED_ALONE, (fact_id,))) and not marks.was_marked(tx, MOVE_SPARED, fact_id)
+
+
+def spare_copies(tx: Tx, log: "LogAppender", fact_ids: Iterable[str]) -> None:
+    """Record that the coming erasure of these facts does not extend to their moved copies."""
+    for fact_id in fact_ids:
+        if project := query_value(tx, _PROJECT, (fact_id,)):
+            marks.write_mark(tx, log, MOVE_SPARED, fact_id, str(project), 1)

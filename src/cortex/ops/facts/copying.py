@@ -1,0 +1,214 @@
+"""Operations that continue a statement under a new id: undoing a retraction, and moving it to another project.
+
+Both store a copy. The ledger has no entry that changes a fact's project, and older Cortex versions treat a revision
+after a retraction as tampering.
+"""
+
+from typing import Annotated, ClassVar
+
+from msgspec import Meta, structs
+
+from cortex.base import limits
+from cortex.base.ids import shorten_id
+from cortex.base.user_projects import is_user_project
+from cortex.db.connect import Tx
+from cortex.errors import Conflict, Invalid, RevisionConflict
+from cortex.ledger.chain import LogAppender
+from cortex.ledger.mark_entries import MOVED
+from cortex.memory import (
+    application_data,
+    captured,
+    entry_marks,
+    histories,
+    lookup,
+    marks,
+    moves,
+    pins,
+    slots,
+    team,
+    versions,
+)
+from cortex.memory.changes import facts
+from cortex.memory.import_marks import FilePart
+from cortex.memory.model import Fact, RevisionContent, StoredFact, is_resolved_false
+from cortex.memory.project_access import EVERYWHERE, ProjectAccess
+from cortex.ops import fields, refuse_secrets
+from cortex.ops.anchors.reading import attach_anchors
+from cortex.ops.context import Context
+from cortex.ops.facts import write_guard
+from cortex.ops.facts.commands import FactsStored
+from cortex.ops.facts.write import choose_version, refuse_user_facts, resolve_id
+from cortex.ops.journal import Command
+from cortex.ops.operation import Order, Request, operation
+
+
+class RetractionUndone(FactsStored, frozen=True, kw_only=True, tag="retraction_undone"):
+    """The command that stores the copy of a retracted fact as the next version in its history."""
+
+    retracted_id: str
+
+    def apply(self, tx: Tx, log: LogAppender) -> list[StoredFact]:
+        lookup.resolve(tx, self.retracted_id, EVERYWHERE)  # another process may have forgotten it
+        stored = FactsStored.apply(self, tx, log)
+        histories.join(tx, log, self.retracted_id, stored[0].id, stored[0].project)
+        entry_marks.pass_restated(tx, log, self.retracted_id, stored[0].id, stored[0].project)
+        return stored
+
+
+class FactContinued(Command[StoredFact], frozen=True, kw_only=True, tag="fact_continued"):
+    """The command that gives a statement a new id. With `project` it moves the fact, and otherwise it restores it."""
+
+    order: ClassVar[Order] = "gossip"
+
+    fact_id: str
+    new_id: str
+    salt: bytes
+    project: str | None = None
+    if_revision: int | None = None
+
+    def apply(self, tx: Tx, log: LogAppender) -> StoredFact:
+        old = lookup.get_current(tx, lookup.resolve(tx, self.fact_id, EVERYWHERE))
+        self._check(tx, old)
+        if self.project is None:
+            _check_restorable(tx, old, log.ts)
+            notes = [f"Restored {shorten_id(old.id)} under a new id."]
+        else:
+            _check_movable(tx, old, self.project, log.ts)
+            notes = _leave_project(tx, log, old)
+        copy = structs.replace(copy_revision(old, self.salt), id=self.new_id, project=self.project or old.project)
+        (new,) = RetractionUndone(actor=self.actor, at=self.at, facts=(copy,), retracted_id=old.id).apply(tx, log)
+        pins.pass_pin(tx, log, old.id, new.id, new.project)
+        if old.verdict != "none" or old.consensus_score != 1:
+            notes.append("Its votes stay with the old id.")
+        return structs.replace(new, pinned=pins.is_pinned(tx, log, new.id), notes=[*notes, *new.notes])
+
+    def _check(self, tx: Tx, old: Fact) -> None:
+        name = shorten_id(old.id)
+        if self.if_revision not in (None, old.revision):
+            raise RevisionConflict(
+                f"fact {old.id} is at revision {old.revision}, not {self.if_revision}", "read it again, then retry"
+            )
+        moves.refuse_moved(tx, old.id, ProjectAccess((old.project,)))  # by another process, just now
+        if is_resolved_false(old):  # the copy would lose the verdict
+            raise Conflict(f"fact {name} was resolved as false", "store a corrected text instead")
+
+
+def copy_revision(fact: Fact, salt: bytes) -> RevisionContent:
+    return RevisionContent(id=fact.id, project=fact.project, salt=salt, dated=True, **fields.as_stored(fact))
+
+
+def _check_restorable(tx: Tx, fact: Fact, now: str) -> None:
+    if fact.retired_at is None or versions.find_latest(tx, fact.id, now) != fact.id:
+        raise Conflict(
+            f"nothing to undo: fact {shorten_id(fact.id)} is not retracted",
+            "`cortex list --retracted` lists those that are; to undo a replacement, run "
+            "`cortex revise ID --clear valid_until`",
+        )
+
+
+def _check_movable(tx: Tx, fact: Fact, project: str, now: str) -> None:
+    fault = f"cannot move fact {shorten_id(fact.id)}"
+    by_hand = "store its text in the other project, and retract it here"
+    meta = fact.meta or {}
+    if fact.project == project:
+        raise Conflict(f"{fault}: it is already in {project!r}", "name another project")
+    if is_user_project(project) or is_user_project(fact.project) or fact.type in application_data.TYPES:
+        raise Invalid(f"{fault} into or out of an application's data", by_hand)
+    part = FilePart.from_revision(copy_revision(fact, b""))
+    if part.list_files() or captured.ORIGIN_KEY in meta or team.is_team_fact(tx, fact.id):
+        raise Conflict(f"{fault}: it belongs to a file of {fact.project!r}", by_hand)
+    if fact.thread is not None or fact.type in ("episode", "pattern") or captured.SESSION_KEY in meta:
+        raise Conflict(f"{fault}: it belongs to a conversation or an episode", by_hand)
+    if not versions.is_current(tx, fact.id, now):
+        raise Conflict(f"{fault}: it is not current", f"`cortex show {shorten_id(fact.id)}` says why")
+    if fact.key and any(value.since > fact.valid_from for value in slots.list_values(tx, project, fact.key)):
+        raise Conflict(
+            f"{fault}: {project!r} has a newer value for the fact key {fact.key!r}",
+            f"change the key first: `cortex revise {shorten_id(fact.id)} --key NAME`",
+        )
+
+
+def _leave_project(tx: Tx, log: LogAppender, fact: Fact) -> list[str]:
+    """Retract the original of a move. Return notes for the caller."""
+    versions.end_shadowed(tx, log, fact.id)
+    facts.retract(tx, log, fact.id, None)
+    marks.write_mark(tx, log, MOVED, fact.id, fact.project, 1)
+    notes = [f"Moved from {fact.project}, where its history stays under the id {shorten_id(fact.id)}."]
+    if holder := slots.find_current_id(tx, fact.project, fact.key, log.ts):
+        notes.append(f"There, its key is back to the value of {shorten_id(holder)}: retract that if it is outdated.")
+    return notes
+
+
+class UnretractFact(Request[StoredFact], frozen=True, kw_only=True):
+    """Undo a retraction."""
+
+    id: fields.FactId
+    if_revision: fields.IfRevision | None = None
+
+
+@operation(
+    "fact.unretract",
+    effect="write",
+    order="gossip",
+    file="needed",
+    method="unretract",
+    positional=("id",),
+    http=("POST /v1/facts/{id}/unretract",),
+    confined=True,
+    growing=True,
+)
+async def unretract(ctx: Context, request: UnretractFact) -> StoredFact:
+    """Bring back a retracted fact.
+
+    It keeps its date and pin. It gets a new id, with you as its author and without votes.
+    """
+    return await _continue_fact(ctx, request, None)
+
+
+class MoveFact(Request[StoredFact], frozen=True, kw_only=True):
+    """Move a fact to another project."""
+
+    id: fields.FactId
+    project: Annotated[str, Meta(description="The new project.", min_length=1, max_length=limits.NAME_CHARS_MAX)]
+    if_revision: fields.IfRevision | None = None
+
+
+@operation(
+    "fact.move",
+    effect="write",
+    order="gossip",
+    file="needed",
+    method="move_fact",
+    positional=("id", "project"),
+    http=("POST /v1/facts/{id}/move",),
+    confined=True,
+    growing=True,
+    example={"id": "4f3a9c2e", "project": "billing"},
+)
+async def move(ctx: Context, request: MoveFact) -> StoredFact:
+    """Move a fact to another project.
+
+    It keeps its date and pin, and a private fact stays private. It gets a new id, with you as its author and without
+    votes. Forgetting either id erases both.
+    """
+    return await _continue_fact(ctx, request, fields.project_name(ctx, request.project))
+
+
+async def _continue_fact(ctx: Context, request: MoveFact | UnretractFact, project: str | None) -> StoredFact:
+    fact_id, notes = await choose_version(ctx, await resolve_id(ctx, request.id), request.if_revision)
+    fact = await ctx.database.read(lambda tx: lookup.get_current(tx, fact_id))
+    copy = structs.replace(copy_revision(fact, ctx.new_salt()), project=project or fact.project)
+    # Only the names of the project and the agent are new.
+    refuse_secrets.check_secrets(ctx, copy, allow_secret=False, names=())
+    await refuse_user_facts(ctx, [copy])
+    command = FactContinued(
+        actor=ctx.caller.actor,
+        at=ctx.now(),
+        fact_id=fact_id,
+        new_id=ctx.new_id(),
+        salt=copy.salt,
+        project=project,
+        if_revision=request.if_revision,
+    )
+    stored = await write_guard.commit_with_warnings(ctx, command)
+    return await attach_anchors(ctx, write_guard.add_notes(stored, notes))

@@ -1,0 +1,397 @@
+"""Commands as a new user types them, on a local database and on a server."""
+
+import re
+import shlex
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+from uuid import uuid4
+
+import pytest
+from tests.cli.argv import drive, run
+
+from cortex.cli import terminal
+from cortex.cli.command_tree import USAGES, find
+from nodes import Node, running
+
+pytestmark = pytest.mark.xdist_group("everyday")
+anywhere = pytest.mark.usefixtures("place")
+private_too = pytest.mark.parametrize("private", ["", "--private"])
+
+
+@pytest.fixture(scope="module")
+def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
+    with running(tmp_path_factory.mktemp("everyday")) as started:
+        yield started
+
+
+@pytest.fixture
+def word(monkeypatch: pytest.MonkeyPatch) -> str:
+    """A word that no other test sends to the server. The project is new too."""
+    monkeypatch.setenv("CORTEX_PROJECT", f"shop{uuid4().hex[:6]}")
+    return f"quokka{uuid4().hex[:6]}"
+
+
+@pytest.fixture
+def server(node: Node, word: str, monkeypatch: pytest.MonkeyPatch) -> Path:
+    monkeypatch.setenv("CORTEX_URL", node.url)
+    monkeypatch.setenv("CORTEX_KEY", node.key)
+    return node.db
+
+
+@pytest.fixture(params=["local", "server"])
+def place(request: pytest.FixtureRequest, home: Path) -> Path:
+    """The shared database."""
+    return request.getfixturevalue("server") if request.param == "server" else home / ".cortex/cortex.db"
+
+
+@pytest.fixture
+def at_terminal(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(terminal, "is_terminal", lambda _: True)
+    monkeypatch.setenv("NO_COLOR", "1")
+
+
+def say(line: str, code: int = 0, stdin: bytes = b"") -> str:
+    result, out, err = drive(shlex.split(line), stdin)
+    assert code == result, out + err
+    return (out + err).decode()
+
+
+def ask(line: str) -> Any:
+    answer = run([*shlex.split(line), "--json"])
+    assert 0 == answer.exit_code, answer
+    return answer.body
+
+
+def store(arguments: str) -> str:
+    return ask(f"store {arguments}")["id"]
+
+
+def list_texts(options: str = "") -> list[str]:
+    return [fact["content"] for fact in ask(f"list {options}")["facts"]]
+
+
+def is_on_disk(word: str, *folders: Path) -> bool:
+    files = (path for folder in folders for path in folder.rglob("*") if path.is_file())
+    return any(word.encode() in path.read_bytes() for path in files)
+
+
+@pytest.mark.usefixtures("at_terminal")
+@pytest.mark.parametrize("columns", [40, 100])
+def test_hits_show_the_matching_text(columns: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    bodies = {"Unit": "Run pytest with the quick marker before you push.", "Browser": "Start Chromium, then pytest."}
+    headings = "# Team handbook\n## Daily development\n### Testing & Checks before every single pull request\n"
+    Path("a.md").write_text(headings + "".join(f"#### {name}\n{body}\n" for name, body in bodies.items()))
+    ask("import a.md")
+    monkeypatch.setenv("COLUMNS", str(columns))
+
+    shown = say("search pytest --mode text")
+
+    assert max(map(len, shown.splitlines())) <= columns
+    assert all(f"{name} {body}" in " ".join(shown.split()) for name, body in bodies.items())
+    assert " here " not in shown
+    store("other 'We dropped pytest'")
+    assert " here " in say("search pytest --all-projects")
+    assert "project other" in say("search dropped --all-projects")
+
+
+@anywhere
+@private_too
+@pytest.mark.parametrize("has_key", [False, True])
+def test_successor_inherits_type_tags_and_pin(private: str, has_key: bool) -> None:
+    old = store(f"'We deploy on Monday' --type decision --tag ci --tag unconfirmed --key day {private * has_key}")
+    say(f"pin {old}")
+    line = f"store 'We deploy on Friday' {private} " + ("--key day" if has_key else f"--replaces {old}")
+
+    new = ask(line)
+
+    assert ("decision", ["ci"], True) == (new["type"], new["tags"], new["pinned"])
+    assert ask(line)["duplicate"]
+    own = ask(f"store 'We never deploy' --replaces {new['id']} --type knowledge --tag cd")
+    assert ("knowledge", ["cd"]) == (own["type"], own["tags"])
+
+
+@anywhere
+def test_sentence_is_not_taken_for_a_new_project() -> None:
+    assert "cortex store 'We squash merges' --type decision" in say("store 'We squash merges' decision", 2)
+    store("first --project 'We squash merges'")
+    assert "We squash merges" == ask("store 'We squash merges' decision")["project"]
+
+
+def test_odd_labels_are_stored_with_a_warning() -> None:
+    shown = say("store Retry --tag ci,flaky --type eror")
+
+    assert "--tag ci --tag flaky" in shown
+    assert "--type error?" in shown
+    assert ["Retry"] == list_texts("--tag ci,flaky --type eror")
+    assert "warning" not in say("store Again --type runbook --tag ci")
+
+
+def test_md_file_never_gets_json_lines() -> None:
+    store("Retry")
+
+    (advice,) = re.findall("`cortex (.*)`", say("export --output x.md", 2))
+    say(advice)
+
+    assert not Path("x.md").exists()
+    assert "Retry" in Path("x/here.md").read_text()
+
+
+@anywhere
+@private_too
+def test_only_reads_accept_a_displayed_prefix(private: str) -> None:
+    fact_id = store(f"Retry {private}")
+    prefix = fact_id[-8:-2]
+
+    assert fact_id == ask(f"show {prefix}")["id"]
+    assert "Retry" in say(f"history {prefix}")
+    for line in (f"forget {prefix}", f"retract {prefix}", f"revise {prefix} Other"):
+        assert "all 8 digits" in say(line, 1)
+
+
+@pytest.mark.usefixtures("server")
+def test_servers_user_project_is_announced_as_shared() -> None:
+    assert "whole team" in say("store user 'I like tea'")
+    assert "whole team" not in say("store user 'I like rum' --private")
+
+
+def test_history_status_and_projects_are_informative(home: Path) -> None:
+    assert "* here  facts: 0\n" == say("projects")
+    fact_id = store("Retry --tag a")
+    say(f"revise {fact_id} --tag b")
+
+    assert "tags: b (was a)" in say(f"history {fact_id}")
+    assert "trouble" not in say("status")
+    (home / ".cortex/cortex.db").unlink()
+    assert "does not exist" in say("projects", 3)
+
+
+@anywhere
+def test_piped_store_unquoted_search_and_ids() -> None:
+    store("'Invoices are blue'")
+    printed = say("store --ids", stdin=b"Invoices go out on Friday\n")
+
+    assert "Invoices go out on Friday" == ask(f"show {printed}")["content"]
+    assert printed == say("search invoices on friday --limit 1 --ids --mode text")
+    assert say("list --ids --limit 1").startswith(f"{printed}more: --cursor")
+    assert b"" == drive(["search", "zebra", "--ids"])[1]
+    assert "CONTENT is missing" in say("store", 2)
+
+
+@anywhere
+@pytest.mark.usefixtures("at_terminal")
+@pytest.mark.parametrize(("added", "code", "text"), [(" twice", 0, "Retry twice"), (None, 2, "Retry")])
+def test_revise_opens_the_editor(added: str | None, code: int, text: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    new = f"path.read_text().strip() + {added!r}" if added else "''"
+    Path("editor.py").write_text(f"import sys, pathlib\npath = pathlib.Path(sys.argv[1])\npath.write_text({new})")
+    monkeypatch.setenv("VISUAL", f'"{sys.executable}" editor.py')
+
+    say(f"revise {store('Retry')}", code)
+
+    assert [text] == list_texts()
+
+
+@private_too
+@pytest.mark.parametrize("forgotten", [0, 1, 2])
+def test_any_id_erases_a_restored_and_moved_fact(
+    place: Path, home: Path, word: str, private: str, forgotten: int
+) -> None:
+    first = ask(f"store 'The {word} sleeps' --type decision --tag zoo {private}")
+    say(f"pin {first['id']}")
+    say(f"retract {first['id']}")
+    restored = ask(f"retract {first['id']} --undo")
+    assert "not retracted" in say(f"retract {first['id']} --undo", 1)
+
+    moved = ask(f"revise {first['id']} 'The {word} is awake' --project zoo")
+
+    assert [] == list_texts()
+    assert [f"The {word} is awake"] == list_texts("--project zoo --pinned --tag zoo --type decision")
+    assert first["valid_from"] == moved["valid_from"]
+    assert moved["id"][-8:] in say(f"retract {first['id']} --undo", 1)
+    shared = b"".join(path.read_bytes() for path in (place, Path(f"{place}-wal")) if path.exists())
+    assert bool(private) == (word.encode() not in shared)
+    say(f"forget {(first, restored, moved)[forgotten]['id']}")
+    assert not is_on_disk(word, home, place.parent)
+    assert ask("ledger verify")["ok"]
+
+
+@private_too
+def test_deleting_the_old_project_spares_a_moved_fact(private: str) -> None:
+    moved = ask(f"revise {store(f'typo Retry {private}')} --project here")
+    if private:
+        say(f"private share {moved['id']}")
+        store("typo Other")
+
+    say("project delete typo --yes")
+
+    assert ["Retry"] == list_texts()
+
+
+@pytest.mark.parametrize("deletes_project", [False, True])
+def test_hub_tells_a_forget_from_a_deleted_project(node: Node, word: str, deletes_project: bool) -> None:
+    fact = ask(f"store {word}")
+    say(f"hub set {node.url} --key {node.key}")
+    say("hub sync")
+    on_hub = f"--db {shlex.quote(str(node.db))}"
+    say(f"revise {fact['id']} --project synced {on_hub}")
+
+    if deletes_project:
+        say("hub sync")
+        say(f"project delete {fact['project']} --yes")
+    else:
+        say(f"forget {fact['id']}")  # before the device has heard of the move
+    say("hub sync")
+
+    assert deletes_project == (word in list_texts(f"--project synced {on_hub}"))
+
+
+@pytest.mark.parametrize(("old", "new"), [("user", "here"), ("here", "user")])
+@pytest.mark.parametrize("forgotten", [0, 1])
+def test_forget_follows_a_move_into_the_private_database(home: Path, old: str, new: str, forgotten: int) -> None:
+    ids = [store(f"{old} quokka")]
+    ids.append(ask(f"revise {ids[0]} --project {new}")["id"])
+    say("private enable")
+
+    say(f"forget {ids[forgotten]}")
+
+    assert not is_on_disk("quokka", home)
+
+
+def test_forget_follows_a_move_after_export_and_import(home: Path) -> None:
+    say(f"revise {store('typo quokka')} --project here")
+    say("export --all-projects --output all.jsonl")
+    say("import all.jsonl --all-projects --db ../new/a.db")
+
+    say(f"forget {say('list --ids --db ../new/a.db')} --db ../new/a.db")
+
+    assert not is_on_disk("quokka", home / "new")
+
+
+def test_restore_undoes_a_move() -> None:
+    fact_id = store("Retry")
+    say("backup before.db")
+    say(f"revise {fact_id} --project other")
+
+    say("restore before.db")
+
+    assert ["Retry"] == list_texts() == list_texts("--all-projects")
+
+
+@pytest.mark.usefixtures("server")
+def test_limited_key_cannot_erase_half_of_a_move(word: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    moved = ask(f"revise {store(word)} --project open")
+    monkeypatch.setenv("CORTEX_KEY", ask("key create --name guest --scopes write --projects open")["secret"])
+
+    assert "cannot access" in say(f"forget {moved['id']}", 1)
+    assert "forbidden" in say(f"revise {moved['id']} --project closed", 1)
+    assert [word] == list_texts("--project open")
+
+
+@anywhere
+def test_unsafe_moves_are_refused() -> None:
+    Path("a.md").write_text("# Van\nThe van is parked behind the mill\n")
+    say("import a.md")
+    assert "belongs to a file" in say(f"revise {say('list --ids')} --project other", 1)
+    fact_id = store("Monday --key day")
+    store("other Friday --key day")
+    say("private enable")
+
+    assert "newer value" in say(f"revise {fact_id} --project other", 1)
+    assert "--replaces" in say(f"revise {fact_id} --project user", 2)
+    assert fact_id == ask(f"--project third revise {fact_id} Sunday")["id"]
+
+
+def test_forget_containing_covers_old_and_retracted_texts(place: Path, home: Path, word: str) -> None:
+    store("Unrelated")
+    store(f"'Call ÉVA\n{word}' --private")
+    revised, retracted, replaced = (store(f"'{verb} Éva {word}s'") for verb in ("Ask", "Tell", "Pay"))
+    say(f"revise {revised} 'Ask nobody'")
+    say(f"retract {retracted}")
+    store(f"'Pay nobody' --replaces {replaced}")
+    line = f"forget --containing 'éva {word}'"
+
+    assert "erase 4 facts" in say(line, 1)
+    assert "empty" in say("forget --containing ' ' --yes", 2)
+    say(f"{line} --yes")
+
+    assert ["Pay nobody", "Unrelated"] == list_texts()
+    assert not is_on_disk(word, home, place.parent)
+
+
+@pytest.mark.parametrize(
+    ("before", "arguments", "after"),
+    [
+        ("", "recall.tokens 900", "[recall]\ntokens = 900\n"),
+        ("[recall]\ntokens = 1 # low", "recall.tokens=900", "[recall]\ntokens = 900 # low\n"),
+        ("recall.tokens = 800 # low\n", "recall_tokens 900", "recall.tokens = 900 # low\n"),
+        ("recall.tokens = 800\n", "recall.prompt_tokens 0", "recall.tokens = 800\nrecall.prompt_tokens = 0\n"),
+        ("# Mine\n[recall]\n", "agent 12", 'agent = "12"\n# Mine\n[recall]\n'),
+        ('agent = "a"\n# End\n', "agent --unset", "# End\n"),
+        ("", "mcp.tools memory,code", '[mcp]\ntools = ["memory", "code"]\n'),
+        ("recall = { tokens = 800 }\n", "recall.tokens 900", None),
+        ("", "recall.tokens many", None),
+        ("", "recal.tokens 900", None),
+        ("", "home elsewhere", None),
+    ],
+)
+def test_config_set_changes_one_line_or_nothing(home: Path, before: str, arguments: str, after: str | None) -> None:
+    file = home / ".cortex/config.toml"
+    file.parent.mkdir()
+    file.write_text(before)
+
+    code, _, _ = drive(["config", "set", *arguments.split()])
+
+    assert code in ((0,) if after else (1, 2))
+    assert (after or before) == file.read_text()
+
+
+def test_config_set_hides_secrets_and_names_overrides() -> None:
+    assert "hunter" not in say("config set key -", stdin=b"hunter2\n")
+    assert "CORTEX_EMBEDDER_KIND overrides" in say("config set embedder.kind local")
+
+
+@anywhere
+def test_completion_offers_stored_values(monkeypatch: pytest.MonkeyPatch) -> None:
+    short = store("Retry --type runbook --tag ci --tag 'c$(id)'")[-8:]
+    store("billing Pay")
+    monkeypatch.setenv("_CORTEX_COMPLETE", "bash_complete")
+    expected = {
+        f"show {short[:2]}": short,
+        f"store x --replaces {short[:2]}": short,
+        "list --project bil": "billing",
+        "project rename bil": "billing",
+        "store x --type r": "runbook",
+        "search x --type d": "decision",
+        "forget --tag c": "ci",
+    }
+    for line, value in expected.items():
+        monkeypatch.setenv("COMP_WORDS", f"cortex {line}")
+        monkeypatch.setenv("COMP_CWORD", str(len(line.split())))
+        assert f"plain,{value}" == say("").strip()
+
+
+@pytest.mark.parametrize(
+    ("guess", "advice"),
+    [
+        ("undo", "cortex retract ID --undo"),
+        ("restore 7f3a9c2e", "cortex retract 7f3a9c2e --undo"),
+        ("move 7f3a9c2e other", "cortex revise ID --project NAME"),
+        ("tag 7f3a9c2e ci", "cortex revise ID --tag TAG"),
+        ("forget Ana Ruiz", "cortex forget --containing 'Ana Ruiz'"),
+        ("search deploys -n 3", "--limit N"),
+        ("list billing", "--project NAME"),
+        ("store x --pin", "cortex pin ID"),
+        ("config", "cortex config set"),
+        ("project list", "cortex projects"),
+        ("revise 7f3a9c2e", 'cortex revise ID "New text"'),
+    ],
+)
+def test_wrong_guess_names_the_right_command(guess: str, advice: str) -> None:
+    assert advice in say(guess, 2)
+
+
+def test_suggested_options_exist() -> None:
+    for usage in (usage for group in USAGES.values() for usage in group):
+        _, command = find(word for word in usage.split() if word.isalpha())
+        assert set(re.findall(r"--\S+", usage)) <= {name for option in command.params for name in option.opts}
