@@ -120,11 +120,11 @@ def test_sentence_is_not_taken_for_a_new_project() -> None:
 
 
 def test_odd_labels_are_stored_with_a_warning() -> None:
-    shown = say("store Retry --tag ci,flaky --type eror")
+    shown = say("store Retry --tag ci,flaky --type errox")
 
     assert "--tag ci --tag flaky" in shown
     assert "--type error?" in shown
-    assert ["Retry"] == list_texts("--tag ci,flaky --type eror")
+    assert ["Retry"] == list_texts("--tag ci,flaky --type errox")
     assert "warning" not in say("store Again --type runbook --tag ci")
 
 
@@ -331,7 +331,7 @@ def test_forget_containing_covers_old_and_retracted_texts(place: Path, home: Pat
         ("", "mcp.tools memory,code", '[mcp]\ntools = ["memory", "code"]\n'),
         ("recall = { tokens = 800 }\n", "recall.tokens 900", None),
         ("", "recall.tokens many", None),
-        ("", "recal.tokens 900", None),
+        ("", "recalx.tokens 900", None),
         ("", "home elsewhere", None),
     ],
 )

@@ -74,7 +74,7 @@ MISTAKES = [
     "show ffffffff",
     "show fffff",
     "list --ids --tag a,b",
-    "search when are bills mailed --limit 1 --type eror",
+    "search when are bills mailed --limit 1 --type errox",
     "show ffffffff --json",
     "list --limt 3",
     "list --limit 1 --limit 2",
