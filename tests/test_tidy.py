@@ -190,9 +190,9 @@ def test_docs_mentioned_in_the_source_exist() -> None:
         *ROOT.glob("docs/*"),
         *(path for name in folders for path in (ROOT / name).rglob("*")),
     ]
-    # Benchmarks and demonstrations mention the docs of invented projects, and the changelog mentions former pages.
+    # Benchmarks and demonstrations mention the docs of invented projects.
     # An existing checkout may hold the file list of an older build.
-    skipped = re.compile(r"\.(pyc|onnx|jsonl?)$|/bench/data/|\.egg-info/|^CHANGELOG")
+    skipped = re.compile(r"\.(pyc|onnx|jsonl?)$|/bench/data/|\.egg-info/")
     mention = re.compile(r"(?<![\w/])docs/[\w/-]+\.[a-z]+(?:#[\w-]+)?")
 
     assert [] == [
