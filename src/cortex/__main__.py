@@ -26,9 +26,9 @@ def main() -> int:
         _use_utf8_in_pipes()
         if sys.argv[1:] == ["--version"]:
             # Handle this before any other import, because scripts and editors call it often.
-            from cortex.base.version import __version__
+            from cortex.base.version import describe_version
 
-            print(f"cortex {__version__}", flush=True)
+            print(describe_version(), flush=True)
             return 0
         if sys.argv[1:] in ([], ["--help"], ["-h"], ["help"]) and _print_generated_help():
             return 0

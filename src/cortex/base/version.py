@@ -1,7 +1,18 @@
 """The distribution's name and version. `cortex --version` and the build read them without other imports."""
 
-__version__ = "0.1.0"
+__version__ = "0.2.0"
+# `setup.py` sets this in wheels and sdists.
+BUILD = ""
 
 DISTRIBUTION = "cortex-memory-ledger"
 # On PyPI, this name belongs to an unrelated project.
 FORMER_DISTRIBUTION = "cortex-memory"
+
+
+def describe_version() -> str:
+    """Return the output of `cortex --version`."""
+    if BUILD:
+        return f"cortex {__version__} ({BUILD})"
+    from cortex.base.build_label import label_sources  # slow, and only a checkout needs it
+
+    return f"cortex {__version__} ({label_sources()}, editable)"

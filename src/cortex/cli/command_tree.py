@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from cortex.base.version import __version__
+from cortex.base.version import describe_version
 from cortex.cli.click_classes import add_global_options, warn_of_repeated_options, write_options
 from cortex.cli.command_table import OPERATION_COMMANDS
 from cortex.cli.extra_commands import EXTRAS, ExtraCommand
@@ -102,8 +102,22 @@ def list_command_specs() -> tuple[CommandSpec, ...]:
 
 def build_root() -> "Group":
     group = Group("cortex", (), list_command_specs())
-    version = click.version_option(__version__, prog_name="cortex", message="%(prog)s %(version)s")
+    version = click.option(
+        "--version",
+        is_flag=True,
+        is_eager=True,
+        expose_value=False,
+        callback=_print_version,
+        help="Show the version and exit.",
+    )
     return version(group)
+
+
+def _print_version(context: click.Context, _option: click.Parameter, is_requested: bool) -> None:
+    """Print the version. click's own option needs the text in advance, so every command would compute it."""
+    if is_requested and not context.resilient_parsing:
+        click.echo(describe_version())
+        context.exit()
 
 
 def find(words: Iterable[str]) -> tuple[click.Context, click.Command]:
