@@ -22,19 +22,19 @@ ENV PIP_NO_CACHE_DIR=1 PIP_DISABLE_PIP_VERSION_CHECK=1 PIP_ROOT_USER_ACTION=igno
 RUN python3 -m venv --without-pip /opt/cortex && apt-get update \
     && { python3 -m pip --version 2>/dev/null || apt-get install --yes --no-install-recommends python3-pip; }
 WORKDIR /source
-COPY pyproject.toml ./
+COPY pyproject.toml constraints.txt ./
 # The base install and the `edge` extra, without the grammars and the large parts that Cortex never loads.
 RUN python3 -c 'import tomllib; project = tomllib.load(open("pyproject.toml", "rb"))["project"]; \
         print(*project["dependencies"], *project["optional-dependencies"].get("edge", []), sep="\n")' > requirements.txt \
     && grep -v '^tree-sitter-' requirements.txt > libraries.txt \
-    && python3 -m pip install --no-compile --requirement libraries.txt \
+    && python3 -m pip install --no-compile --constraint constraints.txt --requirement libraries.txt \
     && cd /opt/cortex/lib/python3*/site-packages \
     && rm -rf hf_xet numpy/tests numpy/*/tests onnxruntime/capi/libonnxruntime.so* \
         onnxruntime/quantization onnxruntime/tools onnxruntime/transformers \
     && python3 -m compileall -q --invalidation-mode unchecked-hash .
 
 FROM libraries AS package
-COPY pyproject.toml README.md LICENSE ./
+COPY pyproject.toml setup.py README.md LICENSE ./
 COPY src src
 RUN python3 -m pip install --no-compile --no-deps --no-warn-script-location --root /package . \
     && python3 -m compileall -q --invalidation-mode unchecked-hash -s /package -p / /package
@@ -56,7 +56,7 @@ COPY pyproject.toml ./
 RUN python3 -c 'import sys, tomllib; extras = tomllib.load(open("pyproject.toml", "rb"))["project"]["optional-dependencies"]; \
         sys.stderr.writelines(f"WARNING: this version has no extra {name}\n" for name in sys.argv[1:] if name not in extras); \
         print(*(line for name in sys.argv[1:] for line in extras.get(name, [])), sep="\n")' $EXTRAS >> requirements.txt \
-    && python3 -m pip install --requirement requirements.txt
+    && python3 -m pip install --constraint constraints.txt --requirement requirements.txt
 # A member of a cluster starts its own etcd, and etcdctl clears its alarms. They come from Debian 14, because the etcd of
 # Debian 13 is out of date. Existing members must run 3.5.26 or a later 3.5 before they can move to 3.6.
 ARG ETCD_SUITE=forky

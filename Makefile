@@ -1,5 +1,6 @@
 # `make test` writes only to this checkout, the user's caches and a temporary folder. CONTRIBUTING.md describes each target.
-.PHONY: test test-system coverage programs check audit soak format methods lists environment model large-models browser redis etcd clients
+.PHONY: test test-system test-lowest coverage check audit soak format methods lists lock
+.PHONY: programs environment test-environment model large-models browser redis etcd clients
 
 PYTHON ?= $(shell for p in python3 python3.13 python3.12 python3.11; do \
 	$$p -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null && { echo $$p; break; }; done)
@@ -13,10 +14,22 @@ export PYTHONDONTWRITEBYTECODE =
 export PATH := $(PATH):$(CURDIR)/$(BIN)
 # Use one worker more than there are cores, because tests also wait. More than four slow each other down.
 WORKERS = $(shell $(BIN)/python -c 'import os; print(min(4, (os.cpu_count() or 1) + 1))')
-PYTEST = $(BIN)/python -m pytest -q -n $(WORKERS) --dist loadgroup
+PYTEST_OPTIONS = -q -n $(WORKERS) --dist loadgroup -p tests.temporary_files -o tmp_path_retention_policy=failed
+PYTEST = $(BIN)/python -m pytest $(PYTEST_OPTIONS)
+QUICK_TESTS := --ignore-slow-files -m "not (system or slow or soak)"
+LOCKED := --constraint constraints.txt
+INSTALL := $(BIN)/python -m pip install --quiet $(LOCKED)
+LINTED := src tests scripts setup.py
 
-test: environment model
-	$(PYTEST) -m "not (system or slow or soak)"
+test: test-environment model
+	$(PYTEST) $(QUICK_TESTS) $(TESTS)
+
+# The same tests with the lowest version of each direct dependency that pyproject.toml allows.
+test-lowest: $(BIN)/uv model
+	$(BIN)/uv venv --quiet --clear --python $(BIN)/python .venv/lowest
+	$(BIN)/uv pip install --quiet --python .venv/lowest --resolution lowest-direct --only-binary :all: \
+		--no-binary cortex-memory-ledger --requirements pyproject.toml --group test --editable .
+	.venv/lowest/bin/python -m pytest $(PYTEST_OPTIONS) $(QUICK_TESTS) $(TESTS)
 
 # The models and programs that the system tests need. The files in make/ add to this list.
 programs: environment model large-models browser redis etcd clients
@@ -24,16 +37,17 @@ programs: environment model large-models browser redis etcd clients
 # Slow tests and tests that need other programs. In CI, a missing program fails its test.
 # `make check` runs the tidiness tests.
 test-system: programs
-	$(PYTEST) -m "(system or slow) and not soak" --ignore tests/test_tidy.py
+	$(PYTEST) -m "(system or slow) and not soak" --ignore tests/test_tidy.py $(TESTS)
 
-# The tests of both targets above, with line coverage. TESTS selects tests, and APPEND=1 adds to the last run.
+# The tests of `test` and `test-system`, with line coverage. TESTS selects tests, and APPEND=1 adds to the last run.
 coverage: programs
 	$(BIN)/python scripts/line_coverage.py $(if $(APPEND),--append) $(PYTEST) -m "not soak" $(TESTS)
 
 # Lint, types, the import contract, unused and missing dependencies, spelling, tidiness.
 check: environment
-	$(BIN)/ruff check src tests scripts
-	$(BIN)/ruff format --check src tests scripts
+	$(BIN)/python scripts/lock_dependencies.py --check
+	$(BIN)/ruff check $(LINTED)
+	$(BIN)/ruff format --check $(LINTED)
 	@$(MAKE) --no-print-directory --jobs --output-sync $(TYPE_CHECKS)
 	$(BIN)/lint-imports
 	$(BIN)/deptry src
@@ -60,8 +74,8 @@ soak: environment model large-models etcd
 	CORTEX_TESTS=full $(BIN)/python -m pytest -m "soak or hypothesis" --timeout 7200
 
 format: environment
-	$(BIN)/ruff check --fix src tests scripts
-	$(BIN)/ruff format src tests scripts
+	$(BIN)/ruff check --fix $(LINTED)
+	$(BIN)/ruff format $(LINTED)
 
 methods: environment
 	$(BIN)/python scripts/generate_methods.py
@@ -75,7 +89,11 @@ lists: environment
 	$(BIN)/python scripts/generate_python_reference.py
 	$(BIN)/python scripts/generate_plugins.py
 
-model: environment
+# Pin the dependencies in constraints.txt. LOCK_OPTIONS=--upgrade moves every pin to its newest version.
+lock: $(BIN)/uv
+	$(BIN)/python scripts/lock_dependencies.py $(LOCK_OPTIONS)
+
+model: test-environment
 	@$(call pull_model,english,91 MB)
 
 large-models: environment
@@ -109,14 +127,30 @@ clients: environment
 	npm install --prefix .venv/clients --no-audit --no-fund --loglevel=error $(CLIENTS)
 	touch $@
 
+test-environment: .venv/test-ready
+
 environment: .venv/ready
 
-.venv/ready: pyproject.toml
+.venv/test-ready: pyproject.toml constraints.txt | .venv/created
+	$(BIN)/python scripts/lock_dependencies.py --check
+	$(INSTALL) --editable . --group test
+	touch $@
+
+.venv/ready: pyproject.toml constraints.txt
+	@$(MAKE) --no-print-directory test-environment
+	$(INSTALL) --group test-system --group check
+	touch $@
+
+# `make lock` needs uv even while the lock is outdated and the other packages cannot be installed.
+$(BIN)/uv: | .venv/created
+	$(INSTALL) uv
+
+.venv/created:
 	@test -n "$(PYTHON)" || { echo "Python 3.11 or newer is needed" >&2; exit 1; }
-	@$(PYTHON) -m venv .venv || { echo "cannot create .venv: on Debian and Ubuntu, install python3-venv" >&2; exit 1; }
-	$(BIN)/python -m pip install --quiet --upgrade "pip>=25.1"
-	$(BIN)/python -m pip install --quiet --editable . --group test --group check
-	touch .venv/ready
+	@test -x $(BIN)/pip || $(PYTHON) -m venv .venv || \
+		{ echo "cannot create .venv: on Debian and Ubuntu, install python3-venv" >&2; exit 1; }
+	$(INSTALL) "pip>=25.1"
+	touch $@
 
 # $(call pull_model,NAME,SIZE)
 pull_model = echo "Checking the $(1) model in the user's cache ($(2) to download, once)"; \

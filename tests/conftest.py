@@ -4,7 +4,7 @@ import gc
 import os
 import signal
 import subprocess
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator, Iterator
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
@@ -18,7 +18,7 @@ from nodes import Node, running
 from opened import Clock, Memory
 from repositories import CodeHome, Repository
 from sampling import PROFILE
-from suites import Suites, skip_for_privilege
+from suites import Suites, add_options, skip_for_privilege
 
 # Deadlines are off because a busy machine can be slow. A failure prints the blob that reproduces it.
 # The quick profile is deterministic, and the full profile searches for new examples.
@@ -32,13 +32,23 @@ signal.signal(signal.SIGINT, signal.default_int_handler)
 Opening = Callable[..., Memory]
 
 
+def pytest_addoption(parser: pytest.Parser) -> None:
+    add_options(parser)
+
+
 def pytest_configure(config: pytest.Config) -> None:
     config.pluginmanager.register(Suites())
 
 
-def pytest_collection_finish() -> None:
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Generator[None, object, object]:
     """Exclude the collected tests and their imports from garbage collection, since they live until the run ends."""
-    gc.freeze()
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.freeze()
+        gc.enable()
 
 
 @pytest.fixture(scope="session", autouse=True)

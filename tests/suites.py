@@ -4,6 +4,9 @@ import os
 import shutil
 from collections import Counter
 from collections.abc import Generator, Iterable
+from fnmatch import fnmatchcase
+from functools import cache
+from pathlib import Path
 from typing import Any, NoReturn
 
 import pytest
@@ -13,53 +16,107 @@ NO_PRIVILEGE = "missing privilege"
 SYSTEM_FIXTURES = {"podman": "containers", "seaweed": "S3", "small_disk": "mounts", "folding_disk": "mounts"}
 # These repeat one check over many cases, or start many processes. `make test-system` runs them, so that `make test` stays
 # within eight minutes on two cores.
-SLOW_PATHS = (
-    "tests/attacks/",
-    "tests/bench/",
-    "tests/deploy/",
-    "tests/interfaces/",
-    "tests/resident/",
-    "tests/system/",
-    "tests/cli/test_cli_discover.py",
-    "tests/cli/test_cli_doctor.py",
-    "tests/cli/test_cli_process.py",
-    "tests/cli/test_cli_renamed.py",
-    "tests/code/search/test_code_search.py",
-    "tests/code/sessions/test_session_commits.py",
-    "tests/code/sessions/test_session_merges.py",
-    "tests/code/sessions/test_session_teamwork.py",
-    "tests/code/sessions/test_team_history.py",
-    "tests/code/sessions/test_sessions_by_face.py",
-    "tests/code/test_anchors.py",
-    "tests/code/test_code_access_by_face.py",
-    "tests/code/test_code_upkeep.py",
-    "tests/code/test_code_worker.py",
-    "tests/code/trees/test_code_index.py",
-    "tests/code/trees/test_tree_freshness.py",
-    "tests/code/versions/test_files_by_face.py",
-    "tests/server/dashboard/test_dashboard_code.py",
-    "tests/db/test_db_faults.py",
-    "tests/db/test_db_forget.py",
-    "tests/retrieval/index/test_sidecar.py",
-    "tests/retrieval/index/test_vectors.py",
-    "tests/integrations/test_hook_episodes.py",
-    "tests/integrations/test_hook_recall.py",
-    "tests/mcp/test_mcp_cancelling.py",
-    "tests/mcp/test_mcp_network.py",
-    "tests/mcp/test_mcp_stdio.py",
-    "tests/mcp/test_mcp_stdio_proxy.py",
-    "tests/mcp/test_mcp_tools.py",
-    "tests/mcp/test_mcp_votes.py",
-    "tests/memory/test_kept_sessions.py",
-    "tests/ops/test_answer_cache.py",
-    "tests/memory/replication/test_simulation.py",
-    "tests/server/rest/test_rest_conformance.py",
-    "tests/server/test_connections.py",
-    "tests/cluster/sync/test_sync_devices.py",
-    "tests/test_tidy.py",
-    "tests/votes/test_vote_integrity.py",
-    "tests/votes/test_watched_runs.py",
+SLOW_FILES = (
+    "attacks/*",
+    "cli/test_cli_beside_node.py",
+    "cli/test_cli_discover.py",
+    "cli/test_cli_doctor.py",
+    "cli/test_cli_follow_clones.py",
+    "cli/test_cli_install_formats.py",
+    "cli/test_cli_learn*",
+    "cli/test_cli_process.py",
+    "cli/test_cli_renamed.py",
+    "cli/test_cli_startup.py",
+    "client/test_lifetime.py",
+    "cluster/sync/*",
+    "code/flush/*",
+    "code/search/test_code_search.py",
+    "code/sessions/*",
+    "code/test_anchors.py",
+    "code/test_code_access_by_face.py",
+    "code/test_code_upkeep.py",
+    "code/test_code_worker.py",
+    "code/trees/test_code_index.py",
+    "code/trees/test_tree_freshness.py",
+    "code/versions/*",
+    "db/test_db_faults.py",
+    "db/test_db_files.py",
+    "db/test_db_forget.py",
+    "disks/*",
+    "docs/*",
+    "faults/*",
+    "integrations/test_activity.py",
+    "integrations/test_hook_*",
+    "integrations/test_install_code.py",
+    "integrations/test_verified_by_review.py",
+    "interfaces/*",
+    "learning/*",
+    "mcp/test_mcp_cancelling.py",
+    "mcp/test_mcp_stdio.py",
+    "mcp/test_mcp_stdio_proxy.py",
+    "mcp/test_mcp_votes.py",
+    "memory/replication/test_simulation.py",
+    "memory/test_kept_sessions.py",
+    "model/*",
+    "ops/test_answer_cache.py",
+    "ops/test_audit.py",
+    "ops/test_read_path.py",
+    "ops/test_reimport_property.py",
+    "ops/test_transfer_votes.py",
+    "promises/*",
+    "repository/test_gone_names.py",
+    "resident/*",
+    "retrieval/index/test_vectors.py",
+    "server/dashboard/test_dashboard_code.py",
+    "server/test_connections.py",
+    "system/*",
+    "test_tidy.py",
+    "votes/test_vote_integrity.py",
+    "votes/test_watched_runs.py",
 )
+# These count as slow because they need a package that `make test` does not install.
+LARGE_PACKAGE_FILES = (
+    "bench/*",
+    "code/test_hidden_file_outlets.py",
+    "deploy/*",
+    "frameworks/*",
+    "mcp/test_mcp_network.py",
+    "ops/test_redis_cache.py",
+    "retrieval/index/test_sidecar.py",
+    "server/dashboard/*_browser.py",
+    "server/rest/test_rest_conformance.py",
+)
+# Exceptions to SLOW_FILES, so that `make test` covers each main job.
+MAIN_JOB_FILES = (
+    "cluster/sync/test_sync_keys.py",
+    "code/flush/test_flush.py",
+    "code/sessions/test_session_merges.py",
+    "code/versions/test_lost_work.py",
+    "integrations/test_hook_recall.py",
+    "integrations/test_hook_rules.py",
+    "learning/test_runs.py",
+    "promises/test_histories.py",
+)
+
+
+@cache
+def is_slow_file(path: Path, config: pytest.Config) -> bool:
+    folder = config.rootpath / "tests"
+    if not path.is_relative_to(folder):
+        return False
+    name = path.relative_to(folder).as_posix()
+    if name in MAIN_JOB_FILES:
+        return False
+    return any(fnmatchcase(name, pattern) for pattern in SLOW_FILES + LARGE_PACKAGE_FILES)
+
+
+def add_options(parser: pytest.Parser) -> None:
+    parser.addoption("--ignore-slow-files", action="store_true", help="do not import the slow files of tests/suites.py")
+
+
+def uses_module_fixture(item: pytest.Item) -> bool:
+    definitions = item._fixtureinfo.name2fixturedefs.values()
+    return any(overrides[-1].scope == "module" for overrides in definitions)
 
 
 def needs(what: str, found: object) -> pytest.MarkDecorator:
@@ -76,19 +133,48 @@ def skip_for_privilege(reason: str) -> NoReturn:
     pytest.skip(f"{NO_PRIVILEGE}: {reason}")
 
 
+def fail_skipped(report: Any, subject: str) -> None:
+    report.outcome = "failed"
+    report.longrepr = f"{subject} must not be skipped under CI. {report.longrepr[2]}"
+
+
 class Suites:
     """A pytest plugin. Under xdist the workers collect, so they send their counts to the controller."""
 
     def __init__(self) -> None:
         self.left_out: Counter[str] = Counter()
         self.needed: set[str] = set()
+        self.ignored_files: set[Path] = set()
         self.skipped = 0
 
+    def pytest_ignore_collect(self, collection_path: Path, config: pytest.Config) -> bool | None:
+        if not config.option.ignore_slow_files or not collection_path.match("test_*.py"):
+            return None
+        if not is_slow_file(collection_path, config):
+            return None
+        self.ignored_files.add(collection_path)
+        self.left_out["files"] = len(self.ignored_files)
+        return True
+
+    @pytest.hookimpl(wrapper=True)
+    def pytest_make_collect_report(self) -> Generator[None, Any, Any]:
+        report = yield
+        if report.skipped and os.environ.get("CI"):
+            fail_skipped(report, "a file")
+        return report
+
     def pytest_itemcollected(self, item: pytest.Item) -> None:
-        if item.nodeid.startswith(SLOW_PATHS):
+        if is_slow_file(item.path, item.config):
             item.add_marker(pytest.mark.slow)
         for fixture in SYSTEM_FIXTURES.keys() & set(getattr(item, "fixturenames", ())):
             item.add_marker(pytest.mark.system(SYSTEM_FIXTURES[fixture]))
+        if (
+            uses_module_fixture(item)
+            and not item.get_closest_marker("xdist_group")
+            and item.config.pluginmanager.has_plugin("xdist")
+        ):
+            # Otherwise every worker would set up the fixture.
+            item.add_marker(pytest.mark.xdist_group(item.path.stem))
 
     def pytest_deselected(self, items: Iterable[pytest.Item]) -> None:
         for item in items:
@@ -109,10 +195,12 @@ class Suites:
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_makereport(self, item: pytest.Item) -> Generator[None, Any, Any]:
         report = yield
-        if report.skipped and os.environ.get("CI") and item.get_closest_marker("system"):
-            reason = report.longrepr[2]
-            if NO_PRIVILEGE not in reason:
-                report.outcome, report.longrepr = "failed", f"a system test must not be skipped under CI. {reason}"
+        if report.skipped and os.environ.get("CI"):
+            reason = str(report.longrepr)
+            if item.get_closest_marker("system") and NO_PRIVILEGE not in reason:
+                fail_skipped(report, "a system test")
+            elif "could not import" in reason:
+                fail_skipped(report, "a test that lacks a package")
         return report
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
@@ -135,6 +223,7 @@ class Suites:
     def describe_left_out(self) -> str:
         needed = ", ".join(sorted(self.needed, key=str.lower))
         parts = {
+            "slow files (make test-system)": self.left_out["files"],
             f"that need {needed} (make test-system)": self.left_out["system"],
             "slow (make test-system)": self.left_out["slow"],
             "long (make soak)": self.left_out["soak"],

@@ -1,14 +1,21 @@
 """`make test` says what it left out, and CI notices a system test that did not run."""
 
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
+import suites
+
 ROOT = Path(__file__).parent.parent
-CONFTEST = "from suites import Suites\ndef pytest_configure(config): config.pluginmanager.register(Suites())\n"
+CONFTEST = """
+from suites import Suites, add_options
+def pytest_addoption(parser): add_options(parser)
+def pytest_configure(config): config.pluginmanager.register(Suites())
+"""
 SAMPLE = """
 import pytest
 from suites import needs_program, skip_for_privilege
@@ -23,10 +30,10 @@ def test_privileged(): skip_for_privilege("needs root")
 """
 
 
-def run_sample(folder, *options, ci=""):
-    (folder / "pytest.ini").write_text("[pytest]\nmarkers =\n  soak\n  system\n")
+def run_sample(folder, *options, ci="", sample=SAMPLE):
+    (folder / "pytest.ini").write_text("[pytest]\nmarkers =\n  soak\n  slow\n  system\n")
     (folder / "conftest.py").write_text(CONFTEST)
-    (folder / "test_sample.py").write_text(SAMPLE)
+    (folder / "test_sample.py").write_text(sample)
     environ = os.environ | {"CI": ci, "PYTHONPATH": str(ROOT / "tests"), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
     command = [sys.executable, "-m", "pytest", "-q", "-p", "xdist.plugin", f"--basetemp={folder}/temporary", *options]
     return subprocess.run(command, cwd=folder, env=environ, capture_output=True, text=True, check=False)
@@ -51,11 +58,54 @@ def test_missing_program_fails_only_under_ci(tmp_path, ci, code, summary):
     assert summary in done.stdout
 
 
+@pytest.mark.parametrize("prefix", ["", "def test_package(): "], ids=["file", "test"])
+def test_missing_package_fails_under_ci(tmp_path, prefix):
+    done = run_sample(tmp_path, ci="true", sample=f"import pytest\n{prefix}pytest.importorskip('no_such_package')")
+
+    assert 0 != done.returncode
+    assert "must not be skipped under CI" in done.stdout
+
+
+def test_ignored_file_is_reported_and_runs_with_the_slow_tests(tmp_path):
+    (tmp_path / "tests/frameworks").mkdir(parents=True)
+    (tmp_path / "tests/frameworks/test_large.py").write_text("print('imported')\ndef test_large(): pass")
+
+    quick = run_sample(tmp_path, "-s", "--ignore-slow-files").stdout
+    slow = run_sample(tmp_path, "-s", "-m", "slow").stdout
+
+    assert "imported" not in quick
+    assert "1 slow files" in quick
+    assert "imported" in slow
+    assert "1 passed" in slow
+
+
+def test_every_listed_file_exists():
+    patterns = suites.SLOW_FILES + suites.LARGE_PACKAGE_FILES + suites.MAIN_JOB_FILES
+
+    assert [] == [pattern for pattern in patterns if not any((ROOT / "tests").glob(pattern))]
+
+
+def test_temporary_folders_are_deleted_at_once_and_never_reused(tmp_path):
+    sample = """
+import pytest
+earlier = []
+
+@pytest.mark.parametrize("number", range(2))
+def test_with_a_name_that_is_longer_than_the_limit(tmp_path, number):
+    assert not any(folder.exists() for folder in earlier)
+    (tmp_path / "file").touch()
+    earlier.append(tmp_path)
+"""
+
+    assert "2 passed" in run_sample(tmp_path, "-p", "temporary_files", sample=sample).stdout
+
+
 def test_make_test_installs_nothing_outside_the_environment():
     command = ["make", "--dry-run", "--always-make", "test"]
     plan = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=True).stdout
 
     assert "model pull english" in plan
+    assert ["test"] == re.findall(r"--group (\S+)", plan)
     assert [] == [
         word for word in ("apt-get", "npm", "micromamba", "unpack", "reranker", "multilingual") if word in plan
     ]

@@ -73,6 +73,7 @@ jobs:
       - uses: actions/download-artifact@v8
         with:
           name: package
+      # Without the lock file, to get the versions that a user would get.
       - run: python -m pip install --only-binary ":all:" dist/*.whl
       - id: check
         run: python scripts/check_install.py cortex

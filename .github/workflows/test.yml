@@ -20,7 +20,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [check, test]
+        target: [check, test, test-lowest]
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
@@ -73,7 +73,7 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           python-version: "3.12"
-      - run: python -m pip install . pytest pytest-timeout hypothesis
+      - run: python -m pip install --constraint constraints.txt . pytest pytest-timeout hypothesis
       - run: cortex model pull
       - run: python scripts/check_install.py cortex
       - run: xargs python -m pytest -q -m "not (system or soak)" <tests/platforms/portable.txt

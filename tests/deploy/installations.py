@@ -20,6 +20,7 @@ from cortex.retrieval.embed import model_files
 ROOT = Path(__file__).parents[2]
 TOOLS = ROOT / ".venv"
 WORKFLOW = ROOT / ".github" / "workflows" / "release.yml"
+LOCKED = ("--constraints", ROOT / "constraints.txt")
 VERSIONS = ("3.11", "3.12", "3.13", "3.14")
 PATH = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
 HAS_MODEL = model_files.is_installed(local_model.FOLDER, model_files.ENGLISH)
@@ -110,7 +111,7 @@ def install_wheel() -> Path:
     """An environment with the wheel, which also works when it is mounted at /opt/cortex."""
     folder = scratch_folder() / "installed"
     run("uv", "venv", "--relocatable", "--python", find_system_python() or sys.executable, folder)
-    run_installer("uv", "pip", "install", "--python", folder, f"{build_package()['wheel']}[edge]")
+    run_installer("uv", "pip", "install", "--python", folder, *LOCKED, f"{build_package()['wheel']}[edge]")
     return folder
 
 

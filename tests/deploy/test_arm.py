@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 from installations import (
     ALL_PARTS_WORK,
+    LOCKED,
     ROOT,
     SHARES_THE_BUILD,
     TOOLS,
@@ -51,7 +52,7 @@ def packages() -> Path:
     version = (ARM / "root" / "usr" / "bin" / "python3").resolve().name.removeprefix("python")
     target = ["--python-platform", "aarch64-manylinux_2_28", "--python-version", version, "--target", folder]
     wheel = f"{build_package()['wheel']}[edge]"
-    run_installer("uv", "pip", "install", "--python", sys.executable, *target, "--only-binary", ":all:", wheel)
+    run_installer("uv", "pip", "install", "--python", sys.executable, *target, *LOCKED, "--only-binary", ":all:", wheel)
     compile_natively(ARM / "root" / "usr" / "lib" / f"python{version}", *(folder / name for name in ALWAYS_IMPORTED))
     return folder
 

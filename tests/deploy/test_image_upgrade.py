@@ -18,6 +18,9 @@ def earlier_image(podman: Podman, tmp_path_factory: pytest.TempPathFactory) -> I
     source, tag = tmp_path_factory.mktemp("earlier"), f"localhost/{make_name()}"
     podman.run_tool("git", "-C", ROOT, "archive", "--output", source / "source.tar", EARLIER)
     podman.run_tool("tar", "-C", source, "-xf", source / "source.tar")
+    # The Dockerfile copies two files that the earlier commit lacks.
+    (source / "constraints.txt").touch()
+    (source / "setup.py").write_text("import setuptools\nsetuptools.setup()\n")
     run_build(podman, ROOT / "Dockerfile", source, tag, f"BASE={build_base(podman)}")
     yield tag
     podman("rmi", tag)

@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 from installations import (
     ALL_PARTS_WORK,
+    LOCKED,
     ROOT,
     SHARES_THE_BUILD,
     TOOLS,
@@ -96,7 +97,7 @@ def test_the_sdist_has_the_docs_and_the_files_for_deployment() -> None:
     with tarfile.open(build_package()["sdist"]) as sdist:
         names = {name.partition("/")[2] for name in sdist.getnames()}
 
-    assert {"LICENSE", "docs/guides/deploy.md", "deploy/systemd/cortex.service"} <= names
+    assert {"LICENSE", "constraints.txt", "docs/guides/deploy.md", "deploy/systemd/cortex.service"} <= names
 
 
 def test_every_part_of_the_installed_wheel_works() -> None:
@@ -104,9 +105,11 @@ def test_every_part_of_the_installed_wheel_works() -> None:
 
 
 def test_uvx_runs_the_wheel(home: Path) -> None:
-    uvx = ["uvx", "--python", find_system_python() or sys.executable, "--from", find_source("wheel")]
+    uvx = ["uvx", *LOCKED, "--python", find_system_python() or sys.executable, "--from", find_source("wheel")]
 
-    assert f"cortex {__version__}\n" == run_installer(*uvx, "cortex-memory", "--version", **confine_installers(home))
+    output = run_installer(*uvx, "cortex-memory", "--version", **confine_installers(home))
+
+    assert output.startswith(f"cortex {__version__} (")
 
 
 @pytest.mark.soak

@@ -107,3 +107,9 @@ def test_code_responses_match_the_openapi_document(
         }.items():
             client.post(path, json=fields).raise_for_status()
     answer_as_described(node, route, tmp_path, examples=60, workspace="shop")
+
+
+def test_schemathesis_reads_every_endpoint() -> None:
+    paths = openapi.build_document(build_routes(OPERATIONS))["paths"]
+
+    assert sum(map(len, paths.values())) == len(DESCRIBED)

@@ -7,7 +7,6 @@ from typing import Any
 
 import httpx2
 import pytest
-import schemathesis
 from jsonschema import Draft202012Validator
 
 from cortex.dispatch.catalog import OPERATIONS
@@ -59,7 +58,6 @@ def test_document_is_valid() -> None:
         if isinstance(reference := part.get("$ref"), str):
             _, kind, name = reference.removeprefix("#/").split("/")
             assert name in DOCUMENT["components"][kind], reference
-    assert len(ENDPOINTS) == len(list(schemathesis.openapi.from_dict(DOCUMENT).get_all_operations()))
 
 
 @pytest.mark.parametrize(
