@@ -4,13 +4,14 @@ import re
 from collections.abc import Iterable
 from pathlib import Path
 
+from cortex.base import fences
 from cortex.errors import Invalid
 
 START = "<<<<<<<"
 
 _MARKER = re.compile(r"(<{7,}|>{7,})(?: .*)?|(={7,}|%{7,}|\+{7,})(?: .*)?")
-# The delimiters of code blocks in Markdown, Org and AsciiDoc, in which markers are only an example.
-_FENCE = re.compile(r"\s*+(?:[-*+] )?(`{3,}+(?!.*`)|~{3,}+|(?i:#\+begin_(?:src|example)))|(-{4,}+|\.{4,}+)\s*+$")
+# The delimiters of code blocks in Org and AsciiDoc, in which markers are only an example.
+_DELIMITER = re.compile(r"\s*+(?:[-*+] )?((?i:#\+begin_(?:src|example)))|(-{4,}+|\.{4,}+)\s*+$")
 
 
 def refuse(path: Path, lines: Iterable[tuple[int, str | None]], *, is_table: bool = False) -> None:
@@ -39,14 +40,15 @@ def refuse(path: Path, lines: Iterable[tuple[int, str | None]], *, is_table: boo
 
 
 def _find_closer(line: str, previous: str, *, is_asciidoc: bool) -> str:
-    fence = _FENCE.match(line)
-    if fence is None:
-        return ""
-    if fence[2]:
-        return fence[2] if is_asciidoc or previous.startswith("[source") else ""
-    return fence[1].lower().replace("begin", "end")
+    delimiter = _DELIMITER.match(line)
+    if delimiter is None:
+        return fences.find_opening(line)
+    if delimiter[2]:
+        return delimiter[2] if is_asciidoc or previous.startswith("[source") else ""
+    return delimiter[1].lower().replace("begin", "end")
 
 
 def _closes(line: str, closer: str) -> bool:
-    text = line.strip().lower()
-    return text == closer or (closer[0] in "`~" and text.startswith(closer) and not text.strip(closer[0]))
+    if fences.find_opening(closer):
+        return fences.is_closing(line, closer)
+    return line.strip().lower() == closer

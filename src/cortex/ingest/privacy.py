@@ -12,6 +12,7 @@ from pathlib import Path
 
 from msgspec import structs
 
+from cortex.base import fences
 from cortex.importers import discovery
 from cortex.importers.discovery import Discovered
 from cortex.importers.following import checkouts
@@ -28,7 +29,7 @@ GIT_FAILED = "git cannot say whether it is tracked, so it is not shared: check t
 # Windows limits the length of a command line.
 _PATHS_PER_CALL = 100
 _TAG = re.compile(r"<(?=\s*/?\s*private\b)", re.IGNORECASE)
-_CODE = re.compile(r"^[ \t]*(```|~~~).*?(?:^[ \t]*\1|\Z)|`[^`\n]+`", re.MULTILINE | re.DOTALL)
+_CODE = re.compile(rf"{fences.BLOCK}|`[^`\n]+`")
 # A type such as `Key<Private>`, a placeholder such as `<private key>`, or a comparison.
 _LOOKALIKE = re.compile(r"(?<=\w)<(?=Private\b)|<(?=(?i:private(?: [\w-]+){1,4}>|\s+private\b(?!\s*>)))")
 # Stands for a `<` that opens no tag. Unicode reserves this character for such internal use.

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from msgspec import Struct
 
+from cortex.base import fences
 from cortex.base.system import git_runner
 from cortex.errors import Invalid
 
@@ -147,10 +148,8 @@ def _parse_lines(text: str) -> _Lines:
 def _join_wrapped_bullets(text: str) -> list[tuple[bool, str]]:
     """Return each line, preceded by whether it is a bullet."""
     lines: list[tuple[bool, str]] = []
-    is_in_code = False
-    for line in text.splitlines():
-        is_fence = line.lstrip().startswith("```")
-        is_in_code ^= is_fence
+    for line, is_in_code in fences.mark_code(text.splitlines()):
+        is_fence = bool(fences.find_opening(line))
         follows_bullet = bool(lines) and lines[-1][0]
         if not is_in_code and (match := _BULLET.match(line)):
             lines.append((True, match[1]))

@@ -5,6 +5,7 @@ from collections import Counter
 from collections.abc import Callable
 from typing import NamedTuple
 
+from cortex.base import fences
 from cortex.code.merge.file_names import match_name
 from cortex.code.merge.tree.entries.expressions import fold_spelling, normalize
 from cortex.code.merge.tree.entries.items import read_item, read_package
@@ -37,7 +38,7 @@ _INDENTED_BODY = r"(?P<body>(?:(?:(?P=indent)[ \t].*)?\n)*)"
 _BRACKETS = rf"(?P<indent>[ \t]*)\S.*[{{(][ \t]*\n{_INDENTED_BODY}(?P=indent)[}})].*\n"
 # The start of a section, with the comments that describe it.
 _INI_HEADING = r"(?:[#;].*\n)*\["
-_FENCE = r" *(?P<fence>```+|~~~+).*\n(?:.*\n)*? *(?P=fence).*\n"
+_FENCE = rf"{fences.CLOSED_BLOCK}\n"
 _UNDERLINED = r"\w.*\n(?:={3,}|-{3,}|~{3,}|\^{3,})\n"
 _DOCUMENT_BLOCKS = (
     r"\A---\n(?:.*\n)*?---\n",

@@ -5,6 +5,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from urllib.parse import unquote
 
+from cortex.base import fences
 from cortex.importers.items import Notice, ReadOptions
 from cortex.importers.markup import org
 from cortex.importers.markup.expansion import ExpansionBudget
@@ -25,7 +26,7 @@ _INTERNAL = re.compile(
     r"|exclude-from-graph-view|(?:logseq\.|query-|card-|hl-).*"
 )
 _HEADING = re.compile(r"(?:- )?(#{1,6}) ++(\S.*)")
-_FENCE = re.compile(r"\s*+(?:- )?(?:```(?!.*`)|#\+(?:BEGIN|END)_(?:SRC|EXAMPLE))")
+_ORG_DELIMITER = re.compile(r"\s*+(?:- )?#\+(?:BEGIN|END)_(?:SRC|EXAMPLE)")
 _HIDDEN = re.compile(r"\s*+(?:- )?(?::LOGBOOK:|#\+BEGIN_(QUERY|COMMENT))\s*+", re.IGNORECASE)
 _MACRO = re.compile(
     r"\{\{(?:query|renderer|function|cards) [^{}]*+\}\}|\{:(?:height|width) [^{}]*+\}|#\+(?:BEGIN|END)_\w++"
@@ -133,9 +134,9 @@ def _remove_single_bullets(outline: NoteOutline) -> None:
 
 
 def _find_code(lines: Sequence[str]) -> Iterator[int]:
-    is_inside = False
-    for index, line in enumerate(lines):
-        is_fence = _FENCE.match(line) is not None
-        if is_inside or is_fence:
+    in_org_block = False
+    for index, (line, is_fenced) in enumerate(fences.mark_code(lines)):
+        is_delimiter = not is_fenced and _ORG_DELIMITER.match(line) is not None
+        if is_fenced or in_org_block or is_delimiter:
             yield index
-        is_inside ^= is_fence
+        in_org_block ^= is_delimiter

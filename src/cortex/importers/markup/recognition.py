@@ -4,6 +4,7 @@ import re
 from pathlib import Path
 from typing import NamedTuple
 
+from cortex.base import fences
 from cortex.errors import Invalid
 
 
@@ -25,7 +26,8 @@ class _Markup(NamedTuple):
 _SIGN_SHARE_MIN = 0.04
 _SIGN_LINES_MIN = 10
 _LINE_CHARS_MAX = 400
-_FENCED = re.compile(r"^```.*?(?:^```|\Z)", re.MULTILINE | re.DOTALL)
+# Tildes underline headings in reStructuredText and AsciiDoc, so only backticks count.
+_FENCED = re.compile(rf"(?=```){fences.BLOCK}")
 _PROLOG = r"(?:<\?xml[^>]*+>\s*+)?(?>(?:<!--(?s:.*?)-->\s*+){0,5})"
 _HTML_BLOCK = r"(?:h[1-6]|p|div|ul|ol|table|article|section|main|style|meta|title)"
 _UNDERLINE = r"(?:={3,}+|-{3,}+|~{3,}+|\*{3,}+|#{3,}+|\^{3,}+)"

@@ -12,6 +12,7 @@ import tomllib
 from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple, TypeAlias
 
+from cortex.base import fences
 from cortex.importers.items import Notice, Skip
 
 IMPORT_FRONT_LINES_MAX = 1_000
@@ -64,7 +65,7 @@ def extract(lines: list[str]) -> FrontMatter:
         lines[start : end + 1] = [""] * (end + 1 - start)
         properties = [Property(name, value, start + 1) for name, value in table.items()]
         return FrontMatter(properties, [*comments] if _has_dropped_comment("\n".join(block), table) else [])
-    if opening[1] == "{" or any(line.startswith(("```", "~~~")) for line in block):
+    if opening[1] == "{" or any(fences.find_opening(line) for line in block if not line.startswith((" ", "\t", "-"))):
         return FrontMatter([], [])
     lines[start] = lines[end] = ""  # otherwise the closing --- would turn the text above it into a heading
     if opening[1] != "---":

@@ -1,10 +1,10 @@
 """Conversion of CSV or worksheet rows into records, with header detection."""
 
 import itertools
-import re
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
+from cortex.base import fences
 from cortex.errors import Invalid
 from cortex.importers.dates import AmbiguousDate, DateReader
 from cortex.importers.items import Entry, Notice, Passage, ReadOptions, Skip, sanitize_label
@@ -13,8 +13,6 @@ from cortex.importers.records.json_records import Record
 
 # The header must be within this many non-empty rows.
 HEADER_ROWS_MAX = 30
-
-_FENCE = re.compile(r"```\w*")
 
 
 class TableRow(NamedTuple):
@@ -88,11 +86,16 @@ def read_records(
         elif (
             [cell.strip() for cell in entry.cells] == header
             or not "".join(entry.cells).strip("-=+: ")
-            or _FENCE.fullmatch("".join(entry.cells))
+            or _is_fence("".join(entry.cells))
         ):
             yield Passage(entry.where)
         else:
             yield layout.build_record(entry, sheet, ragged=ragged)
+
+
+def _is_fence(row: str) -> bool:
+    """Check for a fence around a table that was copied from a chat. A note may begin with a code block."""
+    return fences.find_opening(row).startswith("`") and len(row.split()) == 1
 
 
 def _have_field_names_in_same_column(cells: list[str], below: Sequence[list[str]]) -> bool:

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable
 
+from cortex.base import fences
 from cortex.base.sensitive.lazy_pattern import compile_lazily
 from cortex.base.sentences import split_sentences
 
@@ -29,7 +30,6 @@ _LESSON = compile_lazily(
 )
 # Matches questions and statements of what the model is about to do.
 _NO_LESSON = compile_lazily(r"(?i)\?$|\b(?:let me|let['’]s|I['’]ll|I will)\b|^(?:if|whether)\b.*\bturns out\b")
-_FENCE = compile_lazily(r"(?ms)^[ \t]*(?:[-*+] |\d+[.)] )?(`{3,}|~{3,})[^`\n]*$.*?(?:^[ \t]*\1[`~]*[ \t\r]*$|\Z)")
 _NOT_PROSE = compile_lazily(r"\s*(?:[|>]|[-=*_:| ]{3,}$)|(?: {4}|\t)(?!\s*(?:[-*+•]|\d+[.)]) )|.* \| .* \| ")
 _LINE_MARK = compile_lazily(r"^\s*(?:#{1,6}|[-*+•]|\d+[.)]) +")
 
@@ -48,7 +48,7 @@ def read_test_result(output: str) -> bool | None:
 
 def extract_prose(answer: str) -> str:
     """Return Markdown text without code blocks, tables, quotations, list markers and heading markers."""
-    lines = (line.rstrip() for line in _FENCE().sub("", answer).splitlines())
+    lines = (line.rstrip() for line in fences.remove_blocks(answer).splitlines())
     return "\n".join(
         _LINE_MARK().sub("", line).replace("**", "") for line in lines if line and not _NOT_PROSE().match(line)
     )

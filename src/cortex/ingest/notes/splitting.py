@@ -6,7 +6,7 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from cortex.base import ids
+from cortex.base import fences, ids
 from cortex.base.quoting import abridge
 from cortex.base.sensitive import credentials, personal
 from cortex.base.sensitive.match import redact
@@ -24,7 +24,6 @@ FILE_NOTES_MAX = 2_000
 _PREFERENCE_TYPES = frozenset({"user", "feedback"})
 _HEADING = re.compile(r"(#{1,6}) +(.*)")
 _BULLET = re.compile(r"(?:[-*+]|\d+[.)]) +")
-_FENCE = re.compile(r"\s*(?:```|~~~)")
 # A line of Claude Code's index, which points to a note in another file.
 _POINTER = re.compile(r"(?:\*\*)?\[[^\]]*\]\([^):]*\.md\)|(?:See )?`?[\w./-]+\.md`?(?: *[-–—:]| for |$)")
 # Codex sections that only point to other files.
@@ -121,18 +120,15 @@ def _find_folders(group: str) -> tuple[str, ...] | None:
 def _split_items(lines: list[str]) -> Iterator[tuple[list[str], str]]:
     headings: dict[int, str] = {}
     item: list[str] = []
-    in_code = is_after_blank = False
-    for line in [*lines, "# end"]:
+    is_after_blank = False
+    for line, in_code in fences.mark_code([*lines, "# end"]):
         heading = None if in_code else _HEADING.fullmatch(line)
-        is_fence = _FENCE.match(line) is not None
         # A line that ends with a colon introduces the list below it.
-        continues = (
-            in_code or is_fence or line[:1].isspace() or bool(item and item[0].endswith(":") and not is_after_blank)
-        )
+        continues = in_code or line[:1].isspace() or bool(item and item[0].endswith(":") and not is_after_blank)
         if item and (heading or (line and not continues and (is_after_blank or _BULLET.match(line)))):
             yield list(headings.values()), "\n".join(item)
             item = []
-        in_code, is_after_blank = in_code != is_fence, not line.strip()
+        is_after_blank = not line.strip()
         if heading:
             level = len(heading[1])
             headings = {above: text for above, text in headings.items() if above < level} | {level: heading[2].strip()}

@@ -7,6 +7,7 @@ from functools import cached_property
 from itertools import islice
 from pathlib import Path
 
+from cortex.base import fences
 from cortex.base.sentences import split_sentences
 from cortex.base.system import client_folders
 from cortex.memory.model import Fact
@@ -50,7 +51,7 @@ _PROJECT_FILES = {
 }
 _FOLLOW_IMPORTS = ("claude-code", "gemini")
 # Compiled on first use: many projects have no such files. Patterns that begin with a literal search much faster.
-_IMPORT = r"(?s)```.*?```|`[^`\n]*`|@(?<!\S@)([\w~./-]*\w)"
+_IMPORT = r"`[^`\n]*`|@(?<!\S@)([\w~./-]*\w)"
 _BLOCK_END = r"\n[ \t]*(?:(?=\n)|[-*+] |\d+[.)] )"
 _HEADING = r"\n#+ (.*)"
 
@@ -161,7 +162,7 @@ def _match_files(folder: Path, pattern: str) -> list[Path]:
 
 
 def _find_imports(text: str, folder: Path, home: Path) -> Iterator[Path]:
-    for name in filter(None, re.findall(_IMPORT, text)):
+    for name in filter(None, re.findall(_IMPORT, fences.remove_blocks(text))):
         path = Path(os.path.normpath(home / name[2:] if name.startswith("~/") else folder / name))
         if os.access(path, os.R_OK):
             yield path

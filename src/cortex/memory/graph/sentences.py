@@ -4,6 +4,7 @@ import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
+from cortex.base import fences
 from cortex.memory import kept_sessions
 from cortex.memory.graph import name_patterns, word_lists
 
@@ -98,11 +99,8 @@ def _is_opener(low: str) -> bool:
 
 def read_sentences(text: str) -> Iterator[Sentence]:
     """Yield the sentences of `text`. Fenced code contributes only its packages, files and URLs."""
-    fenced = False
-    for line in text.split("\n"):
-        if line.lstrip().startswith("```"):
-            fenced = not fenced
-        elif fenced:
+    for line, is_code in fences.mark_code(text.split("\n")):
+        if is_code:
             yield Sentence(items=_parse_code_line(line))
         elif line:
             yield from _LineParser(line).sentences

@@ -2,18 +2,19 @@
 
 import re
 
+from cortex.base import fences
 from cortex.code.languages.outlines.outline import OutlineEntry
 
 _SUMMARY_BYTES_MAX = 500
 _BLOCK = re.compile(
     rb"""
       \A---\n (?s:.*?) ^---$                                                 # front matter
-    | ^[ \t]*+ (?:[-*+][ ]|\d+\.[ ])? (?P<fence>`{3,}+(?!.*`)|~{3,}+) .*
-      (?s:.*?) (?: ^[ \t]*+ (?P=fence) [`~]*+ [ \t]*+$ | \Z )                # fenced code
+    | %b
     | ^<!-- (?s:.*?) (?: --> | \Z )
     | ^[ ]{0,3} (?P<hashes>\#{1,6}) [ \t]++ (?P<title>.*)
     | ^(?P<underlined>[^-*+>|<\s].*+) \n (?P<underline>=++|--++) [ \t]*+$
-    """,
+    """
+    % fences.BLOCK.encode(),
     re.MULTILINE | re.VERBOSE,
 )
 _FIRST_PARAGRAPH = re.compile(rb"\s*+((?:[^\s#`~<|].*\n?)*)")

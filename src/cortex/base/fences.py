@@ -1,0 +1,55 @@
+"""Detection of Markdown's fenced code blocks, without loading a Markdown parser.
+
+The rules are CommonMark's, except that a fence may have any indentation, because lists are not tracked.
+
+Three stored formats define their own handling of backticks, which must not change with these rules: the hashes of
+forgotten lines, the hashes of code anchors, and the escapes in team files.
+"""
+
+from collections.abc import Iterable, Iterator
+
+from cortex.base.sensitive.lazy_pattern import compile_lazily
+
+# Backticks that are closed on the same line are a code span.
+_OPENING = r"[ \t]*+(?:(?:[-*+]|[0-9]{1,9}[.)])[ ]++)?(?P<fence>`{3,}+(?![^\n`]*+`)|~{3,}+)"
+_CLOSING = r"[ \t]*+(?P=fence)(?:(?<=`)`*+|(?<=~)~*+)[ \t\r]*+$"
+
+# These patterns can be part of a larger one with any flags. They define the group `fence`, and end before the last
+# line break. An unclosed `BLOCK` extends to the end of the text.
+BLOCK = rf"(?ms:^{_OPENING}.*?(?:^{_CLOSING}|\Z))"
+CLOSED_BLOCK = rf"(?ms:^{_OPENING}.*?^{_CLOSING})"
+
+_OPENING_LINE = compile_lazily(_OPENING)
+_BLOCK = compile_lazily(BLOCK)
+
+
+def find_opening(line: str) -> str:
+    """Return the backticks or tildes with which a line opens a block, or ""."""
+    if "```" not in line and "~~~" not in line:
+        return ""
+    opening = _OPENING_LINE().match(line)
+    return opening["fence"] if opening else ""
+
+
+def is_closing(line: str, fence: str) -> bool:
+    text = line.strip(" \t\r")
+    return text.startswith(fence) and not text.strip(fence[0])
+
+
+def mark_code(lines: Iterable[str]) -> Iterator[tuple[str, bool]]:
+    """Yield each line, and whether it belongs to a code block. A block includes its fences."""
+    fence = ""
+    for line in lines:
+        if not fence:
+            fence = find_opening(line)
+            yield line, bool(fence)
+            continue
+        yield line, True
+        if is_closing(line, fence):
+            fence = ""
+
+
+def remove_blocks(text: str) -> str:
+    if "```" not in text and "~~~" not in text:
+        return text
+    return _BLOCK().sub("", text)
