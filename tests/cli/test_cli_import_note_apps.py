@@ -3,7 +3,7 @@
 from pathlib import Path
 
 import pytest
-from argv import run
+from argv import drive, run
 
 from nodes import running
 
@@ -35,3 +35,15 @@ def test_a_server_gets_the_joined_files(home: Path, tmp_path: Path, monkeypatch:
         "Tasks > Mow: Owner: Ben",
         "Tasks > Paint:\n\nOwner: Ana\nUse green.",
     ] == sorted(fact["content"] for fact in facts)
+
+
+def test_remarks_about_many_files_are_grouped(home: Path) -> None:
+    (home / "pages").mkdir()
+    for number in range(51):
+        page = f"<nav>Home</nav>\n<h1>Page {number}</h1><p>Some text.</p>\n<footer>About</footer>\n"
+        (home / "pages" / f"{number}.html").write_text(page, encoding="utf-8")
+
+    remark, total = drive(["import", str(home / "pages")])[1].decode().splitlines()
+
+    assert remark.endswith("and 46 more: navigation, or the page's footer")
+    assert "51 stored" in total

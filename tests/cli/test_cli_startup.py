@@ -78,7 +78,7 @@ def test_a_code_command_imports_only_its_part(tmp_path: Path) -> None:
 
     assert "run" in printed
     assert set() == imported & {*SLOW_MODULES, "cortex.code.syntax", "cortex.ops.facts.write"}
-    assert count_own(imported) <= 281
+    assert count_own(imported) <= 282
 
 
 def test_embedding_does_not_import_masked_arrays() -> None:

@@ -220,6 +220,7 @@ WRITERS: dict[str, tuple[str, Writer]] = {
     "rst": ("n.rst", as_sections("{title}\n==========\n\n{text}\n\n")),
     "asciidoc": ("n.adoc", as_sections("== {title}\n\n{text}\n\n", "= Notes\n\n")),
     "html": ("n.html", as_sections("<h2>{title}</h2><p>{text}</p>", "<html><body>", "</body></html>")),
+    "html-full": ("n.html", as_sections("<h2>{title}</h2><p>{text}</p>", "<html><body>", "</body></html>")),
     "logseq": ("2024_01_02.md", as_sections("- {title} #{tag}\n\t- {text}\n")),
     "notion": ("Notes 0123456789abcdef0123456789abcdef.md", MARKDOWN),
     "text": ("n.txt", as_sections("{text}\n\n")),

@@ -6,9 +6,8 @@ Three stored formats define their own handling of backticks, which must not chan
 forgotten lines, the hashes of code anchors, and the escapes in team files.
 """
 
+import re
 from collections.abc import Iterable, Iterator
-
-from cortex.base.sensitive.lazy_pattern import compile_lazily
 
 # Backticks that are closed on the same line are a code span.
 _OPENING = r"[ \t]*+(?:(?:[-*+]|[0-9]{1,9}[.)])[ ]++)?(?P<fence>`{3,}+(?![^\n`]*+`)|~{3,}+)"
@@ -19,15 +18,12 @@ _CLOSING = r"[ \t]*+(?P=fence)(?:(?<=`)`*+|(?<=~)~*+)[ \t\r]*+$"
 BLOCK = rf"(?ms:^{_OPENING}.*?(?:^{_CLOSING}|\Z))"
 CLOSED_BLOCK = rf"(?ms:^{_OPENING}.*?^{_CLOSING})"
 
-_OPENING_LINE = compile_lazily(_OPENING)
-_BLOCK = compile_lazily(BLOCK)
-
 
 def find_opening(line: str) -> str:
     """Return the backticks or tildes with which a line opens a block, or ""."""
     if "```" not in line and "~~~" not in line:
         return ""
-    opening = _OPENING_LINE().match(line)
+    opening = re.match(_OPENING, line)
     return opening["fence"] if opening else ""
 
 
@@ -52,4 +48,4 @@ def mark_code(lines: Iterable[str]) -> Iterator[tuple[str, bool]]:
 def remove_blocks(text: str) -> str:
     if "```" not in text and "~~~" not in text:
         return text
-    return _BLOCK().sub("", text)
+    return re.sub(BLOCK, "", text)

@@ -110,7 +110,7 @@ Entry = Item | Skip | Passage | Notice
 class ReadOptions(msgspec.Struct, frozen=True, kw_only=True):
     """The user's options for reading a file. Unset options are detected. `columns` have the form `FIELD=COLUMN`.
 
-    With `all_projects`, a record's project column chooses its project.
+    With `all_projects`, a record's project column chooses its project. With `allow_secret`, links are not masked.
     """
 
     encoding: str | None = None
@@ -120,6 +120,7 @@ class ReadOptions(msgspec.Struct, frozen=True, kw_only=True):
     date_order: Literal["dmy", "mdy", "ymd"] | None = None
     timezone: str | None = None
     all_projects: bool = False
+    allow_secret: bool = False
 
 
 DETECT_ALL = ReadOptions()

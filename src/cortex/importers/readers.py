@@ -30,6 +30,7 @@ _READERS = {
     "rst": "notes.markdown:read",
     "asciidoc": "notes.markdown:read",
     "html": "notes.markdown:read",
+    "html-full": "notes.markdown:read",
     "logseq": "notes.markdown:read",
     "notion": "notes.markdown:read",
     "cortex-markdown": "notes.exported:read",

@@ -10,20 +10,21 @@ from cortex.importers.sources.folders import SkippedFile
 from cortex.ingest.imports.import_cortex4_votes import TrustImported
 from cortex.ingest.imports.import_request import FileImported, ImportReport
 
-# If an import has more files than this, only those with remarks are listed.
+# If an import has more files than this, only those with losses are listed, and other remarks are grouped.
 _FILES_LISTED = 50
 _EXAMPLES = 5
 
 
 def render_import(report: ImportReport, screen: Screen) -> Iterator[str]:
-    listed = [
-        file for file in report.files if len(report.files) <= _FILES_LISTED or file.ended or any(format_remarks(file))
-    ]
+    is_short = len(report.files) <= _FILES_LISTED
+    listed = [file for file in report.files if is_short or _needs_details(file)]
+    others = [file for file in report.files if not (is_short or _needs_details(file))]
     for file in listed:
         resumed = f", resumed at {file.resumed_at}" if file.resumed_at else ""
         yield f"{one_line(file.path)}  {one_line(file.format)}  {format_counts(file, dry_run=report.dry_run)}{resumed}"
         yield from format_remarks(file)
-    if unlisted := len(report.files) - len(listed):
+    yield from _group_remarks(others)
+    if unlisted := sum(not (file.notices or file.skips) for file in others):
         yield f"{format_count(unlisted, 'file')} imported without remarks; pass --json for the counts of each"
     yield from format_skipped_files(report.passed_over)
     projects = sorted({project for file in report.files for project in file.projects}) or [report.project]
@@ -34,6 +35,22 @@ def render_import(report: ImportReport, screen: Screen) -> Iterator[str]:
         yield f"incomplete: {' and '.join(losses)} could not be imported"
     if report.dry_run:
         yield "dry run: nothing was changed"
+
+
+def _needs_details(file: FileImported) -> bool:
+    return bool(file.failed or file.trust or (file.ended and not file.skips))
+
+
+def _group_remarks(files: Iterable[FileImported]) -> Iterator[str]:
+    """Yield each distinct remark once, with the files that it applies to."""
+    by_remark = defaultdict(list)
+    for file in files:
+        remarks = [("note on", text) for text in file.notices]
+        remarks += [("skipped parts of", skip.reason) for skip in file.skips]
+        for remark in dict.fromkeys(remarks):
+            by_remark[remark].append(file.path)
+    for (kind, text), paths in by_remark.items():
+        yield f"{kind} {_join_first_names(paths)}: {one_line(text)}"
 
 
 def format_counts(result: ImportReport | FileImported, *, dry_run: bool) -> str:

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from html.parser import HTMLParser
 from pathlib import Path
 
-from cortex.importers.items import ReadOptions
+from cortex.importers.items import Entry, ReadOptions, Skip
 from cortex.importers.notes import front_matter
 from cortex.importers.notes.outline import NoteOutline, read_lines
 from cortex.importers.notes.sections import SectionDetails
@@ -48,15 +48,18 @@ _MENU_LINK_SHARE_MIN = 0.8
 _SIDE_BOXES = frozenset({"aside", "figure"})
 _OTHER_SITE = re.compile(r"(?:[a-z]++:)?//", re.IGNORECASE)
 _HIDING_STYLE = re.compile(r"display: *none|visibility: *hidden", re.IGNORECASE)
+_NAVIGATION_REASON = "navigation, or the page's footer"
 _PROPERTIES = frozenset({"keywords", "date", "status"})
 
 
 @dataclass(slots=True, eq=False)
-class _Element:
+class Element:
+    """A node of a parsed page."""
+
     tag: str
     attributes: dict[str, str]
     line: int
-    children: "list[_Element | str]" = field(default_factory=list)
+    children: "list[Element | str]" = field(default_factory=list)
     # Set for an element that lies before the page's first heading, or outside its <main>.
     is_margin: bool = False
 
@@ -66,12 +69,12 @@ class _Element:
     def has_class(self, name: str) -> bool:
         return name in self.get("class").split()
 
-    def walk(self) -> "Iterator[_Element]":
+    def walk(self) -> "Iterator[Element]":
         waiting = [self]
         while waiting:
             element = waiting.pop()
             yield element
-            waiting += (child for child in reversed(element.children) if isinstance(child, _Element))
+            waiting += (child for child in reversed(element.children) if isinstance(child, Element))
 
     def collect_text(self) -> str:
         if self.tag == "br":
@@ -81,47 +84,73 @@ class _Element:
 
 def read_outline(path: Path, name: str, options: ReadOptions) -> NoteOutline:
     del name
+    return read_page(path, options).build_outline()
+
+
+def read_page(path: Path, options: ReadOptions) -> "HtmlPage":
     lines = read_lines(path, options)
     front = front_matter.extract(lines)  # static site generators put it before the HTML
-    outline = parse("\n".join(lines))
-    outline.properties += front.properties
-    outline.remarks += front.remarks
-    return outline
+    return HtmlPage("\n".join(lines), front)
 
 
-def parse(text: str) -> NoteOutline:
-    builder = _TreeBuilder()
-    # The parser takes quadratic time for tags that never end, and would return an unclosed comment as text.
-    comment = text.find("<!--", text.rfind("-->") + 1)
-    tag = re.compile(r"<[a-zA-Z/!?]").search(text, text.rfind(">") + 1)
-    end = comment if comment >= 0 else tag.start() if tag else len(text)
-    builder.feed(text[:end])
-    builder.close()
-    outline, root = NoteOutline(), builder.root
-    if end < len(text):
-        first, last = text.count("\n", 0, end) + 1, text.count("\n") + 1
-        outline.skip(first, last, f"a {'comment' if comment >= 0 else 'tag'} is not closed", loss=True)
-    title = next((" ".join(each.collect_text().split()) for each in root.walk() if each.tag == "title"), "")
-    for meta in (each for each in root.walk() if each.tag == "meta" and each.get("name").lower() in _PROPERTIES):
-        name, value = meta.get("name").lower(), meta.get("content")
-        outline.add_property(name, [*front_matter.split_list(value)] if name == "keywords" else value)
-    _convert_formulas(root)
-    _mark_margins(root)
-    remark_count = len(outline.remarks)
-    _remove_furniture(root, outline, in_content=False)
-    writer = _Writer(outline, has_navigation=len(outline.remarks) > remark_count)
-    writer.write_children(root)
-    writer.end_line()
-    # A page's <title> usually repeats its main heading, with the site's name added.
-    tops = [section.path[0].text for section in outline.sections if len(section.path) == 1]
-    outline.title = max((top for top in tops if top.casefold() in title.casefold()), key=len, default=title)
-    return outline.finish()
+def is_navigation_skip(entry: Entry) -> bool:
+    return isinstance(entry, Skip) and entry.reason == _NAVIGATION_REASON
+
+
+class HtmlPage:
+    """A page's source and its tree of elements."""
+
+    def __init__(self, text: str, front: front_matter.FrontMatter | None = None) -> None:
+        self._front = front or front_matter.FrontMatter([], [])
+        self._outline = NoteOutline()
+        # The parser takes quadratic time for tags that never end, and would return an unclosed comment as text.
+        comment = text.find("<!--", text.rfind("-->") + 1)
+        tag = re.compile(r"<[a-zA-Z/!?]").search(text, text.rfind(">") + 1)
+        end = comment if comment >= 0 else tag.start() if tag else len(text)
+        if end < len(text):
+            reason = f"a {'comment' if comment >= 0 else 'tag'} is not closed"
+            self._outline.skip(text.count("\n", 0, end) + 1, text.count("\n") + 1, reason, loss=True)
+        self.text = text[:end]
+        builder = _TreeBuilder()
+        builder.feed(self.text)
+        builder.close()
+        self.root = builder.root
+
+    def build_outline(self) -> NoteOutline:
+        """Convert the page. Call this once, because it removes scripts and navigation from the tree."""
+        outline = self._outline
+        root = self.root
+        title = next((" ".join(each.collect_text().split()) for each in root.walk() if each.tag == "title"), "")
+        for meta in (each for each in root.walk() if each.tag == "meta" and each.get("name").lower() in _PROPERTIES):
+            name = meta.get("name").lower()
+            value = meta.get("content")
+            outline.add_property(name, [*front_matter.split_list(value)] if name == "keywords" else value)
+        outline.properties += self._front.properties
+        _convert_formulas(root)
+        _mark_margins(root)
+        navigation_lines: list[int] = []
+        _remove_furniture(root, navigation_lines, in_content=False)
+        if navigation_lines:
+            outline.remarks.append(Skip(_describe_places(navigation_lines), _NAVIGATION_REASON, loss=False))
+        outline.remarks += self._front.remarks
+        writer = _Writer(outline, has_navigation=bool(navigation_lines))
+        writer.write_children(root)
+        writer.end_line()
+        # A page's <title> usually repeats its main heading, with the site's name added.
+        tops = [section.path[0].text for section in outline.sections if len(section.path) == 1]
+        outline.title = max((top for top in tops if top.casefold() in title.casefold()), key=len, default=title)
+        return outline.finish()
+
+
+def _describe_places(lines: list[int]) -> str:
+    first, *others = sorted(set(lines))
+    return f"line {first} and {len(others)} more" if others else f"line {first}"
 
 
 class _TreeBuilder(HTMLParser):
     def __init__(self) -> None:
         super().__init__()
-        self.root = _Element("", {}, 1)
+        self.root = Element("", {}, 1)
         self._open = [self.root]
 
     def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
@@ -133,7 +162,7 @@ class _TreeBuilder(HTMLParser):
             self._end_element(set(_HEADINGS), set(_BLOCKS))
         if len(self._open) > _DEPTH_MAX and self._open[-1].tag not in _INVISIBLE:
             self._open.pop()
-        element = _Element(tag, {name: value or "" for name, value in attrs}, self.getpos()[0])
+        element = Element(tag, {name: value or "" for name, value in attrs}, self.getpos()[0])
         self._open[-1].children.append(element)
         if tag not in _VOID and len(self._open) <= _DEPTH_MAX:
             self._open.append(element)
@@ -158,20 +187,20 @@ class _TreeBuilder(HTMLParser):
                 return
 
 
-def _convert_formulas(parent: _Element) -> None:
+def _convert_formulas(parent: Element) -> None:
     """Replace formulas with their TeX source. Pages often hide the source and show a picture instead."""
     for index, child in enumerate(parent.children):
         if isinstance(child, str):
             continue
-        inner = [each for each in child.children if isinstance(each, _Element) or each.strip()]
+        inner = [each for each in child.children if isinstance(each, Element) or each.strip()]
         formula = inner[0] if child.tag == "span" and len(inner) == 1 else child
-        if isinstance(formula, _Element) and (source := " ".join(_find_tex(formula).split())):
+        if isinstance(formula, Element) and (source := " ".join(_find_tex(formula).split())):
             parent.children[index] = "${}$".format(re.sub(r"^\{\\displaystyle (.*)\}$", r"\1", source))
         else:
             _convert_formulas(child)
 
 
-def _find_tex(element: _Element) -> str:
+def _find_tex(element: Element) -> str:
     if element.tag == "script" and element.get("type").startswith("math/tex"):
         return element.collect_text()
     if element.tag != "math":
@@ -180,7 +209,7 @@ def _find_tex(element: _Element) -> str:
     return element.get("alttext") or next(sources, "")
 
 
-def _mark_margins(root: _Element) -> None:
+def _mark_margins(root: Element) -> None:
     """Mark the elements in which a block of links is a menu. In the content, it may be a list that the author wrote."""
     elements = list(root.walk())
     content = [each for each in elements if each.tag == "main" or each.get("role") == "main"]
@@ -192,13 +221,13 @@ def _mark_margins(root: _Element) -> None:
         # Without that evidence, links to other sites may be the author's.
         margin -= {each for each in margin if each.tag == "a" and _OTHER_SITE.match(each.get("href"))}
     for element in reversed(elements):  # children come before their parents
-        children = (each for each in element.children if isinstance(each, _Element))
+        children = (each for each in element.children if isinstance(each, Element))
         element.is_margin = element in margin and all(each.is_margin for each in children)
 
 
-def _remove_furniture(parent: _Element, outline: NoteOutline, *, in_content: bool) -> tuple[int, int]:
+def _remove_furniture(parent: Element, navigation_lines: list[int], *, in_content: bool) -> tuple[int, int]:
     """Remove invisible elements and navigation. Return the size of the remaining text, and of the part in links."""
-    remaining: list[_Element | str] = []
+    remaining: list[Element | str] = []
     size = linked = 0
     for child in parent.children:
         if isinstance(child, str):
@@ -207,11 +236,11 @@ def _remove_furniture(parent: _Element, outline: NoteOutline, *, in_content: boo
             continue
         else:
             is_content = in_content or child.tag in {"main", "article", "section"} or child.get("role") == "main"
-            child_size, child_linked = _remove_furniture(child, outline, in_content=is_content)
+            child_size, child_linked = _remove_furniture(child, navigation_lines, in_content=is_content)
             is_menu = child_linked >= _MENU_LINK_SHARE_MIN * child_size > 0 and _is_menu(child)
             if is_menu or _is_navigation(child, mostly_links=2 * child_linked >= child_size, in_content=in_content):
                 if child_size:
-                    outline.skip(child.line, child.line, "navigation, or the page's footer")
+                    navigation_lines.append(child.line)
                 continue
             size, linked = size + child_size, linked + child_linked
         remaining.append(child)
@@ -219,7 +248,9 @@ def _remove_furniture(parent: _Element, outline: NoteOutline, *, in_content: boo
     return size, size if parent.tag == "a" and parent.get("href") else linked
 
 
-def _is_invisible(element: _Element) -> bool:
+def _is_invisible(element: Element) -> bool:
+    if element.tag == "div" and element.get("id").startswith("S:"):
+        return False  # React streams content in such hidden elements, and a script then moves it into place
     return (
         element.tag in _INVISIBLE
         or element.attributes.get("hidden", "until-found") != "until-found"
@@ -229,13 +260,13 @@ def _is_invisible(element: _Element) -> bool:
     )
 
 
-def _is_menu(element: _Element) -> bool:
+def _is_menu(element: Element) -> bool:
     if not element.is_margin or element.tag not in _BLOCKS:
         return False
     return sum(each.tag == "a" for each in element.walk()) > 1 and all(each.tag != "h1" for each in element.walk())
 
 
-def _is_navigation(element: _Element, *, mostly_links: bool, in_content: bool) -> bool:
+def _is_navigation(element: Element, *, mostly_links: bool, in_content: bool) -> bool:
     names = f"{element.get('class')} {element.get('id')}".lower()
     if (
         element.tag == "nav"
@@ -255,7 +286,7 @@ def _is_navigation(element: _Element, *, mostly_links: bool, in_content: bool) -
     return not (in_content and any(each.tag in _HEADINGS for each in element.walk()))
 
 
-def _is_contents(element: _Element, *, mostly_links: bool) -> bool:
+def _is_contents(element: Element, *, mostly_links: bool) -> bool:
     """Check whether an element is a table of contents, its heading, or the sign that links to a heading."""
     if element.tag in {"p", *_HEADINGS}:
         return element.collect_text().strip().lower() in {"table of contents", "on this page"}
@@ -287,7 +318,7 @@ class _Writer:
             self._bullet = ""
         self._words = []
 
-    def write_children(self, parent: _Element) -> None:
+    def write_children(self, parent: Element) -> None:
         number = 0
         for child in parent.children:
             if isinstance(child, str):
@@ -305,7 +336,7 @@ class _Writer:
         if not self._list_depth:
             self._outline.add_text(self._line)
 
-    def _write(self, element: _Element) -> None:
+    def _write(self, element: Element) -> None:
         tag = element.tag
         if tag == "br":
             self.end_line()
@@ -328,7 +359,7 @@ class _Writer:
             self._side_box_depth -= tag in _SIDE_BOXES
             end()
 
-    def _write_item(self, item: _Element, bullet: str) -> None:
+    def _write_item(self, item: Element, bullet: str) -> None:
         self.end_line()
         self._line, self._bullet = item.line, bullet
         self._list_depth += 1
@@ -337,10 +368,10 @@ class _Writer:
         self._list_depth -= 1
         self._bullet = ""
 
-    def _write_table(self, table: _Element) -> None:
+    def _write_table(self, table: Element) -> None:
         rows = [each for each in table.walk() if each.tag in {"tr", "caption"}]
         for row in rows:
-            cells = [each for each in row.children if isinstance(each, _Element) and each.tag in {"td", "th"}]
+            cells = [each for each in row.children if isinstance(each, Element) and each.tag in {"td", "th"}]
             texts = [" ".join(_format_inline(cell).split()).removesuffix(",") for cell in cells or [row]]
             tags = [cell.tag for cell in cells]
             is_header = set(tags) == {"th"}
@@ -354,19 +385,19 @@ class _Writer:
                     self._outline.add_text(row.line, "|---" * len(texts) + "|")
 
 
-def _has_blocks(element: _Element) -> bool:
+def _has_blocks(element: Element) -> bool:
     return any(each.tag in _BLOCKS or each.tag == "br" for each in element.walk())
 
 
-def _is_layout_table(table: _Element) -> bool:
+def _is_layout_table(table: Element) -> bool:
     return any(each.tag in {"table", "pre", *_HEADINGS} for each in table.walk() if each is not table)
 
 
-def _is_checkbox(element: _Element) -> bool:
+def _is_checkbox(element: Element) -> bool:
     return element.get("type") == "checkbox" or element.has_class("checkbox-on") or element.has_class("checkbox-off")
 
 
-def _format_inline(element: _Element) -> str:
+def _format_inline(element: Element) -> str:
     if _is_checkbox(element):
         return "[x] " if "checked" in element.attributes or element.has_class("checkbox-on") else "[ ] "
     text = "".join(child if isinstance(child, str) else _format_inline(child) for child in element.children)

@@ -14,6 +14,7 @@ from cortex.errors import Invalid
 from cortex.importers import conflict_markers, files
 from cortex.importers.items import ReadOptions
 from cortex.importers.markup import html_pages
+from cortex.importers.notes import link_secrets
 from cortex.importers.notes.outline import NoteOutline, parse_markdown, read_lines
 
 UNTITLED = "Untitled"
@@ -45,7 +46,7 @@ def read_outline(path: Path, name: str, options: ReadOptions) -> NoteOutline:
         outline = _read_database(path, options)
     else:
         lines = [line.rstrip() for line in read_lines(path, options)]
-        outline = html_pages.parse("\n".join(lines)) if suffix == ".html" else parse_markdown(lines)
+        outline = html_pages.HtmlPage("\n".join(lines)).build_outline() if suffix == ".html" else parse_markdown(lines)
         _clean_page(outline)
     # File names are shortened, so the first heading is the better title.
     headings = [section.path[0].text for section in outline.sections[1:2] if suffix != ".csv"]
@@ -92,6 +93,8 @@ def _read_cells(path: Path, options: ReadOptions) -> Iterator[tuple[int, int, li
     text = files.read_text(path, _DATABASE_BYTES_MAX, options.encoding).removesuffix("\x1a")
     if conflict_markers.START in text:
         conflict_markers.refuse(path, enumerate(text.split("\n"), start=1), is_table=True)
+    if not options.allow_secret:
+        text = link_secrets.mask_links(text)
     csv.field_size_limit(max(csv.field_size_limit(), limits.IMPORT_LINE_BYTES_MAX))
     # Notion writes commas, but a spreadsheet may have saved the file again.
     separator = max(",;\t", key=text.lstrip().partition("\n")[0].count)

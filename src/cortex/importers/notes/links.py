@@ -23,6 +23,8 @@ _RELATION = re.compile(r"\s*+[-*+] \"?(\w[\w -]{0,40}?)\"?:? \[\[[^\[\]]*+\]\](?
 _TAG = re.compile(r"(?<!\S)#(\w[\w/-]*+)")
 _LONG_TAG = re.compile(r"(?<!\S)#\[\[([^\[\]\n]++)\]\]")
 _NUMBER_OR_COLOUR = re.compile(r"[\d/-]+|(?=.*\d)(?:[0-9a-fA-F]{3}){1,2}")
+# A Markdown image with a description says something, so only one without counts.
+_EMBED = re.compile(r"!\[\[[^\[\]\n]{1,400}+\]\]|!\[\]\([^()\n]{1,2000}+\)")
 _OBSERVATION = re.compile(r"[-*+] \[(\w[\w /-]{1,63})\] +\S")
 
 
@@ -45,6 +47,12 @@ def find_links(lines: Iterable[str], *, vault: bool = False, basic_memory: bool 
             name = _AFTER_TARGET.split(target)[0].rpartition("/")[2].strip().removesuffix(".md")
             if name and not _ATTACHMENT.search(name):
                 yield NoteLink(named[1].strip() if named else LINKS_TO, name)
+
+
+def has_only_attachments(text: str) -> bool:
+    """Check whether a text only embeds files. An embedded note is a link, which the graph needs."""
+    rest, count = _EMBED.subn("", text)
+    return count > 0 and not rest.strip(" \t\n-*+>") and not any(find_links([text], vault=True))
 
 
 def find_property_links(properties: Iterable[Property]) -> Iterator[NoteLink]:

@@ -29,7 +29,7 @@ from cortex.importers.items import (
     check_text_item,
     sanitize_label,
 )
-from cortex.importers.notes import decision_parts, decisions, links, sections
+from cortex.importers.notes import decision_parts, decisions, link_secrets, links, long_sections, sections
 from cortex.importers.notes.decision_parts import DecisionRecord
 from cortex.importers.notes.front_matter import Property
 from cortex.importers.notes.links import NoteLink
@@ -39,7 +39,8 @@ from cortex.importers.notes.sections import Heading, NoteSection
 
 # The module in `markup` that reads each format other than Markdown. It is imported only when needed.
 _MARKUP_MODULES = {
-    "org": "org", "rst": "rst", "asciidoc": "asciidoc", "html": "html_pages", "logseq": "logseq", "notion": "notion",
+    "org": "org", "rst": "rst", "asciidoc": "asciidoc", "html": "web_articles", "html-full": "html_pages",
+    "logseq": "logseq", "notion": "notion",
 }  # fmt: skip
 # The formats whose facts are sections of a document.
 FORMATS = frozenset({"markdown", "obsidian", "decisions", *_MARKUP_MODULES})
@@ -49,6 +50,8 @@ _DECISION_CHARS_MAX = 8_000
 # The graph stores at most 64 entity names per fact, so extra links go into separate facts.
 _LINKS_PER_FACT = 48
 _SUFFIX_CHARS = 24
+# A heading of this length says something by itself, even if only a picture follows.
+_STATEMENT_WORDS_MIN = 4
 _RULE_FILES = frozenset({"AGENTS", "CLAUDE", "GEMINI"})
 _FILE_IMPORT = re.compile(r"@\S+\.(?:md|txt)")
 
@@ -82,6 +85,22 @@ def read(
     note = _Note(path, name, options, form, read_outline(path, name, options, form))
     note.withhold(withheld)
     yield from note.read_entries()
+
+
+def list_unabridged(
+    path: Path, name: str, options: ReadOptions, form: str, withheld: Sequence[FormerPart]
+) -> list[Item]:
+    """Read a document without masking its links, reducing it to its article or splitting its long sections."""
+    options = structs.replace(options, allow_secret=True)
+    outline = read_outline(path, name, options, "html-full" if form == "html" else form)
+    note = _Note(path, name, options, form, outline)
+    note.withhold(withheld)
+    return [entry for entry in note.read_entries(split_long=False) if isinstance(entry, Item)]
+
+
+def may_be_abridged(item: Item, form: str) -> bool:
+    """Check whether `list_unabridged` could read an item's section differently."""
+    return form == "html" or item.key != item.source or link_secrets.MASK in item.content
 
 
 def list_former_sections(path: Path, name: str, options: ReadOptions, form: str) -> list[FormerPart]:
@@ -166,7 +185,7 @@ class _Note:
 
     def list_parts(self) -> Iterator[FormerPart]:
         for index, section in enumerate(self._sections):
-            for part in self._collect_parts(section):
+            for part in self._collect_parts(section, split_long=False):
                 end = section.end + 1 if not section.path else part.line + part.body.count("\n") + 1
                 yield FormerPart(self._build_item(index, part, []), range(part.line, end))
 
@@ -181,10 +200,14 @@ class _Note:
         if f"{self._name}#" in self._withheld_keys:  # the properties were a part of that fact
             self._withheld_sections.add(0)
 
-    def read_entries(self) -> Iterator[Entry]:
+    def read_entries(self, *, split_long: bool = True) -> Iterator[Entry]:
         yield from self._outline.remarks
         yield from (Passage(f"line {self._outline.locate(each.line)}") for each in self._front.empty)
-        parts = [self._collect_parts(section) for section in self._sections]
+        # A decision and its reasons form one fact, so the sections of a record are not split.
+        parts = [
+            self._collect_parts(section, split_long=split_long and index not in self._record_of)
+            for index, section in enumerate(self._sections)
+        ]
         parts[0] = [] if f"{self._name}#" in self._withheld_keys and len(parts[0]) == 1 else parts[0]
         absorbed = {index for record in self._records for index in self._join_decision(record, parts)}
         anchors = {sections.format_anchor(each.path) for each, some in zip(self._sections, parts, strict=True) if some}
@@ -206,11 +229,14 @@ class _Note:
         path = self._sections[index].path
         return next((path[:depth] for depth in range(len(path) + 1) if path[:depth] in self.ended), None)
 
-    def _collect_parts(self, section: NoteSection) -> list[_Part]:
+    def _collect_parts(self, section: NoteSection, *, split_long: bool) -> list[_Part]:
         observations = list(self._take_observations(section)) if self._basic_memory else []
+        bodies = list(sections.split_body(section, self._lines))
+        if split_long:
+            bodies = [piece for line, body in bodies for piece in long_sections.split(line, body)]
         parts = [
             self._build_part(section, line, body, "" if number == 1 else f"~{number}")
-            for number, (line, body) in enumerate(sections.split_body(section, self._lines), start=1)
+            for number, (line, body) in enumerate(bodies, start=1)
         ]
         return [*(parts if section.path else self._add_properties(parts)), *observations]
 
@@ -262,7 +288,13 @@ class _Note:
             fitting = [tag for tag in tags if len(tag) <= limits.TAG_CHARS_MAX and tag.isprintable()][: limits.TAGS_MAX]
             if len(fitting) < len(tags):
                 yield Notice(f"a fact has at most {limits.TAGS_MAX} short tags; the others stay in its text or meta")
-            yield self._build_item(index, part, fitting)
+            item = self._build_item(index, part, fitting)
+            if _is_only_attachment(section, part):
+                yield SkippedEntry(item.where, "it only embeds a file", loss=False, keys=(str(item.key),), end=True)
+                continue
+            if link_secrets.MASK in f"{item.content} {item.meta}":
+                yield Notice(link_secrets.NOTICE)
+            yield item
 
     def _has_own_label(self, path: Sequence[Heading]) -> bool:
         """Check whether a section without text still says something. An empty page with a name does not."""
@@ -317,6 +349,7 @@ class _Note:
 
     def _build_label(self, path: Sequence[Heading], title: str = "") -> str:
         """Build the prefix of a section's text: the files that a rule applies to, the title and the headings."""
+        path = [heading for heading in path if heading.is_shown]
         repeated = path and path[0].text.casefold() == self._title.casefold()
         page = "" if repeated else self._title or title
         names = (self._front.scope, self._outline.parent, page, *(heading.text for heading in path))
@@ -324,7 +357,7 @@ class _Note:
 
     def _build_item(self, index: int, part: _Part, tags: list[str]) -> Item:
         section, record = self._sections[index], self._record_of.get(index)
-        headings = [heading.text for heading in section.path]
+        headings = [heading.text for heading in section.path if heading.is_shown]
         anchor = f"{self._name}#{sections.format_anchor(section.path)}"
         key = anchor + part.suffix + ("~rest" if anchor + part.suffix in self._withheld_keys else "")
         if len(key) > limits.KEY_CHARS_MAX:
@@ -356,7 +389,15 @@ class _Note:
         )
 
 
+def _is_only_attachment(section: NoteSection, part: _Part) -> bool:
+    if part.links or not links.has_only_attachments(part.body):
+        return False
+    return not section.path or len(section.path[-1].text.split()) < _STATEMENT_WORDS_MIN
+
+
 def _get_key(entry: Entry) -> str | None:
+    if isinstance(entry, SkippedEntry):
+        return entry.keys[0]
     return entry.key if isinstance(entry, Item) else entry.source if isinstance(entry, Passage) else None
 
 

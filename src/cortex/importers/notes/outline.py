@@ -10,7 +10,7 @@ from cortex.base import limits
 from cortex.errors import TooLarge
 from cortex.importers import conflict_markers, files
 from cortex.importers.items import Entry, ReadOptions, Skip
-from cortex.importers.notes import front_matter, hidden_text, sections
+from cortex.importers.notes import front_matter, hidden_text, link_secrets, sections
 from cortex.importers.notes.front_matter import Property
 from cortex.importers.notes.sections import NoteSection, SectionDetails
 
@@ -80,6 +80,10 @@ class NoteOutline:
             self._append(number + offset, line)
         self.code.update(range(start, len(self.lines)))
 
+    def add_code_line(self, number: int, line: str) -> None:
+        self.code.add(len(self.lines))
+        self._append(number, line)
+
     def add_property(self, name: str, value: front_matter.Value) -> None:
         self.properties.append(Property(name, value, len(self.lines) + 1))
 
@@ -114,6 +118,8 @@ def read_lines(path: Path, options: ReadOptions) -> list[str]:
         raise TooLarge(
             f"{str(path)!r} has {count} lines, and the limit for a document is {IMPORT_MARKDOWN_LINES_MAX}", "split it"
         )
+    if not options.allow_secret:
+        text = link_secrets.mask_links(text)
     lines = text.removesuffix("\x1a").split("\n")  # DOS programs end a file with Ctrl-Z
     if conflict_markers.START in text:
         conflict_markers.refuse(path, enumerate(lines, start=1))

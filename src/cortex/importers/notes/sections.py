@@ -33,6 +33,8 @@ class Heading(msgspec.Struct, frozen=True):
     level: int
     text: str
     slug: str
+    # False for a web page's heading that is a part of fact keys, but says nothing about the text below it.
+    is_shown: bool = True
 
 
 class SectionDetails(msgspec.Struct, frozen=True, kw_only=True):

@@ -31,6 +31,8 @@ class Record(msgspec.Struct, frozen=True):
     where: str
     value: Any
     group: str | None = None
+    # Set for a table's row that only adds up other rows.
+    is_total: bool = False
 
 
 def build_object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:

@@ -191,7 +191,7 @@ class _ItemBuilder:
         layout = _find_layout(tuple(values), self._columns)
         rest = {key: value for key, value in values.items() if value is not None and value != ""}
         is_exported = "recorded_at" in rest and "content" in values
-        deletion = find_deletion(rest)
+        deletion = "it is a row of totals" if record.is_total else find_deletion(rest)
         is_fact = is_exported or (layout.is_fact and not self._is_table)
         text = self._take_text(values, rest, layout, is_fact=is_fact)
         record_id = None if is_exported else self._read_id(values, layout)
@@ -261,6 +261,10 @@ class _ItemBuilder:
             if described := record_roles.describe_record(values, self._columns, is_titled=bool(title), hidden=hidden):
                 text, shown, subject = described[0], [*shown, *described[1]], title
         content = qualifiers.add_to(title, text) if title or text else ""
+        for name, explanation in record_roles.read_explanations(unused, self._columns).items():
+            if content and name not in shown:
+                content += f"\n{name}: {explanation}"
+                shown = [*shown, name]
         return _Text(content, former, subject, qualifiers.person, tuple(shown))
 
     def _may_be_data(self, id_column: str, title: str) -> bool:

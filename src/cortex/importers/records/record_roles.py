@@ -41,6 +41,12 @@ _NAMES = {
     ),
 }
 _ROLES = {name: (role, rank) for role, names in _NAMES.items() for rank, name in enumerate(names.split())}
+# The columns that explain a record's text.
+_EXPLANATIONS = frozenset({
+    "rationale", "reason", "reasons", "reasoning", "why", "justification", "motivation", "explanation", "context",
+    "consequences", "alternatives", "alternativesconsidered", "tradeoffs", "rootcause", "workaround", "solution",
+    "begründung", "grund", "motivo", "justificación", "обоснование", "причина", "理由", "原因", "이유",
+})  # fmt: skip
 # The keys under which a nested object, such as a Jira status or a GitHub user, has its name.
 _NAME_KEYS = ("name", "login", "displayName", "username", "user_id", "title", "value", "status", "email", "id")
 _LABELS = {"agentid": "agent", "runid": "run", "userid": "user", "statereason": "reason", "listname": "list"}
@@ -109,7 +115,19 @@ def _sort_columns(names: tuple[str, ...], options: tuple[str, ...]) -> _Columns:
 
 
 def has_qualifiers(names: tuple[str, ...], options: tuple[str, ...]) -> bool:
-    return bool(_sort_columns(names, options).by_role.keys() - {"description", "remark"})
+    roles = _sort_columns(names, options).by_role.keys() - {"description", "remark"}
+    return bool(roles or list_explanations(names, options))
+
+
+@lru_cache(64)
+def list_explanations(names: tuple[str, ...], options: tuple[str, ...]) -> list[str]:
+    return [name for name in _sort_columns(names, options).others if columns.normalize_name(name) in _EXPLANATIONS]
+
+
+def read_explanations(values: Mapping[str, Any], options: tuple[str, ...]) -> dict[str, str]:
+    """Return the text of each filled column that explains a record, such as its rationale."""
+    names = list_explanations(tuple(values), options)
+    return {name: _format_text(values[name]) for name in names if _is_detail(values[name])}
 
 
 def read_qualifiers(values: Mapping[str, Any], options: tuple[str, ...] = (), *, is_titled: bool = False) -> Qualifiers:

@@ -1,8 +1,11 @@
 """Conversion of CSV or worksheet rows into records, with header detection."""
 
 import itertools
+import re
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
+
+from msgspec import structs
 
 from cortex.base import fences
 from cortex.errors import Invalid
@@ -13,6 +16,14 @@ from cortex.importers.records.json_records import Record
 
 # The header must be within this many non-empty rows.
 HEADER_ROWS_MAX = 30
+
+_TOTAL = re.compile(
+    r"(?:(?P<certain>(?:grand|sub)[ -]?totals?|(?:gesamt|zwischen)summe|sous-total|total général|小计|小計)"
+    r"|total[es]?|totaal|sum|summe|gesamt|итого|всего|合计|总计|合計|합계) ?:?",
+    re.IGNORECASE,
+)
+# A number with a currency or a short unit, or a formula.
+_AMOUNT = re.compile(r"(?:[A-Z]{3})?\W{0,3}\d[\d\s.,':]*+\W?[^\W\d]{0,3}|=.+")
 
 
 class TableRow(NamedTuple):
@@ -80,7 +91,13 @@ def read_records(
         yield Notice(
             "no content column was recognised, so each fact contains its whole row (see --column content=NAME)"
         )
-    for entry in itertools.chain(first[at:], rows):
+    yield from _mark_totals(_read_rows(itertools.chain(first[at:], rows), header, layout, sheet, ragged=ragged))
+
+
+def _read_rows(
+    rows: Iterator[TableRow | Skip], header: list[str], layout: "_Layout", sheet: str | None, *, ragged: bool
+) -> Iterator[Record | Entry]:
+    for entry in rows:
         if isinstance(entry, Skip):
             yield entry
         elif (
@@ -91,6 +108,35 @@ def read_records(
             yield Passage(entry.where)
         else:
             yield layout.build_record(entry, sheet, ragged=ragged)
+
+
+def _mark_totals(entries: Iterator[Record | Entry]) -> Iterator[Record | Entry]:
+    """Mark the rows that add up others. "Total" may also be a name, so it counts only below the last amounts."""
+    has_rows = False
+    pending: Record | None = None
+    for entry in entries:
+        cells = list(filter(None, entry.value.values())) if isinstance(entry, Record) else []
+        label = _match_total(cells) if has_rows else None
+        if pending is not None:
+            yield structs.replace(pending, is_total=bool(label) or not any(map(_AMOUNT.fullmatch, cells)))
+            pending = None
+        has_rows = has_rows or bool(cells)
+        if label is None or not isinstance(entry, Record) or len(entry.value) == 1:
+            yield entry
+        elif label["certain"]:
+            yield structs.replace(entry, is_total=True)
+        else:
+            pending = entry
+    if pending is not None:
+        yield structs.replace(pending, is_total=True)
+
+
+def _match_total(cells: list[str]) -> re.Match[str] | None:
+    """Return the label of a row that has only a word such as "Total" and amounts."""
+    label = _TOTAL.fullmatch(cells[0]) if cells else None
+    if label and all(cell == "-" or _AMOUNT.fullmatch(cell) for cell in cells[1:]):
+        return label
+    return None
 
 
 def _is_fence(row: str) -> bool:

@@ -37,6 +37,7 @@ _BLOCK_BYTES = 1 << 20
 _FORMAT_SUFFIXES = {
     **dict.fromkeys(("org", "rst", "asciidoc"), (".txt",)),
     "html": (),
+    "html-full": (".html", ".htm", ".xhtml"),
     "logseq": (".md", ".org"),
     "notion": (".md", ".csv", ".html"),
 }

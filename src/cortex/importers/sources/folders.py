@@ -27,6 +27,11 @@ LOGSEQ_COPIES = ("bak", "version-files", ".recycle")
 
 _TEMPLATE_FOLDER = re.compile(r"(?i)[\W\d_]*templates?")
 _RECORD_TEMPLATE = re.compile(r"(?i)(?:adr|[\W0_xn]|(?!))*+template(?:-(?:bare|minimal|full))*\.\w+|templates?")
+# A note named `License.md` may be about any license, so Markdown counts only with a name in capitals.
+_LICENSE = re.compile(
+    r"(?:(?:MIT-|UN)?LICEN[CS]E(?:[-_.](?i:mit|apache|bsd|[al]?gpl|mpl|cc)[\w.-]*)?|COPYING(?:\.LESSER)?)\.(?:txt|md|rst|html)"
+    r"|(?i:(?:.*\.)?licen[cs]e\.txt)"
+)
 _CORTEX_RULE = re.compile(r"cortex(?:\.instructions)?\.mdc?")
 
 
@@ -157,6 +162,8 @@ class FolderListing:
         name = path.name
         if name.startswith((".", "~$")) and name not in file_kinds.RULE_NAMES:
             return "hidden"
+        if _LICENSE.fullmatch(name):
+            return "a license: pass its path to import it"
         if is_markdown(name):
             return "a template" if path in self._templates else find_boilerplate_reason(path)
         if name.lower().endswith(".zip"):

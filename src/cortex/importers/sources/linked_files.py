@@ -42,7 +42,10 @@ class LinkedFiles:
     """The Logseq and Notion files of one import. A file that cannot be read is left for its own import to report."""
 
     def __init__(self, sources: Sequence[SourceFile], folder: Path, options: ReadOptions) -> None:
-        self._sources, self._folder, self._options = sources, folder, options
+        self._sources = sources
+        self._folder = folder
+        # The copies are masked when they are imported, which also covers the text that they gain here.
+        self._options = structs.replace(options, allow_secret=True)
         self._copies: dict[str, str] = {}
         self._repeated: dict[str, str] = {}
 

@@ -2,9 +2,11 @@
 
 A paragraph that was forgotten must not come back as a part of a section, nor a decision's context as a part of the
 decision. The document is therefore also read the earlier way, and the lines of such facts are left out.
+A section that is now split, masked or reduced to an article keeps its earlier form if the user decided about that.
 """
 
 import asyncio
+import copy
 import itertools
 import re
 from collections.abc import Iterator
@@ -20,6 +22,7 @@ from cortex.importers.notes import markdown
 from cortex.importers.notes.markdown import FormerPart
 from cortex.ingest.imports.import_decisions import EntryJudge
 from cortex.ingest.imports.import_task import ImportTask
+from cortex.memory import slots
 
 
 async def read_remaining(task: ImportTask) -> Iterator[Entry] | None:
@@ -28,9 +31,21 @@ async def read_remaining(task: ImportTask) -> Iterator[Entry] | None:
         return None
     if not await task.ctx.database.read(lambda tx: task.decisions.may_exist(tx, task.project)):
         return None
-    parts = await asyncio.to_thread(_list_regrouped, task)
+    try:
+        present = await asyncio.to_thread(lambda: list(_read_items(task, task.format)))
+    except CortexError:
+        return None  # the import reports the fault
+    parts = await asyncio.to_thread(_list_regrouped, task, {item.content for item in present})
+    # Forgetting the first part of a split section also erases its unsplit version. The other parts must stay.
+    split = await task.ctx.database.read(lambda tx: _list_stored_continuations(tx, task, present))
+    split_lines = {(item.meta or {}).get("line") for item in split}
+    split_sources = {item.source for item in split}
+    parts = [part for part in parts if split_lines.isdisjoint(part.lines)]
+    present = [item for item in present if item.source not in split_sources]
     decided = await task.ctx.database.read(lambda tx: list(_find_decided(tx, task, parts))) if parts else []
-    if not decided:
+    withheld = [part for part, _ in decided]
+    unabridged = await _find_unabridged(task, present, withheld)
+    if not decided and not unabridged:
         return None
     # A fact that stays current must be in the import, or it would end. The import skips it as it does any revised fact.
     entries = (
@@ -39,16 +54,52 @@ async def read_remaining(task: ImportTask) -> Iterator[Entry] | None:
         else Skip(part.item.where, f"{reason}; --restore-forgotten stores it again", loss=False)
         for part, reason in decided
     )
-    withheld, options = [part for part, _ in decided], task.request.read_options()
-    remaining = markdown.read(task.path, task.name, options, task.format, withheld)
+    remaining = markdown.read(task.path, task.name, task.request.read_options(), task.format, withheld)
+    remaining = _replace_sections(remaining, unabridged)
     return itertools.chain(entries, markdown.filter_decisions(remaining) if task.format == "decisions" else remaining)
 
 
-def _list_regrouped(task: ImportTask) -> list[FormerPart]:
+def _list_stored_continuations(tx: Tx, task: ImportTask, items: list[Item]) -> list[Item]:
+    """Return the second and later parts of sections, if their keys have current facts."""
+    now = task.ctx.now()
+    continuations = (item for item in items if re.search(r"~\d{1,4}$", item.key or ""))
+    return [item for item in continuations if slots.find_current_id(tx, task.project, item.key, now)]
+
+
+async def _find_unabridged(task: ImportTask, present: list[Item], withheld: list[FormerPart]) -> list[Item]:
+    """Return the unabridged facts of the sections that the user removed or revised in that form."""
+    sources = {item.source for item in present if markdown.may_be_abridged(item, task.format)}
+    if not sources:
+        return []
+    options = task.request.read_options()
+    items = await asyncio.to_thread(markdown.list_unabridged, task.path, task.name, options, task.format, withheld)
+    texts = {item.content for item in present}
+    changed = [FormerPart(item, range(0)) for item in items if item.source in sources and item.content not in texts]
+    # An earlier import may have allowed secrets. This copy of the task only looks facts up.
+    lenient = copy.copy(task)
+    lenient.request = structs.replace(task.request, allow_secret=True)
+    decided = await task.ctx.database.read(
+        lambda tx: {part.item.source for part, _ in _find_decided(tx, lenient, changed)}
+    )
+    return [item for item in items if item.source in decided]
+
+
+def _replace_sections(entries: Iterator[Entry], replacements: list[Item]) -> Iterator[Entry]:
+    by_source: dict[str | None, list[Item]] = {}
+    for item in replacements:
+        by_source.setdefault(item.source, []).append(item)
+    for entry in entries:
+        if isinstance(entry, Item) and entry.source in by_source:
+            yield from by_source[entry.source]
+            by_source[entry.source] = []
+        else:
+            yield entry
+
+
+def _list_regrouped(task: ImportTask, present: set[str]) -> list[FormerPart]:
     """Return the facts of the earlier reading that the present reading does not have."""
     options = task.request.read_options()
     try:
-        present = {item.content for item in _read_items(task, task.format)}
         if file_kinds.find_document_format(task.path.name) == "markdown" or task.format in {"markdown", "decisions"}:
             form = "obsidian" if task.format == "obsidian" else "markdown"
             parts = markdown.list_former_sections(task.path, task.name, options, form)

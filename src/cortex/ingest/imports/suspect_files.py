@@ -23,7 +23,7 @@ RELATED_SHARE_MIN = 0.2
 # The formats whose readers cannot tell by themselves that the end is missing.
 _UNDELIMITED = frozenset({
     "csv", "tsv", "yaml", "text", "markdown", "decisions", "obsidian", "org", "rst", "asciidoc", "html",
-    "logseq", "notion",
+    "html-full", "logseq", "notion",
 })  # fmt: skip
 _TAIL_BYTES = 4_096
 _BARE_MARKER = re.compile(r"#+|[-*=]|- \w+:?")
@@ -38,7 +38,10 @@ def read_open_line(path: Path, form: str) -> str:
         codec = decoding.find_unicode_codec(file.read(_TAIL_BYTES)) or decoding.UTF8
         size = file.seek(0, os.SEEK_END)
         file.seek(max(0, size - _TAIL_BYTES) // 4 * 4)
-        return re.split(r"[\r\n\x1a]", file.read().decode(codec, "replace"))[-1].strip("\ufeff")
+        tail = file.read().decode(codec, "replace")
+    if form.startswith("html") and "</html>" in tail:  # servers append comments and scripts
+        return ""
+    return re.split(r"[\r\n\x1a]", tail)[-1].strip("\ufeff")
 
 
 def is_cut_off(line: str, last: Entry | None, own: Fact | None, missing: list[Fact]) -> bool:

@@ -74,7 +74,7 @@ def extract(content: str, tags: list[str], meta: str | None) -> Extracted:
         if not kinds or name_patterns.clean_name(tag.lower()) not in kinds:
             collector.add_entity(tag, "tag")
     if content not in readable:
-        _collect_from_text(collector, content[:EXTRACTED_CHARS_MAX])
+        _collect_from_text(collector, _remove_outer_headings(content, meta)[:EXTRACTED_CHARS_MAX])
     return Extracted(tuple(collector.mentions), tuple(collector.relations))
 
 
@@ -164,6 +164,21 @@ def _collect_stated_relation(collector: _Collector, subject: object, predicate: 
 
 
 # Entities and relations in the text.
+
+
+def _remove_outer_headings(content: str, meta: str | None) -> str:
+    """Keep only an imported section's own heading. The outer ones would link all names in the document."""
+    if meta is None or '"path"' not in meta:
+        return content
+    path = msgspec.json.decode(meta).get("path")
+    if not path or not isinstance(path, list):
+        return content
+    first_line = content.partition("\n")[0]
+    headings = " > ".join(map(str, path))
+    before, label, _ = f"{first_line}:".partition(f"{headings}:")
+    if not label or (before and not before.endswith((" > ", "] "))):
+        return content
+    return f"{path[-1]}{content[len(before) + len(headings) :]}"
 
 
 def _collect_from_text(collector: _Collector, text: str) -> None:
