@@ -128,7 +128,7 @@ def test_mistyped_command_suggests_the_closest() -> None:
     ],
 )
 def test_command_synonym_suggests_the_command(words: str, meant: str) -> None:
-    assert f"  did you mean {meant}?\n".encode() in drive(words.split())[2]
+    assert f"  did you mean {meant}?".encode() in drive(words.split())[2]
 
 
 def test_every_synonym_maps_to_an_existing_command() -> None:

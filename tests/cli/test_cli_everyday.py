@@ -377,7 +377,7 @@ def test_completion_offers_stored_values(monkeypatch: pytest.MonkeyPatch) -> Non
         ("undo", "cortex retract ID --undo"),
         ("restore 7f3a9c2e", "cortex retract 7f3a9c2e --undo"),
         ("move 7f3a9c2e other", "cortex revise ID --project NAME"),
-        ("tag 7f3a9c2e ci", "cortex revise ID --tag TAG"),
+        ("tag 7f3a9c2e ci", "cortex revise ID --add-tag TAG"),
         ("forget Ana Ruiz", "cortex forget --containing 'Ana Ruiz'"),
         ("search deploys -n 3", "--limit N"),
         ("list billing", "--project NAME"),

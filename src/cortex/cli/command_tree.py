@@ -18,11 +18,13 @@ from cortex.errors import Invalid
 if TYPE_CHECKING:
     from cortex.ops.operation import Cli, Operation
 
+# The most common guesses simply work.
+ALIASES = {"add": "store", "edit": "revise"}
 # Maps other tools' command names to Cortex commands. One is suggested only if the current group has it.
 SYNONYMS = {
     "add create insert memorize new note put record remember save write": ("store", "add", "create"),
     "cat describe get inspect read view": ("show",),
-    "amend change correct edit fix modify supersede update": ("revise",),
+    "amend change correct fix modify supersede update": ("revise",),
     "check verify": ("ledger verify",),
     "del delete drop erase purge remove rm": ("retract", "forget", "revoke", "end", "delete"),
     "ask find grep lookup query": ("search",),
@@ -44,8 +46,8 @@ USAGES = {
         "retract ID --undo": "recover revert undelete undo unretract",
         "review --undo": "undo",
         "revise ID --project NAME": "move mv",
-        "revise ID --tag TAG": "label retag tag",
-        "revise ID --clear tags": "untag",
+        "revise ID --add-tag TAG": "label retag tag",
+        "revise ID --remove-tag TAG": "untag",
         "list --tag TAG": "tags",
         "list --pinned": "pinned pins",
         "list --retracted": "deleted retracted trash",
@@ -73,6 +75,7 @@ _COMMAND_CLASSES = {
     "fact.forget_many": "commands.forget:RemoveManyCommand",
     "fact.forget_tagged": "commands.forget:RemoveManyCommand",
     "project.delete": "commands.forget:RemoveManyCommand",
+    "project.rename": "commands.rename_project:RenameCommand",
     "transfer.import": "commands.import_files:ImportCommand",
     "transfer.export": "commands.export:ExportCommand",
     "node.doctor": "commands.doctor:DoctorCommand",
@@ -149,6 +152,8 @@ class Group(click.Group):
         return list(dict.fromkeys(spec.words[len(self._prefix)] for spec in list_visible_commands(self._prefix)))
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
+        if not self._prefix:
+            cmd_name = ALIASES.get(cmd_name, cmd_name)
         words = (*self._prefix, cmd_name)
         matches = _filter_by_prefix(words, self._specs)
         if not matches:
@@ -171,6 +176,8 @@ class Group(click.Group):
             )
             choices = " or ".join(f"`{ctx.command_path} {name}`" for name in suggestions)
             hint = f"did you mean {choices}?" if suggestions else f"see `{ctx.command_path} --help`"
+            if suggestions == ["retract", "forget"]:
+                hint += " You can undo `retract`, but `forget` erases permanently"
             if not self._prefix and word in help_texts.AREAS:
                 hint = f"run `cortex help {word}` to list the commands of this area"
             if usages := _find_usages(self._prefix, word):

@@ -34,7 +34,6 @@ EXIT_CODES = {
 # Hints for likely slips, by command and by a part of click's message.
 _USAGE_HINTS = {
     ("cortex list", "extra argument"): "use `cortex list --project NAME`, --type TYPE or --tag TAG",
-    ("cortex export", "extra argument"): "use `cortex export --output FILE`",
     ("cortex store", "option: --pin"): "store the fact, then run `cortex pin ID`",
     ("cortex revise", "option: --pin"): "run `cortex pin ID`",
     ("cortex config", "Missing command"): "run `cortex config show` or `cortex config set NAME VALUE`",

@@ -23,6 +23,7 @@ from cortex.ops.operation import Cli, Operation
 _VALUES = "positional_values"
 # The kinds of value that the shell completes from the memory, by request field.
 _COMPLETED_OPTIONS = {"type": "type", "types": "type", "tags": "tag", "replaces": "id"}
+_PATH_FIELDS = {"file", "files", "output", "path", "paths"}
 _COMPLETED_ARGUMENTS = {
     "fact": {"id": "id", "ids": "id"},
     "vote": {"id": "id", "fact": "id"},
@@ -36,14 +37,16 @@ class CompletedArgument(click.ParamType[str]):
 
     name = "text"
 
-    def __init__(self, choices: tuple[str, ...] = ()) -> None:
-        self.choices = choices
+    def __init__(self, field: values.Field) -> None:
+        self.field = field
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
         return value
 
     def shell_complete(self, ctx: click.Context, param: click.Parameter, incomplete: str) -> list[CompletionItem]:
-        return [CompletionItem(choice) for choice in self.choices if choice.startswith(incomplete)]
+        if self.field.name in _PATH_FIELDS:
+            return [CompletionItem(incomplete, type="file")]
+        return [CompletionItem(choice) for choice in self.field.choices if choice.startswith(incomplete)]
 
 
 class OperationCommand(CommandLine):
@@ -90,6 +93,8 @@ class OperationCommand(CommandLine):
         try:
             data = self._read_arguments(words, inputs, options)
         except CortexError as error:
+            if len(words) < sum(place.required for place in self.usage.positionals) and not error.hint:
+                error.hint = f"run `{ctx.command_path} {self.usage.places}`"
             error.hint = "; ".join(filter(None, (error.hint, f"see `{ctx.command_path} --help`")))
             raise
         if duplicate := next((name for name in options if name in data), None):
@@ -167,7 +172,7 @@ class OperationCommand(CommandLine):
         kinds = _COMPLETED_ARGUMENTS.get(self.operation.name.partition(".")[0], {})
         if kind := kinds.get(places[position].field):
             return complete_as(kind)(ctx, parameter, incomplete)
-        return []
+        return CompletedArgument(self.fields[places[position].field]).shell_complete(ctx, parameter, incomplete)
 
     def _build_options(self) -> list[click.Parameter]:
         positional = {place.field for place in self.usage.positionals} | {"project"}
@@ -179,6 +184,8 @@ class OperationCommand(CommandLine):
             assert option not in list_global_options(), f"{option} of {self.operation.name} is a global option"
             shown = replace(field, required=False) if field.name in positional else field
             names = [option]
+            if option == "--output":
+                names.append("-o")
             if alias := self.line.aliases.get(field.name):
                 names.append(f"--{alias}")
             options.append(_make_flag(shown, option) if field.flag else _make_value_option(shown, names))
@@ -217,7 +224,7 @@ def _make_value_option(field: values.Field, names: list[str]) -> click.Option:
     return click.Option(
         [*names, field.name],
         shell_complete=complete_as(kind) if kind and not field.choices else None,
-        type=CompletedArgument(field.choices),
+        type=CompletedArgument(field),
         metavar=values.format_metavar(field),
         multiple=repeated,
         default=None,

@@ -27,18 +27,25 @@ class ExportCommand(OperationCommand):
             make_passphrase_option(),
         ]
 
-    def _run(self, **options: object) -> int:
+    def _run(self, **_options: object) -> int:
         ctx = click.get_current_context()
-        stem, _, extension = (ctx.params["output"] or "").rpartition(".")
+        passphrase_file = cast("BinaryIO | None", ctx.params.pop("passphrase_file"))
+        is_encrypted = ctx.params.pop("encrypt")
+        data = self.read(ctx)
+        output = str(data.get("output", ""))
+        if output.startswith("-") and ctx.params["output"] is None:
+            raise Invalid(f"unexpected argument {output[:60]!r}", "name a file, or none to write to standard output")
+        if output in ("csv", "json", "jsonl", "markdown") and ctx.params["output"] is None:
+            raise Invalid(f"{output!r} is a format, not a file", "pass --format jsonl, csv or markdown")
+        stem, _, extension = output.rpartition(".")
         if stem and extension.lower() in ("md", "markdown") and ctx.params["format"] is None:
             raise Invalid(
                 "cannot export to one Markdown file: a Markdown export is a folder, with files for each project",
                 f"run `cortex export --format markdown --output {shlex.quote(stem)}`, or pass --format jsonl",
             )
-        passphrase_file = cast("BinaryIO | None", ctx.params.pop("passphrase_file"))
-        if not (ctx.params.pop("encrypt") or passphrase_file or is_url(ctx.params["output"] or "")):
-            return super()._run(**options)
+        if not (is_encrypted or passphrase_file or is_url(output)):
+            return self.send(data, read_globals(ctx))
         from cortex.cli.commands.encrypted_transfer import export_encrypted  # help and plain exports do not need it
 
-        request = cast("ExportFacts", decode(self.operation, self.read(ctx)))
+        request = cast("ExportFacts", decode(self.operation, data))
         return export_encrypted(request, read_globals(ctx), passphrase_file)

@@ -18,6 +18,10 @@ from cortex.settings import Settings
 
 # The fields of a request that change nothing by themselves.
 _CONDITIONS = {"id", "if_revision", "allow_secret"}
+_TAG_OPTIONS = {
+    "--add-tag": "Add a tag, and keep the others. May be repeated.",
+    "--remove-tag": "Remove a tag, and keep the others. May be repeated.",
+}
 
 
 class ReviseCommand(OperationCommand):
@@ -26,13 +30,21 @@ class ReviseCommand(OperationCommand):
     def _build_options(self) -> list[click.Parameter]:
         about = "Move the fact to this project. It gets a new id."
         project = click.Option(["--project"], metavar="NAME", help=about, shell_complete=complete_as("project"))
-        return [*super()._build_options(), project]
+        tags = [
+            click.Option([name], metavar="TAG", multiple=True, help=text, shell_complete=complete_as("tag"))
+            for name, text in _TAG_OPTIONS.items()
+        ]
+        return [*super()._build_options(), *tags, project]
 
     def _run(self, **_options: object) -> int:
         ctx = click.get_current_context()
         options = read_globals(ctx)
         project = ctx.params.pop("project")
+        added = ctx.params.pop("add_tag")
+        removed = ctx.params.pop("remove_tag")
         data = self.read(ctx)
+        if added or removed:
+            data = _change_tags(load(options).settings, data, added, removed)
         if project is not None:
             code = self._move(data, project, options)
         elif data.keys() - _CONDITIONS:
@@ -89,6 +101,22 @@ class ReviseCommand(OperationCommand):
             exit_codes.print_error(exit_codes.describe_error(error), as_json=options.json)
             return exit_codes.REFUSED
         return print_result(structs.replace(revised, notes=[*moved.notes, *revised.notes]), as_json=options.json)
+
+
+def _change_tags(
+    settings: Settings, data: dict[str, object], added: tuple[str, ...], removed: tuple[str, ...]
+) -> dict[str, object]:
+    """Return a request with all of the fact's tags. It fails if another process revises the fact first."""
+    if "tags" in data:
+        raise Invalid("--tag cannot be combined with --add-tag or --remove-tag", "--tag alone replaces all tags")
+    fact = _read_latest(settings, str(data["id"]))
+    for tag in removed:
+        if tag not in fact.tags:
+            raise Invalid(
+                f"the fact has no tag {tag[:60]!r}", f"run `cortex show {shorten_id(fact.id)}` to see its tags"
+            )
+    tags = [tag for tag in dict.fromkeys([*fact.tags, *added]) if tag not in removed]
+    return {"if_revision": fact.revision, **data, "id": fact.id, "tags": tags}
 
 
 def _read_latest(settings: Settings, name: str) -> Fact:

@@ -88,7 +88,7 @@ class ExportFacts(Request[ExportReport], frozen=True, kw_only=True):
     order="local",
     method="export_facts",
     positional=("output",),
-    cli=(Cli("export", rename={"types": "type", "tags": "tag"}),),
+    cli=(Cli("export [OUTPUT]", rename={"types": "type", "tags": "tag"}, also=("output",)),),
     http=("POST /v1/export",),
     confined=True,
     heavy=True,
