@@ -15,7 +15,7 @@ from pathlib import Path
 
 import apsw
 from PIL import Image
-from playwright.sync_api import Page, sync_playwright
+from playwright.sync_api import Page, ViewportSize, sync_playwright
 
 from code_demonstration import UNIT, populate_workspace, stop_worker
 from cortex import settings
@@ -25,12 +25,13 @@ from demonstration import PROJECT, populate_database
 IMAGES = Path(__file__).parent.parent / "docs" / "images"
 BYTES_MAX = 150_000
 WIDTH, HEIGHT, OVERVIEW_HEIGHT = 1160, 760, 1000
+README_VIEWPORT: ViewportSize = {"width": 1160, "height": 436}
 CORTEX = [sys.executable, "-m", "cortex"]
 
 
 async def create_demo_database(home: Path) -> dict[str, str]:
     """Create the demo database in `home`. Return the id of each fact by its text."""
-    loaded = settings.load(flags={"embedder_kind": "none"}, environ={"HOME": str(home)}, cwd=home)
+    loaded = settings.load(flags={"embedder_kind": "none", "agent": "lena"}, environ={"HOME": str(home)}, cwd=home)
     app = open_app(loaded, face="python")
     try:
         return await populate_database(app)
@@ -77,6 +78,9 @@ def save_screenshot(page: Page, name: str) -> None:
 def capture_memory_pages(page: Page, url: str, facts: dict[str, str]) -> None:
     page.set_viewport_size({"width": WIDTH, "height": OVERVIEW_HEIGHT})
     save_screenshot(page, "dashboard-overview")
+    page.set_viewport_size(README_VIEWPORT)
+    page.goto(f"{url}/facts?project={PROJECT}")
+    save_screenshot(page, "dashboard-facts")
     page.set_viewport_size({"width": WIDTH, "height": HEIGHT})
     page.goto(f"{url}/review")
     save_screenshot(page, "dashboard-review")

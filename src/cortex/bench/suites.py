@@ -58,7 +58,7 @@ _PEERS = MappingProxyType({"memory": peers.PEERS, "vectors": peers.VECTOR_PEERS,
 # The options that each suite accepts. All suites accept `suite` and `quick`.
 _SUITE_OPTIONS = MappingProxyType(
     {
-        "memory": {"against", "facts", "entries"},
+        "memory": {"against", "facts", "entries", "only"},
         "commands": {"facts"},
         "vectors": {"against", "facts"},
         "retrieval": {"data", "results"},
@@ -198,8 +198,8 @@ def _estimate_disk_bytes(options: Options) -> int:
     if options.suite == "ledger":
         return BENCH_VOTE_BYTES * sum(_list_votes_log_sizes(options))
     own = limits.BENCH_FACT_BYTES * sum({*options.facts, *options.entries})
-    if options.suite == "memory":  # The review benchmark has its own databases.
-        own += limits.BENCH_FACT_BYTES * sum(options.facts)
+    if options.suite == "memory":  # The review and dashboard benchmarks have their own databases.
+        own += 2 * limits.BENCH_FACT_BYTES * sum(options.facts)
     if options.suite == "vectors":
         own += BENCH_VECTOR_BYTES * sum(options.facts)
     return own + BENCH_PEER_FACT_BYTES * bool(options.against) * sum(options.facts)
@@ -213,9 +213,10 @@ def _list_memory_steps(options: Options) -> list[Step]:
         Step(name="storing from several processes", probe="processes"),
         Step(name="importing a vault", probe="vault"),
         Step(name="cortex --version", probe="version"),
+        *(Step(name=f"dashboard with {size:,} facts", probe="dashboard", size=size) for size in options.facts),
     ]
     for size in sorted({*options.facts, *options.entries}):
-        plan.append(Step(name=f"loading {size:,} facts", probe="fill", size=size))
+        plan.append(Step(name=f"loading {size:,} facts", probe="fill", size=size, prepares=True))
         if size in options.facts:
             plan.append(Step(name=f"searching {size:,} facts", probe="searches", size=size))
             plan.append(Step(name=f"hook on {size:,} facts", probe="hook", size=size))
@@ -228,7 +229,13 @@ def _list_memory_steps(options: Options) -> list[Step]:
             plan.append(Step(name=f"storing into {size:,} facts", probe="store command", size=size))
     for size in options.facts:
         plan.append(
-            Step(name=f"{size:,} facts to review", probe="fill review", size=size, seconds=BENCH_LINKING_SECONDS)
+            Step(
+                name=f"{size:,} facts to review",
+                probe="fill review",
+                size=size,
+                seconds=BENCH_LINKING_SECONDS,
+                prepares=True,
+            )
         )
         plan.append(Step(name=f"reviewing {size:,} facts", probe="review", size=size))
     if len(options.facts) > 1:

@@ -38,6 +38,7 @@ _PROBES = MappingProxyType(
         "prompt hook": ("cortex.bench.memory.startup", "measure_prompt_hook"),
         "store command": ("cortex.bench.memory.startup", "measure_store"),
         "commands": ("cortex.bench.commands", "probe"),
+        "dashboard": ("cortex.bench.memory.dashboard", "probe"),
         "fill review": ("cortex.bench.memory.review", "fill"),
         "review": ("cortex.bench.memory.review", "probe"),
         "review growth": ("cortex.bench.memory.review", "compare_sizes"),

@@ -55,7 +55,7 @@ _VERDICT = select_tally("iif(v.resolved, iif(v.resolved > 0, 'verified', 'disput
 FIELD_COLUMNS = ", ".join(f"r.{name}" for name in FACT_FIELDS)
 
 # The author of a fact's text. An agent that only ends a replaced fact does not become its author.
-_AUTHOR = (
+AUTHOR = (
     f"iif(r.number = 1, r.actor, (SELECT same.actor FROM revision AS same WHERE {SAME_STATEMENT}"
     " ORDER BY same.number LIMIT 1))"
 )
@@ -69,12 +69,12 @@ _REPORTER = (
 )
 _VIA_KEY = " via key "
 _BY_AGENT = (
-    f"(instr(lower({_AUTHOR}) || '@', lower(:only_agent) || '@') = 1 OR :only_agent LIKE 'git:%'"
+    f"(instr(lower({AUTHOR}) || '@', lower(:only_agent) || '@') = 1 OR :only_agent LIKE 'git:%'"
     f" AND instr(lower(:only_agent) || '{_VIA_KEY}',"
     f""" lower('git:' || (r.meta ->> '$."{TEAM_META_KEY}".author')) || '{_VIA_KEY}') = 1)"""
 )
 COLUMNS = (
-    f"r.fact_id, p.name, {FIELD_COLUMNS}, r.recorded_at, r.retired_at, r.number, {_AUTHOR} || {_REPORTER},"
+    f"r.fact_id, p.name, {FIELD_COLUMNS}, r.recorded_at, r.retired_at, r.number, {AUTHOR} || {_REPORTER},"
     f" {pins.IS_PINNED}, {_VOTES}"
 )
 
@@ -231,7 +231,7 @@ def get_current(tx: Tx, fact_id: str, known_at: str | None = None) -> Fact:
     return Fact(**decode_row(row, credits_git=False))  # ballots name the author that the ledger has
 
 
-_HISTORY = f"SELECT {COLUMNS.replace(_AUTHOR, 'r.actor')} {FROM} WHERE r.fact_id = ? ORDER BY r.number"
+_HISTORY = f"SELECT {COLUMNS.replace(AUTHOR, 'r.actor')} {FROM} WHERE r.fact_id = ? ORDER BY r.number"
 
 
 def read_history(tx: Tx, fact_id: str) -> list[Fact]:

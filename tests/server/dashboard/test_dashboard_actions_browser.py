@@ -120,8 +120,8 @@ def test_a_stale_fact_is_found_by_the_filter_and_confirmed(desk: Desk, tmp_path:
     fact = desk.store_stale(tmp_path, f"Charging adds a fee {MARKUP}")
     page = desk.open_page(f"/facts?project={desk.project}", **PHONE)
 
-    page.get_by_label("Only stale").check()
-    click(page, "Filter")
+    page.get_by_role("link", name="Filters", exact=True).click()
+    page.get_by_role("link", name="Only stale").click()
     expect(page.locator(".facts > li")).to_have_count(1)
     page.get_by_role("link", name="Charging adds a fee").click()
     expect(page.locator(".diff")).to_contain_text(MARKUP)
@@ -183,7 +183,7 @@ def test_selected_facts_are_changed_together_without_scripts(desk: Desk) -> None
 def test_a_bulk_action_names_the_fact_that_it_left_out(desk: Desk) -> None:
     changed, _ = desk.store(f"Ash {MARKUP}"), desk.store(f"Birch {MARKUP}")
     page = desk.open_page(f"/facts?project={desk.project}")
-    expect(page.get_by_role("button", name="Pin", exact=True)).to_be_disabled()
+    expect(page.get_by_role("button", name="Pin", exact=True)).to_be_hidden()
     page.get_by_label("Select all").check()
     page.keyboard.press("Enter")
     desk.node.ask("PATCH", f"/v1/facts/{changed}", content="Aspen")
@@ -223,7 +223,7 @@ def test_a_read_only_key_has_no_buttons_and_its_forms_are_refused(desk: Desk) ->
         page.goto(desk.node.url + path)
 
         expect(page.get_by_role("main")).to_contain_text(MARKUP)
-        assert 0 == page.locator("main :is(form[method=post] :is(button, input), summary)").count()
+        assert 0 == page.locator("main :is(form[method=post] :is(button, input), .fold)").count()
         assert {403} == {page.evaluate(post, [path, {**fields, "action": action}]) for action in actions}
     assert before == desk.show(fact)
     assert 1 == len(desk.list_texts())

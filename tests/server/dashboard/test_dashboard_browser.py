@@ -112,6 +112,8 @@ def test_every_page_is_reached_from_the_menu(opened_page: Reader) -> None:
     page = opened_page.page
 
     for name in ("Review", "Facts", "Search", "Activity", "Graph", "Agents", "Ledger", "Server", "Overview"):
+        if name in {"Graph", "Agents", "Ledger", "Server"}:
+            page.get_by_role("navigation").get_by_text("More").click()
         page.get_by_role("navigation").get_by_role("link", name=name).click()
 
         expect(page.get_by_role("navigation").locator("[aria-current=page]")).to_have_text(name)
@@ -233,6 +235,7 @@ def test_every_page_fits_a_phone_and_labels_its_controls(opened_page: Reader) ->
 
     for path in (
         "/",
+        "/facts",
         "/search",
         "/graph",
         "/agents",

@@ -135,7 +135,7 @@ def pages(memory: Memory, facts: list[StoredFact]) -> list[str]:
            ("login", "next"))),
         *(build_link("facts", text) for text in HOSTILE),
         "/facts", "/review", "/review?kind=changed", *(build_link("review", project=fact.project) for fact in facts),
-        *(build_link("facts", **{field: text}) for text in HOSTILE for field in ("project", "agent", "type", "since", "done")),
+        *(build_link("facts", **{field: text}) for text in HOSTILE for field in ("project", "agent", "type", "since", "done", "q", "tag", "after")),
         *(build_link("agents", text) for text in HOSTILE),
         *(build_link(text) for text in HOSTILE),
     ]  # fmt: skip

@@ -157,7 +157,8 @@ def test_keys_do_not_fire_in_a_field_and_a_refused_edit_keeps_its_text(desk: Des
     page = open_queue(desk)
     field = page.get_by_role("textbox")
 
-    page.get_by_label("Project").press("r")
+    for key in ("Enter", "r", "Escape"):
+        page.locator("#switcher summary").press(key)
     page.locator(".item").first.focus()
     press(page, "e", "r", "u", "2", "Shift+S", "Escape")
     assert "Oo" == read_states(page)

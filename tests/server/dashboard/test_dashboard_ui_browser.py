@@ -158,10 +158,12 @@ def test_the_whole_menu_is_visible_on_a_phone_and_works_by_keyboard(page: Any, d
     page.goto(dashboard.link)
     page.get_by_role("link", name="Cortex", exact=True).focus()
 
-    for entry in page.get_by_role("navigation").get_by_role("link").all():
+    for entry in page.get_by_role("navigation").locator("a, summary").all():
         expect(entry).to_be_in_viewport(ratio=0.99)
         page.keyboard.press("Tab")
         expect(entry).to_be_focused()
+        if entry.inner_text() == "More":
+            page.keyboard.press("Enter")
     page.keyboard.press("Enter")
 
     expect(page.locator("h1")).to_have_text("Server")

@@ -53,12 +53,18 @@ def ui(ctx: click.Context, *, no_open: bool) -> int:
         if not no_open:
             _open_secret_link(link, checks_user=checks_user)
 
+    def share_with_team(fact_id: str) -> list[str]:
+        from cortex.cli import team  # imported here, so that the dashboard starts fast
+
+        shared = team.share_facts(settings, [fact_id])
+        return [*(f"{file.outcome} `{file.path}`" for file in shared.files), *team.list_warnings(shared)]
+
     reasons = {
         "unused": f"the link was not opened within {LINK_MINUTES} minutes",
         "idle": f"it was not used for {IDLE_MINUTES} minutes",
         "signed out": "you signed out",
     }
-    if ending := serve_dashboard(settings, on_ready, checks_user=checks_user):
+    if ending := serve_dashboard(settings, on_ready, checks_user=checks_user, share_with_team=share_with_team):
         terminal.note([f"The dashboard stopped because {reasons[ending]}. Run `cortex ui` to open it again."])
     return 0
 

@@ -132,7 +132,7 @@ def _write_facts(
     """Write the facts, yielding the running count after each one."""
     as_csv = request.choose_format() == "csv"
     # Excel needs the byte order mark to read UTF-8. An empty write starts the stream even if there are no facts.
-    write(files.BOM + _join_cells(exported_facts.CSV_COLUMNS) if as_csv else b"")
+    write(files.BOM + join_cells(exported_facts.CSV_COLUMNS) if as_csv else b"")
     condition, bindings = filters.to_sql()
     current = _IS_LAST_REVISION if request.history else "r.retired_at IS NULL"
     retired = RetiredRevisions(tx, filters) if request.nests_retired() else None
@@ -146,12 +146,12 @@ def _write_facts(
         revisions = lookup.read_history(tx, fact_id) if request.history else [lookup.get_revision(tx, row_id)]
         revisions = [exporting.add_versions(one, neighbours) for one in revisions]
         for revision in sorted(map(mark, revisions), key=lambda one: one.retired_at is None):
-            write(_encode_row(revision) if as_csv else _encode_line(revision, retired))
+            write(encode_row(revision) if as_csv else encode_line(revision, retired))
         yield count
 
 
-def _encode_row(fact: Fact) -> bytes:
-    return _join_cells(_format_cell(name, getattr(fact, name)) for name in exported_facts.CSV_COLUMNS)
+def encode_row(fact: Fact) -> bytes:
+    return join_cells(_format_cell(name, getattr(fact, name)) for name in exported_facts.CSV_COLUMNS)
 
 
 def _format_cell(column: str, value: object) -> str:
@@ -162,11 +162,11 @@ def _format_cell(column: str, value: object) -> str:
     return exported_facts.guard_cell(value if isinstance(value, str) else msgspec.json.encode(value).decode())
 
 
-def _join_cells(cells: Iterable[str]) -> bytes:
+def join_cells(cells: Iterable[str]) -> bytes:
     return (",".join('"' + cell.replace('"', '""') + '"' for cell in cells) + "\r\n").encode()
 
 
-def _encode_line(fact: Fact, retired: RetiredRevisions | None) -> bytes:
+def encode_line(fact: Fact, retired: RetiredRevisions | None) -> bytes:
     exported = msgspec.structs.asdict(fact)
     del exported["objection"]  # Votes are exported separately, and older versions skip lines with unknown keys.
     del exported["caveats"]  # determined when the fact is read

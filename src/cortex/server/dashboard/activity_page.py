@@ -10,10 +10,8 @@ from cortex.server.dashboard.request import PageRequest
 
 
 async def show_all(request: PageRequest) -> Response:
-    client, limit = (
-        request.get_query_value("client"),
-        SESSIONS_MAX if request.get_query_value("more") else SESSIONS_DEFAULT,
-    )
+    client = request.get_query_value("client")
+    limit = SESSIONS_MAX if request.get_query_value("more") or request.project else SESSIONS_DEFAULT
     activity = await request.call(ListActivity(client=client, limit=limit))
     return rendering.render_page("activity.html", request=request, activity=activity, client=client, days=KEEP_DAYS)
 

@@ -1,11 +1,12 @@
 """The actions on facts. Each reads its form, calls the operation and reports the result."""
 
+import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Any, Literal
 
 from cortex.base.ids import shorten_id
-from cortex.errors import Invalid, RevisionConflict
+from cortex.errors import Forbidden, Invalid, RevisionConflict
 from cortex.memory.model import Fact, WrittenFact
 from cortex.ops.facts import pin, write
 from cortex.ops.facts.pin import PinFact, UnpinFact
@@ -40,7 +41,10 @@ class FactAction:
 
 
 def list_allowed(request: PageRequest) -> set[str]:
-    return {name for name, action in ACTIONS.items() if request.may(action.operation)}
+    allowed = {name for name, action in ACTIONS.items() if request.may(action.operation)}
+    if request.share_with_team is None:
+        allowed.discard("share_with_team")
+    return allowed
 
 
 def find_action(request: PageRequest) -> FactAction:
@@ -133,7 +137,16 @@ async def _unpin(request: PageRequest, fact: Fact) -> ActionResult:
 
 async def _share(request: PageRequest, fact: Fact) -> ActionResult:
     [shared] = (await request.call(SharePrivate(ids=[fact.id]))).facts
-    return ActionResult(ActionNotice("Shared the fact, without your quote."), shared.id)
+    has_quote = isinstance(fact, FactView) and fact.quote is not None
+    summary = "Shared the fact, without your quote." if has_quote else "Shared the fact."
+    return ActionResult(ActionNotice(summary), shared.id)
+
+
+async def _share_with_team(request: PageRequest, fact: Fact) -> ActionResult:
+    if request.share_with_team is None:
+        raise Forbidden("a server cannot write your team files", "run `cortex share ID` in your clone")
+    notes = await asyncio.to_thread(request.share_with_team, fact.id)
+    return _report("The fact is in your clone's team files.", fact, notes)
 
 
 async def _retract(request: PageRequest, fact: Fact) -> ActionResult:
@@ -186,6 +199,7 @@ ACTIONS = {
     "pin": FactAction(pin.pin, _pin),
     "unpin": FactAction(pin.unpin, _unpin),
     "share": FactAction(sharing.share_private, _share),
+    "share_with_team": FactAction(write.revise, _share_with_team),
     "retract": FactAction(write.retract, _retract),
     "forget": FactAction(write.forget, _forget),
     "vote_for": _make_vote(1, "Voted for the fact."),

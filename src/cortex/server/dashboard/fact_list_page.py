@@ -1,28 +1,29 @@
-"""The fact list page, with filters, a form to add a fact, and bulk actions."""
+"""The fact list page, with search, facets, export, a form to add a fact, and bulk actions."""
 
-import re
+from typing import Any
 
+from msgspec import structs
 from starlette.responses import Response
 
 from cortex.base.plurals import format_count
-from cortex.base.request_base import LastInstant
-from cortex.errors import CortexError, Invalid, TooLarge
+from cortex.errors import CortexError, Invalid, TooLarge, Unavailable
+from cortex.memory.browsing import FacetCounts
 from cortex.memory.model import Fact
 from cortex.ops.facts import forget_many, retract_many, write
+from cortex.ops.facts.browse import BrowsedFacts, BrowseFacts, browse_facts
 from cortex.ops.facts.forget_many import ForgetFacts
-from cortex.ops.facts.projects import ListProjects
-from cortex.ops.facts.read import FactPage, ListFacts
+from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.retract_many import RetractFacts
-from cortex.ops.operation import Instant
+from cortex.ops.transfer.download import DownloadFacts, FactDownload, download_facts
 from cortex.server.dashboard import fact_actions, forms, rendering
+from cortex.server.dashboard.fact_filters import SORT_LABELS, FactFilters, read_filters, read_position
 from cortex.server.dashboard.notices import ActionFailure, ActionNotice
 from cortex.server.dashboard.request import PageRequest
 from cortex.server.problems import get_http_status
 
 FACTS_PER_PAGE = 50
 
-_FILTERS = ("project", "project_prefix", "agent", "type", "meta", "since", "until", "stale", "pinned", "every")
-_DATE = re.compile(r"\d{4}-\d\d-\d\d", re.ASCII)
+_MEDIA_TYPES = {"csv": "text/csv", "jsonl": "application/x-ndjson"}
 # A checkbox is named `fact:ID`, and its value is the revision that the list showed.
 _SELECTED = "fact:"
 _PAST_TENSE = {
@@ -30,17 +31,20 @@ _PAST_TENSE = {
     "unpin": "Unpinned",
     "vote_for": "Voted for",
     "vote_against": "Voted against",
+    "share": "Shared",
+    "share_with_team": "Wrote the team files of",
     "retract": "Retracted",
     "forget": "Erased",
 }
-_NEEDS_CONFIRMATION = {"vote_against", "retract", "forget"}
+_NEEDS_CONFIRMATION = {"share", "share_with_team", "vote_against", "retract", "forget"}
 _BULK_REMOVALS = {"retract": retract_many.retract_many, "forget": forget_many.forget_many}
 
 
 async def show(request: PageRequest, fault: CortexError | None = None) -> Response:
-    listed = FactPage(facts=[], next=None)
+    filters = read_filters(request)
+    listed = BrowsedFacts(facts=[], next=None, counts=FacetCounts())
     try:
-        listed = await request.call(_build_query(request))
+        listed = await _read_page(request, filters)
     except (Invalid, TooLarge) as error:
         fault = fault or error
     return rendering.render_page(
@@ -48,8 +52,10 @@ async def show(request: PageRequest, fault: CortexError | None = None) -> Respon
         200 if fault is None else get_http_status(fault),
         request=request,
         listed=listed,
-        filters=_read_filters(request),
-        projects=await request.call_cached(ListProjects()),
+        filters=filters,
+        sorts=SORT_LABELS,
+        sharing=await request.read_sharing(listed.facts),
+        loss=_find_private_loss(request),
         allowed=fact_actions.list_allowed(request),
         may_add=request.may(write.store),
         may_remove_many=request.may(forget_many.forget_many),
@@ -65,36 +71,41 @@ async def act(request: PageRequest) -> Response:
         result = await fact_actions.add_fact(request)
     except CortexError as error:
         return await show(request, error)
-    return forms.redirect_with_notice(request, result.notice, "facts", result.fact or "")
+    return forms.redirect_with_notice(request, result.notice, "facts", result.fact or "", project=request.project)
 
 
-def _read_filters(request: PageRequest) -> dict[str, str]:
-    return {name: value for name in _FILTERS if (value := request.get_query_value(name))}
+async def download(request: PageRequest) -> Response:
+    """Export the facts of all pages, or refuse if some may be missing."""
+    if loss := _find_private_loss(request):
+        raise loss
+    file_format: Any = request.path["format"]
+    query = DownloadFacts(**read_filters(request).to_browse_fields(), format=file_format)
+    file: FactDownload = await request.call_listing(download_facts, query)
+    if file.unchecked or file.incomplete:
+        raise Unavailable("cannot export the stale facts: some facts could not be checked", "run `cortex list --stale`")
+    name = "facts-with-private" if file.has_private else "facts"
+    headers = {"content-disposition": f'attachment; filename="{name}.{file_format}"'}
+    return Response(file.body, media_type=_MEDIA_TYPES[file_format], headers=headers)
 
 
-def _build_query(request: PageRequest) -> ListFacts:
-    filters = _read_filters(request)
-    since, until = filters.get("since"), filters.get("until")
-    # Pages show times in UTC, so a date is a day in UTC.
-    if since and _DATE.fullmatch(since):
-        since += "T00:00:00Z"
-    if until and _DATE.fullmatch(until):
-        until += "T23:59:59.999999Z"
-    return ListFacts(
-        project=filters.get("project"),
-        all_projects="project" not in filters,
-        project_prefix=filters.get("project_prefix"),
-        meta=forms.parse_meta(filters.get("meta")),
-        agent=filters.get("agent"),
-        types=forms.split_words(filters.get("type")),
-        since=Instant(since) if since else None,
-        until=LastInstant(until) if until else None,
-        stale="stale" in filters,
-        pinned="pinned" in filters,
-        every="every" in filters,
-        limit=FACTS_PER_PAGE,
-        cursor=request.get_query_value("cursor"),
-    )
+def _find_private_loss(request: PageRequest) -> CortexError | None:
+    private = request.context.private
+    if request.is_local and not private.exists() and (loss := private.find_loss()):
+        return loss.make_error()
+    return None
+
+
+async def _read_page(request: PageRequest, filters: FactFilters) -> BrowsedFacts:
+    query = BrowseFacts(**filters.to_browse_fields(), after=read_position(request), limit=FACTS_PER_PAGE)
+    listed: BrowsedFacts = await request.call_listing(browse_facts, query)
+    cursor = request.get_query_value("cursor")
+    if cursor is None:
+        return listed
+    # A saved link may have a cursor of `fact.list`.
+    if query.words or query.sharing or query.sort != "newest":
+        raise Invalid("`cursor` cannot be combined with `q`, `sharing` or `sort`", "go to the first page")
+    page = await request.call(ListFacts(**filters.to_list_fields(), cursor=cursor, limit=FACTS_PER_PAGE))
+    return structs.replace(listed, facts=page.facts, next=page.next, next_position=None)
 
 
 async def _act_on_selection(request: PageRequest) -> Response:
@@ -127,8 +138,10 @@ async def _act_on_selection(request: PageRequest) -> Response:
     return forms.redirect_with_notice(request, notice, "facts", **_read_list_position(request))
 
 
-def _read_list_position(request: PageRequest) -> dict[str, str]:
-    return {**_read_filters(request), "cursor": request.get_query_value("cursor") or ""}
+def _read_list_position(request: PageRequest) -> dict[str, object]:
+    filters = read_filters(request)
+    position = {name: request.get_query_value(name) for name in ("cursor", "after")}
+    return {**filters.values, "tag": filters.tags, **position}
 
 
 def _read_selection(request: PageRequest) -> dict[str, str]:

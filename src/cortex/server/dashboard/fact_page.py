@@ -7,7 +7,8 @@ from msgspec import Struct
 from starlette.responses import Response
 
 from cortex.base import ids, times
-from cortex.errors import CortexError, Invalid, NotFound
+from cortex.errors import CortexError, NotFound
+from cortex.memory.browsing import Sharing
 from cortex.ops.agents import agents
 from cortex.ops.facts.read import FactView, ShowFact
 from cortex.ops.ledger import ledger
@@ -19,6 +20,7 @@ from cortex.server.dashboard import fact_actions, forms, rendering
 from cortex.server.dashboard.charts import TimeScale
 from cortex.server.dashboard.request import PageRequest
 from cortex.server.problems import get_http_status
+from cortex.settings.project_detection import USER
 
 _YEARS_SHOWN = 50
 
@@ -49,25 +51,24 @@ async def show(request: PageRequest, fault: CortexError | None = None) -> Respon
     """Show a fact by its full or short ID. If `fault` is set, show the rejected form again with its input."""
     fact = await request.call(ShowFact(id=request.path["id"], history=True))
     history = await request.call(ReadLedgerHistory(fact=fact.id)) if request.may(ledger.ledger_history) else None
-    votes, is_private = None, False
-    try:
-        votes = await request.call(ReadVotes(id=fact.id)) if request.may(fact_votes.read) else None
-    except Invalid:  # the ID is valid, so the fact must be private, and private facts have no votes
-        is_private = True
+    sharing = (await request.read_sharing([fact])).get(fact.id)
+    votes = None
+    if sharing != "private" and request.may(fact_votes.read):
+        votes = await request.call(ReadVotes(id=fact.id))
     return rendering.render_page(
         "fact.html",
         200 if fault is None else get_http_status(fault),
         request=request,
         fact=fact,
         votes=votes,
-        is_private=is_private,
+        sharing=sharing,
         entries=history.entries if history else [],
         timeline=_build_timeline(fact, request.context.now()),
         may_verify=request.may(ledger.verify),
         may_see_agents=request.may(agents.show),
         may_prove=request.may(ledger.prove),
         may_prove_votes=request.may(history_and_proofs.prove),
-        offered=_list_offered(request, fact, votes),
+        offered=_list_offered(request, fact, votes, sharing),
         notice=forms.pop_notice(request),
         fault=fault,
     )
@@ -78,7 +79,7 @@ async def act(request: PageRequest) -> Response:
     try:
         fact = await fact_actions.read_unchanged(request, request.path["id"], request.form.get("revision", ""))
         if request.form["action"] == "forget" and "confirmed" not in request.form:
-            back = rendering.build_link("facts", fact.id)
+            back = rendering.build_link("facts", fact.id, project=request.project)
             return rendering.render_page(
                 "confirm.html", request=request, action="forget", facts=[fact], failures=[], back=back
             )
@@ -88,10 +89,12 @@ async def act(request: PageRequest) -> Response:
             return await show(request, error)
         except NotFound:
             return rendering.render_page("unsaved.html", get_http_status(error), request=request, fault=error)
-    return forms.redirect_with_notice(request, result.notice, "facts", *filter(None, [result.fact]))
+    return forms.redirect_with_notice(
+        request, result.notice, "facts", *filter(None, [result.fact]), project=request.project
+    )
 
 
-def _list_offered(request: PageRequest, fact: FactView, votes: FactVotes | None) -> set[str]:
+def _list_offered(request: PageRequest, fact: FactView, votes: FactVotes | None, sharing: Sharing | None) -> set[str]:
     offered = {"forget", "unpin"} if fact.pinned else {"forget"}
     if fact.retired_at is not None:
         return offered & fact_actions.list_allowed(request)
@@ -102,8 +105,11 @@ def _list_offered(request: PageRequest, fact: FactView, votes: FactVotes | None)
         offered |= {"replace", "replace_by_later"}
     if not (fact.pinned or fact.replaced_by):
         offered.add("pin")
-    if fact.quote is not None and fact.valid_until is None:
+    is_current = fact.valid_until is None or fact.valid_until > request.context.now()
+    if is_current and sharing == "private":
         offered.add("share")
+    elif is_current and fact.project != USER:
+        offered.add("share_with_team")
     if votes is not None:
         offered |= {"vote_for", "vote_against", "resolve_true", "resolve_false"}
         if votes.more or any(vote.vote and vote.agent == request.context.caller.actor for vote in votes.votes):

@@ -6,7 +6,7 @@ import msgspec
 from starlette.responses import RedirectResponse, Response
 
 from cortex.errors import Invalid
-from cortex.server.dashboard import rendering
+from cortex.server.dashboard import invisible, rendering
 from cortex.server.dashboard.notices import ActionNotice
 from cortex.server.dashboard.request import PageRequest
 
@@ -19,7 +19,7 @@ def read_text(request: PageRequest, name: str = "content") -> str:
     Pages show invisible characters as `[U+202E]`. The form lists those in the original text, and they are restored.
     """
     text = request.form.get(name, "").replace("\r\n", "\n")
-    return rendering.restore_unseen(text, request.form.get("unseen", ""))
+    return invisible.restore_unseen(text, request.form.get("unseen", ""))
 
 
 def read_line(request: PageRequest, name: str) -> str | None:

@@ -14,6 +14,7 @@ from cortex.errors import Unavailable
 from cortex.server import server
 from cortex.server.dashboard.link_login import Ending, LinkLogin
 from cortex.server.dashboard.load_samples import LoadSampler
+from cortex.server.dashboard.request import TeamSharer
 from cortex.server.dashboard.routes import DashboardRoutes
 from cortex.server.observe import node_log
 from cortex.server.router import PathRouter
@@ -22,7 +23,9 @@ from cortex.settings import Settings
 ENDING_POLL_SECONDS = 0.5
 
 
-def serve_dashboard(settings: Settings, ready: Callable[[str], None], *, checks_user: bool) -> Ending | None:
+def serve_dashboard(
+    settings: Settings, ready: Callable[[str], None], *, checks_user: bool, share_with_team: TeamSharer | None = None
+) -> Ending | None:
     """Serve until the link or session ends, and return why. Return None after a signal. `ready` receives the link."""
     with ExitStack() as stack:
         sockets = [stack.enter_context(server.listen("127.0.0.1", 0))]
@@ -31,7 +34,7 @@ def serve_dashboard(settings: Settings, ready: Callable[[str], None], *, checks_
         stack.enter_context(node_log.log_to(settings))
         app = open_app(settings, face="dashboard")
         stack.callback(app.close)
-        return asyncio.run(_serve(app, sockets, ready, checks_user=checks_user))
+        return asyncio.run(_serve(app, sockets, ready, checks_user=checks_user, share_with_team=share_with_team))
 
 
 def _listen_on_ipv6(port: int) -> list[socket.socket]:
@@ -45,7 +48,12 @@ def _listen_on_ipv6(port: int) -> list[socket.socket]:
 
 
 async def _serve(
-    app: App, sockets: list[socket.socket], ready: Callable[[str], None], *, checks_user: bool
+    app: App,
+    sockets: list[socket.socket],
+    ready: Callable[[str], None],
+    *,
+    checks_user: bool,
+    share_with_team: TeamSharer | None = None,
 ) -> Ending | None:
     login = LinkLogin(app, sockets[0].getsockname()[1], checks_user=checks_user)
     load = LoadSampler(app.context.database)
@@ -64,7 +72,7 @@ async def _serve(
         for task in tasks:
             task.cancel()
 
-    site = PathRouter({"": DashboardRoutes(app, login, load)})
+    site = PathRouter({"": DashboardRoutes(app, login, load, share_with_team)})
     # The certificate configured for `cortex serve` does not cover this server's host name.
     plain = structs.replace(app.context.settings, serve_tls_cert=None, serve_tls_key=None)
     await server.serve(site, plain, sockets[0], start, cancel_tasks, *sockets[1:])

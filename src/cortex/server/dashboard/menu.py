@@ -1,16 +1,26 @@
-"""The menu, which lists the pages that the caller may see and that are relevant to this database."""
+"""The navigation bar: the pages that the caller may see and that are in use, and the project switcher."""
 
 from collections.abc import Awaitable, Callable
 
+from cortex.dispatch.confinement import confine
 from cortex.ops.agents import agents
 from cortex.ops.cluster import conflicts, status
-from cortex.ops.facts import graph, read
+from cortex.ops.facts import browse, graph, read
 from cortex.ops.ledger import ledger
 from cortex.ops.node import api_keys, health
 from cortex.ops.node_state import hub_state
 from cortex.ops.operation import Operation
 from cortex.ops.search import search
-from cortex.server.dashboard.request import PageRequest
+from cortex.server.dashboard.rendering import build_link
+from cortex.server.dashboard.request import Menu, PageRequest
+
+# The dashboard's project switcher lists this many projects, and has a text field for the others.
+SWITCHER_PROJECTS_MAX = 100
+
+_UNDER_MORE = frozenset({"Graph", "Agents", "Ledger", "Server", "Cluster", "Keys"})
+_PROJECT_SECTIONS = frozenset({"", "facts", "search", "review", "activity", "graph"})
+# These parameters are not valid in another project.
+_RESET_BY_SWITCH = frozenset({"project", "project_prefix", "cursor", "after", "before", "offset", "entity", "done"})
 
 
 async def _has_code(request: PageRequest) -> bool:
@@ -37,9 +47,9 @@ async def _has_other_keys(request: PageRequest) -> bool:
 # The path, the name, an operation that the page needs, and the condition for showing it.
 _PAGES: tuple[tuple[str, str, Operation, Callable[[PageRequest], Awaitable[bool]] | None], ...] = (
     ("/", "Overview", read.list_facts, None),
-    ("/review", "Review", read.list_facts, None),
     ("/facts", "Facts", read.list_facts, None),
     ("/search", "Search", search.find, None),
+    ("/review", "Review", read.list_facts, None),
     ("/activity", "Activity", read.list_facts, None),
     ("/graph", "Graph", graph.show, None),
     # Code operations need the same permission as this one. Naming them here would import code memory.
@@ -53,10 +63,24 @@ _PAGES: tuple[tuple[str, str, Operation, Callable[[PageRequest], Awaitable[bool]
 )
 
 
-async def list_pages(request: PageRequest, current_path: str) -> list[tuple[str, str]]:
-    """Return the path and name of each menu entry. The current page is listed even if its feature is unused."""
-    return [
-        (path, name)
+async def build_menu(request: PageRequest, current_path: str) -> Menu:
+    """Build links that keep the selected project. The current page is listed even if its feature is unused."""
+    pages = [
+        (build_link(path[1:], project=request.project), name)
         for path, name, operation, is_in_use in _PAGES
         if request.may(operation) and (is_in_use is None or path == current_path or await is_in_use(request))
     ]
+    main = [(link, name) for link, name in pages if name not in _UNDER_MORE]
+    more = [(link, name) for link, name in pages if name in _UNDER_MORE]
+    section = current_path.split("/")[1]
+    if section not in _PROJECT_SECTIONS or not request.may(read.list_facts):
+        return Menu(main, more)
+    names = await browse.list_project_names(confine(request.context), SWITCHER_PROJECTS_MAX + 1)
+    filters = {name: request.query.getlist(name) for name in request.query if name not in _RESET_BY_SWITCH}
+    return Menu(
+        main,
+        more,
+        projects=[(build_link(section, **filters, project=name), name) for name in names[:SWITCHER_PROJECTS_MAX]],
+        all_projects_link=build_link(section, **filters),
+        has_unlisted_projects=len(names) > SWITCHER_PROJECTS_MAX,
+    )

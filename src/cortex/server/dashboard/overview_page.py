@@ -1,13 +1,15 @@
-"""The home page: new facts, the review queue, the connected clients and the next briefing."""
+"""The home page: new facts and their trend, the review queue, the connected clients and the next briefing."""
 
 import logging
 from collections.abc import Awaitable
-from typing import TypeVar
+from datetime import timedelta
+from functools import partial
+from typing import Any, TypeVar
 
 from msgspec import structs
 from starlette.responses import Response
 
-from cortex.base import limits
+from cortex.base import limits, times
 from cortex.base.quoting import escape_tags
 from cortex.errors import CortexError, Internal
 from cortex.memory.anchors import stored
@@ -17,10 +19,11 @@ from cortex.memory.recall.arranging import Arrangement
 from cortex.memory.recall.briefings import Briefing, build_briefing
 from cortex.ops.activity.model import ListActivity
 from cortex.ops.anchors.reading import check_facts, load_code_jobs
+from cortex.ops.facts.browse import BrowseFacts, count_by_day
 from cortex.ops.facts.projects import ListProjects, ProjectSummary
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.node.health import ReadHealth
-from cortex.ops.operation import Request
+from cortex.ops.operation import Instant, Request
 from cortex.ops.review.files import open_files
 from cortex.ops.review.model import ListReview, ReviewQueue
 from cortex.ops.search.hook_request import SelectHookFacts
@@ -31,6 +34,7 @@ from cortex.settings.project_detection import USER
 logger = logging.getLogger("cortex.dashboard")
 
 RECENT_FACTS = 6
+_TREND_DAYS = 30
 
 T = TypeVar("T")
 
@@ -40,6 +44,9 @@ async def show(request: PageRequest) -> Response:
     listed = await request.kept.answer(request.context.caller, ListProjects(), request.call, version)
     projects = [project for project in listed.projects if project.facts]
     project = request.get_query_value("project") or _choose_project(projects, request.context.caller.project)
+    # For an inaccessible project, the briefing's panel shows the error.
+    selected = request.project if request.context.reach.includes(project) else None
+    recent = await request.call(ListFacts(project=selected, all_projects=selected is None, limit=RECENT_FACTS))
     health = await request.call(ReadHealth())
     return rendering.render_page(
         "overview.html",
@@ -48,9 +55,12 @@ async def show(request: PageRequest) -> Response:
         alarms=[check for check in health.checks if check.status != "ok" and check.name != "embeddings"],
         projects=projects,
         project=project,
-        recent=(await request.call(ListFacts(all_projects=True, limit=RECENT_FACTS))).facts,
+        selected=selected,
+        recent=recent.facts,
+        sharing=await request.read_sharing(recent.facts),
+        trend=await _read_panel(_read_trend(request, selected, version)) if projects else None,
         briefing=await _read_panel(preview_briefing(request, project)) if projects else None,
-        queue=await _read_panel(_count_waiting(request, version)) if projects else None,
+        queue=await _read_panel(_count_waiting(request, selected, version)) if projects else None,
         activity=await _read_panel(request.call_cached(ListActivity(limit=1))),
     )
 
@@ -67,13 +77,24 @@ async def _read_version(request: PageRequest) -> list[int | None] | None:
     return None if None in versions else versions
 
 
-async def _count_waiting(request: PageRequest, version: object) -> ReviewQueue:
+async def _read_trend(request: PageRequest, project: str | None, version: object) -> dict[str, int]:
+    """Count the current facts that became valid on each of the last days, oldest first."""
+    today = times.parse(request.context.now()).date()
+    days = [str(today - timedelta(days=back)) for back in reversed(range(_TREND_DAYS))]
+    query = BrowseFacts(project=project, all_projects=project is None, since=Instant(f"{days[0]}T00:00:00Z"))
+    count = partial(request.call_listing, count_by_day)
+    counted: Any = await request.kept.answer(request.context.caller, query, count, version)
+    return {day: counted.days[day] for day in days}
+
+
+async def _count_waiting(request: PageRequest, project: str | None, version: object) -> ReviewQueue:
     """Read the review queue without its items, so that the cache holds no text."""
 
     async def read(query: Request[ReviewQueue]) -> ReviewQueue:
         return structs.replace(await request.call(query), items=[])
 
-    return await request.kept.answer(request.context.caller, ListReview(all_projects=True, limit=1), read, version)
+    query = ListReview(project=project, all_projects=project is None, limit=1)
+    return await request.kept.answer(request.context.caller, query, read, version)
 
 
 async def _read_panel(reading: Awaitable[T]) -> T | CortexError:

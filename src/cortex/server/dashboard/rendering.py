@@ -2,12 +2,10 @@
 
 import hashlib
 import re
-from collections.abc import Iterable
 from functools import cache
 from importlib.resources import files
 from itertools import dropwhile
 from pathlib import PurePath
-from typing import Any
 from urllib.parse import quote, urlencode
 
 import msgspec
@@ -19,13 +17,9 @@ from cortex.base import ids, times
 from cortex.base.plurals import format_count
 from cortex.errors import CortexError
 from cortex.memory.anchors.stored import strip_records, summarize_records
+from cortex.server.dashboard import markdown
+from cortex.server.dashboard.invisible import list_unseen, reveal_invisible
 
-# Invisible and direction-changing characters, which can disguise text. The joiners and selectors used by emoji and
-# Persian are excluded, because they have a visible effect.
-_UNSEEN = re.compile("[\x00-\x08\x0b-\x1f\x7f-\x9f\u00ad\u034f\u061c\u115f\u1160\u17b4\u17b5\u180e\u200b\u200e\u200f"
-                     "\u2028-\u202e\u2060-\u206f\u2800\u3164\ufeff\uffa0\ufff9-\ufffb\U0001d173-\U0001d17a"
-                     "\U000e0000-\U000e0fff]")  # fmt: skip
-_WRITTEN_OUT = re.compile(r"\[U\+([0-9A-F]{4,5})\]")
 _CODE = re.compile(r"`([^`]+)`")
 _ID = re.compile(r"([0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12})")
 _MONTHS = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"]
@@ -34,25 +28,6 @@ _DIFF_CLASSES = {"+": "inserted", "-": "removed", "@": "hunk"}
 _DIFF_LINES_MAX = 1_000
 
 KINDS = {".css": "text/css", ".js": "text/javascript", ".svg": "image/svg+xml"}
-
-
-def reveal_invisible(value: Any) -> Any:
-    """Write invisible characters as `[U+XXXX]`. This is applied to every template value before escaping."""
-    if value is None:
-        return ""
-    if isinstance(value, Markup) or not isinstance(value, str):
-        return value
-    return _UNSEEN.sub(lambda found: f"[U+{ord(found[0]):04X}]", value)
-
-
-def list_unseen(text: str) -> str:
-    return str(reveal_invisible("".join(sorted(set(_UNSEEN.findall(text))))))
-
-
-def restore_unseen(text: str, listed: str) -> str:
-    """Undo `reveal_invisible` for the characters that `list_unseen` listed."""
-    characters = {match[0]: chr(int(match[1], 16)) for match in _WRITTEN_OUT.finditer(listed)}
-    return _WRITTEN_OUT.sub(lambda match: characters.get(match[0], match[0]), text)
 
 
 def format_time(stored: str | None) -> str:
@@ -86,16 +61,6 @@ def format_message(text: str) -> Markup:
     return Markup(_CODE.sub(r"<code>\1</code>", str(escape(reveal_invisible(text)))))  # noqa: S704 (escaped before)
 
 
-def split_highlights(text: str, spans: Iterable[tuple[int, int]]) -> list[tuple[bool, str]]:
-    """Split text into (is highlighted, piece) pairs."""
-    pieces, at = [], 0
-    for start, end in sorted(spans):
-        if start >= at and end > start:
-            pieces += [(False, text[at:start]), (True, text[start:end])]
-            at = end
-    return [piece for piece in (*pieces, (False, text[at:])) if piece[1]]
-
-
 def split_ids(text: str) -> list[tuple[bool, str]]:
     """Split text into (is a fact ID, piece) pairs."""
     return [(bool(_ID.fullmatch(piece)), piece) for piece in _ID.split(text) if piece]
@@ -116,8 +81,8 @@ def shorten_tree_name(tree: str) -> str:
 
 def build_link(*segments: str, **query: object) -> str:
     path = "/" + "/".join(quote(segment, safe="") for segment in segments)
-    parameters = {name: value for name, value in query.items() if value not in {None, ""}}
-    return f"{path}?{urlencode(parameters)}" if parameters else path
+    parameters = {name: value for name, value in query.items() if value not in (None, "", [])}
+    return f"{path}?{urlencode(parameters, doseq=True)}" if parameters else path
 
 
 @cache
@@ -152,6 +117,9 @@ def create_environment() -> Environment:
         "short": ids.shorten_id,
         "message": format_message,
         "counted": format_count,
+        "split_fact": markdown.split_fact,
+        "markdown": markdown.render_markdown,
+        "preview": markdown.render_preview,
         "unseen": list_unseen,
         "diff_lines": classify_diff_lines,
         "tree_name": shorten_tree_name,

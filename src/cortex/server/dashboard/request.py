@@ -1,18 +1,22 @@
 """The authenticated request that page handlers receive."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TypeVar
+from typing import Any, NamedTuple, TypeVar
 from urllib.parse import parse_qsl
 
 from msgspec import Struct
+from starlette.datastructures import QueryParams
 from starlette.requests import Request as HttpRequest
 
 from cortex.app import App
 from cortex.base import limits
-from cortex.dispatch.invoke import is_permitted, permit
+from cortex.dispatch.invoke import invoke, is_permitted, permit
 from cortex.errors import Forbidden, Invalid, TooLarge
+from cortex.memory.browsing import Sharing
+from cortex.memory.model import Fact
 from cortex.ops.context import Context
+from cortex.ops.facts import browse
 from cortex.ops.operation import Operation, Request
 from cortex.server.dashboard.notices import NoticeStore
 from cortex.server.dashboard.slow_query_cache import SlowQueryCache
@@ -22,6 +26,18 @@ FORM_BYTES_MAX = 64 << 10
 FACT_FORM_BYTES_MAX = 6 * limits.CONTENT_BYTES_MAX + FORM_BYTES_MAX
 
 R = TypeVar("R", bound=Struct)
+# Writes a fact to the team files of the clone in which `cortex ui` runs, and returns notes for the user.
+TeamSharer = Callable[[str], list[str]]
+
+
+class Menu(NamedTuple):
+    """The navigation bar. Each entry is a link and a name."""
+
+    main: Sequence[tuple[str, str]] = ()
+    more: Sequence[tuple[str, str]] = ()
+    projects: Sequence[tuple[str, str]] = ()
+    all_projects_link: str | None = None
+    has_unlisted_projects: bool = False
 
 
 @dataclass(frozen=True)
@@ -33,11 +49,11 @@ class PageRequest:
     key_name: str
     theme: str
     path: Mapping[str, str]
-    query: Mapping[str, str]
+    query: QueryParams
     form: Mapping[str, str]
     kept: SlowQueryCache
-    # The path and name of each menu entry.
-    menu: Sequence[tuple[str, str]] = ()
+    menu: Menu = field(default_factory=Menu)
+    share_with_team: TeamSharer | None = None
     notices: NoticeStore = field(default_factory=NoticeStore)
 
     async def call(self, request: Request[R]) -> R:
@@ -46,6 +62,13 @@ class PageRequest:
     async def call_cached(self, request: Request[R]) -> R:
         """Call an operation through the slow query cache. Never use this for fact texts: `forget` does not clear it."""
         return await self.kept.answer(self.context.caller, request, self.call)
+
+    async def call_listing(self, operation: Operation, request: Struct) -> Any:
+        """Call one of the dashboard's variants of `fact.list`, which are not in the catalog."""
+        return await invoke(self.context, operation, request)
+
+    async def read_sharing(self, facts: Sequence[Fact]) -> dict[str, Sharing]:
+        return await browse.read_sharing(self.context, facts)
 
     def permit(self, operation: Operation) -> None:
         permit(self.context.caller.grant, operation)
@@ -57,6 +80,11 @@ class PageRequest:
     def is_local(self) -> bool:
         """Whether the caller is the database's owner in `cortex ui`, rather than an API key."""
         return self.context.caller.grant.key is None
+
+    @property
+    def project(self) -> str | None:
+        """The project that is selected in the switcher, or None for all projects."""
+        return self.get_query_value("project")
 
     def get_query_value(self, name: str) -> str | None:
         return self.query.get(name, "").strip() or None

@@ -9,7 +9,6 @@ from starlette.responses import JSONResponse, Response
 from cortex.base.plurals import format_count
 from cortex.errors import CortexError, Invalid
 from cortex.memory.review.cases import KINDS
-from cortex.ops.facts.projects import ListProjects
 from cortex.ops.review import deciding
 from cortex.ops.review.actions import find_label
 from cortex.ops.review.model import (
@@ -24,6 +23,7 @@ from cortex.ops.review.model import (
     UndoReview,
 )
 from cortex.server.dashboard import forms, rendering
+from cortex.server.dashboard.invisible import reveal_invisible
 from cortex.server.dashboard.notices import ActionFailure, ActionNotice
 from cortex.server.dashboard.request import PageRequest
 from cortex.server.problems import get_http_status
@@ -59,12 +59,13 @@ class QueuePage:
 
 
 async def show(request: PageRequest, fault: CortexError | None = None) -> Response:
+    page = await _read_page(request)
     return rendering.render_page(
         "review.html",
         200 if fault is None else get_http_status(fault),
         request=request,
-        page=await _read_page(request),
-        projects=(await request.call_cached(ListProjects())).projects,
+        page=page,
+        sharing=await request.read_sharing([entry.fact for item in page.items for entry in item.facts]),
         may_act=request.may(deciding.decide),
         notice=forms.pop_notice(request),
         fault=fault,
@@ -78,7 +79,7 @@ async def act(request: PageRequest) -> Response:
         outcome = await request.call(_read_decision(request))
     except CortexError as error:
         if wants_json:
-            return JSONResponse({"error": rendering.reveal_invisible(str(error))}, get_http_status(error))
+            return JSONResponse({"error": reveal_invisible(str(error))}, get_http_status(error))
         return await show(request, error)
     notice = _summarize(outcome, request.form["action"])
     if wants_json:
@@ -155,12 +156,12 @@ def _find_label(item_id: str, action: str) -> str:
 
 def _build_json_reply(outcome: ReviewOutcome, notice: ActionNotice) -> dict[str, object]:
     return {
-        "summary": rendering.reveal_invisible(notice.summary),
-        "notes": [rendering.reveal_invisible(note) for note in notice.notes],
+        "summary": reveal_invisible(notice.summary),
+        "notes": [reveal_invisible(note) for note in notice.notes],
         "ok": outcome.ok,
         "proposed": outcome.proposed,
         "outcomes": [
-            {"item": one.item, "summary": rendering.reveal_invisible(one.summary), "error": one.error, "undo": one.undo}
+            {"item": one.item, "summary": reveal_invisible(one.summary), "error": one.error, "undo": one.undo}
             for one in outcome.outcomes
         ],
     }

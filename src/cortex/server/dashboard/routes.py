@@ -41,6 +41,7 @@ from cortex.server.dashboard.request import (
     FACT_FORM_BYTES_MAX,
     FORM_BYTES_MAX,
     PageRequest,
+    TeamSharer,
     check_origin,
     read_form,
     read_theme,
@@ -75,7 +76,8 @@ ASSETS = ("actions.css", "actions.js", "dashboard.css", "dashboard.js", "graph.j
 class DashboardRoutes:
     """The pages as an ASGI application."""
 
-    def __init__(self, app: App, login: Login, load: LoadSampler) -> None:
+    def __init__(self, app: App, login: Login, load: LoadSampler, share_with_team: TeamSharer | None = None) -> None:
+        self._share_with_team = share_with_team
         self._app = app
         self._slow_queries = SlowQueryCache()
         self._notices = NoticeStore()
@@ -88,6 +90,7 @@ class DashboardRoutes:
             ("GET", "/review", review_page.show),
             ("POST", "/review", review_page.act),
             ("GET", "/facts", fact_list_page.show),
+            ("GET", "/facts.{format}", fact_list_page.download),
             ("POST", "/facts", fact_list_page.act),
             ("GET", "/facts/{id}", fact_page.show),
             ("POST", "/facts/{id}", fact_page.act),
@@ -165,12 +168,13 @@ class DashboardRoutes:
                 key_name=admitted.name,
                 theme=read_theme(request),
                 path=request.path_params,
-                query=dict(request.query_params),
+                query=request.query_params,
                 form=form,
                 kept=self._slow_queries,
                 notices=self._notices,
+                share_with_team=self._share_with_team,
             )
-            page_request = replace(page_request, menu=await menu.list_pages(page_request, request.url.path))
+            page_request = replace(page_request, menu=await menu.build_menu(page_request, request.url.path))
             request.state.page_request = page_request
             answer = await page(page_request)
             if request.method == "POST":

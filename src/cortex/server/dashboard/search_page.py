@@ -12,7 +12,6 @@ from cortex.base import times
 from cortex.errors import CortexError
 from cortex.memory.model import Fact
 from cortex.ops.facts.day_counts import CountDays, DayCount
-from cortex.ops.facts.projects import ListProjects
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.operation import Instant
 from cortex.ops.search.search import SearchFacts
@@ -30,11 +29,12 @@ _NAIVE = re.compile(r"(\d{4}-\d\d-\d\d)(?:[ T](\d\d:\d\d)(:\d\d)?)?(?: UTC)?", r
 
 @dataclass(frozen=True)
 class Excerpt:
-    """A listed fact, with its text as (is highlighted, piece) pairs."""
+    """A listed fact, with the words to highlight."""
 
     fact: Fact
-    pieces: list[tuple[bool, str]]
+    words: Sequence[str] = ()
     later: Sequence[Fact] = ()
+    snippet: str = ""
 
 
 @dataclass(frozen=True)
@@ -76,7 +76,7 @@ async def show(request: PageRequest) -> Response:
         "search.html",
         400 if fault else 200,
         request=request,
-        projects=(await request.call_cached(ListProjects())).projects,
+        sharing=await request.read_sharing([row.fact for row in found.rows]),
         slider=_build_slider(days.days, request.context.now()),
         at=at,
         found=found,
@@ -108,11 +108,12 @@ async def _find_facts(request: PageRequest, filters: dict[str, Any]) -> Listing:
     query = request.get_query_value("q")
     if query is None:
         page = await request.call(ListFacts(limit=_SHOWN, cursor=request.get_query_value("cursor"), **filters))
-        return Listing([Excerpt(fact, [(False, fact.content)]) for fact in page.facts], [], page.next)
+        return Listing([Excerpt(fact) for fact in page.facts], [], page.next)
     mode: Any = request.get_choice("mode", "hybrid", "text", "semantic", "deep")
     result = await request.call(SearchFacts(query=query, mode=mode, top_k=_SHOWN, **filters))
     rows = [
-        Excerpt(hit.fact, rendering.split_highlights(hit.snippet, hit.highlights), hit.later) for hit in result.hits
+        Excerpt(hit.fact, [hit.snippet[start:end] for start, end in hit.highlights], hit.later, hit.snippet)
+        for hit in result.hits
     ]
     return Listing(rows, [result.period.describe(), *result.notes] if result.period else result.notes)
 

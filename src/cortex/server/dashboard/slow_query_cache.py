@@ -9,7 +9,7 @@ import msgspec
 from msgspec import Struct
 
 from cortex.ops.context import Caller
-from cortex.ops.operation import Request
+from cortex.ops.operation import Request, encode_custom
 
 REUSE_FACTOR = 30
 ENTRIES_MAX = 200
@@ -34,7 +34,8 @@ class SlowQueryCache:
         If `version` is passed and has not changed, a result is reused for up to UNCHANGED_SECONDS.
         """
         grant = caller.grant
-        key = (type(request), msgspec.msgpack.encode(request), caller.project, grant.scope, grant.reach)
+        encoded = msgspec.msgpack.encode(request, enc_hook=encode_custom)
+        key = (type(request), encoded, caller.project, grant.scope, grant.reach)
         until, result, made_at, made_from = self._entries.get(key, (0.0, None, 0.0, None))
         started = time.monotonic()
         is_unchanged = version is not None and version == made_from and started < made_at + UNCHANGED_SECONDS

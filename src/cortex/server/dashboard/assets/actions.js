@@ -1,6 +1,6 @@
 // Conveniences for the forms that change facts. All of those forms also work without this script.
 
-/** Keep "Select all", the count and the buttons in step with the checkboxes of the list. */
+/** Keep "Select all" and the count in step with the checkboxes of the list. */
 function trackSelection(form) {
   const all = form.querySelector("[data-select-all]");
   const boxes = [...form.querySelectorAll(".pick input")];
@@ -9,7 +9,6 @@ function trackSelection(form) {
     all.checked = count > 0 && count === boxes.length;
     all.indeterminate = count > 0 && count < boxes.length;
     form.querySelector("[data-selected-count]").textContent = `${count} of ${boxes.length} selected`;
-    for (const button of form.querySelectorAll(".toolbar button")) button.disabled = count === 0;
   };
   form.addEventListener("change", (event) => {
     if (event.target === all) for (const box of boxes) box.checked = all.checked;

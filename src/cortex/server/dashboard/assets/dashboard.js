@@ -110,7 +110,7 @@ function updateWhileTyping(form) {
     const address = `${form.action}?${new URLSearchParams(fields)}`;
     history.replaceState(null, "", address);
     try {
-      await refreshParts(address, "[data-part]", { signal: asking.signal });
+      await refreshParts(address, "[data-part], #switcher", { signal: asking.signal });
     } catch (error) {
       if (error.name !== "AbortError") form.submit();
     }
@@ -144,6 +144,38 @@ function enableThemeSwitch(form) {
   });
 }
 
+/** Focus the page's search box on `/`. A page without one opens the Facts page, unless it has an open editor. */
+function focusSearch(event) {
+  if (event.key !== "/" || event.ctrlKey || event.metaKey || event.defaultPrevented) return;
+  if (event.target.matches("textarea, select, input:not([type=checkbox], [type=range])")) return;
+  const box = document.querySelector("input[type=search]");
+  const facts = document.querySelector('.bar nav a[href^="/facts"]');
+  const hasDraft = [...document.querySelectorAll("textarea")].some((field) => field.value !== field.defaultValue);
+  if (box) {
+    event.preventDefault();
+    box.focus();
+    box.select();
+  } else if (facts && !hasDraft && !document.querySelector(".fold[open], [data-busy]")) {
+    event.preventDefault();
+    location.assign(`${facts.href}#q`);
+  }
+}
+
+/** Close an open dropdown on Escape, or on a click outside it. */
+function closeDropdowns(event) {
+  for (const dropdown of document.querySelectorAll(".dropdown[open]")) {
+    if (event.key === "Escape") {
+      dropdown.open = false;
+      dropdown.querySelector("summary").focus();
+    } else if (event.type === "click" && !dropdown.contains(event.target)) {
+      dropdown.open = false;
+    }
+  }
+}
+
+window.addEventListener("keydown", focusSearch);
+document.addEventListener("keydown", closeDropdowns);
+document.addEventListener("click", closeDropdowns);
 for (const form of document.querySelectorAll("form[data-instant]")) updateWhileTyping(form);
 for (const form of document.querySelectorAll("form.theme")) enableThemeSwitch(form);
 // Listen on the document, to also cover forms that a live section adds later.

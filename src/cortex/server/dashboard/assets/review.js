@@ -330,7 +330,7 @@ async function enqueue(command) {
 // These listeners capture, so that they come before those of actions.js.
 document.addEventListener("keydown", (event) => {
   const { key, target } = event;
-  if (event.isComposing || event.altKey) return;
+  if (event.isComposing || event.altKey || target.closest(".dropdown[open]")) return;
   if (target.matches("input, select, textarea")) {
     if (key !== "Escape" || !target.closest(".item")) return;
     event.preventDefault();

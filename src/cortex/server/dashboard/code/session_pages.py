@@ -10,9 +10,9 @@ from cortex.code.model import CodeSession, MergeStrategy, ResolutionChoice
 from cortex.code.sessions import jobs
 from cortex.code.sessions.results import SessionChanges, SessionMerge
 from cortex.errors import Conflict, CortexError, Invalid, NotFound
-from cortex.server.dashboard import rendering
 from cortex.server.dashboard.code.colouring import split_change
 from cortex.server.dashboard.code.visit import WorkspaceVisit
+from cortex.server.dashboard.invisible import reveal_invisible
 from cortex.server.problems import get_http_status
 
 _SESSIONS_PER_PAGE = 6
@@ -126,4 +126,4 @@ def _render_merge(visit: WorkspaceVisit, merge: SessionMerge, fault: CortexError
 def _choose_draft(conflict: TreeConflict) -> str:
     """Return the editor's initial text. Return "" if the page cannot show it exactly, since saving would alter it."""
     text = conflict.proposal or conflict.theirs or conflict.ours or ""
-    return "" if conflict.abridged or rendering.reveal_invisible(text) != text else text
+    return "" if conflict.abridged or reveal_invisible(text) != text else text

@@ -1,0 +1,174 @@
+"""The reads behind the dashboard's lists of facts.
+
+They are variants of `fact.list`, so `invoke` gives them its permissions, validation and checks of followed files and
+the repository. They are not in the catalog, so no other interface offers them.
+"""
+
+import heapq
+from collections import Counter
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from dataclasses import replace
+from itertools import islice
+from operator import attrgetter
+from typing import Annotated, Any, TypeVar, get_type_hints
+
+from msgspec import Meta, Struct, structs
+
+from cortex.base import limits
+from cortex.memory import browsing, projects
+from cortex.memory.browsing import FacetCounts, FactSelection, Position, Sharing, Sort, SortedRow
+from cortex.memory.lookup import Filters
+from cortex.memory.model import Fact
+from cortex.memory.search.snippets import Matcher
+from cortex.memory.sources import FactSource, hide_user
+from cortex.memory.time_view import TimeView
+from cortex.ops import fields, spelling
+from cortex.ops.anchors.reading import attach_to_all
+from cortex.ops.context import Context
+from cortex.ops.facts.read import FactPage, ListFacts, list_facts
+from cortex.ops.facts.stale import find_stale
+from cortex.ops.operation import Operation
+from cortex.ops.sources import open_sources
+from cortex.retrieval.index import full_text
+
+T = TypeVar("T")
+
+
+class BrowseFacts(ListFacts, frozen=True, kw_only=True):
+    """List facts that contain some words, in a chosen order."""
+
+    words: str | None = None
+    sharing: Sharing | None = None
+    sort: Sort = "newest"
+    after: tuple[Annotated[int, Meta(ge=0, le=limits.SEQ_MAX)] | str, str] | None = None
+
+    def check(self) -> None:
+        super().check()
+        fields.check_bytes("the query", self.words or "", limits.QUERY_BYTES_MAX)
+
+
+class BrowsedFacts(FactPage, frozen=True, kw_only=True):
+    """A page, and the counts of all pages. `matches` has the words to highlight in each fact."""
+
+    counts: FacetCounts
+    next_position: Position | None = None
+    matches: dict[str, list[str]] = {}
+
+
+class FactsByDay(Struct, frozen=True):
+    """The number of facts that became valid on each day."""
+
+    days: Counter[str]
+
+
+def declare_listing(run: Callable[[Context, Any], Awaitable[Struct]]) -> Operation:
+    hints = get_type_hints(run)
+    return replace(list_facts, request=hints["request"], response=hints["return"], run=run, reads_sources=True)
+
+
+@declare_listing
+async def browse_facts(ctx: Context, request: BrowseFacts) -> BrowsedFacts:
+    def read(selections: list[FactSelection], unchecked: int) -> BrowsedFacts:
+        rows = list(merge_sorted(selections, request.sort, after=request.after, limit=request.limit + 1))
+        facts = [row.read_fact() for row in rows[: request.limit]]
+        return BrowsedFacts(
+            facts=facts,
+            next=None,
+            unchecked=unchecked,
+            counts=browsing.count_facets(selections),
+            next_position=rows[-2].position if len(rows) > request.limit else None,
+            matches=_find_matches(selections[0], facts, request.words or ""),
+        )
+
+    page = await read_selections(ctx, request, read)
+    return structs.replace(page, facts=await attach_to_all(ctx, page.facts))
+
+
+@declare_listing
+async def count_by_day(ctx: Context, request: BrowseFacts) -> FactsByDay:
+    def read(selections: list[FactSelection], _unchecked: int) -> FactsByDay:
+        return FactsByDay(sum(map(browsing.count_by_day, selections), Counter()))
+
+    return await read_selections(ctx, request, read)
+
+
+async def read_selections(ctx: Context, request: BrowseFacts, read: Callable[[list[FactSelection], int], T]) -> T:
+    """Call `read` with the matching facts of each database, and the number that could not be checked for staleness."""
+    sources = await open_sources(ctx)
+    if request.types and not sources.is_single:
+        request = await spelling.respell_filters(sources.contexts[-1], request)
+    names = fields.list_projects(ctx, request.project, every=request.all_projects)
+    filters = fields.narrow_filters(fields.filters(ctx, names, request.types, request.tags), request)
+    filters = structs.replace(filters, pinned=request.pinned, agent=request.agent)
+    filters = filters.with_dates(request.since, request.until)
+    if ctx.hides_user:  # The private database is missing, so `sources` cannot tell.
+        filters = await ctx.database.read(lambda tx: hide_user(tx, filters))
+
+    def make_view(now: str) -> TimeView:
+        return TimeView(as_of=None if request.every else now)
+
+    stale = [await find_stale(one, filters, make_view(ctx.now())) for one in sources.contexts if request.stale]
+
+    def select(opened: list[FactSource], now: str) -> T:
+        selections = []
+        for place, (tx, visible) in enumerate(opened):
+            narrowed = stale[place].narrow(visible) if stale else visible
+            is_private = sources.contexts[place].settings.is_private_file
+            selection = browsing.select_facts(tx, narrowed, make_view(now), is_private=is_private)
+            if stale:
+                selection = replace(selection, accepts=stale[place].includes)
+            if request.sharing:
+                selection = browsing.match_sharing(selection, request.sharing)
+            if request.words:
+                selection = browsing.match_words(selection, request.words)
+            selections.append(selection)
+        return read(selections, sum(one.unchecked for one in stale))
+
+    return await sources.read(filters, select)
+
+
+def merge_sorted(
+    selections: list[FactSelection], sort: Sort, *, after: Position | None = None, limit: int | None = None
+) -> Iterator[SortedRow]:
+    runs = [browsing.iter_sorted(selection, sort, after=after, limit=limit) for selection in selections]
+    return islice(heapq.merge(*runs, key=attrgetter("position"), reverse=sort in browsing.DESCENDING), limit)
+
+
+def _find_matches(selection: FactSelection, facts: list[Fact], words: str) -> dict[str, list[str]]:
+    query = full_text.parse(words, None)
+    if query is None:
+        return {}
+    matcher = Matcher(selection.tx, structs.replace(query, prefixes=browsing.list_prefixes(query)))
+    matches = {}
+    for fact in facts:
+        snippet, spans = matcher.make_snippet(fact.content)
+        matches[fact.id] = [snippet[start:end] for start, end in spans]
+    return matches
+
+
+async def read_sharing(ctx: Context, facts: Sequence[Fact]) -> dict[str, Sharing]:
+    """Find the private and team facts among facts that the caller has already read."""
+    sources = await open_sources(ctx)
+
+    def read(opened: list[FactSource], _now: str) -> dict[str, Sharing]:
+        sharing: dict[str, Sharing] = {}
+        for one, source in zip(sources.contexts, opened, strict=True):
+            sharing |= browsing.read_sharing(source.tx, facts, is_private=one.settings.is_private_file)
+        return sharing
+
+    return await sources.read(Filters(projects=()), read)
+
+
+async def list_project_names(ctx: Context, limit: int) -> list[str]:
+    """Return the first accessible projects by name. Unlike `project.list`, this does not read their facts."""
+
+    def read(opened: list[FactSource], _now: str) -> list[str]:
+        names: set[str] = set()
+        for tx, filters in opened:
+            within, bindings = filters.to_sql()
+            query = f"SELECT p.name FROM project AS p WHERE {within} AND {projects.IN_USE} ORDER BY 1 LIMIT {limit:d}"
+            names.update(str(name) for (name,) in tx.execute(query, bindings))
+        return sorted(names)[:limit]
+
+    sources = await open_sources(ctx)
+    return await sources.read(Filters(projects=None, reach=ctx.reach), read)

@@ -1,0 +1,136 @@
+"""The filters in the Facts page's URL, and the facet links that change them."""
+
+import heapq
+import re
+from collections import Counter
+from dataclasses import dataclass
+from typing import Any, NamedTuple
+
+import msgspec
+
+from cortex.base.letter_case import fold_case
+from cortex.base.request_base import LastInstant
+from cortex.errors import Invalid
+from cortex.memory.browsing import FacetCounts
+from cortex.ops.operation import Instant
+from cortex.server.dashboard import forms, rendering
+from cortex.server.dashboard.request import PageRequest
+
+# A facet on the Facts page lists this many of its most common values.
+FACET_VALUES_MAX = 30
+
+SORT_LABELS = {
+    "newest": "Newest change",
+    "oldest": "Oldest change",
+    "date": "Valid from, latest first",
+    "longest": "Longest",
+    "type": "Type",
+    "project": "Project",
+}
+_SWITCHES = {"stale": "only stale", "pinned": "only pinned", "every": "with outdated"}
+_SINGLE = ("q", "project", "project_prefix", "agent", "type", "sharing", "meta", "since", "until", "sort", *_SWITCHES)
+_DATE = re.compile(r"\d{4}-\d\d-\d\d", re.ASCII)
+
+
+class FacetValue(NamedTuple):
+    """A value, its number of facts, and the link that selects or deselects it."""
+
+    name: str
+    facts: int
+    link: str
+    is_selected: bool
+
+
+class Facet(NamedTuple):
+    """The most common values of a field. `omitted` counts the others."""
+
+    title: str
+    values: list[FacetValue]
+    omitted: int
+
+
+@dataclass(frozen=True)
+class FactFilters:
+    """The URL's parameters. Only `tag` can be repeated, because a tag may contain a comma."""
+
+    values: dict[str, str]
+    tags: list[str]
+
+    def link(self, path: str = "facts", **changes: object) -> str:
+        return rendering.build_link(path, **{**self.values, "tag": self.tags, **changes})
+
+    def list_active(self) -> list[tuple[str, str]]:
+        """Return a label and a link that removes it, for each filter that has no control on the first screen."""
+        active = [
+            (_SWITCHES.get(name) or f"{name.replace('_', ' ')}: {value}", self.link("facts", **{name: None}))
+            for name, value in self.values.items()
+            if name not in {"q", "project", "sort"}
+        ]
+        return active + [(f"tag: {tag}", self._describe_value("tag", tag, 0).link) for tag in self.tags]
+
+    def list_facets(self, counts: FacetCounts) -> list[Facet]:
+        counters = {"type": counts.types, "tag": counts.tags, "agent": counts.agents}
+        if set(counts.sharing) != {"ordinary"}:
+            counters["sharing"] = counts.sharing
+        if len(counts.projects) > 1:
+            counters["project"] = counts.projects
+        return [self._build_facet(name, counter) for name, counter in counters.items() if counter]
+
+    def _build_facet(self, name: str, counter: Counter[str]) -> Facet:
+        common = heapq.nsmallest(FACET_VALUES_MAX, counter, key=lambda value: (-counter[value], value))
+        values = [self._describe_value(name, value, counter[value]) for value in common]
+        return Facet(name.capitalize(), values, len(counter) - len(values))
+
+    def _describe_value(self, name: str, value: str, facts: int) -> FacetValue:
+        chosen = self.tags if name == "tag" else [self.values.get(name, "")]
+        others = [one for one in chosen if fold_case(one) != fold_case(value)]
+        is_selected = others != chosen
+        changes = {name: others if name == "tag" else []}
+        if not is_selected:
+            changes[name].append(value)
+        if name == "project":
+            changes["project_prefix"] = []
+        return FacetValue(value, facts, self.link("facts", **changes), is_selected)
+
+    def to_list_fields(self) -> dict[str, Any]:
+        """Return the fields of a ListFacts request. Pages show times in UTC, so a date is a day in UTC."""
+        since = self.values.get("since")
+        if since and _DATE.fullmatch(since):
+            since += "T00:00:00Z"
+        until = self.values.get("until")
+        if until and _DATE.fullmatch(until):
+            until += "T23:59:59.999999Z"
+        return {
+            "project": self.values.get("project"),
+            "all_projects": "project" not in self.values,
+            "project_prefix": self.values.get("project_prefix"),
+            "meta": forms.parse_meta(self.values.get("meta")),
+            "agent": self.values.get("agent"),
+            "types": forms.split_words(self.values.get("type")),
+            "tags": self.tags,
+            "since": Instant(since) if since else None,
+            "until": LastInstant(until) if until else None,
+            **{name: name in self.values for name in _SWITCHES},
+        }
+
+    def to_browse_fields(self) -> dict[str, Any]:
+        fields = self.to_list_fields()
+        if "," in self.values.get("type", ""):  # It is a list of types, or one type with a comma.
+            fields["types"].append(self.values["type"])
+        return fields | {
+            "words": self.values.get("q"),
+            "sharing": self.values.get("sharing"),
+            "sort": self.values.get("sort", "newest"),
+        }
+
+
+def read_filters(request: PageRequest) -> FactFilters:
+    values = {name: value for name in _SINGLE if (value := request.get_query_value(name))}
+    return FactFilters(values, [tag for tag in dict.fromkeys(request.query.getlist("tag")) if tag.strip()])
+
+
+def read_position(request: PageRequest) -> Any:
+    try:
+        return msgspec.json.decode(request.get_query_value("after") or "null")
+    except (msgspec.DecodeError, RecursionError):
+        raise Invalid("the URL does not identify a page of the list", "open Facts from the menu") from None
