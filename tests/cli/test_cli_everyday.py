@@ -156,15 +156,26 @@ def test_servers_user_project_is_announced_as_shared() -> None:
     assert "whole team" not in say("store user 'I like rum' --private")
 
 
-def test_history_status_and_projects_are_informative(home: Path) -> None:
-    assert "* here  facts: 0\n" == say("projects")
+def test_history_and_status_are_informative(request: pytest.FixtureRequest) -> None:
     fact_id = store("Retry --tag a")
     say(f"revise {fact_id} --tag b")
 
-    assert "tags: b (was a)" in say(f"history {fact_id}")
     assert "trouble" not in say("status")
+    assert "tags:" not in say(f"history {fact_id}")
+    request.getfixturevalue("at_terminal")
+    assert "tags: b (was a)" in say(f"history {fact_id}")
+
+
+@pytest.mark.parametrize(("line", "field"), [("projects", "projects"), ("list", "facts"), ("search retry", "hits")])
+def test_new_memory_is_empty_but_a_lost_one_is_an_error(home: Path, line: str, field: str) -> None:
+    assert "cortex store" in say(line)
+    assert [] == ask(line)[field]
+    assert not (home / ".cortex/cortex.db").exists()
+
+    store("Retry")
     (home / ".cortex/cortex.db").unlink()
-    assert "does not exist" in say("projects", 3)
+
+    assert "does not exist" in say(line, 3)
 
 
 @anywhere
@@ -228,22 +239,92 @@ def test_deleting_the_old_project_spares_a_moved_fact(private: str) -> None:
     assert ["Retry"] == list_texts()
 
 
-@pytest.mark.parametrize("deletes_project", [False, True])
-def test_hub_tells_a_forget_from_a_deleted_project(node: Node, word: str, deletes_project: bool) -> None:
-    fact = ask(f"store {word}")
+@pytest.mark.parametrize("moves_on_hub", [False, True])
+@pytest.mark.parametrize(
+    ("line", "is_kept"),
+    [
+        ("forget {id}", False),
+        ("forget {id} {other}", False),
+        ("forget --containing {content} --yes", False),
+        ("forget --tag zoo --yes", True),
+        ("project delete {project} --yes", True),
+    ],
+)
+def test_erasure_meets_a_move_on_sync(node: Node, word: str, line: str, is_kept: bool, moves_on_hub: bool) -> None:
+    fact = ask(f"store {word} --tag zoo")
+    other = store(f"elsewhere {word[::-1]}")
     say(f"hub set {node.url} --key {node.key}")
     say("hub sync")
-    on_hub = f"--db {shlex.quote(str(node.db))}"
-    say(f"revise {fact['id']} --project synced {on_hub}")
+    on_hub = f" --db {shlex.quote(str(node.db))}"
 
-    if deletes_project:
-        say("hub sync")
-        say(f"project delete {fact['project']} --yes")
-    else:
-        say(f"forget {fact['id']}")  # before the device has heard of the move
+    say(f"revise {fact['id']} --project synced" + on_hub * moves_on_hub)
+    say(line.format(**fact, other=other) + on_hub * (not moves_on_hub))
     say("hub sync")
 
-    assert deletes_project == (word in list_texts(f"--project synced {on_hub}"))
+    assert is_kept == (word in list_texts("--project synced" + on_hub))
+
+
+def test_filter_says_how_to_erase_a_moved_fact(place: Path, home: Path, word: str) -> None:
+    moved = ask(f"revise {store(f'{word} --tag zoo')} --project park")
+    advice = f"cortex forget {moved['id'][-8:]}"
+
+    assert advice in say("forget --tag zoo", 1)
+    assert advice in say("forget --tag zoo --yes")
+    say(advice.removeprefix("cortex "))
+    assert not is_on_disk(word, home, place.parent)
+
+
+@pytest.mark.usefixtures("server")
+def test_filter_reports_a_moved_fact_beyond_the_api_key(word: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    moved = ask(f"revise {store(f'lobby {word} --tag zoo')} --project vault")
+    monkeypatch.setenv("CORTEX_KEY", ask("key create --name porter --scopes admin --projects lobby")["secret"])
+
+    shown = say("forget --tag zoo --project lobby --yes")
+
+    assert "cannot access" in shown
+    assert moved["id"][-8:] not in shown
+
+
+def test_retracting_several_ids_refuses_a_moved_one() -> None:
+    fact_id = store("Retry")
+    moved = ask(f"revise {fact_id} --project other")
+
+    assert moved["id"][-8:] in say(f"retract {fact_id} {store('Wait')}", 1)
+    assert ["Wait"] == list_texts()
+
+
+def test_fact_moved_to_a_former_name_survives_its_project() -> None:
+    fact_id = store("first Retry")
+    say("project rename first second")
+    say(f"revise {fact_id} --project first")
+
+    say("project delete second --yes")
+
+    assert ["Retry"] == list_texts("--all-projects")
+
+
+def test_fact_moved_out_of_user_survives_that_project(node: Node, word: str) -> None:
+    say(f"revise {store(f'user {word}')} --project rescued")
+    say(f"hub set {node.url} --key {node.key} --share-user")
+    say("hub sync")
+    say("private enable")
+
+    say("project delete user --yes")
+
+    assert [word] == list_texts("--project rescued")
+
+
+@private_too
+def test_restore_keeps_a_fact_moved_out_of_a_deleted_project(private: str) -> None:
+    fact_id = store(f"typo Retry {private}")
+    say("backup before.db")
+    say(f"revise {fact_id} --project here")
+    say("project delete typo --yes")
+
+    say("restore before.db")
+
+    assert ["Retry"] == list_texts()
+    assert ask("ledger verify")["ok"]
 
 
 @pytest.mark.parametrize(("old", "new"), [("user", "here"), ("here", "user")])
@@ -317,6 +398,46 @@ def test_forget_containing_covers_old_and_retracted_texts(place: Path, home: Pat
 
     assert ["Pay nobody", "Unrelated"] == list_texts()
     assert not is_on_disk(word, home, place.parent)
+
+
+@pytest.mark.parametrize(
+    "option",
+    [
+        "--tag tel-5550142",
+        "--key tel-5550142",
+        "--type tel5550142",
+        "--source tel:5550142",
+        "--thread 5550142 --seq 1",
+        """--meta '{"calls": [{"to": 5550142}]}'""",
+        """--meta '{"5550142": true}'""",
+    ],
+)
+def test_forget_containing_searches_every_field(home: Path, option: str) -> None:
+    store("Unrelated")
+    store(f"Retry {option}")
+
+    assert 0 == ask("retract --containing 5550142")["facts"]
+    say("forget --containing 5550142 --yes")
+
+    assert ["Unrelated"] == list_texts()
+    assert not is_on_disk("5550142", home)
+
+
+def test_forget_containing_searches_reasons_of_votes(home: Path) -> None:
+    say(f"vote {store('Retry')} +1 --agent auditor --reason 'The quokka disagrees'")
+
+    say("forget --containing quokka --yes")
+
+    assert not is_on_disk("quokka", home)
+
+
+def test_forget_containing_ignores_bookkeeping() -> None:
+    Path("a.md").write_text("# Van\nThe van is parked behind the mill\n")
+    say("import a.md")
+    new = store(f"Friday --replaces {store('Monday')}")
+
+    for text in ("cortex", "knowledge", "replaced", "import", "markdown", new[-6:]):
+        assert 0 == ask(f"forget --containing {text}")["facts"]
 
 
 @pytest.mark.parametrize(

@@ -467,6 +467,7 @@ class LaterChanges:
             versions = [read_version(other.current, one) for one in ended if read_version(other.backup, one)]
             wanted += [str(one.read_meta(replacements.REPLACED_BY)) for one in versions if one]
         wanted += side.rewritten_episodes
+        wanted += side.list_spared_copies()
         wanted += [one.link for one in removals if one.link]  # these lead to a replacement that survives
         halves = []
         for fact_id in wanted:  # The list grows while a chain of replacements is followed.

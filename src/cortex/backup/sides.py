@@ -14,11 +14,11 @@ from cortex.ledger.exchange.heads import parse_size
 from cortex.ledger.mark_entries import UNDO_STEP, is_of_kind_sql
 from cortex.memory import (
     captured,
-    change_order,
     histories,
     import_marks,
     kept_sessions,
     marks,
+    moves,
     team,
 )
 from cortex.ops.node_state import hub_state
@@ -146,10 +146,7 @@ class Side:
 
     @cached_property
     def has_peers(self) -> bool:
-        """True if other nodes have synced with this database. A device that has only read has merged nothing."""
-        devices = "SELECT 1 FROM hub_state WHERE name GLOB 'device *'"
-        databases = filter(None, (self.backup, self.current))
-        return any(change_order.is_merged(tx) or query_value(tx, devices) for tx in databases)
+        return any(map(hub_state.has_peers, filter(None, (self.backup, self.current))))
 
     def is_on_hub(self, fact_id: str) -> bool:
         """Check whether the next sync brings a fact back."""
@@ -204,6 +201,12 @@ class Side:
         if not saved:
             return {}
         return {one.id: old for one in self.list_newer() if (old := saved.get((one.key, one.valid_from)))}
+
+    def list_spared_copies(self) -> list[str]:
+        """List the facts that were moved to another project, and whose originals in the backup were then erased."""
+        if self.current is None:
+            return []
+        return list(moves.map_spared(self.current, filter(self.survives, sorted(self.erased))))
 
     def _list_changed_notes(self) -> Iterator[str]:
         """Yield the memory notes that are new, or were edited or moved. A note keeps its fact's id through both."""

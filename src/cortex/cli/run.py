@@ -38,6 +38,20 @@ if TYPE_CHECKING:
 
 R = TypeVar("R", bound=Struct)
 
+_EMPTY_RESULTS: dict[str, dict[str, object]] = {
+    "project.list": {"projects": []},
+    "fact.list": {"facts": [], "next": None},
+    "memory.search": {
+        "hits": [],
+        "terms": [],
+        "ignored": [],
+        "mode": "text",
+        "pending": 0,
+        "notes": [],
+        "close": False,
+    },
+}
+
 
 @dataclass
 class _Stream:
@@ -67,13 +81,13 @@ def run_operation(operation: Operation, data: dict[str, object], options: Global
         require_memory(settings, options)
     if operation.name == "hub.set" and not options.json and not _confirm_hub(settings, cast("SetHub", request)):
         return 1
+    if operation.name in _EMPTY_RESULTS and loaded.origins["db"] == "default" and _is_new_memory(settings):
+        return _print_empty(settings, operation, options)
     if operation.name == "session.merge":
         from cortex.cli.session_merge import merge_after_warnings  # no other command needs it
 
         send = partial(_dispatch, settings, operation, stream=stream)
         result = merge_after_warnings(send, request, as_json=options.json)
-    elif operation.name == "project.list" and loaded.origins["db"] == "default" and _is_new_memory(settings):
-        result = operation.response(projects=[], current=locate_project(settings, get_current_folder()).name)
     else:
         result = _dispatch(settings, operation, request, stream)
     code = _print_ids(result) if options.ids_only else print_result(result, as_json=options.json, to_stderr=stream.used)
@@ -126,6 +140,18 @@ def is_database_missing(settings: Settings) -> bool:
 def _is_new_memory(settings: Settings) -> bool:
     """Check that nothing was ever stored. A lost database leaves its signing key, and must not look empty."""
     return is_database_missing(settings) and not (settings.node_key_path.exists() or settings.private_db.exists())
+
+
+def _print_empty(settings: Settings, operation: Operation, options: Globals) -> int:
+    """Print the result of a read before the first store, without creating the database."""
+    values = dict(_EMPTY_RESULTS[operation.name])
+    if operation.name == "project.list":
+        values["current"] = locate_project(settings, get_current_folder()).name
+    if not options.ids_only:
+        print_result(operation.response(**values), as_json=options.json)
+    if not options.json:
+        terminal.note(['nothing is stored yet; start with `cortex store "TEXT"` or `cortex install`'])
+    return exit_codes.DONE
 
 
 def call_operation(settings: Settings, request: Request[R]) -> R:

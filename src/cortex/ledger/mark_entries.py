@@ -16,9 +16,9 @@ CONTINUED_BY = f"{PREFIX}08"
 SHARED_AS = f"{PREFIX}09"
 SHARED_FROM = f"{PREFIX}0a"
 SHARE_FORGOTTEN = f"{PREFIX}0b"
-# The marks of `memory/moves.py`: a fact was moved to another project, and its erasure spares the moved copy.
+# The marks of `memory/moves.py`: a fact was moved to another project, and an erasure extends to moved copies.
 MOVED = f"{PREFIX}0c"
-MOVE_SPARED = f"{PREFIX}0d"
+FOLLOWS_MOVES = f"{PREFIX}0e"  # 0d is reserved
 # The `meta` key that marks a fact as pinned in an export. It has no effect in a stored fact.
 PIN_EXPORT_KEY = "cortex.pinned"
 # The `meta` key for a fact's review decisions in an export (`carried_decisions.py`).

@@ -104,6 +104,10 @@ class ErasurePlan(NamedTuple):
     has_headings: bool = False
     # The `copies` that are earlier versions of other entries of the same file, which the text has since left.
     former_places: Sequence[str] = ()
+    # Whether copies that were moved to other projects are erased too. If not, `spared` has the accessible ones.
+    follows_moves: bool = False
+    spared: Sequence[str] = ()
+    has_hidden_spared: bool = False
 
 
 class _Revision(NamedTuple):

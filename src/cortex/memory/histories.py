@@ -19,6 +19,7 @@ from cortex.ledger.mark_entries import (
     CONTINUED_BY,
     CONTINUES,
     ENTRY_KIND,
+    MOVED,
     SHARE_FORGOTTEN,
     SHARED_AS,
     SHARED_FROM,
@@ -76,7 +77,9 @@ def collect_ids(tx: Tx, fact_ids: Iterable[str], *, with_former_names: bool = Fa
                 continue
             other_project = query_value(tx, _PROJECT, (other,)) or project_id
             is_same_project = other_project == project_id or (
-                with_former_names and _was_renamed(tx, other_project, project_id)
+                with_former_names
+                and _was_renamed(tx, other_project, project_id)
+                and not marks.was_marked(tx, MOVED, fact_id)
             )
             if is_same_project or any(_read_links(tx, SHARED_AS, one) for one in (fact_id, other)):
                 collected[other] = None

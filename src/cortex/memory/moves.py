@@ -3,23 +3,26 @@
 A move retracts a fact, stores a copy, and links the two (`histories.py`). A history ends at its project's border, so
 only erasures follow such a link. They always go back to the original. They go on to the copy only if the statement
 itself was named, because deleting a project must spare the facts that were moved out of it.
+
+An `erase` entry does not say how its fact was selected, and its author may not have heard of a move. A database that
+syncs therefore marks each statement that is erased by name. Without the mark, a hub keeps the copy.
 """
 
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from cortex.base.ids import shorten_id
+from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Conflict, Forbidden
-from cortex.ledger.mark_entries import MOVE_SPARED, MOVED
-from cortex.memory import histories, marks
+from cortex.ledger.mark_entries import FOLLOWS_MOVES, MOVED
+from cortex.memory import application_data, histories, marks
 from cortex.memory.project_access import ProjectAccess
 
 if TYPE_CHECKING:
     from cortex.ledger.chain import LogAppender
 
 _PROJECT = "SELECT p.name FROM revision AS r JOIN project AS p ON p.id = r.project_id WHERE r.fact_id = ? LIMIT 1"
-_ERASED_ALONE = "SELECT 1 FROM transactions WHERE subject = ? AND kind = 'erase' AND batch_n = 1"
 
 
 def was_moved(tx: Tx, fact_id: str) -> bool:
@@ -72,13 +75,25 @@ def collect_ids(tx: Tx, fact_ids: Iterable[str], *, onward: bool) -> list[str]:
     return added
 
 
-def was_forgotten_by_id(tx: Tx, fact_id: str) -> bool:
-    """Check whether a peer's erasure of a fact also applies to a moved copy, which that peer may not have known."""
-    return bool(query_value(tx, _ERASED_ALONE, (fact_id,))) and not marks.was_marked(tx, MOVE_SPARED, fact_id)
+def map_spared(tx: Tx, erased: Iterable[str]) -> dict[str, str]:
+    """Map the moved copies that outlive an erasure of these facts to their projects."""
+    projects = {one: query_value(tx, _PROJECT, (one,)) for one in collect_ids(tx, erased, onward=True)}
+    return {one: str(project) for one, project in projects.items() if project is not None}
 
 
-def spare_copies(tx: Tx, log: "LogAppender", fact_ids: Iterable[str]) -> None:
-    """Record that the coming erasure of these facts does not extend to their moved copies."""
+def was_erased_by_name(tx: Tx, fact_id: str) -> bool:
+    return any(marks.was_marked(tx, FOLLOWS_MOVES, one) for one in histories.collect_ids(tx, [fact_id]))
+
+
+def mark_erased_by_name(tx: Tx, log: "LogAppender", fact_ids: Iterable[str]) -> None:
+    """Record that the coming erasure of these facts extends to their moved copies."""
     for fact_id in fact_ids:
-        if project := query_value(tx, _PROJECT, (fact_id,)):
-            marks.write_mark(tx, log, MOVE_SPARED, fact_id, str(project), 1)
+        project = query_value(tx, _PROJECT, (fact_id,))
+        kind = query_value(tx, "SELECT type FROM revision WHERE fact_id = ? ORDER BY number DESC LIMIT 1", (fact_id,))
+        if isinstance(project, str) and not is_application_data(project, str(kind)):
+            marks.write_mark(tx, log, FOLLOWS_MOVES, fact_id, project, 1)
+
+
+def is_application_data(project: str, kind: str) -> bool:
+    """Check for an application's data, which is never moved."""
+    return is_user_project(project) or kind in application_data.TYPES

@@ -378,14 +378,10 @@ def _format_revisions(revisions: list[Fact], screen: Screen) -> Iterator[str]:
     for number, fact in enumerate(revisions):
         # Earlier revisions were retired by their successors. Only the last one can have been retracted.
         current = structs.replace(fact, retired_at=None) if fact is not revisions[-1] else fact
-        line = format_fact_line(current, screen, f"  r{fact.revision}  ")
-        changes = _describe_changes(revisions[number - 1], fact) if number else ""
-        if not changes:
-            yield line
-        elif screen.width is None:
-            yield f"{line}  {changes}"
-        else:
-            yield line
+        yield format_fact_line(current, screen, f"  r{fact.revision}  ")
+        if number == 0 or screen.width is None:  # scripts read one line per revision, in a fixed form
+            continue
+        if changes := _describe_changes(revisions[number - 1], fact):
             yield from wrap(_CHANGES_INDENT + changes, screen.width, _CHANGES_INDENT)
 
 

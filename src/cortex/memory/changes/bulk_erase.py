@@ -1,26 +1,16 @@
 """Selection and erasure of many facts in one batch."""
 
-import re
-import unicodedata
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from typing import Any
 
 import msgspec
 
 from cortex.db.connect import Tx
 from cortex.ledger.chain import LogAppender
-from cortex.memory import lookup
+from cortex.memory import lookup, mentions
 from cortex.memory.changes import facts
-from cortex.memory.learned.records import QUOTE_KEY
 from cortex.memory.lookup import Filters
-from cortex.memory.session_turns import PROMPTS_KEY
 from cortex.retrieval.index import vector_store
-
-# A revision's text, and the user's own words that a learned fact or an episode has in its `meta`.
-_TEXTS = (
-    f"""SELECT content, json_extract(meta, '$."{QUOTE_KEY}".text', '$.asked', '$.{PROMPTS_KEY}') FROM revision"""
-    " WHERE fact_id = ? AND (retired_at IS NULL OR NOT ?)"
-)
 
 
 def select_facts(
@@ -50,27 +40,8 @@ def select_facts(
     selected: dict[str, int] = dict(rows)
     if containing is None:
         return selected
-    # The full-text index cannot find a part of a word, so every text is read.
-    wanted = _fold_text(containing)
-    return {
-        fact_id: row_id
-        for fact_id, row_id in selected.items()
-        if any(wanted in _fold_text(text) for text in _iter_texts(tx, fact_id, current_only=believed_only))
-    }
-
-
-def _iter_texts(tx: Tx, fact_id: str, *, current_only: bool) -> Iterator[str]:
-    rows: list[Any] = tx.execute(_TEXTS, (fact_id, current_only)).fetchall()
-    for content, quoted in rows:
-        yield content
-        for value in msgspec.json.decode(quoted or "[]"):
-            texts = value if isinstance(value, list) else [value]
-            yield from (text for text in texts if isinstance(text, str))
-
-
-def _fold_text(text: str) -> str:
-    """Remove the differences in letter case, Unicode form and line wrapping."""
-    return re.sub(r"\s+", " ", unicodedata.normalize("NFC", text.casefold()))
+    find = mentions.list_stating if believed_only else mentions.list_mentioning
+    return {fact_id: selected[fact_id] for fact_id in find(tx, selected, containing)}
 
 
 def drop_segments(tx: Tx, fact_ids: Sequence[str]) -> None:

@@ -16,7 +16,6 @@ from cortex.errors import Conflict, Invalid, RevisionConflict
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.mark_entries import MOVED
 from cortex.memory import (
-    application_data,
     captured,
     entry_marks,
     histories,
@@ -112,7 +111,7 @@ def _check_movable(tx: Tx, fact: Fact, project: str, now: str) -> None:
     meta = fact.meta or {}
     if fact.project == project:
         raise Conflict(f"{fault}: it is already in {project!r}", "name another project")
-    if is_user_project(project) or is_user_project(fact.project) or fact.type in application_data.TYPES:
+    if is_user_project(project) or moves.is_application_data(fact.project, fact.type):
         raise Invalid(f"{fault} into or out of an application's data", by_hand)
     part = FilePart.from_revision(copy_revision(fact, b""))
     if part.list_files() or captured.ORIGIN_KEY in meta or team.is_team_fact(tx, fact.id):

@@ -23,11 +23,10 @@ from cortex.memory.episodes.queries import find_citing_patterns
 from cortex.memory.erasure_plan import ErasurePlan, plan_erasure
 from cortex.memory.learned.messages import list_learned_ids
 from cortex.memory.model import ForgetReceipt
-from cortex.memory.project_access import EVERYWHERE
 from cortex.ops.context import Context
 from cortex.ops.facts import erase_files, erasure_notes, holding_back
 from cortex.ops.facts.commands import Erased, FactErased
-from cortex.ops.journal import Command
+from cortex.ops.journal import Command, read_ordering
 from cortex.ops.node_state import hub_state
 from cortex.ops.node_state.devices import explain_unconfirmed
 from cortex.ops.operation import Order
@@ -84,15 +83,15 @@ class VersionsEnded(Command[None], frozen=True, kw_only=True, tag="versions_ende
             versions.end_version(tx, log, fact_id)
 
 
-class MovesSpared(Command[None], frozen=True, kw_only=True, tag="moves_spared"):
-    """The command that keeps a hub from extending a bulk erasure to the facts that were moved elsewhere."""
+class ErasuresNamed(Command[None], frozen=True, kw_only=True, tag="erasures_named"):
+    """The command that tells a hub to extend an erasure to copies that were moved to other projects."""
 
     order: ClassVar[Order] = "gossip"
 
     fact_ids: tuple[str, ...]
 
     def apply(self, tx: Tx, log: LogAppender) -> None:
-        moves.spare_copies(tx, log, self.fact_ids)
+        moves.mark_erased_by_name(tx, log, self.fact_ids)
 
 
 class ErasureCleanup(Struct, frozen=True):
@@ -112,6 +111,9 @@ async def make_plan(ctx: Context, fact_ids: Sequence[str], *, follows_moves: boo
     def read(tx: Tx) -> ErasurePlan:
         moved = moves.list_copies(tx, fact_ids, ctx.reach, onward=True) if follows_moves else []
         plan = plan_erasure(tx, [*fact_ids, *moved], ctx.reach, ctx.now())
+        spared = moves.map_spared(tx, plan.erased)
+        visible = [one for one, project in spared.items() if ctx.reach.includes(project)]
+        plan = plan._replace(follows_moves=follows_moves, spared=visible, has_hidden_spared=len(visible) < len(spared))
         patterns = find_citing_patterns(tx, plan.erased, ctx.reach) if plan.copies else []
         plan = plan._replace(copies=[one for one in plan.copies if one not in patterns])
         try:
@@ -134,19 +136,20 @@ async def find_remaining_version(ctx: Context, name: str) -> str | None:
     return next(reversed(await ctx.database.read(read)), None)
 
 
-async def erase_fact(ctx: Context, fact_id: str) -> ForgetReceipt:
+async def erase_fact(ctx: Context, fact_id: str, *, follows_moves: bool = True) -> ForgetReceipt:
     """Erase a fact and its other versions."""
-    plan = await make_plan(ctx, [fact_id], follows_moves=True)
+    plan = await make_plan(ctx, [fact_id], follows_moves=follows_moves)
     patterns = await ctx.database.read(lambda tx: find_citing_patterns(tx, plan.erased, ctx.reach))
     remarks = await _list_remarks(ctx, plan.erased, patterns)
     samples = await _prepare_erasure(ctx, [*patterns, *plan.erased])
     await _end_versions(ctx, plan.shadowed)
+    await _mark_for_peers(ctx, plan, [fact_id])
     # Patterns quote the episode. Erase them first, because they can be found only through the episode.
     await _erase_batches(ctx, patterns)
     results = await _erase_singly(ctx, plan.erased)
     if not results:
         raise NotFound(f"no such fact: {fact_id}", "it may have been forgotten already")
-    results |= await erase_remaining(ctx, [fact_id])
+    results |= await erase_remaining(ctx, [fact_id], follows_moves=follows_moves)
     plan = plan._replace(erased=list(results))
     cleanup = await _clean_up(ctx, [*patterns, *results], samples)
     cleanup = await _confirm_erasures(ctx, await _check_copies(ctx, cleanup, plan, [fact_id]), remarks)
@@ -171,21 +174,24 @@ async def erase_facts(ctx: Context, plan: ErasurePlan, selected: Sequence[str]) 
     fact_ids = [*patterns, *plan.erased]
     samples = await _prepare_erasure(ctx, fact_ids)
     await _end_versions(ctx, plan.shadowed)
-    await _spare_moved(ctx, plan.erased)
+    await _mark_for_peers(ctx, plan, selected)
     await _erase_batches(ctx, fact_ids)
-    fact_ids += await erase_remaining(ctx, selected)
+    fact_ids += await erase_remaining(ctx, selected, follows_moves=plan.follows_moves)
     cleanup = await _clean_up(ctx, fact_ids, samples)
     return await _confirm_erasures(ctx, await _check_copies(ctx, cleanup, plan, selected), remarks)
 
 
-async def _spare_moved(ctx: Context, fact_ids: Sequence[str]) -> None:
-    def read(tx: Tx) -> list[str]:
-        if not moves.list_copies(tx, fact_ids, EVERYWHERE, onward=True):
-            return []
-        return histories.collect_ids(tx, [one for one in fact_ids if moves.was_moved(tx, one)])
+async def _mark_for_peers(ctx: Context, plan: ErasurePlan, selected: Sequence[str]) -> None:
+    """Mark an erasure that follows moves, because a peer may have moved a fact since the last sync."""
 
-    if originals := await ctx.database.read(read):
-        await ctx.journal.commit(MovesSpared(actor=ctx.caller.actor, at=ctx.now(), fact_ids=tuple(originals)))
+    def is_synced(tx: Tx) -> bool:
+        return hub_state.has_peers(tx) or hub_state.read_info(tx) is not None or read_ordering(tx) != "local"
+
+    if not (plan.follows_moves and await ctx.database.read(is_synced)):
+        return
+    for start in range(0, len(selected), ERASE_BATCH_FACTS):
+        batch = tuple(selected[start : start + ERASE_BATCH_FACTS])
+        await ctx.journal.commit(ErasuresNamed(actor=ctx.caller.actor, at=ctx.now(), fact_ids=batch))
 
 
 def would_be_forgotten(tx: Tx, fact_id: str) -> bool:
@@ -219,14 +225,15 @@ async def complete_removals(ctx: Context, fact_ids: Collection[str]) -> int:
     return len(erased)
 
 
-async def erase_remaining(ctx: Context, fact_ids: Sequence[str]) -> dict[str, Erased]:
+async def erase_remaining(ctx: Context, fact_ids: Sequence[str], *, follows_moves: bool = False) -> dict[str, Erased]:
     """Erase what is left of the histories of erased facts, such as an edit that another process just imported."""
 
     def read(tx: Tx) -> list[str]:
         ids = histories.collect_ids(tx, [*fact_ids, *list_learned_ids(tx, fact_ids)], with_former_names=True)
         if marks.is_in_use(tx, MOVED):
-            named = [one for one in fact_ids if moves.was_forgotten_by_id(tx, one)]
-            ids += moves.collect_ids(tx, fact_ids, onward=False) + moves.collect_ids(tx, named, onward=True)
+            originals = moves.collect_ids(tx, fact_ids, onward=False)
+            named = [one for one in (*fact_ids, *originals) if follows_moves or moves.was_erased_by_name(tx, one)]
+            ids += originals + moves.collect_ids(tx, named, onward=True)
         return sorted(one for one in set(ids) if query_value(tx, "SELECT 1 FROM revision WHERE fact_id = ?", (one,)))
 
     if remaining := await ctx.database.read(read):

@@ -29,6 +29,14 @@ def describe_plan(plan: ErasurePlan, selected: Collection[str], *, is_preview: b
         )
     if plan.has_headings:
         notes.append("A heading is imported again with any new text below it, so reword it if it must go too")
+    if plan.spared:
+        command = " ".join(["cortex forget", *map(shorten_id, plan.spared[:NAMED_MAX])])
+        notes.append(
+            f"Facts that were moved to another project are kept there ({format_ids(plan.spared)}): "
+            f"to erase them too, run `{command}`"
+        )
+    if plan.has_hidden_spared:
+        notes.append("A fact was moved to a project that this API key cannot access, and is kept there")
     if plan.copies:
         notes.append(_describe_copies(plan.copies))
     return notes

@@ -16,6 +16,11 @@ from cortex.ops.facts.selection import SELECTOR_OPTIONS, Digest, FactSelector, Y
 from cortex.ops.node_state.code_files import describe_kept_code
 from cortex.ops.operation import Cli, Request
 
+_CONTAINING_NOTE = (
+    "Earlier revisions, tags, fact keys, sources, metadata and reasons of votes were searched too. "
+    "A fact is erased completely if any of them matches."
+)
+
 
 class ForgottenFacts(Result, frozen=True, kw_only=True):
     """The number of facts that were erased, or that would be.
@@ -144,7 +149,7 @@ async def _forget(ctx: Context, request: FactSelector) -> ForgottenFacts:
         kept_code = await asyncio.to_thread(describe_kept_code, ctx.settings, fields.project_name(ctx, request.project))
     remarks = [f"{remark}." for remark in erasure_notes.describe_plan(plan, selected, is_preview=True)]
     if request.containing and ids:
-        remarks.insert(0, "Earlier revisions were searched too. A fact is erased completely if any revision matches.")
+        remarks.insert(0, _CONTAINING_NOTE)
     preview = ForgottenFacts(
         state="preview",
         facts=len(ids),

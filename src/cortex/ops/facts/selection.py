@@ -10,7 +10,7 @@ from cortex.base import limits
 from cortex.base.system.files import stat_or_none
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, Forbidden, Invalid
-from cortex.memory import lookup, versions
+from cortex.memory import lookup, moves, versions
 from cortex.memory.changes import bulk_erase
 from cortex.memory.model import Fact
 from cortex.ops import fields
@@ -32,7 +32,7 @@ Yes = Annotated[bool, Meta(description="Apply the change. Without this, only a p
 Containing = Annotated[
     str,
     Meta(
-        description="Facts that contain this text, in any letter case. An erasure also searches earlier revisions.",
+        description="Facts that contain this text, in any letter case. An erasure searches all fields and revisions.",
         max_length=limits.QUERY_BYTES_MAX,
     ),
 ]
@@ -104,7 +104,11 @@ async def select_ids(ctx: Context, selector: FactSelector, *, believed_only: boo
     filters = selector.to_filters(ctx, projects)
 
     def read(tx: Tx) -> list[str]:
-        named = [versions.find_latest(tx, one, ctx.now()) for one in ids] if believed_only else ids
+        named = ids
+        if believed_only:
+            named = [versions.find_latest(tx, one, ctx.now()) for one in ids]
+            for fact_id in named:
+                moves.refuse_moved(tx, fact_id, ctx.reach)
         return list(
             bulk_erase.select_facts(
                 tx,

@@ -10,6 +10,7 @@ from cortex.base.sensitive import personal
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Forbidden
 from cortex.ledger.chain import LogAppender
+from cortex.memory import change_order
 from cortex.memory.erasure import UNSCRUBBED
 from cortex.settings import Settings
 
@@ -69,6 +70,11 @@ def drop_forgotten(tx: Tx) -> None:
 
 def list_devices(tx: Tx) -> list[str]:
     return [str(name) for (name,) in tx.execute("SELECT DISTINCT key_name FROM sync_origin ORDER BY 1")]
+
+
+def has_peers(tx: Tx) -> bool:
+    """Check whether other nodes have synced with this database. A device that has only read has merged nothing."""
+    return change_order.is_merged(tx) or bool(query_value(tx, "SELECT 1 FROM hub_state WHERE name GLOB 'device *'"))
 
 
 class KeyLimits(Struct, frozen=True):

@@ -19,7 +19,7 @@ from cortex.memory.import_marks import FilePart
 from cortex.memory.model import Fact, ForgetReceipt
 from cortex.ops import fields
 from cortex.ops.context import Context
-from cortex.ops.facts import erase_files, erasure_notes
+from cortex.ops.facts import erase, erase_files, erasure_notes
 from cortex.ops.facts.read import ReadHistory, ShowFact
 from cortex.ops.facts.selection import PREVIEW_FACTS, FactSelector
 from cortex.ops.facts.write import ForgetFact
@@ -254,7 +254,7 @@ async def remove_many(both: BothFiles, request: Any) -> Any:
     if not request.yes:
         shared, private = await both.ctx.database.read(partial(_find_linked, fact_ids=erased))
         return _merge_results(main, results, [one for one in (*shared, *private) if one not in erased])
-    linked = await _forget_linked(both, erased, by_id=bool(getattr(request, "ids", None)))
+    linked = await _forget_linked(both, erased, by_id=_names_statements(request))
     return _merge_results(main, [*results, *linked], [one.id for one in linked])
 
 
@@ -274,7 +274,16 @@ async def _forget_shared_copies(both: BothFiles, request: Any) -> None:
     )
     for fact_id in selected:
         with suppress(NotFound):
-            await both.shared(ForgetFact(id=(await both.shared(ShowFact(id=fact_id))).id))
+            copy = await both.shared(ShowFact(id=fact_id))
+            if not _names_statements(request) and await _find_moved(both, [copy.id], onward=True):
+                assert both.shared_ctx is not None, "moves are found only in a local database"
+                await erase.erase_fact(both.shared_ctx, copy.id, follows_moves=False)
+            else:
+                await both.shared(ForgetFact(id=copy.id))
+
+
+def _names_statements(request: Any) -> bool:
+    return bool(getattr(request, "ids", None) or getattr(request, "containing", None))
 
 
 def _is_only_private(both: BothFiles, request: Any) -> bool:
