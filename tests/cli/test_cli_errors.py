@@ -188,7 +188,7 @@ def test_internal_error_is_one_line(monkeypatch: pytest.MonkeyPatch) -> None:
 
     monkeypatch.setattr("cortex.cli.run.open_app", fails)
 
-    code, out, err = drive(["list"])
+    code, out, err = drive(["store", "x"])
 
     assert (3, b"") == (code, out)
     assert b"error (internal): ZeroDivisionError: on purpose\n" == err.splitlines(keepends=True)[-2]

@@ -16,9 +16,10 @@ CONTINUED_BY = f"{PREFIX}08"
 SHARED_AS = f"{PREFIX}09"
 SHARED_FROM = f"{PREFIX}0a"
 SHARE_FORGOTTEN = f"{PREFIX}0b"
-# The marks of `memory/moves.py`: a fact was moved to another project, and an erasure extends to moved copies.
+# The marks of `memory/moves.py`: a fact was moved to another project, and its erasure spares or follows the move.
 MOVED = f"{PREFIX}0c"
-FOLLOWS_MOVES = f"{PREFIX}0e"  # 0d is reserved
+MOVE_SPARED = f"{PREFIX}0d"
+FOLLOWS_MOVES = f"{PREFIX}0e"
 # The `meta` key that marks a fact as pinned in an export. It has no effect in a stored fact.
 PIN_EXPORT_KEY = "cortex.pinned"
 # The `meta` key for a fact's review decisions in an export (`carried_decisions.py`).

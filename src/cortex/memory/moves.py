@@ -15,7 +15,7 @@ from cortex.base.ids import shorten_id
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Conflict, Forbidden
-from cortex.ledger.mark_entries import FOLLOWS_MOVES, MOVED
+from cortex.ledger.mark_entries import FOLLOWS_MOVES, MOVE_SPARED, MOVED
 from cortex.memory import application_data, histories, marks
 from cortex.memory.project_access import ProjectAccess
 
@@ -82,7 +82,17 @@ def map_spared(tx: Tx, erased: Iterable[str]) -> dict[str, str]:
 
 
 def was_erased_by_name(tx: Tx, fact_id: str) -> bool:
-    return any(marks.was_marked(tx, FOLLOWS_MOVES, one) for one in histories.collect_ids(tx, [fact_id]))
+    history = histories.collect_ids(tx, [fact_id])
+    if any(marks.was_marked(tx, MOVE_SPARED, one) for one in history):
+        return False
+    return any(marks.was_marked(tx, FOLLOWS_MOVES, one) for one in history)
+
+
+def spare_copies(tx: Tx, log: "LogAppender", fact_id: str) -> None:
+    """Keep an erasure that an admin chose to skip from reaching the fact's moved copies."""
+    project = query_value(tx, _PROJECT, (fact_id,))
+    if project and map_spared(tx, [fact_id]):
+        marks.write_mark(tx, log, MOVE_SPARED, fact_id, str(project), 1)
 
 
 def mark_erased_by_name(tx: Tx, log: "LogAppender", fact_ids: Iterable[str]) -> None:

@@ -1,7 +1,7 @@
 """A hub can skip bulk removals from a device that does not check its own scope, such as an older release."""
 
 import pytest
-from sites import Site
+from sites import Site, Sites
 
 from cortex import requests as r
 from cortex.errors import Forbidden
@@ -85,3 +85,24 @@ def test_skipping_preserves_every_value_of_a_fact_key(hub: Site, laptop: Site) -
 
     assert texts == hub.texts()
     assert ["port 3"] == [fact.content for fact in hub.call(r.ListFacts()).facts]
+
+
+def test_a_skipped_erasure_does_not_follow_a_move(sites: Sites, hub: Site, laptop: Site) -> None:
+    ids = [hub.store(text).id for text in ("moved", "stays")]
+    laptop.sync()
+    desk = sites("desk").join(hub)
+    desk.sync()
+    desk.call(r.MoveFact(id=ids[0], project="play"))
+    desk.sync()
+    hub.online = False
+    laptop.call(r.ForgetFacts(ids=ids, yes=True))
+    hub.online = True
+    with pytest.raises(Forbidden):
+        laptop.sync()
+
+    hub.call(r.AdmitEntries(device="laptop", skip=True))
+    laptop.sync()
+    laptop.sync()
+
+    assert sorted(ids) == hub.column("SELECT id FROM fact WHERE erased_at IS NOT NULL ORDER BY id")
+    assert ["moved"] == [fact.content for fact in hub.call(r.ListFacts(project="play")).facts]

@@ -149,7 +149,7 @@ def test_a_hub_skips_retractions_erasures_and_renames(sites: Sites, hub: Site) -
     with pytest.raises(Forbidden):
         laptop.join(hub, agent="ana").sync()
 
-    assert 3 == hub.call(r.AdmitEntries(device="laptop", skip=True)).skipped
+    assert 4 == hub.call(r.AdmitEntries(device="laptop", skip=True)).skipped  # the erasure comes with a mark
     laptop.sync()
     laptop.sync()
 

@@ -10,7 +10,7 @@ from cortex.ledger.chain import LogAppender
 from cortex.ledger.encoding import compute_fact_digest
 from cortex.ledger.exchange.messages import LogRange
 from cortex.ledger.fact_fields import FACT_FIELDS
-from cortex.memory import lookup, projects
+from cortex.memory import lookup, moves, projects
 from cortex.memory.changes import facts, merge_projects
 from cortex.memory.model import RevisionContent, get_fact_fields
 from cortex.ops.context import Context
@@ -57,6 +57,8 @@ class FactsRescued(Command[None], frozen=True, kw_only=True, tag="facts_rescued"
     def apply(self, tx: Tx, log: LogAppender) -> None:
         waiting = set(devices.read_record(tx, self.device).skipped)
         for entry, new_id, salt in self.copies:
+            if entry in waiting:
+                moves.spare_copies(tx, log, entry.subject)
             row: Any = tx.execute(_REVISIONS, (entry.subject,)).fetchone()
             if entry in waiting and row is not None and row[1] is None:
                 facts.retract(tx, log, entry.subject, None)  # Otherwise the copy would be a duplicate.
