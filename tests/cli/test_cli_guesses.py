@@ -80,3 +80,18 @@ def test_the_shell_completes_files_to_import(monkeypatch):
     monkeypatch.setenv("COMP_CWORD", "2")
 
     assert "file,no" == type_command("").strip()
+
+
+def test_a_terminal_is_told_that_a_json_export_has_lines(tmp_path, monkeypatch):
+    type_command("store 'Deploys run on Monday'")
+    monkeypatch.setattr("cortex.cli.terminal.is_interactive", lambda: True)
+
+    assert "JSON Lines" in type_command(f"export {tmp_path / 'facts.json'}")
+
+
+def test_history_shows_the_age_of_each_revision(monkeypatch):
+    type_command("store 'Deploys run on Monday' --valid-from 2020-01-01")
+    fact_id = read_fact()["id"]
+    monkeypatch.setattr("cortex.cli.terminal.is_terminal", lambda _: True)
+
+    assert re.search(r"r1 .*, \d+[sm]\)", type_command(f"history {fact_id}"))

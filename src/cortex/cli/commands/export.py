@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, BinaryIO, cast
 import click
 
 from cortex.base.system.files import is_url
+from cortex.cli import terminal
 from cortex.cli.click_classes import read_globals
 from cortex.cli.commands.maintenance import make_passphrase_option
 from cortex.cli.operation_command import OperationCommand
@@ -44,6 +45,8 @@ class ExportCommand(OperationCommand):
                 f"run `cortex export --format markdown --output {shlex.quote(stem)}`, or pass --format jsonl",
             )
         if not (is_encrypted or passphrase_file or is_url(output)):
+            if stem and extension.lower() == "json" and ctx.params["format"] is None and terminal.is_interactive():
+                terminal.note(["note: the format is JSON Lines, with one object per line; `jq -s` makes it one array"])
             return self.send(data, read_globals(ctx))
         from cortex.cli.commands.encrypted_transfer import export_encrypted  # help and plain exports do not need it
 

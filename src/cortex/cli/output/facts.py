@@ -378,6 +378,8 @@ def _format_revisions(revisions: list[Fact], screen: Screen) -> Iterator[str]:
     for number, fact in enumerate(revisions):
         # Earlier revisions were retired by their successors. Only the last one can have been retracted.
         current = structs.replace(fact, retired_at=None) if fact is not revisions[-1] else fact
+        if screen.width is not None:  # show the age of each revision, since they usually share one start
+            current = structs.replace(current, valid_from=fact.recorded_at)
         yield format_fact_line(current, screen, f"  r{fact.revision}  ")
         if number == 0 or screen.width is None:  # scripts read one line per revision, in a fixed form
             continue
