@@ -76,6 +76,7 @@ SLOW_FILES = (
 )
 # These count as slow because they need a package that `make test` does not install.
 LARGE_PACKAGE_FILES = (
+    "base/test_aliases.py",
     "bench/*",
     "code/test_hidden_file_outlets.py",
     "deploy/*",
