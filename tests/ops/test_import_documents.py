@@ -169,6 +169,9 @@ def test_a_long_page_is_split_between_its_top_blocks(memory: Memory, tmp_path: P
         ("Paint,12\nBrush,3\nTotal,15", 2),
         ('Paint,12\nSubtotal,12\nBrush,3\nTOTAL:,"$1,500.00"\nPrices may change,', 3),
         ("Shell,12\nTotal,3\nEsso,4", 3),
+        ("Esso,4\nShell,12\nTotal,3", 3),
+        ("Shell,high\nTotal,\nEsso,low", 3),
+        ("Paint,low\nBrush,low\nTotal,2", 2),
         ("Paint,12\nTotal,ask Ana", 2),
         ("Paint,12\nTotal rewrite,12", 2),
     ],
@@ -279,3 +282,42 @@ def test_forgetting_a_part_names_the_earlier_whole(memory: Memory, tmp_path: Pat
 
     assert others == list_current(memory)
     assert whole.id[-8:] in str(forgotten)
+
+
+@pytest.mark.parametrize(
+    "code", ["```sh\nmake\n``` (slow)", "```sh\nmake\n```sh", "- ```sh\n  make```", "```\na\n```.\n```\nb\n```"]
+)
+@pytest.mark.parametrize("rest", ["", "```\nls\n```\n"])
+def test_a_badly_closed_fence_does_not_reveal_private_text(
+    memory: Memory, tmp_path: Path, code: str, rest: str
+) -> None:
+    import_text(memory, tmp_path / "n.md", f"# Build\n\n{code}\n\n<private>\nMy salary is low.\n\n{rest}")
+    (text,) = list_current(memory)
+
+    assert "salary" not in text
+
+
+def test_private_text_is_removed_before_a_section_is_split(memory: Memory, tmp_path: Path) -> None:
+    import_text(memory, tmp_path / "n.md", f"# Log\n\nBoats.\n\n<private>\n\n{LONG_LIST * 2}\n</private>\n")
+
+    assert ["Log: Boats."] == list_current(memory)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        f"https://a.example/?token={TOKEN}|{TOKEN[::-1]}",
+        f"https://a.example/?token={TOKEN},{TOKEN[::-1]}",
+        f"https://a.example/?token={TOKEN}&password={TOKEN[::-1]}",
+        f"https://ana:{TOKEN[::-1]}@a.example/?token={TOKEN}",
+        f"{LINK}\n\napi_key = {TOKEN}{TOKEN[::-1]}",
+        f"{LINK}\n\napi_key = {TOKEN}.{TOKEN[::-1]}",
+        f"{LINK}\n\napi_key = {TOKEN[::-1]}:{TOKEN}",
+        "https://a.example/?AWSAccessKeyId=AKIA" + "Q7RM2XKD5TWB3HZN and kR8vT2mQ9xLp4ZwB7nYc" + "3HdF6sJg1VaE5uNt0XoW",
+    ],
+)
+def test_masking_leaves_no_part_of_a_longer_secret(memory: Memory, tmp_path: Path, text: str) -> None:
+    report = import_text(memory, tmp_path / "n.md", f"# News\n\n{text}\n")
+
+    assert [] == list_current(memory)
+    assert 1 == report.lost

@@ -45,6 +45,18 @@ def mark_code(lines: Iterable[str]) -> Iterator[tuple[str, bool]]:
             fence = ""
 
 
+def find_malformed_block(text: str) -> int:
+    """Return the offset of the first block that is unclosed or has a mistyped closing fence, or the text's length."""
+    for block in re.finditer(BLOCK, text):
+        fence = block["fence"]
+        lines = [line.strip() for line in block[0].split("\n")[1:]]
+        if not lines or not is_closing(lines[-1], fence):
+            return block.start()
+        if any(line.startswith(fence) or line.endswith(fence) for line in lines[:-1]):
+            return block.start()
+    return len(text)
+
+
 def remove_blocks(text: str) -> str:
     if "```" not in text and "~~~" not in text:
         return text

@@ -29,7 +29,8 @@ GIT_FAILED = "git cannot say whether it is tracked, so it is not shared: check t
 # Windows limits the length of a command line.
 _PATHS_PER_CALL = 100
 _TAG = re.compile(r"<(?=\s*/?\s*private\b)", re.IGNORECASE)
-_CODE = re.compile(rf"{fences.BLOCK}|`[^`\n]+`")
+_CODE_SPAN = re.compile(r"`[^`\n]+`")
+_CODE = re.compile(f"{fences.BLOCK}|{_CODE_SPAN.pattern}")
 # A type such as `Key<Private>`, a placeholder such as `<private key>`, or a comparison.
 _LOOKALIKE = re.compile(r"(?<=\w)<(?=Private\b)|<(?=(?i:private(?: [\w-]+){1,4}>|\s+private\b(?!\s*>)))")
 # Stands for a `<` that opens no tag. Unicode reserves this character for such internal use.
@@ -98,7 +99,9 @@ def _mask_mentions(text: str) -> str:
         has_pairs = "/private" in inner.lower() and not private_text.has_unmatched_tag(inner)
         return inner if has_pairs else _TAG.sub(_MASK, inner)
 
-    return _mask_lookalikes(_CODE.sub(mask_code, text))
+    # After a malformed block, prose can look like code, and its tags must still count.
+    end = fences.find_malformed_block(text)
+    return _mask_lookalikes(_CODE.sub(mask_code, text[:end]) + _CODE_SPAN.sub(mask_code, text[end:]))
 
 
 def _mask_lookalikes(text: str) -> str:

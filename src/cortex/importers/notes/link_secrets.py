@@ -22,16 +22,21 @@ _PARAMETER = re.compile(
 )
 # People leave `&`, `#` and brackets unescaped in passwords.
 _PASSWORD_NAME = re.compile(r"pass|pwd", re.IGNORECASE)
+_SECRET_RUN = rf"[\w+/-]{{{_SECRET_CHARS_MIN}}}"
+# A mask that replaced only a part of a longer value, such as `ID|SECRET`.
+_PARTIAL_MASK = re.compile(rf"{MASK}(?:[^\W_]|[.:,|]?{_SECRET_RUN})|{_SECRET_RUN}(?<!/)[.:|]?{MASK}", re.ASCII)
 
 
 def mask_links(text: str) -> str:
     """Replace the secrets of a document's links, also where the text repeats them."""
     secrets = {secret for link in set(_LINK.findall(text)) for secret in _find_secrets(link)}
-    if len(secrets) > IMPORT_MASKED_SECRETS_MAX:
+    if not secrets or len(secrets) > IMPORT_MASKED_SECRETS_MAX:
         return text
+    masked = text
     for secret in sorted(secrets, key=lambda secret: (-len(secret), secret)):
-        text = text.replace(secret, MASK)
-    return text
+        masked = masked.replace(secret, MASK)
+    # The import would take the rest of a partly masked secret for a placeholder, and store it.
+    return text if _PARTIAL_MASK.search(masked) else masked
 
 
 def _find_secrets(link: str) -> Iterator[str]:

@@ -24,6 +24,7 @@ _TOTAL = re.compile(
 )
 # A number with a currency or a short unit, or a formula.
 _AMOUNT = re.compile(r"(?:[A-Z]{3})?\W{0,3}\d[\d\s.,':]*+\W?[^\W\d]{0,3}|=.+")
+_PLAIN_NUMBER = re.compile(r"\d+(?:\.\d\d?)?")
 
 
 class TableRow(NamedTuple):
@@ -112,15 +113,18 @@ def _read_rows(
 
 def _mark_totals(entries: Iterator[Record | Entry]) -> Iterator[Record | Entry]:
     """Mark the rows that add up others. "Total" may also be a name, so it counts only below the last amounts."""
-    has_rows = False
+    above: Record | None = None
     pending: Record | None = None
     for entry in entries:
         cells = list(filter(None, entry.value.values())) if isinstance(entry, Record) else []
-        label = _match_total(cells) if has_rows else None
+        label = _match_total(cells) if above is not None else None
+        if label and not label["certain"] and _may_be_name(entry, above):
+            label = None
         if pending is not None:
             yield structs.replace(pending, is_total=bool(label) or not any(map(_AMOUNT.fullmatch, cells)))
             pending = None
-        has_rows = has_rows or bool(cells)
+        if label is None and isinstance(entry, Record) and cells:
+            above = entry
         if label is None or not isinstance(entry, Record) or len(entry.value) == 1:
             yield entry
         elif label["certain"]:
@@ -129,6 +133,17 @@ def _mark_totals(entries: Iterator[Record | Entry]) -> Iterator[Record | Entry]:
             pending = entry
     if pending is not None:
         yield structs.replace(pending, is_total=True)
+
+
+def _may_be_name(row: Record | Entry, above: Record | None) -> bool:
+    """Check whether a "Total" row is unlikely to be a sum: it has nothing to add, or is less than the row above."""
+    if above is None or not isinstance(row, Record):
+        return False
+    pairs = [(cell or "", above.value.get(name) or "") for name, cell in row.value.items()]
+    if not any(_AMOUNT.fullmatch(cell) for pair in pairs for cell in pair):
+        return True
+    numbers = [pair for pair in pairs if all(map(_PLAIN_NUMBER.fullmatch, pair))]
+    return bool(numbers) and all(float(own) < float(other) for own, other in numbers)
 
 
 def _match_total(cells: list[str]) -> re.Match[str] | None:
