@@ -222,6 +222,15 @@ def count_by_day(selection: FactSelection) -> Counter[str]:
     return Counter(dict(rows))
 
 
+def count_by_project(selection: FactSelection) -> Counter[str]:
+    rows: Any = selection.tx.execute(
+        "SELECT p.name, count(*) FROM project AS p CROSS JOIN revision AS r INDEXED BY revision_project"
+        f" ON r.project_id = p.id WHERE {selection.condition} GROUP BY p.id",
+        selection.bindings,
+    )
+    return Counter(dict(rows))
+
+
 def read_sharing(tx: Tx, facts: Iterable[Fact], *, is_private: bool) -> dict[str, Sharing]:
     """Return the ids of those facts that are private or team facts in this database."""
     rows: Any = tx.execute(

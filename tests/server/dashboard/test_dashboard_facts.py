@@ -261,3 +261,18 @@ def test_trend_compares_two_weeks_of_the_selected_project(memory: Memory) -> Non
 
     assert "2 in the last 7 days, 1 in the 7 days before" in owner.get("/").text
     assert "1 in the last 7 days, 0 in the 7 days before" in owner.get("/?project=home").text
+
+
+def test_overview_and_list_have_the_same_total(memory: Memory) -> None:
+    memory.store("The port is 80", key="port")
+    tomorrow = memory.clock.advance(days=1)
+    memory.store("The port is 443", key="port")
+    memory.store("Birch", private=True, valid_from=tomorrow)
+    memory.store("Cedar", project="past", valid_from="2001-01-01", valid_until="2002-01-01")
+    owner = sign_in_owner(memory)
+
+    overview = owner.get("/").text
+
+    assert 'id="total">2 facts<' in owner.get("/facts").text
+    assert "2 facts in 1 project<" in overview
+    assert "2 facts · " in overview

@@ -11,6 +11,7 @@ from cortex.server.dashboard.markdown import MARKDOWN_CHARS_MAX, render_markdown
     [
         ("Use **uv** and `ruff`", "Use <strong>uv</strong> and <code>ruff</code>"),
         ("```sh\nmake <all>\n```", "<code>make &lt;all&gt;\n</code></pre>"),
+        ("[docs](https://example.org/a%20b)", ">docs</a>"),
         ("# Title\nText", "<h3>Title</h3>"),
         ("3. third\n4. fourth", '<li value="3">'),
         ("| a |\n|--:|\n| b |", "<td>b</td>"),
@@ -63,3 +64,7 @@ def test_preview_starts_near_the_match() -> None:
 
     assert "<mark>deploy</mark></code>" in preview[:100]
     assert "```" not in preview
+
+
+def test_number_in_an_extra_table_cell_is_shown() -> None:
+    assert "4711" in Elements(render_markdown("| Door |\n|---|\n| Back | 4711 |")).text

@@ -61,6 +61,12 @@ class FactsByDay(Struct, frozen=True):
     days: Counter[str]
 
 
+class FactsByProject(Struct, frozen=True):
+    """The number of facts in each project."""
+
+    projects: Counter[str]
+
+
 def declare_listing(run: Callable[[Context, Any], Awaitable[Struct]]) -> Operation:
     hints = get_type_hints(run)
     return replace(list_facts, request=hints["request"], response=hints["return"], run=run, reads_sources=True)
@@ -88,6 +94,14 @@ async def browse_facts(ctx: Context, request: BrowseFacts) -> BrowsedFacts:
 async def count_by_day(ctx: Context, request: BrowseFacts) -> FactsByDay:
     def read(selections: list[FactSelection], _unchecked: int) -> FactsByDay:
         return FactsByDay(sum(map(browsing.count_by_day, selections), Counter()))
+
+    return await read_selections(ctx, request, read)
+
+
+@declare_listing
+async def count_by_project(ctx: Context, request: BrowseFacts) -> FactsByProject:
+    def read(selections: list[FactSelection], _unchecked: int) -> FactsByProject:
+        return FactsByProject(sum(map(browsing.count_by_project, selections), Counter()))
 
     return await read_selections(ctx, request, read)
 

@@ -8,6 +8,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import dropwhile
 from typing import NamedTuple
+from urllib.parse import unquote
 
 import msgspec
 from markdown_it import MarkdownIt
@@ -30,7 +31,7 @@ _DISABLED = ["reference", "entity", "escape"]
 _PARSER = MarkdownIt("commonmark", {"html": False}).enable(["table", "strikethrough"]).disable(_DISABLED)
 _BLOCK_PARSER = MarkdownIt("commonmark", {"html": False}).enable("table").disable([*_DISABLED, "inline"])
 _WEB_ADDRESS = re.compile(r"https?://[^/\\]", re.IGNORECASE)
-_WORD = re.compile(r"[^\W\d_]+")
+_WORD = re.compile(r"[^\W\d_]+|\d+")
 _TAG = re.compile("<[^>]*>")
 _SEPARATORS = {"list_item_open": "•", "th_close": "·", "td_close": "·"}
 _EMPHASIS = frozenset({"em", "strong", "s"})
@@ -59,9 +60,15 @@ def render_markdown(text: str) -> Markup:
     if len(text) <= MARKDOWN_CHARS_MAX:
         tokens = _parse(_PARSER, text)
         html = Markup().join(map(_render_block, tokens))
-        if Counter(_WORD.findall(text)) <= Counter(_WORD.findall(_TAG.sub(" ", html))):
+        shown = _count_words(_TAG.sub(" ", str(html)))
+        shown.update(token.info for token in tokens if token.type == "list_item_open")
+        if _count_words(text) <= shown:
             return html
     return Markup('<span class="verbatim">{}</span>').format(text)
+
+
+def _count_words(text: str) -> Counter[str]:
+    return Counter(_WORD.findall(unquote(text)))  # A link's address is shown decoded.
 
 
 def _parse(parser: MarkdownIt, text: str) -> list[Token]:
