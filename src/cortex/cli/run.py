@@ -81,7 +81,7 @@ def run_operation(operation: Operation, data: dict[str, object], options: Global
         require_memory(settings, options)
     if operation.name == "hub.set" and not options.json and not _confirm_hub(settings, cast("SetHub", request)):
         return 1
-    if operation.name in _EMPTY_RESULTS and loaded.origins["db"] == "default" and _is_new_memory(settings):
+    if operation.name in _EMPTY_RESULTS and loaded.origins["db"] == "default" and is_new_memory(settings):
         return _print_empty(settings, operation, options)
     if operation.name == "session.merge":
         from cortex.cli.session_merge import merge_after_warnings  # no other command needs it
@@ -137,7 +137,7 @@ def is_database_missing(settings: Settings) -> bool:
     return settings.url is None and not (settings.db.exists() or settings.db.is_symlink() or has_only_code(settings))
 
 
-def _is_new_memory(settings: Settings) -> bool:
+def is_new_memory(settings: Settings) -> bool:
     """Check that nothing was ever stored. A lost database leaves its signing key, and must not look empty."""
     return is_database_missing(settings) and not (settings.node_key_path.exists() or settings.private_db.exists())
 

@@ -14,7 +14,7 @@ from cortex.cli import sandbox
 from cortex.cli.click_classes import read_globals
 from cortex.cli.load_settings import load
 from cortex.cli.operation_command import OperationCommand
-from cortex.cli.run import call_operation, print_result
+from cortex.cli.run import call_operation, is_new_memory, print_result
 from cortex.client.following import open_access
 from cortex.dispatch.missing_private import describe_loss
 from cortex.errors import CortexError, Forbidden
@@ -50,12 +50,13 @@ class DoctorCommand(OperationCommand):
 
     def _run(self, **options: object) -> int:
         global_options = read_globals(click.get_current_context())
-        settings = load(global_options).settings
+        loaded = load(global_options)
+        settings = loaded.settings
         sandbox.check_event_loop()
         repairs = [_repair_clock(settings)] if options.get("repair_clock") else []
         checks = [
             *repairs,
-            *_check_database(settings),
+            *_check_database(settings, is_default=loaded.origins["db"] == "default"),
             *_check_private(settings),
             *_check_client_copies(settings),
             *_check_clients(settings),
@@ -73,8 +74,11 @@ def _repair_clock(settings: Settings) -> Check:
     return Check(name="clock repair", ok=True, found=done if result.repaired else "not needed", hint="")
 
 
-def _check_database(settings: Settings) -> list[Check]:
+def _check_database(settings: Settings, *, is_default: bool) -> list[Check]:
     """Run the doctor operation. Report an error as a failed check, so that the clients are still checked."""
+    if is_default and is_new_memory(settings) and not private_record.find_loss(settings):
+        hint = "run `cortex install` to create it and connect your AI tools"
+        return [Check(name="memory", ok=True, found=f"no database at {settings.db} yet", hint=hint, warning=True)]
     try:
         return call_operation(settings, Diagnose()).checks
     except CortexError as error:
