@@ -41,5 +41,6 @@ def test_leftovers_of_the_former_package_are_ignored_and_reported(tmp_path, monk
     doctor = subprocess.run([sys.executable, "-m", "cortex", "doctor", "--json"], capture_output=True, check=False)
 
     (check,) = (check for check in json.loads(doctor.stdout)["checks"] if check["name"] == "package")
-    assert not check["ok"]
+    assert check["ok"]
+    assert check["warning"]
     assert "pip uninstall cortex-memory " in check["hint"]

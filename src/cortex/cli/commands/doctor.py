@@ -138,7 +138,7 @@ def _check_former_distribution() -> list[Check]:
         return []
     message = f"the package {FORMER_DISTRIBUTION} is also installed, and upgrading it would overwrite Cortex"
     hint = f"run `pip uninstall {FORMER_DISTRIBUTION} {DISTRIBUTION}`, then `pip install .` in Cortex's source folder"
-    return [Check(name="package", ok=False, found=message, hint=hint)]
+    return [Check(name="package", ok=True, found=message, hint=hint, warning=True)]
 
 
 def _check_merge_driver() -> list[Check]:
