@@ -14,8 +14,8 @@ from hypothesis import settings
 
 from cortex import verify
 from cortex.votes import events
-from nodes import Node, running
-from opened import Clock, Memory
+from memory_harness import Clock, Memory
+from nodes import Node, run_server
 from repositories import CodeHome, Repository
 from sampling import PROFILE
 from suites import Suites, add_options, skip_for_privilege
@@ -29,7 +29,7 @@ settings.load_profile(PROFILE)
 # them.
 signal.signal(signal.SIGINT, signal.default_int_handler)
 
-Opening = Callable[..., Memory]
+MemoryFactory = Callable[..., Memory]
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -67,14 +67,14 @@ def _home(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
 @pytest.fixture(scope="session")
 def shared_node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
     """A server shared by all tests. Each test must use unique projects and names, and leave the server running."""
-    with running(tmp_path_factory.mktemp("shared")) as node:
+    with run_server(tmp_path_factory.mktemp("shared")) as node:
         yield node
 
 
 @pytest.fixture
 def own_node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
     """A server without other tests' facts."""
-    with running(tmp_path_factory.mktemp("own")) as node:
+    with run_server(tmp_path_factory.mktemp("own")) as node:
         yield node
 
 
@@ -85,7 +85,7 @@ def clock() -> Clock:
 
 
 @pytest.fixture
-def opening(tmp_path: Path, clock: Clock) -> Iterator[Opening]:
+def memory_factory(tmp_path: Path, clock: Clock) -> Iterator[MemoryFactory]:
     """A function that opens a memory in the test's folder. The memories are closed after the test."""
     with ExitStack() as stack:
 
@@ -96,9 +96,9 @@ def opening(tmp_path: Path, clock: Clock) -> Iterator[Opening]:
 
 
 @pytest.fixture
-def memory(opening: Opening) -> Memory:
+def memory(memory_factory: MemoryFactory) -> Memory:
     """An open memory with a fake clock, `memory.clock`."""
-    return opening()
+    return memory_factory()
 
 
 @pytest.fixture

@@ -10,15 +10,15 @@ from cortex.ops.search.embed import Embedded, EmbedFacts
 from cortex.ops.search.search import SearchFacts, SearchResult
 from cortex.retrieval.embed.stub import WordEmbedder
 from cortex.retrieval.index.vector_segments import quantise
-from opened import Memory
+from memory_harness import Memory
 
 WAIT_SECONDS = 60
 
-# The type of the `opening` fixture, which accepts the options of Memory.
-Opening = Callable[..., Memory]
+# The type of the `memory_factory` fixture, which accepts the options of Memory.
+MemoryFactory = Callable[..., Memory]
 
 
-class Blocked(WordEmbedder):
+class BlockingEmbedder(WordEmbedder):
     """An embedder whose calls wait between `block` and `release`. It starts unblocked."""
 
     def __init__(self, dimension: int = 64) -> None:
@@ -42,7 +42,7 @@ class Blocked(WordEmbedder):
         return super().embed(texts)
 
 
-class Ill(WordEmbedder):
+class FaultyEmbedder(WordEmbedder):
     """An embedder that passes its correct result through the function `fault`, if that is set."""
 
     def __init__(self, dimension: int = 64) -> None:
@@ -59,7 +59,7 @@ def embed(memory: Memory, **request: Any) -> Embedded:
     return memory.call(EmbedFacts(**request))
 
 
-def meant(memory: Memory, query: str, **request: Any) -> SearchResult:
+def search_semantic(memory: Memory, query: str, **request: Any) -> SearchResult:
     """Run a semantic search, without full-text matching."""
     return memory.call(SearchFacts(query=query, mode="semantic", **request))
 

@@ -13,7 +13,7 @@ import pytest
 MINORS = range(9, 16)
 
 
-def named() -> list[str]:
+def list_pythons() -> list[str]:
     """List the current interpreter and one for each other minor version that seems installed, without starting any."""
     pyenv_versions = Path(os.environ.get("PYENV_ROOT", Path.home() / ".pyenv")) / "versions"
     paths = {minor: path for minor in MINORS if (path := shutil.which(f"python3.{minor}"))}
@@ -26,7 +26,7 @@ def named() -> list[str]:
 
 
 @cache
-def needed(python: str) -> None:
+def require_python(python: str) -> None:
     """Skip the test if this interpreter does not run. pyenv leaves shims for versions that are missing."""
     probe = subprocess.run([python, "-c", "print(1)"], capture_output=True, check=False)
     if probe.returncode:

@@ -24,7 +24,7 @@ class Node:
 
 
 @contextmanager
-def running(folder: Path, *options: str, **variables: str) -> Iterator[Node]:
+def run_server(folder: Path, *options: str, **variables: str) -> Iterator[Node]:
     """Run a server for the duration of the block, with a new home inside `folder`."""
     home = folder / "node"
     home.mkdir()

@@ -11,7 +11,7 @@ from cortex.server.observe.access_log import AccessLog
 from cortex.server.observe.middleware import RequestObserver
 from cortex.server.rest.app import Rest
 from cortex.server.router import PathRouter
-from opened import Memory
+from memory_harness import Memory
 
 
 class Web:
@@ -28,10 +28,10 @@ class Web:
         return self.memory.call(CreateKey(**fields))
 
     def ask(self, method: str, path: str, **options: Any) -> httpx2.Response:
-        """Send a request, and return its response. See `asked` for the options."""
-        return self.memory._runner.run(self.asked(method, path, **options))
+        """Send a request, and return its response. See `ask_async` for the options."""
+        return self.memory._runner.run(self.ask_async(method, path, **options))
 
-    async def asked(self, method: str, path: str, *, key: str | None = "", **options: Any) -> httpx2.Response:
+    async def ask_async(self, method: str, path: str, *, key: str | None = "", **options: Any) -> httpx2.Response:
         """Send a request, and return its response. `key` replaces the admin API key, and None sends no key."""
         headers = [*httpx2.Headers(options.pop("headers", {})).raw]
         if key is not None:

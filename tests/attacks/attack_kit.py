@@ -19,7 +19,7 @@ from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact,
 from cortex.ops.ledger.ledger import AcceptLedger, ExportLedger, MakeCheckpoint, VerifyLedger
 from cortex.ops.votes.ballots import CastVote
 from cortex.verify import Report, verify_path
-from opened import Clock, Memory
+from memory_harness import Clock, Memory
 
 # How much the attacker recomputes after an edit. Each level includes the earlier ones.
 # edit: nothing. rehashed: the row's hash. relinked: the rest of the chain, the tree and its state.
@@ -75,7 +75,7 @@ def cast_votes(path: Path, home: Path, name: str) -> None:
 
 
 @dataclass
-class Attacked:
+class AttackedLedger:
     """A copy of a ledger, with methods to tamper with it and to verify it afterwards."""
 
     path: Path
@@ -83,7 +83,7 @@ class Attacked:
     sql: apsw.Connection
 
     @classmethod
-    def copy(cls, source: Path, folder: Path, *, remembered: bool = False) -> "Attacked":
+    def copy(cls, source: Path, folder: Path, *, remembered: bool = False) -> "AttackedLedger":
         """Copy a ledger into `folder`. If `remembered` is true, its owner verifies it once before the attack."""
         path = folder / "memory.db"
         shutil.copy(source, path)
@@ -91,31 +91,31 @@ class Attacked:
         attacked = cls(path, folder / "home", apsw.Connection(str(path)))
         attacked.sql.execute("PRAGMA synchronous = OFF")
         if remembered:
-            assert attacked.verified().ok
+            assert attacked.verify().ok
         return attacked
 
-    def opened(self) -> Memory:
+    def open(self) -> Memory:
         return Memory(self.path, self.home, Clock("2026-03-03T00:00:00Z"), checkpoint_leaves=1_000_000)
 
-    def verified(self, *, accept: bool = False, **request: Any) -> Verification:
+    def verify(self, *, accept: bool = False, **request: Any) -> Verification:
         """Verify the ledger as its owner. With `accept`, first accept its current state as valid."""
-        with self.opened() as memory:
+        with self.open() as memory:
             return memory.call(AcceptLedger() if accept else VerifyLedger(**request))
 
-    def exported(self, name: str = "bundle") -> Path:
+    def export(self, name: str = "bundle") -> Path:
         """Export the ledger, and return the path of the bundle."""
         target = self.path.parent / name
-        with self.opened() as memory:
+        with self.open() as memory:
             memory.call(ExportLedger(path=str(target)))
         return target
 
-    def checked(self, bundle: Path, *, trust: bool = True, saved: Path | None = None) -> Report:
+    def verify_bundle(self, bundle: Path, *, trust: bool = True, saved: Path | None = None) -> Report:
         """Verify a bundle offline, optionally with the log's public key (`trust`) and a saved checkpoint."""
         keys = self.path.parent / "trust.txt"
         keys.write_text(f"log {self.value('SELECT vkey FROM ledger_log ORDER BY id LIMIT 1')}\n")
         return verify_path(bundle, keys if trust else None, [saved] if saved else [])
 
-    def saved_checkpoint(self, size: int | None = None) -> Path:
+    def save_checkpoint(self, size: int | None = None) -> Path:
         """Save the newest checkpoint, or the one closest to `size`, to a file outside the database."""
         order = "seq DESC" if size is None else f"abs(tree_size - {size})"
         file = self.path.parent / "kept.txt"
@@ -132,7 +132,7 @@ class Attacked:
         return self.value("SELECT subject FROM transactions WHERE idx = ?", (idx,))
 
     @contextmanager
-    def unlocked(self) -> Iterator[apsw.Connection]:
+    def without_triggers(self) -> Iterator[apsw.Connection]:
         """Drop the append-only triggers for the duration of the block."""
         definitions = [self.value("SELECT sql FROM sqlite_schema WHERE name = ?", (name,)) for name in TRIGGERS]
         for name in TRIGGERS:
@@ -145,16 +145,16 @@ class Attacked:
 
     def edit(self, sql: str, bindings: Any = ()) -> None:
         """Run a SQL statement with the append-only triggers disabled."""
-        with self.unlocked() as connection:
+        with self.without_triggers() as connection:
             connection.execute(sql, bindings)
 
-    def go_on(self, level: str, since: int) -> None:
+    def cover_tracks(self, level: str, since: int) -> None:
         """Hide an edit by recomputing as much as `level` allows, starting at entry `since`."""
         if level == "rehashed":
             self.rehash(since)
         if level in {"relinked", "forged", "resigned"}:
             self.relink(since)
-            self.retree()
+            self.rebuild_tree()
         if level in {"forged", "resigned"}:
             self.resign(self.path.parent / "attacker.key" if level == "forged" else None)
 
@@ -172,7 +172,7 @@ class Attacked:
         previous_hash = (
             self.value("SELECT hash FROM transactions WHERE idx < ? ORDER BY idx DESC LIMIT 1", (since,)) or origin
         )
-        with self.unlocked() as connection, connection:
+        with self.without_triggers() as connection, connection:
             for (idx,) in connection.execute(
                 "SELECT idx FROM transactions WHERE idx >= ? ORDER BY idx", (since,)
             ).fetchall():
@@ -180,7 +180,7 @@ class Attacked:
                 previous_hash = self.compute_hash(idx)
                 connection.execute("UPDATE transactions SET hash = ? WHERE idx = ?", (previous_hash, idx))
 
-    def retree(self) -> None:
+    def rebuild_tree(self) -> None:
         """Recompute the state row and the stored tree nodes from the entry hashes."""
         rows = self.sql.execute("SELECT hash, ts FROM transactions ORDER BY idx").fetchall()
         range_: list[bytes] = []

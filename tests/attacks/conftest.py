@@ -10,18 +10,18 @@ from cortex.bench.attacks.fixture import BuiltLedger
 
 
 @pytest.fixture(scope="session")
-def built(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def facts_ledger(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A facts ledger that is built once. Each test attacks a copy."""
     return build(tmp_path_factory.mktemp("built"))
 
 
 @pytest.fixture(scope="session")
-def voted(tmp_path_factory: pytest.TempPathFactory) -> BuiltLedger:
+def votes_ledger(tmp_path_factory: pytest.TempPathFactory) -> BuiltLedger:
     """A votes ledger that is built once. Each test attacks a copy."""
     return fixture.build(tmp_path_factory.mktemp("voted"))
 
 
 @pytest.fixture(scope="session")
-def crowded(tmp_path_factory: pytest.TempPathFactory) -> BuiltLedger:
+def large_votes_ledger(tmp_path_factory: pytest.TempPathFactory) -> BuiltLedger:
     """A votes ledger that is large enough to have a complete batch of votes and stored tree nodes."""
     return fixture.build(tmp_path_factory.mktemp("crowded"), crowd_facts=matrix.CROWD_FACTS)

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import pytest
-from attack_kit import LEVELS, ORPHANS, Attacked, codes
+from attack_kit import LEVELS, ORPHANS, AttackedLedger, codes
 
 from sampling import mark_cases
 
@@ -80,30 +80,32 @@ def every_means(changes: Sequence[Any], levels: Sequence[str]) -> pytest.MarkDec
 
 
 @every_means(EDITS, LEVELS)
-def test_an_edited_entry_is_found(built: Path, tmp_path: Path, change: Edit, level: str, remembered: bool) -> None:
-    attacked = Attacked.copy(built, tmp_path, remembered=remembered)
-    saved = attacked.saved_checkpoint() if remembered else None
+def test_an_edited_entry_is_found(
+    facts_ledger: Path, tmp_path: Path, change: Edit, level: str, remembered: bool
+) -> None:
+    attacked = AttackedLedger.copy(facts_ledger, tmp_path, remembered=remembered)
+    saved = attacked.save_checkpoint() if remembered else None
 
     attacked.edit(f"UPDATE transactions SET {change.sql} WHERE idx = {change.entry}")
-    attacked.go_on(level, change.entry)
+    attacked.cover_tracks(level, change.entry)
 
-    told, outside = attacked.verified(), attacked.checked(attacked.exported(), saved=saved)
+    told, outside = attacked.verify(), attacked.verify_bundle(attacked.export(), saved=saved)
     assert SHOWN[level][remembered] | change.text == codes(told)
     assert SHOWN[level][2 + remembered] | change.bundle == codes(outside)
     assert (not codes(told), bool(codes(told))) == (told.ok, bool(told.exit_code))
 
 
-def test_rewrite_with_the_key_is_undetectable_without_saved_state(built: Path, tmp_path: Path) -> None:
-    attacked = Attacked.copy(built, tmp_path)
+def test_rewrite_with_the_key_is_undetectable_without_saved_state(facts_ledger: Path, tmp_path: Path) -> None:
+    attacked = AttackedLedger.copy(facts_ledger, tmp_path)
     # A fact that was never stored takes the place of one that was, with its text and its entry.
     attacked.sql.execute("UPDATE revision SET actor = 'mallory' WHERE idx = 13")
     attacked.edit("UPDATE transactions SET actor = 'mallory' WHERE idx = 13")
-    attacked.go_on("resigned", 13)
+    attacked.cover_tracks("resigned", 13)
 
-    told = attacked.verified()
+    told = attacked.verify()
 
     assert (True, ["none"], set()) == (told.ok, [log.memory for log in told.logs], codes(told))
-    report = attacked.checked(attacked.exported())
+    report = attacked.verify_bundle(attacked.export())
     assert "--  outside evidence: 0 checkpoints" in report.notes
     assert 0 == report.exit_code
 
@@ -173,34 +175,36 @@ REMOVED_LEVELS = ("edit", "relinked", "forged", "resigned")
 
 
 @every_means(REMOVALS, REMOVED_LEVELS)
-def test_a_removed_entry_is_found(built: Path, tmp_path: Path, change: Removal, level: str, remembered: bool) -> None:
-    attacked = Attacked.copy(built, tmp_path, remembered=remembered)
-    saved = attacked.saved_checkpoint() if remembered else None
+def test_a_removed_entry_is_found(
+    facts_ledger: Path, tmp_path: Path, change: Removal, level: str, remembered: bool
+) -> None:
+    attacked = AttackedLedger.copy(facts_ledger, tmp_path, remembered=remembered)
+    saved = attacked.save_checkpoint() if remembered else None
 
-    with attacked.unlocked() as connection:
+    with attacked.without_triggers() as connection:
         for statement in change.sql:
             connection.execute(statement)
-    attacked.go_on(level, change.since)
+    attacked.cover_tracks(level, change.since)
 
     at = REMOVED_LEVELS.index(level)
     shorter = {"ROLLBACK"} if remembered else set()
-    assert change.owner[at] | shorter == codes(attacked.verified())
-    report = attacked.checked(attacked.exported(), saved=saved)
+    assert change.owner[at] | shorter == codes(attacked.verify())
+    report = attacked.verify_bundle(attacked.export(), saved=saved)
     stopped = "stopped" in report.error
     assert change.bundle[at] | (set() if stopped else shorter) == codes(report)
 
 
-def test_swapped_entries_are_found(built: Path, tmp_path: Path) -> None:
-    attacked = Attacked.copy(built, tmp_path)
+def test_swapped_entries_are_found(facts_ledger: Path, tmp_path: Path) -> None:
+    attacked = AttackedLedger.copy(facts_ledger, tmp_path)
 
-    with attacked.unlocked() as connection:
+    with attacked.without_triggers() as connection:
         for before, after in ((12, 1_000), (13, 12), (1_000, 13)):
             connection.execute("UPDATE transactions SET idx = ? WHERE idx = ?", (after, before))
 
     moved = {"CHAIN_LINK", "TIME_ORDER", "LEAF_HASH", "GAP", "FACT_CHANGED", "FACT_MISSING", *TREE}
-    assert moved == codes(attacked.verified())
+    assert moved == codes(attacked.verify())
     # There a leaf outside of its batch is not in canonical form.
-    assert {"CHAIN_LINK", "LEAF_FORM", *REWRITTEN} == codes(attacked.checked(attacked.exported()))
+    assert {"CHAIN_LINK", "LEAF_FORM", *REWRITTEN} == codes(attacked.verify_bundle(attacked.export()))
 
 
 @pytest.mark.parametrize(
@@ -210,39 +214,39 @@ def test_swapped_entries_are_found(built: Path, tmp_path: Path) -> None:
         ("prev = zeroblob(32)", {"LEAF_HASH", "CHAIN_LINK", *TREE}),
     ],
 )
-def test_an_overwritten_hash_or_link_is_found(built: Path, tmp_path: Path, sql: str, expected: set[str]) -> None:
-    attacked = Attacked.copy(built, tmp_path)
+def test_an_overwritten_hash_or_link_is_found(facts_ledger: Path, tmp_path: Path, sql: str, expected: set[str]) -> None:
+    attacked = AttackedLedger.copy(facts_ledger, tmp_path)
 
     attacked.edit(f"UPDATE transactions SET {sql} WHERE idx = 13")
 
-    assert expected == codes(attacked.verified())
+    assert expected == codes(attacked.verify())
 
 
-def test_forged_last_entry_is_found_by_tree_state_or_saved_state(built: Path, tmp_path: Path) -> None:
-    attacked = Attacked.copy(built, tmp_path, remembered=True)
+def test_forged_last_entry_is_found_by_tree_state_or_saved_state(facts_ledger: Path, tmp_path: Path) -> None:
+    attacked = AttackedLedger.copy(facts_ledger, tmp_path, remembered=True)
     attacked.edit(
         "INSERT INTO transactions SELECT log, 286, v, kind, subject, project, 'forged', parent, digest, actor, ts, 286, 1,"
         " hash, hash FROM transactions WHERE idx = 285"
     )
 
-    assert {"LEAF_HASH", "TREE_STATE", "FACT_MISSING"} == codes(attacked.verified())
-    attacked.go_on("resigned", 286)
+    assert {"LEAF_HASH", "TREE_STATE", "FACT_MISSING"} == codes(attacked.verify())
+    attacked.cover_tracks("resigned", 286)
     # It appends to what is remembered, which any owner of the key may do; but it recorded no fact.
-    assert {"FACT_MISSING"} == codes(attacked.verified())
+    assert {"FACT_MISSING"} == codes(attacked.verify())
 
 
-def test_a_truncated_log_that_grew_again_is_rewritten_history(built: Path, tmp_path: Path) -> None:
-    attacked = Attacked.copy(built, tmp_path, remembered=True)
-    saved = attacked.saved_checkpoint()
+def test_a_truncated_log_that_grew_again_is_rewritten_history(facts_ledger: Path, tmp_path: Path) -> None:
+    attacked = AttackedLedger.copy(facts_ledger, tmp_path, remembered=True)
+    saved = attacked.save_checkpoint()
     attacked.edit("DELETE FROM transactions WHERE idx >= 284")
     attacked.sql.execute("DELETE FROM revision WHERE idx >= 284")
     attacked.sql.execute(ORPHANS)
-    attacked.go_on("resigned", 284)
-    with attacked.opened() as memory:
+    attacked.cover_tracks("resigned", 284)
+    with attacked.open() as memory:
         for number in range(5):
             memory.store(f"another {number}")
 
-    assert REWRITTEN == codes(attacked.verified())
+    assert REWRITTEN == codes(attacked.verify())
     # From what is remembered on, the new entries do not follow.
-    assert {"CHAIN_LINK", "TREE_STATE"} == codes(attacked.verified(incremental=True))
-    assert REWRITTEN == codes(attacked.checked(attacked.exported(), saved=saved))
+    assert {"CHAIN_LINK", "TREE_STATE"} == codes(attacked.verify(incremental=True))
+    assert REWRITTEN == codes(attacked.verify_bundle(attacked.export(), saved=saved))

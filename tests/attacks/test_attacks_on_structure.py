@@ -7,7 +7,7 @@ from typing import Any
 
 import apsw
 import pytest
-from attack_kit import Attacked, codes
+from attack_kit import AttackedLedger, codes
 
 from cortex.errors import Corrupt
 from cortex.memory.model import StoredFact
@@ -17,9 +17,9 @@ from cortex.ops.ledger.ledger import VerifyLedger
 from cortex.ops.votes.ballots import CastVote, CastVotes
 from cortex.ops.votes.log import AcceptVotes, MakeVoteCheckpoint, VerifyVotes
 from cortex.ops.votes.vote_checker import NewVote
-from opened import Memory
+from memory_harness import Memory
 
-Opening = Callable[..., Memory]
+MemoryFactory = Callable[..., Memory]
 
 
 @pytest.fixture
@@ -213,12 +213,12 @@ EDITS = {
 
 
 @pytest.mark.parametrize("sql", EDITS)
-def test_every_significant_column_is_compared(built: Path, tmp_path: Path, sql: str) -> None:
-    attacked = Attacked.copy(built, tmp_path)
+def test_every_significant_column_is_compared(facts_ledger: Path, tmp_path: Path, sql: str) -> None:
+    attacked = AttackedLedger.copy(facts_ledger, tmp_path)
 
     attacked.edit(sql)
 
-    assert EDITS[sql] == codes(attacked.verified())
+    assert EDITS[sql] == codes(attacked.verify())
 
 
 @pytest.mark.parametrize("edit", ["sealed_at = 'x'", "sealed_at = '2026-03-02'", "ts = 'x'", "clock = -1"])

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import apsw
 import pytest
-from attack_kit import ORPHANS, Attacked, codes
+from attack_kit import ORPHANS, AttackedLedger, codes
 
 from cortex.ledger.checkpoint import Checkpoint, sign
 from cortex.ledger.node_key import NodeKey
@@ -53,14 +53,14 @@ LEDGER_ROWS = {
 
 
 @pytest.mark.parametrize("name", LEDGER_ROWS)
-def test_edit_outside_the_entries_is_found(built: Path, tmp_path: Path, name: str) -> None:
+def test_edit_outside_the_entries_is_found(facts_ledger: Path, tmp_path: Path, name: str) -> None:
     sql, owner, bundle = LEDGER_ROWS[name]
-    attacked = Attacked.copy(built, tmp_path)
+    attacked = AttackedLedger.copy(facts_ledger, tmp_path)
 
     attacked.edit(sql)
 
-    assert owner == codes(attacked.verified())
-    assert bundle == codes(attacked.checked(attacked.exported()))
+    assert owner == codes(attacked.verify())
+    assert bundle == codes(attacked.verify_bundle(attacked.export()))
 
 
 # A forged erasure, which would excuse a missing fact.
@@ -88,9 +88,9 @@ LOG_ROWS = {
 
 @pytest.mark.parametrize("remembered", [False, True], ids=["no memory", "memory"])
 @pytest.mark.parametrize("name", LOG_ROWS)
-def test_an_edited_log_is_found(built: Path, tmp_path: Path, name: str, remembered: bool) -> None:
+def test_an_edited_log_is_found(facts_ledger: Path, tmp_path: Path, name: str, remembered: bool) -> None:
     sql, expected = LOG_ROWS[name]
-    attacked = Attacked.copy(built, tmp_path, remembered=remembered)
+    attacked = AttackedLedger.copy(facts_ledger, tmp_path, remembered=remembered)
     if name == "the log deleted":
         for table in ("transactions", "ledger_node", "ledger_checkpoint"):
             attacked.edit(f"DELETE FROM {table}")
@@ -98,47 +98,47 @@ def test_an_edited_log_is_found(built: Path, tmp_path: Path, name: str, remember
     attacked.edit(sql)
 
     gone = {"ROLLBACK"} if remembered and name in {"the log deleted", "another origin"} else set()
-    assert expected | gone == codes(attacked.verified())
+    assert expected | gone == codes(attacked.verify())
 
 
-def test_emptied_tables_are_found_only_with_saved_state(built: Path, tmp_path: Path) -> None:
-    attacked = Attacked.copy(built, tmp_path, remembered=True)
-    saved = attacked.saved_checkpoint()
+def test_emptied_tables_are_found_only_with_saved_state(facts_ledger: Path, tmp_path: Path) -> None:
+    attacked = AttackedLedger.copy(facts_ledger, tmp_path, remembered=True)
+    saved = attacked.save_checkpoint()
     for table in ("transactions", "ledger_checkpoint", "ledger_node", "ledger_log", "revision", "import_run", "fact"):
         attacked.edit(f"DELETE FROM {table}")
 
-    told = attacked.verified()
+    told = attacked.verify()
 
     assert ({"ROLLBACK"}, []) == (codes(told), told.logs)
-    assert {"ORIGIN"} == codes(attacked.checked(attacked.exported(), saved=saved))
-    assert attacked.verified(accept=True).ok
-    assert attacked.verified().ok
+    assert {"ORIGIN"} == codes(attacked.verify_bundle(attacked.export(), saved=saved))
+    assert attacked.verify(accept=True).ok
+    assert attacked.verify().ok
 
 
-def test_rollback_to_a_backup_is_found_only_with_saved_state(built: Path, tmp_path: Path) -> None:
-    attacked = Attacked.copy(built, tmp_path)
-    with attacked.opened() as memory:
+def test_rollback_to_a_backup_is_found_only_with_saved_state(facts_ledger: Path, tmp_path: Path) -> None:
+    attacked = AttackedLedger.copy(facts_ledger, tmp_path)
+    with attacked.open() as memory:
         for number in range(4):
             memory.store(f"later {number}")
         assert memory.call(VerifyLedger()).ok
         memory.call(ExportLedger(path=str(tmp_path / "newest")))
-    saved = attacked.saved_checkpoint()
+    saved = attacked.save_checkpoint()
     attacked.close()
     for suffix in ("", "-wal", "-shm"):
         Path(f"{attacked.path}{suffix}").unlink(missing_ok=True)
-    shutil.copy(built, attacked.path)
+    shutil.copy(facts_ledger, attacked.path)
     attacked.sql = apsw.Connection(str(attacked.path))
 
-    assert {"ROLLBACK"} == codes(attacked.verified()) == codes(attacked.verified(incremental=True))
-    bundle = attacked.exported()
-    assert {"ROLLBACK"} == codes(attacked.checked(bundle, saved=saved))
-    assert set() == codes(attacked.checked(bundle))
-    assert attacked.verified(accept=True).ok
+    assert {"ROLLBACK"} == codes(attacked.verify()) == codes(attacked.verify(incremental=True))
+    bundle = attacked.export()
+    assert {"ROLLBACK"} == codes(attacked.verify_bundle(bundle, saved=saved))
+    assert set() == codes(attacked.verify_bundle(bundle))
+    assert attacked.verify(accept=True).ok
 
 
-def test_truncation_to_a_checkpoint_is_found_only_with_saved_state(built: Path, tmp_path: Path) -> None:
-    attacked = Attacked.copy(built, tmp_path, remembered=True)
-    saved = attacked.saved_checkpoint()
+def test_truncation_to_a_checkpoint_is_found_only_with_saved_state(facts_ledger: Path, tmp_path: Path) -> None:
+    attacked = AttackedLedger.copy(facts_ledger, tmp_path, remembered=True)
+    saved = attacked.save_checkpoint()
     attacked.sql.execute("DELETE FROM revision WHERE idx >= 14")
     attacked.sql.execute(ORPHANS)
     attacked.sql.execute("DELETE FROM import_run WHERE idx >= 14")
@@ -146,42 +146,45 @@ def test_truncation_to_a_checkpoint_is_found_only_with_saved_state(built: Path, 
     attacked.edit("DELETE FROM ledger_checkpoint WHERE tree_size > 14")
     sealed_at = "(SELECT created_at FROM ledger_checkpoint WHERE tree_size = 14)"
     attacked.edit(f"UPDATE ledger_log SET checkpoints = 2, sealed_size = 14, sealed_at = {sealed_at}")
-    attacked.retree()
+    attacked.rebuild_tree()
 
-    assert {"ROLLBACK"} == codes(attacked.verified())
-    bundle = attacked.exported()
-    assert ({"ROLLBACK"}, set()) == (codes(attacked.checked(bundle, saved=saved)), codes(attacked.checked(bundle)))
+    assert {"ROLLBACK"} == codes(attacked.verify())
+    bundle = attacked.export()
+    assert ({"ROLLBACK"}, set()) == (
+        codes(attacked.verify_bundle(bundle, saved=saved)),
+        codes(attacked.verify_bundle(bundle)),
+    )
 
 
-def test_two_forks_of_equal_size_are_a_split_view(built: Path, tmp_path: Path) -> None:
+def test_two_forks_of_equal_size_are_a_split_view(facts_ledger: Path, tmp_path: Path) -> None:
     forks = []
     for name in ("one", "two"):
         (tmp_path / name).mkdir()
-        fork = Attacked.copy(built, tmp_path / name)
-        with fork.opened() as memory:
+        fork = AttackedLedger.copy(facts_ledger, tmp_path / name)
+        with fork.open() as memory:
             memory.store(f"only for client {name}")
             memory.call(ExportLedger(path=str(tmp_path / f"bundle-{name}")))
         forks.append(fork)
     first, second = forks
 
-    saved = first.saved_checkpoint()
+    saved = first.save_checkpoint()
 
-    assert {"SPLIT_VIEW", "HISTORY_REWRITTEN"} == codes(second.checked(tmp_path / "bundle-two", saved=saved))
-    assert set() == codes(first.checked(tmp_path / "bundle-one", saved=saved))
+    assert {"SPLIT_VIEW", "HISTORY_REWRITTEN"} == codes(second.verify_bundle(tmp_path / "bundle-two", saved=saved))
+    assert set() == codes(first.verify_bundle(tmp_path / "bundle-one", saved=saved))
 
 
 @pytest.mark.parametrize("name", ["trust.txt", "policy.json", "keys.txt", "TRUST"])
-def test_trust_file_inside_the_bundle_is_refused(built: Path, tmp_path: Path, name: str) -> None:
-    attacked = Attacked.copy(built, tmp_path)
-    bundle = attacked.exported()
+def test_trust_file_inside_the_bundle_is_refused(facts_ledger: Path, tmp_path: Path, name: str) -> None:
+    attacked = AttackedLedger.copy(facts_ledger, tmp_path)
+    bundle = attacked.export()
     (bundle / name).write_text(f"log {attacked.value('SELECT vkey FROM ledger_log')}\n")
 
-    assert {"REFUSED"} == codes(attacked.checked(bundle))
+    assert {"REFUSED"} == codes(attacked.verify_bundle(bundle))
     assert {"REFUSED"} == codes(verify_path(bundle, bundle / name))
 
 
-def test_log_rewritten_with_another_key_is_not_trusted(built: Path, tmp_path: Path) -> None:
-    attacked = Attacked.copy(built, tmp_path, remembered=True)
+def test_log_rewritten_with_another_key_is_not_trusted(facts_ledger: Path, tmp_path: Path) -> None:
+    attacked = AttackedLedger.copy(facts_ledger, tmp_path, remembered=True)
     trust = tmp_path / "kept-trust.txt"
     trust.write_text(f"log {attacked.value('SELECT vkey FROM ledger_log')}\n")
     mine = NodeKey(tmp_path / "memory.db.key.mine")
@@ -189,12 +192,12 @@ def test_log_rewritten_with_another_key_is_not_trusted(built: Path, tmp_path: Pa
     attacked.edit("UPDATE transactions SET subject = ? WHERE idx = 0", (vkey,))
     attacked.edit("UPDATE ledger_log SET vkey = ?", (vkey,))
     attacked.relink(0)
-    attacked.retree()
+    attacked.rebuild_tree()
     attacked.resign(mine.path)
     shutil.copy(mine.path, f"{attacked.path}.key")
 
-    assert {"HISTORY_REWRITTEN"} == codes(attacked.verified())
-    bundle = attacked.exported()
+    assert {"HISTORY_REWRITTEN"} == codes(attacked.verify())
+    bundle = attacked.export()
     assert {"CHECKPOINT_SIG"} == codes(verify_path(bundle, trust))
     # Whoever trusts nothing is told that the origin was not checked, and nothing more.
     report = verify_path(bundle)
@@ -268,28 +271,28 @@ CASES = [(name, remembered) for name in FACTS for remembered in (False, True)]
 
 
 @pytest.mark.parametrize(("name", "remembered"), mark_cases(CASES, with_and_without_memory))
-def test_an_edited_fact_is_found(built: Path, tmp_path: Path, name: str, remembered: bool) -> None:
+def test_an_edited_fact_is_found(facts_ledger: Path, tmp_path: Path, name: str, remembered: bool) -> None:
     sql, expected = FACTS[name]
-    attacked = Attacked.copy(built, tmp_path, remembered=remembered)
+    attacked = AttackedLedger.copy(facts_ledger, tmp_path, remembered=remembered)
 
     attacked.sql.execute(sql)
 
-    told = attacked.verified()
+    told = attacked.verify()
     assert (expected, False) == (codes(told), told.ok)
     # The text is not part of the log: without the text pass nothing is said of it.
-    assert attacked.verified(text=False).ok
-    assert set() == codes(attacked.checked(attacked.exported()))
+    assert attacked.verify(text=False).ok
+    assert set() == codes(attacked.verify_bundle(attacked.export()))
 
 
 # Schema
 
 
-def test_log_table_replaced_by_a_view_is_found(built: Path, tmp_path: Path) -> None:
-    attacked = Attacked.copy(built, tmp_path)
+def test_log_table_replaced_by_a_view_is_found(facts_ledger: Path, tmp_path: Path) -> None:
+    attacked = AttackedLedger.copy(facts_ledger, tmp_path)
     attacked.sql.execute("ALTER TABLE transactions RENAME TO hidden")
     attacked.sql.execute("CREATE VIEW transactions AS SELECT * FROM hidden WHERE idx <> 13")
 
-    told = attacked.verified()
+    told = attacked.verify()
 
     assert (SCHEMA, ["schema"], False) == (codes(told), told.passes, told.ok)
 
@@ -309,45 +312,43 @@ SCHEMAS = [
 
 
 @pytest.mark.parametrize("sql", SCHEMAS)
-def test_a_changed_schema_is_found(built: Path, tmp_path: Path, sql: str) -> None:
-    attacked = Attacked.copy(built, tmp_path)
+def test_a_changed_schema_is_found(facts_ledger: Path, tmp_path: Path, sql: str) -> None:
+    attacked = AttackedLedger.copy(facts_ledger, tmp_path)
     attacked.sql.execute(sql)
 
-    assert SCHEMA == codes(attacked.verified())
+    assert SCHEMA == codes(attacked.verify())
 
 
-def test_non_strict_tables_with_wrong_types_are_found(built: Path, tmp_path: Path) -> None:
-    attacked = Attacked.copy(built, tmp_path)
+def test_non_strict_tables_with_wrong_types_are_found(facts_ledger: Path, tmp_path: Path) -> None:
+    attacked = AttackedLedger.copy(facts_ledger, tmp_path)
     attacked.sql.execute("PRAGMA writable_schema = ON")
     attacked.sql.execute("UPDATE sqlite_schema SET sql = replace(sql, 'STRICT, ', '') WHERE name = 'transactions'")
     attacked.sql.execute("PRAGMA writable_schema = RESET")
-    with attacked.unlocked() as connection:
+    with attacked.without_triggers() as connection:
         connection.execute("UPDATE transactions SET prev = 'text', batch = 'many' WHERE idx = 13")
 
-    assert SCHEMA == codes(attacked.verified())
+    assert SCHEMA == codes(attacked.verify())
 
 
-def test_triggers_removed_through_the_schema_table_are_found(built: Path, tmp_path: Path) -> None:
-    attacked = Attacked.copy(built, tmp_path)
+def test_triggers_removed_through_the_schema_table_are_found(facts_ledger: Path, tmp_path: Path) -> None:
+    attacked = AttackedLedger.copy(facts_ledger, tmp_path)
     attacked.sql.execute("PRAGMA writable_schema = ON")
     attacked.sql.execute("DELETE FROM sqlite_schema WHERE type = 'trigger'")
     attacked.sql.execute("PRAGMA writable_schema = RESET")
     attacked.sql.execute("UPDATE transactions SET actor = 'mallory' WHERE idx = 13")
 
-    assert SCHEMA | {"LEAF_HASH", "TREE_NODE", "TREE_STATE", "HISTORY_REWRITTEN"} | CHANGED == codes(
-        attacked.verified()
-    )
+    assert SCHEMA | {"LEAF_HASH", "TREE_NODE", "TREE_STATE", "HISTORY_REWRITTEN"} | CHANGED == codes(attacked.verify())
 
 
 # Proofs
 
 
-def test_proof_is_valid_only_for_its_own_text(built: Path, tmp_path: Path) -> None:
-    attacked = Attacked.copy(built, tmp_path)
+def test_proof_is_valid_only_for_its_own_text(facts_ledger: Path, tmp_path: Path) -> None:
+    attacked = AttackedLedger.copy(facts_ledger, tmp_path)
     proof, fact_id = tmp_path / "proof.json", attacked.fact_of(13)
-    with attacked.opened() as memory:
+    with attacked.open() as memory:
         memory.call(ProveFact(id=fact_id, output=str(proof)))
-    assert set() == codes(attacked.checked(proof))
+    assert set() == codes(attacked.verify_bundle(proof))
     told = json.loads(proof.read_text())
 
     for field, value in (
@@ -360,15 +361,15 @@ def test_proof_is_valid_only_for_its_own_text(built: Path, tmp_path: Path) -> No
             "disclosure": {**told["disclosure"], "fields": {**told["disclosure"]["fields"], field: value}},
         }
         proof.write_text(json.dumps(forged))
-        assert CHANGED == codes(attacked.checked(proof))
+        assert CHANGED == codes(attacked.verify_bundle(proof))
     proof.write_text(json.dumps({**told, "leaf": told["leaf"].replace("tester", "fester")}))
-    assert {"PROOF"} == codes(attacked.checked(proof))
+    assert {"PROOF"} == codes(attacked.verify_bundle(proof))
 
 
-def test_a_proof_under_a_checkpoint_of_another_key_is_found(built: Path, tmp_path: Path) -> None:
-    attacked = Attacked.copy(built, tmp_path)
+def test_a_proof_under_a_checkpoint_of_another_key_is_found(facts_ledger: Path, tmp_path: Path) -> None:
+    attacked = AttackedLedger.copy(facts_ledger, tmp_path)
     proof = tmp_path / "proof.json"
-    with attacked.opened() as memory:
+    with attacked.open() as memory:
         memory.call(ProveFact(id=attacked.fact_of(13), output=str(proof)))
     told = json.loads(proof.read_text())
     head, _, note = told["proof"].partition("\n\n")
@@ -377,34 +378,34 @@ def test_a_proof_under_a_checkpoint_of_another_key_is_found(built: Path, tmp_pat
     forged = sign(Checkpoint(origin, int(size), base64.b64decode(root)), signer)
     proof.write_text(json.dumps({**told, "proof": f"{head}\n\n{forged}"}))
 
-    assert SIG == codes(attacked.checked(proof))
+    assert SIG == codes(attacked.verify_bundle(proof))
 
 
-def test_damaged_saved_state_is_an_error(built: Path, tmp_path: Path) -> None:
-    attacked = Attacked.copy(built, tmp_path, remembered=True)
+def test_damaged_saved_state_is_an_error(facts_ledger: Path, tmp_path: Path) -> None:
+    attacked = AttackedLedger.copy(facts_ledger, tmp_path, remembered=True)
     (kept,) = (attacked.home / "verified").glob("*.json")
     kept.write_text("{")
 
     with pytest.raises(Exception, match=r"cannot read .*, the verified state of"):
-        attacked.verified()
+        attacked.verify()
 
 
-def test_failed_verification_does_not_update_saved_state(built: Path, tmp_path: Path) -> None:
-    attacked = Attacked.copy(built, tmp_path, remembered=True)
+def test_failed_verification_does_not_update_saved_state(facts_ledger: Path, tmp_path: Path) -> None:
+    attacked = AttackedLedger.copy(facts_ledger, tmp_path, remembered=True)
     (kept,) = (attacked.home / "verified").glob("*.json")
     before = kept.read_bytes()
     attacked.sql.execute("UPDATE revision SET content = 'forged' WHERE idx = 13")
 
-    assert CHANGED == codes(attacked.verified())
+    assert CHANGED == codes(attacked.verify())
 
     assert before == kept.read_bytes()
 
 
-def test_writes_continue_after_an_attack_and_the_finding_persists(built: Path, tmp_path: Path) -> None:
-    attacked = Attacked.copy(built, tmp_path)
+def test_writes_continue_after_an_attack_and_the_finding_persists(facts_ledger: Path, tmp_path: Path) -> None:
+    attacked = AttackedLedger.copy(facts_ledger, tmp_path)
     attacked.sql.execute("UPDATE revision SET content = 'forged' WHERE idx = 13")
-    with attacked.opened() as memory:
+    with attacked.open() as memory:
         fact = memory.call(StoreFact(content="stored after the attack"))
         memory.call(ForgetFact(id=fact.id))
 
-    assert CHANGED == codes(attacked.verified())
+    assert CHANGED == codes(attacked.verify())

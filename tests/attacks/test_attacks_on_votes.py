@@ -49,9 +49,9 @@ from vote_attack_kit import (
     SPLIT,
     Case,
     Row,
+    filter_findings,
+    is_undetected,
     mark_levels,
-    told_to,
-    unseen,
 )
 
 from cortex.bench.attacks import forgeries, matrix, on_entries, on_history
@@ -203,18 +203,18 @@ TABLE |= {(case.name, level): case for case in APART for level in case.levels}
 @pytest.mark.usefixtures("libsodium")
 @pytest.mark.parametrize(("name", "level", "memories"), mark_levels(TABLE))
 def test_attack_on_entries_gives_the_expected_codes(
-    voted: BuiltLedger, tmp_path: Path, name: str, level: str, memories: tuple[str, ...]
+    votes_ledger: BuiltLedger, tmp_path: Path, name: str, level: str, memories: tuple[str, ...]
 ) -> None:
-    found = matrix.run_attack(matrix.BY_NAME[name], level, voted, tmp_path, memories)
+    found = matrix.run_attack(matrix.BY_NAME[name], level, votes_ledger, tmp_path, memories)
 
-    assert told_to(memories, TABLE[name, level].told(level)) == found
+    assert filter_findings(memories, TABLE[name, level].expected_findings(level)) == found
 
 
 @pytest.mark.parametrize("name", ["a signature for another one", "a forged event: trust"])
-def test_builtin_signature_check_gives_the_same_codes(voted: BuiltLedger, tmp_path: Path, name: str) -> None:
-    found = matrix.run_attack(matrix.BY_NAME[name], EDIT, voted, tmp_path)
+def test_builtin_signature_check_gives_the_same_codes(votes_ledger: BuiltLedger, tmp_path: Path, name: str) -> None:
+    found = matrix.run_attack(matrix.BY_NAME[name], EDIT, votes_ledger, tmp_path)
 
-    assert TABLE[name, EDIT].told(EDIT) == found
+    assert TABLE[name, EDIT].expected_findings(EDIT) == found
 
 
 def test_table_covers_every_attack_at_every_applicable_level() -> None:
@@ -224,7 +224,7 @@ def test_table_covers_every_attack_at_every_applicable_level() -> None:
 
 
 def test_undetected_attacks_are_allowed_server_actions() -> None:
-    names = {name for (name, level), row in TABLE.items() if unseen(row.told(level))}
+    names = {name for (name, level), row in TABLE.items() if is_undetected(row.expected_findings(level))}
 
     assert {"a vote that the server signed for its agent", "an untrusted agent that nobody asked for"} == names
     assert all(matrix.BY_NAME[name].allowed for name in names)

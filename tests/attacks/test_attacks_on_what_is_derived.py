@@ -2,7 +2,7 @@
 
 import apsw
 import pytest
-from attack_kit import TRIGGERS, Attacked, build, codes
+from attack_kit import TRIGGERS, AttackedLedger, build, codes
 
 from cortex.ops.ledger.ledger import AcceptLedger, VerifyLedger
 
@@ -14,16 +14,16 @@ def built(tmp_path_factory):  # type: ignore[no-untyped-def]
 
 @pytest.fixture
 def attacked(built, tmp_path):  # type: ignore[no-untyped-def]
-    found = Attacked.copy(built, tmp_path, remembered=True)
+    found = AttackedLedger.copy(built, tmp_path, remembered=True)
     for trigger in TRIGGERS:
         found.sql.execute(f"DROP TRIGGER {trigger}")
     yield found
     found.sql.close()
 
 
-def found_besides_triggers(attacked: Attacked) -> set[str]:
+def found_besides_triggers(attacked: AttackedLedger) -> set[str]:
     """The codes, without that of the triggers that the attacker dropped."""
-    return {finding.code for finding in attacked.verified().findings if "trigger" not in finding.what}
+    return {finding.code for finding in attacked.verify().findings if "trigger" not in finding.what}
 
 
 COPIED = (
@@ -54,7 +54,7 @@ ATTACKS = {
 
 
 @pytest.mark.parametrize("attack", ATTACKS)
-def test_data_without_a_ledger_entry_is_found(attacked: Attacked, attack: str) -> None:
+def test_data_without_a_ledger_entry_is_found(attacked: AttackedLedger, attack: str) -> None:
     sql, expected = ATTACKS[attack]
 
     attacked.sql.execute("PRAGMA foreign_keys = OFF")
@@ -66,14 +66,14 @@ def test_data_without_a_ledger_entry_is_found(attacked: Attacked, attack: str) -
     assert expected == found - another_tree
 
 
-def test_a_revision_that_an_index_leaves_out_is_found(attacked: Attacked) -> None:
+def test_a_revision_that_an_index_leaves_out_is_found(attacked: AttackedLedger) -> None:
     sql = attacked.sql
     sql.execute("PRAGMA writable_schema = ON")
     kept = sql.execute("SELECT * FROM sqlite_schema WHERE name = 'revision_entry'").fetchone()
     sql.execute("DELETE FROM sqlite_schema WHERE name = 'revision_entry'")
     sql.execute("PRAGMA schema_version = 9001")
     sql.close()
-    again = Attacked(attacked.path, attacked.home, apsw.Connection(str(attacked.path)))
+    again = AttackedLedger(attacked.path, attacked.home, apsw.Connection(str(attacked.path)))
     again.sql.execute("PRAGMA foreign_keys = OFF")
     again.sql.execute(COPIED)
     again.sql.execute("PRAGMA writable_schema = ON")
@@ -81,12 +81,12 @@ def test_a_revision_that_an_index_leaves_out_is_found(attacked: Attacked) -> Non
     again.sql.execute("PRAGMA schema_version = 9002")
     again.sql.close()
 
-    assert "FACT_CHANGED" in codes(again.verified())
+    assert "FACT_CHANGED" in codes(again.verify())
 
 
-def test_only_humans_can_accept_a_replaced_database(attacked: Attacked) -> None:
+def test_only_humans_can_accept_a_replaced_database(attacked: AttackedLedger) -> None:
     attacked.sql.execute("DELETE FROM transactions")
-    with attacked.opened() as memory:
+    with attacked.open() as memory:
         report = memory.call(VerifyLedger())
         accepted = memory.call(AcceptLedger())
 

@@ -15,12 +15,12 @@ import itertools
 from pathlib import Path
 
 import pytest
-from vote_attack_kit import NONE, ROLLED_BACK, SIGNATURE, Case, mark_levels, told_to, unseen
+from vote_attack_kit import NONE, ROLLED_BACK, SIGNATURE, Case, filter_findings, is_undetected, mark_levels
 
 from cortex.bench.attacks import matrix, on_tables
 from cortex.bench.attacks.fixture import BuiltLedger
 from cortex.ops.votes.log import VerifyVotes
-from opened import Clock, Memory
+from memory_harness import Clock, Memory
 
 SEQUENCE, BATCH, NODE, STATE_ROW = {"CHECKPOINT_SEQ"}, {"BATCH_ROOT"}, {"TREE_NODE"}, {"TREE_STATE"}
 STATE, REASON, SCHEMA, REFUSED = {"STATE_POLICY"}, {"REASON_CHANGED"}, {"SCHEMA"}, {"REFUSED"}
@@ -109,11 +109,11 @@ def test_attack_outside_entries_gives_the_expected_codes(
     request: pytest.FixtureRequest, tmp_path: Path, name: str, level: str, memories: tuple[str, ...]
 ) -> None:
     attack = matrix.BY_NAME[name]
-    built: BuiltLedger = request.getfixturevalue("crowded" if attack.crowded else "voted")
+    built: BuiltLedger = request.getfixturevalue("large_votes_ledger" if attack.crowded else "votes_ledger")
 
     found = matrix.run_attack(attack, level, built, tmp_path, memories)
 
-    assert told_to(memories, TABLE[name, level].told(level)) == found
+    assert filter_findings(memories, TABLE[name, level].expected_findings(level)) == found
 
 
 def test_table_covers_every_attack_outside_entries() -> None:
@@ -123,8 +123,8 @@ def test_table_covers_every_attack_outside_entries() -> None:
     assert len(matrix.ATTACKS) == len(matrix.BY_NAME)
 
 
-def test_target_ledger_has_every_event_kind(voted: BuiltLedger, tmp_path: Path) -> None:
-    with Memory(voted.copy(tmp_path), tmp_path / "home", Clock()) as memory:
+def test_target_ledger_has_every_event_kind(votes_ledger: BuiltLedger, tmp_path: Path) -> None:
+    with Memory(votes_ledger.copy(tmp_path), tmp_path / "home", Clock()) as memory:
         kinds = {row[0] for row in memory.sql().execute("SELECT kind FROM vote_ledger")}
 
         report = memory.call(VerifyVotes())
@@ -148,7 +148,7 @@ def test_matrix_is_deterministic_and_covers_every_saved_state(tmp_path: Path) ->
 
 
 def test_undetected_attacks_are_allowed_server_actions() -> None:
-    names = {name for (name, level), row in TABLE.items() if unseen(row.told(level))}
+    names = {name for (name, level), row in TABLE.items() if is_undetected(row.expected_findings(level))}
 
     assert {"a checkpoint less, and the node's row with it", "a reason deleted"} == names
     assert all(matrix.BY_NAME[name].allowed for name in names)

@@ -53,17 +53,17 @@ LARGE = [(table, column) for table, names in STORED.items() for column in names.
 
 
 @pytest.fixture(scope="module")
-def small(voted: BuiltLedger, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Attacker]:
+def small(votes_ledger: BuiltLedger, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Attacker]:
     """A file in which each change is undone."""
-    at = Attacker(voted, tmp_path_factory.mktemp("small"))
+    at = Attacker(votes_ledger, tmp_path_factory.mktemp("small"))
     yield at
     at.close()
 
 
 @pytest.fixture(scope="module")
-def large(crowded: BuiltLedger, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Attacker]:
+def large(large_votes_ledger: BuiltLedger, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Attacker]:
     """The same with more votes."""
-    at = Attacker(crowded, tmp_path_factory.mktemp("large"))
+    at = Attacker(large_votes_ledger, tmp_path_factory.mktemp("large"))
     yield at
     at.close()
 

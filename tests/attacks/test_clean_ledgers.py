@@ -5,10 +5,11 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from attack_kit import Attacked, codes, store_facts
+from attack_kit import AttackedLedger, codes, store_facts
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
+from child_process import Child
 from cortex.base import limits
 from cortex.ledger.findings import Verification
 from cortex.ops.facts.projects import RenameProject
@@ -17,14 +18,13 @@ from cortex.ops.ledger.ledger import ExportLedger, MakeCheckpoint, VerifyLedger
 from cortex.ops.node.database_file import Backup, ReadStatus
 from cortex.ops.verification import facts_log
 from cortex.verify import verify_path
-from forked import Child
-from opened import Clock, Memory
+from memory_harness import Clock, Memory
 from sampling import examples, mark_cases
 
 # Signatures are of checkpoints alone.
 pytestmark = pytest.mark.usefixtures("libsodium")
 
-Opening = Callable[..., Memory]
+MemoryFactory = Callable[..., Memory]
 
 
 def grow(memory: Memory, entries: int) -> None:
@@ -76,10 +76,10 @@ def test_a_ledger_of_one_entry_is_clean(memory: Memory, tmp_path: Path) -> None:
     check_bundle(memory, tmp_path / "bundle")
 
 
-def test_every_kind_of_change_leaves_a_clean_ledger(built: Path, tmp_path: Path) -> None:
-    attacked = Attacked.copy(built, tmp_path)
+def test_every_kind_of_change_leaves_a_clean_ledger(facts_ledger: Path, tmp_path: Path) -> None:
+    attacked = AttackedLedger.copy(facts_ledger, tmp_path)
 
-    with attacked.opened() as memory:
+    with attacked.open() as memory:
         told = clean(memory)
 
         assert (286, 1) == (told.entries, told.erased)
@@ -156,13 +156,15 @@ def test_a_chain_of_renames_is_clean(memory: Memory) -> None:
     clean(memory)
 
 
-def test_copy_without_the_key_starts_a_linked_origin(memory: Memory, opening: Opening, tmp_path: Path) -> None:
+def test_copy_without_the_key_starts_a_linked_origin(
+    memory: Memory, memory_factory: MemoryFactory, tmp_path: Path
+) -> None:
     grow(memory, 300)
     fact = memory.store("revised by the copy")
     memory.close()
     shutil.copy(memory.path, tmp_path / "copy.db")
 
-    copy = opening("copy.db")
+    copy = memory_factory("copy.db")
     assert "the key named in the log itself (origin not checked)" == clean(copy).logs[0].signatures
     copy.call(ReviseFact(id=fact.id, content="revised in the copy"))
     copy.call(ForgetFact(id=copy.store("a secret").id))
@@ -176,14 +178,14 @@ def test_copy_without_the_key_starts_a_linked_origin(memory: Memory, opening: Op
     check_bundle(copy, tmp_path / "bundle")
 
 
-def test_change_to_a_parent_origin_is_found(memory: Memory, opening: Opening, tmp_path: Path) -> None:
+def test_change_to_a_parent_origin_is_found(memory: Memory, memory_factory: MemoryFactory, tmp_path: Path) -> None:
     memory.store("one")
     memory.store("two")
     memory.close()
     shutil.copy(memory.path, tmp_path / "copy.db")
-    copy = opening("copy.db")
+    copy = memory_factory("copy.db")
     copy.store("three")
-    attacked = Attacked(copy.path, copy.home, copy.sql())
+    attacked = AttackedLedger(copy.path, copy.home, copy.sql())
 
     # The last entry of the old log goes, with its fact and all that covers it.
     attacked.edit("DELETE FROM transactions WHERE log = 1 AND idx = 2")
@@ -198,19 +200,19 @@ def test_change_to_a_parent_origin_is_found(memory: Memory, opening: Opening, tm
     assert not told.ok
 
 
-def test_a_backup_and_a_copy_of_it_are_clean(memory: Memory, opening: Opening, tmp_path: Path) -> None:
+def test_a_backup_and_a_copy_of_it_are_clean(memory: Memory, memory_factory: MemoryFactory, tmp_path: Path) -> None:
     grow(memory, 20)
     memory.call(Backup(target=str(tmp_path / "backup.db")))
     memory.store("after the backup")
 
-    backup = opening("backup.db", node_key=tmp_path / "memory.db.key")
+    backup = memory_factory("backup.db", node_key=tmp_path / "memory.db.key")
 
     assert 20 == clean(backup).entries
     clean(memory)
 
 
-def test_checkpoints_are_signed_by_count_and_by_time(opening: Opening) -> None:
-    memory = opening(checkpoint_leaves=10, checkpoint_seconds=3_600)
+def test_checkpoints_are_signed_by_count_and_by_time(memory_factory: MemoryFactory) -> None:
+    memory = memory_factory(checkpoint_leaves=10, checkpoint_seconds=3_600)
 
     def sizes() -> list[int]:
         return [row[0] for row in memory.sql().execute("SELECT tree_size FROM ledger_checkpoint ORDER BY seq")]
@@ -238,11 +240,11 @@ def test_verification_is_clean_while_other_processes_write(memory: Memory) -> No
     memory.store("first")
     writers = [Child(store_facts, memory.path, memory.home, name) for name in ("ann", "bo")]
 
-    while any(writer.runs() for writer in writers):
+    while any(writer.is_running() for writer in writers):
         clean(memory)
         clean(memory, incremental=True)
 
-    assert [(0, ""), (0, "")] == [writer.end() for writer in writers]
+    assert [(0, ""), (0, "")] == [writer.wait() for writer in writers]
     assert 122 == clean(memory).logs[0].size
 
 

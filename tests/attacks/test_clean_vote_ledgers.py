@@ -10,6 +10,7 @@ from attack_kit import cast_votes
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
+from child_process import Child
 from cortex import backup as maintenance
 from cortex import settings as cortex_settings
 from cortex import verify
@@ -34,11 +35,10 @@ from cortex.ops.votes.resolve import ResolveFact
 from cortex.ops.votes.resubmit import ResubmitVotes
 from cortex.ops.votes.vote_checker import NewVote
 from cortex.verify import Report
-from forked import Child
-from opened import Clock, Memory
+from memory_harness import Clock, Memory
 from sampling import examples, mark_cases
 
-Opening = Callable[..., Memory]
+MemoryFactory = Callable[..., Memory]
 
 AGENTS = 7
 SIZES = [0, 1, 2, 3, 255, 256, 257, 999, 1000, 1001, 2100]
@@ -118,10 +118,10 @@ def test_growing_ledger_verifies_incrementally(memory: Memory) -> None:
 
 
 @pytest.fixture
-def scripted(voted: BuiltLedger, tmp_path: Path) -> Iterator[Memory]:
+def scripted(votes_ledger: BuiltLedger, tmp_path: Path) -> Iterator[Memory]:
     """A copy of the ledger with rotations, revocations, revisions, an erasure, and several agents and devices."""
-    shutil.copytree(voted.home, tmp_path / "home")
-    with Memory(voted.copy(tmp_path), tmp_path / "home", Clock("2026-03-06T00:00:00Z")) as memory:
+    shutil.copytree(votes_ledger.home, tmp_path / "home")
+    with Memory(votes_ledger.copy(tmp_path), tmp_path / "home", Clock("2026-03-06T00:00:00Z")) as memory:
         yield memory
 
 
@@ -134,8 +134,8 @@ def test_every_kind_of_event_leaves_a_clean_ledger_in_every_mode(scripted: Memor
     assert any(line.startswith("receipts: ") and "compared" in line for line in told.outside)
 
 
-def test_every_event_kind_verifies_against_saved_receipts(scripted: Memory, voted: BuiltLedger) -> None:
-    told = clean(scripted, receipts=[str(path) for path in voted.receipts])
+def test_every_event_kind_verifies_against_saved_receipts(scripted: Memory, votes_ledger: BuiltLedger) -> None:
+    told = clean(scripted, receipts=[str(path) for path in votes_ledger.receipts])
 
     assert [True] == [line.startswith("receipts: ") and line.endswith(" compared") for line in told.outside]
 
@@ -143,23 +143,25 @@ def test_every_event_kind_verifies_against_saved_receipts(scripted: Memory, vote
 @pytest.mark.parametrize("trusting", [True, False])
 @pytest.mark.parametrize("name", FORMATS)
 def test_every_kind_of_event_leaves_a_clean_bundle(
-    scripted: Memory, voted: BuiltLedger, tmp_path: Path, name: str, trusting: bool
+    scripted: Memory, votes_ledger: BuiltLedger, tmp_path: Path, name: str, trusting: bool
 ) -> None:
     saved = tmp_path / "saved.txt"
-    saved.write_text(voted.saved)
+    saved.write_text(votes_ledger.saved)
 
     report = checked(
-        scripted, tmp_path / name, trusting=trusting, checkpoints=[saved], receipts=voted.receipts, verdicts=True
+        scripted, tmp_path / name, trusting=trusting, checkpoints=[saved], receipts=votes_ledger.receipts, verdicts=True
     )
 
     told_alike(scripted, report)
     assert "ok  outside evidence: 1 checkpoint, 28 receipts" in report.notes
 
 
-def test_cosigned_checkpoints_satisfy_a_trust_policy(scripted: Memory, voted: BuiltLedger, tmp_path: Path) -> None:
+def test_cosigned_checkpoints_satisfy_a_trust_policy(
+    scripted: Memory, votes_ledger: BuiltLedger, tmp_path: Path
+) -> None:
     scripted.call(ExportVotes(path=str(tmp_path / "bundle")))
     trust = tmp_path / "policy.txt"
-    trust.write_text(voted.trust)
+    trust.write_text(votes_ledger.trust)
 
     report = verify.verify_path(tmp_path / "bundle", trust)
 
@@ -319,13 +321,15 @@ def leaves(bundle: Path) -> Iterator[dict[str, Any]]:
         yield leaf
 
 
-def test_ledger_continued_with_another_node_key_verifies(memory: Memory, opening: Opening, tmp_path: Path) -> None:
+def test_ledger_continued_with_another_node_key_verifies(
+    memory: Memory, memory_factory: MemoryFactory, tmp_path: Path
+) -> None:
     grow(memory, 20)
     memory.call(MakeVoteCheckpoint())
     memory.close()
     shutil.copy(memory.path, tmp_path / "copy.db")
 
-    copy = opening("copy.db")
+    copy = memory_factory("copy.db")
     assert copy.call(InitVoteLog()).restored
     grow(copy, 40)
 
@@ -339,9 +343,9 @@ def test_verification_is_clean_while_other_processes_vote(memory: Memory) -> Non
         memory.call(AddAgent(name=name))
     writers = [Child(cast_votes, memory.path, memory.home, name) for name in ("ann", "bo")]
 
-    while any(writer.runs() for writer in writers):
+    while any(writer.is_running() for writer in writers):
         clean(memory)
         clean(memory, incremental=True)
 
-    assert [(0, ""), (0, "")] == [writer.end() for writer in writers]
+    assert [(0, ""), (0, "")] == [writer.wait() for writer in writers]
     assert (60, ["receipts: 60 compared"]) == (clean(memory).votes, clean(memory).outside)

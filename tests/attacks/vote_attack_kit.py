@@ -104,13 +104,13 @@ def mark_levels(table: Iterable[tuple[str, str]]) -> list[Any]:
     return params
 
 
-def told_to(memories: Iterable[str], findings: AttackFindings) -> AttackFindings:
+def filter_findings(memories: Iterable[str], findings: AttackFindings) -> AttackFindings:
     """Return only the findings of the verifiers that have one of `memories`."""
     outsider = {name: codes for name, codes in findings.outsider.items() if name in memories}
     return AttackFindings({name: findings.owner[name] for name in memories}, findings.facts, outsider)
 
 
-def unseen(findings: AttackFindings) -> bool:
+def is_undetected(findings: AttackFindings) -> bool:
     """Check whether every verifier missed the attack, whatever evidence it had."""
     return not any((findings.facts, *findings.owner.values(), *findings.outsider.values()))
 
@@ -129,7 +129,7 @@ class Row(NamedTuple):
     receipts: Receipts = NO_RECEIPT
     facts: Codes = NONE
 
-    def told(self, level: str) -> AttackFindings:
+    def expected_findings(self, level: str) -> AttackFindings:
         """Return the findings that each verifier must report at `level`."""
         number = 0 if level == EDIT else 1
         attack_codes = (self.edit, self.later)[number]
@@ -162,8 +162,10 @@ class Case(NamedTuple):
     receipts: CodePair = (NONE, NONE)
     facts: Codes = NONE
 
-    def told(self, level: str) -> AttackFindings:
+    def expected_findings(self, level: str) -> AttackFindings:
         """Return the findings that each verifier must report at `level`."""
         assert level in self.levels
         shape = Shape({level: (NONE, NONE)}, self.remembered, {level: self.checkpoint})
-        return Row(self.name, shape, self.codes, self.codes, (self.receipts, self.receipts), self.facts).told(level)
+        return Row(
+            self.name, shape, self.codes, self.codes, (self.receipts, self.receipts), self.facts
+        ).expected_findings(level)

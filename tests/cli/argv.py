@@ -17,7 +17,7 @@ _OPTION = re.compile(r"--[a-z][a-z0-9-]*(=.*)?|-h", re.DOTALL)
 
 
 @dataclass(frozen=True)
-class Answer:
+class CommandResult:
     """The result of a command. `body` is its parsed JSON output, or None if it printed no JSON."""
 
     exit_code: int
@@ -46,7 +46,7 @@ def argv_for(operation: Operation, request: Request[Any], *, line: int = 0) -> l
     return [*command.usage.words, *options, *divider, *values]
 
 
-def call(operation: Operation, request: Request[Any], *flags: str, line: int = 0) -> Answer:
+def call(operation: Operation, request: Request[Any], *flags: str, line: int = 0) -> CommandResult:
     """Run `request` through the command line in this process, with `--json` and `flags` such as `--db=PATH`.
 
     Do not call this from a running event loop.
@@ -54,14 +54,14 @@ def call(operation: Operation, request: Request[Any], *flags: str, line: int = 0
     return run(["--json", *flags, *argv_for(operation, request, line=line)])
 
 
-def run(argv: list[str], stdin: bytes = b"") -> Answer:
+def run(argv: list[str], stdin: bytes = b"") -> CommandResult:
     """Run a command line that prints JSON."""
     code, out, err = drive(argv, stdin)
     try:
         body = msgspec.json.decode(out) if out else None
     except msgspec.DecodeError:
         body = None
-    return Answer(code, body, err.decode())
+    return CommandResult(code, body, err.decode())
 
 
 def drive(argv: list[str], stdin: bytes = b"") -> tuple[int, bytes, bytes]:

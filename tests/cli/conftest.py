@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 
-from patient import PATIENT_CORTEX
+from hook_timeouts import PATIENT_CORTEX
 
 # Environment variables that relocate the configuration of AI clients.
-HOST_FOLDERS = {
+CLIENT_FOLDER_VARIABLES = {
     "AMP_SETTINGS_FILE", "CLAUDE_CONFIG_DIR", "CLINE_DATA_DIR", "CLINE_DIR", "CLINE_MCP_SETTINGS_PATH", "CODEX_HOME",
     "COPILOT_HOME", "FLATPAK_XDG_CONFIG_HOME", "GEMINI_CLI_HOME", "GOOSE_PATH_ROOT", "KIRO_HOME", "OPENCODE_CONFIG",
     "OPENCODE_CONFIG_DIR", "XDG_CONFIG_HOME",
@@ -29,7 +29,7 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
             "NO_COLOR",
             "COLUMNS",
             "LINES",
-            *HOST_FOLDERS,
+            *CLIENT_FOLDER_VARIABLES,
         }:
             monkeypatch.delenv(name)
     folder = tmp_path / "work"

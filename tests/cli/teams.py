@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 from tests.cli.argv import drive
 
-from patient import PATIENT_CORTEX
+from hook_timeouts import PATIENT_CORTEX
 
 FOLDER = ".cortex/team"
 

@@ -13,7 +13,7 @@ from tests.cli.argv import run
 
 from cortex.client.client import Client
 from cortex.server import node_file
-from nodes import running
+from nodes import run_server
 
 # The key of each request to the embedder. The node and the commands have different ones.
 ASKED_BY: list[str] = []
@@ -40,7 +40,7 @@ def variables(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, st
         threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
         url = f"http://127.0.0.1:{server.server_port}/v1/embeddings"
         shared = {"CORTEX_EMBEDDER_KIND": "http", "CORTEX_EMBEDDER_URL": url, "CORTEX_EMBEDDER_MODEL": "letters"}
-        with running(tmp_path_factory.mktemp("beside"), CORTEX_EMBEDDER_KEY="node", **shared) as node:
+        with run_server(tmp_path_factory.mktemp("beside"), CORTEX_EMBEDDER_KEY="node", **shared) as node:
             yield shared | {"CORTEX_DB": str(node.db), "CORTEX_EMBEDDER_KEY": "command"}
         server.shutdown()
 

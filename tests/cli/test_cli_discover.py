@@ -14,7 +14,7 @@ from argv import drive, run
 
 from cortex.base import limits
 from cortex.cli import terminal
-from nodes import running
+from nodes import run_server
 
 FILES = {
     "AGENTS.md": "# Rules\n\nBe kind.\n\n## Style\n\nUse tabs.\n",
@@ -301,7 +301,7 @@ def test_facts_from_another_worktree_are_not_ended(home: Path, monkeypatch: pyte
 def test_user_rules_are_separate_per_user_on_a_server(
     home: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    with running(tmp_path) as node:
+    with run_server(tmp_path) as node:
         monkeypatch.setenv("CORTEX_URL", node.url)
         monkeypatch.setenv("CORTEX_KEY", node.key)
         for name in ("ann", "bob"):

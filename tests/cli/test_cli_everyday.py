@@ -13,7 +13,7 @@ from tests.cli.argv import drive, run
 
 from cortex.cli import terminal
 from cortex.cli.command_tree import USAGES, find
-from nodes import Node, running
+from nodes import Node, run_server
 
 pytestmark = pytest.mark.xdist_group("everyday")
 anywhere = pytest.mark.usefixtures("place")
@@ -22,7 +22,7 @@ private_too = pytest.mark.parametrize("private", ["", "--private"])
 
 @pytest.fixture(scope="module")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
-    with running(tmp_path_factory.mktemp("everyday")) as started:
+    with run_server(tmp_path_factory.mktemp("everyday")) as started:
         yield started
 
 

@@ -20,8 +20,8 @@ from cortex.importers.following import check, sources
 from cortex.ingest.following import files, steps
 from cortex.integrations.hooks import followed_files
 from cortex.settings import load
-from nodes import running
-from patient import PATIENT_CORTEX
+from hook_timeouts import PATIENT_CORTEX
+from nodes import run_server
 
 Process = Callable[..., "subprocess.CompletedProcess[bytes]"]
 
@@ -352,7 +352,7 @@ def test_reader_without_write_access_sees_the_last_import(notes: Path, monkeypat
 
 def test_server_follows_only_its_own_files(home: Path) -> None:
     note = write(home / "n.md", "Use Node 20.\n")
-    with running(home) as node:
+    with run_server(home) as node:
         ask("import", str(note), "--follow", "--db", str(node.db))
         reader = ask("key", "create", "--name", "reader", "--db", str(node.db))["secret"]
         write(note, "Use Node 22.\n")
@@ -376,7 +376,7 @@ def test_older_checkout_does_not_revert_a_team_server(shop: Path, home: Path, mo
         monkeypatch.chdir(home / name)
         return home / name
 
-    with running(home) as node:
+    with run_server(home) as node:
         monkeypatch.setenv("CORTEX_URL", node.url)
         monkeypatch.setenv("CORTEX_KEY", node.key)
         for name in ("ann", "bob"):

@@ -7,7 +7,7 @@ import pytest
 from tests.cli.teams import Team, Teammate, run_git
 
 from cortex.ingest.following import files
-from nodes import running
+from nodes import run_server
 
 
 @pytest.fixture
@@ -119,7 +119,7 @@ def test_discovery_fails_with_a_key_that_cannot_write(team: Team, home: Path) ->
     ben = team.join("ben", follow=False)
     write_rules(ben, "Use Node 20.")
     ben.commit()
-    with running(home) as node:
+    with run_server(home) as node:
         key = ben.ask("key", "create", "--name", "reader", "--db", str(node.db))["secret"]
         ben.variables |= {"CORTEX_URL": node.url, "CORTEX_KEY": key}
         report = ben.run("import", "--discover", "--yes", code=1)

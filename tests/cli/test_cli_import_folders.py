@@ -13,7 +13,7 @@ from argv import drive, run
 from cortex.cli import terminal
 from cortex.cli.commands import import_folders
 from cortex.client import imports
-from nodes import running
+from nodes import run_server
 
 
 @pytest.fixture
@@ -67,7 +67,7 @@ def test_server_imports_folders_edits_and_uploaded_archives(
     data = io.BytesIO()
     with zipfile.ZipFile(data, "w") as archive:
         archive.writestr("a.jsonl", '{"content": "zipped"}\n{"content": \n')
-    with running(tmp_path) as node:
+    with run_server(tmp_path) as node:
         monkeypatch.setenv("CORTEX_URL", node.url)
         monkeypatch.setenv("CORTEX_KEY", node.key)
         first = run(["import", "vault", "--json"]).body

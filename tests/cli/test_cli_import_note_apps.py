@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 from argv import drive, run
 
-from nodes import running
+from nodes import run_server
 
 BLOCK, TASKS = "64b0c1d2-0000-4000-8000-00000000abcd", "b2" * 16
 FILES = {
@@ -21,7 +21,7 @@ def test_a_server_gets_the_joined_files(home: Path, tmp_path: Path, monkeypatch:
     for name, text in FILES.items():
         (home / "notes" / name).parent.mkdir(parents=True, exist_ok=True)
         (home / "notes" / name).write_text(text, encoding="utf-8")
-    with running(tmp_path) as node:
+    with run_server(tmp_path) as node:
         monkeypatch.setenv("CORTEX_URL", node.url)
         monkeypatch.setenv("CORTEX_KEY", node.key)
         report = run(["import", str(home / "notes"), "--json"])

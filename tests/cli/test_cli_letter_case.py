@@ -27,7 +27,7 @@ from cortex.requests import (
     StoreFact,
     StoreFacts,
 )
-from opened import Memory
+from memory_harness import Memory
 
 
 def make_clone(folder: Path, remote: str) -> Path:

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from tests.cli.argv import drive, run
 from tests.cli.conftest import Process
-from tests.mcp.client import connected
+from tests.mcp.client import connect_client
 
 import cortex
 from cortex.base.system import folder_identity
@@ -157,7 +157,7 @@ def test_memory_follows_during_an_mcp_session(
     monkeypatch.setenv("CORTEX_DB", database)
     shop = make_repository(home / name)
 
-    with connected(home, CLAUDE_PROJECT_DIR=str(shop), CORTEX_DB=database, CORTEX_EMBEDDER_KIND="none") as client:
+    with connect_client(home, CLAUDE_PROJECT_DIR=str(shop), CORTEX_DB=database, CORTEX_EMBEDDER_KIND="none") as client:
         assert FACT in client.text("cortex_recall")
         git(shop, ADD + f"ana/{name}")
         assert FACT in client.text("cortex_recall")
@@ -167,7 +167,7 @@ def test_memory_follows_during_an_mcp_session(
 def test_an_mcp_session_keeps_the_memory_of_a_folder_that_moved_away(home: Path) -> None:
     shop = make_repository(home / "shop")
 
-    with connected(home, CLAUDE_PROJECT_DIR=str(shop), CORTEX_EMBEDDER_KIND="none") as client:
+    with connect_client(home, CLAUDE_PROJECT_DIR=str(shop), CORTEX_EMBEDDER_KIND="none") as client:
         client.text("cortex_recall")
         (project,), _ = search(shop.rename(home / "moved"))
 
@@ -185,7 +185,7 @@ def test_team_server_adds_a_note_instead_of_renaming(
     git(shop, SET + "team/after")
 
     assert "in the project 'team/before'" in search(shop)[1]
-    with connected(home, CLAUDE_PROJECT_DIR=str(shop), **remote) as client:
+    with connect_client(home, CLAUDE_PROJECT_DIR=str(shop), **remote) as client:
         assert "in the project 'team/before'" in client.text("cortex_recall")
     drive(["project", "rename", "team/before", "team/after"])
     assert "" == search(shop)[1]

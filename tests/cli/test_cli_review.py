@@ -15,7 +15,7 @@ from tests.mcp.forked_server import is_ready
 import cortex
 from cortex.base import times
 from cortex.bench.month.reviewer import plan_keys
-from nodes import running
+from nodes import run_server
 from repositories import Repository
 
 OLD = "The nightly backup runs on Tuesday from the Frankfurt host"
@@ -221,7 +221,7 @@ def test_stale_fact_comes_with_its_diff(repository: Repository, monkeypatch: pyt
 
 
 def test_client_of_a_node_reviews_its_private_facts_too(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    with running(home) as node:
+    with run_server(home) as node:
         monkeypatch.setenv("CORTEX_URL", node.url)
         monkeypatch.setenv("CORTEX_KEY", node.key)
         fill(OLD, NEW, *JUNK[:2])

@@ -12,7 +12,7 @@ from tests.cli.argv import drive
 from tests.cli.teams import FOLDER, Team, Teammate, run_git
 from tests.cli.test_cli_review import sit
 
-from nodes import running
+from nodes import run_server
 
 TUESDAY, THURSDAY = "We deploy on Tuesdays", "We deploy on Thursdays"
 INVOICES = "Invoices are sent on the 3rd"
@@ -383,7 +383,7 @@ def test_a_rewritten_branch_is_followed(ana: Teammate, ben: Teammate) -> None:
 
 
 def test_an_older_clone_reverts_nothing_on_a_server(team: Team, tmp_path: Path) -> None:
-    with running(tmp_path) as node:
+    with run_server(tmp_path) as node:
         ana, ben = (team.join(name, CORTEX_URL=node.url, CORTEX_KEY=node.key) for name in ("ana", "ben"))
         fact = ana.store(TUESDAY)
         ana.share(fact)
@@ -399,7 +399,7 @@ def test_an_older_clone_reverts_nothing_on_a_server(team: Team, tmp_path: Path) 
 
 
 def test_synced_devices_end_with_the_newest_files(team: Team, tmp_path: Path) -> None:
-    with running(tmp_path) as node:
+    with run_server(tmp_path) as node:
         laptop, desktop = (team.join(name, CORTEX_KEY=node.key) for name in ("laptop", "desktop"))
         for device in (laptop, desktop):
             device.run("hub", "set", node.url)

@@ -10,7 +10,7 @@ import pytest
 from tests.cli import argv
 
 from cortex.ledger.witnesses import client
-from served import serving
+from witness_process import run_witness
 
 
 @pytest.fixture
@@ -158,7 +158,7 @@ def test_resubmit_reports_that_there_are_no_receipts(db: Path) -> None:
 def test_witness_prints_its_key_cosigns_and_stops(db: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     vkey = argv.run(["--json", f"--db={db}", "vote-ledger", "init"]).body["vkey"]
 
-    with serving(tmp_path / "witness", vkey) as target:
+    with run_witness(tmp_path / "witness", vkey) as target:
         monkeypatch.setenv("CORTEX_WITNESSES", target)
         code, out, err = said(db, "vote-ledger", "checkpoint", "--witness")
 
@@ -171,7 +171,7 @@ def test_witness_prints_its_key_cosigns_and_stops(db: Path, tmp_path: Path, monk
 def test_witness_that_does_not_know_the_log_exits_with_3(
     db: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    with serving(tmp_path / "witness") as target:
+    with run_witness(tmp_path / "witness") as target:
         monkeypatch.setenv("CORTEX_WITNESSES", target)
         code, out, err = said(db, "vote-ledger", "checkpoint")
 
@@ -188,7 +188,7 @@ def test_witness_reports_a_missing_log_list(tmp_path: Path) -> None:
 
 
 def test_witness_prints_json_on_request(tmp_path: Path) -> None:
-    with serving(tmp_path / "witness", options=("--json", "--name", "w.example")) as told:
+    with run_witness(tmp_path / "witness", options=("--json", "--name", "w.example")) as told:
         found = json.loads(told)
 
     assert found["vkey"].startswith("w.example+")

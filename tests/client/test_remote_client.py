@@ -33,7 +33,7 @@ from cortex.ops.votes.ballots import CastVote
 from cortex.ops.votes.vote_checker import NewVote
 from cortex.settings import Settings, load
 from cortex.votes.receipts import receipt_file
-from nodes import Node, running
+from nodes import Node, run_server
 
 VOTE = "00000000-0000-7000-8000-00000000000a"
 BAD_GATEWAY = 502, {}, b"<html>Bad Gateway</html>"
@@ -412,7 +412,7 @@ def test_tls_server_is_verified_with_the_configured_ca(home: Path, tmp_path_fact
     folder = tmp_path_factory.mktemp("tls")
     certificate, key = _certificate(folder)
 
-    with running(folder, CORTEX_SERVE_TLS_CERT=str(certificate), CORTEX_SERVE_TLS_KEY=str(key)) as node:
+    with run_server(folder, CORTEX_SERVE_TLS_CERT=str(certificate), CORTEX_SERVE_TLS_KEY=str(key)) as node:
         trusting = settings(home, url=node.url, key=node.key, url_ca=str(certificate))
         status = call(trusting, ReadStatus())
         with pytest.raises(cortex.Unavailable, match="certificate verify failed"):

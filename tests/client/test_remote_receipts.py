@@ -3,7 +3,7 @@
 from pathlib import Path
 from typing import Any
 
-from tests.votes.restoring import backed_up, restored
+from tests.votes.vote_backups import make_backup, restore_backup
 
 from cortex.base import times
 from cortex.client import agent_keys
@@ -16,7 +16,7 @@ from cortex.ops.votes.ballots import CastVote
 from cortex.ops.votes.fact_votes import ReadVotes
 from cortex.ops.votes.resubmit import ResubmitVotes
 from cortex.votes.receipts.receipt_file import read_latest
-from opened import Memory
+from memory_harness import Memory
 
 
 def away(memory: Memory, home: Path) -> LocalSigner:
@@ -39,11 +39,11 @@ def test_votes_missing_from_a_backup_are_resubmitted_remotely(memory: Memory, tm
     kept, changed = memory.store("one"), memory.store("two")
     added = run(memory, agent_keys.add(here, AddAgent(name="clerk")))
     run(memory, vote_signing.cast(here, CastVote(id=kept.id, vote=-1)))
-    backup = backed_up(memory)
+    backup = make_backup(memory)
     run(memory, vote_signing.cast(here, CastVote(id=kept.id, vote=1, reason="I was there")))
     run(memory, vote_signing.cast(here, CastVote(id=changed.id, vote=1)))
     receipts = [str(Path(added.key_path).with_suffix(".receipts"))]
-    restored(memory, backup)
+    restore_backup(memory, backup)
 
     with memory.reopen() as again:
         again.call(ReviseFact(id=changed.id, content="three"))

@@ -20,8 +20,8 @@ from cortex.memory.fact_numbers import get_fact_number
 from cortex.requests import ForgetFacts, ListFacts, ListProjects, ListReview, SearchFacts, StoreFact
 from cortex.server.headers import PROJECT
 from cortex.settings.project_detection import check_name
+from hook_timeouts import PATIENT_CORTEX
 from nodes import Node
-from patient import PATIENT_CORTEX
 
 AWKWARD_IDS = [
     "aB3x", "Ab3X", "caf\u00e9", "cafe\u0301", "*", "a", "a ", "a/b", "../a", "a\0", "\ud800", "\udc00", "?", "user",

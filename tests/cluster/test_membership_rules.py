@@ -38,7 +38,7 @@ def _folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("CORTEX_ETCD_BIN", str(write_program(tmp_path / "etcd", "echo etcd Version: 3.6.9")))
 
 
-def run(line: str, db: str = "n1.db") -> argv.Answer:
+def run(line: str, db: str = "n1.db") -> argv.CommandResult:
     return argv.run(["--db", db, "--json", *line.split()])
 
 

@@ -11,7 +11,7 @@ from cortex.bench.cluster.local_node import wait_for
 from cortex.cluster.membership import tables
 from cortex.errors import CortexError, Unavailable
 from cortex.requests import ReadHealth
-from opened import Memory
+from memory_harness import Memory
 from suites import needs_program
 from web import Web
 

@@ -9,7 +9,7 @@ from typing import Any
 from unittest.mock import AsyncMock
 
 import pytest
-from tests.mcp.client import spawned
+from tests.mcp.client import spawn_server
 
 import cortex
 from cortex.base import token_count
@@ -22,7 +22,7 @@ from cortex.memory.prompts import selection
 from cortex.ops.fields import as_stored
 from cortex.ops.permissions import Permissions
 from cortex.requests import ListFacts, ShowCode
-from nodes import running
+from nodes import run_server
 from repositories import Repository
 
 CHARGE = """def charge(card, amount):
@@ -365,7 +365,7 @@ def test_hooks_report_a_stale_fact_once(shop: Repository, fact: str, monkeypatch
 
 
 def test_a_model_anchors_and_confirms_with_the_default_tools(shop: Repository, tmp_path: Path) -> None:
-    with spawned(tmp_path / "home", CLAUDE_PROJECT_DIR=str(shop.root), **VARIABLES) as client:
+    with spawn_server(tmp_path / "home", CLAUDE_PROJECT_DIR=str(shop.root), **VARIABLES) as client:
         client.initialize()
         stored = client.text("cortex_store", {"content": "Payments are retried", "at": ["billing.py:charge"]})
         fact = stored.partition("[")[2][:8]
@@ -380,7 +380,7 @@ def test_a_model_anchors_and_confirms_with_the_default_tools(shop: Repository, t
 @pytest.mark.soak
 def test_server_checks_the_local_callers_tree_or_else_the_main_one(shop: Repository, tmp_path: Path) -> None:
     other = shop.add_worktree("other")
-    with running(tmp_path, **VARIABLES) as node, cortex.open(node.url, key=node.key, project="shop") as remote:
+    with run_server(tmp_path, **VARIABLES) as node, cortex.open(node.url, key=node.key, project="shop") as remote:
         shop.home.environ["HOME"] = str(tmp_path / "node")
         assert "" == other.run_cli("store", "Payments are retried", "--at", "billing.py:charge").stderr
         other.write({"billing.py": CHANGED})

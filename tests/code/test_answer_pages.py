@@ -8,7 +8,7 @@ from pathlib import Path
 
 import httpx2
 import pytest
-from tests.mcp.client import Client, connected
+from tests.mcp.client import Client, connect_client
 
 import cortex
 from cortex.base import token_count
@@ -19,7 +19,7 @@ from cortex.code.answers.roles import classify_file
 from cortex.code.answers.text import format_answer
 from cortex.code.sessions.jobs import StartSession
 from cortex.errors import NotFound
-from nodes import running
+from nodes import run_server
 from repositories import CodeHome, Repository
 
 INLINE = {"CORTEX_CODE_WORKER": "off", "CORTEX_CODE_DEADLINE_MS": "120000"}
@@ -63,7 +63,7 @@ def shop(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Repository]:
 @pytest.fixture(scope="module")
 def client(shop: Repository, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Client]:
     home = tmp_path_factory.mktemp("mcp")
-    with connected(home, CLAUDE_PROJECT_DIR=str(shop.root), CORTEX_MCP_TOOLS="code", **INLINE) as client:
+    with connect_client(home, CLAUDE_PROJECT_DIR=str(shop.root), CORTEX_MCP_TOOLS="code", **INLINE) as client:
         yield client
 
 
@@ -299,7 +299,7 @@ def test_every_interface_filters_and_pages(
     assert 0 == main(["code", "references", "charge", "--path=tests/test_b.py", "--offset=7", "--limit=1", "--json"])
     assert ["test_7"] == [unit["name"] for unit in json.loads(capsys.readouterr().out)["references"]]
     with (
-        running(tmp_path, **INLINE) as node,
+        run_server(tmp_path, **INLINE) as node,
         cortex.open(node.url, key=node.key) as memory,
         httpx2.Client(headers={"authorization": f"Bearer {node.key}"}, trust_env=False, timeout=120) as http,
     ):

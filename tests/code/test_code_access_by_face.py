@@ -8,7 +8,7 @@ from pathlib import Path
 import httpx2
 import msgspec
 import pytest
-from tests.mcp.client import INITIALIZE, connected, spawned
+from tests.mcp.client import INITIALIZE, connect_client, spawn_server
 
 import cortex
 from cortex.code.jobs import WorkspaceJob
@@ -18,7 +18,7 @@ from cortex.mcp import initialize, tools
 from cortex.memory.project_access import ProjectAccess
 from cortex.ops.permissions import Permissions
 from cortex.requests import CreateWorkspace, ListWorkspaces
-from nodes import running
+from nodes import run_server
 from repositories import CodeHome, Repository
 
 INLINE = {"CORTEX_CODE_WORKER": "off"}
@@ -93,7 +93,7 @@ def test_mcp_client_queries_its_current_folder(repository: Repository, tmp_path:
         "CORTEX_MCP_TOOLS": "memory,code",
     }
 
-    with spawned(tmp_path / "home", **INLINE, **variables) as client:
+    with spawn_server(tmp_path / "home", **INLINE, **variables) as client:
         instructions = client.initialize()["result"]["instructions"]
         listed = {tool["name"] for tool in client.ask("tools/list")["result"]["tools"]}
         here = client.text("cortex_code_list_units", {"path": "a.py"})
@@ -107,7 +107,7 @@ def test_mcp_client_queries_its_current_folder(repository: Repository, tmp_path:
 def test_legacy_tools_work_unlisted_in_a_new_workspace(repository: Repository, tmp_path: Path) -> None:
     root = tmp_path / "new"
 
-    with connected(tmp_path / "home", CLAUDE_PROJECT_DIR=str(repository.root), **INLINE) as client:
+    with connect_client(tmp_path / "home", CLAUDE_PROJECT_DIR=str(repository.root), **INLINE) as client:
         client.call("cortex.workspace.create", {"name": "new", "root_path": str(root), "workspace_type": "python"})
         Repository(root, repository.home, git=False).write({"a.py": "def fresh(): pass"})
         units = client.text("cortex.code.list_units", {"path": "/a.py"})
@@ -129,7 +129,7 @@ def call_over_http(url: str, key: str, tool: str, **arguments: str) -> str:
 def test_a_key_reaches_only_registered_workspaces_of_its_projects(repository: Repository, tmp_path: Path) -> None:
     root = str(repository.write({"a.py": "def charge(): pass"}).root)
 
-    with running(tmp_path, **INLINE) as node, cortex.open(node.url, key=node.key, project="shop") as admin:
+    with run_server(tmp_path, **INLINE) as node, cortex.open(node.url, key=node.key, project="shop") as admin:
         reader, stranger = (
             admin.create_key(name=name, scopes=["read"], projects=[name]).secret for name in ("shop", "other")
         )

@@ -6,12 +6,12 @@ from pathlib import Path
 import httpx2
 import msgspec
 import pytest
-from tests.mcp.client import connected
+from tests.mcp.client import connect_client
 
 import cortex
 from cortex.cli.main import main
 from cortex.code.answers.text import format_answer
-from nodes import running
+from nodes import run_server
 from repositories import Repository
 
 INLINE = {"CORTEX_CODE_WORKER": "off", "CORTEX_CODE_DEADLINE_MS": "120000"}
@@ -38,10 +38,10 @@ def test_python_rest_mcp_and_commands_agree(
         monkeypatch.setenv(name, value)
 
     with (
-        running(tmp_path, **INLINE) as node,
+        run_server(tmp_path, **INLINE) as node,
         cortex.open(node.url, key=node.key) as memory,
         httpx2.Client(headers={"authorization": f"Bearer {node.key}"}, trust_env=False, timeout=120) as http,
-        connected(tmp_path / "home", CLAUDE_PROJECT_DIR=root, CORTEX_MCP_TOOLS="all", **INLINE) as client,
+        connect_client(tmp_path / "home", CLAUDE_PROJECT_DIR=root, CORTEX_MCP_TOOLS="all", **INLINE) as client,
     ):
         memory.workspace_create("shop", root)
         for command, arguments in QUESTIONS.items():

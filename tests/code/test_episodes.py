@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 from msgspec import to_builtins
-from tests.mcp.client import connected
+from tests.mcp.client import connect_client
 
 import cortex
 from cortex.client.api import SyncCortex
@@ -216,7 +216,7 @@ def test_a_model_records_episodes_and_reads_their_pattern(repository: Repository
     repository.write({"a.py": SOURCE}).commit().write({"a.py": SOURCE.replace("2", "3")})
     variables = {"CLAUDE_PROJECT_DIR": str(repository.root), "CORTEX_MCP_TOOLS": "all", "CORTEX_CODE_WORKER": "off"}
 
-    with connected(tmp_path / "home", **variables) as client:
+    with connect_client(tmp_path / "home", **variables) as client:
         for outcome in ("failure", "success"):
             client.call("cortex_record_episode", {"task": "Count to three", "outcome": outcome, "lessons": ["Go slow"]})
 

@@ -5,7 +5,7 @@ import json
 import pytest
 from tests.cli.argv import drive
 from tests.deploy.mirrors import Mirror
-from tests.server.dashboard.visiting import Elements, Visitor
+from tests.server.dashboard.dashboard_client import Elements, Visitor
 
 from cortex import requests as r
 from cortex.integrations.hooks import command
@@ -25,9 +25,9 @@ def write_files(tree, version):
 
 
 @pytest.fixture
-def memory(opening, tmp_path, monkeypatch):
+def memory(memory_factory, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    return opening(code_worker="off", embedder_kind="none", code_deadline_ms=120_000)
+    return memory_factory(code_worker="off", embedder_kind="none", code_deadline_ms=120_000)
 
 
 @pytest.fixture

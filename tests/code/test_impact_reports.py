@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
-from tests.mcp.client import Client, connected
+from tests.mcp.client import Client, connect_client
 
 from cortex.base import token_count
 from cortex.code.answers.budget import shorten_answer
@@ -37,7 +37,7 @@ def shop(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Repository]:
 @pytest.fixture(scope="module")
 def client(shop: Repository, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Client]:
     settings = {"CORTEX_CODE_WORKER": "off", "CORTEX_CODE_DEADLINE_MS": "120000", "CORTEX_MCP_TOOLS": "all"}
-    with connected(tmp_path_factory.mktemp("mcp"), CLAUDE_PROJECT_DIR=str(shop.root), **settings) as client:
+    with connect_client(tmp_path_factory.mktemp("mcp"), CLAUDE_PROJECT_DIR=str(shop.root), **settings) as client:
         yield client
 
 

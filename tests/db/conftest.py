@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from db_memories import opened
+from db_memories import open_database
 from faulty_disk import Disk
 
 from cortex.db.database import Database
@@ -21,7 +21,7 @@ def path(tmp_path: Path) -> Path:
 @pytest.fixture
 def database(path: Path) -> Iterator[Database]:
     """A new database."""
-    with opened(path) as database:
+    with open_database(path) as database:
         yield database
 
 

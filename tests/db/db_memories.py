@@ -26,7 +26,7 @@ T = TypeVar("T")
 WAIT_SECONDS = 60
 
 
-def settings_of(path: Path) -> settings.Settings:
+def make_settings(path: Path) -> settings.Settings:
     """Return settings that ignore this machine's environment and configuration."""
     flags = {"db": path, "home": path.parent / "home", "project": "tests", "agent": "tester"}
     return settings.load(flags=flags, environ={"HOME": str(path.parent)}, cwd=path.parent)
@@ -35,7 +35,7 @@ def settings_of(path: Path) -> settings.Settings:
 @contextmanager
 def memory(path: Path, **options: Any) -> Iterator[App]:
     """Open an application on `path`. `options` are passed to `Database.open`."""
-    config = settings_of(path)
+    config = make_settings(path)
     app = create_app(
         Database.open(path, **options), config, Caller(actor="tester", face="python", project="tests", alone=True)
     )
@@ -46,7 +46,7 @@ def memory(path: Path, **options: Any) -> Iterator[App]:
 
 
 @contextmanager
-def opened(path: Path, **options: Any) -> Iterator[Database]:
+def open_database(path: Path, **options: Any) -> Iterator[Database]:
     """Open a database for the duration of the block."""
     database = Database.open(path, **options)
     try:
@@ -55,7 +55,7 @@ def opened(path: Path, **options: Any) -> Iterator[Database]:
         database.close()
 
 
-def verified(path: Path) -> Verification:
+def verify_database(path: Path) -> Verification:
     """Reopen the database, and run a full verification."""
     with memory(path) as app:
         return asyncio.run(app.call(VerifyLedger()))
@@ -72,7 +72,7 @@ def contents(path: Path) -> list[str]:
         connection.close()
 
 
-def as_a_crash_leaves_it(path: Path, copy: Path) -> Path:
+def copy_as_crashed(path: Path, copy: Path) -> Path:
     """Copy the database files as a power failure would leave them. The -shm file would not survive one."""
     for suffix in ("", "-wal", ".key"):
         if Path(f"{path}{suffix}").exists():
@@ -117,7 +117,7 @@ class Gate:
         self._released.set()
 
 
-async def outcomes(*coroutines: Coroutine[Any, Any, Any]) -> list[Any]:
+async def gather_outcomes(*coroutines: Coroutine[Any, Any, Any]) -> list[Any]:
     """Run coroutines concurrently, and return the result or exception of each."""
     return await asyncio.gather(*coroutines, return_exceptions=True)
 
@@ -145,13 +145,13 @@ def child(code: str, *argv: object) -> Iterator["subprocess.Popen[str]"]:
         process.communicate()
 
 
-def said(process: "subprocess.Popen[str]") -> str:
+def read_line(process: "subprocess.Popen[str]") -> str:
     """Read one line from the process's standard output."""
     assert process.stdout is not None
     return process.stdout.readline().rstrip("\n")
 
 
-def tell(process: "subprocess.Popen[str]", line: object = "") -> None:
+def write_line(process: "subprocess.Popen[str]", line: object = "") -> None:
     """Write one line to the process's standard input."""
     assert process.stdin is not None
     process.stdin.write(f"{line}\n")

@@ -4,7 +4,7 @@ import apsw
 
 Failure = type[apsw.Error]
 
-FOR_GOOD = 1_000_000
+FOREVER = 1_000_000
 
 
 class Disk(apsw.VFS):
@@ -13,7 +13,7 @@ class Disk(apsw.VFS):
     def __init__(self, name: str) -> None:
         super().__init__(name, "")
         self.name = name
-        self.mend()
+        self.reset()
 
     def xOpen(self, name: str | apsw.URIFilename | None, flags: list[int]) -> "_File":  # noqa: N802 - SQLite's name
         return _File(self, name, flags)
@@ -23,7 +23,7 @@ class Disk(apsw.VFS):
         self._operation, self._failing, self._error = operation, range(at, at + times), error
         self.seen = 0
 
-    def mend(self) -> None:
+    def reset(self) -> None:
         """Stop injecting errors, and reset `failed`."""
         self.fail("nothing", 0, apsw.IOError)
         self.failed = False

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import apsw
 import pytest
-from db_memories import as_a_crash_leaves_it, contents, insert, memory, names, opened, verified
+from db_memories import contents, copy_as_crashed, insert, memory, names, open_database, verify_database
 
 from cortex.db import backup
 from cortex.db.database import Database
@@ -29,7 +29,7 @@ def test_copy_is_complete_and_private(database: Database, tmp_path: Path) -> Non
 
     assert [folder / "copy.db"] == list(folder.iterdir())
     assert 0o600 == stat.S_IMODE((folder / "copy.db").stat().st_mode) or os.name == "nt"
-    with opened(folder / "copy.db") as copy:
+    with open_database(folder / "copy.db") as copy:
         assert ["billing"] == asyncio.run(copy.read(names))
 
 
@@ -49,7 +49,7 @@ def test_copies_made_while_others_write_are_consistent(path: Path) -> None:
     for target in targets:
         found = contents(target)
         assert everything[: len(found)] == found
-        assert not found or verified(target).ok, "before the first fact there is no ledger to verify"
+        assert not found or verify_database(target).ok, "before the first fact there is no ledger to verify"
     assert everything == contents(path)
 
 
@@ -82,7 +82,7 @@ def test_failed_copy_of_a_damaged_database_leaves_no_files(path: Path, tmp_path:
         file.seek(5 * 4096)
         file.write(b"\xa5" * 4096)
 
-    with opened(path) as database, pytest.raises(Corrupt, match="damaged"):
+    with open_database(path) as database, pytest.raises(Corrupt, match="damaged"):
         _copy(database, folder / "copy.db")
 
     assert [] == list(folder.iterdir())
@@ -95,14 +95,14 @@ def test_damage_error_suggests_restore(path: Path) -> None:
         file.seek(5 * 4096)
         file.write(b"\xa5" * 4096)
 
-    with opened(path) as database, pytest.raises(Corrupt, match="is damaged") as found:
+    with open_database(path) as database, pytest.raises(Corrupt, match="is damaged") as found:
         asyncio.run(database.read(lambda tx: backup.check_integrity(tx, "it")))
 
     assert "cortex restore" in found.value.hint
 
 
 def test_copy_replaces_an_open_database_atomically(path: Path, database: Database, tmp_path: Path) -> None:
-    with opened(tmp_path / "other.db") as other:
+    with open_database(tmp_path / "other.db") as other:
         asyncio.run(other.write(insert("restored")))
         asyncio.run(database.write(insert("replaced")))
         source, target = apsw.Connection(str(other.path)), apsw.Connection(str(path))
@@ -114,5 +114,5 @@ def test_copy_replaces_an_open_database_atomically(path: Path, database: Databas
     assert ["restored"] == asyncio.run(database.read(names))
     asyncio.run(database.write(insert("and on")))
     assert ["restored", "and on"] == asyncio.run(database.read(names))
-    with opened(as_a_crash_leaves_it(path, tmp_path / "crash.db")) as crashed:
+    with open_database(copy_as_crashed(path, tmp_path / "crash.db")) as crashed:
         assert ["restored", "and on"] == asyncio.run(crashed.read(names))

@@ -6,7 +6,7 @@ from datetime import timedelta
 from pathlib import Path
 
 import pytest
-from db_memories import Gate, contents, kinds, memory, verified
+from db_memories import Gate, contents, kinds, memory, verify_database
 
 from cortex.app import App
 from cortex.base import times
@@ -52,7 +52,7 @@ def test_fact_stored_after_a_clock_jump_is_found_immediately(path: Path, jump: t
 
         assert ["the receipt after the jump"] == _found(app, "receipt", later)
     assert sorted(_times(path)) == _times(path)
-    assert verified(path).ok
+    assert verify_database(path).ok
 
 
 @pytest.mark.parametrize("jump", JUMPS.values(), ids=JUMPS.keys())
@@ -71,7 +71,7 @@ def test_every_change_after_a_jump_keeps_the_ledgers_time_in_order(path: Path, j
     with memory(path) as app:
         shown = asyncio.run(change(app))
 
-    report = verified(path)
+    report = verify_database(path)
     assert (2, "revised") == (shown.revision, shown.content)
     assert ["revised", "back again"] == contents(path)
     assert sorted(_times(path)) == _times(path)
@@ -115,7 +115,7 @@ def test_changes_in_one_microsecond_get_distinct_revisions(path: Path) -> None:
 
     assert 100 == len(set(revs))
     assert sorted(revs) == revs
-    assert verified(path).ok
+    assert verify_database(path).ok
 
 
 def test_refused_changes_leave_no_ledger_gap_within_a_commit(path: Path) -> None:
@@ -149,4 +149,4 @@ def test_refused_changes_leave_no_ledger_gap_within_a_commit(path: Path) -> None
             app.context.database.read(lambda tx: [row[0] for row in tx.execute("SELECT rev FROM revision")])
         )
         assert 4 == len(set(revs)) == len(revs)
-    assert verified(path).ok
+    assert verify_database(path).ok

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import apsw
 import pytest
-from db_memories import child, memory, said
+from db_memories import child, memory, read_line
 
 from cortex.ops.facts.write import StoreFact
 from cortex.ops.node.database_file import ReadStatus
@@ -76,7 +76,7 @@ def test_read_only_database_is_checked_as_far_as_possible(shared_folder: Path) -
     shared_folder.chmod(0o555)
 
     with child(ASKS_THE_DOCTOR, Path(__file__).parent, path) as process:
-        lines = list(iter(lambda: said(process), "done"))
+        lines = list(iter(lambda: read_line(process), "done"))
 
     assert "text index|True|not checked: read-only" in lines
     assert "forgetting|False|1 forgotten fact may remain in the raw files, which are read-only" in lines

@@ -11,19 +11,19 @@ import apsw
 import pytest
 from db_memories import (
     Gate,
-    as_a_crash_leaves_it,
     child,
     contents,
+    copy_as_crashed,
+    gather_outcomes,
     insert,
     kinds,
     memory,
     names,
-    opened,
-    outcomes,
-    said,
-    verified,
+    open_database,
+    read_line,
+    verify_database,
 )
-from faulty_disk import FOR_GOOD, Disk, Failure
+from faulty_disk import FOREVER, Disk, Failure
 
 from cortex.app import App
 from cortex.db import writer
@@ -56,7 +56,7 @@ class _Told:
     def check(self, path: Path) -> None:
         """Compare with what is in the file, opened anew, and verify its ledger."""
         found = contents(path)
-        report = verified(path)
+        report = verify_database(path)
 
         assert len(set(found)) == len(found)
         assert [] == sorted(set(self.acknowledged) - set(found)), "acknowledged, but gone"
@@ -78,12 +78,12 @@ async def _round(app: App, number: int, told: _Told) -> None:
     gate.release()
     for stored, result in zip(texts, await running, strict=True):
         told.take(stored, result)
-    await outcomes(holding)
+    await gather_outcomes(holding)
 
 
 @pytest.mark.parametrize("every", mark_cases([(9,), (1,)], lambda every: every == 9), ids=["some-places", "all-places"])
 @pytest.mark.parametrize("beside", [False, True], ids=["alone", "beside-a-reader"])
-@pytest.mark.parametrize("times", [1, 2, 3, FOR_GOOD], ids=["once", "twice", "thrice", "for-good"])
+@pytest.mark.parametrize("times", [1, 2, 3, FOREVER], ids=["once", "twice", "thrice", "for-good"])
 @pytest.mark.parametrize("error", [apsw.FullError, apsw.IOError], ids=["full", "io"])
 @pytest.mark.parametrize("operation", ["write", "sync"])
 def test_disk_failure_keeps_exactly_the_acknowledged_writes(
@@ -110,9 +110,9 @@ def test_disk_failure_keeps_exactly_the_acknowledged_writes(
             disk.fail(operation, number, error, times=times)
             asyncio.run(_round(app, number, told))
             failures += disk.failed
-            disk.mend()
+            disk.reset()
             if number % 8 == times % 8 or operation == "sync":
-                told.check(as_a_crash_leaves_it(path, path.with_name(f"crash-{number}.db")))
+                told.check(copy_as_crashed(path, path.with_name(f"crash-{number}.db")))
         asyncio.run(_round(app, WRITES, told))
 
     told.check(path)
@@ -147,8 +147,8 @@ def test_disk_failure_mid_transaction_fails_at_most_one_batch(
                 disk.fail("write", number, error)
                 asyncio.run(_round(app, number, told))
             failures += disk.failed
-            disk.mend()
-            told.check(as_a_crash_leaves_it(path, path.with_name(f"crash-{number}.db")))
+            disk.reset()
+            told.check(copy_as_crashed(path, path.with_name(f"crash-{number}.db")))
 
     told.check(path)
     assert failures > len(points) // 8
@@ -158,17 +158,17 @@ def test_disk_failure_mid_transaction_fails_at_most_one_batch(
 def test_uncheckable_failed_commit_is_reported_as_unknown(path: Path, disk: Disk) -> None:
     with memory(path, vfs=disk.name) as app:
         asyncio.run(app.call(StoreFact(content="before")))
-        disk.fail("sync", 1, apsw.IOError, times=FOR_GOOD)
+        disk.fail("sync", 1, apsw.IOError, times=FOREVER)
 
-        result = asyncio.run(outcomes(app.call(StoreFact(content="unknown"))))
+        result = asyncio.run(gather_outcomes(app.call(StoreFact(content="unknown"))))
 
-        disk.mend()
+        disk.reset()
         asyncio.run(app.call(StoreFact(content="after")))
     assert ["unavailable"] == kinds(result)
     assert "outcome unknown" in str(result[0])
     assert "check whether the change was saved before trying again" in str(result[0])
     assert {"before", "after"} <= set(contents(path)) <= {"before", "unknown", "after"}
-    assert verified(path).ok
+    assert verify_database(path).ok
 
 
 CRASHES = """
@@ -197,13 +197,13 @@ with memory(Path(sys.argv[2]), vfs="faulty") as app:
 @pytest.mark.parametrize(("operation", "number"), [("sync", 1), ("sync", 2), ("write", 2), ("write", 5), ("write", 9)])
 def test_crash_after_a_failed_commit_does_not_revive_the_write(path: Path, operation: str, number: int) -> None:
     with child(CRASHES, Path(__file__).parent, path, operation, number) as process:
-        answer = said(process)
+        answer = read_line(process)
         process.wait()
 
     expected = ["acknowledged", "tried"] if answer == "acknowledged" else ["acknowledged"]
     assert "outcome unknown" not in answer
     assert expected == contents(path)
-    assert verified(path).ok
+    assert verify_database(path).ok
 
 
 def test_full_database_refuses_only_writes_that_do_not_fit(path: Path) -> None:
@@ -218,7 +218,7 @@ def test_full_database_refuses_only_writes_that_do_not_fit(path: Path) -> None:
         ]
 
         async def run() -> list[Any]:
-            return await outcomes(*(app.call(request) for request in requests))
+            return await gather_outcomes(*(app.call(request) for request in requests))
 
         results = asyncio.run(run())
 
@@ -227,7 +227,7 @@ def test_full_database_refuses_only_writes_that_do_not_fit(path: Path) -> None:
         again = kinds(asyncio.run(run()))
     told = [text for text, result in zip(("small one", "", "small two"), again, strict=True) if result == "StoredFact"]
     assert set(told) <= set(contents(path)) <= {"small one", "small two"}
-    assert verified(path).ok
+    assert verify_database(path).ok
 
 
 LIMITED = """
@@ -264,7 +264,7 @@ def test_os_file_size_limit_is_handled(path: Path) -> None:
     refused = [line.removeprefix("unavailable ") for line in lines if line.startswith("unavailable ")]
     assert (0, 19) == (process.returncode, len(refused))
     assert ["the first", *stored] == contents(path)
-    assert verified(path).ok
+    assert verify_database(path).ok
 
 
 def test_writes_resume_after_a_full_disk_is_freed(small_disk: Path) -> None:
@@ -275,7 +275,7 @@ def test_writes_resume_after_a_full_disk_is_freed(small_disk: Path) -> None:
     with memory(path) as app:
         while True:
             text = f"fact {len(stored)} " + "word " * 400
-            result = asyncio.run(outcomes(app.call(StoreFact(content=text))))[0]
+            result = asyncio.run(gather_outcomes(app.call(StoreFact(content=text))))[0]
             if isinstance(result, BaseException):
                 break
             stored.append(text)
@@ -285,7 +285,7 @@ def test_writes_resume_after_a_full_disk_is_freed(small_disk: Path) -> None:
     assert ["unavailable"] == kinds([result])
     assert "no space left" in str(result)
     assert [*stored, "there is space again"] == contents(path)
-    assert verified(path).ok
+    assert verify_database(path).ok
 
 
 def test_opening_on_a_full_disk_reports_no_space(small_disk: Path) -> None:
@@ -307,12 +307,12 @@ def test_opening_on_a_full_disk_reports_no_space(small_disk: Path) -> None:
 
 
 def test_disk_failure_fails_only_the_affected_read(path: Path, disk: Disk) -> None:
-    with opened(path, vfs=disk.name) as database:
+    with open_database(path, vfs=disk.name) as database:
         asyncio.run(database.write(insert("one")))
-        disk.fail("write", 1, apsw.IOError, times=FOR_GOOD)
-        failed = asyncio.run(outcomes(database.write(insert("two"))))
+        disk.fail("write", 1, apsw.IOError, times=FOREVER)
+        failed = asyncio.run(gather_outcomes(database.write(insert("two"))))
         found = asyncio.run(database.read(names))
-        disk.mend()
+        disk.reset()
 
     assert ["unavailable"] == kinds(failed)
     assert ["one"] == found

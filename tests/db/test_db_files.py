@@ -8,7 +8,18 @@ from pathlib import Path
 
 import apsw
 import pytest
-from db_memories import child, contents, insert, kinds, memory, names, opened, outcomes, said, tell
+from db_memories import (
+    child,
+    contents,
+    gather_outcomes,
+    insert,
+    kinds,
+    memory,
+    names,
+    open_database,
+    read_line,
+    write_line,
+)
 
 from cortex.db import backup
 from cortex.db.connect import Tx
@@ -89,7 +100,7 @@ def test_database_and_sidecar_files_are_private(database: Database) -> None:
 
 
 def test_parent_folders_are_created(tmp_path: Path) -> None:
-    with opened(tmp_path / "new" / "folder" / "memory.db") as database:
+    with open_database(tmp_path / "new" / "folder" / "memory.db") as database:
         assert [] == asyncio.run(database.read(names))
 
 
@@ -98,17 +109,17 @@ def test_processes_that_create_one_file_at_the_same_time_share_it(tmp_path: Path
     folders = [tmp_path / str(number) for number in range(rounds)]
     with child(CREATES) as one, child(CREATES) as two, child(CREATES) as three, child(CREATES) as four:
         processes = (one, two, three, four)
-        assert ["ready"] * 4 == [said(process) for process in processes]
+        assert ["ready"] * 4 == [read_line(process) for process in processes]
 
         answers = []
         for folder in folders:
             for number, process in enumerate(processes):
-                tell(process, f"{folder} p{number}")
-            answers += [said(process) for process in processes]
+                write_line(process, f"{folder} p{number}")
+            answers += [read_line(process) for process in processes]
 
     assert ["done"] * 4 * rounds == answers
     for folder in folders:
-        with opened(folder / "memory.db") as database:
+        with open_database(folder / "memory.db") as database:
             assert ["p0", "p1", "p2", "p3"] == sorted(asyncio.run(database.read(names)))
         assert ["memory.db"] == [file.name for file in folder.iterdir()]
 
@@ -159,20 +170,20 @@ def test_missing_database_is_not_created_unless_requested(path: Path) -> None:
 def test_an_empty_file_becomes_a_database(path: Path) -> None:
     path.touch()
 
-    with opened(path, create=False) as database:
+    with open_database(path, create=False) as database:
         assert [] == asyncio.run(database.read(names))
 
 
 @posix
 def test_read_only_database_allows_reads_and_explains_failed_writes(shared_folder: Path) -> None:
     path = shared_folder / "memory.db"
-    with opened(path) as database:
+    with open_database(path) as database:
         asyncio.run(database.write(insert("billing")))
     path.chmod(0o444)
     shared_folder.chmod(0o555)
 
     with child(WITHOUT_PRIVILEGES, path) as process:
-        answer = said(process), said(process)
+        answer = read_line(process), read_line(process)
 
     assert ("['billing']", f"unavailable {path} is read-only") == answer
     assert [path] == list(shared_folder.iterdir())
@@ -182,13 +193,13 @@ def test_read_only_database_allows_reads_and_explains_failed_writes(shared_folde
 @pytest.mark.skipif(os.name == "posix" and os.geteuid() != 0, reason="needs a second user")
 def test_read_only_user_sees_commits_still_in_the_wal(shared_folder: Path) -> None:
     path = shared_folder / "memory.db"
-    with opened(path) as database:
+    with open_database(path) as database:
         asyncio.run(database.write(insert("billing")))
         for file in shared_folder.iterdir():
             file.chmod(0o644)
 
         with child(WITHOUT_PRIVILEGES, path) as process:
-            answer = said(process), said(process)
+            answer = read_line(process), read_line(process)
 
     assert ("['billing']", f"unavailable {path} is read-only") == answer
 
@@ -199,7 +210,7 @@ def test_unwritable_folder_is_reported(shared_folder: Path) -> None:
     path = shared_folder / "memory.db"
 
     with child(WITHOUT_PRIVILEGES, path) as process:
-        answer = said(process)
+        answer = read_line(process)
 
     assert f"unavailable cannot create {path}: Permission denied" == answer
     assert [] == list(shared_folder.iterdir())
@@ -255,7 +266,9 @@ async def _ask(database: Database) -> list[str]:
         return "sound"
 
     return kinds(
-        await outcomes(database.read(damage), database.read(_everything), database.write(insert("after the damage")))
+        await gather_outcomes(
+            database.read(damage), database.read(_everything), database.write(insert("after the damage"))
+        )
     )
 
 
@@ -280,7 +293,7 @@ def test_truncated_database_is_reported(path: Path) -> None:
 def test_invalid_utf8_is_reported_as_corrupt(database: Database) -> None:
     async def run() -> list[str]:
         return kinds(
-            await outcomes(
+            await gather_outcomes(
                 database.read(lambda tx: tx.execute("SELECT CAST(x'ff41' AS TEXT)").fetchall()),
                 database.write(lambda tx: tx.execute("SELECT CAST(x'ff41' AS TEXT)").fetchall()),
             )
@@ -349,12 +362,12 @@ def test_read_only_user_sees_changes_of_an_intermittent_writer(shared_folder: Pa
     path = shared_folder / "memory.db"
 
     def write(name: str) -> None:
-        with opened(path) as database:
+        with open_database(path) as database:
             asyncio.run(database.write(insert(name)))
 
     def ask(line: str) -> str:
-        tell(reader, line)
-        return said(reader)
+        write_line(reader, line)
+        return read_line(reader)
 
     write("a")
     path.chmod(0o644)
@@ -364,7 +377,7 @@ def test_read_only_user_sees_changes_of_an_intermittent_writer(shared_folder: Pa
         write("b")
         assert f"{path} was changed while it was being read" == ask("")
         assert "['a', 'b']" == ask("names")
-        with opened(path) as database:
+        with open_database(path) as database:
             asyncio.run(database.write(insert("c")))
             assert "['a', 'b', 'c']" == ask("names")
         write("d")

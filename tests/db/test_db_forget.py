@@ -6,7 +6,7 @@ from pathlib import Path
 
 import apsw
 import pytest
-from db_memories import child, contents, insert, memory, said, tell, verified
+from db_memories import child, contents, insert, memory, read_line, verify_database, write_line
 
 from cortex.app import App
 from cortex.ops.facts.write import ForgetFact, NewFact, ReviseFact, StoreFact, StoreFacts
@@ -62,7 +62,7 @@ def test_all_text_fields_are_erased_at_every_length(path: Path, size: int) -> No
         assert [] == _left(path, *secrets)
     assert [] == _left(path, *secrets)
     assert 10 == len(contents(path))
-    assert verified(path).ok
+    assert verify_database(path).ok
 
 
 def test_long_facts_leave_no_words_in_index_page_separators(path: Path) -> None:
@@ -92,7 +92,7 @@ def test_every_revision_of_a_forgotten_fact_is_gone(path: Path) -> None:
 
         assert ("scrubbed", 12) == (receipt.state, receipt.revisions)
         assert [] == _left(path, *words)
-    assert verified(path).ok
+    assert verify_database(path).ok
 
 
 def test_many_forgotten_facts_are_gone_and_the_others_are_not(path: Path) -> None:
@@ -110,7 +110,7 @@ def test_many_forgotten_facts_are_gone_and_the_others_are_not(path: Path) -> Non
         assert words[1::2] == _left(path, *words)
         assert len(kept) == len(contents(path))
     assert words[1::2] == _left(path, *words)
-    assert verified(path).ok
+    assert verify_database(path).ok
 
 
 def test_concurrently_forgotten_facts_are_all_erased(path: Path) -> None:
@@ -125,18 +125,18 @@ def test_concurrently_forgotten_facts_are_all_erased(path: Path) -> None:
 
         assert [] == _left(path, SECRET)
         assert 0 == asyncio.run(app.call(ReadStatus())).unscrubbed
-    assert verified(path).ok
+    assert verify_database(path).ok
 
 
 def test_doctor_finishes_scrubbing_blocked_by_a_reader(path: Path) -> None:
     with memory(path) as app:
         (fact_id,) = _store(app, NewFact(content=f"{SECRET} " * 500))
         with child(READS, path) as process:
-            assert "1" == said(process)
+            assert "1" == read_line(process)
             held = asyncio.run(app.call(ForgetFact(id=fact_id)))
             ill = asyncio.run(app.call(Diagnose()))
-            tell(process)
-            assert "done" == said(process)
+            write_line(process)
+            assert "done" == read_line(process)
             well = asyncio.run(app.call(Diagnose()))
 
         assert "erased" == held.state
@@ -145,7 +145,7 @@ def test_doctor_finishes_scrubbing_blocked_by_a_reader(path: Path) -> None:
         assert [] == [check.found for check in well.checks if not check.ok]
         assert [] == _left(path, SECRET)
         assert 0 == asyncio.run(app.call(ReadStatus())).unscrubbed
-    assert verified(path).ok
+    assert verify_database(path).ok
 
 
 def test_text_shared_with_another_fact_is_not_residue(path: Path) -> None:
@@ -215,7 +215,7 @@ def test_residue_in_a_free_page_is_reported_until_doctor_rebuilds(path: Path) ->
         ]
         assert 0 == asyncio.run(app.call(ReadStatus())).unscrubbed
         assert [] == _left(path, SECRET)
-    assert verified(path).ok
+    assert verify_database(path).ok
 
 
 @pytest.mark.parametrize(

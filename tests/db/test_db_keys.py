@@ -7,7 +7,7 @@ import stat
 from pathlib import Path
 
 import pytest
-from db_memories import child, contents, kinds, memory, outcomes, said, tell, verified
+from db_memories import child, contents, gather_outcomes, kinds, memory, read_line, verify_database, write_line
 
 from cortex.errors import Unavailable
 from cortex.ledger import chain
@@ -62,11 +62,11 @@ def test_concurrent_key_creation_yields_one_key(tmp_path: Path) -> None:
     rounds = 20
     answers = []
     with child(MAKES_THE_KEY) as one, child(MAKES_THE_KEY) as two:
-        assert ["ready"] * 2 == [said(one), said(two)]
+        assert ["ready"] * 2 == [read_line(one), read_line(two)]
         for number in range(rounds):
             for process in (one, two):
-                tell(process, tmp_path / f"{number}.key")
-            answers.append((said(one), said(two)))
+                write_line(process, tmp_path / f"{number}.key")
+            answers.append((read_line(one), read_line(two)))
 
     assert all(first == second != "" for first, second in answers)
     assert rounds == len(set(answers))
@@ -85,7 +85,7 @@ def test_copy_without_its_key_starts_a_linked_origin(path: Path) -> None:
 
     (old,) = _logs(path)
     left, new = _logs(copy)
-    report = verified(copy)
+    report = verify_database(copy)
     assert (old.origin, old.size, old.root, False) == (left.origin, left.size, left.root, left.active)
     assert new.active
     assert new.origin != old.origin
@@ -100,7 +100,7 @@ def test_copy_without_its_key_starts_a_linked_origin(path: Path) -> None:
         )
     assert [("origin", f"{old.origin} {old.size} {old.root.hex()}")] == first
     assert (True, 2, ["before the copy", "after the copy"]) == (report.ok, len(report.logs), contents(copy))
-    assert verified(path).ok
+    assert verify_database(path).ok
 
 
 def test_copy_with_its_key_keeps_its_origin(path: Path) -> None:
@@ -114,7 +114,7 @@ def test_copy_with_its_key_keeps_its_origin(path: Path) -> None:
         asyncio.run(app.call(StoreFact(content="two")))
 
     (log,) = _logs(copy)
-    assert (3, True) == (log.size, verified(copy).ok)
+    assert (3, True) == (log.size, verify_database(copy).ok)
 
 
 def test_a_lost_key_begins_a_new_origin_and_everything_still_verifies(path: Path) -> None:
@@ -123,7 +123,7 @@ def test_a_lost_key_begins_a_new_origin_and_everything_still_verifies(path: Path
             asyncio.run(app.call(StoreFact(content=f"fact {number}")))
         path.with_name("memory.db.key").unlink()
 
-    report = verified(path)
+    report = verify_database(path)
     assert ([2, 2, 2], [False, False, True]) == ([log.size for log in report.logs], [log.active for log in report.logs])
     assert ([], True) == (report.findings, report.ok)
 
@@ -146,7 +146,7 @@ def test_damaged_key_blocks_writes_and_is_left_unchanged(path: Path, content: by
     key.write_bytes(content)
 
     with memory(path) as app:
-        results = asyncio.run(outcomes(app.call(StoreFact(content="a fact")), app.call(VerifyLedger())))
+        results = asyncio.run(gather_outcomes(app.call(StoreFact(content="a fact")), app.call(VerifyLedger())))
 
     assert "unavailable" == kinds(results)[0]
     assert f"{key} is not a valid node key" in str(results[0])
@@ -161,14 +161,14 @@ def test_a_key_that_is_put_back_is_used_again(path: Path) -> None:
     key.rename(away)
     key.write_text("not a key")
     with memory(path) as app:
-        assert ["unavailable"] == kinds(asyncio.run(outcomes(app.call(StoreFact(content="two")))))
+        assert ["unavailable"] == kinds(asyncio.run(gather_outcomes(app.call(StoreFact(content="two")))))
     away.rename(key)
 
     with memory(path) as app:
         asyncio.run(app.call(StoreFact(content="three")))
 
     assert 1 == len(_logs(path))
-    assert (["one", "three"], True) == (contents(path), verified(path).ok)
+    assert (["one", "three"], True) == (contents(path), verify_database(path).ok)
 
 
 @pytest.mark.skipif(os.name == "nt" or os.geteuid() != 0, reason="needs a second user")
@@ -177,7 +177,7 @@ def test_unreadable_key_is_reported(shared_folder: Path) -> None:
     NodeKey(key).vkey("cortex/transactions/a/b")
 
     with child(READS_THE_KEY, key) as process:
-        answer = said(process)
+        answer = read_line(process)
 
     assert f"unavailable cannot read the key {key}: Permission denied; check the file's owner and permissions" == answer
 
@@ -185,7 +185,7 @@ def test_unreadable_key_is_reported(shared_folder: Path) -> None:
 @pytest.mark.skipif(os.name == "nt" or os.geteuid() != 0, reason="needs a second user")
 def test_failure_to_create_the_key_is_reported(shared_folder: Path) -> None:
     with child(READS_THE_KEY, shared_folder / "node.key") as process:
-        answer = said(process)
+        answer = read_line(process)
 
     assert answer.startswith(f"unavailable cannot create the signing key {shared_folder / 'node.key'}: ")
     assert "set node_key to another path" in answer
@@ -219,6 +219,6 @@ def test_verification_with_a_damaged_key_is_unavailable(path: Path) -> None:
     Path(f"{path}.key").write_text("not a key")
 
     with memory(path) as app:
-        results = asyncio.run(outcomes(app.call(VerifyLedger())))
+        results = asyncio.run(gather_outcomes(app.call(VerifyLedger())))
 
     assert ["unavailable"] == kinds(results)

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import apsw
 import pytest
-from db_memories import child, insert, kinds, names, opened, outcomes, said, tell
+from db_memories import child, gather_outcomes, insert, kinds, names, open_database, read_line, write_line
 
 from cortex.db import database as db_database
 from cortex.db import migrate, schema_check
@@ -52,14 +52,14 @@ def _version(path: Path) -> int:
 
 
 def _filled(path: Path) -> None:
-    with opened(path) as database:
+    with open_database(path) as database:
         asyncio.run(database.write(insert("billing")))
 
 
 def test_older_database_is_backed_up_and_migrated(path: Path) -> None:
     _filled(path)
 
-    with opened(path, migrations=(*SHIPPED, NEXT)) as database:
+    with open_database(path, migrations=(*SHIPPED, NEXT)) as database:
         found = asyncio.run(database.read(names))
         differences = asyncio.run(database.read(lambda tx: schema_check.find_differences(tx, (*SHIPPED, NEXT))))
 
@@ -67,7 +67,7 @@ def test_older_database_is_backed_up_and_migrated(path: Path) -> None:
     assert (["billing"], []) == (found, differences)
     assert {path, kept} == set(path.parent.iterdir())
     assert (len(SHIPPED) + 1, len(SHIPPED), 0o600) == (_version(path), _version(kept), kept.stat().st_mode & 0o777)
-    with opened(kept) as database:
+    with open_database(kept) as database:
         assert ["billing"] == asyncio.run(database.read(names))
 
 
@@ -89,7 +89,7 @@ def test_a_migration_that_fails_changes_nothing_and_can_be_tried_again(path: Pat
 
     assert len(SHIPPED) == _version(path)
     assert [path] == list(path.parent.iterdir()), "no copy of a file that is as it was"
-    with opened(path, migrations=(*SHIPPED, NEXT)) as database:
+    with open_database(path, migrations=(*SHIPPED, NEXT)) as database:
         assert ["billing"] == asyncio.run(database.read(names))
 
 
@@ -99,7 +99,7 @@ def test_each_migration_runs_once(path: Path) -> None:
     for _ in range(3):
         Database.open(path, migrations=known).close()
 
-    with opened(path, migrations=known) as database:
+    with open_database(path, migrations=known) as database:
         applied = asyncio.run(database.read(lambda tx: list(tx.execute("SELECT number, sha256 FROM migration"))))
     assert [(migration.number, migration.digest) for migration in known] == applied
 
@@ -123,11 +123,11 @@ def test_a_changed_migration_is_refused(path: Path) -> None:
 
 def test_running_process_stops_writing_after_a_schema_change(path: Path) -> None:
     with child(USES_THE_FILE, path) as process:
-        before = said(process), said(process)
+        before = read_line(process), read_line(process)
         Database.open(path, migrations=(*SHIPPED, NEXT)).close()
-        tell(process)
-        after = said(process), said(process)
-        tell(process)
+        write_line(process)
+        after = read_line(process), read_line(process)
+        write_line(process)
         process.wait()
 
     assert ("written", "['before']") == before
@@ -140,7 +140,7 @@ def test_queued_writes_fail_after_a_schema_change(database: Database) -> None:
     Database.open(database.path, migrations=(*SHIPPED, NEXT)).close()
 
     async def run() -> list[str]:
-        return kinds(await outcomes(*(database.write(insert(f"p{n}")) for n in range(20))))
+        return kinds(await gather_outcomes(*(database.write(insert(f"p{n}")) for n in range(20))))
 
     assert ["unavailable"] * 20 == asyncio.run(run())
 
@@ -160,16 +160,16 @@ def test_concurrent_processes_migrate_once(path: Path) -> None:
 
     with child(code, path, "one") as one, child(code, path, "two") as two, child(code, path, "three") as three:
         processes = (one, two, three)
-        assert ["ready"] * 3 == [said(process) for process in processes]
+        assert ["ready"] * 3 == [read_line(process) for process in processes]
         for process in processes:
-            tell(process)
-        answers = [said(process) for process in processes]
+            write_line(process)
+        answers = [read_line(process) for process in processes]
         for process in processes:
-            tell(process)
+            write_line(process)
             process.wait()
 
     assert ["written"] * 3 == answers
-    with opened(path, migrations=(*SHIPPED, NEXT)) as database:
+    with open_database(path, migrations=(*SHIPPED, NEXT)) as database:
         assert ["billing", "one", "three", "two"] == sorted(asyncio.run(database.read(names)))
     assert {path, path.with_name(f"memory.db.schema-{len(SHIPPED)}.bak")} == set(path.parent.iterdir())
 
@@ -180,7 +180,7 @@ def test_backup_opened_as_a_database_switches_to_wal(path: Path) -> None:
     plain.execute("PRAGMA journal_mode = DELETE").fetchall()
     plain.close()
 
-    with opened(path) as database:
+    with open_database(path) as database:
         mode = asyncio.run(database.read(lambda tx: query_value(tx, "PRAGMA journal_mode")))
 
     assert "wal" == mode
@@ -191,7 +191,7 @@ def test_earlier_backup_is_never_overwritten(path: Path) -> None:
     first = path.with_name(f"memory.db.schema-{len(SHIPPED)}.bak")
     first.write_text("the only copy of something")
 
-    with opened(path, migrations=(*SHIPPED, NEXT)) as database:
+    with open_database(path, migrations=(*SHIPPED, NEXT)) as database:
         kept = database.kept
 
     assert Path(f"{first}.1") == kept

@@ -4,7 +4,7 @@ import os
 from pathlib import Path
 
 import pytest
-from db_memories import child, opened, said
+from db_memories import child, open_database, read_line
 
 from cortex.base.system import files
 from cortex.db.database import Database
@@ -55,7 +55,7 @@ def test_inaccessible_folder_is_unavailable(shared_folder: Path) -> None:
     blind.chmod(0o733)
 
     with child(TRIES, shared_folder) as process:
-        answers = [said(process) for _ in range(7)]
+        answers = [read_line(process) for _ in range(7)]
 
     def told(name: str) -> str:
         return f"unavailable cannot access {closed / name} (Permission denied) True"
@@ -132,5 +132,5 @@ def test_a_file_whose_writing_fails_leaves_nothing_behind(tmp_path: Path) -> Non
 
 
 def test_path_with_a_nul_byte_is_reported(tmp_path: Path) -> None:
-    with pytest.raises(Exception, match="invalid path"), opened(tmp_path / "a\0b"):
+    with pytest.raises(Exception, match="invalid path"), open_database(tmp_path / "a\0b"):
         pass

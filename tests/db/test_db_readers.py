@@ -5,7 +5,7 @@ from pathlib import Path
 
 import apsw
 import pytest
-from db_memories import WAIT_SECONDS, Gate, insert, kinds, names, opened, outcomes
+from db_memories import WAIT_SECONDS, Gate, gather_outcomes, insert, kinds, names, open_database
 
 from cortex.base import limits
 from cortex.db.connect import Tx
@@ -74,7 +74,7 @@ def test_read_sees_commits_of_other_processes_immediately(database: Database) ->
 def test_a_read_cannot_write(database: Database, sql: str) -> None:
     async def run() -> list[object]:
         await database.write(insert("kept"))
-        results = await outcomes(database.read(lambda tx: tx.execute(sql).fetchall()))
+        results = await gather_outcomes(database.read(lambda tx: tx.execute(sql).fetchall()))
         return [*kinds(results), await database.read(names)]
 
     assert ["unavailable", ["kept"]] == asyncio.run(run())
@@ -92,9 +92,9 @@ def test_a_cancelled_read_is_stopped_so_that_the_next_can_run(path: Path) -> Non
         await gate.entered()
         gate.release()
         reading.cancel()
-        return [*kinds(await outcomes(reading)), str(await database.read(names))]
+        return [*kinds(await gather_outcomes(reading)), str(await database.read(names))]
 
-    with opened(path, readers=1) as database:
+    with open_database(path, readers=1) as database:
         found = asyncio.run(asyncio.wait_for(run(database), WAIT_SECONDS))
 
     assert ["CancelledError", "[]"] == found
@@ -113,9 +113,9 @@ def test_interrupted_nested_read_leaves_the_connection_usable(path: Path) -> Non
         await gate.entered()
         gate.release()
         reading.cancel()
-        return [*kinds(await outcomes(reading)), str(await database.read(names))]
+        return [*kinds(await gather_outcomes(reading)), str(await database.read(names))]
 
-    with opened(path, readers=1) as database:
+    with open_database(path, readers=1) as database:
         assert ["CancelledError", "[]"] == asyncio.run(asyncio.wait_for(run(database), WAIT_SECONDS))
 
 
@@ -129,13 +129,13 @@ def test_a_read_that_was_cancelled_while_it_waited_never_runs(path: Path) -> Non
         waiting = asyncio.create_task(database.read(lambda _: ran.append("ran")))
         await asyncio.sleep(0)
         waiting.cancel()
-        results = await outcomes(waiting)
+        results = await gather_outcomes(waiting)
         gate.release()
         await holding
         await database.read(names)
         return kinds(results)
 
-    with opened(path, readers=1) as database:
+    with open_database(path, readers=1) as database:
         assert ["CancelledError"] == asyncio.run(run(database))
     assert [] == ran
 
@@ -153,7 +153,7 @@ def test_reads_beyond_the_queue_limit_are_refused(path: Path, monkeypatch: pytes
         await asyncio.gather(*holding)
         return await database.read(names)
 
-    with opened(path) as database:
+    with open_database(path) as database:
         assert [] == asyncio.run(run(database))
 
 
@@ -164,9 +164,9 @@ def test_read_exceptions_reach_the_caller(path: Path, error: Exception) -> None:
             raise error
 
     async def run(database: Database) -> list[str]:
-        return kinds(await outcomes(database.read(broken), database.read(broken), database.read(names)))
+        return kinds(await gather_outcomes(database.read(broken), database.read(broken), database.read(names)))
 
-    with opened(path, readers=1) as database:
+    with open_database(path, readers=1) as database:
         assert [type(error).__name__] * 2 + ["list"] == asyncio.run(run(database))
 
 
@@ -182,7 +182,7 @@ def test_reads_run_concurrently_with_reads_and_writes(path: Path) -> None:
             gate.release()
         return await asyncio.gather(*holding)
 
-    with opened(path, readers=2) as database:
+    with open_database(path, readers=2) as database:
         assert ["gate"] * 3 == asyncio.run(run(database))
 
 

@@ -14,7 +14,7 @@ from cortex.memory.changes import facts
 from cortex.memory.prompts.hook_query import HookQuery
 from cortex.requests import CastVote, SearchFacts, ShowFact, VerifyLedger, VerifyVotes
 from cortex.retrieval.embed.stub import WordEmbedder
-from embedders import Opening, embed
+from embedders import MemoryFactory, embed
 
 
 def list_columns(tx: apsw.Connection) -> dict[str, str]:
@@ -44,8 +44,8 @@ def downgrade(path: Path, schema: int) -> dict[str, str]:
 
 
 @pytest.mark.parametrize("schema", [12, 13, 14, 15, 16])
-def test_facts_dialogues_vectors_and_votes_survive_migration(opening: Opening, schema: int) -> None:
-    older = opening(embedder=WordEmbedder(64))
+def test_facts_dialogues_vectors_and_votes_survive_migration(memory_factory: MemoryFactory, schema: int) -> None:
+    older = memory_factory(embedder=WordEmbedder(64))
     older.store("Ann: I bought a kayak", thread="talk", seq=1)
     turn = older.store("Bob: I bought a kayak too", thread="talk", seq=2)
     older.call(CastVote(id=turn.id, vote=-1, reason="it was a canoe", agent="carol"))
@@ -56,7 +56,7 @@ def test_facts_dialogues_vectors_and_votes_survive_migration(opening: Opening, s
     columns = downgrade(older.path, schema)
     before = read_tables(older.path, columns)
 
-    memory = opening(embedder=WordEmbedder(64))
+    memory = memory_factory(embedder=WordEmbedder(64))
 
     after = read_tables(memory.path, columns)
     assert before["vector"]
@@ -70,15 +70,15 @@ def test_facts_dialogues_vectors_and_votes_survive_migration(opening: Opening, s
 
 @pytest.mark.parametrize("schema", [15, 16])
 def test_duplicates_and_short_ids_are_found_after_the_migration(
-    opening: Opening, monkeypatch: pytest.MonkeyPatch, schema: int
+    memory_factory: MemoryFactory, monkeypatch: pytest.MonkeyPatch, schema: int
 ) -> None:
     monkeypatch.setattr(facts, "SETTLED_TOGETHER", 2)
-    older = opening()
+    older = memory_factory()
     stored = [older.store(f"Box {number}") for number in range(3)]
     older.close()
     downgrade(older.path, schema)
 
-    memory = opening()
+    memory = memory_factory()
 
     for fact in stored:
         assert fact.id == memory.store(fact.content).id == memory.call(ShowFact(id=shorten_id(fact.id))).id
@@ -86,10 +86,10 @@ def test_duplicates_and_short_ids_are_found_after_the_migration(
 
 @pytest.mark.parametrize("schema", [15, 16])
 def test_a_hook_follows_a_replacement_in_a_file_that_is_not_migrated(
-    opening: Opening, monkeypatch: pytest.MonkeyPatch, schema: int
+    memory_factory: MemoryFactory, monkeypatch: pytest.MonkeyPatch, schema: int
 ) -> None:
     monkeypatch.setattr(facts, "SETTLED_TOGETHER", 1)
-    older = opening()
+    older = memory_factory()
     old = older.store("The quokka queue retries failed jobs three times")
     older.clock.advance(minutes=1)
     new = older.store("Workers never give up", replaces=[old.id])

@@ -14,8 +14,8 @@ from cortex.ops.node.database_file import Reindex
 from cortex.ops.node.doctor import Diagnose
 from cortex.ops.search.search import SearchFacts
 from cortex.retrieval.embed.stub import WordEmbedder
-from embedders import Opening, contents, embed, meant
-from opened import Memory
+from embedders import MemoryFactory, contents, embed, search_semantic
+from memory_harness import Memory
 
 _COPIED = (
     "SELECT name FROM source.sqlite_schema WHERE type = 'table' AND name NOT LIKE 'sqlite%' AND name NOT LIKE '%fts%'"
@@ -58,9 +58,9 @@ def rows(memory: Memory, sql: str) -> list[Any]:
 
 
 @pytest.fixture
-def memory(opening: Opening) -> Memory:
+def memory(memory_factory: MemoryFactory) -> Memory:
     """A memory whose file was made by the earlier version, opened by this one."""
-    older = opening("older version.db")
+    older = memory_factory("older version.db")
     older.call(
         StoreFacts(
             facts=[NewFact(content=f"turn {n} of the talk about boats", thread="talk", seq=n % 5) for n in range(7)]
@@ -81,10 +81,10 @@ def memory(opening: Opening) -> Memory:
     older.call(RetractFact(id=ids[1]))
     older.call(ForgetFact(id=ids[2]))
     as_schema_2(older)
-    return opening("older version.db", embedder=WordEmbedder(64))
+    return memory_factory("older version.db", embedder=WordEmbedder(64))
 
 
-def test_windows_and_pending_rows_match_newly_stored_facts(opening: Opening, memory: Memory) -> None:
+def test_windows_and_pending_rows_match_newly_stored_facts(memory_factory: MemoryFactory, memory: Memory) -> None:
     windows = set(rows(memory, "SELECT * FROM turn_window"))
     made = {
         row
@@ -107,7 +107,7 @@ def test_search_finds_migrated_facts(memory: Memory) -> None:
     embed(memory)
 
     assert {"the zeppelin number 3", "the zeppelin number 4"} == set(contents(by_words))
-    assert "the boat number 0" == contents(first)[0] == contents(meant(memory, "the boat number 0"))[0]
+    assert "the boat number 0" == contents(first)[0] == contents(search_semantic(memory, "the boat number 0"))[0]
     assert "今日は雨です" in contents(memory.call(SearchFacts(query="今日", mode="text")))
     hit = next(
         hit

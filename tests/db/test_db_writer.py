@@ -9,7 +9,7 @@ from typing import Any
 
 import apsw
 import pytest
-from db_memories import WAIT_SECONDS, Gate, insert, kinds, names, opened, outcomes
+from db_memories import WAIT_SECONDS, Gate, gather_outcomes, insert, kinds, names, open_database
 
 from cortex.base import limits
 from cortex.db import writer as db_writer
@@ -80,14 +80,14 @@ def test_refused_write_rolls_back_only_its_own_changes(database: Database) -> No
 
 def test_later_write_does_not_see_rolled_back_changes(database: Database) -> None:
     async def run() -> list[object]:
-        return await outcomes(database.write(insert("one")), database.write(refused), database.write(names))
+        return await gather_outcomes(database.write(insert("one")), database.write(refused), database.write(names))
 
     assert ["one"] == asyncio.run(run())[2]
 
 
 def test_refused_writes_alone_make_no_commit(database: Database) -> None:
     async def run() -> tuple[list[str], int]:
-        return kinds(await outcomes(*(database.write(refused) for _ in range(5)))), await database.read(commits)
+        return kinds(await gather_outcomes(*(database.write(refused) for _ in range(5)))), await database.read(commits)
 
     assert (["conflict"] * 5, 0) == asyncio.run(run())
 
@@ -99,7 +99,7 @@ def test_write_exception_reaches_the_caller_and_the_writer_continues(database: D
         raise error
 
     async def run() -> list[str]:
-        results = await outcomes(database.write(broken), database.write(insert("sound")))
+        results = await gather_outcomes(database.write(broken), database.write(insert("sound")))
         return [*kinds(results), *await database.read(names)]
 
     told = "internal" if isinstance(error, StopIteration) else type(error).__name__
@@ -110,7 +110,7 @@ def test_sqlite_errors_are_translated(database: Database) -> None:
     async def run() -> list[str]:
         await database.write(insert("one"))
         return kinds(
-            await outcomes(
+            await gather_outcomes(
                 database.write(insert("one")),
                 database.write(lambda tx: tx.execute("SELECT nonsense").fetchall()),
                 database.write(insert("two")),
@@ -130,7 +130,7 @@ def test_write_cancelled_before_it_starts_is_skipped(database: Database) -> None
         kept = asyncio.create_task(database.write(insert("kept")))
         await asyncio.sleep(0)
         cancelled.cancel()
-        await outcomes(cancelled)
+        await gather_outcomes(cancelled)
         gate.release()
         await asyncio.gather(holding, kept)
         return await database.read(names)
@@ -149,7 +149,7 @@ def test_a_write_that_was_cancelled_after_it_began_is_finished(database: Databas
         cancelled = asyncio.create_task(database.write(begun))
         await gate.entered()
         cancelled.cancel()
-        results = await outcomes(cancelled)
+        results = await gather_outcomes(cancelled)
         gate.release()
         await database.write(insert("after"))
         return [*kinds(results), *await database.read(names)]
@@ -192,7 +192,7 @@ def test_close_finishes_queued_writes(path: Path) -> None:
         return [await task for task in waiting]
 
     stored = asyncio.run(run())
-    with opened(path) as again:
+    with open_database(path) as again:
         assert stored == asyncio.run(again.read(names)) == [f"p{n}" for n in range(150)]
 
 
@@ -202,7 +202,7 @@ def test_closed_database_refuses_calls_and_can_be_closed_again(path: Path) -> No
     database.close()
 
     async def run() -> list[str]:
-        results = await outcomes(database.write(insert("late")), database.read(names))
+        results = await gather_outcomes(database.write(insert("late")), database.read(names))
         return [*kinds(results), *map(str, results)]
 
     said = f"{path} is closed; open it again"
@@ -242,7 +242,7 @@ def test_closed_event_loop_does_not_block_others(database: Database) -> None:
         task = asyncio.create_task(database.write(gate))
         await gate.entered()
         task.cancel()
-        await outcomes(task)
+        await gather_outcomes(task)
 
     asyncio.run(leave())
     gate.release()
@@ -263,7 +263,7 @@ def test_batch_size_is_limited(path: Path, batch_ops: int, expected: int) -> Non
         await asyncio.gather(holding, *waiting)
         return await database.read(commits)
 
-    with opened(path, batch_ops=batch_ops) as database:
+    with open_database(path, batch_ops=batch_ops) as database:
         assert expected == asyncio.run(run(database))
 
 
@@ -292,12 +292,12 @@ def test_acknowledged_writes_are_committed(database: Database) -> None:
 
 
 def test_locked_database_is_unavailable_until_unlocked(path: Path) -> None:
-    with opened(path, busy_timeout_ms=20) as database:
+    with open_database(path, busy_timeout_ms=20) as database:
         other = apsw.Connection(str(path))
         other.execute("BEGIN IMMEDIATE")
 
         async def run() -> list[str]:
-            return kinds(await outcomes(*(database.write(insert(f"p{n}")) for n in range(10))))
+            return kinds(await gather_outcomes(*(database.write(insert(f"p{n}")) for n in range(10))))
 
         locked = asyncio.run(run())
         other.execute("ROLLBACK")
@@ -308,12 +308,12 @@ def test_locked_database_is_unavailable_until_unlocked(path: Path) -> None:
 
 
 def test_queued_writes_share_one_lock_timeout(path: Path) -> None:
-    with opened(path, busy_timeout_ms=20) as database:
+    with open_database(path, busy_timeout_ms=20) as database:
         other = apsw.Connection(str(path))
         other.execute("BEGIN IMMEDIATE")
 
         async def run() -> list[object]:
-            return await outcomes(*(database.write(insert(f"p{n}")) for n in range(50)))
+            return await gather_outcomes(*(database.write(insert(f"p{n}")) for n in range(50)))
 
         asked = asyncio.run(run())
         other.execute("ROLLBACK")
@@ -332,7 +332,7 @@ def test_open_failure_reaches_every_caller_and_the_writer_continues(path: Path) 
     writer.start()
 
     async def run() -> list[object]:
-        return [(await outcomes(writer.submit(insert("one"))))[0] for _ in range(failures)]  # type: ignore[arg-type]
+        return [(await gather_outcomes(writer.submit(insert("one"))))[0] for _ in range(failures)]  # type: ignore[arg-type]
 
     results = asyncio.run(asyncio.wait_for(run(), WAIT_SECONDS))
     writer.close()

@@ -59,7 +59,7 @@ def packages() -> Path:
 
 def test_device_and_hub_sync_and_verify_each_others_database(packages: Path, tmp_path: Path) -> None:
     device = tmp_path / "device.db"
-    with nodes.running(tmp_path) as hub, cortex.open(hub.url, key=hub.key, project="farm") as at_hub:
+    with nodes.run_server(tmp_path) as hub, cortex.open(hub.url, key=hub.key, project="farm") as at_hub:
         at_hub.store("The pump runs at night")
         commands = [
             ["store", "The greenhouse is at 21 °C"],

@@ -19,7 +19,7 @@ from cortex.ops.sync import hub_file
 from cortex.ops.sync.hub import apply_hub_settings
 from cortex.ops.verification import run, runner
 from cortex.ops.verification.facts_log import VerificationTask
-from nodes import Node, running
+from nodes import Node, run_server
 
 
 def start_device(folder: Path, **settings: str) -> hub_file.HubAddress | None:
@@ -31,7 +31,7 @@ def start_device(folder: Path, **settings: str) -> hub_file.HubAddress | None:
 def test_the_second_port_needs_a_key_and_has_no_rest(tmp_path: Path) -> None:
     with ExitStack() as stack:
         port = reserve_port(stack)
-        node = stack.enter_context(running(tmp_path, "--mcp-port", str(port)))
+        node = stack.enter_context(run_server(tmp_path, "--mcp-port", str(port)))
         client = stack.enter_context(httpx2.Client(base_url=f"http://127.0.0.1:{port}", timeout=60))
         key = {"authorization": f"Bearer {node.key}"}
 
@@ -50,7 +50,7 @@ def test_http2_refuses_a_second_port() -> None:
 
 
 def test_a_hub_in_the_settings_is_checked_only_when_it_changes(tmp_path: Path) -> None:
-    with running(tmp_path) as hub, cortex.open(hub.url, key=hub.key) as admin:
+    with run_server(tmp_path) as hub, cortex.open(hub.url, key=hub.key) as admin:
         key = admin.call(CreateKey(name="device", scopes=["write"])).secret
         start_device(tmp_path, hub_url=hub.url, hub_key=key)
         admin.call(RevokeKey(id="device"))

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from tests.deploy.mirrors import SIMILAR_FACTS, Mirror
 from tests.memory.replication import replicas
-from tests.ops.living import PROJECTS, Life
+from tests.ops.cache_workload import PROJECTS, CacheWorkload
 
 from cortex.backup.mirror import commands
 from cortex.backup.restore_database import restore
@@ -17,8 +17,8 @@ from cortex.base.progress import ignore_progress
 from cortex.memory.background.embedder_handle import EmbedderHandle
 from cortex.requests import CastVote, ForgetFact, RetractFact, ReviseFact, ShowFact
 from cortex.retrieval.embed.stub import WordEmbedder
-from embedders import Opening, contents, cosine, embed, meant
-from opened import Clock, Memory
+from embedders import MemoryFactory, contents, cosine, embed, search_semantic
+from memory_harness import Clock, Memory
 from sampling import mark_cases
 
 
@@ -67,29 +67,29 @@ def test_revisions_ends_votes_and_retractions_arrive(memory: Memory, mirror: Mir
 
 
 def test_late_vectors_give_the_similarity_of_cortex(
-    opening: Opening, mirror: Mirror, monkeypatch: pytest.MonkeyPatch
+    memory_factory: MemoryFactory, mirror: Mirror, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     embedder, question = WordEmbedder(64), "red boat harbour"
     monkeypatch.setattr(commands, "EmbedderHandle", lambda settings: EmbedderHandle(settings, embedder))
-    with opening(embedder_kind="none") as memory:
+    with memory_factory(embedder_kind="none") as memory:
         memory.clock.set("2020-01-01T00:00:00Z")
         for text in ("red car", "red boat in the harbour", "red boat engine invoice"):
             memory.store(text)
         memory.store(question, valid_from="2019-01-01T00:00:00Z", valid_until="2019-02-01T00:00:00Z")
     mirror.run("sync")
-    embed(memory := opening(embedder=embedder))
+    embed(memory := memory_factory(embedder=embedder))
 
     mirror.run("sync")
 
     rows = mirror.run("query", SIMILAR_FACTS, "--embed", f"question={question}")
     assert 3 == len(rows)
-    assert contents(meant(memory, question)) == [row["content"] for row in rows]
+    assert contents(search_semantic(memory, question)) == [row["content"] for row in rows]
     for row in rows:
         assert pytest.approx(cosine(embedder, question, row["content"]), abs=0.01) == row["similarity"]
 
 
-def test_a_long_fact_has_a_vector_for_each_passage(opening: Opening, mirror: Mirror) -> None:
-    memory, text = opening(embedder=WordEmbedder(64)), " ".join(f"This is sentence {n}." for n in range(200))
+def test_a_long_fact_has_a_vector_for_each_passage(memory_factory: MemoryFactory, mirror: Mirror) -> None:
+    memory, text = memory_factory(embedder=WordEmbedder(64)), " ".join(f"This is sentence {n}." for n in range(200))
     memory.store(text)
     embed(memory)
 
@@ -150,18 +150,20 @@ def test_values_that_surrealdb_cannot_hold_do_not_stop_it(memory: Memory, mirror
 
 
 @pytest.mark.parametrize("by_hand", [False, True])
-def test_a_restored_memory_is_noticed(opening: Opening, mirror: Mirror, tmp_path: Path, by_hand: bool) -> None:
-    with opening() as memory:
+def test_a_restored_memory_is_noticed(
+    memory_factory: MemoryFactory, mirror: Mirror, tmp_path: Path, by_hand: bool
+) -> None:
+    with memory_factory() as memory:
         memory.store("kept")
     backup = Path(shutil.copy(memory.path, tmp_path / "backup.db"))
-    with opening() as memory:
+    with memory_factory() as memory:
         memory.store("lost")
     mirror.run("sync")
     if by_hand:
         shutil.copy(backup, memory.path)
     else:
         restore(memory.app.context.settings, backup, ignore_progress)
-    opening().store("later")
+    memory_factory().store("later")
 
     notes = mirror.run("sync")["notes"]
 
@@ -169,12 +171,12 @@ def test_a_restored_memory_is_noticed(opening: Opening, mirror: Mirror, tmp_path
     assert ["kept", "later"] == mirror.list_contents()
 
 
-def test_a_different_memory_needs_a_rebuild(opening: Opening, mirror: Mirror) -> None:
-    with opening() as memory:
+def test_a_different_memory_needs_a_rebuild(memory_factory: MemoryFactory, mirror: Mirror) -> None:
+    with memory_factory() as memory:
         memory.store("first")
     mirror.run("sync")
     memory.path.write_bytes(b"")
-    opening().store("second")
+    memory_factory().store("second")
 
     assert "different database" in mirror.fail("sync")["message"]
     assert ["first"] == mirror.list_contents()
@@ -232,19 +234,21 @@ def test_nothing_is_imported_while_the_mirror_is_off(tmp_path: Path) -> None:
     assert 0 == subprocess.run([sys.executable, "-c", script], cwd=tmp_path, check=False).returncode
 
 
-class NamingLife(Life):
+class NamingLife(CacheWorkload):
     def text(self) -> str:
         first, second = self.random.sample(["PostgreSQL", "Redis", "REDIS", "PayService", "Ann Miller"], 2)
         return f"{first} uses {second} for the {super().text()}"
 
 
 @pytest.mark.parametrize(("seed",), mark_cases([(seed,) for seed in range(10)], lambda seed: seed < 1))  # noqa: PT006
-def test_following_facts_equals_rebuilding(opening: Opening, clock: Clock, mirror: Mirror, seed: int) -> None:
-    life = NamingLife(opening, clock, seed, PROJECTS)
+def test_following_facts_equals_rebuilding(
+    memory_factory: MemoryFactory, clock: Clock, mirror: Mirror, seed: int
+) -> None:
+    life = NamingLife(memory_factory, clock, seed, PROJECTS)
 
     for _ in range(2):
         for _ in range(25):
-            life.live()
+            life.run_step()
             if life.random.random() < 0.3:
                 mirror.run("sync")
         life.embed()

@@ -18,9 +18,9 @@ from tests.deploy.surreal_server import PASSWORD, SurrealServer
 import cortex
 from cortex.backup.mirror.schema import WRITE_BATCH
 from cortex.ops.facts.write import ForgetFact, NewFact, StoreFacts
-from embedders import Opening
-from nodes import running
-from opened import Memory
+from embedders import MemoryFactory
+from memory_harness import Memory
+from nodes import run_server
 
 COMMAND = (sys.executable, "-m", "cortex", "mirror")
 
@@ -119,8 +119,8 @@ def test_an_unconfirmed_or_late_batch_does_not_keep_a_forgotten_fact(memory: Mem
     assert [] == mirror.dump()
 
 
-def test_two_memories_do_not_share_a_database(opening: Opening, server: SurrealServer) -> None:
-    first, second = (connect(opening(name).path, server) for name in ("first.db", "second.db"))
+def test_two_memories_do_not_share_a_database(memory_factory: MemoryFactory, server: SurrealServer) -> None:
+    first, second = (connect(memory_factory(name).path, server) for name in ("first.db", "second.db"))
     first.run("sync")
     first.query("CREATE customer:1")
 
@@ -194,7 +194,7 @@ def test_a_node_stores_while_its_mirror_is_down_and_catches_up(tmp_path: Path, s
     mirror = connect(tmp_path / "node" / ".cortex" / "cortex.db", server, surreal_retries=0)
     server.fault = lambda _: "drop"
 
-    with running(tmp_path, **mirror.variables) as node, cortex.open(url=node.url, key=node.key) as client:
+    with run_server(tmp_path, **mirror.variables) as node, cortex.open(url=node.url, key=node.key) as client:
         wait_until(lambda: server.queries)
         client.store("one")
         server.fault = lambda _: None

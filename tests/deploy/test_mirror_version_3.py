@@ -15,7 +15,7 @@ from tests.suites import needs
 
 from cortex.db.database import Database
 from cortex.requests import CreateWorkspace
-from opened import Memory
+from memory_harness import Memory
 
 pytestmark = needs("SurrealDB 3", find_spec("surrealdb_embedded"))
 

@@ -344,7 +344,7 @@ def test_two_backups_at_once_take_turns(folder, monkeypatch):
 def test_a_node_backs_up_on_schedule_and_reports_failures(tmp_path):
     variables = {"TARGET": str(tmp_path / "disk"), "EVERY_SECONDS": "1", "PASSPHRASE": PASSPHRASE}
     with (
-        nodes.running(tmp_path, **{f"CORTEX_BACKUP_{name}": value for name, value in variables.items()}) as node,
+        nodes.run_server(tmp_path, **{f"CORTEX_BACKUP_{name}": value for name, value in variables.items()}) as node,
         urllib3.PoolManager(headers={"authorization": f"Bearer {node.key}"}) as http,
     ):
 

@@ -4,7 +4,7 @@ import pytest
 
 from cortex.errors import Invalid
 from cortex.requests import ReviseFact, StoreFact
-from opened import Memory
+from memory_harness import Memory
 
 
 def test_a_model_cannot_use_an_adapters_type(memory: Memory) -> None:

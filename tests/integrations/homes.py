@@ -11,7 +11,7 @@ from unittest import mock
 import cortex
 from cortex.integrations.hooks import background, command, error_log
 from cortex.memory.model import Fact
-from patient import PATIENT_CORTEX
+from hook_timeouts import PATIENT_CORTEX
 
 _TIMEOUT_SECONDS = 60
 
@@ -23,7 +23,7 @@ class Home:
         self.folder = folder
         self.work = folder / "work"
         self.work.mkdir()
-        self.own = folder / ".cortex"
+        self.cortex_home = folder / ".cortex"
         # Tests of a hook's time limit turn this off.
         self.is_patient = True
         inherited = {name: value for name, value in os.environ.items() if not name.startswith(("CORTEX_", "CURSOR_"))}
@@ -40,21 +40,25 @@ class Home:
         )
         return subprocess.Popen([*program, *words], cwd=self.work, env=self.environ | environ, **streams)
 
-    def run(self, *words: str, said: bytes = b"", **environ: str) -> str:
+    def run(self, *words: str, stdin: bytes = b"", **environ: str) -> str:
         """Run Cortex and return its output. It must exit with 0 and write nothing to standard error."""
         process = self.start(*words, **environ)
-        out, err = process.communicate(said, _TIMEOUT_SECONDS)
+        out, err = process.communicate(stdin, _TIMEOUT_SECONDS)
         assert (0, b"") == (process.returncode, err), err
         return out.decode()
 
     def hook(self, host: str, event: str, **payload: Any) -> str:
         """Run a hook in a subprocess, and return its reply."""
-        return self.run("hook", host, event, said=json.dumps({"cwd": str(self.work), **payload}).encode())
+        return self.run("hook", host, event, stdin=json.dumps({"cwd": str(self.work), **payload}).encode())
 
     def open(self, db: Path | None = None, agent: str = "tester") -> Any:
         """Open the database `db`, by default the one that hooks use."""
         return cortex.open(
-            db or self.own / "cortex.db", home=self.own, project="here", agent=agent, embedder_kind="none"
+            db or self.cortex_home / "cortex.db",
+            home=self.cortex_home,
+            project="here",
+            agent=agent,
+            embedder_kind="none",
         )
 
     def store(self, content: str, **fields: Any) -> None:
@@ -91,15 +95,15 @@ class Home:
     def private_facts(self) -> list[Fact]:
         """Save the queued data, and return the current facts of the private database."""
         self.save()
-        path = self.own / "cortex.db.private"
+        path = self.cortex_home / "cortex.db.private"
         if not path.exists():
             return []
         with self.open(path) as memory:
             return list(memory.list_facts(all_projects=True))
 
-    def trouble(self) -> str:
+    def read_error_log(self) -> str:
         """Return the hooks' error log."""
-        return "\n".join(error_log.read_lines(self.own))
+        return "\n".join(error_log.read_lines(self.cortex_home))
 
     def transcript(self, *lines: dict[str, Any]) -> str:
         """Write a transcript with these lines, and return its path."""

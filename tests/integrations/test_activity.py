@@ -9,7 +9,7 @@ from uuid import uuid4
 
 import pytest
 from homes import Home
-from tests.mcp.client import Client, spawned
+from tests.mcp.client import Client, spawn_server
 
 import cortex
 from cortex import settings
@@ -31,8 +31,8 @@ AGENT = get_agent_name("claude-code")
 def connect(home: Home, client: str = "claude-code", **variables: str) -> Iterator[Client]:
     """The MCP server of a client, as `install` sets it up."""
     own = {name: value for name, value in home.environ.items() if name.startswith("CORTEX_")}
-    own = {"CORTEX_DB": str(home.own / "cortex.db"), "CORTEX_AGENT": get_agent_name(client), **own, **variables}
-    with spawned(home.folder, **own) as server:
+    own = {"CORTEX_DB": str(home.cortex_home / "cortex.db"), "CORTEX_AGENT": get_agent_name(client), **own, **variables}
+    with spawn_server(home.folder, **own) as server:
         server.initialize(client)
         yield server
 
@@ -42,7 +42,7 @@ def load(home: Home) -> settings.Settings:
 
 
 def read_record(home: Home) -> str:
-    return "".join(path.read_text() for path in home.own.glob("*.activity*/*"))
+    return "".join(path.read_text() for path in home.cortex_home.glob("*.activity*/*"))
 
 
 def list_sessions(home: Home) -> list[AgentSession]:
@@ -91,7 +91,7 @@ def test_hooks_and_tools_form_one_session_that_records_no_text(home: Home) -> No
         one.facts for one in (session.briefing, session.prompts, session.tools, session.changes)
     )
     assert not any(word in read_record(home).lower() for word in ("invoices", "quokka", "zebrafish"))
-    assert {0o600} == {path.stat().st_mode & 0o777 for path in home.own.glob("*.activity/*")}
+    assert {0o600} == {path.stat().st_mode & 0o777 for path in home.cortex_home.glob("*.activity/*")}
     assert session.id in home.run("activity")
     assert QUEUE in home.run("activity", session.id)
 
@@ -256,14 +256,14 @@ def test_named_agent_inherits_the_facts_shown_to_its_client(home: Home) -> None:
 
 def test_unwritable_record_causes_no_failure(home: Home) -> None:
     home.store(INVOICES)
-    (home.own / "cortex.db.activity").write_text("not a folder")
+    (home.cortex_home / "cortex.db.activity").write_text("not a folder")
 
     assert INVOICES in home.answer("claude-code", "SessionStart")
     with connect(home) as server:
         assert INVOICES in server.text("cortex_search", {"query": "invoices"})
 
     assert ("", False, {"x"}) == (
-        home.trouble(),
+        home.read_error_log(),
         has_complete_record(load(home), AGENT),
         list_shown(load(home), AGENT, ["x"]),
     )
@@ -297,7 +297,7 @@ def test_a_client_of_a_node_sees_its_hooks_and_the_nodes_tool_calls(home: Home, 
         key = admin.create_key(name=agent, scopes=["admin"], agent=agent, projects=[project]).secret
     home.environ |= {"CORTEX_URL": shared_node.url, "CORTEX_KEY": key, "CORTEX_PROJECT": project, "CORTEX_AGENT": agent}
     on_node = settings.load(flags={"db": str(shared_node.db)}, environ={"HOME": str(home.folder)})
-    with cortex.open(shared_node.url, key=key, project=project, home=home.own, agent=agent) as memory:
+    with cortex.open(shared_node.url, key=key, project=project, home=home.cortex_home, agent=agent) as memory:
         fact = memory.store(INVOICES)
         assert has_complete_record(on_node, agent)
         home.answer("claude-code", "SessionStart")

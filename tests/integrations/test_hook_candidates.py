@@ -79,7 +79,7 @@ def test_candidate_is_silent_and_shows_only_when_asked_for(home: Home) -> None:
         assert (0, [1]) == (memory.status().private_facts, [project.facts for project in memory.projects()])
         with pytest.raises(Conflict, match="candidate"):
             memory.share_private([fact.id])
-    with home.open(home.own / "cortex.db.private") as private:
+    with home.open(home.cortex_home / "cortex.db.private") as private:
         private.store("we like Pnpm", tags=["candidate"])
         assert {"Pnpm": 1, "candidate": 1} == {one.name: one.facts for one in private.entities()}
         assert 1 == private.audit().looked_at

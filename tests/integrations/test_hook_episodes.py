@@ -140,7 +140,7 @@ def test_session_is_saved_as_one_episode(home: Home, host: str, event: str, line
 def test_a_session_in_a_shared_memory_has_no_prompts(home: Home) -> None:
     home.hook("claude-code", "SessionEnd", session_id="1", transcript_path=wrote(home, "Count"))
     assert {"asked": ["Count"]} == home.episodes()[0].meta
-    with closing(apsw.Connection(str(home.own / "cortex.db"))) as hub:
+    with closing(apsw.Connection(str(home.cortex_home / "cortex.db"))) as hub:
         hub.execute("INSERT INTO sync_origin (origin, key_name) VALUES ('a log', 'laptop')")
 
     transcript = wrote(home, "Count", "And tabs")
@@ -311,7 +311,7 @@ def test_last_turn_is_saved_without_a_transcript(home: Home) -> None:
     (episode,) = home.episodes()
     assert f"Session in Gemini CLI\nFound: “{ANSWER}”" == episode.content
     assert {"asked": ["Count blank lines"], "turn_prompts": ["Count blank lines"]} == episode.meta
-    assert "" == home.trouble()
+    assert "" == home.read_error_log()
 
 
 def test_long_transcript_is_summarized_by_its_start_and_end(home: Home) -> None:
@@ -360,7 +360,7 @@ def test_unknown_transcript_lines_are_skipped(home: Home, line: dict[str, Any]) 
 
 def leave(home: Home, session: str, host: str = "codex", **flags: str) -> None:
     """Leave a session to be saved, as a hook does whose own process was killed."""
-    folder = home.own / "hooks" / "waiting"
+    folder = home.cortex_home / "hooks" / "waiting"
     folder.mkdir(parents=True, exist_ok=True)
     told = {"host": host, "session": session, "folder": str(home.work), "flags": flags}
     told |= {"transcript": "", "prompt": f"Count the lines {session}", "answer": f"{ANSWER} {session}"}
@@ -374,7 +374,7 @@ def test_unsavable_session_does_not_block_others(home: Home) -> None:
     (episode,) = home.episodes()
 
     assert "comments. 2" in episode.content
-    assert "one-of-a-later-version" in home.trouble()
+    assert "one-of-a-later-version" in home.read_error_log()
 
 
 def test_one_process_saves_all_sessions_queued_meanwhile(home: Home) -> None:
@@ -395,11 +395,11 @@ def test_one_process_saves_all_sessions_queued_meanwhile(home: Home) -> None:
 
 def test_failed_save_is_retried_later(home: Home) -> None:
     (home.folder / ".cortex").mkdir()
-    wrong = home.own / "config.toml"
+    wrong = home.cortex_home / "config.toml"
     wrong.write_text("nonsense = 1\n")
     home.hook("claude-code", "SessionEnd", session_id="1", transcript_path=wrote(home, "Count"))
     home.run("hook", "--waiting")
-    assert "not saved yet" in home.trouble()
+    assert "not saved yet" in home.read_error_log()
 
     wrong.unlink()
 
@@ -411,7 +411,7 @@ def test_session_is_saved_to_its_own_database_by_any_process(home: Home) -> None
     own.mkdir()  # so that it is left to a later hook
     transcript = wrote(home, "Count blank lines")
     told = json.dumps({"cwd": str(home.work), "session_id": "1", "transcript_path": transcript}).encode()
-    home.run("hook", "codex", "SessionEnd", said=told, CORTEX_DB=str(own), CORTEX_PROJECT="its-own")
+    home.run("hook", "codex", "SessionEnd", stdin=told, CORTEX_DB=str(own), CORTEX_PROJECT="its-own")
     home.run("hook", "--waiting")
     own.rmdir()
 

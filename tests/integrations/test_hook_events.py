@@ -52,19 +52,19 @@ def test_session_folder_is_the_working_directory(told: dict[str, object], folder
 def test_a_hook_uses_the_home_that_it_is_given(home: Home) -> None:
     home.store("Count blank lines")
     named = home.folder / "other"
-    home.own.rename(named)
+    home.cortex_home.rename(named)
 
-    told = home.run("hook", "codex", "SessionStart", "--home", str(named), said=b'{"session_id": "1"}')
+    told = home.run("hook", "codex", "SessionStart", "--home", str(named), stdin=b'{"session_id": "1"}')
     home.run("hook", "codex", "Nothing", "--home", str(named))
 
     assert "Count blank lines" in told
     assert "Nothing" in (named / "hooks" / "trouble.log").read_text()
-    assert not home.own.exists()
+    assert not home.cortex_home.exists()
 
 
 def test_hook_files_are_accessible_only_to_their_owner(home: Home) -> None:
     home.hook("codex", "SessionEnd", session_id="1", prompt="Count blank lines")
     home.run("hook", "nobody", "SessionEnd")
 
-    kept = [home.own, *(home.own / "hooks").rglob("*"), home.own / "hooks"]
+    kept = [home.cortex_home, *(home.cortex_home / "hooks").rglob("*"), home.cortex_home / "hooks"]
     assert set() == {path for path in kept if path.exists() and stat.S_IMODE(path.stat().st_mode) & 0o077}

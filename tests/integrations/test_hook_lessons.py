@@ -77,7 +77,7 @@ def test_forgotten_lesson_leaves_the_episode_and_its_history(home: Home, *, by_t
     (episode,) = home.episodes()
     assert episode.id[-8:] in result.note
     assert episode.content.endswith("[forgotten]”\nOutcome: “The flag is renamed.”")
-    assert [] == [path for path in home.own.rglob("*") if path.is_file() and b"stale lock" in path.read_bytes()]
+    assert [] == [path for path in home.cortex_home.rglob("*") if path.is_file() and b"stale lock" in path.read_bytes()]
 
 
 def test_forgotten_lesson_leaves_a_private_episode(home: Home) -> None:
@@ -91,7 +91,7 @@ def test_forgotten_lesson_leaves_a_private_episode(home: Home) -> None:
 
     (episode,) = home.private_facts()
     assert "[forgotten]" in episode.content
-    assert [] == [path for path in home.own.rglob("*") if path.is_file() and b"stale lock" in path.read_bytes()]
+    assert [] == [path for path in home.cortex_home.rglob("*") if path.is_file() and b"stale lock" in path.read_bytes()]
 
 
 def test_sentence_is_removed_also_where_one_side_was_cut() -> None:
@@ -220,7 +220,7 @@ def test_forgetting_a_shared_lesson_reaches_its_episode(home: Home, how: str) ->
     (episode,) = home.episodes()
     assert episode.id[-8:] in result.note
     assert episode.content.endswith("[forgotten]”\nOutcome: “The flag is renamed.”")
-    assert [] == [path for path in home.own.rglob("*") if path.is_file() and b"stale lock" in path.read_bytes()]
+    assert [] == [path for path in home.cortex_home.rglob("*") if path.is_file() and b"stale lock" in path.read_bytes()]
 
 
 def test_lesson_forgotten_on_the_server_leaves_its_private_episode(
@@ -236,7 +236,7 @@ def test_lesson_forgotten_on_the_server_leaves_its_private_episode(
 
     home.end_session(*turn("Rename the flag", "The flag is renamed.", "Edit"), session="next")
 
-    assert [] == [path for path in home.own.rglob("*") if path.is_file() and b"stale lock" in path.read_bytes()]
+    assert [] == [path for path in home.cortex_home.rglob("*") if path.is_file() and b"stale lock" in path.read_bytes()]
 
 
 @pytest.mark.parametrize(
@@ -296,4 +296,4 @@ def test_lesson_forgotten_under_an_earlier_release_stays_forgotten(
 
     home.end_session(*lines, *turn("Rename the flag", "The flag is renamed.", "Edit"))
 
-    assert [] == [path for path in home.own.rglob("*") if path.is_file() and b"quokka" in path.read_bytes()]
+    assert [] == [path for path in home.cortex_home.rglob("*") if path.is_file() and b"quokka" in path.read_bytes()]

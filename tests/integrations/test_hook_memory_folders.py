@@ -60,7 +60,7 @@ def write_note(path: Path, text: str = FACT, encoding: str = "utf-8") -> Path:
 def follow(home: Home, host: str = "claude-code") -> list[str]:
     home.answer(host, "Stop", FOLLOW)
     home.save()
-    assert "not saved" not in home.trouble()
+    assert "not saved" not in home.read_error_log()
     return sorted(fact.content for fact in home.private_facts())
 
 
@@ -82,7 +82,7 @@ def test_note_is_stored_revised_ended_and_restored(home: Home, notes: Path) -> N
     write_note(path)
     assert [FACT] == follow(home)
     assert [first.id] == [fact.id for fact in home.private_facts()]
-    assert "" == home.trouble()
+    assert "" == home.read_error_log()
 
 
 def test_conflict_copy_is_not_a_note(home: Home, notes: Path) -> None:
@@ -178,7 +178,7 @@ def test_unreadable_notes_end_nothing(home: Home, notes: Path) -> None:
     linked.symlink_to(write_note(home.folder / "elsewhere.md", "Not a note."))
     huge.write_bytes(b"x" * (splitting.MEMORY_FILE_BYTES_MAX + 1))
     assert before == follow(home)
-    assert "symbolic link" in home.trouble()
+    assert "symbolic link" in home.read_error_log()
     notes.rename(notes.with_name("away"))
     assert before == follow(home)
 

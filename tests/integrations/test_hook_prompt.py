@@ -178,14 +178,14 @@ def test_database_is_read_directly_if_its_server_does_not_respond(home: Home) ->
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
         address = node_file.NodeAddress(f"http://127.0.0.1:{closed.getsockname()[1]}", "secret")
-        with node_file.publish(home.own / "cortex.db", address):
+        with node_file.publish(home.cortex_home / "cortex.db", address):
             assert FACT in fire(home)
 
-    assert "with full-text search only" in home.trouble()
+    assert "with full-text search only" in home.read_error_log()
 
 
 def test_damaged_database_is_logged_silently(home: Home) -> None:
     write(home, "../.cortex/cortex.db", "SQLite format 3\0" + "x" * 8_192)
 
     assert "" == home.hook("codex", "UserPromptSubmit", session_id="1", prompt=PROMPT)
-    assert "UserPromptSubmit" in home.trouble()
+    assert "UserPromptSubmit" in home.read_error_log()

@@ -135,46 +135,46 @@ def test_a_hostile_fact_stays_one_quoted_line(home: Home) -> None:
 def test_invalid_event_is_logged_silently(home: Home, words: tuple[str, ...], said: bytes) -> None:
     home.store(FACT)
 
-    assert "" == home.run("hook", *words, said=said)
-    assert words[0] in home.trouble()
+    assert "" == home.run("hook", *words, stdin=said)
+    assert words[0] in home.read_error_log()
 
 
 def test_missing_database_is_silent_and_not_created(home: Home) -> None:
     assert "" == home.hook("claude-code", "SessionStart", session_id="1")
-    assert not home.own.exists()
+    assert not home.cortex_home.exists()
 
 
 def test_damaged_database_is_logged_silently(home: Home) -> None:
-    home.own.mkdir()
-    (home.own / "cortex.db").write_bytes(b"SQLite format 3\0" + b"x" * 8_192)
+    home.cortex_home.mkdir()
+    (home.cortex_home / "cortex.db").write_bytes(b"SQLite format 3\0" + b"x" * 8_192)
 
     assert "" == home.hook("claude-code", "SessionStart", session_id="1")
-    assert "cortex.db" in home.trouble()
+    assert "cortex.db" in home.read_error_log()
 
 
 def test_locked_database_is_logged_silently(home: Home) -> None:
     home.store(FACT)
-    holder = apsw.Connection(str(home.own / "cortex.db"))
+    holder = apsw.Connection(str(home.cortex_home / "cortex.db"))
     holder.execute("PRAGMA locking_mode = EXCLUSIVE; BEGIN EXCLUSIVE").fetchall()
 
     answer = home.hook("claude-code", "SessionStart", session_id="1")
     holder.close()
 
     assert "" == answer
-    assert "locked" in home.trouble()
+    assert "locked" in home.read_error_log()
     assert HOOK_BUSY_MS < limits.HOOK_SECONDS * 1000 / 2  # the wait must also end within the real time limit
 
 
 def test_invalid_settings_file_is_logged_silently(home: Home) -> None:
-    home.own.mkdir()
-    (home.own / "config.toml").write_text("nonsense = 1\n")
+    home.cortex_home.mkdir()
+    (home.cortex_home / "config.toml").write_text("nonsense = 1\n")
 
     assert "" == home.hook("claude-code", "SessionStart", session_id="1")
-    assert "nonsense" in home.trouble()
+    assert "nonsense" in home.read_error_log()
 
 
 def test_invalid_home_is_silent(home: Home) -> None:
-    assert "" == home.run("hook", "codex", "SessionStart", said=b"{}", CORTEX_HOME="")
+    assert "" == home.run("hook", "codex", "SessionStart", stdin=b"{}", CORTEX_HOME="")
 
 
 @pytest.mark.parametrize("before", [(), ("--json",), ("--url", "http://127.0.0.1:9")])
@@ -185,11 +185,11 @@ def test_hook_times_out_if_stdin_stays_open(home: Home, before: tuple[str, ...])
     code = process.wait(60)
 
     assert (0, (b"", b"")) == (code, process.communicate())
-    assert "timed out" in home.trouble()
+    assert "timed out" in home.read_error_log()
 
 
 def test_error_log_is_bounded(home: Home) -> None:
-    path = home.own / "hooks" / "trouble.log"
+    path = home.cortex_home / "hooks" / "trouble.log"
     path.parent.mkdir(parents=True)
     path.write_text("old\n" * error_log.HOOK_TROUBLE_BYTES_MAX)
 

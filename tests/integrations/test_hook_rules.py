@@ -161,18 +161,18 @@ def test_first_rule_creates_the_memory_that_commands_need(home: Home) -> None:
     prompt(home, RULE)
     home.save()
 
-    assert (home.own / "cortex.db").exists()
+    assert (home.cortex_home / "cortex.db").exists()
 
 
 def test_rule_is_not_claimed_if_it_cannot_be_queued(home: Home) -> None:
-    (home.own / "hooks").mkdir(parents=True)
-    (home.own / "hooks" / "waiting").touch()
+    (home.cortex_home / "hooks").mkdir(parents=True)
+    (home.cortex_home / "hooks" / "waiting").touch()
 
     reply = prompt(home, RULE)
 
     assert reply["user"].startswith("Cortex could not store")
     assert "it is not saved" in reply["model"]
-    assert "cannot queue a rule" in home.trouble()
+    assert "cannot queue a rule" in home.read_error_log()
 
 
 def test_nudges_are_limited(home: Home) -> None:
@@ -202,14 +202,14 @@ def test_rule_stays_on_the_client_of_a_node(home: Home) -> None:
 
         assert RULE in prompt(home, RULE)["user"]
         assert [RULE] == [fact.content for fact in home.private_facts()]
-    assert not (home.own / "cortex.db").exists()
+    assert not (home.cortex_home / "cortex.db").exists()
 
 
 def test_rule_outlasts_the_queues_expiry_and_counts_as_stuck(home: Home) -> None:
     prompt(home, RULE)
-    assert 0 == save_queue.count_stuck_rules(home.own)
-    for path in save_queue.list_queued_paths(home.own):
+    assert 0 == save_queue.count_stuck_rules(home.cortex_home)
+    for path in save_queue.list_queued_paths(home.cortex_home):
         os.utime(path, (0, 0))
 
-    assert 1 == save_queue.count_stuck_rules(home.own)
+    assert 1 == save_queue.count_stuck_rules(home.cortex_home)
     assert [RULE] == [fact.content for fact in home.private_facts()]

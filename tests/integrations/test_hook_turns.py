@@ -28,7 +28,11 @@ def ask(home: Home, prompt: str = PROMPT, host: str = "claude-code", **fields: s
 
 def select(home: Home, prompt: str) -> str:
     with cortex.open(
-        home.own / "cortex.db", home=home.own, project="here", embedder_kind="local", embedder_folder=MODELS
+        home.cortex_home / "cortex.db",
+        home=home.cortex_home,
+        project="here",
+        embedder_kind="local",
+        embedder_folder=MODELS,
     ) as memory:
         memory.embed()
         return " ".join(memory.hook_facts(prompt).passages.values())
@@ -169,7 +173,7 @@ def test_prompts_of_turns_omit_private_text_and_are_forgotten(home: Home) -> Non
     (episode,) = home.episodes()
 
     def find(word: str) -> list[Path]:
-        return [path for path in home.own.rglob("*") if path.is_file() and word.encode() in path.read_bytes()]
+        return [path for path in home.cortex_home.rglob("*") if path.is_file() and word.encode() in path.read_bytes()]
 
     assert "Wombat" in (episode.meta or {})[session_turns.PROMPTS_KEY][0]
     assert [] == find("Zanzibar") + find(token)

@@ -137,16 +137,16 @@ def test_private_text_and_quotes_of_it_are_not_saved(home: Home) -> None:
 
 
 def test_private_text_is_not_written_to_the_queue(home: Home) -> None:
-    home.own.mkdir()
-    (home.own / "config.toml").write_text("nonsense = 1\n")  # so that the session is left to a later hook
+    home.cortex_home.mkdir()
+    (home.cortex_home / "config.toml").write_text("nonsense = 1\n")  # so that the session is left to a later hook
     told = {"prompt": "Write it for <private>Acme</private>", "prompt_response": f"Acme is told of it. {FOUND}"}
 
     home.hook("gemini", "AfterAgent", session_id="1", transcript_path="", **told)
     home.run("hook", "--waiting")
 
-    (waiting,) = (home.own / "hooks" / "waiting").glob("*.json")
+    (waiting,) = (home.cortex_home / "hooks" / "waiting").glob("*.json")
     assert "midnight" in waiting.read_text()
-    assert "Acme" not in "".join(path.read_text() for path in home.own.rglob("*") if path.is_file())
+    assert "Acme" not in "".join(path.read_text() for path in home.cortex_home.rglob("*") if path.is_file())
 
 
 def test_private_marker_is_found_midway_through_a_long_transcript(home: Home) -> None:

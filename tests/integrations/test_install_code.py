@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 from tests.cli.argv import drive
-from tests.cli.conftest import HOST_FOLDERS
+from tests.cli.conftest import CLIENT_FOLDER_VARIABLES
 
 from cortex.integrations.clients import HOSTS, ClientProgram
 from repositories import Repository
@@ -18,7 +18,7 @@ def _in_repository(repository: Repository, monkeypatch: pytest.MonkeyPatch) -> N
     monkeypatch.chdir(repository.root)
     for name in ("HOME", "USERPROFILE"):
         monkeypatch.setenv(name, repository.home.environ[name])
-    for name in HOST_FOLDERS:
+    for name in CLIENT_FOLDER_VARIABLES:
         monkeypatch.delenv(name, raising=False)
 
 

@@ -16,7 +16,7 @@ from tests.integrations.test_real_clients import STORE, ask, cortex, list_facts,
 
 from cortex.mcp import learn_text
 from cortex.mcp.initialize import INSTRUCTIONS
-from patient import PATIENT_CORTEX
+from hook_timeouts import PATIENT_CORTEX
 
 ROOT = Path(__file__).parents[2]
 FACT = "Refunds take a week"

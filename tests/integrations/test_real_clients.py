@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 from tests.cli.argv import drive
 from tests.cli.argv import run as run_cli
-from tests.cli.conftest import HOST_FOLDERS
+from tests.cli.conftest import CLIENT_FOLDER_VARIABLES
 from tests.integrations.model_apis import ScriptedModel, serve_model
 
 from cortex.base import token_count
@@ -36,7 +36,7 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.chdir(tmp_path / "shop")
     for name in ("HOME", "USERPROFILE"):
         monkeypatch.setenv(name, str(tmp_path))
-    for name in HOST_FOLDERS:
+    for name in CLIENT_FOLDER_VARIABLES:
         monkeypatch.delenv(name, raising=False)
     monkeypatch.setenv("CORTEX_EMBEDDER_KIND", "none")
     return tmp_path

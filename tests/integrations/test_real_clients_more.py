@@ -21,7 +21,7 @@ from tests.integrations.test_real_clients import (
     talk,
 )
 
-from patient import PATIENT_CORTEX
+from hook_timeouts import PATIENT_CORTEX
 
 __all__ = ["home"]
 

@@ -14,7 +14,7 @@ from tests.integrations.test_real_clients_more import run_copilot, run_opencode
 
 from cortex.integrations import launcher
 from cortex.mcp import learn_text
-from patient import PATIENT_CORTEX
+from hook_timeouts import PATIENT_CORTEX
 
 RULE = "Invoices need two approvals"
 FACT = "Refunds take a week"

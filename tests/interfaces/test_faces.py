@@ -377,7 +377,7 @@ def mcp_face(folder: Path) -> Iterator[Face]:
         "CORTEX_EMBEDDER_KIND": "none",
         "CORTEX_MCP_RESULT_TOKENS": "100000",
     }
-    with mcp.connected(folder, **variables) as connected:
+    with mcp.connect_client(folder, **variables) as connected:
 
         def run(request: Request[Any]) -> Any:
             operation = BY_REQUEST[type(request)]
@@ -385,7 +385,7 @@ def mcp_face(folder: Path) -> Iterator[Face]:
             hidden = operation.mcp.hidden if operation.mcp else ()
             given = {n: value for n, value in plain.items() if value is not None and not (n in hidden and not value)}
             answer = connected.call(operation.tool_name, given)
-            return {"error_kind": answer.kind} if isinstance(answer, mcp.Refused) else answer
+            return {"error_kind": answer.kind} if isinstance(answer, mcp.ToolError) else answer
 
         yield run
 
@@ -400,7 +400,7 @@ def begun_face(folder: Path) -> Iterator[Face]:
 
 @contextmanager
 def client_face(folder: Path) -> Iterator[Face]:
-    with nodes.running(folder) as node, cortex.open(node.url, key=node.key, agent="tester") as memory:
+    with nodes.run_server(folder) as node, cortex.open(node.url, key=node.key, agent="tester") as memory:
 
         def run(request: Request[Any]) -> Any:
             try:
@@ -413,7 +413,7 @@ def client_face(folder: Path) -> Iterator[Face]:
 
 @contextmanager
 def url_face(folder: Path) -> Iterator[Face]:
-    with nodes.running(folder) as node, pytest.MonkeyPatch.context() as patch:
+    with nodes.run_server(folder) as node, pytest.MonkeyPatch.context() as patch:
         patch.setenv("CORTEX_KEY", node.key)
 
         def run(request: Request[Any]) -> Any:

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 from tests.cli.argv import run
-from tests.cli.conftest import HOST_FOLDERS
+from tests.cli.conftest import CLIENT_FOLDER_VARIABLES
 from tests.integrations.test_real_clients import CLIENT_NAMES, install, talk
 from tests.learning.pasted_output import PASTED_INSTRUCTIONS
 from tests.learning.transcript_files import CLIENTS, Line, Turn, append_lines, write_transcript
@@ -36,7 +36,7 @@ def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.chdir(tmp_path / "shop")
     for name in ("HOME", "USERPROFILE"):
         monkeypatch.setenv(name, str(tmp_path))
-    for name in (*HOST_FOLDERS, "CORTEX_HOME"):
+    for name in (*CLIENT_FOLDER_VARIABLES, "CORTEX_HOME"):
         monkeypatch.delenv(name, raising=False)
     monkeypatch.setenv("CORTEX_EMBEDDER_KIND", "none")
     monkeypatch.setenv("CORTEX_CODE_WORKER", "off")

@@ -18,7 +18,7 @@ from cortex.memory.review import waiting
 from cortex.requests import ListReview
 from cortex.retrieval.embed.stub import WordEmbedder
 from learned_facts import QUOTE, SAID_AT, LearnedMemory, open_learned
-from nodes import Node, running
+from nodes import Node, run_server
 
 OLD = "Invoices are mailed through Postmark"
 NEW = "Billing sends everything with Sendgrid"
@@ -29,7 +29,7 @@ only_locally = pytest.mark.parametrize("learned", ["local"], indirect=True)
 
 @pytest.fixture(scope="module")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
-    with running(tmp_path_factory.mktemp("server")) as started:
+    with run_server(tmp_path_factory.mktemp("server")) as started:
         yield started
 
 

@@ -1,8 +1,8 @@
 """Clients for an MCP server in a subprocess: a raw JSON-RPC client, and the SDK's client.
 
-with connected(tmp_path) as client:
+with connect_client(tmp_path) as client:
     client.call("cortex_store", {"content": "Invoices are sent on the 3rd"})["id"]
-    client.call("cortex_show", {"id": "ffffffff"}) == Refused("not_found", ...)
+    client.call("cortex_show", {"id": "ffffffff"}) == ToolError("not_found", ...)
 """
 
 import asyncio
@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from tests.mcp.forked_server import Forked
+from tests.mcp.forked_server import ForkedProcess
 from tests.mcp.message_streams import message_streams
 
 from cortex.base import limits
@@ -32,7 +32,7 @@ INITIALIZE = {
 
 
 @dataclass(frozen=True)
-class Refused:
+class ToolError:
     """A tool error, with its kind and its full text."""
 
     kind: str
@@ -53,7 +53,7 @@ def environment(folder: Path, **variables: str) -> dict[str, str]:
 class Client:
     """A client that exchanges JSON-RPC lines with a server process."""
 
-    process: subprocess.Popen[bytes] | Forked
+    process: subprocess.Popen[bytes] | ForkedProcess
     last_id: int = 0
 
     def send(self, method: str, params: dict[str, Any] | None = None, *, notify: bool = False) -> int:
@@ -100,7 +100,7 @@ class Client:
         result = self.result(tool, arguments)
         if result.get("isError"):
             text = result["content"][0]["text"]
-            return Refused(text.partition(":")[0], text)
+            return ToolError(text.partition(":")[0], text)
         return result["structuredContent"]
 
     def text(self, tool: str, arguments: dict[str, Any] | None = None) -> str:
@@ -119,9 +119,9 @@ class Client:
 def run_with(
     folder: Path, data: bytes, *, code: str = START, fresh: bool = False, **variables: str
 ) -> subprocess.CompletedProcess[bytes]:
-    """Run a server with `data` as its entire input, and wait for it to exit. See `spawned` for `fresh`."""
+    """Run a server with `data` as its entire input, and wait for it to exit. See `spawn_server` for `fresh`."""
     with tempfile.TemporaryFile() as errors:
-        process = started(folder, code, variables, errors=errors.fileno(), fresh=fresh)
+        process = start_process(folder, code, variables, errors=errors.fileno(), fresh=fresh)
         assert process.stdin is not None
         assert process.stdout is not None
         with process.stdout, suppress(BrokenPipeError):
@@ -133,12 +133,12 @@ def run_with(
         return subprocess.CompletedProcess(process.args, exit_code, output, errors.read())
 
 
-def started(
+def start_process(
     folder: Path, code: str, variables: dict[str, str], *, errors: int = 2, fresh: bool = False
-) -> "subprocess.Popen[bytes] | Forked":
+) -> "subprocess.Popen[bytes] | ForkedProcess":
     environ = environment(folder, **variables)
     if not fresh and sys.platform == "linux":
-        return Forked(code, environ, folder, errors)
+        return ForkedProcess(code, environ, folder, errors)
     return subprocess.Popen(
         [sys.executable, "-c", code],
         stdin=subprocess.PIPE,
@@ -158,9 +158,9 @@ def message(method: str, number: int | str | None = None, params: dict[str, Any]
 
 
 @contextmanager
-def spawned(folder: Path, *, code: str = START, fresh: bool = False, **variables: str) -> Iterator[Client]:
+def spawn_server(folder: Path, *, code: str = START, fresh: bool = False, **variables: str) -> Iterator[Client]:
     """Start a server without the handshake. `fresh` starts a new interpreter, which is seconds slower than a fork."""
-    process = started(folder, code, variables, fresh=fresh)
+    process = start_process(folder, code, variables, fresh=fresh)
     client = Client(process)
     try:
         yield client
@@ -176,9 +176,9 @@ def spawned(folder: Path, *, code: str = START, fresh: bool = False, **variables
 
 
 @contextmanager
-def connected(folder: Path, *, code: str = START, fresh: bool = False, **variables: str) -> Iterator[Client]:
+def connect_client(folder: Path, *, code: str = START, fresh: bool = False, **variables: str) -> Iterator[Client]:
     """Start a server and complete the handshake. `variables` are settings, such as `CORTEX_MCP_TOOLS="all"`."""
-    with spawned(folder, code=code, fresh=fresh, **variables) as client:
+    with spawn_server(folder, code=code, fresh=fresh, **variables) as client:
         client.initialize()
         yield client
 
@@ -198,7 +198,7 @@ async def session(
 
 @asynccontextmanager
 async def _streams(folder: Path, code: str, variables: dict[str, str]) -> AsyncIterator[Any]:
-    with spawned(folder, code=code, **variables) as client:
+    with spawn_server(folder, code=code, **variables) as client:
         lines = asyncio.StreamReader(limit=limits.MCP_LINE_BYTES_MAX)
         transport, _ = await asyncio.get_running_loop().connect_read_pipe(
             lambda: asyncio.StreamReaderProtocol(lines), client.process.stdout

@@ -35,7 +35,7 @@ def is_ready(stream: object, seconds: float | None, event: int = select.POLLIN) 
     return bool(poll.poll(None if seconds is None else seconds * 1000))
 
 
-class Forked:
+class ForkedProcess:
     """A forked process that runs `code`. It implements the part of `subprocess.Popen` that the tests use."""
 
     def __init__(self, code: str, environ: Mapping[str, str], folder: Path, errors: int = 2) -> None:

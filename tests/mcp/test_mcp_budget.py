@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from client import Client, connected
+from client import Client, connect_client
 from cortex.base import token_count
 from cortex.mcp.output import json_schema, text, token_budget
 from cortex.memory.model import Fact, StoredFact
@@ -43,7 +43,7 @@ def fill(client: Client, count: int, content: str) -> None:
 
 @pytest.mark.parametrize("content", ["short", "longer text " * 60, "日本語" * 3_000])
 def test_every_result_is_within_the_budget_and_valid(tmp_path: Path, content: str) -> None:
-    with connected(tmp_path, CORTEX_MCP_TOOLS="all", CORTEX_MCP_RESULT_TOKENS=str(BUDGET)) as client:
+    with connect_client(tmp_path, CORTEX_MCP_TOOLS="all", CORTEX_MCP_RESULT_TOKENS=str(BUDGET)) as client:
         tools = {tool["name"]: tool["outputSchema"] for tool in client.ask("tools/list")["result"]["tools"]}
         fill(client, 60, content)
         fact = client.call("cortex_store", {"content": f"Invoice: {content}", "tags": ["t" * 100] * 1, "key": "k"})
@@ -63,7 +63,7 @@ def test_every_result_is_within_the_budget_and_valid(tmp_path: Path, content: st
 
 
 def test_truncated_page_continues_without_a_gap(tmp_path: Path) -> None:
-    with connected(tmp_path, CORTEX_MCP_TOOLS="all", CORTEX_MCP_RESULT_TOKENS=str(BUDGET)) as client:
+    with connect_client(tmp_path, CORTEX_MCP_TOOLS="all", CORTEX_MCP_RESULT_TOKENS=str(BUDGET)) as client:
         fill(client, 40, "about what was sold")
         seen: list[str] = []
         arguments: dict[str, Any] = {"limit": 40}
@@ -80,7 +80,7 @@ def test_truncated_page_continues_without_a_gap(tmp_path: Path) -> None:
 
 
 def test_omitted_hits_are_counted_with_a_hint(tmp_path: Path) -> None:
-    with connected(tmp_path, CORTEX_MCP_TOOLS="all", CORTEX_MCP_RESULT_TOKENS=str(BUDGET)) as client:
+    with connect_client(tmp_path, CORTEX_MCP_TOOLS="all", CORTEX_MCP_RESULT_TOKENS=str(BUDGET)) as client:
         fill(client, 60, "about what was sold")
         result = client.result("cortex_search", {"query": "invoice", "top_k": 50})
 
@@ -90,7 +90,7 @@ def test_omitted_hits_are_counted_with_a_hint(tmp_path: Path) -> None:
 
 
 def test_a_huge_fact_is_abridged_and_says_so(tmp_path: Path) -> None:
-    with connected(tmp_path) as client:
+    with connect_client(tmp_path) as client:
         fact = client.call("cortex_store", {"content": "word " * 200_000})
         result = client.result("cortex_show", {"id": fact["id"]})
 
@@ -103,7 +103,7 @@ def test_a_huge_fact_is_abridged_and_says_so(tmp_path: Path) -> None:
 
 
 def test_briefing_fits_the_budget_intact(tmp_path: Path) -> None:
-    with connected(tmp_path, CORTEX_MCP_TOOLS="all", CORTEX_MCP_RESULT_TOKENS=str(BUDGET)) as client:
+    with connect_client(tmp_path, CORTEX_MCP_TOOLS="all", CORTEX_MCP_RESULT_TOKENS=str(BUDGET)) as client:
         fill(client, 60, 'about "what" was sold')
         result = client.result("cortex_recall", {"max_tokens": 9_000})
 

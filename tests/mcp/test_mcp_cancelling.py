@@ -9,7 +9,7 @@ from pathlib import Path
 
 import httpx2
 import pytest
-from networked import ACCEPTED, INITIALIZE, begun, events, headers, message
+from network_clients import ACCEPT_HEADER, INITIALIZE, begin_session, events, headers, message
 
 from client import environment
 
@@ -49,7 +49,7 @@ def slow(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Slow]:
 
 def test_a_cancelled_call_stops_its_read(slow: Slow) -> None:
     with httpx2.Client(headers=headers(slow.key), timeout=60) as http, ThreadPoolExecutor(1) as aside:
-        named = ACCEPTED | {"mcp-session-id": begun(http, slow.url)}
+        named = ACCEPT_HEADER | {"mcp-session-id": begin_session(http, slow.url)}
         calling = aside.submit(http.post, f"{slow.url}/mcp", json=message("tools/call", 7, READ), headers=named)
         assert slow.heard("reading")
 
@@ -61,7 +61,7 @@ def test_a_cancelled_call_stops_its_read(slow: Slow) -> None:
 
 def test_a_call_outlives_its_stream_and_its_answer_is_resumed(slow: Slow) -> None:
     with httpx2.Client(base_url=slow.url, headers=headers(slow.key), timeout=60) as http:
-        named = ACCEPTED | {"mcp-session-id": begun(http, slow.url)}
+        named = ACCEPT_HEADER | {"mcp-session-id": begin_session(http, slow.url)}
         with http.stream("POST", "/mcp", json=message("tools/call", 7, HOLD), headers=named) as cut:
             last = next(line[4:] for line in cut.iter_lines() if line.startswith("id: "))
 
@@ -84,7 +84,7 @@ def test_a_call_outlives_the_stream_of_the_older_transport(slow: Slow) -> None:
         while http.post(place, json=message("notifications/initialized")).status_code != 404:
             pass  # until the node has seen the cut
 
-        named = ACCEPTED | {"mcp-session-id": begun(http, slow.url)}
+        named = ACCEPT_HEADER | {"mcp-session-id": begin_session(http, slow.url)}
         released = http.post("/mcp", json=message("tools/call", 8, RELEASE), headers=named)
 
         assert {"done": 1} == released.json()["result"]["structuredContent"]
@@ -95,7 +95,7 @@ def test_the_end_of_a_session_stops_its_read(slow: Slow) -> None:
         httpx2.Client(base_url=slow.url, headers=headers(slow.key), timeout=60) as http,
         ThreadPoolExecutor(1) as aside,
     ):
-        named = ACCEPTED | {"mcp-session-id": begun(http, slow.url)}
+        named = ACCEPT_HEADER | {"mcp-session-id": begin_session(http, slow.url)}
         aside.submit(http.post, "/mcp", json=message("tools/call", 7, READ), headers=named)
         assert slow.heard("reading")
 
@@ -106,7 +106,7 @@ def test_the_end_of_a_session_stops_its_read(slow: Slow) -> None:
 
 def test_a_batch_is_answered_though_one_of_its_calls_is_cancelled(slow: Slow) -> None:
     with httpx2.Client(base_url=slow.url, headers=headers(slow.key), timeout=60) as http:
-        named = ACCEPTED | {"mcp-session-id": begun(http, slow.url, "2025-03-26")}
+        named = ACCEPT_HEADER | {"mcp-session-id": begin_session(http, slow.url, "2025-03-26")}
         batch = [message("tools/call", 1, HOLD), message("ping", 2)]
         with http.stream("POST", "/mcp", json=batch, headers=named) as stream:
             http.post("/mcp", json=message("notifications/cancelled", None, {"requestId": 1}), headers=named)

@@ -8,10 +8,10 @@ from typing import Any
 
 import jsonschema
 import pytest
-from networked import TRANSPORTS, session
+from network_clients import TRANSPORTS, session
 from sdk_answers import sdk_answers
 
-from client import INITIALIZE, Client, Refused, connected, message, spawned
+from client import INITIALIZE, Client, ToolError, connect_client, message, spawn_server
 from cortex import settings
 from cortex.base import limits, token_count
 from cortex.mcp import lists
@@ -34,7 +34,9 @@ def schemas_in(schema: dict[str, Any]) -> Iterator[dict[str, Any]]:
 
 @pytest.fixture(scope="module")
 def program(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Client]:
-    with connected(tmp_path_factory.mktemp("program"), CORTEX_MCP_TOOLS="all", CORTEX_EMBEDDER_KIND="none") as client:
+    with connect_client(
+        tmp_path_factory.mktemp("program"), CORTEX_MCP_TOOLS="all", CORTEX_EMBEDDER_KIND="none"
+    ) as client:
         yield client
 
 
@@ -70,7 +72,7 @@ def test_no_tool_has_an_integer_enum_or_an_object_without_properties() -> None:
 
 def test_client_gets_text_within_max_tokens_and_json_on_request(tmp_path: Path) -> None:
     facts = [f"Service {number} sends its invoices from queue {number * 7} of the north hall" for number in range(60)]
-    with spawned(tmp_path, CORTEX_EMBEDDER_KIND="none") as client:
+    with spawn_server(tmp_path, CORTEX_EMBEDDER_KIND="none") as client:
         client.initialize("claude-code")
         assert "outputSchema" not in str(client.ask("tools/list"))
         client.result("cortex_store", {"content": json.dumps(facts), "batch": True})
@@ -100,7 +102,7 @@ def test_text_and_structured_clients_share_a_server(shared_node: Node, transport
 
 @pytest.mark.parametrize("setting", ["auto", "on"])
 def test_the_proxy_passes_on_the_name_and_the_setting(shared_node: Node, tmp_path: Path, setting: str) -> None:
-    with spawned(tmp_path, CORTEX_DB=str(shared_node.db), CORTEX_MCP_STRUCTURED=setting) as client:
+    with spawn_server(tmp_path, CORTEX_DB=str(shared_node.db), CORTEX_MCP_STRUCTURED=setting) as client:
         client.initialize("claude-code")
 
         assert (setting == "on") == ("structuredContent" in client.result("cortex_recall"))
@@ -146,7 +148,7 @@ def test_null_and_empty_text_omit_an_optional_argument(program: Client, empty: s
     for name in ("revise", "store", "search", "recall", "vote", "show", "retract"):
         given = {field: needed.get(field, empty) for field in tools[f"cortex_{name}"]["inputSchema"]["properties"]}
         answer = program.call(f"cortex_{name}", given)
-        assert not isinstance(answer, Refused), answer
+        assert not isinstance(answer, ToolError), answer
 
     assert ["kept"] == answer["tags"]
 
@@ -187,7 +189,7 @@ def test_invalid_argument_is_refused_by_name(program: Client, given: dict[str, A
 
 
 def test_results_report_their_effect_and_a_guessed_project(tmp_path: Path) -> None:
-    with spawned(tmp_path, CORTEX_EMBEDDER_KIND="none", CORTEX_PROJECT="ana/shop") as client:
+    with spawn_server(tmp_path, CORTEX_EMBEDDER_KIND="none", CORTEX_PROJECT="ana/shop") as client:
         client.initialize("claude-code")
 
         def call(tool: str, **arguments: str) -> str:

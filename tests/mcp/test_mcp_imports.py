@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from client import START, connected
+from client import START, connect_client
 
 # With some room: a search loads about 390, and the rest of the catalog over 150 more.
 MODULES_MAX = 400
@@ -18,7 +18,9 @@ UNUSED = ("cortex.importers", "cortex.dispatch.memory_operations", "cortex.ops.c
 
 @pytest.mark.parametrize("presets", ["memory", "memory,code"])
 def test_a_search_imports_few_modules(tmp_path: Path, presets: str) -> None:
-    with connected(tmp_path, code=LISTING, fresh=True, CORTEX_MCP_TOOLS=presets, CORTEX_EMBEDDER_KIND="none") as client:
+    with connect_client(
+        tmp_path, code=LISTING, fresh=True, CORTEX_MCP_TOOLS=presets, CORTEX_EMBEDDER_KIND="none"
+    ) as client:
         assert "No facts found" in client.text("cortex_search", {"query": "invoices"})
 
     modules = [name for name in (tmp_path / "modules").read_text().split() if name.startswith("cortex.")]

@@ -8,7 +8,7 @@ from typing import Any
 import httpx2
 import pytest
 import websockets
-from networked import ACCEPTED, address, begun, headers, session
+from network_clients import ACCEPT_HEADER, address, begin_session, headers, session
 
 from cortex.dispatch.catalog import OPERATIONS
 from nodes import Node
@@ -31,7 +31,7 @@ def test_open_connections_end_when_their_key_expires(shared_node: Node) -> None:
     node = shared_node
     given = headers(create_key(node, name="expiring", scopes=["write"], expires="1d"))
     with httpx2.Client(headers=given, timeout=60) as client:
-        within = ACCEPTED | {"mcp-session-id": begun(client, node.url)}
+        within = ACCEPT_HEADER | {"mcp-session-id": begin_session(client, node.url)}
 
     async def run() -> None:
         async with (

@@ -8,7 +8,7 @@ from typing import Any
 import httpx2
 import pytest
 import websockets
-from networked import ACCEPTED, INITIALIZE, begun, headers, message
+from network_clients import ACCEPT_HEADER, INITIALIZE, begin_session, headers, message
 
 from cortex.base import limits
 from cortex.mcp import jsonrpc
@@ -40,8 +40,10 @@ def test_too_many_values_are_refused_on_every_transport(node: Node) -> None:
     many = storing([{}] * (jsonrpc.MCP_VALUES_MAX + 1))
 
     with httpx2.Client(headers=headers(node.key) | {"content-type": "application/json"}, timeout=60) as http:
-        session = {"mcp-session-id": begun(http, node.url)}
-        posted = [http.post(f"{node.url}/mcp", content=many, headers=ACCEPTED | more) for more in (session, CALLED)]
+        session = {"mcp-session-id": begin_session(http, node.url)}
+        posted = [
+            http.post(f"{node.url}/mcp", content=many, headers=ACCEPT_HEADER | more) for more in (session, CALLED)
+        ]
 
     assert [400, 400] == [answer.status_code for answer in posted]
     for refusal in (*(answer.json() for answer in posted), asyncio.run(_told(node, many.decode()))):
@@ -53,7 +55,7 @@ def test_commas_in_strings_do_not_count_as_values(node: Node) -> None:
     listed = '"1",[2]\n' * (jsonrpc.MCP_VALUES_MAX // 2)
 
     with httpx2.Client(headers=headers(node.key) | {"content-type": "application/json"}, timeout=60) as http:
-        session = ACCEPTED | {"mcp-session-id": begun(http, node.url)}
+        session = ACCEPT_HEADER | {"mcp-session-id": begin_session(http, node.url)}
         answer = http.post(f"{node.url}/mcp", content=storing(listed), headers=session).json()
 
     assert answer["result"]["content"][0]["text"].startswith("Stored.")
@@ -63,7 +65,7 @@ def test_full_budget_refuses_large_messages_but_not_small_ones(node: Node) -> No
     text = "a" * (limits.MCP_LINE_BYTES_MAX - 1_000)
 
     async def run() -> tuple[list[httpx2.Response], list[httpx2.Response]]:
-        given = headers(node.key) | ACCEPTED | {"content-type": "application/json"}
+        given = headers(node.key) | ACCEPT_HEADER | {"content-type": "application/json"}
         waiting, goes_on = asyncio.Semaphore(0), asyncio.Event()
 
         async def slow(number: int) -> AsyncIterator[bytes]:

@@ -6,16 +6,16 @@ from pathlib import Path
 
 import pytest
 from mcp.shared.exceptions import MCPError
-from networked import TRANSPORTS, session
+from network_clients import TRANSPORTS, session
 from tests.mcp.test_mcp_stdio_proxy import serving
 
-from client import spawned
+from client import spawn_server
 from nodes import Node
 
 
 @pytest.mark.parametrize("has_server", [False, True])
 def test_prompt_names_the_calling_client_and_its_project(tmp_path: Path, has_server: bool) -> None:
-    with serving(tmp_path) if has_server else nullcontext(), spawned(tmp_path, CORTEX_PROJECT="shop") as client:
+    with serving(tmp_path) if has_server else nullcontext(), spawn_server(tmp_path, CORTEX_PROJECT="shop") as client:
         client.initialize("codex-mcp-client")
         (message,) = client.ask("prompts/get", {"name": "learn"})["result"]["messages"]
 
@@ -24,7 +24,7 @@ def test_prompt_names_the_calling_client_and_its_project(tmp_path: Path, has_ser
 
 
 def test_client_does_not_get_the_sessions_of_the_one_whose_entry_it_shares(tmp_path: Path) -> None:
-    with spawned(tmp_path, CORTEX_AGENT="claude-code@laptop") as client:
+    with spawn_server(tmp_path, CORTEX_AGENT="claude-code@laptop") as client:
         client.initialize("copilot-cli")
         reply = client.ask("prompts/get", {"name": "learn"})
 

@@ -9,7 +9,7 @@ import pytest
 from mcp_types.version import HANDSHAKE_PROTOCOL_VERSIONS
 from sdk_answers import sdk_answers
 
-from client import INITIALIZE, START, Client, message, run_with, spawned
+from client import INITIALIZE, START, Client, message, run_with, spawn_server
 from cortex import settings
 from cortex.base import limits
 from cortex.mcp import lists
@@ -115,7 +115,7 @@ def test_first_stateless_responses_avoid_heavy_imports(tmp_path: Path) -> None:
 
 def test_delayed_list_request_gets_the_same_list(tmp_path: Path) -> None:
     listing = message("tools/list", 1)
-    with spawned(tmp_path, code=AT_ONCE) as client:
+    with spawn_server(tmp_path, code=AT_ONCE) as client:
         client.initialize()
 
         late = raw(client, listing)
@@ -124,7 +124,7 @@ def test_delayed_list_request_gets_the_same_list(tmp_path: Path) -> None:
 
 
 def test_responses_follow_request_order(tmp_path: Path) -> None:
-    with spawned(tmp_path) as client:
+    with spawn_server(tmp_path) as client:
         client.write(HELLO + message("resources/list", 1) + b" \n" + b"x" * (limits.MCP_LINE_BYTES_MAX + 10) + b"\n")
         client.write(message("tools/list", 2) + message("ping", 3) + message("tools/list", 4))
         answers = [client.receive() for _ in range(6)]

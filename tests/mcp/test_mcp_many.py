@@ -12,8 +12,8 @@ from test_mcp_stdio_proxy import MEMORY_KB, memory_kb, serving
 from tests.local_model import MODELS, needs_model
 from tests.mcp.forked_server import is_ready
 
-from client import INITIALIZE, connected, environment
-from nodes import running
+from client import INITIALIZE, connect_client, environment
+from nodes import run_server
 
 pytestmark = [
     pytest.mark.soak,
@@ -80,9 +80,9 @@ def test_six_mcp_servers_stay_small_and_share_one_embedder(tmp_path: Path) -> No
         return "onnxruntime" in Path(f"/proc/{process}/maps").read_text()
 
     model = {"CORTEX_EMBEDDER_KIND": "local", "CORTEX_EMBEDDER_FOLDER": str(MODELS)}
-    with running(tmp_path, **model) as node, ExitStack() as programs:
+    with run_server(tmp_path, **model) as node, ExitStack() as programs:
         own = {**model, "CORTEX_DB": str(node.db)}
-        clients = [programs.enter_context(connected(tmp_path, fresh=True, **own)) for _ in range(SERVERS)]
+        clients = [programs.enter_context(connect_client(tmp_path, fresh=True, **own)) for _ in range(SERVERS)]
         for client in clients:
             client.call("cortex_store", {"content": f"Invoices of {client.process.pid} are sent on the 3rd"})
         for client in clients:

@@ -13,10 +13,19 @@ from typing import Any
 import httpx2
 import pytest
 import websockets
-from networked import ACCEPTED, INITIALIZE, TRANSPORTS, begun, connected, headers, message, session
+from network_clients import (
+    ACCEPT_HEADER,
+    INITIALIZE,
+    TRANSPORTS,
+    begin_session,
+    connect_session,
+    headers,
+    message,
+    session,
+)
 
 from mcp import types
-from nodes import Node, running
+from nodes import Node, run_server
 
 every_transport = pytest.mark.parametrize("transport", TRANSPORTS)
 
@@ -209,8 +218,8 @@ def test_new_agent_key_reserves_its_name_even_on_open_connections(node: Node, tr
 def test_a_stream_that_only_listens_ends_when_its_key_is_revoked(node: Node) -> None:
     found = key(node, name="listening", scopes=["read"])
     with httpx2.Client(headers=headers(found["secret"]), timeout=30) as listener:
-        name = begun(listener, node.url)
-        with listener.stream("GET", f"{node.url}/mcp", headers=ACCEPTED | {"mcp-session-id": name}) as stream:
+        name = begin_session(listener, node.url)
+        with listener.stream("GET", f"{node.url}/mcp", headers=ACCEPT_HEADER | {"mcp-session-id": name}) as stream:
             assert 200 == stream.status_code
 
             revoke(node, found)
@@ -220,12 +229,12 @@ def test_a_stream_that_only_listens_ends_when_its_key_is_revoked(node: Node) -> 
 
 def test_a_session_belongs_to_the_key_that_began_it(node: Node, http: httpx2.Client) -> None:
     other = key(node, name="other", scopes=["read"])
-    name = begun(http, node.url)
+    name = begin_session(http, node.url)
     asked = message("tools/list", 1)
 
-    own = http.post(f"{node.url}/mcp", json=asked, headers=ACCEPTED | {"mcp-session-id": name})
+    own = http.post(f"{node.url}/mcp", json=asked, headers=ACCEPT_HEADER | {"mcp-session-id": name})
     foreign = http.post(
-        f"{node.url}/mcp", json=asked, headers=ACCEPTED | {"mcp-session-id": name} | headers(other["secret"])
+        f"{node.url}/mcp", json=asked, headers=ACCEPT_HEADER | {"mcp-session-id": name} | headers(other["secret"])
     )
 
     assert 200 == own.status_code
@@ -241,11 +250,11 @@ def test_request_without_a_key_gets_a_hint(node: Node, path: str) -> None:
 
 
 def test_a_session_that_is_deleted_is_gone(node: Node, http: httpx2.Client) -> None:
-    name = begun(http, node.url)
+    name = begin_session(http, node.url)
 
     assert 200 == http.delete(f"{node.url}/mcp", headers={"mcp-session-id": name}).status_code
 
-    again = http.post(f"{node.url}/mcp", json=message("ping", 1), headers=ACCEPTED | {"mcp-session-id": name})
+    again = http.post(f"{node.url}/mcp", json=message("ping", 1), headers=ACCEPT_HEADER | {"mcp-session-id": name})
     assert 404 == again.status_code
 
 
@@ -256,7 +265,7 @@ def test_the_configurations_in_the_documents_connect(node: Node) -> None:
     async def run(client: dict[str, Any]) -> set[str]:
         address = client["url"].replace("http://127.0.0.1:8484", node.url)
         given = client["headers"] | {"Authorization": f"Bearer {node.key}"}
-        async with connected(client["type"], address, given) as opened:
+        async with connect_session(client["type"], address, given) as opened:
             return {tool.name for tool in (await opened.list_tools()).tools}
 
     tools = {client["type"]: asyncio.run(run(client)) for client in found if "url" in client}
@@ -276,7 +285,7 @@ def test_the_configurations_in_the_documents_connect(node: Node) -> None:
 def test_dns_rebinding_and_foreign_origins_are_refused(
     node: Node, http: httpx2.Client, named: dict[str, str], status: int
 ) -> None:
-    answer = http.post(f"{node.url}/mcp", json=message("initialize", 0, INITIALIZE), headers=ACCEPTED | named)
+    answer = http.post(f"{node.url}/mcp", json=message("initialize", 0, INITIALIZE), headers=ACCEPT_HEADER | named)
 
     assert status == answer.status_code
 
@@ -354,7 +363,7 @@ def test_changes_are_notified_without_a_session(node: Node, http: httpx2.Client)
     stored = http.post(f"{node.url}/v1/facts", json={"content": "Seen from afar"}).json()
     uri = f"cortex://facts/{stored['id']}"
     asked = {"notifications": {"resourceSubscriptions": [uri]}, "_meta": ABOUT}
-    named = ACCEPTED | {"mcp-protocol-version": NEWEST, "mcp-method": "subscriptions/listen"}
+    named = ACCEPT_HEADER | {"mcp-protocol-version": NEWEST, "mcp-method": "subscriptions/listen"}
 
     with http.stream(
         "POST", f"{node.url}/mcp", json=message("subscriptions/listen", 1, asked), headers=named
@@ -371,7 +380,7 @@ def test_request_without_a_session_is_stateless(node: Node, http: httpx2.Client)
     called = {"name": "cortex_search", "arguments": {"query": "invoices"}, "_meta": ABOUT}
     named = {"mcp-protocol-version": NEWEST, "mcp-method": "tools/call", "mcp-name": "cortex_search"}
 
-    answer = http.post(f"{node.url}/mcp", json=message("tools/call", 1, called), headers=ACCEPTED | named)
+    answer = http.post(f"{node.url}/mcp", json=message("tools/call", 1, called), headers=ACCEPT_HEADER | named)
 
     assert answer.json()["result"]["structuredContent"]["mode"]
     assert "mcp-session-id" not in answer.headers
@@ -385,7 +394,7 @@ def test_agent_bound_key_cannot_act_as_another_agent(node: Node, http: httpx2.Cl
     answer = http.post(
         f"{node.url}/mcp",
         json=message("tools/call", 1, called),
-        headers=ACCEPTED | named | headers(secret, cortex_agent="eve"),
+        headers=ACCEPT_HEADER | named | headers(secret, cortex_agent="eve"),
     )
 
     assert "cannot act as 'eve': this API key is bound to the agent 'dora'" in answer.text
@@ -396,7 +405,7 @@ JUNK = [b"hello", b"", b"{", b"\xff\xfe", b"[]", b'{"jsonrpc":"2.0"}', b'{"jsonr
 
 @pytest.mark.parametrize("junk", JUNK)
 def test_junk_is_refused_and_the_session_survives(node: Node, http: httpx2.Client, junk: bytes) -> None:
-    named = ACCEPTED | {"mcp-session-id": begun(http, node.url), "content-type": "application/json"}
+    named = ACCEPT_HEADER | {"mcp-session-id": begin_session(http, node.url), "content-type": "application/json"}
 
     refused = http.post(f"{node.url}/mcp", content=junk, headers=named)
 
@@ -472,6 +481,6 @@ def test_every_transport_works_with_http2_enabled(tmp_path: Path) -> None:
             async with session(node, transport) as client:
                 assert not (await client.call_tool("cortex_search", {"query": "x"})).is_error
 
-    with running(tmp_path, "--http2") as node:
+    with run_server(tmp_path, "--http2") as node:
         assert 0x88 == over_http2(node.url, "/health")
         asyncio.run(run(node))

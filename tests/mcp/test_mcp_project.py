@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from client import START, connected, session
+from client import START, connect_client, session
 from cortex.mcp.project import parse_folder_uri
 from mcp import types
 
@@ -93,9 +93,9 @@ def test_call_proceeds_if_the_roots_request_times_out(tmp_path: Path) -> None:
 def test_client_variable_overrides_the_working_directory(tmp_path: Path) -> None:
     named = repository(tmp_path, "named")
 
-    with connected(tmp_path, CLAUDE_PROJECT_DIR=str(named)) as client:
+    with connect_client(tmp_path, CLAUDE_PROJECT_DIR=str(named)) as client:
         by_variable = client.call("cortex_store", {"content": "One"})
-    with connected(tmp_path, WORKSPACE_FOLDER_PATHS=f"{named}:/elsewhere") as client:
+    with connect_client(tmp_path, WORKSPACE_FOLDER_PATHS=f"{named}:/elsewhere") as client:
         by_list = client.call("cortex_store", {"content": "Two"})
 
     assert "acme/named" == by_variable["project"]
@@ -105,7 +105,7 @@ def test_client_variable_overrides_the_working_directory(tmp_path: Path) -> None
 def test_working_directory_is_the_fallback(tmp_path: Path) -> None:
     here = repository(tmp_path, "here")
 
-    with connected(
+    with connect_client(
         tmp_path, CLAUDE_PROJECT_DIR="not/absolute", code=f"import os; os.chdir({str(here)!r}); {START}"
     ) as client:
         found = client.call("cortex_store", {"content": "One"})

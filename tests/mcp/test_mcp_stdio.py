@@ -12,7 +12,7 @@ import pytest
 from mcp_types import jsonrpc_message_adapter
 from tests.mcp.forked_server import is_ready
 
-from client import INITIALIZE, START, Client, Refused, connected, environment, message, run_with
+from client import INITIALIZE, START, Client, ToolError, connect_client, environment, message, run_with
 from cortex.base import limits
 from cortex.mcp.transports import sdk_stream
 
@@ -37,7 +37,7 @@ HELLO = message("initialize", 0, INITIALIZE) + message("notifications/initialize
 @pytest.mark.skipif(not Path("/proc").is_dir(), reason="memory is read from /proc")
 def test_the_server_stays_small(tmp_path: Path) -> None:
     sdk = int(run_with(tmp_path, b"", code=SDK_ALONE, fresh=True).stdout.split()[1])
-    with connected(tmp_path, fresh=True, CORTEX_MCP_TOOLS="all") as client:
+    with connect_client(tmp_path, fresh=True, CORTEX_MCP_TOOLS="all") as client:
         client.ask("tools/list")
         for number in range(20):
             client.call("cortex_store", {"content": f"Fact {number} about invoices"})
@@ -48,7 +48,7 @@ def test_the_server_stays_small(tmp_path: Path) -> None:
 
 
 def test_the_end_of_input_ends_the_process_without_a_child(tmp_path: Path) -> None:
-    with connected(tmp_path) as client:
+    with connect_client(tmp_path) as client:
         client.call("cortex_store", {"content": "One"})
         children = Path(f"/proc/{client.process.pid}/task/{client.process.pid}/children")
         left = children.read_text() if children.exists() else ""
@@ -75,7 +75,7 @@ def test_requests_sent_before_eof_are_answered(tmp_path: Path) -> None:
 
 
 def test_hanging_call_does_not_prevent_exit(tmp_path: Path) -> None:
-    with connected(tmp_path, code=SLOW) as client:
+    with connect_client(tmp_path, code=SLOW) as client:
         client.send("tools/call", {"name": "cortex_stuck", "arguments": {}, "_meta": {"progressToken": 1}})
         assert "notifications/progress" == client.receive()["method"]
         code = client.close()
@@ -87,7 +87,7 @@ def test_hanging_call_does_not_prevent_exit(tmp_path: Path) -> None:
 def test_server_exits_if_its_client_dies_during_startup(tmp_path: Path) -> None:
     loading = "import sys, threading, types; held = types.ModuleType('held'); sys.modules['cortex.mcp.transports.stdio_local'] = held"
     endless = f"{loading}; held.serve = lambda *_, **__: threading.Event().wait(); {START}"
-    with connected(tmp_path, code=endless) as client:
+    with connect_client(tmp_path, code=endless) as client:
         assert client.process.stdin is not None
         assert client.process.stdout is not None
         client.process.stdin.close()
@@ -98,7 +98,7 @@ def test_server_exits_if_its_client_dies_during_startup(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
 def test_a_signal_ends_the_process_cleanly(tmp_path: Path, number: int) -> None:
-    with connected(tmp_path) as client:
+    with connect_client(tmp_path) as client:
         client.call("cortex_store", {"content": "One"})
         client.process.send_signal(number)
 
@@ -106,7 +106,7 @@ def test_a_signal_ends_the_process_cleanly(tmp_path: Path, number: int) -> None:
 
 
 def test_client_that_stops_reading_does_not_prevent_exit(tmp_path: Path) -> None:
-    with connected(tmp_path) as client:
+    with connect_client(tmp_path) as client:
         assert client.process.stdin is not None
         os.set_blocking(client.process.stdin.fileno(), False)
         sent = 0
@@ -162,7 +162,7 @@ def test_junk_as_the_first_line_does_not_end_the_conversation(tmp_path: Path, fi
 
 
 def test_oversized_line_is_refused_without_buffering(tmp_path: Path) -> None:
-    with connected(tmp_path) as client:
+    with connect_client(tmp_path) as client:
         client.write(b"x" * (limits.MCP_LINE_BYTES_MAX + 10) + b"\n")
         refused = client.receive()
         answer = client.ask("ping")
@@ -182,11 +182,11 @@ def test_a_stray_print_goes_to_standard_error(tmp_path: Path) -> None:
 
 
 def test_unexpected_error_is_logged_and_reported_without_details(tmp_path: Path) -> None:
-    with connected(tmp_path, code=SLOW) as client:
+    with connect_client(tmp_path, code=SLOW) as client:
         found = client.call("cortex_break_down")
         after = client.call("cortex_count")
 
-    assert Refused("internal") == found
+    assert ToolError("internal") == found
     assert "secret" not in found.text
     assert {"done": 3} == after
 
@@ -203,7 +203,7 @@ def test_lines_that_came_with_the_first_one_are_not_lost(tmp_path: Path) -> None
 
 
 def test_progress_is_opt_in_and_monotonic(tmp_path: Path) -> None:
-    with connected(tmp_path, code=SLOW) as client:
+    with connect_client(tmp_path, code=SLOW) as client:
         number = client.send(
             "tools/call", {"name": "cortex_count", "arguments": {"steps": 500}, "_meta": {"progressToken": "p"}}
         )
@@ -244,7 +244,7 @@ def test_cancelling_interrupts_only_that_call(tmp_path: Path) -> None:
 
 
 def test_invalid_ids_are_refused_and_the_session_survives(tmp_path: Path) -> None:
-    with connected(tmp_path) as client:
+    with connect_client(tmp_path) as client:
         for line in (
             rb'{"jsonrpc":"2.0","id":"\ud800","method":"ping"}',
             b'{"jsonrpc":"2.0","id":1.5,"method":"ping"}',
@@ -259,7 +259,7 @@ def test_invalid_ids_are_refused_and_the_session_survives(tmp_path: Path) -> Non
 
 def test_half_an_emoji_in_a_tool_call_is_replaced(tmp_path: Path) -> None:
     params = rb'{"name":"cortex_store","arguments":{"content":"Ship it \ud83d\ude80 now \ud83d, not \\ud83d"}}'
-    with connected(tmp_path) as client:
+    with connect_client(tmp_path) as client:
         client.write(b'{"jsonrpc":"2.0","id":"a","method":"tools/call","params":' + params + b"}\n")
         assert not client.receive()["result"].get("isError")
 

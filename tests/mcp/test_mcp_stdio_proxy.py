@@ -13,9 +13,9 @@ from typing import Any
 
 import pytest
 
-from client import Client, connected, environment
+from client import Client, connect_client, environment
 from cortex.server import node_file
-from nodes import Node, running
+from nodes import Node, run_server
 
 MEMORY_KB = 60_000
 
@@ -52,7 +52,7 @@ def loaded(client: Client) -> bool:
 def test_proxy_is_small_and_does_not_open_the_database(tmp_path: Path) -> None:
     with (
         serving(tmp_path),
-        connected(tmp_path, fresh=True, CORTEX_MCP_TOOLS="trust", CORTEX_PROJECT="of-the-client") as client,
+        connect_client(tmp_path, fresh=True, CORTEX_MCP_TOOLS="trust", CORTEX_PROJECT="of-the-client") as client,
     ):
         tools = {tool["name"] for tool in client.ask("tools/list")["result"]["tools"]}
         stored = client.call("cortex_store", {"content": "Stored through the node"})
@@ -66,7 +66,7 @@ def test_proxy_is_small_and_does_not_open_the_database(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL])
 def test_proxy_continues_alone_when_the_server_stops(tmp_path: Path, number: int) -> None:
-    with serving(tmp_path) as node, connected(tmp_path) as client:
+    with serving(tmp_path) as node, connect_client(tmp_path) as client:
         stored = client.call("cortex_store", {"content": "Stored through the node"})
 
         node.send_signal(number)
@@ -82,9 +82,9 @@ def test_proxy_reconnects_to_a_restarted_server(tmp_path: Path) -> None:
         port = str(free.getsockname()[1])
 
     with ExitStack() as first:
-        node = first.enter_context(running(tmp_path, "--port", port))
+        node = first.enter_context(run_server(tmp_path, "--port", port))
         named = {"CORTEX_URL": node.url, "CORTEX_KEY": node.key, "CORTEX_PROJECT": "from-afar"}
-        with connected(tmp_path / "client", **named) as client:
+        with connect_client(tmp_path / "client", **named) as client:
             assert "from-afar" == client.call("cortex_store", {"content": "Stored on the node"})["project"]
             first.close()
             with again(node, port):
@@ -97,9 +97,9 @@ def test_private_facts_are_found_if_their_file_appears_later(tmp_path: Path) -> 
     home.mkdir()
     store = [sys.executable, "-m", "cortex", "store", "--private", "My tea is sencha"]
 
-    with running(tmp_path) as node:
+    with run_server(tmp_path) as node:
         named = {"CORTEX_URL": node.url, "CORTEX_KEY": node.key, "CORTEX_PROJECT": "from-afar"}
-        with connected(home, **named) as client:
+        with connect_client(home, **named) as client:
             client.call("cortex_store", {"content": "The office has tea"})
             subprocess.run(store, env=environment(home, **named), cwd=home, check=True)
 
@@ -134,10 +134,10 @@ def test_unreachable_configured_server_is_reported(tmp_path: Path, url: str, tol
 
 
 def test_api_key_for_a_local_server_bypasses_http_proxies(tmp_path: Path) -> None:
-    with running(tmp_path) as node, socket.create_server(("127.0.0.1", 0)) as proxy:
+    with run_server(tmp_path) as node, socket.create_server(("127.0.0.1", 0)) as proxy:
         place = f"http://127.0.0.1:{proxy.getsockname()[1]}"
         through = {"CORTEX_URL": node.url, "CORTEX_KEY": node.key, "HTTP_PROXY": place, "http_proxy": place}
-        with connected(tmp_path, **through, NO_PROXY="", no_proxy="") as client:
+        with connect_client(tmp_path, **through, NO_PROXY="", no_proxy="") as client:
             assert "Stored" == client.call("cortex_store", {"content": "Stored"})["content"]
 
         proxy.settimeout(0)
@@ -146,7 +146,7 @@ def test_api_key_for_a_local_server_bypasses_http_proxies(tmp_path: Path) -> Non
 
 
 def test_requests_sent_before_eof_are_answered(tmp_path: Path) -> None:
-    with serving(tmp_path), connected(tmp_path) as client:
+    with serving(tmp_path), connect_client(tmp_path) as client:
         assert client.process.stdin is not None
         assert client.process.stdout is not None
         client.send("tools/call", {"name": "cortex_store", "arguments": {"content": "Last words"}})

@@ -11,7 +11,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from mcp.shared.exceptions import MCPError
 
-from client import Refused, connected, session, spawned
+from client import ToolError, connect_client, session, spawn_server
 from cortex.base import limits
 from cortex.dispatch.catalog import OPERATIONS
 from cortex.mcp import tools as mcp_tools
@@ -61,7 +61,9 @@ def sample(schema: dict[str, Any], fact: dict[str, Any]) -> tuple[dict[str, Any]
 
 
 def test_every_listed_tool_is_callable_and_matches_its_schema(tmp_path: Path) -> None:
-    with connected(tmp_path, CORTEX_MCP_TOOLS="all", CORTEX_PROJECT="acme/billing", CORTEX_CODE_WORKER="off") as client:
+    with connect_client(
+        tmp_path, CORTEX_MCP_TOOLS="all", CORTEX_PROJECT="acme/billing", CORTEX_CODE_WORKER="off"
+    ) as client:
         client.call("cortex_workspace_create", {"name": "shop", "root_path": str(tmp_path / "shop")})
         client.call("cortex_vfs_create_file", {"path": "a.py", "content": "def x(): pass\n"})
         client.call("cortex_session_start", {"name": "work", "virtual": True})
@@ -93,7 +95,7 @@ def test_a_preset_has_its_tools_and_those_of_the_smaller_ones(tmp_path: Path, pr
         if operation.mcp and ("memory", "trust", "code", "all").index(operation.mcp.preset) <= reach
     }
 
-    with connected(tmp_path, CORTEX_MCP_TOOLS=presets) as client:
+    with connect_client(tmp_path, CORTEX_MCP_TOOLS=presets) as client:
         found = listed(client)
 
     assert expected == set(found)
@@ -101,11 +103,11 @@ def test_a_preset_has_its_tools_and_those_of_the_smaller_ones(tmp_path: Path, pr
 
 
 def test_secret_error_does_not_tell_a_model_how_to_override_it(tmp_path: Path) -> None:
-    with connected(tmp_path) as client:
+    with connect_client(tmp_path) as client:
         refused = client.call("cortex_store", {"content": "the password of staging is hunter2"})
         insisting = client.call("cortex_store", {"content": "the password is hunter2", "allow_secret": True})
 
-    assert [Refused("sensitive"), Refused("invalid")] == [refused, insisting]
+    assert [ToolError("sensitive"), ToolError("invalid")] == [refused, insisting]
     assert "password at character 28" in refused.text
     assert "say where it is stored" in refused.text
     assert "allow" not in refused.text
@@ -113,18 +115,18 @@ def test_secret_error_does_not_tell_a_model_how_to_override_it(tmp_path: Path) -
 
 
 def test_a_model_does_not_join_projects(tmp_path: Path) -> None:
-    with connected(tmp_path, CORTEX_MCP_TOOLS="all") as client:
+    with connect_client(tmp_path, CORTEX_MCP_TOOLS="all") as client:
         for project in ("old", "new"):
             client.call("cortex_store", {"content": "one", "project": project})
         refused = client.call("cortex_rename_project", {"old": "old", "new": "new"})
         insisting = client.call("cortex_rename_project", {"old": "old", "new": "new", "join": True})
 
-    assert [Refused("conflict"), Refused("invalid")] == [refused, insisting]
+    assert [ToolError("conflict"), ToolError("invalid")] == [refused, insisting]
     assert refused.text.endswith("choose another name")
 
 
 def test_invalid_arguments_are_reported_with_a_hint(tmp_path: Path) -> None:
-    with connected(tmp_path, CORTEX_MCP_TOOLS="all") as client:
+    with connect_client(tmp_path, CORTEX_MCP_TOOLS="all") as client:
         wide = client.call("cortex_search", {"query": "x", "top_k": "500"})
         batch = client.call("cortex_store_batch", {"facts": [{"content": "a"}, {"contnt": "b"}]})
 
@@ -133,7 +135,7 @@ def test_invalid_arguments_are_reported_with_a_hint(tmp_path: Path) -> None:
 
 
 def test_no_tool_can_accept_a_changed_ledger(tmp_path: Path) -> None:
-    with connected(tmp_path, CORTEX_MCP_TOOLS="all") as client:
+    with connect_client(tmp_path, CORTEX_MCP_TOOLS="all") as client:
         tools = listed(client)
 
     assert "accept" not in tools["cortex_verify"]["inputSchema"]["properties"]
@@ -143,7 +145,7 @@ def test_no_tool_can_accept_a_changed_ledger(tmp_path: Path) -> None:
 def test_tools_are_described_within_the_limits_and_with_their_effects(tmp_path: Path) -> None:
     by_name = {operation.tool_name: operation for operation in OPERATIONS}
 
-    with connected(tmp_path, CORTEX_MCP_TOOLS="all") as client:
+    with connect_client(tmp_path, CORTEX_MCP_TOOLS="all") as client:
         tools = listed(client)
 
     for name, tool in tools.items():
@@ -159,7 +161,7 @@ def test_tools_are_described_within_the_limits_and_with_their_effects(tmp_path: 
 
 
 def test_dotted_names_are_listed_when_set_and_either_form_is_called(tmp_path: Path) -> None:
-    with connected(tmp_path, CORTEX_MCP_TOOL_NAMES="dotted") as client:
+    with connect_client(tmp_path, CORTEX_MCP_TOOL_NAMES="dotted") as client:
         names = set(listed(client))
         dotted = client.call("cortex.store", {"content": "One fact"})
         plain = client.call("cortex_store", {"content": "One fact"})
@@ -170,34 +172,34 @@ def test_dotted_names_are_listed_when_set_and_either_form_is_called(tmp_path: Pa
 
 
 def test_errors_are_results_that_begin_with_their_kind(tmp_path: Path) -> None:
-    with connected(tmp_path) as client:
+    with connect_client(tmp_path) as client:
         empty = client.call("cortex_store", {"content": " "})
         missing = client.call("cortex_show", {"id": "ffffffff"})
         large = client.call("cortex_store", {"content": "x" * (limits.CONTENT_BYTES_MAX + 1)})
         misspelt = client.call("cortex_search", {"querry": "x"})
         result = client.result("cortex_show", {"id": "ffffffff"})
 
-    assert Refused("invalid") == empty
-    assert Refused("not_found") == missing
-    assert Refused("too_large") == large
-    assert Refused("invalid") == misspelt
+    assert ToolError("invalid") == empty
+    assert ToolError("not_found") == missing
+    assert ToolError("too_large") == large
+    assert ToolError("invalid") == misspelt
     assert "did you mean query?" in misspelt.text
     assert " — " in misspelt.text
     assert "structuredContent" not in result
 
 
 def test_a_stale_revision_is_a_conflict(tmp_path: Path) -> None:
-    with connected(tmp_path) as client:
+    with connect_client(tmp_path) as client:
         fact = client.call("cortex_store", {"content": "Invoices are sent on the 3rd"})
         client.call("cortex_revise", {"id": fact["id"], "content": "On the 4th"})
 
         found = client.call("cortex_revise", {"id": fact["id"], "content": "On the 5th", "if_revision": 1})
 
-    assert Refused("revision_conflict") == found
+    assert ToolError("revision_conflict") == found
 
 
 def test_an_unknown_tool_is_a_protocol_error_and_so_is_one_outside_the_preset(tmp_path: Path) -> None:
-    with connected(tmp_path) as client:
+    with connect_client(tmp_path) as client:
         unknown = client.ask("tools/call", {"name": "cortex_fly", "arguments": {}})
         outside = client.ask("tools/call", {"name": "cortex_forget", "arguments": {"id": "x"}})
 
@@ -206,7 +208,7 @@ def test_an_unknown_tool_is_a_protocol_error_and_so_is_one_outside_the_preset(tm
 
 
 def test_numbers_and_booleans_may_come_as_text(tmp_path: Path) -> None:
-    with connected(tmp_path) as client:
+    with connect_client(tmp_path) as client:
         client.call("cortex_store", {"content": "Invoices are sent on the 3rd"})
 
         found = client.call("cortex_search", {"query": "invoices", "top_k": "1", "explain": "true"})
@@ -216,7 +218,7 @@ def test_numbers_and_booleans_may_come_as_text(tmp_path: Path) -> None:
 
 
 def test_only_irreversible_operations_require_the_full_id(tmp_path: Path) -> None:
-    with connected(tmp_path, CORTEX_MCP_TOOLS="all") as client:
+    with connect_client(tmp_path, CORTEX_MCP_TOOLS="all") as client:
         fact = client.call("cortex_store", {"content": "Invoices are sent on the 3rd"})
         short = fact["id"][-8:]
         retracted = client.call("cortex_retract", {"id": short})
@@ -224,14 +226,14 @@ def test_only_irreversible_operations_require_the_full_id(tmp_path: Path) -> Non
         forgotten = client.call("cortex_forget", {"id": fact["id"]})
 
     assert fact["id"] == retracted["id"]
-    assert Refused("invalid") == refused
+    assert ToolError("invalid") == refused
     assert fact["id"] == forgotten["id"]
 
 
 def test_changes_are_written_under_the_clients_name_or_the_configured_one(tmp_path: Path) -> None:
-    with connected(tmp_path) as client:
+    with connect_client(tmp_path) as client:
         by_client = client.call("cortex_store", {"content": "One"})
-    with connected(tmp_path, CORTEX_AGENT="auditor") as client:
+    with connect_client(tmp_path, CORTEX_AGENT="auditor") as client:
         by_agent = client.call("cortex_store", {"content": "Two"})
 
     assert "line-client" == by_client["actor"]
@@ -241,12 +243,12 @@ def test_changes_are_written_under_the_clients_name_or_the_configured_one(tmp_pa
 def test_broken_database_fails_calls_but_not_the_tool_list(tmp_path: Path) -> None:
     (tmp_path / "memory.db").write_bytes(b"this is no database " * 500)
 
-    with connected(tmp_path) as client:
+    with connect_client(tmp_path) as client:
         tools = listed(client)
         first, second = client.call("cortex_recall"), client.call("cortex_store", {"content": "One"})
 
     assert set(MEMORY) <= set(tools)
-    assert isinstance(first, Refused)
+    assert isinstance(first, ToolError)
     assert first.kind in {"invalid", "corrupt"}
     assert first == second
 
@@ -254,12 +256,12 @@ def test_broken_database_fails_calls_but_not_the_tool_list(tmp_path: Path) -> No
 def test_repaired_database_is_opened_by_the_next_call(tmp_path: Path) -> None:
     (tmp_path / "memory.db").write_bytes(b"this is no database " * 500)
 
-    with connected(tmp_path) as client:
+    with connect_client(tmp_path) as client:
         before = client.call("cortex_store", {"content": "One"})
         (tmp_path / "memory.db").unlink()
         after = client.call("cortex_store", {"content": "One"})
 
-    assert isinstance(before, Refused)
+    assert isinstance(before, ToolError)
     assert "One" == after["content"]
 
 
@@ -284,7 +286,7 @@ def test_a_client_of_the_stateless_protocol_is_served_too(tmp_path: Path) -> Non
         "io.modelcontextprotocol/clientCapabilities": {},
     }
 
-    with spawned(tmp_path) as client:
+    with spawn_server(tmp_path) as client:
         discovered = client.ask("server/discover", {"_meta": meta})
         tools = client.ask("tools/list", {"_meta": meta})
         stored = client.ask("tools/call", {"name": "cortex_store", "arguments": {"content": "One"}, "_meta": meta})
@@ -305,7 +307,7 @@ fields = st.sampled_from(
 
 
 def test_junk_arguments_are_answered_and_never_end_the_server(tmp_path: Path) -> None:
-    with connected(tmp_path, CORTEX_MCP_TOOLS="all") as client:
+    with connect_client(tmp_path, CORTEX_MCP_TOOLS="all") as client:
         tools = listed(client)
 
         @settings(max_examples=examples(40, 300), database=None)

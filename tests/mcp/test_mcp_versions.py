@@ -9,9 +9,9 @@ from typing import Any
 
 import httpx2
 import pytest
-from networked import ACCEPTED, INITIALIZE, begun, events, headers, message
+from network_clients import ACCEPT_HEADER, INITIALIZE, begin_session, events, headers, message
 
-from client import spawned
+from client import spawn_server
 from cortex.mcp.batches import BATCH_VERSION, MCP_BATCH_MESSAGES_MAX
 from cortex.mcp.initialize import VERSIONS
 from cortex.mcp.project import detect_project
@@ -27,13 +27,13 @@ Exchange = Callable[[object], Any]
 
 @pytest.fixture
 def http(shared_node: Node) -> Iterator[httpx2.Client]:
-    given = headers(shared_node.key) | ACCEPTED
+    given = headers(shared_node.key) | ACCEPT_HEADER
     with httpx2.Client(base_url=shared_node.url, headers=given, timeout=60) as client:
         yield client
 
 
 def begin(http: httpx2.Client, version: str = VERSIONS[-1]) -> None:
-    http.headers["mcp-session-id"] = begun(http, "", version)
+    http.headers["mcp-session-id"] = begin_session(http, "", version)
 
 
 def data_of(stream: httpx2.Response) -> Iterator[str]:
@@ -57,7 +57,7 @@ def exchange(
             yield lambda sent: json.loads(http.post(place, json=sent).text or next(data))
     else:
         beside = {} if request.param == "stdio" else {"CORTEX_DB": str(shared_node.db)}
-        with spawned(tmp_path, CORTEX_EMBEDDER_KIND="none", **beside) as client:
+        with spawn_server(tmp_path, CORTEX_EMBEDDER_KIND="none", **beside) as client:
             client.initialize(version=BATCH_VERSION)
 
             def by_lines(sent: object) -> Any:
@@ -149,7 +149,7 @@ def ask_alone(http: httpx2.Client, method: str, params: dict[str, Any]) -> Any:
 def test_missing_resource_error_code_depends_on_the_version(http: httpx2.Client, uri: str) -> None:
     errors = [ask_alone(http, "resources/read", {"uri": uri} | envelope())["error"]]
     for version in VERSIONS:
-        named = {"mcp-session-id": begun(http, "", version)}
+        named = {"mcp-session-id": begin_session(http, "", version)}
         errors.append(http.post("/mcp", json=message("resources/read", 1, {"uri": uri}), headers=named).json()["error"])
 
     assert [-32602] + [-32002] * len(VERSIONS) == [error["code"] for error in errors]
@@ -162,7 +162,7 @@ def test_newest_version_requests_roots_through_a_result(
 ) -> None:
     call = {"name": "cortex_store", "arguments": {"content": f"Rooted by {transport}"}} | envelope(roots={})
     beside = {"CORTEX_DB": str(shared_node.db)} if transport == "proxy" else {}
-    with spawned(tmp_path, CORTEX_EMBEDDER_KIND="none", **beside) as client:
+    with spawn_server(tmp_path, CORTEX_EMBEDDER_KIND="none", **beside) as client:
         client.ask("server/discover", envelope(roots={}))
         ask = partial(ask_alone, http) if transport == "http" else client.ask
         for folder in (tmp_path / "first", tmp_path / "second"):

@@ -7,7 +7,7 @@ import pytest
 from cortex.base.user_projects import make_user_project
 from cortex.memory.application_data import ITEM_TYPE
 from cortex.requests import Reindex, ReviseFact, VerifyLedger
-from opened import Memory
+from memory_harness import Memory
 
 OLD = "The weekly report is sent on Monday morning"
 NEW = "The weekly report is now sent on Friday morning"

@@ -47,11 +47,11 @@ def store_batches(memory, seed):
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_bulk_and_single_inserts_agree(opening, monkeypatch, seed):
-    in_bulk = store_batches(opening("bulk.db"), seed)
+def test_bulk_and_single_inserts_agree(memory_factory, monkeypatch, seed):
+    in_bulk = store_batches(memory_factory("bulk.db"), seed)
     monkeypatch.setattr(commands, "STORED_COMPARED_MAX", 1_000)
 
-    assert store_batches(opening("single.db"), seed) == in_bulk
+    assert store_batches(memory_factory("single.db"), seed) == in_bulk
 
 
 def test_a_batch_that_crosses_the_limit_of_recent_rows_moves_them(memory, monkeypatch):

@@ -7,8 +7,8 @@ import pytest
 from cortex.ops.facts.write import NewFact
 from cortex.requests import RetractFact, SearchFacts, StoreFacts
 from cortex.retrieval.embed.stub import WordEmbedder
-from embedders import Opening, contents, embed, forget
-from opened import Memory
+from embedders import MemoryFactory, contents, embed, forget
+from memory_harness import Memory
 
 
 class Recording(WordEmbedder):
@@ -18,8 +18,8 @@ class Recording(WordEmbedder):
 
 
 @pytest.fixture
-def memory(opening: Opening) -> Memory:
-    return opening(embedder=Recording())
+def memory(memory_factory: MemoryFactory) -> Memory:
+    return memory_factory(embedder=Recording())
 
 
 def say(memory, *turns, thread="talk", **fields):

@@ -20,8 +20,8 @@ from cortex.ops.node.doctor import Diagnose
 from cortex.ops.search.search import SearchFacts
 from cortex.retrieval.embed.stub import WordEmbedder
 from cortex.retrieval.index.vector_segments import quantise
-from embedders import Opening, embed, forget, meant
-from opened import Clock, Memory
+from embedders import MemoryFactory, embed, forget, search_semantic
+from memory_harness import Clock, Memory
 from sampling import examples
 
 THREADS = (None, "a", "b")
@@ -173,9 +173,9 @@ TestTalking.settings = settings(max_examples=examples(5, 15), stateful_step_coun
 
 
 @pytest.fixture
-def memory(opening: Opening) -> Memory:
+def memory(memory_factory: MemoryFactory) -> Memory:
     """An open memory with an embedder."""
-    return opening(embedder=WordEmbedder(64))
+    return memory_factory(embedder=WordEmbedder(64))
 
 
 def say(memory: Memory, *turns: str, thread: str = "talk") -> list[str]:
@@ -193,7 +193,7 @@ def test_turn_is_found_by_its_neighbours_in_both_search_modes(memory: Memory) ->
     embed(memory)
 
     found = explained(memory, "boat", answer)
-    by_meaning = [hit.fact.content for hit in meant(memory, "boat car").hits]
+    by_meaning = [hit.fact.content for hit in search_semantic(memory, "boat car").hits]
 
     assert {"text-window", "vector", "vector-window"} == {one.list for one in found}
     assert "yes, the blue one" in by_meaning

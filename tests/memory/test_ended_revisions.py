@@ -6,13 +6,13 @@ from contextlib import closing
 from cortex.memory.graph import tables
 from cortex.ops.facts.write import ReviseFact
 from cortex.retrieval.embed.stub import WordEmbedder
-from opened import Memory
+from memory_harness import Memory
 
 GRAPH = "SELECT revision_id, place FROM mention UNION ALL SELECT revision_id, predicate FROM relation ORDER BY 1, 2"
 
 
-def test_ending_a_fact_computes_nothing_again(opening: Callable[..., Memory]) -> None:
-    memory = opening(embedder=WordEmbedder())
+def test_ending_a_fact_computes_nothing_again(memory_factory: Callable[..., Memory]) -> None:
+    memory = memory_factory(embedder=WordEmbedder())
     memory.hold_background()
     fact = memory.store("Alice works at Acme")
     ctx = memory.app.context

@@ -18,7 +18,7 @@ from cortex.memory.graph.entity_graph import EntityGraph, Node, build_source
 from cortex.memory.graph.traversal import GraphPath, Subgraph
 from cortex.memory.time_view import TimeView
 from cortex.ops.facts.graph import ListEntities, RelateEntities
-from opened import START, Clock, Memory
+from memory_harness import START, Clock, Memory
 from sampling import examples
 
 T = TypeVar("T")

@@ -14,7 +14,7 @@ from cortex.db.connect import Tx, query_value
 from cortex.memory.graph import tables
 from cortex.ops.facts.graph import ListEntities
 from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact, StoreFact
-from opened import Clock, Memory
+from memory_harness import Clock, Memory
 from sampling import examples
 
 TABLES = ("entity", "entity_form", "mention", "relation", "link")

@@ -13,7 +13,7 @@ from cortex.memory.changes import facts
 from cortex.memory.model import StoredFact
 from cortex.ops.facts.write import NewFact
 from cortex.requests import ForgetFact, Reindex, RenameProject, ShowFact, StoreFacts, VerifyLedger
-from opened import Memory
+from memory_harness import Memory
 
 _LOG_HEADER_BYTES, _FRAME_BYTES = 32, 24 + 4_096
 

@@ -7,7 +7,7 @@ import pytest
 
 from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts
-from opened import Clock, Memory
+from memory_harness import Clock, Memory
 
 # A question, the fact that answers it, and a file and a commit of a session about the same thing.
 SUBJECTS = (

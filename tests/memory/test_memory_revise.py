@@ -13,7 +13,7 @@ from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact, StoreFac
 from cortex.ops.ledger.ledger import ReadLedgerHistory, VerifyLedger
 from cortex.ops.node.database_file import ReadStatus
 from cortex.ops.search.search import SearchFacts
-from opened import Clock, Memory
+from memory_harness import Clock, Memory
 
 FULL: dict[str, Any] = {
     "content": "one",
@@ -144,7 +144,7 @@ def test_if_revision_refuses_a_stale_number(memory: Memory) -> None:
 def test_concurrent_revisions_of_different_fields_lose_nothing(memory: Memory) -> None:
     fact = memory.store("one")
 
-    done = memory.together(
+    done = memory.call_concurrently(
         [ReviseFact(id=fact.id, content="two"), ReviseFact(id=fact.id, key="k"), ReviseFact(id=fact.id, tags=["t"])]
     )
 
@@ -156,7 +156,7 @@ def test_concurrent_revisions_of_different_fields_lose_nothing(memory: Memory) -
 def test_one_concurrent_conditional_revision_wins(memory: Memory) -> None:
     fact = memory.store("one")
 
-    done = memory.together([ReviseFact(id=fact.id, content=f"by {n}", if_revision=1) for n in range(10)])
+    done = memory.call_concurrently([ReviseFact(id=fact.id, content=f"by {n}", if_revision=1) for n in range(10)])
 
     won = [answer for answer in done if isinstance(answer, Fact)]
     assert 1 == len(won)

@@ -10,7 +10,7 @@ from cortex.ops.facts.read import ListFacts, ReadHistory, ShowFact
 from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, StoreFact, StoreFacts
 from cortex.ops.ledger.ledger import ReadLedgerHistory, VerifyLedger
 from cortex.ops.node.database_file import ReadStatus
-from opened import Memory
+from memory_harness import Memory
 
 LONE = "\ud800"
 
@@ -236,7 +236,7 @@ def test_a_forgotten_fact_can_be_stored_again(memory: Memory) -> None:
 
 
 def test_concurrent_duplicates_are_stored_once(memory: Memory) -> None:
-    stored = memory.together([StoreFact(content="one") for _ in range(50)])
+    stored = memory.call_concurrently([StoreFact(content="one") for _ in range(50)])
 
     assert 1 == len({fact.id for fact in stored})
     assert 49 == sum(fact.duplicate for fact in stored)

@@ -15,7 +15,7 @@ from cortex.ops.facts.read import ListFacts, ReadHistory, ShowFact
 from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact, StoreFact
 from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts
-from opened import START, Memory
+from memory_harness import START, Memory
 
 YEAR_1, YEAR_9999 = "0001-01-01T00:00:00.000000Z", "9999-12-31T23:59:59.999999Z"
 

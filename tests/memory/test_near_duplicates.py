@@ -20,7 +20,7 @@ from cortex.ops.facts import commands
 from cortex.ops.facts.graph import ListEntities
 from cortex.ops.facts.read import FactView, ShowFact
 from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFacts
-from opened import Clock, Memory
+from memory_harness import Clock, Memory
 from sampling import examples
 
 BACKUP = "The nightly backup of the staging database goes to the cold bucket in Frankfurt at two"

@@ -11,7 +11,7 @@ from cortex.memory.search import near_duplicates
 from cortex.ops.facts.read import ShowFact
 from cortex.ops.facts.write import ForgetFact, RetractFact
 from cortex.ops.ledger.ledger import VerifyLedger
-from opened import Clock, Memory
+from memory_harness import Clock, Memory
 from sampling import examples
 
 _STATEMENT = "Invoices for large customers leave Berlin every third working day before noon by registered mail"

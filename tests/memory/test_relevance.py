@@ -8,7 +8,7 @@ from cortex.retrieval.embed import choose
 from cortex.retrieval.embed.stub import WordEmbedder
 from embedders import contents, embed
 from local_model import MODELS, needs_model, needs_reranker
-from opened import Clock, Memory
+from memory_harness import Clock, Memory
 
 pytestmark = pytest.mark.xdist_group("relevance")
 
@@ -80,7 +80,7 @@ def test_deep_mode_reranks_the_top_hits(team):
     assert contents(deep)[0] == team.call(Recall(query=question, mode="deep")).facts[0].content
 
 
-def test_deep_mode_reranks_twelve_hits_with_their_previous_turn(opening, monkeypatch):
+def test_deep_mode_reranks_twelve_hits_with_their_previous_turn(memory_factory, monkeypatch):
     read = []
 
     class LastIsBest:
@@ -89,7 +89,7 @@ def test_deep_mode_reranks_twelve_hits_with_their_previous_turn(opening, monkeyp
             return [100.0 * place - 2000 for place in range(len(texts))]
 
     monkeypatch.setattr(choose, "open_reranker", lambda settings: LastIsBest())
-    memory = opening(embedder=WordEmbedder())
+    memory = memory_factory(embedder=WordEmbedder())
     memory.call(StoreFacts(facts=[NewFact(content=f"boat {n}", thread="talk", seq=n) for n in range(20)]))
     embed(memory)
 
@@ -102,8 +102,8 @@ def test_deep_mode_reranks_twelve_hits_with_their_previous_turn(opening, monkeyp
 @pytest.mark.parametrize(
     ("embedder", "mode", "command"), [(WordEmbedder(), "hybrid", "pull reranker"), (None, "text", "pull")]
 )
-def test_deep_mode_always_reports_the_missing_model(opening, embedder, mode, command):
-    memory = opening(embedder=embedder)
+def test_deep_mode_always_reports_the_missing_model(memory_factory, embedder, mode, command):
+    memory = memory_factory(embedder=embedder)
     memory.store(INVOICES)
 
     for _ in range(2):

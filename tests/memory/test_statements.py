@@ -6,7 +6,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 from statement_scores import PAIRS, audit_pairs, fold_pairs, score
-from tests.conftest import Opening
+from tests.conftest import MemoryFactory
 
 from cortex.memory.statements.identity import are_identical
 from cortex.memory.statements.judge import JudgedText, judge_statements
@@ -14,7 +14,7 @@ from cortex.ops.facts.audit import AuditFacts
 from cortex.ops.search.embed import EmbedFacts
 from cortex.ops.search.recall import Recall
 from cortex.retrieval.embed.embedder import Vectors
-from opened import Memory
+from memory_harness import Memory
 
 
 def list_findings(memory: Memory) -> list[tuple[str, set[str], bool]]:
@@ -123,15 +123,15 @@ class TopicEmbedder:
         return np.eye(64, dtype=np.float32)[[int("Invoices" in text) for text in texts]]
 
 
-def test_stored_vectors_find_paraphrases_without_a_loaded_model(opening: Opening) -> None:
+def test_stored_vectors_find_paraphrases_without_a_loaded_model(memory_factory: MemoryFactory) -> None:
     texts = {"Invoices are mailed on the 3rd", "Invoices leave the house on the third"}
-    plain = opening(embedder_kind="none")
+    plain = memory_factory(embedder_kind="none")
     for text in (*sorted(texts), "Parcels leave the house at noon"):
         plain.store(text)
     plain.store("Invoices get posted on the 3rd", project="other")
     by_words = list_findings(plain)
 
-    opening(embedder=TopicEmbedder()).call(EmbedFacts())
+    memory_factory(embedder=TopicEmbedder()).call(EmbedFacts())
 
     assert ([], [("duplicate", texts, True)]) == (by_words, list_findings(plain))
 

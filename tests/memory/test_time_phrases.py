@@ -65,8 +65,8 @@ def _utc():
 
 
 @pytest.fixture
-def memory(opening):
-    opened = opening(embedder=WordEmbedder())
+def memory(memory_factory):
+    opened = memory_factory(embedder=WordEmbedder())
     opened.clock.set(THURSDAY)
     return opened
 

@@ -8,9 +8,9 @@ from cortex.memory.search.dialogue_roles import classify_speaker, find_asked_rol
 from cortex.ops.facts.write import NewFact
 from cortex.requests import ImportFiles, SearchFacts, StoreFacts
 from cortex.retrieval.embed.stub import WordEmbedder
-from embedders import Opening, contents, embed
+from embedders import MemoryFactory, contents, embed
 from importers.format_samples import chatgpt_node
-from opened import Memory
+from memory_harness import Memory
 
 ASKED = "Our staging database is on port 5544, can you fix the connection string?"
 ADVICE = "A staging database should have its own port. Check which port the staging database uses, then restart. " * 2
@@ -19,8 +19,8 @@ MESSAGE = "I am back. Which ryokan in Kyoto takes bookings?"
 
 
 @pytest.fixture
-def memory(opening: Opening) -> Memory:
-    return opening(embedder=WordEmbedder())
+def memory(memory_factory: MemoryFactory) -> Memory:
+    return memory_factory(embedder=WordEmbedder())
 
 
 def store_turns(memory, turns, thread="chat"):

@@ -12,7 +12,7 @@ from cortex.ops.facts.write import NewFact, ReviseFact, StoreFact, StoreFacts
 from cortex.ops.search.recall import Recall
 from cortex.ops.votes.ballots import CastVote
 from cortex.ops.votes.resolve import ResolveFact
-from opened import Memory
+from memory_harness import Memory
 
 APART = "Set apart"
 

@@ -15,7 +15,7 @@ from cortex.requests import ForgetFact, NewFact, Recall, RetractFact, SearchFact
 from cortex.retrieval.embed.stub import WordEmbedder
 from cortex.retrieval.index import small_projects, spellings
 from cortex.retrieval.index.vector_index import VectorIndex
-from opened import Clock, Memory
+from memory_harness import Clock, Memory
 
 ANA = make_user_project("0")
 TEXTS = ("green tea at noon", "a long walk home", "black tea with oat milk", "the dog sleeps", "a train to Oslo")

@@ -15,7 +15,7 @@ from cortex.ops.facts.write import ForgetFact, NewFact, StoreFacts
 from cortex.ops.permissions import Permissions
 from cortex.ops.search.search import SearchFacts
 from cortex.retrieval.index import full_text, small_projects
-from opened import Clock, Memory
+from memory_harness import Clock, Memory
 
 TEXTS = (
     "Invoices, invoices and more invoicing",

@@ -19,7 +19,7 @@ from cortex.memory.activity.shown import has_complete_record
 from cortex.memory.project_access import ProjectAccess
 from cortex.ops.activity.model import ListActivity
 from cortex.ops.permissions import Permissions
-from opened import Memory
+from memory_harness import Memory
 
 NOW = times.now()
 

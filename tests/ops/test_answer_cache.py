@@ -5,24 +5,24 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from living import PROJECTS, Life, as_counted_then
+from cache_workload import PROJECTS, CacheWorkload, assert_equivalent
 
 from cortex.base import times
 from cortex.memory.runtime import answer_cache
 from cortex.ops.facts.write import NewFact, StoreFacts
 from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts
-from embedders import Opening, contents, forget
-from opened import Clock, Memory
+from embedders import MemoryFactory, contents, forget
+from memory_harness import Clock, Memory
 from sampling import mark_cases
 
 
 @pytest.mark.parametrize("meaning", [True, False])
 @pytest.mark.parametrize("seed", mark_cases([(0,), (1,), (2,), (3,)], lambda seed: seed == 0))
 def test_cached_results_equal_fresh_results_after_any_change(
-    opening: Opening, clock: Clock, seed: int, *, meaning: bool
+    memory_factory: MemoryFactory, clock: Clock, seed: int, *, meaning: bool
 ) -> None:
-    life = Life(opening, clock, seed, ("work", "user"), quiet=0.8, meaning=meaning)
+    life = CacheWorkload(memory_factory, clock, seed, ("work", "user"), quiet=0.8, semantic=meaning)
     life.fill(1_000)
     life.steps += (life.store, life.store, life.store, life.embed) * 5
     questions: list[Any] = [
@@ -38,17 +38,19 @@ def test_cached_results_equal_fresh_results_after_any_change(
     ]
 
     for _ in range(30):
-        life.live()
+        life.run_step()
         for question in life.random.sample(questions, 3):
-            life.ask(question, as_counted_then)
+            life.ask(question, assert_equivalent)
 
-    assert life.kept > 40
-    assert life.renewed > 5
+    assert life.cache_hits > 40
+    assert life.hits_after_change > 5
 
 
 @pytest.mark.parametrize("seed", mark_cases([(0,), (1,), (2,), (3,)], lambda seed: seed == 0))
-def test_random_writes_to_other_projects_keep_results_cached(opening: Opening, clock: Clock, seed: int) -> None:
-    life = Life(opening, clock, seed, PROJECTS)
+def test_random_writes_to_other_projects_keep_results_cached(
+    memory_factory: MemoryFactory, clock: Clock, seed: int
+) -> None:
+    life = CacheWorkload(memory_factory, clock, seed, PROJECTS)
     life.fill(1_000)
     questions = [
         SearchFacts(query=query, project=project, mode="text", top_k=200)
@@ -57,11 +59,11 @@ def test_random_writes_to_other_projects_keep_results_cached(opening: Opening, c
     ]
 
     for _ in range(40):
-        life.live()
+        life.run_step()
         for question in life.random.sample(questions, 2):
-            life.ask(question, as_counted_then)
+            life.ask(question, assert_equivalent)
 
-    assert life.kept > 40
+    assert life.cache_hits > 40
 
 
 def given(memory: Memory) -> int:
@@ -82,8 +84,8 @@ def test_write_invalidates_only_its_own_project(memory: Memory) -> None:
     assert 1 == given(memory)
 
 
-def test_cached_result_expires(opening: Opening, clock: Clock) -> None:
-    memory = opening(cache_ttl=10)
+def test_cached_result_expires(memory_factory: MemoryFactory, clock: Clock) -> None:
+    memory = memory_factory(cache_ttl=10)
     memory.store("a red boat")
     memory.call(SearchFacts(query="red"))
 
@@ -96,8 +98,8 @@ def test_cached_result_expires(opening: Opening, clock: Clock) -> None:
     assert [1, 1, 2] == counts
 
 
-def test_cache_entry_count_is_limited(opening: Opening) -> None:
-    memory = opening(query_cache_size=3)
+def test_cache_entry_count_is_limited(memory_factory: MemoryFactory) -> None:
+    memory = memory_factory(query_cache_size=3)
     memory.store("a red boat")
 
     for query in ("red", "boat", "red boat", "a boat"):

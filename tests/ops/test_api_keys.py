@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from tests.opened import Clock, Memory
+from tests.memory_harness import Clock, Memory
 
 from cortex.base import limits
 from cortex.errors import Conflict, Forbidden, Invalid, NotFound, RateLimited, Unauthenticated

@@ -15,8 +15,8 @@ from cortex.base.sensitive import credentials
 from cortex.base.sensitive.match import redact
 from cortex.base.user_projects import make_user_project
 from cortex.errors import Sensitive
-from embedders import Opening
-from opened import Memory
+from embedders import MemoryFactory
+from memory_harness import Memory
 
 BASE62 = string.ascii_letters + string.digits
 RANDOM = "aZ3kQ9xW2mB7vC4nL8pR5tY1uH6jE0sD7fG2hK9wXq4"
@@ -53,18 +53,20 @@ def count_secrets(memory: Memory, **scope: Any) -> int:
 
 
 @pytest.mark.parametrize("file_format", ["jsonl", "csv", "markdown"])
-def test_random_ids_pass_store_audit_and_import(opening: Opening, tmp_path: Path, file_format: Any) -> None:
+def test_random_ids_pass_store_audit_and_import(
+    memory_factory: MemoryFactory, tmp_path: Path, file_format: Any
+) -> None:
     facts = []
     for one in (one for seed in range(3) for one in make_ids(seed).values()):
         meta = {"user_id": one, "session_id": one, "files": {"sheetIds": [one, one]}}
         facts.append(r.NewFact(content="Likes tea", project=one, thread=one, key=one, tags=[one], meta=meta))
         value = {"text": f"Open {one}", "next_page_token": one, "NextToken": one, "api_key_id": one}
         facts += [r.NewFact(content=json.dumps(value), meta=value, **place) for place in APPLICATION_PLACES]
-    memory = opening()
+    memory = memory_factory()
     memory.call(r.StoreFacts(facts=facts))
     path = str(tmp_path / f"export.{file_format}")
     memory.call(r.ExportFacts(output=path, all_projects=True, format=file_format))
-    copy = opening("copy.db")
+    copy = memory_factory("copy.db")
     copy.call(r.ImportFiles(paths=[path], all_projects=True))
 
     imported = copy.call(r.ListFacts(all_projects=True, limit=200)).facts

@@ -19,7 +19,7 @@ from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact,
 from cortex.ops.node.database_file import ReadStatus
 from cortex.ops.operation import Instant
 from cortex.ops.votes.ballots import CastVote
-from opened import Memory
+from memory_harness import Memory
 
 
 def told(report: AuditReport) -> list[tuple[str, list[str], bool]]:

@@ -12,8 +12,8 @@ from cortex.ops.search.embed import EmbedFacts
 from cortex.ops.search.search import SearchFacts
 from cortex.retrieval.embed import choose
 from cortex.retrieval.embed.stub import WordEmbedder
-from embedders import Ill, Opening
-from opened import Memory
+from embedders import FaultyEmbedder, MemoryFactory
+from memory_harness import Memory
 
 
 def loaded(folder: Path, **flags: object) -> settings.Loaded:
@@ -43,8 +43,8 @@ def test_model_is_disabled_if_it_exceeds_the_memory_limit(tmp_path: Path, memory
     assert fits == ("max_memory_mb" not in why) == ("max_memory_mb" not in refused.value.message)
 
 
-def test_small_device_reports_full_text_only_search(opening: Opening) -> None:
-    memory = opening(edge_mode="on", max_memory_mb="128")
+def test_small_device_reports_full_text_only_search(memory_factory: MemoryFactory) -> None:
+    memory = memory_factory(edge_mode="on", max_memory_mb="128")
     memory.store("a red boat")
 
     found = memory.call(SearchFacts(query="boat"))
@@ -57,9 +57,9 @@ def test_small_device_reports_full_text_only_search(opening: Opening) -> None:
     assert health.model_lacking == "the local model needs 200 MB, but max_memory_mb is 128"
 
 
-def test_health_lists_open_circuit_breakers(opening: Opening) -> None:
-    embedder = Ill()
-    memory = opening(embedder=embedder)
+def test_health_lists_open_circuit_breakers(memory_factory: MemoryFactory) -> None:
+    embedder = FaultyEmbedder()
+    memory = memory_factory(embedder=embedder)
     memory.store("a red boat")
     memory.call(EmbedFacts())
     before = memory.call(ReadEdgeHealth())
@@ -73,8 +73,8 @@ def test_health_lists_open_circuit_breakers(opening: Opening) -> None:
     assert 0 < after.retry_ms <= 1_000
 
 
-def test_cached_results_are_counted_and_cleared(opening: Opening) -> None:
-    memory: Memory = opening(embedder=WordEmbedder(64))
+def test_cached_results_are_counted_and_cleared(memory_factory: MemoryFactory) -> None:
+    memory: Memory = memory_factory(embedder=WordEmbedder(64))
     memory.store("a red boat")
     before = memory.call(ReadEdgeMetrics())
 

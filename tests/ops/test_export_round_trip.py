@@ -30,9 +30,9 @@ from cortex.requests import (
     StoreFacts,
     VerifyLedger,
 )
-from opened import Memory
+from memory_harness import Memory
 
-Opening = Callable[..., Memory]
+MemoryFactory = Callable[..., Memory]
 
 RELATIONS = "SELECT s.key, predicate, o.key FROM relation JOIN entity AS s ON s.id = subject_id JOIN entity AS o ON o.id = object_id"
 WORDS = ["invoice", "backup", "Ann", "Berlin", "deploy", "cache", "請求書", "größe", "March", "uses PostgreSQL"]
@@ -112,10 +112,12 @@ def believed(memory: Memory) -> list[str]:
         pytest.param("all.jsonl", False, 10_000, marks=pytest.mark.soak),
     ],
 )
-def test_a_restored_memory_is_the_same(memory: Memory, opening: Opening, name: str, history: bool, count: int) -> None:
+def test_a_restored_memory_is_the_same(
+    memory: Memory, memory_factory: MemoryFactory, name: str, history: bool, count: int
+) -> None:
     fill(memory, count, seed=len(name) + history, changes=history or name == "all.jsonl")
     path = memory.path if name == "memory.db" else export(memory, name, history=history)
-    other = opening("other.db")
+    other = memory_factory("other.db")
 
     first, again = restore(other, path), restore(other, path)
 
@@ -129,9 +131,11 @@ def test_a_restored_memory_is_the_same(memory: Memory, opening: Opening, name: s
     assert other.call(VerifyLedger()).ok
 
 
-def test_newer_export_applies_changes_and_older_export_reverts_none(memory: Memory, opening: Opening) -> None:
+def test_newer_export_applies_changes_and_older_export_reverts_none(
+    memory: Memory, memory_factory: MemoryFactory
+) -> None:
     day, port = memory.store("Monday"), memory.store("Port 1")
-    other, old = opening("other.db"), export(memory, "old.jsonl")
+    other, old = memory_factory("other.db"), export(memory, "old.jsonl")
     restore(other, old)
     memory.clock.advance(days=1)
     memory.call(ReviseFact(id=day.id, content="Friday"))
@@ -145,16 +149,16 @@ def test_newer_export_applies_changes_and_older_export_reverts_none(memory: Memo
     assert ["Friday"] == believed(other)
 
 
-def test_key_that_returns_to_a_value_within_one_batch_keeps_it(memory: Memory, opening: Opening) -> None:
+def test_key_that_returns_to_a_value_within_one_batch_keeps_it(memory: Memory, memory_factory: MemoryFactory) -> None:
     memory.call(StoreFacts(facts=[NewFact(content=value, key="day") for value in ("Monday", "Friday", "Monday")]))
-    other, path = opening("other.db"), export(memory, "all.jsonl")
+    other, path = memory_factory("other.db"), export(memory, "all.jsonl")
 
     assert [3, 0] == [restore(other, path).stored for _ in range(2)]
     assert ["Monday"] == believed(other)
 
 
-def test_a_fact_that_both_sides_changed_keeps_both_texts(memory: Memory, opening: Opening) -> None:
-    fact, other = memory.store("Monday"), opening("other.db")
+def test_a_fact_that_both_sides_changed_keeps_both_texts(memory: Memory, memory_factory: MemoryFactory) -> None:
+    fact, other = memory.store("Monday"), memory_factory("other.db")
     restore(other, memory.path)
     other.call(ReviseFact(id=ids.shorten_id(fact.id), content="Tuesday"))
     memory.clock.advance(days=1)
@@ -164,11 +168,13 @@ def test_a_fact_that_both_sides_changed_keeps_both_texts(memory: Memory, opening
     assert ["Friday", "Tuesday"] == believed(other)
 
 
-def test_source_database_is_unchanged_and_forgotten_facts_are_skipped(memory: Memory, opening: Opening) -> None:
+def test_source_database_is_unchanged_and_forgotten_facts_are_skipped(
+    memory: Memory, memory_factory: MemoryFactory
+) -> None:
     memory.store("full", meta={"a": "b " * (limits.META_BYTES_MAX // 2 - 5)})
     memory.call(ForgetFact(id=memory.store("gone").id))
     memory.close()
-    other, before = opening("other.db"), memory.path.read_bytes()
+    other, before = memory_factory("other.db"), memory.path.read_bytes()
 
     report = restore(other, memory.path)
 
@@ -205,9 +211,11 @@ def test_export_lines_have_current_facts_and_only_same_project_history(memory: M
 
 
 @pytest.mark.parametrize("name", ["all.jsonl", "all.csv"])
-def test_an_old_export_restores_forgotten_facts_only_on_request(memory: Memory, opening: Opening, name: str) -> None:
+def test_an_old_export_restores_forgotten_facts_only_on_request(
+    memory: Memory, memory_factory: MemoryFactory, name: str
+) -> None:
     short_id = ids.shorten_id(memory.store("private").id)
-    other, path = opening("other.db"), export(memory, name)
+    other, path = memory_factory("other.db"), export(memory, name)
     restore(other, path)
 
     for each in (memory, other):

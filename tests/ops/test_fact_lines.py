@@ -11,8 +11,8 @@ from cortex.ops.facts.write import StoreFact
 from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts
 from cortex.ops.votes.ballots import CastVote
-from injections import unquoted
-from opened import START, Memory
+from injections import strip_quoted
+from memory_harness import START, Memory
 
 NOW = times.parse(START)
 FILLER = 'The worker reads "C:\\jobs" and retries with a growing delay, since the provider drops connections. '
@@ -49,7 +49,7 @@ def test_ten_hits_take_at_most_2200_characters(memory: Memory, case: str) -> Non
     assert f"{shown} of 10 hits fit" in answer if case == "everything" else 10 == shown
     assert shown == answer.count("Invoice")
     assert (shown if case in {"disputed", "everything"} else 0) == answer.count("objection by")
-    assert "worker" not in unquoted(answer)
+    assert "worker" not in strip_quoted(answer)
 
 
 def test_top_hits_are_not_abridged(memory: Memory) -> None:
@@ -70,6 +70,6 @@ def test_notes_are_part_of_the_text_and_of_the_budget(memory: Memory) -> None:
         briefing = briefings.build_briefing(facts, max_tokens=most, now=START, notes=notes)
 
         assert token_count.count(briefing.text) == briefing.tokens <= most
-        assert "long" not in unquoted(briefing.text)
+        assert "long" not in strip_quoted(briefing.text)
     assert notes == briefing.text.split("\n")[-2:] == briefing.notes
     assert briefing.facts

@@ -22,9 +22,9 @@ from cortex.ops.client import http
 from cortex.ops.facts.read import list_facts
 from cortex.ops.permissions import Permissions
 from cortex.retrieval.embed.stub import WordEmbedder
-from embedders import Opening, embed
+from embedders import MemoryFactory, embed
+from memory_harness import Memory
 from nodes import Node
-from opened import Memory
 
 KEYS = ["a", "b", "a.b", "", 'q"', "back\\", "x[0]", "é 😀", "it's\n", "0"]
 SCALARS = [
@@ -155,8 +155,8 @@ def test_invalid_filters_are_refused(memory: Memory, arguments: dict[str, Any], 
 
 
 @pytest.mark.parametrize("mode", ["text", "semantic", "hybrid"])
-def test_filters_apply_before_ranking(opening: Opening, mode: Any) -> None:
-    memory = opening(embedder=WordEmbedder())
+def test_filters_apply_before_ranking(memory_factory: MemoryFactory, mode: Any) -> None:
+    memory = memory_factory(embedder=WordEmbedder())
     memory.call(r.StoreFacts(facts=[r.NewFact(content=f"green tea {n}", project="a/1") for n in range(300)]))
     meta = {f"a.{n}": [n] for n in range(limits.FILTER_CONDITIONS_MAX)}
     weak = memory.store("Some tea was spilled over the long table in the hall", project="a/2", meta=meta)
@@ -275,10 +275,10 @@ def steps() -> Iterator[list[None]]:
 
 @pytest.mark.parametrize("is_merged", [False, True])
 def test_reads_do_not_grow_with_other_projects(
-    steps: list[None], opening: Opening, monkeypatch: pytest.MonkeyPatch, is_merged: bool
+    steps: list[None], memory_factory: MemoryFactory, monkeypatch: pytest.MonkeyPatch, is_merged: bool
 ) -> None:
     monkeypatch.setattr("cortex.memory.change_order.is_merged", lambda _: is_merged)
-    memory = opening()
+    memory = memory_factory()
     memory.hold_background()
     fact = memory.store("Green tea", project="a/1", key="drink", meta={"n": 1})
     others = [r.NewFact(content="Coffee", project=f"b/{n}", key="drink") for n in range(500)]

@@ -24,7 +24,7 @@ from cortex.ops.facts.graph import (
 from cortex.ops.facts.projects import RenameProject
 from cortex.ops.facts.write import ForgetFact, NewFact, ReviseFact, StoreFacts
 from cortex.ops.ledger.ledger import VerifyLedger
-from opened import Memory
+from memory_harness import Memory
 
 NOW = datetime(2026, 3, 2, 9, tzinfo=UTC)
 

@@ -13,7 +13,7 @@ from cortex.ingest.imports.import_files import ImportFiles, ImportReport
 from cortex.ops.facts.graph import ListEntities
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact
-from opened import Memory
+from memory_harness import Memory
 
 TOKEN = "9f3c1a7e5b2d" + "4086ac19e7f3b5d20c84"
 LINK = f"https://news.example/read?token={TOKEN}&issue=4"

@@ -20,7 +20,7 @@ from cortex.ops.facts.write import ReviseFact
 from cortex.ops.ledger.ledger import VerifyLedger
 from cortex.ops.node.database_file import ReadStatus
 from cortex.settings import project_detection
-from opened import Memory
+from memory_harness import Memory
 
 TOKEN = f"ghp_{'aB3dE5fG7h' * 4}"[:40]
 
@@ -89,15 +89,15 @@ def test_report_totals_add_up_and_losses_have_line_numbers(memory: Memory, notes
         assert ["line 2 (before the first heading)"] == [skip.where for skip in report.files[0].skips if skip.loss]
 
 
-def test_a_loss_before_an_interruption_is_still_reported(opening: Callable[..., Memory], notes: Path) -> None:
+def test_a_loss_before_an_interruption_is_still_reported(memory_factory: Callable[..., Memory], notes: Path) -> None:
     fill(notes, {"a.md": f"# Top\n## Key\n{TOKEN}\n" + "## Rule\n" * 210})
 
     def interrupt(*_: object) -> None:
         raise KeyboardInterrupt
 
-    with opening(progress=interrupt) as first, pytest.raises(KeyboardInterrupt):
+    with memory_factory(progress=interrupt) as first, pytest.raises(KeyboardInterrupt):
         take(first, notes)
-    (file,) = take(opening(), notes).files
+    (file,) = take(memory_factory(), notes).files
 
     assert (200, 212, 210, 1, 1) == (file.resumed_at, file.parts, file.stored, file.lost, file.passages)
 

@@ -11,7 +11,7 @@ import pytest
 from cortex.ingest.imports.import_files import ImportFiles, ImportReport
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.write import ForgetFact, ReviseFact
-from opened import Memory
+from memory_harness import Memory
 
 BLOCK = "64b0c1d2-0000-4000-8000-00000000abcd"
 GRAPH = {

@@ -63,7 +63,7 @@ from cortex.ops.votes.ballots import CastVote, CastVotes, NewVote
 from cortex.ops.votes.fact_votes import ReadVotes
 from cortex.ops.votes.history_and_proofs import ProveVote, ReadVoteHistory
 from cortex.retrieval.embed.stub import WordEmbedder
-from opened import Clock, Memory
+from memory_harness import Clock, Memory
 from sampling import examples
 
 # What may be seen, what may not, and what comes later: ids with the same beginning and the same last 8 digits.

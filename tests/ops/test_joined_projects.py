@@ -17,17 +17,17 @@ from cortex.ops.node.doctor import Diagnose
 from cortex.ops.search.search import SearchFacts
 from cortex.retrieval.embed.stub import WordEmbedder
 from cortex.verify import verify_path
-from embedders import Opening, contents, embed, meant
-from opened import Memory
+from embedders import MemoryFactory, contents, embed, search_semantic
+from memory_harness import Memory
 
 # Few rows are moved one by one, for many the text index is made anew.
 WAYS = pytest.mark.parametrize("one_in", [0, 1_000], ids=["one by one", "anew"])
 
 
 @pytest.fixture
-def memory(opening: Opening) -> Memory:
+def memory(memory_factory: MemoryFactory) -> Memory:
     """An open memory with an embedder."""
-    return opening(embedder=WordEmbedder(64))
+    return memory_factory(embedder=WordEmbedder(64))
 
 
 def join(memory: Memory, old: str = "old", new: str = "new") -> int:
@@ -58,7 +58,11 @@ def test_joined_projects_are_one_with_all_their_facts(
     assert 4 == join(memory)
 
     boats = ["the green boat of old", "the red boat of new"]
-    assert boats == found(memory, "boat", project="new") == sorted(contents(meant(memory, "boat", project="new")))[1:]
+    assert (
+        boats
+        == found(memory, "boat", project="new")
+        == sorted(contents(search_semantic(memory, "boat", project="new")))[1:]
+    )
     assert [] == found(memory, "boat", project="old")
     assert [("new", 3)] == [(project.name, project.facts) for project in memory.call(ListProjects()).projects]
     assert 2 == len(memory.call(ReadHistory(id=ids["old"])).revisions)

@@ -14,7 +14,7 @@ from cortex.ops.facts.pin import PinFact
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.write import NewFact, StoreFacts
 from cortex.ops.search.search import SearchFacts
-from opened import START, Memory
+from memory_harness import START, Memory
 from sampling import examples
 
 STATUS = "Currently working on the invoice export"

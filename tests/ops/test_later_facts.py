@@ -32,7 +32,7 @@ from cortex.requests import (
     StoreFacts,
 )
 from local_model import MODELS, needs_model
-from opened import Memory
+from memory_harness import Memory
 
 OLD = "The nightly backup runs on Tuesday from the Frankfurt host"
 MIDDLE = "The nightly backup moved to Thursday"
@@ -219,8 +219,8 @@ def test_episodes_get_no_links(memory: Memory) -> None:
 
 
 @needs_model
-def test_model_links_paraphrases_but_not_russian_text(opening: Callable[..., Memory]) -> None:
-    memory = opening(embedder_folder=MODELS)
+def test_model_links_paraphrases_but_not_russian_text(memory_factory: Callable[..., Memory]) -> None:
+    memory = memory_factory(embedder_folder=MODELS)
     russian = ["Сборка запускается по средам", "Сборка теперь запускается в субботу"]
     update = "The application authenticates people with passkeys"
     store_all(memory, "Users log in with a password", *russian, update)

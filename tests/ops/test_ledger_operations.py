@@ -10,7 +10,7 @@ from cortex.ops.facts.write import ForgetFact, NewFact, ReviseFact, StoreFact, S
 from cortex.ops.ledger.ledger import ExportLedger, MakeCheckpoint, ProveFact, ReadLedgerHistory, VerifyLedger
 from cortex.ops.ledger.verify_external import VerifyExternal
 from cortex.ops.search.recall import Recall
-from opened import Memory
+from memory_harness import Memory
 
 
 def test_next_incremental_verification_checks_skipped_texts(memory: Memory) -> None:

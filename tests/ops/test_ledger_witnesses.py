@@ -6,7 +6,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from tests.conftest import Opening
+from tests.conftest import MemoryFactory
 
 from cortex.base.times import parse
 from cortex.cli.output import ledger
@@ -16,7 +16,7 @@ from cortex.ledger.checkpoint import Checkpoint
 from cortex.ledger.findings import Verification
 from cortex.ops.ledger.ledger import AcceptLedger, MakeCheckpoint, VerifyLedger
 from cortex.ops.node.database_file import InitNode
-from opened import START, Memory
+from memory_harness import START, Memory
 
 
 def codes(report: Verification) -> list[str]:
@@ -38,8 +38,8 @@ def place(tmp_path: Path) -> Path:
 
 
 @pytest.fixture
-def witnessed(opening: Opening, place: Path) -> Memory:
-    memory = opening(witnesses=f"file:{place}", verify_every_seconds=0, verify_full_seconds=0)
+def witnessed(memory_factory: MemoryFactory, place: Path) -> Memory:
+    memory = memory_factory(witnesses=f"file:{place}", verify_every_seconds=0, verify_full_seconds=0)
     memory.store("one")
     return memory
 
@@ -143,10 +143,10 @@ def test_each_log_of_the_file_is_compared(witnessed: Memory, place: Path) -> Non
 
 
 @pytest.mark.skipif(shutil.which("git") is None, reason="needs git")
-def test_a_git_witness_is_compared_as_well(opening: Opening, tmp_path: Path) -> None:
+def test_a_git_witness_is_compared_as_well(memory_factory: MemoryFactory, tmp_path: Path) -> None:
     repository = tmp_path / "repository"
     subprocess.run(["git", "init", "-q", str(repository)], check=True)
-    memory = opening(witnesses=f"git:{repository}")
+    memory = memory_factory(witnesses=f"git:{repository}")
     memory.store("one")
     memory.call(MakeCheckpoint())
 
@@ -156,10 +156,10 @@ def test_a_git_witness_is_compared_as_well(opening: Opening, tmp_path: Path) -> 
     assert 0 == report.exit_code
 
 
-def test_http_witness_is_skipped_with_a_note(opening: Opening) -> None:
+def test_http_witness_is_skipped_with_a_note(memory_factory: MemoryFactory) -> None:
     key = checkpoint.Signer("w.example", bytes(32)).key
     vkey = checkpoint.Key(key.name, key.public, checkpoint.WITNESS).vkey
-    memory = opening(witnesses=f"http://127.0.0.1:9 {vkey}")
+    memory = memory_factory(witnesses=f"http://127.0.0.1:9 {vkey}")
     memory.store("one")
 
     report = memory.call(VerifyLedger())
@@ -170,9 +170,9 @@ def test_http_witness_is_skipped_with_a_note(opening: Opening) -> None:
     assert 0 == report.exit_code
 
 
-def test_a_file_without_a_ledger_asks_no_witness(opening: Opening, place: Path) -> None:
+def test_a_file_without_a_ledger_asks_no_witness(memory_factory: MemoryFactory, place: Path) -> None:
     place.write_text("junk\n")
-    memory = opening(witnesses=f"file:{place}")
+    memory = memory_factory(witnesses=f"file:{place}")
 
     report = memory.call(VerifyLedger())
 

@@ -13,7 +13,7 @@ from cortex.errors import Conflict, CortexError, Invalid
 from cortex.ops.facts.audit import AuditFacts
 from cortex.ops.facts.read import FactPage, ListFacts
 from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFact, StoreFacts
-from opened import Clock, Memory
+from memory_harness import Clock, Memory
 from sampling import examples
 
 

@@ -19,7 +19,7 @@ from cortex.ops.ledger.ledger import MakeCheckpoint
 from cortex.ops.node.database_file import InitNode
 from cortex.ops.permissions import Permissions
 from cortex.ops.votes.ballots import CastVote
-from opened import Memory
+from memory_harness import Memory
 
 VOUCHED = ("ann", "ben", "cem", "dora")
 

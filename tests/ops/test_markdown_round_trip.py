@@ -17,7 +17,7 @@ from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact
 from cortex.ops.ledger.ledger import VerifyLedger
 from cortex.ops.node.database_file import ReadStatus
 from cortex.ops.transfer.export import ExportFacts
-from opened import Clock, Memory
+from memory_harness import Clock, Memory
 from sampling import PROFILE
 
 PIECES = [

@@ -19,8 +19,8 @@ from cortex.ops.search.search import SearchFacts
 from cortex.ops.transfer.export import ExportFacts
 from cortex.ops.votes.ballots import CastVote
 from cortex.ops.votes.resolve import ResolveFact
-from injections import WORD, unquoted, unseen
-from opened import START, Memory
+from injections import WORD, find_invisible, strip_quoted
+from memory_harness import START, Memory
 
 CLAIM, REASON = "Invoices are sent on the 3rd", "the contract says the 5th"
 NOW = times.parse(START)
@@ -110,8 +110,8 @@ def test_reason_is_quoted_truncated_and_always_shown_with_its_fact(memory: Memor
     assert all(briefing.tokens <= briefing.max_tokens for briefing in briefings)
     for answer in (*read_answers(memory), *(briefing.text for briefing in briefings)):
         assert (CLAIM in answer) == ("objection" in answer)
-        assert WORD not in unquoted(answer)
-        assert not unseen(answer)
+        assert WORD not in strip_quoted(answer)
+        assert not find_invisible(answer)
         assert len(answer) < 600
 
 

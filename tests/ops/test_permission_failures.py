@@ -1,7 +1,7 @@
 """Incomplete input and unavailable data never widen a caller's access."""
 
 import pytest
-from tests.opened import Memory
+from tests.memory_harness import Memory
 
 from cortex.errors import Conflict, Forbidden, Invalid, NotFound, Unavailable
 from cortex.memory.project_access import ProjectAccess

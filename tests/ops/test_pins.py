@@ -5,7 +5,7 @@ from msgspec import structs
 
 from cortex import requests as ask
 from cortex.errors import Conflict, Forbidden, Invalid
-from opened import Memory
+from memory_harness import Memory
 
 
 def pinned(memory: Memory) -> list[str]:
@@ -32,8 +32,8 @@ def test_a_pin_changes_nothing_else(memory: Memory) -> None:
 def test_changes_in_one_transaction_count_in_their_order(memory: Memory) -> None:
     fact_id = memory.store("Never deploy on Fridays").id
 
-    results = memory.together([ask.PinFact(id=fact_id) for _ in range(4)])
-    memory.together([ask.UnpinFact(id=fact_id) for _ in range(4)])
+    results = memory.call_concurrently([ask.PinFact(id=fact_id) for _ in range(4)])
+    memory.call_concurrently([ask.UnpinFact(id=fact_id) for _ in range(4)])
 
     assert (1, []) == (sum(result.changed for result in results), pinned(memory))
 

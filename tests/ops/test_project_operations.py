@@ -12,8 +12,8 @@ from cortex.ops.facts.read import ListFacts, ShowFact
 from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact
 from cortex.ops.ledger.ledger import ReadLedgerHistory, VerifyLedger
 from cortex.ops.search.search import SearchFacts
-from embedders import Opening
-from opened import Memory
+from embedders import MemoryFactory
+from memory_harness import Memory
 
 
 def test_projects_are_listed_by_name_with_current_fact_counts(memory: Memory) -> None:
@@ -43,10 +43,10 @@ def test_a_renamed_project_takes_its_facts_along(memory: Memory) -> None:
 
 
 def test_revision_during_a_rename_uses_the_new_name(
-    memory: Memory, opening: Opening, monkeypatch: pytest.MonkeyPatch
+    memory: Memory, memory_factory: MemoryFactory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     fact = memory.store("one", project="old")
-    other = opening()
+    other = memory_factory()
 
     def renaming_meanwhile(_: Context) -> bytes:
         with ThreadPoolExecutor() as pool:

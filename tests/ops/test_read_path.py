@@ -20,7 +20,7 @@ from cortex.retrieval.embed.stub import WordEmbedder
 from cortex.retrieval.index import small_search
 from cortex.retrieval.index.vector_query import VectorFilter
 from cortex.retrieval.index.vector_store import PASSAGE
-from embedders import embed, meant
+from embedders import embed, search_semantic
 from nodes import Node
 
 WORDS = [f"{start}{end}" for start in ("bal", "cor", "dus", "fen", "gik", "hol") for end in "akoputxz"]
@@ -174,9 +174,9 @@ def test_an_episode_stays_first_if_no_fact_fits(tmp_path: Path) -> None:
         assert episode.id == memory.search("flaky login test")[0].fact.id
 
 
-def test_search_without_numpy_finds_the_same_cosines(opening: Any) -> None:
+def test_search_without_numpy_finds_the_same_cosines(memory_factory: Any) -> None:
     embedder = WordEmbedder(64)
-    memory = opening(embedder=embedder)
+    memory = memory_factory(embedder=embedder)
     for text in (ANSWER, "Billing closes on Fridays", "Logs rotate at midnight"):
         memory.store(text)
     embed(memory)
@@ -187,6 +187,6 @@ def test_search_without_numpy_finds_the_same_cosines(opening: Any) -> None:
         hits = small_search.find_nearest(embedder.name, vector, tx, PASSAGE, 2, anywhere)
         foreign = small_search.find_nearest("another", vector, tx, PASSAGE, 2, anywhere)
 
-    expected = [hit.score for hit in meant(memory, "billing on PostgreSQL").hits[:2]]
+    expected = [hit.score for hit in search_semantic(memory, "billing on PostgreSQL").hits[:2]]
     assert expected == pytest.approx([hit.cosine for hit in hits], abs=0.01)
     assert [] == foreign

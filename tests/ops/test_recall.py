@@ -15,7 +15,7 @@ from cortex.memory.recall.briefings import Briefing
 from cortex.ops.facts.write import NewFact, RetractFact, StoreFacts
 from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts
-from opened import Clock, Memory
+from memory_harness import Clock, Memory
 from sampling import examples
 
 # What a line of a briefing is: an origin in brackets, whose names are plain words or quoted, then quoted text.

@@ -3,23 +3,23 @@
 from typing import Any
 
 import pytest
-from living import as_counted_then
+from cache_workload import assert_equivalent
 
 from cortex.base import times
 from cortex.memory.runtime import answer_cache, recent_additions
 from cortex.ops.search.search import SearchFacts
 from cortex.retrieval.embed.stub import WordEmbedder
 from cortex.retrieval.index import spellings
-from embedders import Opening, contents, embed
-from opened import Clock, Memory
+from embedders import MemoryFactory, contents, embed
+from memory_harness import Clock, Memory
 
 HARBOUR = "ferries leave northern harbour every morning before seven carrying timber, wool, cheese, apples"
 
 
 @pytest.fixture
-def paused(opening: Opening) -> Memory:
+def paused(memory_factory: MemoryFactory) -> Memory:
     """A memory without background work, whose commits would invalidate results by themselves."""
-    memory = opening(embedder_kind="none")
+    memory = memory_factory(embedder_kind="none")
     memory.app.context.semantic_index.links_before_reads = False
     memory.app.context.semantic_index.close()
     return memory
@@ -27,7 +27,7 @@ def paused(opening: Opening) -> Memory:
 
 def search(memory: Memory, query: str) -> list[str]:
     result = memory.call(SearchFacts(query=query))
-    as_counted_then(memory.call(SearchFacts(query=query, use_cache=False)), result)
+    assert_equivalent(memory.call(SearchFacts(query=query, use_cache=False)), result)
     return contents(result)
 
 
@@ -107,8 +107,8 @@ def test_results_stay_fresh_beyond_the_limits(paused: Memory, monkeypatch: pytes
 
 
 @pytest.fixture
-def hybrid(opening: Opening) -> Memory:
-    memory = opening(embedder=WordEmbedder())
+def hybrid(memory_factory: MemoryFactory) -> Memory:
+    memory = memory_factory(embedder=WordEmbedder())
     memory.app.context.semantic_index.links_before_reads = False
     memory.app.context.semantic_index.close()
     memory.store(f"{HARBOUR}, zinc")

@@ -13,15 +13,15 @@ from typing import Any
 
 import pytest
 import redis
-from living import Life, exactly
+from cache_workload import CacheWorkload, assert_identical
 
 from cortex.base import limits, metrics
 from cortex.base.system import circuit_breaker
 from cortex.ops.facts.write import ForgetFact
 from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts
-from embedders import WAIT_SECONDS, Opening, contents
-from opened import Clock, Memory
+from embedders import WAIT_SECONDS, MemoryFactory, contents
+from memory_harness import Clock, Memory
 from suites import needs
 
 pytestmark = needs("Redis", shutil.which("redis-server"))
@@ -73,9 +73,9 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
 
 
 @pytest.fixture
-def two(opening: Opening, server: Server) -> tuple[Memory, Memory]:
+def two(memory_factory: MemoryFactory, server: Server) -> tuple[Memory, Memory]:
     """Two processes on one file that share answers, with a fact."""
-    one, other = (opening(redis_url=server.url, embedder_kind="none") for _ in range(2))
+    one, other = (memory_factory(redis_url=server.url, embedder_kind="none") for _ in range(2))
     one.store("a red boat")
     return one, other
 
@@ -202,16 +202,18 @@ def test_hung_redis_delays_only_the_first_few_searches(two: tuple[Memory, Memory
         server.process.send_signal(signal.SIGCONT)
 
 
-def test_shared_results_equal_fresh_results_after_any_change(opening: Opening, clock: Clock, server: Server) -> None:
+def test_shared_results_equal_fresh_results_after_any_change(
+    memory_factory: MemoryFactory, clock: Clock, server: Server
+) -> None:
     # One answer in memory: nearly everything comes from Redis.
-    life = Life(opening, clock, 7, ("work", "user"), redis_url=server.url, query_cache_size=1)
+    life = CacheWorkload(memory_factory, clock, 7, ("work", "user"), redis_url=server.url, query_cache_size=1)
     questions = [SearchFacts(query="red boat", mode="text"), SearchFacts(query="late engine"), Recall()]
     before = hits()
 
     for _ in range(40):
-        life.live()
+        life.run_step()
         for question in questions:
-            life.ask(question, exactly)
+            life.ask(question, assert_identical)
 
     assert hits() - before > 20
 

@@ -16,7 +16,7 @@ from cortex.ops.facts.pin import PinFact
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, decide
 from cortex.ops.search.recall import Recall
-from opened import Memory
+from memory_harness import Memory
 
 DECISION_RECORD = "# 1. SSH\n\n{}\n\n## Status\n\nAccepted\n\n## Decision\n\nUse port 2222\n"
 

@@ -13,7 +13,7 @@ from cortex.importers import readers
 from cortex.ingest.imports.import_files import ImportFiles, ImportReport
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.write import ForgetFact, RetractFact
-from opened import Memory
+from memory_harness import Memory
 
 # Few values, so that edits often repeat an id, a heading or a text.
 VALUES = {

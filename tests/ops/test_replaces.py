@@ -17,8 +17,8 @@ from cortex.memory.model import StoredFact
 from cortex.memory.project_access import ProjectAccess
 from cortex.ops.facts import write
 from cortex.ops.permissions import Permissions
-from embedders import Opening
-from opened import START, Memory
+from embedders import MemoryFactory
+from memory_harness import START, Memory
 
 MYSQL, POSTGRES, SQLITE = "We use MySQL", "We moved to PostgreSQL", "Everything runs on SQLite"
 LAST_YEAR = "2025-03-02T09:00:00.000000Z"
@@ -168,7 +168,9 @@ def test_successor_in_an_inaccessible_project_is_hidden(memory: Memory) -> None:
 def test_one_of_two_concurrent_replacements_fails(memory: Memory) -> None:
     old = memory.store(MYSQL)
 
-    results = memory.together([ask.StoreFact(content=content, replaces=[old.id]) for content in (POSTGRES, SQLITE)])
+    results = memory.call_concurrently(
+        [ask.StoreFact(content=content, replaces=[old.id]) for content in (POSTGRES, SQLITE)]
+    )
 
     assert {StoredFact, Conflict} == set(map(type, results))
     assert 1 == len(listed(memory))
@@ -238,8 +240,8 @@ def test_one_request_cannot_end_facts_in_bulk(memory: Memory) -> None:
 
 
 @pytest.mark.parametrize("form", ["jsonl", "csv", "markdown"])
-def test_an_export_keeps_the_chain_and_the_pin(opening: Opening, tmp_path: Path, form: str) -> None:
-    memory, other = opening(), opening("other.db")
+def test_an_export_keeps_the_chain_and_the_pin(memory_factory: MemoryFactory, tmp_path: Path, form: str) -> None:
+    memory, other = memory_factory(), memory_factory("other.db")
     memory.call(ask.PinFact(id=store_chain(memory)[-1].id))
     path = str(tmp_path / f"out.{form}")
     memory.call(ask.ExportFacts(output=path, format=form))
@@ -256,8 +258,8 @@ def test_an_export_keeps_the_chain_and_the_pin(opening: Opening, tmp_path: Path,
     assert 0 == memory.call(ask.ImportFiles(paths=[path])).revised
 
 
-def test_an_import_of_another_file_keeps_the_chain_and_the_pin(opening: Opening) -> None:
-    memory, other = opening(), opening("other.db")
+def test_an_import_of_another_file_keeps_the_chain_and_the_pin(memory_factory: MemoryFactory) -> None:
+    memory, other = memory_factory(), memory_factory("other.db")
     memory.call(ask.PinFact(id=store_chain(memory)[-1].id))
 
     other.call(ask.ImportFiles(paths=[str(memory.path)]))

@@ -17,7 +17,7 @@ from cortex.memory.runtime import resource_guard
 from cortex.memory.runtime.resource_guard import ResourceGuard
 from cortex.ops.facts.write import ForgetFact
 from cortex.ops.search.search import SearchFacts
-from opened import Memory
+from memory_harness import Memory
 
 
 class Machine:

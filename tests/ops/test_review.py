@@ -40,7 +40,7 @@ from cortex.requests import (
     VerifyLedger,
     VerifyVotes,
 )
-from opened import Memory
+from memory_harness import Memory
 
 OLD = "The nightly backup runs on Tuesday from the Frankfurt host"
 MIDDLE = "The nightly backup moved to Thursday"

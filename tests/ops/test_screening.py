@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 from msgspec.structs import replace
-from tests.conftest import Opening
+from tests.conftest import MemoryFactory
 
 from cortex.base.sensitive import credentials
 from cortex.base.sensitive.match import Match
@@ -27,7 +27,7 @@ from cortex.ops.votes.fact_votes import ReadVotes
 from cortex.ops.votes.resolve import ResolveFact
 from cortex.ops.votes.submit_event import SubmitEvent
 from cortex.ops.votes.vote_checker import NewVote
-from opened import Memory
+from memory_harness import Memory
 
 SECRET = "hunter2"
 TOLD = f"the password of staging is {SECRET}"
@@ -211,8 +211,8 @@ def test_revision_flags_personal_data_in_changed_fields(memory: Memory) -> None:
         assert (3, ["content: mail address at character 16"]) == (revised.revision, revised.personal)
 
 
-def test_personal_data_is_refused_if_configured(opening: Opening) -> None:
-    memory = opening(store_personal="refuse")
+def test_personal_data_is_refused_if_configured(memory_factory: MemoryFactory) -> None:
+    memory = memory_factory(store_personal="refuse")
 
     with pytest.raises(Sensitive, match="mail address at character 16") as caught:
         memory.call(StoreFact(content="Invoices go to ana@acme.io", allow_secret=True))

@@ -18,9 +18,9 @@ from cortex.ops.facts.write import NewFact, RetractFact, ReviseFact, StoreFact, 
 from cortex.ops.permissions import Permissions
 from cortex.ops.search.recall import Recall
 from cortex.ops.votes.resolve import ResolveFact
-from embedders import Opening, embed
+from embedders import MemoryFactory, embed
 from local_model import MODELS, needs_model
-from opened import Memory
+from memory_harness import Memory
 
 HERE = Path(__file__).parent
 PAIRS = [line.split(" | ") for line in (HERE / "updated_facts.txt").read_text(encoding="utf-8").splitlines()[1:]]
@@ -50,8 +50,8 @@ def test_full_text_comparison_finds_the_earlier_fact_with_few_errors(memory: Mem
 
 
 @needs_model
-def test_loaded_model_finds_more_earlier_facts(opening: Opening) -> None:
-    memory = opening(embedder_folder=MODELS)
+def test_loaded_model_finds_more_earlier_facts(memory_factory: MemoryFactory) -> None:
+    memory = memory_factory(embedder_folder=MODELS)
     memory.call(StoreFacts(facts=[NewFact(content=earlier) for earlier, _ in PAIRS]))
     embed(memory)
 
@@ -62,8 +62,8 @@ def test_loaded_model_finds_more_earlier_facts(opening: Opening) -> None:
 
 
 @needs_model
-def test_semantic_comparison_needs_a_loaded_model_for_the_language(opening: Opening) -> None:
-    memory = opening(embedder_folder=MODELS)
+def test_semantic_comparison_needs_a_loaded_model_for_the_language(memory_factory: MemoryFactory) -> None:
+    memory = memory_factory(embedder_folder=MODELS)
     index = memory.app.context.semantic_index
     memory.hold_background()
     first = memory.store("Logs are kept for 30 days")
@@ -78,8 +78,8 @@ def test_semantic_comparison_needs_a_loaded_model_for_the_language(opening: Open
 
 
 @needs_model
-def test_first_store_of_an_mcp_server_compares_semantically(opening: Opening) -> None:
-    memory = opening(embedder_folder=MODELS)
+def test_first_store_of_an_mcp_server_compares_semantically(memory_factory: MemoryFactory) -> None:
+    memory = memory_factory(embedder_folder=MODELS)
     memory.hold_background()
     old = memory.store("Logs are kept for 30 days")
     memory.call(StoreFacts(facts=[NewFact(content=earlier) for earlier, _ in PAIRS[:6]]))

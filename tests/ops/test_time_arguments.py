@@ -157,7 +157,7 @@ def test_rest_takes_dates_and_repeats_a_request_with_a_duration(memory):
 
 
 def test_the_command_line_and_mcp_take_dates_and_name_the_period(tmp_path):
-    with mcp.connected(tmp_path) as client:
+    with mcp.connect_client(tmp_path) as client:
         tools = {
             tool["name"]: tool["inputSchema"]["properties"] for tool in client.ask("tools/list")["result"]["tools"]
         }

@@ -20,9 +20,9 @@ from cortex.ops.ledger.ledger import VerifyLedger
 from cortex.ops.node.database_file import ReadStatus
 from cortex.ops.search.search import SearchFacts
 from cortex.ops.transfer.export import ExportFacts
-from opened import Memory
+from memory_harness import Memory
 
-Opening = Callable[..., Memory]
+MemoryFactory = Callable[..., Memory]
 
 
 def imported(memory: Memory, *paths: Path, **request: Any) -> ImportReport:
@@ -211,7 +211,7 @@ def test_dry_run_reports_the_outcome_and_changes_nothing(memory: Memory, tmp_pat
 
 
 @pytest.mark.parametrize("stop_at", [200, 400])
-def test_interrupted_import_resumes(opening: Opening, tmp_path: Path, stop_at: int) -> None:
+def test_interrupted_import_resumes(memory_factory: MemoryFactory, tmp_path: Path, stop_at: int) -> None:
     path = lines(tmp_path / "many.jsonl", 450)
     with path.open("a") as file:
         file.write('{"content": ""}\n')
@@ -220,13 +220,13 @@ def test_interrupted_import_resumes(opening: Opening, tmp_path: Path, stop_at: i
         if done >= stop_at:
             raise KeyboardInterrupt
 
-    memory = opening(progress=interrupt)
+    memory = memory_factory(progress=interrupt)
     with pytest.raises(KeyboardInterrupt):
         imported(memory, path)
     assert stop_at == memory.call(ReadStatus()).facts
     memory.close()
 
-    memory = opening()
+    memory = memory_factory()
     file = file_of(memory, path)
 
     assert (stop_at, 450, 0, 1) == (file.resumed_at, file.stored, file.duplicates, file.skipped)
@@ -237,19 +237,19 @@ def test_interrupted_import_resumes(opening: Opening, tmp_path: Path, stop_at: i
     assert (0, 450) == (file_of(memory, path).stored, file_of(memory, path).duplicates)
 
 
-def test_a_changed_file_is_imported_from_its_beginning(opening: Opening, tmp_path: Path) -> None:
+def test_a_changed_file_is_imported_from_its_beginning(memory_factory: MemoryFactory, tmp_path: Path) -> None:
     path = lines(tmp_path / "many.jsonl", 450)
 
     def interrupt(_done: int, _total: int, _label: str) -> None:
         raise KeyboardInterrupt
 
-    memory = opening(progress=interrupt)
+    memory = memory_factory(progress=interrupt)
     with pytest.raises(KeyboardInterrupt):
         imported(memory, path)
     memory.close()
     lines(path, 451)
 
-    file = file_of(opening(), path)
+    file = file_of(memory_factory(), path)
 
     assert (0, 251, 200) == (file.resumed_at, file.stored, file.duplicates)
 
@@ -368,11 +368,11 @@ def facts_of(memory: Memory) -> list[dict[str, Any]]:
     ]
 
 
-def test_export_round_trips(memory: Memory, opening: Opening, tmp_path: Path) -> None:
+def test_export_round_trips(memory: Memory, memory_factory: MemoryFactory, tmp_path: Path) -> None:
     stored(memory)
     out = tmp_path / "out.jsonl"
     assert 6 == memory.call(ExportFacts(output=str(out), all_projects=True)).facts
-    other = opening("other.db")
+    other = memory_factory("other.db")
 
     report = imported(other, out)
 

@@ -35,10 +35,10 @@ from cortex.votes import log as logs
 from cortex.votes.events import TrustSet
 from cortex.votes.keys import agent_keys
 from cortex.votes.keys.keyring import sign
-from opened import Memory
+from memory_harness import Memory
 from sampling import mark_cases
 
-Opening = Callable[..., Memory]
+MemoryFactory = Callable[..., Memory]
 
 SCHEMA = """
 CREATE TABLE facts (
@@ -354,7 +354,7 @@ def test_vote_errors_do_not_block_importing_facts(memory: Memory, tmp_path: Path
     mark_cases(itertools.product(range(6), [False, True]), lambda *case: case in {(0, False), (2, True), (5, False)}),
 )
 def test_killed_import_resumes_without_double_counting(
-    opening: Opening, tmp_path: Path, stop_at: int, committed: bool
+    memory_factory: MemoryFactory, tmp_path: Path, stop_at: int, committed: bool
 ) -> None:
     path = earlier(
         tmp_path / "cortex.db",
@@ -369,7 +369,7 @@ from cortex import limits
 from cortex.ops.journal import LocalJournal
 from cortex.ingest.imports import import_cortex4_votes
 from cortex.ingest.imports.import_files import ImportFiles
-from opened import Clock, Memory
+from memory_harness import Clock, Memory
 limits.VOTES_BATCH_MAX = import_cortex4_votes.IMPORT_OLD_AGENTS_BATCH = 2
 left, order = {stop_at}, LocalJournal.commit_events
 def end():
@@ -391,7 +391,7 @@ memory.call(ImportFiles(paths=[sys.argv[3]]))
         check=False,
     )
     assert -signal.SIGKILL == told.returncode, told.stderr.decode()
-    memory = opening()
+    memory = memory_factory()
 
     trust = trust_of(imported(memory, path))
 
@@ -407,28 +407,28 @@ memory.call(ImportFiles(paths=[sys.argv[3]]))
 def test_two_imports_of_a_file_at_once_count_nothing_twice(memory: Memory, tmp_path: Path) -> None:
     path = earlier(tmp_path / "cortex.db", *VOTED)
 
-    memory.together([ImportFiles(paths=[str(path)]) for _ in range(4)])
+    memory.call_concurrently([ImportFiles(paths=[str(path)]) for _ in range(4)])
 
     assert (2, 3) == tuple([kind for kind, *_ in leaves(memory)].count(kind) for kind in ("agent", "vote"))
     assert (0, 0, 2, 3, 0) == came(memory, path)
 
 
-def interrupted(opening: Opening, path: Path) -> None:
+def interrupted(memory_factory: MemoryFactory, path: Path) -> None:
     """Import the facts and not yet the votes."""
 
     def stop(_done: int, _total: int, _label: str) -> None:
         raise KeyboardInterrupt
 
-    memory = opening(progress=stop)
+    memory = memory_factory(progress=stop)
     with pytest.raises(KeyboardInterrupt):
         imported(memory, path)
     memory.close()
 
 
-def test_a_fact_that_is_retracted_meanwhile_is_not_voted_on(opening: Opening, tmp_path: Path) -> None:
+def test_a_fact_that_is_retracted_meanwhile_is_not_voted_on(memory_factory: MemoryFactory, tmp_path: Path) -> None:
     path = earlier(tmp_path / "cortex.db", *VOTED)
-    interrupted(opening, path)
-    memory = opening()
+    interrupted(memory_factory, path)
+    memory = memory_factory()
     memory.call(RetractFact(id=fact(memory, "the sky is blue")))
 
     trust = trust_of(imported(memory, path))
@@ -437,9 +437,9 @@ def test_a_fact_that_is_retracted_meanwhile_is_not_voted_on(opening: Opening, tm
     assert {"ann": 1} == held(memory, "the sea is salt")
 
 
-def test_a_fact_that_is_retracted_at_the_last_moment_is_a_skip(opening: Opening, tmp_path: Path) -> None:
+def test_a_fact_that_is_retracted_at_the_last_moment_is_a_skip(memory_factory: MemoryFactory, tmp_path: Path) -> None:
     path = earlier(tmp_path / "cortex.db", *VOTED)
-    memory, other = opening(), opening()
+    memory, other = memory_factory(), memory_factory()
     retracted: list[str] = []
 
     class Meanwhile(LocalJournal):

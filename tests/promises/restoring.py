@@ -11,7 +11,7 @@ from typing import Any
 import apsw
 import pytest
 from tests.cli.argv import run
-from tests.patient import PATIENT_CORTEX
+from tests.hook_timeouts import PATIENT_CORTEX
 
 from cortex.backup import archive
 

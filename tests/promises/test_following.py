@@ -11,7 +11,7 @@ from tests.cli.teams import Team, Teammate, run_git
 from cortex.dispatch.catalog import OPERATIONS
 from cortex.importers.conflict_copies import is_conflict_copy
 from cortex.ops.consistency import reads_facts
-from nodes import running
+from nodes import run_server
 
 OLD = "The build needs Node 18."
 NEW = "The build needs Node 22."
@@ -243,7 +243,7 @@ def test_same_file_names_do_not_take_over_a_missing_folder(ana: Teammate) -> Non
 
 
 def test_cached_responses_hide_no_change(ana: Teammate, home: Path) -> None:
-    with running(home) as node:
+    with run_server(home) as node:
         ana.variables |= {"CORTEX_DB": str(node.db)}
         key = ana.ask("key", "create", "--name", "writer", "--scopes", "read,write")["secret"]
         request = Request(f"{node.url}/v1/search?query=Node&project=shop", headers={"Authorization": f"Bearer {key}"})
@@ -300,7 +300,7 @@ def test_a_file_is_followed_under_its_new_name(ana: Teammate, in_clone: bool, re
 
 @pytest.mark.parametrize("decision", ["revise", "retract", "forget"])
 def test_own_decision_on_a_server_does_not_stop_following(ana: Teammate, home: Path, decision: str) -> None:
-    with running(home) as node:
+    with run_server(home) as node:
         key = ana.ask("key", "create", "--name", "ana", "--scopes", "read,write", "--db", str(node.db))["secret"]
         ana.variables |= {"CORTEX_URL": node.url, "CORTEX_KEY": key}
         write(ana, RULES, "# Keys\n\nOrlo has the keys.")

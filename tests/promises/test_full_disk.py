@@ -8,7 +8,7 @@ import pytest
 from tests.cli.argv import run
 
 import cortex
-from patient import PATIENT_CORTEX
+from hook_timeouts import PATIENT_CORTEX
 
 SHARED = "Orders ship on Friday"
 PRIVATE = "My orders are tests"

@@ -10,7 +10,7 @@ from tests.cli.teams import Teammate
 
 from cortex.client.client import Client
 from cortex.ops.sync import exchange
-from nodes import Node, running
+from nodes import Node, run_server
 
 
 @pytest.fixture
@@ -32,7 +32,7 @@ def test_client_says_what_an_older_server_may_keep(ana: Teammate, home: Path, mo
         return structs.replace(result, erased=[]) if hasattr(result, "kept") else result
 
     monkeypatch.setattr(Client, "_send_request", send_to_older)
-    with running(home) as node:
+    with run_server(home) as node:
         ana.variables |= {"CORTEX_KEY": create_key(ana, node), "CORTEX_URL": node.url}
         independent = ana.store("Orlo is ill. The office opens at 8.", "--key", "office")
         receipt = ana.ask("forget", ana.store("Orlo is ill. The office opens at 9.", "--key", "office"))
@@ -56,7 +56,7 @@ def test_hub_reports_a_forget_that_it_cannot_complete(
     (ana.clone / "office.md").write_text("Orlo is ill.\n")
     ana.run("import", "office.md")
     ana.run("forget", ana.list_facts()[0]["id"])
-    with running(home) as node:
+    with run_server(home) as node:
         key = create_key(ana, node)
         ana.run("hub", "set", node.url, "--key", key)
         ana.run("hub", "sync")

@@ -32,7 +32,7 @@ from cortex.ingest import privacy
 from cortex.integrations.hooks import events, hub_sync, memory_folders, save, save_queue, sessions
 from cortex.ops.facts.write import StoreFact
 from cortex.ops.sync.hub import apply_hub_settings
-from nodes import Node, running
+from nodes import Node, run_server
 
 LOCAL = "CLAUDE.local.md"
 on_both = pytest.mark.parametrize("role", ["device", "client"])
@@ -40,7 +40,7 @@ on_both = pytest.mark.parametrize("role", ["device", "client"])
 
 @pytest.fixture(scope="module")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
-    with running(tmp_path_factory.mktemp("hub")) as started:
+    with run_server(tmp_path_factory.mktemp("hub")) as started:
         yield started
 
 

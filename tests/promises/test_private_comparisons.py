@@ -21,7 +21,7 @@ from cortex.errors import Conflict, Invalid
 from cortex.memory.checks import audit_rules
 from cortex.ops.facts import audit_samples, graph
 from cortex.ops.facts.write import ForgetFact, StoreFact, store
-from nodes import Node, running
+from nodes import Node, run_server
 
 TEXTS = [
     "Invoices are sent on the 3rd of each month",
@@ -50,7 +50,7 @@ only_as_client = pytest.mark.parametrize("open_memory", ["client"], indirect=Tru
 
 @pytest.fixture(scope="module")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
-    with running(tmp_path_factory.mktemp("server")) as started:
+    with run_server(tmp_path_factory.mktemp("server")) as started:
         yield started
 
 

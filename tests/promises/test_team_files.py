@@ -9,7 +9,7 @@ import pytest
 from tests.cli.conftest import home as home  # noqa: PLC0414 - a fixture
 from tests.cli.teams import Team, Teammate
 
-from nodes import running
+from nodes import run_server
 
 OLD = "The build needs Node 18"
 NEW = "The build needs Node 22"
@@ -119,7 +119,7 @@ def test_facts_without_an_origin_are_corrected(ana: Teammate) -> None:
 def test_revision_on_a_server_is_marked_until_it_is_merged(team: Team, ana: Teammate, home: Path) -> None:
     ana.write("node.md", OLD)
     publish(ana, "Olga", 2022)
-    with running(home) as node:
+    with run_server(home) as node:
         key = ana.ask("key", "create", "--name", "writer", "--scopes", "read,write", "--db", str(node.db))["secret"]
         ana.variables |= {"CORTEX_URL": node.url, "CORTEX_KEY": key}
         ben = team.join("ben", **ana.variables)
@@ -249,7 +249,7 @@ def test_rename_with_an_edit_keeps_decisions(ana: Teammate) -> None:
 def test_git_author_is_only_a_label_for_an_agents_key(ana: Teammate, home: Path) -> None:
     ana.write("node.md", OLD)
     publish(ana, "Olga Old", 2022)
-    with running(home) as node:
+    with run_server(home) as node:
         create = ("key", "create", "--name", "bot", "--scopes", "read,write", "--agent", "bot", "--db", str(node.db))
         ana.variables |= {"CORTEX_KEY": ana.ask(*create)["secret"], "CORTEX_URL": node.url}
         ana.run("share", "--follow")
@@ -270,7 +270,7 @@ def test_reported_text_names_its_key_and_is_compared_with_the_clone(
     ana.write("node.md", OLD)
     ana.write("long.md", "Deploys run on Tuesday.\n\n- Ask  Bo first.\n" * 200)
     publish(ana, "Olga", 2022)
-    with running(home) as node:
+    with run_server(home) as node:
         keys = {
             name: ana.ask("key", "create", "--name", name, "--scopes", allowed, "--db", str(node.db))["secret"]
             for name, allowed in {"ana": "read,write", "bot": "read,write", "ben": scopes}.items()

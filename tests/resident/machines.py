@@ -16,7 +16,7 @@ import local_model
 from cortex import settings
 from cortex.base import resident, times
 from cortex.cli.commands.stop import stop_background
-from opened import Clock, Memory
+from memory_harness import Clock, Memory
 
 SECONDS = 120
 # The entry point, with a record of what it imports. A loaded machine must not make the client give up waiting.

@@ -26,7 +26,7 @@ from cortex.base import resident
 from cortex.base.system.daemon.server import CLOSE_SECONDS
 from cortex.cli.commands.stop import stop_background
 from cortex.cli.resident.server import IDLE_SECONDS
-from patient import PATIENT_HOOKS
+from hook_timeouts import PATIENT_HOOKS
 from suites import skip_for_privilege
 
 # The client records a start, and the test plays the new process.

@@ -4,19 +4,19 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 
 import pytest
-from watched_node import Log, Watched
+from in_process_node import InProcessNode, Log
 
-from opened import Memory
+from memory_harness import Memory
 
 
 @pytest.fixture
-def node(opening: Callable[..., Memory]) -> Watched:
+def node(memory_factory: Callable[..., Memory]) -> InProcessNode:
     """A node without an embedder."""
-    return Watched(opening(embedder_kind="none"))
+    return InProcessNode(memory_factory(embedder_kind="none"))
 
 
 @pytest.fixture
-def logging_as() -> Iterator[Callable[..., Log]]:
+def capture_log() -> Iterator[Callable[..., Log]]:
     """A function that starts capturing the log in a given format. Capturing stops after the test."""
     with ExitStack() as stack:
 

@@ -7,7 +7,7 @@ import pytest
 
 from cortex.base import limits
 from cortex.server import body_budget
-from opened import Memory
+from memory_harness import Memory
 from web import Web
 
 LARGE = b'{"query": "' + b"a" * limits.HTTP_BLOCK_BYTES
@@ -32,9 +32,9 @@ def test_full_budget_refuses_large_bodies_but_not_small_ones(memory: Memory, mon
                 for part in parts:
                     yield part
 
-            return (await web.asked("POST", "/v1/search", content=body())).status_code
+            return (await web.ask_async("POST", "/v1/search", content=body())).status_code
 
-        first = asyncio.create_task(web.asked("POST", "/v1/search", content=slow()))
+        first = asyncio.create_task(web.ask_async("POST", "/v1/search", content=slow()))
         await came.wait()
         beside = [await asked(LARGE, b'"}'), await asked(b'{"query": ', b'"small"}')]
         goes_on.set()

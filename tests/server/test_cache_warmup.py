@@ -7,7 +7,7 @@ from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts
 from cortex.server import cache_warmup
 from embedders import forget
-from opened import Memory
+from memory_harness import Memory
 
 
 def asked(memory: Memory, *requests: Any) -> None:

@@ -17,7 +17,7 @@ from cortex.db.connect import Tx
 from cortex.db.database import Database
 from cortex.server import http1, server
 from cortex.settings import load
-from opened import Memory
+from memory_harness import Memory
 from web import Web
 
 GET = b"GET / HTTP/1.1\r\nhost: localhost\r\n\r\n"

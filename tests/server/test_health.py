@@ -3,19 +3,19 @@
 import threading
 from pathlib import Path
 
-from watched_node import Watched
+from in_process_node import InProcessNode
 
 from cortex.base import limits
 from cortex.ops.ledger.ledger import VerifyLedger
 from cortex.ops.node.health import ReadHealth
-from opened import Memory
+from memory_harness import Memory
 
 
 def checks(answer: object) -> dict[str, str]:
     return {check["name"]: check["status"] for check in answer.json()["checks"]}  # type: ignore[attr-defined]
 
 
-def test_health_needs_no_key_and_names_its_checks(node: Watched) -> None:
+def test_health_needs_no_key_and_names_its_checks(node: InProcessNode) -> None:
     answer = node.get("/health", client=("203.0.113.5", 1))
 
     assert (200, "ok") == (answer.status_code, answer.json()["status"])
@@ -23,7 +23,7 @@ def test_health_needs_no_key_and_names_its_checks(node: Watched) -> None:
     assert str(node.memory.path.parent) not in answer.text
 
 
-def test_health_answers_while_every_reader_is_busy(node: Watched) -> None:
+def test_health_answers_while_every_reader_is_busy(node: InProcessNode) -> None:
     begun, ending = threading.Semaphore(0), threading.Event()
     ended: list[bool] = []
 
@@ -47,7 +47,7 @@ def test_health_answers_while_every_reader_is_busy(node: Watched) -> None:
     assert (200, 0) == (answer.status_code, meanwhile)
 
 
-def test_missing_database_returns_503(node: Watched) -> None:
+def test_missing_database_returns_503(node: InProcessNode) -> None:
     kept = node.memory.path.rename(node.memory.path.with_suffix(".moved"))
 
     answer, alive = node.get("/health"), node.get("/health/live")

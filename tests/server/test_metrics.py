@@ -3,9 +3,9 @@
 import re
 
 import pytest
+from in_process_node import InProcessNode
 from prometheus_client.openmetrics.parser import text_string_to_metric_families as open_metrics
 from prometheus_client.parser import text_string_to_metric_families as plain
-from watched_node import Watched
 
 from cortex.base import metrics
 from cortex.ops.ledger.ledger import VerifyLedger
@@ -13,7 +13,7 @@ from cortex.ops.ledger.ledger import VerifyLedger
 ELSEWHERE = ("203.0.113.5", 1)
 
 
-def figures(node: Watched) -> dict[str, float]:
+def figures(node: InProcessNode) -> dict[str, float]:
     families = plain(node.get("/metrics").text)
     return {f"{s.name}{sorted(s.labels.items())}": s.value for family in families for s in family.samples}
 
@@ -22,7 +22,7 @@ def grown(before: dict[str, float], after: dict[str, float], name: str) -> dict[
     return {key: after[key] - before.get(key, 0) for key in after if key.startswith(name + "[")}
 
 
-def test_both_formats_hold_every_declared_metric(node: Watched) -> None:
+def test_both_formats_hold_every_declared_metric(node: InProcessNode) -> None:
     text = node.get("/metrics")
     openly = node.get("/metrics", headers={"accept": "application/openmetrics-text; version=1.0.0"})
 
@@ -33,7 +33,7 @@ def test_both_formats_hold_every_declared_metric(node: Watched) -> None:
     assert declared <= {family.name.removesuffix("_total") for family in plain(text.text)}
 
 
-def test_requests_are_counted_by_template_and_errors_by_kind(node: Watched) -> None:
+def test_requests_are_counted_by_template_and_errors_by_kind(node: InProcessNode) -> None:
     key = node.key(name="reader", scopes=["read"])
     before = figures(node)
 
@@ -48,7 +48,7 @@ def test_requests_are_counted_by_template_and_errors_by_kind(node: Watched) -> N
     assert 1 == after["cortex_requests_in_flight[]"]
 
 
-def test_operations_are_counted_by_interface_and_result(node: Watched) -> None:
+def test_operations_are_counted_by_interface_and_result(node: InProcessNode) -> None:
     before = figures(node)
 
     node.memory.store("one")
@@ -59,7 +59,7 @@ def test_operations_are_counted_by_interface_and_result(node: Watched) -> None:
     assert "cortex_operations_total[('face', 'rest'), ('operation', 'fact.show'), ('result', 'not_found')]" in grew
 
 
-def test_a_commit_is_counted_with_its_operations(node: Watched) -> None:
+def test_a_commit_is_counted_with_its_operations(node: InProcessNode) -> None:
     before = figures(node)
 
     node.memory.store("one")
@@ -71,7 +71,7 @@ def test_a_commit_is_counted_with_its_operations(node: Watched) -> None:
     assert after["process_resident_memory_bytes[]"] > 1 << 20
 
 
-def test_last_verification_by_any_process_is_exported(node: Watched) -> None:
+def test_last_verification_by_any_process_is_exported(node: InProcessNode) -> None:
     node.memory.store("one")
     node.memory.call(VerifyLedger())
     metrics.LAST_VERIFICATION.clear()
@@ -80,7 +80,7 @@ def test_last_verification_by_any_process_is_exported(node: Watched) -> None:
 
 
 @pytest.mark.parametrize("header", ["x-forwarded-for", "forwarded", "via"])
-def test_remote_access_to_metrics_needs_a_key(node: Watched, header: str) -> None:
+def test_remote_access_to_metrics_needs_a_key(node: InProcessNode, header: str) -> None:
     key = node.key(name="prometheus", scopes=["read"])
     limited = node.key(name="billing", scopes=["admin"], projects=["billing"])
 
@@ -100,7 +100,7 @@ def test_series_per_metric_are_limited(monkeypatch: pytest.MonkeyPatch) -> None:
     assert {("a",): 1, ("b",): 1, ("other",): 2} == {labels: series.value for labels, series in metric.series.items()}
 
 
-def test_labels_contain_no_client_input(node: Watched) -> None:
+def test_labels_contain_no_client_input(node: InProcessNode) -> None:
     for path in ("/v1/facts/0a1b2c3d", "/secret-project/x", "/v1/search?query=treasure"):
         node.get(path, headers={"cortex-project": "secret-project"})
 

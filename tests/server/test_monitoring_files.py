@@ -8,8 +8,8 @@ from pathlib import Path
 import httpx2
 import pytest
 import yaml
+from in_process_node import InProcessNode
 from prometheus_client.parser import text_string_to_metric_families
-from watched_node import Watched
 
 from cortex.base import metrics
 from nodes import Node
@@ -42,7 +42,7 @@ def asked(expressions: Iterator[str]) -> dict[str, set[str]]:
 
 
 @pytest.mark.parametrize("source", [alerts, panels])
-def test_every_queried_metric_is_exported(node: Watched, source: type[Iterator[str]]) -> None:
+def test_every_queried_metric_is_exported(node: InProcessNode, source: type[Iterator[str]]) -> None:
     told = {family.name for family in text_string_to_metric_families(node.get("/metrics").text)}
 
     metrics = {re.sub("_(total|bucket|sum|count)$", "", name): labels for name, labels in asked(source()).items()}

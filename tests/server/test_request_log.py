@@ -6,16 +6,16 @@ from collections.abc import Callable
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from watched_node import Log, Watched
+from in_process_node import InProcessNode, Log
 
 from cortex.server.observe import access_log
 
 Logging = Callable[..., Log]
 
 
-def test_a_request_has_one_line_with_its_route_and_never_its_path(node: Watched, logging_as: Logging) -> None:
+def test_a_request_has_one_line_with_its_route_and_never_its_path(node: InProcessNode, capture_log: Logging) -> None:
     key = node.key(name="reader", scopes=["read"])
-    log = logging_as()
+    log = capture_log()
 
     answer = node.get("/v1/search", params={"query": "where is the treasure"}, headers=key)
 
@@ -28,12 +28,12 @@ def test_a_request_has_one_line_with_its_route_and_never_its_path(node: Watched,
     assert key["authorization"].removeprefix("Bearer ") not in log.stream.getvalue()
 
 
-def test_client_may_set_the_request_id(node: Watched) -> None:
+def test_client_may_set_the_request_id(node: InProcessNode) -> None:
     assert "deploy-7/step:2" == node.get("/health", headers={"x-request-id": "deploy-7/step:2"}).headers["x-request-id"]
 
 
 @pytest.mark.parametrize("hostile", ["", "two words", 'a"b', "x" * 129, "tab\there", "ü"])
-def test_an_id_that_could_forge_a_line_is_replaced(node: Watched, hostile: str) -> None:
+def test_an_id_that_could_forge_a_line_is_replaced(node: InProcessNode, hostile: str) -> None:
     answer = node.get("/health", headers={"x-request-id": hostile.encode()})
 
     assert answer.headers["x-request-id"].isascii()
@@ -41,8 +41,8 @@ def test_an_id_that_could_forge_a_line_is_replaced(node: Watched, hostile: str) 
 
 
 @pytest.mark.parametrize("form", ["text", "json"])
-def test_hostile_requests_cannot_forge_lines(node: Watched, logging_as: Logging, form: str) -> None:
-    log = logging_as(form)
+def test_hostile_requests_cannot_forge_lines(node: InProcessNode, capture_log: Logging, form: str) -> None:
+    log = capture_log(form)
     forged = "%0a2026-01-01T00:00:00.000Z%20error%20forged%1b[2J%e2%80%a8"
 
     node.get(f"/v1/facts/{forged}?query={forged}", headers={"cortex-project": forged, "user-agent": forged})
@@ -62,8 +62,8 @@ def test_log_entry_is_always_one_line(form: str, text: str) -> None:
     assert line.replace("\x7f", "").isprintable()
 
 
-def test_traceback_is_indented_and_has_the_request_id(node: Watched, logging_as: Logging) -> None:
-    log = logging_as("text")
+def test_traceback_is_indented_and_has_the_request_id(node: InProcessNode, capture_log: Logging) -> None:
+    log = capture_log("text")
     node.site._site._site._parts["health"] = failing
 
     answer = node.get("/health")
@@ -83,8 +83,8 @@ async def failing(scope: object, receive: object, send: object) -> None:
         raise
 
 
-def test_busy_server_logs_some_requests_and_counts_the_rest(node: Watched, logging_as: Logging) -> None:
-    log = logging_as()
+def test_busy_server_logs_some_requests_and_counts_the_rest(node: InProcessNode, capture_log: Logging) -> None:
+    log = capture_log()
 
     for _ in range(access_log.ACCESS_LINES_PER_SECOND + 3):
         node.get("/health/live")
@@ -98,8 +98,8 @@ def test_busy_server_logs_some_requests_and_counts_the_rest(node: Watched, loggi
     assert "request" not in lines[-1]
 
 
-def test_error_level_logs_only_server_errors(node: Watched, logging_as: Logging) -> None:
-    log = logging_as(level="error")
+def test_error_level_logs_only_server_errors(node: InProcessNode, capture_log: Logging) -> None:
+    log = capture_log(level="error")
 
     node.get("/health/none")
     logging.getLogger("uvicorn.error").warning("a query string")

@@ -5,15 +5,15 @@ import sys
 from collections.abc import Callable, Iterator
 
 import pytest
+from in_process_node import InProcessNode
 from opentelemetry.sdk.trace import ReadableSpan, TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
-from watched_node import Watched
 
 from cortex.ops.facts.write import StoreFact
 from cortex.retrieval.embed.stub import WordEmbedder
 from cortex.server.observe import traces
-from opened import Memory
+from memory_harness import Memory
 
 TRACE = "0af7651916cd43dd8448eb211c80319c"
 PARENT = f"00-{TRACE}-b7ad6b7169203331-01"
@@ -22,7 +22,7 @@ PARENT = f"00-{TRACE}-b7ad6b7169203331-01"
 class Traced:
     """A node whose spans are kept in memory."""
 
-    def __init__(self, node: Watched, kept: InMemorySpanExporter) -> None:
+    def __init__(self, node: InProcessNode, kept: InMemorySpanExporter) -> None:
         self.node = node
         self._kept = kept
 
@@ -37,12 +37,12 @@ class Traced:
 
 
 @pytest.fixture
-def traced(opening: Callable[..., Memory]) -> Iterator[Traced]:
+def traced(memory_factory: Callable[..., Memory]) -> Iterator[Traced]:
     kept, provider = InMemorySpanExporter(), TracerProvider()
     provider.add_span_processor(SimpleSpanProcessor(kept))
-    memory = opening(embedder=WordEmbedder())
+    memory = memory_factory(embedder=WordEmbedder())
     with traces.use_tracer_provider(provider) as wrap:
-        yield Traced(Watched(memory, wrap), kept)
+        yield Traced(InProcessNode(memory, wrap), kept)
 
 
 def test_search_continues_the_callers_trace(traced: Traced) -> None:

@@ -9,7 +9,7 @@ import pytest
 import cortex
 from cortex.cli.main import main
 from cortex.errors import Forbidden
-from patient import PATIENT_CORTEX
+from hook_timeouts import PATIENT_CORTEX
 
 
 def create_repository(root: Path, remote: str) -> Path:

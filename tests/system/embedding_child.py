@@ -4,7 +4,7 @@ import asyncio
 import random
 from pathlib import Path
 
-from writing_child import FatalDisk, say
+from writing_child import FatalDisk, print_event
 
 from cortex import settings
 from cortex.app import App, create_app
@@ -41,10 +41,10 @@ async def _embed_forever(app: App, run_number: int, rng: random.Random) -> None:
             await app.call(ForgetFact(id=fact_ids.pop(rng.randrange(len(fact_ids)))))
         if rng.random() < 0.7:
             await app.call(EmbedFacts())
-            say("embedded")
+            print_event("embedded")
 
 
-def live(path: Path, run_number: int, seed: str, writes: int | None) -> None:
+def embed_until_killed(path: Path, run_number: int, seed: str, writes: int | None) -> None:
     """Run until killed. If `writes` is set, the process kills itself during that disk write."""
     disk = FatalDisk(writes) if writes else None
     app = application(path, "fatal" if disk else None)

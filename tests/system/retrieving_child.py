@@ -7,12 +7,12 @@ from multiprocessing.connection import Connection
 from pathlib import Path
 from typing import Any
 
+from child_process import Child
 from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact
 from cortex.ops.search.search import SearchFacts
 from cortex.retrieval.embed.stub import WordEmbedder
 from embedders import contents, embed
-from forked import Child
-from opened import Clock, Memory
+from memory_harness import Clock, Memory
 
 
 @contextmanager
@@ -34,7 +34,7 @@ def other_process(path: Path, home: Path) -> Iterator[Callable[..., Any]]:
         yield send_command
     finally:
         ours.close()
-        outcome = child.end()
+        outcome = child.wait()
     assert (0, "") == outcome
 
 

@@ -12,7 +12,7 @@ from cortex.ops.facts.write import ForgetFact, ReviseFact
 from cortex.ops.search.search import SearchFacts
 from cortex.retrieval.embed.stub import WordEmbedder
 from embedders import contents, embed
-from opened import Clock, Memory
+from memory_harness import Clock, Memory
 
 RECENT = 6
 # Enough for a vector's sign bits to distinguish a few thousand texts. With 64, one in several hundred is missed.
@@ -107,7 +107,7 @@ class SearchWorkload:
             assert word in progress.removed, f"{self.name} did not find {word} ({mode}): {texts[:3]}"
 
 
-def live(folder: Path, name: str, other: str, rounds: int) -> None:
+def write_and_search(folder: Path, name: str, other: str, rounds: int) -> None:
     """Write and search for `rounds` rounds, then print the number of searches."""
     embedder = WordEmbedder(DIMENSION)
     with Memory(folder / "memory.db", folder / "home", _RealClock(times.now()), embedder=embedder) as memory:

@@ -15,16 +15,16 @@ from cortex.ops.node.database_file import Backup
 from cortex.ops.search.search import SearchFacts
 from cortex.retrieval.embed.stub import WordEmbedder
 from cortex.retrieval.index import vector_store
-from embedders import Opening, contents, embed, meant
-from opened import Memory
+from embedders import MemoryFactory, contents, embed, search_semantic
+from memory_harness import Memory
 
 MODES = ("text", "semantic", "hybrid")
 
 
 @pytest.fixture
-def memory(opening: Opening) -> Memory:
+def memory(memory_factory: MemoryFactory) -> Memory:
     """An open memory with an embedder."""
-    return opening(embedder=WordEmbedder(64))
+    return memory_factory(embedder=WordEmbedder(64))
 
 
 def found(memory: Memory, query: str, **request: Any) -> dict[str, list[str]]:
@@ -48,12 +48,12 @@ def test_an_open_reader_sees_what_another_process_wrote_and_embedded(memory: Mem
     embed(memory)
     with other_process(memory.path, memory.home) as other:
         for number in range(20):
-            before = meant(memory, f"zeppelin{number}", top_k=200)
+            before = search_semantic(memory, f"zeppelin{number}", top_k=200)
             other("store", f"zeppelin{number}")
             by_words = contents(memory.call(SearchFacts(query=f"zeppelin{number}", mode="text")))
             assert 0 == other("embed")
 
-            by_meaning = contents(meant(memory, f"zeppelin{number}", top_k=200))
+            by_meaning = contents(search_semantic(memory, f"zeppelin{number}", top_k=200))
 
             assert f"zeppelin{number}" not in contents(before)
             assert ([f"zeppelin{number}"], f"zeppelin{number}") == (by_words, by_meaning[0])
@@ -65,13 +65,13 @@ def test_two_processes_see_each_others_revisions_retractions_and_forgetting(memo
     embed(memory)
     with other_process(memory.path, memory.home) as other:
         query = "zeppelin"
-        assert 3 == len(other("semantic", query)) == len(contents(meant(memory, query)))
+        assert 3 == len(other("semantic", query)) == len(contents(search_semantic(memory, query)))
 
         other("revise", ids[0], "the boat number0 sails")
         assert 0 == other("embed")
         assert {"the zeppelin number1 flies", "the zeppelin number2 flies"} == set(found(memory, query)["text"])
-        assert "the boat number0 sails" == contents(meant(memory, "boat sails"))[0]
-        assert "the zeppelin number0 flies" not in contents(meant(memory, query))
+        assert "the boat number0 sails" == contents(search_semantic(memory, "boat sails"))[0]
+        assert "the zeppelin number0 flies" not in contents(search_semantic(memory, query))
 
         other("retract", ids[1])
         assert ["the zeppelin number2 flies"] == found(memory, query)["text"]
@@ -87,7 +87,7 @@ def test_two_processes_see_each_others_revisions_retractions_and_forgetting(memo
 def test_search_evicts_a_vector_removed_by_another_process(memory: Memory) -> None:
     ids = [fact.id for fact in memory.call(StoreFacts(facts=[NewFact(content=f"word{n}") for n in range(40)])).facts]
     embed(memory)
-    meant(memory, "word7")
+    search_semantic(memory, "word7")
     index = memory.app.context.semantic_index._index
     assert index is not None
     ((codes,),) = rows(
@@ -98,7 +98,7 @@ def test_search_evicts_a_vector_removed_by_another_process(memory: Memory) -> No
     with other_process(memory.path, memory.home) as other:
         assert "scrubbed" == other("forget", ids[7])
 
-        assert "word7" not in contents(meant(memory, "word7", top_k=100))
+        assert "word7" not in contents(search_semantic(memory, "word7", top_k=100))
 
     assert 0 == (index._signs[1]._columns.T == bits).all(axis=1).sum()
 
@@ -209,17 +209,17 @@ def test_running_process_searches_the_restored_database(
         other("store", "a boat that came later")
         memory.call(StoreFacts(facts=[NewFact(content=f"new{n} boat") for n in range(12)]))
         assert 0 == other("embed")
-        assert "a boat that came later" in contents(meant(memory, "later boat"))
+        assert "a boat that came later" in contents(search_semantic(memory, "later boat"))
         assert "a boat that came later" in other("semantic", "later boat")
 
         _restore(memory, backup)
 
         memory.clock.set(times.now())
         assert before == found(memory, asked)
-        assert [] == [text for text in contents(meant(memory, "new3 boat", top_k=100)) if "old" not in text]
+        assert [] == [text for text in contents(search_semantic(memory, "new3 boat", top_k=100)) if "old" not in text]
         assert [] == [text for text in other("semantic", "later boat") if "old" not in text]
         # What is stored from now on takes the row numbers of what went.
         memory.call(StoreFacts(facts=[NewFact(content=f"newer{n} boat") for n in range(12)]))
         assert 0 == embed(memory).pending
-        assert "newer5 boat" == contents(meant(memory, "newer5 boat"))[0]
-        assert 24 == len(contents(meant(memory, "boat", top_k=100)))
+        assert "newer5 boat" == contents(search_semantic(memory, "newer5 boat"))[0]
+        assert 24 == len(contents(search_semantic(memory, "boat", top_k=100)))

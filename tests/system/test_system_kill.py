@@ -8,11 +8,11 @@ from pathlib import Path
 
 import apsw
 import pytest
-from writing_child import IMPORT_LINES, application, live
+from writing_child import IMPORT_LINES, application, write_until_killed
 
+from child_process import Child
 from cortex.ingest.imports.import_files import ImportFiles
 from cortex.ops.ledger.ledger import VerifyLedger
-from forked import Child
 
 pytestmark = pytest.mark.skipif(os.name == "nt", reason="needs kill -9")
 
@@ -89,12 +89,12 @@ def _verify(path: Path) -> None:
 def _live_and_die(path: Path, life: int, chance: random.Random, promises: Promises) -> None:
     writes = chance.randint(1, 1_200) if chance.random() < 0.5 else None
     lines = chance.randint(1, 60)
-    child = Child(live, path, life, str(chance.random()), writes)
-    for number, line in enumerate(child.said, start=1):
+    child = Child(write_until_killed, path, life, str(chance.random()), writes)
+    for number, line in enumerate(child.output, start=1):
         promises.take(line)
         if writes is None and number == lines:
             child.kill()
-    assert (-9, "") == child.end()
+    assert (-9, "") == child.wait()
 
 
 def _run_lives(folder: Path, seed: int, lives: int) -> None:
@@ -141,9 +141,9 @@ def test_kill_during_the_first_writes_loses_nothing_acknowledged(tmp_path: Path,
         folder.mkdir()
         (folder / "lines.jsonl").touch()
         path, promises = folder / "memory.db", Promises()
-        child = Child(live, path, 0, "first", writes)
-        for line in child.said:
+        child = Child(write_until_killed, path, 0, "first", writes)
+        for line in child.output:
             promises.take(line)
-        assert (-9, "") == child.end()
+        assert (-9, "") == child.wait()
         _verify(path)  # opens the file, and makes whole what was begun
         promises.settle(_believed(path)[0])

@@ -16,7 +16,7 @@ import pytest
 from cortex.bench import clock
 from cortex.bench.node import http_load
 from cortex.bench.node.http_load import LoadReply, Talk
-from nodes import Node, running
+from nodes import Node, run_server
 
 pytestmark = [
     pytest.mark.skipif(not Path("/proc/self/fd").exists(), reason="counts what /proc shows"),
@@ -72,7 +72,7 @@ def closed(node: Node, before: tuple[int, int]) -> bool:
 @pytest.fixture(scope="module")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
     """A node with a few facts and room for few connections."""
-    with running(tmp_path_factory.mktemp("load"), CORTEX_SERVE_CONNECTIONS=str(CONNECTIONS)) as found:
+    with run_server(tmp_path_factory.mktemp("load"), CORTEX_SERVE_CONNECTIONS=str(CONNECTIONS)) as found:
         facts = [{"content": f"Service {number} listens on port {number}."} for number in range(100)]
         assert 200 == one(found, asked(found, "POST", "/v1/facts/batch", facts=facts)).status
         yield found

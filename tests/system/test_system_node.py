@@ -23,7 +23,7 @@ from tests.cli.argv import drive
 import cortex
 from cortex.base import limits
 from cortex.ops.facts.read import ListFacts
-from nodes import running
+from nodes import run_server
 
 CORTEX = [sys.executable, "-m", "cortex"]
 
@@ -92,7 +92,7 @@ def kept(home: Path) -> set[str]:
 def test_server_uses_the_configured_tls_certificate(tmp_path: Path) -> None:
     certificate, key = certified(tmp_path / "tls")
 
-    with running(tmp_path, CORTEX_SERVE_TLS_CERT=str(certificate), CORTEX_SERVE_TLS_KEY=str(key)) as node:
+    with run_server(tmp_path, CORTEX_SERVE_TLS_CERT=str(certificate), CORTEX_SERVE_TLS_KEY=str(key)) as node:
         url = node.url.replace("127.0.0.1", "localhost")
         trusting = ssl.create_default_context(cafile=certificate)
         answer = httpx2.get(f"{url}/v1/projects", headers={"authorization": f"Bearer {node.key}"}, verify=trusting)

@@ -9,6 +9,7 @@ import pytest
 from storing_child import STORES, store_batches, store_one_by_one
 from writing_child import application
 
+from child_process import Child
 from cortex.ledger import chain
 from cortex.ledger.findings import Verification
 from cortex.ops.facts.read import ShowFact
@@ -16,7 +17,6 @@ from cortex.ops.facts.write import NewFact, ReviseFact, StoreFact, StoreFacts
 from cortex.ops.ledger.ledger import VerifyLedger
 from cortex.ops.node.database_file import ReadStatus
 from cortex.ops.search.search import SearchFacts
-from forked import Child
 
 PROCESSES = 8
 
@@ -38,7 +38,7 @@ def _verified(path: Path) -> Verification:
 def test_eight_processes_store_a_hundred_facts_each_on_one_new_file(tmp_path: Path) -> None:
     path = tmp_path / "memory.db"
 
-    told = [child.end() for child in _children(path, PROCESSES, store_one_by_one)]
+    told = [child.wait() for child in _children(path, PROCESSES, store_one_by_one)]
 
     ids = [line for _, said in told for line in said.splitlines()]
     assert [0] * PROCESSES == [code for code, _ in told], told
@@ -122,9 +122,9 @@ def test_process_reads_earlier_writes_of_other_processes(tmp_path: Path, count: 
     seen = []
     for _ in range(STORES):
         for child in children:
-            acknowledged += bool(child.said.readline().strip())
+            acknowledged += bool(child.output.readline().strip())
         seen.append(asyncio.run(status()) >= acknowledged)
-    ended = [child.end() for child in children]
+    ended = [child.wait() for child in children]
     app.close()
 
     assert [(0, "")] * count == ended
@@ -134,7 +134,7 @@ def test_process_reads_earlier_writes_of_other_processes(tmp_path: Path, count: 
 
 def test_batches_of_different_processes_do_not_interleave(tmp_path: Path) -> None:
     path = tmp_path / "memory.db"
-    told = [child.end() for child in _children(path, 3, store_batches)]
+    told = [child.wait() for child in _children(path, 3, store_batches)]
 
     app = application(path)
     rows = asyncio.run(

@@ -12,11 +12,11 @@ import pytest
 import searching_child
 from embedding_child import application
 
+from child_process import Child
 from cortex.ops.node.database_file import Reindex
 from cortex.ops.node.doctor import Diagnose
 from cortex.ops.search.embed import EmbedFacts
 from cortex.ops.search.search import SearchFacts
-from forked import Child
 
 SEED = 20_260_301
 
@@ -36,9 +36,11 @@ def _write_and_search(folder: Path, rounds: int) -> None:
     names = ("anna", "ben")
     for name in names:
         (folder / name).touch()
-    children = [Child(searching_child.live, folder, name, other, rounds) for name, other in (names, names[::-1])]
+    children = [
+        Child(searching_child.write_and_search, folder, name, other, rounds) for name, other in (names, names[::-1])
+    ]
 
-    for code, said in [child.end() for child in children]:
+    for code, said in [child.wait() for child in children]:
         assert 0 == code, said
         assert int(said) > 10 * rounds
 
@@ -57,12 +59,12 @@ def test_two_processes_find_all_acknowledged_facts_in_a_long_run(tmp_path: Path)
 
 def _live_and_die(path: Path, life: int, chance: random.Random) -> None:
     writes = chance.randint(1, 900) if chance.random() < 0.6 else None
-    child = Child(embedding_child.live, path, life, str(chance.random()), writes)
+    child = Child(embedding_child.embed_until_killed, path, life, str(chance.random()), writes)
     lines = chance.randint(1, 6)
-    for number, _ in enumerate(child.said, start=1):
+    for number, _ in enumerate(child.output, start=1):
         if writes is None and number == lines:
             child.kill()
-    assert (-9, "") == child.end()
+    assert (-9, "") == child.wait()
 
 
 def _check(path: Path) -> None:

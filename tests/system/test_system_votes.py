@@ -8,12 +8,12 @@ from typing import Any
 
 import apsw
 import pytest
-from voting_child import live
+from voting_child import vote_until_killed
 from writing_child import application
 
+from child_process import Child
 from cortex.ops.facts.write import StoreFact
 from cortex.ops.votes.log import VerifyVotes
-from forked import Child
 
 pytestmark = pytest.mark.skipif(os.name == "nt", reason="needs kill -9")
 
@@ -28,14 +28,14 @@ def _facts(path: Path) -> list[str]:
 
 def _killed(path: Path, facts: list[str], life: int, processes: int, lines: int) -> list[dict[str, Any]]:
     """What the processes of one life were told before they were killed."""
-    children = [Child(live, path, f"p{life}-{number}", facts) for number in range(processes)]
+    children = [Child(vote_until_killed, path, f"p{life}-{number}", facts) for number in range(processes)]
     told: list[dict[str, Any]] = []
     for child in children:
-        told += [json.loads(child.said.readline()) for _ in range(lines)]
+        told += [json.loads(child.output.readline()) for _ in range(lines)]
     for child in children:
         child.kill()
     for child in children:
-        code, rest = child.end()
+        code, rest = child.wait()
         told += [json.loads(line) for line in rest.split("\n")[:-1]]  # the last line may have been cut
         assert -9 == code
     return told

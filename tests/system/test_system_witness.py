@@ -14,13 +14,13 @@ from pathlib import Path
 
 import apsw
 import pytest
-from witness_child import live
+from witness_child import serve_witness
 
+from child_process import Child
 from cortex.errors import Conflict, CortexError, Unavailable
 from cortex.ledger import checkpoint
 from cortex.ledger.witnesses import client, cosignature
 from cortex.ledger.witnesses.client import WitnessTarget
-from forked import Child
 from growing_log import ORIGIN, GrowingLog
 
 pytestmark = pytest.mark.skipif(os.name == "nt", reason="needs signals")
@@ -39,15 +39,15 @@ class Place:
         self._processes: list[Child] = []
 
     def started(self, name: str = "witness.example", **bounds: int) -> Child:
-        self._processes.append(Child(live, self.state, self.logs, name, bounds))
+        self._processes.append(Child(serve_witness, self.state, self.logs, name, bounds))
         return self._processes[-1]
 
     def serving(self, **bounds: int) -> tuple[Child, WitnessTarget]:
         process = self.started(**bounds)
-        return process, client.parse_target(process.said.readline().decode().strip())
+        return process, client.parse_target(process.output.readline().decode().strip())
 
     def refused(self, *, name: str = "witness.example") -> str:
-        code, said = self.started(name).end()
+        code, said = self.started(name).wait()
         assert 1 == code
         return said
 
@@ -60,8 +60,8 @@ class Place:
     def end(self) -> None:
         for process in self._processes:
             process.kill()
-            if not process.said.closed:
-                process.end()
+            if not process.output.closed:
+                process.wait()
 
 
 @pytest.fixture
@@ -74,7 +74,7 @@ def place(tmp_path: Path) -> Iterator[Place]:
 
 def stopped(process: Child, how: signal.Signals = signal.SIGTERM) -> tuple[int | None, str]:
     process.kill(how)
-    return process.end()
+    return process.wait()
 
 
 def submitted(target: WitnessTarget, size: int, log: GrowingLog = LOG) -> int:
@@ -398,7 +398,7 @@ def _all_at_once(targets: list[WitnessTarget], sizes: list[int], logs: list[Grow
 
 def test_two_processes_on_one_state_cosign_one_history(place: Place) -> None:
     first, second = place.started(), place.started()
-    targets = [client.parse_target(process.said.readline().decode().strip()) for process in (first, second)]
+    targets = [client.parse_target(process.output.readline().decode().strip()) for process in (first, second)]
     assert targets[0].vkey == targets[1].vkey
     chance = random.Random(SEED)
     sizes = [chance.randint(5, 300) for _ in range(60)]
@@ -432,7 +432,7 @@ def test_cosigned_state_survives_a_kill_under_load(place: Place) -> None:
                 killer.submit(told, step)
                 submitted(target, size)
                 largest = size
-        assert (-9, "") == process.end()
+        assert (-9, "") == process.wait()
         ((_, held),) = place.held()
         assert largest <= held <= size
         largest = held

@@ -11,7 +11,7 @@ from cortex.base.ids import uuid7
 from cortex.ops.votes.ballots import CastVote
 
 AGENTS = 4
-TOGETHER = 8
+CONCURRENT_VOTES = 8
 
 
 async def _vote(path: Path, name: str, facts: list[str]) -> None:
@@ -26,7 +26,7 @@ async def _vote(path: Path, name: str, facts: list[str]) -> None:
                 agent=f"{name}-{rng.randrange(AGENTS)}",
                 vote_id=uuid7(number * 1_000 + index),
             )
-            for index in range(TOGETHER)
+            for index in range(CONCURRENT_VOTES)
         ]
         number += 1
         for vote in await asyncio.gather(*(app.call(request) for request in requests)):
@@ -34,6 +34,6 @@ async def _vote(path: Path, name: str, facts: list[str]) -> None:
             print(json.dumps(record), flush=True)
 
 
-def live(path: Path, name: str, facts: list[str]) -> None:
+def vote_until_killed(path: Path, name: str, facts: list[str]) -> None:
     """Vote on these facts until killed."""
     asyncio.run(_vote(path, name, facts))

@@ -10,7 +10,7 @@ from cortex.ledger.witness_server import state as state_file
 from cortex.server import witness
 
 
-def live(state: Path, logs: Path, name: str, bounds: dict[str, int]) -> None:
+def serve_witness(state: Path, logs: Path, name: str, bounds: dict[str, int]) -> None:
     """Serve, or exit with the error. `bounds` overrides limit constants, so that a test can reach them."""
     logging.basicConfig(stream=sys.stderr, format="%(message)s")
     for bound, number in bounds.items():

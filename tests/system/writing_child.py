@@ -56,7 +56,7 @@ class _File(apsw.VFSFile):
         super().xSync(flags)
 
 
-def say(event: str, **fields: Any) -> None:
+def print_event(event: str, **fields: Any) -> None:
     """Print one JSON line, unbuffered."""
     os.write(1, json.dumps({event: fields}).encode() + b"\n")
 
@@ -83,44 +83,44 @@ class _Workload:
 
     async def store(self) -> None:
         text = self.text()
-        say("try", add=[[text]])
+        print_event("try", add=[[text]])
         stored = await self.app.call(StoreFact(content=text))
-        say("done", add={stored.id: text})
+        print_event("done", add={stored.id: text})
         self.fact_ids.append(stored.id)
 
     async def store_concurrently(self) -> None:
         texts = [self.text() for _ in range(6)]
-        say("try", add=[[text] for text in texts])
+        print_event("try", add=[[text] for text in texts])
         for stored, text in zip(
             await asyncio.gather(*(self.app.call(StoreFact(content=text)) for text in texts)), texts, strict=True
         ):
-            say("done", add={stored.id: text})
+            print_event("done", add={stored.id: text})
             self.fact_ids.append(stored.id)
 
     async def store_batch(self) -> None:
         texts = [self.text() for _ in range(5)]
-        say("try", add=[texts])
+        print_event("try", add=[texts])
         batch = await self.app.call(StoreFacts(facts=[NewFact(content=text) for text in texts]))
-        say("done", add={fact.id: text for fact, text in zip(batch.facts, texts, strict=True)})
+        print_event("done", add={fact.id: text for fact, text in zip(batch.facts, texts, strict=True)})
         self.fact_ids += [fact.id for fact in batch.facts]
 
     async def revise(self) -> None:
         fact_id, text = self.rng.choice(self.fact_ids), self.text()
-        say("try", change=fact_id, to=text)
+        print_event("try", change=fact_id, to=text)
         await self.app.call(ReviseFact(id=fact_id, content=text))
-        say("done", change=fact_id, to=text)
+        print_event("done", change=fact_id, to=text)
 
     async def forget(self) -> None:
         fact_id = self.fact_ids.pop(self.rng.randrange(len(self.fact_ids)))
-        say("try", change=fact_id, to=None)
+        print_event("try", change=fact_id, to=None)
         await self.app.call(ForgetFact(id=fact_id))
-        say("done", change=fact_id, to=None)
+        print_event("done", change=fact_id, to=None)
 
     async def import_lines(self) -> None:
         file = self.folder / "lines.jsonl"
-        say("try", lines=str(file))
+        print_event("try", lines=str(file))
         report = await self.app.call(ImportFiles(paths=[str(file)], format="jsonl"))
-        say("done", lines=str(file), error=report.files[0].error)
+        print_event("done", lines=str(file), error=report.files[0].error)
 
     async def run(self) -> None:
         await self.store()
@@ -133,7 +133,7 @@ class _Workload:
                 await self.import_lines()
 
 
-def live(path: Path, run_number: int, seed: str, writes: int | None) -> None:
+def write_until_killed(path: Path, run_number: int, seed: str, writes: int | None) -> None:
     """Run until killed.
 
     If `writes` is set, the process kills itself during that disk write. An external signal could not be timed so

@@ -903,9 +903,9 @@ def test_no_archive_or_document_makes_the_verifier_crash(tmp_path: Path, data: s
     assert report.exit_code in {0, 1, 3}
 
 
-@pytest.mark.parametrize("python", interpreters.named())
+@pytest.mark.parametrize("python", interpreters.list_pythons())
 def test_standalone_script_checks_a_bundle(tmp_path: Path, python: str) -> None:
-    interpreters.needed(python)
+    interpreters.require_python(python)
     alone = tmp_path / "alone"
     alone.mkdir()
     shutil.copy(str(verify.__file__), alone / "verify.py")

@@ -1063,12 +1063,12 @@ def test_frequently_used_key_is_verified_the_same_way() -> None:
 
 
 # The one that runs this test, and the oldest and the newest of the others.
-PYTHONS = list(dict.fromkeys([*interpreters.named()[:2], interpreters.named()[-1]]))
+PYTHONS = list(dict.fromkeys([*interpreters.list_pythons()[:2], interpreters.list_pythons()[-1]]))
 
 
 @pytest.mark.parametrize("python", PYTHONS)
 def test_standalone_script_checks_a_votes_log_with_workers(tmp_path: Path, python: str) -> None:
-    interpreters.needed(python)
+    interpreters.require_python(python)
     alone = tmp_path / "alone"
     alone.mkdir()
     # Other processes are worth it for far more signatures than are needed to see that they start.

@@ -5,9 +5,9 @@ import signal
 import sys
 from collections.abc import Iterable
 
+from child_process import Child
 from cortex.cli.main import main
-from forked import Child
-from opened import Memory
+from memory_harness import Memory
 
 CHANGES = {"open", "os.rename", "os.link", "os.remove"}
 
@@ -20,9 +20,9 @@ def run_command(memory: Memory, *argv: str, kill_at: int = 0, folder: str = "") 
     return Child(_run, environ, [*argv, f"--db={memory.path}"], kill_at, folder)
 
 
-def end_all(children: Iterable[Child]) -> list[int | None]:
+def wait_for_all(children: Iterable[Child]) -> list[int | None]:
     """Wait for all processes to exit, and return their exit codes."""
-    return [child.end()[0] for child in children]
+    return [child.wait()[0] for child in children]
 
 
 def _run(environ: dict[str, str], argv: list[str], kill_at: int, folder: str) -> None:

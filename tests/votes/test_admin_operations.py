@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from command_child import end_all, run_command
+from command_child import run_command, wait_for_all
 
 from cortex.base import limits, times
 from cortex.base.system import private_files
@@ -27,9 +27,9 @@ from cortex.votes import log as logs
 from cortex.votes.keys import agent_keys
 from cortex.votes.keys.admin_key import AdminKeyFile, KdfCost
 from cortex.votes.policy import WEIGHTED
-from opened import Memory
+from memory_harness import Memory
 
-Opening = Callable[..., Memory]
+MemoryFactory = Callable[..., Memory]
 
 EASY = KdfCost(ops=1, memory_bytes=8192)
 SECRET = "open sesame"
@@ -77,11 +77,11 @@ def test_no_admin_key_without_a_log(memory: Memory) -> None:
             memory.call(request)
 
 
-def test_missing_admin_key_is_reported(begun: Memory, opening: Opening, tmp_path: Path) -> None:
+def test_missing_admin_key_is_reported(begun: Memory, memory_factory: MemoryFactory, tmp_path: Path) -> None:
     away = file_of(begun).path.rename(tmp_path / "away.key")
 
     found = begun.call(ShowAdmin())
-    there = opening(admin_key=away).call(ShowAdmin())
+    there = memory_factory(admin_key=away).call(ShowAdmin())
 
     assert ("absent", None, None) == (found.state, found.public, found.in_force)
     assert ("plain", True, str(away)) == (there.state, there.in_force, there.path)
@@ -107,8 +107,10 @@ def test_wrong_admin_key_is_reported_and_signs_nothing(begun: Memory) -> None:
 # Locking.
 
 
-def test_a_key_is_locked_and_unlocked_by_the_passphrase_of_the_settings(begun: Memory, opening: Opening) -> None:
-    with_secret = opening(admin_passphrase=SECRET)
+def test_a_key_is_locked_and_unlocked_by_the_passphrase_of_the_settings(
+    begun: Memory, memory_factory: MemoryFactory
+) -> None:
+    with_secret = memory_factory(admin_passphrase=SECRET)
 
     locked = with_secret.call(LockAdmin())
     blind = begun.call(ShowAdmin())
@@ -145,9 +147,9 @@ def test_redundant_lock_or_unlock_is_reported_without_a_passphrase(begun: Memory
     refused(begun, LockAdmin(), Conflict, "is already locked")
 
 
-def test_a_wrong_passphrase_opens_nothing(begun: Memory, opening: Opening) -> None:
+def test_a_wrong_passphrase_opens_nothing(begun: Memory, memory_factory: MemoryFactory) -> None:
     file_of(begun).lock(SECRET)
-    wrong = opening(admin_passphrase="open barley")
+    wrong = memory_factory(admin_passphrase="open barley")
 
     for request in (ShowAdmin(), UnlockAdmin(), RotateAdmin(), TrustAgent(name="bob", level="trusted")):
         refused(wrong, request, Forbidden, "wrong passphrase")
@@ -155,12 +157,12 @@ def test_a_wrong_passphrase_opens_nothing(begun: Memory, opening: Opening) -> No
         wrong.call(LockAdmin())
 
 
-def test_passphrase_is_hidden_in_responses_and_errors(begun: Memory, opening: Opening) -> None:
+def test_passphrase_is_hidden_in_responses_and_errors(begun: Memory, memory_factory: MemoryFactory) -> None:
     file_of(begun).lock(SECRET)
 
-    told = [str(opening(admin_passphrase=SECRET).call(ShowAdmin()))]
+    told = [str(memory_factory(admin_passphrase=SECRET).call(ShowAdmin()))]
     with pytest.raises(Forbidden) as caught:
-        opening(admin_passphrase="open barley").call(ShowAdmin())
+        memory_factory(admin_passphrase="open barley").call(ShowAdmin())
 
     assert not any(secret in text for text in (*told, str(caught.value)) for secret in (SECRET, "barley"))
 
@@ -169,12 +171,14 @@ def test_passphrase_is_hidden_in_responses_and_errors(begun: Memory, opening: Op
 
 
 @pytest.mark.parametrize("secret", [None, SECRET])
-def test_only_the_new_key_signs_after_rotation(begun: Memory, opening: Opening, secret: str | None) -> None:
+def test_only_the_new_key_signs_after_rotation(
+    begun: Memory, memory_factory: MemoryFactory, secret: str | None
+) -> None:
     file = file_of(begun)
     before = begun.call(ShowAdmin()).admin
     if secret:
         file.lock(secret)
-    memory = opening(**({"admin_passphrase": secret} if secret else {}))
+    memory = memory_factory(**({"admin_passphrase": secret} if secret else {}))
 
     done = memory.call(RotateAdmin())
 
@@ -185,14 +189,14 @@ def test_only_the_new_key_signs_after_rotation(begun: Memory, opening: Opening, 
     assert before == old.public.hex()
 
 
-def test_an_old_admin_key_is_refused(begun: Memory, opening: Opening, tmp_path: Path) -> None:
+def test_an_old_admin_key_is_refused(begun: Memory, memory_factory: MemoryFactory, tmp_path: Path) -> None:
     old = tmp_path / "old.key"
     old.write_bytes(file_of(begun).path.read_bytes())
     old.chmod(0o600)
     begun.call(RotateAdmin())
 
     refused(
-        opening(admin_key=old),
+        memory_factory(admin_key=old),
         TrustAgent(name="bob", level="trusted"),
         KeyNotValid,
         r"neither .* is this log's admin key",
@@ -227,13 +231,15 @@ def test_prepared_but_unlogged_key_is_reused(begun: Memory) -> None:
     assert ("trusted", prepared.public.hex()) == (before.level, done.admin)
 
 
-def test_locking_cannot_change_during_a_rotation(begun: Memory, opening: Opening) -> None:
+def test_locking_cannot_change_during_a_rotation(begun: Memory, memory_factory: MemoryFactory) -> None:
     file_of(begun).prepare_next()
 
-    refused(opening(admin_passphrase=SECRET), LockAdmin(), Conflict, "a rotation is in progress")
+    refused(memory_factory(admin_passphrase=SECRET), LockAdmin(), Conflict, "a rotation is in progress")
 
 
-def test_an_interrupted_rotation_of_a_locked_key_takes_its_passphrase(begun: Memory, opening: Opening) -> None:
+def test_an_interrupted_rotation_of_a_locked_key_takes_its_passphrase(
+    begun: Memory, memory_factory: MemoryFactory
+) -> None:
     file_of(begun).lock(SECRET)
     file_of(begun).prepare_next(SECRET)
 
@@ -246,7 +252,7 @@ def test_concurrent_rotations_are_serialized(memory: Memory) -> None:
     memory.call(AddAgent(name="bob"))
 
     running = [run_command(memory, "admin", "rotate") for _ in range(3)]
-    codes = end_all(running)
+    codes = wait_for_all(running)
 
     assert [0, 0, 0] == codes
     assert (5, True) == (size(memory), memory.call(ShowAdmin()).in_force)
@@ -260,7 +266,7 @@ def test_next_command_works_after_a_rotation_is_killed(memory: Memory) -> None:
     folder = file_of(memory).path.parent
 
     for kill_at in range(1, 100):
-        killed = run_command(memory, "admin", "rotate", kill_at=kill_at, folder="/admin/").end()[0]
+        killed = run_command(memory, "admin", "rotate", kill_at=kill_at, folder="/admin/").wait()[0]
         if killed == 0:
             break
         assert -9 == killed
@@ -359,9 +365,9 @@ def test_both_logs_of_a_file_name_the_same_node(memory: Memory) -> None:
     assert node_of(memory) == origin.split("/")[2]
 
 
-def test_new_log_reuses_the_key_left_by_a_killed_process(opening: Opening, tmp_path: Path) -> None:
+def test_new_log_reuses_the_key_left_by_a_killed_process(memory_factory: MemoryFactory, tmp_path: Path) -> None:
     place = tmp_path / "usb" / "admin.key"
-    memory = opening(admin_key=str(place))
+    memory = memory_factory(admin_key=str(place))
     memory.store("one")
     left = AdminKeyFile(place, logs.generate_origin(node_of(memory)), EASY)
     key = left.make()
@@ -372,9 +378,9 @@ def test_new_log_reuses_the_key_left_by_a_killed_process(opening: Opening, tmp_p
     assert (left.origin, key.public.hex()) == (origin, memory.call(ShowAgent(name="ann")).admin)
 
 
-def test_admin_key_of_another_log_cannot_create_a_log(opening: Opening, tmp_path: Path) -> None:
+def test_admin_key_of_another_log_cannot_create_a_log(memory_factory: MemoryFactory, tmp_path: Path) -> None:
     place = tmp_path / "admin.key"
-    first = opening(admin_key=str(place))
+    first = memory_factory(admin_key=str(place))
     first.call(InitVoteLog())
     held = place.read_bytes()
     with Memory(tmp_path / "second.db", first.home, first.clock, admin_key=str(place)) as second:
@@ -387,8 +393,8 @@ def test_admin_key_of_another_log_cannot_create_a_log(opening: Opening, tmp_path
 
 
 @pytest.mark.parametrize("shown", ["agent", "custody", "locked", "next", "verified"])
-def test_key_of_a_used_log_cannot_create_another(opening: Opening, tmp_path: Path, shown: str) -> None:
-    memory = opening(admin_key=str(tmp_path / "admin.key"))
+def test_key_of_a_used_log_cannot_create_another(memory_factory: MemoryFactory, tmp_path: Path, shown: str) -> None:
+    memory = memory_factory(admin_key=str(tmp_path / "admin.key"))
     memory.store("one")
     file = AdminKeyFile(tmp_path / "admin.key", logs.generate_origin(node_of(memory)), EASY)
     file.make(SECRET if shown == "locked" else None)
@@ -406,17 +412,17 @@ def test_key_of_a_used_log_cannot_create_another(opening: Opening, tmp_path: Pat
     refused(memory, InitVoteLog(), Conflict, "admin key of another log")
 
 
-def test_concurrent_requests_create_one_log(opening: Opening, tmp_path: Path) -> None:
-    memory = opening(admin_key=str(tmp_path / "admin.key"))
+def test_concurrent_requests_create_one_log(memory_factory: MemoryFactory, tmp_path: Path) -> None:
+    memory = memory_factory(admin_key=str(tmp_path / "admin.key"))
 
-    done = memory.together([AddAgent(name=name) for name in "abcd"])
+    done = memory.call_concurrently([AddAgent(name=name) for name in "abcd"])
 
     assert ["registered"] * 4 == [each.change for each in done]
     assert [1] == [count for (count,) in memory.sql().execute("SELECT count(*) FROM vote_log")]
 
 
-def test_only_the_request_that_created_the_log_shows_the_key_path(opening: Opening) -> None:
-    by_agent, by_word, by_init = (opening(f"{name}.db") for name in ("agent", "word", "init"))
+def test_only_the_request_that_created_the_log_shows_the_key_path(memory_factory: MemoryFactory) -> None:
+    by_agent, by_word, by_init = (memory_factory(f"{name}.db") for name in ("agent", "word", "init"))
     fact = by_word.store("Invoices leave on the 3rd")
     by_init.call(InitVoteLog())
 
@@ -433,7 +439,7 @@ def test_only_the_request_that_created_the_log_shows_the_key_path(opening: Openi
 
 
 def test_one_concurrent_request_reports_creating_the_log(memory: Memory) -> None:
-    done = memory.together([AddAgent(name=name) for name in "abcd"])
+    done = memory.call_concurrently([AddAgent(name=name) for name in "abcd"])
 
     assert 1 == sum("Created an admin key" in " ".join(each.notes) for each in done)
 

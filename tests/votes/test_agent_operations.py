@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from command_child import end_all, run_command
+from command_child import run_command, wait_for_all
 from hypothesis import HealthCheck, given
 from hypothesis import settings as examples
 from hypothesis import strategies as st
@@ -35,9 +35,9 @@ from cortex.ops.votes.fact_votes import ReadVotes
 from cortex.ops.votes.policies import SetPolicy
 from cortex.votes.keys import agent_keys
 from cortex.votes.keys.admin_key import AdminKeyFile, KdfCost
-from opened import Memory
+from memory_harness import Memory
 
-Opening = Callable[..., Memory]
+MemoryFactory = Callable[..., Memory]
 
 EASY = KdfCost(ops=1, memory_bytes=8192)
 
@@ -120,14 +120,14 @@ def test_trust_without_the_admin_key_is_refused_and_no_key_is_made(memory: Memor
     assert not key_path(memory, "bob").exists()
 
 
-def test_a_locked_admin_key_gives_trust_with_its_passphrase_only(memory: Memory, opening: Opening) -> None:
+def test_a_locked_admin_key_gives_trust_with_its_passphrase_only(memory: Memory, memory_factory: MemoryFactory) -> None:
     memory.call(AddAgent(name="ann"))
     AdminKeyFile(admin_path(memory), origin_of(memory), EASY).lock("open sesame")
 
     refused(memory, AddAgent(name="bob", trust="standard"), Locked, "is locked")
     untrusted = memory.call(AddAgent(name="bob"))
-    standard = opening(admin_passphrase="open sesame").call(AddAgent(name="cem"))
-    wrong = opening(admin_passphrase="open barley")
+    standard = memory_factory(admin_passphrase="open sesame").call(AddAgent(name="cem"))
+    wrong = memory_factory(admin_passphrase="open barley")
 
     assert ("untrusted", "standard") == (untrusted.level, standard.level)
     refused(wrong, AddAgent(name="dov"), Forbidden, "wrong passphrase")
@@ -184,7 +184,7 @@ def test_agent_refused_by_the_log_leaves_no_key(memory: Memory, tmp_path: Path) 
 def test_concurrent_registration_keeps_the_winners_key(memory: Memory) -> None:
     memory.call(AddAgent(name="ann"))
 
-    answers = memory.together([AddAgent(name="bob") for _ in range(8)])
+    answers = memory.call_concurrently([AddAgent(name="bob") for _ in range(8)])
 
     registered = [answer for answer in answers if not isinstance(answer, CortexError)]
     assert [agent_keys.load(key_path(memory, "bob")).public.hex()] == [answer.public for answer in registered]
@@ -298,7 +298,7 @@ def test_project_limited_key_votes_only_in_its_projects(memory: Memory) -> None:
 def test_one_concurrent_request_registers_a_name(memory: Memory) -> None:
     memory.call(AddAgent(name="ann"))
 
-    answers = memory.together([AddAgent(name="bob"), AddAgent(name="bob")])
+    answers = memory.call_concurrently([AddAgent(name="bob"), AddAgent(name="bob")])
 
     assert {"AgentChange", "Conflict"} == {type(answer).__name__ for answer in answers}
     assert "standard" == memory.call(ShowAgent(name="bob")).level
@@ -310,7 +310,7 @@ def test_one_concurrent_process_registers_a_name(memory: Memory) -> None:
     fact = memory.store("Invoices leave on the 3rd")
 
     running = [run_command(memory, "agent", "add", "bob") for _ in range(3)]
-    codes = sorted(end_all(running))
+    codes = sorted(wait_for_all(running))
 
     assert [0, 1, 1] == codes
     assert "agent" == memory.call(CastVote(id=fact.id, vote=1, agent="bob")).custody
@@ -677,7 +677,7 @@ def test_concurrent_rotations_are_serialized(memory: Memory) -> None:
     memory.call(AddAgent(name="bob"))
 
     running = [run_command(memory, "agent", "rotate", "bob") for _ in range(3)]
-    codes = end_all(running)
+    codes = wait_for_all(running)
     keys = memory.call(ShowAgent(name="bob")).keys
 
     assert [0, 0, 0] == codes
@@ -697,7 +697,7 @@ def test_killed_command_is_finished_by_running_it_again(memory: Memory, words: t
     for kill_at in range(1, 100):
         if command == "add":
             name = f"{words[1]}{kill_at}"
-        killed = run_command(memory, "agent", command, name, kill_at=kill_at, folder=f"{memory.home}/agents/").end()[0]
+        killed = run_command(memory, "agent", command, name, kill_at=kill_at, folder=f"{memory.home}/agents/").wait()[0]
         if killed == 0:
             break
         assert -9 == killed
@@ -729,7 +729,7 @@ def test_unrelated_file_is_never_used_as_a_key(memory: Memory, tmp_path: Path, t
 def test_many_concurrent_rotations_in_one_process_all_succeed(memory: Memory) -> None:
     memory.call(AddAgent(name="bob"))
 
-    answers = memory.together([RotateAgentKey(name="bob")] * 16)
+    answers = memory.call_concurrently([RotateAgentKey(name="bob")] * 16)
 
     assert {"AgentChange"} == {type(answer).__name__ for answer in answers}
     assert 17 == len(memory.call(ShowAgent(name="bob")).keys)

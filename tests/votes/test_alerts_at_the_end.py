@@ -7,13 +7,13 @@ import sys
 from pathlib import Path
 
 import pytest
-from tests.conftest import Opening
-from watching import webhook
+from scheduled_checks import webhook
+from tests.conftest import MemoryFactory
 
 from cortex.memory.runtime import alerts
 from cortex.ops.votes.ballots import CastVote
 from cortex.ops.votes.log import VerifyVotes
-from opened import Memory
+from memory_harness import Memory
 
 
 def spoil(memory: Memory) -> None:
@@ -44,9 +44,9 @@ def test_failing_webhook_is_retried_before_exit(memory: Memory, tmp_path: Path) 
     assert ["votes", "votes"] == [body["log"] for _, _, body in got]
 
 
-def test_alerts_of_all_verifications_are_sent_before_close(opening: Opening) -> None:
+def test_alerts_of_all_verifications_are_sent_before_close(memory_factory: MemoryFactory) -> None:
     with webhook(204) as (url, got):
-        memory = opening(alert_webhook=url)
+        memory = memory_factory(alert_webhook=url)
         spoil(memory)
         memory.call(VerifyVotes())
         memory.call(VerifyVotes())
@@ -56,11 +56,13 @@ def test_alerts_of_all_verifications_are_sent_before_close(opening: Opening) -> 
     assert 2 == len(got)
 
 
-def test_close_does_not_wait_for_a_silent_webhook(opening: Opening, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_close_does_not_wait_for_a_silent_webhook(
+    memory_factory: MemoryFactory, monkeypatch: pytest.MonkeyPatch
+) -> None:
     with socket.create_server(("127.0.0.1", 0)) as silent:
         silent.settimeout(60)
         monkeypatch.setattr(alerts, "ALERT_SECONDS", 120)
-        memory = opening(alert_webhook=f"http://127.0.0.1:{silent.getsockname()[1]}/x")
+        memory = memory_factory(alert_webhook=f"http://127.0.0.1:{silent.getsockname()[1]}/x")
         spoil(memory)
         memory.call(VerifyVotes())
         with silent.accept()[0] as connection, connection.makefile("rb") as request:

@@ -27,9 +27,9 @@ from cortex.ops.votes.log import VerifyVotes
 from cortex.ops.votes.person import cast_person_votes
 from cortex.ops.votes.resolve import ResolveFact
 from local_model import MODELS, needs_model
-from opened import Memory
+from memory_harness import Memory
 
-Opening = Callable[..., Memory]
+MemoryFactory = Callable[..., Memory]
 
 CLAUDE, CODEX, GEMINI = map(get_agent_name, ("claude-code", "codex", "gemini"))
 FACT = "Invoices are sent on the 3rd of each month"
@@ -37,8 +37,8 @@ REWORDED = "Note: invoices are sent on the 3rd of each month."
 
 
 @pytest.fixture
-def memory(opening: Opening) -> Memory:
-    memory = opening(embedder_kind="none")
+def memory(memory_factory: MemoryFactory) -> Memory:
+    memory = memory_factory(embedder_kind="none")
     for name in (CLAUDE, CODEX, GEMINI):
         memory.call(AddAgent(name=name))
     return memory
@@ -93,8 +93,8 @@ def test_votes_for_all_wordings_go_to_the_first(memory: Memory) -> None:
 
 
 @needs_model
-def test_only_an_identical_statement_votes(opening: Opening) -> None:
-    memory = opening(embedder_folder=MODELS)
+def test_only_an_identical_statement_votes(memory_factory: MemoryFactory) -> None:
+    memory = memory_factory(embedder_folder=MODELS)
     pairs = {
         "The API rate limit is 100 requests per minute": "The API is rate limited to 100 requests per minute",
         "Deploys need approval": "Deploys to production need approval",
@@ -238,8 +238,8 @@ def test_failed_vote_does_not_fail_the_store(memory: Memory) -> None:
     assert (second.duplicate, votes(memory, first.id)) == (False, {})
 
 
-def test_review_vouches_for_clients_and_repeats_their_votes(opening: Opening) -> None:
-    memory = opening(embedder_kind="none")
+def test_review_vouches_for_clients_and_repeats_their_votes(memory_factory: MemoryFactory) -> None:
+    memory = memory_factory(embedder_kind="none")
     for name in (CLAUDE, CODEX, "codex@elsewhere"):
         memory.call(AddAgent(name=name, trust="untrusted"))  # as an install with a locked admin key does
     memory.call(AddAgent(name=GEMINI))

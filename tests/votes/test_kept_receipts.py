@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from msgspec import structs
-from restoring import backed_up, restored
+from vote_backups import make_backup, restore_backup
 
 from cortex.base import limits, times
 from cortex.base.system import file_lock, files, private_files
@@ -30,7 +30,7 @@ from cortex.votes.keys import agent_keys
 from cortex.votes.receipts import comparison, reader, receipt_file
 from cortex.votes.receipts.reader import ReceiptsReading
 from cortex.votes.receipts.receipt import AgentReceipt
-from opened import Clock, Memory
+from memory_harness import Clock, Memory
 
 V = "0198f3a2-6c1e-7b44-9d0e-5f2a7c81b936"
 ORIGIN = "cortex/votes/0123456789abcdef/fedcba9876543210"
@@ -63,7 +63,7 @@ def vote(memory: Memory, fact: str, name: str = "ann", vote_id: str | None = V, 
 
 def gone_back(memory: Memory, backup: Path) -> Memory:
     """The memory after a backup took its place, which the log says; what was open of it is closed."""
-    restored(memory, backup)
+    restore_backup(memory, backup)
     again = memory.reopen()
     again.call(InitVoteLog())
     return again
@@ -71,7 +71,7 @@ def gone_back(memory: Memory, backup: Path) -> Memory:
 
 def lost(memory: Memory) -> Memory:
     """A memory that was put back to before a vote of ann."""
-    fact, backup = memory.store("one"), backed_up(memory)
+    fact, backup = memory.store("one"), make_backup(memory)
     vote(memory, fact.id)
     return gone_back(memory, backup)
 
@@ -90,7 +90,7 @@ def one(ballot: str = "a", idx: int = 0, fact: str = "f", **given: str | None) -
 
 
 def test_vote_retried_after_a_restore_leaves_two_distinct_ballots(begun: Memory) -> None:
-    fact, backup = begun.store("one"), backed_up(begun)
+    fact, backup = begun.store("one"), make_backup(begun)
     vote(begun, fact.id)
     with gone_back(begun, backup) as again:
         place = place_of(again)
@@ -114,7 +114,7 @@ def test_vote_retried_after_a_restore_leaves_two_distinct_ballots(begun: Memory)
 
 
 def test_newest_lost_ballot_of_an_id_is_resubmitted(begun: Memory) -> None:
-    fact, backup = begun.store("one"), backed_up(begun)
+    fact, backup = begun.store("one"), make_backup(begun)
     vote(begun, fact.id, reason="the first time")
     again = gone_back(begun, backup)
     vote(again, fact.id, reason="the second time")
@@ -130,7 +130,7 @@ def test_newest_lost_ballot_of_an_id_is_resubmitted(begun: Memory) -> None:
 
 
 def test_a_ballot_whose_id_another_agent_has_taken_is_refused(begun: Memory) -> None:
-    fact, backup = begun.store("one"), backed_up(begun)
+    fact, backup = begun.store("one"), make_backup(begun)
     vote(begun, fact.id)
     with gone_back(begun, backup) as again:
         vote(again, fact.id, "bob")
@@ -167,7 +167,7 @@ def test_only_one_of_two_ballots_with_one_id_is_set_aside(tmp_path: Path) -> Non
 
 
 def test_all_lines_of_a_lost_ballot_are_set_aside(begun: Memory) -> None:
-    facts, backup = [begun.store("one"), begun.store("two")], backed_up(begun)
+    facts, backup = [begun.store("one"), begun.store("two")], make_backup(begun)
     for fact in facts:
         vote(begun, fact.id, vote_id=None)
     with gone_back(begun, backup) as again:
@@ -220,7 +220,7 @@ def test_no_receipt_line_cancels_another(
 ) -> None:
     kept, fact = begun.store("kept"), begun.store("one")
     vote(begun, kept.id, vote_id=None)
-    backup = backed_up(begun)
+    backup = make_backup(begun)
     vote(begun, fact.id)
     with gone_back(begun, backup) as again:
         place = place_of(again)
@@ -485,7 +485,7 @@ def test_concurrent_forgetting_loses_no_receipt(tmp_path: Path, folder: Path) ->
 
 
 def test_vote_resubmitted_during_a_forget_keeps_no_reason(begun: Memory, tmp_path: Path, clock: Clock) -> None:
-    first, second, backup = begun.store("one"), begun.store("two"), backed_up(begun)
+    first, second, backup = begun.store("one"), begun.store("two"), make_backup(begun)
     for fact, reason in ((first, "I was there"), (second, "I heard it")):
         vote(begun, fact.id, vote_id=None, reason=reason)
     elsewhere = tmp_path / "elsewhere.receipts"

@@ -11,7 +11,7 @@ from cortex.ops.votes.exports import ExportVotes
 from cortex.ops.votes.history_and_proofs import ProveVote
 from cortex.ops.votes.log import MakeVoteCheckpoint, VerifyVotes
 from cortex.ops.votes.resubmit import ResubmitVotes
-from opened import Memory
+from memory_harness import Memory
 
 
 @pytest.mark.parametrize("path", [f"a{chr(code)}b" for code in (0, 0xD800, 0xDCFF)])

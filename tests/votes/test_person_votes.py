@@ -22,7 +22,7 @@ from cortex.ops.votes.fact_votes import ReadVotes
 from cortex.ops.votes.log import InitVoteLog, VerifyVotes
 from cortex.ops.votes.person import cast_person_votes, is_person
 from cortex.settings.value_types import Secret
-from opened import Memory
+from memory_harness import Memory
 
 WRITE_KEY = Permissions(scope="write", key="k")
 ADMIN_KEY = Permissions(key="k")

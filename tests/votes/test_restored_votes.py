@@ -5,7 +5,7 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from restoring import backed_up, restored
+from vote_backups import make_backup, restore_backup
 
 from cortex import backup as maintenance
 from cortex import settings
@@ -32,9 +32,9 @@ from cortex.ops.votes.resubmit import ResubmitVotes
 from cortex.votes.keys import agent_keys
 from cortex.votes.keys.admin_key import KdfCost
 from cortex.votes.receipts import receipt_file
-from opened import Memory
+from memory_harness import Memory
 
-Opening = Callable[..., Memory]
+MemoryFactory = Callable[..., Memory]
 
 
 @pytest.fixture
@@ -65,10 +65,10 @@ def codes(report: VotesReport) -> set[str]:
 
 
 def test_backup_from_before_a_rotation_uses_the_archived_admin_key(begun: Memory) -> None:
-    backup, old = backed_up(begun), begun.call(ShowAdmin())
+    backup, old = make_backup(begun), begun.call(ShowAdmin())
     new = begun.call(RotateAdmin())
 
-    told = restored(begun, backup).votes_note or ""
+    told = restore_backup(begun, backup).votes_note or ""
 
     path = Path(old.path)
     assert "was resumed" in told
@@ -83,10 +83,10 @@ def test_backup_from_before_a_rotation_uses_the_archived_admin_key(begun: Memory
 
 
 def test_restored_log_can_resume_later_with_the_archived_key(begun: Memory) -> None:
-    backup, old = backed_up(begun), begun.call(ShowAdmin())
+    backup, old = make_backup(begun), begun.call(ShowAdmin())
     begun.call(RotateAdmin())
     away = Path(old.path).rename(Path(old.path).with_name("away"))
-    restored(begun, backup)
+    restore_backup(begun, backup)
     away.rename(old.path)
 
     with begun.reopen() as again:
@@ -101,13 +101,13 @@ def test_restored_log_can_resume_later_with_the_archived_key(begun: Memory) -> N
 
 
 def test_restoring_a_post_rotation_database_uses_the_newer_key(begun: Memory) -> None:
-    old, older = begun.call(ShowAdmin()), backed_up(begun)
+    old, older = begun.call(ShowAdmin()), make_backup(begun)
     new = begun.call(RotateAdmin())
     newer = begun.path.with_name("newer.db")
     begun.call(Backup(target=str(newer)))
-    restored(begun, older)
+    restore_backup(begun, older)
 
-    told = restored(begun, newer).votes_note or ""
+    told = restore_backup(begun, newer).votes_note or ""
 
     assert "was resumed" in told
     with begun.reopen() as again:
@@ -119,17 +119,17 @@ def test_restoring_a_post_rotation_database_uses_the_newer_key(begun: Memory) ->
 
 
 def test_archived_locked_key_needs_its_passphrase(
-    begun: Memory, opening: Opening, monkeypatch: pytest.MonkeyPatch
+    begun: Memory, memory_factory: MemoryFactory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(KdfCost.__init__, "__defaults__", (1, 8192))  # seconds for each guess otherwise
-    secret = opening(admin_passphrase="open sesame")
+    secret = memory_factory(admin_passphrase="open sesame")
     secret.call(LockAdmin())
-    backup, old = backed_up(begun), begun.call(ShowAdmin())
+    backup, old = make_backup(begun), begun.call(ShowAdmin())
     secret.call(RotateAdmin())
     secret.close()
-    restored(begun, backup)
+    restore_backup(begun, backup)
 
-    with opening(admin_passphrase="open sesame") as again:
+    with memory_factory(admin_passphrase="open sesame") as again:
         head = again.call(InitVoteLog())
         shown = again.call(ShowAdmin())
 
@@ -137,10 +137,10 @@ def test_archived_locked_key_needs_its_passphrase(
 
 
 def test_hint_without_an_archived_key_also_fits_an_older_log(begun: Memory) -> None:
-    backup, old = backed_up(begun), begun.call(ShowAdmin())
+    backup, old = make_backup(begun), begun.call(ShowAdmin())
     begun.call(RotateAdmin())
     Path(f"{old.path}.1").write_text("junk")
-    told = restored(begun, backup).votes_note or ""
+    told = restore_backup(begun, backup).votes_note or ""
 
     with begun.reopen() as again, pytest.raises(KeyNotValid) as caught:
         again.call(InitVoteLog())
@@ -155,10 +155,10 @@ def test_hint_without_an_archived_key_also_fits_an_older_log(begun: Memory) -> N
 
 def test_agent_rotated_since_the_backup_votes_with_its_old_key(begun: Memory) -> None:
     fact = begun.store("one")
-    backup = backed_up(begun)
+    backup = make_backup(begun)
     before = begun.call(ShowAgent(name="ann")).keys[0].public
     begun.call(RotateAgentKey(name="ann"))
-    restored(begun, backup)
+    restore_backup(begun, backup)
 
     with begun.reopen() as again:
         counted = again.call(CastVote(id=fact.id, vote=1, agent="ann"))
@@ -169,10 +169,10 @@ def test_agent_rotated_since_the_backup_votes_with_its_old_key(begun: Memory) ->
 
 
 def test_agent_rotated_since_the_backup_manages_keys_with_its_old_key(begun: Memory, tmp_path: Path) -> None:
-    backup = backed_up(begun)
+    backup = make_backup(begun)
     before = begun.call(ShowAgent(name="ann")).keys[0].public
     begun.call(RotateAgentKey(name="ann"))
-    restored(begun, backup)
+    restore_backup(begun, backup)
 
     with begun.reopen() as again:
         again.call(AddAgentKey(name="ann", out=str(tmp_path / "device.key")))
@@ -185,11 +185,11 @@ def test_agent_rotated_since_the_backup_manages_keys_with_its_old_key(begun: Mem
 
 def test_agent_without_its_old_key_gets_a_hint(begun: Memory) -> None:
     fact = begun.store("one")
-    backup = backed_up(begun)
+    backup = make_backup(begun)
     begun.call(RotateAgentKey(name="ann"))
     for kept in (begun.home / "agents").glob("*/ann.key.1"):
         kept.unlink()
-    restored(begun, backup)
+    restore_backup(begun, backup)
 
     with begun.reopen() as again:
         for request in (CastVote(id=fact.id, vote=1, agent="ann"), RotateAgentKey(name="ann")):
@@ -214,11 +214,11 @@ def test_key_ended_in_the_log_is_not_reused_as_an_old_key(begun: Memory) -> None
 # What is missed, and why.
 
 
-def lost_a_vote(memory: Memory, put: Callable[[Memory, Path], object] = restored) -> str:
+def lost_a_vote(memory: Memory, put: Callable[[Memory, Path], object] = restore_backup) -> str:
     """Two votes of ann, of which the file that is put back lacks the second. Returns the id of its fact."""
     one, two = memory.store("one"), memory.store("two")
     memory.call(CastVote(id=one.id, vote=1, agent="ann"))
-    backup = backed_up(memory)
+    backup = make_backup(memory)
     memory.call(CastVote(id=two.id, vote=-1, agent="ann", reason="I was there"))
     put(memory, backup)
     return two.id
@@ -241,7 +241,7 @@ def test_log_waiting_for_its_admin_key_reports_the_restore_point(begun: Memory) 
 
     def without_key(memory: Memory, backup: Path) -> None:
         path.rename(away)
-        restored(memory, backup)
+        restore_backup(memory, backup)
 
     lost_a_vote(begun, without_key)
 
@@ -252,15 +252,15 @@ def test_log_waiting_for_its_admin_key_reports_the_restore_point(begun: Memory) 
     assert "restored from a backup at entry 3 and is waiting for `cortex vote-ledger init`" in found[0].what
 
 
-def test_witness_rollback_finding_mentions_the_restore(opening: Opening, tmp_path: Path) -> None:
-    memory = opening(witnesses=f"file:{tmp_path / 'witness'}")
+def test_witness_rollback_finding_mentions_the_restore(memory_factory: MemoryFactory, tmp_path: Path) -> None:
+    memory = memory_factory(witnesses=f"file:{tmp_path / 'witness'}")
     memory.clock.set(times.now())
     memory.call(InitVoteLog())
-    backup = backed_up(memory)
+    backup = make_backup(memory)
     for name in ("bob", "carl", "dora"):
         memory.call(AddAgent(name=name))
     memory.call(MakeVoteCheckpoint())
-    restored(memory, backup)
+    restore_backup(memory, backup)
 
     with memory.reopen() as again:
         found = again.call(VerifyVotes()).findings
@@ -284,7 +284,7 @@ def test_loss_before_the_restore_is_not_attributed_to_it(begun: Memory) -> None:
     begun.call(CastVote(id=fact.id, vote=1, agent="ann"))
     place = place_of(begun)
     line = place.read_text()
-    restored(begun, backed_up(begun))
+    restore_backup(begun, make_backup(begun))
     place.write_text(line.replace('\\"vote\\":1', '\\"vote\\":-1'))
 
     with begun.reopen() as again:
@@ -394,12 +394,12 @@ def test_invalid_log_sets_no_receipts_aside(begun: Memory) -> None:
     assert (before, []) == (place.read_bytes(), list(place.parent.glob("*.before-*")))
 
 
-def test_witness_conflict_sets_no_receipts_aside(opening: Opening, tmp_path: Path) -> None:
-    memory = opening(witnesses=f"file:{tmp_path / 'witness'}")
+def test_witness_conflict_sets_no_receipts_aside(memory_factory: MemoryFactory, tmp_path: Path) -> None:
+    memory = memory_factory(witnesses=f"file:{tmp_path / 'witness'}")
     memory.clock.set(times.now())
     memory.call(AddAgent(name="ann"))
     fact, other = memory.store("one"), memory.store("two")
-    backup = backed_up(memory)
+    backup = make_backup(memory)
     for each in (fact, other):
         memory.call(CastVote(id=each.id, vote=1, agent="ann"))
     memory.call(MakeVoteCheckpoint())
@@ -448,7 +448,7 @@ def test_report_lists_agents_revoked_or_demoted_since_the_backup(begun: Memory) 
     for name in ("bob", "carl", "dora"):
         begun.call(AddAgent(name=name))
     begun.call(TrustAgent(name="carl", level="trusted"))
-    backup = backed_up(begun)
+    backup = make_backup(begun)
     begun.call(RevokeAgent(name="bob"))
     begun.call(TrustAgent(name="carl", level="untrusted"))
     begun.call(TrustAgent(name="dora", level="trusted"))
@@ -466,7 +466,7 @@ def test_report_lists_agents_revoked_or_demoted_since_the_backup(begun: Memory) 
 def test_report_lists_keys_ended_since_the_backup(begun: Memory, tmp_path: Path) -> None:
     begun.call(AddAgent(name="bob"))
     other = begun.call(AddAgentKey(name="bob", out=str(tmp_path / "bob.key"))).public or ""
-    backup = backed_up(begun)
+    backup = make_backup(begun)
     begun.call(RevokeAgent(name="bob", public=other))
     begun.call(RotateAgentKey(name="ann"))
     begun.call(RotateAgentKey(name="ann"))
@@ -481,11 +481,11 @@ def test_report_lists_keys_ended_since_the_backup(begun: Memory, tmp_path: Path)
 
 def test_revocations_are_carried_over_with_the_admin_key(begun: Memory) -> None:
     begun.call(AddAgent(name="bob"))
-    backup = backed_up(begun)
+    backup = make_backup(begun)
     begun.call(RevokeAgent(name="ann", public=begun.call(ShowAgent(name="ann")).keys[0].public))
     begun.call(RevokeAgent(name="bob"))
 
-    told = restored(begun, backup)
+    told = restore_backup(begun, backup)
 
     assert ([], 0) == (told.undone, told.exit_code)
     with begun.reopen() as again:
@@ -493,7 +493,7 @@ def test_revocations_are_carried_over_with_the_admin_key(begun: Memory) -> None:
 
 
 def test_report_lists_keys_of_a_revoked_and_reinstated_agent(begun: Memory) -> None:
-    backup = backed_up(begun)
+    backup = make_backup(begun)
     old = begun.call(ShowAgent(name="ann")).keys[0].public
     begun.call(RevokeAgent(name="ann"))
     begun.call(TrustAgent(name="ann", level="standard"))
@@ -505,7 +505,7 @@ def test_report_lists_keys_of_a_revoked_and_reinstated_agent(begun: Memory) -> N
 
 def test_report_lists_resolutions_and_policies_since_the_backup(begun: Memory) -> None:
     one, two = begun.store("one"), begun.store("two")
-    backup = backed_up(begun)
+    backup = make_backup(begun)
     begun.call(ResolveFact(id=one.id, truth="false"))
     begun.call(ReviseFact(id=two.id, content="two and a half"))
     begun.call(ResolveFact(id=two.id, truth="true"))
@@ -522,7 +522,7 @@ def test_report_lists_resolutions_and_policies_since_the_backup(begun: Memory) -
 
 
 def test_report_lists_agents_registered_since_the_backup(begun: Memory, tmp_path: Path) -> None:
-    backup = backed_up(begun)
+    backup = make_backup(begun)
     begun.call(AddAgent(name="bob", trust="trusted", projects=["a b", "work"]))
     begun.call(AddAgent(name="carl"))
     begun.call(TrustAgent(name="carl", level="trusted"))
@@ -541,7 +541,7 @@ def test_report_lists_agents_registered_since_the_backup(begun: Memory, tmp_path
 
 def test_votes_of_a_reregistered_agent_are_resubmitted(begun: Memory) -> None:
     fact = begun.store("one")
-    backup = backed_up(begun)
+    backup = make_backup(begun)
     begun.call(AddAgent(name="bob"))
     begun.call(CastVote(id=fact.id, vote=1, agent="bob"))
 
@@ -555,7 +555,7 @@ def test_votes_of_a_reregistered_agent_are_resubmitted(begun: Memory) -> None:
 
 def test_server_signed_agent_is_reregistered_by_voting(begun: Memory) -> None:
     fact = begun.store("one")
-    backup = backed_up(begun)
+    backup = make_backup(begun)
     for name in ("yan", "zoe"):
         begun.call(CastVote(id=fact.id, vote=1, agent=name))
     begun.call(TrustAgent(name="zoe", level="trusted"))
@@ -572,7 +572,7 @@ def test_server_signed_agent_is_reregistered_by_voting(begun: Memory) -> None:
 def test_redone_changes_are_not_reported_again(begun: Memory) -> None:
     begun.call(AddAgent(name="bob"))
     fact = begun.store("one")
-    backup = backed_up(begun)
+    backup = make_backup(begun)
     begun.call(RevokeAgent(name="bob"))
     begun.call(ResolveFact(id=fact.id, truth="true"))
     first = undone(begun, backup)
@@ -588,7 +588,7 @@ def test_redone_changes_are_not_reported_again(begun: Memory) -> None:
 
 def test_newer_backup_undoes_nothing(begun: Memory) -> None:
     begun.call(AddAgent(name="bob"))
-    older = backed_up(begun)
+    older = make_backup(begun)
     begun.call(RevokeAgent(name="bob"))
     newer = begun.path.with_name("newer.db")
     begun.call(Backup(target=str(newer)))
@@ -602,7 +602,7 @@ def test_newer_backup_undoes_nothing(begun: Memory) -> None:
 
 def test_report_lists_changes_since_the_logs_diverged(begun: Memory) -> None:
     begun.call(AddAgent(name="bob"))
-    older = backed_up(begun)
+    older = make_backup(begun)
     begun.call(RevokeAgent(name="bob"))
     newer = begun.path.with_name("newer.db")
     begun.call(Backup(target=str(newer)))
@@ -617,7 +617,7 @@ def test_report_lists_changes_since_the_logs_diverged(begun: Memory) -> None:
 
 def test_events_without_a_valid_signature_are_skipped_and_counted(begun: Memory) -> None:
     begun.call(AddAgent(name="bob"))
-    backup = backed_up(begun)
+    backup = make_backup(begun)
     begun.call(TrustAgent(name="ann", level="trusted"))
     begun.call(RevokeAgent(name="bob"))
     edited(begun, "UPDATE vote_ledger SET event = replace(event, 'ann', 'bob') WHERE id = 4")
@@ -632,7 +632,7 @@ def test_restore_report_is_truncated_at_limit(begun: Memory, monkeypatch: pytest
     names = ["bob", "carl", "dora", "eve"]
     for name in names:
         begun.call(AddAgent(name=name))
-    backup = backed_up(begun)
+    backup = make_backup(begun)
     for name in names:
         begun.call(RevokeAgent(name=name))
     monkeypatch.setattr(restore_diff, "RESTORE_REPORTED_MAX", 2)
@@ -644,11 +644,11 @@ def test_restore_report_is_truncated_at_limit(begun: Memory, monkeypatch: pytest
     assert ["the replaced votes log is more than 3 events ahead of the backup: the rest were not read"] == told.untold
 
 
-def test_votes_log_of_another_origin_is_reported_without_details(begun: Memory, opening: Opening) -> None:
-    other = opening("other.db")
+def test_votes_log_of_another_origin_is_reported_without_details(begun: Memory, memory_factory: MemoryFactory) -> None:
+    other = memory_factory("other.db")
     other.clock.set(times.now())
     other.call(AddAgent(name="bob"))
-    backup = backed_up(other)
+    backup = make_backup(other)
     other.close()
     begun.call(RevokeAgent(name="ann"))
 
@@ -662,7 +662,7 @@ def test_votes_log_of_another_origin_is_reported_without_details(begun: Memory, 
 def test_backup_without_a_votes_log_reports_its_loss(memory: Memory) -> None:
     memory.clock.set(times.now())
     memory.store("one")
-    backup = backed_up(memory)
+    backup = make_backup(memory)
     memory.call(AddAgent(name="ann"))
 
     told = undone(memory, backup)
@@ -685,7 +685,7 @@ def test_backup_without_a_votes_log_reports_its_loss(memory: Memory) -> None:
 )
 def test_tampered_votes_log_does_not_block_a_restore(begun: Memory, damage: str) -> None:
     fact = begun.store("one")
-    backup = backed_up(begun)
+    backup = make_backup(begun)
     begun.call(RevokeAgent(name="ann"))
     begun.call(ForgetFact(id=fact.id))
     edited(begun, damage)
@@ -700,9 +700,9 @@ def test_tampered_votes_log_does_not_block_a_restore(begun: Memory, damage: str)
 
 def test_previously_allowed_secret_in_a_reason_is_resubmitted(begun: Memory) -> None:
     fact = begun.store("The staging database runs Postgres 16").id
-    backup = backed_up(begun)
+    backup = make_backup(begun)
     begun.call(CastVote(id=fact, vote=1, agent="ann", reason="the password is hunter2", allow_secret=True))
-    restored(begun, backup)
+    restore_backup(begun, backup)
 
     with begun.reopen() as again:
         done = again.call(ResubmitVotes())
@@ -713,8 +713,8 @@ def test_previously_allowed_secret_in_a_reason_is_resubmitted(begun: Memory) -> 
 def test_proof_from_before_a_restore_verifies_with_later_trust_lines(memory: Memory, tmp_path: Path) -> None:
     fact = memory.store("The staging database runs Postgres 16").id
     memory.call(InitNode())
-    backup = backed_up(memory)
-    restored(memory, backup)
+    backup = make_backup(memory)
+    restore_backup(memory, backup)
     proof, trust = tmp_path / "proof.json", tmp_path / "trust.txt"
 
     with memory.reopen() as again:

@@ -42,7 +42,7 @@ from cortex.ops.votes.submit_event import SubmitEvent, SubmittedEvent
 from cortex.votes import policy
 from cortex.votes.events import KINDS, Signed, build_message, compute_reason_digest, decode, encode, verify
 from cortex.votes.keys import agent_keys
-from opened import Memory
+from memory_harness import Memory
 
 ANN, EVE = SigningKey(b"a" * 32), SigningKey(b"e" * 32)
 GLOBS = ["*"]

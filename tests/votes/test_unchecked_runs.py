@@ -3,8 +3,8 @@
 from pathlib import Path
 
 import pytest
-from tests.conftest import Opening
-from watching import NO_TEXT, alarms, edit, look, looks, runs
+from scheduled_checks import INVALID_UTF8, edit, list_alarms, list_runs, run_checks, run_checks_once
+from tests.conftest import MemoryFactory
 
 from cortex.base.times import parse
 from cortex.cli.output import reports
@@ -16,12 +16,12 @@ from cortex.ops.verification.run_history import LastRun
 from cortex.ops.verification.schedule import VerificationScheduler
 from cortex.ops.votes.ballots import CastVote
 from cortex.ops.votes.log import VerifyVotes
-from opened import START, Memory
+from memory_harness import START, Memory
 
 
 @pytest.fixture
-def voted(opening: Opening) -> Memory:
-    return cast(opening(embedder_kind="none"))
+def voted(memory_factory: MemoryFactory) -> Memory:
+    return cast(memory_factory(embedder_kind="none"))
 
 
 def cast(memory: Memory) -> Memory:
@@ -72,24 +72,24 @@ def test_watch_warns_of_unreadable_receipts_and_retries(
     spoil_receipts(voted)
     watch = VerificationScheduler(voted.app.context)
 
-    looks(voted, watch, 3)
+    run_checks(voted, watch, 3)
 
-    assert [("votes", "UNCHECKED")] == alarms(caplog)
+    assert [("votes", "UNCHECKED")] == list_alarms(caplog)
     monkeypatch.setattr("cortex.ops.verification.schedule.time.monotonic", lambda: 1e12)
-    looks(voted, watch, 1)
+    run_checks(voted, watch, 1)
     watch.close()
-    assert [("votes", "UNCHECKED")] * 2 == alarms(caplog)
+    assert [("votes", "UNCHECKED")] * 2 == list_alarms(caplog)
     assert last(voted).incremental
 
 
-def test_retry_is_a_full_run_if_incremental_runs_are_off(opening: Opening) -> None:
-    memory = cast(opening(verify_every_seconds=0, embedder_kind="none"))
+def test_retry_is_a_full_run_if_incremental_runs_are_off(memory_factory: MemoryFactory) -> None:
+    memory = cast(memory_factory(verify_every_seconds=0, embedder_kind="none"))
     spoil_receipts(memory)
-    look(memory)
+    run_checks_once(memory)
 
-    look(memory)
+    run_checks_once(memory)
 
-    tries = [part for log, _, part in runs(memory) if log == "votes"]
+    tries = [part for log, _, part in list_runs(memory) if log == "votes"]
     assert [0, 0] == tries
 
 
@@ -97,12 +97,12 @@ def test_retries_stop_once_receipts_are_readable(voted: Memory) -> None:
     place = next((voted.home / "agents").rglob("*.receipts"))
     content = place.read_bytes()
     spoil_receipts(voted)
-    look(voted)
+    run_checks_once(voted)
     place.write_bytes(content)
 
-    look(voted)
+    run_checks_once(voted)
     after = last(voted)
-    look(voted)
+    run_checks_once(voted)
 
     assert ([], True) == (after.unchecked, after.incremental)
     assert after == last(voted)
@@ -114,9 +114,9 @@ def test_retries_stop_once_receipts_are_readable(voted: Memory) -> None:
 @pytest.mark.parametrize(
     ("change", "told"),
     [
-        (f"findings = {NO_TEXT}", "findings"),
+        (f"findings = {INVALID_UTF8}", "findings"),
         ("findings = 'junk'", "findings"),
-        (f"finished_at = {NO_TEXT}", "time"),
+        (f"finished_at = {INVALID_UTF8}", "time"),
         ("finished_at = 'x'", "time"),
         ("finished_at = '2026-02-30T09:00:00.000000Z'", "time"),
         ("ok = 0", "ok"),
@@ -148,7 +148,7 @@ def test_too_deeply_nested_findings_are_reported_as_damaged(voted: Memory) -> No
 
 def test_run_of_an_unknown_log_is_damaged_and_does_not_count(voted: Memory) -> None:
     voted.call(VerifyVotes())
-    edit(voted, f"UPDATE vote_integrity_checks SET log = {NO_TEXT}")
+    edit(voted, f"UPDATE vote_integrity_checks SET log = {INVALID_UTF8}")
 
     lines = shown(voted)
 

@@ -3,7 +3,7 @@
 import hashlib
 
 import pytest
-from vote_kit import VoteLog, seed_of
+from vote_kit import VoteLog, derive_key
 
 from cortex.base import limits
 from cortex.ledger import checkpoint
@@ -24,7 +24,7 @@ def log(tmp_path):
     for name in made.agents(3):
         made.vote(name, 1)
     made.seal()
-    assert made.verified().ok
+    assert made.verify().ok
     made.vote("a0", 2)
     return made
 
@@ -38,7 +38,7 @@ def voted(memory):
 
 
 def test_only_new_signatures_are_checked_and_every_entry_is_read(log):
-    report = log.verified(reuse=True)
+    report = log.verify(reuse=True)
 
     assert (True, 7, 1, 0) == (report.ok, report.reused, report.signatures, report.checked_from)
 
@@ -56,13 +56,13 @@ def test_only_new_signatures_are_checked_and_every_entry_is_read(log):
 def test_changes_to_verified_entries_are_found(log, change):
     log.edit(change)
 
-    assert [] != log.verified(reuse=True).findings == log.verified().findings
+    assert [] != log.verify(reuse=True).findings == log.verify().findings
 
 
 def test_a_new_forged_vote_is_found(log):
-    log.put(log.signed(log.ballot("a1", 3).event, seed_of("stranger")))
+    log.put(log.signed(log.ballot("a1", 3).event, derive_key("stranger")))
 
-    assert [] != log.verified(reuse=True).findings == log.verified().findings
+    assert [] != log.verify(reuse=True).findings == log.verify().findings
 
 
 def test_each_pass_is_timed_and_full_reuses_nothing(voted):

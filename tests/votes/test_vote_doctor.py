@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from tests.opened import Clock, Memory
+from tests.memory_harness import Clock, Memory
 
 from cortex.ops.agents.admin_key import RotateAdmin
 from cortex.ops.node.database_file import InitNode

@@ -19,7 +19,7 @@ from cortex.ops.votes.exports import ExportedVotes, ExportVotes, ListVoteExports
 from cortex.ops.votes.history_and_proofs import ProveVote
 from cortex.ops.votes.log import InitVoteLog, MakeVoteCheckpoint
 from cortex.votes.keys import agent_keys
-from opened import Memory
+from memory_harness import Memory
 
 
 @pytest.fixture

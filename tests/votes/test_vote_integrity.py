@@ -7,7 +7,7 @@ import apsw
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from vote_kit import VoteLog, busy, codes, fact_id
+from vote_kit import VoteLog, build_varied_log, codes, fact_id
 
 from cortex.db import migrate
 from cortex.ledger import checkpoint, merkle, verified_state
@@ -45,13 +45,13 @@ def columns() -> list[tuple[str, str]]:
 @pytest.fixture(scope="module")
 def built(tmp_path_factory: pytest.TempPathFactory) -> VoteLog:
     """Made once; each test changes a copy."""
-    return busy(tmp_path_factory.mktemp("built"), VOTES)
+    return build_varied_log(tmp_path_factory.mktemp("built"), VOTES)
 
 
 @pytest.fixture(scope="module")
 def short(tmp_path_factory: pytest.TempPathFactory) -> VoteLog:
     """The same with few votes."""
-    return busy(tmp_path_factory.mktemp("short"))
+    return build_varied_log(tmp_path_factory.mktemp("short"))
 
 
 @pytest.fixture
@@ -61,7 +61,7 @@ def log(built: VoteLog, tmp_path: Path) -> VoteLog:
 
 def plainly(log: VoteLog, **options: Any) -> set[str]:
     """What the integrity pass alone finds."""
-    return codes(log.verified(signatures=False, policy=False, **options))
+    return codes(log.verify(signatures=False, policy=False, **options))
 
 
 @pytest.mark.parametrize("votes", [0, 1, 2, 254, 255, 256, 257, 999, 1_000, 1_001, 2_100])
@@ -71,7 +71,7 @@ def test_untouched_log_of_any_size_has_no_findings(tmp_path: Path, votes: int) -
     log.put_all(log.ballot("a0", number) for number in range(votes))
     log.seal()
 
-    report = log.verified()
+    report = log.verify()
 
     assert [] == report.findings
     assert (votes, votes // 1_000, 1) == (report.votes, report.merkle_roots, report.checkpoints)
@@ -79,7 +79,7 @@ def test_untouched_log_of_any_size_has_no_findings(tmp_path: Path, votes: int) -
 
 
 def test_log_with_every_event_kind_has_no_findings(log: VoteLog) -> None:
-    report = log.verified()
+    report = log.verify()
 
     assert [] == report.findings
     assert ["schema", "structure", "integrity", "checkpoints", "signatures", "policy"] == report.passes
@@ -99,7 +99,7 @@ def test_an_edited_column_is_found(
 
     log.edit(f"UPDATE {table} SET {column} = ? WHERE {where}", (other(log, table, column, row), *row))
 
-    assert set() != codes(log.verified(signatures=False, policy=table in REPLAYED))
+    assert set() != codes(log.verify(signatures=False, policy=table in REPLAYED))
 
 
 def other(log: VoteLog, table: str, column: str, row: tuple[Any, ...]) -> Any:
@@ -145,7 +145,7 @@ def test_each_change_gives_its_finding_code(log: VoteLog, change: str, expected:
 def test_wrong_weight_mirror_is_one_finding_at_its_entry(log: VoteLog) -> None:
     log.edit("UPDATE vote_ledger SET vote_weight = 7.5 WHERE id = 40")
 
-    report = log.verified()
+    report = log.verify()
 
     assert [("WEIGHT_MIRROR", 39)] == [(finding.code, finding.entry) for finding in report.findings]
 
@@ -222,7 +222,7 @@ def test_changed_derived_data_gives_its_finding_code(log: VoteLog, sql: str, exp
 def test_a_log_without_its_state_row_is_found(log: VoteLog) -> None:
     log.edit("DELETE FROM vote_log")
 
-    report = log.verified()
+    report = log.verify()
 
     assert {"TREE_STATE"} == codes(report)
     assert None is report.origin
@@ -233,7 +233,7 @@ def test_missing_log_is_reported_as_not_checked(tmp_path: Path) -> None:
     for table in TABLES:
         log.edit(f"DELETE FROM {table}")
 
-    assert 3 == log.verified().exit_code
+    assert 3 == log.verify().exit_code
 
 
 def test_checkpoints_count_by_the_key_in_force_at_their_size(log: VoteLog) -> None:
@@ -252,7 +252,7 @@ def test_resealed_log_is_rewritten_history_given_saved_state(built: VoteLog, tmp
     log.agents(2)
     log.put_all(log.ballot("a0", number) for number in range(10))
     log.seal()
-    assert log.verified().ok
+    assert log.verify().ok
     forged = VoteLog(tmp_path / "forged")
     forged.agents(2)
     forged.put_all(forged.ballot("a1", number) for number in range(10))
@@ -260,9 +260,9 @@ def test_resealed_log_is_rewritten_history_given_saved_state(built: VoteLog, tmp
     forged.path.replace(log.path)
     log.tx = apsw.Connection(str(log.path))
 
-    assert {"HISTORY_REWRITTEN"} == codes(log.verified())
-    assert log.verified(accept=True).ok
-    assert log.verified().ok
+    assert {"HISTORY_REWRITTEN"} == codes(log.verify())
+    assert log.verify(accept=True).ok
+    assert log.verify().ok
 
 
 def test_shorter_missing_or_replaced_log_is_a_rollback(built: VoteLog, tmp_path: Path) -> None:
@@ -272,27 +272,27 @@ def test_shorter_missing_or_replaced_log_is_a_rollback(built: VoteLog, tmp_path:
     older = log.copy(tmp_path / "older")
     log.vote("a0", 1)
     log.seal()
-    assert log.verified().ok
+    assert log.verify().ok
     other = VoteLog(tmp_path / "other", origin="cortex/votes/x/y")
     other.seal()
 
     for file, expected in ((older.path, {"ROLLBACK"}), (other.path, {"ROLLBACK"})):
         file.replace(log.path)
         log.tx = apsw.Connection(str(log.path))
-        assert expected == codes(log.verified())
-        assert expected == codes(log.verified(incremental=True))
+        assert expected == codes(log.verify())
+        assert expected == codes(log.verify(incremental=True))
     for table in TABLES:
         log.edit(f"DELETE FROM {table}")
-    assert {"ROLLBACK"} == codes(log.verified())
+    assert {"ROLLBACK"} == codes(log.verify())
 
 
 def test_incremental_run_reads_new_entries_and_agrees_with_a_full_run(log: VoteLog) -> None:
-    first = log.verified(signatures=False, policy=False)
+    first = log.verify(signatures=False, policy=False)
     log.put_all(log.ballot("t0", number % 50) for number in range(1_000))
     log.seal()
 
-    second = log.verified(incremental=True, signatures=False, policy=False)
-    full = log.verified(signatures=False, policy=False)
+    second = log.verify(incremental=True, signatures=False, policy=False)
+    full = log.verify(signatures=False, policy=False)
 
     assert [] == second.findings == full.findings
     assert first.size == second.checked_from
@@ -313,7 +313,7 @@ def test_incremental_run_checks_only_new_entries(log: VoteLog) -> None:
 
 
 def test_saved_state_is_per_log_and_loads_without_votes(log: VoteLog) -> None:
-    assert log.verified().ok
+    assert log.verify().ok
     kept = verified_state.load(log.home, log.path).votes
 
     assert None is verified_state.save(log.home, log.path, [])

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 from msgspec import structs
-from restoring import restored
 from tests.ledger.test_timestamp import made_authority
+from vote_backups import restore_backup
 
 from cortex import backup as maintenance
 from cortex.base import limits, times
@@ -33,11 +33,11 @@ from cortex.ops.votes.resolve import ResolveFact
 from cortex.ops.votes.resubmit import ResubmitVotes
 from cortex.votes.keys import agent_keys
 from cortex.votes.receipts import receipt_file
-from opened import Memory
+from memory_harness import Memory
 
 __all__ = ["made_authority"]
 
-Opening = Callable[..., Memory]
+MemoryFactory = Callable[..., Memory]
 
 
 def agent(memory: Memory, name: str = "ann") -> None:
@@ -182,8 +182,8 @@ def test_new_node_key_is_refused_without_the_admin_key(memory: Memory, tmp_path:
 # Witnesses.
 
 
-def test_a_file_witness_keeps_each_checkpoint(opening: Opening, tmp_path: Path) -> None:
-    memory = opening(witnesses=f"file:{tmp_path / 'witness'}")
+def test_a_file_witness_keeps_each_checkpoint(memory_factory: MemoryFactory, tmp_path: Path) -> None:
+    memory = memory_factory(witnesses=f"file:{tmp_path / 'witness'}")
     memory.call(InitVoteLog())
 
     head = memory.call(MakeVoteCheckpoint())
@@ -193,8 +193,8 @@ def test_a_file_witness_keeps_each_checkpoint(opening: Opening, tmp_path: Path) 
     assert 0 == head.exit_code
 
 
-def test_witness_with_a_larger_log_is_a_rollback(opening: Opening, tmp_path: Path) -> None:
-    memory = opening(witnesses=f"file:{tmp_path / 'witness'}")
+def test_witness_with_a_larger_log_is_a_rollback(memory_factory: MemoryFactory, tmp_path: Path) -> None:
+    memory = memory_factory(witnesses=f"file:{tmp_path / 'witness'}")
     fact = memory.store("one")
     memory.call(InitVoteLog())
     memory.call(Backup(target=str(tmp_path / "backup.db")))
@@ -209,9 +209,9 @@ def test_witness_with_a_larger_log_is_a_rollback(opening: Opening, tmp_path: Pat
     assert 1 == head.exit_code
 
 
-def test_unavailable_witness_is_reported_and_the_checkpoint_is_created(opening: Opening) -> None:
+def test_unavailable_witness_is_reported_and_the_checkpoint_is_created(memory_factory: MemoryFactory) -> None:
     key = cosignature.WitnessSigner("w", b"\1" * 32)
-    memory = opening(witnesses=f"http://127.0.0.1:9/ {key.vkey}")
+    memory = memory_factory(witnesses=f"http://127.0.0.1:9/ {key.vkey}")
     memory.call(InitVoteLog())
 
     head = memory.call(MakeVoteCheckpoint())
@@ -367,8 +367,8 @@ def test_accept_sets_aside_receipts_that_do_not_match(memory: Memory, tmp_path: 
     assert any("that this log lacks from" in told for told in accepted.outside)
 
 
-def test_witness_reveals_a_rewritten_log(opening: Opening, tmp_path: Path) -> None:
-    memory = opening(witnesses=f"file:{tmp_path / 'witness'}")
+def test_witness_reveals_a_rewritten_log(memory_factory: MemoryFactory, tmp_path: Path) -> None:
+    memory = memory_factory(witnesses=f"file:{tmp_path / 'witness'}")
     fact = memory.store("one")
     memory.call(InitVoteLog())
     memory.call(Backup(target=str(tmp_path / "backup.db")))
@@ -387,8 +387,8 @@ def test_witness_reveals_a_rewritten_log(opening: Opening, tmp_path: Path) -> No
     assert {"HISTORY_REWRITTEN"} == codes(rewritten)
 
 
-def test_two_histories_of_one_size_are_a_split_view(opening: Opening, tmp_path: Path) -> None:
-    memory = opening(witnesses=f"file:{tmp_path / 'witness'}")
+def test_two_histories_of_one_size_are_a_split_view(memory_factory: MemoryFactory, tmp_path: Path) -> None:
+    memory = memory_factory(witnesses=f"file:{tmp_path / 'witness'}")
     fact = memory.store("one")
     memory.call(InitVoteLog())
     memory.call(Backup(target=str(tmp_path / "backup.db")))
@@ -425,8 +425,10 @@ def test_damaged_receipts_are_reported_and_refused_if_explicitly_passed(memory: 
         memory.call(VerifyVotes(receipts=[f"{place}.not"]))
 
 
-def test_unreadable_witness_is_unchecked_but_findings_take_precedence(opening: Opening, tmp_path: Path) -> None:
-    memory = opening(witnesses=f"file:{tmp_path / 'witness'}")
+def test_unreadable_witness_is_unchecked_but_findings_take_precedence(
+    memory_factory: MemoryFactory, tmp_path: Path
+) -> None:
+    memory = memory_factory(witnesses=f"file:{tmp_path / 'witness'}")
     fact = memory.store("one")
     memory.call(CastVote(id=fact.id, vote=1))
     (tmp_path / "witness").write_text("junk\n")
@@ -691,7 +693,7 @@ def test_restored_log_resumes_immediately_with_the_admin_key(memory: Memory, tmp
     memory.call(Backup(target=str(tmp_path / "backup.db")))
     memory.call(CastVote(id=fact.id, vote=-1, agent="bob"))
 
-    told = restored(memory, tmp_path / "backup.db")
+    told = restore_backup(memory, tmp_path / "backup.db")
 
     assert told.votes_note is not None
     assert "was resumed" in told.votes_note
@@ -708,7 +710,7 @@ def test_restored_log_refuses_votes_until_the_admin_key_is_available(memory: Mem
     admin = agent_keys.get_admin_path(memory.home, origin)
     admin.rename(tmp_path / "admin")
 
-    told = restored(memory, tmp_path / "backup.db")
+    told = restore_backup(memory, tmp_path / "backup.db")
 
     assert told.votes_note is not None
     assert "vote-ledger init" in told.votes_note
@@ -727,7 +729,7 @@ def test_votes_missing_from_a_backup_are_resubmitted_from_receipts(memory: Memor
     memory.call(CastVote(id=one.id, vote=1, agent="ann"))
     memory.call(Backup(target=str(tmp_path / "backup.db")))
     second = memory.call(CastVote(id=two.id, vote=-1, agent="ann"))
-    restored(memory, tmp_path / "backup.db")
+    restore_backup(memory, tmp_path / "backup.db")
 
     with memory.reopen() as again:
         done = again.call(ResubmitVotes())
@@ -747,7 +749,7 @@ def test_interrupted_resubmit_is_finished_by_the_next(memory: Memory, tmp_path: 
     memory.call(CastVote(id=fact.id, vote=-1, agent="ann"))
     memory.call(Backup(target=str(tmp_path / "backup.db")))
     counted = memory.call(CastVote(id=fact.id, vote=1, agent="ann"))
-    restored(memory, tmp_path / "backup.db")
+    restore_backup(memory, tmp_path / "backup.db")
     place = agent_keys.get_receipts_path(memory.home, origin, "ann")
     before = place.read_bytes()
 
@@ -768,7 +770,7 @@ def test_agent_missing_from_the_backup_must_be_registered_first(memory: Memory, 
     agent(memory)
     memory.call(Backup(target=str(tmp_path / "backup.db")))
     memory.call(CastVote(id=fact.id, vote=1, agent="ann"))
-    restored(memory, tmp_path / "backup.db")
+    restore_backup(memory, tmp_path / "backup.db")
 
     with memory.reopen() as again:
         refused = again.call(ResubmitVotes()).refused
@@ -789,7 +791,7 @@ def test_outdated_ballots_are_reported_separately(memory: Memory, tmp_path: Path
     later = memory.store("three")
     for fact in (two, later):
         memory.call(CastVote(id=fact.id, vote=1, agent="ann"))
-    restored(memory, tmp_path / "backup.db")
+    restore_backup(memory, tmp_path / "backup.db")
 
     with memory.reopen() as again:
         again.call(ReviseFact(id=two.id, content="another text"))

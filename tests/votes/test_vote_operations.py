@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 from nacl.signing import SigningKey
-from tests.opened import Clock, Memory
+from tests.memory_harness import Clock, Memory
 
 from cortex.base.ids import uuid7
 from cortex.errors import CortexError, Forbidden
@@ -206,7 +206,7 @@ def test_hundred_concurrent_votes_score_eleven_under_the_linear_rule(memory: Mem
     event = PolicySet(memory.clock(), context.new_id(), key.public, log.origin, policy.LINEAR, 1)
     order(memory, sign(event, key))
 
-    answers = memory.together([CastVote(id=fact.id, vote=1, agent=f"agent-{number}") for number in range(100)])
+    answers = memory.call_concurrently([CastVote(id=fact.id, vote=1, agent=f"agent-{number}") for number in range(100)])
 
     assert [11.0, 100] == [max(answer.consensus_score for answer in answers), len({a.entry for a in answers})]
     assert 11.0 == memory.call(ReadVotes(id=fact.id)).consensus_score
@@ -267,7 +267,7 @@ def test_two_requests_with_one_vote_id_at_once_are_one_vote(memory: Memory) -> N
     trusted(memory, "ann")
     size, vote_id = state(memory).size, uuid7(1_000_000)
 
-    answers = memory.together([CastVote(id=fact.id, vote=1, agent="ann", vote_id=vote_id) for _ in range(8)])
+    answers = memory.call_concurrently([CastVote(id=fact.id, vote=1, agent="ann", vote_id=vote_id) for _ in range(8)])
 
     assert (size + 1, 1) == (state(memory).size, len({answer.entry for answer in answers}))
     assert [False] + [True] * 7 == sorted(answer.repeated for answer in answers)
@@ -490,7 +490,7 @@ def test_concurrent_votes_are_each_stored_once(memory: Memory) -> None:
     size = state(memory).size
     requests = [CastVote(id=facts[n % 10].id, vote=1, agent=f"agent-{n % 8}") for n in range(400)]
 
-    answers = memory.together(requests)
+    answers = memory.call_concurrently(requests)
 
     assert sorted(answer.entry for answer in answers) == list(range(size, size + 400))
     assert (size + 400, 400) == (state(memory).size, len({answer.vote_id for answer in answers}))

@@ -10,7 +10,7 @@ import apsw
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
-from vote_kit import VoteLog, busy, codes, digest_of, fact_id, forge, public, relink
+from vote_kit import VoteLog, build_varied_log, codes, digest_of, fact_id, forge, public, relink
 
 from cortex.base.progress import ignore_progress
 from cortex.errors import CortexError
@@ -24,7 +24,7 @@ from sampling import examples
 
 @pytest.fixture(scope="module")
 def built(tmp_path_factory: pytest.TempPathFactory) -> VoteLog:
-    return busy(tmp_path_factory.mktemp("built"))
+    return build_varied_log(tmp_path_factory.mktemp("built"))
 
 
 @pytest.fixture
@@ -33,7 +33,7 @@ def log(built: VoteLog, tmp_path: Path) -> VoteLog:
 
 
 def found(log: VoteLog, **options: Any) -> list[tuple[str, int | None]]:
-    return [(finding.code, finding.entry) for finding in log.verified(**options).findings]
+    return [(finding.code, finding.entry) for finding in log.verify(**options).findings]
 
 
 def test_replay_reproduces_the_tables_byte_for_byte(log: VoteLog) -> None:
@@ -112,11 +112,11 @@ def test_any_history_replays_the_same_in_one_or_two_steps(
     log.keys["a4"] = log.keys["a40"]
     for action in actions:
         play(log, *action)
-    first = log.verified()
+    first = log.verify()
     for action in later:
         play(log, *action)
 
-    second, full = log.verified(incremental=True), log.verified()
+    second, full = log.verify(incremental=True), log.verify()
 
     assert [] == first.findings == second.findings == full.findings
     assert replay.dump(log.tx) == replay.dump(replay.replay(replay.read_events(log.tx, log.origin)))
@@ -165,7 +165,7 @@ def test_table_that_disagrees_with_the_votes_is_found(log: VoteLog, sql: str) ->
 def test_a_finding_names_table_and_row(log: VoteLog) -> None:
     log.tx.execute("UPDATE vote_agent SET for_e6 = 9000000 WHERE name = 'a0'")
 
-    what = log.verified().findings[0].what
+    what = log.verify().findings[0].what
 
     assert re.fullmatch("vote_agent a0 has for_e6 9000000, but replaying the votes gives [0-9]{1,7}", what)
 
@@ -175,7 +175,7 @@ def test_a_finding_names_each_column_that_differs_and_no_other(log: VoteLog) -> 
     sigma, verdict = log.tx.execute(f"SELECT sigma_e6, verdict {row}", (fact_id(5),)).fetchone()
     log.tx.execute("UPDATE vote_tally SET verdict = 'perhaps', sigma_e6 = 7 WHERE fact = ?", (fact_id(5),))
 
-    what = log.verified().findings[0].what
+    what = log.verify().findings[0].what
 
     told = f"has sigma_e6 7, but replaying the votes gives {sigma}; verdict perhaps, but replaying the votes gives {verdict}"
     assert f"vote_tally {fact_id(5)}, {digest_of(5)} {told}" == what
@@ -185,7 +185,7 @@ def test_missing_and_extra_rows_are_reported(log: VoteLog) -> None:
     log.tx.execute("DELETE FROM vote_agent WHERE name = 'a0'")
     log.tx.execute("INSERT INTO vote_agent SELECT 'zoe', level, for_e6, against_e6, day, since FROM vote_agent LIMIT 1")
 
-    found = [finding.what for finding in log.verified().findings]
+    found = [finding.what for finding in log.verify().findings]
 
     assert [
         "vote_agent a0 is missing, but replaying the votes gives a row",
@@ -242,28 +242,28 @@ def copy_of(log: VoteLog) -> Path:
 
 
 def test_incremental_run_resumes_the_copy_and_compares_touched_rows(log: VoteLog) -> None:
-    assert log.verified().ok
+    assert log.verify().ok
     size = apsw.Connection(str(copy_of(log))).execute("SELECT size FROM vote_log").fetchone()
     log.wait(days=3)
     for name in ("t0", "a0", "u0"):
         log.vote(name, 6)
     log.trust("t0", "standard")
 
-    report = log.verified(incremental=True)
+    report = log.verify(incremental=True)
 
     assert [] == report.findings
     assert size == (report.checked_from,)
     assert [file.suffix for file in sorted(copy_of(log).parent.iterdir())] == [".json", ".votes"]
     log.vote("a0", 6, -1)
     log.tx.execute("UPDATE vote_tally SET sigma_e6 = sigma_e6 + 1 WHERE fact = ?", (fact_id(6),))
-    assert {"STATE_POLICY"} == codes(log.verified(incremental=True))
+    assert {"STATE_POLICY"} == codes(log.verify(incremental=True))
     log.tx.execute("UPDATE vote_tally SET sigma_e6 = sigma_e6 - 1 WHERE fact = ?", (fact_id(6),))
-    assert log.verified(incremental=True).ok
+    assert log.verify(incremental=True).ok
 
 
 @pytest.mark.parametrize("damage", ["gone", "junk", "cut", "empty", "other log", "edited", "longer", "older schema"])
 def test_unusable_copy_is_replaced_without_a_finding(log: VoteLog, tmp_path: Path, damage: str) -> None:
-    assert log.verified().ok
+    assert log.verify().ok
     file = copy_of(log)
     log.vote("a0", 3)
     match damage:
@@ -277,7 +277,7 @@ def test_unusable_copy_is_replaced_without_a_finding(log: VoteLog, tmp_path: Pat
             file.write_bytes(b"")
         case "other log":
             other = VoteLog(tmp_path / "other", origin="cortex/votes/x/y")
-            assert other.verified().ok
+            assert other.verify().ok
             copy_of(other).replace(file)
         case "edited" | "older schema":
             connection = apsw.Connection(str(file))
@@ -289,36 +289,36 @@ def test_unusable_copy_is_replaced_without_a_finding(log: VoteLog, tmp_path: Pat
             ahead = log.copy(tmp_path / "ahead")
             ahead.vote("a0", 4)
             ahead.vote("a0", 5)
-            assert ahead.verified().ok
+            assert ahead.verify().ok
             copy_of(ahead).replace(file)
 
-    assert [] == log.verified(incremental=True).findings
+    assert [] == log.verify(incremental=True).findings
     log.vote("a0", 4, -1)
-    report = log.verified(incremental=True)
+    report = log.verify(incremental=True)
     assert ([], None) == (report.findings, report.not_remembered)
 
 
 def test_copy_in_use_by_another_verification_is_left_alone(log: VoteLog) -> None:
-    assert log.verified().ok
+    assert log.verify().ok
     log.vote("a0", 3)
     other = apsw.Connection(str(copy_of(log)))
     other.execute("BEGIN EXCLUSIVE")
 
-    report = log.verified(incremental=True)
+    report = log.verify(incremental=True)
 
     assert [] == report.findings
     assert "must start from the beginning" in (report.not_remembered or "")
     other.execute("ROLLBACK")
     other.close()
-    assert None is log.verified(incremental=True).not_remembered
+    assert None is log.verify(incremental=True).not_remembered
 
 
 def test_leftover_journal_is_not_applied_to_a_new_copy(log: VoteLog) -> None:
-    assert log.verified().ok
+    assert log.verify().ok
     journal = copy_of(log).with_name(f"{copy_of(log).name}-journal")
     journal.write_bytes(b"\xd9\xd5\x05\xf9\x20\xa1\x63\xd7" + b"\x00" * 2_000)
 
-    assert log.verified().ok
+    assert log.verify().ok
 
     assert not journal.exists()
 
@@ -326,7 +326,7 @@ def test_leftover_journal_is_not_applied_to_a_new_copy(log: VoteLog) -> None:
 def test_unsavable_copy_leaves_no_files_and_verification_completes(log: VoteLog) -> None:
     (copy_of(log) / "in the way").mkdir(parents=True)
 
-    report = log.verified()
+    report = log.verify()
 
     assert [] == report.findings
     assert "must start from the beginning" in (report.not_remembered or "")
@@ -334,12 +334,12 @@ def test_unsavable_copy_leaves_no_files_and_verification_completes(log: VoteLog)
 
 
 def test_run_with_findings_saves_neither_state_nor_copy(log: VoteLog) -> None:
-    assert log.verified().ok
+    assert log.verify().ok
     kept = copy_of(log).read_bytes()
     forge(log, log.ballot("t0", 1, agent="a1"))
 
-    assert not log.verified(incremental=True).ok
-    assert not log.verified().ok
+    assert not log.verify(incremental=True).ok
+    assert not log.verify().ok
 
     assert kept == copy_of(log).read_bytes()
 
@@ -352,7 +352,7 @@ def test_leftovers_of_killed_runs_are_removed_but_live_files_are_not(log: VoteLo
     junk.write_bytes(b"junk")
     other = replay_copy.open_blank(str(live))
 
-    assert log.verified().ok
+    assert log.verify().ok
 
     assert sorted([live, verified_state.get_state_path(log.home, log.path), copy_of(log)]) == sorted(folder.iterdir())
     other.close()

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 from nacl.signing import SigningKey
-from vote_kit import VoteLog, busy, codes, digest_of, forge, public, relink, seed_of
+from vote_kit import VoteLog, build_varied_log, codes, derive_key, digest_of, forge, public, relink
 
 from cortex.base.progress import ignore_progress
 from cortex.ledger.findings import Findings
@@ -17,7 +17,7 @@ from cortex.votes.verification import key_validity, replay, replay_copy, signatu
 
 @pytest.fixture(scope="module")
 def built(tmp_path_factory: pytest.TempPathFactory) -> VoteLog:
-    return busy(tmp_path_factory.mktemp("built"))
+    return build_varied_log(tmp_path_factory.mktemp("built"))
 
 
 @pytest.fixture
@@ -27,12 +27,12 @@ def log(built: VoteLog, tmp_path: Path) -> VoteLog:
 
 def signed_by(log: VoteLog, **options: Any) -> list[tuple[str, int | None]]:
     """What the integrity and signature passes find, and where."""
-    report = log.verified(policy=False, **options)
+    report = log.verify(policy=False, **options)
     return [(finding.code, finding.entry) for finding in report.findings]
 
 
 def test_each_signature_of_each_event_is_checked(log: VoteLog) -> None:
-    report = log.verified()
+    report = log.verify()
 
     # An agent vouched for, a key that another one adds, a new admin key: two signatures each.
     assert report.size + 8 == report.signatures
@@ -55,7 +55,7 @@ def test_an_edited_signature_is_found_at_its_vote_and_at_its_event(log: VoteLog)
 
 def test_vote_forged_with_an_unregistered_key_is_found(log: VoteLog) -> None:
     ballot = log.ballot("t0", 1).event
-    own = seed_of("mallory")
+    own = derive_key("mallory")
     told = events.build_message(ballot)
 
     one = forge(log, Signed(ballot, (own.sign(told).signature,)))
@@ -80,7 +80,7 @@ def test_a_vote_of_another_agent_with_ones_own_key_is_not_valid(log: VoteLog) ->
 @pytest.mark.parametrize(("name", "number"), [("a1", 0), ("a2", 0), ("u1", 0)], ids=["rotated", "revoked", "all"])
 def test_ended_key_is_valid_only_for_earlier_entries(log: VoteLog, name: str, number: int) -> None:
     assert [] == signed_by(log)
-    log.keys[name] = seed_of(name, number)
+    log.keys[name] = derive_key(name, number)
 
     idx = forge(log, log.ballot(name, 3))
 
@@ -106,18 +106,18 @@ def test_ended_key_is_valid_only_for_earlier_entries(log: VoteLog, name: str, nu
     ],
 )
 def test_unauthorized_event_is_not_valid(log: VoteLog, kind: str) -> None:
-    own, old = seed_of("mallory"), seed_of("admin")
+    own, old = derive_key("mallory"), derive_key("admin")
     mine, before = public(own), public(old)
-    change = {"agent": "t0", "by": mine, "custody": "agent", "key": public(seed_of("x")), "projects": ["*"]}
+    change = {"agent": "t0", "by": mine, "custody": "agent", "key": public(derive_key("x")), "projects": ["*"]}
     new = {"agent": "m", "custody": "agent", "projects": ["*"], "admin": None, "trust": "untrusted", "key": mine}
     made: dict[str, tuple[Any, tuple[SigningKey, ...]]] = {
         "genesis": (log.event(events.Genesis, key=mine, policy=LINEAR, vkey="x"), (own,)),
         "agent": (log.event(events.AgentRegistered, **new | {"key": before}), (old,)),
         "again": (log.event(events.AgentRegistered, **new | {"agent": "t0"}), (own,)),
         "vouched": (log.event(events.AgentRegistered, **new | {"admin": before, "trust": "trusted"}), (own, old)),
-        "add": (log.event(events.KeyChanged, **change, op="add"), (own, seed_of("x"))),
+        "add": (log.event(events.KeyChanged, **change, op="add"), (own, derive_key("x"))),
         "rotate": (log.event(events.KeyChanged, **change | {"by": public(log.admin)}, op="rotate"),
-                   (log.admin, seed_of("x"))),
+                   (log.admin, derive_key("x"))),
         "revoke": (log.event(events.KeyChanged, **change | {"by": before, "key": public(log.keys["t0"]),
                                                             "custody": None, "projects": None}, op="revoke"), (old,)),
         "known key": (log.event(events.KeyChanged, **change | {"by": public(log.keys["t0"]), "key": before}, op="add"),
@@ -139,8 +139,8 @@ def test_unauthorized_event_is_not_valid(log: VoteLog, kind: str) -> None:
 
 
 def test_key_swapped_in_its_registration_event_fails_the_signature(log: VoteLog) -> None:
-    swapped = public(seed_of("mallory"))
-    log.edit("UPDATE vote_ledger SET event = replace(event, ?, ?) WHERE id = 2", (public(seed_of("a0")), swapped))
+    swapped = public(derive_key("mallory"))
+    log.edit("UPDATE vote_ledger SET event = replace(event, ?, ?) WHERE id = 2", (public(derive_key("a0")), swapped))
     relink(log, 1)
 
     assert ("EVENT_SIG", 1) == signed_by(log)[0]
@@ -157,7 +157,7 @@ def test_replayed_vote_or_event_is_found(log: VoteLog, incremental: bool) -> Non
     idx = forge(log, vote)
     log.tx.execute(text.replace("UNIQUE ", ""))
 
-    report = log.verified(incremental=incremental, policy=False)
+    report = log.verify(incremental=incremental, policy=False)
     assert {"SCHEMA", "EVENT_TWICE"} == codes(report)
     assert [idx] == [finding.entry for finding in report.findings if finding.code == "EVENT_TWICE"]
 
@@ -175,13 +175,13 @@ def test_keys_from_the_copy_match_the_leaves_at_every_size(log: VoteLog) -> None
 def test_keys_from_an_older_copy_are_updated_from_the_leaves(built: VoteLog, tmp_path: Path) -> None:
     log = VoteLog(tmp_path)
     log.agents(2)
-    assert log.verified().ok
+    assert log.verify().ok
     log.rotate("a0")
     log.vote("a0", 1)
-    assert log.verified(incremental=True, policy=False).ok
+    assert log.verify(incremental=True, policy=False).ok
     log.vote("a0", 2)
 
-    report = log.verified(incremental=True)
+    report = log.verify(incremental=True)
 
     assert [] == report.findings
     assert 1 == report.signatures

@@ -8,18 +8,18 @@ from tests.ledger.test_timestamp import serving as serving_stamps
 
 from cortex.ops.ledger.ledger import MakeCheckpoint
 from cortex.ops.votes.log import InitVoteLog, MakeVoteCheckpoint
-from opened import Memory
-from served import serving
+from memory_harness import Memory
 from suites import needs_program
+from witness_process import run_witness
 
 __all__ = ["made_authority"]
 
-Opening = Callable[..., Memory]
+MemoryFactory = Callable[..., Memory]
 
 
 @needs_program("openssl")
 def test_timestamp_is_stored_and_stays_valid_after_cosigning(
-    authority: Authority, opening: Opening, tmp_path: Path
+    authority: Authority, memory_factory: MemoryFactory, tmp_path: Path
 ) -> None:
     roots = tmp_path / "roots.pem"
     roots.write_bytes(authority.root())
@@ -27,11 +27,11 @@ def test_timestamp_is_stored_and_stays_valid_after_cosigning(
         lambda question: (200, "Content-Type: application/timestamp-reply", authority.answer(question))
     )
     with asked as (url, seen):
-        memory = opening(timestamp_url=url, timestamp_roots=str(roots))
+        memory = memory_factory(timestamp_url=url, timestamp_roots=str(roots))
         vkey = memory.call(InitVoteLog()).vkey
         first = memory.call(MakeVoteCheckpoint(timestamp=True)).timestamp
-        with serving(tmp_path / "witness", vkey) as target:
-            opening(witnesses=target).call(MakeVoteCheckpoint())
+        with run_witness(tmp_path / "witness", vkey) as target:
+            memory_factory(witnesses=target).call(MakeVoteCheckpoint())
         again = memory.call(MakeVoteCheckpoint(timestamp=True)).timestamp
 
     assert first is not None
@@ -41,10 +41,10 @@ def test_timestamp_is_stored_and_stays_valid_after_cosigning(
 
 
 @needs_program("openssl")
-def test_timestamp_without_roots_is_stored_but_unchecked(authority: Authority, opening: Opening) -> None:
+def test_timestamp_without_roots_is_stored_but_unchecked(authority: Authority, memory_factory: MemoryFactory) -> None:
     kind = "Content-Type: application/timestamp-reply"
     with serving_stamps(lambda question: (200, kind, authority.answer(question))) as (url, _):
-        memory = opening(timestamp_url=url)
+        memory = memory_factory(timestamp_url=url)
         memory.store("one")
         stamp = memory.call(MakeCheckpoint(timestamp=True)).timestamp
 

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.conftest import Opening
+from tests.conftest import MemoryFactory
 
 from cortex.memory.model import StoredFact
 from cortex.ops.facts.projects import RenameProject
@@ -19,12 +19,12 @@ from cortex.ops.votes.ballots import CastVote
 from cortex.ops.votes.log import VerifyVotes
 from cortex.ops.votes.resolve import ResolveFact
 from cortex.votes.verification.replay_copy import open_blank
-from opened import Memory
+from memory_harness import Memory
 
 
 @pytest.fixture
-def memory(opening: Opening) -> Memory:
-    return opening(embedder_kind="none")
+def memory(memory_factory: MemoryFactory) -> Memory:
+    return memory_factory(embedder_kind="none")
 
 
 def vote(memory: Memory, fact: StoredFact, agent: str = "a", cast: Any = 1, reason: str | None = None) -> str:

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from watching import look, runs, webhook
+from scheduled_checks import list_runs, run_checks_once, webhook
 
 from cortex.base import metrics
 from cortex.ledger import chain, checkpoint
@@ -22,10 +22,10 @@ from cortex.ops.node.database_file import ReadStatus
 from cortex.ops.verification.schedule import claim
 from cortex.ops.votes.ballots import CastVote
 from cortex.ops.votes.log import InitVoteLog, MakeVoteCheckpoint, VerifyVotes
-from opened import Memory
-from served import serving
+from memory_harness import Memory
+from witness_process import run_witness
 
-Opening = Callable[..., Memory]
+MemoryFactory = Callable[..., Memory]
 
 
 def figure(metric: metrics.Metric[metrics.MetricValue], *labels: str) -> float:
@@ -43,32 +43,32 @@ def voted(memory: Memory) -> Memory:
 
 
 def test_watch_verifies_fully_then_incrementally_then_fully_after_a_day(voted: Memory) -> None:
-    look(voted, workers=True)
-    look(voted, workers=True)
+    run_checks_once(voted, workers=True)
+    run_checks_once(voted, workers=True)
     voted.clock.advance(hours=1)
-    look(voted, workers=True)
+    run_checks_once(voted, workers=True)
     voted.clock.advance(hours=23)
-    look(voted, workers=True)
+    run_checks_once(voted, workers=True)
 
     both = [("transactions", 1), ("votes", 1)]
-    assert [(*log, part) for part in (0, 1, 0) for log in both] == runs(voted)
+    assert [(*log, part) for part in (0, 1, 0) for log in both] == list_runs(voted)
 
 
 def test_a_run_of_another_process_counts(voted: Memory) -> None:
-    look(voted)
+    run_checks_once(voted)
 
     with voted.reopen() as other:
-        look(other)
+        run_checks_once(other)
 
-    assert 2 == len(runs(voted))
+    assert 2 == len(list_runs(voted))
 
 
 def test_manual_run_counts(voted: Memory) -> None:
     voted.call(VerifyVotes())
 
-    look(voted)
+    run_checks_once(voted)
 
-    assert [("votes", 1, 0), ("transactions", 1, 0)] == runs(voted)
+    assert [("votes", 1, 0), ("transactions", 1, 0)] == list_runs(voted)
 
 
 @pytest.mark.parametrize("left_out", ["signatures", "policy", "text"])
@@ -76,49 +76,49 @@ def test_manual_run_that_skips_a_pass_does_not_count(voted: Memory, left_out: st
     voted.call(VerifyVotes(**{left_out: False}))
     voted.call(VerifyLedger(text=left_out != "text"))
 
-    look(voted)
+    run_checks_once(voted)
 
     counted = [("transactions", 1, 0), ("votes", 1, 0)] if left_out == "text" else [("votes", 1, 0)]
-    assert counted == runs(voted)[2:]
+    assert counted == list_runs(voted)[2:]
 
 
 def test_changed_schema_is_not_reverified_on_every_poll(voted: Memory) -> None:
     with voted.sql() as connection:
         connection.execute("ALTER TABLE vote_reason ADD COLUMN more TEXT")
 
-    look(voted)
-    look(voted)
+    run_checks_once(voted)
+    run_checks_once(voted)
 
-    assert [("transactions", 0, 0), ("votes", 0, 0)] == runs(voted)
+    assert [("transactions", 0, 0), ("votes", 0, 0)] == list_runs(voted)
 
 
 def test_run_with_junk_passes_does_not_count(voted: Memory) -> None:
-    look(voted)
+    run_checks_once(voted)
     with voted.sql() as connection:
         connection.execute("UPDATE vote_integrity_checks SET passes = 'junk'")
 
-    look(voted)
+    run_checks_once(voted)
 
-    assert 4 == len(runs(voted))
+    assert 4 == len(list_runs(voted))
 
 
-def test_watch_can_be_disabled(opening: Opening) -> None:
-    memory = opening(verify_every_seconds=0, verify_full_seconds=0)
+def test_watch_can_be_disabled(memory_factory: MemoryFactory) -> None:
+    memory = memory_factory(verify_every_seconds=0, verify_full_seconds=0)
     memory.store("one")
 
-    look(memory)
+    run_checks_once(memory)
 
-    assert [] == runs(memory)
+    assert [] == list_runs(memory)
 
 
 def test_clock_set_back_does_not_delay_verification(voted: Memory) -> None:
-    look(voted)
+    run_checks_once(voted)
     voted.clock.advance(days=-3)
 
-    look(voted)
-    look(voted)
+    run_checks_once(voted)
+    run_checks_once(voted)
 
-    assert 4 == len(runs(voted))
+    assert 4 == len(list_runs(voted))
 
 
 def test_only_one_process_verifies_at_a_time(voted: Memory) -> None:
@@ -144,9 +144,9 @@ def test_only_one_process_verifies_at_a_time(voted: Memory) -> None:
 
 
 def test_an_empty_file_has_nothing_to_verify(memory: Memory) -> None:
-    look(memory)
+    run_checks_once(memory)
 
-    assert [] == runs(memory)
+    assert [] == list_runs(memory)
 
 
 # What is found.
@@ -159,7 +159,7 @@ def test_a_finding_is_counted_logged_and_shown_by_status(voted: Memory, caplog: 
         connection.execute("UPDATE vote_ledger SET vote = -1 WHERE kind = 'vote'")
 
     with caplog.at_level(logging.ERROR, "cortex.ledger"):
-        look(voted)
+        run_checks_once(voted)
 
     logged = [json.loads(record.message) for record in caplog.records if record.name == "cortex.ledger"]
     assert before + 1 == figure(metrics.VERIFICATION_FINDINGS, "votes", "LEAF_HASH")
@@ -172,20 +172,20 @@ def test_a_finding_is_counted_logged_and_shown_by_status(voted: Memory, caplog: 
 def test_runs_and_times_are_exported_as_metrics(voted: Memory) -> None:
     before = figure(metrics.VERIFICATION_RUNS, "votes", "valid")
 
-    look(voted)
+    run_checks_once(voted)
 
     assert before + 1 == figure(metrics.VERIFICATION_RUNS, "votes", "valid")
     assert 1_772_442_000.0 == figure(metrics.LAST_VERIFICATION, "votes")
 
 
 def test_completely_removed_log_is_a_rollback(voted: Memory) -> None:
-    look(voted)
+    run_checks_once(voted)
     with voted.sql() as connection:
         connection.execute("DROP TRIGGER vote_ledger_stay")
         for table in ("vote_ledger", "vote_log", "vote_seal", "vote_checkpoints", "vote_integrity_checks"):
             connection.execute(f"DELETE FROM {table}")
 
-    look(voted)
+    run_checks_once(voted)
 
     assert "ROLLBACK" in {run.log: run for run in voted.call(ReadStatus()).verified}["votes"].codes
 
@@ -193,9 +193,9 @@ def test_completely_removed_log_is_a_rollback(voted: Memory) -> None:
 # The webhook.
 
 
-def test_a_finding_is_sent_to_the_webhook_without_contents(opening: Opening) -> None:
+def test_a_finding_is_sent_to_the_webhook_without_contents(memory_factory: MemoryFactory) -> None:
     with webhook(200) as (url, got):
-        alerts = Alerts(opening(alert_webhook=url).app.context.settings.alert_webhook)
+        alerts = Alerts(memory_factory(alert_webhook=url).app.context.settings.alert_webhook)
 
         alerts.report_findings("verification", "votes", "cortex/votes/a/b", ["LEAF_HASH", "LEAF_HASH", "GAP"])
         alerts.flush(10)
@@ -206,10 +206,10 @@ def test_a_finding_is_sent_to_the_webhook_without_contents(opening: Opening) -> 
     assert {"event", "log", "origin", "at", "findings"} == set(body)
 
 
-def test_temporarily_failing_webhook_is_retried(opening: Opening, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_temporarily_failing_webhook_is_retried(memory_factory: MemoryFactory, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(runtime_alerts, "ALERT_PAUSE_SECONDS", 0.01)
     with webhook(503, 200) as (url, got):
-        alerts = Alerts(opening(alert_webhook=url).app.context.settings.alert_webhook)
+        alerts = Alerts(memory_factory(alert_webhook=url).app.context.settings.alert_webhook)
 
         alerts.report_findings("verification", "votes", None, ["GAP"])
         alerts.flush(10)
@@ -218,10 +218,10 @@ def test_temporarily_failing_webhook_is_retried(opening: Opening, monkeypatch: p
 
 
 def test_refusing_webhook_is_not_retried_and_its_url_is_not_logged(
-    opening: Opening, caplog: pytest.LogCaptureFixture
+    memory_factory: MemoryFactory, caplog: pytest.LogCaptureFixture
 ) -> None:
     with webhook(404) as (url, got), caplog.at_level(logging.WARNING, "cortex.ledger"):
-        alerts = Alerts(opening(alert_webhook=url).app.context.settings.alert_webhook)
+        alerts = Alerts(memory_factory(alert_webhook=url).app.context.settings.alert_webhook)
 
         alerts.report_findings("verification", "votes", None, ["GAP"])
         alerts.flush(10)
@@ -231,10 +231,10 @@ def test_refusing_webhook_is_not_retried_and_its_url_is_not_logged(
     assert "s3cret" not in caplog.text
 
 
-def test_reporting_does_not_wait_for_the_webhook(opening: Opening) -> None:
+def test_reporting_does_not_wait_for_the_webhook(memory_factory: MemoryFactory) -> None:
     asked, answer = threading.Event(), threading.Event()
-    with webhook(200, asked=asked, answer=answer) as (url, got):
-        alerts = Alerts(opening(alert_webhook=url).app.context.settings.alert_webhook)
+    with webhook(200, arrived=asked, release=answer) as (url, got):
+        alerts = Alerts(memory_factory(alert_webhook=url).app.context.settings.alert_webhook)
 
         alerts.report_findings("verification", "votes", None, ["GAP"])
 
@@ -247,11 +247,11 @@ def test_reporting_does_not_wait_for_the_webhook(opening: Opening) -> None:
 
 
 def test_an_unreachable_webhook_is_logged_once(
-    opening: Opening, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+    memory_factory: MemoryFactory, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(runtime_alerts, "ALERT_PAUSE_SECONDS", 0.01)
     with webhook(200) as (url, _):
-        alerts = Alerts(opening(alert_webhook=url).app.context.settings.alert_webhook)
+        alerts = Alerts(memory_factory(alert_webhook=url).app.context.settings.alert_webhook)
 
     alerts.report_findings("verification", "votes", None, ["GAP"])
     alerts.flush(60)
@@ -260,12 +260,12 @@ def test_an_unreachable_webhook_is_logged_once(
 
 
 def test_alerts_beyond_the_queue_limit_are_dropped_and_logged(
-    opening: Opening, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+    memory_factory: MemoryFactory, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(runtime_alerts, "ALERTS_WAITING_MAX", 1)
     asked, answer = threading.Event(), threading.Event()
-    with webhook(200, asked=asked, answer=answer) as (url, got):
-        alerts = Alerts(opening(alert_webhook=url).app.context.settings.alert_webhook)
+    with webhook(200, arrived=asked, release=answer) as (url, got):
+        alerts = Alerts(memory_factory(alert_webhook=url).app.context.settings.alert_webhook)
         alerts.report_findings("verification", "votes", None, ["GAP"])
         assert asked.wait(60)
 
@@ -281,7 +281,9 @@ def test_alerts_beyond_the_queue_limit_are_dropped_and_logged(
 # Witnesses.
 
 
-def test_witness_receives_each_checkpoint_of_both_logs_once(memory: Memory, opening: Opening, tmp_path: Path) -> None:
+def test_witness_receives_each_checkpoint_of_both_logs_once(
+    memory: Memory, memory_factory: MemoryFactory, tmp_path: Path
+) -> None:
     fact = memory.store("one")
     vkeys = [memory.call(InitVoteLog()).vkey]
     with memory.sql() as connection:
@@ -289,11 +291,11 @@ def test_witness_receives_each_checkpoint_of_both_logs_once(memory: Memory, open
     memory.call(CastVote(id=fact.id, vote=1))
     memory.call(MakeVoteCheckpoint())
 
-    with serving(tmp_path / "witness", *vkeys) as target:
-        watched = opening(witnesses=target)
-        look(watched)
+    with run_witness(tmp_path / "witness", *vkeys) as target:
+        watched = memory_factory(witnesses=target)
+        run_checks_once(watched)
         first = notes(watched)
-        look(watched)
+        run_checks_once(watched)
 
         assert first == notes(watched)
         assert [2, 2] == [note.count("\n— ") for note in first]
@@ -310,9 +312,9 @@ def notes(memory: Memory) -> list[str]:
 
 
 def test_a_witness_that_has_seen_another_history_raises_an_alarm(
-    opening: Opening, tmp_path: Path, caplog: pytest.LogCaptureFixture
+    memory_factory: MemoryFactory, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    memory = opening(witnesses=f"file:{tmp_path / 'witness'}")
+    memory = memory_factory(witnesses=f"file:{tmp_path / 'witness'}")
     fact = memory.store("one")
     origin = memory.call(InitVoteLog()).origin
     forged = checkpoint.sign(Checkpoint(origin, 1, bytes(32)), memory.app.context.node_key.load_signer(origin))
@@ -321,7 +323,7 @@ def test_a_witness_that_has_seen_another_history_raises_an_alarm(
     memory.call(MakeVoteCheckpoint(witness=False))
 
     with caplog.at_level(logging.ERROR, "cortex.ledger"):
-        look(memory)
+        run_checks_once(memory)
 
     told = [json.loads(record.message) for record in caplog.records]
     assert {"event": "witness", "log": "votes", "code": "HISTORY_REWRITTEN", "count": 1} in told
@@ -331,8 +333,8 @@ def test_a_witness_that_has_seen_another_history_raises_an_alarm(
 # Ending.
 
 
-def test_watch_stops_promptly_with_its_application(tmp_path: Path, opening: Opening) -> None:
-    memory = opening()
+def test_watch_stops_promptly_with_its_application(tmp_path: Path, memory_factory: MemoryFactory) -> None:
+    memory = memory_factory()
     before = {thread.name for thread in threading.enumerate()}
 
     memory.close()

@@ -6,8 +6,8 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from tests.conftest import Opening
-from watching import NO_TEXT, alarms, edit, look, looks, runs
+from scheduled_checks import INVALID_UTF8, edit, list_alarms, list_runs, run_checks, run_checks_once
+from tests.conftest import MemoryFactory
 
 from cortex.base import times
 from cortex.errors import Unavailable
@@ -20,7 +20,7 @@ from cortex.ops.verification import facts_log, runner, votes_log
 from cortex.ops.verification.schedule import VerificationScheduler
 from cortex.ops.votes.ballots import CastVote
 from cortex.ops.votes.log import InitVoteLog, MakeVoteCheckpoint, VerifyVotes
-from opened import Memory
+from memory_harness import Memory
 
 BOTH = [("transactions", 1, 0), ("votes", 1, 0)]
 
@@ -37,31 +37,31 @@ def voted(memory: Memory) -> Memory:
 
 @pytest.mark.parametrize("column", ["passes", "finished_at", "findings", "log"])
 def test_runs_with_invalid_text_do_not_count(voted: Memory, column: str) -> None:
-    look(voted)
-    edit(voted, f"UPDATE vote_integrity_checks SET {column} = {NO_TEXT}")
+    run_checks_once(voted)
+    edit(voted, f"UPDATE vote_integrity_checks SET {column} = {INVALID_UTF8}")
 
-    look(voted)
+    run_checks_once(voted)
 
-    assert BOTH == runs(voted)[2:]
+    assert BOTH == list_runs(voted)[2:]
 
 
 @pytest.mark.parametrize("nested", ["[" * 200_000, "[" * 50_000 + "]" * 50_000])
 def test_too_deeply_nested_runs_do_not_count(voted: Memory, nested: str) -> None:
-    look(voted)
+    run_checks_once(voted)
     with voted.sql() as connection:
         connection.execute("UPDATE vote_integrity_checks SET passes = ?, findings = ?", (nested, nested))
 
-    look(voted)
+    run_checks_once(voted)
 
-    assert BOTH == runs(voted)[2:]
+    assert BOTH == list_runs(voted)[2:]
 
 
 @pytest.mark.parametrize(
     ("statement", "log"),
     [
-        (f"UPDATE vote_log SET origin = {NO_TEXT}", "votes"),
+        (f"UPDATE vote_log SET origin = {INVALID_UTF8}", "votes"),
         ("DROP TABLE vote_log", "votes"),
-        (f"UPDATE ledger_log SET origin = {NO_TEXT}", "transactions"),
+        (f"UPDATE ledger_log SET origin = {INVALID_UTF8}", "transactions"),
         ("DROP TABLE ledger_log", "transactions"),
     ],
 )
@@ -71,33 +71,33 @@ def test_unreadable_state_row_makes_only_its_log_due(
     other = "votes" if log == "transactions" else "transactions"
     edit(voted, statement)
 
-    look(voted)
+    run_checks_once(voted)
 
-    assert (log, 0, 0) in runs(voted)
-    assert other in {name for name, _, _ in runs(voted)}
-    assert log in {name for name, _ in alarms(caplog)}
+    assert (log, 0, 0) in list_runs(voted)
+    assert other in {name for name, _, _ in list_runs(voted)}
+    assert log in {name for name, _ in list_alarms(caplog)}
 
 
-@pytest.mark.parametrize("statement", [f"UPDATE vote_log SET origin = {NO_TEXT}", "DROP TABLE vote_log"])
+@pytest.mark.parametrize("statement", [f"UPDATE vote_log SET origin = {INVALID_UTF8}", "DROP TABLE vote_log"])
 def test_state_row_alert_is_not_repeated_on_every_poll(voted: Memory, statement: str) -> None:
     edit(voted, statement)
 
-    look(voted)
-    first = runs(voted)
-    look(voted)
+    run_checks_once(voted)
+    first = list_runs(voted)
+    run_checks_once(voted)
 
-    assert first == runs(voted)
+    assert first == list_runs(voted)
 
 
 def test_missing_runs_table_is_reported_once(voted: Memory, caplog: pytest.LogCaptureFixture) -> None:
     edit(voted, "DROP TABLE vote_integrity_checks")
     watch = VerificationScheduler(voted.app.context)
 
-    looks(voted, watch, 3)
+    run_checks(voted, watch, 3)
     watch.close()
 
-    assert [("transactions", "SCHEMA"), ("votes", "SCHEMA")] == sorted(set(alarms(caplog)))
-    assert len(set(alarms(caplog))) == len(alarms(caplog))
+    assert [("transactions", "SCHEMA"), ("votes", "SCHEMA")] == sorted(set(list_alarms(caplog)))
+    assert len(set(list_alarms(caplog))) == len(list_alarms(caplog))
 
 
 # The own folder.
@@ -126,11 +126,11 @@ def test_unreadable_saved_state_is_recorded_and_reported_once_per_pause(
     damage(outside.get_state_path(voted.home, voted.path))
     watch = VerificationScheduler(voted.app.context)
 
-    looks(voted, watch, 3)
+    run_checks(voted, watch, 3)
     watch.close()
 
-    assert [("transactions", "UNFINISHED"), ("votes", "UNFINISHED")] == alarms(caplog)
-    assert [("transactions", 0, 0), ("votes", 0, 0)] == runs(voted)[2:]
+    assert [("transactions", "UNFINISHED"), ("votes", "UNFINISHED")] == list_alarms(caplog)
+    assert [("transactions", 0, 0), ("votes", 0, 0)] == list_runs(voted)[2:]
     assert [["UNFINISHED"]] * 2 == [run.codes for run in voted.call(ReadStatus()).verified]
 
 
@@ -144,18 +144,18 @@ def test_retry_delay_of_a_worker_is_propagated(voted: Memory) -> None:
 
 
 def test_witnesses_are_contacted_even_if_verification_fails(
-    opening: Opening, tmp_path: Path, caplog: pytest.LogCaptureFixture
+    memory_factory: MemoryFactory, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    memory = opening(witnesses=f"file:{tmp_path / 'witness'}")
+    memory = memory_factory(witnesses=f"file:{tmp_path / 'witness'}")
     memory.call(InitVoteLog())
     memory.call(MakeVoteCheckpoint(witness=False))
     memory.home.joinpath("verified").mkdir(exist_ok=True)
     outside.get_state_path(memory.home, memory.path).write_text("{")
 
-    look(memory)
+    run_checks_once(memory)
 
     assert "note" in (tmp_path / "witness").read_text()
-    assert ("votes", "UNFINISHED") in alarms(caplog)
+    assert ("votes", "UNFINISHED") in list_alarms(caplog)
 
 
 # Runs written by hand.
@@ -174,28 +174,28 @@ def forge(memory: Memory, at: str, ok: int) -> None:
 def test_claimed_manual_run_with_findings_does_not_delay_the_watch(voted: Memory) -> None:
     forge(voted, voted.clock(), 0)
 
-    look(voted)
+    run_checks_once(voted)
 
-    assert BOTH == runs(voted)[2:]
+    assert BOTH == list_runs(voted)[2:]
 
 
 def test_second_watching_process_does_not_repeat_an_alert(voted: Memory) -> None:
     edit(voted, "UPDATE vote_tally SET sigma_e6 = 1")
 
-    look(voted)
+    run_checks_once(voted)
     with voted.reopen() as other:
-        look(other)
+        run_checks_once(other)
 
-    assert [("transactions", 1, 0), ("votes", 0, 0)] == runs(voted)
+    assert [("transactions", 1, 0), ("votes", 0, 0)] == list_runs(voted)
 
 
 def test_manual_run_with_findings_is_not_repeated_immediately(voted: Memory) -> None:
     edit(voted, "UPDATE vote_tally SET sigma_e6 = 1")
     voted.call(VerifyVotes())
 
-    look(voted)
+    run_checks_once(voted)
 
-    assert [("votes", 0, 0), ("transactions", 1, 0)] == runs(voted)
+    assert [("votes", 0, 0), ("transactions", 1, 0)] == list_runs(voted)
 
 
 @pytest.mark.parametrize(
@@ -210,36 +210,36 @@ def test_trigger_that_deletes_runs_does_not_cause_repeated_alerts(
 ) -> None:
     edit(voted, f"CREATE TRIGGER more {trigger}")
 
-    look(voted)
-    look(voted)
+    run_checks_once(voted)
+    run_checks_once(voted)
 
-    assert [("transactions", "SCHEMA"), ("votes", "SCHEMA")] == alarms(caplog)
+    assert [("transactions", "SCHEMA"), ("votes", "SCHEMA")] == list_alarms(caplog)
 
 
 def test_old_alert_does_not_validate_a_forged_run(voted: Memory) -> None:
     edit(voted, "UPDATE vote_tally SET sigma_e6 = 1")
-    look(voted)
+    run_checks_once(voted)
     place = outside.get_state_path(voted.home, voted.path)
     (mark,) = [found for found in place.parent.iterdir() if found.name.endswith(".alarm-votes")]
     now = times.now()[:4]
     mark.write_text(mark.read_text().replace(f'"{now}', '"2020'))
     forge(voted, voted.clock(), 0)
 
-    look(voted)
+    run_checks_once(voted)
 
-    assert ("votes", 0, 0) == runs(voted)[-1]
+    assert ("votes", 0, 0) == list_runs(voted)[-1]
 
 
 def test_witness_note_beyond_the_log_raises_a_rollback_alert(
-    opening: Opening, tmp_path: Path, caplog: pytest.LogCaptureFixture
+    memory_factory: MemoryFactory, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    memory = opening(witnesses=f"file:{tmp_path / 'witness'}")
+    memory = memory_factory(witnesses=f"file:{tmp_path / 'witness'}")
     memory.store("one")
     with memory.sql() as connection:
         (origin,) = connection.execute("SELECT origin FROM ledger_log").fetchone()
     forged = checkpoint.sign(Checkpoint(origin, 1_000, bytes(32)), memory.app.context.node_key.load_signer(origin))
     (tmp_path / "witness").write_text(json.dumps({"note": forged}) + "\n")
 
-    look(memory)
+    run_checks_once(memory)
 
-    assert ("transactions", "ROLLBACK") in alarms(caplog)
+    assert ("transactions", "ROLLBACK") in list_alarms(caplog)

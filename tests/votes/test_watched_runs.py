@@ -4,7 +4,7 @@ import asyncio
 from pathlib import Path
 
 import pytest
-from watching import look, runs
+from scheduled_checks import list_runs, run_checks_once
 
 from cortex.base import metrics, times
 from cortex.base.progress import ignore_progress
@@ -15,7 +15,7 @@ from cortex.ops.verification import facts_log, run, runner, votes_log
 from cortex.ops.verification.run_history import LastRun
 from cortex.ops.verification.votes_log import VoteTask
 from cortex.ops.votes.ballots import CastVote
-from opened import Memory
+from memory_harness import Memory
 
 
 @pytest.fixture
@@ -40,13 +40,13 @@ def forge(memory: Memory, incremental: int) -> None:
 def test_run_without_a_mark_outside_the_database_is_ignored(voted: Memory, incremental: int) -> None:
     forge(voted, incremental)
 
-    look(voted)
+    run_checks_once(voted)
 
-    assert [("transactions", 1, 0), ("votes", 1, 0)] == runs(voted)[2:]
+    assert [("transactions", 1, 0), ("votes", 1, 0)] == list_runs(voted)[2:]
 
 
 def test_incremental_mark_cannot_forge_a_full_run(voted: Memory) -> None:
-    look(voted)
+    run_checks_once(voted)
     forge(voted, 0)
     home, database = voted.home, voted.path
     longer_ago = times.to_stored("2020-01-01T00:00:00Z")
@@ -56,24 +56,24 @@ def test_incremental_mark_cannot_forge_a_full_run(voted: Memory) -> None:
         return outside.structs.replace(kept, logs=logs)
 
     assert outside.update(home, database, change) is None
-    look(voted)
+    run_checks_once(voted)
 
-    assert [("transactions", 1, 0)] == runs(voted)[4:]
+    assert [("transactions", 1, 0)] == list_runs(voted)[4:]
 
 
 def test_unfinished_verification_is_recorded_and_reported(voted: Memory) -> None:
-    look(voted)
+    run_checks_once(voted)
     voted.clock.advance(days=2)
     before = figure("votes")
     # The verifier cannot open a database with two links, but the open connections still work.
     link = voted.path.with_name("link.db")
     link.hardlink_to(voted.path)
 
-    look(voted)
+    run_checks_once(voted)
 
     assert before + 1 == figure("votes")
     link.unlink()
-    assert [("transactions", 0, 0), ("votes", 0, 0)] == runs(voted)[2:]
+    assert [("transactions", 0, 0), ("votes", 0, 0)] == list_runs(voted)[2:]
     assert [["UNFINISHED"], ["UNFINISHED"]] == [run.codes for run in voted.call(ReadStatus()).verified]
 
 

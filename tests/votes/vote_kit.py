@@ -39,7 +39,7 @@ def digest_of(number: int) -> str:
     return f"{number:064x}"
 
 
-def seed_of(name: str, number: int = 0) -> SigningKey:
+def derive_key(name: str, number: int = 0) -> SigningKey:
     """Derive a deterministic signing key from a name."""
     return SigningKey(f"{name}/{number}".encode().ljust(32, b".")[:32])
 
@@ -54,7 +54,7 @@ class VoteLog:
         self.tx.execute("PRAGMA synchronous = OFF").fetchall()
         migrate.create_tables(self.tx)
         self.node_key = NodeKey(folder / "node.key")
-        self.origin, self.at, self.admin = origin, START, seed_of("admin")
+        self.origin, self.at, self.admin = origin, START, derive_key("admin")
         self.keys: dict[str, SigningKey] = {}
         self._number = 0
         genesis = self.event(events.Genesis, policy=policy, vkey=self.node_key.vkey(origin), key=public(self.admin))
@@ -104,7 +104,7 @@ class VoteLog:
             logs.store(self.tx, log)
 
     def agent(self, name: str, trust: str = "standard") -> Applied:
-        self.keys[name] = seed_of(name)
+        self.keys[name] = derive_key(name)
         admin = None if trust == "untrusted" else public(self.admin)
         event = self.event(
             events.AgentRegistered, admin=admin, agent=name, custody="agent", key=public(self.keys[name]),
@@ -138,11 +138,11 @@ class VoteLog:
 
     def add_key(self, name: str, number: int = 1) -> Applied:
         """Add a key for another device. The agent signs with it from now on."""
-        old_key, self.keys[name] = self.keys[name], seed_of(name, number)
+        old_key, self.keys[name] = self.keys[name], derive_key(name, number)
         return self._key(name, "add", old_key, self.keys[name])
 
     def rotate(self, name: str, number: int = 1) -> Applied:
-        old_key, self.keys[name] = self.keys[name], seed_of(name, number)
+        old_key, self.keys[name] = self.keys[name], derive_key(name, number)
         return self._key(name, "rotate", old_key, self.keys[name])
 
     def _key(self, name: str, op: str, by: SigningKey, key: SigningKey) -> Applied:
@@ -170,7 +170,7 @@ class VoteLog:
         )
 
     def rotate_admin(self, number: int = 1) -> Applied:
-        old_key, self.admin = self.admin, seed_of("admin", number)
+        old_key, self.admin = self.admin, derive_key("admin", number)
         event = self.event(events.AdminRotated, key=public(old_key), new=public(self.admin))
         return self.put(self.signed(event, old_key, self.admin))
 
@@ -191,7 +191,7 @@ class VoteLog:
         with self.tx:
             return checkpoint_signing.seal(self.tx, logs.require_log(self.tx), self.node_key)
 
-    def verified(self, *, text: bool = False, **options: Any) -> VoteVerification:
+    def verify(self, *, text: bool = False, **options: Any) -> VoteVerification:
         """Verify the log as its owner. Fact texts are not checked by default, because the facts do not exist."""
         task = VoteTask(
             database=str(self.path), home=str(self.home), key=str(self.node_key.path), busy_timeout_ms=1_000,
@@ -209,11 +209,11 @@ class VoteLog:
 
     def edit(self, sql: str, bindings: Any = ()) -> None:
         """Run a SQL statement with the append-only triggers disabled."""
-        with self.unlocked():
+        with self.without_triggers():
             self.tx.execute(sql, bindings)
 
     @contextmanager
-    def unlocked(self) -> Iterator[None]:
+    def without_triggers(self) -> Iterator[None]:
         """Drop the append-only triggers for the duration of the block."""
         definitions = [self.value("SELECT sql FROM sqlite_schema WHERE name = ?", (name,)) for name in TRIGGERS]
         with self.tx:
@@ -240,7 +240,7 @@ def codes(report: VoteVerification) -> set[str]:
     return {finding.code for finding in report.findings}
 
 
-def busy(folder: Path, votes: int = 60) -> VoteLog:
+def build_varied_log(folder: Path, votes: int = 60) -> VoteLog:
     """Build a log with every kind of event, finalized votes, and checkpoints in the middle and at the end."""
     log = VoteLog(folder)
     names = log.agents(4) + log.agents(2, "untrusted", "u") + log.agents(1, "trusted", "t")
@@ -288,7 +288,7 @@ def relink(log: VoteLog, since: int) -> None:
     rows: list[Any] = log.tx.execute("SELECT id FROM vote_ledger WHERE id > ? ORDER BY id", (since,)).fetchall()
     stored = log.value("SELECT hash FROM vote_ledger WHERE id = ?", (since,))
     previous_hash = stored or bytes.fromhex(encoding.hash_origin(log.origin))
-    with log.unlocked():
+    with log.without_triggers():
         for (number,) in rows:
             log.tx.execute("UPDATE vote_ledger SET prev_hash = ? WHERE id = ?", (previous_hash, number))
             previous_hash = merkle.hash_leaf(logs.read_leaf_bytes(log.tx, log.origin, number - 1))

@@ -23,7 +23,7 @@ from cortex.errors import Unavailable
 from cortex.ops.facts.write import StoreFact
 from cortex.ops.operation import Request
 from cortex.ops.votes.ballots import CastVote, CountedVote
-from opened import empty_file
+from memory_harness import empty_file
 
 T = TypeVar("T")
 R = TypeVar("R", bound=Struct)
@@ -56,11 +56,11 @@ class Member:
         environ = {"HOME": str(folder), "CORTEX_HOME": str(folder), "CORTEX_EMBEDDER": "none"}
         self.settings = settings.load(flags={"db": self.path, "project": "work", "agent": "me"}, environ=environ)
         # The database as a separate command or program would open it, bypassing the node.
-        self.beside = self.app = open_app(self.settings, face="cli")
+        self.direct_app = self.app = open_app(self.settings, face="cli")
 
     def start(self) -> None:
         cluster = self.cluster
-        ctx = replace(self.beside.context, clock=lambda: times.add_seconds(times.now(), seconds=self.clock_offset))
+        ctx = replace(self.direct_app.context, clock=lambda: times.add_seconds(times.now(), seconds=self.clock_offset))
         self.journal = ClusterJournal(ctx, cluster.id, self.name)
         self.app, self.is_running = App(replace(ctx, journal=self.journal)), True
 
@@ -78,8 +78,8 @@ class Member:
     def call(self, request: Request[R]) -> R:
         return self.cluster.run(self.app.call(request))
 
-    def call_beside(self, request: Request[R]) -> R:
-        return self.cluster.run(self.beside.call(request))
+    def call_directly(self, request: Request[R]) -> R:
+        return self.cluster.run(self.direct_app.call(request))
 
     def vote(self, agent: str = "ana", vote: Any = 1, **fields: Any) -> CountedVote:
         return self.call(CastVote(id=self.cluster.fact, vote=vote, agent=agent, **fields))
@@ -136,11 +136,11 @@ class Members:
 
     def found(self, member: Member) -> Member:
         self.id, self.first = secrets.token_hex(8), member
-        self.run(lifecycle.prepare(member.beside.context))
+        self.run(lifecycle.prepare(member.direct_app.context))
         return self._enrol(member)
 
     def join(self, member: Member, *, discard: bool = False) -> Member:
-        source, target, path = self.first.beside.context, member.beside.context, self.folder / "snapshot.db"
+        source, target, path = self.first.direct_app.context, member.direct_app.context, self.folder / "snapshot.db"
         self.run(snapshot.write_snapshot(source, path))
         self.run(snapshot.install_snapshot(target, path, discard=discard))
         self.run(shared_keys.import_keys(target, self.run(shared_keys.export_keys(source))))
@@ -149,7 +149,7 @@ class Members:
     def leave(self, member: Member) -> None:
         member.stop()
         member.sql("UPDATE member SET cluster = NULL, node = NULL")
-        self.run(lifecycle.detach(member.beside.context))
+        self.run(lifecycle.detach(member.direct_app.context))
         del self.members[member.name]
 
     def form(self) -> list[Member]:
@@ -187,7 +187,7 @@ class Members:
     def close(self) -> None:
         for member in self._opened:
             member.stop()
-            member.beside.close()
+            member.direct_app.close()
         self.etcd.close()
         self.run(asyncio.sleep(0))
         self._runner.close()

@@ -37,7 +37,7 @@ from cortex.ops.votes import ballots
 from cortex.ops.votes.person import cast_person_votes
 from cortex.server.authentication import Authenticator
 from cortex.server.observe.access_log import AccessLog
-from opened import Memory
+from memory_harness import Memory
 from suites import needs_program
 
 pytestmark = [
@@ -174,7 +174,7 @@ def test_concurrent_key_creation_has_one_winner_and_all_revoke_it(cluster: Membe
     nodes = cluster.form()
 
     answers = cluster.gather([(node, r.CreateKey(name="ci")) for node in nodes])
-    revoked = nodes[2].call_beside(r.RevokeKey(id="ci"))
+    revoked = nodes[2].call_directly(r.RevokeKey(id="ci"))
 
     assert ["Conflict", "Conflict", "NewApiKey"] == sorted(type(answer).__name__ for answer in answers)
     assert {"n1": True, "n2": True, "n3": True} == revoked.confirmed
@@ -200,19 +200,19 @@ def test_second_process_uses_the_local_node_or_is_refused(cluster: Members) -> N
     n1, n2, _ = cluster.form()
     vote = r.CastVote(id=cluster.fact, vote=-1, reason="It is grey")
 
-    n2.call_beside(vote)
+    n2.call_directly(vote)
 
-    assert 1 == len(n1.call_beside(r.ReadVotes(id=cluster.fact, consistency="linearizable")).votes)
+    assert 1 == len(n1.call_directly(r.ReadVotes(id=cluster.fact, consistency="linearizable")).votes)
     assert [("It is grey",)] == n2.sql("SELECT reason FROM vote_reason")
     assert 1 == cluster.count_agreed_votes()
     with pytest.raises(Invalid, match=cluster.fact):
-        n2.call_beside(r.ForgetFact(id=cluster.fact[-8:]))
+        n2.call_directly(r.ForgetFact(id=cluster.fact[-8:]))
     with pytest.raises(Conflict, match="in use by a running cluster member"):
         n2.start()
     n2.stop()
     for request in (vote, r.CreateKey(name="ci"), r.ListAgents(consistency="linearizable")):
         with pytest.raises(Unavailable, match=r"start it with `cortex --db .* serve`"):
-            n2.call_beside(request)
+            n2.call_directly(request)
 
 
 def test_linearizable_search_catches_up_before_using_the_cache(memory: Memory) -> None:

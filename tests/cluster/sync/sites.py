@@ -24,7 +24,7 @@ from cortex.server.authentication import Authenticator
 from cortex.server.observe.access_log import AccessLog
 from cortex.server.observe.middleware import RequestObserver
 from cortex.server.rest.app import Rest
-from opened import empty_file
+from memory_harness import empty_file
 
 R = TypeVar("R", bound=Struct)
 
@@ -45,14 +45,14 @@ class Site:
         self.url = ""
         self.online = True
         # Requests to this path are processed, but their responses are dropped.
-        self.loses = ""
+        self.dropped_path = ""
         self._server: tuple[uvicorn.Server, threading.Thread] | None = None
 
     def serve(self, **tls: Any) -> "Site":
         site = RequestObserver(Rest(self.app, Authenticator(self.app)), AccessLog())
 
         async def proxy(scope: Any, receive: Any, send: Any) -> None:
-            if self.online and scope["path"] != self.loses:
+            if self.online and scope["path"] != self.dropped_path:
                 return await site(scope, receive, send)
             if self.online:
                 await site(scope, receive, lambda _: asyncio.sleep(0))

@@ -14,7 +14,7 @@ from cortex.ops.facts import selection
 from cortex.ops.operation import Request
 from cortex.ops.permissions import SCOPES, Permissions
 from cortex.requests import DeleteProject, ForgetFacts, ForgetTagged, RenameProject, RetractFacts, SetHub
-from opened import Memory
+from memory_harness import Memory
 from web import Web
 
 # Removes or rewrites many facts. Each entry makes a confirmed request from the ids of a project's facts.

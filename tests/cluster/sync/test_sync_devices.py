@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 from sites import Site, Sites, wait_for
 
+from child_process import Child
 from cortex.base import times
 from cortex.cluster.sync import loop
 from cortex.errors import Invalid, NotFound, Unauthenticated, Unavailable
@@ -40,7 +41,6 @@ from cortex.requests import (
     VerifyLedger,
 )
 from cortex.retrieval.embed.stub import WordEmbedder
-from forked import Child
 from suites import needs_program
 
 
@@ -168,7 +168,7 @@ def sync_until_killed(folder: Path) -> None:
 def test_killed_sync_resumes(hub: Site, laptop: Site) -> None:
     for batch in range(3):
         hub.call(StoreFacts(facts=[NewFact(content=f"fact {batch} {number}") for number in range(40)]))
-    assert (-signal.SIGKILL, "receiving 121") == Child(sync_until_killed, laptop.folder).end()
+    assert (-signal.SIGKILL, "receiving 121") == Child(sync_until_killed, laptop.folder).wait()
     arrived = len(laptop.texts())
 
     synced = laptop.sync()

@@ -60,10 +60,10 @@ def test_ballots_signed_offline_count_once_and_in_order(hub: Site, laptop: Site,
         laptop.call(CastVote(id=fact.id, vote=0, agent="ana", vote_id=votes[1].vote_id))
     with pytest.raises(Conflict, match="2 votes"):
         laptop.call(UnsetHub())
-    hub.online, hub.loses = True, "/v1/votes/batch"
+    hub.online, hub.dropped_path = True, "/v1/votes/batch"
     with pytest.raises(Unavailable, match="proxy returned status 502"):
         laptop.sync()
-    hub.loses = ""
+    hub.dropped_path = ""
 
     assert 2 == laptop.sync().votes_sent
 

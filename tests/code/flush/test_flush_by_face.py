@@ -3,16 +3,16 @@
 from pathlib import Path
 
 import pytest
-from tests.mcp.client import connected
+from tests.mcp.client import connect_client
 
 import cortex
 from cortex.errors import LockConflict
-from nodes import running
+from nodes import run_server
 
 
 def test_a_remote_agent_locks_edits_and_flushes(tmp_path: Path) -> None:
     root = tmp_path / "shop"
-    with running(tmp_path, CORTEX_CODE_WORKER="off") as node, cortex.open(node.url, key=node.key) as admin:
+    with run_server(tmp_path, CORTEX_CODE_WORKER="off") as node, cortex.open(node.url, key=node.key) as admin:
         admin.workspace_create("shop", str(root))
         admin.command_set("test", "grep new a.txt", allow_remote=True)
         with cortex.open(node.url, key=admin.create_key(name="ada", scopes=["write"]).secret) as agent:
@@ -30,7 +30,7 @@ def test_a_remote_agent_locks_edits_and_flushes(tmp_path: Path) -> None:
 def test_a_model_resolves_a_conflict_and_flushes(tmp_path: Path) -> None:
     (root := tmp_path / "shop").mkdir()
     variables = {"CLAUDE_PROJECT_DIR": str(root), "CORTEX_CODE_WORKER": "off", "CORTEX_MCP_TOOLS": "all"}
-    with connected(tmp_path, **variables) as client:
+    with connect_client(tmp_path, **variables) as client:
         client.text("cortex_workspace_fork", {"name": "draft"})
         client.text("cortex_vfs_create_file", {"path": "a.txt", "content": "new", "tree": "draft"})
         (root / "a.txt").write_text("other")
@@ -46,7 +46,7 @@ def test_a_model_resolves_a_conflict_and_flushes(tmp_path: Path) -> None:
 def test_a_model_learns_which_lines_cortex_merged(tmp_path: Path) -> None:
     (root := tmp_path / "shop").mkdir()
     variables = {"CLAUDE_PROJECT_DIR": str(root), "CORTEX_CODE_WORKER": "off", "CORTEX_MCP_TOOLS": "all"}
-    with connected(tmp_path, **variables) as client:
+    with connect_client(tmp_path, **variables) as client:
         client.text("cortex_workspace_fork", {"name": "draft"})
         client.text("cortex_vfs_create_file", {"path": "a.py", "content": "import os\nimport re\n", "tree": "draft"})
         (root / "a.py").write_text("import os\nimport sys\n")

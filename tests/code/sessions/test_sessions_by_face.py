@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 from tests.code.sessions.shop import CART, read
-from tests.mcp.client import Client, connected
-from tests.nodes import running
+from tests.mcp.client import Client, connect_client
+from tests.nodes import run_server
 from tests.repositories import CodeHome, Repository
 
 import cortex
@@ -77,7 +77,7 @@ def test_two_agents_lose_no_edit_and_are_warned_of_each_overlap(tmp_path: Path, 
     with CodeHome(folder, code_worker="on", db=folder / "memory.db") as home:
         shop = Repository(tmp_path / "shop", home).write({"rules.py": rules, "test.py": TEST}).commit()
         shop.ask(SetCommand(name="test", command=f'"{sys.executable}" -S test.py'))
-        connect = partial(connected, folder, CLAUDE_PROJECT_DIR=str(shop.root), **SETTINGS)
+        connect = partial(connect_client, folder, CLAUDE_PROJECT_DIR=str(shop.root), **SETTINGS)
         with connect(CORTEX_AGENT="ann") as first, connect(CORTEX_AGENT="bob") as second:
             for task in range(tasks):
                 one, other = chance.sample([ScriptedAgent(first, "ann"), ScriptedAgent(second, "bob")], 2)
@@ -99,7 +99,7 @@ def test_two_agents_lose_no_edit_and_are_warned_of_each_overlap(tmp_path: Path, 
 
 def test_a_session_over_the_network_is_virtual_and_leaves_an_episode(shop: Repository, tmp_path: Path) -> None:
     with (
-        running(tmp_path, CORTEX_CODE_WORKER="off") as node,
+        run_server(tmp_path, CORTEX_CODE_WORKER="off") as node,
         cortex.open(node.url, key=node.key, project="shop") as admin,
     ):
         admin.workspace_create("shop", str(shop.root))

@@ -22,8 +22,8 @@ from tests.code.sessions.history_shop import (
 from tests.code.sessions.shop import BILLING, CART, FILES, NOTES, merge, read, start
 from tests.code.sessions.team import add_teammate
 from tests.kills import run_job, run_until_step
-from tests.mcp.client import connected
-from tests.nodes import running
+from tests.mcp.client import connect_client
+from tests.nodes import run_server
 from tests.repositories import CodeHome, Repository
 
 import cortex
@@ -157,7 +157,7 @@ def test_merge_survives_a_kill_at_any_step(tmp_path: Path, branch: str | None, w
 def test_write_key_cannot_run_hooks(shop: Repository, tmp_path: Path) -> None:
     add_hook(shop, "pre-commit", f"touch {tmp_path}/ran")
     with (
-        running(tmp_path, CORTEX_CODE_WORKER="off", CORTEX_CODE_COMMIT_MERGES="on") as node,
+        run_server(tmp_path, CORTEX_CODE_WORKER="off", CORTEX_CODE_COMMIT_MERGES="on") as node,
         cortex.open(node.url, key=node.key, project="shop") as admin,
     ):
         admin.workspace_create("shop", str(shop.root))
@@ -181,7 +181,7 @@ def test_hooks_get_the_environment_of_the_agent_not_of_the_worker(tmp_path: Path
         commit(start(shop), "Add a", {"a.txt": "a\n"})
         add_hook(shop, "pre-commit", 'test "$SIGNER" = agent')
         variables = {"CORTEX_EMBEDDER_KIND": "none", "CORTEX_MCP_TOOLS": "code", "SIGNER": "agent"}
-        with connected(folder, CLAUDE_PROJECT_DIR=str(shop.root), **variables) as client:
+        with connect_client(folder, CLAUDE_PROJECT_DIR=str(shop.root), **variables) as client:
             report = client.call("cortex_session", {"action": "merge", "session": "task", "commit": True})["merge"]
         assert ("warnings", ["Ada: Add a"]) == (next(iter(report)), list_log(shop))
 

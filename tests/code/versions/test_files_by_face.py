@@ -7,13 +7,13 @@ from functools import partial
 
 import pytest
 from tests.code.test_code_access_by_face import call_over_http
-from tests.mcp.client import connected
+from tests.mcp.client import connect_client
 
 import cortex
 from cortex.code.vfs.jobs import CreateFile
 from cortex.errors import Forbidden
 from cortex.requests import CreateWorkspace
-from nodes import running
+from nodes import run_server
 
 
 @pytest.mark.parametrize("separator", [".", "_"])
@@ -31,7 +31,7 @@ def test_legacy_workflow_runs_over_mcp_with_the_default_tools(tmp_path, separato
     }
 
     (tmp_path / "home").mkdir()
-    with connected(tmp_path / "home", CORTEX_CODE_WORKER="off") as client:
+    with connect_client(tmp_path / "home", CORTEX_CODE_WORKER="off") as client:
         *_, units, found = (client.text(name.replace(".", separator), given) for name, given in calls.items())
 
     assert ("add" in units, "src/lib.rs" in found) == (True, True)
@@ -43,7 +43,7 @@ def test_a_model_finds_and_restores_a_file_and_reads_it_in_parts(repository, tmp
     variables = {"CLAUDE_PROJECT_DIR": str(repository.root), "CORTEX_MCP_TOOLS": "all", "CORTEX_CODE_WORKER": "off"}
     repository.write({"notes.txt": text})
 
-    with connected(tmp_path / "home", **variables) as client:
+    with connect_client(tmp_path / "home", **variables) as client:
         listed = client.text("cortex_vfs_restore", {})
         repository.git("clean", "-fq")
         client.text("cortex_vfs_restore", {"path": str(repository.root / "notes.txt")})
@@ -78,7 +78,7 @@ def test_key_cannot_read_secrets_and_project_deletion_notes_versions(repository,
     repository.write({"secrets.yaml": None, "credentials.json": '{"token": "hunter"}', "a": "plain"})
 
     with (
-        running(tmp_path, CORTEX_CODE_WORKER="off") as node,
+        run_server(tmp_path, CORTEX_CODE_WORKER="off") as node,
         cortex.open(node.url, key=node.key, project="shop") as admin,
     ):
         admin.workspace_create("store", str(repository.root))
@@ -107,7 +107,7 @@ def test_unlisted_tools_respect_key_scope_and_projects_after_a_rename(repository
     grants = [("read", "shop"), ("write", "shop"), ("admin", "store")]
 
     with (
-        running(tmp_path, CORTEX_CODE_WORKER="off") as node,
+        run_server(tmp_path, CORTEX_CODE_WORKER="off") as node,
         cortex.open(node.url, key=node.key, project="shop") as admin,
     ):
         admin.workspace_create("shop", str(repository.commit().root))

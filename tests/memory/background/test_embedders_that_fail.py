@@ -20,8 +20,8 @@ from cortex.ops.facts.write import NewFact, StoreFacts
 from cortex.ops.search.search import SearchFacts
 from cortex.retrieval.embed.stub import WordEmbedder
 from cortex.settings import value_types
-from embedders import WAIT_SECONDS, Blocked, Ill, Opening, contents, embed, meant
-from opened import Memory
+from embedders import WAIT_SECONDS, BlockingEmbedder, FaultyEmbedder, MemoryFactory, contents, embed, search_semantic
+from memory_harness import Memory
 
 
 def down(right: Any) -> Any:
@@ -98,9 +98,11 @@ def embedded(memory: Memory) -> bool:
 
 
 @pytest.mark.parametrize("fault", FAULTS.values(), ids=FAULTS)
-def test_embedding_failure_falls_back_to_full_text_with_a_note(opening: Opening, fault: Callable[[Any], Any]) -> None:
-    embedder = Ill()
-    memory = opening(embedder=embedder)
+def test_embedding_failure_falls_back_to_full_text_with_a_note(
+    memory_factory: MemoryFactory, fault: Callable[[Any], Any]
+) -> None:
+    embedder = FaultyEmbedder()
+    memory = memory_factory(embedder=embedder)
     memory.store("a red boat")
     memory.store("a blue car")
     embed(memory)
@@ -109,7 +111,7 @@ def test_embedding_failure_falls_back_to_full_text_with_a_note(opening: Opening,
     result = memory.call(SearchFacts(query="red boat"))
     by_words = memory.call(SearchFacts(query="red boat", mode="text"))
     with pytest.raises(Unavailable):
-        meant(memory, "red boat")
+        search_semantic(memory, "red boat")
     embedder.fault = None
     mended = memory.call(SearchFacts(query="red boat"))
 
@@ -120,9 +122,11 @@ def test_embedding_failure_falls_back_to_full_text_with_a_note(opening: Opening,
 
 
 @pytest.mark.parametrize("fault", FAULTS.values(), ids=FAULTS)
-def test_failed_facts_stay_pending_and_are_embedded_later(opening: Opening, fault: Callable[[Any], Any]) -> None:
-    embedder = Ill()
-    memory = opening(embedder=embedder)
+def test_failed_facts_stay_pending_and_are_embedded_later(
+    memory_factory: MemoryFactory, fault: Callable[[Any], Any]
+) -> None:
+    embedder = FaultyEmbedder()
+    memory = memory_factory(embedder=embedder)
     memory.call(StoreFacts(facts=[NewFact(content=f"a boat {n}", thread="talk", seq=n) for n in range(3)]))
     embed(memory)
     vectors = rows(memory, "SELECT id, codes FROM vector ORDER BY id")
@@ -139,10 +143,10 @@ def test_failed_facts_stay_pending_and_are_embedded_later(opening: Opening, faul
     assert (40, 80) == (stored.stored, len(waiting))
     assert vectors == kept, "what was embedded before is untouched"
     assert (6 + 80, 0) == (after.vectors, after.pending)
-    assert "a car 7" == contents(meant(memory, "a car 7"))[0]
+    assert "a car 7" == contents(search_semantic(memory, "a car 7"))[0]
 
 
-def test_vectors_of_different_dimensions_are_never_mixed(opening: Opening) -> None:
+def test_vectors_of_different_dimensions_are_never_mixed(memory_factory: MemoryFactory) -> None:
     class Growing(WordEmbedder):
         """Each answer is longer than the one before."""
 
@@ -150,7 +154,7 @@ def test_vectors_of_different_dimensions_are_never_mixed(opening: Opening) -> No
             self._dimension += 8
             return super().embed(texts)
 
-    memory = opening(embedder=Growing(16))
+    memory = memory_factory(embedder=Growing(16))
     memory.call(StoreFacts(facts=[NewFact(content=f"a boat {n}") for n in range(10)]))
     with pytest.raises(Unavailable):
         embed(memory)
@@ -160,9 +164,9 @@ def test_vectors_of_different_dimensions_are_never_mixed(opening: Opening) -> No
     assert ["a boat 3"] == contents(memory.call(SearchFacts(query="3")))[:1]
 
 
-def test_store_does_not_wait_for_a_hung_embedder(opening: Opening) -> None:
-    embedder = Blocked()
-    memory = opening(embedder=embedder)
+def test_store_does_not_wait_for_a_hung_embedder(memory_factory: MemoryFactory) -> None:
+    embedder = BlockingEmbedder()
+    memory = memory_factory(embedder=embedder)
     memory.store("a red boat")
     embed(memory)
     embedder.block()
@@ -175,12 +179,12 @@ def test_store_does_not_wait_for_a_hung_embedder(opening: Opening) -> None:
 
     assert {"a blue car", "a green river"} == set(by_words)
     until(lambda: embedded(memory))
-    assert {"a red boat", "a blue car", "a green river"} == set(contents(meant(memory, "a green car")))
+    assert {"a red boat", "a blue car", "a green river"} == set(contents(search_semantic(memory, "a green car")))
 
 
-def test_search_times_out_on_a_hung_embedder(opening: Opening) -> None:
-    embedder = Blocked()
-    memory = opening(embedder=embedder, embedder_timeout_ms=value_types.ENDPOINT_TIMEOUT_MS_MIN)
+def test_search_times_out_on_a_hung_embedder(memory_factory: MemoryFactory) -> None:
+    embedder = BlockingEmbedder()
+    memory = memory_factory(embedder=embedder, embedder_timeout_ms=value_types.ENDPOINT_TIMEOUT_MS_MIN)
     memory.store("a red boat")
     embed(memory)
     embedder.block()
@@ -189,7 +193,7 @@ def test_search_times_out_on_a_hung_embedder(opening: Opening) -> None:
 
     result = memory.call(SearchFacts(query="a red boat of old"))
     with pytest.raises(Unavailable):
-        meant(memory, "another red boat")
+        search_semantic(memory, "another red boat")
     in_time = not embedder._free.is_set()
     given_up.cancel()
     embedder.release()
@@ -198,20 +202,20 @@ def test_search_times_out_on_a_hung_embedder(opening: Opening) -> None:
     assert ("text", ["a red boat"], 1) == (result.mode, contents(result), len(result.notes))
 
 
-def test_facts_are_embedded_in_the_background(opening: Opening) -> None:
-    memory = opening(embedder=WordEmbedder(64))
+def test_facts_are_embedded_in_the_background(memory_factory: MemoryFactory) -> None:
+    memory = memory_factory(embedder=WordEmbedder(64))
 
     memory.call(StoreFacts(facts=[NewFact(content=f"a boat {n}", thread="talk", seq=n) for n in range(150)]))
 
     until(lambda: embedded(memory))
-    result = meant(memory, "a boat 77")
+    result = search_semantic(memory, "a boat 77")
     assert (0, "a boat 77") == (result.pending, contents(result)[0])
     assert [(1, 150), (2, 150)] == rows(memory, "SELECT kind, count(*) FROM vector GROUP BY kind")
 
 
-def test_search_reports_the_number_of_pending_facts(opening: Opening) -> None:
-    embedder = Blocked()
-    memory = opening(embedder=embedder)
+def test_search_reports_the_number_of_pending_facts(memory_factory: MemoryFactory) -> None:
+    embedder = BlockingEmbedder()
+    memory = memory_factory(embedder=embedder)
     memory.store("a red boat")
     embed(memory)
     memory.call(SearchFacts(query="boats"))
@@ -228,9 +232,9 @@ def test_search_reports_the_number_of_pending_facts(opening: Opening) -> None:
     assert 0 == memory.call(SearchFacts(query="boats")).pending
 
 
-def test_pending_fact_is_found_by_full_text_among_embedded_facts(opening: Opening) -> None:
-    embedder = Blocked()
-    memory = opening(embedder=embedder)
+def test_pending_fact_is_found_by_full_text_among_embedded_facts(memory_factory: MemoryFactory) -> None:
+    embedder = BlockingEmbedder()
+    memory = memory_factory(embedder=embedder)
     memory.call(StoreFacts(facts=[NewFact(content=f"a boat numbered {n} was seen") for n in range(60)]))
     embed(memory)
     memory.call(SearchFacts(query="zeppelin"))
@@ -245,40 +249,40 @@ def test_pending_fact_is_found_by_full_text_among_embedded_facts(opening: Openin
     assert "a zeppelin was seen" in contents(result)
 
 
-def test_next_searching_process_embeds_leftover_facts(opening: Opening) -> None:
-    with opening("memory.db") as first:  # no embedder
+def test_next_searching_process_embeds_leftover_facts(memory_factory: MemoryFactory) -> None:
+    with memory_factory("memory.db") as first:  # no embedder
         first.call(StoreFacts(facts=[NewFact(content=f"a boat {n}") for n in range(5)]))
-    memory = opening("memory.db", embedder=WordEmbedder(64))
+    memory = memory_factory("memory.db", embedder=WordEmbedder(64))
 
     memory.call(SearchFacts(query="boat"))
 
     until(lambda: embedded(memory))
 
 
-def test_missing_embedder_falls_back_to_full_text_with_one_note(opening: Opening) -> None:
-    memory = opening()
+def test_missing_embedder_falls_back_to_full_text_with_one_note(memory_factory: MemoryFactory) -> None:
+    memory = memory_factory()
     memory.store("a red boat")
 
     notes = [memory.call(SearchFacts(query=query)).notes for query in ("boat", "boat", "red")]
 
     assert [1, 0, 0] == list(map(len, notes))
     with pytest.raises(Unavailable):
-        meant(memory, "boat")
+        search_semantic(memory, "boat")
     with pytest.raises(Unavailable):
         embed(memory)
 
 
-def test_vectors_of_another_embedder_are_unused_until_reindex(opening: Opening) -> None:
-    with opening("memory.db", embedder=WordEmbedder(64, "one")) as first:
+def test_vectors_of_another_embedder_are_unused_until_reindex(memory_factory: MemoryFactory) -> None:
+    with memory_factory("memory.db", embedder=WordEmbedder(64, "one")) as first:
         first.call(StoreFacts(facts=[NewFact(content=f"a boat {n}", thread="talk", seq=n) for n in range(20)]))
         embed(first)
-    memory = opening("memory.db", embedder=WordEmbedder(64, "two"))
+    memory = memory_factory("memory.db", embedder=WordEmbedder(64, "two"))
     memory.store("a blue car")
     before = rows(memory, "SELECT * FROM vector ORDER BY id")
 
     other = memory.call(SearchFacts(query="boat 3"))
     with pytest.raises(Unavailable, match="computed by a different embedder, one/64"):
-        meant(memory, "boat 3")
+        search_semantic(memory, "boat 3")
     until(lambda: memory.app.context.semantic_index.trouble is not None)
     after = rows(memory, "SELECT * FROM vector ORDER BY id")
     made = embed(memory)
@@ -294,7 +298,7 @@ def test_vectors_of_another_embedder_are_unused_until_reindex(opening: Opening) 
     assert ([], "a boat 3") == (mended.notes, contents(mended)[0])
 
 
-def test_reindex_adopts_a_new_vector_dimension(opening: Opening) -> None:
+def test_reindex_adopts_a_new_vector_dimension(memory_factory: MemoryFactory) -> None:
     class Same(WordEmbedder):
         """Keeps its name whatever it gives."""
 
@@ -302,16 +306,16 @@ def test_reindex_adopts_a_new_vector_dimension(opening: Opening) -> None:
             super().__init__(dimension)
             self.name = "same"
 
-    with opening("memory.db", embedder=Same(64)) as first:
+    with memory_factory("memory.db", embedder=Same(64)) as first:
         first.call(StoreFacts(facts=[NewFact(content=f"a boat {n}") for n in range(20)]))
         embed(first)
-    memory = opening("memory.db", embedder=Same(128))
+    memory = memory_factory("memory.db", embedder=Same(128))
 
     made = embed(memory)
 
     assert (20, 0) == (made.vectors, made.pending)
     assert [(128,)] == rows(memory, "SELECT DISTINCT length(codes) FROM vector")
-    assert "a boat 3" == contents(meant(memory, "boat 3"))[0]
+    assert "a boat 3" == contents(search_semantic(memory, "boat 3"))[0]
 
 
 def deriving() -> list[str]:
@@ -319,7 +323,7 @@ def deriving() -> list[str]:
     return [thread.name for thread in threading.enumerate() if "cortex-deriving" in thread.name]
 
 
-def test_close_during_embedding_is_quick_and_leaves_the_rest_pending(opening: Opening) -> None:
+def test_close_during_embedding_is_quick_and_leaves_the_rest_pending(memory_factory: MemoryFactory) -> None:
     class Slow(WordEmbedder):
         """Gives each text its time."""
 
@@ -329,21 +333,21 @@ def test_close_during_embedding_is_quick_and_leaves_the_rest_pending(opening: Op
             return super().embed(texts)
 
     entered = threading.Event()
-    with opening("memory.db", embedder=Slow(64)) as first:
+    with memory_factory("memory.db", embedder=Slow(64)) as first:
         first.call(StoreFacts(facts=[NewFact(content=f"a boat {n}") for n in range(1_000)]))
         assert entered.wait(WAIT_SECONDS)
 
     assert [] == deriving()
-    memory = opening("memory.db", embedder=WordEmbedder(64))
+    memory = memory_factory("memory.db", embedder=WordEmbedder(64))
     pending, made = rows(memory, "SELECT (SELECT count(*) FROM pending WHERE task = 1), (SELECT count(*) FROM vector)")[
         0
     ]
     assert (1_000, True) == (pending + made, pending > 0)
 
 
-def test_hung_embedder_delays_close_only_briefly(opening: Opening) -> None:
-    embedder = Blocked()
-    with opening("memory.db", embedder=embedder) as memory:
+def test_hung_embedder_delays_close_only_briefly(memory_factory: MemoryFactory) -> None:
+    embedder = BlockingEmbedder()
+    with memory_factory("memory.db", embedder=embedder) as memory:
         memory.store("a red boat")
         embed(memory)
         embedder.block()
@@ -355,7 +359,7 @@ def test_hung_embedder_delays_close_only_briefly(opening: Opening) -> None:
     gc.collect()
 
     assert waiting
-    again = opening("memory.db", embedder=WordEmbedder(64))
+    again = memory_factory("memory.db", embedder=WordEmbedder(64))
     assert [(1,)] == rows(again, "SELECT count(*) FROM vector") or embedded(again)
 
 
@@ -363,10 +367,10 @@ NEVER = """
 import sys, threading
 from pathlib import Path
 sys.path.insert(0, sys.argv[1])
-from embedders import Blocked
-from opened import Clock, Memory
+from embedders import BlockingEmbedder
+from memory_harness import Clock, Memory
 
-embedder = Blocked()
+embedder = BlockingEmbedder()
 folder = Path(sys.argv[2])
 with Memory(folder / "memory.db", folder, Clock(), embedder=embedder) as memory:
     embedder.block()
@@ -389,7 +393,7 @@ def test_process_exits_despite_a_hung_embedder(tmp_path: Path) -> None:
     assert ("closed\n", "", 0) == (done.stdout, done.stderr, done.returncode)
 
 
-def test_rejected_text_does_not_block_other_texts(opening: Opening) -> None:
+def test_rejected_text_does_not_block_other_texts(memory_factory: MemoryFactory) -> None:
     class Picky(WordEmbedder):
         """Has no vector for one word."""
 
@@ -400,7 +404,7 @@ def test_rejected_text_does_not_block_other_texts(opening: Opening) -> None:
                     found[place] = 0
             return found
 
-    memory = opening(embedder=Picky(64))
+    memory = memory_factory(embedder=Picky(64))
     memory.call(StoreFacts(facts=[NewFact(content=f"a boat {n}") for n in range(100)]))
     memory.store("a poison pill")
 
@@ -413,20 +417,22 @@ def test_rejected_text_does_not_block_other_texts(opening: Opening) -> None:
     assert "cannot embed" in str(memory.app.context.semantic_index.trouble)
 
 
-def test_concurrent_searches_all_succeed(opening: Opening) -> None:
-    memory = opening(embedder=WordEmbedder(64))
+def test_concurrent_searches_all_succeed(memory_factory: MemoryFactory) -> None:
+    memory = memory_factory(embedder=WordEmbedder(64))
     memory.store("a red boat")
     embed(memory)
 
-    found = memory.together([SearchFacts(query=f"boat {n}", mode="semantic") for n in range(60)])
+    found = memory.call_concurrently([SearchFacts(query=f"boat {n}", mode="semantic") for n in range(60)])
 
     assert [["a red boat"]] * 60 == [contents(one) for one in found]
 
 
-def test_failed_embedder_is_retried_in_the_background(opening: Opening, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_failed_embedder_is_retried_in_the_background(
+    memory_factory: MemoryFactory, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(limits, "EMBEDDER_PAUSE_SECONDS_MAX", 0.05)
-    embedder = Ill()
-    memory = opening(embedder=embedder)
+    embedder = FaultyEmbedder()
+    memory = memory_factory(embedder=embedder)
     embedder.fault = down
     memory.store("a red boat")
     until(lambda: memory.app.context.semantic_index.trouble is not None)

@@ -8,15 +8,15 @@ from cortex.ops.search.search import SearchFacts
 from cortex.retrieval.embed.stub import WordEmbedder
 
 
-def open_with_backlog(opening, count):
-    memory = opening(embedder=WordEmbedder(64))
+def open_with_backlog(memory_factory, count):
+    memory = memory_factory(embedder=WordEmbedder(64))
     memory.hold_background()
     memory.call(StoreFacts(facts=[NewFact(content=f"box {n}") for n in range(count)]))
     return memory
 
 
-def test_batches_grow_while_they_are_fast(opening, monkeypatch):
-    memory, sizes, store = open_with_backlog(opening, 1_000), [], backlog.store_vectors
+def test_batches_grow_while_they_are_fast(memory_factory, monkeypatch):
+    memory, sizes, store = open_with_backlog(memory_factory, 1_000), [], backlog.store_vectors
     monkeypatch.setattr(semantic_index, "ROUND_SECONDS", 3_600)
     monkeypatch.setattr(backlog, "_RANDOM_START_RATE", 0)
     monkeypatch.setattr(backlog, "store_vectors", lambda *given: sizes.append(store(*given)))
@@ -27,9 +27,9 @@ def test_batches_grow_while_they_are_fast(opening, monkeypatch):
     assert (1_000,) == memory.sql().execute("SELECT count(DISTINCT revision_id) FROM vector").fetchone()
 
 
-def test_pending_count_is_reported_as_a_lower_bound(opening, monkeypatch):
+def test_pending_count_is_reported_as_a_lower_bound(memory_factory, monkeypatch):
     monkeypatch.setattr(limits, "PENDING_COUNTED_MAX", 20)
 
-    found = open_with_backlog(opening, 30).call(SearchFacts(query="box", all_projects=True))
+    found = open_with_backlog(memory_factory, 30).call(SearchFacts(query="box", all_projects=True))
 
     assert found.describe_pending().endswith("20 facts or more")

@@ -15,7 +15,7 @@ from cortex.memory.background.worker import Worker
 from cortex.ops.facts.write import NewFact, StoreFacts
 from cortex.retrieval.embed import model_files
 from cortex.retrieval.embed.stub import WordEmbedder
-from embedders import Opening
+from embedders import MemoryFactory
 
 WAIT_SECONDS = 60
 
@@ -78,11 +78,11 @@ class Counted(WordEmbedder):
     ],
 )
 def test_local_model_uses_small_batches_when_sharing_a_core(
-    opening: Opening, monkeypatch: pytest.MonkeyPatch, name: str, cores: int, most: int
+    memory_factory: MemoryFactory, monkeypatch: pytest.MonkeyPatch, name: str, cores: int, most: int
 ) -> None:
     monkeypatch.setattr(machine, "count_cores", lambda: cores)
     counted = Counted(name)
-    memory = opening(embedder=counted)
+    memory = memory_factory(embedder=counted)
     memory.call(StoreFacts(facts=[NewFact(content=f"fact {n}") for n in range(2 * limits.EMBED_BATCH)]))
 
     memory._runner.run(memory.app.context.semantic_index._run_round())

@@ -15,8 +15,8 @@ from cortex.memory.background import embed_lock
 from cortex.requests import NewFact, SearchFacts, StoreFacts
 from cortex.retrieval.embed.stub import WordEmbedder
 from cortex.retrieval.index import vector_segments, vector_store
-from embedders import WAIT_SECONDS, Blocked, Opening, contents
-from opened import Memory
+from embedders import WAIT_SECONDS, BlockingEmbedder, MemoryFactory, contents
+from memory_harness import Memory
 
 ANNA = make_user_project("anna")
 BEN = make_user_project("ben")
@@ -61,8 +61,8 @@ def add_turns(memory: Memory, project: str, count: int, word: str = "tea") -> No
     )
 
 
-def test_a_store_runs_few_statements(statements: list[str], opening: Opening) -> None:
-    memory = stop_threads(opening())
+def test_a_store_runs_few_statements(statements: list[str], memory_factory: MemoryFactory) -> None:
+    memory = stop_threads(memory_factory())
     memory.store("Invoices are sent on the third")
     statements.clear()
 
@@ -71,8 +71,8 @@ def test_a_store_runs_few_statements(statements: list[str], opening: Opening) ->
     assert 10 < len(statements) <= 32
 
 
-def test_entities_and_vectors_share_a_commit(statements: list[str], opening: Opening) -> None:
-    memory = stop_threads(opening(embedder=Recording()))
+def test_entities_and_vectors_share_a_commit(statements: list[str], memory_factory: MemoryFactory) -> None:
+    memory = stop_threads(memory_factory(embedder=Recording()))
     add_turns(memory, ANNA, 2)
     statements.clear()
 
@@ -82,9 +82,9 @@ def test_entities_and_vectors_share_a_commit(statements: list[str], opening: Ope
 
 @pytest.mark.parametrize("fields", [{"project": ANNA}, {"project": "langgraph/anna", "type": ITEM_TYPE}])
 def test_a_users_store_does_not_search_the_shared_index(
-    statements: list[str], opening: Opening, fields: dict[str, str]
+    statements: list[str], memory_factory: MemoryFactory, fields: dict[str, str]
 ) -> None:
-    memory = stop_threads(opening())
+    memory = stop_threads(memory_factory())
     memory.store("Likes green tea", tags=["food"], **fields)
     statements.clear()
 
@@ -94,8 +94,8 @@ def test_a_users_store_does_not_search_the_shared_index(
     assert ["INSERT"] == [sql.split()[0] for sql in statements if "revision_fts" in sql]
 
 
-def test_adding_turns_rewrites_only_the_previous_window(statements: list[str], opening: Opening) -> None:
-    memory = stop_threads(opening())
+def test_adding_turns_rewrites_only_the_previous_window(statements: list[str], memory_factory: MemoryFactory) -> None:
+    memory = stop_threads(memory_factory())
     add_turns(memory, ANNA, 2)
     statements.clear()
 
@@ -106,10 +106,12 @@ def test_adding_turns_rewrites_only_the_previous_window(statements: list[str], o
         assert 8 == tx.execute("SELECT count(*) FROM turn_window").get
 
 
-def test_continuing_a_dialogue_rewrites_one_small_segment(opening: Opening, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_continuing_a_dialogue_rewrites_one_small_segment(
+    memory_factory: MemoryFactory, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(vector_store, "SEGMENT_VECTORS", 40)
     monkeypatch.setattr(vector_segments, "DIALOGUE_SEGMENT_VECTORS", 16)
-    memory = stop_threads(opening(embedder=Recording()))
+    memory = stop_threads(memory_factory(embedder=Recording()))
     add_turns(memory, ANNA, 20)
     memory.run(memory.app.context.semantic_index.embed_pending())
     with closing(memory.sql()) as tx:
@@ -125,13 +127,13 @@ def test_continuing_a_dialogue_rewrites_one_small_segment(opening: Opening, monk
     assert stored == records["id"].tolist()
 
 
-def test_a_search_does_only_its_users_pending_work(opening: Opening) -> None:
-    writer = stop_threads(opening(embedder=Recording()))
+def test_a_search_does_only_its_users_pending_work(memory_factory: MemoryFactory) -> None:
+    writer = stop_threads(memory_factory(embedder=Recording()))
     add_turns(writer, ANNA, 300)
     add_turns(writer, BEN, 100, "coffee")
     writer.store("Likes coffee", project=BEN)
     embedder = Recording()
-    reader = stop_threads(opening(embedder=embedder))
+    reader = stop_threads(memory_factory(embedder=embedder))
     request = SearchFacts(query="tea 7", use_cache=False)
 
     at_once = reader.call(request, project=ANNA)
@@ -145,13 +147,15 @@ def test_a_search_does_only_its_users_pending_work(opening: Opening) -> None:
     assert contents(at_once) == contents(reader.call(request, project=ANNA))
 
 
-def test_processes_take_turns_until_one_is_stuck(opening: Opening, monkeypatch: pytest.MonkeyPatch) -> None:
-    stuck = Blocked()
+def test_processes_take_turns_until_one_is_stuck(
+    memory_factory: MemoryFactory, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    stuck = BlockingEmbedder()
     stuck.block()
-    opening(embedder=stuck).store("Likes green tea", project=ANNA)
+    memory_factory(embedder=stuck).store("Likes green tea", project=ANNA)
     assert stuck.entered.wait(WAIT_SECONDS)
     embedder = Recording()
-    other = opening(embedder=embedder)
+    other = memory_factory(embedder=embedder)
     try:
         other.run(other.app.context.semantic_index._round_in_background())
         assert [] == embedder.texts

@@ -60,7 +60,7 @@ def check_texts(node: Replica) -> None:
     assert [] == findings.list, "false alarm"
 
 
-def check_kept_answers(node: Replica, *, good_clocks: bool) -> None:
+def check_cache_expiry(node: Replica, *, good_clocks: bool) -> None:
     wall = node.now()
     now = compute_effective_now(node.tx, wall)
     [(next_visible,)] = node.rows("SELECT min(valid_from) FROM revision WHERE valid_from > ?", now)
@@ -94,7 +94,7 @@ def read_answers(node: Replica, moments: list[str]) -> dict[str, Any]:
     return answers
 
 
-def work_off_backlog(node: Replica) -> None:
+def process_backlog(node: Replica) -> None:
     """Do the background worker's pending tasks, with constant vectors."""
     with node.tx as tx:
         pending = defaultdict(list)
@@ -119,7 +119,7 @@ _DERIVED = (
 
 def check_derived(node: Replica) -> None:
     """Check that a rebuild does not change the derived data."""
-    work_off_backlog(node)
+    process_backlog(node)
     for index in ("revision_fts", "window_fts"):
         node.rows(f"INSERT INTO {index} ({index}, rank) VALUES ('integrity-check', 1)")
     assert [] == node.rows(

@@ -245,11 +245,11 @@ class World:
 
     def inspect(self, node: Replica) -> None:
         """Check a node that is not fully synced, and read the first page of a list from it."""
-        invariants.work_off_backlog(node)
+        invariants.process_backlog(node)
         invariants.check_rule(node)
         invariants.check_texts(node)
         if change_order.is_merged(node.tx):
-            invariants.check_kept_answers(node, good_clocks=self.good_clocks)
+            invariants.check_cache_expiry(node, good_clocks=self.good_clocks)
             if self.good_clocks and not (snapshot := pages.take_snapshot(node.tx)).horizon:
                 self.first_pages[node] = snapshot, invariants.list_facts(node, TimeView(None))
 

@@ -11,8 +11,8 @@ import cortex
 from cortex import requests as r
 from cortex.errors import Unavailable
 from cortex.ops.facts.write import NewFact
-from nodes import running
-from opened import Memory
+from memory_harness import Memory
+from nodes import run_server
 
 
 @pytest.mark.parametrize("asked", [r.CheckCluster(), r.RejoinCluster()])
@@ -33,7 +33,7 @@ def test_check_finds_forks_and_wrong_rows_and_a_copy_can_rejoin(
     with cortex.open(original, **options) as memory:
         memory.call(r.StoreFacts(facts=[NewFact(content=f"shared {number}") for number in range(300)]))
     shutil.copytree(original.parent, copied.parent)
-    with running(tmp_path) as hub, cortex.open(copied, **options) as copy:
+    with run_server(tmp_path) as hub, cortex.open(copied, **options) as copy:
         with cortex.open(original, **options) as memory:
             memory.store("only the original")
             memory.call(r.SetHub(url=hub.url, key=hub.key))

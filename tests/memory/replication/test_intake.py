@@ -173,7 +173,7 @@ def test_revision_is_current_again_when_a_future_dated_parent_arrives(trio: Trio
     cai.revise(fact_id, "rival")
     parent, child = ben.offer(cai)
     cai.take([child])
-    invariants.work_off_backlog(cai)
+    invariants.process_backlog(cai)
     assert "rival" == lookup.get_current(cai.tx, fact_id).content
 
     cai.take([parent])
@@ -234,7 +234,7 @@ def test_remote_rename_moves_no_rows_and_join_moves_the_smaller_project(trio: Tr
     ana.store_many(90, project="large")
     ana.store_many(60, project="small")
     ben.pull(ana)
-    invariants.work_off_backlog(ben)
+    invariants.process_backlog(ben)
 
     for old, new, moved in (("large", "big", 0), ("big", "small", 60)):
         ana.rename(old, new)

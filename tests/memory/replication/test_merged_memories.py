@@ -19,15 +19,15 @@ from cortex.memory import change_order
 from cortex.memory.replication import reasons
 from cortex.ops.sync.exchange import ExchangeSide
 from cortex.retrieval.embed.stub import WordEmbedder
-from embedders import Opening, embed
-from opened import Clock, Memory
+from embedders import MemoryFactory, embed
+from memory_harness import Clock, Memory
 
 Pair = tuple[Memory, Memory]
 
 
 @pytest.fixture
-def pair(opening: Opening) -> Pair:
-    return opening("ana.db", agent="ana"), opening("ben.db", agent="ben")
+def pair(memory_factory: MemoryFactory) -> Pair:
+    return memory_factory("ana.db", agent="ana"), memory_factory("ben.db", agent="ben")
 
 
 def sync(one: Memory, other: Memory) -> None:
@@ -135,9 +135,12 @@ def test_cursors_outlive_a_merge_and_then_work_on_any_node(
     assert ana.call(r.Recall()) == ben.call(r.Recall())
 
 
-def test_other_process_sees_merged_entries_despite_its_caches(opening: Opening) -> None:
-    ana = opening("ana.db")
-    ben, reader = opening("ben.db", embedder=WordEmbedder(64)), opening("ben.db", embedder=WordEmbedder(64))
+def test_other_process_sees_merged_entries_despite_its_caches(memory_factory: MemoryFactory) -> None:
+    ana = memory_factory("ana.db")
+    ben, reader = (
+        memory_factory("ben.db", embedder=WordEmbedder(64)),
+        memory_factory("ben.db", embedder=WordEmbedder(64)),
+    )
     ana.store("other things", project="new")
     ana.store("more things", project="new")
     fact_id = ana.store("red kayak").id
@@ -208,8 +211,8 @@ def store_with_key(memory: Memory, content: str) -> Any:
     return asyncio.run(IdempotentRequests().call(ctx, BY_REQUEST[r.StoreFact], request, "POST /v1/facts", "key-1"))
 
 
-def test_a_store_repeated_on_other_members_is_one_fact(pair: Pair, opening: Opening) -> None:
-    (ana, ben), cai = pair, opening("cai.db")
+def test_a_store_repeated_on_other_members_is_one_fact(pair: Pair, memory_factory: MemoryFactory) -> None:
+    (ana, ben), cai = pair, memory_factory("cai.db")
     fact_id = store_with_key(ana, "once").id
     ana.clock.advance(seconds=1)
     assert fact_id == store_with_key(ben, "once").id

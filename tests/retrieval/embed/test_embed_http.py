@@ -18,7 +18,7 @@ from cortex.ops.search.search import SearchFacts
 from cortex.retrieval.embed import http
 from cortex.retrieval.embed.embedder import embed_texts
 from cortex.retrieval.embed.http import EndpointEmbedder
-from opened import Memory
+from memory_harness import Memory
 
 KEY = "sk-very-secret-0123456789"
 
@@ -200,10 +200,10 @@ def test_invalid_or_zero_pause_causes_no_request_flood(server: Server, value: st
     assert requests == len(server.asked)
 
 
-def test_embedding_resumes_after_a_pause(server: Server, opening: Callable[..., Memory]) -> None:
+def test_embedding_resumes_after_a_pause(server: Server, memory_factory: Callable[..., Memory]) -> None:
     server.extra = {"Retry-After": str(http.SHORT_WAIT_SECONDS + 0.5)}
     server.reply = lambda body: (429, b"") if len(server.asked) == 3 else vectors(body)
-    memory = opening(embedder=opened(server, 60_000))
+    memory = memory_factory(embedder=opened(server, 60_000))
     memory.call(StoreFacts(facts=[NewFact(content=f"Box {n} is full") for n in range(70)]))
 
     embedded = memory.call(EmbedFacts())
@@ -212,11 +212,11 @@ def test_embedding_resumes_after_a_pause(server: Server, opening: Callable[..., 
 
 
 def test_long_pause_aborts_embed_and_search_falls_back_to_full_text(
-    server: Server, opening: Callable[..., Memory]
+    server: Server, memory_factory: Callable[..., Memory]
 ) -> None:
     server.extra = {"Retry-After": "900"}
     server.reply = lambda body: (429, b"")
-    memory = opening(embedder=opened(server, 60_000))
+    memory = memory_factory(embedder=opened(server, 60_000))
     memory.hold_background()  # its request could leave before the first answer is in
     memory.store("a red boat")
 

@@ -21,7 +21,7 @@ from cortex.retrieval.embed import model_files
 from cortex.retrieval.embed.embedder import Embedder, embed_texts
 from cortex.retrieval.embed.local import LocalEmbedder
 from cortex.retrieval.embed.quantize import compute_layout
-from opened import Memory
+from memory_harness import Memory
 
 TEXTS = [
     "Invoices are sent out on the third day of each month",
@@ -150,8 +150,8 @@ def test_loading_the_model_leaves_no_file_and_opens_no_connection(tmp_path: Path
 
 
 @needs_model
-def test_unrelated_query_finds_nothing(local: Embedder, opening: Callable[..., Memory]) -> None:
-    memory = opening(embedder=local)
+def test_unrelated_query_finds_nothing(local: Embedder, memory_factory: Callable[..., Memory]) -> None:
+    memory = memory_factory(embedder=local)
     for text in TEXTS:
         memory.store(text)
     memory.call(EmbedFacts())

@@ -14,8 +14,8 @@ from cortex.ops.node.database_file import Reindex
 from cortex.ops.node.doctor import Diagnose
 from cortex.retrieval.embed.stub import WordEmbedder
 from cortex.retrieval.index import vector_index, vector_segments, vector_store
-from embedders import Opening, contents, embed, meant
-from opened import Memory
+from embedders import MemoryFactory, contents, embed, search_semantic
+from memory_harness import Memory
 from sampling import mark_cases
 
 SIZE = 16
@@ -31,9 +31,9 @@ def small(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.fixture
-def memory(opening: Opening) -> Memory:
+def memory(memory_factory: MemoryFactory) -> Memory:
     """An open memory with vectors of two kinds, in segments, retired and removed ones among them."""
-    memory = opening(embedder=WordEmbedder(64))
+    memory = memory_factory(embedder=WordEmbedder(64))
     kinds = ("the red boat number", "a blue car number", "the green river number")
     given = [NewFact(content=f"{kinds[n % 3]} {n}", project=("work", "home")[n % 2]) for n in range(60)]
     ids = [fact.id for fact in memory.call(StoreFacts(facts=given)).facts]
@@ -55,9 +55,9 @@ def answers(memory: Memory) -> list[Any]:
         *({"query": query, "project": "home", "top_k": 1} for query in QUERIES),
     ]
     return [
-        [(hit.fact.id, hit.score, hit.snippet) for hit in meant(memory, top_k=3, **one).hits]
+        [(hit.fact.id, hit.score, hit.snippet) for hit in search_semantic(memory, top_k=3, **one).hits]
         if "top_k" not in one
-        else contents(meant(memory, **one))
+        else contents(search_semantic(memory, **one))
         for one in asked
     ]  # type: ignore[arg-type]
 
@@ -136,16 +136,16 @@ def test_new_process_gets_the_same_results_from_segments(memory: Memory, monkeyp
 
 def test_joined_projects_are_searched_alike_from_segments_and_from_memory(memory: Memory) -> None:
     asked = {"query": "the red boat", "project": "work", "top_k": 60}
-    before = len(meant(memory, **asked).hits)
+    before = len(search_semantic(memory, **asked).hits)
 
     memory.call(RenameProject(old="home", new="work", join=True))
     embed(memory)
-    kept_up = meant(memory, **asked)
+    kept_up = search_semantic(memory, **asked)
     memory.close()
 
     assert len(kept_up.hits) > before
     with memory.reopen() as other:
-        assert contents(kept_up) == contents(meant(other, **asked))
+        assert contents(kept_up) == contents(search_semantic(other, **asked))
 
 
 Damage = Callable[[bytes], bytes]
@@ -201,7 +201,7 @@ def test_damaged_segment_is_reported(memory: Memory) -> None:
     memory.close()
 
     with memory.reopen() as other:
-        meant(other, "boat")
+        search_semantic(other, "boat")
         told = [check for check in other.call(Diagnose()).checks if check.name == "vectors"]
 
     assert [False] == [check.ok for check in told]
@@ -225,7 +225,9 @@ def test_forgetting_from_a_damaged_segment_changes_no_other_result(memory: Memor
     assert found == afterwards
     assert are_whole(other)
     with again.reopen() as last:
-        assert [] == [content for content in contents(meant(last, "zeppelin", top_k=3)) if "zeppelin" in content]
+        assert [] == [
+            content for content in contents(search_semantic(last, "zeppelin", top_k=3)) if "zeppelin" in content
+        ]
 
 
 def test_rebuilt_indexes_give_the_same_results(memory: Memory) -> None:
@@ -273,7 +275,7 @@ def test_index_far_behind_the_cleanup_is_reloaded(memory: Memory, monkeypatch: p
         for fact in memory.call(StoreFacts(facts=[NewFact(content=f"a zeppelin {n}") for n in range(2 * SIZE)])).facts
     ]
     embed(memory)
-    assert "a zeppelin" in contents(meant(other, "zeppelin"))[0]
+    assert "a zeppelin" in contents(search_semantic(other, "zeppelin"))[0]
     for fact_id in ids:
         memory.call(RetractFact(id=fact_id))
     memory.call(StoreFacts(facts=[NewFact(content=f"a lake {n}") for n in range(2 * SIZE)]))
@@ -283,5 +285,7 @@ def test_index_far_behind_the_cleanup_is_reloaded(memory: Memory, monkeypatch: p
     found = answers(other)
 
     assert answers(memory) == found
-    assert [] == [content for content in contents(meant(other, "zeppelin", top_k=50)) if "zeppelin" in content]
+    assert [] == [
+        content for content in contents(search_semantic(other, "zeppelin", top_k=50)) if "zeppelin" in content
+    ]
     other.close()

@@ -24,14 +24,14 @@ from cortex.retrieval.embed.stub import WordEmbedder
 from cortex.retrieval.index import hnsw, vector_index
 from cortex.retrieval.index.vector_index import VectorIndex
 from cortex.retrieval.index.vector_store import PASSAGE, WINDOW
-from embedders import contents, embed, meant
-from opened import Clock, Memory
+from embedders import contents, embed, search_semantic
+from memory_harness import Clock, Memory
 from sampling import examples
 
 WORDS = ("red", "green", "blue", "boat", "car", "river", "tree", "house")
 FROM = 200
 
-Opening = Callable[..., Memory]
+MemoryFactory = Callable[..., Memory]
 
 posix = pytest.mark.skipif(os.name != "posix", reason="needs POSIX files")
 
@@ -59,9 +59,9 @@ TestSearchingByGraph.settings = settings(max_examples=examples(5, 15), stateful_
 
 
 @pytest.fixture
-def memory(opening: Opening) -> Memory:
+def memory(memory_factory: MemoryFactory) -> Memory:
     """An open memory that makes a graph from FROM vectors on, when it embeds."""
-    return resting(opening(embedder=WordEmbedder(64), vectors_sidecar_from=FROM))
+    return resting(memory_factory(embedder=WordEmbedder(64), vectors_sidecar_from=FROM))
 
 
 def resting(memory: Memory) -> Memory:
@@ -94,7 +94,7 @@ def graph(memory: Memory, kind: int = PASSAGE) -> Path:
 
 def index(memory: Memory) -> VectorIndex:
     """What a memory holds of its vectors, brought up to date."""
-    meant(memory, "red", all_projects=True)
+    search_semantic(memory, "red", all_projects=True)
     held = memory.app.context.semantic_index._index
     assert held is not None
     return held
@@ -126,7 +126,7 @@ def check(memory: Memory) -> Check:
 def answers(memory: Memory) -> list[list[tuple[str, float]]]:
     """What several searches find."""
     queries = ("red boat", "number7", "blue car number12", "a house by the river", "nothing")
-    results = [meant(memory, query, top_k=20, all_projects=True) for query in queries]
+    results = [search_semantic(memory, query, top_k=20, all_projects=True) for query in queries]
     return [[(hit.fact.id, hit.score) for hit in result.hits] for result in results]
 
 
@@ -150,7 +150,7 @@ def published(memory: Memory, build: hnsw.GraphBuild) -> bool:
 
 
 def test_results_are_the_same_with_and_without_a_graph(
-    opening: Opening, memory: Memory, monkeypatch: pytest.MonkeyPatch
+    memory_factory: MemoryFactory, memory: Memory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for bound in ("CANDIDATES_MIN", "SHORTLIST_MIN"):
         monkeypatch.setattr(vector_index, bound, 400)  # then every candidate is scored by its vector
@@ -158,24 +158,29 @@ def test_results_are_the_same_with_and_without_a_graph(
     fill(memory, 80, start=300, project="home")
     embed(memory)
 
-    without = opening(embedder=WordEmbedder(64), vectors_sidecar_from=0)
+    without = memory_factory(embedder=WordEmbedder(64), vectors_sidecar_from=0)
 
     assert (380, None) == (covered(memory), used(without))
     assert answers(without) == answers(memory)
 
 
-def test_recall_stays_high_with_few_graph_candidates(opening: Opening, monkeypatch: pytest.MonkeyPatch) -> None:
-    memory = opening(embedder=WordEmbedder(384), vectors_sidecar_from=FROM)
+def test_recall_stays_high_with_few_graph_candidates(
+    memory_factory: MemoryFactory, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    memory = memory_factory(embedder=WordEmbedder(384), vectors_sidecar_from=FROM)
     monkeypatch.setattr(vector_index, "SIDECAR_CANDIDATES_MIN", 100)
     monkeypatch.setattr(limits, "LIST_DEPTH", 20)
     for start in range(0, 3_000, 1_000):
         fill(memory, 1_000, start=start)
     embed(memory)
-    exact = opening(embedder=WordEmbedder(384), vectors_sidecar_from=0)
+    exact = memory_factory(embedder=WordEmbedder(384), vectors_sidecar_from=0)
     monkeypatch.setattr(vector_index, "CANDIDATES_MIN", 3_000)
 
     right = sum(
-        len({hit.fact.id for hit in meant(memory, query).hits} & {hit.fact.id for hit in meant(exact, query).hits})
+        len(
+            {hit.fact.id for hit in search_semantic(memory, query).hits}
+            & {hit.fact.id for hit in search_semantic(exact, query).hits}
+        )
         for query in (f"{WORDS[n % 8]} {WORDS[n % 5]} number{n * 31}" for n in range(40))
     )
 
@@ -183,12 +188,12 @@ def test_recall_stays_high_with_few_graph_candidates(opening: Opening, monkeypat
     assert right >= 0.9 * 400
 
 
-def test_no_graph_below_the_threshold_or_when_disabled(opening: Opening, memory: Memory) -> None:
+def test_no_graph_below_the_threshold_or_when_disabled(memory_factory: MemoryFactory, memory: Memory) -> None:
     fill(memory, FROM - 1)
     embed(memory)
     assert ([], f"not needed below {FROM} vectors") == (beside(memory), check(memory).found)
 
-    never = opening("never.db", embedder=WordEmbedder(64), vectors_sidecar_from=0)
+    never = memory_factory("never.db", embedder=WordEmbedder(64), vectors_sidecar_from=0)
     fill(never, FROM + 1)
     embed(never)
 
@@ -196,14 +201,16 @@ def test_no_graph_below_the_threshold_or_when_disabled(opening: Opening, memory:
     assert "vectors.sidecar_from is 0" in check(never).found
 
 
-def test_without_usearch_vectors_are_searched_by_their_bits(opening: Opening, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_without_usearch_vectors_are_searched_by_their_bits(
+    memory_factory: MemoryFactory, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setitem(sys.modules, "usearch", None)
     monkeypatch.setattr(hnsw, "is_installed", lambda: False)
-    memory = opening(embedder=WordEmbedder(64), vectors_sidecar_from=FROM)
+    memory = memory_factory(embedder=WordEmbedder(64), vectors_sidecar_from=FROM)
     fill(memory, FROM)
     embed(memory)
 
-    hits = meant(memory, "red boat").hits
+    hits = search_semantic(memory, "red boat").hits
 
     assert (10, []) == (len(hits), beside(memory))
     assert (True, True) == (check(memory).ok, ".[scale]" in check(memory).found)
@@ -261,24 +268,24 @@ def test_new_vectors_are_found_at_once_and_added_at_a_quarter_growth(memory: Mem
     fill(memory, 90, start=300)
     memory.store("a purple submarine")
     embed(memory)
-    assert (300, "a purple submarine") == (covered(memory), contents(meant(memory, "purple submarine"))[0])
+    assert (300, "a purple submarine") == (covered(memory), contents(search_semantic(memory, "purple submarine"))[0])
 
     fill(memory, 20, start=400)
     embed(memory)
 
-    assert (411, "a purple submarine") == (covered(memory), contents(meant(memory, "purple submarine"))[0])
+    assert (411, "a purple submarine") == (covered(memory), contents(search_semantic(memory, "purple submarine"))[0])
 
 
 def test_retracted_fact_still_in_the_graph_is_not_found(memory: Memory) -> None:
     ids = fill(memory, 300)
     embed(memory)
-    nearest = meant(memory, "red red red number0").hits[0].fact.id
+    nearest = search_semantic(memory, "red red red number0").hits[0].fact.id
 
     memory.call(RetractFact(id=nearest))
 
     assert 300 == covered(memory)
     assert nearest in ids
-    assert nearest not in {hit.fact.id for hit in meant(memory, "red red red number0").hits}
+    assert nearest not in {hit.fact.id for hit in search_semantic(memory, "red red red number0").hits}
 
 
 def test_selective_filter_finds_all_matches(memory: Memory) -> None:
@@ -287,8 +294,8 @@ def test_selective_filter_finds_all_matches(memory: Memory) -> None:
     fill(memory, 250, start=430, project="far")
     embed(memory)
 
-    at_home = meant(memory, "red boat", project="home", top_k=100)
-    far = meant(memory, "red boat", project="far", top_k=200)
+    at_home = search_semantic(memory, "red boat", project="home", top_k=100)
+    far = search_semantic(memory, "red boat", project="far", top_k=200)
 
     assert 680 == covered(memory)
     assert (30, {"home"}) == (len(at_home.hits), {hit.fact.project for hit in at_home.hits})
@@ -300,7 +307,7 @@ def test_windows_over_dialogues_have_a_graph_of_their_own(memory: Memory) -> Non
     memory.call(StoreFacts(facts=facts))
     embed(memory)
 
-    hits = meant(memory, "turn41", explain=True).hits
+    hits = search_semantic(memory, "turn41", explain=True).hits
 
     assert ["memory.db.hnsw-1", "memory.db.hnsw-2"] == beside(memory)
     assert (300, 300) == (covered(memory), covered(memory, WINDOW))
@@ -320,7 +327,7 @@ def test_forgetting_removes_the_graph_in_every_process_until_rebuilt(memory: Mem
 
     assert "scrubbed" == receipt.state
     assert ([], None, None) == (beside(memory), used(memory), used(other))
-    assert "a purple submarine" not in contents(meant(other, "purple submarine"))
+    assert "a purple submarine" not in contents(search_semantic(other, "purple submarine"))
     embed(memory)
     assert (300, 300) == (covered(memory), covered(other))
     assert [] == [path.name for path in memory.path.parent.iterdir() if path.is_file() and signs in path.read_bytes()]
@@ -433,7 +440,7 @@ def linked(path: Path) -> None:
 
 @pytest.mark.parametrize("harm", [cut, altered, copied, emptied, taken, linked], ids=lambda harm: harm.__name__)
 def test_modified_graph_is_reported_never_opened_and_rebuilt(
-    opening: Opening, memory: Memory, harm: Callable[[Path], None]
+    memory_factory: MemoryFactory, memory: Memory, harm: Callable[[Path], None]
 ) -> None:
     fill(memory, 300)
     embed(memory)
@@ -441,7 +448,7 @@ def test_modified_graph_is_reported_never_opened_and_rebuilt(
     memory.close()
     harm(graph(memory))
 
-    again = resting(opening(embedder=WordEmbedder(64), vectors_sidecar_from=FROM))
+    again = resting(memory_factory(embedder=WordEmbedder(64), vectors_sidecar_from=FROM))
     told = check(again)
 
     assert (False, True) == (told.ok, str(graph(memory)) in told.found)
@@ -504,8 +511,8 @@ def test_backup_has_no_graph_and_restore_removes_it(memory: Memory, tmp_path: Pa
     assert 300 == covered(memory)
 
 
-def test_graph_is_built_in_the_background_after_embedding(opening: Opening) -> None:
-    memory = opening(embedder=WordEmbedder(64), vectors_sidecar_from=FROM)
+def test_graph_is_built_in_the_background_after_embedding(memory_factory: MemoryFactory) -> None:
+    memory = memory_factory(embedder=WordEmbedder(64), vectors_sidecar_from=FROM)
     fill(memory, 300)
     embed(memory)
     memory.call(Reindex())
@@ -525,8 +532,8 @@ import asyncio, os, sys
 from pathlib import Path
 sys.path.insert(0, sys.argv[2])
 from cortex.retrieval.embed.stub import WordEmbedder
-from embedders import contents, meant
-from opened import Clock, Memory
+from embedders import contents, search_semantic
+from memory_harness import Clock, Memory
 from cortex.db import migrate
 from cortex.retrieval.index import vector_index
 
@@ -538,7 +545,7 @@ if os.geteuid() == 0:
     os.setuid(65534)
 path = Path(sys.argv[1])
 memory = Memory(path, path.parent, Clock(), embedder=WordEmbedder(64), vectors_sidecar_from=200)
-print(contents(meant(memory, "purple submarine"))[0])
+print(contents(search_semantic(memory, "purple submarine"))[0])
 print(memory.app.context.semantic_index._index._sidecars.get(1))
 memory.close()
 """

@@ -15,7 +15,7 @@ from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact,
 from cortex.ops.node.database_file import Reindex
 from cortex.ops.node.doctor import Diagnose
 from cortex.ops.search.search import SearchFacts
-from opened import Clock, Memory
+from memory_harness import Clock, Memory
 
 LONE = "\ud800"
 

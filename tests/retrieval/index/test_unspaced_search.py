@@ -11,7 +11,7 @@ from cortex.ops.facts.write import NewFact, StoreFacts
 from cortex.ops.permissions import Permissions
 from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts
-from opened import Memory
+from memory_harness import Memory
 
 CHINESE = ["发票每月三号寄出", "测试环境的服务器每周日重启", "数据库每天凌晨两点备份", "请假需要提前两天告诉组长"]
 JAPANESE = [

@@ -21,8 +21,8 @@ from cortex.retrieval.embed.stub import WordEmbedder
 from cortex.retrieval.index.vector_index import VectorIndex
 from cortex.retrieval.index.vector_query import VectorFilter
 from cortex.retrieval.index.vector_store import PASSAGE
-from embedders import Opening, contents, cosine, embed, forget, meant
-from opened import Clock, Memory
+from embedders import MemoryFactory, contents, cosine, embed, forget, search_semantic
+from memory_harness import Clock, Memory
 from sampling import examples
 
 WORDS = ("red", "green", "blue", "boat", "car", "river")
@@ -108,7 +108,7 @@ class Searching(RuleBasedStateMachine):
 
     @rule(query=texts, project=st.sampled_from(PROJECTS))
     def search_before_all_is_embedded(self, query: str, project: str) -> None:
-        result = meant(self.memory, query, project=project, top_k=100)
+        result = search_semantic(self.memory, query, project=project, top_k=100)
 
         found = [(hit.fact.id, hit.fact.revision) for hit in result.hits]
         shown = self.shown(lambda fact: fact.project in {project, "user"})
@@ -130,7 +130,7 @@ class Searching(RuleBasedStateMachine):
         assert 0 == embed(self.memory).pending
         where = {"all_projects": True} if project is None else {"project": project}
 
-        result = meant(self.memory, query, types=types, tags=tags, top_k=top_k, **where, **clocks)
+        result = search_semantic(self.memory, query, types=types, tags=tags, top_k=top_k, **where, **clocks)
 
         shown = self.shown(lambda fact: project is None or fact.project in {project, "user"}, types, tags, **clocks)
         ranked = sorted(shown, key=lambda fact: (-round(cosine(self.embedder, query, fact.content), 6), self.row(fact)))
@@ -182,9 +182,9 @@ TestSearchingByBits.settings = settings(max_examples=examples(5, 20), stateful_s
 
 
 @pytest.fixture
-def memory(opening: Opening) -> Memory:
+def memory(memory_factory: MemoryFactory) -> Memory:
     """An open memory with an embedder."""
-    return opening(embedder=WordEmbedder(64))
+    return memory_factory(embedder=WordEmbedder(64))
 
 
 def fill(memory: Memory, given: list[str], **fields: Any) -> list[str]:
@@ -196,19 +196,22 @@ def test_the_score_that_is_explained_is_the_cosine(memory: Memory) -> None:
     fill(memory, ["the red boat", "a blue car"])
     embed(memory)
 
-    result = meant(memory, "red boat", explain=True)
+    result = search_semantic(memory, "red boat", explain=True)
 
     (one,) = result.hits[0].explain
     assert ("vector", 1) == (one.list, one.rank)
     assert pytest.approx(cosine(WordEmbedder(64), "red boat", "the red boat"), abs=1e-5) == one.score
 
 
-def test_equal_texts_are_returned_in_insertion_order(opening: Opening) -> None:
-    memory = opening(embedder=WordEmbedder(384))
+def test_equal_texts_are_returned_in_insertion_order(memory_factory: MemoryFactory) -> None:
+    memory = memory_factory(embedder=WordEmbedder(384))
     ids = [memory.store("the boat lies in the harbour", key=f"slot {n}", project=f"p{n % 3}").id for n in range(40)]
     embed(memory)
 
-    found = [[hit.fact.id for hit in meant(memory, f"boat {n}", all_projects=True, top_k=40).hits] for n in range(60)]
+    found = [
+        [hit.fact.id for hit in search_semantic(memory, f"boat {n}", all_projects=True, top_k=40).hits]
+        for n in range(60)
+    ]
 
     assert [ids] * 60 == found
 
@@ -220,10 +223,10 @@ def test_filter_finds_a_match_behind_thousands_of_nearer_facts(memory: Memory) -
     fill(memory, ["a green river"], type="decision", project="home")
     embed(memory)
 
-    rare = meant(memory, "the red boat", tags=["rare"])
-    decided = meant(memory, "the red boat", project="home", types=["decision"])
-    both = meant(memory, "the red boat", all_projects=True, types=["decision"], tags=["rare"])
-    at_home = meant(memory, "the red boat", project="home", top_k=200)
+    rare = search_semantic(memory, "the red boat", tags=["rare"])
+    decided = search_semantic(memory, "the red boat", project="home", types=["decision"])
+    both = search_semantic(memory, "the red boat", all_projects=True, types=["decision"], tags=["rare"])
+    at_home = search_semantic(memory, "the red boat", project="home", top_k=200)
 
     assert ["a blue car"] == contents(rare)
     assert ["a green river"] == contents(decided)
@@ -238,8 +241,8 @@ def test_a_fact_that_was_revised_hundreds_of_times_hides_no_other(memory: Memory
         memory.call(ReviseFact(id=often, content=f"the red boat number {number}"))
     assert 0 == embed(memory).pending
 
-    now = meant(memory, "the red boat number 3")
-    then = meant(memory, "the red boat number 3", known_at="2026-03-02T09:05:00Z")
+    now = search_semantic(memory, "the red boat number 3")
+    then = search_semantic(memory, "the red boat number 3", known_at="2026-03-02T09:05:00Z")
 
     others = {"a blue car", "a green river"}
     assert ("the red boat number 600", others, 3) == (contents(now)[0], set(contents(now)[1:]), len(now.hits))
@@ -253,7 +256,7 @@ def test_key_with_hundreds_of_values_hides_no_other_fact(memory: Memory) -> None
         fill(memory, [f"the red boat number {start + n}" for n in range(200)], key="boat")
     embed(memory)
 
-    result = meant(memory, "the red boat number 3")
+    result = search_semantic(memory, "the red boat number 3")
 
     assert (3, 1) == (len(result.hits), sum("boat" in content for content in contents(result)))
 
@@ -267,7 +270,7 @@ def test_long_text_is_returned_once_with_its_nearest_passage(memory: Memory) -> 
     fill(memory, [book(60), "page41 of another text", "a blue car"])
     embed(memory)
 
-    result = meant(memory, "page41")
+    result = search_semantic(memory, "page41")
 
     assert (3, "a blue car") == (len(result.hits), contents(result)[2])
     (hit,) = [hit for hit in result.hits if hit.fact.content == book(60)]
@@ -281,7 +284,7 @@ def test_a_text_of_a_thousand_passages_hides_no_other_text(memory: Memory) -> No
     fill(memory, [content[: limits.CONTENT_BYTES_MAX], "a blue car", "a green river", "a red car"])
     embed(memory)
 
-    result = meant(memory, "the red boat")
+    result = search_semantic(memory, "the red boat")
 
     assert ["the red boat", "a red car"] == [content[:12] for content in contents(result)[:2]]
     assert 4 == len(result.hits)
@@ -292,12 +295,12 @@ def test_many_texts_of_many_passages_are_all_found(memory: Memory) -> None:
     fill(memory, given)
     embed(memory)
 
-    assert set(given) == set(contents(meant(memory, "boat chapter page3", top_k=100)))
+    assert set(given) == set(contents(search_semantic(memory, "boat chapter page3", top_k=100)))
 
 
-def test_top_ten_recall_is_high_on_clustered_vectors(opening: Opening) -> None:
+def test_top_ten_recall_is_high_on_clustered_vectors(memory_factory: MemoryFactory) -> None:
     embedder = WordEmbedder(384)
-    memory = opening(embedder=embedder)
+    memory = memory_factory(embedder=embedder)
     given = [f"{WORDS[n % 6]} {WORDS[n % 5]} theme{n % 50} word{n} and{n % 700}" for n in range(3_000)]
     for start in range(0, 3_000, 1_000):
         fill(memory, given[start : start + 1_000])
@@ -306,7 +309,7 @@ def test_top_ten_recall_is_high_on_clustered_vectors(opening: Opening) -> None:
     vectors /= (vectors**2).sum(axis=1, keepdims=True) ** 0.5
     queries = [f"theme{n} word{n * 7} {WORDS[n % 6]}" for n in range(0, 50, 2)]
 
-    found = [set(contents(meant(memory, query))) for query in queries]
+    found = [set(contents(search_semantic(memory, query))) for query in queries]
 
     right = 0
     for query, hits in zip(queries, found, strict=True):
@@ -322,14 +325,16 @@ def test_facts_outside_the_time_view_are_never_returned(memory: Memory) -> None:
     fill(memory, ["a blue car"])
     embed(memory)
 
-    assert ["a blue car"] == contents(meant(memory, "the red boat"))
-    assert ["the red boat of the past"] == contents(meant(memory, "the red boat", as_of="2026-03-02T09:30:00Z"))
+    assert ["a blue car"] == contents(search_semantic(memory, "the red boat"))
     assert ["the red boat of the past"] == contents(
-        meant(memory, "the red boat", as_of="2026-03-02T09:30:00Z", known_at="2026-03-02T09:30:00Z")
+        search_semantic(memory, "the red boat", as_of="2026-03-02T09:30:00Z")
     )
-    assert [] == contents(meant(memory, "the red boat", known_at="2026-03-02T08:00:00Z"))
+    assert ["the red boat of the past"] == contents(
+        search_semantic(memory, "the red boat", as_of="2026-03-02T09:30:00Z", known_at="2026-03-02T09:30:00Z")
+    )
+    assert [] == contents(search_semantic(memory, "the red boat", known_at="2026-03-02T08:00:00Z"))
     memory.clock.set("2026-03-02T12:00:00Z")
-    assert ["the red boat of the future", "a blue car"] == contents(meant(memory, "the red boat"))
+    assert ["the red boat of the future", "a blue car"] == contents(search_semantic(memory, "the red boat"))
 
 
 def test_a_project_that_is_renamed_keeps_its_vectors(memory: Memory) -> None:
@@ -337,8 +342,8 @@ def test_a_project_that_is_renamed_keeps_its_vectors(memory: Memory) -> None:
     embed(memory)
     memory.call(RenameProject(old="home", new="house"))
 
-    assert ["the red boat"] == contents(meant(memory, "boat", project="house"))
-    assert [] == contents(meant(memory, "boat", project="home"))
+    assert ["the red boat"] == contents(search_semantic(memory, "boat", project="house"))
+    assert [] == contents(search_semantic(memory, "boat", project="home"))
 
 
 def test_a_minimum_score_leaves_the_others_out(memory: Memory) -> None:

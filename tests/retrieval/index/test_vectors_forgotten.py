@@ -13,8 +13,8 @@ from cortex.ops.search.search import SearchFacts
 from cortex.retrieval.embed.stub import WordEmbedder
 from cortex.retrieval.index import vector_store
 from cortex.retrieval.index.vector_store import count_sign_words
-from embedders import Blocked, Opening, contents, embed, forget, meant
-from opened import Clock, Memory
+from embedders import BlockingEmbedder, MemoryFactory, contents, embed, forget, search_semantic
+from memory_harness import Clock, Memory
 from sampling import examples
 
 SECRET = "zqxsecretzqx"
@@ -28,9 +28,9 @@ def small_segments(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.fixture
-def memory(opening: Opening) -> Memory:
+def memory(memory_factory: MemoryFactory) -> Memory:
     """An open memory with an embedder."""
-    return opening(embedder=WordEmbedder(DIMENSION))
+    return memory_factory(embedder=WordEmbedder(DIMENSION))
 
 
 def rows(memory: Memory, sql: str, *bindings: object) -> list[Any]:
@@ -105,7 +105,7 @@ def test_forgotten_turn_leaves_no_text_or_vector_on_disk_or_in_memory(memory: Me
     memory.store("after", thread="talk", seq=12)
     say(memory, *(f"another turn {n}" for n in range(6)))
     assert 0 == embed(memory).pending
-    meant(memory, SECRET)
+    search_semantic(memory, SECRET)
     memory.call(SearchFacts(query=f"{SECRET} Acme"))
     revisions = revisions_of(memory, gone)
     neighbours = [row_id for (row_id,) in rows(memory, "SELECT id FROM revision WHERE content IN ('before', 'after')")]
@@ -144,7 +144,7 @@ def test_every_revision_of_a_forgotten_fact_is_gone_from_vectors_and_segments(me
         memory.call(ReviseFact(id=gone, content=f"{SECRET} number {number}", thread="talk", seq=number))
     say(memory, *(f"turn {n}" for n in range(12)))
     embed(memory)
-    meant(memory, SECRET)
+    search_semantic(memory, SECRET)
     revisions = revisions_of(memory, gone)
     traces = Traces(memory, [SECRET], revisions)
     assert len(traces.codes) >= 12
@@ -158,7 +158,7 @@ def test_every_revision_of_a_forgotten_fact_is_gone_from_vectors_and_segments(me
 def test_a_retracted_fact_can_be_forgotten_without_a_trace(memory: Memory) -> None:
     _, gone, _ = say(memory, "first", f"{SECRET} said", "last")
     embed(memory)
-    meant(memory, SECRET)
+    search_semantic(memory, SECRET)
     traces = Traces(memory, [SECRET], revisions := revisions_of(memory, gone))
     memory.call(RetractFact(id=gone))
     embed(memory)
@@ -173,7 +173,7 @@ def test_all_passages_of_a_long_forgotten_text_are_gone(memory: Memory) -> None:
     gone = memory.store("\n\n".join(f"{SECRET}{n} " * 60 for n in range(40))).id
     memory.store("a text that is kept")
     embed(memory)
-    meant(memory, f"{SECRET}7")
+    search_semantic(memory, f"{SECRET}7")
     traces = Traces(memory, [SECRET], revisions := revisions_of(memory, gone))
     assert len(traces.codes) >= 40
 
@@ -181,7 +181,7 @@ def test_all_passages_of_a_long_forgotten_text_are_gone(memory: Memory) -> None:
 
     assert ([], []) == (traces.left(memory.path), tables_with(memory, revisions))
     assert [] == [bits for bits in traces.bits if bits in in_memory(memory)]
-    assert ["a text that is kept"] == contents(meant(memory, f"{SECRET}7"))
+    assert ["a text that is kept"] == contents(search_semantic(memory, f"{SECRET}7"))
 
 
 def test_vector_shared_with_another_fact_is_not_residue(memory: Memory) -> None:
@@ -194,9 +194,9 @@ def test_vector_shared_with_another_fact_is_not_residue(memory: Memory) -> None:
     assert ("scrubbed", 0) == (receipt.state, receipt.residue)
 
 
-def test_a_fact_that_is_forgotten_while_it_is_embedded_leaves_no_vector(opening: Opening) -> None:
-    embedder = Blocked(DIMENSION)
-    memory = opening(embedder=embedder)
+def test_a_fact_that_is_forgotten_while_it_is_embedded_leaves_no_vector(memory_factory: MemoryFactory) -> None:
+    embedder = BlockingEmbedder(DIMENSION)
+    memory = memory_factory(embedder=embedder)
     embed(memory)
     embedder.block()
     _, gone = say(memory, "before", f"{SECRET} said")
@@ -239,7 +239,7 @@ def test_random_forgetting_leaves_no_trace(
             if data.draw(st.integers(0, 3)) == 0:
                 memory.call(ReviseFact(id=ids[number], content=f"{content} again zq{number}zq"))
         embed(memory)
-        meant(memory, "zq0zq", all_projects=True)
+        search_semantic(memory, "zq0zq", all_projects=True)
         chosen = sorted(number for number in gone if number < len(ids))
         traces = {number: Traces(memory, [f"zq{number}zq"], revisions_of(memory, ids[number])) for number in chosen}
         revisions = {number: revisions_of(memory, ids[number]) for number in chosen}
@@ -251,4 +251,4 @@ def test_random_forgetting_leaves_no_trace(
             assert [] == [bits for bits in traces[number].bits if bits in in_memory(memory)]
             assert [] == tables_with(memory, revisions[number])
         assert 0 == embed(memory).pending
-        assert len(ids) - len(chosen) == len(meant(memory, "zq0zq", all_projects=True, top_k=100).hits)
+        assert len(ids) - len(chosen) == len(search_semantic(memory, "zq0zq", all_projects=True, top_k=100).hits)

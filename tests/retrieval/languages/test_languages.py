@@ -17,10 +17,10 @@ from cortex.ops.permissions import Permissions
 from cortex.ops.search.embed import EmbedFacts
 from cortex.ops.search.search import SearchFacts
 from cortex.retrieval.index import full_text
-from opened import Memory
+from memory_harness import Memory
 
 Rows = list[dict[str, str]]
-Opening = Callable[..., Memory]
+MemoryFactory = Callable[..., Memory]
 
 ROWS, THAI = (
     json.loads(Path(__file__).with_name(name).read_bytes())["facts"] for name in ("questions.json", "thai.json")
@@ -50,8 +50,8 @@ def count_found(memory: Memory, rows: Rows, field: str = "question", among: int 
 
 
 @needs_model
-def test_default_search_ranks_the_right_fact_first_in_each_language(opening: Opening) -> None:
-    memory = fill(opening(embedder_folder=MODELS), list_facts())
+def test_default_search_ranks_the_right_fact_first_in_each_language(memory_factory: MemoryFactory) -> None:
+    memory = fill(memory_factory(embedder_folder=MODELS), list_facts())
     memory.call(EmbedFacts())
 
     found = count_found(memory, ROWS)
@@ -70,8 +70,8 @@ def test_full_text_ranks_the_right_fact_first_in_other_languages(memory: Memory)
 
 @pytest.mark.soak
 @needs_multilingual
-def test_the_multilingual_model_finds_facts_across_languages(opening: Opening) -> None:
-    memory = fill(opening(embedder_folder=MODELS, embedder_local_model="multilingual"), list_facts())
+def test_the_multilingual_model_finds_facts_across_languages(memory_factory: MemoryFactory) -> None:
+    memory = fill(memory_factory(embedder_folder=MODELS, embedder_local_model="multilingual"), list_facts())
     memory.call(EmbedFacts())
 
     assert count_found(memory, ROWS, "across_question", among=3).total() >= 0.8 * 160
@@ -163,6 +163,6 @@ def test_sampling_detects_a_language_used_only_in_later_facts(memory: Memory) ->
     ids=["terse English", "mostly English", "chosen already", "no embedder wanted", "too big for the device"],
 )
 def test_multilingual_model_is_not_suggested_unless_useful(
-    opening: Opening, texts: list[str], options: dict[str, str]
+    memory_factory: MemoryFactory, texts: list[str], options: dict[str, str]
 ) -> None:
-    assert fill(opening(**options), texts).call(ReadStatus()).suggestion is None
+    assert fill(memory_factory(**options), texts).call(ReadStatus()).suggestion is None

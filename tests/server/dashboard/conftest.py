@@ -1,9 +1,9 @@
 """A fixture for a client that is signed in to the dashboard."""
 
 import pytest
-from visiting import Visitor
+from dashboard_client import Visitor
 
-from opened import Memory
+from memory_harness import Memory
 
 
 @pytest.fixture

@@ -5,8 +5,8 @@ from typing import Any
 from urllib.parse import quote
 
 import pytest
+from dashboard_client import Elements, Visitor
 from tests.votes.test_person_votes import lock_admin_key
-from visiting import Elements, Visitor
 
 from cortex import requests as r
 from cortex.base import limits
@@ -14,7 +14,7 @@ from cortex.memory.review import waiting
 from cortex.ops.facts.write import NewFact
 from cortex.server.dashboard.fact_actions import ACTIONS
 from cortex.server.dashboard.fact_list_page import FACTS_PER_PAGE
-from opened import Memory
+from memory_harness import Memory
 
 SECRET = "ghp_" + "a1B2c3D4e5" * 3 + "f6G7h8"
 

@@ -3,7 +3,7 @@
 from pathlib import Path
 from typing import Any
 
-from acting import MARKUP, PHONE, Desk, check_layout, run_node
+from browser_harness import MARKUP, PHONE, Desk, check_layout, run_node
 from test_dashboard_browser import chromium, expect, pytestmark  # noqa: F401
 
 import cortex

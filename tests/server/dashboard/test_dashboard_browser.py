@@ -10,7 +10,7 @@ import apsw
 import httpx2
 import pytest
 
-from nodes import Node, running
+from nodes import Node, run_server
 from suites import needs
 
 playwright = pytest.importorskip("playwright.sync_api")
@@ -42,7 +42,7 @@ class Asked(Node):
 @pytest.fixture(scope="module")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Asked]:
     """A node of its own: one of its facts is changed in the file."""
-    with running(tmp_path_factory.mktemp("browsed")) as made:
+    with run_server(tmp_path_factory.mktemp("browsed")) as made:
         yield Asked(made.url, made.key, made.db, made.process)
 
 

@@ -6,20 +6,20 @@ from pathlib import Path
 
 import apsw
 import pytest
+from dashboard_client import Elements, Visitor
 from tests.memory.replication.test_merged_memories import Pair, collide, sync
-from visiting import Elements, Visitor
 
 from cortex import requests as r
-from embedders import Opening
-from nodes import running
-from opened import Memory
+from embedders import MemoryFactory
+from memory_harness import Memory
+from nodes import run_server
 
 MARKUP = "<img src=x onerror=alert(1)>"
 
 
 @pytest.fixture
-def pair(opening: Opening) -> Pair:
-    return opening("ana.db", agent="ana"), opening("ben.db", agent="ben")
+def pair(memory_factory: MemoryFactory) -> Pair:
+    return memory_factory("ana.db", agent="ana"), memory_factory("ben.db", agent="ben")
 
 
 def read_form(visitor: Visitor) -> dict[str, str]:
@@ -48,7 +48,7 @@ def test_member_supplied_text_is_escaped(memory: Memory, visitor: Visitor) -> No
 
 def test_a_device_shows_its_hub_and_not_the_key(memory: Memory, visitor: Visitor, tmp_path: Path) -> None:
     (tmp_path / "hub").mkdir()
-    with running(tmp_path / "hub") as hub:
+    with run_server(tmp_path / "hub") as hub:
         memory.call(r.SetHub(url=hub.url, key=hub.key))
     memory.store("Written on the train")
     assert 'href="/cluster"' in visitor.get("/").text

@@ -7,12 +7,12 @@ from itertools import combinations
 from pathlib import Path
 
 import pytest
-from visiting import Elements, Visitor
+from dashboard_client import Elements, Visitor
 
 from cortex import requests as r
 from cortex.server.dashboard.code.colouring import colour_source
 from cortex.server.dashboard.code.picture import PictureNode, lay_out_picture
-from opened import Memory
+from memory_harness import Memory
 from repositories import CodeHome, Repository
 
 PAY = "def charge(amount):\n    return amount + 1\n"
@@ -21,9 +21,9 @@ MARKUP = "</textarea><blink>\u202e"
 
 
 @pytest.fixture
-def memory(opening: Callable[..., Memory], tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Memory:
+def memory(memory_factory: Callable[..., Memory], tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Memory:
     monkeypatch.chdir(tmp_path)
-    return opening(code_worker="off", code_deadline_ms=60_000, embedder_kind="none")
+    return memory_factory(code_worker="off", code_deadline_ms=60_000, embedder_kind="none")
 
 
 @pytest.fixture

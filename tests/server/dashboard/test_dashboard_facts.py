@@ -7,8 +7,8 @@ import re
 from typing import Any
 
 import pytest
+from dashboard_client import Elements, Visitor
 from test_dashboard_actions import list_ids, submit
-from visiting import Elements, Visitor
 
 from cortex import requests as r
 from cortex.base import times
@@ -19,8 +19,8 @@ from cortex.server.dashboard import fact_list_page, menu
 from cortex.server.dashboard.link_login import LinkLogin
 from cortex.server.dashboard.load_samples import LoadSampler
 from cortex.server.dashboard.routes import DashboardRoutes
-from embedders import Opening
-from opened import Memory
+from embedders import MemoryFactory
+from memory_harness import Memory
 
 
 def sign_in_owner(memory: Memory) -> Visitor:
@@ -150,8 +150,8 @@ def test_csv_has_all_pages_and_no_formulas(memory: Memory, visitor: Visitor) -> 
 
 
 @pytest.mark.parametrize("suffix", ["csv", "jsonl"])
-def test_exported_private_fact_is_imported_as_private(opening: Opening, suffix: str) -> None:
-    source = opening("source.db")
+def test_exported_private_fact_is_imported_as_private(memory_factory: MemoryFactory, suffix: str) -> None:
+    source = memory_factory("source.db")
     source.store("Parcels take nine days")
     source.store("My desk is by the window", private=True)
     owner = sign_in_owner(source)
@@ -160,7 +160,7 @@ def test_exported_private_fact_is_imported_as_private(opening: Opening, suffix: 
     assert "with-private" in response.headers["content-disposition"]
     path = source.app.context.settings.db.with_name(f"facts.{suffix}")
     path.write_bytes(response.content)
-    target = opening("target.db")
+    target = memory_factory("target.db")
 
     target.call(r.ImportFiles(paths=[str(path)], all_projects=True))
 

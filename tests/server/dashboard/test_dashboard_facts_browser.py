@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from acting import MARKUP, Desk, check_layout
+from browser_harness import MARKUP, Desk, check_layout
 from local_dashboard import start_dashboard
 from test_dashboard_actions_browser import click, desk, node, unfold  # noqa: F401
 from test_dashboard_browser import chromium, expect, pytestmark  # noqa: F401

@@ -1,9 +1,9 @@
 """The dashboard makes invisible characters in facts visible."""
 
-from visiting import Elements, Visitor
+from dashboard_client import Elements, Visitor
 
-from injections import ATTEMPTS, WORD, unseen
-from opened import Memory
+from injections import ATTEMPTS, WORD, find_invisible
+from memory_harness import Memory
 
 # The joiners of emoji and of Persian change what is seen.
 JOINERS = "\u200c\u200d"
@@ -17,4 +17,4 @@ def test_no_injection_attempt_is_invisible(memory: Memory) -> None:
         shown = Elements(visitor.get(page).text)
 
         assert WORD in shown.text, page
-        assert not unseen(shown.text, f"\n{JOINERS}"), (page, unseen(shown.text, f"\n{JOINERS}"))
+        assert not find_invisible(shown.text, f"\n{JOINERS}"), (page, find_invisible(shown.text, f"\n{JOINERS}"))

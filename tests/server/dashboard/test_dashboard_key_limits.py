@@ -1,9 +1,9 @@
 """The expiry and scope of the API key used to sign in."""
 
-from visiting import Visitor
+from dashboard_client import Visitor
 
 from cortex.requests import ListKeys
-from opened import Clock, Memory
+from memory_harness import Clock, Memory
 
 
 def test_a_write_key_cannot_revoke_a_key(memory: Memory) -> None:

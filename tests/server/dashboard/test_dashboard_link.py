@@ -3,13 +3,13 @@
 from typing import Any
 
 import pytest
-from visiting import Elements, Visitor
+from dashboard_client import Elements, Visitor
 
 from cortex.requests import CreateKey
 from cortex.server.dashboard.link_login import IDLE_MINUTES, LINK_MINUTES, LinkLogin
 from cortex.server.dashboard.load_samples import LoadSampler
 from cortex.server.dashboard.routes import DashboardRoutes
-from opened import Memory
+from memory_harness import Memory
 
 
 class Local:

@@ -3,7 +3,7 @@
 import re
 
 import pytest
-from visiting import Visitor
+from dashboard_client import Visitor
 
 from cortex.base import limits
 from cortex.errors import RateLimited
@@ -12,7 +12,7 @@ from cortex.ops.node.database_file import InitNode
 from cortex.ops.votes.ballots import CastVote
 from cortex.server.dashboard import sessions as dashboard_sessions
 from cortex.server.dashboard.sessions import LoginAttempts, Sessions
-from opened import Memory
+from memory_harness import Memory
 
 PAGES = ("/", "/search", "/graph", "/code", "/agents", "/ledger", "/server", "/cluster", "/conflicts", "/keys")
 

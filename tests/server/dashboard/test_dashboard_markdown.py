@@ -1,7 +1,7 @@
 """Rendering of the Markdown in facts."""
 
 import pytest
-from visiting import Elements
+from dashboard_client import Elements
 
 from cortex.server.dashboard.markdown import MARKDOWN_CHARS_MAX, render_markdown, render_preview
 

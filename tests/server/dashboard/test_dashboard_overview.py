@@ -9,10 +9,10 @@ from unittest import mock
 
 import httpx2
 import pytest
+from dashboard_client import Elements, Visitor
 from local_dashboard import start_dashboard
 from tests.integrations.homes import Home
 from tests.memory.replication.test_merged_memories import collide
-from visiting import Elements, Visitor
 
 from cortex import requests as r
 from cortex.base import times
@@ -20,8 +20,8 @@ from cortex.memory.activity.shown import has_complete_record
 from cortex.ops.review.files import ReviewFiles
 from cortex.ops.review.model import ListReview
 from cortex.server.dashboard import slow_query_cache
-from embedders import Opening
-from opened import Memory
+from embedders import MemoryFactory
+from memory_harness import Memory
 
 
 def read_panel(page: str, name: str) -> str:
@@ -180,8 +180,8 @@ def test_keys_join_the_menu_with_a_second_key(visitor: Visitor) -> None:
     assert "Keys" in read_menu(visitor)
 
 
-def test_conflicts_join_the_menu_with_an_open_conflict(opening: Opening) -> None:
-    pair = opening("ana.db", agent="ana"), opening("ben.db", agent="ben")
+def test_conflicts_join_the_menu_with_an_open_conflict(memory_factory: MemoryFactory) -> None:
+    pair = memory_factory("ana.db", agent="ana"), memory_factory("ben.db", agent="ben")
     collide(pair, ["On Monday"], ["On Friday"])
 
     assert "Conflicts" in read_menu(Visitor(pair[0]).enter())

@@ -4,7 +4,7 @@ import re
 from pathlib import Path
 
 import pytest
-from visiting import Elements, Visitor
+from dashboard_client import Elements, Visitor
 
 from cortex.memory.model import StoredFact
 from cortex.ops.agents.agents import AddAgent
@@ -15,7 +15,7 @@ from cortex.ops.node.api_keys import CreateKey
 from cortex.ops.node.database_file import InitNode
 from cortex.ops.votes.ballots import CastVote
 from cortex.ops.votes.log import InitVoteLog
-from opened import Memory
+from memory_harness import Memory
 
 # Texts that would do something if any page took them for markup, an address, a style or a script.
 HOSTILE = (

@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from acting import MARKUP, PHONE, Desk, check_layout, run_node, wait_for
+from browser_harness import MARKUP, PHONE, Desk, check_layout, run_node, wait_for
 from test_dashboard_browser import Asked, chromium, expect, pytestmark  # noqa: F401
 
 from cortex.memory import captured

@@ -2,7 +2,7 @@
 
 import pytest
 
-from opened import Memory
+from memory_harness import Memory
 from web import Web
 
 

@@ -6,7 +6,7 @@ from cortex.errors import Conflict, Invalid, Unauthenticated
 from cortex.ops.node.api_keys import hash_secret
 from cortex.requests import Diagnose, ListKeys
 from cortex.server.authentication import Authenticator
-from opened import Clock, Memory
+from memory_harness import Clock, Memory
 from web import Web
 
 

@@ -10,7 +10,7 @@ import pytest
 
 from cortex.dispatch.catalog import OPERATIONS
 from cortex.server.rest.routes import BY_QUERY
-from nodes import running
+from nodes import run_server
 from repositories import Repository
 
 CODE_OPERATIONS = {each.name: each for each in OPERATIONS if each.order == "home" and each.http}
@@ -41,7 +41,7 @@ class Caller:
 @pytest.fixture
 def call(tmp_path: Path) -> Iterator[Caller]:
     with (
-        running(tmp_path, CORTEX_CODE_WORKER="off") as node,
+        run_server(tmp_path, CORTEX_CODE_WORKER="off") as node,
         httpx2.Client(base_url=node.url, headers={"Authorization": f"Bearer {node.key}"}, timeout=120) as client,
     ):
         yield Caller(client)

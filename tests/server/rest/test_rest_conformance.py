@@ -17,7 +17,7 @@ from schemathesis.specs.openapi.checks import (
 from cortex.dispatch.catalog import OPERATIONS
 from cortex.server.rest import openapi
 from cortex.server.rest.routes import build_routes
-from nodes import Node, running
+from nodes import Node, run_server
 from repositories import Repository
 
 CHECKS = [content_type_conformance, response_schema_conformance, status_code_conformance]
@@ -41,7 +41,7 @@ _MACHINE_FIELDS = {
 
 @pytest.fixture(scope="module")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
-    with running(tmp_path_factory.mktemp("conformance")) as made:
+    with run_server(tmp_path_factory.mktemp("conformance")) as made:
         yield made
 
 

@@ -7,7 +7,7 @@ import httpx2
 import pytest
 
 from cortex.engine import CortexEngine
-from nodes import running
+from nodes import run_server
 from web import Web
 
 
@@ -17,7 +17,7 @@ def path(web: Web) -> str:
 
 
 def test_a_server_takes_a_vote_by_the_engines_number(tmp_path: Path) -> None:
-    with running(tmp_path) as node, CortexEngine(node.db, auto_embed=False) as engine:
+    with run_server(tmp_path) as node, CortexEngine(node.db, auto_embed=False) as engine:
         number = engine.store("shop", "Invoices leave on the 3rd")
         headers = {"authorization": f"Bearer {node.key}"}
 

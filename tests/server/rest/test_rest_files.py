@@ -164,7 +164,7 @@ def test_one_key_cannot_use_all_file_transfer_slots(web: Web, monkeypatch: pytes
             yield b"}"
 
         async def exported(key: str, body: AsyncIterator[bytes] | bytes) -> httpx2.Response:
-            return await web.asked("POST", "/v1/export", key=key, content=body)
+            return await web.ask_async("POST", "/v1/export", key=key, content=body)
 
         held = [asyncio.create_task(exported(greedy, slow())) for _ in range(2)]
         for _ in held:

@@ -1,7 +1,7 @@
 """The first checks of every request: host, origin, headers and length."""
 
 import pytest
-from tests.conftest import Opening
+from tests.conftest import MemoryFactory
 
 from cortex.base import limits
 from cortex.server import host_check
@@ -11,8 +11,8 @@ from web import Web
 @pytest.mark.parametrize(
     "host", ["localhost", "LOCALHOST:8484", "127.0.0.1:1", "[::1]:8484", "10.1.2.3", "memory.example:443"]
 )
-def test_own_host_names_and_ip_addresses_are_accepted(opening: Opening, host: str) -> None:
-    web = Web(opening(serve_names="memory.example,node"))
+def test_own_host_names_and_ip_addresses_are_accepted(memory_factory: MemoryFactory, host: str) -> None:
+    web = Web(memory_factory(serve_names="memory.example,node"))
 
     assert 200 == web.ask("GET", "/v1/projects", headers={"host": host}).status_code
 
@@ -41,8 +41,8 @@ def test_too_many_headers_and_long_urls_are_refused(web: Web) -> None:
     assert 414 == web.ask("GET", f"/v1/search?query={'a' * host_check.HTTP_URL_CHARS_MAX}").status_code
 
 
-def test_cross_origin_requests_need_an_allowed_origin(opening: Opening) -> None:
-    web = Web(opening(serve_origins="https://desk.example"))
+def test_cross_origin_requests_need_an_allowed_origin(memory_factory: MemoryFactory) -> None:
+    web = Web(memory_factory(serve_origins="https://desk.example"))
     asked = {"access-control-request-method": "POST", "access-control-request-headers": "authorization"}
 
     strange = web.ask("GET", "/v1/projects", headers={"origin": "https://evil.example"})

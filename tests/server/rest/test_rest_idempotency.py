@@ -5,7 +5,7 @@ from typing import Any
 
 import httpx2
 import pytest
-from tests.conftest import Opening
+from tests.conftest import MemoryFactory
 
 from cortex.dispatch import idempotency
 from cortex.errors import Unavailable
@@ -90,14 +90,16 @@ def test_idempotency_keys_are_separate_per_api_key(web: Web) -> None:
     assert (201, "Another") == (answer.status_code, answer.json()["content"])
 
 
-def test_concurrent_duplicates_are_applied_once(opening: Opening) -> None:
+def test_concurrent_duplicates_are_applied_once(memory_factory: MemoryFactory) -> None:
     """This also holds for two independent server processes."""
-    memory = opening()
+    memory = memory_factory()
     one, other = Web(memory), Web(memory, name="other process")
     other.secret = one.secret
 
     async def both() -> list[httpx2.Response]:
-        asked = [web.asked("POST", "/v1/facts/batch", json={"facts": [FACT]}, headers=ONCE) for web in [one, other] * 5]
+        asked = [
+            web.ask_async("POST", "/v1/facts/batch", json={"facts": [FACT]}, headers=ONCE) for web in [one, other] * 5
+        ]
         return await asyncio.gather(*asked)
 
     answers = memory._runner.run(both())

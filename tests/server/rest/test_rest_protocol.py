@@ -3,7 +3,7 @@
 import gzip
 
 import pytest
-from tests.conftest import Opening
+from tests.conftest import MemoryFactory
 
 from cortex.base import limits
 from cortex.db.database import Database
@@ -140,8 +140,10 @@ def test_body_cannot_override_a_path_field(web: Web) -> None:
     assert (400, "id is specified twice") == (answer.status_code, answer.json()["detail"])
 
 
-def test_timeout_interrupts_the_read_and_is_reported(opening: Opening, monkeypatch: pytest.MonkeyPatch) -> None:
-    web = Web(opening(serve_deadline_ms=100))
+def test_timeout_interrupts_the_read_and_is_reported(
+    memory_factory: MemoryFactory, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    web = Web(memory_factory(serve_deadline_ms=100))
     endless = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT count(*) FROM n"
     read = Database.read
     monkeypatch.setattr(Database, "read", lambda own, _run: read(own, lambda tx: tx.execute(endless).fetchall()))

@@ -22,8 +22,8 @@ from cortex.server.rest import response_cache
 from cortex.server.rest.response_cache import ResponseCache
 from cortex.server.rest.responses import EncodedResponse
 from cortex.server.rest.routes import build_routes
-from nodes import Node, running
-from opened import Clock, Memory
+from memory_harness import Clock, Memory
+from nodes import Node, run_server
 
 
 @pytest.fixture
@@ -154,7 +154,7 @@ def test_query_size_counts_against_the_cache_limit(tmp_path: Path, monkeypatch: 
 
 
 def test_owner_finds_the_first_private_fact(tmp_path: Path) -> None:
-    with running(tmp_path) as node, httpx2.Client(base_url=node.url) as owner:
+    with run_server(tmp_path) as node, httpx2.Client(base_url=node.url) as owner:
         address = node_file.find_node(node.db)
         assert address is not None
         owner.headers["authorization"] = f"Bearer {address.secret}"

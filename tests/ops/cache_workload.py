@@ -19,8 +19,8 @@ from cortex.ops.search.search import SearchResult
 from cortex.ops.votes.ballots import CastVote
 from cortex.ops.votes.resolve import ResolveFact
 from cortex.retrieval.embed.stub import WordEmbedder
-from embedders import Opening
-from opened import Clock, Memory
+from embedders import MemoryFactory
+from memory_harness import Clock, Memory
 
 WORDS = ("boat", "car", "red", "blue", "zeppelin", "harbour", "invoice", "engine", "late", "green")
 # Words that appear in no query.
@@ -29,34 +29,34 @@ PROJECTS = ("work", "home", "user")
 FAR = "far"
 
 
-class Life:
+class CacheWorkload:
     """Two random writers and one uncached reader on the same database.
 
-    `quiet` is the fraction of texts that contain none of WORDS. If `meaning` is false, all searches are full-text.
+    `quiet` is the fraction of texts that contain none of WORDS. If `semantic` is false, all searches are full-text.
     """
 
     def __init__(
         self,
-        opening: Opening,
+        memory_factory: MemoryFactory,
         clock: Clock,
         seed: int,
         projects: tuple[str, ...],
         *,
         quiet: float = 0,
-        meaning: bool = True,
+        semantic: bool = True,
         **options: Any,
     ) -> None:
         self.random = random.Random(seed)
         self.clock = clock
         self.projects = projects
-        self.quiet, self.meaning = quiet, meaning
-        embedder_options: dict[str, Any] = {"embedder": WordEmbedder(64)} if meaning else {"embedder_kind": "none"}
-        self.writers = [opening(**embedder_options, **options) for _ in range(2)]
-        self.fresh = opening(**embedder_options, query_cache_size=0)
+        self.quiet, self.semantic = quiet, semantic
+        embedder_options: dict[str, Any] = {"embedder": WordEmbedder(64)} if semantic else {"embedder_kind": "none"}
+        self.writers = [memory_factory(**embedder_options, **options) for _ in range(2)]
+        self.fresh = memory_factory(**embedder_options, query_cache_size=0)
         self.ids: list[str] = []
-        self.kept = 0
+        self.cache_hits = 0
         # The number of cache hits that were served although their projects had changed.
-        self.renewed = 0
+        self.hits_after_change = 0
         self._last_versions: dict[tuple[int, str], Any] = {}
         self.steps: tuple[Callable[[], None], ...] = (
             self.store, self.store, self.store, self.revise, self.retract, self.forget, self.vote, self.resolve,
@@ -77,7 +77,7 @@ class Life:
         texts = (" ".join(self.random.choices(words, k=5)) for _ in range(count))
         facts = [NewFact(content=text, project=FAR, thread=FAR, seq=number) for number, text in enumerate(texts)]
         self.fresh.call(StoreFacts(facts=facts))
-        if self.meaning:
+        if self.semantic:
             self.embed()
 
     def new(self) -> dict[str, Any]:
@@ -130,7 +130,7 @@ class Life:
     def wait(self) -> None:
         self.clock.advance(seconds=self.random.choice([0, 0.5, 1, 30, 100, 4_000]))
 
-    def live(self) -> None:
+    def run_step(self) -> None:
         try:
             self.random.choice(self.steps)()
         except (CortexError, IndexError):
@@ -146,7 +146,7 @@ class Life:
                 # Retry if a background thread committed in the meantime.
                 if before is not None and before == memory.app.context.answers.read_versions(None):
                     break
-            self.kept = sum(each.app.context.answers.given for each in self.writers)
+            self.cache_hits = sum(each.app.context.answers.given for each in self.writers)
             for result in results:
                 compare(expected, result)
 
@@ -154,16 +154,16 @@ class Life:
         cache = memory.app.context.answers
         hits, versions, key = cache.given, cache.read_versions(self.projects), (id(memory), repr(request))
         result = memory.call(request)
-        self.renewed += cache.given > hits and self._last_versions.get(key, versions) != versions
+        self.hits_after_change += cache.given > hits and self._last_versions.get(key, versions) != versions
         self._last_versions[key] = versions
         return result
 
 
-def exactly(expected: Struct, result: Struct) -> None:
+def assert_identical(expected: Struct, result: Struct) -> None:
     assert expected == result
 
 
-def as_counted_then(expected: Struct, result: Struct) -> None:
+def assert_equivalent(expected: Struct, result: Struct) -> None:
     """Assert that both results have the same facts and texts, in the same order except for near ties.
 
     Word frequencies are counted over the whole database, and a cached result still has the scores that were computed
@@ -174,7 +174,8 @@ def as_counted_then(expected: Struct, result: Struct) -> None:
         scores = {hit.fact.id: hit.score for hit in expected.hits}
         ranked_scores = [scores[hit.fact.id] for hit in result.hits]
         assert all(
-            later <= earlier + MOVED * abs(ranked_scores[0]) for earlier, later in itertools.pairwise(ranked_scores)
+            later <= earlier + SCORE_TOLERANCE * abs(ranked_scores[0])
+            for earlier, later in itertools.pairwise(ranked_scores)
         ), ranked_scores
     else:
         assert isinstance(expected, Briefing)
@@ -183,7 +184,7 @@ def as_counted_then(expected: Struct, result: Struct) -> None:
 
 
 # How far changed word frequencies may move a score, as a fraction of the best score.
-MOVED = 0.05
+SCORE_TOLERANCE = 0.05
 
 
 def _strip_scores(result: SearchResult) -> Any:

@@ -19,20 +19,20 @@ from cortex.db.connect import connect
 from cortex.errors import CortexError
 from cortex.ops.verification import runner
 from cortex.ops.verification.schedule import VerificationScheduler
-from opened import Memory
+from memory_harness import Memory
 
 # Invalid UTF-8, which SQLite stores as text but Python cannot decode.
-NO_TEXT = "CAST(x'ff41' AS TEXT)"
+INVALID_UTF8 = "CAST(x'ff41' AS TEXT)"
 
 
-def look(memory: Memory, *, workers: bool = False) -> None:
+def run_checks_once(memory: Memory, *, workers: bool = False) -> None:
     """Run the due verifications once, with a new scheduler."""
     scheduler = VerificationScheduler(memory.app.context)
-    looks(memory, scheduler, 1, workers=workers)
+    run_checks(memory, scheduler, 1, workers=workers)
     scheduler.close()
 
 
-def looks(memory: Memory, scheduler: VerificationScheduler, times: int, *, workers: bool = False) -> None:
+def run_checks(memory: Memory, scheduler: VerificationScheduler, times: int, *, workers: bool = False) -> None:
     """Run a scheduler's due verifications several times in a row.
 
     Unless `workers` is true, they run in a thread, because a worker process is slow to start.
@@ -57,7 +57,7 @@ def _verify(module: str, task: Any, progress: Progress) -> Any:
         raise runner.to_caller_error(error, task.database) from error
 
 
-def runs(memory: Memory) -> list[tuple[Any, ...]]:
+def list_runs(memory: Memory) -> list[tuple[Any, ...]]:
     """Return the recorded verification runs as (log, ok, incremental)."""
     with memory.sql() as connection:
         rows = connection.execute("SELECT CAST(log AS BLOB), ok, incremental FROM vote_integrity_checks ORDER BY id")
@@ -71,7 +71,7 @@ def edit(memory: Memory, *statements: str) -> None:
             connection.execute(statement)
 
 
-def alarms(caplog: pytest.LogCaptureFixture, event: str = "verification") -> list[tuple[str, str]]:
+def list_alarms(caplog: pytest.LogCaptureFixture, event: str = "verification") -> list[tuple[str, str]]:
     """Return the ledger's name and the finding's code for each logged alarm."""
     entries = [json.loads(record.message) for record in caplog.records if record.levelno == logging.ERROR]
     return [(entry["log"], entry["code"]) for entry in entries if entry["event"] == event]
@@ -79,16 +79,16 @@ def alarms(caplog: pytest.LogCaptureFixture, event: str = "verification") -> lis
 
 @contextmanager
 def webhook(
-    *statuses: int, asked: threading.Event | None = None, answer: threading.Event | None = None
+    *statuses: int, arrived: threading.Event | None = None, release: threading.Event | None = None
 ) -> Iterator[tuple[str, list[Any]]]:
     """Run a webhook that responds with these statuses in turn. Yield its URL and the list of received requests."""
     received: list[Any] = []
 
     class Handler(BaseHTTPRequestHandler):
         def do_POST(self) -> None:
-            if asked is not None and answer is not None:
-                asked.set()
-                answer.wait(60)
+            if arrived is not None and release is not None:
+                arrived.set()
+                release.wait(60)
             body = self.rfile.read(int(self.headers["Content-Length"]))
             received.append((self.path, self.headers["Content-Type"], json.loads(body)))
             self.send_response(statuses[min(len(received), len(statuses)) - 1])

@@ -9,7 +9,7 @@ from pathlib import Path
 
 
 @contextmanager
-def serving(folder: Path, *vkeys: str, options: tuple[str, ...] = ()) -> Iterator[str]:
+def run_witness(folder: Path, *vkeys: str, options: tuple[str, ...] = ()) -> Iterator[str]:
     """Run a witness for the logs with these verifier keys. Yield its first output line, the target for clients."""
     folder.mkdir(exist_ok=True)
     (folder / "logs").write_text("".join(f"log {vkey}\n" for vkey in vkeys))

@@ -15,12 +15,12 @@ from cortex.server.authentication import Authenticator
 from cortex.server.observe import node_log
 from cortex.server.observe.access_log import AccessLog
 from cortex.server.observe.traces import Wrap
-from opened import Memory
+from memory_harness import Memory
 
 LOCAL = ("127.0.0.1", 50_000)
 
 
-class Watched:
+class InProcessNode:
     """An in-process server for a memory, with an access log."""
 
     def __init__(self, memory: Memory, traced: Wrap = lambda site: site) -> None:

@@ -8,7 +8,7 @@ import httpx2
 from cortex.ops.node.api_keys import CreateKey
 from cortex.server.authentication import Authenticator
 from cortex.server.dashboard.app import Dashboard
-from opened import Memory
+from memory_harness import Memory
 
 HOST = "http://localhost"
 

@@ -9,7 +9,7 @@ from typing import Any
 
 
 class Child:
-    """A process that runs a module-level function. `said` is a pipe with its standard output and standard error."""
+    """A process that runs a module-level function. `output` is a pipe with its standard output and standard error."""
 
     def __init__(self, run: Callable[..., object], *arguments: Any) -> None:
         context = multiprocessing.get_context("forkserver")
@@ -21,10 +21,10 @@ class Child:
         self._process = context.Process(target=_run_redirected, args=(writer, run, arguments))
         self._process.start()
         writer.close()
-        self.said = os.fdopen(os.dup(reader.fileno()), "rb")
+        self.output = os.fdopen(os.dup(reader.fileno()), "rb")
         reader.close()
 
-    def runs(self) -> bool:
+    def is_running(self) -> bool:
         """Check whether the process is still running."""
         return self._process.is_alive()
 
@@ -33,10 +33,10 @@ class Child:
         if self._process.is_alive() and self._process.pid is not None:
             os.kill(self._process.pid, signum)
 
-    def end(self) -> tuple[int | None, str]:
+    def wait(self) -> tuple[int | None, str]:
         """Wait for the process to exit. Return its exit code and its unread output."""
-        with self.said:
-            rest = self.said.read().decode()
+        with self.output:
+            rest = self.output.read().decode()
         self._process.join()
         return self._process.exitcode, rest
 

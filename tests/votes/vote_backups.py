@@ -6,17 +6,17 @@ from cortex import backup as maintenance
 from cortex import settings
 from cortex.base.progress import ignore_progress
 from cortex.ops.node.database_file import Backup
-from opened import Memory
+from memory_harness import Memory
 
 
-def backed_up(memory: Memory) -> Path:
+def make_backup(memory: Memory) -> Path:
     """Write a backup next to the database, and return its path."""
     target = memory.path.with_name("backup.db")
     memory.call(Backup(target=str(target)))
     return target
 
 
-def restored(memory: Memory, backup: Path) -> maintenance.Restored:
+def restore_backup(memory: Memory, backup: Path) -> maintenance.Restored:
     """Close the memory, restore a backup over it, and return the report."""
     memory.close()
     flags: dict[str, object] = {"db": memory.path, "agent": "tester"}

@@ -20,7 +20,7 @@ INITIALIZE = {
     "capabilities": {},
     "clientInfo": {"name": "plain-client", "version": "1"},
 }
-ACCEPTED = {"accept": "application/json, text/event-stream"}
+ACCEPT_HEADER = {"accept": "application/json, text/event-stream"}
 
 
 def headers(key: str, **more: str) -> dict[str, str]:
@@ -48,12 +48,12 @@ async def session(
 ) -> AsyncIterator[ClientSession]:
     """Open an initialized session with a node. Extra keywords are headers, and `options` go to the SDK's session."""
     request_headers = headers(key or node.key, **more)
-    async with connected(transport, address(node, transport, query), request_headers, options) as sdk_session:
+    async with connect_session(transport, address(node, transport, query), request_headers, options) as sdk_session:
         yield sdk_session
 
 
 @asynccontextmanager
-async def connected(
+async def connect_session(
     transport: str, url: str, request_headers: dict[str, str], options: dict[str, Any] | None = None
 ) -> AsyncIterator[ClientSession]:
     """Open an initialized session with the server at `url`."""
@@ -98,15 +98,15 @@ def message(method: str, number: int | None = None, params: dict[str, Any] | Non
     return body | ({"params": params} if params is not None else {})
 
 
-def begun(http: httpx2.Client, url: str, version: str = "2025-11-25") -> str:
+def begin_session(http: httpx2.Client, url: str, version: str = "2025-11-25") -> str:
     """Complete the handshake with a plain HTTP client, and return the session id."""
     response = http.post(
-        f"{url}/mcp", json=message("initialize", 0, INITIALIZE | {"protocolVersion": version}), headers=ACCEPTED
+        f"{url}/mcp", json=message("initialize", 0, INITIALIZE | {"protocolVersion": version}), headers=ACCEPT_HEADER
     )
     assert 200 == response.status_code, response.text
     session_id = str(response.headers["mcp-session-id"])
     notification_response = http.post(
-        f"{url}/mcp", json=message("notifications/initialized"), headers=ACCEPTED | {"mcp-session-id": session_id}
+        f"{url}/mcp", json=message("notifications/initialized"), headers=ACCEPT_HEADER | {"mcp-session-id": session_id}
     )
     assert 202 == notification_response.status_code
     return session_id

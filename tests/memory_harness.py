@@ -98,7 +98,7 @@ class Memory:
     def run(self, awaitable: Coroutine[Any, Any, R]) -> R:
         return self._runner.run(awaitable)
 
-    def together(self, requests: Sequence[Request[Any]]) -> list[Any]:
+    def call_concurrently(self, requests: Sequence[Request[Any]]) -> list[Any]:
         """Run requests concurrently, and return the response or exception of each."""
 
         async def gather() -> list[Any]:

@@ -11,7 +11,7 @@ from typing import Any
 
 from test_dashboard_browser import Asked, Reader
 
-from nodes import running
+from nodes import run_server
 
 MARKUP = "</textarea><img src=x onerror=alert(1)><b>"
 PHONE = {"viewport": {"width": 390, "height": 800}}
@@ -25,7 +25,7 @@ _project_numbers = itertools.count()
 
 @contextmanager
 def run_node(folder: Path) -> Iterator[Asked]:
-    with running(folder, CORTEX_CODE_WORKER="off", CORTEX_CODE_DEADLINE_MS="120000") as node:
+    with run_server(folder, CORTEX_CODE_WORKER="off", CORTEX_CODE_DEADLINE_MS="120000") as node:
         yield Asked(node.url, node.key, node.db, node.process)
 
 
