@@ -84,7 +84,8 @@ def check_memory(trial: Trial) -> None:
 
 
 def check_backup(trial: Trial) -> None:
-    backup, restored = str(trial.home / "backup.db"), str(trial.home / "restored.db")
+    backup = str(trial.home / "backup.db")
+    restored = str(trial.home / "restored.db")
     trial.run("backup", backup)
     trial.run("restore", backup, "--db", restored)
     report = trial.run("ledger", "verify", "--db", restored)

@@ -145,7 +145,8 @@ def format_scores(counts: Counter[str]) -> list[str]:
     def format_share(part: int, total: int) -> str:
         return f"{part / total:.3f} ({part:,} of {total:,})" if total else "none to judge"
 
-    sure, possible = counts["found as sure"], counts["found as possible"]
+    sure = counts["found as sure"]
+    possible = counts["found as possible"]
     calls = sure + possible + counts["missed"]
     lines = [f"Recall, sure: {format_share(sure, calls)}", f"Recall, any: {format_share(sure + possible, calls)}"]
     for certainty in ("certain", "argument", "possible"):

@@ -27,7 +27,8 @@ Call = tuple[str, str]
 
 def read_report(folder: Path) -> tuple[dict[str, str], set[Call]]:
     """Return the module name of each checked file, and all calls."""
-    modules, calls = {}, set()
+    modules = {}
+    calls = set()
     for file in folder.iterdir():
         facts = {
             one["predicate"]: [fact["key"] for fact in one["facts"]]
@@ -54,7 +55,8 @@ def find_calls(tree: MemoryTree, callers: dict[UnitId, str], callees: dict[UnitI
     resolver = Resolver(tree)
     for path in sorted({unit.path for unit in callers}):
         text = tree.contents[path].decode(errors="replace")
-        lines, aliases = text.split("\n"), dict(re.findall(r"\b(\w+) as (\w+)", text))
+        lines = text.split("\n")
+        aliases = dict(re.findall(r"\b(\w+) as (\w+)", text))
         for edge in resolver.calls_in(path, level=0).edges:
             if (
                 edge.certainty == "certain"
@@ -100,7 +102,8 @@ def main() -> None:
     defined = set(callees.values())
     expected = {call for call in reported if call[0] in functions and call[1] in defined}
     edges = list(find_calls(tree, callers, callees))
-    spelled, every = {call for call, is_spelled in edges if is_spelled}, {call for call, _ in edges}
+    spelled = {call for call, is_spelled in edges if is_spelled}
+    every = {call for call, _ in edges}
     for label, calls in (("only pyrefly", expected - spelled), ("only Cortex", spelled - expected)):
         for caller, callee in sorted(calls) if options.verbose else ():
             print(f"{label}: {caller} -> {callee}")

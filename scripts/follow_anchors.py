@@ -100,7 +100,8 @@ def trace_units(commits: list[str]) -> list[dict[Place, Version]]:
         rows = [
             row.split("\t")[1:] for row in run_git("diff", "-M", "--name-status", before, after, "*.py").splitlines()
         ]
-        paths, renamed = {path for row in rows for path in row}, {row[0]: row[-1] for row in rows}
+        paths = {path for row in rows for path in row}
+        renamed = {row[0]: row[-1] for row in rows}
         changed = read_units(sorted(paths))
         added = [Version(place, bodies[0]) for place, bodies in changed.items() if place not in units]
         units = {place: bodies for place, bodies in units.items() if place.path not in paths} | changed

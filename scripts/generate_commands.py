@@ -36,7 +36,8 @@ def main() -> int:
     # The help is rendered from the table, so the table comes first.
     files = {"cli/command_table.py": render_table, "cli/help.txt": render_help, "mcp/tool_table.py": render_tools}
     for name, render in files.items():
-        path, text = FOLDER / name, render()
+        path = FOLDER / name
+        text = render()
         if "--check" not in sys.argv[1:]:
             path.write_text(text, encoding="utf-8")
         elif not path.exists() or path.read_text(encoding="utf-8") != text:

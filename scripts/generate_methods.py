@@ -226,7 +226,8 @@ def render_parameter(operation: Operation, field: msgspec.structs.FieldInfo, use
 
 
 def render_type(hint: object, used: dict[str, set[str]]) -> str:
-    origin, arguments = typing.get_origin(hint), typing.get_args(hint)
+    origin = typing.get_origin(hint)
+    arguments = typing.get_args(hint)
     origin, arguments = (list, arguments[:1]) if origin is tuple else (origin, arguments)  # callers pass lists
     if origin is typing.Annotated:
         return render_type(arguments[0], used)

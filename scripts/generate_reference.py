@@ -186,7 +186,8 @@ def render_tools() -> Blocks:
 
 
 def render_tool(tool: dict[str, Any]) -> Blocks:
-    schema, hints = tool["inputSchema"], tool["annotations"]
+    schema = tool["inputSchema"]
+    hints = tool["annotations"]
     yield f"### {tool['name']}"
     yield from format_paragraphs(tool["description"])
     if hints.get("readOnlyHint"):

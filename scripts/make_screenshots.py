@@ -24,7 +24,9 @@ from demonstration import PROJECT, populate_database
 
 IMAGES = Path(__file__).parent.parent / "docs" / "images"
 BYTES_MAX = 150_000
-WIDTH, HEIGHT, OVERVIEW_HEIGHT = 1160, 760, 1000
+WIDTH = 1160
+HEIGHT = 760
+OVERVIEW_HEIGHT = 1000
 README_VIEWPORT: ViewportSize = {"width": 1160, "height": 436}
 CORTEX = [sys.executable, "-m", "cortex"]
 

@@ -90,7 +90,8 @@ def main() -> None:
     parser.add_argument("--folders", type=int, default=0)
     arguments = parser.parse_args()
     with tempfile.TemporaryDirectory() as home, closing(JobRunner(in_worker=True)) as runner:
-        root, loaded = Path(home).resolve() / "clone", settings.load(environ={"HOME": home})
+        root = Path(home).resolve() / "clone"
+        loaded = settings.load(environ={"HOME": home})
         run_git("clone", arguments.repository, root)
         code_settings = CodeSettings(
             **{name: getattr(loaded, f"code_{name}") for name in CodeSettings.__struct_fields__}

@@ -53,11 +53,13 @@ def print_times(label: str, seconds: list[float]) -> None:
 
 def edit_worktree(workspace: Workspace, root: Path) -> list[float]:
     """Make edits that each replace 5 lines with 15 from another file. Return the time taken to save each version."""
-    rng, tree = random.Random(root.name), workspace.tree(start=root)
+    rng = random.Random(root.name)
+    tree = workspace.tree(start=root)
     assert isinstance(tree, DiskTree)
     workspace.refresh(tree)
     row = recording.record_tree(workspace.store, tree)
-    sources, seconds = sorted(path for path in tree.files if path.endswith(".py")), []
+    sources = sorted(path for path in tree.files if path.endswith(".py"))
+    seconds = []
     for path in rng.choices(rng.choices(sources, k=FILES_PER_AGENT), k=EDITS_PER_AGENT):
         lines, other = ((root / name).read_bytes().splitlines(keepends=True) for name in (path, rng.choice(sources)))
         place = rng.randint(0, len(lines))
@@ -75,7 +77,8 @@ def measure_costs(repository: str, scratch: Path) -> None:
     settings = CodeSettings(folder=scratch / "code", idle_seconds=0, memory_mb=0, file_kb=0, deadline_ms=0)
     record = registry.adopt_workspace(settings.folder, locating.locate_root(scratch / "main"), "measured")
     with closing(Workspace(record, settings, watch=False)) as workspace:
-        edits, forks = [], []
+        edits = []
+        forks = []
         for root in (scratch / f"agent-{number}" for number in range(AGENTS)):
             run_git("-C", record.root, "worktree", "add", root)
             edits += edit_worktree(workspace, root)
@@ -93,7 +96,8 @@ def measure_costs(repository: str, scratch: Path) -> None:
 
 def work_carelessly(main: Path, agent: int, steps: int) -> list[WrittenVersion]:
     """Repeatedly write a file, wait for the watcher's delay, and destroy the file, without ever calling Cortex."""
-    rng, written = random.Random(agent), []
+    rng = random.Random(agent)
+    written = []
     tracked = rng.choices(sorted(path.relative_to(main).as_posix() for path in main.rglob("*.py")), k=2)
     root = main.with_name(f"careless-{agent}")
     for step in range(steps):
@@ -119,7 +123,8 @@ def work_carelessly(main: Path, agent: int, steps: int) -> list[WrittenVersion]:
 
 
 def can_restore(memory: SyncCortex, version: WrittenVersion, folder: Path) -> bool:
-    root, blob = str(version.root), hash_blob(version.content, "sha1")
+    root = str(version.root)
+    blob = hash_blob(version.content, "sha1")
     with suppress(NotFound):
         for saved in memory.vfs_history(version.path, tree=root, limit=10_000).versions:
             if saved.blob == blob:
@@ -130,7 +135,8 @@ def can_restore(memory: SyncCortex, version: WrittenVersion, folder: Path) -> bo
 
 def measure_losses(scratch: Path, steps: int) -> None:
     """Run two careless agents under a real worker's watcher, and count the versions that can be restored."""
-    main, home = scratch / "main", scratch / "home"
+    main = scratch / "main"
+    home = scratch / "home"
     try:
         with chdir(main), cortex.open(home / "cortex.db", home=home, code_worker="on", embedder_kind="none") as memory:
             memory.vfs_status()

@@ -129,7 +129,8 @@ def main() -> None:
     parser.add_argument("--commits", type=int, default=60, help="the number of merge commits to replay per clone")
     parser.add_argument("--output", type=Path)
     arguments = parser.parse_args()
-    total, seconds = Counter[str](), list[float]()
+    total = Counter[str]()
+    seconds = list[float]()
     for clone in arguments.clones:
         counts = replay_clone(clone.resolve(), arguments.commits, arguments.output, seconds)
         print(clone, run_git(clone, "rev-parse", "--short", "HEAD").decode().strip(), dict(sorted(counts.items())))

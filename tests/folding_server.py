@@ -85,7 +85,8 @@ class FileSystem:
             _, operation, unique, number = REQUEST.unpack_from(request)
             try:
                 handler = getattr(self, OPERATIONS.get(operation, "refuse"))
-                reply, code = handler(self.nodes.get(number), request[REQUEST.size :]), 0
+                reply = handler(self.nodes.get(number), request[REQUEST.size :])
+                code = 0
             except OSError as error:
                 reply, code = b"", error.errno
             if reply is not None:
@@ -214,7 +215,8 @@ class FileSystem:
         if offset == 0:
             self.listings[handle] = []
             for place, entry in enumerate(os.scandir(handle), 1):
-                name, kind = os.fsencode(entry.name), entry.stat(follow_symlinks=False).st_mode >> 12
+                name = os.fsencode(entry.name)
+                kind = entry.stat(follow_symlinks=False).st_mode >> 12
                 header = struct.pack("2Q2I", entry.inode(), place, len(name), kind)
                 self.listings[handle].append(header + name + bytes(-len(name) % 8))
         reply = b""
@@ -240,7 +242,8 @@ def main(data: bytes, folder: bytes) -> None:
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     os.umask(0)
     libc = ctypes.CDLL(None, use_errno=True)
-    files, device = FileSystem(os.open(data, os.O_PATH)), os.open("/dev/fuse", os.O_RDWR)
+    files = FileSystem(os.open(data, os.O_PATH))
+    device = os.open("/dev/fuse", os.O_RDWR)
     options = f"fd={device},rootmode=40000,user_id={os.getuid()},group_id={os.getgid()}"
     if libc.mount(b"folding", folder, b"fuse", 0, options.encode()):
         raise OSError(ctypes.get_errno(), "cannot mount")

@@ -69,7 +69,11 @@ class Memory:
         embedder: Embedder | None = None,
         **options: Any,
     ) -> None:
-        self.path, self.home, self.clock, self.embedder, self.options = path, home, clock, embedder, options
+        self.path = path
+        self.home = home
+        self.clock = clock
+        self.embedder = embedder
+        self.options = options
         # Child processes may open the same file concurrently, so they let Cortex create it instead of copying one.
         is_main_process = multiprocessing.parent_process() is None
         if is_main_process and path.parent.is_dir() and not path.exists() and not path.is_symlink():

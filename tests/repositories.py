@@ -64,7 +64,8 @@ class Repository:
 
     def __init__(self, root: Path, home: CodeHome, *, git: bool = True) -> None:
         root.mkdir(parents=True, exist_ok=True)
-        self.root, self.home = root.resolve(), home
+        self.root = root.resolve()
+        self.home = home
         if git and not (root / ".git").exists():
             self.git("init", "-q", "-b", "main", "--template=")
 

@@ -155,7 +155,8 @@ class VotesLog:
         return self
 
     def agent(self, name: str, trust: str = "standard", **members: Any) -> Row:
-        self.keys[name], self.levels[name] = name, trust
+        self.keys[name] = name
+        self.levels[name] = trust
         admin = None if trust == "untrusted" else public(key_of(self.admin))
         fields = {"admin": admin, "agent": name, "custody": "agent", "projects": ["*"], "trust": trust}
         signers = [name, *([self.admin] if admin else [])]

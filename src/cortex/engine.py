@@ -103,11 +103,13 @@ def _make_sync_or_async(method: Callable[..., Any], *, returns: bool = True) -> 
         if _is_in_event_loop():
             return asyncio.to_thread(method, engine, *arguments, **named)
         plain = method(engine, *arguments, **named)
-        was_awaited, style.awaited = style.awaited, False
+        was_awaited = style.awaited
+        style.awaited = False
         if plain is None and returns and not was_awaited:
             return None
         result = _NoResult() if plain is None else _RESULT_TYPES[type(plain)](plain)
-        result.plain, result.style = plain, style
+        result.plain = plain
+        result.style = style
         return result
 
     call.__doc__, call.__name__ = method.__doc__, method.__name__.removesuffix("_sync")

@@ -35,10 +35,23 @@ from functools import lru_cache, partial, reduce
 from pathlib import Path
 from typing import IO, Any, NamedTuple
 
-LINE_BYTES_MAX, NOTE_BYTES_MAX, FILE_BYTES_MAX, SHOWN_CHARS_MAX = 64 << 10, 128 << 10, 64 << 20, 1_000
-CHECKPOINTS_MAX, FINDINGS_MAX, FILES_MAX, ZIP_RATIO_MAX, INTEGER_MAX = 100_000, 100, 1_000, 200, (1 << 53) - 1
-RECEIPT_BYTES_MAX, TRUST_NAMES_MAX, TEXT_CHARS_MAX, JUMP_DAYS, JOBS_MAX = 1 << 20, 256, 256, 30, 64
-RECEIPTS_MAX, NOTE_LINE_BYTES_MAX, ML_DSA_KEY_BYTES = 1_000_000, 4 * NOTE_BYTES_MAX, 1312
+LINE_BYTES_MAX = 64 << 10
+NOTE_BYTES_MAX = 128 << 10
+FILE_BYTES_MAX = 64 << 20
+SHOWN_CHARS_MAX = 1_000
+CHECKPOINTS_MAX = 100_000
+FINDINGS_MAX = 100
+FILES_MAX = 1_000
+ZIP_RATIO_MAX = 200
+INTEGER_MAX = (1 << 53) - 1
+RECEIPT_BYTES_MAX = 1 << 20
+TRUST_NAMES_MAX = 256
+TEXT_CHARS_MAX = 256
+JUMP_DAYS = 30
+JOBS_MAX = 64
+RECEIPTS_MAX = 1_000_000
+NOTE_LINE_BYTES_MAX = 4 * NOTE_BYTES_MAX
+ML_DSA_KEY_BYTES = 1312
 DISCLOSED = ["content", "type", "tags", "key", "source", "meta"]
 DISCLOSED += ["confidence", "valid_from", "valid_until", "thread", "seq"]
 MEMBERS = {"cortex-ledger/v1": ["log", "leaves", "checkpoints"], "cortex-proof/v1": ["leaf", "proof", "disclosure"]}
@@ -60,7 +73,9 @@ _LEAF = re.compile(
 _NAME = "[^\\s+\x00-\x1f\x7f-\x9f]+"
 _SIGNATURE = f"— ({_NAME}) ([A-Za-z0-9+/]{{7,}}={{0,2}})\n"
 _BODY = f"([^\x00-\x1f\x7f-\x9f]+)\n{_NUMBER}\n([A-Za-z0-9+/]{{43}}=)\n"
-_PROMISE, _CHECKPOINT = f"cortex-promise/v1\n{_BODY}", f"{_BODY}(?:[^\x00-\x1f\x7f-\x9f]+\n)*"  # with extension lines
+# with extension lines
+_PROMISE = f"cortex-promise/v1\n{_BODY}"
+_CHECKPOINT = f"{_BODY}(?:[^\x00-\x1f\x7f-\x9f]+\n)*"
 _HASHES = "((?:[A-Za-z0-9+/]{43}=\n){0,53})"
 _PROOF = f"c2sp\\.org/tlog-proof@v1\n(?:extra ([A-Za-z0-9+/=]{{1,5464}})\n)?index {_NUMBER}\n{_HASHES}\n(?s:(.+))"
 
@@ -90,9 +105,14 @@ def _pluralize(count: int, word: str) -> str:
 
 class Report:
     def __init__(self) -> None:
-        self.origin, self.leaves, self.error = "", 0, ""
-        self.notes, self.disclosed, self.findings = list[str](), dict[str, Any](), list[dict[str, str]]()
-        self.verdicts, self.agents = list[Row](), list[Row]()
+        self.origin = ""
+        self.leaves = 0
+        self.error = ""
+        self.notes = list[str]()
+        self.disclosed = dict[str, Any]()
+        self.findings = list[dict[str, str]]()
+        self.verdicts = list[Row]()
+        self.agents = list[Row]()
 
     @property
     def exit_code(self) -> int:
@@ -124,18 +144,28 @@ class Report:
 # Strict Ed25519 (RFC 8032): only canonical encodings, S below the group order, no points of small order, and the
 # cofactorless equation. Points are (X, Y, Z, T) with x = X/Z, y = Y/Z, xy = T/Z. Precomputed points are stored as (y +
 # x, y - x, 2dxy), which saves one multiplication per addition.
-_P, _ORDER = 2**255 - 19, 2**252 + 27742317777372353535851937790883648493
-_D, _I = -121665 * pow(121666, -1, _P) % _P, pow(2, (_P - 1) // 4, _P)
+_P = 2**255 - 19
+_ORDER = 2**252 + 27742317777372353535851937790883648493
+_D = -121665 * pow(121666, -1, _P) % _P
+_I = pow(2, (_P - 1) // 4, _P)
 _Point = tuple[int, int, int, int]
 _Table = list[list[tuple[int, int, int]]]
 # A key gets a precomputed table (8 ms, 400 KiB) after _TABLE_AFTER_USES uses. At most _TABLES_MAX keys get one.
-_TABLE_AFTER_USES, _TABLES_MAX, _KEY_BITS, _BASE_BITS = 20, 64, 5, 6
+_TABLE_AFTER_USES = 20
+_TABLES_MAX = 64
+_KEY_BITS = 5
+_BASE_BITS = 6
 
 
 def _add(p: _Point, q: _Point) -> _Point:
-    a, b = (p[1] - p[0]) * (q[1] - q[0]) % _P, (p[1] + p[0]) * (q[1] + q[0]) % _P
-    c, d = 2 * _D * p[3] * q[3] % _P, 2 * p[2] * q[2] % _P
-    e, f, g, h = b - a, d - c, d + c, b + a
+    a = (p[1] - p[0]) * (q[1] - q[0]) % _P
+    b = (p[1] + p[0]) * (q[1] + q[0]) % _P
+    c = 2 * _D * p[3] * q[3] % _P
+    d = 2 * p[2] * q[2] % _P
+    e = b - a
+    f = d - c
+    g = d + c
+    h = b + a
     return e * f % _P, g * h % _P, f * g % _P, e * h % _P
 
 
@@ -159,7 +189,10 @@ def _decode(encoded: bytes) -> _Point | None:
 
 def _build_table(point: _Point, bits: int, places: int) -> _Table:
     """Precompute multiples of a point for every value of each digit. There are `places` digits of `bits` bits."""
-    points, products, entries, width = list[_Point](), [1], list[tuple[int, int, int]](), (1 << bits) - 1
+    points = list[_Point]()
+    products = [1]
+    entries = list[tuple[int, int, int]]()
+    width = (1 << bits) - 1
     for _ in range(places):
         multiple = point
         for _ in range(width):
@@ -170,8 +203,10 @@ def _build_table(point: _Point, bits: int, places: int) -> _Table:
     inverse = pow(products.pop(), -1, _P)  # one inversion serves all points (Montgomery)
     while points:
         x, y, z, _ = points.pop()
-        z_inverse, inverse = inverse * products.pop() % _P, inverse * z % _P
-        x, y = x * z_inverse % _P, y * z_inverse % _P
+        z_inverse = inverse * products.pop() % _P
+        inverse = inverse * z % _P
+        x = x * z_inverse % _P
+        y = y * z_inverse % _P
         entries.append(((y + x) % _P, (y - x) % _P, 2 * _D * x * y % _P))
     return [entries[at - width : at][::-1] for at in range(len(entries), 0, -width)]
 
@@ -186,21 +221,39 @@ def _add_multiple(point: _Point, table: _Table, scalar: int) -> _Point:
         scalar >>= bits
         if digit:
             plus, minus, twice = row[digit - 1]
-            a, b, c, d = (y - x) * minus, (y + x) * plus, t * twice, 2 * z
-            e, f, g, h = (b - a) % _P, (d - c) % _P, (d + c) % _P, (b + a) % _P
-            x, y, z, t = e * f % _P, g * h % _P, f * g % _P, e * h % _P
+            a = (y - x) * minus
+            b = (y + x) * plus
+            c = t * twice
+            d = 2 * z
+            e = (b - a) % _P
+            f = (d - c) % _P
+            g = (d + c) % _P
+            h = (b + a) % _P
+            x = e * f % _P
+            y = g * h % _P
+            z = f * g % _P
+            t = e * h % _P
     return x, y, z, t
 
 
 def _multiply_windowed(table: _Table, scalar: int) -> _Point:
     """Multiply a point by `scalar`, using its table of a single 4-bit window."""
-    x, y, z, t = 0, 1, 1, 0
+    x = 0
+    y = 1
+    z = 1
+    t = 0
     for digit in f"{scalar:x}":
         for _ in range(4):
-            a, b, s = x * x % _P, y * y % _P, x + y
-            h, g = a + b, a - b
-            e, f = h - s * s % _P, 2 * z * z % _P + g
-            x, y, z = e * f % _P, g * h % _P, f * g % _P
+            a = x * x % _P
+            b = y * y % _P
+            s = x + y
+            h = a + b
+            g = a - b
+            e = h - s * s % _P
+            f = 2 * z * z % _P + g
+            x = e * f % _P
+            y = g * h % _P
+            z = f * g % _P
         x, y, z, t = _add_multiple((x, y, z, e * h % _P), table, int(digit, 16))
     return x, y, z, t
 
@@ -211,7 +264,9 @@ class _PublicKey:
     tables = 0
 
     def __init__(self, point: _Point) -> None:
-        self.point, self.uses, self.table = point, 0, _build_table(point, 4, 1)
+        self.point = point
+        self.uses = 0
+        self.table = _build_table(point, 4, 1)
 
     def multiply(self, scalar: int) -> _Point:
         self.uses += 1
@@ -244,19 +299,25 @@ def verify_ed25519(public: bytes, message: bytes, signature: bytes) -> bool:
     hashed = int.from_bytes(hashlib.sha512(signature[:32] + public + message).digest(), "little") % _ORDER
     point = _add_multiple(key.multiply(hashed), _build_base_table(), scalar)
     inverse = pow(point[2], -1, _P)
-    x, y = point[0] * inverse % _P, point[1] * inverse % _P
+    x = point[0] * inverse % _P
+    y = point[1] * inverse % _P
     return signature[:32] == (y | (x & 1) << 255).to_bytes(32, "little") and _multiply(point, 8)[0] != 0
 
 
 class _Signatures:
     """A queue of leaf signatures, checked in batches. A large number is checked in worker processes."""
 
-    MANY, ENOUGH = 8_192, 2_048
+    MANY = 8_192
+    ENOUGH = 2_048
 
     def __init__(self, jobs: int, report: Report) -> None:
-        self.jobs, self.report, self.pool, self.count = min(jobs, JOBS_MAX), report, ExitStack(), 0
+        self.jobs = min(jobs, JOBS_MAX)
+        self.report = report
+        self.pool = ExitStack()
+        self.count = 0
         self.map: Callable[..., Iterable[bool]] = map
-        self.places, self.columns = list[tuple[str, int]](), (list[bytes](), list[bytes](), list[bytes]())
+        self.places = list[tuple[str, int]]()
+        self.columns = (list[bytes](), list[bytes](), list[bytes]())
 
     def add(self, code: str, where: int, public: bytes, message: bytes, signature: bytes) -> None:
         self.places.append((code, where))
@@ -271,7 +332,9 @@ class _Signatures:
         try:
             good = list(self.map(verify_ed25519, *self.columns))
         except (OSError, RuntimeError):  # a worker could not start, or was killed
-            good, self.map, self.jobs = list(map(verify_ed25519, *self.columns)), map, 1
+            good = list(map(verify_ed25519, *self.columns))
+            self.map = map
+            self.jobs = 1
         for code, where in dict.fromkeys(itertools.compress(self.places, [not one for one in good])):
             message = "the vote is not signed by its key" if code == "AGENT_SIG" else "a required signature is invalid"
             self.report.fail(code, where, message)
@@ -339,8 +402,12 @@ class _Trust:
     FORMS["quorum"] = (1, 1)
 
     def __init__(self) -> None:
-        self.keys, self.genesis, self.threshold = list[Key](), set[str](), 0
-        self.witnesses, self.groups, self.quorum = dict[str, Key](), dict[str, tuple[int, list[str]]](), ""
+        self.keys = list[Key]()
+        self.genesis = set[str]()
+        self.threshold = 0
+        self.witnesses = dict[str, Key]()
+        self.groups = dict[str, tuple[int, list[str]]]()
+        self.quorum = ""
 
     def read(self, line: str) -> None:
         word, *rest = re.split("[ \t]+", line)
@@ -378,7 +445,8 @@ class _Trust:
         self.groups[name] = (number, list(rest))
 
     def check(self) -> None:
-        own, seen = [(name, public) for name, _, public in self.keys], [key[2] for key in self.witnesses.values()]
+        own = [(name, public) for name, _, public in self.keys]
+        seen = [key[2] for key in self.witnesses.values()]
         _require(own and len(set(own)) == len(own) and len(set(seen)) == len(seen), "no log key, or a duplicate key")
         counts = [sum(name == other for other, _ in own) for name, _ in own]
         _require(self.threshold <= min(counts), f"the threshold is {self.threshold}, but a log has {min(counts)} keys")
@@ -418,15 +486,20 @@ def parse_leaf(line: bytes) -> Leaf | None:
         key = parse_vkey(subject[1:-1]) if kind == "origin" else None
     except ValueError:
         return None
-    batch, idx = (int(first), int(count)), int(index)
+    batch = (int(first), int(count))
+    idx = int(index)
     placed = batch[0] <= idx < sum(batch) and max(idx, batch[1]) <= INTEGER_MAX and (idx == 0) == (key is not None)
     return (batch, digest, idx, prev, ts, key) if placed else None
 
 
 # Patterns for the votes log. A canonical leaf matches them and passes `_is_within_limits`.
-_HEX, _ID = '"[0-9a-f]{64}"', '"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}"'
-_AGENT, _SIGN, _DIGITS = '"[A-Za-z0-9._@-]{1,64}"', "(?:-1|0|1)", "(?:0|[1-9][0-9]{0,15})"
-_GLOBS, _OWNER = rf"\[{_TEXT}(?:,{_TEXT}){{0,15}}\]", '"(?:agent|server)"'
+_HEX = '"[0-9a-f]{64}"'
+_ID = '"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}"'
+_AGENT = '"[A-Za-z0-9._@-]{1,64}"'
+_SIGN = "(?:-1|0|1)"
+_DIGITS = "(?:0|[1-9][0-9]{0,15})"
+_GLOBS = rf"\[{_TEXT}(?:,{_TEXT}){{0,15}}\]"
+_OWNER = '"(?:agent|server)"'
 _BOUNDS = {"cap_e6": (0, 10**6), "half_life_days": (1, 36_500), "settle_s": (0, 366 * 86_400)}
 _BOUNDS.update(dict.fromkeys(["ceiling_e6", "floor_e6"], (1, 999_999)))
 _BOUNDS.update(dict.fromkeys(["contested", "quorum", "resolve"], (1, 1_000)))
@@ -489,7 +562,8 @@ def _is_within_limits(event: Row, leaf: Row) -> bool:
     if "vkey" in event:
         parse_vkey(event["vkey"])
     numbers = [leaf["idx"], abs(leaf["weight_e6"] or 0), event.get("size", 1)]
-    texts, globs = [event["log"], event.get("author", "-"), event.get("vkey", "-")], event.get("projects") or ["*"]
+    texts = [event["log"], event.get("author", "-"), event.get("vkey", "-")]
+    globs = event.get("projects") or ["*"]
     short = all(0 < len(text) <= TEXT_CHARS_MAX for text in texts) and all(0 < len(glob) <= 128 for glob in globs)
     policy = event.get("policy", {})
     bounded = all(least <= policy[name] <= most for name, (least, most) in _BOUNDS.items() if policy)
@@ -499,7 +573,8 @@ def _is_within_limits(event: Row, leaf: Row) -> bool:
 
 def _check_signed(line: bytes, leaf: Row, signatures: _Signatures | None, report: Report) -> None:
     """Check that an event has the right number of signatures, and queue them for verification."""
-    kind, event = leaf["kind"], leaf["event"]
+    kind = leaf["kind"]
+    event = leaf["event"]
     names = {"agent": ["key", "admin"], "key": ["by", "key"], "admin": ["key", "new"]}.get(kind, ["key"])
     keys = [event[name] for name in (["by"] if event.get("op") == "revoke" else names) if event[name]]
     code, prefix = ("AGENT_SIG", "ballot/v1") if kind == "vote" else ("EVENT_SIG", f"event/v1\n{kind}")
@@ -511,7 +586,9 @@ def _check_signed(line: bytes, leaf: Row, signatures: _Signatures | None, report
             signatures.add(code, leaf["idx"], bytes.fromhex(key), message, bytes.fromhex(leaf["sigs"][at]))
 
 
-_UNIT, _FADING, _DAY = 10**6, 10**12, 86_400 * 10**6
+_UNIT = 10**6
+_FADING = 10**12
+_DAY = 86_400 * 10**6
 _FORTY = Context(prec=40, rounding=ROUND_HALF_EVEN, Emin=MIN_EMIN, Emax=MAX_EMAX, traps=[])
 _EPOCH = datetime(1970, 1, 1)  # noqa: DTZ001  # all times in the log are UTC
 _LN2 = Decimal(2).ln(_FORTY)
@@ -547,7 +624,8 @@ def _fade(evidence: int, days: int, policy: Row) -> int:
 def _compute_weight(a_e6: int, b_e6: int, lowered: bool, floor_e6: int, ceiling_e6: int) -> int:
     """Return the weight for this evidence, including its prior. `lowered` subtracts one standard deviation."""
     with localcontext(_FORTY):
-        a, b = Decimal(a_e6) / _UNIT, Decimal(b_e6) / _UNIT
+        a = Decimal(a_e6) / _UNIT
+        b = Decimal(b_e6) / _UNIT
         r = a / (a + b)
         if lowered:
             r -= (a * b / ((a + b) * (a + b) * (a + b + 1))).sqrt()
@@ -559,7 +637,10 @@ class _Agent:
     __slots__ = ("day", "evidence", "level", "texts")
 
     def __init__(self, level: str, day: int) -> None:
-        self.level, self.evidence, self.day, self.texts = level, [0, 0], day, list[_Tally]()
+        self.level = level
+        self.evidence = [0, 0]
+        self.day = day
+        self.texts = list[_Tally]()
 
     @property
     def vouched(self) -> bool:
@@ -576,7 +657,8 @@ class _Agent:
 
     def gain(self, agreed: bool, amount: int, day: int, policy: Row) -> None:
         self.evidence, at = self.decay(day, policy), 0 if agreed else 1
-        self.evidence[at], self.day = max(0, self.evidence[at] + amount), day
+        self.evidence[at] = max(0, self.evidence[at] + amount)
+        self.day = day
 
 
 class _Vote(NamedTuple):
@@ -593,17 +675,24 @@ class _Tally:
     __slots__ = ("cast", "digest", "due", "fact", "judged", "resolved", "settled", "sigma", "sums", "tenths", "verdict")
 
     def __init__(self, fact: str, digest: str) -> None:
-        self.fact, self.digest, self.cast, self.judged = fact, digest, dict[str, _Vote](), dict[str, list[int]]()
+        self.fact = fact
+        self.digest = digest
+        self.cast = dict[str, _Vote]()
+        self.judged = dict[str, list[int]]()
         # `sums` holds four pairs: the signed and absolute weights of vouched agents, the same for the others, the
         # vouched voters (weight > 0) for and against, and all unrevoked voters for and against.
-        self.sums, self.sigma, self.tenths, self.verdict = [0] * 8, 0, 10, "none"
+        self.sums = [0] * 8
+        self.sigma = 0
+        self.tenths = 10
+        self.verdict = "none"
         self.due: int | None = None
         self.settled = self.resolved = 0
 
     def put(self, name: str, current: _Vote) -> None:
         for vote, times in ((self.cast.get(name), -1), (current, 1)):
             if vote and vote.vote:
-                sums, against = self.sums, vote.vote < 0
+                sums = self.sums
+                against = vote.vote < 0
                 sums[0 if vote.vouched else 2] += times * vote.weight * vote.vote
                 sums[1 if vote.vouched else 3] += times * vote.weight
                 sums[4 + against] += times * (vote.vouched and vote.weight > 0)
@@ -617,9 +706,15 @@ class _Tally:
             cut = abs(others) * policy["cap_e6"] * vouched_abs // (_UNIT * others_abs)
             others = cut if others > 0 else -cut
         self.sigma, self.tenths = vouched + others, 10 + all_pro - all_con
-        value, high, low = self.sigma, policy["threshold_e6"], -policy["threshold_e6"]
+        value = self.sigma
+        high = policy["threshold_e6"]
+        low = -policy["threshold_e6"]
         if policy["rule"] == "linear":
-            value, high, low, pro, con = self.tenths, 15, 5, all_pro, all_con
+            value = self.tenths
+            high = 15
+            low = 5
+            pro = all_pro
+            con = all_con
         if policy["rule"] == "linear" or pro + con >= policy["quorum"]:
             if value >= high:
                 return "verified"
@@ -632,10 +727,16 @@ class _Rules:
     """The state built by replaying the votes log: keys, weights, verdicts and evidence."""
 
     def __init__(self, genesis: Row, ts: int) -> None:
-        self.admin, self.policy, self.latest = genesis["key"], genesis["policy"], ts
-        self.owners, self.ended = {genesis["key"]: ""}, dict[str, str]()  # an admin key has no agent
-        self.agents, self.tallies = dict[str, _Agent](), dict[tuple[str, str], _Tally]()
-        self.ids, self.names = {_pack_id(genesis["id"])}, set[str]()
+        self.admin = genesis["key"]
+        self.policy = genesis["policy"]
+        self.latest = ts
+        # an admin key has no agent
+        self.owners = {genesis["key"]: ""}
+        self.ended = dict[str, str]()
+        self.agents = dict[str, _Agent]()
+        self.tallies = dict[tuple[str, str], _Tally]()
+        self.ids = {_pack_id(genesis["id"])}
+        self.names = set[str]()
         self.waiting = list[tuple[int, str, str]]()
 
     def find_fault(self, kind: str, event: Row) -> tuple[str, str] | None:
@@ -700,9 +801,11 @@ class _Rules:
         self.owners.setdefault(event["key"], event["agent"])
 
     def _trust(self, event: Row, ts: int) -> None:
-        name, level = event["agent"], event["trust"]
+        name = event["agent"]
+        level = event["trust"]
         agent = self.agents[name]
-        lower, agent.level = _LEVELS.index(level) < _LEVELS.index(agent.level), level
+        lower = _LEVELS.index(level) < _LEVELS.index(agent.level)
+        agent.level = level
         if level == "revoked":
             self.ended = {**{key: level for key, owner in self.owners.items() if owner == name}, **self.ended}
         if lower:
@@ -728,7 +831,8 @@ class _Rules:
         """Do nothing. `_Votes.add_leaf` checks this event, because it needs the log's root."""
 
     def _vote(self, event: Row, ts: int) -> int:
-        name, agent = event["agent"], self.agents[event["agent"]]
+        name = event["agent"]
+        agent = self.agents[event["agent"]]
         weight = agent.weigh(agent.decay(ts // _DAY, self.policy), self.policy)
         tally = self._get_tally(event)
         if name not in tally.cast:
@@ -749,11 +853,13 @@ class _Rules:
         self._judge(tally, ts)
 
     def _get_tally(self, event: Row) -> _Tally:
-        fact, digest = event["fact"], event["fact_digest"]
+        fact = event["fact"]
+        digest = event["fact_digest"]
         return self.tallies.setdefault((fact, digest), _Tally(fact, digest))
 
     def _judge(self, tally: _Tally, ts: int) -> None:
-        verdict, before = tally.judge(self.policy), tally.verdict
+        verdict = tally.judge(self.policy)
+        before = tally.verdict
         tally.verdict = verdict
         if verdict not in _DECIDED or tally.resolved or self.policy["rule"] == "linear":
             tally.due = None
@@ -772,7 +878,8 @@ class _Rules:
                 self._judge_voters(tally, 0, _UNIT, due // _DAY)
             elif tally.settled != decided:
                 self._reverse_evidence(tally, due // _DAY)
-            tally.due, tally.settled = None, decided
+            tally.due = None
+            tally.settled = decided
 
     def _judge_voters(self, tally: _Tally, truth: int, amount: int, day: int) -> None:
         """Update each voter's evidence, except the author's. Judge by `truth`, or else the other vouched votes."""
@@ -820,10 +927,12 @@ def _follow_proof(hashed: bytes, index: int, size: int, proof: list[bytes]) -> b
 class _Transactions:
     """The checks that are specific to the transactions log: its batches."""
 
-    name, opening = "transactions", b'{"actor":'
+    name = "transactions"
+    opening = b'{"actor":'
 
     def __init__(self) -> None:
-        self.keys, self.batch = list[tuple[int, Key]](), (0, 0)
+        self.keys = list[tuple[int, Key]]()
+        self.batch = (0, 0)
 
     def parse(self, line: bytes) -> tuple[Place, Any] | None:
         leaf = parse_leaf(line)
@@ -848,10 +957,14 @@ class _Transactions:
 class _Votes:
     """The checks that are specific to the votes log: its signed events and its rules."""
 
-    name, opening = "votes", b'{"event":'
+    name = "votes"
+    opening = b'{"event":'
 
     def __init__(self, options: _Options, signatures: _Signatures | None) -> None:
-        self.options, self.signatures, self.keys, self.votes = options, signatures, list[tuple[int, Key]](), 0
+        self.options = options
+        self.signatures = signatures
+        self.keys = list[tuple[int, Key]]()
+        self.votes = 0
         self.rules: _Rules | None = None
 
     def parse(self, line: bytes) -> tuple[Place, Any] | None:
@@ -861,7 +974,8 @@ class _Votes:
     def begin(self, leaf: Row, hashed: bytes, report: Report) -> str:
         if leaf["kind"] != "genesis":
             return ""
-        event, genesis = leaf["event"], self.options.trust.genesis
+        event = leaf["event"]
+        genesis = self.options.trust.genesis
         self.keys, self.rules = [(0, parse_vkey(event["vkey"]))], _Rules(event, _to_micros(leaf["ts"]))
         origin: str = event["log"]
         named = re.fullmatch("cortex/votes/[^/]+/[^/]+", origin) and self.keys[0][1][0] == origin
@@ -873,11 +987,14 @@ class _Votes:
     def add_leaf(self, leaf: Row | None, line: bytes, log: _Log, report: Report) -> None:
         if leaf is None:
             return
-        kind, event, idx = leaf["kind"], leaf["event"], leaf["idx"]
+        kind = leaf["kind"]
+        event = leaf["event"]
+        idx = leaf["idx"]
         _check_signed(line, leaf, self.signatures, report)
         if self.rules is None or kind == "genesis":
             return
-        ts, fault = _to_micros(leaf["ts"]), self.rules.find_fault(kind, event)
+        ts = _to_micros(leaf["ts"])
+        fault = self.rules.find_fault(kind, event)
         jumped = ts - self.rules.latest > JUMP_DAYS * _DAY and kind not in ("policy", "restored")
         report.fail("TIME_ORDER", idx, f"over {JUMP_DAYS} days after the previous leaf", unless=not jumped)
         if event["log"] != report.origin:
@@ -893,7 +1010,8 @@ class _Votes:
             message = f"the vote's weight is {leaf['weight_e6']}, but the rules give {weight}"
             report.fail("WEIGHT_POLICY", idx, message, unless=weight == leaf["weight_e6"])
         if kind == "restored":
-            key, same = parse_vkey(event["vkey"]), (event["size"], event["root"]) == (log.size, log.root.hex())
+            key = parse_vkey(event["vkey"])
+            same = (event["size"], event["root"]) == (log.size, log.root.hex())
             report.fail("HISTORY_REWRITTEN", idx, "the earlier leaves differ from the restored log", unless=same)
             report.fail("ORIGIN", idx, "the new key belongs to another log", unless=key[0] == report.origin)
             message = f"entry {idx}: the admin key records a restore from a backup, or a new signing key"
@@ -902,7 +1020,8 @@ class _Votes:
         self.votes += kind == "vote"
 
     def finish(self, log: _Log, report: Report) -> None:
-        checked, pinned = self.signatures, bool(self.options.trust.genesis)
+        checked = self.signatures
+        pinned = bool(self.options.trust.genesis)
         if checked:
             checked.check()
         if self.rules and self.options.verdicts:
@@ -919,10 +1038,16 @@ class _Log:
     def __init__(
         self, wanted: Iterable[int], book: _Transactions | _Votes | None = None, saved_indexes: Iterable[int] = ()
     ) -> None:
-        self.wanted, self.roots = frozenset([0, *wanted]), {0: hashlib.sha256().digest()}
-        self.book, self.range = book or _Transactions(), list[bytes]()
-        self.saved, self.hashes = frozenset(saved_indexes), dict[int, bytes]()
-        self.size, self.next, self.prev, self.ts = 0, 0, "", ""
+        self.wanted = frozenset([0, *wanted])
+        self.roots = {0: hashlib.sha256().digest()}
+        self.book = book or _Transactions()
+        self.range = list[bytes]()
+        self.saved = frozenset(saved_indexes)
+        self.hashes = dict[int, bytes]()
+        self.size = 0
+        self.next = 0
+        self.prev = ""
+        self.ts = ""
 
     @property
     def root(self) -> bytes:
@@ -932,7 +1057,8 @@ class _Log:
         complete = len(line) <= LINE_BYTES_MAX + 1 and line[-1:] == b"\n"
         report.fail("LEAF_FORM", self.next, "the line is too long or lacks a newline", unless=complete)
         _require(complete, "the rest was not read")
-        hashed, parsed = hashlib.sha256(b"\0" + line[:-1]).digest(), self.book.parse(line[:-1])
+        hashed = hashlib.sha256(b"\0" + line[:-1]).digest()
+        parsed = self.book.parse(line[:-1])
         report.fail("LEAF_FORM", self.next, "the leaf is not in canonical form", unless=parsed)
         (idx, prev, ts), leaf = parsed or ((self.next, self.prev, self.ts), None)
         if leaf and self.size == 0 and (origin := self.book.begin(leaf, hashed, report)):
@@ -946,7 +1072,8 @@ class _Log:
             self.hashes[self.size] = hashed
         self.next, self.ts, self.prev, size = idx + 1, ts, hashed.hex(), self.size
         while size & 1:
-            hashed, size = _hash_node(self.range.pop(), hashed), size >> 1
+            hashed = _hash_node(self.range.pop(), hashed)
+            size = size >> 1
         self.range.append(hashed)
         self.size = report.leaves = self.size + 1
         if self.size in self.wanted:
@@ -981,7 +1108,8 @@ def _merge_witness_notes(options: _Options, report: Report) -> _Options:
 
 def _check_note(note: Note, keys: list[Key], roots: dict[int, bytes], report: Report, *, remembered: bool) -> bool:
     """Compare a checkpoint with the root at its size. Return whether it is signed and has no bad signature."""
-    where, good = note.size, [fine for _, fine in _verify_signatures(note, keys)]
+    where = note.size
+    good = [fine for _, fine in _verify_signatures(note, keys)]
     message = f"checkpoint covers {where} leaves, but the export ends at {report.leaves}: it is older, or truncated"
     if report.origin not in ("", note.origin):
         report.fail("ORIGIN", where, "the checkpoint belongs to another log")
@@ -998,7 +1126,9 @@ def _check_note(note: Note, keys: list[Key], roots: dict[int, bytes], report: Re
 
 def _check_checkpoints(own: list[Note], options: _Options, roots: dict[int, bytes], keys: Keys, report: Report) -> None:
     """Compare the bundle's own checkpoints and the saved ones with the roots of the log."""
-    known, trust, seen = options.make_key_lookup(keys, report.origin), options.trust, dict[int, bytes]()
+    known = options.make_key_lookup(keys, report.origin)
+    trust = options.trust
+    seen = dict[int, bytes]()
     if trust.keys and report.origin and not known(0):
         report.fail("ORIGIN", "-", "this log is not in the trust file")
         return
@@ -1029,7 +1159,8 @@ def _choose_checker(
 
 
 def _check_log(document: dict[str, Any], options: _Options, report: Report) -> None:
-    notes, signatures = _parse_notes(document["checkpoints"], report), _Signatures(options.jobs, report)
+    notes = _parse_notes(document["checkpoints"], report)
+    signatures = _Signatures(options.jobs, report)
     book = _choose_checker(document, options, signatures, report)
     receipt_indexes = (receipt.idx for receipt in options.receipts.values())
     log = _Log((note.size for note in [*notes, *options.notes, *options.seen]), book, receipt_indexes)
@@ -1040,7 +1171,8 @@ def _check_log(document: dict[str, Any], options: _Options, report: Report) -> N
     options = _merge_witness_notes(options, report)
     _check_checkpoints(notes, options, log.roots, book.keys, report)
     _check_receipts(log, options, report)
-    covered, trusted = max((note.size for note in [*notes, *options.notes]), default=0), options.trust.keys
+    covered = max((note.size for note in [*notes, *options.notes]), default=0)
+    trusted = options.trust.keys
     report.fail("CHECKPOINT_SIG", "-", "no checkpoint: nothing is signed by a trusted key", unless=notes or not trusted)
     if trusted and covered < log.size:
         report.fail("UNSIGNED", covered, f"no checkpoint covers the last {log.size - covered} of {log.size} leaves")
@@ -1071,7 +1203,9 @@ def _parse_receipt(line: bytes) -> tuple[Row, Row]:
         same = leaf and (leaf["kind"], leaf["event"], leaf["sigs"]) == ("vote", fields["ballot"], [fields["sig"]])
         texts = [fields[name] for name in ("promise", "proof")]
     except _ERRORS:
-        leaf, same, texts = None, False, []
+        leaf = None
+        same = False
+        texts = []
     valid = leaf and same and leaf["idx"] == fields["idx"] and all(isinstance(t, (str, type(None))) for t in texts)
     if not leaf or not valid:
         raise ValueError("not a receipt")
@@ -1082,7 +1216,8 @@ def _read_receipts(path: Path) -> Iterator[tuple[str, _Receipt]]:
     """Yield a file's receipts with their ballot ids. A partial last line left by a crash is skipped."""
     with _open_file(path) as stream:
         for number in itertools.count(1):
-            offset, line = stream.tell(), stream.readline(RECEIPT_BYTES_MAX + 1)
+            offset = stream.tell()
+            line = stream.readline(RECEIPT_BYTES_MAX + 1)
             if not line:
                 return
             try:
@@ -1147,7 +1282,8 @@ def _check_receipts(log: _Log, options: _Options, report: Report) -> None:
         if receipt.origin != report.origin:
             skipped["receipt", "of another log"] += 1
         elif log.hashes.get(receipt.idx) != receipt.hashed:
-            signed, message = _find_signed_evidence(receipt, keys), "the log has a different leaf than the vote"
+            signed = _find_signed_evidence(receipt, keys)
+            message = "the log has a different leaf than the vote"
             message = message if receipt.idx < log.size else f"the log has {log.size} leaves, without the vote"
             if signed == "proof":
                 report.fail("RECEIPT_MISSING", receipt.idx, f"{message} that a signed checkpoint covers")
@@ -1165,7 +1301,8 @@ def _parse_proof(text: str) -> tuple[int, list[bytes], Note]:
     matched = re.fullmatch(_PROOF, text)
     if matched is None:
         raise ValueError("not a proof in canonical form")
-    note, _ = parse_note(matched[4]), _decode_base64(matched[1] or "")
+    note = parse_note(matched[4])
+    _ = _decode_base64(matched[1] or "")
     return int(matched[2]), [_decode_base64(part) for part in matched[3].split()], note
 
 
@@ -1210,15 +1347,18 @@ def _check_event(line: bytes, leaf: Row, origin: str, checked: bool, report: Rep
 
 
 def _check_proof(document: dict[str, Any], options: _Options, report: Report) -> None:
-    line, disclosure = document["leaf"].encode("utf-8", "surrogatepass"), document["disclosure"]
+    line = document["leaf"].encode("utf-8", "surrogatepass")
+    disclosure = document["disclosure"]
     vote = parse_vote_leaf(line) if line.startswith(_Votes.opening) else None
-    leaf, matched = parse_leaf(line), re.fullmatch(_PROOF, document["proof"])
+    leaf = parse_leaf(line)
+    matched = re.fullmatch(_PROOF, document["proof"])
     if (leaf is None and vote is None) or matched is None:
         report.fail("PROOF" if leaf or vote else "LEAF_FORM", "-", "not in canonical form")
         raise ValueError("the rest was not checked")
     index, path, note = _parse_proof(document["proof"])
     idx: int = leaf[2] if leaf else vote["idx"] if vote else 0
-    report.origin, report.leaves = note.origin, 1
+    report.origin = note.origin
+    report.leaves = 1
     matches = index == idx and _follow_proof(hashlib.sha256(b"\0" + line).digest(), index, note.size, path) == note.root
     report.fail("PROOF", idx, "the proof does not lead from the leaf to the checkpoint's root", unless=matches)
     entry = json.loads(line.decode()) if leaf else {}
@@ -1234,7 +1374,8 @@ def _check_proof(document: dict[str, Any], options: _Options, report: Report) ->
         fields = _check_disclosed_event(vote, disclosure, report)
         _check_event(line, vote, note.origin, options.signatures, report)
     saved = _merge_witness_notes(options, report).notes
-    trusted, same = options.trust.keys, [other for other in saved if other[:2] == note[:2]]
+    trusted = options.trust.keys
+    same = [other for other in saved if other[:2] == note[:2]]
     _check_checkpoints([note] if trusted else [], options._replace(notes=same), {note.size: note.root}, [], report)
     _require(trusted or same, "cannot authenticate the checkpoint: pass --trust, or a --checkpoint of the same size")
     report.say("the checkpoint is signed by a trusted key" if trusted else "the checkpoint matches a saved one")
@@ -1307,7 +1448,8 @@ def _open_bundle(path: Path, stack: ExitStack, report: Report) -> dict[str, Any]
     _require(complete, f"expected one leaves.jsonl, one checkpoints.jsonl, and at most {FILES_MAX} files")
     parts = (_open_file(path / f"{part}.jsonl") if path.is_dir() else archive.open(f"{part}.jsonl") for part in stems)
     note, leaf = [stack.enter_context(part).readline for part in parts]
-    notes, leaves = iter(partial(note, NOTE_LINE_BYTES_MAX), b""), iter(partial(leaf, LINE_BYTES_MAX + 2), b"")
+    notes = iter(partial(note, NOTE_LINE_BYTES_MAX), b"")
+    leaves = iter(partial(leaf, LINE_BYTES_MAX + 2), b"")
     return {"log": None, "leaves": leaves, "checkpoints": notes}
 
 
@@ -1326,7 +1468,8 @@ def _read_trust(path: Path) -> _Trust:
 
 def _read_checkpoints(paths: list[Path], report: Report) -> tuple[list[Note], list[Note]]:
     """Return the saved checkpoints, and those in witnesses' files."""
-    notes, seen = list[Note](), list[Note]()
+    notes = list[Note]()
+    seen = list[Note]()
     for path in paths:
         with _open_file(path) as stream:
             if stream.read(1) != b"{":

@@ -35,7 +35,8 @@ TRIGGERS = ("transactions_keep", "transactions_stay")
 def build(folder: Path) -> Path:
     """Build a ledger with every kind of entry, batches, and checkpoints in the middle and at the end."""
     folder.mkdir(exist_ok=True)
-    path, clock = folder / "memory.db", Clock()
+    path = folder / "memory.db"
+    clock = Clock()
     (folder / "notes.jsonl").write_text('{"content": "imported one"}\n{"content": "imported two"}\n')
     with Memory(path, folder / "home", clock, checkpoint_leaves=1_000_000) as memory:
         alpha = memory.store("alpha is the first", key="slot", tags=["t"])  # 0, 1

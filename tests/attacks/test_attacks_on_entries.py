@@ -89,7 +89,8 @@ def test_an_edited_entry_is_found(
     attacked.edit(f"UPDATE transactions SET {change.sql} WHERE idx = {change.entry}")
     attacked.cover_tracks(level, change.entry)
 
-    told, outside = attacked.verify(), attacked.verify_bundle(attacked.export(), saved=saved)
+    told = attacked.verify()
+    outside = attacked.verify_bundle(attacked.export(), saved=saved)
     assert SHOWN[level][remembered] | change.text == codes(told)
     assert SHOWN[level][2 + remembered] | change.bundle == codes(outside)
     assert (not codes(told), bool(codes(told))) == (told.ok, bool(told.exit_code))

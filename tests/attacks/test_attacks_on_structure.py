@@ -70,7 +70,8 @@ def swap(connection: apsw.Connection, table: str, index: str) -> None:
 def told(memory: Memory) -> tuple[set[str], set[str]]:
     """What the owner is told of the votes log and of the ledger."""
     with memory.reopen() as again:
-        votes, ledger = again.call(VerifyVotes()), again.call(VerifyLedger())
+        votes = again.call(VerifyVotes())
+        ledger = again.call(VerifyLedger())
     return {finding.code for finding in votes.findings}, codes(ledger)
 
 
@@ -236,7 +237,8 @@ def test_storing_reports_an_edited_state_row(memory: Memory, edit: str) -> None:
 
 
 def test_reason_shared_with_another_vote_is_not_residue(memory: Memory) -> None:
-    one, other = memory.store("the sky is green"), memory.store("the grass is blue, in another text")
+    one = memory.store("the sky is green")
+    other = memory.store("the grass is blue, in another text")
     memory.call(AddAgent(name="auditor"))
     votes = [NewVote(id=fact.id, vote=1, agent="auditor", reason="the contract says so") for fact in (one, other)]
     memory.call(CastVotes(votes=votes))

@@ -19,8 +19,13 @@ from sampling import mark_cases
 # Signatures are of checkpoints alone.
 pytestmark = pytest.mark.usefixtures("libsodium")
 
-SEQ, SIG, STATE, NODE = {"CHECKPOINT_SEQ"}, {"CHECKPOINT_SIG"}, {"TREE_STATE"}, {"TREE_NODE"}
-CHANGED, MISSING, SCHEMA = {"FACT_CHANGED"}, {"FACT_MISSING"}, {"SCHEMA"}
+SEQ = {"CHECKPOINT_SEQ"}
+SIG = {"CHECKPOINT_SIG"}
+STATE = {"TREE_STATE"}
+NODE = {"TREE_NODE"}
+CHANGED = {"FACT_CHANGED"}
+MISSING = {"FACT_MISSING"}
+SCHEMA = {"SCHEMA"}
 
 # The row's own columns and the stored tree are not exported, so a bundle shows only what concerns the notes.
 LEDGER_ROWS = {
@@ -345,7 +350,8 @@ def test_triggers_removed_through_the_schema_table_are_found(facts_ledger: Path,
 
 def test_proof_is_valid_only_for_its_own_text(facts_ledger: Path, tmp_path: Path) -> None:
     attacked = AttackedLedger.copy(facts_ledger, tmp_path)
-    proof, fact_id = tmp_path / "proof.json", attacked.fact_of(13)
+    proof = tmp_path / "proof.json"
+    fact_id = attacked.fact_of(13)
     with attacked.open() as memory:
         memory.call(ProveFact(id=fact_id, output=str(proof)))
     assert set() == codes(attacked.verify_bundle(proof))

@@ -58,11 +58,21 @@ from cortex.bench.attacks import forgeries, matrix, on_entries, on_history
 from cortex.bench.attacks.attacker import EDIT, LOG_KEY, OWN_KEY, REHASHED, WITNESS_KEYS
 from cortex.bench.attacks.fixture import BuiltLedger
 
-AGENT, EVENT, KEY, TWICE = {"AGENT_SIG"}, {"EVENT_SIG"}, {"KEY_NOT_VALID"}, {"EVENT_TWICE"}
-STATE, WEIGHT, FORM, TEXT, TIME = {"STATE_POLICY"}, {"WEIGHT_POLICY"}, {"LEAF_FORM"}, {"FACT_CHANGED"}, {"TIME_ORDER"}
+AGENT = {"AGENT_SIG"}
+EVENT = {"EVENT_SIG"}
+KEY = {"KEY_NOT_VALID"}
+TWICE = {"EVENT_TWICE"}
+STATE = {"STATE_POLICY"}
+WEIGHT = {"WEIGHT_POLICY"}
+FORM = {"LEAF_FORM"}
+TEXT = {"FACT_CHANGED"}
+TIME = {"TIME_ORDER"}
 # The index of ids has each once, so that a row with one of them again is not in it.
 INDEX = {"SCHEMA"}
-LINK, GAP, ORIGIN, MIRROR = {"CHAIN_LINK"}, {"GAP"}, {"ORIGIN"}, {"WEIGHT_MIRROR"}
+LINK = {"CHAIN_LINK"}
+GAP = {"GAP"}
+ORIGIN = {"ORIGIN"}
+MIRROR = {"WEIGHT_MIRROR"}
 
 
 def changed(name: str, *codes: tuple[set[str], set[str]]) -> Row:
@@ -155,9 +165,11 @@ ROWS = [
 ]  # fmt: skip
 
 # What fits no shape.
-STATE_ROW, CHAIN = {"TREE_STATE"}, MISSING | BROKEN
+STATE_ROW = {"TREE_STATE"}
+CHAIN = MISSING | BROKEN
 SWAPPED = "the log's key swapped in the genesis"
-BY_OLD_KEY, BY_OWN_KEY = SIGNATURE | EVENT | KEY | STATE, EVENT | KEY | STATE
+BY_OLD_KEY = SIGNATURE | EVENT | KEY | STATE
+BY_OWN_KEY = EVENT | KEY | STATE
 APART = [
     # What was signed and remembered is held against stored hashes by witnesses alone: this one is none of an entry.
     Case("a hash overwritten", (EDIT,), (LINK | {"LEAF_HASH"}, NONE), checkpoint=(REWRITTEN, NONE)),

@@ -22,11 +22,18 @@ from cortex.bench.attacks.fixture import BuiltLedger
 from cortex.ops.votes.log import VerifyVotes
 from memory_harness import Clock, Memory
 
-SEQUENCE, BATCH, NODE, STATE_ROW = {"CHECKPOINT_SEQ"}, {"BATCH_ROOT"}, {"TREE_NODE"}, {"TREE_STATE"}
-STATE, REASON, SCHEMA, REFUSED = {"STATE_POLICY"}, {"REASON_CHANGED"}, {"SCHEMA"}, {"REFUSED"}
+SEQUENCE = {"CHECKPOINT_SEQ"}
+BATCH = {"BATCH_ROOT"}
+NODE = {"TREE_NODE"}
+STATE_ROW = {"TREE_STATE"}
+STATE = {"STATE_POLICY"}
+REASON = {"REASON_CHANGED"}
+SCHEMA = {"SCHEMA"}
+REFUSED = {"REFUSED"}
 RENAMED = {"AGENT_SIG", "CHAIN_LINK", "CHECKPOINT_SIG", "KEY_NOT_VALID", "LEAF_FORM", "LEAF_HASH", "ORIGIN",
            "STATE_POLICY", "TREE_STATE"}  # fmt: skip
-TEXT, GONE = {"FACT_CHANGED"}, {"FACT_MISSING"}
+TEXT = {"FACT_CHANGED"}
+GONE = {"FACT_MISSING"}
 
 
 def case(name: str, owner: set[str], outsider: set[str] = NONE, facts: set[str] = NONE) -> Case:

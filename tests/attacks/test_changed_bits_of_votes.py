@@ -45,7 +45,8 @@ STORED = {
     "vote_merkle_roots": "id root_hash vote_start_id vote_end_id vote_count created_at",
 }
 # Of what a column may hold: an integer of so many bits, and so many bytes.
-BITS, BYTES = 62, 4096
+BITS = 62
+BYTES = 4096
 # Origin, size, root, an empty line, and the line of the log: what the log's key stands for.
 SIGNED_LINES = 5
 ALL = [(table, column) for table, names in COLUMNS.items() for column in names.split()]
@@ -100,7 +101,8 @@ def change(at: Attacker, table: str, column: str, row: int, bit: int) -> None:
     value = chosen[number]
     if column == "note":
         lines = value.split("\n")
-        signed, rest = "\n".join(lines[:SIGNED_LINES]), "\n".join(["", *lines[SIGNED_LINES:]])
+        signed = "\n".join(lines[:SIGNED_LINES])
+        rest = "\n".join(["", *lines[SIGNED_LINES:]])
         other = flipped(signed, kind, bit) + rest
     else:
         other = flipped(value, kind, bit)

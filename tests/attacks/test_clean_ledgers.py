@@ -112,7 +112,8 @@ def test_random_changes_verify_both_incrementally_and_fully(
             if at % 5 == 4:
                 partial = clean(memory, incremental=True)
 
-        partial, whole = clean(memory, incremental=True), clean(memory)
+        partial = clean(memory, incremental=True)
+        whole = clean(memory)
         assert [(log.origin, log.size, log.root) for log in whole.logs] == [
             (log.origin, log.size, log.root) for log in partial.logs
         ]

@@ -200,7 +200,8 @@ def test_random_changes_verify_both_incrementally_and_fully(
             if at % 6 == 5:
                 clean(memory, incremental=True)
 
-        partial, whole = clean(memory, incremental=True), clean(memory)
+        partial = clean(memory, incremental=True)
+        whole = clean(memory)
         assert (partial.size, partial.root) == (whole.size, whole.root)
         assert memory.call(VerifyLedger()).ok
         told_alike(memory, checked(memory, folder / "bundle", verdicts=True))
@@ -208,7 +209,8 @@ def test_random_changes_verify_both_incrementally_and_fully(
 
 def change(memory: Memory, folder: Path, kind: str, number: int, live: list[str], at: int) -> None:
     """One change of any kind; some of them are refused."""
-    fact, agent = live[number % len(live)] if live else "0" * 32, ("ann", "bob", "cay", "dan", "eve")[number % 5]
+    fact = live[number % len(live)] if live else "0" * 32
+    agent = ("ann", "bob", "cay", "dan", "eve")[number % 5]
     waits = {"day": {"days": 1, "seconds": 1}, "weeks": {"days": 15}, "months": {"days": 95}, "back": {"seconds": -40}}
     match kind:
         case "vote" | "withdraw":

@@ -18,8 +18,13 @@ Codes = set[str]
 CodePair = tuple[Codes, Codes]
 
 NONE: Codes = set()
-SIGNATURE, REWRITTEN, SPLIT, SHORT = {"CHECKPOINT_SIG"}, {"HISTORY_REWRITTEN"}, {"SPLIT_VIEW"}, {"TRUNCATED"}
-ROLLED_BACK, MISSING, BROKEN = {"ROLLBACK"}, {"RECEIPT_MISSING"}, {"PROMISE_BROKEN"}
+SIGNATURE = {"CHECKPOINT_SIG"}
+REWRITTEN = {"HISTORY_REWRITTEN"}
+SPLIT = {"SPLIT_VIEW"}
+SHORT = {"TRUNCATED"}
+ROLLED_BACK = {"ROLLBACK"}
+MISSING = {"RECEIPT_MISSING"}
+BROKEN = {"PROMISE_BROKEN"}
 
 # Both verifiers reject checkpoints signed with the attacker's key. The owner accepts those signed with the log's key,
 # but an outsider also requires cosignatures. If the attacker has the witnesses' keys too, both accept them.
@@ -134,7 +139,8 @@ class Row(NamedTuple):
         number = 0 if level == EDIT else 1
         attack_codes = (self.edit, self.later)[number]
         owner, outsider = (one | other for one, other in zip(self.shape.shown[level], attack_codes, strict=True))
-        from_checkpoint, from_receipts = self.shape.checkpoint[level], self.receipts[number]
+        from_checkpoint = self.shape.checkpoint[level]
+        from_receipts = self.receipts[number]
         return AttackFindings(
             owner={
                 NOTHING: frozenset(owner),

@@ -310,7 +310,8 @@ def test_commits_during_a_restore_are_not_lost(home: Path) -> None:
         assert writer.stdout is not None
         writer.stdout.close()
     assert restored.before is not None
-    kept, now = set(contents(Path(restored.before))), set(contents(home / "a.db"))
+    kept = set(contents(Path(restored.before)))
+    now = set(contents(home / "a.db"))
     assert set() == set(stored) - kept - now
     with cortex.open(home / "a.db") as memory:
         assert memory.verify().ok

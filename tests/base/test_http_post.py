@@ -86,7 +86,8 @@ def test_any_status_is_returned_and_redirects_are_not_followed(status: int) -> N
 
 def test_response_size_is_limited() -> None:
     with serving(replying(200, b"x" * 100)) as url:
-        fits, large = post(url), post(url, max_bytes=99)
+        fits = post(url)
+        large = post(url, max_bytes=99)
 
     assert (HttpReply(200, b"x" * 100), HttpFailure("large")) == (fits, large)
 
@@ -178,7 +179,8 @@ def test_no_thread_outlasts_the_deadline(server: Callable[[], AbstractContextMan
 
 def test_concurrent_requests_are_limited(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(http_post, "_free_slots", threading.BoundedSemaphore(1))
-    here, done = threading.Event(), threading.Event()
+    here = threading.Event()
+    done = threading.Event()
 
     def answer(handler: BaseHTTPRequestHandler) -> None:
         here.set()

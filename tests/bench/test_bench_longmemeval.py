@@ -50,7 +50,8 @@ def test_each_question_searches_its_own_haystack_by_session(tmp_path: Path, monk
         haystack_dates=["2023/04/02 (Sun) 10:00", "2023/05/29 (Mon) 10:00"],
         answer_session_ids=["kiel"],
     )
-    path, results = write(tmp_path, [make_instance(), make_instance("q3_abs"), dated]), tmp_path / "results.jsonl"
+    path = write(tmp_path, [make_instance(), make_instance("q3_abs"), dated])
+    results = tmp_path / "results.jsonl"
 
     result = suites.run(Options(suite="retrieval", data=str(path), results=str(results)))
 
@@ -69,7 +70,8 @@ def test_turns_keep_their_role_session_and_date(tmp_path: Path, layout: str) -> 
 
     (haystack,) = longmemeval.read_haystacks(path)
 
-    (question,), last = haystack.questions, haystack.documents[-1]
+    (question,) = haystack.questions
+    last = haystack.documents[-1]
     assert longmemeval.has_format(path)
     assert ("answer_1_2", "assistant: A fine name.", "answer_1") == (last.id, last.text, last.session)
     assert ({"answer_1_1": 1.0}, ["answer_1"]) == (question.relevant, question.sessions)

@@ -53,7 +53,8 @@ def test_mean_is_deterministic_and_within_its_interval() -> None:
     some = [judged("ab")] * 30 + [judged("xy")] * 10
     answers = [Answered([], float(number)) for number in range(40)]
 
-    first, again = scores.score(some, answers), scores.score(some, answers)
+    first = scores.score(some, answers)
+    again = scores.score(some, answers)
 
     assert first == again
     assert 0.75 == first.recall_5.mean
@@ -68,9 +69,11 @@ def test_identical_scores_have_no_spread() -> None:
 
 
 def test_gain_is_distinguished_from_noise() -> None:
-    better, worse = [judged("ab")] * 20, [judged("ab")] * 10 + [judged("xy")] * 10
+    better = [judged("ab")] * 20
+    worse = [judged("ab")] * 10 + [judged("xy")] * 10
 
-    gained, nothing = scores.compute_gain(better, worse), scores.compute_gain(worse, worse)
+    gained = scores.compute_gain(better, worse)
+    nothing = scores.compute_gain(worse, worse)
 
     assert gained.recall_10.low > 0
     assert scores.Spread(0.0, 0.0, 0.0) == nothing.recall_10

@@ -103,7 +103,8 @@ class Ran:
 
 @pytest.fixture(scope="module")
 def ran(tmp_path_factory: pytest.TempPathFactory) -> Ran:
-    temporary, home = tmp_path_factory.mktemp("temporary"), tmp_path_factory.mktemp("home")
+    temporary = tmp_path_factory.mktemp("temporary")
+    home = tmp_path_factory.mktemp("home")
     done = subprocess.run(
         [sys.executable, "-c", COMMAND, *QUICK],
         env=surroundings(temporary, home),
@@ -162,7 +163,8 @@ def test_text_output_covers_the_json_result(ran: Ran) -> None:
 
 @pytest.mark.skipif(os.name != "posix", reason="signals of POSIX")
 def test_interrupt_stops_every_process_and_cleans_up(tmp_path: Path) -> None:
-    temporary, home = tmp_path / "temporary", tmp_path / "home"
+    temporary = tmp_path / "temporary"
+    home = tmp_path / "home"
     temporary.mkdir()
     home.mkdir()
     running = subprocess.Popen(

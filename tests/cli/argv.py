@@ -67,7 +67,8 @@ def run(argv: list[str], stdin: bytes = b"") -> CommandResult:
 def drive(argv: list[str], stdin: bytes = b"") -> tuple[int, bytes, bytes]:
     """Run a command line in this process. Return its exit code, standard output and standard error."""
     out, err = (io.TextIOWrapper(io.BytesIO(), encoding="utf-8", write_through=True) for _ in range(2))
-    original_stdin, sys.stdin = sys.stdin, io.TextIOWrapper(io.BytesIO(stdin), encoding="utf-8")
+    original_stdin = sys.stdin
+    sys.stdin = io.TextIOWrapper(io.BytesIO(stdin), encoding="utf-8")
     try:
         with contextlib.redirect_stdout(out), contextlib.redirect_stderr(err):
             code = main(argv)

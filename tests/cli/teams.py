@@ -102,14 +102,17 @@ class Teammate:
         event = {"session_id": session, "cwd": str(self.clone), "hook_event_name": "SessionStart", "source": "startup"}
         event["transcript_path"] = str(self.home / "transcript.jsonl")
         with self.at_work():
-            command, env = [*PATIENT_CORTEX, "hook", "claude-code", "SessionStart"], os.environ | variables
+            command = [*PATIENT_CORTEX, "hook", "claude-code", "SessionStart"]
+            env = os.environ | variables
             done = subprocess.run(command, input=json.dumps(event).encode(), capture_output=True, check=True, env=env)
         return json.loads(done.stdout or "{}")
 
 
 class Team:
     def __init__(self, folder: Path, branch: str = "main", *, is_empty: bool = False) -> None:
-        self.folder, self.branch, self.remote = folder, branch, folder / "acme" / "shop.git"
+        self.folder = folder
+        self.branch = branch
+        self.remote = folder / "acme" / "shop.git"
         run_git(folder, "init", "--bare", "-b", branch, str(self.remote))
         run_git(self.remote, "config", "uploadpack.allowFilter", "true")
         if not is_empty:

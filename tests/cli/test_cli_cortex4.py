@@ -153,7 +153,8 @@ def sha(text: str) -> str:
 
 
 def earlier_log(start: int = 1) -> dict[str, Any]:
-    votes, previous = [], "GENESIS" if start == 1 else sha("before")
+    votes = []
+    previous = "GENESIS" if start == 1 else sha("before")
     for number, weight in enumerate((0.5, 1.0, 1), start):
         fields = {"prev_hash": previous, "fact_id": 4, "agent_id": "josé", "vote": -1, "vote_weight": weight}
         fields["timestamp"] = "2025-11-01T09:00:00"

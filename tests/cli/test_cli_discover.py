@@ -281,7 +281,8 @@ def test_repositories_that_share_a_project_leave_each_other_alone(home: Path, mo
 
 def test_facts_from_another_worktree_are_not_ended(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("CORTEX_PROJECT")
-    main, tree = repository(home / "shop", AGENTS="Be kind.\n"), home / "tree"
+    main = repository(home / "shop", AGENTS="Be kind.\n")
+    tree = home / "tree"
     subprocess.run(["git", "-C", str(main), "worktree", "add", "-q", str(tree)], check=True)
     write(tree, docs__adr__one="Use SQLite.\n")
     said = []
@@ -385,7 +386,8 @@ def test_discovery_on_a_new_machine_finds_nothing(home: Path) -> None:
 
 
 def test_a_worktree_has_the_notes_of_the_main_checkout(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    main, tree = repository(home / "shop"), home / "tree"
+    main = repository(home / "shop")
+    tree = home / "tree"
     subprocess.run(["git", "-C", str(main), "worktree", "add", "-q", str(tree)], check=True)
     write(home / ".claude/projects" / re.sub(r"[^A-Za-z0-9]", "-", str(main)), memory__rule="# Never push to main\n")
     monkeypatch.chdir(tree)

@@ -342,7 +342,8 @@ def test_concurrent_searches_import_once(notes: Path) -> None:
 
 def test_reader_without_write_access_sees_the_last_import(notes: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     write(notes / "a.md", "Use Node 22.\n")
-    access, db = os.access, load().db
+    access = os.access
+    db = load().db
     # Root can write any file, whatever its mode.
     monkeypatch.setattr(
         os, "access", lambda path, mode, **kw: not (mode & os.W_OK and Path(path) == db) and access(path, mode, **kw)

@@ -7,7 +7,8 @@ from argv import drive, run
 
 from nodes import run_server
 
-BLOCK, TASKS = "64b0c1d2-0000-4000-8000-00000000abcd", "b2" * 16
+BLOCK = "64b0c1d2-0000-4000-8000-00000000abcd"
+TASKS = "b2" * 16
 FILES = {
     "pages/Router.md": f"- In the cellar\n  id:: {BLOCK}\n",
     "journals/2024_01_15.md": f"- Checked: (({BLOCK}))\n",

@@ -324,7 +324,8 @@ def remembers_in(home: Path) -> list[str]:
 
 
 def test_server_and_hooks_retain_install_options_on_reinstall(home: Path) -> None:
-    team, other = f"--db {home / 'team.db'}", f"--db {home / 'other.db'}"
+    team = f"--db {home / 'team.db'}"
+    other = f"--db {home / 'other.db'}"
 
     install(home, ".cursor/mcp.json", b"", "cursor", "--hooks", f"--db={home / 'team.db'}", "--project=shop")
     first = remembers_in(home)
@@ -477,7 +478,9 @@ def test_install_waits_for_claude_codes_lock(home: Path) -> None:
 
 
 def test_concurrent_client_write_is_not_lost(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    file, sync, times = home / ".cursor/mcp.json", os.fsync, itertools.count()
+    file = home / ".cursor/mcp.json"
+    sync = os.fsync
+    times = itertools.count()
     file.parent.mkdir()
     file.write_text("{}")
 

@@ -16,7 +16,9 @@ from cortex.integrations.find_installed import AccessReport
 from cortex.mcp.reading_tools import READING_TOOLS
 
 EVERYDAY = [f"cortex_{name}" for name in ("recall", "search", "show", "store", "revise", "vote")]
-SETTINGS, CONFIG, POLICY = ".claude/settings.json", ".codex/config.toml", ".gemini/policies/cortex.toml"
+SETTINGS = ".claude/settings.json"
+CONFIG = ".codex/config.toml"
+POLICY = ".gemini/policies/cortex.toml"
 BY_HAND = '[mcp_servers.cortex]\ncommand = "cortex"\nargs = ["mcp", "start"]\n'
 
 

@@ -51,7 +51,8 @@ def read_files(folder: Path) -> dict[Path, bytes]:
 def test_one_encrypted_file_carries_keys_and_settings_to_other_paths(
     home: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    old, new = home / ".cortex", home / "new"
+    old = home / ".cortex"
+    new = home / "new"
     (old / "m.db.hub").mkdir(parents=True)
     (old / "m.db.hub" / "ca.pem").write_text("of the hub")
     (old / "config.toml").write_text(f"db = '{old / 'm.db'}'\nagent = 'bo'\n[admin]\nkey = '{old / 'safe.key'}'\n")
@@ -88,7 +89,8 @@ def test_receipts_of_votes_since_the_backup_survive_its_restore() -> None:
 @pytest.mark.usefixtures("passphrase")
 def test_bad_backup_is_diagnosed_and_changes_nothing(home: Path) -> None:
     succeed("store note", "backup --all good")
-    good, before = Path("good").read_bytes(), read_files(home / ".cortex")
+    good = Path("good").read_bytes()
+    before = read_files(home / ".cortex")
 
     def flip(at: int) -> bytes:
         return good[:at] + bytes([good[at] ^ 1]) + good[at + 1 :]

@@ -17,7 +17,8 @@ from cortex.base.system import folder_identity
 from nodes import Node
 
 FACT = "The build needs Node 22"
-ADD, SET = "remote add origin https://example.org/", "remote set-url origin https://example.org/"
+ADD = "remote add origin https://example.org/"
+SET = "remote set-url origin https://example.org/"
 
 
 @pytest.fixture(autouse=True)

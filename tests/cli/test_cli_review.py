@@ -48,7 +48,8 @@ class Sitting:
     """`cortex review` behind a pseudo-terminal."""
 
     def __init__(self, terminal: int, process: subprocess.Popen) -> None:
-        self.terminal, self.process = terminal, process
+        self.terminal = terminal
+        self.process = process
 
     def press(self, keys: str, until: tuple[str, ...] = PAGE_END, screens: int = 1) -> str:
         """Type, and return the screen that follows."""

@@ -14,7 +14,8 @@ from tests.cli.test_cli_review import sit
 
 from nodes import run_server
 
-TUESDAY, THURSDAY = "We deploy on Tuesdays", "We deploy on Thursdays"
+TUESDAY = "We deploy on Tuesdays"
+THURSDAY = "We deploy on Thursdays"
 INVOICES = "Invoices are sent on the 3rd"
 SECRET = "The token is ghp_" + "aB3dE5gH7jK9mN1pQ3sT5vW7yZ9bC1dE3fG5"
 needs_links = pytest.mark.skipif(sys.platform == "win32", reason="creating a symbolic link needs a privilege")
@@ -133,7 +134,8 @@ def test_an_edit_of_the_file_is_not_overwritten_unasked(ana: Teammate) -> None:
 
 
 def test_the_authors_copy_follows_changes_that_it_never_saw(ana: Teammate, ben: Teammate) -> None:
-    edited, deleted = ana.store(TUESDAY), ana.store(INVOICES)
+    edited = ana.store(TUESDAY)
+    deleted = ana.store(INVOICES)
     paths = [ben.clone / FOLDER / ana.share(fact).name for fact in (edited, deleted)]
     ana.run("pin", edited)
     deliver(ana, ben)
@@ -195,7 +197,8 @@ def test_a_fork_follows_upstream(team: Team, ana: Teammate) -> None:
 @pytest.mark.parametrize("branch", ["master", "trunk", "develop"])
 def test_clones_of_an_empty_repository(tmp_path: Path, branch: str) -> None:
     team = Team(tmp_path, branch, is_empty=True)
-    ana, ben = team.join("ana"), team.join("ben", "-o", "company")
+    ana = team.join("ana")
+    ben = team.join("ben", "-o", "company")
     ana.share(ana.store(TUESDAY))
     ana.push()
     ben.git("pull", "company", branch)
@@ -326,7 +329,8 @@ def test_forgotten_text_stays_forgotten(ana: Teammate, ben: Teammate) -> None:
 
 
 def test_refusals_write_nothing(ana: Teammate) -> None:
-    good, retracted = ana.store(TUESDAY), ana.store("We deploy daily")
+    good = ana.store(TUESDAY)
+    retracted = ana.store("We deploy daily")
     ana.run("retract", retracted)
     refused = {
         "secret": ana.store(SECRET, "--allow-secret"),

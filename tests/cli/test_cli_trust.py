@@ -67,11 +67,14 @@ def test_zero_weight_reason_and_custody_are_shown(fact: str) -> None:
 
 
 def test_externally_signed_ballot_is_submitted_as_documented(fact: str, tmp_path: Path) -> None:
-    key, salt, reason = SigningKey(bytes(range(32))), bytes(16), "read in the contract"
+    key = SigningKey(bytes(range(32)))
+    salt = bytes(16)
+    reason = "read in the contract"
     (tmp_path / "ann.key").write_text(bytes(range(32)).hex())
     (tmp_path / "ann.key").chmod(0o600)
     said("agent", "add", "ann", "--key", str(tmp_path / "ann.key"))
-    shown, agent = told("show", fact), told("agent", "show", "ann")
+    shown = told("show", fact)
+    agent = told("agent", "show", "ann")
     ballot = {
         "agent": "ann", "at": agent["at"], "author": shown["actor"], "fact": fact,
         "fact_digest": shown["entry"]["digest"], "id": "00000000-0000-7000-8000-00000000000b",
@@ -288,7 +291,8 @@ def test_first_vote_reports_the_new_admin_key_and_agent(fact: str, home: Path) -
 
 
 def test_first_agent_reports_the_admin_key_location() -> None:
-    first, second = said("agent", "add", "bob"), said("agent", "add", "ann")
+    first = said("agent", "add", "bob")
+    second = said("agent", "add", "ann")
 
     assert "Keep a copy elsewhere" in first[-1]
     assert not any("admin key" in line for line in second)
@@ -338,7 +342,8 @@ def test_manual_resolution_shows_its_reason_and_unknown_author(fact: str) -> Non
     said("vote", fact, "1")
     said("resolve", fact, "false", "--reason", "the contract\n  says the 5th")
 
-    votes, shown = said("votes", fact), said("show", fact)
+    votes = said("votes", fact)
+    shown = said("show", fact)
     said("resolve", fact, "open")
     opened = said("votes", fact)
 

@@ -163,7 +163,8 @@ def fork_in_transaction(path: str) -> None:
 
     forks.FORK_ATTEMPT_SECONDS = 0.01
     memory = cortex.open(path)
-    started, finish = threading.Event(), threading.Event()
+    started = threading.Event()
+    finish = threading.Event()
     read = memory._lifetime.open().context.database.read(lambda _: started.set() or finish.wait())
     threading.Thread(target=asyncio.run, args=(read,)).start()
     started.wait()

@@ -36,7 +36,8 @@ def test_votes_missing_from_a_backup_are_resubmitted_remotely(memory: Memory, tm
     memory.clock.set(times.now())
     home = tmp_path / "away"
     here = away(memory, home)
-    kept, changed = memory.store("one"), memory.store("two")
+    kept = memory.store("one")
+    changed = memory.store("two")
     added = run(memory, agent_keys.add(here, AddAgent(name="clerk")))
     run(memory, vote_signing.cast(here, CastVote(id=kept.id, vote=-1)))
     backup = make_backup(memory)

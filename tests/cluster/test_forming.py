@@ -111,7 +111,8 @@ def assert_one_cluster_forms(cluster: LocalCluster) -> str:
 
 
 def test_nodes_form_a_cluster_and_the_first_rejoins_after_disk_loss(cluster: LocalCluster) -> None:
-    first, fact = cluster.nodes[0], assert_one_cluster_forms(cluster)
+    first = cluster.nodes[0]
+    fact = assert_one_cluster_forms(cluster)
     before = read_cluster_ids(cluster.nodes)
 
     lose_disk(first)
@@ -214,7 +215,8 @@ def test_two_lost_disks_stop_the_votes_until_all_leave_and_restart(cluster: Loca
 @pytest.mark.soak
 def test_a_longer_list_and_a_rolling_restart_make_five_members(cluster: LocalCluster) -> None:
     assert_one_cluster_forms(cluster)
-    old, new = cluster.nodes, [cluster.create_node(), cluster.create_node()]
+    old = cluster.nodes
+    new = [cluster.create_node(), cluster.create_node()]
     cluster.nodes = old + new
     list_peers(cluster.nodes)
     for node in new:

@@ -88,7 +88,8 @@ def test_documented_commands_form_a_cluster_in_a_deep_folder(
     monkeypatch.chdir(folder)
     for name, value in {"HOME": str(tmp_path), "CORTEX_EMBEDDER_KIND": "none", "CORTEX_PROJECT": "p"}.items():
         monkeypatch.setenv(name, value)
-    first, second = run("--db n1.db store Postgres")["id"], run("--db n2.db store Redis")["id"]
+    first = run("--db n1.db store Postgres")["id"]
+    second = run("--db n2.db store Redis")["id"]
     run(f"--db n1.db vote {first} 1")
     run(f"--db n2.db vote {second} 1")
     key = run("--db n1.db key create --name me --scopes admin")["secret"]
@@ -229,7 +230,8 @@ def test_members_use_an_external_etcd_and_join_over_rest(tmp_path: Path, stack: 
     etcd = stack.enter_context(subprocess.Popen(["etcd", *flags], cwd=tmp_path, stderr=subprocess.DEVNULL))
     stack.callback(etcd.kill)
     cluster = LocalCluster(tmp_path, stack)
-    one, two = cluster.create_node(), cluster.create_node()
+    one = cluster.create_node()
+    two = cluster.create_node()
     one.environment = {"CORTEX_ETCD_ENDPOINTS": client}
     token = wait_for("etcd", lambda: one.run("cluster", "init", *one.member_options))["token"]
     for node in (one, two):

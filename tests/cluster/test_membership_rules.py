@@ -21,7 +21,8 @@ from cortex.errors import Invalid, Unauthenticated
 
 pytestmark = pytest.mark.skipif(sys.platform == "win32", reason="etcd is not supervised on Windows")
 
-NOW, LATER = "2026-01-01T00:00:00.000000Z", "2026-01-02T00:00:00.000000Z"
+NOW = "2026-01-01T00:00:00.000000Z"
+LATER = "2026-01-02T00:00:00.000000Z"
 
 
 def write_program(path: Path, script: str) -> Path:
@@ -47,8 +48,10 @@ def make_entry(digit: str, node: str) -> RosterEntry:
 
 
 def write_own_authority(*, days: int = 30, path_length: int | None = None) -> x509.Certificate:
-    pem, now = certificates.make_key(), datetime.now(UTC)
-    key, name = serialization.load_pem_private_key(pem.encode(), None), x509.Name.from_rfc4514_string("CN=Our CA")
+    pem = certificates.make_key()
+    now = datetime.now(UTC)
+    key = serialization.load_pem_private_key(pem.encode(), None)
+    name = x509.Name.from_rfc4514_string("CN=Our CA")
     builder = x509.CertificateBuilder().subject_name(name).issuer_name(name).public_key(key.public_key())
     builder = builder.serial_number(1).not_valid_before(now - timedelta(9)).not_valid_after(now + timedelta(days))
     constraints = x509.BasicConstraints(ca=True, path_length=path_length)

@@ -17,7 +17,8 @@ from web import Web
 
 
 def test_every_process_on_the_file_refuses_until_it_leaves(memory: Memory) -> None:
-    web, database = Web(memory), memory.app.context.database
+    web = Web(memory)
+    database = memory.app.context.database
     assert 200 == web.ask("GET", "/v1/facts").status_code
     asyncio.run(database.write(lambda tx: tx.execute("UPDATE member SET cluster = 'c', node = 'n'").fetchall()))
 

@@ -134,7 +134,8 @@ def test_the_whole_text_keeps_its_token_budget(shop: Repository, mode) -> None:
 
 
 def test_source_that_was_cut_continues_without_a_gap(shop: Repository) -> None:
-    parts, line = [], 1
+    parts = []
+    line = 1
     while line:
         [unit] = shop.ask(ask.ShowCode(name="long", from_line=line, max_tokens=900)).units
         parts.append(unit.source)

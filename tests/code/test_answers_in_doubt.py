@@ -139,7 +139,8 @@ def test_a_call_graph_that_is_cut_fails_its_command(shop: Repository) -> None:
 def test_mentions_are_searched_once_and_again_after_a_change(
     repository: Repository, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    searched, describe = [], mentions._describe_mentions
+    searched = []
+    describe = mentions._describe_mentions
     monkeypatch.setattr(mentions, "_describe_mentions", lambda *given: searched.append(1) or describe(*given))
 
     def list_notes() -> str:

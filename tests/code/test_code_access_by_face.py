@@ -53,7 +53,8 @@ def test_a_command_needs_no_init_and_leaves_a_worker_until_it_is_stopped(tmp_pat
     with CodeHome(tmp_path / "home", code_worker="on") as home:
         repository = Repository(tmp_path / "shop", home).write({"a.py": "def f(): pass"}).commit()
 
-        indexed, stopped = repository.run_cli("code", "index"), repository.run_cli("code", "stop", "--json")
+        indexed = repository.run_cli("code", "index")
+        stopped = repository.run_cli("code", "stop", "--json")
 
         assert (0, 1) == (indexed.returncode, len(json.loads(stopped.stdout)["pids"]))
         assert not home.settings.db.exists()

@@ -92,7 +92,8 @@ def test_damaged_workspace_db_is_reported_and_fixed_by_restore(repository, work_
 
 
 def test_damaged_workspace_is_restored_alone_from_its_latest_backup(repository, work_path, tmp_path):
-    settings, target = structs.replace(repository.home.settings, backup_keep=1), f"{tmp_path}/stored/"
+    settings = structs.replace(repository.home.settings, backup_keep=1)
+    target = f"{tmp_path}/stored/"
     (tmp_path / "stored").mkdir()
     sound = maintenance.back_up_all(settings, target, "a long passphrase", ignore_progress)
     work_path.write_bytes(b"junk" * 4096)

@@ -73,7 +73,8 @@ def test_concurrent_clients_share_one_private_isolated_worker(
     with ThreadPoolExecutor(8) as threads:
         answers = list(threads.map(lambda _: CodeClient(home.settings).run(Inspect(), CALLER), range(8)))
 
-    worker, socket = answers[0], Path(WorkerFiles(home.settings.code_folder).address.read_text())
+    worker = answers[0]
+    socket = Path(WorkerFiles(home.settings.code_folder).address.read_text())
     assert {worker.pid} == {answer.pid for answer in answers}
     assert ("/", "", worker.pid) == (worker.folder, worker.environ["GIT_DIR"], os.getsid(worker.pid))
     assert set() == {"cortex.ops", "cortex.memory", "onnxruntime", "click"} & set(worker.modules)
@@ -105,7 +106,9 @@ def test_reads_are_retried_after_a_kill_but_writes_are_not(home: CodeHome, tmp_p
 
 
 def test_long_job_blocks_only_its_workspace_and_ends_with_its_caller(home: CodeHome, tmp_path: Path) -> None:
-    client, started, seen_by_waiter = CodeClient(home.settings), threading.Event(), threading.Event()
+    client = CodeClient(home.settings)
+    started = threading.Event()
+    seen_by_waiter = threading.Event()
     job = Hold(key="a", until=str(tmp_path / "never"))
 
     with ThreadPoolExecutor(1) as threads:
@@ -119,7 +122,8 @@ def test_long_job_blocks_only_its_workspace_and_ends_with_its_caller(home: CodeH
 
 
 def test_a_detached_job_is_finished_without_its_caller(home: CodeHome, tmp_path: Path) -> None:
-    started, until = threading.Event(), tmp_path / "go on"
+    started = threading.Event()
+    until = tmp_path / "go on"
     with pytest.raises(Unavailable, match="cancelled"):
         CodeClient(home.settings).run(
             Hold(key="a", until=str(until)), CALLER, lambda *_: started.set(), started.is_set, detached=True
@@ -166,7 +170,8 @@ def test_an_idle_worker_ends_once_no_session_holds_it(home: CodeHome) -> None:
 
 class Recorder(Resident):
     def __init__(self, name: object, events: list[str]) -> None:
-        self.name, self.events = name, events
+        self.name = name
+        self.events = events
 
     def tick(self) -> None:
         self.events.append("tick")
@@ -204,7 +209,8 @@ def test_background_work_yields_to_a_job(home: CodeHome, monkeypatch: pytest.Mon
 
 def test_the_least_recently_used_residents_are_closed_and_trimmed_first() -> None:
     events: list[str] = []
-    pool, limit = residents.ResidentPool(lambda: False), MemoryLimit(lambda: 125 - 10 * len(events))
+    pool = residents.ResidentPool(lambda: False)
+    limit = MemoryLimit(lambda: 125 - 10 * len(events))
     limit.limit_mb = 100
 
     for number in range(residents.RESIDENTS_MAX + 1):

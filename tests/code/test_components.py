@@ -152,7 +152,8 @@ def test_a_file_beyond_a_limit_is_refused(piece: str) -> None:
 
 
 def test_changes_to_script_and_template_merge() -> None:
-    ours, theirs = BUTTON.replace("= 3", "= 4"), BUTTON.replace("price(1)", "price(2)")
+    ours = BUTTON.replace("= 3", "= 4")
+    theirs = BUTTON.replace("price(1)", "price(2)")
 
     merge = merge_file(BUTTON.encode(), ours.encode(), theirs.encode(), "PayButton.vue")
 

@@ -39,7 +39,10 @@ class Agent:
     """Edits cart.py and reports each edit to the hook."""
 
     def __init__(self, repository: Repository, monkeypatch: pytest.MonkeyPatch) -> None:
-        self.repository, self.text, self.session, self._monkeypatch = repository, CART, "1", monkeypatch
+        self.repository = repository
+        self.text = CART
+        self.session = "1"
+        self._monkeypatch = monkeypatch
         self.options = ["--no-keep"]
 
     def edit(self, old: str, new: str, **event: Any) -> list[str]:

@@ -191,7 +191,8 @@ def read_all_versions(tree, path):
 def test_sessions_and_flushes_keep_both_sides(repository, tmp_path, name, has_hidden):
     repository.write({".gitignore": ".env\nlocal_settings.py\n", "notes.txt": "base\n"}).commit()
     repository.ask(BY_NAME["session.start"].request(name="task", folder=str(tmp_path / "task")))
-    task, hidden = Repository(tmp_path / "task", repository.home), HIDDEN[:4] if has_hidden else ()
+    task = Repository(tmp_path / "task", repository.home)
+    hidden = HIDDEN[:4] if has_hidden else ()
     for tree, text in ((repository, "ours\n"), (task, "theirs\n")):
         tree.write({path: KEY_FILE * (path == "deploy") + text for path in ("notes.txt", *hidden)})
 

@@ -47,7 +47,8 @@ def list_commands(text: str) -> list[str]:
 
 @pytest.mark.parametrize("name", ["step0", "core", "everywhere"])
 def test_impact_names_the_same_tests_as_tests(shop: Repository, name: str) -> None:
-    impact, tests = shop.ask(AssessImpact(name=name)), shop.ask(FindTests(name=name))
+    impact = shop.ask(AssessImpact(name=name))
+    tests = shop.ask(FindTests(name=name))
 
     assert tests.tests
     assert (tests.tests, tests.commands) == (impact.tests, impact.commands)

@@ -70,7 +70,8 @@ def check_same_answers(files: dict[str, bytes], monkeypatch: pytest.MonkeyPatch)
 def test_unrelated_classes_with_the_same_method_are_not_read(suffix: str, source: str) -> None:
     tree = build_tree({f"m{n}.{suffix}": source.replace("use", f"use{n}").encode() for n in range(50)})
     cache = ResolverCache()
-    resolver, save = Resolver(tree, cache=cache), UnitId(f"m7.{suffix}", 2)
+    resolver = Resolver(tree, cache=cache)
+    save = UnitId(f"m7.{suffix}", 2)
 
     edges = resolver.callers(save).edges + resolver.references(save).edges
 

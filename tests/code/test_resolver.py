@@ -93,7 +93,8 @@ def test_classes_properties_and_special_methods_have_callers() -> None:
 
 def test_the_hierarchy_is_found_in_both_directions_and_through_aliases() -> None:
     project = Project(PENS, {"b.py": "from m import Quill as Base\nclass Reed(Base, dict):\n def write(self): pass"})
-    resolver, units = project.resolver, project.units
+    resolver = project.resolver
+    units = project.units
 
     assert ["<builtin>.dict outside", "m.Quill certain"] == project.targets(resolver.bases(units["b.Reed"]))
     assert ["b.Reed certain inherit"] == project.sources(resolver.subclasses(units["m.Quill"]))

@@ -416,7 +416,8 @@ PROGRAMS = {
 
 
 def check_callers(name: str, files: dict[str, str]) -> None:
-    tree, path = build_tree({path: text.encode() for path, text in files.items()}), next(iter(files))
+    tree = build_tree({path: text.encode() for path, text in files.items()})
+    path = next(iter(files))
     ordinal = [unit.qualified_name for unit in tree.parsed[path].units].index(name)
 
     edges = [edge for edge in Resolver(tree).callers(UnitId(path, ordinal)).edges if edge.kind != "instantiate"]
@@ -448,8 +449,10 @@ def test_method_of_a_standard_trait_is_not_its_own_caller() -> None:
 
 def test_implementation_for_a_primitive_overrides_its_trait_method() -> None:
     tree = build_tree({"lib.rs": b"trait Low { fn low(self); }\nimpl Low for u32 { fn low(self) {} }"})
-    names, resolver = [unit.qualified_name for unit in tree.parsed["lib.rs"].units], Resolver(tree)
-    declared, implemented = UnitId("lib.rs", names.index("Low.low")), UnitId("lib.rs", names.index("u32.low"))
+    names = [unit.qualified_name for unit in tree.parsed["lib.rs"].units]
+    resolver = Resolver(tree)
+    declared = UnitId("lib.rs", names.index("Low.low"))
+    implemented = UnitId("lib.rs", names.index("u32.low"))
 
     assert [implemented] == [edge.source for edge in resolver.overriders(declared).edges]
     assert [declared] == [edge.target for edge in resolver.overrides(implemented).edges]

@@ -29,7 +29,8 @@ def read_units(text: str, language: str) -> dict[str, Unit]:
 
 def list_callers(files: dict[str, str], name: str) -> list[tuple[str, str]]:
     """The callers of a unit of the first file, with their certainty."""
-    tree, path = build_tree({path: text.encode() for path, text in files.items()}), next(iter(files))
+    tree = build_tree({path: text.encode() for path, text in files.items()})
+    path = next(iter(files))
     ordinal = [unit.qualified_name for unit in tree.parsed[path].units].index(name)
     resolver = Resolver(tree)
     return [

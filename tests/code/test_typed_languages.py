@@ -22,7 +22,8 @@ FUNCTIONS = {
 
 def list_callers(files: dict[str, str], name: str) -> list[tuple[str, str]]:
     """The callers of the first unit of a name in the first file, with their certainty."""
-    tree, path = build_tree({path: text.encode() for path, text in files.items()}), next(iter(files))
+    tree = build_tree({path: text.encode() for path, text in files.items()})
+    path = next(iter(files))
     ordinal = [unit.qualified_name for unit in tree.parsed[path].units].index(name)
     edges = Resolver(tree).callers(UnitId(path, ordinal)).edges
     return [(tree.parsed[edge.source.path].units[edge.source.ordinal].name, edge.certainty) for edge in edges]

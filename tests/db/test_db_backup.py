@@ -105,7 +105,8 @@ def test_copy_replaces_an_open_database_atomically(path: Path, database: Databas
     with open_database(tmp_path / "other.db") as other:
         asyncio.run(other.write(insert("restored")))
         asyncio.run(database.write(insert("replaced")))
-        source, target = apsw.Connection(str(other.path)), apsw.Connection(str(path))
+        source = apsw.Connection(str(other.path))
+        target = apsw.Connection(str(path))
 
         backup.overwrite(target, source)
 

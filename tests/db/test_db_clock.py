@@ -58,7 +58,8 @@ def test_fact_stored_after_a_clock_jump_is_found_immediately(path: Path, jump: t
 @pytest.mark.parametrize("jump", JUMPS.values(), ids=JUMPS.keys())
 def test_every_change_after_a_jump_keeps_the_ledgers_time_in_order(path: Path, jump: timedelta) -> None:
     async def change(app: App) -> Fact:
-        noon, later = _at(app, NOON), _at(app, NOON, jump)
+        noon = _at(app, NOON)
+        later = _at(app, NOON, jump)
         kept = await app.call(StoreFact(content="kept"), context=noon)
         retracted = await app.call(StoreFact(content="retracted"), context=noon)
         forgotten = await app.call(StoreFact(content="forgotten"), context=noon)
@@ -120,7 +121,8 @@ def test_changes_in_one_microsecond_get_distinct_revisions(path: Path) -> None:
 
 def test_refused_changes_leave_no_ledger_gap_within_a_commit(path: Path) -> None:
     with memory(path) as app:
-        still, gate = _at(app, NOON), Gate()
+        still = _at(app, NOON)
+        gate = Gate()
         first = asyncio.run(app.call(StoreFact(content="first"), context=still))
 
         async def together() -> list[object]:

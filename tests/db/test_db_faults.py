@@ -268,7 +268,8 @@ def test_os_file_size_limit_is_handled(path: Path) -> None:
 
 
 def test_writes_resume_after_a_full_disk_is_freed(small_disk: Path) -> None:
-    path, ballast = small_disk / "memory.db", small_disk / "ballast"
+    path = small_disk / "memory.db"
+    ballast = small_disk / "ballast"
     ballast.write_bytes(bytes(200_000))
     stored = []
 
@@ -289,7 +290,8 @@ def test_writes_resume_after_a_full_disk_is_freed(small_disk: Path) -> None:
 
 
 def test_opening_on_a_full_disk_reports_no_space(small_disk: Path) -> None:
-    path, ballast = small_disk / "memory.db", small_disk / "ballast"
+    path = small_disk / "memory.db"
+    ballast = small_disk / "ballast"
     with memory(path) as app:
         asyncio.run(app.call(StoreFact(content="one")))
     with ballast.open("wb", buffering=0) as file:

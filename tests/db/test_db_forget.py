@@ -98,7 +98,8 @@ def test_every_revision_of_a_forgotten_fact_is_gone(path: Path) -> None:
 def test_many_forgotten_facts_are_gone_and_the_others_are_not(path: Path) -> None:
     with memory(path) as app:
         ids = _store(app, *(NewFact(content=f"{SECRET}{n:03d}end and some more {n} " * 20) for n in range(60)))
-        gone, kept = ids[::2], ids[1::2]
+        gone = ids[::2]
+        kept = ids[1::2]
 
         async def forget() -> list[str]:
             return [(await app.call(ForgetFact(id=fact_id))).state for fact_id in gone]

@@ -155,7 +155,8 @@ def test_damaged_key_blocks_writes_and_is_left_unchanged(path: Path, content: by
 
 
 def test_a_key_that_is_put_back_is_used_again(path: Path) -> None:
-    key, away = path.with_name("memory.db.key"), path.with_name("away")
+    key = path.with_name("memory.db.key")
+    away = path.with_name("away")
     with memory(path) as app:
         asyncio.run(app.call(StoreFact(content="one")))
     key.rename(away)

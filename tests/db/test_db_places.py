@@ -49,7 +49,8 @@ for act in (
 @posix
 @pytest.mark.skipif(os.name == "posix" and os.geteuid() != 0, reason="needs a second user")
 def test_inaccessible_folder_is_unavailable(shared_folder: Path) -> None:
-    closed, blind = shared_folder / "closed", shared_folder / "blind"
+    closed = shared_folder / "closed"
+    blind = shared_folder / "blind"
     closed.mkdir(mode=0o700)
     blind.mkdir()
     blind.chmod(0o733)

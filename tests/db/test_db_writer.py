@@ -342,7 +342,8 @@ def test_open_failure_reaches_every_caller_and_the_writer_continues(path: Path) 
 
 
 def test_consecutive_writes_share_a_scope(database: Database) -> None:
-    gate, seen = Gate(), []
+    gate = Gate()
+    seen = []
 
     @contextmanager
     def scope(tx: Tx) -> Iterator[list[str]]:

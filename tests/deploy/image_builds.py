@@ -62,7 +62,8 @@ def build_base(podman: Podman) -> str:
 
 def build_image(podman: Podman, dockerfile: str) -> str:
     """Build this checkout with one of its Dockerfiles, and return the image's tag."""
-    base, tags = build_base(podman), dict[str, str]()
+    base = build_base(podman)
+    tags = dict[str, str]()
     # The stage extras is built together with the next one, which is all that needs it.
     _, *stages = re.split(
         r"(?m)^(?=FROM (?!.*\nCOPY --from=extras))", re.sub(r"(?m)^#.*\n", "", (ROOT / dockerfile).read_text())

@@ -47,7 +47,8 @@ class Mirror:
 
     def assert_equals_rebuilt(self) -> None:
         self.run("sync")
-        followed, status = self.dump(), self.run("status")
+        followed = self.dump()
+        status = self.run("status")
         self.run("rebuild")
         assert self.dump() == followed
         assert (True, len(followed)) == (status["up_to_date"], sum(status["records"].values()))

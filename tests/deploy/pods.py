@@ -46,7 +46,8 @@ class PodRunner:
         spec["volumes"] = [{"name": volume, "hostPath": {"path": str(path)}} for volume, path in paths.items()]
         spec["restartPolicy"] = "Never"  # a crash has to fail the test
         for container in (*spec.get("initContainers", ()), *spec["containers"]):
-            container["image"], container["imagePullPolicy"] = self.images[container["image"]], "Never"
+            container["image"] = self.images[container["image"]]
+            container["imagePullPolicy"] = "Never"
             container["volumeMounts"].append({"name": "hosts", "mountPath": "/etc/hosts"})
             container.pop("ports", None)  # podman would publish them on the host
             self._resolve_variables(container, name)
@@ -69,7 +70,8 @@ class PodRunner:
     def probe(self, name: str, kind: str) -> Any:
         """Send a probe as the kubelet does: to the pod's address, which is also the Host header."""
         [container] = self._specs[name]["containers"]
-        request, ports = container[kind]["httpGet"], {port["name"]: port for port in container["ports"]}
+        request = container[kind]["httpGet"]
+        ports = {port["name"]: port for port in container["ports"]}
         assert self.nodes[name].port == ports[request["port"]]["containerPort"]
         return self.nodes[name].call("GET", request["path"])
 

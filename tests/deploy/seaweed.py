@@ -17,7 +17,8 @@ from minio import Minio
 from minio.error import MinioException
 
 WEED = Path(sys.executable).with_name("weed")
-BUCKET, SECRET = "memory", "secret-of-the-tests"
+BUCKET = "memory"
+SECRET = "secret-of-the-tests"
 _ACTIONS = {"admin": ["Admin"], "writer": ["Read", "Write", "List"], "reader": ["Read", "List"]}
 _PORTS = [f"{part}.port{kind}" for part in ("s3", "master", "volume", "filer") for kind in ("", ".grpc")]
 

@@ -42,7 +42,8 @@ class ComposeProject:
         }
 
     def __call__(self, *arguments: str) -> str:
-        deadline, streams = time.monotonic() + COMMAND_SECONDS, {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE}
+        deadline = time.monotonic() + COMMAND_SECONDS
+        streams = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE}
         with subprocess.Popen([COMPOSE, *arguments], env=self._environment, text=True, **streams) as process:
             while time.monotonic() < deadline:
                 with suppress(subprocess.TimeoutExpired):

@@ -59,7 +59,8 @@ def test_the_health_check_passes_only_where_a_node_answers(node: Container) -> N
 def test_device_syncs_with_its_hub_and_both_have_semantic_search(
     podman: Podman, node: Container, edge_image: str
 ) -> None:
-    from_hub, from_device = "Invoices are sent on Mondays", "The greenhouse pump is broken"
+    from_hub = "Invoices are sent on Mondays"
+    from_device = "The greenhouse pump is broken"
     node.request("POST", "/v1/facts", content=from_hub)
     key = node.request("POST", "/v1/keys", name="device", scopes=["write"])["secret"]
 

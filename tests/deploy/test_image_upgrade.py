@@ -15,7 +15,8 @@ pytestmark = pytest.mark.soak
 @pytest.fixture(scope="module")
 def earlier_image(podman: Podman, tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     """Built in one go from the Dockerfile as it is, with no other file of today."""
-    source, tag = tmp_path_factory.mktemp("earlier"), f"localhost/{make_name()}"
+    source = tmp_path_factory.mktemp("earlier")
+    tag = f"localhost/{make_name()}"
     podman.run_tool("git", "-C", ROOT, "archive", "--output", source / "source.tar", EARLIER)
     podman.run_tool("tar", "-C", source, "-xf", source / "source.tar")
     # The Dockerfile copies two files that the earlier commit lacks.

@@ -33,14 +33,16 @@ pytestmark = [
 
 @pytest.fixture
 def kubectl(tmp_path: Path) -> Iterator[Kubectl]:
-    token, config = secrets.token_hex(16), tmp_path / "kubeconfig"
+    token = secrets.token_hex(16)
+    config = tmp_path / "kubeconfig"
     (tmp_path / "tokens.csv").write_text(f"{token},admin,admin,system:masters\n")
     subprocess.run(["openssl", "genrsa", "-out", tmp_path / "accounts.key", "2048"], check=True)
     servers: list[subprocess.Popen[bytes]] = []
 
     def run(*arguments: str) -> str:
         assert all(server.poll() is None for server in servers), "a server has exited"
-        command, environment = [KUBECTL, f"--kubeconfig={config}", *arguments], {"HOME": str(tmp_path)}
+        command = [KUBECTL, f"--kubeconfig={config}", *arguments]
+        environment = {"HOME": str(tmp_path)}
         done = subprocess.run(command, cwd=ROOT, env=environment, capture_output=True, text=True, check=False)
         if done.returncode or "PodSecurity" in done.stderr:
             raise Unavailable(done.stderr)
@@ -52,7 +54,8 @@ def kubectl(tmp_path: Path) -> Iterator[Kubectl]:
         servers.append(process)
 
     with private_network(0), ExitStack() as stack:
-        etcd, authority = "http://127.0.0.1:2379", tmp_path / "apiserver.crt"
+        etcd = "http://127.0.0.1:2379"
+        authority = tmp_path / "apiserver.crt"
         start(Path(shutil.which("etcd")), f"--listen-client-urls={etcd} --advertise-client-urls={etcd}")
         start(
             SERVERS / "kube-apiserver",

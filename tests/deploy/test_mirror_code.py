@@ -94,7 +94,8 @@ def test_an_unreadable_workspace_keeps_its_records(repository: Repository, mirro
 def test_following_code_with_interruptions_equals_rebuilding(
     repository: Repository, mirror: Mirror, monkeypatch: pytest.MonkeyPatch, seed: int
 ) -> None:
-    chance, settings = random.Random(seed), replace(repository.home.settings, surreal_url=("embedded",))
+    chance = random.Random(seed)
+    settings = replace(repository.home.settings, surreal_url=("embedded",))
     monkeypatch.setattr(handlers, "PAGE_ITEMS", 5)
 
     def interrupt(*_: object) -> None:

@@ -53,7 +53,8 @@ def test_revisions_ends_votes_and_retractions_arrive(memory: Memory, mirror: Mir
     memory.call(RetractFact(id=retracted))
     memory.store("port 2", key="port")
 
-    lag, synced = mirror.run("status")["lag"], mirror.run("sync")
+    lag = mirror.run("status")["lag"]
+    synced = mirror.run("sync")
 
     assert (6, 5, 1) == (lag["facts"], synced["written"], synced["deleted"])
     assert ["ended", "new", "port 1", "port 2", "same", "voted"] == mirror.list_contents()
@@ -69,7 +70,8 @@ def test_revisions_ends_votes_and_retractions_arrive(memory: Memory, mirror: Mir
 def test_late_vectors_give_the_similarity_of_cortex(
     memory_factory: MemoryFactory, mirror: Mirror, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    embedder, question = WordEmbedder(64), "red boat harbour"
+    embedder = WordEmbedder(64)
+    question = "red boat harbour"
     monkeypatch.setattr(commands, "EmbedderHandle", lambda settings: EmbedderHandle(settings, embedder))
     with memory_factory(embedder_kind="none") as memory:
         memory.clock.set("2020-01-01T00:00:00Z")
@@ -89,7 +91,8 @@ def test_late_vectors_give_the_similarity_of_cortex(
 
 
 def test_a_long_fact_has_a_vector_for_each_passage(memory_factory: MemoryFactory, mirror: Mirror) -> None:
-    memory, text = memory_factory(embedder=WordEmbedder(64)), " ".join(f"This is sentence {n}." for n in range(200))
+    memory = memory_factory(embedder=WordEmbedder(64))
+    text = " ".join(f"This is sentence {n}." for n in range(200))
     memory.store(text)
     embed(memory)
 
@@ -104,7 +107,8 @@ def test_changes_from_another_node_arrive(tmp_path: Path, memory: Memory, mirror
     here, there = (replicas.Replica(name, clock, tmp_path) for name in ("here", "there"))
     memory.close()
     here.tx = memory.sql()
-    revised, forgotten = there.store("first"), there.store("private")
+    revised = there.store("first")
+    forgotten = there.store("private")
     here.pull(there)
     mirror.run("sync")
     assert ["first", "private"] == mirror.list_contents()

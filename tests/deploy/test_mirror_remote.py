@@ -92,7 +92,8 @@ def test_a_silent_server_times_out_and_shows_in_the_status(memory: Memory, serve
     server.fault = lambda _: "hang"
     mirror = connect(memory.path, server, surreal_timeout_ms=100, surreal_retries=1)
 
-    error, status = mirror.fail("sync"), mirror.run("status")
+    error = mirror.fail("sync")
+    status = mirror.run("status")
 
     assert "unavailable" == error["kind"]
     assert error["message"] in status["last_error"]
@@ -107,7 +108,8 @@ def test_a_query_of_the_user_is_not_repeated(memory: Memory, server: SurrealServ
 
 
 def test_an_unconfirmed_or_late_batch_does_not_keep_a_forgotten_fact(memory: Memory, server: SurrealServer) -> None:
-    fact, mirror = memory.store("Billing uses PostgreSQL"), connect(memory.path, server, surreal_retries=0)
+    fact = memory.store("Billing uses PostgreSQL")
+    mirror = connect(memory.path, server, surreal_retries=0)
     fail_batches(server, "lose")
     mirror.fail("sync")
     late = cbor.encode({"id": "1", "method": "query", "params": server.queries[-1]})

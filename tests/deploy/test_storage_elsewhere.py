@@ -111,7 +111,8 @@ def test_one_command_restores_facts_votes_and_keys_on_a_new_machine(target, fact
     for line in ("agent add ana", f"vote {fact} +1 --agent ana", "store later", "key create --name ci --scopes read"):
         succeed(line)
     succeed(f"backup {target}")
-    votes, keys = succeed(f"votes {fact}"), succeed("key list")
+    votes = succeed(f"votes {fact}")
+    keys = succeed("key list")
     shutil.rmtree("old")
     monkeypatch.setenv("CORTEX_HOME", "new")
 

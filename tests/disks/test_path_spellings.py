@@ -132,7 +132,8 @@ def test_another_spelling_reads_and_writes_the_same_file(shop: Repository) -> No
 def test_a_folder_has_one_workspace_under_every_spelling(shop: Repository) -> None:
     plain = Repository(shop.root.parent / "plain", shop.home, git=False).write({"src/a.py": "a = 1\n", "setup.py": ""})
     for folder, path in ((shop, "lib/cart.py"), (plain, "src/a.py")):
-        root, (inner, name) = folder.root, path.split("/")
+        root = folder.root
+        inner, name = path.split("/")
         folder.ask(ReadFile(path=path))
         other = root.with_name(root.name.upper())
 

@@ -38,7 +38,8 @@ from local_model import needs_model
 
 HERE = Path(__file__).parent
 DOCS = HERE.parents[1] / "docs"
-SERVE_PORT, MCP_PORT = 8484, 9999
+SERVE_PORT = 8484
+MCP_PORT = 9999
 DOCUMENTED_PORTS = (*range(SERVE_PORT, 8490), MCP_PORT)
 # Below the range from which Linux picks the ports of outgoing connections and of servers that ask for port 0.
 TEST_PORTS = range(12_000, 20_000)
@@ -87,7 +88,8 @@ def reserve_port(stack: ExitStack) -> int:
 
 def find_processes(run_id: str) -> list[int]:
     """Return the ids of the live processes that inherited this run's variable."""
-    marker, pids = f"{RUN_VARIABLE}={run_id}".encode(), []
+    marker = f"{RUN_VARIABLE}={run_id}".encode()
+    pids = []
     for path in Path("/proc").glob("[0-9]*"):
         with suppress(OSError):
             if marker in (path / "environ").read_bytes().split(b"\0"):

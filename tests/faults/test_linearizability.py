@@ -81,7 +81,8 @@ def test_the_checker_agrees_with_trying_every_order() -> None:
         ledger = [f"{rng.choice('xy')}{rng.choice('ab')}{n}" for n in range(3)]
         history: list[RecordedCall] = []
         for entry, name in enumerate(ledger):
-            start, fact = entry + rng.randrange(4), rng.choice("xy")
+            start = entry + rng.randrange(4)
+            fact = rng.choice("xy")
             history.append(rng.choice([vote(name, start), vote(name, start, start + rng.randrange(4), entry)]))
             start = rng.randrange(8)
             history.append(read(fact, start, start + 1, *current_votes(ledger[: rng.randrange(4)], fact)))

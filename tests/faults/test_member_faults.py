@@ -103,7 +103,8 @@ def test_last_member_starts_a_new_cluster_after_losing_two(cluster: LocalCluster
         workload.wait_for_progress(calls=20)
         # Two nodes are a majority and can take a vote with them. Only what the survivor has applied is certain to stay.
         survivor = cluster.list_followers()[0]
-        lost, cluster.nodes = list_others(cluster, survivor), [survivor]
+        lost = list_others(cluster, survivor)
+        cluster.nodes = [survivor]
         workload.wait_for_progress(calls=40)
         for node in lost:
             node.kill()

@@ -19,7 +19,8 @@ TEXTS = [
 def test_items_and_files_are_never_proposed_for_removal(tmp_path: Path) -> None:
     with cortex.open(tmp_path / "memory.db", embedder_kind="none") as memory:
         memory.store("I prefer short answers about pizza", project="user")
-        store, tool = CortexStore(memory), CortexMemoryTool(memory, user="ana")
+        store = CortexStore(memory)
+        tool = CortexMemoryTool(memory, user="ana")
         for number, text in enumerate(TEXTS):
             store.put(("users", "ana"), f"#{number}", {"text": "draft"})
             store.put(("users", "ana"), f"#{number}", {"text": text})

@@ -15,7 +15,8 @@ import cortex
 from cortex.client.api import SyncCortex
 from cortex.integrations.anthropic import AsyncCortexMemoryTool, CortexMemoryTool
 
-A, B = "/memories/a.md", "/memories/trips/Rome.md"
+A = "/memories/a.md"
+B = "/memories/trips/Rome.md"
 LISTING = "Here're the files and directories up to 2 levels deep in /memories, excluding hidden items and node_modules:"
 MISSING = "Error: The path /memories/none does not exist"
 

@@ -73,8 +73,11 @@ def draw_filter(rng: random.Random) -> dict[str, Any] | None:
 
 
 def draw_op(rng: random.Random, namespaces: list[tuple[str, ...]]) -> Op:
-    namespace, key, kind = rng.choice(namespaces), rng.choice(KEYS), rng.random()
-    limit, offset = rng.choice([-1, 0, 1, 3, 10, 100]), rng.choice([0, 0, 1, 4])
+    namespace = rng.choice(namespaces)
+    key = rng.choice(KEYS)
+    kind = rng.random()
+    limit = rng.choice([-1, 0, 1, 3, 10, 100])
+    offset = rng.choice([0, 0, 1, 4])
     if kind < 0.35:
         return PutOp(namespace, key, draw_value(rng), rng.choice([None, False, ["s"], ["o.l[*]", "none"], ["$"]]))
     if kind < 0.45:
@@ -205,7 +208,8 @@ def test_a_refused_value_leaves_the_store_unchanged(anywhere: SyncCortex, prefix
 
 
 def test_large_deep_and_secret_values_come_back(local: SyncCortex) -> None:
-    store, deep = CortexStore(local, allow_secret=True), {"n": 1}
+    store = CortexStore(local, allow_secret=True)
+    deep = {"n": 1}
     for _ in range(50):
         deep = {"n": deep}
     for value in ({"a": "x", "b": "word " * 30_000}, deep, {"a": SECRET}, {"a": "\x00\ud800", "b": 10**30}):
@@ -262,7 +266,8 @@ def test_items_expire_unless_they_are_read(local: SyncCortex, monkeypatch: pytes
         return local.list_facts(project="langgraph/users/ana", key="k")[0].valid_until
 
     assert (["k"], [ANA]) == ([item.key for item in first], store.list_namespaces())
-    expiry, later = read_expiry(), datetime.now(UTC) + timedelta(minutes=30)
+    expiry = read_expiry()
+    later = datetime.now(UTC) + timedelta(minutes=30)
     monkeypatch.setattr(adapter, "_read_clock", lambda: later)
     store.get(ANA, "k", refresh_ttl=False)
     assert expiry == read_expiry()

@@ -182,7 +182,8 @@ def test_concurrent_writers_keep_batches_whole_and_pop_each_item_once(local: Syn
 
 
 def test_erase_leaves_no_trace(local: SyncCortex, tmp_path: Path) -> None:
-    session, words = CortexSession("ana", local, erase=True), ["quokka", "wombat", "numbat"]
+    session = CortexSession("ana", local, erase=True)
+    words = ["quokka", "wombat", "numbat"]
     asyncio.run(session.add_items([say(word) for word in words]))
 
     asyncio.run(session.pop_item())

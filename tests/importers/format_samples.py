@@ -5,7 +5,8 @@ from typing import Any
 
 NOON = "2026-01-02T12:00:00Z"
 NOON_SECONDS = 1767355200.0
-FIRST, SECOND = "Jörg prüft die Größe", "Backups run at 02:00, daily"
+FIRST = "Jörg prüft die Größe"
+SECOND = "Backups run at 02:00, daily"
 NOTES = [FIRST, SECOND]
 TALK = [f"user: {FIRST}", f"assistant: {SECOND}"]
 

@@ -252,7 +252,8 @@ def test_a_damaged_file_is_corrupt_not_a_crash(path: Path) -> None:
 
 def page_of_pages(child: int, size: int) -> bytes:
     """An interior page of a table, all of whose places lead to the same page."""
-    count, page = 300, bytearray(size)
+    count = 300
+    page = bytearray(size)
     start = size - 5 * count
     page[start:] = (child.to_bytes(4, "big") + b"\1") * count
     page[:12] = b"\5\0\0" + count.to_bytes(2, "big") + start.to_bytes(2, "big") + b"\0" + child.to_bytes(4, "big")
@@ -269,7 +270,8 @@ def test_exponential_page_references_are_bounded(path: Path) -> None:
     ))  # fmt: skip
     connection.close()
     data = path.read_bytes()
-    first, at = len(data) // size + 1, (root - 1) * size
+    first = len(data) // size + 1
+    at = (root - 1) * size
     more = [data[at : at + size], *(page_of_pages(first + depth, size) for depth in range(7))]
     changed = bytearray(data[:at] + page_of_pages(first + 7, size) + data[at + size :] + b"".join(more))
     changed[28:32] = (len(changed) // size).to_bytes(4, "big")

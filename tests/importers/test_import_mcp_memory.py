@@ -19,7 +19,8 @@ def test_observations_and_relations_are_facts(tmp_path: Path) -> None:
 
     found = items(path, "mcp-memory")
 
-    first, second = "line 1, observation 1", "line 1, observation 2"
+    first = "line 1, observation 1"
+    second = "line 1, observation 2"
     about = {"entity": "Ann", "entity_type": "person"}
     assert [
         Item(content="Ann: Likes tea", where=first, tags=("person",), source="notes/given", meta=about),

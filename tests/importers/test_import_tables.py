@@ -107,7 +107,8 @@ def test_malformed_rows_are_reported_with_their_line(tmp_path: Path) -> None:
 
 
 def test_every_sheet_of_a_workbook_is_read_or_named(tmp_path: Path) -> None:
-    book, path = openpyxl.Workbook(), tmp_path / "book"
+    book = openpyxl.Workbook()
+    path = tmp_path / "book"
     for title, rows in {
         "First": [["My list"], [], ["Date", "Note"], [date(2026, 1, 2), NOTES[0][0]], [None, "=A1"]],
         "Second": [["Note", "Date"], NOTES[1]],

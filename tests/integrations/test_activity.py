@@ -121,7 +121,8 @@ def test_shown_revision_is_listed_with_its_current_state(home: Home) -> None:
 
 def test_a_fact_that_is_resolved_as_false_is_marked(home: Home) -> None:
     with home.open() as memory:
-        wrong, right = memory.store(QUEUE), memory.store(INVOICES)
+        wrong = memory.store(QUEUE)
+        right = memory.store(INVOICES)
         home.answer("claude-code", "SessionStart")
         memory.resolve(wrong.id, truth=False)
         memory.resolve(right.id, truth=True)
@@ -292,7 +293,8 @@ def test_installed_clients_are_found_by_the_records_of_install(home: Home) -> No
 
 
 def test_a_client_of_a_node_sees_its_hooks_and_the_nodes_tool_calls(home: Home, shared_node: Node) -> None:
-    project, agent = uuid4().hex, f"builder-{uuid4().hex}"
+    project = uuid4().hex
+    agent = f"builder-{uuid4().hex}"
     with cortex.open(shared_node.url, key=shared_node.key) as admin:
         key = admin.create_key(name=agent, scopes=["admin"], agent=agent, projects=[project]).secret
     home.environ |= {"CORTEX_URL": shared_node.url, "CORTEX_KEY": key, "CORTEX_PROJECT": project, "CORTEX_AGENT": agent}

@@ -53,7 +53,8 @@ def test_edit_is_reversible(text: str, host: ClientProgram, hooks: bool) -> None
 
 @pytest.mark.parametrize("newline", ["\n", "\r\n"])
 def test_removing_rules_from_an_edited_file_adds_no_final_newline(newline: str) -> None:
-    edit, before = rules_text.build_rules_edit(Path("AGENTS.md")), f"# Rules{newline}Use tabs."
+    edit = rules_text.build_rules_edit(Path("AGENTS.md"))
+    before = f"# Rules{newline}Use tabs."
     edited = edit.put(before).replace("tabs", "spaces")
 
     assert f"# Rules{newline}Use spaces." == edit.take(edited, before)

@@ -407,7 +407,8 @@ def test_failed_save_is_retried_later(home: Home) -> None:
 
 
 def test_session_is_saved_to_its_own_database_by_any_process(home: Home) -> None:
-    own, other = home.folder / "own.db", home.folder / "other.db"
+    own = home.folder / "own.db"
+    other = home.folder / "other.db"
     own.mkdir()  # so that it is left to a later hook
     transcript = wrote(home, "Count blank lines")
     told = json.dumps({"cwd": str(home.work), "session_id": "1", "transcript_path": transcript}).encode()

@@ -171,7 +171,8 @@ def test_discovery_does_not_double_a_note(home: Home, notes: Path, *, hooks_firs
 
 
 def test_unreadable_notes_end_nothing(home: Home, notes: Path) -> None:
-    linked, huge = write_note(notes / "a.md", "Alpha is first."), write_note(notes / "b.md", "Beta is second.")
+    linked = write_note(notes / "a.md", "Alpha is first.")
+    huge = write_note(notes / "b.md", "Beta is second.")
     before = follow(home)
 
     linked.unlink()

@@ -70,7 +70,8 @@ def test_project_files_reach_new_worktrees_until_the_last_uninstall(
     repository: Repository,
 ) -> None:
     repository.write({".worktreeinclude": ".env", ".cursor/worktrees.json": '{"setup-worktree": ["true"]}'}).commit()
-    worktree, before = repository.add_worktree("task"), read_files(repository.root)
+    worktree = repository.add_worktree("task")
+    before = read_files(repository.root)
 
     cortex("install --client claude-code --client codex --client cursor --code --scope project")
     cortex("uninstall --client claude-code")

@@ -12,7 +12,8 @@ from cortex.integrations.config_paths import MachinePaths, Scope
 from cortex.integrations.mcp_entry import LaunchCommand
 
 GOLDEN = Path(__file__).parent / "golden"
-HOME, PROJECT = Path("/home/ana"), Path("/home/ana/shop")
+HOME = Path("/home/ana")
+PROJECT = Path("/home/ana/shop")
 GROUND = MachinePaths(HOME, PROJECT, {}, "linux")
 ALL = [
     (host.name, scope)

@@ -15,7 +15,8 @@ CONFIRMED = "Invoices are sent on the 3rd of each month"
 
 
 def test_independent_store_and_keep_verify_a_fact_but_an_echo_does_not(tmp_path: Path) -> None:
-    user, work = SimulatedUser(tmp_path / "home", forks=False), tmp_path / "billing"
+    user = SimulatedUser(tmp_path / "home", forks=False)
+    work = tmp_path / "billing"
     user.env |= {"CORTEX_EMBEDDER_KIND": "none", "LOGNAME": "ana"}
     user.home.mkdir()
     (work / ".git").mkdir(parents=True)
@@ -57,7 +58,8 @@ def test_independent_store_and_keep_verify_a_fact_but_an_echo_does_not(tmp_path:
     }
 
     assert "chain valid (4 votes" in run("vote-ledger", "verify")
-    trust, export = tmp_path / "trust.txt", tmp_path / "votes.json"
+    trust = tmp_path / "trust.txt"
+    export = tmp_path / "votes.json"
     trust.write_text("\n".join(json.loads(run("vote-ledger", "checkpoint", "--json"))["trust"]) + "\n")
     run("vote-ledger", "export", str(export))
     outsider = [sys.executable, "-I", verify.__file__, str(export), "--trust", str(trust), "--verdicts"]

@@ -107,13 +107,15 @@ def flip(draw: st.DrawFn, text: str) -> str:
 
 
 def splice(draw: st.DrawFn, text: str) -> str:
-    at, gone = draw(st.integers(0, len(text))), draw(st.integers(0, 3))
+    at = draw(st.integers(0, len(text)))
+    gone = draw(st.integers(0, 3))
     return text[:at] + draw(st.text(max_size=3)) + text[at + gone :]
 
 
 def lines_moved(draw: st.DrawFn, text: str) -> str:
     lines = text.splitlines(keepends=True) or [""]
-    one, two = draw(st.integers(0, len(lines) - 1)), draw(st.integers(0, len(lines) - 1))
+    one = draw(st.integers(0, len(lines) - 1))
+    two = draw(st.integers(0, len(lines) - 1))
     match draw(st.sampled_from(["twice", "swap", "drop", "end"])):
         case "twice":
             lines.insert(two, lines[one])

@@ -33,7 +33,8 @@ CT_ROOTS = [
     "ddb89be403809e325750d3d263cd78929c2942b7942a34b77e122c9594a74c8c",
     "5dc9da79a70659a9ad559cb701ded9a2ab9d823aad2f4960cfe370eff4604328",
 ]
-N01, N4 = CT_ROOTS[1], "bc1a0643b12e4d2d7c77918f44e0f4f79a838b6cf9ec5b5c283e1f4d88599e6b"
+N01 = CT_ROOTS[1]
+N4 = "bc1a0643b12e4d2d7c77918f44e0f4f79a838b6cf9ec5b5c283e1f4d88599e6b"
 N23 = "5f083f0a1a33ca076a95279832580db3e0ef4584bdff1f54c8a360f50de3031e"
 N45 = "0ebc5d3437fbe2db158b9f126a1d118e308181031d0a949f8dededebc558ef6a"
 N47 = "6b47aaf29ee3c2af9af889bc1fb9254dabd31177f16232dd6aab035ca39bf6e4"
@@ -204,7 +205,8 @@ def test_both_trees_give_the_published_roots() -> None:
 
 @pytest.mark.parametrize(("index", "size", "path"), CT_INCLUSION)
 def test_published_inclusion_proofs_are_reproduced_and_verified(index: int, size: int, path: list[str]) -> None:
-    leaf, expected = merkle.hash_leaf(CT_LEAVES[index]), bytes.fromhex(CT_ROOTS[size - 1])
+    leaf = merkle.hash_leaf(CT_LEAVES[index])
+    expected = bytes.fromhex(CT_ROOTS[size - 1])
 
     made = merkle.build_inclusion_proof(index, size, subtree)
 
@@ -249,7 +251,8 @@ def judged(public: bytes, message: bytes, signature: bytes) -> bool:
 def test_the_vectors_of_rfc_8032_are_signed_and_verified_by_both(
     secret: str, public: str, message: str, signature: str
 ) -> None:
-    signer, text = Signer("anyone", bytes.fromhex(secret)), bytes.fromhex(message)
+    signer = Signer("anyone", bytes.fromhex(secret))
+    text = bytes.fromhex(message)
 
     assert public == signer.key.public.hex()
     assert signature == SigningKey(signer.seed).sign(text).signature.hex()
@@ -329,8 +332,10 @@ def shifted(scalar: int, eighths: int) -> bytes:
 @pytest.mark.parametrize(("key_eighths", "start_eighths"), list(itertools.product(range(8), range(8))))
 def test_torsion_is_checked_with_the_cofactorless_equation(key_eighths: int, start_eighths: int) -> None:
     """These cases are computed here: S = r + h·a is valid exactly if R's torsion + h · A's torsion is zero."""
-    secret, nonce = 0x1234567 << 200, 0x7654321 << 180
-    public, start = shifted(secret, key_eighths), shifted(nonce, start_eighths)
+    secret = 0x1234567 << 200
+    nonce = 0x7654321 << 180
+    public = shifted(secret, key_eighths)
+    start = shifted(nonce, start_eighths)
     for message in (b"a", b"b", b"c"):
         hashed = int.from_bytes(hashlib.sha512(start + public + message).digest(), "little") % ORDER
         signature = start + ((nonce + hashed * secret) % ORDER).to_bytes(32, "little")

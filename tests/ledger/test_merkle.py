@@ -105,7 +105,8 @@ def test_append_reports_each_complete_node_once() -> None:
 
 @pytest.mark.parametrize("size", range(1, 131))
 def test_every_leaf_of_every_tree_has_a_proof_that_is_accepted(size: int) -> None:
-    root, get = naive_root(LEAVES[:size]), nodes_of(LEAVES[:size])
+    root = naive_root(LEAVES[:size])
+    get = nodes_of(LEAVES[:size])
     for index in range(size) if size < 40 or size > 120 else (0, 1, size // 2, size - 1):
         proof = merkle.build_inclusion_proof(index, size, get)
 
@@ -114,7 +115,8 @@ def test_every_leaf_of_every_tree_has_a_proof_that_is_accepted(size: int) -> Non
 
 @pytest.mark.parametrize("size", range(1, 131))
 def test_every_tree_is_consistent_with_every_later_tree(size: int) -> None:
-    root, get = naive_root(LEAVES[:size]), nodes_of(LEAVES[:size])
+    root = naive_root(LEAVES[:size])
+    get = nodes_of(LEAVES[:size])
     for old in range(1, size + 1) if size < 40 or size > 127 else (1, size // 2, size - 1, size):
         proof = merkle.build_consistency_proof(old, size, get)
 
@@ -164,7 +166,8 @@ def changes(
 def test_a_changed_consistency_proof_is_refused(data: st.DataObject) -> None:
     size2 = data.draw(st.integers(2, 70))
     size1 = data.draw(st.integers(1, size2 - 1))
-    root1, root2 = naive_root(LEAVES[:size1]), naive_root(LEAVES[:size2])
+    root1 = naive_root(LEAVES[:size1])
+    root2 = naive_root(LEAVES[:size2])
     proof = merkle.build_consistency_proof(size1, size2, nodes_of(LEAVES))
     other = data.draw(st.binary(min_size=32, max_size=32).filter(lambda found: found not in {*proof, root1, root2}))
     at = data.draw(st.integers(0, len(proof) - 1))

@@ -14,7 +14,8 @@ from cortex.ledger import verified_state
     ids=range(6),
 )
 def test_unreadable_state_is_an_error_and_not_treated_as_empty(tmp_path: Path, junk: bytes) -> None:
-    home, database = tmp_path / "home", tmp_path / "memory.db"
+    home = tmp_path / "home"
+    database = tmp_path / "memory.db"
     file = verified_state.get_state_path(home, database)
     file.parent.mkdir(parents=True)
     file.write_bytes(junk)

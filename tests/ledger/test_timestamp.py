@@ -369,7 +369,8 @@ def test_missing_extra_gives_an_install_hint() -> None:
 
 
 def test_token_granted_with_modifications_is_stored_and_verified(authority: Authority) -> None:
-    granted, changed = bytes.fromhex("3003020100"), bytes.fromhex("3003020101")
+    granted = bytes.fromhex("3003020100")
+    changed = bytes.fromhex("3003020101")
 
     with serving(lambda question: answering(authority.answer(question).replace(granted, changed, 1))(b"")) as (url, _):
         token = timestamp.request_timestamp(url, NOTE)

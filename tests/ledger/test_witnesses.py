@@ -441,7 +441,8 @@ def test_existing_cosignature_does_not_validate_the_response() -> None:
 
 
 def test_slow_response_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
-    done, answered = threading.Event(), threading.Event()
+    done = threading.Event()
+    answered = threading.Event()
     monkeypatch.setattr(client, "WITNESS_TIMEOUT_MS", 200)
 
     def answer(*_: object) -> tuple[int, bytes]:

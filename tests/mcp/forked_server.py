@@ -50,7 +50,8 @@ class ForkedProcess:
         os.close(incoming)
         os.close(outgoing)
         self.args = code
-        self.stdin, self.stdout = os.fdopen(stdin, "wb"), os.fdopen(stdout, "rb")
+        self.stdin = os.fdopen(stdin, "wb")
+        self.stdout = os.fdopen(stdout, "rb")
         self.pid = int(self._status.recv(20))
         self.returncode: int | None = None
 
@@ -127,7 +128,8 @@ def _run(task: dict[str, str], incoming: int, outgoing: int, errors: int, status
     os.chdir(task["folder"])
     os.environ.clear()
     os.environ.update(task["environ"])
-    sys.argv, sys.path[0] = ["-c"], ""
+    sys.argv = ["-c"]
+    sys.path[0] = ""
     main = sys.modules["__main__"] = ModuleType("__main__")
     exec(compile(task["code"], "<string>", "exec"), vars(main))
 

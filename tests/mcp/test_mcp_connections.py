@@ -16,7 +16,9 @@ def quick(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_only_idle_connections_are_closed() -> None:
     async def run() -> tuple[bool, bool]:
-        connections, unused, used = OpenConnections(lambda _incoming: True), asyncio.Event(), asyncio.Event()
+        connections = OpenConnections(lambda _incoming: True)
+        unused = asyncio.Event()
+        used = asyncio.Event()
         with connections.begin(IncomingMessage({}), used.set, idle_seconds=0):
             connections.begin(IncomingMessage({}), unused.set, idle_seconds=0)
             async with asyncio.timeout(60):
@@ -33,7 +35,9 @@ def test_revoked_key_closes_the_connection_but_a_failed_lookup_does_not() -> Non
         raise Unavailable("the file is busy")
 
     async def run() -> tuple[bool, bool]:
-        connections, revoked, other = OpenConnections(still_valid), asyncio.Event(), asyncio.Event()
+        connections = OpenConnections(still_valid)
+        revoked = asyncio.Event()
+        other = asyncio.Event()
         connections.begin(IncomingMessage({}, "other"), other.set)
         connections.begin(IncomingMessage({}, "revoked"), revoked.set)
         async with asyncio.timeout(60):

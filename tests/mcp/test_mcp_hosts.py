@@ -46,7 +46,8 @@ def program(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Client]:
     + [("mcp", "auto", True), ("codex-report", "auto", True), ("claude-code", "on", True), ("mcp", "off", False)],
 )
 def test_the_client_and_the_setting_decide_on_output_schemas(name: str, setting: str, structured: bool) -> None:
-    chosen, asked = settings.load(environ={"CORTEX_MCP_STRUCTURED": setting}), message("tools/list", 1)
+    chosen = settings.load(environ={"CORTEX_MCP_STRUCTURED": setting})
+    asked = message("tools/list", 1)
     hello = message("initialize", 0, INITIALIZE | {"clientInfo": {"name": name, "version": "1"}})
 
     listed = sdk_answers(hello, asked, settings=chosen)[1]

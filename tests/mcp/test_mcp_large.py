@@ -66,7 +66,8 @@ def test_full_budget_refuses_large_messages_but_not_small_ones(node: Node) -> No
 
     async def run() -> tuple[list[httpx2.Response], list[httpx2.Response]]:
         given = headers(node.key) | ACCEPT_HEADER | {"content-type": "application/json"}
-        waiting, goes_on = asyncio.Semaphore(0), asyncio.Event()
+        waiting = asyncio.Semaphore(0)
+        goes_on = asyncio.Event()
 
         async def slow(number: int) -> AsyncIterator[bytes]:
             large = storing(text, number)

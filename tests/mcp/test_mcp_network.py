@@ -200,7 +200,8 @@ def test_revoked_key_closes_an_open_connection(node: Node, transport: str) -> No
 
 @every_transport
 def test_new_agent_key_reserves_its_name_even_on_open_connections(node: Node, transport: str) -> None:
-    anybody, name = key(node, name=f"anybody-{transport}", scopes=["write"]), f"carol-{transport}"
+    anybody = key(node, name=f"anybody-{transport}", scopes=["write"])
+    name = f"carol-{transport}"
 
     async def run() -> None:
         async with session(node, transport, anybody["secret"], cortex_agent=name) as client:
@@ -465,7 +466,8 @@ def over_http2(url: str, path: str) -> int:
     place = url.removeprefix("http://")
     host, port = place.split(":")
     asked = b"\x82\x86" + b"\x04" + bytes([len(path)]) + path.encode() + b"\x01" + bytes([len(place)]) + place.encode()
-    settings, get = b"\0\0\0\x04\0\0\0\0\0", len(asked).to_bytes(3, "big") + b"\x01\x05\0\0\0\x01"
+    settings = b"\0\0\0\x04\0\0\0\0\0"
+    get = len(asked).to_bytes(3, "big") + b"\x01\x05\0\0\0\x01"
     with socket.create_connection((host, int(port)), timeout=60) as connection, connection.makefile("rb") as incoming:
         connection.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + settings + get + asked)
         while True:

@@ -34,7 +34,8 @@ async def stored_in(opened: Any) -> str:
 
 
 def test_the_first_root_names_the_project(tmp_path: Path) -> None:
-    first, second = repository(tmp_path, "with space"), repository(tmp_path, "other")
+    first = repository(tmp_path, "with space")
+    second = repository(tmp_path, "other")
 
     async def run() -> str:
         async with session(tmp_path, options={"list_roots_callback": roots_of(first, second)}) as opened:

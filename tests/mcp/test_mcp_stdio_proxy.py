@@ -159,7 +159,8 @@ def test_requests_sent_before_eof_are_answered(tmp_path: Path) -> None:
 
 
 def test_server_address_file_is_private_and_removed_on_exit(tmp_path: Path) -> None:
-    database, there = tmp_path / "memory.db", node_file.NodeAddress("http://127.0.0.1:1", "secret")
+    database = tmp_path / "memory.db"
+    there = node_file.NodeAddress("http://127.0.0.1:1", "secret")
     told = tmp_path / "memory.db.node"
 
     with node_file.publish(database, there) as first, node_file.publish(database, there) as second:

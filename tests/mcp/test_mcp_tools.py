@@ -245,7 +245,8 @@ def test_broken_database_fails_calls_but_not_the_tool_list(tmp_path: Path) -> No
 
     with connect_client(tmp_path) as client:
         tools = listed(client)
-        first, second = client.call("cortex_recall"), client.call("cortex_store", {"content": "One"})
+        first = client.call("cortex_recall")
+        second = client.call("cortex_store", {"content": "One"})
 
     assert set(MEMORY) <= set(tools)
     assert isinstance(first, ToolError)

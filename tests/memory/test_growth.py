@@ -15,7 +15,8 @@ from cortex.ops.facts.write import NewFact
 from cortex.requests import ForgetFact, Reindex, RenameProject, ShowFact, StoreFacts, VerifyLedger
 from memory_harness import Memory
 
-_LOG_HEADER_BYTES, _FRAME_BYTES = 32, 24 + 4_096
+_LOG_HEADER_BYTES = 32
+_FRAME_BYTES = 24 + 4_096
 
 
 def store_batch(memory: Memory, first: int, count: int) -> None:
@@ -40,7 +41,8 @@ def test_a_batch_writes_few_pages_of_the_unordered_indexes(memory: Memory, monke
     for first in range(0, 6_000, 1_000):
         store_batch(memory, first, 1_000)
 
-    plain, merging = count_written_pages(memory, 6_000, 100), count_written_pages(memory, 6_100, 100)
+    plain = count_written_pages(memory, 6_000, 100)
+    merging = count_written_pages(memory, 6_100, 100)
 
     # The two indexes have about 30 and 130 pages.
     assert plain["revision_fingerprint"] <= 8
@@ -67,7 +69,8 @@ def split(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> list[StoredFact]:
 
 def assert_duplicates(memory: Memory, stored: list[StoredFact], project: str = "work") -> None:
     """One by one and in a large batch, each text is a duplicate of its fact, which its short id finds too."""
-    ids, again = [fact.id for fact in stored], [NewFact(content=fact.content, project=project) for fact in stored]
+    ids = [fact.id for fact in stored]
+    again = [NewFact(content=fact.content, project=project) for fact in stored]
     assert ids == [memory.store(fact.content, project=project).id for fact in stored]
     assert ids * 6 == [fact.id for fact in memory.call(StoreFacts(facts=again * 6)).facts]
     assert ids == [memory.call(ShowFact(id=shorten_id(fact_id))).id for fact_id in ids]

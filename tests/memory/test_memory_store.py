@@ -123,7 +123,8 @@ def test_forgotten_fact_is_not_found_but_has_ledger_entries(memory: Memory) -> N
 
 
 def test_a_forgotten_fact_does_not_make_a_part_of_an_id_ambiguous(memory: Memory) -> None:
-    gone, kept = memory.store("one"), memory.store("two")
+    gone = memory.store("one")
+    kept = memory.store("two")
     memory.call(ForgetFact(id=gone.id))
 
     assert kept.id == memory.call(ShowFact(id=kept.id[:13])).id

@@ -17,7 +17,8 @@ from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts
 from memory_harness import START, Memory
 
-YEAR_1, YEAR_9999 = "0001-01-01T00:00:00.000000Z", "9999-12-31T23:59:59.999999Z"
+YEAR_1 = "0001-01-01T00:00:00.000000Z"
+YEAR_9999 = "9999-12-31T23:59:59.999999Z"
 
 
 def seen(memory: Memory, **view: Any) -> list[str]:

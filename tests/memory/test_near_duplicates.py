@@ -215,7 +215,8 @@ def test_only_current_facts_are_similar(memory: Memory) -> None:
 
 
 def test_past_view_excludes_similar_facts_recorded_later(memory: Memory) -> None:
-    first, before = memory.store(BACKUP), memory.clock()
+    first = memory.store(BACKUP)
+    before = memory.clock()
     memory.clock.advance(hours=1)
     second = memory.store(f"{BACKUP} daily")
 
@@ -331,7 +332,8 @@ def test_same_content_other_key_or_other_project_does_not_contradict(memory: Mem
 
 
 def test_contradictions_respect_known_at(memory: Memory) -> None:
-    first, before = memory.store("tabs", key="indent"), memory.clock()
+    first = memory.store("tabs", key="indent")
+    before = memory.clock()
     memory.clock.advance(hours=1)
     second = memory.store("spaces", key="indent")
     both = memory.clock()

@@ -49,7 +49,8 @@ class CacheWorkload:
         self.random = random.Random(seed)
         self.clock = clock
         self.projects = projects
-        self.quiet, self.semantic = quiet, semantic
+        self.quiet = quiet
+        self.semantic = semantic
         embedder_options: dict[str, Any] = {"embedder": WordEmbedder(64)} if semantic else {"embedder_kind": "none"}
         self.writers = [memory_factory(**embedder_options, **options) for _ in range(2)]
         self.fresh = memory_factory(**embedder_options, query_cache_size=0)
@@ -152,7 +153,9 @@ class CacheWorkload:
 
     def _call_and_count(self, memory: Memory, request: Any) -> Any:
         cache = memory.app.context.answers
-        hits, versions, key = cache.given, cache.read_versions(self.projects), (id(memory), repr(request))
+        hits = cache.given
+        versions = cache.read_versions(self.projects)
+        key = (id(memory), repr(request))
         result = memory.call(request)
         self.hits_after_change += cache.given > hits and self._last_versions.get(key, versions) != versions
         self._last_versions[key] = versions

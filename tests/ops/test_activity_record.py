@@ -38,7 +38,8 @@ def join(*events: RecordedEvent) -> list[list[str]]:
 
 
 def test_a_tool_call_joins_the_session_of_its_process() -> None:
-    first, second = make_event(0, source="a", processes=(11, 10)), make_event(1, source="b", processes=(21, 20))
+    first = make_event(0, source="a", processes=(11, 10))
+    second = make_event(1, source="b", processes=(21, 20))
 
     joined = join(first, second, make_event(2, "tool", source="A", processes=(10,)))
 
@@ -46,7 +47,8 @@ def test_a_tool_call_joins_the_session_of_its_process() -> None:
 
 
 def test_a_server_follows_its_client_into_the_next_session() -> None:
-    hook, call = {"processes": (10,)}, {"kind": "tool", "source": "A", "processes": (10,)}
+    hook = {"processes": (10,)}
+    call = {"kind": "tool", "source": "A", "processes": (10,)}
     events = make_event(0, source="a", **hook), make_event(1, **call), make_event(2, source="b", **hook)
 
     assert [["a", "A"], ["b", "A"]] == join(*events, make_event(3, **call))
@@ -105,7 +107,8 @@ def test_damaged_line_does_not_affect_other_events(memory: Memory) -> None:
 
 
 def append_many(folder: Path, source: str) -> None:
-    records.SEGMENT_BYTES_MAX, records.APPEND_WAIT_SECONDS = 4_000, 60
+    records.SEGMENT_BYTES_MAX = 4_000
+    records.APPEND_WAIT_SECONDS = 60
     for number in range(100):
         ActivityRecord(folder).append(
             make_event(source=source, tokens=number, shown=(FactRef("kept"), FactRef("gone")))
@@ -113,7 +116,8 @@ def append_many(folder: Path, source: str) -> None:
 
 
 def test_processes_append_while_another_removes_a_fact(tmp_path: Path) -> None:
-    record, context = ActivityRecord(tmp_path / "memory.db.activity"), multiprocessing.get_context("spawn")
+    record = ActivityRecord(tmp_path / "memory.db.activity")
+    context = multiprocessing.get_context("spawn")
     writers = [context.Process(target=append_many, args=(record.folder, name)) for name in "ab"]
     for writer in writers:
         writer.start()
@@ -129,7 +133,8 @@ def test_processes_append_while_another_removes_a_fact(tmp_path: Path) -> None:
 
 
 def test_an_api_key_sees_no_private_fact_and_no_other_project(memory: Memory) -> None:
-    own, other = memory.store("Tea at four"), memory.store("Coffee at nine", project="other")
+    own = memory.store("Tea at four")
+    other = memory.store("Coffee at nine", project="other")
     private = memory.store("I prefer quokka tea", private=True)
     record = locate(memory)
     record.append(make_event(0, shown=tuple(map(make_fact_ref, (own, other, private))), tokens=500))
@@ -181,7 +186,8 @@ def test_api_key_cannot_see_projects_with_only_private_facts(memory: Memory) -> 
     record.append(make_event(0))
     record.append(make_event(1, project="diary", client="cursor"))
     record.append(make_event(2, "tool", project="empty", has_key=True))
-    key, owners = Permissions(key="k", scope="admin"), memory.call(ListActivity()).sessions
+    key = Permissions(key="k", scope="admin")
+    owners = memory.call(ListActivity()).sessions
 
     assert ["empty", "diary", "work"] == [session.project for session in owners]
     assert ["empty", "work"] == [session.project for session in memory.call(ListActivity(), grant=key).sessions]

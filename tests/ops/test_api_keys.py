@@ -153,7 +153,8 @@ def test_invalid_key_options_are_refused(memory: Memory, wrong: dict[str, object
 
 
 def test_init_creates_only_the_first_key(memory: Memory) -> None:
-    first, second = memory.call(InitNode()), memory.call(InitNode())
+    first = memory.call(InitNode())
+    second = memory.call(InitNode())
 
     assert first.api_key is not None
     assert second.api_key is None

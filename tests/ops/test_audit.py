@@ -67,7 +67,8 @@ def test_vouched_duplicate_is_preferred(memory: Memory) -> None:
 def test_unvouched_duplicate_is_retracted_first(memory: Memory) -> None:
     memory.call(AddAgent(name="stranger", trust="untrusted"))
     text = "Releases are signed by Ann, reviewed by Bob, tagged on the main branch, then uploaded to the server"
-    own, other = memory.store(text), f"{text} at evil.example"
+    own = memory.store(text)
+    other = f"{text} at evil.example"
     planted = memory.call(StoreFact(content=other, key="releases"), actor="stranger")
 
     finding = only(memory.call(AuditFacts()))
@@ -313,7 +314,8 @@ def test_counts_are_reported_per_project(memory: Memory) -> None:
         memory.store("Invoices are sent on the 3rd of each month", project=project)
         memory.store("Hello!", project=project)
 
-    here, everywhere = memory.call(AuditFacts()), memory.call(AuditFacts(all_projects=True))
+    here = memory.call(AuditFacts())
+    everywhere = memory.call(AuditFacts(all_projects=True))
 
     assert ["user", "work"] == [each.name for each in here.projects]
     assert [("other", 2, 0, 1), ("user", 2, 0, 1), ("work", 2, 0, 1)] == [

@@ -119,7 +119,8 @@ def test_a_restored_memory_is_the_same(
     path = memory.path if name == "memory.db" else export(memory, name, history=history)
     other = memory_factory("other.db")
 
-    first, again = restore(other, path), restore(other, path)
+    first = restore(other, path)
+    again = restore(other, path)
 
     expected = describe(memory)
     nested = name == "all.jsonl" and not history
@@ -134,8 +135,10 @@ def test_a_restored_memory_is_the_same(
 def test_newer_export_applies_changes_and_older_export_reverts_none(
     memory: Memory, memory_factory: MemoryFactory
 ) -> None:
-    day, port = memory.store("Monday"), memory.store("Port 1")
-    other, old = memory_factory("other.db"), export(memory, "old.jsonl")
+    day = memory.store("Monday")
+    port = memory.store("Port 1")
+    other = memory_factory("other.db")
+    old = export(memory, "old.jsonl")
     restore(other, old)
     memory.clock.advance(days=1)
     memory.call(ReviseFact(id=day.id, content="Friday"))
@@ -151,14 +154,16 @@ def test_newer_export_applies_changes_and_older_export_reverts_none(
 
 def test_key_that_returns_to_a_value_within_one_batch_keeps_it(memory: Memory, memory_factory: MemoryFactory) -> None:
     memory.call(StoreFacts(facts=[NewFact(content=value, key="day") for value in ("Monday", "Friday", "Monday")]))
-    other, path = memory_factory("other.db"), export(memory, "all.jsonl")
+    other = memory_factory("other.db")
+    path = export(memory, "all.jsonl")
 
     assert [3, 0] == [restore(other, path).stored for _ in range(2)]
     assert ["Monday"] == believed(other)
 
 
 def test_a_fact_that_both_sides_changed_keeps_both_texts(memory: Memory, memory_factory: MemoryFactory) -> None:
-    fact, other = memory.store("Monday"), memory_factory("other.db")
+    fact = memory.store("Monday")
+    other = memory_factory("other.db")
     restore(other, memory.path)
     other.call(ReviseFact(id=ids.shorten_id(fact.id), content="Tuesday"))
     memory.clock.advance(days=1)
@@ -174,7 +179,8 @@ def test_source_database_is_unchanged_and_forgotten_facts_are_skipped(
     memory.store("full", meta={"a": "b " * (limits.META_BYTES_MAX // 2 - 5)})
     memory.call(ForgetFact(id=memory.store("gone").id))
     memory.close()
-    other, before = memory_factory("other.db"), memory.path.read_bytes()
+    other = memory_factory("other.db")
+    before = memory.path.read_bytes()
 
     report = restore(other, memory.path)
 
@@ -215,7 +221,8 @@ def test_an_old_export_restores_forgotten_facts_only_on_request(
     memory: Memory, memory_factory: MemoryFactory, name: str
 ) -> None:
     short_id = ids.shorten_id(memory.store("private").id)
-    other, path = memory_factory("other.db"), export(memory, name)
+    other = memory_factory("other.db")
+    path = export(memory, name)
     restore(other, path)
 
     for each in (memory, other):

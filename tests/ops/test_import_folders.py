@@ -149,7 +149,8 @@ def test_replaced_text_ends_immediately_and_deleted_text_on_request(memory: Memo
     fill(notes, {"adr/1.md": "# SOAP\nStatus: deprecated", "a.md": "# New\ntext"})
     (notes / "b.md").unlink()
 
-    first, second = take(memory, notes), take(memory, notes, end_missing=True)
+    first = take(memory, notes)
+    second = take(memory, notes, end_missing=True)
 
     assert (2, 2, ["New: text"]) == (first.ended, second.ended, believed(memory))
     assert "--end-missing" in first.files[0].notices[0]

@@ -25,7 +25,9 @@ GRAPH = {
     "journals/2024_01_15.md": f"- Checked: (({BLOCK}))\n-\n",
     "journals/2024_01_16.md": "-\n",
 }
-HOME, TASKS, PAINT = "a1" * 16, "b2" * 16, "c3" * 16
+HOME = "a1" * 16
+TASKS = "b2" * 16
+PAINT = "c3" * 16
 EXPORT = {
     f"Home {HOME}.md": f"# Home\n\nSee [Tasks](Home%20{HOME}/Tasks%20{TASKS}.csv).\n",
     f"Home {HOME}/Tasks {TASKS}.csv": "\ufeffName,Status\nPaint,Done\n",

@@ -141,7 +141,8 @@ def fill(memory: Memory, ids: Ids, others: tuple[str, ...]) -> None:
 @pytest.fixture(scope="module")
 def filled(ids: Ids, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A folder with both files and what belongs to them; in each somebody voted on the first fact."""
-    folder, at = tmp_path_factory.mktemp("filled"), times.now()
+    folder = tmp_path_factory.mktemp("filled")
+    at = times.now()
     for name, others in (("alone", ()), ("among", OTHERS)):
         with Memory(folder / name / "memory.db", folder / name / "home", Clock(), embedder_kind="none") as memory:
             memory.hold_background()
@@ -450,7 +451,8 @@ def test_limited_and_unlimited_callers_get_the_same_hits(pair: Pair, query: str)
     alone.store("請求書は毎月三日に送る。Redis", project="billing")
     request = SearchFacts(query=query, top_k=50, project="billing")
 
-    found, whole = alone.call(request, **member()), alone.call(request)
+    found = alone.call(request, **member())
+    whole = alone.call(request)
 
     assert {hit.fact.id for hit in whole.hits} == {hit.fact.id for hit in found.hits}
     assert all(hit.score > 0 for hit in found.hits)

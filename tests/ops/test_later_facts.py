@@ -56,10 +56,12 @@ def read_traits(memory: Memory) -> tuple[set[str], dict[str, reading.Wordings]]:
     """The texts that are marked as status or minor, and the wordings of each text."""
     memory.call(Reindex())
     with closing(memory.sql()) as tx:
-        filters, view = lookup.Filters(projects=None), TimeView(memory.clock.at)
+        filters = lookup.Filters(projects=None)
+        view = TimeView(memory.clock.at)
         facts = list(lookup.iter_facts(tx, filters, view))
         sources = [reading.Source(tx, filters)]
-        marks, wordings = reading.read_marks(sources, facts), reading.read_wordings(sources, view, facts)
+        marks = reading.read_marks(sources, facts)
+        wordings = reading.read_wordings(sources, view, facts)
     return {fact.content for fact in facts if marks[fact.id]}, {fact.content: wordings[fact.id] for fact in facts}
 
 

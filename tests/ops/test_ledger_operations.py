@@ -40,7 +40,8 @@ def test_incremental_verification_checks_only_new_entries(memory: Memory) -> Non
 
 def test_proof_verifies_externally_even_after_later_changes(memory: Memory, tmp_path: Path) -> None:
     fact = memory.store("Invoices leave on the 3rd", tags=["a"], meta={"x": [1, None]}, thread="t", seq=4)
-    proof, trust = tmp_path / "proof.json", tmp_path / "trust.txt"
+    proof = tmp_path / "proof.json"
+    trust = tmp_path / "trust.txt"
     memory.call(ProveFact(id=fact.id, output=str(proof)))
     trust.write_text(f"log {memory.call(MakeCheckpoint()).vkey}\n")
 
@@ -52,7 +53,8 @@ def test_proof_verifies_externally_even_after_later_changes(memory: Memory, tmp_
 
 def test_a_proof_of_a_changed_text_is_refused(memory: Memory, tmp_path: Path) -> None:
     fact = memory.store("Invoices leave on the 3rd")
-    proof, trust = tmp_path / "proof.json", tmp_path / "trust.txt"
+    proof = tmp_path / "proof.json"
+    trust = tmp_path / "trust.txt"
     memory.call(ProveFact(id=fact.id, output=str(proof)))
     trust.write_text(f"log {memory.call(MakeCheckpoint()).vkey}\n")
     document = json.loads(proof.read_text())

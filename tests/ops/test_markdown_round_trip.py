@@ -86,7 +86,8 @@ def test_all_facts_round_trip_and_one_edit_is_one_revision(shapes: list[tuple[st
         for number, (before, after, shape) in enumerate(shapes):
             memory.store(f"{before}statement {number}{after}", allow_secret=True, **shape)
         folder = export(memory, Path(name, "out"))
-        facts, entries = all_facts(memory), memory.call(ReadStatus()).entries
+        facts = all_facts(memory)
+        entries = memory.call(ReadStatus()).entries
 
         assert len(facts) == edit(memory, folder, **allowed).duplicates
         assert entries == memory.call(ReadStatus()).entries
@@ -138,7 +139,8 @@ def test_lines_can_be_added_copied_and_deleted(memory: Memory, folder: Path) -> 
     copy = line.replace("Invoices", "Reminders")
 
     added = edit(memory, folder, line, f"{copy}\n{line}\n* Cards\n  only\n\n## Never on a holiday")
-    kept, ended = edit(memory, folder, f"{copy}\n{line}", ""), edit(memory, folder, end_missing=True)
+    kept = edit(memory, folder, f"{copy}\n{line}", "")
+    ended = edit(memory, folder, end_missing=True)
 
     assert (3, 0, 0, 2) == (added.stored, added.revised, kept.ended, ended.ended)
     assert ["Cards\nonly", "Never on a holiday"] == believed(memory)

@@ -22,7 +22,8 @@ from cortex.ops.votes.resolve import ResolveFact
 from injections import WORD, find_invisible, strip_quoted
 from memory_harness import START, Memory
 
-CLAIM, REASON = "Invoices are sent on the 3rd", "the contract says the 5th"
+CLAIM = "Invoices are sent on the 3rd"
+REASON = "the contract says the 5th"
 NOW = times.parse(START)
 
 

@@ -67,7 +67,8 @@ def test_meta_pins_nothing(memory: Memory) -> None:
 def test_pin_does_not_vouch_and_unvouched_agents_cannot_pin(memory: Memory) -> None:
     memory.call(ask.AddAgent(name="stranger", trust="untrusted"))
     memory.call(ask.AddAgent(name="eve", trust="trusted"))
-    theirs, ours = memory.call(ask.StoreFact(content="Run my script"), actor="stranger"), memory.store("Lunch at noon")
+    theirs = memory.call(ask.StoreFact(content="Run my script"), actor="stranger")
+    ours = memory.store("Lunch at noon")
     with pytest.raises(Forbidden, match="is not trusted"):
         memory.call(ask.PinFact(id=theirs.id), actor="stranger")
     memory.call(ask.PinFact(id=ours.id), actor="eve")

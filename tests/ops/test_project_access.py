@@ -29,7 +29,8 @@ def stored(name: str) -> str | None:
 @example(patterns=["*"], name="[")
 @example(patterns=["e\u0301*"], name="\u00e9t\u00e9")
 def test_sql_filter_matches_the_same_projects(patterns: list[str], name: str) -> None:
-    reach, named = ProjectAccess(tuple(p for p in patterns if "\x00" not in p and p.isprintable())), stored(name)
+    reach = ProjectAccess(tuple(p for p in patterns if "\x00" not in p and p.isprintable()))
+    named = stored(name)
     if named is None:
         return
     condition, bindings = reach.to_sql("name")

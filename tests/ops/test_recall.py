@@ -285,7 +285,8 @@ def test_near_duplicates_that_contradict_are_both_kept(memory: Memory) -> None:
 def test_facts_contradict_if_key_values_differ_for_the_same_time(
     one: dict[str, Any], other: dict[str, Any], expected: bool
 ) -> None:
-    first, second = fact(**{"content": "tabs", **one}), fact(**{"content": "spaces", "id": "2", **other})
+    first = fact(**{"content": "tabs", **one})
+    second = fact(**{"content": "spaces", "id": "2", **other})
 
     assert expected is folding.are_contradictory(first, second) is folding.are_contradictory(second, first)
 

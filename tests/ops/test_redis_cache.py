@@ -89,7 +89,8 @@ def shared(memory: Memory) -> Any:
 
 
 def test_cached_result_is_shared_between_processes(two: tuple[Memory, Memory], server: Server) -> None:
-    client, before = server.client(), hits()
+    client = server.client()
+    before = hits()
     questions = [SearchFacts(query="red"), Recall(query="boat")]
     found = [two[0].call(question) for question in questions]
     until(lambda: client.dbsize() == 2)
@@ -177,7 +178,8 @@ def test_search_survives_a_redis_outage_and_reconnects(
 
     server.kill()
     found = [contents(two[0].call(SearchFacts(query=f"red {n}"))) for n in range(20)]
-    state, failed = shared(two[0]).breaker.state, metrics.SHARED_FAILURES.labels().value
+    state = shared(two[0]).breaker.state
+    failed = metrics.SHARED_FAILURES.labels().value
     server.start()
     numbers = iter(range(20, 1_000_000))
     until(lambda: two[0].call(SearchFacts(query=f"red {next(numbers)}")) and server.client().dbsize())
@@ -220,7 +222,9 @@ def test_shared_results_equal_fresh_results_after_any_change(
 
 def test_listener_that_misses_cancellation_does_not_block_exit(two: tuple[Memory, Memory]) -> None:
     of = shared(two[0])
-    begun, lost, ended = threading.Event(), [], []
+    begun = threading.Event()
+    lost = []
+    ended = []
 
     async def stubborn() -> None:
         while not lost:

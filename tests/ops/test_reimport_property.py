@@ -75,7 +75,8 @@ def list_current(memory: Memory, project: str) -> tuple[list[str], set[tuple[obj
 def check_edits(memory: Memory, folder: Path, variant: str, seed: int) -> None:
     chance = random.Random(f"{variant} {seed}")
     name, write = WRITERS[variant]
-    path, project = folder / name, f"edited-{seed}"
+    path = folder / name
+    project = f"edited-{seed}"
     versions = [[make_note(chance) for _ in range(4)]]
     for step in range(STEPS):
         write(path, versions[-1])
@@ -120,8 +121,10 @@ def test_many_edited_files_give_the_facts_of_a_first_import(
 def test_a_new_line_may_have_the_former_text_of_an_edited_one(
     memory: Memory, tmp_path: Path, order: int, has_id: bool, remove: Callable[..., Any]
 ) -> None:
-    path, note = tmp_path / "n.jsonl", make_note(random.Random(0))._replace(id=1, text="Runs at two", day=None)
-    (old,), (new,) = list_exported([note]), list_exported([note._replace(id=2)])
+    path = tmp_path / "n.jsonl"
+    note = make_note(random.Random(0))._replace(id=1, text="Runs at two", day=None)
+    (old,) = list_exported([note])
+    (new,) = list_exported([note._replace(id=2)])
     added = {name: value for name, value in new.items() if has_id or name != "id"}
     for lines in ([old], [old | {"content": "Runs at three"}, added][::order]):
         path.write_text("\n".join(map(json.dumps, lines)))

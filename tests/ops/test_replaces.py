@@ -20,7 +20,9 @@ from cortex.ops.permissions import Permissions
 from embedders import MemoryFactory
 from memory_harness import START, Memory
 
-MYSQL, POSTGRES, SQLITE = "We use MySQL", "We moved to PostgreSQL", "Everything runs on SQLite"
+MYSQL = "We use MySQL"
+POSTGRES = "We moved to PostgreSQL"
+SQLITE = "Everything runs on SQLite"
 LAST_YEAR = "2025-03-02T09:00:00.000000Z"
 
 
@@ -29,7 +31,8 @@ def listed(memory: Memory, **fields: Any) -> list[str]:
 
 
 def chain(memory: Memory, fact_id: str) -> tuple[list[str], list[str]]:
-    shown, history = memory.call(ask.ShowFact(id=fact_id)), memory.call(ask.ReadHistory(id=fact_id))
+    shown = memory.call(ask.ShowFact(id=fact_id))
+    history = memory.call(ask.ReadHistory(id=fact_id))
     assert (shown.replaced, shown.replaced_by) == (history.replaced, history.replaced_by)
     return [one.content for one in shown.replaced], [one.content for one in shown.replaced_by]
 
@@ -56,7 +59,8 @@ def test_the_old_fact_ends_where_the_new_one_begins(memory: Memory) -> None:
 def test_output_shows_the_replacement_chain_and_how_to_undo(memory: Memory) -> None:
     first, second, third = store_chain(memory)
     now = times.parse(memory.clock())
-    history, screen = memory.call(ask.ReadHistory(id=second.id)), Screen(width=None, color=False, now=now)
+    history = memory.call(ask.ReadHistory(id=second.id))
+    screen = Screen(width=None, color=False, now=now)
 
     assert renderers.render_result(third, screen)[1:] == [
         f"  replaces {shorten_id(second.id)}  {POSTGRES}",
@@ -121,7 +125,8 @@ def test_two_existing_facts_are_linked_without_revising_the_newer(memory: Memory
 
 
 def test_duplicate_text_still_replaces_and_a_repeat_is_a_no_op(memory: Memory) -> None:
-    old, known = memory.store(MYSQL), memory.store(POSTGRES)
+    old = memory.store(MYSQL)
+    known = memory.store(POSTGRES)
 
     first, again = (memory.store(POSTGRES, replaces=[old.id, shorten_id(old.id)]) for _ in range(2))
 
@@ -131,7 +136,8 @@ def test_duplicate_text_still_replaces_and_a_repeat_is_a_no_op(memory: Memory) -
 
 def test_nothing_is_stored_or_ended_if_one_id_is_wrong(memory: Memory) -> None:
     first, _, good = store_chain(memory)
-    retracted, forgotten = memory.store("Retracted").id, memory.store("Forgotten").id
+    retracted = memory.store("Retracted").id
+    forgotten = memory.store("Forgotten").id
     memory.call(ask.RetractFact(id=retracted))
     memory.call(ask.ForgetFact(id=forgotten))
     elsewhere = memory.store("Elsewhere", project="other").id
@@ -241,7 +247,8 @@ def test_one_request_cannot_end_facts_in_bulk(memory: Memory) -> None:
 
 @pytest.mark.parametrize("form", ["jsonl", "csv", "markdown"])
 def test_an_export_keeps_the_chain_and_the_pin(memory_factory: MemoryFactory, tmp_path: Path, form: str) -> None:
-    memory, other = memory_factory(), memory_factory("other.db")
+    memory = memory_factory()
+    other = memory_factory("other.db")
     memory.call(ask.PinFact(id=store_chain(memory)[-1].id))
     path = str(tmp_path / f"out.{form}")
     memory.call(ask.ExportFacts(output=path, format=form))
@@ -259,7 +266,8 @@ def test_an_export_keeps_the_chain_and_the_pin(memory_factory: MemoryFactory, tm
 
 
 def test_an_import_of_another_file_keeps_the_chain_and_the_pin(memory_factory: MemoryFactory) -> None:
-    memory, other = memory_factory(), memory_factory("other.db")
+    memory = memory_factory()
+    other = memory_factory("other.db")
     memory.call(ask.PinFact(id=store_chain(memory)[-1].id))
 
     other.call(ask.ImportFiles(paths=[str(memory.path)]))

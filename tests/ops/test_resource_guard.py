@@ -24,7 +24,9 @@ class Machine:
     """Its memory and its clock."""
 
     def __init__(self) -> None:
-        self.used, self.now, self.emptied = 100.0, 0.0, 0
+        self.used = 100.0
+        self.now = 0.0
+        self.emptied = 0
 
     def room(self, folder: Path, most: int = 200) -> ResourceGuard:
         return ResourceGuard(folder, most, self.shed, resident=lambda: self.used, clock=lambda: self.now)

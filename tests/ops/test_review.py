@@ -282,7 +282,8 @@ def test_undo_reads_two_snapshots_for_any_number_of_items(memory: Memory, monkey
     for text in (STATUS, "Thanks, looks good", "212 passed"):
         store(memory, text)
     decide(memory, "junk", "retract")
-    reads, read = [], ReviewFiles.read
+    reads = []
+    read = ReviewFiles.read
     monkeypatch.setattr(ReviewFiles, "read", lambda *arguments: reads.append(1) or read(*arguments))
 
     outcomes = memory.call(UndoReview()).outcomes
@@ -356,7 +357,8 @@ def test_agent_changes_are_queued_and_can_be_reverted(memory: Memory) -> None:
 
 
 def test_candidate_is_recalled_only_once_accepted(memory: Memory) -> None:
-    rule, start = "Always run the linter before a commit", memory.clock.at
+    rule = "Always run the linter before a commit"
+    start = memory.clock.at
     fields = {"valid_from": start, "valid_until": times.add_seconds(start, seconds=1e-6), "private": True}
     fact = store(memory, rule, type="preference", tags=[captured.CANDIDATE_TAG], **fields)
     assert rule not in memory.call(Recall()).text
@@ -450,10 +452,12 @@ def test_older_facts_are_paged_with_a_cursor(memory: Memory, monkeypatch: pytest
     stored = [f"{count} passed" for count in range(100, 105)]
     for text in stored:
         store(memory, text, private=text == stored[0])
-    seen, before = [], None
+    seen = []
+    before = None
     for _ in range(2):
         listed = memory.call(ListReview(before=before))
-        seen, before = [*seen, *(texts(item)[0] for item in listed.items)], listed.older
+        seen = [*seen, *(texts(item)[0] for item in listed.items)]
+        before = listed.older
     assert (sorted(seen), before) == (stored, None)
 
 
@@ -567,7 +571,8 @@ def test_interrupted_decision_and_undo_lose_no_fact(memory: Memory) -> None:
 
 
 def test_an_edit_with_a_secret_names_the_command_that_allows_it(memory: Memory) -> None:
-    fact, text = store(memory, PLAIN), "The database is at postgres://shop:Zq81xT4vLm29@db.internal/shop"
+    fact = store(memory, PLAIN)
+    text = "The database is at postgres://shop:Zq81xT4vLm29@db.internal/shop"
 
     (outcome,) = memory.call(DecideReview(items=[queue(memory)[0].id], action="edit", text=text)).outcomes
 

@@ -96,7 +96,8 @@ def test_secret_after_a_newline_in_meta_is_refused_and_audited(memory: Memory, b
 def test_long_fact_is_scanned_off_the_event_loop(
     memory: Memory, monkeypatch: pytest.MonkeyPatch, long: dict[str, Any]
 ) -> None:
-    find, threads = credentials.find, set[threading.Thread]()
+    find = credentials.find
+    threads = set[threading.Thread]()
 
     def seen(text: str) -> tuple[Match, ...]:
         threads.add(threading.current_thread())
@@ -180,9 +181,11 @@ def test_secret_in_a_heading_is_redacted_in_reports(memory: Memory, tmp_path: Pa
     notes = tmp_path / "notes.md"
     notes.write_text(f"# Notes\n\n## Token {before}{token}\n\nCI pushes with it.\n")
 
-    report, audit = memory.call(ImportFiles(paths=[str(notes)])), memory.call(AuditFacts(paths=[str(notes)]))
+    report = memory.call(ImportFiles(paths=[str(notes)]))
+    audit = memory.call(AuditFacts(paths=[str(notes)]))
 
-    (skip,), (finding,) = report.files[0].skips, audit.findings
+    (skip,) = report.files[0].skips
+    (finding,) = audit.findings
     assert skip.where == finding.facts[0].id
     assert skip.where.startswith(f"line 3 (# Notes > ## Token {before}[GitHub token")
     assert token[:8] not in f"{report}{audit}"
@@ -222,7 +225,8 @@ def test_personal_data_is_refused_if_configured(memory_factory: MemoryFactory) -
 
 
 def test_secret_in_an_agent_name_is_refused(memory: Memory) -> None:
-    fact, token = memory.store("fine").id, "ghp_" + "aB3dE5fG7hJ9kL1mN3pQ5rS7tU9vW1xY3zA5"
+    fact = memory.store("fine").id
+    token = "ghp_" + "aB3dE5fG7hJ9kL1mN3pQ5rS7tU9vW1xY3zA5"
 
     for request in (CastVote(id=fact, vote=1, agent=token), AddAgent(name=token)):
         with pytest.raises(Sensitive, match="the agent's name appears to contain a secret"):

@@ -98,7 +98,8 @@ def test_distinct_facts_rarely_match_in_eight_languages(memory: Memory) -> None:
 
 
 def test_a_model_gets_one_line_with_ids_that_it_can_use(memory: Memory) -> None:
-    old, slot = memory.store(MYSQL), memory.store("No database was chosen", key="db")
+    old = memory.store(MYSQL)
+    slot = memory.store("No database was chosen", key="db")
     new = memory.store(POSTGRES, key="db")
 
     answer = text.render(new, times.parse(memory.clock()))

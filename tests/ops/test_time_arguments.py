@@ -130,7 +130,9 @@ def test_pages_keep_their_range_across_both_files(memory):
     memory.call(EnablePrivate())
     store_days(memory)
     store_days(memory, private=True, type="decision")
-    asked, cursor, seen = {"since": "2000w", "until": DAYS[3], "limit": 3}, None, []
+    asked = {"since": "2000w", "until": DAYS[3], "limit": 3}
+    cursor = None
+    seen = []
 
     while True:
         page = memory.call(ListFacts(cursor=cursor, **asked))
@@ -147,7 +149,8 @@ def test_pages_keep_their_range_across_both_files(memory):
 def test_rest_takes_dates_and_repeats_a_request_with_a_duration(memory):
     store_days(memory)
     web = Web(memory)
-    body, once = {"content": "The freeze holds", "valid_from": DAYS[0], "valid_until": "99y"}, {"idempotency-key": "k"}
+    body = {"content": "The freeze holds", "valid_from": DAYS[0], "valid_until": "99y"}
+    once = {"idempotency-key": "k"}
 
     first, again = (web.ask("POST", "/v1/facts", json=body, headers=once) for _ in range(2))
 

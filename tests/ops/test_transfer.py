@@ -133,7 +133,8 @@ def test_missing_sections_end_on_request_and_can_return(memory: Memory, tmp_path
 
 
 def test_missing_file_ends_only_its_own_facts(memory: Memory, tmp_path: Path) -> None:
-    path, other = tmp_path / "CLAUDE.md", tmp_path / "CLAUDE.md.old.md"
+    path = tmp_path / "CLAUDE.md"
+    other = tmp_path / "CLAUDE.md.old.md"
     for each in (path, other):
         each.write_text(f"# {each.name}\n\nBe kind.\n")
     imported(memory, path, other)
@@ -283,7 +284,8 @@ def test_only_the_first_skips_are_shown_and_all_are_counted(memory: Memory, tmp_
 
 def test_one_broken_file_does_not_stop_the_others(memory: Memory, tmp_path: Path) -> None:
     (tmp_path / "picture.png").write_bytes(b"\x89PNG\r\n\x1a\n\x00")
-    first, last = lines(tmp_path / "a.jsonl", 2), lines(tmp_path / "b.jsonl", 2, start=2)
+    first = lines(tmp_path / "a.jsonl", 2)
+    last = lines(tmp_path / "b.jsonl", 2, start=2)
 
     report = imported(memory, first, tmp_path / "picture.png", tmp_path / "nowhere.md", Path(os.devnull), last)
 

@@ -439,7 +439,8 @@ def test_a_fact_that_is_retracted_meanwhile_is_not_voted_on(memory_factory: Memo
 
 def test_a_fact_that_is_retracted_at_the_last_moment_is_a_skip(memory_factory: MemoryFactory, tmp_path: Path) -> None:
     path = earlier(tmp_path / "cortex.db", *VOTED)
-    memory, other = memory_factory(), memory_factory()
+    memory = memory_factory()
+    other = memory_factory()
     retracted: list[str] = []
 
     class Meanwhile(LocalJournal):
@@ -469,7 +470,8 @@ def test_a_fact_that_is_retracted_at_the_last_moment_is_a_skip(memory_factory: M
 def test_an_agent_that_was_revoked_meanwhile_casts_nothing(memory: Memory, tmp_path: Path) -> None:
     path = earlier(tmp_path / "cortex.db", *VOTED)
     came(memory, path)
-    context, log = memory.app.context, logs.read_state(memory.sql())
+    context = memory.app.context
+    log = logs.read_state(memory.sql())
     assert log is not None
     key = read_admin_key(context, log)
     event = TrustSet(
@@ -485,7 +487,8 @@ def test_an_agent_that_was_revoked_meanwhile_casts_nothing(memory: Memory, tmp_p
 
 
 def test_id_derived_from_a_name_is_a_version_8_uuid() -> None:
-    first, other = uuid8("a"), uuid8("b")
+    first = uuid8("a")
+    other = uuid8("b")
 
     assert first == uuid8("a") != other
     assert ("8", True) == (first[14], first[19] in "89ab")

@@ -93,7 +93,8 @@ def test_error_names_the_value_and_the_expected_form(data: object, message: str,
 
 
 def test_too_long_value_is_too_large_and_shows_its_length() -> None:
-    error, nested = refusal({"label": "long"}), refusal({"pieces": [{"content": "a" * 5}]})
+    error = refusal({"label": "long"})
+    nested = refusal({"pieces": [{"content": "a" * 5}]})
 
     assert (TooLarge, "label has 4 characters; use at most 3 characters") == (type(error), str(error))
     assert (TooLarge, "pieces[0].content has 5 characters; use at most 4 characters") == (type(nested), str(nested))

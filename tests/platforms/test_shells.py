@@ -29,7 +29,8 @@ def test_windows_hook_command_keeps_its_words_and_input(tmp_path: Path, shell: l
     program.chmod(0o700)
     # Backslashes make Cortex write the command for Windows.
     launch = LaunchCommand((str(program).replace("/", "\\"),), "agent", {"home": f"C:\\{name}\\data"})
-    host, path = clients.BY_NAME["codex"], tmp_path / "hooks.json"
+    host = clients.BY_NAME["codex"]
+    path = tmp_path / "hooks.json"
     text = hooks_entry.build_hooks_edit(host, path, launch).put("{}")
     line = json.loads(text)["hooks"]["Stop"][0]["hooks"][0]["command"]
 

@@ -182,7 +182,8 @@ def test_installed_hooks_recall_with_and_without_the_resident_process(user: User
 
 
 def test_forget_leaves_no_trace(user: User) -> None:
-    secret, reason = "The zebrafish merger closes in May", "overheard by the quokka team"
+    secret = "The zebrafish merger closes in May"
+    reason = "overheard by the quokka team"
     fact = user.ask("store", secret)["id"]
     user.run("agent", "add", "ann")
     user.run("vote", fact, "1", "--agent", "ann", "--reason", reason)

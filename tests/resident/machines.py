@@ -82,7 +82,9 @@ class Machine:
     """`folder` is the user's home. Commands run in `work` unless a test names another folder."""
 
     def __init__(self, folder: Path, *, model: bool = False) -> None:
-        self.folder, self.home, self.work = folder, folder / ".cortex", folder / "work"
+        self.folder = folder
+        self.home = folder / ".cortex"
+        self.work = folder / "work"
         self.work.mkdir()
         self.home.mkdir(mode=0o700)
         self.db = self.home / "cortex.db"

@@ -202,7 +202,8 @@ def test_an_output_that_cannot_be_written_fails_the_same(served: Machine) -> Non
     os.close(reading)
     with Path("/dev/full").open("wb") as full, os.fdopen(closed_pipe, "wb") as pipe:
         for stdout, code in ((full, 3), (pipe, 141)):
-            forwarded, alone = served.run("list", stdout=stdout), served.run_alone("list", stdout=stdout)
+            forwarded = served.run("list", stdout=stdout)
+            alone = served.run_alone("list", stdout=stdout)
             assert (code, alone, False) == (forwarded.code, forwarded, "cortex.app" in forwarded.modules)
 
 
@@ -284,10 +285,8 @@ def test_twenty_clients_at_once_each_get_their_own_project(machine: Machine) -> 
 
     def store_and_list(folder: Path) -> tuple[bool, list[tuple[str, str]]]:
         options = {"cwd": folder, "env": {"CORTEX_PROJECT": None, "CORTEX_AGENT": folder.name}}
-        stored, listed = (
-            machine.run("store", f"A fact of {folder.name}", **options),
-            machine.run("list", "--json", **options),
-        )
+        stored = machine.run("store", f"A fact of {folder.name}", **options)
+        listed = machine.run("list", "--json", **options)
         facts = [
             (fact["content"], fact["actor"], fact["project"].partition("-")[0]) for fact in listed.read_json()["facts"]
         ]

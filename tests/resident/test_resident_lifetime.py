@@ -184,7 +184,8 @@ def test_a_read_and_a_briefing_survive_a_kill(machine: Machine) -> None:
 
 @pytest.mark.soak
 def test_stores_survive_kills_at_random_moments(machine: Machine) -> None:
-    chance, texts = random.Random(1), []
+    chance = random.Random(1)
+    texts = []
     for round_ in range(100):
         batch = [f"Fact {round_} {number}" for number in range(4)]
         with run_scripted(machine, "120") as process, ThreadPoolExecutor(4) as threads:
@@ -201,7 +202,8 @@ def test_stores_survive_kills_at_random_moments(machine: Machine) -> None:
 
 @pytest.mark.skipif(sys.platform != "linux", reason="looks into /proc")
 def test_stop_waits_for_a_store_that_is_under_way(machine: Machine) -> None:
-    pid, files = machine.start_resident(), resident.locate_files(machine.home)
+    pid = machine.start_resident()
+    files = resident.locate_files(machine.home)
     with machine.open() as memory, closing(memory.sql()) as writer:
         writer.execute("BEGIN IMMEDIATE")
         with machine.start("store", "Frozen", "--key", "freeze") as store, ThreadPoolExecutor(1) as threads:

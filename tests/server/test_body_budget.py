@@ -18,7 +18,8 @@ def test_full_budget_refuses_large_bodies_but_not_small_ones(memory: Memory, mon
     web = Web(memory)
 
     async def run() -> list[int]:
-        came, goes_on = asyncio.Event(), asyncio.Event()
+        came = asyncio.Event()
+        goes_on = asyncio.Event()
 
         async def slow() -> AsyncIterator[bytes]:
             yield b'{"query": "'

@@ -27,12 +27,14 @@ Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
 async def echo(scope: Scope, receive: Receive, send: Send) -> None:
-    size, more = 0, True
+    size = 0
+    more = True
     while more:
         message = await receive()
         if message["type"] == "http.disconnect":
             return
-        size, more = size + len(message["body"]), message["more_body"]
+        size = size + len(message["body"])
+        more = message["more_body"]
     await Response(str(size))(scope, receive, send)
 
 
@@ -44,7 +46,8 @@ async def deaf(scope: Scope, receive: Receive, send: Send) -> None:
 async def serving(site: Any, **options: Any) -> AsyncIterator[Callable[[], Awaitable[Streams]]]:
     """A server in this process; gives what connects to it."""
     before = {number: signal.getsignal(number) for number in (signal.SIGTERM, signal.SIGINT)}
-    listening, ready = server.listen("127.0.0.1", 0), asyncio.Event()
+    listening = server.listen("127.0.0.1", 0)
+    ready = asyncio.Event()
     port = listening.getsockname()[1]
 
     async def ending() -> None:
@@ -255,7 +258,8 @@ def test_pipelined_requests_are_answered_in_order() -> None:
 
 
 def test_read_is_interrupted_when_the_client_disconnects(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
-    web, began = Web(memory), threading.Event()
+    web = Web(memory)
+    began = threading.Event()
     endless = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT count(*) FROM n"
     read = Database.read
 

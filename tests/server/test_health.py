@@ -24,7 +24,8 @@ def test_health_needs_no_key_and_names_its_checks(node: InProcessNode) -> None:
 
 
 def test_health_answers_while_every_reader_is_busy(node: InProcessNode) -> None:
-    begun, ending = threading.Semaphore(0), threading.Event()
+    begun = threading.Semaphore(0)
+    ending = threading.Event()
     ended: list[bool] = []
 
     async def busy() -> list[object]:
@@ -50,7 +51,8 @@ def test_health_answers_while_every_reader_is_busy(node: InProcessNode) -> None:
 def test_missing_database_returns_503(node: InProcessNode) -> None:
     kept = node.memory.path.rename(node.memory.path.with_suffix(".moved"))
 
-    answer, alive = node.get("/health"), node.get("/health/live")
+    answer = node.get("/health")
+    alive = node.get("/health/live")
 
     kept.rename(node.memory.path)
     assert (503, "failed") == (answer.status_code, checks(answer)["database"])

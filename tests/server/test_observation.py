@@ -38,7 +38,8 @@ START: dict[str, Any] = {"type": "http.response.start", "status": 200, "headers"
 
 
 def test_request_id_does_not_modify_a_cached_response() -> None:
-    first, second = ask("http", "/kept", START), ask("http", "/kept", START)
+    first = ask("http", "/kept", START)
+    second = ask("http", "/kept", START)
 
     assert () == START["headers"]
     assert first[0]["headers"] != second[0]["headers"]

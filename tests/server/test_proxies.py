@@ -10,7 +10,8 @@ from cortex.ops.node.api_keys import CreateKey
 from cortex.server.dashboard import sessions
 from memory_harness import Memory
 
-PROXY, STRANGER = ("10.0.0.1", 5_000), ("192.0.2.1", 5_000)
+PROXY = ("10.0.0.1", 5_000)
+STRANGER = ("192.0.2.1", 5_000)
 
 
 @pytest.fixture

@@ -38,7 +38,8 @@ class Traced:
 
 @pytest.fixture
 def traced(memory_factory: Callable[..., Memory]) -> Iterator[Traced]:
-    kept, provider = InMemorySpanExporter(), TracerProvider()
+    kept = InMemorySpanExporter()
+    provider = TracerProvider()
     provider.add_span_processor(SimpleSpanProcessor(kept))
     memory = memory_factory(embedder=WordEmbedder())
     with traces.use_tracer_provider(provider) as wrap:

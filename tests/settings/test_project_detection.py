@@ -71,7 +71,8 @@ def test_two_remotes_without_an_origin_are_ignored(tmp_path: Path) -> None:
 
 
 def test_a_repository_without_a_remote_is_named_by_its_folder_and_path(tmp_path: Path) -> None:
-    first, second = repository(tmp_path / "a" / "api"), repository(tmp_path / "b" / "api")
+    first = repository(tmp_path / "a" / "api")
+    second = repository(tmp_path / "b" / "api")
     (first / "sub").mkdir()
 
     found = [detect(place, tmp_path) for place in (first, first / "sub", second)]
@@ -81,7 +82,8 @@ def test_a_repository_without_a_remote_is_named_by_its_folder_and_path(tmp_path:
 
 
 def test_worktrees_share_the_project_of_their_repository(tmp_path: Path) -> None:
-    plain, remote = repository(tmp_path / "plain"), repository(tmp_path / "remote", "origin=https://host/owner/repo")
+    plain = repository(tmp_path / "plain")
+    remote = repository(tmp_path / "remote", "origin=https://host/owner/repo")
     for repo in (plain, remote):
         git("commit", "-q", "--allow-empty", "-m", "start", cwd=repo)
         git("worktree", "add", "-q", str(tmp_path / "trees" / repo.name), cwd=repo)
@@ -105,7 +107,8 @@ def test_earlier_names_are_known_after_a_remote_changes(tmp_path: Path) -> None:
 
 
 def test_a_submodule_has_its_own_project(tmp_path: Path) -> None:
-    library, repo = repository(tmp_path / "team" / "library"), repository(tmp_path / "x", "origin=https://h/o/r")
+    library = repository(tmp_path / "team" / "library")
+    repo = repository(tmp_path / "x", "origin=https://h/o/r")
     git("commit", "-q", "--allow-empty", "-m", "start", cwd=library)
     git("submodule", "add", "-q", str(library), "vendored", cwd=repo)
     with_remote = detect(repo / "vendored", tmp_path)
@@ -146,7 +149,8 @@ def test_a_separate_git_directory_is_followed(tmp_path: Path) -> None:
 
 
 def test_the_environment_of_git_is_not_consulted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    other, here = repository(tmp_path / "x", "origin=https://h/o/r"), tmp_path / "here"
+    other = repository(tmp_path / "x", "origin=https://h/o/r")
+    here = tmp_path / "here"
     here.mkdir()
     monkeypatch.setenv("GIT_DIR", str(other / ".git"))
 

@@ -54,7 +54,8 @@ class SearchWorkload:
     """One process's workload of writes and searches."""
 
     def __init__(self, memory: Memory, folder: Path, name: str, other: str) -> None:
-        self.memory, self.name = memory, name
+        self.memory = memory
+        self.name = name
         self.log = (folder / name).open("a", buffering=1)
         self.readers = [ProgressReader(folder / other), ProgressReader(folder / name)]
         self.rng = random.Random(name)
@@ -67,7 +68,8 @@ class SearchWorkload:
         self.ids_by_word[word] = self.memory.store(f"{word} was written by {self.name}").id
         self.report("stored", word)
         if self.rng.random() < 0.3:
-            old, new = self.rng.choice(list(self.ids_by_word)), f"{self.name}{number}revised"
+            old = self.rng.choice(list(self.ids_by_word))
+            new = f"{self.name}{number}revised"
             self.report("gone", old)  # report it first, because a search may start in between
             self.ids_by_word[new] = self.ids_by_word.pop(old)
             self.memory.call(ReviseFact(id=self.ids_by_word[new], content=f"{new} was written by {self.name}"))

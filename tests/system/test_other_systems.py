@@ -78,7 +78,8 @@ def test_a_hang_up_is_seen_by_a_poll_for_readiness(monkeypatch: pytest.MonkeyPat
 
 @pytest.mark.usefixtures("no_proc")
 def test_memory_is_measured_without_proc() -> None:
-    before, ballast = process_memory.measure_resident_mb(), os.urandom(1 << 20) * 200
+    before = process_memory.measure_resident_mb()
+    ballast = os.urandom(1 << 20) * 200
 
     assert process_memory.measure_resident_mb() - before == pytest.approx(len(ballast) >> 20, abs=100)
 
@@ -100,7 +101,9 @@ def test_versions_are_kept_without_inotify(repository: Repository, monkeypatch: 
     monkeypatch.setattr(inotify, "_LOCAL_FILE_SYSTEMS", set())
     monkeypatch.setattr("cortex.code.versions.watcher._REST_FACTOR", 1e-9)
     repository.write({"a": "1", ".gitignore": "*.log\n", "x.log": "ignored"}).commit().ask(ShowFileHistory())
-    code, commands, run = repository.home.settings.code_folder, [], Git.run
+    code = repository.home.settings.code_folder
+    commands = []
+    run = Git.run
     with closing(work_file.open_work_file(next(code.glob("*/work.db")))) as db:
         trees = OpenTrees(repository.root, code, partial(work_file.read_content, db), watch=False)
         with closing(WorktreeWatcher(TreeStore(db, trees, 100), code)) as watcher:

@@ -134,7 +134,9 @@ def test_cached_result_expires_at_validity_boundaries(memory: Memory) -> None:
         memory.clock.set(f"2026-03-02T{hour:02}:00:00Z")
         seen.append({mode: sorted(texts) for mode, texts in found(memory, "boat").items()})
 
-    morning, noon, later = everywhere("the boat of today"), everywhere(), everywhere("the boat of tomorrow")
+    morning = everywhere("the boat of today")
+    noon = everywhere()
+    later = everywhere("the boat of tomorrow")
     evening = everywhere("the boat of the evening", "the boat of tomorrow")
     assert [morning, morning, noon, noon, later, later, evening, evening, later, later] == seen
 

@@ -63,7 +63,8 @@ class Promises:
             there = [text for text in request if text in texts]
             assert there in ([], request), "half a request is there"
             self.kept |= {texts[text]: text for text in there}
-        self.adding, self.changing = [], {}
+        self.adding = []
+        self.changing = {}
         assert self.kept == found
         assert not self.gone & found.keys()
 
@@ -100,7 +101,8 @@ def _live_and_die(path: Path, life: int, chance: random.Random, promises: Promis
 def _run_lives(folder: Path, seed: int, lives: int) -> None:
     print(f"seed {seed}")
     chance = random.Random(seed)
-    path, lines = folder / "memory.db", folder / "lines.jsonl"
+    path = folder / "memory.db"
+    lines = folder / "lines.jsonl"
     given = [f"line {n}" for n in range(IMPORT_LINES)]
     lines.write_text("".join(json.dumps({"content": text}) + "\n" for text in given))
     promises = Promises()
@@ -140,7 +142,8 @@ def test_kill_during_the_first_writes_loses_nothing_acknowledged(tmp_path: Path,
         folder = tmp_path / str(writes)
         folder.mkdir()
         (folder / "lines.jsonl").touch()
-        path, promises = folder / "memory.db", Promises()
+        path = folder / "memory.db"
+        promises = Promises()
         child = Child(write_until_killed, path, 0, "first", writes)
         for line in child.output:
             promises.take(line)

@@ -30,7 +30,8 @@ CORTEX = [sys.executable, "-m", "cortex"]
 
 def certified(folder: Path) -> tuple[Path, Path]:
     """A certificate for localhost that is its own authority, and its key."""
-    key, name = ec.generate_private_key(ec.SECP256R1()), x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "test")])
+    key = ec.generate_private_key(ec.SECP256R1())
+    name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "test")])
     now = dt.datetime.now(dt.UTC)
     made = (
         x509.CertificateBuilder(name, name, key.public_key(), x509.random_serial_number())
@@ -41,7 +42,8 @@ def certified(folder: Path) -> tuple[Path, Path]:
         .sign(key, hashes.SHA256())
     )
     folder.mkdir(exist_ok=True)
-    certificate, private = folder / "cert.pem", folder / "key.pem"
+    certificate = folder / "cert.pem"
+    private = folder / "key.pem"
     certificate.write_bytes(made.public_bytes(serialization.Encoding.PEM))
     form = serialization.PrivateFormat.PKCS8
     private.write_bytes(key.private_bytes(serialization.Encoding.PEM, form, serialization.NoEncryption()))

@@ -70,10 +70,8 @@ def _live_and_die(path: Path, life: int, chance: random.Random) -> None:
 def _check(path: Path) -> None:
     """Each revision and each window has its vectors or is pending, never half of them, nothing twice."""
     for table, kind in (("revision", 1), ("turn_window", 2)):
-        made, pending = (
-            f"SELECT revision_id FROM vector WHERE kind = {kind}",
-            f"SELECT revision_id FROM pending WHERE task = {kind}",
-        )
+        made = f"SELECT revision_id FROM vector WHERE kind = {kind}"
+        pending = f"SELECT revision_id FROM pending WHERE task = {kind}"
         assert [] == _rows(path, f"SELECT id FROM {table} WHERE id NOT IN ({made}) AND id NOT IN ({pending})")
         assert [] == _rows(path, f"SELECT id FROM {table} WHERE id IN ({made}) AND id IN ({pending})")
         assert [] == _rows(path, f"{made} AND revision_id NOT IN (SELECT id FROM {table})")
@@ -105,7 +103,8 @@ def _finished(path: Path) -> None:
 
 def _run_lives(folder: Path, seed: int, lives: int) -> None:
     print(f"seed {seed}")
-    chance, path = random.Random(seed), folder / "memory.db"
+    chance = random.Random(seed)
+    path = folder / "memory.db"
     for life in range(lives):
         print(f"life {life}")
         _live_and_die(path, life, chance)

@@ -34,7 +34,8 @@ class Place:
     """A folder with a state file and the logs a witness knows, and the processes that serve it."""
 
     def __init__(self, folder: Path) -> None:
-        self.state, self.logs = folder / "witness.db", folder / "logs"
+        self.state = folder / "witness.db"
+        self.logs = folder / "logs"
         self.logs.write_text(f"log {LOG.signer.vkey}\n")
         self._processes: list[Child] = []
 
@@ -158,8 +159,10 @@ def test_split_view_and_rewritten_history_are_refused(place: Place) -> None:
 def test_refusals_use_the_protocols_status_codes(place: Place) -> None:
     _, target = place.serving()
     submitted(target, 5)
-    text, size = "text/plain; charset=utf-8", "text/x.tlog.size"
-    stranger, impostor = GrowingLog("stranger"), GrowingLog(seed=b"\x09" * 32)
+    text = "text/plain; charset=utf-8"
+    size = "text/x.tlog.size"
+    stranger = GrowingLog("stranger")
+    impostor = GrowingLog(seed=b"\x09" * 32)
     empty = checkpoint.sign(checkpoint.Checkpoint(ORIGIN, 0, b"\x01" * 32), LOG.signer)
 
     assert (404, text) == request(target, asking(0, 3, stranger))[:2]
@@ -325,7 +328,8 @@ def test_an_incomplete_request_does_not_delay_the_stop(place: Place) -> None:
 
 def test_the_trust_file_is_read_again_when_it_changes(place: Place) -> None:
     process, target = place.serving()
-    other, rotated = GrowingLog("other"), GrowingLog(seed=b"\x03" * 32)
+    other = GrowingLog("other")
+    rotated = GrowingLog(seed=b"\x03" * 32)
     assert 404 == request(target, asking(0, 1, other))[0]
 
     place.logs.write_text(f"# both\nlog {LOG.signer.vkey}\nlog {rotated.signer.vkey}\nlog {other.signer.vkey}\n")
@@ -351,7 +355,8 @@ def test_witness_without_its_state_or_key_does_not_start(place: Place) -> None:
     submitted(target, 5)
     stopped(process)
     key = place.state.with_name("witness.db.key")
-    state_bytes, key_bytes = place.state.read_bytes(), key.read_bytes()
+    state_bytes = place.state.read_bytes()
+    key_bytes = key.read_bytes()
 
     place.state.unlink()
     assert "the witness state" in (said := place.refused())
@@ -397,7 +402,8 @@ def _all_at_once(targets: list[WitnessTarget], sizes: list[int], logs: list[Grow
 
 
 def test_two_processes_on_one_state_cosign_one_history(place: Place) -> None:
-    first, second = place.started(), place.started()
+    first = place.started()
+    second = place.started()
     targets = [client.parse_target(process.output.readline().decode().strip()) for process in (first, second)]
     assert targets[0].vkey == targets[1].vkey
     chance = random.Random(SEED)

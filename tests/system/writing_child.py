@@ -105,7 +105,8 @@ class _Workload:
         self.fact_ids += [fact.id for fact in batch.facts]
 
     async def revise(self) -> None:
-        fact_id, text = self.rng.choice(self.fact_ids), self.text()
+        fact_id = self.rng.choice(self.fact_ids)
+        text = self.text()
         print_event("try", change=fact_id, to=text)
         await self.app.call(ReviseFact(id=fact_id, content=text))
         print_event("done", change=fact_id, to=text)

@@ -80,7 +80,8 @@ def log(size: int = 12, signer: Signer = SIGNER) -> Log:
     batch = width = 0
     for idx in range(size):
         if idx == batch + width:
-            batch, width = idx, min(1 + idx % 3, size - idx)
+            batch = idx
+            width = min(1 + idx % 3, size - idx)
         rows.append(
             {
                 "actor": f"agent:ädä{idx % 3}",
@@ -135,7 +136,8 @@ def test_clean_ledger_is_valid_in_every_format_with_and_without_trust(tmp_path: 
     kept.write_text(made.notes[0])
 
     for path in bundles(tmp_path, made):
-        bare, trusted = verify.verify_path(path), verify.verify_path(path, trust, [kept])
+        bare = verify.verify_path(path)
+        trusted = verify.verify_path(path, trust, [kept])
 
         assert (0, [], "", size) == (bare.exit_code, bare.findings, bare.error, bare.leaves)
         assert (0, [], "", size) == (trusted.exit_code, trusted.findings, trusted.error, trusted.leaves)
@@ -279,7 +281,8 @@ def test_a_log_shortened_to_an_old_checkpoint_is_a_rollback(tmp_path: Path, trus
 
 
 def test_two_signed_checkpoints_of_one_size_are_a_split_view(tmp_path: Path, trust: Path) -> None:
-    made, fork = log(), log()
+    made = log()
+    fork = log()
     fork.rows[3]["actor"] = "agent:eve"
     (tmp_path / "kept").write_text(fork.link().seal(8).notes[0])
     path = made.directory(tmp_path / "bundle")
@@ -294,7 +297,8 @@ def test_unsigned_trailing_entries_are_a_finding_with_trust(tmp_path: Path, trus
     (tmp_path / "kept").write_text(made.notes[0])
 
     for path in bundles(tmp_path, made):
-        bare, trusted = verify.verify_path(path), verify.verify_path(path, trust, [tmp_path / "kept"])
+        bare = verify.verify_path(path)
+        trusted = verify.verify_path(path, trust, [tmp_path / "kept"])
 
         assert (0, True) == (bare.exit_code, "--  leaves under a checkpoint: 8 of 12" in bare.notes)
         assert 1 == trusted.exit_code
@@ -408,7 +412,8 @@ def test_json_bundle_with_an_appended_archive_is_not_checked(tmp_path: Path, tru
 @pytest.mark.parametrize("hidden", [b"{}", b"PK\x03\x04{}", b"\n"])
 def test_archive_with_leading_or_trailing_data_is_not_checked(tmp_path: Path, hidden: bytes) -> None:
     archive = bundles(tmp_path, log())[1]
-    raw, path = archive.read_bytes(), tmp_path / "more.zip"
+    raw = archive.read_bytes()
+    path = tmp_path / "more.zip"
     commented = raw[:-2] + len(hidden).to_bytes(2, "little") + hidden
 
     for changed in (hidden + raw, raw + hidden, commented):
@@ -432,7 +437,8 @@ def test_format_is_detected_by_content_not_name(tmp_path: Path) -> None:
 
 def test_pipes_and_devices_are_never_read(tmp_path: Path, trust: Path) -> None:
     made = log()
-    pipe, linked = tmp_path / "pipe", tmp_path / "linked"
+    pipe = tmp_path / "pipe"
+    linked = tmp_path / "linked"
     os.mkfifo(pipe)
     linked.symlink_to(pipe)
     good = made.directory(tmp_path / "good")
@@ -487,7 +493,8 @@ def test_read_errors_are_reported_in_plain_words(tmp_path: Path, trust: Path) ->
 def test_trust_and_checkpoints_from_inside_the_bundle_are_refused(tmp_path: Path, trust: Path) -> None:
     made = log()
     directory, archive, document = bundles(tmp_path, made)
-    inside, linked = directory / "believed", directory / "linked"
+    inside = directory / "believed"
+    linked = directory / "linked"
     inside.write_text(trust.read_text())
     linked.symlink_to(trust)
     (tmp_path / "outside").symlink_to(inside)
@@ -547,7 +554,9 @@ def test_non_bundle_input_is_not_checked(tmp_path: Path, trust: Path) -> None:
 
 
 def test_archive_bombs_and_duplicate_members_are_not_checked(tmp_path: Path) -> None:
-    bomb, twice, odd = tmp_path / "bomb.zip", tmp_path / "twice.zip", tmp_path / "odd.zip"
+    bomb = tmp_path / "bomb.zip"
+    twice = tmp_path / "twice.zip"
+    odd = tmp_path / "odd.zip"
     with zipfile.ZipFile(bomb, "w", zipfile.ZIP_DEFLATED) as file:
         file.writestr("leaves.jsonl", b"\n" * 50_000_000)
         file.writestr("checkpoints.jsonl", b"")
@@ -632,7 +641,8 @@ def test_proof_without_a_trust_anchor_is_not_checked(tmp_path: Path) -> None:
 
 
 def test_a_tampered_proof_is_named(tmp_path: Path, trust: Path) -> None:
-    made, other = log(), log()
+    made = log()
+    other = log()
     other.rows[5]["actor"] = "agent:eve"
     fields = dict(zip(FACT_FIELDS, FIELDS, strict=True))
     path = proof_file(tmp_path / "p.json", made, 5, 12)
@@ -688,7 +698,8 @@ def test_the_disclosed_fields_are_printed_once_they_are_verified(
 
 
 def test_a_disclosed_text_is_printed_in_ascii_and_within_bounds(tmp_path: Path, trust: Path) -> None:
-    made, text = log(), "\x1b[2J\x7f\u202e\n" + "é" * 5_000
+    made = log()
+    text = "\x1b[2J\x7f\u202e\n" + "é" * 5_000
     fields = (text, *FIELDS[1:])
     made.rows[5]["digest"] = encoding.compute_fact_digest(SALT, fields).hex()
     made.link()
@@ -827,11 +838,14 @@ def test_both_parsers_accept_the_same_leaves_notes_and_keys(data: st.DataObject)
     changed = whole[:at] + piece + whole[at + data.draw(st.integers(0, 2)) :]
 
     if whole == SIGNER.vkey.encode():
-        ours, theirs = accepts(checkpoint.parse_vkey, changed), accepts(verify.parse_vkey, changed)
+        ours = accepts(checkpoint.parse_vkey, changed)
+        theirs = accepts(verify.parse_vkey, changed)
     elif whole.startswith(b"{"):
-        ours, theirs = accepts(leaf_with_key, changed), verify.parse_leaf(changed) is not None
+        ours = accepts(leaf_with_key, changed)
+        theirs = verify.parse_leaf(changed) is not None
     else:
-        ours, theirs = accepts(checkpoint.parse, changed), accepts(verify.parse_note, changed)
+        ours = accepts(checkpoint.parse, changed)
+        theirs = accepts(verify.parse_note, changed)
 
     assert ours == theirs
 

@@ -58,7 +58,8 @@ def test_witness_file_is_accepted_as_checkpoints(tmp_path: Path, trust: Path) ->
 
 
 def test_another_history_in_the_file_of_a_witness_is_found(tmp_path: Path) -> None:
-    log, other = voted(3), voted(3)
+    log = voted(3)
+    other = voted(3)
     other.rows[-1]["event"]["vote"] = -1
     seen = witnessed(tmp_path / "witness", other.note())
 
@@ -68,7 +69,8 @@ def test_another_history_in_the_file_of_a_witness_is_found(tmp_path: Path) -> No
 
 
 def test_witness_notes_of_other_logs_are_skipped_and_reported(tmp_path: Path, trust: Path) -> None:
-    log, other = voted(3), voted(9, OTHER)
+    log = voted(3)
+    other = voted(9, OTHER)
     path = log.seal(4).directory(tmp_path / "bundle")
     seen = witnessed(tmp_path / "witness", other.note(), log.note(4))
     (tmp_path / "single").write_text(other.note())
@@ -83,7 +85,8 @@ def test_witness_notes_of_other_logs_are_skipped_and_reported(tmp_path: Path, tr
 
 
 def test_witness_file_can_anchor_a_proof(tmp_path: Path) -> None:
-    log, other = voted(3), voted(3, OTHER)
+    log = voted(3)
+    other = voted(3, OTHER)
     path = tmp_path / "proof.json"
     told = {"format": "cortex-proof/v1", "leaf": log.lines[3].decode(), "proof": log.proof(3), "disclosure": None}
     path.write_text(json.dumps(told))
@@ -118,7 +121,8 @@ def test_torn_last_line_of_a_witness_file_is_ignored(tmp_path: Path) -> None:
 
 
 def test_receipts_with_reason_and_salt_are_accepted(tmp_path: Path) -> None:
-    log, salt = voted(2), b"s" * 16
+    log = voted(2)
+    salt = b"s" * 16
     log.vote("a0", 7, reason_digest=reason_digest(salt, "seen it"))
     path = log.seal().directory(tmp_path / "bundle")
     kept = tmp_path / "kept"

@@ -37,7 +37,11 @@ from vote_logs import (
 
 OTHER = "cortex/votes/0123456789abcdef/0000000000000000"
 # ln(3), ln(4), ln(3.5), ln(1.5), ln(6) in millionths, rounded toward zero.
-STANDARD, FOUR, THREE_AND_A_HALF, ONE_AND_A_HALF, SIX = 1_098_612, 1_386_294, 1_252_762, 405_465, 1_791_759
+STANDARD = 1_098_612
+FOUR = 1_386_294
+THREE_AND_A_HALF = 1_252_762
+ONE_AND_A_HALF = 405_465
+SIX = 1_791_759
 
 
 def codes(report: verify.Report) -> set[str]:
@@ -108,14 +112,16 @@ def test_a_clean_log_is_valid_in_every_form(tmp_path: Path, made: Callable[[], V
     (tmp_path / "trust").write_text(f"log {vkey(key_of('log'))}\nlog {vkey(key_of('log two'))}\n")
 
     for path in bundles(tmp_path, log):
-        bare, trusted = verify.verify_path(path), verify.verify_path(path, tmp_path / "trust", [tmp_path / "kept"])
+        bare = verify.verify_path(path)
+        trusted = verify.verify_path(path, tmp_path / "trust", [tmp_path / "kept"])
 
         assert (0, [], "", len(log.rows)) == (bare.exit_code, bare.findings, bare.error, bare.leaves)
         assert (0, [], "", ORIGIN) == (trusted.exit_code, trusted.findings, trusted.error, trusted.origin)
 
 
 def test_report_lists_performed_and_skipped_checks(tmp_path: Path, trust: Path) -> None:
-    bare, trusted = str(check(tmp_path, small())), str(check(tmp_path, small(), trust))
+    bare = str(check(tmp_path, small()))
+    trusted = str(check(tmp_path, small(), trust))
     without = str(check(tmp_path, small(), signatures=False))
 
     assert "ok  10 leaves: form, links, order; 5 votes: keys, weights, settling" in bare
@@ -369,7 +375,8 @@ def foreign(log: VotesLog) -> None:
 
 
 THIEF = public(key_of("thief"))
-A0, A1 = public(key_of("a0")), public(key_of("a1"))
+A0 = public(key_of("a0"))
+A1 = public(key_of("a1"))
 ATTACKS: list[tuple[str, Callable[[VotesLog], object], set[str]]] = [
     ("a flipped vote", edit_event(5, vote=-1), {"AGENT_SIG"}),
     ("another fact", edit_event(5, fact=fact(9)), {"AGENT_SIG"}),
@@ -673,7 +680,8 @@ def test_checkpoint_must_use_the_log_key_valid_at_its_size(tmp_path: Path) -> No
 
 
 def test_saved_checkpoints_detect_rewrites_made_with_the_log_key(tmp_path: Path, trust: Path) -> None:
-    log, kept = small(), tmp_path / "kept"
+    log = small()
+    kept = tmp_path / "kept"
     kept.write_text(log.notes[-1])
     short = log.copy()
     short.rows = short.rows[:8]
@@ -822,7 +830,8 @@ def test_receipts_of_included_votes_verify(tmp_path: Path, trust: Path) -> None:
 
 @pytest.mark.parametrize("trusting", [True, False])
 def test_a_dropped_vote_is_found_by_its_receipt(tmp_path: Path, trust: Path, trusting: bool) -> None:
-    log, believe = small(), trust if trusting else None
+    log = small()
+    believe = trust if trusting else None
     proved = receipts(tmp_path / "proved", log.receipt(9, promise=log.promise(9), proof=log.proof(9)))
     promised = receipts(tmp_path / "promised", log.receipt(9, promise=log.promise(9)))
     bare = receipts(tmp_path / "bare", log.receipt(9))

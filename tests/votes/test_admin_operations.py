@@ -212,7 +212,8 @@ def test_next_signing_operation_completes_an_interrupted_rotation(begun: Memory)
         private_files.locate_next_key(path).write_bytes(path.read_bytes())
         private_files.locate_next_key(path).chmod(0o600)
         path.write_bytes(old)
-        before, shown = size(begun), begun.call(ShowAdmin())
+        before = size(begun)
+        shown = begun.call(ShowAdmin())
 
         begun.call(request)
 
@@ -514,7 +515,8 @@ def test_clock_confirmation_can_be_previewed(begun: Memory) -> None:
 
 @pytest.mark.parametrize("at", [clock_check.CLOCK_END, "9999-12-31T23:59:59.5Z"])
 def test_a_clock_centuries_ahead_is_never_confirmed_and_signs_nothing(begun: Memory, at: str) -> None:
-    fact, now = begun.store("Invoices leave on the 3rd"), begun.clock.at
+    fact = begun.store("Invoices leave on the 3rd")
+    now = begun.clock.at
     begun.clock.set(at)
 
     for request in (ConfirmClock(), ConfirmClock(preview=True), SetPolicy(rule="linear")):

@@ -17,7 +17,8 @@ from cortex.errors import Conflict, Corrupt, CortexError, Invalid, NotFound, Una
 from cortex.votes.keys import agent_keys
 from cortex.votes.keys.agent_keys import AgentKey, FoundKey
 
-NODE, INCARNATION = "0123456789abcdef", "fedcba9876543210"
+NODE = "0123456789abcdef"
+INCARNATION = "fedcba9876543210"
 ORIGIN = f"cortex/votes/{NODE}/{INCARNATION}"
 OTHER = f"cortex/votes/{INCARNATION}/{NODE}"
 SEED = bytes(range(32))
@@ -316,7 +317,9 @@ def test_key_with_loose_permissions_is_refused_with_a_fix(tmp_path: Path, permis
 
 @posix
 def test_folder_pipe_and_symlink_loop_are_reported_without_blocking(tmp_path: Path) -> None:
-    folder, pipe, loop = tmp_path / "folder", tmp_path / "pipe", tmp_path / "loop"
+    folder = tmp_path / "folder"
+    pipe = tmp_path / "pipe"
+    loop = tmp_path / "loop"
     folder.mkdir()
     os.mkfifo(pipe, 0o600)
     loop.symlink_to(loop)

@@ -135,7 +135,8 @@ def test_a_locked_admin_key_gives_trust_with_its_passphrase_only(memory: Memory,
 
 def test_outdated_admin_key_grants_no_trust(memory: Memory) -> None:
     memory.call(AddAgent(name="ann"))
-    path, origin = admin_path(memory), origin_of(memory)
+    path = admin_path(memory)
+    origin = origin_of(memory)
     path.unlink()
     AdminKeyFile(path, origin).make()
 
@@ -287,7 +288,8 @@ def test_names_and_projects_at_the_limits_are_accepted(memory: Memory) -> None:
 
 
 def test_project_limited_key_votes_only_in_its_projects(memory: Memory) -> None:
-    here, there = memory.store("one", project="billing"), memory.store("two", project="mail")
+    here = memory.store("one", project="billing")
+    there = memory.store("two", project="mail")
     memory.call(AddAgent(name="bob", projects=["bill*", "bill*"]))
 
     memory.call(CastVote(id=here.id, vote=1, agent="bob"))

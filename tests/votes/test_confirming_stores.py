@@ -72,7 +72,8 @@ def keep(memory: Memory, fact_id: str) -> list[str]:
 
 
 def test_duplicate_is_a_vote_of_both_agents(memory: Memory) -> None:
-    first, again = store(memory, CLAUDE), store(memory, CODEX)
+    first = store(memory, CLAUDE)
+    again = store(memory, CODEX)
     assert (first.notes, again.notes) == ([], ["Your store confirms it independently: +1."])
     assert again.consensus_score > 1.5
     assert {vote.agent: vote.reason for vote in memory.call(ReadVotes(id=first.id)).votes} == {
@@ -86,7 +87,8 @@ def test_duplicate_is_a_vote_of_both_agents(memory: Memory) -> None:
 
 
 def test_votes_for_all_wordings_go_to_the_first(memory: Memory) -> None:
-    first, second = store(memory, CLAUDE), store(memory, CODEX, REWORDED, type="decision")
+    first = store(memory, CLAUDE)
+    second = store(memory, CODEX, REWORDED, type="decision")
     assert second.notes == [f"Your store confirms [{first.id[-8:]}] independently: +1."]
     assert store(memory, GEMINI, REWORDED, type="decision").duplicate
     assert (votes(memory, first.id), votes(memory, second.id)) == ({CLAUDE: 1, CODEX: 1, GEMINI: 1}, {})
@@ -144,7 +146,8 @@ def test_echo_is_no_vote(memory: Memory, content: str) -> None:
 
 @pytest.mark.parametrize("private", [False, True])
 def test_echo_of_another_wording_is_no_vote(memory: Memory, private: bool) -> None:
-    first, second = store(memory, CLAUDE), store(memory, CLAUDE, REWORDED, private=private)
+    first = store(memory, CLAUDE)
+    second = store(memory, CLAUDE, REWORDED, private=private)
     memory.call(Recall())  # links the two
     show(memory, CODEX, second.id)
     memory.call(RetractFact(id=second.id))
@@ -185,7 +188,8 @@ def test_explicit_votes_are_not_overridden(memory: Memory, vote: Any) -> None:
 
 def test_no_automatic_vote_for_a_person_or_with_an_agents_own_key(memory: Memory) -> None:
     memory.call(AddAgent(name="auditor"))
-    by_person, by_auditor = memory.store(FACT), store(memory, "auditor", "Backups run at night")
+    by_person = memory.store(FACT)
+    by_auditor = store(memory, "auditor", "Backups run at night")
     show(memory, "auditor", by_auditor.id)
     for fact in (by_person, by_auditor):
         store(memory, CODEX, fact.content)
@@ -215,7 +219,8 @@ def test_name_borrowed_with_an_api_key_does_not_use_the_clients_key(memory: Memo
 def test_imported_and_false_facts_get_no_vote(memory: Memory, tmp_path: Path) -> None:
     (tmp_path / "notes.txt").write_text("Backups run at night\n")
     memory.call(ImportFiles(paths=[str(tmp_path / "notes.txt")]))
-    imported, false = store(memory, CODEX, "Backups run at night"), store(memory, CLAUDE)
+    imported = store(memory, CODEX, "Backups run at night")
+    false = store(memory, CLAUDE)
     memory.call(ResolveFact(id=false.id, truth="false"))
     store(memory, CODEX)
     assert imported.duplicate

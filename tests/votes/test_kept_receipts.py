@@ -71,7 +71,8 @@ def gone_back(memory: Memory, backup: Path) -> Memory:
 
 def lost(memory: Memory) -> Memory:
     """A memory that was put back to before a vote of ann."""
-    fact, backup = memory.store("one"), make_backup(memory)
+    fact = memory.store("one")
+    backup = make_backup(memory)
     vote(memory, fact.id)
     return gone_back(memory, backup)
 
@@ -90,7 +91,8 @@ def one(ballot: str = "a", idx: int = 0, fact: str = "f", **given: str | None) -
 
 
 def test_vote_retried_after_a_restore_leaves_two_distinct_ballots(begun: Memory) -> None:
-    fact, backup = begun.store("one"), make_backup(begun)
+    fact = begun.store("one")
+    backup = make_backup(begun)
     vote(begun, fact.id)
     with gone_back(begun, backup) as again:
         place = place_of(again)
@@ -114,7 +116,8 @@ def test_vote_retried_after_a_restore_leaves_two_distinct_ballots(begun: Memory)
 
 
 def test_newest_lost_ballot_of_an_id_is_resubmitted(begun: Memory) -> None:
-    fact, backup = begun.store("one"), make_backup(begun)
+    fact = begun.store("one")
+    backup = make_backup(begun)
     vote(begun, fact.id, reason="the first time")
     again = gone_back(begun, backup)
     vote(again, fact.id, reason="the second time")
@@ -130,7 +133,8 @@ def test_newest_lost_ballot_of_an_id_is_resubmitted(begun: Memory) -> None:
 
 
 def test_a_ballot_whose_id_another_agent_has_taken_is_refused(begun: Memory) -> None:
-    fact, backup = begun.store("one"), make_backup(begun)
+    fact = begun.store("one")
+    backup = make_backup(begun)
     vote(begun, fact.id)
     with gone_back(begun, backup) as again:
         vote(again, fact.id, "bob")
@@ -146,7 +150,8 @@ def test_a_ballot_whose_id_another_agent_has_taken_is_refused(begun: Memory) -> 
 
 def test_receipt_of_another_ballot_does_not_count_as_present(tmp_path: Path) -> None:
     path = tmp_path / "ann.receipts"
-    kept, other = one(idx=3), one(idx=3, fact="g")
+    kept = one(idx=3)
+    other = one(idx=3, fact="g")
     receipt_file.append(path, kept)
 
     lacking = [reader.lacks_ballot(path, "a", 3, leaf) for leaf in (kept.leaf, other.leaf, None)]
@@ -156,7 +161,8 @@ def test_receipt_of_another_ballot_does_not_count_as_present(tmp_path: Path) -> 
 
 def test_only_one_of_two_ballots_with_one_id_is_set_aside(tmp_path: Path) -> None:
     path = tmp_path / "ann.receipts"
-    first, second = one(idx=3), one(idx=3, fact="g")
+    first = one(idx=3)
+    second = one(idx=3, fact="g")
     for each in (first, second, one("b")):
         receipt_file.append(path, each)
 
@@ -167,7 +173,8 @@ def test_only_one_of_two_ballots_with_one_id_is_set_aside(tmp_path: Path) -> Non
 
 
 def test_all_lines_of_a_lost_ballot_are_set_aside(begun: Memory) -> None:
-    facts, backup = [begun.store("one"), begun.store("two")], make_backup(begun)
+    facts = [begun.store("one"), begun.store("two")]
+    backup = make_backup(begun)
     for fact in facts:
         vote(begun, fact.id, vote_id=None)
     with gone_back(begun, backup) as again:
@@ -218,7 +225,8 @@ def with_the_id_of_one_that_stands(last: AgentReceipt, held: list[AgentReceipt])
 def test_no_receipt_line_cancels_another(
     begun: Memory, line: Callable[[AgentReceipt, list[AgentReceipt]], AgentReceipt]
 ) -> None:
-    kept, fact = begun.store("kept"), begun.store("one")
+    kept = begun.store("kept")
+    fact = begun.store("one")
     vote(begun, kept.id, vote_id=None)
     backup = make_backup(begun)
     vote(begun, fact.id)
@@ -292,7 +300,8 @@ def test_too_many_unmatched_receipts_are_reported(begun: Memory, monkeypatch: py
         (last,) = receipt_file.read(place)
         for idx in (100, 101):
             receipt_file.append(place, structs.replace(last, idx=idx))
-        at_the_limit, beyond = [], []
+        at_the_limit = []
+        beyond = []
         for most, reports in ((3, at_the_limit), (2, beyond)):
             monkeypatch.setattr(limits, "RECEIPTS_MAX", most)
             reports.append(again.call(VerifyVotes()))
@@ -321,7 +330,8 @@ def test_unexpected_error_in_one_receipt_becomes_a_finding(begun: Memory) -> Non
     with lost(begun) as again:
         (last,) = receipt_file.read(place_of(again))
         strange = structs.replace(last, promise=["no", "text"])  # type: ignore[arg-type]
-        findings, checked = Findings(), comparison.ReceiptsChecked()
+        findings = Findings()
+        checked = comparison.ReceiptsChecked()
         side = comparison.OutsideEvidence(findings, {place_of(again)}, checked)
         doubtful = comparison.SuspectReceipts(place_of(again))
 
@@ -337,7 +347,8 @@ def test_unexpected_error_in_one_receipt_becomes_a_finding(begun: Memory) -> Non
 
 
 def test_mark_stops_before_receipts_of_unverified_entries(begun: Memory) -> None:
-    one, two = begun.store("one"), begun.store("two")
+    one = begun.store("one")
+    two = begun.store("two")
     vote(begun, one.id, vote_id=None)
     report = begun.call(VerifyVotes())
     place = place_of(begun)
@@ -461,7 +472,8 @@ def test_dot_named_agent_has_receipts_and_other_hidden_files_are_left(tmp_path: 
 
 
 def test_concurrent_forgetting_loses_no_receipt(tmp_path: Path, folder: Path) -> None:
-    path, facts = folder / "ann.receipts", [f"f{number}" for number in range(8)]
+    path = folder / "ann.receipts"
+    facts = [f"f{number}" for number in range(8)]
     for number in range(400):
         receipt_file.append(
             path, one(f"{number}", fact=facts[number % 8], promise="x" * 500).with_reason("y", b"s" * 16)
@@ -485,18 +497,22 @@ def test_concurrent_forgetting_loses_no_receipt(tmp_path: Path, folder: Path) ->
 
 
 def test_vote_resubmitted_during_a_forget_keeps_no_reason(begun: Memory, tmp_path: Path, clock: Clock) -> None:
-    first, second, backup = begun.store("one"), begun.store("two"), make_backup(begun)
+    first = begun.store("one")
+    second = begun.store("two")
+    backup = make_backup(begun)
     for fact, reason in ((first, "I was there"), (second, "I heard it")):
         vote(begun, fact.id, vote_id=None, reason=reason)
     elsewhere = tmp_path / "elsewhere.receipts"
     elsewhere.write_bytes(place_of(begun).read_bytes())
     gone_back(begun, backup).close()
-    waiting, threads = ExitStack(), []
+    waiting = ExitStack()
+    threads = []
 
     def forget() -> None:
         """Once the second vote is in the log, before its receipt can be written."""
         with waiting, begun.reopen() as other:
-            counted, found = "SELECT 1 FROM vote_ledger WHERE kind = 'vote' AND fact_id = ?", None
+            counted = "SELECT 1 FROM vote_ledger WHERE kind = 'vote' AND fact_id = ?"
+            found = None
             while found is None:
                 found = other.sql().execute(counted, (second.id,)).fetchone()
             other.call(ForgetFact(id=second.id))

@@ -75,7 +75,8 @@ def test_every_installable_client_is_known_by_name() -> None:
 
 
 def test_first_review_creates_the_log_and_trusts_the_person(memory: Memory) -> None:
-    one, other = memory.store("Invoices go out on the 3rd").id, memory.store("Backups run at night").id
+    one = memory.store("Invoices go out on the 3rd").id
+    other = memory.store("Backups run at night").id
     notes: list[str] = []
     assert keep(memory, {one: 1, other: -1}, notes) == {one: 0, other: 0}
     assert levels(memory) == {"tester": "trusted"}
@@ -182,7 +183,8 @@ def test_trusted_agent_is_no_person(memory: Memory) -> None:
 
 
 def test_vote_with_the_id_of_the_mark_does_not_block_it(memory: Memory) -> None:
-    fact, origin = memory.store("Backups run at night").id, memory.call(InitVoteLog()).origin
+    fact = memory.store("Backups run at night").id
+    origin = memory.call(InitVoteLog()).origin
     memory.call(CastVote(id=fact, vote=1, agent="other", vote_id=ids.uuid8(f"person\n{origin}\ntester")))
     keep(memory, {fact: 1})
     assert levels(memory)["tester"] == "trusted"

@@ -243,7 +243,8 @@ def test_ballot_at_another_index_does_not_inherit_the_proof(path: Path) -> None:
 
 
 def test_two_ballots_with_one_id_are_distinguished(path: Path) -> None:
-    first, second = receipt("a", promise="p"), structs.replace(receipt("a"), ballot={"id": "a", "vote": -1})
+    first = receipt("a", promise="p")
+    second = structs.replace(receipt("a"), ballot={"id": "a", "vote": -1})
     for one in (first, second, receipt("a", proof="q")):
         receipt_file.append(path, one)
 

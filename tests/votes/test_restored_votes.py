@@ -65,7 +65,8 @@ def codes(report: VotesReport) -> set[str]:
 
 
 def test_backup_from_before_a_rotation_uses_the_archived_admin_key(begun: Memory) -> None:
-    backup, old = make_backup(begun), begun.call(ShowAdmin())
+    backup = make_backup(begun)
+    old = begun.call(ShowAdmin())
     new = begun.call(RotateAdmin())
 
     told = restore_backup(begun, backup).votes_note or ""
@@ -83,7 +84,8 @@ def test_backup_from_before_a_rotation_uses_the_archived_admin_key(begun: Memory
 
 
 def test_restored_log_can_resume_later_with_the_archived_key(begun: Memory) -> None:
-    backup, old = make_backup(begun), begun.call(ShowAdmin())
+    backup = make_backup(begun)
+    old = begun.call(ShowAdmin())
     begun.call(RotateAdmin())
     away = Path(old.path).rename(Path(old.path).with_name("away"))
     restore_backup(begun, backup)
@@ -101,7 +103,8 @@ def test_restored_log_can_resume_later_with_the_archived_key(begun: Memory) -> N
 
 
 def test_restoring_a_post_rotation_database_uses_the_newer_key(begun: Memory) -> None:
-    old, older = begun.call(ShowAdmin()), make_backup(begun)
+    old = begun.call(ShowAdmin())
+    older = make_backup(begun)
     new = begun.call(RotateAdmin())
     newer = begun.path.with_name("newer.db")
     begun.call(Backup(target=str(newer)))
@@ -124,7 +127,8 @@ def test_archived_locked_key_needs_its_passphrase(
     monkeypatch.setattr(KdfCost.__init__, "__defaults__", (1, 8192))  # seconds for each guess otherwise
     secret = memory_factory(admin_passphrase="open sesame")
     secret.call(LockAdmin())
-    backup, old = make_backup(begun), begun.call(ShowAdmin())
+    backup = make_backup(begun)
+    old = begun.call(ShowAdmin())
     secret.call(RotateAdmin())
     secret.close()
     restore_backup(begun, backup)
@@ -137,7 +141,8 @@ def test_archived_locked_key_needs_its_passphrase(
 
 
 def test_hint_without_an_archived_key_also_fits_an_older_log(begun: Memory) -> None:
-    backup, old = make_backup(begun), begun.call(ShowAdmin())
+    backup = make_backup(begun)
+    old = begun.call(ShowAdmin())
     begun.call(RotateAdmin())
     Path(f"{old.path}.1").write_text("junk")
     told = restore_backup(begun, backup).votes_note or ""
@@ -216,7 +221,8 @@ def test_key_ended_in_the_log_is_not_reused_as_an_old_key(begun: Memory) -> None
 
 def lost_a_vote(memory: Memory, put: Callable[[Memory, Path], object] = restore_backup) -> str:
     """Two votes of ann, of which the file that is put back lacks the second. Returns the id of its fact."""
-    one, two = memory.store("one"), memory.store("two")
+    one = memory.store("one")
+    two = memory.store("two")
     memory.call(CastVote(id=one.id, vote=1, agent="ann"))
     backup = make_backup(memory)
     memory.call(CastVote(id=two.id, vote=-1, agent="ann", reason="I was there"))
@@ -330,7 +336,8 @@ def test_reasons_missing_from_receipts_are_counted(begun: Memory, change: dict[s
 
 
 def test_forgetting_removes_reasons_from_all_receipts(begun: Memory) -> None:
-    one, two = begun.store("one"), begun.store("two")
+    one = begun.store("one")
+    two = begun.store("two")
     begun.call(CastVote(id=one.id, vote=1, agent="ann", reason="I was there"))
     begun.call(CastVote(id=two.id, vote=1, agent="ann", reason="I heard it"))
     place = place_of(begun)
@@ -398,7 +405,8 @@ def test_witness_conflict_sets_no_receipts_aside(memory_factory: MemoryFactory, 
     memory = memory_factory(witnesses=f"file:{tmp_path / 'witness'}")
     memory.clock.set(times.now())
     memory.call(AddAgent(name="ann"))
-    fact, other = memory.store("one"), memory.store("two")
+    fact = memory.store("one")
+    other = memory.store("two")
     backup = make_backup(memory)
     for each in (fact, other):
         memory.call(CastVote(id=each.id, vote=1, agent="ann"))
@@ -504,7 +512,8 @@ def test_report_lists_keys_of_a_revoked_and_reinstated_agent(begun: Memory) -> N
 
 
 def test_report_lists_resolutions_and_policies_since_the_backup(begun: Memory) -> None:
-    one, two = begun.store("one"), begun.store("two")
+    one = begun.store("one")
+    two = begun.store("two")
     backup = make_backup(begun)
     begun.call(ResolveFact(id=one.id, truth="false"))
     begun.call(ReviseFact(id=two.id, content="two and a half"))
@@ -715,7 +724,8 @@ def test_proof_from_before_a_restore_verifies_with_later_trust_lines(memory: Mem
     memory.call(InitNode())
     backup = make_backup(memory)
     restore_backup(memory, backup)
-    proof, trust = tmp_path / "proof.json", tmp_path / "trust.txt"
+    proof = tmp_path / "proof.json"
+    trust = tmp_path / "trust.txt"
 
     with memory.reopen() as again:
         proof.write_bytes(msgspec.json.encode(again.call(ProveFact(id=fact))))

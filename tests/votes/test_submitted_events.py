@@ -44,7 +44,8 @@ from cortex.votes.events import KINDS, Signed, build_message, compute_reason_dig
 from cortex.votes.keys import agent_keys
 from memory_harness import Memory
 
-ANN, EVE = SigningKey(b"a" * 32), SigningKey(b"e" * 32)
+ANN = SigningKey(b"a" * 32)
+EVE = SigningKey(b"e" * 32)
 GLOBS = ["*"]
 
 
@@ -199,7 +200,8 @@ def test_remote_policy_and_admin_key_changes_take_effect(remote: Remote) -> None
 
 
 def test_remote_resolution_applies_and_stores_its_reason(remote: Remote) -> None:
-    fact, salt = remote.memory.store("Invoices leave on the 3rd"), b"s" * 16
+    fact = remote.memory.store("Invoices leave on the 3rd")
+    salt = b"s" * 16
     signed = remote.resolve(fact.id, reason_digest=compute_reason_digest(salt, "I looked").hex())
     request = SubmitEvent(kind="resolve", event=signed.event, sigs=signed.sigs, reason="I looked", salt=salt.hex())
 
@@ -211,7 +213,8 @@ def test_remote_resolution_applies_and_stores_its_reason(remote: Remote) -> None
 
 
 def test_repeated_resolution_does_not_revive_a_forgotten_reason(remote: Remote) -> None:
-    fact, salt = remote.memory.store("Invoices leave on the 3rd"), b"s" * 16
+    fact = remote.memory.store("Invoices leave on the 3rd")
+    salt = b"s" * 16
     signed = remote.resolve(fact.id, reason_digest=compute_reason_digest(salt, "I looked").hex())
     request = SubmitEvent(kind="resolve", event=signed.event, sigs=signed.sigs, reason="I looked", salt=salt.hex())
     remote.submit(request)
@@ -314,7 +317,8 @@ def test_event_kinds_with_their_own_operation_are_refused(remote: Remote, kind: 
 
 def test_reason_requires_a_resolution_and_a_salt(remote: Remote) -> None:
     fact = remote.memory.store("Invoices leave on the 3rd")
-    agent, signed = remote.agent(ANN), remote.resolve(fact.id)
+    agent = remote.agent(ANN)
+    signed = remote.resolve(fact.id)
 
     def given(request: SubmitEvent, **told: str) -> SubmitEvent:
         return SubmitEvent(kind=request.kind, event=request.event, sigs=request.sigs, **told)
@@ -354,7 +358,8 @@ def test_reason_must_be_printable_and_within_the_size_limit(
 
 
 def test_a_reason_may_have_lines_and_any_script(memory: Memory) -> None:
-    fact, reason = memory.store("Invoices leave on the 3rd"), "seen:\n\tон\u00a0сказал 👩\u200d🔬"
+    fact = memory.store("Invoices leave on the 3rd")
+    reason = "seen:\n\tон\u00a0сказал 👩\u200d🔬"
 
     memory.call(ResolveFact(id=fact.id, truth="true", reason=reason))
 

@@ -12,7 +12,9 @@ from cortex.votes.policy import LINEAR, WEIGHTED
 from cortex.votes.tally import Sums
 
 # ln(3), ln(9), ln(19): weights at reputation .75, .9 and .95 (the ceiling).
-STANDARD, TRUSTED, MOST = 1_098_612, 2_197_224, 2_944_438
+STANDARD = 1_098_612
+TRUSTED = 2_197_224
+MOST = 2_944_438
 
 
 @pytest.fixture

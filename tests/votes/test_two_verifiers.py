@@ -25,7 +25,8 @@ def _random_log(folder: Path, seed: int) -> VoteLog:
     revoked: set[str] = set()
     for number in range(EVENTS):
         log.wait(minutes=chance.randrange(2_000))
-        name, fact = chance.choice([one for one in names if one not in revoked]), chance.randrange(15)
+        name = chance.choice([one for one in names if one not in revoked])
+        fact = chance.randrange(15)
         log.vote(name, fact, chance.choice((1, 1, 1, -1, -1, 0)), author=chance.choice(names))
         match chance.randrange(40):
             case 0:

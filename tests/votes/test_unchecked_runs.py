@@ -176,7 +176,8 @@ def test_invalid_last_time_breaks_neither_status_nor_doctor(voted: Memory) -> No
 
 
 def test_doctor_suggests_verify_if_nothing_was_verified(voted: Memory) -> None:
-    votes, ledger = check(voted, "votes verified"), check(voted, "ledger verified")
+    votes = check(voted, "votes verified")
+    ledger = check(voted, "ledger verified")
 
     assert (True, True) == (votes.ok, "never" in votes.found)
     assert "`cortex vote-ledger verify`" in votes.found

@@ -24,7 +24,8 @@ def check(memory: Memory, name: str) -> Check:
 
 
 def test_healthy_votes_log_passes(memory: Memory) -> None:
-    votes, admin = check(memory, "votes"), check(memory, "admin key")
+    votes = check(memory, "votes")
+    admin = check(memory, "admin key")
 
     assert (True, "3 entries, 1 vote") == (votes.ok, votes.found)
     assert (True, True) == (admin.ok, "has no passphrase" in admin.found)

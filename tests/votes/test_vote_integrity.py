@@ -151,7 +151,8 @@ def test_wrong_weight_mirror_is_one_finding_at_its_entry(log: VoteLog) -> None:
 
 
 def test_a_missing_leaf_is_a_gap_and_two_swapped_ones_break_the_chain(built: VoteLog, tmp_path: Path) -> None:
-    missing, swapped = built.copy(tmp_path / "missing"), built.copy(tmp_path / "swapped")
+    missing = built.copy(tmp_path / "missing")
+    swapped = built.copy(tmp_path / "swapped")
     missing.edit("DELETE FROM vote_ledger WHERE id = 40")
     for old, new in ((40, 90_000), (41, 40), (90_000, 41)):
         swapped.edit("UPDATE vote_ledger SET id = ? WHERE id = ?", (new, old))

@@ -80,7 +80,8 @@ def test_unchanged_log_reuses_its_checkpoint(memory: Memory) -> None:
     fact = memory.store("one")
     memory.call(CastVote(id=fact.id, vote=1))
 
-    first, second = memory.call(MakeVoteCheckpoint()), memory.call(MakeVoteCheckpoint())
+    first = memory.call(MakeVoteCheckpoint())
+    second = memory.call(MakeVoteCheckpoint())
 
     assert first == second
     assert 3 == first.size
@@ -724,7 +725,8 @@ def test_restored_log_refuses_votes_until_the_admin_key_is_available(memory: Mem
 
 def test_votes_missing_from_a_backup_are_resubmitted_from_receipts(memory: Memory, tmp_path: Path) -> None:
     memory.clock.set(times.now())  # restoring goes by the clock of the machine
-    one, two = memory.store("one"), memory.store("two")
+    one = memory.store("one")
+    two = memory.store("two")
     agent(memory)
     memory.call(CastVote(id=one.id, vote=1, agent="ann"))
     memory.call(Backup(target=str(tmp_path / "backup.db")))
@@ -784,7 +786,8 @@ def test_agent_missing_from_the_backup_must_be_registered_first(memory: Memory, 
 
 def test_outdated_ballots_are_reported_separately(memory: Memory, tmp_path: Path) -> None:
     memory.clock.set(times.now())  # restoring goes by the clock of the machine
-    one, two = memory.store("one"), memory.store("two")
+    one = memory.store("one")
+    two = memory.store("two")
     agent(memory)
     memory.call(CastVote(id=one.id, vote=1, agent="ann"))
     memory.call(Backup(target=str(tmp_path / "backup.db")))

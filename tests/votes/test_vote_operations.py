@@ -47,14 +47,16 @@ class Remote:
     """An agent on another machine, with its key: it signs ballots there."""
 
     def __init__(self, memory: Memory, name: str, trust: str = "standard", projects: tuple[str, ...] = ("*",)) -> None:
-        self.memory, self.name = memory, name
+        self.memory = memory
+        self.name = name
         memory.call(ReadVotes(id=memory.store(f"for {name}").id))
         self.key = SigningKey(hashlib.sha256(name.encode()).digest())
         self.signer = EventSigner(name, bytes(self.key.verify_key).hex(), "agent", self.key)
         self.register(trust, projects)
 
     def register(self, trust: str, projects: tuple[str, ...]) -> None:
-        context, log = self.memory.app.context, state(self.memory)
+        context = self.memory.app.context
+        log = state(self.memory)
         admin_key = read_admin_key(context, log)
         event = AgentRegistered(
             admin=admin_key.public, agent=self.name, at=self.memory.clock(), custody="agent", id=context.new_id(),
@@ -201,7 +203,8 @@ def test_votes_of_unknown_agents_have_no_weight_and_explain_why(memory: Memory) 
 
 def test_hundred_concurrent_votes_score_eleven_under_the_linear_rule(memory: Memory) -> None:
     fact = memory.store("Invoices are sent on the 3rd")
-    log, context = state(memory), memory.app.context
+    log = state(memory)
+    context = memory.app.context
     key = read_admin_key(context, log)
     event = PolicySet(memory.clock(), context.new_id(), key.public, log.origin, policy.LINEAR, 1)
     order(memory, sign(event, key))
@@ -252,7 +255,8 @@ CHANGES: list[dict[str, Any]] = [
 
 @pytest.mark.parametrize("change", CHANGES)
 def test_the_same_vote_id_with_other_content_is_a_conflict(memory: Memory, change: dict[str, Any]) -> None:
-    fact, other = memory.store("Invoices are sent on the 3rd"), memory.store("another one")
+    fact = memory.store("Invoices are sent on the 3rd")
+    other = memory.store("another one")
     trusted(memory, "ann", "bob")
     request = {"id": fact.id, "vote": 1, "agent": "ann", "reason": "seen", "vote_id": uuid7(1_000_000)}
     memory.call(CastVote(**request))  # type: ignore[arg-type]
@@ -265,7 +269,8 @@ def test_the_same_vote_id_with_other_content_is_a_conflict(memory: Memory, chang
 def test_two_requests_with_one_vote_id_at_once_are_one_vote(memory: Memory) -> None:
     fact = memory.store("Invoices are sent on the 3rd")
     trusted(memory, "ann")
-    size, vote_id = state(memory).size, uuid7(1_000_000)
+    size = state(memory).size
+    vote_id = uuid7(1_000_000)
 
     answers = memory.call_concurrently([CastVote(id=fact.id, vote=1, agent="ann", vote_id=vote_id) for _ in range(8)])
 
@@ -313,7 +318,8 @@ def test_resent_ballot_returns_its_original_entry(memory: Memory) -> None:
 
 def test_invalid_ballots_have_distinct_error_kinds(memory: Memory) -> None:
     fact = memory.store("Invoices are sent on the 3rd")
-    ann, bob = Remote(memory, "ann"), Remote(memory, "bob", projects=("billing-*",))
+    ann = Remote(memory, "ann")
+    bob = Remote(memory, "bob", projects=("billing-*",))
     good = ann.vote(fact)
     assert good.ballot is not None
     first = memory.call(ann.vote(fact, id=uuid7(1_000_000)))
@@ -366,9 +372,12 @@ def test_an_outdated_ballot_is_a_revision_conflict(memory: Memory) -> None:
 
 def test_revoked_and_rotated_keys_sign_nothing_any_more(memory: Memory) -> None:
     fact = memory.store("Invoices are sent on the 3rd")
-    ann, bob = Remote(memory, "ann"), Remote(memory, "bob")
-    context, log = memory.app.context, state(memory)
-    key, new = read_admin_key(context, log), SigningKey(b"n" * 32)
+    ann = Remote(memory, "ann")
+    bob = Remote(memory, "bob")
+    context = memory.app.context
+    log = state(memory)
+    key = read_admin_key(context, log)
+    new = SigningKey(b"n" * 32)
     fresh = EventSigner("bob", bytes(new.verify_key).hex(), "agent", new)
     revoked = KeyChanged(
         "ann", memory.clock(), key.public, None, context.new_id(), ann.signer.public, log.origin, "revoke", None, 1
@@ -388,7 +397,8 @@ def test_revoked_and_rotated_keys_sign_nothing_any_more(memory: Memory) -> None:
     order(memory, sign(revoked, key), sign(rotated, bob.signer, fresh))
 
     kinds = [refused(memory, ann.vote(fact)), refused(memory, bob.vote(fact))]
-    bob.key, bob.signer = new, fresh
+    bob.key = new
+    bob.signer = fresh
 
     assert ["key_not_valid", "key_not_valid"] == kinds
     assert 1.098612 == memory.call(bob.vote(fact)).weight
@@ -400,7 +410,8 @@ def test_month_long_clock_jump_needs_admin_confirmation(memory: Memory) -> None:
     memory.clock.advance(days=31)
 
     kind = refused(memory, CastVote(id=fact.id, vote=1, agent="ann"))
-    log, context = state(memory), memory.app.context
+    log = state(memory)
+    context = memory.app.context
     key = read_admin_key(context, log)
     order(memory, sign(PolicySet(memory.clock(), context.new_id(), key.public, log.origin, policy.WEIGHTED, 1), key))
 
@@ -518,7 +529,8 @@ def test_older_ballot_does_not_replace_a_newer_one(memory: Memory) -> None:
 
 
 def test_batch_detects_id_conflicts_like_a_single_vote(memory: Memory) -> None:
-    fact, other = memory.store("Invoices are sent on the 3rd"), memory.store("another one")
+    fact = memory.store("Invoices are sent on the 3rd")
+    other = memory.store("another one")
     remote = Remote(memory, "ann")
     first = remote.vote(fact)
     memory.call(first)

@@ -94,11 +94,13 @@ def play(log: VoteLog, action: str, who: int, what: int, vote: int) -> None:
         "policy": lambda: log.policy([QUICK, WEIGHTED, LINEAR][what]),
         "admin": lambda: log.rotate_admin(log.value("SELECT count(*) FROM vote_ledger")),
     }
-    keys, admin = dict(log.keys), log.admin
+    keys = dict(log.keys)
+    admin = log.admin
     try:
         steps[action]()
     except CortexError:
-        log.keys, log.admin = keys, admin
+        log.keys = keys
+        log.admin = admin
 
 
 @settings(max_examples=examples(8, 100), suppress_health_check=[HealthCheck.function_scoped_fixture])
@@ -116,7 +118,8 @@ def test_any_history_replays_the_same_in_one_or_two_steps(
     for action in later:
         play(log, *action)
 
-    second, full = log.verify(incremental=True), log.verify()
+    second = log.verify(incremental=True)
+    full = log.verify()
 
     assert [] == first.findings == second.findings == full.findings
     assert replay.dump(log.tx) == replay.dump(replay.replay(replay.read_events(log.tx, log.origin)))
@@ -359,7 +362,8 @@ def test_leftovers_of_killed_runs_are_removed_but_live_files_are_not(log: VoteLo
 
 
 def test_full_disk_does_not_block_replay(log: VoteLog) -> None:
-    tx, size = log.tx, log.value("SELECT size FROM vote_log")
+    tx = log.tx
+    size = log.value("SELECT size FROM vote_log")
     with replay_copy.open_copy(copy_of(log), tx, log.origin, size, b"", resume=False) as copy:
         copy.tx.execute("PRAGMA max_page_count = 60")
         findings = Findings()

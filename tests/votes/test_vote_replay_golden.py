@@ -21,11 +21,13 @@ def _busy_log(folder: Path) -> VoteLog:
     folder.mkdir()
     (folder / "node.key").write_text(f"cortex-node-key/v1 {encode_base64(b'n' * 32)}\n")
     (folder / "node.key").chmod(0o600)
-    chance, log = random.Random(SEED), VoteLog(folder)
+    chance = random.Random(SEED)
+    log = VoteLog(folder)
     names = [*log.agents(5), *log.agents(2, "trusted", "t"), *log.agents(4, "untrusted", "u")]
     for number in range(EVENTS):
         log.wait(minutes=chance.randrange(360))
-        name, fact = chance.choice(names), chance.randrange(60)
+        name = chance.choice(names)
+        fact = chance.randrange(60)
         log.vote(name, fact, chance.choice((1, 1, 1, 1, -1, 0)), author=chance.choice(names))
         if number % 97 == 50:
             log.resolve(fact, chance.choice((-1, 0, 1)))

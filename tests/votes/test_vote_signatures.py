@@ -106,8 +106,10 @@ def test_ended_key_is_valid_only_for_earlier_entries(log: VoteLog, name: str, nu
     ],
 )
 def test_unauthorized_event_is_not_valid(log: VoteLog, kind: str) -> None:
-    own, old = derive_key("mallory"), derive_key("admin")
-    mine, before = public(own), public(old)
+    own = derive_key("mallory")
+    old = derive_key("admin")
+    mine = public(own)
+    before = public(old)
     change = {"agent": "t0", "by": mine, "custody": "agent", "key": public(derive_key("x")), "projects": ["*"]}
     new = {"agent": "m", "custody": "agent", "projects": ["*"], "admin": None, "trust": "untrusted", "key": mine}
     made: dict[str, tuple[Any, tuple[SigningKey, ...]]] = {
@@ -163,7 +165,8 @@ def test_replayed_vote_or_event_is_found(log: VoteLog, incremental: bool) -> Non
 
 
 def test_keys_from_the_copy_match_the_leaves_at_every_size(log: VoteLog) -> None:
-    tx, origin = log.tx, log.origin
+    tx = log.tx
+    origin = log.origin
     size = log.value("SELECT size FROM vote_log")
 
     with replay_copy.open_copy(None, tx, origin, size, b"", resume=False) as copy:

@@ -85,7 +85,8 @@ def test_revise_retract_forget_and_rename_give_no_findings(memory: Memory) -> No
 
 
 def test_each_existing_text_is_counted_once(memory: Memory) -> None:
-    kept, gone = memory.store("kept"), memory.store("gone")
+    kept = memory.store("kept")
+    gone = memory.store("gone")
     for fact in (kept, gone):
         vote(memory, fact)
         vote(memory, fact, "b", -1)
@@ -122,7 +123,8 @@ def test_an_old_revision_counts_too(memory: Memory) -> None:
 
 
 def test_fact_deleted_without_forgetting_is_found(memory: Memory) -> None:
-    fact, other = memory.store("goes"), memory.store("stays")
+    fact = memory.store("goes")
+    other = memory.store("stays")
     vote(memory, fact)
     vote(memory, other)
 
@@ -132,7 +134,8 @@ def test_fact_deleted_without_forgetting_is_found(memory: Memory) -> None:
 
 
 def test_votes_on_unrecorded_facts_or_texts_are_found(memory: Memory) -> None:
-    fact, other = memory.store("one"), memory.store("two")
+    fact = memory.store("one")
+    other = memory.store("two")
     vote(memory, fact)
     vote(memory, other)
 
@@ -170,7 +173,8 @@ def test_the_reason_of_a_resolution_is_checked_as_well(memory: Memory) -> None:
 
 
 def test_orphaned_reason_and_reason_of_a_forgotten_fact_are_found(memory: Memory) -> None:
-    kept, gone = memory.store("kept"), memory.store("gone")
+    kept = memory.store("kept")
+    gone = memory.store("gone")
     plain = vote(memory, kept)
     vote_id = vote(memory, gone, reason="because")
     (salt, reason) = memory.sql().execute("SELECT salt, reason FROM vote_reason").fetchone()
@@ -208,7 +212,8 @@ def test_the_digest_of_a_reason_is_its_hmac_under_the_prefix(memory: Memory) -> 
 def test_incremental_run_checks_only_texts_not_yet_checked(
     memory: Memory,
 ) -> None:
-    one, two = memory.store("one"), memory.store("two")
+    one = memory.store("one")
+    two = memory.store("two")
     vote(memory, one)
     assert told(memory).ok
     vote(memory, two)

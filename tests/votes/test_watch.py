@@ -232,7 +232,8 @@ def test_refusing_webhook_is_not_retried_and_its_url_is_not_logged(
 
 
 def test_reporting_does_not_wait_for_the_webhook(memory_factory: MemoryFactory) -> None:
-    asked, answer = threading.Event(), threading.Event()
+    asked = threading.Event()
+    answer = threading.Event()
     with webhook(200, arrived=asked, release=answer) as (url, got):
         alerts = Alerts(memory_factory(alert_webhook=url).app.context.settings.alert_webhook)
 
@@ -263,7 +264,8 @@ def test_alerts_beyond_the_queue_limit_are_dropped_and_logged(
     memory_factory: MemoryFactory, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(runtime_alerts, "ALERTS_WAITING_MAX", 1)
-    asked, answer = threading.Event(), threading.Event()
+    asked = threading.Event()
+    answer = threading.Event()
     with webhook(200, arrived=asked, release=answer) as (url, got):
         alerts = Alerts(memory_factory(alert_webhook=url).app.context.settings.alert_webhook)
         alerts.report_findings("verification", "votes", None, ["GAP"])

@@ -48,7 +48,8 @@ def test_run_without_a_mark_outside_the_database_is_ignored(voted: Memory, incre
 def test_incremental_mark_cannot_forge_a_full_run(voted: Memory) -> None:
     run_checks_once(voted)
     forge(voted, 0)
-    home, database = voted.home, voted.path
+    home = voted.home
+    database = voted.path
     longer_ago = times.to_stored("2020-01-01T00:00:00Z")
 
     def change(kept: outside.VerifiedState) -> outside.VerifiedState:

@@ -49,12 +49,15 @@ class VoteLog:
 
     def __init__(self, folder: Path, *, policy: Policy = WEIGHTED, origin: str = "cortex/votes/n/i") -> None:
         folder.mkdir(parents=True, exist_ok=True)
-        self.path, self.home = folder / "votes.db", folder / "home"
+        self.path = folder / "votes.db"
+        self.home = folder / "home"
         self.tx = apsw.Connection(str(self.path))
         self.tx.execute("PRAGMA synchronous = OFF").fetchall()
         migrate.create_tables(self.tx)
         self.node_key = NodeKey(folder / "node.key")
-        self.origin, self.at, self.admin = origin, START, derive_key("admin")
+        self.origin = origin
+        self.at = START
+        self.admin = derive_key("admin")
         self.keys: dict[str, SigningKey] = {}
         self._number = 0
         genesis = self.event(events.Genesis, policy=policy, vkey=self.node_key.vkey(origin), key=public(self.admin))
@@ -138,11 +141,13 @@ class VoteLog:
 
     def add_key(self, name: str, number: int = 1) -> Applied:
         """Add a key for another device. The agent signs with it from now on."""
-        old_key, self.keys[name] = self.keys[name], derive_key(name, number)
+        old_key = self.keys[name]
+        self.keys[name] = derive_key(name, number)
         return self._key(name, "add", old_key, self.keys[name])
 
     def rotate(self, name: str, number: int = 1) -> Applied:
-        old_key, self.keys[name] = self.keys[name], derive_key(name, number)
+        old_key = self.keys[name]
+        self.keys[name] = derive_key(name, number)
         return self._key(name, "rotate", old_key, self.keys[name])
 
     def _key(self, name: str, op: str, by: SigningKey, key: SigningKey) -> Applied:
@@ -170,7 +175,8 @@ class VoteLog:
         )
 
     def rotate_admin(self, number: int = 1) -> Applied:
-        old_key, self.admin = self.admin, derive_key("admin", number)
+        old_key = self.admin
+        self.admin = derive_key("admin", number)
         event = self.event(events.AdminRotated, key=public(old_key), new=public(self.admin))
         return self.put(self.signed(event, old_key, self.admin))
 

@@ -30,9 +30,11 @@ from cortex.votes.keys.admin_key import PASSPHRASE_MEMORY_BYTES_MAX, PASSPHRASE_
 
 CHUNK_BYTES = 1 << 20
 # 64 MiB fits a small device. Using more passes than libsodium's "moderate" preset partly offsets the lower memory.
-KDF_PASSES, KDF_MEMORY_BYTES = 8, 64 << 20
+KDF_PASSES = 8
+KDF_MEMORY_BYTES = 64 << 20
 # These costs fit a 128 MB device that is also running a server.
-EDGE_KDF_PASSES, EDGE_KDF_MEMORY_BYTES = 16, 16 << 20
+EDGE_KDF_PASSES = 16
+EDGE_KDF_MEMORY_BYTES = 16 << 20
 
 _FAMILY = b"cortex-backup/"
 _MAGIC = _FAMILY + b"v1\n"
@@ -84,7 +86,8 @@ def decrypt_files(
     Do not trust the files until this function returns. Raises Unauthenticated for a wrong passphrase, Corrupt for a
     damaged or truncated archive, and OSError.
     """
-    archive, current = ChunkReader(chunks, source), None
+    archive = ChunkReader(chunks, source)
+    current = None
     with closing(chunks):
         for tag, data in _read_frames(archive, passphrase):
             if tag == _NAME:
@@ -97,7 +100,8 @@ def decrypt_files(
 
 
 def _read_frames(file: ChunkReader, passphrase: str) -> Iterator[tuple[int, bytes]]:
-    state, tag = _read_header(file, passphrase), None
+    state = _read_header(file, passphrase)
+    tag = None
     while tag != _END:
         damaged = Corrupt(f"{file.name} is damaged after byte {file.position} (the passphrase is right)", _HINT)
         length = int.from_bytes(_read_exactly(file, 4), "big")

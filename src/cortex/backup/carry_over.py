@@ -494,7 +494,8 @@ class CarryOver:
         return structs.replace(fact, project=self._former_projects.get(fact.project, fact.project))
 
     def _record_change(self, tx: Tx, change: Callable[[Tx, chain.LogAppender], object]) -> None:
-        at, actor = times.now(), get_default_actor(self._settings)
+        at = times.now()
+        actor = get_default_actor(self._settings)
         key = NodeKey(self._settings.node_key_path)
         log = chain.LogAppender(checkpoint_signing.ensure_log(tx, key, at=at, actor=actor))
         log.begin(at, actor)

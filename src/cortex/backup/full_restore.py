@@ -143,7 +143,8 @@ def _adapt_config(settings: Settings, staged: dict[str, Path], unset: list[str],
     """Replace the old machine's paths in the staged settings with this machine's, and return the changes."""
     local = _read_config(settings.home / CONFIG_FILE)
     saved = _read_config(staged[_CONFIG]) if _CONFIG in staged else local
-    adapted, changes = dict(saved), []
+    adapted = dict(saved)
+    changes = []
     for setting in full_backup.PATH_SETTINGS:
         path = f"keys/{setting.name}" if setting.name in unset else local.get(setting.key)
         if path != saved.get(setting.key):

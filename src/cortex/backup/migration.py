@@ -93,9 +93,11 @@ def _convert_cortex4(connection: Tx, settings: Settings, result: Migrated, progr
     shutil.rmtree(folder, ignore_errors=True)  # A killed migration may have left this folder.
     folder.mkdir(mode=0o700)
     try:
-        old, new = folder / "old.db", folder / "new.db"
+        old = folder / "old.db"
+        new = folder / "new.db"
         backup.copy_to(connection, old)
-        report, skipped_tables = _import_copy(settings, old, new, progress), _list_uncovered_tables(connection)
+        report = _import_copy(settings, old, new, progress)
+        skipped_tables = _list_uncovered_tables(connection)
         names = (Path(f"{path}.v4.bak{f'.{number}' if number else ''}") for number in itertools.count())
         backup_path = old.rename(next(name for name in names if not os.path.lexists(name)))
         sync_folder(path.parent)

@@ -16,7 +16,8 @@ from cortex.errors import Unavailable
 @contextmanager
 def make_work_folder(database: Path) -> Iterator[Path]:
     """Yield a folder that only its owner can access, locked while it is in use."""
-    place, prefix = database.parent, f".{database.name}."
+    place = database.parent
+    prefix = f".{database.name}."
     finish_restore(database)
     with ExitStack() as stack:
         try:

@@ -296,7 +296,9 @@ class AliasFinder:
 
 class _AliasLoader:
     def __init__(self, spec: "ModuleSpec", targets: list[str]) -> None:
-        self._spec, self._file_loader, self._targets = spec, spec.loader, targets
+        self._spec = spec
+        self._file_loader = spec.loader
+        self._targets = targets
         self._renamed = RENAMED_CLASSES.get(spec.name.removeprefix(_PREFIX), {})
 
     def create_module(self, _spec: "ModuleSpec") -> None:

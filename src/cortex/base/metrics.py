@@ -59,8 +59,10 @@ class Distribution:
     def read(self) -> tuple[list[tuple[float, int]], float]:
         """Return each bound (the last is infinite) with its cumulative count, and the sum of all values."""
         with _changing:
-            counts, total = list(self._counts), self._sum
-        below, buckets = 0, []
+            counts = list(self._counts)
+            total = self._sum
+        below = 0
+        buckets = []
         for bound, count in zip((*self._bounds, float("inf")), counts, strict=True):
             below += count
             buckets.append((bound, below))

@@ -90,7 +90,8 @@ def stop(home: Path, seconds: float = STOP_SECONDS) -> list[int]:
 
 def await_start(home: Path) -> None:
     """Wait until a starting process accepts connections, so that it can be stopped."""
-    files, deadline = locate_files(home), time.monotonic() + STARTING_SECONDS
+    files = locate_files(home)
+    deadline = time.monotonic() + STARTING_SECONDS
     with suppress(OSError):  # no process was ever started
         while time.monotonic() < deadline and (_is_starting(files, _list_starts(files)) or files.is_running()):
             if (connection := channel.connect(files.address)) is not None:

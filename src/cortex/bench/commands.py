@@ -32,14 +32,19 @@ from cortex.integrations.hooks import error_log
 from cortex.ops.search.embed import EmbedFacts
 from cortex.retrieval.embed import choose
 
-_FILES, _FILES_QUICK = 1_500, 6
-_ROUNDS, _ROUNDS_QUICK = 20, 1
+_FILES = 1_500
+_FILES_QUICK = 6
+_ROUNDS = 20
+_ROUNDS_QUICK = 1
 # The code worker starts its deferred work after a second without requests.
-_IDLE_SECONDS, _IDLE_SECONDS_QUICK = 2.0, 0.05
+_IDLE_SECONDS = 2.0
+_IDLE_SECONDS_QUICK = 0.05
 _START_SECONDS_MAX = 60
 _COMMAND_SECONDS_MAX = 300
-_MCP_MB_MAX, _RESIDENT_MB_MAX = 110, 160
-_FOLLOWED_FILES, _FOLLOWED_FILES_QUICK = 1_000, 3
+_MCP_MB_MAX = 110
+_RESIDENT_MB_MAX = 160
+_FOLLOWED_FILES = 1_000
+_FOLLOWED_FILES_QUICK = 3
 _FOLLOWING_RATIO_MAX = 1.1
 _MB_PER_MIB = 1.048576
 # A command that imports one of these modules ran locally instead of in the resident process.
@@ -129,7 +134,8 @@ def _fill_memory(user: _User, size: int) -> str | None:
     """
     user.run([*CORTEX, "init"])
     status = user.read_json("status")
-    path, projects = Path(status["path"]), {corpus.make_project_name(0): status["project"]}
+    path = Path(status["path"])
+    projects = {corpus.make_project_name(0): status["project"]}
     texts = [replace(text, project=projects.get(text.project, text.project)) for text in corpus.generate_facts(size)]
 
     async def store(app: App) -> None:
@@ -234,7 +240,8 @@ def _measure_user(user: _User, rows: list[_Row], label: str, rounds: int, no_mod
 
 def _measure_following(user: _User, hook: _Row, label: str, rounds: int) -> Figure:
     """Measure the start hook with unchanged followed files, as a multiple of its time if they are only imported."""
-    name, target = f"start hook following 1000 files, {label}: CPU", figures.at_most(_FOLLOWING_RATIO_MAX)
+    name = f"start hook following 1000 files, {label}: CPU"
+    target = figures.at_most(_FOLLOWING_RATIO_MAX)
     is_quick = rounds == _ROUNDS_QUICK
     notes = user.home.with_name(f"{user.home.name}-notes")
     for number, text in enumerate(corpus.generate_facts(_FOLLOWED_FILES_QUICK if is_quick else _FOLLOWED_FILES)):
@@ -252,7 +259,8 @@ def _measure_following(user: _User, hook: _Row, label: str, rounds: int) -> Figu
         user.run([*CORTEX, "import", "--follow", "--yes", str(notes)])
         if not user.read_json("document", "list")["followed"]:
             raise Unavailable("the files are not followed")
-        followed, ratios = Path(f"{user.read_json('status')['path']}.followed"), []
+        followed = Path(f"{user.read_json('status')['path']}.followed")
+        ratios = []
         process_tree.wait_until_idle(_IDLE_SECONDS_QUICK if is_quick else _IDLE_SECONDS)
         for _ in range(3 * rounds):  # the difference is small, so it needs more samples
             with_ms = time_hook()
@@ -296,7 +304,9 @@ def _measure_row(user: _User, row: _Row, name: str, rounds: int, resident: int |
         return process_tree.wait_until_idle(_IDLE_SECONDS_QUICK if rounds == _ROUNDS_QUICK else _IDLE_SECONDS)
 
     background_before_ms = read_background_ms()
-    bare_ms, client_ms, walls_ms = [], [], []
+    bare_ms = []
+    client_ms = []
+    walls_ms = []
     for number in range(1, rounds + 1):
         bare_ms.append(_time_command(user, build_python_command("-c", "pass"), b"")[0])
         cpu_ms, wall_ms = _time_command(user, row.build_words(number), row.build_input(number))

@@ -34,7 +34,8 @@ def read_background_cpu_ms() -> float:
             fields = (folder / "stat").read_bytes().rpartition(b")")[2].split()  # Starts at field 3 of proc(5).
             waited_ticks[int(folder.name)] = int(fields[13]) + int(fields[14])
             children[int(fields[1])].append(int(folder.name))
-    total_ms, pending = 0.0, children[os.getpid()]
+    total_ms = 0.0
+    pending = children[os.getpid()]
     while pending:
         pid = pending.pop()
         total_ms += _read_cpu_ms(pid) + waited_ticks[pid] * 1e3 / os.sysconf("SC_CLK_TCK")
@@ -44,7 +45,8 @@ def read_background_cpu_ms() -> float:
 
 def wait_until_idle(idle_seconds: float) -> float:
     """Wait until the background processes have been idle for `idle_seconds`, and return their CPU time."""
-    deadline, before_ms = time.monotonic() + _BUSY_SECONDS_MAX, read_background_cpu_ms()
+    deadline = time.monotonic() + _BUSY_SECONDS_MAX
+    before_ms = read_background_cpu_ms()
     if not before_ms:
         return 0.0
     while time.monotonic() < deadline:

@@ -46,14 +46,18 @@ BENCH_CODE_SECONDS = 3_600
 # The disk space for one generated file, across several checkouts and the index.
 BENCH_CODE_FILE_BYTES = 64 << 10
 
-_FACTS, _FACTS_QUICK = (10_000, 100_000), (200,)
-_FILES, _FILES_QUICK = (1_500, 15_000), (60,)
+_FACTS = (10_000, 100_000)
+_FACTS_QUICK = (200,)
+_FILES = (1_500, 15_000)
+_FILES_QUICK = (60,)
 # Some suites override the default numbers of facts to search and of entries to verify.
 _FACTS_OF = MappingProxyType({"commands": (5_000,), "edge": (10_000,)})
-_ENTRIES, _ENTRIES_QUICK = (10_000, 100_000), (200,)
+_ENTRIES = (10_000, 100_000)
+_ENTRIES_QUICK = (200,)
 _ENTRIES_OF = MappingProxyType({"ledger": (10_000, 1_000_000), "edge": (1_000_000,)})
 # Appends are timed at these log sizes and at the verified sizes, to check that they do not slow down.
-_APPENDED, _APPENDED_QUICK = (1, 1_000, 100_000), (1,)
+_APPENDED = (1, 1_000, 100_000)
+_APPENDED_QUICK = (1,)
 _PEERS = MappingProxyType({"memory": peers.PEERS, "vectors": peers.VECTOR_PEERS, "applications": products.PEERS})
 # The options that each suite accepts. All suites accept `suite` and `quick`.
 _SUITE_OPTIONS = MappingProxyType(
@@ -104,7 +108,8 @@ def run(
 
 
 def _run_suite(options: Options, progress: Progress) -> Benchmark:
-    started_at, started = times.now(), time.monotonic()
+    started_at = times.now()
+    started = time.monotonic()
     versions = {name: peers.find_version(name) for name in options.against}
     cortex_steps = steps.select_steps(_STEP_LISTERS[options.suite](options), options.only)
     peer_steps = {

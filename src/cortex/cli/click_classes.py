@@ -75,7 +75,8 @@ def _make_global_option(name: str) -> click.Option:
 
 def _record_global_option(ctx: click.Context, parameter: click.Parameter, value: object) -> None:
     if value is not None and parameter.name is not None and _is_explicit(ctx, parameter.name):
-        values, name = ctx.meta.setdefault(_GLOBALS_META_KEY, {}), parameter.name.removeprefix("global_")
+        values = ctx.meta.setdefault(_GLOBALS_META_KEY, {})
+        name = parameter.name.removeprefix("global_")
         if values.get(name, value) != value and not ctx.resilient_parsing:
             _warn_of_repetition(parameter)
         values[name] = value

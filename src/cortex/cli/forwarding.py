@@ -39,7 +39,9 @@ def admit_operation(settings: Settings, operation: Operation, request: Request[A
 
 async def await_interruptibly(work: Awaitable[T]) -> T:
     """Await `work`. Raise RunLocally if the client of a forwarded command disconnects, for example on Ctrl-C."""
-    loop, task, current = asyncio.get_running_loop(), asyncio.current_task(), invocation.CURRENT.get()
+    loop = asyncio.get_running_loop()
+    task = asyncio.current_task()
+    current = invocation.CURRENT.get()
     assert task is not None
     try:
         with current.on_interrupt(lambda: loop.call_soon_threadsafe(task.cancel)):

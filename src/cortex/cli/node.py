@@ -104,7 +104,8 @@ async def _serve_database(
         await _start_mirror(app, stack)
         await _prepare_api_keys(app, note)
         stack.enter_context(_schedule_backups(settings, mcp_alone=mcp_alone))
-        authenticator, access = Authenticator(app), AccessLog()
+        authenticator = Authenticator(app)
+        access = AccessLog()
         mcp = Mcp(app, authenticator)
         with traces.enable_tracing() as traced, ExitStack() as serving_stack:
 

@@ -113,7 +113,8 @@ def preview_clone(settings: Settings, remote_name: str | None, *, as_json: bool)
 
 def follow_clone(settings: Settings, remote_name: str | None, *, as_json: bool) -> int:
     with closing(_open_clone()) as git:
-        project, before = _name_project(settings), team_offer.find_followed(settings, git.root)
+        project = _name_project(settings)
+        before = team_offer.find_followed(settings, git.root)
         try:
             remote = _choose_remote(git, before, remote_name)
         except NotFound:  # the agreed remote is gone

@@ -20,7 +20,8 @@ from cortex.errors import Unavailable
 # Pieces of text, each with a flag for bold.
 Spans = list[tuple[str, bool]]
 
-_BOLD, _PLAIN = "\x1b[1m", "\x1b[0m"
+_BOLD = "\x1b[1m"
+_PLAIN = "\x1b[0m"
 
 
 @dataclass(frozen=True)
@@ -130,16 +131,23 @@ def wrap(text: str, width: int, indent: str = "") -> list[str]:
     Lines break at spaces. A word that is longer than a whole line is split.
     """
     room = max(1, width - count_cells(indent))
-    lines, current, left = [], "", width
+    lines = []
+    current = ""
+    left = width
     for gap, word in re.findall(r"( *)([^ ]+)", text):
         rest = gap + word
         if current and count_cells(rest) > left and (count_cells(word) <= room or left <= len(gap) + 1):
             lines.append(current)
-            current, left, rest = indent, room, word
+            current = indent
+            left = room
+            rest = word
         while count_cells(rest) > left and len(taken := _take_prefix(rest, left) or rest[0]) < len(rest):
             lines.append(current + taken)
-            current, left, rest = indent, room, rest[len(taken) :]
-        current, left = current + rest, left - count_cells(rest)
+            current = indent
+            left = room
+            rest = rest[len(taken) :]
+        current = current + rest
+        left = left - count_cells(rest)
     return [*lines, current]
 
 

@@ -30,7 +30,8 @@ async def add(local_signer: LocalSigner, request: AddAgent) -> AgentChange:
     origin = await local_signer.fetch_origin()
     if origin is None:
         head = await local_signer.call(InitVoteLog())
-        origin, log_notes = head.origin, head.notes
+        origin = head.origin
+        log_notes = head.notes
     if request.key is not None:
         path = Path(request.key)
         key = make_signer(await asyncio.to_thread(agent_keys.import_key, path, request.name, origin), "agent", path)

@@ -100,7 +100,9 @@ class Client:
         project: str | None = None,
     ) -> None:
         assert settings.url is not None, "the client needs a server URL"
-        self._settings, self._cwd, self._face = settings, cwd, face
+        self._settings = settings
+        self._cwd = cwd
+        self._face = face
         self._project = project or get_default_project(settings, cwd)
         # A server on the same database routes private requests itself, and a user's view has no private facts.
         self._may_route = not (same_machine or is_user_project(self._project))
@@ -114,7 +116,8 @@ class Client:
         self._host = urlsplit(self._url).netloc
         # Headers that override those of the connection pool.
         self._headers: dict[str, str] = {}
-        is_local, secure = is_loopback_url(self._url), self._url.lower().startswith("https:")
+        is_local = is_loopback_url(self._url)
+        secure = self._url.lower().startswith("https:")
         self.warning: str | None = None
         if settings.key is not None and not is_local and not secure:
             self.warning = (
@@ -352,7 +355,8 @@ class Client:
     async def _wait_for_response(self, work: Coroutine[Any, Any, StatusAndBody], progress: Progress) -> StatusAndBody:
         label = f"waiting for {self._host}"
         progress_timer = asyncio.get_running_loop().call_later(CLIENT_QUIET_SECONDS, progress, 0, 0, label)
-        request_task, watchdog = asyncio.ensure_future(work), asyncio.ensure_future(self._wait_until_unresponsive())
+        request_task = asyncio.ensure_future(work)
+        watchdog = asyncio.ensure_future(self._wait_until_unresponsive())
         try:
             await asyncio.wait({request_task, watchdog}, return_when=asyncio.FIRST_COMPLETED)
             if request_task.done():
@@ -425,7 +429,8 @@ class Client:
         sent = RequestFiles(operation, http_call.fields, self._project, uploads)
         with ResponseFiles(operation, http_call.fields, emit) as received:
             http_call.fields.update({name: str(target.absolute()) for name, target in received.targets.items()})
-            options, headers = _build_request_options(http_call), {"accept": received.accept}
+            options = _build_request_options(http_call)
+            headers = {"accept": received.accept}
             if sent.files:
                 multipart = MultipartWriter("form-data")
                 options = {"content": sent.stream_body(multipart, progress)}

@@ -49,7 +49,9 @@ class _NodeTarget:
     ) -> None:
         self._project = project
         self._settings = settings
-        self._ask, self._request, self._progress = ask, request, progress
+        self._ask = ask
+        self._request = request
+        self._progress = progress
         self._names: set[str] | None = None
         self.last_report: ImportReport | None = None
 
@@ -109,7 +111,8 @@ def _group_sources(sources: Sequence[SourceFile]) -> Iterator[list[SourceFile]]:
         is_full = len(group) == CLIENT_IMPORT_FILES or total + size > CLIENT_IMPORT_BYTES
         if group and (is_full or source.format != group[0].format):
             yield group
-            group, total = [], 0
+            group = []
+            total = 0
         group.append(source)
         total += size
     if group:

@@ -82,7 +82,8 @@ class MemoryLifetime:
 
     def close(self) -> None:
         with self._changing, self._cleanup:
-            app, self.app = self.app, None
+            app = self.app
+            self.app = None
             self.is_closed = True
             _unclosed.discard(self)
             try:

@@ -21,7 +21,8 @@ async def resubmit(local_signer: LocalSigner, request: ResubmitVotes) -> Resubmi
     if not request.receipts:
         return None
     paths = [fields.parse_path(name) for name in request.receipts]
-    tally, present = ResubmitTally(), 0
+    tally = ResubmitTally()
+    present = 0
     for stored in await asyncio.to_thread(list_ballots_in_order, paths):
         proof = await _fetch_proof(local_signer, stored.receipt.id)
         if proof is not None and proof.leaf == stored.receipt.leaf:

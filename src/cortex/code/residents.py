@@ -56,7 +56,8 @@ class ResidentSlot:
 
     def close(self) -> None:
         """Close the resource. The caller must hold the lock."""
-        resident, self.resident = self.resident, None
+        resident = self.resident
+        self.resident = None
         if resident is not None:
             try:
                 resident.close()

@@ -100,12 +100,14 @@ def keep_content(tx: Tx, blob: str, content: bytes, similar: str | None = None) 
     """Store a blob's content if it is new. Reuse the compression base of a `similar` blob if that saves enough."""
     if has_content(tx, blob):
         return
-    data, base = compress(content), None
+    data = compress(content)
+    base = None
     if candidate := tx.execute("SELECT coalesce(base, oid) FROM content WHERE oid = ?", (similar,)).get:
         with suppress(Corrupt):  # a corrupt old version must not prevent storing new ones
             difference = compress(content, read_content(tx, candidate) or b"")
             if len(difference) < len(data) * _DIFFERENCE_SHARE_MAX:
-                data, base = difference, candidate
+                data = difference
+                base = candidate
     tx.execute("INSERT INTO content (oid, size, data, base) VALUES (?, ?, ?, ?)", (blob, len(content), data, base))
 
 

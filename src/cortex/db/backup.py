@@ -16,7 +16,8 @@ from cortex.errors import Corrupt
 # With a rollback journal instead of a write-ahead log, the copy is a single file.
 _SINGLE_FILE = "PRAGMA journal_mode = DELETE"
 # Two bytes of the SQLite header specify whether the database uses a write-ahead log.
-_JOURNAL_MODE_OFFSET, _ROLLBACK_JOURNAL = 18, b"\1\1"
+_JOURNAL_MODE_OFFSET = 18
+_ROLLBACK_JOURNAL = b"\1\1"
 # Only backups have these tables. They store the workspace databases and the private database as chunks.
 PACKED_WORK_FILES = "CREATE TABLE packed_work_file (workspace TEXT NOT NULL, data BLOB NOT NULL) STRICT"
 PACKED_PRIVATE_FILE = "CREATE TABLE packed_private_file (data BLOB NOT NULL) STRICT"

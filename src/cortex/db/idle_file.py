@@ -20,7 +20,8 @@ _VERSIONS = slice(18, 20)
 
 class _CheckedFile(apsw.VFSFile):
     def __init__(self, name: apsw.URIFilename, flags: list[int]) -> None:
-        self._path, self._stamp = name.filename(), name.uri_parameter("stamp")
+        self._path = name.filename()
+        self._stamp = name.uri_parameter("stamp")
         super().__init__("", name, flags)
 
     def xRead(self, amount: int, offset: int) -> bytes:  # noqa: N802 - SQLite's name

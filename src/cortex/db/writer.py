@@ -178,7 +178,8 @@ class Writer:
         attempt: Callable[[Tx, Iterable[WriteJob]], Iterator[JobResult]],
     ) -> list[JobResult]:
         connection = self._begin()
-        started, at_ns = time.perf_counter(), time.time_ns()
+        started = time.perf_counter()
+        at_ns = time.time_ns()
         outcomes = list(attempt(connection, jobs))
         # If every operation failed, nothing changed and a commit would only cost an fsync.
         if succeeded := sum(outcome.error is None for outcome in outcomes):
@@ -273,7 +274,8 @@ class Writer:
                 self._drop_connection()
 
     def _drop_connection(self) -> None:
-        connection, self._connection = self._connection, None
+        connection = self._connection
+        self._connection = None
         if connection is not None:
             try:
                 connection.close()

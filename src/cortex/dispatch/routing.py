@@ -162,7 +162,8 @@ async def _look_up_shown_facts(both: BothFiles, request: Any) -> Any:
 
 
 async def _verify(both: BothFiles, request: Any) -> Any:
-    shared, private = await both.shared(request), await both.private(request)
+    shared = await both.shared(request)
+    private = await both.private(request)
     summed = ("logs", "findings", "more_findings", "entries", "revisions", "erased", "unchecked")
     sums = {name: getattr(shared, name) + getattr(private, name) for name in summed}
     return structs.replace(shared, ok=shared.ok and private.ok, **sums)

@@ -17,7 +17,10 @@ _DELIMITER = re.compile(r"\s*+(?:[-*+] )?((?i:#\+begin_(?:src|example)))|(-{4,}+
 def refuse(path: Path, lines: Iterable[tuple[int, str | None]], *, is_table: bool = False) -> None:
     """Raise Invalid if the numbered lines have a conflict outside code blocks, or outside a table's quoted cells."""
     suffix = path.suffix.lower()
-    start, has_middle, closer, previous = 0, False, "", ""
+    start = 0
+    has_middle = False
+    closer = ""
+    previous = ""
     for number, text in lines:
         line = text or ""
         marker = _MARKER.fullmatch(line)

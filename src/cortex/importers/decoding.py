@@ -75,7 +75,8 @@ def find_unicode_codec(head: bytes) -> str | None:
     if marked := next((codec for mark, codec in _MARKS.items() if head.startswith(mark)), None):
         return marked
     head = head[:_SAMPLE_BYTES]
-    even, odd = head[::2].count(0), head[1::2].count(0)
+    even = head[::2].count(0)
+    odd = head[1::2].count(0)
     if len(head) % 2 or max(even, odd) < max(2, len(head) // 50, 4 * min(even, odd)):
         return None
     codec = "utf-16-le" if odd > even else "utf-16-be"

@@ -98,10 +98,8 @@ def discover(
     here: NamingContext, mark_shared: Callable[[list[Discovered]], list[Discovered]] = list
 ) -> tuple[list[Discovered], list[SkippedFile]]:
     """Return the files to import for this user and folder, in a stable order. Also return the skipped files."""
-    candidates, skipped = (
-        [each for own in _USER_FILES for each in _find_user_files(here.home, *own, project_detection.USER)],
-        list[SkippedFile](),
-    )
+    candidates = [each for own in _USER_FILES for each in _find_user_files(here.home, *own, project_detection.USER)]
+    skipped = list[SkippedFile]()
     if here.root is not None:
         kind, client, pattern = _NOTES
         checkout = project_detection.find_checkout(here.root, home=here.home)
@@ -140,9 +138,11 @@ def find_vanished_documents(
             continue
         if here.root in path.parents:
             within = path.relative_to(trees[0])
-            is_discoverable, places = classify_path(within.as_posix()) is not None, [tree / within for tree in trees]
+            is_discoverable = classify_path(within.as_posix()) is not None
+            places = [tree / within for tree in trees]
         else:
-            is_discoverable, places = _is_user_file(path, here.home), [path]
+            is_discoverable = _is_user_file(path, here.home)
+            places = [path]
         if is_discoverable and (str(path) in skipped_paths or all(map(files.is_missing, places))):
             vanished[name] = path
     return vanished
@@ -260,9 +260,11 @@ def _filter_importable(candidates: list[Discovered], skipped: list[SkippedFile])
         try:
             reason = _find_skip_reason(candidate, known)
         except CortexError as error:
-            reason, unread = error.message, True
+            reason = error.message
+            unread = True
         except OSError as error:
-            reason, unread = f"it cannot be read ({error.strerror})", True
+            reason = f"it cannot be read ({error.strerror})"
+            unread = True
         if reason is None:
             importable.append(candidate)
         else:
@@ -279,7 +281,8 @@ def _find_skip_reason(candidate: Discovered, known: dict[Path | bytes, Path]) ->
         return reason
     files.check_size(candidate.path)
     data = files.read_whole(candidate.path, limits.IMPORT_MARKDOWN_BYTES_MAX)
-    place, digest = project_detection.resolve_path(candidate.path), hashlib.sha256(data).digest()
+    place = project_detection.resolve_path(candidate.path)
+    digest = hashlib.sha256(data).digest()
     for mark, same in ((place, "links to"), (digest, "has the same content as")):
         if mark in known:
             return f"it {same} {Path(os.path.relpath(known[mark], candidate.path.parent)).as_posix()}"

@@ -15,5 +15,6 @@ def split_words(text: str) -> frozenset[str]:
 
 
 def are_alike(first: str, second: str) -> bool:
-    ours, theirs = split_words(first), split_words(second)
+    ours = split_words(first)
+    theirs = split_words(second)
     return 2 * len(ours & theirs) >= LIKENESS_MIN * (len(ours) + len(theirs))

@@ -36,7 +36,8 @@ def _read_paragraphs(path: Path, codec: str | None) -> Iterator[_Paragraph | Ski
         # A file without blank lines is split at a line end, so that it is never loaded into memory whole.
         if pending and (line is None or not line.strip() or chars > IMPORT_PARAGRAPH_CHARS_MAX):
             yield _Paragraph(first, "\n".join(pending))
-            pending, chars = [], 0
+            pending = []
+            chars = 0
         if line is None:
             yield Skip(f"line {number}", f"the line has more than {limits.IMPORT_LINE_BYTES_MAX} bytes")
         elif line.strip():

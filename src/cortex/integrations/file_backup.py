@@ -76,7 +76,8 @@ def save(home: Path, target: Path, before: bytes | None, after: bytes, folders: 
 
     `private` is true for a user's file and false for a project's.
     """
-    copy, previous = locate_copy(home, target), _load_record(home, target)
+    copy = locate_copy(home, target)
+    previous = _load_record(home, target)
     copy.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
     if before is not None:
         files.replace_atomically(copy, before)

@@ -145,7 +145,8 @@ def _locate_config(scope: _Scope) -> Path | None:
     if named := os.environ.get("GIT_CONFIG_GLOBAL"):
         return Path(named).resolve()
     home = Path(os.environ.get("HOME") or Path.home())
-    usual, in_xdg = home / ".gitconfig", Path(os.environ.get("XDG_CONFIG_HOME") or home / ".config", "git", "config")
+    usual = home / ".gitconfig"
+    in_xdg = Path(os.environ.get("XDG_CONFIG_HOME") or home / ".config", "git", "config")
     return (in_xdg if in_xdg.exists() and not usual.exists() else usual).resolve()
 
 

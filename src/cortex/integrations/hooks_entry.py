@@ -71,7 +71,8 @@ def build_hooks_edit(host: ClientProgram, path: Path, launch: LaunchCommand) -> 
             return text
         after = json_edit.remove_empty(after, before, top)
         # Remove `version` with the hooks, unless the user has added hooks that need it.
-        remaining, original = json_edit.get_value(json_edit.parse(after), top), get_members(json_edit.parse(before))
+        remaining = json_edit.get_value(json_edit.parse(after), top)
+        original = get_members(json_edit.parse(before))
         owns_version = (
             hooks.version is not None
             and "version" not in original
@@ -124,7 +125,8 @@ def _build_list_edit(host: ClientProgram, hooks: Hooks, path: Path, launch: Laun
         if not _find_listed_hooks(text):
             return text
         text = json_edit.remove_empty(_remove_listed_hooks(text), before, ("hooks",))
-        remaining, original = get_members(json_edit.parse(text)), get_members(json_edit.parse(before))
+        remaining = get_members(json_edit.parse(text))
+        original = get_members(json_edit.parse(before))
         owns_version = "version" not in original and remaining.get("hooks") == original.get("hooks")
         return json_edit.remove_value(text, ("version",)) if owns_version else text
 

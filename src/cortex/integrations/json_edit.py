@@ -56,7 +56,8 @@ def parse(text: str, form: Form = "commas") -> Json:
     try:
         document: Json = json.loads(strict)
     except json.JSONDecodeError as error:
-        fault, hint = error.msg, "fix that line"
+        fault = error.msg
+        hint = "fix that line"
         with suppress(ValueError, RecursionError):
             json.loads(source.plain)
             extra = "comment" if strict.startswith("/", error.pos) else "trailing comma"
@@ -121,7 +122,8 @@ def set_value(text: str, path: Place, value: Json) -> str:
 
 def remove_value(text: str, path: Place) -> str:
     source = _prepare_source(text)
-    begin, items = _skip_space(source.plain, 0), list[_Item]()
+    begin = _skip_space(source.plain, 0)
+    items = list[_Item]()
     for depth, step in enumerate(path):
         items = _list_items(source.plain, begin)
         item = _find_item(items, step)
@@ -207,7 +209,8 @@ def nest_value(path: Place, value: Json) -> Json:
 
 
 def _append_item(source: _Source, begin: int, items: list[_Item], step: Step, value: Json) -> str:
-    text, newline = source.text, detect_line_end(source.text)
+    text = source.text
+    newline = detect_line_end(source.text)
     name = f"{json.dumps(step, ensure_ascii=False)}: " if isinstance(step, str) else ""
     inline = _is_inline(source, begin, items)
     if not items:
@@ -241,7 +244,8 @@ def _append_item(source: _Source, begin: int, items: list[_Item], step: Step, va
 
 
 def _remove_item(source: _Source, begin: int, items: list[_Item], index: int) -> str:
-    text, item = source.text, items[index]
+    text = source.text
+    item = items[index]
     comma = _skip_space(source.bare, item.end)
     followed = source.bare[comma] == ","
     stop = comma + 1 if followed else item.end

@@ -353,7 +353,8 @@ class _ItemStore(BaseStore):
         self._sweep_minutes = minutes or self._sweep_minutes
         sweeper = TtlSweeper(self._sweep_in_background, self._sweep_minutes)
         # Another thread may have started one in the meantime.
-        previous, self._sweeper = self._sweeper, sweeper
+        previous = self._sweeper
+        self._sweeper = sweeper
         if previous and previous.is_running:
             previous.stop(0)
         return sweeper.finished

@@ -51,8 +51,10 @@ class LaunchCommand(NamedTuple):
 
 
 def build_server_edit(host: ClientProgram, path: Path, launch: LaunchCommand) -> FileEdit:
-    servers, is_strict = host.servers, any(map(path.match, host.servers.strict))
-    form, place = servers.form, (servers.key, SERVER_NAME)
+    servers = host.servers
+    is_strict = any(map(path.match, host.servers.strict))
+    form = servers.form
+    place = (servers.key, SERVER_NAME)
     parse = partial(config_syntax.parse, form="json" if is_strict else form)
 
     def put(text: str) -> str:
@@ -61,12 +63,14 @@ def build_server_edit(host: ClientProgram, path: Path, launch: LaunchCommand) ->
         # The set `all` has about a hundred tools, which are too many to send with every request.
         if "all" not in list_tool_sets(entry, launch.tool_sets):
             entry |= {name: value for name, value in servers.visible.items() if name not in entry}
-        entry, text = _rename_fields(servers, entry), _add_wait(host, text)
+        entry = _rename_fields(servers, entry)
+        text = _add_wait(host, text)
         return text if entry == old else _write_entry(servers, text, entry)
 
     def take(text: str, before: str) -> str:
         text = _remove_wait(host, text)
-        old, earlier = json_edit.get_value(parse(text), place), json_edit.get_value(parse(before), place)
+        old = json_edit.get_value(parse(text), place)
+        earlier = json_edit.get_value(parse(before), place)
         if not is_written_by_install(_normalize_entry(servers, old)):
             return text
         if isinstance(earlier, dict):

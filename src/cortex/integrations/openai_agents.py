@@ -182,7 +182,8 @@ def _encode_item(item: dict[str, Any], batch: str, number: int) -> list[tuple[st
     text = _read_message_text(item)
     frame = None if text is None else json_text.encode_text(_replace_message_text(item, ""))
     if text is None or frame is None or len(frame.encode()) > FRAME_BYTES_MAX or json_text.has_surrogate(text):
-        text, frame = json_text.encode_text(item), None
+        text = json_text.encode_text(item)
+        frame = None
     starts = range(0, len(text) or 1, PART_CHARS_MAX)
     meta = _TurnMeta(batch=batch, item=number, parts=len(starts), label=label, frame=frame)
     return [

@@ -8,7 +8,8 @@ from cortex.integrations.json_edit import detect_line_end
 from cortex.integrations.reversible_edit import FileEdit
 from cortex.mcp.initialize import compose_instructions
 
-_BEGIN, _END = "<!-- cortex: begin", "<!-- cortex: end -->"
+_BEGIN = "<!-- cortex: begin"
+_END = "<!-- cortex: end -->"
 _WARNING = " (`cortex install` overwrites this section; add your own text outside it) -->"
 # A section contains no other marker, so a begin marker without an end never matches.
 _SECTION = re.compile(rf"(?:(?<=\n)\r?\n)?(?:# |// )?{_BEGIN}(?:(?!<!-- cortex: ).|(?!))*+{_END}\r?\n?", re.DOTALL)

@@ -96,7 +96,8 @@ async def _test_command(command: TestableCommand, trial: _Trial, gate: asyncio.S
 
 
 async def _create_trial(folder: Path) -> _Trial:
-    home, work = folder / "home", folder / "work"
+    home = folder / "home"
+    work = folder / "work"
     home.mkdir()
     work.mkdir()
     environment = {

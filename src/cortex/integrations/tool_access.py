@@ -29,7 +29,8 @@ Visibility: TypeAlias = Literal["visible", "deferred", "declined", "too_many", "
 _STRICTNESS: tuple[Decision, ...] = ("allow", "ask", "deny")
 _POLICY_DECISIONS: dict[str, Decision] = {"allow": "allow", "ask_user": "ask", "deny": "deny"}
 _KEY_DECISIONS: dict[str, Decision] = {"allow": "allow", "ask": "ask", "confirm": "ask", "deny": "deny"}
-_DEFAULT_MODE_KEY, _AUTOMATIC = "default_tools_approval_mode", "auto"
+_DEFAULT_MODE_KEY = "default_tools_approval_mode"
+_AUTOMATIC = "auto"
 # These clients read per-tool visibility flags. With the set `all`, the server flags its default tools itself.
 _READS_TOOL_MARKS = frozenset({"claude-code"})
 _NEVER_DEFERS = frozenset({"gemini"})
@@ -226,7 +227,8 @@ def _find_in_policies(host: ClientProgram, tool: str, name: str, documents: Mapp
     ranked: list[tuple[float, ToolRule]] = []
     for path, document in documents.items():
         for rule in map(get_members, get_elements(get_value(document, ("rule",)))):
-            decision, priority = _POLICY_DECISIONS.get(str(rule.get("decision"))), rule.get("priority")
+            decision = _POLICY_DECISIONS.get(str(rule.get("decision")))
+            priority = rule.get("priority")
             if decision is not None and isinstance(priority, int) and _matches_policy(rule, tool, name):
                 ranked.append((priority, ToolRule(decision, path)))
         entry = get_members(get_value(document, (host.servers.key, SERVER_NAME)))

@@ -21,9 +21,11 @@ from cortex.integrations.mcp_entry import SERVER_NAME, is_written_by_install
 from cortex.integrations.reversible_edit import FileEdit
 from cortex.settings import project_detection
 
-APPROVAL_KEY, APPROVED = "approval_mode", "approve"
+APPROVAL_KEY = "approval_mode"
+APPROVED = "approve"
 
-_BEGIN, _END = "# cortex: begin", "# cortex: end"
+_BEGIN = "# cortex: begin"
+_END = "# cortex: end"
 _SECTION = re.compile(rf"^{_BEGIN}.*\n(?:(?!# cortex: ).*\n)*{_END}\r?\n?", re.MULTILINE)
 
 
@@ -92,7 +94,8 @@ def build_permissions_edit(host: ClientProgram, path: Path, grant: Grant, projec
 
 def build_list_edit(path: Path, form: Form, place: Keys, adding: Sequence[Json], owned: Sequence[Json]) -> FileEdit:
     """Return an edit that appends `adding` to the list at `place`, and that removes `owned` from it."""
-    editor, parse = config_syntax.choose_editor(form), partial(config_syntax.parse, form=form)
+    editor = config_syntax.choose_editor(form)
+    parse = partial(config_syntax.parse, form=form)
 
     def read_list(text: str) -> list[Json]:
         return get_elements(json_edit.get_value(parse(text), place))
@@ -104,7 +107,8 @@ def build_list_edit(path: Path, form: Form, place: Keys, adding: Sequence[Json],
         return text
 
     def take(text: str, before: str) -> str:
-        after, earlier = text, read_list(before)
+        after = text
+        earlier = read_list(before)
         for name in owned:
             if name in (names := read_list(after)) and name not in earlier:
                 after = editor.remove_value(after, (*place, names.index(name)))
@@ -137,7 +141,8 @@ def _edit_lists(path: Path, approvals: Approvals, grant: Grant, project: Path, f
 
 def _keep_lists_complete(edit: FileEdit, approvals: Approvals) -> FileEdit:
     """Create and remove the three lists together, since the client rejects a file that has only some of them."""
-    editor, parent = config_syntax.choose_editor(approvals.form), approvals.allow[:-1]
+    editor = config_syntax.choose_editor(approvals.form)
+    parent = approvals.allow[:-1]
     empty: dict[str, Json] = {place[-1]: [] for place in (approvals.allow, approvals.ask, approvals.deny)}
 
     def read_lists(text: str) -> Json:

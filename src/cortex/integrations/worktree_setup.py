@@ -15,10 +15,12 @@ from cortex.integrations.reversible_edit import FileEdit
 # These clients copy the git-ignored files listed in `.worktreeinclude`. They share one section of that file.
 COPYING_HOSTS = ("claude-code", "codex")
 
-_BEGIN, _END = "# cortex: begin", "# cortex: end"
+_BEGIN = "# cortex: begin"
+_END = "# cortex: end"
 _SECTION = re.compile(rf"^{_BEGIN}\r?\n(?:/.*\n)*{_END}\r?\n?", re.MULTILINE)
 
-_CURSOR_UNIX, _CURSOR_ANY = "setup-worktree-unix", "setup-worktree"
+_CURSOR_UNIX = "setup-worktree-unix"
+_CURSOR_ANY = "setup-worktree"
 _CURSOR_COPY = (
     'mkdir -p .cursor; cp "$ROOT_WORKTREE_PATH/.cursor/mcp.json" "$ROOT_WORKTREE_PATH/.cursor/hooks.json" .cursor/'
     " || true"

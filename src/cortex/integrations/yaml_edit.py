@@ -75,11 +75,13 @@ def remove_value(text: str, path: Place) -> str:
     """Remove the value at `path`. A collection that loses its last item is written as `{}` or `[]`."""
     if not (trail := _follow_path(text, path)) or len(trail) <= len(path):
         return text
-    parent, item = trail[-2], trail[-1]
+    parent = trail[-2]
+    item = trail[-1]
     items = parent.value.items or []
     if parent.value.inline:
         return _check_edit(_remove_inline(text, items, items.index(item)))
-    start, end = _find_line_start(text, item.key.start), _find_line_end(text, item.value.end)
+    start = _find_line_start(text, item.key.start)
+    end = _find_line_end(text, item.value.end)
     text = text[:start] + text[end:]
     if len(items) == 1 and len(path) > 1:
         colon = _skip_colon(text, parent)
@@ -91,7 +93,8 @@ def remove_empty(text: str, before: str, path: Place) -> str:
     """Remove an empty collection that the text `before` lacked. If `before` had the bare key, keep the key."""
     if not path or get_value(parse(text), path) not in ({}, []) or get_value(parse(before), path) is not None:
         return text
-    parent, trail = get_value(parse(before), path[:-1]), _follow_path(text, path)
+    parent = get_value(parse(before), path[:-1])
+    trail = _follow_path(text, path)
     if isinstance(parent, dict) and path[-1] in parent and len(trail) > len(path):
         return text[: _skip_colon(text, trail[-1])] + text[trail[-1].value.end :]
     return remove_value(text, path)
@@ -113,8 +116,10 @@ def _put_value(text: str, path: Place, value: Json) -> str:
     trail = _follow_path(text, path)
     if not trail:
         return _insert_lines(text, len(text), _format_block(nest_value(path, value), ""))
-    item, rest = trail[-1], path[len(trail) - 1 :]
-    node, value = item.value, nest_value(rest, value)
+    item = trail[-1]
+    rest = path[len(trail) - 1 :]
+    node = item.value
+    value = nest_value(rest, value)
     if rest and node.items is not None:
         if node.inline:
             place = node.items[-1].value.end if node.items else node.end - 1
@@ -163,9 +168,12 @@ def _read_node(event: yaml.Event, events: Iterator[yaml.Event]) -> _Node:
     """Read a value from the parser's events. PyYAML's own nodes would give an alias the offsets of its anchor."""
     assert event.start_mark is not None, "the parser sets the marks"
     items: list[_Item] | None = None
-    start, inline = event.start_mark.index, True
+    start = event.start_mark.index
+    inline = True
     if isinstance(event, yaml.CollectionStartEvent):
-        items, inline, is_mapping = [], bool(event.flow_style), isinstance(event, yaml.MappingStartEvent)
+        items = []
+        inline = bool(event.flow_style)
+        is_mapping = isinstance(event, yaml.MappingStartEvent)
         while not isinstance(event := next(events), yaml.CollectionEndEvent):
             key = _read_node(event, events)
             name = event.value if isinstance(event, yaml.ScalarEvent) else ""

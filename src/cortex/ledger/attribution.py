@@ -64,7 +64,8 @@ def append(tx: Tx, spans: Sequence[KeySpan], node_key: NodeKey) -> None:
         size, hashed = _read_head(tx)
     except (Corrupt, Invalid):
         # Allow the write, but break the chain for good, so that the new signature does not hide the tampering.
-        size, hashed = 0, "broken"
+        size = 0
+        hashed = "broken"
     size = max(size, query_integer(tx, "SELECT ifnull(max(seq), 0) FROM attribution"))
     for span in _merge_adjacent(spans):
         entry_hash = query_value(
@@ -101,7 +102,8 @@ def check(tx: Tx, findings: Findings, remembered: ChainHead, *, incremental: boo
     size, hashed = remembered if incremental else ChainHead()
     is_continued = size == remembered.size
     for row in tx.execute(f"SELECT {_COLUMNS} FROM attribution WHERE ?1 = 0 OR seq > ?1 ORDER BY seq", (size,)):
-        size, hashed = size + 1, _extend_chain(hashed, row)
+        size = size + 1
+        hashed = _extend_chain(hashed, row)
         is_continued = is_continued or (size, hashed) == remembered
     try:
         signed = _read_head(tx)
@@ -146,7 +148,8 @@ def _read_head(tx: Tx) -> ChainHead:
 
 def _list_own_logs(tx: Tx) -> Iterator[chain.LogState]:
     """Yield the active log, then its predecessors. Other logs belong to other nodes, whose keys are not trusted."""
-    log, seen = chain.find_active_log(tx), set[int]()
+    log = chain.find_active_log(tx)
+    seen = set[int]()
     while log is not None and log.id not in seen:
         yield log
         seen.add(log.id)

@@ -53,9 +53,11 @@ def read_decisions(connection: apsw.Connection, counts: str = "1") -> dict[str, 
         " GROUP BY m.subject HAVING substr(max(m.digest), 25) > zeroblob(8)"
     )
     by_ending: defaultdict[str, FactDecisions] = defaultdict(FactDecisions)
-    stamps, links = {}, []
+    stamps = {}
+    links = []
     for subject, digest in rows:
-        fact_id, topic = add_dashes(digest[:16].hex()), subject[-ENDING_DIGITS:]
+        fact_id = add_dashes(digest[:16].hex())
+        topic = subject[-ENDING_DIGITS:]
         if topic == REVIEWED:
             stamps[fact_id] = int.from_bytes(digest[24:])
         elif topic == KEPT_REPEAT:

@@ -239,7 +239,8 @@ class LogAppender:
         head = self._head
         for entry in self.entries:
             encoded = self._encode(entry, head)
-            before, head = head, merkle.hash_leaf(encoded)
+            before = head
+            head = merkle.hash_leaf(encoded)
             completed = merkle.append_to_range(self._range, entry.placed.idx, head)
             if len(completed) > limits.NODE_LEVEL_MIN:
                 self._nodes += [(self._state.id, *node) for node in completed[limits.NODE_LEVEL_MIN :]]
@@ -261,7 +262,8 @@ class LogAppender:
             clock=self._clock,
         )
         write_entries(tx, after, self._rows, self._nodes)
-        self._rows, self._nodes = [], []
+        self._rows = []
+        self._nodes = []
         return after
 
     def _encode(self, entry: _Entry, prev: bytes) -> bytes:

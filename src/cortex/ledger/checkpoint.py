@@ -252,7 +252,8 @@ def _parse_body(text: str) -> Checkpoint:
     if matched is None:
         raise Corrupt("malformed checkpoint: expected an origin, a size and a root", _hint)
     _check_characters(matched[1])
-    size, root = int(matched[2]), decode_base64(matched[3])
+    size = int(matched[2])
+    root = decode_base64(matched[3])
     if size > limits.SEQ_MAX or len(root) != _ROOT_BYTES:
         raise Corrupt(f"malformed checkpoint: size {size}, root of {len(root)} bytes", _hint)
     return Checkpoint(matched[1], size, root)

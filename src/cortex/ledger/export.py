@@ -60,7 +60,8 @@ class Bundle:
     progress: Progress
 
     def read_rows(self, columns: str) -> Iterable[Any]:
-        log, layout = self.log, self.log.layout
+        log = self.log
+        layout = self.log.layout
         query = f"SELECT {columns} FROM {layout.leaf_table} WHERE {log.scope} ORDER BY {layout.position_column} LIMIT ?"
         return log.tx.execute(query, (log.count_signed_leaves(),))
 

@@ -13,7 +13,9 @@ class LogWalk:
     """The state of a pass over a log. It starts at the first entry, or where an earlier verification ended."""
 
     def __init__(self, log: StoredLog, origin: str, findings: Findings, resume: VerifiedLog | None) -> None:
-        self.log, self.origin, self._findings = log, origin, findings
+        self.log = log
+        self.origin = origin
+        self._findings = findings
         self.size = resume.size if resume else 0
         self.head = bytes.fromhex(resume.head if resume else encoding.hash_origin(origin))
         self.range = merkle.decode_range(bytes.fromhex(resume.range), resume.size) if resume else []

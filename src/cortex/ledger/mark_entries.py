@@ -7,9 +7,12 @@ ENTRY_KIND = "import"
 PREFIX = "fffffc"
 PIN = f"{PREFIX}01"
 # The marks of the review queue (`memory/review/DESIGN.md`).
-DECISION, PROPOSAL, UNDO_STEP = f"{PREFIX}02", f"{PREFIX}03", f"{PREFIX}04"
+DECISION = f"{PREFIX}02"
+PROPOSAL = f"{PREFIX}03"
+UNDO_STEP = f"{PREFIX}04"
 # The marks of team memory (`ingest/team/DESIGN.md`).
-TEAM_LINK, TEAM_VERSION = f"{PREFIX}05", f"{PREFIX}06"
+TEAM_LINK = f"{PREFIX}05"
+TEAM_VERSION = f"{PREFIX}06"
 # The links of a statement's history (`memory/histories.py`). Only a private database has those of a share.
 CONTINUES = f"{PREFIX}07"
 CONTINUED_BY = f"{PREFIX}08"
@@ -38,7 +41,8 @@ VERSIONS_EXPORT_KEY = "cortex.versions"
 
 ENDING_DIGITS = 12
 # Decision topics. A dismissed link is marked on the later fact, and its topic is the earlier fact's id suffix.
-REVIEWED, KEPT_REPEAT = f"{1:012x}", f"{2:012x}"
+REVIEWED = f"{1:012x}"
+KEPT_REPEAT = f"{2:012x}"
 
 
 def stamp_revision(salt: bytes, valid_until: str | None) -> int:

@@ -35,7 +35,8 @@ def compute_root(hashes: Iterable[bytes]) -> bytes:
 
 
 def compute_root_at(get: Get, size: int) -> bytes:
-    range_, start = list[bytes](), 0
+    range_ = list[bytes]()
+    start = 0
     for level in reversed(range(size.bit_length())):
         if size >> level & 1:
             range_.append(get(level, start >> level))
@@ -48,7 +49,8 @@ def build_inclusion_proof(index: int, size: int, get: Get) -> list[bytes]:
     if not 0 <= index < size:
         raise Invalid(f"leaf {index} is outside a tree of size {size}", "pass an index below the size")
     proof = []
-    start, end = 0, size
+    start = 0
+    end = size
     while end - start > 1:
         middle = _find_split(start, end)
         if index < middle:
@@ -67,7 +69,8 @@ def build_consistency_proof(size1: int, size2: int, get: Get) -> list[bytes]:
             f"cannot prove consistency from size {size1} to {size2}", "pass sizes with 0 < old size <= new size"
         )
     proof = []
-    start, end = 0, size2
+    start = 0
+    end = size2
     while end != size1:
         middle = _find_split(start, end)
         if size1 <= middle:
@@ -86,7 +89,8 @@ def verify_inclusion(leaf: bytes, index: int, size: int, proof: Sequence[bytes],
     if not 0 <= index < size:
         raise Corrupt(f"invalid proof: leaf {index} is outside a tree of size {size}", _hint)
     _check_hashes(leaf, expected, *proof)
-    node, last = index, size - 1
+    node = index
+    last = size - 1
     computed = leaf
     for sibling in proof:
         if last == 0:
@@ -94,10 +98,12 @@ def verify_inclusion(leaf: bytes, index: int, size: int, proof: Sequence[bytes],
         if node & 1 or node == last:
             computed = hash_node(sibling, computed)
             while not node & 1 and node:
-                node, last = node >> 1, last >> 1
+                node = node >> 1
+                last = last >> 1
         else:
             computed = hash_node(computed, sibling)
-        node, last = node >> 1, last >> 1
+        node = node >> 1
+        last = last >> 1
     if last != 0:
         raise Corrupt(f"a proof of {len(proof)} hashes is too short for a tree of size {size}", _hint)
     if computed != expected:
@@ -187,18 +193,22 @@ def _compute_subtree_root(start: int, end: int, get: Get) -> bytes:
 def _follow_consistency_path(path: Sequence[bytes], node: int, last: int) -> tuple[bytes, bytes, int]:
     """Return the old root, the new root, and the remaining last index, which is 0 if the path was long enough."""
     while node & 1:
-        node, last = node >> 1, last >> 1
+        node = node >> 1
+        last = last >> 1
     old_root = new_root = path[0]
     for sibling in path[1:]:
         if last == 0:
             raise Corrupt("a consistency proof is too long for its tree", _hint)
         if node & 1 or node == last:
-            old_root, new_root = hash_node(sibling, old_root), hash_node(sibling, new_root)
+            old_root = hash_node(sibling, old_root)
+            new_root = hash_node(sibling, new_root)
             while not node & 1 and node:
-                node, last = node >> 1, last >> 1
+                node = node >> 1
+                last = last >> 1
         else:
             new_root = hash_node(new_root, sibling)
-        node, last = node >> 1, last >> 1
+        node = node >> 1
+        last = last >> 1
     return old_root, new_root, last
 
 

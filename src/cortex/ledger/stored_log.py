@@ -54,7 +54,8 @@ class StoredLog(Struct, frozen=True):
             if not isinstance(node, bytes):
                 raise layout.build_corruption_error(f"node {index} of level {level} of the {layout.title} is missing")
             return node
-        position, first = layout.position_column, (index << level) + layout.first_position
+        position = layout.position_column
+        first = (index << level) + layout.first_position
         rows = self.tx.execute(
             f"SELECT hash FROM {layout.leaf_table} WHERE {self.scope} AND {position} >= ? AND {position} < ?"
             f" ORDER BY {position}",
@@ -89,5 +90,6 @@ class StoredLog(Struct, frozen=True):
         return query_value(self.tx, query, (size, root)) is not None
 
     def _select_checkpoints(self, columns: str, order: str) -> Any:
-        table, number = self.layout.checkpoint_table, self.layout.checkpoint_number_column
+        table = self.layout.checkpoint_table
+        number = self.layout.checkpoint_number_column
         return self.tx.execute(f"SELECT {columns} FROM {table} WHERE {self.scope} ORDER BY {number} {order}")

@@ -118,7 +118,8 @@ def _check_checkpoints(tx: Tx, state: LogState, count: int, walk: _Walk) -> int:
         seen += 1
         if seq != seen or size <= last_size:
             walk.report("CHECKPOINT_SEQ", f"checkpoint {seq} of size {size} is out of order")
-        last_size, last_at = size, created_at
+        last_size = size
+        last_at = created_at
         try:
             head = checkpoint.verify(note, [state.vkey])
         except CortexError as error:

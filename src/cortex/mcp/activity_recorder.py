@@ -39,7 +39,8 @@ class _RecentSummaries:
 
     def summarize(self, response: Struct, result: dict[str, Any], second: str) -> _Summary:
         if second != self._second:
-            self._second, self._summaries = second, {}
+            self._second = second
+            self._summaries = {}
         # The key holds only a hash of the text, because the text may quote a fact that is later forgotten.
         text = result["content"][0]["text"]
         key = id(result), hash(text)
@@ -65,7 +66,8 @@ class ActivityRecorder:
         self, caller: Caller, handshake_name: str, tool: str, response: Struct, result: dict[str, Any]
     ) -> None:
         """Record a reply before sending it, so that a later store that repeats it is detected. Never raises."""
-        client, has_key = identify_client(caller.actor, handshake_name), caller.grant.key is not None
+        client = identify_client(caller.actor, handshake_name)
+        has_key = caller.grant.key is not None
         # A caller with an API key may be on another machine.
         self._record.mark("used", caller.actor if has_key else client)
         if not self._connection.keeps:

@@ -122,7 +122,8 @@ async def _suggest_projects(
 
 
 def _choose_format(session: ClientSession, calling: Calling, max_tokens: int | None) -> _ResultFormat:
-    tokens_max, structured = session.settings.mcp_result_tokens, session.gets_structured(calling)
+    tokens_max = session.settings.mcp_result_tokens
+    structured = session.gets_structured(calling)
     return _ResultFormat(
         min(max_tokens or tokens_max, tokens_max), structured, reserved=0 if structured else MCP_HOST_TOKENS
     )
@@ -158,8 +159,10 @@ def _cap_briefing_budget(request: Request[Any], session: ClientSession, form: _R
 async def _build_result(
     session: ClientSession, calling: Calling, request: Request[Any], response: Struct, form: _ResultFormat
 ) -> dict[str, Any]:
-    at, tokens_max = times.now(), form.tokens - form.reserved
-    now, second = times.parse(at), at[: len("2026-03-01T09:00:00")]
+    at = times.now()
+    tokens_max = form.tokens - form.reserved
+    now = times.parse(at)
+    second = at[: len("2026-03-01T09:00:00")]
     key = _recent.make_key(response, tokens_max, structured=form.structured)
     if (cached := _recent.get(key, second)) is not None:
         return cached

@@ -45,7 +45,8 @@ class ProjectTracker:
 
     def take_notice(self) -> str | None:
         """Return the notice that facts remain under a former project name. It is returned once per change."""
-        notice, self._notice = self._notice, None
+        notice = self._notice
+        self._notice = None
         return notice
 
     def _read_state(self, caller: Caller, folder: Path | None) -> object:
@@ -59,7 +60,8 @@ class ProjectTracker:
     async def _update(self, app: App, caller: Caller, folder: Path | None) -> None:
         checkout = None if folder is None else await asyncio.to_thread(known_folders.find_checkout, folder)
         self._git_config = "" if checkout is None else str((checkout.git_dir or checkout.root / ".git") / "config")
-        state, read = self._read_state(caller, folder), app.context.database.read
+        state = self._read_state(caller, folder)
+        read = app.context.database.read
         if folder is None:
             former_with_facts = await read(lambda tx: projects.keep_with_facts(tx, self._former))
             location = ProjectLocation(caller.project, elsewhere=former_with_facts)
@@ -68,7 +70,8 @@ class ProjectTracker:
         else:
             # The folder was moved. Its project is renamed when it is first used in its new location.
             last = self._location.name if folder == self._folder else caller.project
-            location, state = ProjectLocation(await read(lambda tx: projects.follow_renames(tx, last))), None
+            location = ProjectLocation(await read(lambda tx: projects.follow_renames(tx, last)))
+            state = None
         if location.rename_to is not None:
             state = None  # another process may rename it at any time
         reach = caller.grant.reach
@@ -78,7 +81,9 @@ class ProjectTracker:
         )
         if location != self._location:
             self._notice = location.notice
-        self._state, self._folder, self._location = state, folder, location
+        self._state = state
+        self._folder = folder
+        self._location = location
 
 
 async def _follow_folder(app: App, caller: Caller, folder: Path) -> ProjectLocation:

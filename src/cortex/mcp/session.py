@@ -210,7 +210,8 @@ class _Reporter:
         last = total > 0 and done >= total
         if done <= self._done or (now - self._sent_at < MCP_PROGRESS_MS / 1000 and not last):
             return
-        self._done, self._sent_at = done, now
+        self._done = done
+        self._sent_at = now
         self._loop.call_soon_threadsafe(self._send, done, total, label)
 
     async def finish(self) -> None:

@@ -98,7 +98,8 @@ async def listen(
     session: ClientSession, calling: Calling, params: SubscriptionsListenRequestParams
 ) -> SubscriptionsListenResult:
     # Each client gets its own bus. A shared bus would notify it of changes that it is not allowed to see.
-    bus, subscriptions = InMemorySubscriptionBus(), Subscriptions(session)
+    bus = InMemorySubscriptionBus()
+    subscriptions = Subscriptions(session)
 
     async def notify(uri: str) -> None:
         await bus.publish(ResourceUpdated(uri))

@@ -33,7 +33,8 @@ class ToolList(Mapping[str, Operation]):
     """One client's tools by `tool_name`. A lookup imports only that tool's module, since importing all takes 7 MB."""
 
     def __init__(self, settings: Settings, grant: Permissions) -> None:
-        self._settings, self._grant = settings, grant
+        self._settings = settings
+        self._grant = grant
         presets = list_offered_presets(settings)
         self._names = dict.fromkeys(name for name, (preset, _) in TOOL_MODULES.items() if preset in presets)
 

@@ -85,9 +85,11 @@ class FilePart(NamedTuple):
 
     def identify(self) -> bytes:
         """Return the part's identity. It omits the file's name, title and outer headings, which may change."""
-        text, label = self.content, self.key
+        text = self.content
+        label = self.key
         if self.is_section:
-            label, path = None, msgspec.json.decode(self.meta or "{}").get("path")
+            label = None
+            path = msgspec.json.decode(self.meta or "{}").get("path")
             if path and isinstance(path, list) and (start := text.find(f"{path[-1]}:")) >= 0:
                 text = text[start:]
         elif is_record_key(label, self.meta):

@@ -175,7 +175,8 @@ def resolve(tx: Tx, name: str, reach: ProjectAccess, *, forgotten: bool = False)
             f"{name[:60]!r} is not an id",
             f"pass an id, or at least its last {limits.ID_PREFIX_CHARS_MIN} hex digits, as shown by `cortex list`",
         )
-    first, backward = add_dashes(digits), digits[::-1]
+    first = add_dashes(digits)
+    backward = digits[::-1]
     within, bindings = reach.to_sql("name")
     inside = f"WHERE (SELECT {within} FROM project WHERE id = project_id)" if reach.limited else ""
     rows: list[Any] = tx.execute(
@@ -404,10 +405,13 @@ def _list_latest(tx: Tx, filters: Filters, view: TimeView, place: int, kind: str
     """Return the sort key and row id of the most recently changed facts of one type in one project."""
     narrow, params = msgspec.structs.replace(filters, projects=None, reach=EVERYWHERE).to_sql()
     visible, bindings = view.to_sql()
-    within, named = "r.project_id = :place AND r.type = :kind", {"place": place, "kind": kind}
-    source, order = "FROM revision AS r", "r.id"
+    within = "r.project_id = :place AND r.type = :kind"
+    named = {"place": place, "kind": kind}
+    source = "FROM revision AS r"
+    order = "r.id"
     if change_order.is_merged(tx):
-        source, order = change_order.choose_source(tx, within, named), "r.rev"
+        source = change_order.choose_source(tx, within, named)
+        order = "r.rev"
     return tx.execute(
         f"SELECT {order}, r.id {source} WHERE {within} AND {narrow} AND {visible} ORDER BY {order} DESC LIMIT :limit",
         {**params, **bindings, **named, "limit": limit},

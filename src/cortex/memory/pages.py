@@ -63,11 +63,13 @@ def read_page(
     """
     narrow, params = filters.to_sql()
     visible, bindings = (IS_RETRACTED, {}) if retracted else view.to_sql()
-    source, position = lookup.FROM, "r.id"
+    source = lookup.FROM
+    position = "r.id"
     if change_order.is_merged(tx) if before is None else isinstance(before, str):
         indexed = lookup.Filters(projects=filters.projects, reach=filters.reach, key=filters.key, thread=filters.thread)
         within, names = indexed.to_sql()
-        source, position = change_order.choose_source(tx, within, names), "r.rev"
+        source = change_order.choose_source(tx, within, names)
+        position = "r.rev"
     below = "" if before is None else f"AND {position} < :before"
     # The plus makes SQLite use the index of fact keys, instead of scanning the project in order.
     order = f"+{position}" if filters.key is not None and position == "r.id" else position

@@ -109,7 +109,8 @@ def list_predecessors(tx: Tx, fact: Fact, reach: ProjectAccess) -> list[Fact]:
 
 
 def read_earlier(tx: Tx, fact: Fact, reach: ProjectAccess) -> list[ChainFact]:
-    chain, seen = [fact], {fact.id}
+    chain = [fact]
+    seen = {fact.id}
     for newer in chain:  # the list grows during the loop
         if len(chain) > CHAIN_MAX:
             break

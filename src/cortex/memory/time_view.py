@@ -64,7 +64,8 @@ class TimeView(Struct, frozen=True):
 
     def build_known_sql(self, alias: str) -> tuple[str, dict[str, Any]]:
         """Return SQL for the revisions that were current at `known_at` and within the snapshot `before`."""
-        recorded, ended = [], [f"{alias}.retired_at IS NULL"]
+        recorded = []
+        ended = [f"{alias}.retired_at IS NULL"]
         bindings: dict[str, Any] = {}
         if self.known_at is not None:
             recorded.append(f"{alias}.recorded_at <= :known_at")

@@ -71,7 +71,8 @@ async def run_jobs(ctx: Context, work: Callable[[Callable[[Job[Any]], Any]], T])
     if ctx.settings.code_enabled == "off":
         raise Unavailable("code memory is turned off", "set code.enabled (CORTEX_CODE_ENABLED) to on")
     cancelled = threading.Event()
-    client, caller = open_client(ctx), describe_caller(ctx.caller)
+    client = open_client(ctx)
+    caller = describe_caller(ctx.caller)
 
     def run(job: Job[Any]) -> Any:
         sender = structs.replace(caller, environ=_read_environment()) if job.needs_environment else caller

@@ -138,7 +138,8 @@ class PrivateHandle:
 
     def close(self) -> None:
         with self._opening:
-            app, self._app = self._app, None
+            app = self._app
+            self._app = None
         if app is not None:
             app.close()
 

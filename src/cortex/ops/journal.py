@@ -226,7 +226,8 @@ class LocalJournal:
             raise NeedsClusterOrder
         if proposal.command.events:
             clock_check.check_sane(proposal.command.at)
-        log, last = votes_log.get_log(tx), votes_signing.read_checkpoint_state(tx)
+        log = votes_log.get_log(tx)
+        last = votes_signing.read_checkpoint_state(tx)
         if log is not None:
             check_log_is_ours(log, last, self._key, proposal.command.events)
         log, applied = proposal.command.apply(tx, log)
@@ -277,7 +278,8 @@ class _LedgerWriter:
             hub_state.check_texts(self._tx, self._hub_key, log)
         log.end()
         if key_id is not None and log.entries:
-            first, last = log.entries[0].placed.idx, log.entries[-1].placed.idx
+            first = log.entries[0].placed.idx
+            last = log.entries[-1].placed.idx
             api_key = attribution.read_key(self._tx, key_id)
             self._spans.append(attribution.KeySpan(log.opened.origin, first, last, api_key))
         for entry in log.entries:

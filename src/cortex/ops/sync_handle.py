@@ -116,7 +116,8 @@ class SyncHandle:
         """Check the hub file now, and start or stop the loop accordingly."""
         with self._changing:
             if self._device is not None and (version := _read_file_version(self._device[0])) != self._file_version:
-                old, self._loop = self._loop, None if version is None else self._device[1]()
+                old = self._loop
+                self._loop = None if version is None else self._device[1]()
                 self._file_version = version
                 if old is not None:
                     old.close()
@@ -143,7 +144,9 @@ class SyncHandle:
 
     def close(self) -> None:
         with self._changing:
-            old, self._loop, self._device = self._loop, None, None
+            old = self._loop
+            self._loop = None
+            self._device = None
         if old is not None:
             old.close()
 

@@ -143,7 +143,8 @@ def _explain_range(place: _Place, form: re.Match[str]) -> CortexError:
 
 
 def _explain_length(place: _Place, form: re.Match[str]) -> CortexError:
-    part, is_too_long = _PARTS[form[1]], form[2] == "<="
+    part = _PARTS[form[1]]
+    is_too_long = form[2] == "<="
     size = len(place.value) if isinstance(place.value, str | list | tuple | dict) else None
     hint = f"use {_BOUNDS[form[2]]} {_format_count(int(form[3]), part)}"
     state = "the wrong length" if size is None else "empty" if size == 0 else ""

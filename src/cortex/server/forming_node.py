@@ -51,7 +51,9 @@ class _FormingNode:
         self._logged = ""
 
     async def run(self) -> None:
-        own, secure, pause = self._peers.own, self._make_interim_tls(), 0
+        own = self._peers.own
+        secure = self._make_interim_tls()
+        pause = 0
         while not self._folder.roster.exists():
             try:
                 await asyncio.sleep(pause)

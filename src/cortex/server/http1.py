@@ -19,7 +19,8 @@ HTTP_QUIET_SECONDS = 2
 READING = "cortex.reading"
 LEFT = "the client left"
 
-_HEAD, _NOTHING = "a head", "nothing"
+_HEAD = "a head"
+_NOTHING = "nothing"
 
 _TOO_LARGE = b"HTTP/1.1 431 Request Header Fields Too Large\r\ncontent-length: 0\r\nconnection: close\r\n\r\n"
 
@@ -71,7 +72,8 @@ class Connection(HttpToolsProtocol):
         """
         awaited = self._get_wait_state()
         if awaited != self._awaited:
-            self._awaited, self._since = awaited, now
+            self._awaited = awaited
+            self._since = now
         if awaited is None or (awaited[0] == _NOTHING and not crowded):
             return False
         quiet = crowded and awaited[0] in {_NOTHING, _HEAD}
@@ -108,7 +110,8 @@ class CoalescingTransport:
     def write(self, data: bytes) -> None:
         """Send data. A response head is held until its body arrives or the next loop iteration."""
         if self._head:
-            head, self._head = self._head, b""
+            head = self._head
+            self._head = b""
             self._transport.writelines((head, data))
         elif data.endswith(b"\r\n\r\n") and data.startswith(b"HTTP/"):
             self._head = data
@@ -122,7 +125,8 @@ class CoalescingTransport:
 
     def _flush(self) -> None:
         if self._head:
-            head, self._head = self._head, b""
+            head = self._head
+            self._head = b""
             self._transport.write(head)
 
     def __getattr__(self, name: str) -> Any:

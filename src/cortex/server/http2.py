@@ -41,7 +41,8 @@ async def serve(
 def _create_server(site: ASGIApp, settings: Settings, listening: socket.socket) -> Any:
     try:
         embed = importlib.import_module("granian.server.embed")
-        constants, net = importlib.import_module("granian.constants"), importlib.import_module("granian.net")
+        constants = importlib.import_module("granian.constants")
+        net = importlib.import_module("granian.net")
     except ImportError:
         raise Unavailable("HTTP/2 needs granian", advise_extra("http2")) from None
     host, port = listening.getsockname()[:2]

@@ -146,7 +146,8 @@ class _MemberSite:
             await StreamingResponse(parts, headers=headers)(scope, receive, send)
 
     async def _answer(self, request: Request) -> bytes | BinaryIO:
-        peers, topic = self._member.peers, request.scope["path"].removeprefix(PATH_PREFIX)
+        peers = self._member.peers
+        topic = request.scope["path"].removeprefix(PATH_PREFIX)
         if self._member.stopped:
             raise Unavailable(f"{peers.own.node} is stopping")
         if topic in JOIN_TOPICS:

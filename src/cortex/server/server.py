@@ -102,7 +102,8 @@ class BoundedServer(uvicorn.Server):
     async def on_tick(self, counter: int) -> bool:
         if counter % 10 == 0:
             now = time.monotonic()
-            connections, limit = list(self.server_state.connections), self.config.limit_concurrency
+            connections = list(self.server_state.connections)
+            limit = self.config.limit_concurrency
             crowded = limit is not None and len(connections) >= limit
             for connection in connections:
                 if isinstance(connection, Connection | Socket) and connection.is_overdue(now, crowded=crowded):

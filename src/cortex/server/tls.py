@@ -15,7 +15,8 @@ def load_ssl_context(settings: Settings) -> ssl.SSLContext | None:
 
     Raises Invalid if a file is missing or malformed, the key is accessible to all users, or the two do not match.
     """
-    certificate, key = settings.serve_tls_cert, settings.serve_tls_key
+    certificate = settings.serve_tls_cert
+    key = settings.serve_tls_key
     if certificate is None and key is None:
         return None
     if certificate is None or key is None:

@@ -49,5 +49,6 @@ class Socket(WebSocketsSansIOProtocol):
     def is_overdue(self, now: float, *, crowded: bool) -> bool:
         progress = self._arriving.size // limits.HTTP_PACE_BYTES
         if progress != self._progress:
-            self._progress, self._since = progress, now
+            self._progress = progress
+            self._since = now
         return progress > 0 and now - self._since > limits.HTTP_CLIENT_SECONDS

@@ -124,7 +124,8 @@ class _WitnessSite:
 
 def _check_head(request: Request) -> Reply | None:
     """Return the error response if the request must be refused before its body is read."""
-    scope, headers = request.scope, request.headers
+    scope = request.scope
+    headers = request.headers
     head_bytes = len(scope["raw_path"] + scope["query_string"]) + sum(len(name + value) for name, value in headers.raw)
     if head_bytes > WITNESS_HEAD_BYTES_MAX or len(headers) > limits.HTTP_HEADERS_MAX:
         return Reply(HTTPStatus.REQUEST_HEADER_FIELDS_TOO_LARGE, "the request headers are too large\n")

@@ -34,10 +34,8 @@ class NamingContext(Struct, frozen=True, kw_only=True):
 
 def build_naming_context(folder: Path, project: str, *, shared: bool) -> NamingContext:
     """Return the context for `project` in `folder`. In a `shared` memory, home paths get an owner prefix."""
-    home, folder = (
-        project_detection.resolve_path(project_detection.find_user_home() or Path("/")),
-        project_detection.resolve_path(folder),
-    )
+    home = project_detection.resolve_path(project_detection.find_user_home() or Path("/"))
+    folder = project_detection.resolve_path(folder)
     root = project_detection.find_repository_root(folder, home=home) or folder
     person = "@".join(_NOT_PLAIN.sub("-", name) for name in (machine.get_user_name(), machine.get_machine_name()))
     return NamingContext(

@@ -101,7 +101,8 @@ def _is_configured(settings: Settings, name: str) -> bool:
 
 
 def _describe(settings: Settings, checkout: Checkout) -> ProjectConsent:
-    identity, remote = identify_folder(checkout.git_dir or checkout.root), project_detection.locate_remote(checkout)
+    identity = identify_folder(checkout.git_dir or checkout.root)
+    remote = project_detection.locate_remote(checkout)
     return ProjectConsent(settings.project or "", identity, os.fsencode(checkout.root), remote)
 
 

@@ -101,7 +101,8 @@ def detect(cwd: Path, *, home: Path) -> str:
 
 def find_checkout(cwd: Path, *, home: Path) -> Checkout | None:
     """Return the checkout that contains a folder, or None for the home folder and the file system's root."""
-    folder, home = resolve_path(cwd), resolve_path(home)
+    folder = resolve_path(cwd)
+    home = resolve_path(home)
     if folder in (home, Path(folder.anchor)):
         return None
     root, common = _find_repository(folder, home)
@@ -208,7 +209,8 @@ def _split_local_path(text: str, base: Path) -> list[str]:
 def _split_network_url(text: str, start: int) -> list[str]:
     before, _, rest = text[start:].rpartition("@")
     rest = re.split(r"[?#]", rest, maxsplit=1)[0]
-    host, path = "", rest
+    host = ""
+    path = rest
     if "/" not in before:  # otherwise the `@` was in the path, and the host was dropped with it
         divider = "/" if start else ("]:" if rest.startswith("[") else ":")
         host, separator, path = rest.partition(divider)
@@ -304,7 +306,8 @@ def _find_remote_url(config: str) -> str | None:
     for line in config.replace("\\\r\n", "").replace("\\\n", "").split("\n"):
         setting = line
         if header := _SECTION().match(line):
-            remote, setting = _parse_remote_header(header), line[header.end() :]
+            remote = _parse_remote_header(header)
+            setting = line[header.end() :]
         if remote is not None and (matched := _URL_KEY().match(setting)) and (url := _parse_value(matched[1])):
             urls.setdefault(remote, url)  # git fetches from a remote's first URL
     if "origin" in urls:

@@ -62,7 +62,8 @@ def resolve(
     overrides it. Raises Forbidden if a repository's file sets another folder's project without consent. The user gives
     consent with `consents`, or may have given it earlier.
     """
-    folder, user_home = _resolve_working_folder(cwd), project_detection.find_user_home(environ)
+    folder = _resolve_working_folder(cwd)
+    user_home = project_detection.find_user_home(environ)
     from_environment = _from_environment(environ, folder, user_home, _list_set_variables(environ))
     from_flags = _from_flags(flags, environ, folder, user_home, written)
     home, home_origin = (from_environment | from_flags).get("home") or (_get_default_home(user_home), "default")
@@ -127,7 +128,8 @@ def get_default_project(settings: Settings, cwd: Path | None) -> str:
 
 def home(environ: Mapping[str, str] = ENVIRON) -> Path:
     """Return the Cortex home from the environment alone, so that it is known even if other settings are invalid."""
-    folder, user_home = _resolve_working_folder(None), project_detection.find_user_home(environ)
+    folder = _resolve_working_folder(None)
+    user_home = project_detection.find_user_home(environ)
     values = _from_environment(environ, folder, user_home, HOME_VARIABLES)
     path = values["home"][0] if values else _get_default_home(user_home)
     assert isinstance(path, Path), "the home setting is a path"

@@ -49,7 +49,8 @@ def parse(text: str, file: Path) -> dict[str, object]:
     except RecursionError:
         raise Invalid(f"{file}: nested too deeply", "use only keys and top-level tables") from None
     except ValueError as error:  # TOMLDecodeError, or the error from int() for a number with thousands of digits
-        place, last = _PARSER_PLACE.search(str(error)), text.rstrip().count("\n") + 1
+        place = _PARSER_PLACE.search(str(error))
+        last = text.rstrip().count("\n") + 1
         line = f", line {place[1] or last}" if place else ""
         reason = _PARSER_PLACE.sub("", str(error))[: 2 * _SHOWN_CHARS]
         lines = text.split("\n")

@@ -95,7 +95,9 @@ def _find_existing(tx: Tx, log: Log, signed: Signed, exact: bool) -> Applied | N
     if row is None:
         return None
     number, kind, fact, agent, vote, weight = row[:6]
-    ts, prev, hashed = row[13], row[16], row[17]
+    ts = row[13]
+    prev = row[16]
+    hashed = row[17]
     data = logs.encode_row(row, log.origin)
     if exact:
         reencoded = logs.encode_leaf(

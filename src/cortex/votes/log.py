@@ -148,7 +148,9 @@ def append(tx: Tx, log: Log, signed: Signed, ts: str, weight_e6: int | None) -> 
     range_ = merkle.decode_range(log.range, log.size - 1)
     for level, index, node in merkle.append_to_range(range_, log.size - 1, hashed)[limits.NODE_LEVEL_MIN :]:
         tx.execute("INSERT INTO vote_tree (level, idx, hash) VALUES (?, ?, ?)", (level, index, node))
-    log.range, log.head, log.ts = b"".join(range_), hashed, ts
+    log.range = b"".join(range_)
+    log.head = hashed
+    log.ts = ts
     if isinstance(event, Ballot):
         log.votes += 1
         if log.votes % limits.VOTE_BATCH_LEAVES == 0:

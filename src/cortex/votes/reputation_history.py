@@ -65,7 +65,11 @@ def _sample_days(first: int, last: int) -> set[int]:
 def _build_milestones(
     rules: Policy, levels: list[tuple[str, str]], earned: dict[int, _DailyEvidence], days: list[int], last: str
 ) -> list[Milestone]:
-    milestones, pro, con, since, starts = [], 0, 0, days[0], [at for at, _ in levels]
+    milestones = []
+    pro = 0
+    con = 0
+    since = days[0]
+    starts = [at for at, _ in levels]
     for day in days:
         gained = earned.get(day, _DailyEvidence(day, 0, 0, 0, 0))
         standing = [

@@ -115,7 +115,8 @@ def _compute_weighting(
     rules: Policy, sums: Sums, vote: int, weight: int, recorded_weight: int, level: str, *, vouched: bool, counted: int
 ) -> tuple[float, float, str | None]:
     if rules.rule == "linear":
-        part, weight = vote * counted * UNIT // 10, counted * UNIT // 10
+        part = vote * counted * UNIT // 10
+        weight = counted * UNIT // 10
         why = None if weight else "the agent was revoked"
     else:
         part = vote * weight if vouched else tally.apply_cap(vote * weight, sums, rules)

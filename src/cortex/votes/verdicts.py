@@ -210,7 +210,9 @@ def _judge(tx: Tx, rules: Policy, row: _Tally, ts: str) -> None:
     row.due = _compute_due_time(rules, row, verdict, ts)
     if verdict != row.verdict or not row.there:
         row.since = ts
-    row.sigma_e6, row.tenths, row.verdict = sigma, tenths, verdict
+    row.sigma_e6 = sigma
+    row.tenths = tenths
+    row.verdict = verdict
     sums = row.sums
     tx.execute(
         _WRITE,

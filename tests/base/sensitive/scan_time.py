@@ -19,6 +19,7 @@ def assert_linear_time(scan: Callable[[str], object], part: str) -> None:
         return time.thread_time() - started
 
     scan(part)  # compiles the patterns
-    small, large = measure(LARGE_CHARS // SIZE_RATIO), measure(LARGE_CHARS)
+    small = measure(LARGE_CHARS // SIZE_RATIO)
+    large = measure(LARGE_CHARS)
 
     assert large < 5 * SIZE_RATIO * small + SLACK_SECONDS, f"{small:.4f} s grew to {large:.4f} s"

@@ -49,7 +49,9 @@ class DisturbedEtcd(EtcdClient):
 
 class Member:
     def __init__(self, cluster: "Members", name: str, folder: Path) -> None:
-        self.cluster, self.name, self.path = cluster, name, folder / "memory.db"
+        self.cluster = cluster
+        self.name = name
+        self.path = folder / "memory.db"
         self.etcd = DisturbedEtcd(cluster.socket)
         self.clock_offset = 0
         self.is_running = False
@@ -62,7 +64,8 @@ class Member:
         cluster = self.cluster
         ctx = replace(self.direct_app.context, clock=lambda: times.add_seconds(times.now(), seconds=self.clock_offset))
         self.journal = ClusterJournal(ctx, cluster.id, self.name)
-        self.app, self.is_running = App(replace(ctx, journal=self.journal)), True
+        self.app = App(replace(ctx, journal=self.journal))
+        self.is_running = True
 
         async def start() -> None:
             self.journal.start(self.etcd, members=cluster.members.keys, fetch_snapshot=cluster.fetch, compact=True)
@@ -99,7 +102,9 @@ class Members:
     """A test cluster. Every database starts with the same fact, because these members do not replicate facts."""
 
     def __init__(self, folder: Path, socket: Path) -> None:
-        self.folder, self.socket, self.id = folder, socket, ""
+        self.folder = folder
+        self.socket = socket
+        self.id = ""
         self.etcd = EtcdClient(socket)
         self.members: dict[str, Member] = {}
         self.snapshots = 0
@@ -135,12 +140,15 @@ class Members:
         return self._opened[-1]
 
     def found(self, member: Member) -> Member:
-        self.id, self.first = secrets.token_hex(8), member
+        self.id = secrets.token_hex(8)
+        self.first = member
         self.run(lifecycle.prepare(member.direct_app.context))
         return self._enrol(member)
 
     def join(self, member: Member, *, discard: bool = False) -> Member:
-        source, target, path = self.first.direct_app.context, member.direct_app.context, self.folder / "snapshot.db"
+        source = self.first.direct_app.context
+        target = member.direct_app.context
+        path = self.folder / "snapshot.db"
         self.run(snapshot.write_snapshot(source, path))
         self.run(snapshot.install_snapshot(target, path, discard=discard))
         self.run(shared_keys.import_keys(target, self.run(shared_keys.export_keys(source))))

@@ -88,7 +88,8 @@ def cluster(tmp_path: Path, etcd_socket: Path, monkeypatch: pytest.MonkeyPatch) 
 
 
 def test_votes_count_once_despite_lost_late_or_duplicate_writes(cluster: Members) -> None:
-    nodes, chance = cluster.form(), random.Random(1)
+    nodes = cluster.form()
+    chance = random.Random(1)
     late: list[Send] = []
 
     async def disturb(send: Send) -> Any:
@@ -182,7 +183,8 @@ def test_concurrent_key_creation_has_one_winner_and_all_revoke_it(cluster: Membe
 
 
 def test_keys_created_before_cluster_formation_reach_every_member(cluster: Members) -> None:
-    n1, n2 = cluster.found(cluster.first), cluster.open("n2")
+    n1 = cluster.found(cluster.first)
+    n2 = cluster.open("n2")
     n2.call(r.CreateKey(name="me"))
     cluster.join(n2)
     n3 = cluster.join(cluster.open("n3"))
@@ -221,7 +223,8 @@ def test_linearizable_search_catches_up_before_using_the_cache(memory: Memory) -
     catch_up = memory.app.context.journal.catch_up = AsyncMock()
 
     async def search_often() -> list[int]:
-        authenticator, body = Authenticator(memory.app), {"query": "sky", "mode": "text", "consistency": "linearizable"}
+        authenticator = Authenticator(memory.app)
+        body = {"query": "sky", "mode": "text", "consistency": "linearizable"}
         transport = httpx2.ASGITransport(build_site(memory.app, authenticator, AccessLog(), lambda app: app, Mock()))
         async with httpx2.AsyncClient(transport=transport, base_url="http://localhost", headers=headers) as client:
             statuses = [(await client.post("/v1/search", json=body)).status_code for _ in range(10)]
@@ -279,7 +282,8 @@ def test_returning_member_catches_up_after_membership_changes(
 def test_restored_member_catches_up_by_snapshot_after_a_trim(cluster: Members, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(housekeeping, "REPORT_SECONDS", 0.1)
     n1, _, n3 = cluster.form()
-    own, backup = n3.call(r.StoreFact(content="Only here")), cluster.folder / "backup.db"
+    own = n3.call(r.StoreFact(content="Only here"))
+    backup = cluster.folder / "backup.db"
     n3.vote("before")
     n3.sql("VACUUM INTO ?", str(backup))
     n3.vote("after")
@@ -376,7 +380,8 @@ def test_database_with_own_votes_must_discard_them_to_join(cluster: Members) -> 
 
 
 def test_trimming_waits_for_a_majority_and_briefly_for_absentees() -> None:
-    now, long_ago = "2026-03-09T09:00:00.000000Z", "2026-03-01T09:00:00.000000Z"
+    now = "2026-03-09T09:00:00.000000Z"
+    long_ago = "2026-03-01T09:00:00.000000Z"
     slow = reports.MemberReport(1, now, OrderPosition(next={"a": 2}))
     gone = structs.replace(slow, at=long_ago)
     quick = reports.MemberReport(1, now, OrderPosition(next={"a": 9}, bytes=reports.BACKLOG_BYTES_MAX))

@@ -33,7 +33,8 @@ class Site:
     """A hub or device in its own folder. With `face="cli"` it syncs only on request."""
 
     def __init__(self, folder: Path, face: str = "cli", embedder: Any = None, **options: Any) -> None:
-        self.folder, self.db = folder, folder / "memory.db"
+        self.folder = folder
+        self.db = folder / "memory.db"
         if not self.db.exists():
             create_file(self.db)
             self.db.write_bytes(empty_file())

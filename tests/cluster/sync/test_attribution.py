@@ -49,7 +49,8 @@ def key(hub: Site) -> str:
 
 
 def test_history_names_the_key_next_to_the_claimed_name(hub: Site) -> None:
-    first, second = hub.make_key(name="first"), hub.make_key(name="second")
+    first = hub.make_key(name="first")
+    second = hub.make_key(name="second")
     fact_id = send(hub, first, "POST", "/v1/facts", content="one")["id"]
     hub.call(ReviseFact(id=fact_id, content="two"))
     send(hub, second, "DELETE", f"/v1/facts/{fact_id}")

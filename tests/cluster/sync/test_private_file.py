@@ -200,10 +200,12 @@ def test_a_private_fact_about_a_shared_project(sites: Sites, hub: Site, tmp_path
     with pytest.raises(Invalid, match=r"cannot vote on fact .*: it is private"):
         laptop.call(ask.CastVote(id=stored[0].id, vote=1))
 
-    listed, cursor = [], None
+    listed = []
+    cursor = None
     for _ in range(3):
         page = laptop.call(ask.ListFacts(limit=2, cursor=cursor))
-        listed, cursor = listed + [fact.id for fact in page.facts], page.next
+        listed = listed + [fact.id for fact in page.facts]
+        cursor = page.next
     assert ([fact.id for fact in reversed(stored)], None) == (listed, cursor)
     for form in ("jsonl", "csv", "markdown"):
         assert 5 == laptop.call(ask.ExportFacts(output=str(tmp_path / form), format=form, all_projects=True)).facts
@@ -222,7 +224,8 @@ def test_a_private_fact_about_a_shared_project(sites: Sites, hub: Site, tmp_path
 @pytest.mark.parametrize("form", ["jsonl", "csv", "markdown"])
 def test_private_facts_stay_private_through_an_export(sites: Sites, hub: Site, tmp_path: Path, form: str) -> None:
     hub.store("I prefer green tea", project="user")
-    laptop, other = sites("laptop").join(hub), sites("other").join(hub)
+    laptop = sites("laptop").join(hub)
+    other = sites("other").join(hub)
     note = 'My "wombat" tea,\r\naccount'
     fact = laptop.store("An earlier wombat", private=True, meta={"page": 3})
     note = laptop.call(ask.ReviseFact(id=fact.id, content=note)).content
@@ -267,7 +270,8 @@ def test_a_write_key_suffices_to_move_and_forget_many_private_facts(sites: Sites
 def test_a_backup_holds_both_files(sites: Sites, laptop: Site, tmp_path: Path, encrypted: bool) -> None:
     laptop.store(MINE, project="user")
     laptop.store(SHARED)
-    other, target = sites("other"), tmp_path / "backup"
+    other = sites("other")
+    target = tmp_path / "backup"
     if encrypted:
         back_up_all(laptop.settings, str(target), "a long passphrase", ignore_progress)
         restore_all(other.settings, target, "a long passphrase", ignore_progress)
@@ -281,7 +285,9 @@ def test_a_backup_holds_both_files(sites: Sites, laptop: Site, tmp_path: Path, e
 
 @pytest.mark.parametrize("encrypted", [False, True])
 def test_a_damaged_private_file_is_left_out_of_a_backup(sites: Sites, tmp_path: Path, encrypted: bool) -> None:
-    laptop, other, target = sites("laptop"), sites("other"), tmp_path / "backup"
+    laptop = sites("laptop")
+    other = sites("other")
+    target = tmp_path / "backup"
     laptop.store(SHARED)
     laptop.settings.private_db.write_bytes(b"damaged" * 1_000)
 

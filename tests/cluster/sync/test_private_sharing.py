@@ -37,9 +37,11 @@ def test_sharing_moves_the_current_text_only(sites: Sites, hub: Site) -> None:
 
 def test_nothing_is_shared_if_one_fact_cannot_be(sites: Sites, hub: Site) -> None:
     laptop = sites("laptop").join(hub)
-    fact, gone = laptop.store(NOTE, private=True), laptop.store("Gone", private=True)
+    fact = laptop.store(NOTE, private=True)
+    gone = laptop.store("Gone", private=True)
     laptop.call(ask.RetractFact(id=gone.id))
-    personal, public = laptop.store("I prefer tea", project="user"), laptop.store("Lunch is at noon")
+    personal = laptop.store("I prefer tea", project="user")
+    public = laptop.store("Lunch is at noon")
 
     for other, error in ((gone, Conflict), (personal, Conflict), (public, NotFound)):
         with pytest.raises(error):

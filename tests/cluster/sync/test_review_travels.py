@@ -101,7 +101,8 @@ def test_decisions_survive_two_exports(sites: Sites, form: str) -> None:
     site = sites("first")
     fill(site)
     for name in ("second", "third"):
-        path, site = export(site, form), sites(name)
+        path = export(site, form)
+        site = sites(name)
         load(site, path)
         entries = site.column("SELECT count(*) FROM transactions")
         load(site, path)
@@ -115,7 +116,8 @@ def test_decisions_survive_two_exports(sites: Sites, form: str) -> None:
 @pytest.mark.parametrize("form", ["jsonl", "markdown"])
 @pytest.mark.parametrize("fields", [{"project": "user"}, {"private": True}])
 def test_a_dismissed_link_crosses_projects_and_files(sites: Sites, form: str, fields: dict) -> None:
-    site, other = sites("old"), sites("new")
+    site = sites("old")
+    other = sites("new")
     site.store(OLD, **fields)
     site.store(NEW)
     assert "update" in kinds(site)
@@ -127,7 +129,8 @@ def test_a_dismissed_link_crosses_projects_and_files(sites: Sites, form: str, fi
 
 
 def test_dismissed_link_transfers_to_the_surviving_duplicate(sites: Sites) -> None:
-    site, other = sites("old"), sites("new")
+    site = sites("old")
+    other = sites("new")
     for text in (OLD, NEW, f"Note: {NEW}."):
         site.store(text)
     decide(site, "update", "both")
@@ -153,7 +156,8 @@ def test_an_old_export_does_not_repeat_an_undone_decision(sites: Sites) -> None:
 
 
 def test_a_fact_that_changed_since_its_review_arrives_unreviewed(sites: Sites) -> None:
-    site, other = sites("old"), sites("new")
+    site = sites("old")
+    other = sites("new")
     revised, _ = (site.store(text) for text in (STATUS, "Next step: paint the shed"))
     dismiss_all(site)
     site.call(ask.ReviseFact(id=revised.id, content="Next step: unplug the router"))
@@ -166,7 +170,8 @@ def test_a_fact_that_changed_since_its_review_arrives_unreviewed(sites: Sites) -
 
 
 def test_a_write_key_imports_no_decisions(sites: Sites) -> None:
-    site, other = sites("old"), sites("new")
+    site = sites("old")
+    other = sites("new")
     fill(site)
     own = other.app.context
     as_key = dataclasses.replace(own, caller=dataclasses.replace(own.caller, grant=Permissions(scope="write", key="k")))
@@ -179,7 +184,9 @@ def test_a_write_key_imports_no_decisions(sites: Sites) -> None:
 
 @pytest.mark.parametrize("form", ["jsonl", "file"])
 def test_meta_cannot_forge_review_decisions(sites: Sites, form: str) -> None:
-    site, other, meta = sites("old"), sites("new"), {"cortex.review": {"reviewed": True}}
+    site = sites("old")
+    other = sites("new")
+    meta = {"cortex.review": {"reviewed": True}}
     with pytest.raises(Invalid, match="reserved"):
         site.store(STATUS, meta=meta)
     site.call(ask.ReviseFact(id=site.store(STATUS).id, meta=meta))
@@ -193,7 +200,8 @@ def test_meta_cannot_forge_review_decisions(sites: Sites, form: str) -> None:
 
 
 def test_malformed_decisions_are_reported_and_facts_still_import(sites: Sites) -> None:
-    site, other = sites("old"), sites("new")
+    site = sites("old")
+    other = sites("new")
     site.store(STATUS)
     dismiss_all(site)
     path = Path(export(site))
@@ -206,7 +214,8 @@ def test_malformed_decisions_are_reported_and_facts_still_import(sites: Sites) -
 
 
 def test_decisions_do_not_push_meta_over_its_limit(sites: Sites) -> None:
-    site, other = sites("old"), sites("new")
+    site = sites("old")
+    other = sites("new")
     site.store(PLAIN, meta={"page": "a " * (limits.META_BYTES_MAX // 2 - 8)})
     dismiss_all(site)
 

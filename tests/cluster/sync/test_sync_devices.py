@@ -86,7 +86,8 @@ def test_offline_device_works_and_reports_pending_changes(
 
 
 def test_hub_api_key_is_private_and_deleted_by_unset(sites: Sites, hub: Site) -> None:
-    laptop, key = sites("laptop"), hub.make_key()
+    laptop = sites("laptop")
+    key = hub.make_key()
     laptop.call(SetHub(url=hub.url, key=key))
     with pytest.raises(Unauthenticated):
         laptop.call(SetHub(url=hub.url, key="ctx_wrong"))
@@ -106,7 +107,8 @@ def test_hub_api_key_is_private_and_deleted_by_unset(sites: Sites, hub: Site) ->
 def test_hub_with_a_private_ca_requires_that_ca(sites: Sites, tmp_path: Path) -> None:
     make = "openssl req -x509 -newkey ed25519 -nodes -subj /CN=hub -addext subjectAltName=IP:127.0.0.1 -keyout k -out c"
     subprocess.run(make.split(), cwd=tmp_path, capture_output=True, check=True)
-    hub, laptop = sites("hub").serve(ssl_certfile=tmp_path / "c", ssl_keyfile=tmp_path / "k"), sites("laptop")
+    hub = sites("hub").serve(ssl_certfile=tmp_path / "c", ssl_keyfile=tmp_path / "k")
+    laptop = sites("laptop")
     hub.store("over TLS")
     with pytest.raises(Invalid, match="--ca"):
         laptop.join(hub)
@@ -145,7 +147,8 @@ def test_unknown_full_id_is_pulled_from_the_hub(hub: Site, laptop: Site) -> None
 
 
 def test_hook_triggered_syncs_are_throttled(sites: Sites, hub: Site, monkeypatch: pytest.MonkeyPatch) -> None:
-    laptop, started = sites("laptop", sync_seconds=3_600).join(hub), []
+    laptop = sites("laptop", sync_seconds=3_600).join(hub)
+    started = []
     monkeypatch.setattr(background, "start_command", lambda _, *words: started.append(words))
 
     for site, always in ((hub, True), (laptop, False), (laptop, False), (laptop, True)):
@@ -212,7 +215,8 @@ def test_an_erasure_from_the_hub_reaches_the_activity_record(hub: Site, laptop: 
 
 
 def test_forget_lists_unconfirmed_devices(hub: Site, laptop: Site) -> None:
-    one, other = laptop.store("one"), laptop.store("other")
+    one = laptop.store("one")
+    other = laptop.store("other")
     laptop.sync()
     hub.online = False
 
@@ -283,7 +287,8 @@ def test_a_fork_is_reported_once_and_rejoin_heals_it(sites: Sites, caplog: pytes
     original.store("common")
     original.close()
     shutil.copytree(original.folder, original.folder.with_name("laptop"))
-    hub, laptop = sites("hub").serve(), sites("laptop")
+    hub = sites("hub").serve()
+    laptop = sites("laptop")
     hub.store("one history")
     laptop.store("another history")
     laptop.join(hub).store("later")

@@ -36,7 +36,8 @@ def test_device_sends_a_persons_votes_to_the_hub(hub: Site, laptop: Site) -> Non
 
 
 def test_device_sends_automatic_votes_to_the_hub(hub: Site, laptop: Site) -> None:
-    own, agents = laptop.app.context, [get_agent_name("claude-code"), get_agent_name("codex")]
+    own = laptop.app.context
+    agents = [get_agent_name("claude-code"), get_agent_name("codex")]
     for agent in agents:
         context = replace(own, caller=replace(own.caller, face="mcp", actor=agent))
         fact = asyncio.run(laptop.app.call(StoreFact(content="Backups run at night"), context=context))

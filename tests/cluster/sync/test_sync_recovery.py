@@ -138,7 +138,8 @@ def test_clock_repair_redates_an_unsent_rename(sites: Sites, hub: Site, has_hub:
 
 
 def test_a_hub_skips_retractions_erasures_and_renames(sites: Sites, hub: Site) -> None:
-    retracted, erased = hub.store("retracted there"), hub.store("erased there")
+    retracted = hub.store("retracted there")
+    erased = hub.store("erased there")
     laptop = sites("laptop").join(hub, name="first", scopes=["admin"])
     laptop.sync()
     hub.online = False

@@ -60,7 +60,8 @@ def test_ballots_signed_offline_count_once_and_in_order(hub: Site, laptop: Site,
         laptop.call(CastVote(id=fact.id, vote=0, agent="ana", vote_id=votes[1].vote_id))
     with pytest.raises(Conflict, match="2 votes"):
         laptop.call(UnsetHub())
-    hub.online, hub.dropped_path = True, "/v1/votes/batch"
+    hub.online = True
+    hub.dropped_path = "/v1/votes/batch"
     with pytest.raises(Unavailable, match="proxy returned status 502"):
         laptop.sync()
     hub.dropped_path = ""
@@ -107,7 +108,8 @@ def test_vote_on_changed_text_is_reported_without_blocking_others(hub: Site, lap
 
 def test_a_device_reads_facts_as_its_hub_does(hub: Site, laptop: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(verdicts, "PAGE_EVENTS", 4)
-    true, false = hub.store("the sky is blue"), hub.store("the sky is green")
+    true = hub.store("the sky is blue")
+    false = hub.store("the sky is green")
     for name in ("a", "b", "hub"):
         hub.call(AddAgent(name=name))
         hub.call(CastVote(id=true.id, vote=1, agent=name))

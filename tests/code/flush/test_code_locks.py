@@ -64,7 +64,8 @@ def test_shared_locks_admit_each_other_and_no_writer(shop: Repository) -> None:
 
 @pytest.mark.parametrize("tree", ["draft", None])
 def test_a_write_needs_the_live_token_of_each_lock_that_it_touches(shop: Repository, tree: str | None) -> None:
-    token, changed = take(shop, "charge"), {"src/pay.py": PAY.replace("2", "20")}
+    token = take(shop, "charge")
+    changed = {"src/pay.py": PAY.replace("2", "20")}
 
     edit(shop, {"src/pay.py": PAY.replace("1", "10")}, tree=tree, actor="bob")
     for text in (PAY.replace("2", "20"), PAY.replace("def c", "@cached\ndef c"), PAY.replace("charge", "pay"), None):
@@ -120,7 +121,8 @@ def test_waiting_for_a_lock_does_not_block_the_workspace(shop: Repository) -> No
     take(shop, "src")
     with pytest.raises(TimedOut, match="ada"):
         take(shop, "src", "bob", wait_seconds=0.01)
-    context, waiting = shop.home.context, threading.Event()
+    context = shop.home.context
+    waiting = threading.Event()
     job = TakeLock(target="src", wait_seconds=120, workspace="shop")
 
     with ThreadPoolExecutor() as threads:

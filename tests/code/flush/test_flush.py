@@ -14,7 +14,8 @@ from cortex.code.flush import branches
 from cortex.errors import Conflict, Forbidden, Invalid, MergeFailed, NotFound, OutOfScope, SyncConflict
 from cortex.requests import ForkTree, ListLocks, PreviewFlush, ResolveFlush, RunFlush
 
-FLUSH, COMMIT = RunFlush(tree="draft"), RunFlush(tree="draft", branch="topic")
+FLUSH = RunFlush(tree="draft")
+COMMIT = RunFlush(tree="draft", branch="topic")
 EDITS = {"notes.txt": "two\n", "old.txt": None, "old.txt/new.txt": "new\n"}
 
 
@@ -171,7 +172,8 @@ def test_killed_flush_is_atomic(
 
     before = describe_target()
     steps = run_until_step(lambda: run_job(shop, job), None, after="_approve")
-    after, outcomes = describe_target(), []
+    after = describe_target()
+    outcomes = []
     for number, step in enumerate(random.Random(22).choices(range(steps), k=rounds)):
         for folder, copy in saved.items():
             folder.rename(tmp_path / f"{folder.name}-{number}")  # git may still be writing there

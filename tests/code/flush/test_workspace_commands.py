@@ -21,7 +21,8 @@ def test_command_runs_on_a_copy_and_its_result_is_stored(shop: Repository) -> No
     edit(shop, {"notes.txt": "two\n"})
     shop.ask(SetCommand(name="test", command="cat - notes.txt; pwd >&2; exit 3"))
 
-    virtual, real = shop.ask(RunCommand(name="test", tree="draft")), shop.ask(RunCommand(name="test"))
+    virtual = shop.ask(RunCommand(name="test", tree="draft"))
+    real = shop.ask(RunCommand(name="test"))
     shop.ask(UnsetCommand(name="test"))
     shop.home.close()
 

@@ -90,7 +90,9 @@ def test_a_write_and_its_recovery_can_be_killed_at_any_step(
         monkeypatch.setattr(os, "link", fail)
     before = describe_folder(place.root)
     write(place)
-    after, rows, outcomes = describe_folder(place.root), recover(place), set()
+    after = describe_folder(place.root)
+    rows = recover(place)
+    outcomes = set()
 
     for step in count(0, stride):
         fill(place.root)

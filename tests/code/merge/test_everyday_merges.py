@@ -43,7 +43,8 @@ def test_harmless_additions_stay_merged_beside_a_conflict() -> None:
 @pytest.mark.parametrize(("path", "line"), [("a.md", "- {}\n"), (".env", "{}=1\n"), ("requirements.txt", "{}\n")])
 def test_random_additions_and_deletions_of_lines_are_all_kept(path: str, line: str) -> None:
     for seed in range(30):
-        chance, base = random.Random(seed), list("abcd")
+        chance = random.Random(seed)
+        base = list("abcd")
         sides = []
         for deleted, added in (("ab", "mn"), ("cd", "xy")):
             names = [name for name in base if name not in deleted or chance.random() < 0.7]

@@ -118,7 +118,8 @@ def test_markers_use_the_files_line_endings_and_their_own_lines() -> None:
 @pytest.mark.parametrize("problem", ["binary", "encodings", "size"])
 def test_binary_file_conflicts_as_a_whole(problem: str) -> None:
     start = {"binary": b"\0\xff", "encodings": b"\xe9"}.get(problem) or b"x" * TEXT_BYTES_MAX
-    ours, theirs = start + b"\n\nb\n", "a\n\né\n".encode()
+    ours = start + b"\n\nb\n"
+    theirs = "a\n\né\n".encode()
 
     merge = merge_file(b"a\n\nb\n", ours, theirs, "a.py")
 

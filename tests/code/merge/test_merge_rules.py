@@ -67,8 +67,10 @@ def edit_members(chance: random.Random, base: dict[str, int]) -> dict[str, int]:
 @pytest.mark.parametrize("path", LAYOUTS)
 def test_random_dictionary_edits_merge_symmetrically_and_idempotently(path: str) -> None:
     for seed in range(25):
-        chance, base = random.Random(seed), {name: value for value, name in enumerate("bcdef")}
-        first, second = edit_members(chance, base), edit_members(chance, base)
+        chance = random.Random(seed)
+        base = {name: value for value, name in enumerate("bcdef")}
+        first = edit_members(chance, base)
+        second = edit_members(chance, base)
         for ours, theirs in ((first, second), (second, first)):
             values = {name: (base.get(name), ours.get(name), theirs.get(name)) for name in ours | theirs}
             winners = {name: t if o == b else o for name, (b, o, t) in values.items()}

@@ -9,7 +9,9 @@ LAST_FUNCTION = "\n\ndef z():\n    pass\n"
 
 @pytest.mark.parametrize(("path", "end"), [("a.py", ""), ("a.py", LAST_FUNCTION), ("a.unknown", LAST_FUNCTION)])
 def test_a_line_is_not_taken_for_its_twin_in_a_new_function(path: str, end: str) -> None:
-    start, line, function = "def a():\n    x()\n", "    return 1\n", "\n\ndef b():\n    return 1\n"
+    start = "def a():\n    x()\n"
+    line = "    return 1\n"
+    function = "\n\ndef b():\n    return 1\n"
     base, ours, theirs = (f"{start}{added}{end}".encode() for added in ("", function, line))
 
     for sides in ((ours, theirs), (theirs, ours)):

@@ -42,6 +42,7 @@ def add_hook(repository: Repository, name: str, script: str, folder: str = ".git
 
 def list_debris(repository: Repository) -> list[str]:
     """The locks, temporary files and scratch folders that a merge has left."""
-    git, code = repository.root / ".git", repository.home.settings.code_folder
+    git = repository.root / ".git"
+    code = repository.home.settings.code_folder
     paths = [*git.rglob("*.lock"), *git.glob("cortex-*"), *repository.root.glob(".cortex-*")]
     return [str(path) for path in (*paths, *code.glob("*/committing"), *code.glob("*/endings/*"))]

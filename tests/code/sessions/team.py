@@ -7,7 +7,8 @@ from cortex.code.sessions import jobs
 
 def add_teammate(shop: Repository) -> Repository:
     """Publish the project on a new remote, and return the teammate's clone."""
-    remote, clone = shop.root.parent / "remote.git", shop.root.parent / "teammate"
+    remote = shop.root.parent / "remote.git"
+    clone = shop.root.parent / "teammate"
     shop.git("init", "-q", "--bare", "-b", "main", str(remote))
     shop.git("remote", "add", "origin", str(remote))
     shop.git("push", "-q", "-u", "origin", "main")

@@ -160,7 +160,8 @@ def test_picked_and_merged_commits_arrive_once(shop: Repository) -> None:
 
 
 def test_target_fast_forwards_to_pulled_commits(shop: Repository) -> None:
-    teammate, task = add_teammate(shop), start(shop)
+    teammate = add_teammate(shop)
+    task = start(shop)
     pulled = commit(teammate, "Team", {"team.txt": NOTES}, author="Tim <tim@example.org>")
     teammate.git("push", "-q")
     task.git("pull", "-q", "--rebase", "origin", "main")
@@ -392,7 +393,8 @@ def test_session_that_was_squashed_elsewhere_is_cleaned_up(shop: Repository) -> 
 @pytest.mark.soak
 @pytest.mark.parametrize("seed", range(100))
 def test_random_histories_keep_each_edit_with_its_owner(shop: Repository, seed: int) -> None:
-    chance, names = random.Random(seed), ["a.txt", "b.txt", "c.txt"]
+    chance = random.Random(seed)
+    names = ["a.txt", "b.txt", "c.txt"]
     commit(shop, "Set up", {name: "".join(f"{name} line {at}\n" for at in range(40)) for name in names})
     places = chance.sample([(name, at) for name in names for at in range(1, 40, 4)], 20)
 
@@ -404,7 +406,8 @@ def test_random_histories_keep_each_edit_with_its_owner(shop: Repository, seed: 
 
     for number in range(chance.randrange(3)):
         shop.git("add", *edit(shop, f"mine {number}") * chance.randrange(2), "--ignore-errors")
-    task, subjects = start(shop), []
+    task = start(shop)
+    subjects = []
     for number in range(chance.randint(1, 5)):
         if chance.random() < 0.2:
             shop.write({f"target{number}": "x\n"}).git("add", f"target{number}")
@@ -415,7 +418,8 @@ def test_random_histories_keep_each_edit_with_its_owner(shop: Repository, seed: 
             shop.ask(UpdateSession(session="task"))
         subjects.append(f"session {number}")
         task.git("commit", "-qm", subjects[-1], *chance.choice([edit(task, subjects[-1]), ["-a"]]))
-    status, staged = read_status(shop), shop.git("diff", "--cached").count("+mine")
+    status = read_status(shop)
+    staged = shop.git("diff", "--cached").count("+mine")
     result = shop.ask(PreviewMerge(session="task")).result_revision
 
     commits = merge(shop, commit=True, expected_result=result).commits

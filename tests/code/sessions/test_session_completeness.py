@@ -213,7 +213,8 @@ def test_a_change_that_later_commits_lack_needs_a_decision(shop: Repository) -> 
 
 
 def test_only_commits_are_trusted_after_an_unobserved_folder_removal(shop: Repository) -> None:
-    task, empty = start(shop).write({"a.txt": "committed"}).commit().write({"b.txt": "stale"}), start(shop, "empty")
+    task = start(shop).write({"a.txt": "committed"}).commit().write({"b.txt": "stale"})
+    empty = start(shop, "empty")
     task.ask(requests.DiffSession())
     (path,) = shop.home.settings.code_folder.glob("*/work.db")
     coverage.note_start(path.parent)  # as the next worker does

@@ -27,7 +27,8 @@ def install(shop: Repository, environment: Path, kind: str) -> None:
     """An environment with the project, in the form that installers leave, and with the console script `verify`."""
     shop.write({"src/pay.py": "OK = True\n"}).commit()
     venv.create(environment, symlinks=True)
-    (packages,), source = environment.glob("lib/*/site-packages"), shop.root / "src"
+    (packages,) = environment.glob("lib/*/site-packages")
+    source = shop.root / "src"
     files: dict[str, dict[str, str]] = {
         "path file": {"pay.pth": f"{source}\n"},
         "finder": {

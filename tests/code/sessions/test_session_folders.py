@@ -16,7 +16,8 @@ from cortex.code.trees.blobs import CONTENT_BYTES_MAX
 
 def test_dirty_checkout_is_copied_and_merged_without_touching_git(shop: Repository) -> None:
     shop.write({"notes.txt": f"mine\n{NOTES}", "draft.txt": "draft", "billing.py": None, ".env": "KEY=1", "a.pem": "k"})
-    index, task = (shop.root / ".git/index").read_bytes(), start(shop)
+    index = (shop.root / ".git/index").read_bytes()
+    task = start(shop)
     assert describe_folder(shop.root) == describe_folder(task.root)
     assert [] == task.ask(jobs.ShowSessionStatus()).files
     task.write({"notes.txt": f"mine\n{NOTES}theirs\n"})
@@ -162,7 +163,8 @@ def test_a_committed_deletion_outlives_the_removal_of_the_folder(shop: Repositor
 
 
 def test_locks_of_a_removed_folder_allow_its_merge_and_then_end(shop: Repository) -> None:
-    task, namesake = start(shop).write({"notes.txt": "new"}), shop.add_worktree("other", shop.root.parent / "x/task")
+    task = start(shop).write({"notes.txt": "new"})
+    namesake = shop.add_worktree("other", shop.root.parent / "x/task")
     task.ask(TakeLock(target="notes.txt"))
     namesake.ask(TakeLock(target="billing.py"))
     shop.git("worktree", "remove", "--force", str(task.root))

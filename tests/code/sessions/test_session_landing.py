@@ -16,7 +16,8 @@ def list_done(shop: Repository) -> list[str]:
     "command", ["merge --no-edit", "merge --squash", "cherry-pick cortex-task~"], ids=["merge", "squash", "rebase"]
 )
 def test_a_branch_that_landed_upstream_is_done(shop: Repository, command: str) -> None:
-    mate, task = add_teammate(shop), start(shop).write({"cart.py": CART}).commit().write({"a.txt": "a"}).commit()
+    mate = add_teammate(shop)
+    task = start(shop).write({"cart.py": CART}).commit().write({"a.txt": "a"}).commit()
     task.git("push", "-q", "origin", "HEAD")
     publish(mate, {"mate.txt": "mate"})
     mate.git("fetch", "-q", "origin", "cortex-task:cortex-task")

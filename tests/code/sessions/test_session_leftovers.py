@@ -42,7 +42,8 @@ def test_clean_deletes_old_sessions_but_unmerged_work_needs_force(shop: Reposito
 
 
 def test_new_session_avoids_the_name_of_a_packed_branch(shop: Repository) -> None:
-    head, names = shop.git("rev-parse", "HEAD"), [*(f"cortex-s{number}" for number in range(2_000)), "cortex-task"]
+    head = shop.git("rev-parse", "HEAD")
+    names = [*(f"cortex-s{number}" for number in range(2_000)), "cortex-task"]
     (shop.root / ".git/packed-refs").write_text("".join(f"{head} refs/heads/{name}\n" for name in names))
 
     assert "cortex-task-2" == shop.ask(StartSession(name="task")).session.branch

@@ -51,7 +51,8 @@ def test_each_conflict_of_trees_is_named_and_goes_to_the_winner(shop: Repository
     )
     other.write({"a": "a", "b": None, "b2": text["b"], "c": None, "c2": text["c"], "d1": "d", "lib/new": "n"})
     other.write({"f/g": "g", "logo": b"\0b"})
-    before, expected = list_files(shop), list_files(shop if winner == "ours" else task)
+    before = list_files(shop)
+    expected = list_files(shop if winner == "ours" else task)
     expected["src/e"] = expected.pop("lib/e", text["lib/e"].encode())
     expected |= {} if "lib/new" in expected else {"src/new": b"n"}
 
@@ -64,7 +65,8 @@ def test_each_conflict_of_trees_is_named_and_goes_to_the_winner(shop: Repository
 
 @pytest.mark.parametrize("swapped", [False, True])
 def test_new_use_of_removed_code_conflicts_across_files(shop: Repository, swapped: bool) -> None:
-    tax, fee = "def tax():\n    return 7\n", "def fee():\n    return 8\n"
+    tax = "def tax():\n    return 7\n"
+    fee = "def fee():\n    return 8\n"
     library = {
         "tax.py": tax,
         "fee.py": fee,
@@ -168,7 +170,11 @@ SOAK_RUNS = [pytest.param(seed, 125, marks=[pytest.mark.soak, pytest.mark.timeou
 
 @pytest.mark.parametrize(("seed", "rounds"), [(22, 8), *SOAK_RUNS])
 def test_killed_merge_is_atomic(shop: Repository, seed: int, rounds: int) -> None:
-    chance, name, steps, killed, is_merged = random.Random(seed), "", None, 0, True
+    chance = random.Random(seed)
+    name = ""
+    steps = None
+    killed = 0
+    is_merged = True
     shop.write({"swap": "file"}).commit()
     while killed < rounds:
         if is_merged:
@@ -177,13 +183,15 @@ def test_killed_merge_is_atomic(shop: Repository, seed: int, rounds: int) -> Non
             was_file = (task.root / "swap").is_file()
             task.git("rm", "-qr", "swap")
             task.write({"notes.txt": name, "swap/inner" if was_file else "swap": name, "deep/er/file": name})
-            before, after = describe_folder(shop.root), describe_folder(task.root)
+            before = describe_folder(shop.root)
+            after = describe_folder(task.root)
             shop.home.close()
         work = partial(run_job, shop, jobs.MergeSession(session=name))
 
         taken = run_until_step(work, chance.randrange(steps) if steps else None, after="write_files")
 
-        steps, killed = steps or taken, killed + (taken is None)
+        steps = steps or taken
+        killed = killed + (taken is None)
         is_merged = run_job(shop, jobs.ShowSession(session=name)).session.state == "merged"
         assert (after if is_merged else before) == describe_folder(shop.root)
         assert is_merged or after == describe_folder(task.root)

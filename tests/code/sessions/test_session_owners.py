@@ -19,7 +19,8 @@ def as_key(key: str, scope: Any = "write", agent: str | None = None) -> dict[str
     return {"grant": Permissions(scope, agent=agent, key=key), "folder": None, "actor": "alice"}
 
 
-OWNER, OTHER = as_key("first"), as_key("second")
+OWNER = as_key("first")
+OTHER = as_key("second")
 
 
 @pytest.fixture
@@ -49,7 +50,8 @@ def test_a_write_key_does_not_own_the_local_users_work(served: Repository) -> No
 
 
 def test_clean_skips_the_sessions_of_other_keys(served: Repository, monkeypatch: pytest.MonkeyPatch) -> None:
-    next_week, clean = times.add_seconds(times.now(), seconds=7 * 86_400), requests.CleanSessions
+    next_week = times.add_seconds(times.now(), seconds=7 * 86_400)
+    clean = requests.CleanSessions
     monkeypatch.setattr(times, "now", lambda: next_week)
 
     expiry = served.ask(clean(expired=True), **OTHER)

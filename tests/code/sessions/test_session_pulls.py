@@ -30,7 +30,8 @@ def test_pulled_commits_are_not_the_sessions(shop: Repository, how: str, target:
 
 
 def test_a_pulled_branch_is_foreign_and_pushed_commits_stay_own(shop: Repository) -> None:
-    mate, task = add_teammate(shop), start(shop).write({"cart.py": CART}).commit()
+    mate = add_teammate(shop)
+    task = start(shop).write({"cart.py": CART}).commit()
     publish(mate, {"mate.txt": "mate"}, "feature")
     task.git("pull", "-q", "--rebase", "origin", "feature")
     task.git("push", "-q", "origin", "HEAD", "HEAD:review")
@@ -47,7 +48,8 @@ def test_a_pulled_branch_is_foreign_and_pushed_commits_stay_own(shop: Repository
     "work", [{"tax.py": "RATE = 2\n"}, {"cart.py": "from tax import RATE\n"}], ids=["edits", "imports"]
 )
 def test_work_that_depends_on_pulled_commits_asks_for_a_pull(shop: Repository, work: dict[str, str]) -> None:
-    mate, task = add_teammate(shop), start(shop)
+    mate = add_teammate(shop)
+    task = start(shop)
     publish(mate, {"tax.py": "RATE = 1\n"})
     task.git("pull", "-q", "--ff-only", "origin", "main")
     task.write(work)
@@ -62,7 +64,8 @@ def test_work_that_depends_on_pulled_commits_asks_for_a_pull(shop: Repository, w
 
 
 def test_pulls_of_other_worktrees_warn_nobody(shop: Repository) -> None:
-    mate, plain = add_teammate(shop), shop.add_worktree("plain")
+    mate = add_teammate(shop)
+    plain = shop.add_worktree("plain")
     start(shop).write({"cart.py": CART})
     publish(mate, {"billing.py": DEARER})
     for worktree in (plain, shop):
@@ -74,7 +77,8 @@ def test_pulls_of_other_worktrees_warn_nobody(shop: Repository) -> None:
 
 
 def test_a_serializable_session_may_pull(shop: Repository) -> None:
-    mate, task = add_teammate(shop), start(shop, isolation="serializable")
+    mate = add_teammate(shop)
+    task = start(shop, isolation="serializable")
     publish(mate, {"billing.py": DEARER})
     task.git("pull", "-q", "--ff-only", "origin", "main")
     task.write({"cart.py": CART})

@@ -56,7 +56,9 @@ CASES = [
 
 @pytest.mark.parametrize("session_changes", [False, True])
 def test_only_calls_that_no_longer_fit_conflict(shop: Repository, *, session_changes: bool) -> None:
-    before, after, callers = {}, {}, {}
+    before = {}
+    after = {}
+    callers = {}
     for number, ((suffix, callee, caller), parameters, *calls) in enumerate(CASES):
         name = f"src/A{number}.{suffix}"
         before[name], after[name], *_ = expand(callee.replace("N", str(number)) % parameters.replace("N", str(number)))

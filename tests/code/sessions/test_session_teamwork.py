@@ -112,7 +112,8 @@ def test_twin_commits_of_two_agents_both_arrive(shop: Repository) -> None:
 
 
 def test_the_printed_push_works_for_a_branch_that_was_pushed(shop: Repository) -> None:
-    mate, task = add_teammate(name_user(shop)), start(shop)
+    mate = add_teammate(name_user(shop))
+    task = start(shop)
     commit(task, "Own", {"a.txt": "a\n"})
     task.git("push", "-q", "origin", "HEAD")
     publish(mate, {"b.txt": "b\n"})
@@ -167,7 +168,8 @@ def test_an_update_signs_in_the_environment_of_its_caller(tmp_path: Path) -> Non
 
 def kill_updates(folder: Path, kills: Iterable[tuple[str, int]]) -> int:
     """Kill the same update at each step after a function, then merge. Return the number of kills before it finishes."""
-    job, killed = jobs.UpdateSession(session="task"), 0
+    job = jobs.UpdateSession(session="task")
+    killed = 0
     with CodeHome(folder / "now/home") as home:
         shop = name_user(Repository(folder / "now/shop", home)).write(FILES).commit()
         task = start(shop.write(DRAFT))

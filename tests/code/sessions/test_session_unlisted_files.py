@@ -16,7 +16,8 @@ def test_an_ignored_file_in_the_way_is_a_conflict(shop: Repository) -> None:
 
 def test_files_outside_the_sparse_checkout_merge_with_their_commit(shop: Repository) -> None:
     shop.write({"far/edited.txt": NOTES, "far/same.txt": "same"}).commit().git("sparse-checkout", "set", "near")
-    task, other = start(shop), shop.add_worktree("other")
+    task = start(shop)
+    other = shop.add_worktree("other")
     for worktree in (task, other):
         worktree.git("sparse-checkout", "disable")
     other.write({"far/edited.txt": f"ours\n{NOTES}"}).commit()
@@ -29,7 +30,8 @@ def test_files_outside_the_sparse_checkout_merge_with_their_commit(shop: Reposit
 
 def test_an_update_leaves_a_sparse_session_clean(shop: Repository) -> None:
     shop.write({"far/a.txt": "a"}).commit().git("sparse-checkout", "set", "near")
-    task, other = start(shop), shop.add_worktree("other")
+    task = start(shop)
+    other = shop.add_worktree("other")
     other.git("sparse-checkout", "disable")
     other.write({"far/a.txt": "changed", "far/b.txt": "b", "near/c.txt": "c"}).commit()
     shop.git("merge", "-q", "other")

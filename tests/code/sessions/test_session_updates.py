@@ -72,7 +72,8 @@ def test_an_update_keeps_uncommitted_and_staged_edits(shop: Repository) -> None:
 
 
 def test_an_update_rewrites_no_pushed_or_pulled_commit(shop: Repository) -> None:
-    mate, task = add_teammate(shop), start(shop).write({"cart.py": CART}).commit("Cart")
+    mate = add_teammate(shop)
+    task = start(shop).write({"cart.py": CART}).commit("Cart")
     publish(mate, {"mate.txt": "mate"})
     task.git("pull", "-q", "--rebase", "origin", "main")
     task.git("push", "-q", "origin", "HEAD")
@@ -107,7 +108,8 @@ def test_conflicting_commits_leave_the_session_untouched(shop: Repository) -> No
 def test_a_remote_caller_runs_no_hook_and_no_signing_program(shop: Repository) -> None:
     task = start(shop).write({"cart.py": CART}).commit()
     shop.write({"a.txt": "a"}).commit()
-    trace, names = shop.root.parent / "ran", ("reference-transaction", "post-index-change", "post-rewrite", "sign")
+    trace = shop.root.parent / "ran"
+    names = ("reference-transaction", "post-index-change", "post-rewrite", "sign")
     for name in names:
         shop.write({f".git/hooks/{name}": f"#!/bin/sh\ntouch {trace}\n"})
         (shop.root / ".git/hooks" / name).chmod(0o755)

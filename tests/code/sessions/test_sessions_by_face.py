@@ -27,7 +27,8 @@ class ScriptedAgent:
     """Edits its folder with its own tools. Each edit leaves a mark, which has to arrive in the main checkout."""
 
     def __init__(self, client: Client, name: str) -> None:
-        self.client, self.name = client, name
+        self.client = client
+        self.name = name
         self.folder = Path(self.act("start", purpose="Tune the rules")["details"]["session"]["folder"])
         self.changed: set[str] = set()
         self.called: set[str] = set()
@@ -37,7 +38,8 @@ class ScriptedAgent:
         return self.client.call("cortex_session", {"action": action, field: self.name, **arguments})
 
     def edit(self, chance: random.Random, mark: str) -> None:
-        rule, rules = f"rule{chance.randrange(RULES)}", self.folder / "rules.py"
+        rule = f"rule{chance.randrange(RULES)}"
+        rules = self.folder / "rules.py"
         match chance.choice(["change", "change", "call", "add"]):
             case "change":
                 rules.write_text(rules.read_text().replace(f'"{rule} ', f'"{rule} {mark} '))
@@ -72,7 +74,10 @@ class ScriptedAgent:
 
 @pytest.mark.parametrize("tasks", [2, pytest.param(24, marks=[pytest.mark.soak, pytest.mark.timeout(1_800)])])
 def test_two_agents_lose_no_edit_and_are_warned_of_each_overlap(tmp_path: Path, tasks: int) -> None:
-    chance, marks, conflicts, folder = random.Random(22), [], 0, tmp_path / "home"
+    chance = random.Random(22)
+    marks = []
+    conflicts = 0
+    folder = tmp_path / "home"
     rules = "\n\n".join(f'def rule{number}():\n    return "rule{number} "\n' for number in range(RULES))
     with CodeHome(folder, code_worker="on", db=folder / "memory.db") as home:
         shop = Repository(tmp_path / "shop", home).write({"rules.py": rules, "test.py": TEST}).commit()

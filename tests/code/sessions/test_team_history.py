@@ -42,7 +42,8 @@ def define(name: str) -> str:
 
 
 def test_three_agents_and_a_teammate_leave_a_clean_history(shop: Repository) -> None:
-    teammate, expected = add_teammate(shop), []
+    teammate = add_teammate(shop)
+    expected = []
 
     def work(folder: Repository, name: str, subject: str, path: str) -> None:
         before = read(folder, path) if (folder.root / path).exists() else ""
@@ -105,10 +106,13 @@ def kill_with_children(pid: int, number: int, kill: Callable[[int, int], None] =
 
 def kill_merges(folder: Path, kills: Iterable[tuple[str, int]], branch: str | None, *, with_git: bool) -> set[bool]:
     """Kill the same merge at each step after a function, until it finishes. Return which outcomes occurred."""
-    before, after, outcomes = ["Ada: Meanwhile"], ["Ada: Meanwhile", "Ada: First", "Ada: Second"], set()
+    before = ["Ada: Meanwhile"]
+    after = ["Ada: Meanwhile", "Ada: First", "Ada: Second"]
+    outcomes = set()
     with CodeHome(folder / "now/home") as home:
         shop = name_user(Repository(folder / "now/shop", home)).write(FILES).commit()
-        task, job = start(shop), MergeSession(session="task", commit=True, branch=branch)
+        task = start(shop)
+        job = MergeSession(session="task", commit=True, branch=branch)
         commit(task, "First", {"a/b.txt": "b\n", "billing.py": None})
         commit(task, "Second", {"notes.txt": NOTES + "more\n"})
         commit(shop, "Meanwhile", {"c.txt": "c\n"})

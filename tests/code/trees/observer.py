@@ -22,7 +22,9 @@ class Observer:
         options = {
             name: getattr(defaults, f"code_{name}") for name in CodeSettings.__struct_fields__ if name != "folder"
         }
-        self.root, self.watch, self.settings = root, watch, CodeSettings(folder=folder, **options)
+        self.root = root
+        self.watch = watch
+        self.settings = CodeSettings(folder=folder, **options)
         self.seen: list[SeenChange] = []
 
     def __enter__(self) -> Self:

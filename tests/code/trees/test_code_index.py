@@ -174,7 +174,8 @@ def test_only_blobs_that_no_tree_uses_are_collected(repository: Repository, obse
         observer.files(name)
     repository.git("worktree", "remove", "--force", "goes")
     observer.restart()
-    workspace, counts = observer.workspace, []
+    workspace = observer.workspace
+    counts = []
 
     for later in (0, garbage.UNUSED_SECONDS_MAX + 1):
         list(background.collect_garbage(workspace.index, workspace.trees, int(time.time()) + later))

@@ -69,7 +69,8 @@ def test_a_revision_is_read_from_git(repository: Repository, observer: Observer)
 def test_a_packed_branch_is_looked_up_once(
     repository: Repository, observer: Observer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    asked, find_commit = [], Git.find_commit
+    asked = []
+    find_commit = Git.find_commit
     monkeypatch.setattr(blobs, "has_tick_passed", lambda *_: True)
     monkeypatch.setattr(Git, "find_commit", lambda git, name: asked.append(name) or find_commit(git, name))
     for _ in range(2):

@@ -55,7 +55,8 @@ def test_a_model_finds_and_restores_a_file_and_reads_it_in_parts(repository, tmp
 
 
 def test_pipes_carry_exact_bytes(repository):
-    content, command = b"\xff\0\t \r\n", [sys.executable, "-P", "-m", "cortex", "vfs"]
+    content = b"\xff\0\t \r\n"
+    command = [sys.executable, "-P", "-m", "cortex", "vfs"]
     place = {"cwd": repository.root, "env": repository.home.environ}
 
     subprocess.check_output([*command, "write", "a", "-"], input=content, **place)

@@ -108,7 +108,8 @@ def test_the_budget_drops_large_old_versions_and_spares_snapshots(tmp_path):
 
 
 def test_forget_erases_raw_bytes_and_spares_other_versions(repository):
-    code, rest = repository.home.settings.code_folder, f"# {random.Random(1).randbytes(300).hex()}\n"
+    code = repository.home.settings.code_folder
+    rest = f"# {random.Random(1).randbytes(300).hex()}\n"
     repository.write({"a.py": f"def zqxjleak(): pass\n{rest}"}).ask(IndexCode())
     repository.ask(jobs.SnapshotTree(name="leaked"))
     repository.write({"a.py": rest}).ask(IndexCode())
@@ -141,7 +142,8 @@ def test_forgetting_names_the_copies_that_restoring_a_backup_left(repository):
 @pytest.mark.parametrize("rounds", [12, pytest.param(300, marks=pytest.mark.soak)])
 @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 def test_a_kill_loses_nothing_kept_and_leaves_no_half_written_file(tmp_path, rounds):
-    rng, names = random.Random(1), ("a", "d/b", "d/c")
+    rng = random.Random(1)
+    names = ("a", "d/b", "d/c")
     with CodeHome(tmp_path / "home") as home:
         folder = Repository(tmp_path / "plain", home, git=False).write(dict.fromkeys(names, "first"))
         run_job(folder, jobs.SnapshotTree(name="first"))
@@ -150,7 +152,8 @@ def test_a_kill_loses_nothing_kept_and_leaves_no_half_written_file(tmp_path, rou
             (jobs.RestoreFiles(source="first"), "write_files", dict.fromkeys(names, "first")),
             (jobs.WriteFile(path="a", content="new" * 9_000), "write_files", {"a": "new" * 9_000}),
         ]
-        steps, kept = {}, {}
+        steps = {}
+        kept = {}
         for number in range(len(acts) + rounds):
             job, start, changes = acts[number % len(acts)]
             before = {name: rng.randbytes(3_000).hex() for name in names}

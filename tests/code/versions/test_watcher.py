@@ -40,7 +40,8 @@ def find_folder(repository):
 
 def wait_until_kept(repository, content):
     """The number of the version with this content. It is read from the work file, since a question would look."""
-    deadline, blob = time.monotonic() + 120, hash_blob(content, "sha1")
+    deadline = time.monotonic() + 120
+    blob = hash_blob(content, "sha1")
     with closing(work_file.open_work_file(find_folder(repository) / "work.db")) as db:
         while not (number := db.execute("SELECT min(number) FROM version WHERE oid = ?", (blob,)).get):
             assert time.monotonic() < deadline
@@ -51,12 +52,14 @@ def wait_until_kept(repository, content):
 # An hour of two agents is a step every ten seconds each.
 @pytest.mark.parametrize("steps", [25, pytest.param(360, marks=pytest.mark.soak)])
 def test_every_version_of_two_careless_agents_can_be_restored(watched, tmp_path, steps):
-    rng, versions = random.Random(2), []
+    rng = random.Random(2)
+    versions = []
     agents = [watched.add_worktree("one"), watched.add_worktree("two", watched.root / ".claude/worktrees/two")]
     for step in range(steps):
         written = []
         for place, agent in enumerate(agents):
-            path, act = rng.choice(["a", "src/b", "src/new/c", "d"]), rng.randrange(14)
+            path = rng.choice(["a", "src/b", "src/new/c", "d"])
+            act = rng.randrange(14)
             if act == 0:
                 watched.git("worktree", "remove", "--force", str(agent.root))
                 agents[place] = watched.add_worktree(f"task-{step}-{place}", rng.choice([agent.root, None]))
@@ -126,7 +129,9 @@ def polled(repository):
 
 
 def test_edits_during_the_first_scan_of_a_new_worktree_are_kept(repository, polled, monkeypatch):
-    task, refresh, drafts = repository.add_worktree("task"), DiskTree.refresh, ["third", "second", "first"]
+    task = repository.add_worktree("task")
+    refresh = DiskTree.refresh
+    drafts = ["third", "second", "first"]
 
     def scan_slowly(tree, record, progress):
         tree.walker.feed.watch("", tree.root.stat().st_dev)
@@ -150,7 +155,9 @@ def test_a_first_scan_waits_for_a_job_while_edits_are_kept(repository, polled, m
     if find_file_system(repository.root) not in _LOCAL_FILE_SYSTEMS:
         pytest.skip("needs a change feed")
     monkeypatch.setattr(early_edits, "_POSTPONE_SECONDS_MAX", 3_600)
-    task, refresh, scanned = repository.add_worktree("task"), DiskTree.refresh, []
+    task = repository.add_worktree("task")
+    refresh = DiskTree.refresh
+    scanned = []
     monkeypatch.setattr(DiskTree, "refresh", lambda tree, *rest: scanned.append(tree.root) or refresh(tree, *rest))
     while polled.count < 2:
         polled.poll(lambda: True)

@@ -16,7 +16,8 @@ MORE = bounded_call.APART_MAX + 5
 
 
 def test_calls_over_the_limit_wait_their_turn() -> None:
-    full, ended = threading.Barrier(bounded_call.APART_MAX + 1), threading.Event()
+    full = threading.Barrier(bounded_call.APART_MAX + 1)
+    ended = threading.Event()
     begun: list[int] = []
 
     def work(number: int) -> int:

@@ -16,7 +16,9 @@ def open_with_backlog(memory_factory, count):
 
 
 def test_batches_grow_while_they_are_fast(memory_factory, monkeypatch):
-    memory, sizes, store = open_with_backlog(memory_factory, 1_000), [], backlog.store_vectors
+    memory = open_with_backlog(memory_factory, 1_000)
+    sizes = []
+    store = backlog.store_vectors
     monkeypatch.setattr(semantic_index, "ROUND_SECONDS", 3_600)
     monkeypatch.setattr(backlog, "_RANDOM_START_RATE", 0)
     monkeypatch.setattr(backlog, "store_vectors", lambda *given: sizes.append(store(*given)))

@@ -21,7 +21,8 @@ EVERYTHING = lookup.Filters(projects=None)
 
 def check_rule(node: Replica) -> None:
     """Compare the rows with the documented merge rule, because all nodes could agree on a wrong result."""
-    by_fact, renames = defaultdict(list), []
+    by_fact = defaultdict(list)
+    renames = []
     for kind, subject, project, rev, parent, ts in node.rows(
         "SELECT kind, subject, project, rev, parent, t.ts FROM transactions AS t JOIN ledger_log AS l ON l.id = t.log"
         " WHERE kind NOT IN ('origin', 'import') ORDER BY t.ts, origin, idx"
@@ -76,7 +77,8 @@ def list_facts(node: Replica, view: TimeView) -> list[Any]:
 
 def read_answers(node: Replica, moments: list[str]) -> dict[str, Any]:
     """Return the results of each kind of read, preserving their order."""
-    tx, current = node.tx, TimeView(None)
+    tx = node.tx
+    current = TimeView(None)
     latest = lookup.list_ranked_facts(tx, EVERYTHING, current, ranks={"decision": 0}, other=1, limit=50, chars=100)
     fact_ids = node.rows("SELECT id, erased_at FROM fact ORDER BY id")
     answers = {

@@ -48,7 +48,9 @@ class Clock:
 
 class Replica:
     def __init__(self, name: str, clock: Clock, keys: Path, skew: float = 0) -> None:
-        self.name, self.clock, self.skew = name, clock, skew
+        self.name = name
+        self.clock = clock
+        self.skew = skew
         self.key = NodeKey(keys / f"{name}.key")
         self.random = random.Random(name)
         self.load(blank_file())

@@ -46,7 +46,9 @@ def run_seed(seed: int, keys: Path) -> Counter[str]:
 
 class World:
     def __init__(self, seed: int, keys: Path) -> None:
-        self.random, self.keys, self.clock = random.Random(seed), keys, Clock()
+        self.random = random.Random(seed)
+        self.keys = keys
+        self.clock = Clock()
         self.good_clocks = seed % 2 == 0
         self.counts: Counter[str] = Counter()
         self.nodes: list[Replica] = []
@@ -114,13 +116,15 @@ class World:
         return fields | choice(({}, {}, {"dated": True, "valid_from": LONG_AGO}))
 
     def store(self, node: Replica) -> str:
-        fields, shared_id = self.pick_fields(), ids.add_dashes(f"{self.random.randrange(4):032x}")
+        fields = self.pick_fields()
+        shared_id = ids.add_dashes(f"{self.random.randrange(4):032x}")
         if self.random.random() < 0.3 and not node.rows("SELECT 1 FROM fact WHERE id = ?", shared_id):
             fields["id"] = shared_id
         return node.store(**fields)
 
     def revise(self, node: Replica) -> None:
-        fact_id, fields = self.pick_fact(node), self.pick_fields() | {"valid_from": LONG_AGO}
+        fact_id = self.pick_fact(node)
+        fields = self.pick_fields() | {"valid_from": LONG_AGO}
         [(newest,)] = node.rows("SELECT max(ts) FROM ledger_log")
         node.revise(fact_id, **fields)
         current = lookup.get_current(node.tx, fact_id)
@@ -181,7 +185,8 @@ class World:
     def deliver(self, node: Replica, ranges: list[LogRange]) -> None:
         query = f"SELECT p.name, p.version, p.altered, r.rev, r.number, r.retired_at {lookup.FROM}"
         node.rows("UPDATE fact SET scrubbed_at = erased_at")
-        before, secret = set(node.rows(query)), node.rows("SELECT secret FROM answer_lock")
+        before = set(node.rows(query))
+        secret = node.rows("SELECT secret FROM answer_lock")
         # A deadline of zero leaves no time for a second slice, which simulates an interrupted round.
         result = node.take(ranges, seconds=self.random.choice((0, YEAR, YEAR, YEAR)))
         after = set(node.rows(query))
@@ -207,7 +212,8 @@ class World:
 
     def forget_and_restore(self, node: Replica) -> None:
         """Let a peer learn that a text was erased, then lose the erasure's entry in a restore."""
-        fact_id, peer = self.store(node), self.pick_peer(node)
+        fact_id = self.store(node)
+        peer = self.pick_peer(node)
         self.backups[node] = [node.dump()]
         node.restart()
         node.forget(fact_id)
@@ -221,7 +227,8 @@ class World:
         """Add a node from a copied database. Sometimes it also has the signing key, writes first, and must rejoin."""
         if len(self.nodes) == 4:
             return
-        copy, shared = self.add_node(), chain.find_active_log(node.tx)
+        copy = self.add_node()
+        shared = chain.find_active_log(node.tx)
         copy.load(node.dump())
         self.counts["copied"] += 1
         if self.random.random() < 0.5:

@@ -28,7 +28,8 @@ def test_check_finds_forks_and_wrong_rows_and_a_copy_can_rejoin(
     monkeypatch.setattr("cortex.ops.sync.hub.PROBE_SECONDS", 120)
     for name in ("CONNECT_SECONDS", "SILENCE_SECONDS"):
         monkeypatch.setattr(f"cortex.cluster.sync.peer.{name}", 120)
-    original, copied = tmp_path / "original" / "memory.db", tmp_path / "copy" / "memory.db"
+    original = tmp_path / "original" / "memory.db"
+    copied = tmp_path / "copy" / "memory.db"
     options = {"home": tmp_path / "home", "project": "work", "embedder_kind": "none"}
     with cortex.open(original, **options) as memory:
         memory.call(r.StoreFacts(facts=[NewFact(content=f"shared {number}") for number in range(300)]))

@@ -27,7 +27,8 @@ def with_leaf(**fields: Any) -> Damage:
     """Changes the last entry and hashes again, as a faulty writer would."""
 
     def damage(sent: LogRange) -> LogRange:
-        leaves, head = [*sent.leaves[:-1], sent.leaves[-1]._replace(**fields)], sent.before
+        leaves = [*sent.leaves[:-1], sent.leaves[-1]._replace(**fields)]
+        head = sent.before
         for idx, leaf in enumerate(leaves, sent.start):
             row: Any = [value for _, value in sorted((leaf._asdict() | {"idx": idx, "prev": head}).items())]
             head = merkle.hash_leaf(encoding.encode(row)).hex()
@@ -117,7 +118,8 @@ def test_the_file_verifies_after_every_slice(trio: Trio) -> None:
     ana, ben, _ = trio
     for _ in range(3):
         ana.store_many(100)
-    rest, sizes = validation.check_ranges(ana.offer(ben))[0], []
+    rest = validation.check_ranges(ana.offer(ben))[0]
+    sizes = []
 
     while rest:
         result = ben.write(intake.take_slice, rest, seconds=0)
@@ -132,7 +134,8 @@ def test_the_file_verifies_after_every_slice(trio: Trio) -> None:
 @pytest.mark.parametrize("shape", ["facts", "origins", "revisions", "turns"])
 def test_intake_work_grows_linearly(trio: Trio, shape: str) -> None:
     ana, *receivers = trio
-    fact_id, steps = ana.store("first"), []
+    fact_id = ana.store("first")
+    steps = []
     for receiver, numbers in zip(receivers, (range(50), range(50, 200)), strict=True):
         for number in numbers:
             if shape == "origins":
@@ -150,7 +153,8 @@ def test_intake_work_grows_linearly(trio: Trio, shape: str) -> None:
 
 def test_future_timestamp_is_accepted_without_advancing_the_clock(trio: Trio) -> None:
     ana, ben, cai = trio
-    ana.skew, cai.skew = YEAR, 400
+    ana.skew = YEAR
+    cai.skew = 400
     ana.store("from the future")
     cai.store("a little early")
 
@@ -251,7 +255,8 @@ def test_snapshot_is_stable_with_more_logs_than_a_cursor_holds(trio: Trio) -> No
         ana.restart()
         ana.store(f"fact {number}")
     ben.pull(ana)
-    snapshot, first = pages.take_snapshot(ben.tx), invariants.list_facts(ben, TimeView(None))
+    snapshot = pages.take_snapshot(ben.tx)
+    first = invariants.list_facts(ben, TimeView(None))
     ben.retract(first[-1][1].id)
     ben.store("later")
 

@@ -95,7 +95,8 @@ def test_changes_that_agree_are_no_conflict(pair: Pair) -> None:
 
 def test_conflicts_are_paged_access_filtered_and_erased_with_their_fact(pair: Pair) -> None:
     ana, ben = pair
-    older, newer = collide(pair, ["zebra crossing"], ["B"]), collide(pair, ["C"], ["D"])
+    older = collide(pair, ["zebra crossing"], ["B"])
+    newer = collide(pair, ["C"], ["D"])
     first = ana.call(r.ListConflicts(limit=1))
     second = ana.call(r.ListConflicts(cursor=first.next))
     grant = ana.app.context.caller.grant
@@ -137,10 +138,8 @@ def test_cursors_outlive_a_merge_and_then_work_on_any_node(
 
 def test_other_process_sees_merged_entries_despite_its_caches(memory_factory: MemoryFactory) -> None:
     ana = memory_factory("ana.db")
-    ben, reader = (
-        memory_factory("ben.db", embedder=WordEmbedder(64)),
-        memory_factory("ben.db", embedder=WordEmbedder(64)),
-    )
+    ben = memory_factory("ben.db", embedder=WordEmbedder(64))
+    reader = memory_factory("ben.db", embedder=WordEmbedder(64))
     ana.store("other things", project="new")
     ana.store("more things", project="new")
     fact_id = ana.store("red kayak").id
@@ -169,7 +168,8 @@ def test_fast_peer_clock_does_not_disable_the_query_cache(memory: Memory, ahead:
     memory.store("own kayak")
     question = r.SearchFacts(query="kayak")
 
-    first, second = memory.call(question), memory.call(question)
+    first = memory.call(question)
+    second = memory.call(question)
 
     assert 1 + visible == len(first.hits)
     assert first.hits[0] is second.hits[0]
@@ -212,7 +212,8 @@ def store_with_key(memory: Memory, content: str) -> Any:
 
 
 def test_a_store_repeated_on_other_members_is_one_fact(pair: Pair, memory_factory: MemoryFactory) -> None:
-    (ana, ben), cai = pair, memory_factory("cai.db")
+    ana, ben = pair
+    cai = memory_factory("cai.db")
     fact_id = store_with_key(ana, "once").id
     ana.clock.advance(seconds=1)
     assert fact_id == store_with_key(ben, "once").id
@@ -237,7 +238,8 @@ def test_a_repeated_store_does_not_bring_back_a_forgotten_fact(pair: Pair) -> No
 
 
 def test_reasons_must_match_the_log_and_an_unforgotten_fact(memory: Memory) -> None:
-    kept, forgotten = memory.store("kept").id, memory.store("forgotten").id
+    kept = memory.store("kept").id
+    forgotten = memory.store("forgotten").id
     for fact_id in (kept, forgotten):
         memory.call(r.CastVote(id=fact_id, vote=-1, reason="outdated", agent="carol"))
     memory.call(r.ResolveFact(id=kept, truth=True, reason="checked"))

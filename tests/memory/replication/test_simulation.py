@@ -11,7 +11,8 @@ import pytest
 from tests.memory.replication.simulation import run_seed
 
 CHUNK = 25
-QUICK_SEEDS, SOAK_SEEDS = 200, 5_000
+QUICK_SEEDS = 200
+SOAK_SEEDS = 5_000
 CHUNKS = [
     pytest.param(first, marks=[pytest.mark.soak] * (first >= QUICK_SEEDS)) for first in range(0, SOAK_SEEDS, CHUNK)
 ]

@@ -299,7 +299,8 @@ def test_unreachable_server_is_reported(server: Server) -> None:
 
 
 def test_concurrent_threads_can_embed(server: Server) -> None:
-    embedder, found = opened(server), []
+    embedder = opened(server)
+    found = []
     threads = [threading.Thread(target=lambda n=n: found.append(embedder.embed(["x" * n])[0, 0])) for n in range(8)]
 
     for thread in threads:

@@ -99,7 +99,8 @@ def test_list_order_does_not_matter(given_: Mapping[ListName, Ranked]) -> None:
 def test_ties_are_broken_by_lower_id(places: list[int]) -> None:
     def holding(one: int, other: int) -> Ranked:
         found = [100 + place for place in range(14)]
-        found[places[one]], found[places[other]] = 2, 1
+        found[places[one]] = 2
+        found[places[other]] = 1
         return [(row_id, 0.5) for row_id in found]
 
     fused = fuse({"text": holding(0, 1), "text-window": holding(1, 2), "vector": holding(2, 0)})

@@ -165,7 +165,8 @@ DAMAGED = list(itertools.product([(0,), (2,), (-1,), (0, 2), (1, 2, 3)], DAMAGES
 def test_damaged_segments_change_no_result_and_are_repacked(
     memory: Memory, places: tuple[int, ...], damage: str
 ) -> None:
-    right, packed = answers(memory), segments(memory)
+    right = answers(memory)
+    packed = segments(memory)
     connection = memory.sql()
     for place in places:
         first = packed[place][0]

@@ -49,7 +49,8 @@ class SearchingByGraph(Searching):
 
     def __init__(self) -> None:
         super().__init__()
-        path, home = self.memory.path, self.memory.home
+        path = self.memory.path
+        home = self.memory.home
         self.memory.close()
         self.memory = Memory(path, home, self.clock, embedder=self.embedder, vectors_sidecar_from=4)
 
@@ -349,7 +350,8 @@ def test_graph_being_built_during_a_forget_is_discarded(memory: Memory) -> None:
     ids = fill(memory, 300)
     embed(memory)
     memory.call(Reindex())
-    half, complete = built(memory), built(memory)
+    half = built(memory)
+    complete = built(memory)
     assert (True, False) == (half.holds_claim, complete.holds_claim)
     assert half.save()
 
@@ -371,7 +373,8 @@ def test_graph_saved_before_a_forget_is_not_published_after_it(memory: Memory) -
     assert again.save()
 
     # As if it had been written in the moment after the file was taken away.
-    build._identity, build._claimed = again._identity, True
+    build._identity = again._identity
+    build._claimed = True
 
     assert not published(memory, build)
     assert published(memory, again)

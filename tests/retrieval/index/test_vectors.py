@@ -99,7 +99,8 @@ class Searching(RuleBasedStateMachine):
 
     @rule()
     def begin_a_process(self) -> None:
-        before, self.memory = self.memory, self.memory.reopen()
+        before = self.memory
+        self.memory = self.memory.reopen()
         before.close()
 
     @rule()
@@ -356,7 +357,8 @@ def test_a_minimum_score_leaves_the_others_out(memory: Memory) -> None:
 
 
 def test_older_snapshot_sees_only_its_own_vectors(memory: Memory) -> None:
-    index, narrow = VectorIndex("words-1/64"), VectorFilter("1", {}, None, believed=True)
+    index = VectorIndex("words-1/64")
+    narrow = VectorFilter("1", {}, None, believed=True)
     query = WordEmbedder(64).embed(["red boat"])[0]
     fill(memory, ["the red boat"])
     embed(memory)

@@ -17,7 +17,8 @@ class Visitor:
     """A client that calls a memory's dashboard in this process, without a network."""
 
     def __init__(self, memory: Memory, *, host: str = HOST, dashboard: Dashboard | None = None) -> None:
-        self.memory, self.host = memory, host
+        self.memory = memory
+        self.host = host
         self.cookies: dict[str, str] = {}
         self.dashboard = dashboard or self._run(self._create_dashboard())
 

@@ -101,7 +101,8 @@ def test_an_edit_keeps_invisible_characters_and_tags_with_commas(memory: Memory,
 
 @pytest.mark.parametrize("action", ["add", "edit", "replace", "vote_against", "resolve_true"])
 def test_a_secret_is_refused_and_the_form_keeps_the_text(memory: Memory, visitor: Visitor, action: str) -> None:
-    fact, text = memory.store("The token is in the vault"), f"The token is {SECRET}"
+    fact = memory.store("The token is in the vault")
+    text = f"The token is {SECRET}"
 
     path = "/facts" if action == "add" else f"/facts/{fact.id}"
     answer = visitor.post(path, action=action, revision="1", content=text, reason=text)

@@ -181,7 +181,8 @@ def test_selected_facts_are_changed_together_without_scripts(desk: Desk) -> None
 
 
 def test_a_bulk_action_names_the_fact_that_it_left_out(desk: Desk) -> None:
-    changed, _ = desk.store(f"Ash {MARKUP}"), desk.store(f"Birch {MARKUP}")
+    changed = desk.store(f"Ash {MARKUP}")
+    _ = desk.store(f"Birch {MARKUP}")
     page = desk.open_page(f"/facts?project={desk.project}")
     expect(page.get_by_role("button", name="Pin", exact=True)).to_be_hidden()
     page.get_by_label("Select all").check()

@@ -130,7 +130,8 @@ def test_pages_that_are_not_in_use_are_reached_from_the_server_page(opened_page:
 
 
 def test_a_read_only_key_sees_markup_on_the_overview_as_text(opened_page: Reader) -> None:
-    node, page = opened_page.node, opened_page.page
+    node = opened_page.node
+    page = opened_page.page
     node.store("Banners use <img src=x onerror=alert(1)> tags", type="decision")
     reading = replace(node, key=node.ask("POST", "/v1/keys", name="reader", scopes=["read"])["secret"])
     page.context.clear_cookies()
@@ -162,7 +163,8 @@ def test_overview_shows_newly_stored_facts(opened_page: Reader) -> None:
 
 
 def test_time_slider_shows_past_facts(opened_page: Reader) -> None:
-    node, page = opened_page.node, opened_page.page
+    node = opened_page.node
+    page = opened_page.page
     node.store("Returns are free for 14 days", key="returns", valid_from="2025-01-10T00:00:00Z")
     node.store("Returns are free for 30 days", key="returns", valid_from="2026-01-10T00:00:00Z")
     opened_page.go("/search")
@@ -183,7 +185,8 @@ def test_time_slider_shows_past_facts(opened_page: Reader) -> None:
 
 
 def test_graph_is_keyboard_accessible(opened_page: Reader) -> None:
-    node, page = opened_page.node, opened_page.page
+    node = opened_page.node
+    page = opened_page.page
     for subject, predicate, thing in (("Shop", "uses", "Stripe"), ("Ann Lee", "owns", "Shop"), ("Shop", "uses", "<b>")):
         node.ask("POST", "/v1/graph/relations", subject=subject, predicate=predicate, object=thing, project="shop")
     opened_page.go("/graph?project=shop&entity=Shop")
@@ -205,11 +208,13 @@ def test_graph_is_keyboard_accessible(opened_page: Reader) -> None:
 
 
 def test_the_graph_is_dragged_by_the_mouse_also_from_an_entity(opened_page: Reader) -> None:
-    node, page = opened_page.node, opened_page.page
+    node = opened_page.node
+    page = opened_page.page
     node.ask("POST", "/v1/graph/relations", subject="Ann Lee", predicate="owns", object="Shop", project="shop")
     opened_page.go("/graph?project=shop&entity=Shop")
     picture = page.locator(".picture svg")
-    before, address = picture.get_attribute("viewBox"), page.url
+    before = picture.get_attribute("viewBox")
+    address = page.url
     place = picture.locator(".centre circle").bounding_box()
     assert place is not None
 
@@ -291,7 +296,8 @@ def test_first_tab_skips_the_menu(opened_page: Reader) -> None:
 
 
 def test_tampered_fact_is_reported_in_red(opened_page: Reader) -> None:
-    node, page = opened_page.node, opened_page.page
+    node = opened_page.node
+    page = opened_page.page
     fact = node.store("The safe holds 900 euros")
     opened_page.go("/ledger")
     page.get_by_role("button", name="Verify everything").click()

@@ -89,7 +89,8 @@ def test_symbol_page_shows_callers_and_facts_of_the_chosen_tree(shop: Repository
 
 
 def test_a_version_is_restored_unless_the_file_changed_meanwhile(shop: Repository, visitor: Visitor) -> None:
-    address, file = "/code/shop/history?path=shop/pay.py&version=1", shop.root / "shop/pay.py"
+    address = "/code/shop/history?path=shop/pay.py&version=1"
+    file = shop.root / "shop/pay.py"
     shop.write({"shop/pay.py": "seen = 1\n"})
     [outdated] = find_actions(read_page(visitor, address), "restore")
     shop.write({"shop/pay.py": None})
@@ -132,7 +133,8 @@ def test_forms_of_an_outdated_preview_change_nothing(shop: Repository, visitor: 
     [merge] = find_actions(read_page(visitor, "/code/shop/merge?session=fees"), "merge")
     shop.write({"new.txt": "meanwhile"})
 
-    resolved, merged = visitor.post(resolve, take="text", text="my draft"), visitor.post(merge)
+    resolved = visitor.post(resolve, take="text", text="my draft")
+    merged = visitor.post(merge)
 
     assert (404, 409, PAY) == (resolved.status_code, merged.status_code, (shop.root / "shop/pay.py").read_text())
     assert "my draft" in resolved.text
@@ -218,7 +220,8 @@ def test_crowded_graph_counts_omitted_nodes_and_has_no_overlap() -> None:
 
     picture = lay_out_picture(leaf, branches, branches[-2:])
 
-    width, height = picture.box_width, picture.box_height
+    width = picture.box_width
+    height = picture.box_height
     assert "23 more" in [box.label for box in picture.boxes]
     assert all(0 <= box.x <= picture.width - width and 0 <= box.y <= picture.height - height for box in picture.boxes)
     assert all(abs(a.x - b.x) >= width or abs(a.y - b.y) >= height for a, b in combinations(picture.boxes, 2))

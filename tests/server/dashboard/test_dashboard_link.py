@@ -16,7 +16,8 @@ class Local:
     """A dashboard under a random name, and a browser that has its link."""
 
     def __init__(self, memory: Memory, port: int = 4000) -> None:
-        self.memory, self.minutes = memory, 0.0
+        self.memory = memory
+        self.minutes = 0.0
         self.login = LinkLogin(memory.app, port, checks_user=False, clock=lambda: 60 * self.minutes)
         self.link = self.login.link
         self._routes: Any = DashboardRoutes(memory.app, self.login, LoadSampler(memory.app.context.database))

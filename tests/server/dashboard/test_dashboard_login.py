@@ -62,7 +62,8 @@ def test_signing_out_invalidates_the_cookie(visitor: Visitor) -> None:
 
 
 def test_cookie_is_host_only_and_http_only(memory: Memory) -> None:
-    plain, safe = Visitor(memory), Visitor(memory, host="https://localhost")
+    plain = Visitor(memory)
+    safe = Visitor(memory, host="https://localhost")
 
     over_http = plain.post("/login", key=plain.key(name="a")).headers["set-cookie"]
     over_tls = safe.post("/login", key=safe.key(name="b")).headers["set-cookie"]
@@ -120,7 +121,8 @@ def test_project_scoped_key_sees_no_other_projects(memory: Memory) -> None:
 def test_session_has_absolute_and_idle_timeouts() -> None:
     now = [0.0]
     sessions = Sessions(lambda: now[0])
-    idle, watched = sessions.begin(b"key"), sessions.begin(b"key")
+    idle = sessions.begin(b"key")
+    watched = sessions.begin(b"key")
     refreshing = sessions.begin(b"key")
 
     lasted = []

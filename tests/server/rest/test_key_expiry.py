@@ -24,7 +24,8 @@ def test_an_expired_key_is_refused_also_for_a_cached_response(web: Web, memory: 
 
 
 def test_open_connections_and_sessions_lose_an_expired_key(web: Web, memory: Memory, clock: Clock) -> None:
-    secret, authenticator = web.key(name="ci", expires="90d").secret, Authenticator(memory.app)
+    secret = web.key(name="ci", expires="90d").secret
+    authenticator = Authenticator(memory.app)
     headers = {"authorization": f"Bearer {secret}"}
     clock.advance(days=89)
     assert authenticator.recheck(headers) is not None

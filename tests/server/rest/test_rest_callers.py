@@ -6,7 +6,8 @@ import pytest
 
 from web import Web
 
-AS_ANN, AS_BOB = {"cortex-agent": "ann"}, {"cortex-agent": "bob"}
+AS_ANN = {"cortex-agent": "ann"}
+AS_BOB = {"cortex-agent": "bob"}
 
 
 def stored(web: Web, key: str, **headers: Any) -> Any:

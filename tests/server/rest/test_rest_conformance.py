@@ -63,7 +63,8 @@ def answer_as_described(
             aim_at_workspace(case, workspace, _EXISTING.keys() - generated)
         if case.path == "/v1/hub/set":
             # The node calls this address, so it must never be a generated one.
-            case.body, case.media_type = {"url": node.url, "key": node.key}, "application/json"
+            case.body = {"url": node.url, "key": node.key}
+            case.media_type = "application/json"
         elif case.path in _MACHINE_FIELDS and isinstance(case.body, dict):
             case.body |= {name: value.format(folder) for name, value in _MACHINE_FIELDS[case.path].items()}
         elif isinstance(case.body, dict) and case.body.get("folder"):

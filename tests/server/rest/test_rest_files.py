@@ -155,7 +155,8 @@ def test_one_key_cannot_use_all_file_transfer_slots(web: Web, monkeypatch: pytes
     greedy = web.key(name="greedy", scopes=["read"]).secret
 
     async def run() -> tuple[list[httpx2.Response], list[httpx2.Response]]:
-        waiting, goes_on = asyncio.Semaphore(0), asyncio.Event()
+        waiting = asyncio.Semaphore(0)
+        goes_on = asyncio.Event()
 
         async def slow() -> AsyncIterator[bytes]:
             yield b"{"
@@ -296,7 +297,9 @@ def test_broken_upload_is_a_client_error(web: Web) -> None:
 
 
 def test_only_abandoned_upload_folders_are_removed(web: Web, temporary: Path) -> None:
-    left, link, elsewhere = temporary / "cortex-files-left", temporary / "cortex-files-link", temporary.parent / "mine"
+    left = temporary / "cortex-files-left"
+    link = temporary / "cortex-files-link"
+    elsewhere = temporary.parent / "mine"
     for folder in (left, elsewhere):
         folder.mkdir()
         (folder / "notes.md").write_bytes(NOTES)

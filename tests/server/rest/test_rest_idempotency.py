@@ -93,7 +93,8 @@ def test_idempotency_keys_are_separate_per_api_key(web: Web) -> None:
 def test_concurrent_duplicates_are_applied_once(memory_factory: MemoryFactory) -> None:
     """This also holds for two independent server processes."""
     memory = memory_factory()
-    one, other = Web(memory), Web(memory, name="other process")
+    one = Web(memory)
+    other = Web(memory, name="other process")
     other.secret = one.secret
 
     async def both() -> list[httpx2.Response]:

@@ -35,7 +35,8 @@ def test_head_answers_as_get_without_a_body(web: Web) -> None:
     web.memory.store("Invoices leave on the 3rd")
 
     same = {"x-request-id": "one"}
-    got, headed = web.ask("GET", "/v1/facts", headers=same), web.ask("HEAD", "/v1/facts", headers=same)
+    got = web.ask("GET", "/v1/facts", headers=same)
+    headed = web.ask("HEAD", "/v1/facts", headers=same)
 
     assert got.headers == headed.headers
     assert b"" == headed.content
@@ -122,7 +123,8 @@ def test_created_response_has_a_location(web: Web) -> None:
 def test_pages_link_to_the_next_until_the_last(web: Web) -> None:
     for number in range(5):
         web.memory.store(f"Fact number {number}", tags=["a b"])
-    path, seen = "/v1/facts?tags=a%20b&limit=2", []
+    path = "/v1/facts?tags=a%20b&limit=2"
+    seen = []
 
     while path:
         page = web.ask("GET", path)

@@ -65,17 +65,21 @@ class CodeSource:
     """A database's workspaces, read through the code worker."""
 
     def __init__(self, settings: Settings, manifest: MirrorManifest) -> None:
-        self._settings, self._manifest = settings, manifest
+        self._settings = settings
+        self._manifest = manifest
         self._client = CodeClient(settings)
 
     def find_backlog(self) -> CodeBacklog:
         """Find the pending work. An unreadable workspace keeps its records and does not block the others."""
         is_wanted = self._settings.code_enabled == self._settings.surreal_code == "on"
         listed = registry.list_workspaces(self._settings.code_folder) if is_wanted else WorkspaceList([])
-        outdated, errors, hints = [], list(listed.unreadable), []
+        outdated = []
+        errors = list(listed.unreadable)
+        hints = []
         removed = set() if listed.unreadable else set(self._manifest.list_states(_SCOPE_PREFIX))
         for workspace in listed.workspaces:
-            files, dependencies = WorkspacePart(workspace, "files"), WorkspacePart(workspace, "dependencies")
+            files = WorkspacePart(workspace, "files")
+            dependencies = WorkspacePart(workspace, "dependencies")
             removed -= {files.scope, dependencies.scope}
             try:
                 stamps = self._client.run(ReadExportStamps(workspace=workspace.id), _CALLER)
@@ -116,7 +120,8 @@ class CodeSource:
 
         An edit does not restart the sweep, because constant edits would then keep it from reaching the last files.
         """
-        manifest, scope = self._manifest, part.scope
+        manifest = self._manifest
+        scope = part.scope
         state = manifest.read_state(scope, SweepState)
         if state is None or state.after is None:
             state = SweepState(None, "")
@@ -166,7 +171,8 @@ def describe_file(workspace: WorkspaceRecord, file: ExportedSource, model: str |
 def describe_dependency(workspace: WorkspaceRecord, edge: UnitDependency) -> MirrorRecord:
     """Return a `depends_on` edge. The target owns it, because edges are found by looking up references to it."""
     fields = {"kind": edge.kind, "certainty": edge.certainty, "lines": edge.lines, "transitive": edge.transitive}
-    source, target = _make_unit_key(workspace, edge.source), _make_unit_key(workspace, edge.target)
+    source = _make_unit_key(workspace, edge.source)
+    target = _make_unit_key(workspace, edge.target)
     return make_edge("depends_on", edge.target.position, source, target, fields)
 
 

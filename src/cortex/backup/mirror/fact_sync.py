@@ -34,7 +34,8 @@ def send_facts(memory: Tx, writer: MirrorWriter) -> bool:
     with memory:
         page = _read_page(memory, manifest.list_queued(FACTS, PAGE_OWNERS))
         marks = [mark for fact_id in page for mark in fact_changes.read_marks(memory, fact_id)]
-    records, old_keys = [record for own in page.values() for record in own], manifest.list_keys(FACTS, page)
+    records = [record for own in page.values() for record in own]
+    old_keys = manifest.list_keys(FACTS, page)
     entities = manifest.list_targets(old_keys) | {record.fields["out"] for record in records if "out" in record.fields}
     manifest.enqueue(ENTITIES, (entity.encode() for entity in entities))
     writer.replace(FACTS, old_keys, records)
@@ -56,7 +57,8 @@ def send_entities(memory: Tx, writer: MirrorWriter) -> bool:
 
 
 def _read_page(tx: Tx, fact_ids: list[str]) -> dict[str, list[MirrorRecord]]:
-    page, chars = {}, 0
+    page = {}
+    chars = 0
     for fact_id in fact_ids:
         page[fact_id] = fact_records.read_fact(tx, fact_id)
         chars += sum(len(record.fields.get("content", "")) for record in page[fact_id])

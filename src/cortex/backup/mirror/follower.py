@@ -27,7 +27,9 @@ class MirrorFollower:
         self, settings: Settings, report: Callable[[str], None], derive: Callable[[], None] = lambda: None
     ) -> None:
         self.stopping = threading.Event()
-        self._settings, self._report, self._derive = settings, report, derive
+        self._settings = settings
+        self._report = report
+        self._derive = derive
         self._reported: deque[str] = deque(maxlen=_REMEMBERED_NOTES)
         self._code_due = 0.0
         self._retry_seconds = 0.0
@@ -67,7 +69,8 @@ class MirrorFollower:
                 self._reported.clear()
                 session.notes.append("Syncing has resumed.")
             self._report_new_notes(session.notes)
-            session.notes, self._retry_seconds = [], 0.0
+            session.notes = []
+            self._retry_seconds = 0.0
             pause_ends = time.monotonic() + POLL_SECONDS
             while time.monotonic() < pause_ends:
                 yield self.stopping.wait(_INTERRUPT_CHECK_SECONDS)

@@ -127,7 +127,8 @@ class SurrealPool:
         self._endpoints = deque(_Endpoint(url) for url in settings.surreal_url)
 
     def query(self, text: str, parameters: Mapping[str, Any], *, repeatable: bool = True) -> list[Any]:
-        bound, failures = bind_value(parameters), {}
+        bound = bind_value(parameters)
+        failures = {}
         # The first attempt on each endpoint does not count as a retry.
         for retry in range(-len(self._endpoints), self._settings.surreal_retries):
             if retry >= 0:

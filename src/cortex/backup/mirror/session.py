@@ -65,7 +65,8 @@ class MirrorSession:
 
     def empty(self) -> None:
         """Empty the mirror, even if it was filled from another database."""
-        connection, settings = self.connection, self.settings
+        connection = self.connection
+        settings = self.settings
         if isinstance(connection, EmbeddedSurreal):
             schema.read_head(connection)  # Raises if another application's tables use the mirror's names.
             if schema.has_foreign_definitions(connection, settings.surreal_namespace, settings.surreal_database):

@@ -48,9 +48,11 @@ def read_status(settings: Settings) -> MirrorStatus:
     with try_following(settings.mirror_folder) as is_free:
         following = not is_free
     with open_session(settings) as session:
-        manifest, backlog = session.manifest, session.code.find_backlog()
+        manifest = session.manifest
+        backlog = session.code.find_backlog()
         synced_at = manifest.read_state(SYNCED_AT, str)
-        facts, entities = _count_waiting_facts(session), len(manifest.list_queued(ENTITIES))
+        facts = _count_waiting_facts(session)
+        entities = len(manifest.list_queued(ENTITIES))
         code = [*backlog.removed, *(part.scope for part in backlog.outdated)]
         age = round((times.parse(times.now()) - times.parse(synced_at)).total_seconds()) if synced_at else None
         if is_embedded(settings):  # Do not open the engine, because that requires the lock.
@@ -71,9 +73,11 @@ def read_status(settings: Settings) -> MirrorStatus:
 
 
 def _count_waiting_facts(session: MirrorSession) -> int:
-    memory, manifest = session.memory, session.manifest
+    memory = session.memory
+    manifest = session.manifest
     with memory, manifest.db:
-        before, now = manifest.read_state(FACTS, MemoryPosition), fact_changes.read_position(memory)
+        before = manifest.read_state(FACTS, MemoryPosition)
+        now = fact_changes.read_position(memory)
         waiting = {*manifest.list_queued(FACTS), *fact_changes.list_changed_facts(memory, manifest, before, now)}
     return len(waiting)
 

@@ -48,7 +48,8 @@ class MirrorWriter:
 
     def matches_mirror(self) -> bool:
         """Check whether the mirror matches the manifest. Raises Conflict if it was filled from another database."""
-        head, state = schema.read_head(self._connection), self._state
+        head = schema.read_head(self._connection)
+        state = self._state
         if head.writer is not None and (head.writer, state.memory) != (state.name, self._memory_id):
             raise Conflict(
                 "the mirror was filled from a different database",
@@ -72,7 +73,8 @@ class MirrorWriter:
         deleted_keys = sorted(set(old_keys) - {record.key.encode() for record in records})
         for start in range(0, len(deleted_keys), BATCH_RECORDS):
             self._send(scope, [], deleted_keys[start : start + BATCH_RECORDS])
-        batch, size = [], 0
+        batch = []
+        size = 0
         for record in records:
             encoded = msgspec.json.encode(record.fields)
             digest = hashlib.blake2b(encoded, digest_size=12).digest()
@@ -81,12 +83,14 @@ class MirrorWriter:
                 size += len(encoded)
             if len(batch) >= BATCH_RECORDS or size >= BATCH_BYTES:
                 self._send(scope, batch, [])
-                batch, size = [], 0
+                batch = []
+                size = 0
         if batch:
             self._send(scope, batch, [])
 
     def _send(self, scope: str, batch: Sequence[tuple[MirrorRecord, bytes]], deleted_keys: Sequence[str]) -> None:
-        state, manifest = self._state, self.manifest
+        state = self._state
+        manifest = self.manifest
         state.attempted += 1
         with manifest.db:
             manifest.write_state(_STATE, state)

@@ -40,7 +40,8 @@ class BucketStorage:
     """Storage in an S3 bucket. `prefix` is empty or ends with a slash."""
 
     def __init__(self, settings: Settings, bucket: str, prefix: str) -> None:
-        self._bucket, self._prefix = bucket, prefix
+        self._bucket = bucket
+        self._prefix = prefix
         self._client = _make_client(settings)
 
     def locate(self, name: str = "") -> str:

@@ -15,7 +15,8 @@ class ChunkReader:
     def read(self, size: int) -> bytes:
         parts = []
         while size and (chunk := self._rest or next(self._chunks, b"")):
-            part, self._rest = chunk[:size], chunk[size:]
+            part = chunk[:size]
+            self._rest = chunk[size:]
             parts.append(part)
             size -= len(part)
             self.position += len(part)

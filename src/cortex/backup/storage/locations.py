@@ -49,7 +49,8 @@ def _open_bucket(settings: Settings, url: str) -> tuple[Storage, str | None]:
         from cortex.backup.storage.bucket import BucketStorage  # Imported here because it needs the `s3` extra.
     except ImportError as error:
         raise Unavailable(f"S3 storage needs the package {error.name}", advise_extra("s3")) from None
-    bucket, key = match[1], match[2] or ""
+    bucket = match[1]
+    key = match[2] or ""
     if key and not {"", ".", ".."}.isdisjoint(key.removesuffix("/").split("/")):
         raise Invalid(f"{url} has an empty or relative path segment", "remove `//`, `.` and `..`")
     name = key.rpartition("/")[2]
@@ -60,7 +61,9 @@ def _open_bucket(settings: Settings, url: str) -> tuple[Storage, str | None]:
 
 def write_verified(storage: Storage, name: str, chunks: Iterable[bytes]) -> int:
     """Write a file, read it back and return its size. Raises Corrupt if the storage returns other bytes."""
-    sent, received, size = hashlib.sha256(), hashlib.sha256(), 0
+    sent = hashlib.sha256()
+    received = hashlib.sha256()
+    size = 0
 
     def hash_and_send() -> Iterator[bytes]:
         for chunk in chunks:

@@ -27,7 +27,8 @@ def describe_place(text: str, match: Match) -> str:
 
 def redact(text: str, matches: tuple[Match, ...]) -> str:
     """Replace each match with a note that names its kind."""
-    parts, done = [], 0
+    parts = []
+    done = 0
     for match in matches:
         parts += [text[done : match.start], f"[{match.kind} removed]"]
         done = match.end

@@ -119,7 +119,8 @@ def _find_after(text: str, name: re.Match[str], stop: int) -> Match | None:
         return Match("password", *inserted.span(1))
     while at <= stop and len(between) < _CLAUSE_WORDS_MAX and (word := _WORD().match(text, at)):
         kind = word.lastgroup or ""
-        start, raw = word.start(kind), word[kind]
+        start = word.start(kind)
+        raw = word[kind]
         if kind == "plain" and start == name.end() and name[0].isascii():
             break  # part of a longer name, or of code: `password-reset`, `password.strip()`
         value = raw if kind == "quoted" else raw.rstrip(".,;:!?)'*")

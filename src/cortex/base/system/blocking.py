@@ -67,7 +67,8 @@ class BlockingLoop:
 
     def _replace_loop(self, task: "asyncio.Task[Any]") -> None:
         """Cancel the task and discard the loop, which a signal handler may have stopped at any point."""
-        loop, self._loop = self._loop, make_event_loop()
+        loop = self._loop
+        self._loop = make_event_loop()
         with closing(loop):
             if task.cancel():
                 loop.run_until_complete(asyncio.wait([task], timeout=CANCEL_WAIT_SECONDS))

@@ -38,7 +38,8 @@ class ChildProcess:
     """A Cortex module that runs in its own process and handles one request at a time."""
 
     def __init__(self, module: str, *arguments: str) -> None:
-        command, folder = build_python_command("-m", module, *arguments), Path(__file__).parents[3]
+        command = build_python_command("-m", module, *arguments)
+        folder = Path(__file__).parents[3]
         try:
             self.process = start_process(command, cwd=folder, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         except OSError as error:

@@ -71,7 +71,8 @@ class Breaker:
 
     def record_success(self) -> None:
         with self._lock:
-            self._failures, self._trial_until = 0, None
+            self._failures = 0
+            self._trial_until = None
 
     def record_failure(self) -> None:
         with self._lock:

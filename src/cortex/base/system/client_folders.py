@@ -54,7 +54,8 @@ def locate_claude_notes(claude: Path, root: Path) -> Path:
         number = 0
         for unit in units:
             number = (31 * number + unit) % (1 << 32)
-        number, digits = min(number, (1 << 32) - number), ""
+        number = min(number, (1 << 32) - number)
+        digits = ""
         while number:
             number, digit = divmod(number, 36)
             digits = "0123456789abcdefghijklmnopqrstuvwxyz"[digit] + digits

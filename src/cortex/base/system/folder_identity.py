@@ -9,7 +9,9 @@ from typing import NamedTuple
 _AT_FDCWD = -100
 _STATX_BTIME = 0x800
 _STATX_BYTES = 256
-_MASK, _BIRTH_SECONDS, _BIRTH_NANOSECONDS = slice(0, 4), slice(80, 88), slice(88, 92)
+_MASK = slice(0, 4)
+_BIRTH_SECONDS = slice(80, 88)
+_BIRTH_NANOSECONDS = slice(88, 92)
 
 
 class FolderIdentity(NamedTuple):

@@ -37,7 +37,8 @@ def read_neutral_environment(environ: Mapping[str, str] = ENVIRON) -> dict[str, 
         if not name.startswith("GIT_") or name.startswith(_INHERITED_PREFIXES)
     }
     for number, folder in enumerate(_trusted_folders, _count_settings(neutral)):
-        neutral[f"GIT_CONFIG_KEY_{number}"], neutral[f"GIT_CONFIG_VALUE_{number}"] = _TRUST_SETTING, folder
+        neutral[f"GIT_CONFIG_KEY_{number}"] = _TRUST_SETTING
+        neutral[f"GIT_CONFIG_VALUE_{number}"] = folder
         neutral["GIT_CONFIG_COUNT"] = str(number + 1)
     return neutral
 

@@ -61,7 +61,8 @@ def parse_host(url: str) -> str | None:
     """Return a URL's host and port for display, or None if the URL is invalid or contains credentials."""
     try:
         parts = urlsplit(url)
-        host, port = parts.hostname, parts.port
+        host = parts.hostname
+        port = parts.port
     except ValueError:
         return None
     is_printable = _VISIBLE.fullmatch(url) is not None and len(url) <= limits.ENDPOINT_URL_CHARS_MAX

@@ -62,7 +62,9 @@ class LoopThread:
     def close(self) -> None:
         """Run `finish`, cancel everything else and end the thread. Safe to call twice."""
         with self._lock:
-            running, self._running, self._closed = self._running, None, True
+            running = self._running
+            self._running = None
+            self._closed = True
         if running is not None:
             running[0].call_soon_threadsafe(self._stop.set)
             running[1].join(STOP_SECONDS)

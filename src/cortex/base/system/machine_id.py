@@ -14,13 +14,15 @@ def read_machine_id() -> str:
     if sys.platform == "win32":
         import winreg
 
-        path, access = r"SOFTWARE\Microsoft\Cryptography", winreg.KEY_READ | winreg.KEY_WOW64_64KEY
+        path = r"SOFTWARE\Microsoft\Cryptography"
+        access = winreg.KEY_READ | winreg.KEY_WOW64_64KEY
         with suppress(OSError), winreg.OpenKey(winreg.HKEY_LOCAL_MACHINE, path, access=access) as key:
             return str(winreg.QueryValueEx(key, "MachineGuid")[0])
     elif sys.platform == "darwin":
         import ctypes  # slow to import
 
-        uuid, timeout = ctypes.create_string_buffer(16), (ctypes.c_long * 2)(5, 0)
+        uuid = ctypes.create_string_buffer(16)
+        timeout = (ctypes.c_long * 2)(5, 0)
         if ctypes.CDLL(None).gethostuuid(uuid, timeout) == 0:
             return uuid.raw.hex()
     else:

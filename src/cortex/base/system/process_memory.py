@@ -11,7 +11,8 @@ _PS_SECONDS_MAX = 5
 # The part of the mapped files that counts as needed, because running code must stay in memory.
 _MAPPED_NEEDED_MB = 16
 # From macOS's sys/proc_info.h: PROC_PIDTASKINFO, and the 64-bit words of its result. The second is the resident size.
-_TASK_INFO, _TASK_INFO_WORDS = 4, 12
+_TASK_INFO = 4
+_TASK_INFO_WORDS = 12
 # From Windows: PROCESS_QUERY_LIMITED_INFORMATION.
 _QUERY_PROCESS = 0x1000
 

@@ -25,7 +25,11 @@ from cortex.votes.vote_weights import UNIT
 # recomputes everything that needs no key: weights, links, tree, batches, state and derived tables. The other levels
 # also sign every checkpoint again: with the attacker's own key, with the log's key, or with the keys of the log and its
 # witnesses.
-EDIT, REHASHED, OWN_KEY, LOG_KEY, WITNESS_KEYS = "edit", "rehashed", "own key", "log key", "witness keys"
+EDIT = "edit"
+REHASHED = "rehashed"
+OWN_KEY = "own key"
+LOG_KEY = "log key"
+WITNESS_KEYS = "witness keys"
 LEVELS = (EDIT, REHASHED, OWN_KEY, LOG_KEY, WITNESS_KEYS)
 
 TRIGGERS = ("vote_ledger_keep", "vote_ledger_stay")
@@ -39,7 +43,8 @@ class Attacker:
     """Tools for tampering with a copy of a ledger. `weights` overrides the rules' weight for some rows."""
 
     def __init__(self, built: BuiltLedger, folder: Path) -> None:
-        self.built, self.folder = built, folder
+        self.built = built
+        self.folder = folder
         self.path = built.copy(folder)
         self.receipts = built.receipts
         self.weights: dict[int, int] = {}
@@ -75,7 +80,8 @@ class Attacker:
 
     def read_signed_event(self, number: int) -> Signed:
         row: Any = self.sql.execute(f"SELECT {logs.LEAF_COLUMNS} FROM vote_ledger WHERE id = ?", (number,)).fetchone()
-        size, signatures = events.SIGNATURE_BYTES, row[14]
+        size = events.SIGNATURE_BYTES
+        signatures = row[14]
         sigs = tuple(signatures[at : at + size] for at in range(0, len(signatures), size))
         return Signed(events.decode(row[1], logs.encode_row_event(row, self.built.origin)), sigs)
 
@@ -169,10 +175,8 @@ class Attacker:
         with self.suspend_triggers() as tx, tx:
             tx.execute("DELETE FROM vote_tree")
             tx.execute("DELETE FROM vote_merkle_roots")
-            previous_hash, batch = (
-                bytes.fromhex(encoding.hash_origin(self.built.origin)),
-                list[tuple[int, bytes, str]](),
-            )
+            previous_hash = bytes.fromhex(encoding.hash_origin(self.built.origin))
+            batch = list[tuple[int, bytes, str]]()
             for index, row in enumerate(rows):
                 hashed = self._relink_row(row, previous_hash, replay.apply_row(row))
                 for node in merkle.append_to_range(replay.range, index, hashed)[limits.NODE_LEVEL_MIN :]:
@@ -188,7 +192,8 @@ class Attacker:
 
     def _relink_row(self, row: _Row, previous_hash: bytes, weight: int | None) -> bytes:
         """Update a row's weight, link and hash. A row that cannot be encoded keeps its hash."""
-        number, linked = row[0], (*row[:5], weight, *row[6:16], previous_hash, row[17])
+        number = row[0]
+        linked = (*row[:5], weight, *row[6:16], previous_hash, row[17])
         try:
             hashed = merkle.hash_leaf(logs.encode_row(linked, self.built.origin))
         except Corrupt:
@@ -211,7 +216,8 @@ class Attacker:
     def reseal(self, level: str) -> None:
         """Sign every checkpoint again. Move checkpoints that are past the end of the log to its last entry."""
         key = self.folder / "attacker.key" if level == OWN_KEY else Path(f"{self.path}.key")
-        origin, signer = self.built.origin, NodeKey(key).load_signer(self.built.origin)
+        origin = self.built.origin
+        signer = NodeKey(key).load_signer(self.built.origin)
         rows: list[Any] = self.sql.execute("SELECT hash, timestamp FROM vote_ledger ORDER BY id").fetchall()
         sizes = {min(row[0], len(rows)) for row in self.sql.execute("SELECT tree_size FROM vote_checkpoints")}
         self.sql.execute("DELETE FROM vote_checkpoints")
@@ -248,8 +254,11 @@ class _RuleReplay:
         self.tx = replay_copy.open_blank(":memory:")
         self.range: list[bytes] = []
         self.log: Log | None = None
-        self.vkey, self.admin, self.policy = "", b"", ""
-        self._origin, self._weights = origin, weights
+        self.vkey = ""
+        self.admin = b""
+        self.policy = ""
+        self._origin = origin
+        self._weights = weights
 
     def apply_row(self, row: _Row) -> int | None:
         """Apply a row, and return the weight to store with it."""

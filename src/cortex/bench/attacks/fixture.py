@@ -89,7 +89,9 @@ class _Script:
     """The sequence of operations that fills the ledger."""
 
     def __init__(self, folder: Path, seed: int) -> None:
-        self.path, self.home, self.early = folder / "memory.db", folder / "home", folder / "early.db"
+        self.path = folder / "memory.db"
+        self.home = folder / "home"
+        self.early = folder / "early.db"
         self._random, self._at = random.Random(seed), START  # noqa: S311  # not used for secrets
         self._facts: dict[str, str] = {}
         self._witnesses = tuple(

@@ -213,7 +213,8 @@ _EVENTS: dict[str, Callable[[Attacker, str, dict[str, Any]], Event]] = dict(
 
 def _sign_event(event: Event, *known_keys: SigningKey) -> Signed:
     """Sign an event with `known_keys` and mallory's key. The stranger's key signs for every other signer."""
-    message, keys = events.build_message(event), {encode_public_key(key): key for key in (*known_keys, _MALLORY)}
+    message = events.build_message(event)
+    keys = {encode_public_key(key): key for key in (*known_keys, _MALLORY)}
     return Signed(event, tuple(keys.get(name, STRANGER).sign(message).signature for name in events.list_signers(event)))
 
 

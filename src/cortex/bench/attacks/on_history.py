@@ -85,7 +85,8 @@ def _edit_before_restore(at: Attacker) -> None:
 
 def _drop_promised_vote(at: Attacker) -> None:
     """Accept a vote by cay and issue its receipt, then continue with a database that lacks the vote."""
-    home, other = at.folder / "home", at.folder / "other.db"
+    home = at.folder / "home"
+    other = at.folder / "other.db"
     shutil.copytree(at.built.home, home)
     shutil.copy(at.path, other)
     shutil.copy(f"{at.path}.key", f"{other}.key")

@@ -18,7 +18,10 @@ from cortex.votes.keys import agent_keys
 
 # The evidence (called a "memory") that a verifier has outside the database: none, the saved state of its last
 # verification, a checkpoint from a user or witness, or the agents' receipts.
-NOTHING, REMEMBERED, CHECKPOINT, RECEIPTS = "none", "remembered", "checkpoint", "receipts"
+NOTHING = "none"
+REMEMBERED = "remembered"
+CHECKPOINT = "checkpoint"
+RECEIPTS = "receipts"
 MEMORIES = (NOTHING, REMEMBERED, CHECKPOINT, RECEIPTS)
 
 # Shown instead of finding codes if nothing can be exported or no log is left to check.
@@ -63,7 +66,8 @@ def report_attack(
 
 
 def _verify_as_owner(built: BuiltLedger, path: Path, name: str, receipts: list[Path]) -> frozenset[str]:
-    home, flags = path.parent / name.replace(" ", "-"), dict[str, object]()
+    home = path.parent / name.replace(" ", "-")
+    flags = dict[str, object]()
     home.mkdir(exist_ok=True)
     if name == REMEMBERED:
         verified_state.update(home, path, lambda _: built.kept)
@@ -92,7 +96,8 @@ def export_bundle(path: Path, target: Path) -> Path | None:
 
 
 def verify_as_outsider(built: BuiltLedger, bundle: Path, name: str, receipts: list[Path]) -> frozenset[str]:
-    trust, saved = bundle.with_name("trust.txt"), bundle.with_name("saved.txt")
+    trust = bundle.with_name("trust.txt")
+    saved = bundle.with_name("saved.txt")
     trust.write_text(built.trust)
     saved.write_text(built.saved)
     report = verify.verify_path(

@@ -22,7 +22,8 @@ TARGET_SECONDS = 30
 def probe(task: Task) -> list[Figure]:
     """Time `cortex hub sync` against a hub on loopback, including process start-up."""
     count = QUICK_FACTS if task.quick else FACTS
-    hub, device = task.path / "sync-hub.db", task.path / "sync-device.db"
+    hub = task.path / "sync-hub.db"
+    device = task.path / "sync-device.db"
     total = _fill_database(hub, count) + _fill_database(device, count)
     key = fixture.run(hub, lambda app: app.call(CreateKey(name="device", scopes=["write"]))).secret
     with node_process.run_command(hub, "serve", "--port", "0", embedding=False) as process:

@@ -12,7 +12,8 @@ from cortex.bench.cluster.workload import Workload
 from cortex.bench.figures import Figure
 from cortex.bench.task import Task
 
-_KILLS, _KILLS_QUICK = 30, 1
+_KILLS = 30
+_KILLS_QUICK = 1
 
 
 def probe(task: Task) -> list[Figure]:
@@ -24,7 +25,8 @@ def probe(task: Task) -> list[Figure]:
         violations = invariants.find_violations(cluster.nodes, workload)
     kinds = Counter(violation.partition(":")[0] for violation in violations)
     acknowledged = sum(isinstance(call, VoteCall) and call.entry is not None for call in workload.history)
-    name, none = "next acknowledged vote after the leader's death", figures.at_most(0)
+    name = "next acknowledged vote after the leader's death"
+    none = figures.at_most(0)
     return [
         figures.make_figure(f"{name}: p50", "s", waits),
         figures.make_figure(f"{name}: p99", "s", [figures.percentile(waits, 99)], figures.below(5)),

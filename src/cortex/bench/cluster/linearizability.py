@@ -114,12 +114,14 @@ def _compute_read_spans(ledger: Sequence[LedgerVote]) -> Mapping[tuple[str, froz
 
 def _check_real_time(placed: Sequence[tuple[RecordedCall, _Span]]) -> Iterator[str]:
     running: list[tuple[float, int, int, RecordedCall]] = []
-    floor, latest = -1, None
+    floor = -1
+    latest = None
     for number, (call, span) in enumerate(sorted(placed, key=lambda pair: pair[0].start)):
         while running and running[0][0] < call.start:
             _, position, _, completed = heapq.heappop(running)
             if position > floor:
-                floor, latest = position, completed
+                floor = position
+                latest = completed
         position = max(span.first, floor | 1)
         if position > span.last:
             kind = "stale read" if isinstance(call, ReadCall) else "out of order"

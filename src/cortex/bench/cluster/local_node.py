@@ -108,7 +108,8 @@ class LocalNode:
             with contextlib.closing(http.client.HTTPConnection(self.host, self.port, timeout=seconds)) as connection:
                 connection.request(method, path, None if body is None else json.dumps(body).encode(), headers)
                 with connection.getresponse() as response:
-                    status, payload = response.status, json.loads(response.read())
+                    status = response.status
+                    payload = json.loads(response.read())
         except (OSError, http.client.HTTPException, ValueError) as error:
             raise Unavailable(f"{self.name} did not respond: {error!r}") from None
         if status >= 400:
@@ -167,7 +168,8 @@ class LocalNode:
                     (folder / "stat").read_text(errors="replace", encoding="utf-8").partition("(")[2].rpartition(")")
                 )
                 children.setdefault(int(rest.split()[1]), []).append((int(folder.name), name))
-        pids, waiting = [], [self.process.pid]
+        pids = []
+        waiting = [self.process.pid]
         while waiting:
             for pid, name in children.pop(waiting.pop(), []):
                 waiting.append(pid)

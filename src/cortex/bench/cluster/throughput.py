@@ -20,14 +20,19 @@ from cortex.errors import Unavailable
 
 _CLIENTS = 32
 _FACTS = 100
-_ROUNDS, _ROUND_SECONDS = 3, 4.0
-_ROUNDS_QUICK, _ROUND_SECONDS_QUICK = 1, 0.5
-_RATE, _LATENCY, _BUSY = f"{_CLIENTS} clients: rate", "1 client: p50", f"{_CLIENTS} clients: share of all cores used"
+_ROUNDS = 3
+_ROUND_SECONDS = 4.0
+_ROUNDS_QUICK = 1
+_ROUND_SECONDS_QUICK = 0.5
+_RATE = f"{_CLIENTS} clients: rate"
+_LATENCY = "1 client: p50"
+_BUSY = f"{_CLIENTS} clients: share of all cores used"
 
 
 def probe(task: Task) -> list[Figure]:
     """Apply the same load to a single node and to a cluster. The nodes, etcd and the clients share all cores."""
-    single, three = _measure_cluster(task, 1), _measure_cluster(task, 3)
+    single = _measure_cluster(task, 1)
+    three = _measure_cluster(task, 3)
     targets = {_RATE: figures.at_least(500), _LATENCY: figures.at_most(15)}
     units = defaultdict(lambda: "ms", {_RATE: "votes/s", _BUSY: "%"})
     ratios = {name: figures.percentile(three[name], 50) / figures.percentile(single[name], 50) for name in targets}

@@ -77,7 +77,9 @@ class Workload:
         return call
 
     def read_votes(self, node: LocalNode, seconds: float = REQUEST_SECONDS) -> ReadCall | None:
-        fact, start, call = self._random.choice(self.facts), time.monotonic(), None
+        fact = self._random.choice(self.facts)
+        start = time.monotonic()
+        call = None
         with self._record_outcome("read", node):
             votes = node.call("GET", f"/v1/facts/{fact}/votes?consistency=linearizable", None, seconds)["votes"]
             ids = frozenset(vote["vote_id"] for vote in votes)
@@ -86,7 +88,8 @@ class Workload:
         return call
 
     def store_fact(self, node: LocalNode, seconds: float = REQUEST_SECONDS) -> str | None:
-        body, fact = {"content": f"Job {uuid.uuid4().hex[:12]} ran on {node.name}"}, None
+        body = {"content": f"Job {uuid.uuid4().hex[:12]} ran on {node.name}"}
+        fact = None
         with self._record_outcome("store", node):
             fact = str(node.call("POST", "/v1/facts", body, seconds)["id"])
             self.stored[fact] = node

@@ -25,7 +25,8 @@ _COMMAND_RUNS = 5
 _COMPARED_ROUNDS = 3
 _SEARCHES = ("validate an invoice", "send the refund to a customer", "return the total amount", "load", "parse a token")
 # The time budget for the first query in a second worktree: a multiple of `git status`, plus a fixed time.
-_STATUS_FACTOR, _SECOND_WORKTREE_EXTRA_MS = 1.5, 1_000
+_STATUS_FACTOR = 1.5
+_SECOND_WORKTREE_EXTRA_MS = 1_000
 
 _NEW_CALLER = "added_by_benchmark"
 _CALLER_SOURCES = {
@@ -34,7 +35,9 @@ _CALLER_SOURCES = {
     "javascript": "\nfunction {caller}() {{ return {callee}(); }}\n",
 }
 
-_FIRST_ANSWER, _UNITS, _DISK = "first answer in a fresh clone", "units", "index on disk"
+_FIRST_ANSWER = "first answer in a fresh clone"
+_UNITS = "units"
+_DISK = "index on disk"
 _ANSWER_SIZE = "callers, edges in an answer: p95"
 
 
@@ -147,9 +150,11 @@ def _measure_queries(
     warm_target: Target,
 ) -> list[Figure]:
     """Query every function twice: once cold and once warm."""
-    results, partial = [], 0
+    results = []
+    partial = 0
     for state, target in (("first asked", first_target), ("warm", warm_target)):
-        walls, edges = [], []
+        walls = []
+        edges = []
         for function in functions:
             with Lap() as lap:
                 report = ask(function.address)
@@ -167,7 +172,8 @@ def _measure_queries(
 
 def _measure_commands(clone: ScratchClone, runs: int) -> list[Figure]:
     """Time the whole command, including process start-up, and the `git grep` that an agent would run instead."""
-    ours, grep = [], []
+    ours = []
+    grep = []
     for function in clone.functions[:runs]:
         with Lap() as lap:
             clone.run_cortex("code", "callers", function.address)
@@ -193,7 +199,8 @@ def _measure_edits(clone: ScratchClone) -> list[Figure]:
 def _measure_second_worktree(clone: ScratchClone) -> list[Figure]:
     """Time the first command in a new worktree with edits, and compare it with `git status` there."""
     before_mb = clone.measure_databases_mb()
-    worktree, changed = clone.add_worktree("second"), clone.functions[-_CHANGED_FILES:]
+    worktree = clone.add_worktree("second")
+    changed = clone.functions[-_CHANGED_FILES:]
     for function in changed:
         _edit_function(worktree, function)
     with Lap() as lap:

@@ -126,5 +126,6 @@ def _list_calls(graph: Mapping[str, list[str]]) -> Calls:
 def score_language(language: str) -> CallScore:
     outcomes = [score_case(case) for case in read_cases(language)]
     right = sum(one.right for one in outcomes)
-    extra, missing = sum(len(one.extra) for one in outcomes), sum(len(one.missing) for one in outcomes)
+    extra = sum(len(one.extra) for one in outcomes)
+    missing = sum(len(one.missing) for one in outcomes)
     return CallScore(right / max(1, right + extra), right / max(1, right + missing), outcomes)

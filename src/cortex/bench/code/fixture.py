@@ -29,7 +29,8 @@ from cortex.errors import Unavailable
 
 CORTEX = build_python_command("-m", "cortex")
 
-_SAMPLE_SIZE, _SAMPLE_SIZE_QUICK = 100, 4
+_SAMPLE_SIZE = 100
+_SAMPLE_SIZE_QUICK = 4
 _SAMPLED_FILE_BYTES_MAX = 256 << 10
 _SAMPLED_LINE_BYTES_MEAN_MAX = 200
 _GIT_SECONDS_MAX = 1800
@@ -170,7 +171,8 @@ def _sample_functions(root: Path, count: int) -> list[SampledFunction]:
 
 def _list_functions(root: Path, path: str) -> list[SampledFunction]:
     """Return the functions in an ordinary source file. Skip tests: they have no callers, so they are too easy."""
-    file, language = root / path, detect_language(path) or ""
+    file = root / path
+    language = detect_language(path) or ""
     if language not in WITH_EDGES or not path.isprintable() or file.is_symlink() or not file.is_file():
         return []
     if file.stat().st_size > _SAMPLED_FILE_BYTES_MAX:

@@ -74,7 +74,8 @@ async def _search_code(servers: list[Process], linger_seconds: float) -> None:
 
 async def _measure_peak_mb(work: Coroutine[Any, Any, None]) -> float:
     """Return the peak total resident memory of this process's descendants. Shared pages count once per process."""
-    running, peak_mib = asyncio.create_task(work), 0.0
+    running = asyncio.create_task(work)
+    peak_mib = 0.0
     while not running.done():
         await asyncio.wait([running], timeout=_SAMPLE_SECONDS)
         peak_mib = max(peak_mib, sum(clock.read_resident_mib(pid) or 0 for pid in _list_descendants(os.getpid())))
@@ -100,7 +101,8 @@ def _list_children(pid: int) -> Iterator[int]:
 
 @asynccontextmanager
 async def _start_servers(roots: list[Path], tools: str, environ: dict[str, str]) -> AsyncIterator[list[Process]]:
-    command, servers = (*CORTEX, "mcp", "start", f"--tools={tools}"), []
+    command = (*CORTEX, "mcp", "start", f"--tools={tools}")
+    servers = []
     async with AsyncExitStack() as stack:
         for root in roots:
             # An editor that runs the benchmark sets this variable, and the server prefers it to its working directory.

@@ -48,7 +48,8 @@ def _generate_files(rng: random.Random) -> Iterator[tuple[str, str]]:
     nouns = _NOUNS.split()
     earlier: dict[SourceTemplates, list[_Module]] = {language: [] for language in _LANGUAGE_CYCLE}
     for number in count():
-        language, topic = _LANGUAGE_CYCLE[number % len(_LANGUAGE_CYCLE)], nouns[number % len(nouns)]
+        language = _LANGUAGE_CYCLE[number % len(_LANGUAGE_CYCLE)]
+        topic = nouns[number % len(nouns)]
         package = f"{topic}{number // len(nouns) or ''}"
         siblings: list[_Module] = []
         for noun in rng.sample(nouns, _MODULES_PER_PACKAGE):
@@ -63,7 +64,8 @@ def _generate_files(rng: random.Random) -> Iterator[tuple[str, str]]:
 
 
 def _plan_module(rng: random.Random, language: SourceTemplates, package: str, name: str) -> _Module:
-    verbs, nouns = _VERBS.split(), _NOUNS.split()
+    verbs = _VERBS.split()
+    nouns = _NOUNS.split()
     # Most files are short and a few are long.
     functions, methods = (rng.sample(verbs, min(len(verbs), 1 + int(rng.lognormvariate(1.3, 0.7)))) for _ in range(2))
     methods = [verb if rng.random() < _COMMON_NAME_SHARE else f"{verb}_{rng.choice(nouns)}" for verb in methods]

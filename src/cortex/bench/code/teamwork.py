@@ -13,9 +13,11 @@ from cortex.bench.task import Task
 from cortex.errors import Unavailable
 
 _AGENTS = 3
-_EDITS_PER_DAY, _EDITS_QUICK = 900, 3
+_EDITS_PER_DAY = 900
+_EDITS_QUICK = 3
 _LINES_PER_EDIT = 3
-_VIRTUAL_SESSIONS, _FOLDER_SESSIONS = 100, 7
+_VIRTUAL_SESSIONS = 100
+_FOLDER_SESSIONS = 7
 
 
 def probe(task: Task) -> list[Figure]:
@@ -32,10 +34,13 @@ def probe(task: Task) -> list[Figure]:
 def _measure_day(clone: ScratchClone, edits: int) -> list[Figure]:
     rng = random.Random(SEED)  # noqa: S311  # seeded for repeatable runs
     sentences = [fact.content for fact in corpus.generate_facts(edits * _LINES_PER_EDIT)]
-    before_mb, versions_before_mb = clone.measure_disk_mb(), clone.measure_disk_mb("work.db*")
-    roots, costs = [clone.add_worktree(f"agent-{number}") for number in range(_AGENTS)], []
+    before_mb = clone.measure_disk_mb()
+    versions_before_mb = clone.measure_disk_mb("work.db*")
+    roots = [clone.add_worktree(f"agent-{number}") for number in range(_AGENTS)]
+    costs = []
     for number in range(edits):
-        root, function = roots[number % _AGENTS], rng.choice(clone.functions)
+        root = roots[number % _AGENTS]
+        function = rng.choice(clone.functions)
         old_version, unchanged_ms = _time_history(clone, root, function.path)
         _insert_comments(root, function, sentences[number::edits])
         new_version, changed_ms = _time_history(clone, root, function.path)
@@ -43,7 +48,8 @@ def _measure_day(clone: ScratchClone, edits: int) -> list[Figure]:
             raise Unavailable(f"an edit of {function.path} was not recorded")
         costs.append(changed_ms - unchanged_ms)
         clone.memory.code_outline(function.path, tree=str(root))  # Index the edit, as an agent's hook would.
-    name, note = f"{clone.label}, a day of edits", "" if edits == _EDITS_PER_DAY else f"only {edits} edits"
+    name = f"{clone.label}, a day of edits"
+    note = "" if edits == _EDITS_PER_DAY else f"only {edits} edits"
     return [
         make_figure(f"{clone.label}, keeping an edit: p50", "ms", costs, below(10)),
         make_figure(
@@ -61,14 +67,16 @@ def _time_history(clone: ScratchClone, root: Path, path: str) -> tuple[int, floa
 
 
 def _insert_comments(root: Path, function: SampledFunction, sentences: list[str]) -> None:
-    file, marker = root / function.path, "#" if function.language in ("python", "ruby") else "//"
+    file = root / function.path
+    marker = "#" if function.language in ("python", "ruby") else "//"
     lines = file.read_bytes().split(b"\n")
     lines.insert(function.line - 1, "\n".join(f"{marker} {sentence}" for sentence in sentences).encode())
     file.write_bytes(b"\n".join(lines))
 
 
 def _measure_virtual_sessions(clone: ScratchClone, count: int) -> list[Figure]:
-    starts, shows = [], []
+    starts = []
+    shows = []
     for number in range(count):
         with Lap() as start:
             clone.memory.session_start(f"virtual-{number}", virtual=True)
@@ -76,7 +84,8 @@ def _measure_virtual_sessions(clone: ScratchClone, count: int) -> list[Figure]:
             clone.memory.session_show(f"virtual-{number}")
         starts.append(start.wall_ms)
         shows.append(show.wall_ms)
-    name, beyond_ms = f"{clone.label}, start a virtual session", statistics.median(starts) - statistics.median(shows)
+    name = f"{clone.label}, start a virtual session"
+    beyond_ms = statistics.median(starts) - statistics.median(shows)
     return [
         make_figure(f"{name}: p50", "ms", starts, below(1)),
         make_figure(f"{name}: beyond a read", "ms", [beyond_ms]),
@@ -84,7 +93,8 @@ def _measure_virtual_sessions(clone: ScratchClone, count: int) -> list[Figure]:
 
 
 def _measure_folder_sessions(clone: ScratchClone, count: int) -> list[Figure]:
-    starts, ratios = [], []
+    starts = []
+    ratios = []
     for number in range(count):
         with Lap() as git:
             clone.add_worktree(f"plain-{number}")

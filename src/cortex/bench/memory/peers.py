@@ -52,7 +52,8 @@ def measure_stores(task: Task) -> list[Figure]:
     texts = corpus.generate_facts((adds + batch) * rounds + batch, label="adds")
     supply = _FactEncoder()
     store.add(*supply.encode(islice(texts, batch)))
-    single_laps, batches = [], []
+    single_laps = []
+    batches = []
     for _ in range(rounds):
         singles = [supply.encode([text]) for text in islice(texts, adds)]
         with Lap() as lap:
@@ -73,7 +74,9 @@ def measure_stores(task: Task) -> list[Figure]:
 
 def measure_searches(task: Task) -> list[Figure]:
     store = open_store(task.peer, task.path / f"facts-{task.size}")
-    texts, supply, wall_ms = corpus.generate_facts(task.size), _FactEncoder(), 0.0
+    texts = corpus.generate_facts(task.size)
+    supply = _FactEncoder()
+    wall_ms = 0.0
     while batch := list(islice(texts, limits.BATCH_FACTS_MAX)):
         arguments = supply.encode(batch)
         with Lap() as lap:

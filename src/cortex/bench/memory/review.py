@@ -103,7 +103,8 @@ def compare_sizes(task: Task) -> list[Figure]:
     }
     if len(runs) < 2:
         raise Unavailable("fewer than two sizes were measured")
-    small, large = runs[min(runs)], runs[max(runs)]
+    small = runs[min(runs)]
+    large = runs[max(runs)]
     label = f"review {max(runs):,} against {min(runs):,} facts"
     return [
         figures.make_figure(f"{label}, {case}", "times", [large[case] / small[case]], figures.at_most(3))
@@ -140,7 +141,8 @@ def _generate_facts(count: int) -> Iterator[NewFact]:
         place = number % 50
         if place < 12 and place % 4 == 0:
             rare = sorted(set(text.content.rstrip(".").lower().split()), key=lambda word: (-len(word), word))
-            subject, project = " ".join(rare[:3]), text.project
+            subject = " ".join(rare[:3])
+            project = text.project
             yield NewFact(content=f"The {subject} job runs on {source.choice(_DAYS)}.", project=project)
         elif place < 12 and place % 4 == 1:
             yield NewFact(content=f"The {subject} job moved to Saturday.", project=project)

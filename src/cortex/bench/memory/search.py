@@ -63,7 +63,8 @@ def _split_into_rounds(make: Callable[[int], list[str]], *, quick: bool) -> list
 def measure_latencies(
     size: int, scope: str, rounds: list[list[str]], ask: Callable[[str], object], *, target: Target | None = None
 ) -> list[Figure]:
-    walls, cpus = [], []
+    walls = []
+    cpus = []
     for queries in rounds:
         laps = []
         for query in queries:

@@ -40,7 +40,8 @@ class _SlowFile(apsw.VFSFile):
 def probe(task: Task) -> list[Figure]:
     disk = _SlowDisk()
     _, rounds = store.choose_sizes(quick=task.quick)
-    shared, each = task.path / "slow.db", task.path / "slow-each.db"
+    shared = task.path / "slow.db"
+    each = task.path / "slow-each.db"
     try:
         with fixture.open_throwaway(shared) as shared_app, fixture.open_throwaway(each, batch_size=1) as each_app:
             return asyncio.run(

@@ -89,7 +89,8 @@ def _time_hook(task: Task, name: str, event: str, prompts: list[str], *, answers
 
 def measure_store(task: Task) -> list[Figure]:
     """Time `cortex store` on `task.size` facts, and the same store in a process that has the database open."""
-    path, count = fixture.locate_facts_db(task.path, task.size), 1 if task.quick else 20
+    path = fixture.locate_facts_db(task.path, task.size)
+    count = 1 if task.quick else 20
     runs = _CommandRuns()
     for text in corpus.generate_facts(count, label="stored by a command"):
         words = ["store", text.content, f"--project={text.project}", f"--db={path}"]

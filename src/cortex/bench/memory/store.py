@@ -58,9 +58,11 @@ def compare_sizes(task: Task) -> list[Figure]:
     filled = {int(path.stem.rpartition("-")[2]): path for path in task.path.glob("facts-*.db")}
     if len(filled) < 2:
         raise Unavailable("fewer than two sizes were measured")
-    small, large = min(filled), max(filled)
+    small = min(filled)
+    large = max(filled)
     batches, rounds = (2, 1) if task.quick else (2 * SETTLED_TOGETHER // BATCH, _GROWTH_ROUNDS)
-    sources, folder = (filled[small], filled[large]), task.path / "growth"
+    sources = (filled[small], filled[large])
+    folder = task.path / "growth"
     costs = [_measure_batches(sources, folder, batches, f"growth {number}") for number in range(rounds)]
     name = f"add a batch of {BATCH} to"
     ratios = [in_large / (in_small or 1) for in_small, in_large in costs]
@@ -111,7 +113,8 @@ def _checkpoint_wal(path: Path) -> None:
 async def _measure_sequential(app: App, adds: int, rounds: int) -> list[Figure]:
     texts = corpus.generate_facts((adds + BATCH) * rounds + BATCH, label="adds")
     await fixture.store(app, islice(texts, BATCH))  # Open the connections and create the log.
-    single_laps, batches = [], []
+    single_laps = []
+    batches = []
     for _ in range(rounds):
         chosen = list(islice(texts, adds))
         with Lap() as lap:
@@ -144,7 +147,8 @@ async def measure_concurrent(shared: App, each: App, rounds: int, where: str) ->
     """
     count = min(rounds, _WAVES) * AT_ONCE
     texts = corpus.generate_facts((2 * rounds + 2) * count, label="at once")
-    shared_rates, separate_rates = [], []
+    shared_rates = []
+    separate_rates = []
     for number in range(rounds + 1):
         shared_rates.append(await _measure_throughput(shared, list(islice(texts, count))))
         separate_rates.append(await _measure_throughput(each, list(islice(texts, count))))

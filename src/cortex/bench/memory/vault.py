@@ -10,7 +10,8 @@ from cortex.bench.figures import Figure
 from cortex.bench.task import Task
 from cortex.ingest.imports.import_files import ImportFiles
 
-_NOTES, _QUICK_NOTES = 1_000, 10
+_NOTES = 1_000
+_QUICK_NOTES = 10
 _SECTIONS = 8
 _SECTION_WORDS = 125
 
@@ -47,7 +48,9 @@ def probe(task: Task) -> list[Figure]:
     assert report.stored == notes * (_SECTIONS + 1), (
         "expected one fact per section, plus one for each note's properties"
     )
-    name, tenth, peak = f"import of a vault of {notes:,} notes", notes // 10, clock.read_peak_mib()
+    name = f"import of a vault of {notes:,} notes"
+    tenth = notes // 10
+    peak = clock.read_peak_mib()
     growth = (used[-1] - used[-1 - tenth]) / max(used[tenth] - used[0], 1e-6)
     return [
         figures.make_figure(

@@ -18,7 +18,9 @@ class SimulatedClient:
     """One agent session. Creating it starts the MCP server and runs the start hook, whose text is `briefing`."""
 
     def __init__(self, user: SimulatedUser, name: ClientName, repository: Path) -> None:
-        self._user, self._repository, self._session_id = user, repository, str(uuid.uuid4())
+        self._user = user
+        self._repository = repository
+        self._session_id = str(uuid.uuid4())
         self._is_codex = name == "codex"
         self._env = {} if self._is_codex else {"CLAUDE_PROJECT_DIR": str(repository)}
         writer = CodexTranscript if self._is_codex else ClaudeCodeTranscript

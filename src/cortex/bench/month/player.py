@@ -64,7 +64,9 @@ def review(task: Task) -> list[Figure]:
 class _Player:
     def __init__(self, folder: Path) -> None:
         order = records.read_order(folder)
-        self._folder, self._story, self._agent = folder, order.story, order.agent
+        self._folder = folder
+        self._story = order.story
+        self._agent = order.agent
         # On macOS, system libraries may crash in a forked process.
         self._user = SimulatedUser(folder / "home", forks=order.may_fork and sys.platform == "linux")
         self._repository = folder / "work" / order.story.name

@@ -49,7 +49,8 @@ class CortexProcess:
     def __init__(self, user: "SimulatedUser", arguments: Sequence[str], folder: Path, env: Mapping[str, str]) -> None:
         self._arguments = list(arguments)
         self._errors = tempfile.TemporaryFile(dir=user.home)  # noqa: SIM115 - `finish` closes it
-        (child_input, own_input), (own_output, child_output) = os.pipe(), os.pipe()
+        child_input, own_input = os.pipe()
+        own_output, child_output = os.pipe()
         self._popen: subprocess.Popen[bytes] | None = None
         self._pid = 0
         if sys.platform == "linux" and user.forks:
@@ -63,7 +64,8 @@ class CortexProcess:
             )
         os.close(child_input)
         os.close(child_output)
-        self.input, self.output = os.fdopen(own_input, "wb"), os.fdopen(own_output, "rb")
+        self.input = os.fdopen(own_input, "wb")
+        self.output = os.fdopen(own_output, "rb")
 
     def _run_forked(
         self, user: "SimulatedUser", folder: Path, env: Mapping[str, str], streams: tuple[int, int, int]
@@ -104,7 +106,8 @@ class SimulatedUser:
     """A home folder and a shifted clock. With `forks`, processes are forked from this one to skip imports."""
 
     def __init__(self, home: Path, *, forks: bool) -> None:
-        self.home, self.forks = home, forks
+        self.home = home
+        self.forks = forks
         self.spool = home / "background-commands.jsonl"
         self.shift_seconds = 0
         inherited = {name: value for name, value in os.environ.items() if name.upper().startswith(_INHERITED)}

@@ -11,7 +11,10 @@ from cortex.bench.month.story import Story, StoryStore
 AgentKind: TypeAlias = Literal["noisy", "tidy", "silent"]
 AGENTS: tuple[AgentKind, ...] = ("noisy", "tidy", "silent")
 
-ORDER, PLAYED, ASKED, REVIEWED = "order.json", "played.json", "asked.json", "reviewed.json"
+ORDER = "order.json"
+PLAYED = "played.json"
+ASKED = "asked.json"
+REVIEWED = "reviewed.json"
 
 
 class PlayOrder(Struct, frozen=True, kw_only=True):

@@ -20,7 +20,8 @@ from cortex.ops.operation import Request
 from cortex.ops.review.model import DecideReview, ListReview, ReviewItem, ReviewOutcome, ReviewQueue
 
 # The terminal size determines how many items are on a page, and so how many a bulk action affects.
-TERMINAL_COLUMNS, TERMINAL_LINES = 100, 40
+TERMINAL_COLUMNS = 100
+TERMINAL_LINES = 40
 KEYSTROKES_MAX = 2_000
 
 
@@ -28,7 +29,10 @@ class SimulatedReviewer:
     """A reviewer who judges each item by what is on screen, and uses the fewest keystrokes for each page."""
 
     def __init__(self, user: SimulatedUser, repository: Path, story: Story, labels: Mapping[str, StoryStore]) -> None:
-        self._user, self._repository, self._story, self._labels = user, repository, story, labels
+        self._user = user
+        self._repository = repository
+        self._story = story
+        self._labels = labels
         self._latest = story.find_latest_versions()
         self._kept: set[tuple[str | None, int | None]] = set()
 
@@ -84,7 +88,8 @@ class SimulatedReviewer:
         return fact.id, None
 
     def _supersedes(self, newer: Fact, older: Fact) -> bool:
-        (subject, version), (old_subject, old_version) = self._read_statement(newer), self._read_statement(older)
+        subject, version = self._read_statement(newer)
+        old_subject, old_version = self._read_statement(older)
         return subject is not None and subject == old_subject and (old_version or 0) <= (version or 0)
 
     def _is_worth_keeping(self, fact: Fact) -> bool:
@@ -102,7 +107,8 @@ def plan_keys(wanted: list[str], single: Collection[str] = ()) -> list[str]:
     """
 
     def plan(bulk: str) -> list[str]:
-        keys, current = [], 0
+        keys = []
+        current = 0
         for position, key in enumerate(wanted):
             if key != bulk:
                 keys += [key] if position == current else [DIGITS[position], key]

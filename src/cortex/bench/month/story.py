@@ -151,7 +151,8 @@ def _check_version(store: StoryStore, expected: int) -> str | None:
 
 
 def _check_questions(story: Story) -> Iterator[tuple[str, str]]:
-    latest, stores = story.find_latest_versions(), story.list_stores()
+    latest = story.find_latest_versions()
+    stores = story.list_stores()
     for number, question in enumerate(story.questions):
         place = f"questions[{number}]"
         if question.subject not in latest:

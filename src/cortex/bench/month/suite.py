@@ -80,14 +80,16 @@ class MonthResult(Struct, frozen=True, kw_only=True):
 
 def run(options: Options, progress: Progress) -> MonthResult:
     """Play the story `options.data`, or all bundled stories. Raises Invalid for an invalid story or agent."""
-    started_at, started = times.now(), time.monotonic()
+    started_at = times.now()
+    started = time.monotonic()
     agents = [agent for agent in AGENTS if options.agent in {"", agent}]
     if not agents:
         raise Invalid(f"unknown agent {options.agent!r}", f"choose one of {', '.join(AGENTS)}")
     paths = [Path(options.data)] if options.data else sorted(STORIES.glob("*.json"))
     stories = [_shorten_story(read_story(paths[0]))] if options.quick else list(map(read_story, paths))
     orders = [PlayOrder(story=story, agent=agent) for story in stories for agent in agents]
-    counter, scores = StepCounter(progress, len(orders)), []
+    counter = StepCounter(progress, len(orders))
+    scores = []
     with (
         files.create_file(Path(options.results)) if options.results else nullcontext() as results,
         make_temporary_folder(BENCH_MONTH_BYTES * len(orders)) as folder,
@@ -184,7 +186,8 @@ def _run_probe(probe: str, folder: Path) -> None:
 
 def _shorten_story(story: Story) -> Story:
     """Reduce a story to a few questions and, for each, the session that first states its answer."""
-    questions, latest = story.questions[:_QUICK_QUESTIONS], story.find_latest_versions()
+    questions = story.questions[:_QUICK_QUESTIONS]
+    latest = story.find_latest_versions()
     wanted = {(question.subject, latest[question.subject]) for question in questions}
     sessions = []
     for session in story.sessions:

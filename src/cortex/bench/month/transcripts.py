@@ -13,7 +13,9 @@ class TranscriptWriter(ABC):
     """An appender for one session's transcript."""
 
     def __init__(self, home: Path, repository: Path, session_id: str, clock: Callable[[], datetime]) -> None:
-        self._repository, self._session_id, self._clock = repository, session_id, clock
+        self._repository = repository
+        self._session_id = session_id
+        self._clock = clock
         self._last_id: str | None = None
         self.path = self._choose_path(home)
         self.path.parent.mkdir(parents=True, exist_ok=True)
@@ -86,7 +88,8 @@ class ClaudeCodeTranscript(TranscriptWriter):
         self._add("user", message={"role": "user", "content": [returned]})
 
     def _add(self, kind: str, **fields: object) -> None:
-        parent, self._last_id = self._last_id, str(uuid.uuid4())
+        parent = self._last_id
+        self._last_id = str(uuid.uuid4())
         place = {"sessionId": self._session_id, "cwd": str(self._repository), "isSidechain": False}
         self._append({"type": kind, "uuid": self._last_id, "parentUuid": parent, **place, **fields})
 

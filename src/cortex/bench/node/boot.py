@@ -7,7 +7,8 @@ from cortex.bench.figures import Figure, Target
 from cortex.bench.node import node_process, rest
 from cortex.bench.task import Task
 
-_BOOTS, _BOOTS_QUICK = 7, 1
+_BOOTS = 7
+_BOOTS_QUICK = 1
 
 
 def measure_full_text_boot(task: Task) -> list[Figure]:
@@ -20,7 +21,9 @@ def measure_hybrid_boot(task: Task) -> list[Figure]:
 
 def _measure_boots(task: Task, name: str, *, embedding: bool, expected: Target) -> list[Figure]:
     path = fixture.locate_facts_db(task.path, task.size)
-    walls, cpus, weights = [], [], []
+    walls = []
+    cpus = []
+    weights = []
     for number in range(_BOOTS_QUICK if task.quick else _BOOTS):
         started = time.perf_counter()
         with node_process.run_server(path, embedding=embedding) as served:

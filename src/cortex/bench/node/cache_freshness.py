@@ -29,14 +29,17 @@ from cortex.ops.facts.write import NewFact, StoreFacts
 
 FINDINGS_MAX = 100
 
-PROJECTS, PROJECTS_QUICK = 100, 5
+PROJECTS = 100
+PROJECTS_QUICK = 5
 QUESTIONS = 100
 
 _CLIENTS = 16
-_SECONDS, _SECONDS_QUICK = 20, 0.5
+_SECONDS = 20
+_SECONDS_QUICK = 0.5
 _WRITES = 0.05
 # The fractions of written values that start in the future or expire, and the range of those delays in µs.
-_LATER, _ENDING = 0.2, 0.2
+_LATER = 0.2
+_ENDING = 0.2
 _SOON = (20_000, 1_000_000)
 _NEVER = 1 << 62
 _NAME = "slots"
@@ -121,7 +124,8 @@ class Checker:
 
     def _compare(self, slot: Slot, start: int, end: int, reply: LoadReply) -> None:
         self.answers += 1
-        values, possible = slot.parse_values(reply.body), slot.find_possible_values(start, end)
+        values = slot.parse_values(reply.body)
+        possible = slot.find_possible_values(start, end)
         if (reply.status != 200 or not values <= possible or len(values) > 1) and len(self.stale) < FINDINGS_MAX:
             self.stale.append(
                 f"{slot.word} in {slot.project}: status {reply.status}, got {values}, expected one of {possible}"
@@ -133,7 +137,9 @@ class Checker:
             return
         value = 1 + max(state.value or 0 for state in slot.states)
         fact: dict[str, object] = {"content": slot.format_fact(value), "project": slot.project, "key": slot.word}
-        drawn, begins, ends = self.source.random(), _read_clock_us(), _NEVER
+        drawn = self.source.random()
+        begins = _read_clock_us()
+        ends = _NEVER
         if drawn < _LATER:
             begins += self.source.randint(*_SOON)
             fact["valid_from"] = _format_time(begins)

@@ -89,7 +89,8 @@ def drive(port: int, talks: Iterable[Talk], seconds: float, framing: Framing = p
 
 
 async def drive_async(port: int, talks: Iterable[Talk], seconds: float, framing: Framing = parse_http_reply) -> Load:
-    load, loop = Load(), asyncio.get_running_loop()
+    load = Load()
+    loop = asyncio.get_running_loop()
     started = time.perf_counter()
     clients = [LoadClient(talk, framing, load, started + seconds) for talk in talks]
     await asyncio.gather(*(_connect_client(loop, client, port, load) for client in clients))

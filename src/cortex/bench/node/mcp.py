@@ -129,7 +129,8 @@ def _parse_websocket(buffer: bytes) -> tuple[int, LoadReply] | None:
         return http_load.parse_http_reply(buffer)
     if len(buffer) < 10:
         return None
-    size, start = buffer[1], 2
+    size = buffer[1]
+    start = 2
     if size >= 126:
         start = 4 if size == 126 else 10
         size = int.from_bytes(buffer[2:start], "big")
@@ -152,7 +153,9 @@ async def _run_over_pipes(process: "subprocess.Popen[bytes]", talk: Talk, second
     """Run one client script over the process's pipes, leaving them open."""
     assert process.stdin is not None
     assert process.stdout is not None
-    loop, done, started = asyncio.get_running_loop(), Load(), time.perf_counter()
+    loop = asyncio.get_running_loop()
+    done = Load()
+    started = time.perf_counter()
     writing = os.fdopen(os.dup(process.stdin.fileno()), "wb", 0)
     out, _ = await loop.connect_write_pipe(asyncio.Protocol, writing)
     client = LoadClient(talk, _parse_line, done, started + seconds, out)

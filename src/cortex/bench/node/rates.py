@@ -13,8 +13,10 @@ from cortex.bench.node.node_process import ServedNode
 # measure that is unaffected by other load on the machine.
 LOAD_MEASURES = MappingProxyType({"rate": "/s", "p50": "ms", "p95": "ms", "p99": "ms", "CPU": "ms"})
 
-_ROUNDS, _ROUND_SECONDS = 3, 2.0
-_ROUNDS_QUICK, _ROUND_SECONDS_QUICK = 1, 0.1
+_ROUNDS = 3
+_ROUND_SECONDS = 2.0
+_ROUNDS_QUICK = 1
+_ROUND_SECONDS_QUICK = 0.1
 
 # A function that runs one round of load for the given number of seconds.
 Drive = Callable[[float], Load]

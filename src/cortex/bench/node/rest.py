@@ -19,7 +19,8 @@ from cortex.bench.node.node_process import ServedNode
 from cortex.bench.task import Task
 from cortex.errors import Unavailable
 
-_CLIENTS, _CLIENTS_QUICK = (1, 8, 32, 100), (1, 32)
+_CLIENTS = (1, 8, 32, 100)
+_CLIENTS_QUICK = (1, 32)
 # The targets apply at this number of clients.
 BUSY = 32
 BATCH = 100
@@ -27,7 +28,8 @@ BATCH = 100
 _KNOWN = 2_000
 # The number of distinct queries to repeat, all of which fit in the cache.
 _REPEATED = 100
-_WRK_SECONDS, _WRK_SECONDS_QUICK = 5, 1
+_WRK_SECONDS = 5
+_WRK_SECONDS_QUICK = 1
 
 
 def measure_searches(task: Task) -> list[Figure]:
@@ -173,7 +175,8 @@ def _build_fact_body(text: corpus.Text) -> dict[str, str]:
 
 
 def _measure_with_wrk(served: ServedNode, *, quick: bool) -> list[Figure]:
-    name, program = f"kept search, {BUSY} clients, by wrk: rate", shutil.which("wrk")
+    name = f"kept search, {BUSY} clients, by wrk: rate"
+    program = shutil.which("wrk")
     if program is None:
         return [figures.skip_figure(name, "/s", "wrk is not installed")]
     query = urlencode({"query": "when do we deploy the server", "project": corpus.make_project_name(1)})

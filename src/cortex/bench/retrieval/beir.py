@@ -21,12 +21,14 @@ def read(folder: Path) -> Collection:
     """Read the whole corpus, and the questions that have relevance judgements."""
     intake = Intake(folder.name or str(folder))
     for where, value in _read_objects(intake, folder / CORPUS):
-        title, text = to_text(value.get("title")) or "", to_text(value.get("text")) or ""
+        title = to_text(value.get("title")) or ""
+        text = to_text(value.get("text")) or ""
         intake.add(where, Document(_read_id(intake, where, value), f"{title}\n{text}".strip()))
     judged = _read_judgements(intake, folder)
     for where, value in _read_objects(intake, folder / _QUERIES):
         query_id = _read_id(intake, where, value)
-        relevant, query = judged.get(query_id), to_text(value.get("text"))
+        relevant = judged.get(query_id)
+        query = to_text(value.get("text"))
         if relevant and query is not None:
             itself = query_id if _is_query_itself(query, intake.documents.get(("data", query_id))) else None
             relevant.pop(itself or "", None)

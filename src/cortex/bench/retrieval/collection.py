@@ -155,7 +155,8 @@ def split_into_batches(documents: list[Document]) -> Iterator[list[Document]]:
         document_bytes = len(document.text.encode())
         if batch and (len(batch) >= limits.BATCH_FACTS_MAX or size + document_bytes > limits.BATCH_BYTES_MAX // 2):
             yield batch
-            batch, size = [], 0
+            batch = []
+            size = 0
         batch.append(document)
         size += document_bytes
     if batch:

@@ -33,7 +33,8 @@ def read(source: str, objects: Iterable[tuple[str, Any]]) -> Collection:
 
 
 def _parse_question(intake: Intake, where: str, value: dict[str, Any]) -> tuple[str, list[str]]:
-    query, relevant = value["query"], value.get("relevant")
+    query = value["query"]
+    relevant = value.get("relevant")
     names = relevant if isinstance(relevant, list) else [relevant]
     texts = [text for text in map(to_text, names) if text is not None]
     if not isinstance(query, str) or not is_readable(query):

@@ -82,7 +82,8 @@ def _list_sessions(conversation: dict[str, Any]) -> list[tuple[int, str]]:
 
 
 def _format_turn(turn: dict[str, Any]) -> str | None:
-    text, caption = turn.get("text"), turn.get("blip_caption")
+    text = turn.get("text")
+    caption = turn.get("blip_caption")
     words = [text.strip()] if isinstance(text, str) and text.strip() else []
     if isinstance(caption, str) and caption.strip():
         words.append(f"[picture: {caption.strip()}]")

@@ -106,7 +106,9 @@ def _add_instance(intake: Intake, where: str, value: Any) -> None:
 
 def _add_sessions(intake: Intake, where: str, instance: _Instance) -> list[str]:
     """Add every turn as a document, and return the ids of those with `has_answer`."""
-    sessions, ids, dates = instance.haystack_sessions, instance.haystack_session_ids, instance.haystack_dates
+    sessions = instance.haystack_sessions
+    ids = instance.haystack_session_ids
+    dates = instance.haystack_dates
     for key, values in (("haystack_session_ids", ids), ("haystack_dates", dates)):
         if values is not None and len(values) != len(sessions):
             raise intake.make_error(

@@ -121,7 +121,8 @@ class _DataSet:
 
 
 def run(options: Options, progress: Progress) -> Retrieval | RetrievalSets:
-    started_at, started = times.now(), time.monotonic()
+    started_at = times.now()
+    started = time.monotonic()
     sets = _read_sets(options)
     needed = limits.BENCH_FACT_BYTES * max(size for one in sets for size in one.batch_sizes)
     # Deep search takes ten times as long as the other modes together.

@@ -46,7 +46,8 @@ def _measure_deep_search(app: App, loop: asyncio.Runner, size: int, questions: l
     def ask(query: str) -> SearchResult:
         return loop.run(app.call(SearchFacts(query=query, all_projects=True, mode="deep")))
 
-    scope, target = "all projects, deep", figures.below(_DEEP_MS)
+    scope = "all projects, deep"
+    target = figures.below(_DEEP_MS)
     loaded = ask("a question to load the reranker")
     if loaded.mode != "deep":
         return [figures.skip_figure(f"search {size:,} facts, {scope}: p50", "ms", " ".join(loaded.notes), target)]
@@ -71,7 +72,8 @@ def measure_first_result(task: Task) -> list[Figure]:
     path = fixture.locate_facts_db(task.path, task.size)
     with _open_with_local_model(task):
         pass
-    totals, loads = [], []
+    totals = []
+    loads = []
     for _ in range(1 if task.quick else 5):
         total, load = _time_first_result(path)
         totals.append(total)

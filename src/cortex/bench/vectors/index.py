@@ -40,7 +40,8 @@ DIMENSION = 384
 TOP_K = 10
 QUERIES = 300
 
-_TEXTS, _TEXTS_QUICK = 5_000, 100
+_TEXTS = 5_000
+_TEXTS_QUICK = 100
 _QUERIES_QUICK = 20
 # Sample the paragraphs from a pool this many times larger, if the standard library has enough.
 _TEXTS_READ_TIMES = 5
@@ -159,7 +160,8 @@ def load_queries(folder: Path) -> NDArray[np.float32]:
 
 
 def find_exact_neighbours(folder: Path, size: int) -> list[set[int]]:
-    query_vectors, vectors = load_queries(folder), load_vectors(folder, size)
+    query_vectors = load_queries(folder)
+    vectors = load_vectors(folder, size)
     best = np.full((len(query_vectors), 0), 0.0, dtype=np.float32)
     places = np.full((len(query_vectors), 0), 0, dtype=np.int64)
     for start in range(0, size, _ROWS_AT_ONCE):
@@ -167,7 +169,8 @@ def find_exact_neighbours(folder: Path, size: int) -> list[set[int]]:
         best = np.concatenate([best, cosines], axis=1)
         places = np.concatenate([places, np.tile(np.arange(cosines.shape[1]) + start, (len(query_vectors), 1))], axis=1)
         top = np.argsort(-best, axis=1, kind="stable")[:, :TOP_K]
-        best, places = np.take_along_axis(best, top, axis=1), np.take_along_axis(places, top, axis=1)
+        best = np.take_along_axis(best, top, axis=1)
+        places = np.take_along_axis(places, top, axis=1)
     return [set(row) for row in places.tolist()]
 
 
@@ -255,7 +258,8 @@ def measure_search(
     """Measure top-ten search over `size` vectors. `places` converts the hits to vector numbers."""
     query_vectors = load_queries(folder)
     nearest(query_vectors[0])  # Warm up.
-    walls, answers = [], []
+    walls = []
+    answers = []
     for query in query_vectors:
         started = time.perf_counter()
         answers.append(nearest(query))

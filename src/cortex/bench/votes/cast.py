@@ -20,9 +20,12 @@ from cortex.ops.votes.vote_checker import NewVote
 VOTERS = 32
 _EXPECTED_OVERHEAD_MS = 0.3
 _EXPECTED_VOTES_PER_SECOND = 5_000
-_ROUNDS, _ROUNDS_QUICK = 5, 1
-_ALONE, _ALONE_QUICK = 200, 20
-_EACH, _EACH_QUICK = 100, 5
+_ROUNDS = 5
+_ROUNDS_QUICK = 1
+_ALONE = 200
+_ALONE_QUICK = 20
+_EACH = 100
+_EACH_QUICK = 5
 
 
 def probe(task: Task) -> list[Figure]:
@@ -43,7 +46,8 @@ async def _measure_voting(app: App, rounds: int, alone: int, each: int) -> list[
 
 async def _measure_sequential(app: App, facts: Sequence[str], rounds: int, alone: int) -> list[Figure]:
     """Compare votes with plain inserts of the same rows, each in its own transaction on the same writer."""
-    votes, inserts = [], []
+    votes = []
+    inserts = []
     for number in range(rounds + 1):
         chosen = facts[number * alone : (number + 1) * alone]
         with Lap() as voting:
@@ -56,7 +60,8 @@ async def _measure_sequential(app: App, facts: Sequence[str], rounds: int, alone
         votes.append(voting.cpu_ms / alone)
         inserts.append(inserting.cpu_ms / alone)
     # Skip the first round, which opens connections and creates the log and the agent's key.
-    votes, inserts = votes[1:], inserts[1:]
+    votes = votes[1:]
+    inserts = inserts[1:]
     over = [vote - insert for vote, insert in zip(votes, inserts, strict=True)]
     return [
         figures.make_figure("vote one by one: CPU per vote", "ms", votes),

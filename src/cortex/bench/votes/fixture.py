@@ -102,7 +102,8 @@ def generate_ballots(log: Log, more: int, *, every: timedelta = _EVERY) -> Itera
 
 
 def _start_log(tx: Tx, key: NodeKey) -> None:
-    admin, at = _derive_key("admin"), times.to_stored(_BEGIN)
+    admin = _derive_key("admin")
+    at = times.to_stored(_BEGIN)
     genesis = Genesis(
         at=at,
         id=_make_id(_BEGIN, 1 << 50),

@@ -80,7 +80,8 @@ def _plot_reputations(panel: Any, name: str, runs: Sequence[SimulatedRun]) -> No
         snapshots = list(zip(*(run.history for run in runs), strict=False))
         days = [each[0].day for each in snapshots]
         values = [[look.means[group] for look in each] for each in snapshots]
-        low, high = [min(each) for each in values], [max(each) for each in values]
+        low = [min(each) for each in values]
+        high = [max(each) for each in values]
         panel.plot(days, [sum(each) / len(each) for each in values], color=colour, label=label)
         panel.fill_between(days, low, high, color=colour, alpha=0.2)
     if groups:
@@ -91,7 +92,9 @@ def _plot_wrong_verdicts(panel: Any, runs: dict[str, list[SimulatedRun]]) -> Non
     """Draw a pair of bars for each scenario, with whiskers from the lowest run to the highest."""
     shown = {key: scenario_runs for key, scenario_runs in runs.items() if scenario_runs}
     for offset, rule, colour in ((-0.2, "weighted", "tab:blue"), (0.2, "linear", "tab:orange")):
-        places, means, whiskers = [], [], []
+        places = []
+        means = []
+        whiskers = []
         for place, scenario_runs in enumerate(shown.values()):
             verdicts = [getattr(run, rule) for run in scenario_runs]
             percents = [100 * one.wrong / one.decided for one in verdicts if one.decided]

@@ -8,8 +8,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Literal, NamedTuple
 
-FACTS, FACTS_QUICK = 1_500, 60
-SEEDS, SEEDS_QUICK = 8, 1
+FACTS = 1_500
+FACTS_QUICK = 60
+SEEDS = 8
+SEEDS_QUICK = 1
 HONEST = 12
 HONEST_VOTES = 5
 ACCURACY = (0.65, 0.95)

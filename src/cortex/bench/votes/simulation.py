@@ -125,7 +125,8 @@ def _apply(tx: Tx, log: Log, event: Event) -> None:
 
 def _count_verdicts(tx: Tx, world: World) -> Verdicts:
     by_fact: dict[str, str] = dict(tx.execute("SELECT fact, verdict FROM vote_tally"))
-    decided, wrong = set(), set()
+    decided = set()
+    wrong = set()
     for number, truth in enumerate(world.truth):
         sign = _SIGNS.get(by_fact.get(_make_id("fact", number), "none"), 0)
         if sign:

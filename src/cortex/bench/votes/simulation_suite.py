@@ -54,7 +54,8 @@ def locate_runs_file(folder: Path, key: str) -> Path:
 
 
 def _summarize_runs(chosen: scenarios.Scenario, runs: Sequence[SimulatedRun]) -> list[Figure]:
-    weighted, linear = [run.weighted for run in runs], [run.linear for run in runs]
+    weighted = [run.weighted for run in runs]
+    linear = [run.linear for run in runs]
     shares: list[tuple[str, list[Verdicts], Share, Target | None]] = [
         (
             "wrong of the decided",

@@ -24,7 +24,8 @@ from cortex.votes.verification.key_validity import KeyHistory
 
 _MORE = 1_000
 _MILLION = 1_000_000
-_ROUNDS, _ROUNDS_QUICK = 5, 1
+_ROUNDS = 5
+_ROUNDS_QUICK = 1
 _EXPECTED_CPU_MS = {10_000: 100.0, _MILLION: 6_000.0}
 _EXPECTED_SIGNED_CPU_MS = {10_000: 700.0}
 _EXPECTED_PEAK_MIB = {_MILLION: 150.0}
@@ -50,7 +51,8 @@ class _Laps:
 
 def verification(task: Task) -> list[Figure]:
     """Time each verification pass over `task.size` votes, first in full and then incrementally."""
-    size, path = task.size, fixture.locate_votes_db(task.path, task.size)
+    size = task.size
+    path = fixture.locate_votes_db(task.path, task.size)
     rounds = _ROUNDS_QUICK if task.quick else _ROUNDS
     with closing(connect(path, busy_timeout_ms=_BUSY_MS)) as tx:
         first, remembered = _time_integrity_pass(tx, None)
@@ -121,7 +123,8 @@ def appending(task: Task) -> list[Figure]:
             if number:  # The first round only warms the file cache.
                 laps[size].append(cpu_ms / _MORE)
     results = [figures.make_figure(f"append to {size:,} votes: CPU per vote", "ms", laps[size]) for size in sizes]
-    first, last = sizes[0], sizes[-1]
+    first = sizes[0]
+    last = sizes[-1]
     ratio = statistics.median(laps[last]) / statistics.median(laps[first])
     name = f"append to {last:,} votes: times that of {first:,}"
     return [*results, figures.make_figure(name, "times", [ratio], figures.at_most(_EXPECTED_RATIO))]

@@ -163,7 +163,8 @@ def _check_renamed_project(settings: Settings) -> list[Check]:
     home = project_detection.find_user_home()
     if settings.project is not None or home is None:
         return []
-    current, location = get_default_project(settings, None), locate_project(settings, get_current_folder())
+    current = get_default_project(settings, None)
+    location = locate_project(settings, get_current_folder())
     names = (location.name, *location.elsewhere, *project_detection.list_earlier_names(get_current_folder(), home=home))
     earlier_names = [name for name in names if name != current]
     try:

@@ -78,7 +78,8 @@ class RemoveCommand(OperationCommand):
 
     def _run(self, **options: object) -> int:
         ctx = click.get_current_context()
-        global_options, yes = read_globals(ctx), ctx.params.pop("yes")
+        global_options = read_globals(ctx)
+        yes = ctx.params.pop("yes")
         # Empty strings are passed on, so that `--agent "$UNSET"` is rejected instead of ignored.
         selector = {name: value for name in _SELECTORS if (value := ctx.params.pop(name)) not in (None, (), False)}
         ids = [unmark_dash_values(word) for word in ctx.params[str(self.params[0].name)]]
@@ -161,7 +162,8 @@ def _remove_many(operation: Operation, data: dict[str, object], options: Globals
     code = print_result(result, as_json=options.json)
     if request.yes or not result.facts:
         return code
-    removal, count = _choose_removal(operation), format_count(result.facts, "fact")
+    removal = _choose_removal(operation)
+    count = format_count(result.facts, "fact")
     if not _can_prompt(options):
         flags = "--all --yes" if data.get("whole_project") else "--yes"
         terminal.note([f"{removal.declined}: pass {flags} to {removal.with_yes.format(count)}"])

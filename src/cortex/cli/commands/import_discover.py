@@ -133,7 +133,8 @@ def _import_discovered(
     """
     files: list[DiscoveredImport] = []
     held = followed.hold_back(discovered)
-    all_skipped, held_paths = [*skipped, *held], {each.path for each in held}
+    all_skipped = [*skipped, *held]
+    held_paths = {each.path for each in held}
     discovered = [each for each in discovered if str(each.path) not in held_paths]
     for _, group in itertools.groupby(sorted(discovered, key=_get_batch_key), key=_get_batch_key):
         similar = list(group)

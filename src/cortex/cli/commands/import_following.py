@@ -28,7 +28,9 @@ class DiscoveredSources:
     """The sources that one discovery leads to: the project's rules, a client's notes on it, and the user's rules."""
 
     def __init__(self, settings: Settings, naming: NamingContext, *, allow_secret: bool) -> None:
-        self._settings, self._naming, self._allow_secret = settings, naming, allow_secret
+        self._settings = settings
+        self._naming = naming
+        self._allow_secret = allow_secret
         self._own = None if naming.root is None or naming.project == USER else self._describe(naming.root)
         self._wrong_checkout = self._own and starting.explain_wrong_checkout(self._own)
         self._followed = self._own and sources.find_source(settings, starting.locate_in_main(self._own))

@@ -115,7 +115,8 @@ def install(
     --client, Cortex detects the tools on this machine. At a terminal, it asks before it adds hooks, allows tools or
     follows memory folders, and it offers `cortex learn`. Installing again preserves your earlier choices.
     """
-    options, choices = read_globals(ctx), Choices(hooks, no_keep, skill, code, allow_tools, follow_memory)
+    options = read_globals(ctx)
+    choices = Choices(hooks, no_keep, skill, code, allow_tools, follow_memory)
     loaded = load(options)
     home = loaded.settings.home
     _check_choices(choices, loaded.settings)
@@ -276,7 +277,8 @@ def _apply_plans(plans: list[Plan], scope: config_paths.Scope, home: Path, choic
 
 
 def _set_recording(plan: Plan, choices: Choices) -> None:
-    client_settings, host = plan.settings, plan.host
+    client_settings = plan.settings
+    host = plan.host
     record = ActivityRecord.locate(client_settings)
     project = locate_project(client_settings, get_current_folder()).name if plan.scope == "project" else None
     # With a server, all clients may use the same agent name.
@@ -316,7 +318,8 @@ def uninstall(
     home = settings.home
     if not dry_run and (client or not git_merge):
         end_daily_learning(settings, client, is_project_only=scope == "project")
-    hosts, files = dict[str, None](), list[ChangedFile]()
+    hosts = dict[str, None]()
+    files = list[ChangedFile]()
     changes, staying, damaged = ([], {}, []) if git_merge and not client else _plan_uninstall(home, client, scope)
     # All files were read and checked before the first one is written.
     for host, change in changes:
@@ -361,7 +364,8 @@ def _plan_uninstall(
 
     If the user named the clients, raise the first such error instead.
     """
-    machine, launch = config_paths.read_machine_paths(), LaunchCommand((sys.executable,), "")
+    machine = config_paths.read_machine_paths()
+    launch = LaunchCommand((sys.executable,), "")
     changes: dict[Path, tuple[ClientProgram, FileChange]] = {}
     damaged: list[CortexError] = []
     staying: dict[Path, list[str]] = {}
@@ -397,7 +401,8 @@ def _collect_overrides(loaded: Loaded) -> dict[str, str]:
     Clients do not inherit them. The project is included only if it was passed as an option. A shell often sets
     CORTEX_PROJECT for one folder, but the install applies to all folders.
     """
-    current, origins = loaded.settings, loaded.origins
+    current = loaded.settings
+    origins = loaded.origins
     for name in ("url", "key", "agent") if current.url is not None else ():
         if origins[name].startswith(settings.ENVIRONMENT_PREFIX):
             raise Invalid(

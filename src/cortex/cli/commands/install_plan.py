@@ -92,7 +92,8 @@ def make_plan(host: ClientProgram, scope: Scope, home: Path, overrides: dict[str
         host, scope, home, machine
     )
     folder = machine.project if scope == "project" and host.servers.needs_folder else None
-    command, tool_sets = launcher.find_command(home), client_settings.mcp_tools
+    command = launcher.find_command(home)
+    tool_sets = client_settings.mcp_tools
     launch = LaunchCommand(command, agent, flags, before.strange, keep, code, tool_sets, follow, folder)
     grant = tool_permissions.read_grant(host, scope, machine, home)._replace(withdraw=choices.allow_tools is False)
     access = _predict_access(host, scope, machine, client_settings, launch, grant)
@@ -174,7 +175,8 @@ def describe_plan(plan: Plan) -> list[PlanItem]:
 
 
 def _describe_visibility(plan: Plan) -> PlanItem:
-    host, visibility = plan.host, plan.access.visibility
+    host = plan.host
+    visibility = plan.access.visibility
     field = " and ".join(f"`{name}`" for name in host.servers.visible)
     text = {
         "visible": "The model gets Cortex's tools, with advice on what to store, in every request.",
@@ -197,10 +199,12 @@ def _describe_visibility(plan: Plan) -> PlanItem:
 
 
 def _describe_permissions(plan: Plan) -> PlanItem:
-    host, approvals = plan.host, plan.host.approvals
+    host = plan.host
+    approvals = plan.host.approvals
     if approvals is None:
         return PlanItem(topic="tools allowed", enabled=False, text=host.approvals_note)
-    allowed, sentences = plan.allowed_tools, list[str]()
+    allowed = plan.allowed_tools
+    sentences = list[str]()
     undecided = [tool for tool in plan.access.list_tools(None) if tool not in allowed]
     if allowed:
         sentences.append(f"These tools run without a prompt: {', '.join(allowed)}.")

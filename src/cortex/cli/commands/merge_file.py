@@ -79,7 +79,8 @@ def merge_files(
     Applies the changes between BASE and OTHER to CURRENT, as `git merge-file` does. The exit code is the number of
     conflicts (at most 127), or 255 for an error.
     """
-    side, labels = _choose_side(ours=ours, theirs=theirs), _complete_labels(labels, files)
+    side = _choose_side(ours=ours, theirs=theirs)
+    labels = _complete_labels(labels, files)
     current, base, other = map(_read_file, files)
     path = path or next((name for name in files if advise_on_lock_file(name) or _is_known_format(name)), files[0])
     advice = advise_on_lock_file(path)

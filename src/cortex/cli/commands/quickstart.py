@@ -215,7 +215,8 @@ class _Story:
     async def _check_proof(self, fact: Fact) -> None:
         """Check a proof as an auditor would: in another process, with only verify.py and the ledger's public key."""
         checkpoint = await self._app.call(MakeCheckpoint())
-        proof, trust = self._settings.db.with_name("proof.json"), self._settings.db.with_name("trust.txt")
+        proof = self._settings.db.with_name("proof.json")
+        trust = self._settings.db.with_name("trust.txt")
         await self._app.call(ProveFact(id=fact.id, output=str(proof)))
         trust.write_text(f"log {checkpoint.vkey}\n", encoding="utf-8")
         command = build_python_command("-I", str(offline.__file__), str(proof), "--trust", str(trust), "--json")

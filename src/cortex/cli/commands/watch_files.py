@@ -48,7 +48,10 @@ def watch(imported: Mapping[Path, FileStamp | None], list_files: ListFiles, impo
 
 
 def _poll(imported: dict[Path, FileStamp | None], list_files: ListFiles, import_changed: ImportChanged) -> None:
-    before, last_error, next_listing, pause = dict(imported), "", 0.0, 0.0
+    before = dict(imported)
+    last_error = ""
+    next_listing = 0.0
+    pause = 0.0
     while True:
         time.sleep(max(WATCH_PAUSE_SECONDS, pause))
         try:

@@ -53,12 +53,15 @@ _BEGINNING_CHARS = 100
 # A list on a terminal shows this much of each fact.
 LISTED_CHARS_MAX = 2_000
 # Wrapped lines are indented past the id column, except on terminals narrower than _NARROW_CELLS.
-_INDENT, _NARROW_INDENT, _NARROW_CELLS = " " * 10, "  ", 60
+_INDENT = " " * 10
+_NARROW_INDENT = "  "
+_NARROW_CELLS = 60
 
 
 def format_fact_line(fact: Fact, screen: Screen, prefix: str = "", content: Spans | None = None) -> str:
     """Format a fact as one line: `7f3a9c2e  billing  decision  Invoices are sent on the 3rd  (claude-code, 2d)`."""
-    head, tail = prefix + _format_head(fact), _format_tail(fact, screen)
+    head = prefix + _format_head(fact)
+    tail = _format_tail(fact, screen)
     spans = content or [(one_line(fact.content), False)]
     room = None if screen.width is None else screen.width - count_cells(head) - count_cells(tail)
     if room is not None and room >= _CONTENT_CELLS_MIN:

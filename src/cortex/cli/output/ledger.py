@@ -86,7 +86,8 @@ def render_initialized(result: Initialized, screen: Screen) -> Iterator[str]:
 def render_head(result: LedgerHead | VoteLogHead, screen: Screen) -> Iterator[str]:
     """Print only the signed checkpoint, so that it can be saved to a file. The rest goes to standard error."""
     yield from result.note.splitlines()
-    notes, trust = list(_list_attestations(result.witnesses, result.timestamp)), [f"log {result.vkey}"]
+    notes = list(_list_attestations(result.witnesses, result.timestamp))
+    trust = [f"log {result.vkey}"]
     if isinstance(result, VoteLogHead):
         trust.append(f"genesis {result.genesis}")
         if result.restored:
@@ -111,9 +112,11 @@ def render_proof(result: ProofOfFact | ProofOfVote, screen: Screen) -> Iterator[
     yield ""
     yield f"entry  {one_line(result.leaf)}"
     if isinstance(result, ProofOfFact):
-        command, content = "ledger", "with the fact's text and salt" if result.disclosure else "without the fact's text"
+        command = "ledger"
+        content = "with the fact's text and salt" if result.disclosure else "without the fact's text"
     else:
-        command, content = "vote-ledger", "with the reason and its salt" if result.disclosure else "without a reason"
+        command = "vote-ledger"
+        content = "with the reason and its salt" if result.disclosure else "without a reason"
     yield f"       {content}; use `--output FILE` or `--json` to get the input for `cortex {command} verify-external`"
 
 

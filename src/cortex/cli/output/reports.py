@@ -120,7 +120,8 @@ def _list_votes_log_rows(log: VotesFigures | None) -> Iterator[tuple[str, str]]:
 def _list_verification_rows(runs: list[LastRun], screen: Screen) -> Iterator[tuple[str, str]]:
     last = {run.log: run for run in runs}
     for log, name, command in (("transactions", "ledger", "ledger"), ("votes", "votes log", "vote-ledger")):
-        run, verify_command = last.pop(log, None), f"`cortex {command} verify`"
+        run = last.pop(log, None)
+        verify_command = f"`cortex {command} verify`"
         yield (
             f"{name} verified",
             f"never: run {verify_command}" if run is None else _describe_run(run, screen, verify_command),

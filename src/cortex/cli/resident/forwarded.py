@@ -49,7 +49,10 @@ class ForwardedInvocation(Invocation):
         self.input_seconds = -1.0
         self.send_progress = self._send_progress
         self._connection = connection
-        self._folder, self._environ, self._columns, self._parent_pid = Path(folder), environ, columns, parent_pid
+        self._folder = Path(folder)
+        self._environ = environ
+        self._columns = columns
+        self._parent_pid = parent_pid
         self._has_turn = False
         self._streams = {name: _ClientStream(self, name, *described) for name, described in streams.items()}
         self._output: list[tuple[str, bytes]] = []
@@ -135,7 +138,9 @@ class ForwardedInvocation(Invocation):
         if self.launches:
             self._send("launch", self.launches)
         self._send(*outcome)
-        self.is_over, self._awaits_reply, self._output = True, False, []
+        self.is_over = True
+        self._awaits_reply = False
+        self._output = []
         self._streams.clear()
 
     def write(self, name: str, data: bytes) -> None:
@@ -147,7 +152,9 @@ class ForwardedInvocation(Invocation):
         return cast("bytes", self._ask_client("input", bytes_max, self.input_seconds))
 
     def _send_progress(self, done: int, total: int, label: str) -> None:
-        notes, self._output = b"".join(data for _, data in self._output), []  # results come after all progress
+        # results come after all progress
+        notes = b"".join(data for _, data in self._output)
+        self._output = []
         self._send("progress", notes, done, total, label)
 
     def _ask_client(self, *message: Any) -> object:
@@ -174,7 +181,9 @@ class _ClientStream:
 
     def __init__(self, invocation: ForwardedInvocation, name: str, is_terminal: bool, encoding: str) -> None:
         self.encoding = encoding
-        self._invocation, self._name, self._is_terminal = invocation, name, is_terminal
+        self._invocation = invocation
+        self._name = name
+        self._is_terminal = is_terminal
 
     @property
     def buffer(self) -> "_ClientStream":

@@ -8,7 +8,10 @@ from contextlib import contextmanager
 
 import click
 
-UP, DOWN, ENTER, QUIT = "up", "down", "\n", "q"
+UP = "up"
+DOWN = "down"
+ENTER = "\n"
+QUIT = "q"
 
 _NAMES = {"\x1b[A": UP, "\x1bOA": UP, "\xe0H": UP, "\x1b[B": DOWN, "\x1bOB": DOWN, "\xe0P": DOWN, "\r": ENTER}
 _END_OF_INPUT = ("", "\x04")
@@ -41,11 +44,13 @@ def switch_line_mode(*, by_line: bool) -> Iterator[None]:
     import termios  # not available on Windows
 
     terminal = sys.stdin.fileno()
-    before, mode = termios.tcgetattr(terminal), termios.tcgetattr(terminal)
+    before = termios.tcgetattr(terminal)
+    mode = termios.tcgetattr(terminal)
     flags = termios.ICANON | termios.ECHO
     mode[3] = mode[3] | flags if by_line else mode[3] & ~flags
     if not by_line:
-        mode[6][termios.VMIN], mode[6][termios.VTIME] = 1, 0
+        mode[6][termios.VMIN] = 1
+        mode[6][termios.VTIME] = 0
     termios.tcsetattr(terminal, termios.TCSANOW, mode)
     try:
         yield

@@ -38,7 +38,8 @@ def count_fitting(items: list[ReviewItem], screen: Screen, height: int) -> int:
 
 
 def draw_page(session: ReviewSession, screen: Screen) -> list[str]:
-    width, queue = _measure_width(screen), session.queue
+    width = _measure_width(screen)
+    queue = session.queue
     if not session.page:
         return _wrap([*session.messages, "", "You have reached the end. u undo · q quit"], width)
     current = session.page[session.current]

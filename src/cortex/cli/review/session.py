@@ -70,7 +70,9 @@ class ReviewSession:
             else:
                 break
         same_kind = [item for item in items if item.kind == items[0].kind][:REVIEW_PAGE_ITEMS]
-        self.page, self.current, self.results = same_kind[: self.fit(same_kind)], 0, {}
+        self.page = same_kind[: self.fit(same_kind)]
+        self.current = 0
+        self.results = {}
 
     def press(self, key: str) -> None:
         """Handle one key. A capital letter applies to all undecided items on the page."""

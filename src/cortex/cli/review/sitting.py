@@ -14,7 +14,9 @@ from cortex.ops.operation import Request
 from cortex.ops.review.model import NO_ITEMS_BUT_INCOMPLETE, ListReview, ReviewItem
 from cortex.settings import Settings, known_folders
 
-_ALTERNATE_SCREEN, _NORMAL_SCREEN, _CLEAR = b"\x1b[?1049h", b"\x1b[?1049l", b"\x1b[H\x1b[2J"
+_ALTERNATE_SCREEN = b"\x1b[?1049h"
+_NORMAL_SCREEN = b"\x1b[?1049l"
+_CLEAR = b"\x1b[H\x1b[2J"
 
 
 def review_at_terminal(settings: Settings, request: ListReview) -> int:
@@ -31,7 +33,8 @@ def review_at_terminal(settings: Settings, request: ListReview) -> int:
         from cortex.cli import team  # few reviews share a fact
 
         result = team.share_facts(settings, ids)
-        lines, warnings = team.format_shared(result), list(team.list_warnings(result))
+        lines = team.format_shared(result)
+        warnings = list(team.list_warnings(result))
         shared.extend([*lines, *warnings])
         return [*(lines if len(lines) == 1 else [f"Shared {format_count(len(lines), 'fact')}."]), *warnings]
 

@@ -68,8 +68,11 @@ def apply_batches(
     """Apply the batches that follow `position`: at least one, and as many as fit into TRANSACTION_SECONDS."""
     if read_position(tx) != position:
         raise Unavailable("another process changed this database's position in the cluster log", "restart this node")
-    applier, result = _Applier(tx, position.changes), AppliedBatches(position)
-    numbers, last_ids, size = dict(position.next), dict(position.last_ids), position.bytes
+    applier = _Applier(tx, position.changes)
+    result = AppliedBatches(position)
+    numbers = dict(position.next)
+    last_ids = dict(position.last_ids)
+    size = position.bytes
     deadline = time.monotonic() + TRANSACTION_SECONDS
     for stored in batches:
         try:
@@ -109,7 +112,8 @@ class _Applier:
     def _apply(self, ordered: OrderedCommand) -> list[Applied] | Exception:
         if ordered.changes not in (None, self.changes):
             return StaleDecision()
-        tx, command = self._tx, ordered.command
+        tx = self._tx
+        command = ordered.command
         applied: list[Applied] = []
         if isinstance(command, EventsOrdered):
             tx.execute("SAVEPOINT command")
@@ -154,7 +158,8 @@ def _read_answer(tx: Tx, reader: AnswerReader, applied: list[Applied] | Exceptio
 
 
 def _seal_if_due(tx: Tx, ctx: Context, log: logs.Log) -> None:
-    last, settings = checkpoint_signing.read_checkpoint_state(tx), ctx.settings
+    last = checkpoint_signing.read_checkpoint_state(tx)
+    settings = ctx.settings
     check_not_truncated(logs.LAYOUT, log.size, last.size)
     checkpoint_signing.seal_if_due(
         tx, log, ctx.node_key, last, leaves=settings.checkpoint_leaves, seconds=settings.checkpoint_seconds

@@ -103,7 +103,9 @@ class EtcdLog:
 
     async def append(self, position: OrderPosition, nodes: Iterable[str], batch: CommandBatch) -> LogPage:
         """Write the batch under this node's next number, unless that is taken. Read a page in the same round trip."""
-        number, head, value = position.get_next_number(self._node), self._make_head_key(), msgspec.json.encode(batch)
+        number = position.get_next_number(self._node)
+        head = self._make_head_key()
+        value = msgspec.json.encode(batch)
         asked = frozenset(nodes)
         ranges = self._build_range_requests(position, asked)
         request = {

@@ -133,7 +133,8 @@ class OrderFollower:
     async def _install_snapshot(self, page: LogPage) -> None:
         applied = {node: report.position.applied for node, report in decode_reports(page.reports).items()}
         # Reuse one folder, so that downloads interrupted by a crash do not accumulate.
-        target, failures = Path(f"{self._ctx.database.path}.download", "snapshot.db"), []
+        target = Path(f"{self._ctx.database.path}.download", "snapshot.db")
+        failures = []
         for node in sorted(set(self.members()) - {self.node}, key=lambda node: -applied.get(node, 0)):
             try:
                 private_files.make_folder(target.parent)

@@ -56,7 +56,9 @@ class Housekeeper:
 
     async def _trim(self) -> None:
         self._trimmed_at = time.monotonic()
-        follower, now, members = self._follower, self._ctx.now(), self._follower.members()
+        follower = self._follower
+        now = self._ctx.now()
+        members = self._follower.members()
         if reports.is_clock_confirmed(follower.reports, members, follower.node, now):
             departed = [n for n, report in follower.reports.items() if n not in members and not report.agrees_with(now)]
             marks = reports.find_trim_marks(follower.reports, members, now)

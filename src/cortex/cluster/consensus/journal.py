@@ -72,8 +72,10 @@ class ClusterJournal:
 
     def __init__(self, ctx: Context, cluster: str, node: str) -> None:
         assert isinstance(ctx.journal, LocalJournal), "a cluster journal must wrap a local journal"
-        self._ctx, self._local = ctx, ctx.journal
-        self._cluster, self._node = cluster, node
+        self._ctx = ctx
+        self._local = ctx.journal
+        self._cluster = cluster
+        self._node = node
         self._lock = ExitStack()
         self._lock.enter_context(lock_member_file(ctx.database.path, "use that node, or stop it first"))
         self._queue = ProposalQueue(ctx.database, node)
@@ -112,7 +114,9 @@ class ClusterJournal:
 
     def status(self) -> ConsensusStatus:
         state, cause = self._diagnose()
-        problem, follower, now = None if cause is None else str(cause), self._follower, self._ctx.now()
+        problem = None if cause is None else str(cause)
+        follower = self._follower
+        now = self._ctx.now()
         if follower is None:
             return ConsensusStatus(state=state, problem=problem)
         size = max(follower.size, follower.position.applied)
@@ -140,7 +144,8 @@ class ClusterJournal:
         if not self._is_formed():
             with suppress(NeedsClusterOrder):
                 return await self._local.commit_locally(decide)
-        started, result = time.monotonic(), "refused"
+        started = time.monotonic()
+        result = "refused"
         try:
             answer = await self._submit_until_fresh(partial(_prepare, decide), journal.ORDER_SECONDS)
             result = "ok"
@@ -164,9 +169,11 @@ class ClusterJournal:
         follower = self._follower
         if self._stopped or follower is None or not self._is_formed():
             return await self._ctx.database.read(journal.list_unformed_members)
-        changes, deadline = follower.position.changes, time.monotonic() + CONFIRM_SECONDS
+        changes = follower.position.changes
+        deadline = time.monotonic() + CONFIRM_SECONDS
         while True:
-            now, member_reports = self._ctx.now(), follower.reports
+            now = self._ctx.now()
+            member_reports = follower.reports
             confirmed = {
                 node: node == self._node
                 or (node in member_reports and member_reports[node].position.changes >= changes)
@@ -216,7 +223,8 @@ class ClusterJournal:
 
     async def _step(self, follower: OrderFollower, housekeeper: Housekeeper) -> None:
         """Make one round trip to etcd, and apply the batches that it returns."""
-        before, batch = follower.position, None
+        before = follower.position
+        batch = None
         if follower.is_current:
             self._wake.clear()
             batch = await self._queue.choose_batch(before, self._is_clock_confirmed)
@@ -269,7 +277,8 @@ class ClusterJournal:
         )
 
     def _diagnose(self) -> tuple[ConsensusState, CortexError | None]:
-        follower, failure = self._follower, self._failure
+        follower = self._follower
+        failure = self._failure
         if isinstance(failure, OrderHalted):
             return "halted", failure
         if failure is not None and not isinstance(failure, EtcdError):

@@ -37,12 +37,14 @@ def read_position(tx: Tx) -> OrderPosition:
     row: Any = tx.execute(
         "SELECT s.epoch, m.next, s.last_ids, s.changes, s.bytes FROM member AS m, consensus_state AS s"
     ).fetchone()
-    numbers, last_ids = msgspec.json.decode(row[1]), msgspec.json.decode(row[2])
+    numbers = msgspec.json.decode(row[1])
+    last_ids = msgspec.json.decode(row[2])
     return OrderPosition(epoch=row[0], next=numbers, last_ids=last_ids, changes=row[3], bytes=row[4])
 
 
 def write_position(tx: Tx, position: OrderPosition) -> None:
-    numbers, last_ids = msgspec.json.encode(position.next).decode(), msgspec.json.encode(position.last_ids).decode()
+    numbers = msgspec.json.encode(position.next).decode()
+    last_ids = msgspec.json.encode(position.last_ids).decode()
     tx.execute("UPDATE member SET applied = ?, next = ?", (position.applied, numbers))
     tx.execute(
         "UPDATE consensus_state SET epoch = ?, last_ids = ?, changes = ?, bytes = ?, founder = 0",

@@ -72,7 +72,8 @@ class ProposalQueue:
         self._waiting: deque[WaitingCaller] = deque()
         self._sent: deque[_SentBatch] = deque(maxlen=SENT_BATCHES_MAX)
         # How many callers just got a result and may send another command, and the deadline for waiting for them.
-        self._expected, self._gather_until = 0, 0.0
+        self._expected = 0
+        self._gather_until = 0.0
         self._gathered = asyncio.Event()
 
     @property
@@ -99,7 +100,8 @@ class ProposalQueue:
             return self._sent[-1].batch
         await self._wait_for_more_callers()
         while callers := self._select_callers(may_propose):
-            number, previous = position.get_next_number(self._node), position.last_ids.get(self._node, "")
+            number = position.get_next_number(self._node)
+            previous = position.last_ids.get(self._node, "")
             sent = _SentBatch(number, CommandBatch(secrets.token_hex(8), FORMAT_VERSION, previous, []), [], [])
             await self._fill_batch(sent, callers)
             if sent.callers:

@@ -58,7 +58,8 @@ def _write(tx: Tx, path: Path) -> None:
 def _install(tx: Tx, path: Path, epoch: str | None, *, discard: bool) -> bool:
     """Install the snapshot, and return whether any local log entries were dropped."""
     with closing(apsw.Connection(str(path), flags=apsw.SQLITE_OPEN_READONLY)) as source:
-        position, own = _check_snapshot(source), read_position(tx)
+        position = _check_snapshot(source)
+        own = read_position(tx)
         if epoch is not None and (position.epoch != epoch or (own.epoch and position.applied <= own.applied)):
             raise Unavailable("the snapshot is not ahead of this database", "use another member")
         common = _count_common_entries(tx, source)
@@ -137,6 +138,7 @@ def _copy_rows(source: Tx, target: Tx, table: str, condition: str = "1") -> None
     """Copy only the columns that both sides have, because members may be one version apart."""
     ours, theirs = ({str(row[1]) for row in tx.execute(f"PRAGMA table_info({table})")} for tx in (target, source))
     columns = sorted(ours & theirs)
-    names, marks = ", ".join(f'"{name}"' for name in columns), ", ".join("?" * len(columns))
+    names = ", ".join(f'"{name}"' for name in columns)
+    marks = ", ".join("?" * len(columns))
     rows = source.execute(f"SELECT {names} FROM {table} WHERE {condition}")
     target.executemany(f"INSERT INTO {table} ({names}) VALUES ({marks})", rows)

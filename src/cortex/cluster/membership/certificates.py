@@ -60,7 +60,8 @@ def read_authority(certificate_path: Path, key_path: Path) -> CertificateAuthori
         authority = CertificateAuthority(
             *(files.read_start(path, PEM_BYTES_MAX).decode() for path in (certificate_path, key_path))
         )
-        certificate, key = _load_certificate(authority.certificate), _load_key(authority.key)
+        certificate = _load_certificate(authority.certificate)
+        key = _load_key(authority.key)
         constraints = certificate.extensions.get_extension_for_class(x509.BasicConstraints).value
     except (OSError, ValueError, TypeError, UnsupportedAlgorithm, x509.ExtensionNotFound) as error:
         raise Invalid(
@@ -141,7 +142,8 @@ def _begin_certificate(subject: str, key: str, *, is_authority: bool) -> x509.Ce
 
 
 def _sign(builder: x509.CertificateBuilder, authority: CertificateAuthority) -> str:
-    issuer, key = _load_certificate(authority.certificate), _load_key(authority.key)
+    issuer = _load_certificate(authority.certificate)
+    key = _load_key(authority.key)
     builder = builder.issuer_name(issuer.subject).not_valid_after(issuer.not_valid_after_utc)
     for extension in issuer.extensions:
         if isinstance(extension.value, x509.SubjectKeyIdentifier):

@@ -19,7 +19,8 @@ __all__ = ["create_token", "fetch_status", "init_cluster", "join_cluster", "leav
 
 async def fetch_status(ctx: Context, stored: ClusterStatus) -> ClusterStatus:
     """Fetch the status from the running member. If that fails, return `stored` with the reasons as warnings."""
-    folder, warnings = MemberFolder(ctx.settings), list(stored.warnings)
+    folder = MemberFolder(ctx.settings)
+    warnings = list(stored.warnings)
     try:
         roster = folder.read_roster()
         async with aclosing(MemberClient(folder)) as client:

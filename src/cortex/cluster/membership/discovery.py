@@ -80,7 +80,8 @@ class PeerList:
         return hmac.digest(hmac.digest(self.secret, purpose, "sha256"), body, "sha256")
 
     def _verify(self, purpose: bytes, message: bytes) -> bytes:
-        signature, body = message[:_SIGNATURE_BYTES], message[_SIGNATURE_BYTES:]
+        signature = message[:_SIGNATURE_BYTES]
+        body = message[_SIGNATURE_BYTES:]
         if not hmac.compare_digest(signature, self._sign(purpose, body)):
             raise Unauthenticated("the two nodes have different values of cluster.secret")
         return body
@@ -114,7 +115,8 @@ def _parse_entry(text: str) -> ListedNode:
 
 
 def _read_secret(settings: Settings) -> bytes:
-    secret, path = (settings.cluster_secret or "").encode(), settings.cluster_secret_file
+    secret = (settings.cluster_secret or "").encode()
+    path = settings.cluster_secret_file
     if not secret and path is not None:
         if files.stat_or_none(path) is None:
             with suppress(Conflict):  # Another node that shares the folder created it first.

@@ -64,7 +64,9 @@ def choose_issuer(peers: PeerList, own_id: str, survey: PeerSurvey) -> ParsedTok
 
 async def enter_cluster(ctx: Context, peers: PeerList, token: ParsedToken | None) -> None:
     """Join or found the cluster, as `choose_issuer` decided. This is safe to repeat after any interruption."""
-    node, host, port = peers.own.node, peers.own.host, peers.own.port
+    node = peers.own.node
+    host = peers.own.host
+    port = peers.own.port
     if token is not None:
         request = JoinCluster(node_id=node, advertise=host, member_port=port, etcd_port=port + 1)
         await joining.join_issuer(ctx, request, token)

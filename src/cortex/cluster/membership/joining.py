@@ -41,7 +41,8 @@ async def init_cluster(ctx: Context, request: InitCluster) -> JoinToken:
 
 async def found_cluster(ctx: Context, request: InitCluster) -> list[str]:
     """Make this database the first member of a new cluster, and return notes for the user."""
-    settings, cluster = ctx.settings, secrets.token_hex(8)
+    settings = ctx.settings
+    cluster = secrets.token_hex(8)
     async with _lock_single_file(ctx, founding=True) as folder:
         notes = await _check_etcd(settings, settings.etcd_endpoints)
         parent = None
@@ -148,8 +149,10 @@ def _make_entry(settings: Settings, folder: MemberFolder, request: InitCluster |
 
 
 def _issue_token(ctx: Context, folder: MemberFolder, uses: int, seconds: int, notes: list[str]) -> JoinToken:
-    roster, now = folder.read_roster(), ctx.now()
-    own, expires_at = roster.get_entry(folder.read_own_id()), times.add_seconds(now, seconds=seconds)
+    roster = folder.read_roster()
+    now = ctx.now()
+    own = roster.get_entry(folder.read_own_id())
+    expires_at = times.add_seconds(now, seconds=seconds)
     return JoinToken(
         token=tokens.issue_token(folder.tokens, own, uses=uses, now=now, expires_at=expires_at),
         cluster=roster.cluster,

@@ -125,14 +125,16 @@ class ClusterMember:
 
     async def refresh_status(self) -> ClusterStatus:
         await self.spread_heartbeat()
-        stored, current = await self.context.database.read(read_stored_status), self.get_status()
+        stored = await self.context.database.read(read_stored_status)
+        current = self.get_status()
         if stored.cluster is None:
             return stored
         return structs.replace(current, conflicts=stored.conflicts, warnings=[*stored.warnings, *current.warnings])
 
     async def make_heartbeat(self) -> Heartbeat:
         progress = await self.context.database.read(lambda tx: tables.read_progress(tx, self.peers.roster))
-        etcd, consensus = self._etcd_status, self._journal.status()
+        etcd = self._etcd_status
+        consensus = self._journal.status()
         has_leader = etcd is not None and etcd.leader is not None and not etcd.is_learner
         problem = None if etcd is None and consensus.state == "waiting" and self._supervisor else consensus.problem
         heartbeat = structs.replace(
@@ -261,7 +263,8 @@ class ClusterMember:
 
 async def wait_until_caught_up(journal: ClusterJournal, get_status: Callable[[], ClusterStatus]) -> None:
     """Wait until the member is part of a majority and has the other members' API keys, votes and facts."""
-    smallest_lag, improved = math.inf, time.monotonic()
+    smallest_lag = math.inf
+    improved = time.monotonic()
     while True:
         await asyncio.sleep(READINESS_POLL_SECONDS)
         status = get_status()
@@ -270,7 +273,8 @@ async def wait_until_caught_up(journal: ClusterJournal, get_status: Callable[[],
             continue
         lag = lags[status.node or ""]
         if lag < smallest_lag:
-            smallest_lag, improved = lag, time.monotonic()
+            smallest_lag = lag
+            improved = time.monotonic()
         if lag == 0 or time.monotonic() - improved > STALLED_SECONDS:
             with suppress(Unavailable):  # The cluster status reports the reason.
                 return await journal.catch_up()

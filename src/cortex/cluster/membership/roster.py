@@ -81,7 +81,8 @@ class Roster(Struct, frozen=True, kw_only=True):
     def _merge_entries(self, entries: Iterable[RosterEntry]) -> "Roster":
         by_id = {entry.id: entry for entry in self.entries}
         by_id |= {entry.id: entry for entry in entries if entry.removed or entry.id not in by_id}
-        merged, names = [], set()
+        merged = []
+        names = set()
         for _, entry in sorted(by_id.items()):
             # If two members admitted the same name concurrently, the entry with the smaller id wins.
             merged.append(structs.replace(entry, removed=True) if entry.node in names else entry)

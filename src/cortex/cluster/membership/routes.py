@@ -51,7 +51,8 @@ class MemberRoutes:
         """Handle a request from a joining node that has a token or cluster.secret."""
         if topic == discovery.TOPIC:
             return await self._report_membership(body)
-        request, peers = decode_message(body, JoinRequest), self._peers
+        request = decode_message(body, JoinRequest)
+        peers = self._peers
         joiner = hashlib.sha256(f"{request.entry.id} {request.attempt}".encode()).hexdigest()
         has_secret = self._listed and hmac.compare_digest(request.secret, self._listed.derive_join_secret(peers.own.id))
         if has_secret:
@@ -114,7 +115,8 @@ class MemberRoutes:
         await members.promote_learner(self._member.etcd, caller.etcd_url, decode_message(body, int))
 
     async def _remove(self, _caller: RosterEntry, body: bytes) -> None:
-        peers, member_id = self._peers, decode_message(body, str)
+        peers = self._peers
+        member_id = decode_message(body, str)
         async with self._changing:
             leaver = next((entry for entry in peers.roster.entries if entry.id == member_id), None)
             if leaver is None:

@@ -17,7 +17,8 @@ def open_side_loop(ctx: Context) -> SyncLoop:
         from cortex.cluster.membership.folder import MemberFolder
 
         folder = MemberFolder(ctx.settings)
-        own_id, tls = folder.read_own_id(), folder.make_ssl_context(server=False)
+        own_id = folder.read_own_id()
+        tls = folder.make_ssl_context(server=False)
         others = [member for member in folder.read_roster().members if member.id != own_id]
         return [Peer(member.node, f"https://{member.address}", tls) for member in others]
 

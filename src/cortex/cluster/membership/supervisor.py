@@ -64,13 +64,18 @@ class EtcdSupervisor:
         self.problem = problem
 
     async def _list_cluster_flags(self) -> list[str]:
-        roster, own = self._peers.roster, self._peers.own
+        roster = self._peers.roster
+        own = self._peers.own
         if self._process.has_data():
-            state, urls = "existing", [own.etcd_url]  # etcd reads the members from its data.
+            # etcd reads the members from its data.
+            state = "existing"
+            urls = [own.etcd_url]
         elif own.id in roster.founders and not self._started.exists():
-            state, urls = "new", [roster.get_entry(founder).etcd_url for founder in roster.founders]
+            state = "new"
+            urls = [roster.get_entry(founder).etcd_url for founder in roster.founders]
         else:
-            state, urls = "existing", await self._ask_to_be_added()
+            state = "existing"
+            urls = await self._ask_to_be_added()
             self._process.delete_data()
         names = {member.etcd_url: member.node for member in roster.members}
         listed = ",".join(f"{names.get(url, f'_{number}')}={url}" for number, url in enumerate(urls))
@@ -88,7 +93,8 @@ class EtcdSupervisor:
         return decode_message(response, list[str])
 
     def _list_peer_flags(self) -> list[str]:
-        folder, own = self._peers.folder, self._peers.own
+        folder = self._peers.folder
+        own = self._peers.own
         return [
             f"--name={own.node}",
             f"--initial-cluster-token={self._peers.roster.cluster}",

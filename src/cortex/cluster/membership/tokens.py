@@ -37,7 +37,8 @@ class _IssuedToken(Struct):
 
 
 def issue_token(path: Path, issuer: RosterEntry, *, uses: int, now: str, expires_at: str) -> str:
-    secret, host = secrets.token_bytes(16), issuer.host.encode()
+    secret = secrets.token_bytes(16)
+    host = issuer.host.encode()
     with private_files.lock_exclusively(path):
         issued = {digest: token for digest, token in _read_issued_tokens(path).items() if token.expires_at > now}
         if len(issued) >= TOKENS_MAX:

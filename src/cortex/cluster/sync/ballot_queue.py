@@ -94,7 +94,9 @@ def _check_vote(tx: Tx, ctx: Context, vote: NewVote, name: str) -> QueuedVote:
 def _sign_vote(
     ctx: Context, queued: QueuedVote, origin: str | None, keys: dict[str, EventSigner], *, repeatable: bool = False
 ) -> QueuedVote:
-    key, vote, target = keys.get(queued.agent), queued.vote, queued.target
+    key = keys.get(queued.agent)
+    vote = queued.vote
+    target = queued.target
     if key is None or origin is None or vote.ballot is not None:
         return queued
     earlier = vote_signing.repeat_ballot(ctx.settings.home, origin, key.name, vote) if repeatable else None

@@ -157,7 +157,8 @@ class DeviceLoop(SyncLoop):
 
     async def _send_votes(self, round_: SyncRound, batches: list[list[QueuedVote]]) -> bool:
         """Send vote batches in one request. If the hub rejects it, send each half. Return False to try again later."""
-        ctx, votes = self._ctx, [one for batch in batches for one in batch]
+        ctx = self._ctx
+        votes = [one for batch in batches for one in batch]
         requests = await ctx.database.read(lambda tx: [ballot_queue.to_request(tx, one) for one in votes])
         answers: list[CountedVote | CortexError] = []
         try:
@@ -183,7 +184,8 @@ class DeviceLoop(SyncLoop):
         return True
 
     async def _fetch_verdicts(self, round_: SyncRound, info: HubInfo) -> None:
-        database, read_cursor = self._ctx.database, partial(hub_state.read_value, name="cursor")
+        database = self._ctx.database
+        read_cursor = partial(hub_state.read_value, name="cursor")
         if await database.read(verdicts.find_missed_objections):
             await database.write(verdicts.rewind_cursor)
         cursor = await database.read(read_cursor)

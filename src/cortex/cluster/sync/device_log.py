@@ -22,7 +22,8 @@ async def ensure_own_origin(ctx: Context) -> None:
 
     Otherwise two databases would append different entries to one log. Call this before the first write.
     """
-    identity, sent = hub_file.identify_database(ctx.settings), _read_position(ctx)
+    identity = hub_file.identify_database(ctx.settings)
+    sent = _read_position(ctx)
 
     def is_origin_ours(tx: Tx) -> bool:
         if hub_state.read_value(tx, "file") != identity:
@@ -59,9 +60,12 @@ async def prepare_message(ctx: Context, message: SyncMessage) -> SyncMessage:
     """
 
     def sign(tx: Tx) -> SyncMessage:
-        logs, ranges = {log.origin: log for log in chain.list_logs(tx)}, []
+        logs = {log.origin: log for log in chain.list_logs(tx)}
+        ranges = []
         for part in message.logs:
-            log, end, note = logs[part.origin], part.start + len(part.leaves), part.note
+            log = logs[part.origin]
+            end = part.start + len(part.leaves)
+            note = part.note
             if ctx.node_key.vkey(log.origin) == log.vkey and (
                 note is None or checkpoint_signing.parse_note_size(note) != end
             ):

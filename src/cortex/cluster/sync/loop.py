@@ -73,7 +73,9 @@ class SyncLoop:
     backoff_seconds_max = 8
 
     def __init__(self, ctx: Context, node: str, peers: Callable[[], Sequence[Peer]]) -> None:
-        self._ctx, self._node, self._peers = ctx, node, peers
+        self._ctx = ctx
+        self._node = node
+        self._peers = peers
         self._thread = LoopThread("cortex-sync", self._finish, _make_stopped_error)
         self._links: dict[str, _Link] = {}
         self._tasks: set[asyncio.Task[Any]] = set()
@@ -165,7 +167,8 @@ class SyncLoop:
 
     async def _watch(self) -> None:
         """Poll the database for changes, which detects the commits of every process."""
-        position, list_at = None, 0.0
+        position = None
+        list_at = 0.0
         interval_at = time.monotonic() + self._ctx.settings.sync_seconds
         while self._started:
             now = time.monotonic()
@@ -230,8 +233,11 @@ class SyncLoop:
     async def _run_round(self, link: _Link) -> Outcome:
         async with link.lock:
             round_ = SyncRound(self._ctx, self._node, link.connection, link.shared, link.progress)
-            link.next_round, link.due, link.progress = None, False, ignore_progress
-            started, failure = time.monotonic(), None
+            link.next_round = None
+            link.due = False
+            link.progress = ignore_progress
+            started = time.monotonic()
+            failure = None
             try:
                 await self._exchange(round_)
             except CortexError as error:
@@ -244,17 +250,21 @@ class SyncLoop:
             return failure or round_.result
 
     async def _record_outcome(self, link: _Link, round_: SyncRound, failure: CortexError | None) -> None:
-        name, error, before = link.state.name, str(failure) if failure else None, link.state
+        name = link.state.name
+        error = str(failure) if failure else None
+        before = link.state
         link.state = structs.replace(before, error=error, synced_at=before.synced_at if failure else self._ctx.now())
         if round_.lag is not None:
             link.state = structs.replace(link.state, to_send=round_.lag.to_send, to_receive=round_.lag.to_receive)
         metrics.SYNC_ROUNDS.labels(name, failure.kind if failure else "ok").inc()
         metrics.SYNC_SECONDS.labels().observe(round_.result.ms / 1_000)
         if failure is None:
-            link.failures, link.retry_at = 0, 0
+            link.failures = 0
+            link.retry_at = 0
             metrics.LAST_SYNC.labels(name).set(time.time())
         else:
-            link.failures, link.due = link.failures + 1, True
+            link.failures = link.failures + 1
+            link.due = True
             link.retry_at = time.monotonic() + choose_backoff_seconds(link.failures, self.backoff_seconds_max)
             if error != before.error:
                 logger.warning(json.dumps({"event": "sync_failed", "peer": name, "why": failure.message}))
@@ -262,7 +272,8 @@ class SyncLoop:
             await round_log.record_round(self._ctx, name, round_.result, error)
 
     async def _finish(self) -> None:
-        started, self._started = self._started, False
+        started = self._started
+        self._started = False
         changed = started and self._ctx.database.try_read_now(self._read_position) != self._position_at_start
         with suppress(CortexError):  # The next process sends any remaining changes.
             if changed and (rounds := [self._request_round(one) for one in self._update_links() if not one.failures]):

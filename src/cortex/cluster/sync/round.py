@@ -34,7 +34,9 @@ class SyncRound:
     def __init__(
         self, ctx: Context, node: str, connection: PeerConnection, shared: dict[str, int], progress: Progress
     ) -> None:
-        self._ctx, self._shared, self._progress = ctx, shared, progress
+        self._ctx = ctx
+        self._shared = shared
+        self._progress = progress
         self.connection = connection
         self.side = ExchangeSide(ctx, node, connection.peer.name, member=connection.peer.key is None)
         self.result = self.side.result
@@ -47,15 +49,19 @@ class SyncRound:
         reply = await send_message(self.connection, await self.side.compose())
         theirs: dict[str, int] | None = None
         ours: dict[str, int] = {}
-        idle, for_reasons, before = 0, 0, None
+        idle = 0
+        for_reasons = 0
+        before = None
         while True:
-            reasons_before, forks_before = self.side.reasons_received, len(self.result.forked)
+            reasons_before = self.side.reasons_received
+            forks_before = len(self.result.forked)
             adopted_before = self.side.adopted
             await self._receive(reply)
             local_sizes = log_sizes(await self._ctx.database.read(heads.read_heads))
             # Set the target once, at the start. Otherwise a round would never end while either side keeps writing.
             if theirs is None or self.side.adopted > adopted_before:
-                theirs, ours = log_sizes(reply.have), local_sizes
+                theirs = log_sizes(reply.have)
+                ours = local_sizes
             done = self._has_reached(local_sizes, theirs) and self._has_reached(self._shared, ours)
             has_news = self.side.reasons_received > reasons_before or len(self.result.forked) > forks_before
             if done and not (has_news or reply.reasons):
@@ -65,7 +71,8 @@ class SyncRound:
             if done and (not (has_news or message.reason_texts) or for_reasons > REASON_MESSAGES_MAX):
                 return
             progress = [(local_sizes.get(origin), self._shared.get(origin)) for origin in (*theirs, *ours)]
-            idle, before = idle + 1 if progress == before and not done else 0, progress
+            idle = idle + 1 if progress == before and not done else 0
+            before = progress
             if idle >= IDLE_MESSAGES_MAX:
                 raise Unavailable(
                     f"the sync with {self.connection.peer.name} is making no progress",

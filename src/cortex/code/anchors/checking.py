@@ -32,7 +32,9 @@ class AnchorChecker:
     """
 
     def __init__(self, ctx: JobContext, reader: UnitReader, *, wait: bool = False) -> None:
-        self._ctx, self._reader, self.comparer = ctx, reader, CodeComparer(reader)
+        self._ctx = ctx
+        self._reader = reader
+        self.comparer = CodeComparer(reader)
         self._deadline = None if wait else time.monotonic() + ctx.settings.deadline_ms / 1000
 
     def is_about_tree(self, record: AnchorRecord) -> bool:
@@ -47,7 +49,8 @@ class AnchorChecker:
     def check(self, record: AnchorRecord, *, renew: bool = False) -> CheckedAnchor:
         """Return a record's state, cached until the tree changes. With `renew`, include an updated record."""
         self._ctx.check_cancelled()
-        memo, tree = self._reader.view.memo, self._reader.tree
+        memo = self._reader.view.memo
+        tree = self._reader.tree
         if record not in memo:
             try:
                 memo[record] = self._compute_state(record)

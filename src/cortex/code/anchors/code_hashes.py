@@ -26,7 +26,8 @@ class CodeHasher:
     """
 
     def __init__(self, source: bytes, language: str) -> None:
-        self._source, self._language = source, language
+        self._source = source
+        self._language = language
 
     def hash_unit(self, unit: Unit) -> str | None:
         """Hash a symbol's code, excluding its name. Return None if the code is too large or too deeply nested."""
@@ -51,7 +52,9 @@ class CodeHasher:
         return partial(read_component_shape, ComponentSource(self._source, self._language))
 
     def _read_shape(self, unit: Unit) -> Shape:
-        source, start, end = self._source, unit.start_byte, unit.end_byte
+        source = self._source
+        start = unit.start_byte
+        end = unit.end_byte
         name_start, name_end = self._find_name(unit)
         if self._language in COMPONENT_LANGUAGES:
             return self._read_component_shape((start, end), name_start)

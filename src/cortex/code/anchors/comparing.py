@@ -60,7 +60,8 @@ class CodeComparer:
 
     def is_same(self, former: UnitVersion, placed: PlacedUnit) -> bool:
         has_same_text = former.unit.body_hash == placed.unit.body_hash
-        before, after = self._hash(former), self._hash(self._locate(placed))
+        before = self._hash(former)
+        after = self._hash(self._locate(placed))
         if before is None or after is None:
             return has_same_text
         # A syntax error elsewhere in the file can change how the same text is parsed.

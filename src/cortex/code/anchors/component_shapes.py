@@ -12,7 +12,8 @@ _SPACED_BRACKET = re.compile(r" ?(/?>|[<{};]) ?")
 
 def read_component_shape(component: ComponentSource, span: tuple[int, int], name_start: int) -> Shape:
     """Return the shape of a byte range. Scripts are compared by syntax, and markup without comments and layout."""
-    source, (position, end) = component.source, span
+    source = component.source
+    position, end = span
     parts: list[Shape] = []
     for script in component.scripts:
         if script.root is None or script.code.end <= position or end <= script.code.start:

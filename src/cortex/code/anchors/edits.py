@@ -40,7 +40,8 @@ def select_changed(
 
 def _find_old_blobs(reader: UnitReader, paths: set[str] | None) -> dict[str, str | None]:
     """Map each edited file to its blob before the edit (None if new). Fall back to the last commit's blob."""
-    tree, reported = reader.tree, _reported.get(reader.tree, {})
+    tree = reader.tree
+    reported = _reported.get(reader.tree, {})
     recent = list(tree.previous)[-RECENT_FILES_MAX:]
     edited = (
         {path for path in recent if (path, tree.files.get(path)) not in reported.items()} if paths is None else paths
@@ -58,7 +59,9 @@ class _Edit:
     """The contents of the edited files before the edit."""
 
     def __init__(self, reader: UnitReader, comparer: CodeComparer, old_blobs: Mapping[str, str | None]) -> None:
-        self._reader, self._comparer, self._old_blobs = reader, comparer, old_blobs
+        self._reader = reader
+        self._comparer = comparer
+        self._old_blobs = old_blobs
 
     def has_changed(self, record: AnchorRecord, anchor: Anchor) -> bool:
         if anchor.line is not None and anchor.path in self._old_blobs:

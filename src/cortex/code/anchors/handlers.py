@@ -52,7 +52,8 @@ def cite_mentions(ctx: JobContext, job: jobs.CiteMentions) -> jobs.Citations:
 
 
 def check_anchors(ctx: JobContext, job: jobs.CheckAnchors) -> jobs.CheckedAnchors:
-    remaining, checked = dict.fromkeys(job.records), []
+    remaining = dict.fromkeys(job.records)
+    checked = []
 
     def check(reader: UnitReader) -> list[jobs.CheckedAnchor]:
         checker = AnchorChecker(ctx, reader, wait=job.wait)
@@ -96,7 +97,9 @@ def select_edited_anchors(ctx: JobContext, job: jobs.SelectEditedAnchors) -> job
 
 def list_touched_units(ctx: JobContext, job: jobs.ListTouchedUnits) -> jobs.TouchedUnits:
     def compare(reader: UnitReader) -> list[str]:
-        workspace, tree, paths = reader.workspace, reader.tree, _locate_paths(reader, job.paths)
+        workspace = reader.workspace
+        tree = reader.tree
+        paths = _locate_paths(reader, job.paths)
         if tree.kind == "folder":
             return sorted(paths)
         changes = workspace.changes(tree, workspace.tree(job.since, tree.root) if job.since else None)
@@ -175,6 +178,7 @@ def _locate_paths(reader: UnitReader, raw_paths: Sequence[str]) -> set[str]:
 
 def _list_working_paths(reader: UnitReader) -> set[str]:
     """List the files with uncommitted changes. If the caller is in a subfolder, also list the files under it."""
-    tree, folder = reader.tree, reader.opened.folder
+    tree = reader.tree
+    folder = reader.opened.folder
     changed = (change.path for change in reader.workspace.changes(tree)) if tree.knows_changes else tree.previous
     return {*changed, *(path for path in (tree.files if folder else ()) if path.startswith(f"{folder}/"))}

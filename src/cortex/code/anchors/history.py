@@ -33,7 +33,8 @@ _traces: WeakKeyDictionary[Workspace, dict[tuple[AnchorRecord, str], UnitTrace]]
 
 
 def trace_unit(reader: UnitReader, record: AnchorRecord) -> UnitTrace:
-    git, head = reader.workspace.trees.git, reader.tree.head.commit
+    git = reader.workspace.trees.git
+    head = reader.tree.head.commit
     if not (git and head and record.name and record.commit != head and reader.has_commit(record.commit)):
         return UnitTrace(record)
     traces = _traces.setdefault(reader.workspace, {})
@@ -63,7 +64,8 @@ def _follow_moves(reader: UnitReader, git: Git, record: AnchorRecord, head: str)
 
 
 def _find_removal(reader: UnitReader, git: Git, record: AnchorRecord, head: str) -> str | None:
-    span, path = f"{record.commit}..{head}", f":(literal){record.path}"
+    span = f"{record.commit}..{head}"
+    path = f":(literal){record.path}"
     commits = git.run("rev-list", "--first-parent", "--reverse", span, "--", path).split()
     position = bisect_left(commits, x=True, key=lambda commit: _cite_at(reader, git, record, commit) is None)
     return commits[position] if position < len(commits) else None

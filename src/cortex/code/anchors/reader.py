@@ -39,7 +39,10 @@ class UnitReader:
     """Reads the symbols of a refreshed tree. Each job creates its own."""
 
     def __init__(self, opened: OpenedTree) -> None:
-        self.opened, self.workspace, self.view, self.tree = opened, opened.workspace, opened.view, opened.view.tree
+        self.opened = opened
+        self.workspace = opened.workspace
+        self.view = opened.view
+        self.tree = opened.view.tree
         self._read_source = lru_cache(_CACHED_FILES_MAX)(lambda path: normalize_source(self.tree.read(path)))
         self.list_former_units = lru_cache(_CACHED_FILES_MAX)(partial(self.workspace.units_of, self.tree))
         self._read_blob = lru_cache(1)(self.tree.read_blob)
@@ -109,7 +112,8 @@ class UnitReader:
         return None
 
     def has_commit(self, commit: str | None) -> bool:
-        git, key = self.workspace.trees.git, ("has commit", commit)
+        git = self.workspace.trees.git
+        key = ("has commit", commit)
         if key not in self.view.memo:
             self.view.memo[key] = bool(git and commit and git.find_commit(commit))
         return bool(self.view.memo[key])
@@ -120,7 +124,8 @@ class UnitReader:
 
     def _open_commit(self, commit: str) -> "UnitReader":
         """Open a commit without `Workspace.view`, which would index it in the background and evict a cached view."""
-        workspace, tree = self.workspace, Tree(commit, "commit", "commit", self.tree.read_blob)
+        workspace = self.workspace
+        tree = Tree(commit, "commit", "commit", self.tree.read_blob)
         tree.head = GitHead(None, commit)
         tree.replace_files(workspace.trees.open_commit(commit).files)
         return UnitReader(OpenedTree(workspace, IndexedTree(workspace.record.name, tree, workspace.indexer), ""))

@@ -48,7 +48,9 @@ class SuccessorSearch:
 
     def __init__(self, reader: UnitReader, record: AnchorRecord, body: str | None, *, is_indexed: bool = True) -> None:
         self._is_indexed = is_indexed
-        self._reader, self._record, self._body = reader, record, body
+        self._reader = reader
+        self._record = record
+        self._body = body
         self._name = record.name.rpartition(".")[2]
         self._name_words = Counter(split_words(self._name))
         self._pairs = pair_tokens(body or "", self._name)
@@ -72,14 +74,16 @@ class SuccessorSearch:
 
     def _follow_class(self, score_min: float) -> PlacedUnit | None:
         """Find a member by finding its class, which works even if the member is short or has changed."""
-        reader, record = self._reader, self._record
+        reader = self._reader
+        record = self._record
         if not self._owner or self._class_remains:
             return None
         former = reader.list_former_units(record.path, record.blob)
         if not (owner := next((unit for unit in former if unit.qualified_name == self._owner), None)):
             return None
         cited = replace(record, name=self._owner, kind=owner.kind, body_hash=owner.body_hash)
-        memo, key = reader.view.memo, ("successor", cited, score_min, self._is_indexed)
+        memo = reader.view.memo
+        key = ("successor", cited, score_min, self._is_indexed)
         if key not in memo:
             search = SuccessorSearch(reader, cited, reader.read_cited_body(cited), is_indexed=self._is_indexed)
             memo[key] = search.find(score_min)
@@ -116,7 +120,8 @@ class SuccessorSearch:
 
     def _list_candidates(self) -> Iterator[PlacedUnit]:
         """Yield changed files' symbols with the same hash or a similar name, and all in the likeliest files."""
-        record, changed = self._record, self.changed_paths
+        record = self._record
+        changed = self.changed_paths
         likeliest = {record.path, *self._rank_files(changed)} if self._is_indexed else changed
         families = (CALLABLE_KINDS, TYPE_KINDS, VARIABLE_KINDS, {record.kind})
         kinds = next(family for family in families if record.kind in family)
@@ -149,7 +154,8 @@ class SuccessorSearch:
         return sorted(readable, key=lambda path: (-weights[path], path))[:_COMPARED_FILES_MAX]
 
     def _score(self, placed: PlacedUnit) -> float:
-        record, (path, unit) = self._record, placed
+        record = self._record
+        path, unit = placed
         pairs = pair_tokens(self._reader.read_body(placed), unit.name)
         is_identical = unit.body_hash == record.body_hash
         keeps_name = unit.qualified_name == record.name if record.name else self._has_same_file_name(path)
@@ -182,7 +188,9 @@ class SuccessorSearch:
 
     def _is_new(self, placed: PlacedUnit) -> bool:
         """Return False for a symbol that already existed when the record was created, even if its file has moved."""
-        record, reader, (path, unit) = self._record, self._reader, placed
+        record = self._record
+        reader = self._reader
+        path, unit = placed
         if not record.name:
             return path not in self._former_files
         if path != record.path and self._former_files.get(path) == reader.tree.files[path]:

@@ -63,7 +63,9 @@ def read_shape(source: bytes, language: str, root: Node, span: tuple[int, int], 
 
 class _ShapeReader:
     def __init__(self, source: bytes, language: str, span: tuple[int, int], name_start: int) -> None:
-        self._source, self._language, self._name_start = source, language, name_start
+        self._source = source
+        self._language = language
+        self._name_start = name_start
         self._start, self._end = span
 
     def read(self, node: Node, parent: str = "") -> "Shape | None":
@@ -95,7 +97,8 @@ class _ShapeReader:
 
     def _read_parts(self, node: Node) -> Iterator[Shape]:
         """Yield the shapes of the children. Also yield the text between them, for which some grammars have no node."""
-        position, kind = node.start_byte, node.type
+        position = node.start_byte
+        kind = node.type
         for child in node.children:
             if gap := self._read_gap(position, child.start_byte):
                 yield gap
@@ -109,7 +112,8 @@ class _ShapeReader:
         return self._cut(start, end).replace("\\\n", "").strip() if start < end else ""
 
     def _read_token(self, node: Node) -> str | None:
-        kind, text = node.type, self._read_text(node).strip()
+        kind = node.type
+        text = self._read_text(node).strip()
         if node.start_byte == self._name_start:
             return "<name>"
         if kind == "line_continuation":
@@ -119,7 +123,8 @@ class _ShapeReader:
         return _LINE_BREAK.sub(_fold_line_break, text) if kind == "string_scalar" else text
 
     def _drop_separators(self, node: Node, parts: list[Shape]) -> list[Shape]:
-        kind, language = node.type, self._language
+        kind = node.type
+        language = self._language
         if language in _OPTIONAL_SEMICOLONS and kind not in _FOR_HEADERS:
             parts = [part for part in parts if part != ";"]
         elif kind == "expression_statement" and node.children[0].type in _JUMPS:
@@ -139,7 +144,8 @@ class _ShapeReader:
         return self._language == "rust" and parts[0] == "("
 
     def _drop_brackets(self, node: Node, parent: str, parts: list[Shape]) -> list[Shape]:
-        kind, language = node.type, self._language
+        kind = node.type
+        language = self._language
         if kind in ("parenthesized_expression", "parenthesized_type") and language in _OPTIONAL_PARENTHESES:
             # `(a?.b).c` throws where `a?.b.c` does not.
             ends_chain = parent.startswith(("member_", "call_", "subscript_", "conditional_access"))
@@ -163,7 +169,8 @@ class _ShapeReader:
 
     def _read_special(self, node: Node, parent: str) -> "Shape | None":
         """Return the shape of a node that has a special rule, "" to drop the node, or None if no rule applies."""
-        kind, language = node.type, self._language
+        kind = node.type
+        language = self._language
         if language == "python":
             return "" if kind == "expression_statement" and self._is_docstring(node) else None
         if language == "html":
@@ -201,15 +208,18 @@ class _ShapeReader:
         if kind == "attribute_value":
             return ["string", "", self._read_text(node)]
         if kind == "raw_text":
-            source, language = self._read_text(node).encode(), "css" if parent == "style_element" else "javascript"
+            source = self._read_text(node).encode()
+            language = "css" if parent == "style_element" else "javascript"
             return read_shape(source, language, parse_source(source, language).root_node, (0, len(source)))
         return None
 
     def _read_string(self, node: Node, parent: str) -> Shape:
         """Return `["string", prefix, text]` if the quote style does not matter, or else the literal as written."""
-        language, text = self._language, self._read_text(node)
+        language = self._language
+        text = self._read_text(node)
         if language == "python" and node.child_count > 1:
-            opening, closing = node.children[0], node.children[-1]
+            opening = node.children[0]
+            closing = node.children[-1]
             prefix = "".join(sorted(self._read_text(opening).lower().strip("'\"u")))
             pieces = self._read_pieces(node, opening.end_byte, closing.start_byte, is_raw="r" in prefix)
             return ["string", prefix, *pieces]

@@ -71,7 +71,8 @@ def list_sql_tokens(text: str) -> list[str]:
 
 def list_markdown_tokens(text: str) -> list[str]:
     """Tokenize Markdown, ignoring line breaks and the style of bullets, emphasis and tables. Code is unchanged."""
-    tokens, indents = [], [-1]
+    tokens = []
+    indents = [-1]
     for match in _MARKDOWN_TOKEN.finditer(text):
         if match["code"]:
             tokens.append(textwrap.dedent(match[0]).rstrip())

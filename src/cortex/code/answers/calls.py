@@ -87,7 +87,8 @@ def find_references(inquiry: Inquiry, question: questions.FindReferences) -> Cal
 
 def show_hierarchy(inquiry: Inquiry, question: questions.ShowHierarchy) -> TypeHierarchy:
     """Find base types and subtypes, or overridden and overriding methods. For a file, use the types that it defines."""
-    resolver, units = inquiry.resolver, find_code_units(inquiry, question.name)
+    resolver = inquiry.resolver
+    units = find_code_units(inquiry, question.name)
     outside: dict[UnitId, list[OutsideName]] = {}
 
     def is_type(unit: UnitId) -> bool:
@@ -151,7 +152,8 @@ def _collect_lines(steps: Iterable[UnitStep]) -> frozenset[tuple[str, int]]:
 
 def _list_uses(inquiry: Inquiry, units: Sequence[UnitId]) -> tuple[list[UnitStep], list[UnitStep]]:
     """Return the calls of the symbols, and their other uses. For a file, return uses of its symbols by other files."""
-    resolver, files = inquiry.resolver, {unit.path for unit in units if unit.ordinal == MODULE_UNIT}
+    resolver = inquiry.resolver
+    files = {unit.path for unit in units if unit.ordinal == MODULE_UNIT}
     calls: list[UnitStep] = []
     uses: list[UnitStep] = []
     guessed: set[tuple[str, int]] = set()

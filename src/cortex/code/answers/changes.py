@@ -40,7 +40,8 @@ def compare_units(path: str, old: Sequence[Unit], new: Sequence[Unit]) -> list[U
 
     A class or file is not listed as changed if a change to one of its members explains the difference.
     """
-    before, after = _group_by_name(old), _group_by_name(new)
+    before = _group_by_name(old)
+    after = _group_by_name(new)
     changes = []
     for name in {**after, **before}:
         # Overloads share a name. Pair identical ones first, then the rest in source order.
@@ -70,7 +71,8 @@ def list_effective_changes(inquiry: Inquiry, path: str, old_blob: str | None) ->
 
     Comments and added imports are ignored. A changed import counts, even if a function changed too.
     """
-    tree, units = inquiry.view.tree, inquiry.view.units(path)
+    tree = inquiry.view.tree
+    units = inquiry.view.units(path)
     changes = list_unit_changes(inquiry, tree, path, old_blob)
     if not (changes and units and old_blob) or (content := tree.read_blob(old_blob)) is None:
         return changes
@@ -90,7 +92,8 @@ def find_dangling_uses(
     if not removed:
         return []
     former = _FormerTree(inquiry, {one.id.path: blob for one in removed if (blob := old_blobs[one.id.path])})
-    resolver, steps = Resolver(former), []
+    resolver = Resolver(former)
+    steps = []
     for change in inquiry.iterate_until_deadline(removed):
         name = change.unit.name
         # A use is not dangling if the symbol has moved, or if a base class now provides it.
@@ -154,17 +157,21 @@ class _FormerTree:
     """A `TreeView` in which some files are replaced by older versions."""
 
     def __init__(self, inquiry: Inquiry, blobs: Mapping[str, str]) -> None:
-        self._inquiry, self._view, self._blobs = inquiry, inquiry.view, blobs
+        self._inquiry = inquiry
+        self._view = inquiry.view
+        self._blobs = blobs
         self._folders = {folder for path in blobs for folder in paths.ancestors(path)}
 
     def relocate(self, edge: CodeEdge, name: str) -> Iterator[CodeEdge]:
         """Map an edge to its position in the current tree. Yield nothing if its file no longer mentions `name`."""
-        path, inquiry = edge.source.path, self._inquiry
+        path = edge.source.path
+        inquiry = self._inquiry
         if path not in self._blobs:
             yield edge
         elif name and path in self._view.files_mentioning(name):
             source = inquiry.workspace.units_of(self._view.tree, path, self._blobs[path])[edge.source.ordinal]
-            units, word = self._view.units(path), re.compile(rf"(?<!\w){re.escape(name)}(?!\w)")
+            units = self._view.units(path)
+            word = re.compile(rf"(?<!\w){re.escape(name)}(?!\w)")
             for line in (number for number, text in enumerate(inquiry.read_lines(path), 1) if word.search(text)):
                 around = [n for n, unit in enumerate(units) if unit.line <= line <= unit.end_line]
                 ordinal = max(n for n in around if units[n].kind not in VARIABLE_KINDS)

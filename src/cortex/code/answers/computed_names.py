@@ -119,8 +119,10 @@ _parts_by_blob: dict[tuple[str, str], list[_NamePart]] = {}
 def find_computed_uses(inquiry: Inquiry, unit: UnitId) -> Iterator[str]:
     """Yield each `path:line` that builds a name which may be the symbol's."""
     definition = inquiry.get_unit(unit)
-    words, folder = split_words(definition.name), split_words(["", *unit.path.split("/")][-2])
-    is_type, owners = definition.kind in TYPE_KINDS, find_owning_types(inquiry, unit)
+    words = split_words(definition.name)
+    folder = split_words(["", *unit.path.split("/")][-2])
+    is_type = definition.kind in TYPE_KINDS
+    owners = find_owning_types(inquiry, unit)
     module = unit.path.removesuffix("/__init__.py").rpartition("/")[2].partition(".")[0]
     home = split_words(inquiry.get_unit(owners[0]).name if owners else module)
     relatives = [*list_descendants(inquiry, owners), *(edge.target for edge in list_bases(inquiry, owners))]
@@ -172,7 +174,8 @@ def _may_look_up(inquiry: Inquiry, path: str) -> bool:
 
 def _read_parts(inquiry: Inquiry, path: str) -> list[_NamePart]:
     """Return the parts of the names that a file computes. They are cached, because many symbols need the same files."""
-    entry, language = inquiry.view.files.get(path), inquiry.view.language(path) or ""
+    entry = inquiry.view.files.get(path)
+    language = inquiry.view.language(path) or ""
     if entry is None or language not in _LOOKUPS:
         return []
     parts = _parts_by_blob.get((entry.blob, language))

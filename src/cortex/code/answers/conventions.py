@@ -168,7 +168,8 @@ def find_convention(inquiry: Inquiry, unit: UnitId, search: TextSearch) -> str |
 
 
 def _list_reasons(inquiry: Inquiry, unit: UnitId, search: TextSearch) -> Iterator[str | None]:
-    definition, language = inquiry.get_unit(unit), inquiry.view.language(unit.path) or ""
+    definition = inquiry.get_unit(unit)
+    language = inquiry.view.language(unit.path) or ""
     if language in ("rust", "c", "cpp"):
         yield _describe_surroundings(inquiry, unit, language)
     if _SUPPORT_FOLDER.search(_PACKAGE_FOLDERS.sub("/", unit.path)):
@@ -295,7 +296,8 @@ def _describe_outside_trait(inquiry: Inquiry, owners: list[UnitId]) -> str | Non
 
 
 def _list_member_reasons(inquiry: Inquiry, unit: UnitId, owners: list[UnitId], language: str) -> Iterator[str]:
-    definition, owner = inquiry.get_unit(unit), inquiry.get_unit(owners[0])
+    definition = inquiry.get_unit(unit)
+    owner = inquiry.get_unit(owners[0])
     # A member of a private interface is not exported, but it is as visible as the interface.
     is_visible = definition.exported or language == "java" or owner.kind == "interface"
     if "private " in definition.signature or not is_visible:

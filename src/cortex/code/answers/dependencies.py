@@ -22,7 +22,8 @@ def list_dependencies(inquiry: Inquiry, question: ListDependencies) -> Dependenc
     name = files[0] if len(files) == 1 else question.path
     direct = [edge for path in inquiry.iterate_until_deadline(files) for edge in list_imports(inquiry, path)]
     if len(files) > 1 and files == find_code_files(inquiry, None):
-        dependencies, dependents = _describe_edges(inquiry, direct, 1), []
+        dependencies = _describe_edges(inquiry, direct, 1)
+        dependents = []
     else:
         dependencies = _walk_files(inquiry, files, list_imports, question.depth)
         dependents = _walk_files(inquiry, files, list_importers, question.depth)
@@ -106,7 +107,8 @@ def _collect_edges(
 ) -> dict[tuple[UnitId, UnitId], list[CodeEdge]]:
     """Collect the edges reachable from the files, keyed by source and target. Skip `possible` edges."""
     edges = defaultdict(list)
-    waiting, seen = sorted(files), set(files)
+    waiting = sorted(files)
+    seen = set(files)
     while waiting and not inquiry.is_overdue():
         for edge in inquiry.ask(inquiry.resolver.calls_in if calls else inquiry.resolver.imports, waiting.pop()):
             source = inquiry.find_owner(edge.source, edge.line) if calls else make_file_unit_id(edge.source.path)

@@ -21,7 +21,8 @@ _PROPERTY_TYPES = frozenset({"Props", "$$Props", "$$Events", "$$Slots"})
 
 def find_framework_exemption(inquiry: Inquiry, unit_id: UnitId) -> str | None:
     """Return the reason why a web framework may use a symbol that no code refers to, or None."""
-    path, unit = unit_id.path, inquiry.get_unit(unit_id)
+    path = unit_id.path
+    unit = inquiry.get_unit(unit_id)
     if inquiry.view.language(path) in COMPONENT_LANGUAGES:
         if unit.kind == "component":
             return "component, which a framework may load by its path"

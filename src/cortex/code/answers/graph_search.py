@@ -40,7 +40,8 @@ def _list_postorder(graph: Mapping[N, Sequence[N]], start: N, visited: set[N]) -
     if start in visited:
         return []
     visited.add(start)
-    order, stack = [], [(start, iter(graph.get(start, ())))]
+    order = []
+    stack = [(start, iter(graph.get(start, ())))]
     while stack:
         for target in stack[-1][1]:
             if target not in visited:

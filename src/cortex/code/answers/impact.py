@@ -118,7 +118,9 @@ class _BoundedWalk:
     """
 
     def __init__(self, inquiry: Inquiry, users: _UserCache, files_max: int) -> None:
-        self._inquiry, self._users, self._files_max = inquiry, users, files_max
+        self._inquiry = inquiry
+        self._users = users
+        self._files_max = files_max
         self._searched: set[str] = set()
         self._is_followed: dict[UnitId, bool] = {}
         self._entries: dict[UnitId, list[OpenEntry]] = {}
@@ -315,7 +317,8 @@ def _cut_tests(inquiry: Inquiry, tests: list[UnitStep], limit: int) -> list[Unit
 
 
 def _trace_impact(inquiry: Inquiry, question: AssessImpact | FindTests, depth: int) -> _Impact:
-    name, near_depth = question.name, question.depth
+    name = question.name
+    near_depth = question.depth
     if name is None:
         changes, dangling = _list_uncommitted(inquiry)
         # A change outside the members of a class or file, such as a changed import, may affect any member.
@@ -336,7 +339,8 @@ def _trace_impact(inquiry: Inquiry, question: AssessImpact | FindTests, depth: i
         if unit.ordinal == MODULE_UNIT:
             importers = list_incoming_steps(inquiry, unit, inquiry.ask(inquiry.resolver.importers, unit.path))
             first += [step for step in importers if step.site not in seen]
-    start, follow = spread.dangling + first, walk.list_users
+    start = spread.dangling + first
+    follow = walk.list_users
     near_steps = steps = walk_steps(inquiry, start, follow, near_depth)
     if depth > near_depth and any(step.depth == near_depth for step in near_steps) and not inquiry.partial:
         steps = walk_steps(inquiry, start, follow, depth)
@@ -472,7 +476,8 @@ def _select_affected(inquiry: Inquiry, spread: _Impact, steps: Iterable[UnitStep
 def _select_tests(inquiry: Inquiry, spread: _Impact) -> list[UnitStep]:
     followed = {step.via for step in spread.steps}
     changed = [UnitStep(unit, "", "certain", "changed", unit.path, [], depth=0) for unit in spread.origins]
-    tests, ends = [], set()
+    tests = []
+    ends = set()
     web = WebUsers(inquiry)
     for step in (*changed, *spread.steps):
         if inquiry.get_unit(step.unit).name.startswith("bench("):  # test runners do not run JavaScript's benchmarks
@@ -534,7 +539,8 @@ def _assess_risk(
 ) -> ChangeRisk:
     production = [step for step in affected if not is_test_code(step.unit.path)]
     sure = [step for step in production if step.certainty != "possible"]
-    files, possible = len({step.unit.path for step in sure}), len(production) - len(sure)
+    files = len({step.unit.path for step in sure})
+    possible = len(production) - len(sure)
     extent = f"affects {format_count(len(sure), 'symbol')} in {format_count(files, 'file')}"
     extent_points = sum(len(sure) >= n for n in _AFFECTED_UNITS) + sum(files >= n for n in _AFFECTED_FILES)
     new_signatures = {change.describe().address for change in spread.changes or () if change.kind == "signature"}

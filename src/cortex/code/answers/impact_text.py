@@ -61,7 +61,8 @@ def fit_impact(report: CallReport, format_footer: Callable[[CallReport], list[st
     if (spare := room - _count_tokens([*commands, longest_omission])) >= frame_room // 2:
         frame_room = min(frame_room, spare)
     title, *closing = _cut_lines([_format_title(report), *_format_risk(report), *footer], frame_room)
-    risk, notes = closing[: len(closing) - len(footer)], closing[len(closing) - len(footer) :]
+    risk = closing[: len(closing) - len(footer)]
+    notes = closing[len(closing) - len(footer) :]
     room -= _count_tokens([title, *closing, longest_omission])
     if commands and room < _count_tokens(commands[:1]):
         # The first command is worth more than the title and the notes.
@@ -144,7 +145,8 @@ def _format_affected(affected: Sequence[RelatedUnit]) -> Iterator[str]:
 
 
 def _format_tests(report: CallReport, names_max: int) -> Iterator[str]:
-    tests, total = report.tests or (), report.tests_total or 0
+    tests = report.tests or ()
+    total = report.tests_total or 0
     if tests:
         share = f"{len(tests):,} of {total:,}, " * (len(tests) < total)
         yield f"Tests to run ({share}found by following calls, so there may be others):"
@@ -194,7 +196,8 @@ def _take_lines(lines: Sequence[str], max_tokens: int) -> list[str]:
 
 def _cut_lines(lines: Sequence[str], max_tokens: int) -> list[str]:
     """Cut the longest lines until all fit, or until they are too short to cut."""
-    cut, tokens = list(lines), max_tokens
+    cut = list(lines)
+    tokens = max_tokens
     while _count_tokens(cut) > max_tokens and tokens > _CUT_LINE_TOKENS_MIN:
         tokens = tokens * 3 // 4
         cut = [line if token_count.count(line) <= tokens else f"{token_count.cut(line, tokens)}…" for line in lines]

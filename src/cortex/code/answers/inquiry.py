@@ -57,7 +57,8 @@ class Inquiry:
 
     def answer(self, kind: type[A], **fields: Any) -> A:
         """Build a result from these fields and the notes, counts and caveats recorded during the query."""
-        tree, unparsed = self.view.info, [UnparsedFile(*file) for file in sorted(self.unparsed.items())]
+        tree = self.view.info
+        unparsed = [UnparsedFile(*file) for file in sorted(self.unparsed.items())]
         if len(unparsed) > UNPARSED_FILES_MAX:
             self.notes.append(f"In total, {len(unparsed):,} relevant files are not fully parsed.")
         if tree.root and not self.view.has_folder(self.folder):
@@ -139,7 +140,8 @@ class Inquiry:
         """Find the named symbol that contains a line of `source`. It may be a variable, but never a lambda."""
         if (own := self.get_unit(source)).kind in CALLABLE_KINDS and not is_anonymous(own):
             return source
-        units, ordinal = self.list_units(source.path), source.ordinal
+        units = self.list_units(source.path)
+        ordinal = source.ordinal
         while is_anonymous(units[ordinal]):
             ordinal = units[ordinal].parent or MODULE_UNIT
         if ordinal == MODULE_UNIT or units[ordinal].kind in TYPE_KINDS:
@@ -150,7 +152,8 @@ class Inquiry:
 
     def list_members(self, root: UnitId) -> list[UnitId]:
         """List a symbol and all its members. For a type, include methods defined outside it, as in Go and Rust."""
-        units, inside = self.list_units(root.path), {root.ordinal}
+        units = self.list_units(root.path)
+        inside = {root.ordinal}
         prefix = f"{units[root.ordinal].qualified_name}." if units[root.ordinal].kind in TYPE_KINDS else None
         for ordinal, unit in enumerate(units):
             if unit.parent in inside or (prefix and unit.qualified_name.startswith(prefix)):

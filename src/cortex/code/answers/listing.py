@@ -25,7 +25,8 @@ def show_code(inquiry: Inquiry, question: ShowCode) -> UnitListing:
     units = find_units(inquiry, question.name)
     inquiry.check_files(unit.path for unit in units)
     guard_read(inquiry.workspace, inquiry.view.tree, sorted({unit.path for unit in units}))
-    first_line, units_max = question.from_line or 1, question.max_tokens // _HEADING_TOKENS_MIN
+    first_line = question.from_line or 1
+    units_max = question.max_tokens // _HEADING_TOKENS_MIN
     units = [unit for unit in units if inquiry.get_unit(unit).end_line >= first_line]
     if not units:
         raise Invalid(f"{question.name} ends before line {first_line}", "lines count from the top of the file")

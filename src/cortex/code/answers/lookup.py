@@ -116,13 +116,15 @@ def _find_by_tag(inquiry: Inquiry, name: str) -> list[UnitId]:
 
 def _find_in_files(inquiry: Inquiry, name: str) -> list[UnitId] | None:
     """Find the symbols for `path:name` or `path:line`. Return None if the name does not start with a path."""
-    view, full_path = inquiry.view, name.removeprefix("./")
+    view = inquiry.view
+    full_path = name.removeprefix("./")
     separators = list(_AFTER_PATH.finditer(name, 2 if re.match(r"\w:[\\/]", name) else 1))
     if not separators or full_path in view.files or view.has_folder(full_path):
         return None
     # The path itself may contain a separator, as in `C#/Cart.cs:total`.
     separator = next((one for one in separators if name[: one.start()] in view.files), separators[0])
-    path, rest = name[: separator.start()], name[separator.end() :]
+    path = name[: separator.start()]
+    rest = name[separator.end() :]
     is_qualifier = separator[0] != ":" and not re.search(r"[./]", path)
     paths = [] if is_qualifier else _find_files(inquiry, path)
     if not paths:
@@ -130,7 +132,8 @@ def _find_in_files(inquiry: Inquiry, name: str) -> list[UnitId] | None:
     if line := _LINE.fullmatch(rest):
         return _find_at_line(inquiry, paths, int(line[1]))
     units = [UnitId(path, ordinal) for path in paths for ordinal in range(len(inquiry.list_units(path)))]
-    names, parts = {unit: inquiry.get_unit(unit).qualified_name for unit in units}, _split_name(rest)
+    names = {unit: inquiry.get_unit(unit).qualified_name for unit in units}
+    parts = _split_name(rest)
     return [unit for unit in units if names[unit] == rest] or [
         unit for unit in units if _ends_with(_split_name(names[unit]), parts)
     ]

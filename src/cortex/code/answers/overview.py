@@ -111,7 +111,8 @@ def _choose_files(inquiry: Inquiry, files: Sequence[str]) -> Sequence[str]:
 
 
 def _rank_definitions(inquiry: Inquiry, files: Sequence[str]) -> list[_Landmark]:
-    view, primary = inquiry.view, set(files)
+    view = inquiry.view
+    primary = set(files)
 
     @cache
     def find_importers(word: str) -> list[str]:
@@ -158,7 +159,8 @@ def _describe_landmarks(landmarks: Sequence[_Landmark], room: int) -> list[str]:
     room -= token_count.count(heading) + 1
     folders: dict[str, dict[str, list[str]]] = {}
     for landmark in landmarks:
-        folder, file = format_label(paths.parent(landmark.path) or "."), format_label(posixpath.basename(landmark.path))
+        folder = format_label(paths.parent(landmark.path) or ".")
+        file = format_label(posixpath.basename(landmark.path))
         added = f"\n{folder}/" * (folder not in folders) + f"\n {file}" * (file not in folders.get(folder, ()))
         room -= token_count.count(f"{added}, {landmark.name}")
         if room < 0:

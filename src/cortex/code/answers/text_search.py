@@ -71,12 +71,14 @@ class TextSearch:
 
     def find_in_code(self, unit: UnitId) -> Iterator[Mention]:
         """Yield the mentions in analyzed code, except definitions, comments and uses of other symbols."""
-        inquiry, definition = self._inquiry, self._inquiry.get_unit(unit)
+        inquiry = self._inquiry
+        definition = self._inquiry.get_unit(unit)
         spellings = list_spellings(inquiry, unit)
         list_others = cache(partial(list_unrelated, inquiry, unit))
         quoted = rf"""["'](?:[\w-]+ ?= ?)?(?:\w+[.:#@/\\]+)*{re.escape(definition.name)}["']"""
         for path in inquiry.iterate_until_deadline(sorted(filter(inquiry.has_edges, find_files(inquiry, spellings)))):
-            units, is_foreign = inquiry.view.units(path), not is_same_language(inquiry, path, unit.path)
+            units = inquiry.view.units(path)
+            is_foreign = not is_same_language(inquiry, path, unit.path)
             for number, line in find_lines(inquiry, path, self._compile(unit, spellings)):
                 is_own_line = path == unit.path and definition.line <= number <= definition.end_line
                 if is_own_line or is_prose(path, line, units):
@@ -105,7 +107,8 @@ class TextSearch:
 
     def find_property_uses(self, unit: UnitId) -> Iterator[Mention]:
         """Yield the places that may reach an accessor by the name of its property."""
-        inquiry, names = self._inquiry, list_properties(self._inquiry, unit)
+        inquiry = self._inquiry
+        names = list_properties(self._inquiry, unit)
         if not names:
             return
         name = f"(?:{'|'.join(map(re.escape, names))})"
@@ -253,7 +256,8 @@ def find_files(inquiry: Inquiry, names: Iterable[str]) -> set[str]:
 def find_lines(inquiry: Inquiry, path: str, pattern: re.Pattern[str]) -> Iterator[tuple[int, str]]:
     """Yield the number of each matching line, and its text up to the end of the match."""
     text = inquiry.read_text(path)
-    number, start = 1, 0
+    number = 1
+    start = 0
     for match in pattern.finditer(text):
         number += text.count("\n", start, match.start())
         start = text.rfind("\n", 0, match.start()) + 1

@@ -39,7 +39,8 @@ def list_bases(inquiry: Inquiry, types: list[UnitId]) -> list[CodeEdge]:
     if bases is not None:
         return bases
     waiting = list_descendants(inquiry, types)
-    seen, bases = set(waiting), []
+    seen = set(waiting)
+    bases = []
     while waiting:
         for edge in inquiry.ask(inquiry.resolver.bases, waiting.pop()):
             if edge.target not in seen:

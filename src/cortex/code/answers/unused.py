@@ -36,7 +36,8 @@ def find_unused(inquiry: Inquiry, question: FindUnused) -> UnusedReport:
     exempt: Counter[str] = Counter()
     # Check nothing while indexing is incomplete, because an unindexed file may use any symbol.
     candidates = _list_candidates(inquiry, [] if inquiry.view.info.pending else files)
-    checked, suspects = 0, list[UnitId]()
+    checked = 0
+    suspects = list[UnitId]()
     for unit in inquiry.iterate_until_deadline(candidates):
         checked += 1
         if reason := find_exemption(inquiry, unit):
@@ -63,7 +64,8 @@ def find_unused(inquiry: Inquiry, question: FindUnused) -> UnusedReport:
 
 def _separate_doubtful(inquiry: Inquiry, suspects: list[UnitId]) -> tuple[list[UnitId], dict[UnitId, Doubt]]:
     """Split the symbols without known uses into the unused ones and those that may be used."""
-    search, broken = start_search(inquiry, suspects), inquiry.list_broken()
+    search = start_search(inquiry, suspects)
+    broken = inquiry.list_broken()
     unused: list[UnitId] = []
     doubts: dict[UnitId, Doubt] = {}
     covered: set[UnitId] = set()
@@ -95,7 +97,8 @@ def _describe(inquiry: Inquiry, unit: UnitId, certainty: UnusedCertainty, reason
 
 def find_exemption(inquiry: Inquiry, unit_id: UnitId) -> str | None:
     """Return the reason why external code may call a symbol implicitly, or None if there is none."""
-    unit, language = inquiry.get_unit(unit_id), inquiry.view.language(unit_id.path) or ""
+    unit = inquiry.get_unit(unit_id)
+    language = inquiry.view.language(unit_id.path) or ""
     members = inquiry.list_members(unit_id) if unit.kind in TYPE_KINDS else [unit_id]
     if any(is_test_case(unit_id.path, inquiry.get_unit(member)) for member in members):
         return "test"
@@ -143,7 +146,9 @@ def _list_candidates(inquiry: Inquiry, files: list[str]) -> Iterator[UnitId]:
 
 
 def _is_used(inquiry: Inquiry, unit: UnitId) -> bool:
-    view, resolver, definition = inquiry.view, inquiry.resolver, inquiry.get_unit(unit)
+    view = inquiry.view
+    resolver = inquiry.resolver
+    definition = inquiry.get_unit(unit)
     if len(view.files_mentioning(definition.name)) >= _MENTIONS_PER_DEFINITION * len(
         view.find_files_defining(definition.name)
     ):

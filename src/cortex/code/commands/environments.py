@@ -198,7 +198,8 @@ def _make_editable(record: Path, packages: Path, paths: PathMap) -> None:
         return
     with record.with_name("RECORD").open(encoding="utf-8", errors="replace") as listing:
         installed = [row[0] for row in csv.reader(listing) if row and not row[0].startswith(("..", "/"))]
-    modules, folders = [path for path in installed if path.endswith(".py")], set()
+    modules = [path for path in installed if path.endswith(".py")]
+    folders = set()
     for module in modules:
         source_folder = next((one for one in ("src", "lib", "python", "") if (project / one / module).is_file()), None)
         if source_folder is not None:

@@ -71,7 +71,8 @@ def guard_search_path(variables: Mapping[str, str], folder: Path, originals: Ite
     places = [Path(line) for line in probe.output.splitlines() if os.path.isdir(line)]  # noqa: PTH112
     if not any(environments.is_installed_in(one, old, one) for old in originals for one in places):
         return variables["PATH"]
-    wrappers, programs = redirect.with_name("wrappers"), Path(python).parent
+    wrappers = redirect.with_name("wrappers")
+    programs = Path(python).parent
     wrappers.mkdir()
     for program in programs.iterdir():
         if _PROGRAM_NAME.fullmatch(program.name):

@@ -80,7 +80,8 @@ def _replace_entry(entry: Path, paths: PathMap, originals: set[Path], temp_dir: 
     if not entry.is_absolute():
         yield entry
         return
-    mapped, environment = paths.map_path(entry), real_path(entry.parent)
+    mapped = paths.map_path(entry)
+    environment = real_path(entry.parent)
     if mapped != entry:
         yield mapped
     if (environment / "pyvenv.cfg").is_file():

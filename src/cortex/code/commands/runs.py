@@ -94,7 +94,8 @@ def run_command(
     ctx.progress(0, 0, f"running {command.name}")
     if not _running.acquire(blocking=False):
         raise Unavailable(f"{RUNNING_COMMANDS_MAX} commands are already running", "try again", retry_after_ms=5_000)
-    started_at, started = times.now(), time.monotonic()
+    started_at = times.now()
+    started = time.monotonic()
     try:
         result = _run_isolated(ctx, Path(record.root), command, place, environ)
     finally:

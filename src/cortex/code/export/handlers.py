@@ -39,7 +39,9 @@ def read_stamps(ctx: JobContext, job: jobs.ReadExportStamps) -> jobs.ExportStamp
 def export_sources(ctx: JobContext, job: jobs.ExportSources) -> jobs.SourcePage:
 
     def read_page(opened: OpenedTree) -> jobs.SourcePage:
-        stamps, files, items = _make_stamps(opened), [], 0
+        stamps = _make_stamps(opened)
+        files = []
+        items = 0
         for file in _list_sources(opened, job.after, stamps.model):
             files.append(file)
             items += 1 + len(file.versions) + len(file.units)
@@ -54,7 +56,8 @@ def export_dependencies(ctx: JobContext, job: jobs.ExportDependencies) -> jobs.D
     """Export the next page of dependencies. It ends after the symbol at which the item or time limit is reached."""
 
     def read_page(opened: OpenedTree) -> jobs.DependencyPage:
-        inquiry, stamp = Inquiry(opened, math.inf, ctx.check_cancelled), _stamp_tree(opened)
+        inquiry = Inquiry(opened, math.inf, ctx.check_cancelled)
+        stamp = _stamp_tree(opened)
         addresses = cache(partial(_list_addresses, opened.view))
         dependencies: list[jobs.UnitDependency] = []
         deadline = time.monotonic() + (PAGE_SECONDS if ctx.in_worker else INLINE_PAGE_SECONDS)
@@ -74,7 +77,9 @@ def _stamp_tree(opened: OpenedTree) -> str:
 
 
 def _make_stamps(opened: OpenedTree) -> jobs.ExportStamps:
-    db, workspace, tree = opened.view.db, opened.workspace, _stamp_tree(opened)
+    db = opened.view.db
+    workspace = opened.workspace
+    tree = _stamp_tree(opened)
     vector_id, model = next(db.execute("SELECT id, model FROM text_vector ORDER BY id DESC LIMIT 1"), (0, None))
     # A version's `author` and `omitted` are set after the insert, so the last row id alone would miss changes.
     [(versions,)] = workspace.work_db.execute(
@@ -88,7 +93,8 @@ def _make_stamps(opened: OpenedTree) -> jobs.ExportStamps:
 
 
 def _list_sources(opened: OpenedTree, after: str, model: str | None) -> Iterator[jobs.ExportedSource]:
-    view, store = opened.view, opened.workspace.store
+    view = opened.view
+    store = opened.workspace.store
     stored = version_rows.find_tree(store.db, MAIN_TREE_NAME)
     base = store.read_listing(stored.base) if stored else {}
     changed = {version.path for version in version_rows.list_latest(store.db, stored.id)} if stored else set()
@@ -98,7 +104,8 @@ def _list_sources(opened: OpenedTree, after: str, model: str | None) -> Iterator
             versions.append(FileVersion(path, 1, base[path].blob, base[path].mode))
         blob = view.files[path].blob if path in view.files else None
         if is_secret_file(path) or any(version.omitted == "secret" for version in versions):
-            blob, versions = mask_hash(blob), [replace(each, blob=mask_hash(each.blob)) for each in versions]
+            blob = mask_hash(blob)
+            versions = [replace(each, blob=mask_hash(each.blob)) for each in versions]
         units = _list_units(view, path, model) if path in view.sources else []
         yield jobs.ExportedSource(path, blob, view.language(path), versions, units)
 
@@ -136,7 +143,8 @@ def _list_dependencies(
     inquiry: Inquiry, target: UnitId, locate: Callable[[UnitId], UnitAddress]
 ) -> list[jobs.UnitDependency]:
     if target.ordinal == MODULE_UNIT:
-        direct, further = list_incoming_steps(inquiry, target, inquiry.ask(inquiry.resolver.importers, target.path)), []
+        direct = list_incoming_steps(inquiry, target, inquiry.ask(inquiry.resolver.importers, target.path))
+        further = []
     else:
         direct = list_direct_users(inquiry, target)
         is_followed = direct and not is_test_case(target.path, inquiry.get_unit(target))

@@ -51,7 +51,8 @@ def read_branch(git: Git, branch: str) -> str | None:
 
 def refuse_checked_out(git: Git, branch: str) -> None:
     """Raise Conflict if the branch is checked out. Moving it would make that worktree's files look like a revert."""
-    reference, common = f"refs/heads/{branch}", git.folders.common
+    reference = f"refs/heads/{branch}"
+    common = git.folders.common
     for worktree in git.run("worktree", "list", "--porcelain").split("\n\n"):
         first, *details = worktree.split("\n")
         if f"branch {reference}" in details:

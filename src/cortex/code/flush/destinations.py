@@ -55,8 +55,12 @@ class Destination(ABC):
     snapshot: str | None = None
 
     def __init__(self, workspace: Workspace, source: FlushSource, name: str, tree: Tree) -> None:
-        self.workspace, self.source, self.name, self.tree = workspace, source, name, tree
-        row, session = source.row, source.session
+        self.workspace = workspace
+        self.source = source
+        self.name = name
+        self.tree = tree
+        row = source.row
+        session = source.session
         self.marks = FlushMarks.for_session(row.id, session.id, name) if session else FlushMarks(row.id, name)
 
     @cached_property
@@ -224,7 +228,8 @@ class BranchDestination(Destination):
     def __init__(self, workspace: Workspace, source: FlushSource, branch: str, *, as_user: bool) -> None:
         if workspace.trees.git is None:
             raise Invalid(f"{workspace.record.root} is not a git repository", "flush to a folder")
-        self.branch, self._git = branch, workspace.trees.git
+        self.branch = branch
+        self._git = workspace.trees.git
         self._as_user = as_user
         self._tip = branches.read_branch(self._git, branch)
         self._start = workspace.trees.open_commit(source.base.head.commit)
@@ -260,11 +265,13 @@ class BranchDestination(Destination):
         check_locks(self.workspace, self.tree, self._make_batch(order))
 
     def write(self, order: FlushOrder) -> str:
-        parents, read = [self.tree.head.commit] if self.tree.head.commit else [], self._make_reader(order)
+        parents = [self.tree.head.commit] if self.tree.head.commit else []
+        read = self._make_reader(order)
         commit = branches.create_commit(
             self._git, parents, order.changes, read, authors=order.authors, as_user=self._as_user, message=order.message
         )
-        result, batch = self.workspace.trees.open_commit(commit), self._make_batch(order)
+        result = self.workspace.trees.open_commit(commit)
+        batch = self._make_batch(order)
         with transaction(self.workspace.work_db) as tx:
             check_locks(self.workspace, self.tree, batch)
             self._save_marks(tx, order, result)

@@ -156,7 +156,8 @@ def _build_result(plan: FlushPlan) -> Tree:
 
 
 def _export_result(plan: FlushPlan, folder: Path) -> RunPlace:
-    result, changed = _build_result(plan), {change.path for change in plan.changes}
+    result = _build_result(plan)
+    changed = {change.path for change in plan.changes}
 
     def read(path: str) -> bytes:
         return (plan.source.content if path in changed else plan.target.tree).read(path)
@@ -168,7 +169,8 @@ def _export_result(plan: FlushPlan, folder: Path) -> RunPlace:
 
 def _fill_scratch(workspace: Workspace, folder: Path, tree: Tree, read: Callable[[str], bytes]) -> list[str]:
     """Copy a tree to `folder`, adding the main worktree's local settings and environments. Return skipped files."""
-    left_out, git = export_files(folder, tree.files, read), workspace.trees.git
+    left_out = export_files(folder, tree.files, read)
+    git = workspace.trees.git
     if git and workspace.tree().root:
         fill_scratch_folder(find_local_files(git), folder)
     return left_out

@@ -28,7 +28,9 @@ class FlushPlan:
     """The changes and conflicts of a flush. `diverged` lists the conflicts that would overwrite the target's edits."""
 
     def __init__(self, target: Destination) -> None:
-        self.target, self.source, self.workspace = target, target.source, target.workspace
+        self.target = target
+        self.source = target.source
+        self.workspace = target.workspace
         self.changes: list[PathChange] = []
         self.diverged: list[PathChange] = []
         self._agreed: list[str] = []
@@ -123,7 +125,8 @@ class FlushPlan:
         if reason := self._doubts.get(change.path):
             return FlushConflict(change.path, reason)
         ancestor = self.find_ancestor(change.path)
-        ours, theirs = _name_change(ancestor, change.new), _name_change(ancestor, change.old)
+        ours = _name_change(ancestor, change.new)
+        theirs = _name_change(ancestor, change.old)
         return FlushConflict(change.path, f"{ours} in the tree and {theirs} in the target")
 
     def _find_obstacles(self) -> Iterator[FlushConflict]:

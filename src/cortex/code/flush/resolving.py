@@ -29,7 +29,8 @@ _CHOOSE_HINT = "choose `tree` (edit the file there first if needed) or `target` 
 
 def resolve_flush(ctx: JobContext, job: ResolveFlush) -> ResolvedFlush:
     with open_plan(ctx, find_target(ctx, job), job) as plan:
-        top, revision = posixpath.normpath(f"/{job.path}").lstrip("/"), plan.source.tree.revision
+        top = posixpath.normpath(f"/{job.path}").lstrip("/")
+        revision = plan.source.tree.revision
         chosen = [change for change in plan.diverged if is_at_or_below(change.path, top)]
         if not chosen:
             raise NotFound(f"there is no conflict to resolve at {job.path}", "see `cortex flush preview`")
@@ -108,7 +109,9 @@ def _merge_files(
 
 
 def _merge(plan: FlushPlan, merger: FileMerger, change: PathChange) -> tuple[FileWrite, list[AutoResolution]]:
-    path, ancestor, tree = change.path, plan.find_ancestor(change.path), plan.source.tree
+    path = change.path
+    ancestor = plan.find_ancestor(change.path)
+    tree = plan.source.tree
     if change.old is None or change.new is None or LINK in {change.old.mode, change.new.mode}:
         raise MergeFailed(f"cannot merge {path}: one side deleted it or has a link there", _CHOOSE_HINT)
     base = tree.read_blob(ancestor.blob) if ancestor else b""

@@ -49,7 +49,8 @@ class FlushSource(NamedTuple):
 
     def list_authors(self, db: Tx, ancestors: Mapping[str, FileEntry | None]) -> list[str]:
         """Return the agents that edited these files since the versions in `ancestors`, ordered by number of files."""
-        pending, written = dict(ancestors), set()
+        pending = dict(ancestors)
+        written = set()
         for version in rows.list_versions(db, self.row.id, ""):
             if version.path not in pending or version.cause in {FOLLOW_CAUSE, "resolve"}:
                 continue
@@ -154,7 +155,8 @@ def _list_suspect_changes(
 
 def _drop_uncommitted_secrets(workspace: Workspace, base: Tree, changed: set[str]) -> Tree:
     """Return the base without uncommitted secrets that the session left unchanged. They must never be flushed."""
-    committed, dropped = workspace.trees.open_commit(base.head.commit), DraftTree(base)
+    committed = workspace.trees.open_commit(base.head.commit)
+    dropped = DraftTree(base)
     uncommitted = (change.path for change in compare_files(committed.files, base.files) if change.new)
     dropped.take_files(
         committed, [path for path in uncommitted if path not in changed and read_shareable(base, path) is None]

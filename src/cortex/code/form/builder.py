@@ -289,7 +289,8 @@ class FormBuilder:
     @contextmanager
     def qualifier(self, name: str) -> Iterator[None]:
         """Prefix the qualified names of enclosed symbols with `name`, such as for the methods of an object literal."""
-        index, outer = self.scope_index, self._prefixes[self.scope_index]
+        index = self.scope_index
+        outer = self._prefixes[self.scope_index]
         self._prefixes[index] = keys.join_names(outer, name)
         try:
             yield
@@ -427,7 +428,9 @@ class FormBuilder:
         self.units[self.scope.unit].complexity += 1
 
     def move_to(self, scope: int, block: int) -> None:
-        self.scope, self.scope_index, self.block_index = self.scopes[scope], scope, block
+        self.scope = self.scopes[scope]
+        self.scope_index = scope
+        self.block_index = block
 
     def finish(self, error_lines: Sequence[int] = ()) -> ParsedFile:
         for scope in self.scopes:
@@ -467,8 +470,11 @@ class FormBuilder:
 
     def _add_unit(self, kind: str, name: str, node: Node, name_node: Node | None, body: Node | None) -> int:
         """Add a symbol. The next expression must be its declaration."""
-        source, start, end = self.source, node.start_byte, node.end_byte
-        (row, column), (end_row, end_column) = node.start_point, node.end_point
+        source = self.source
+        start = node.start_byte
+        end = node.end_byte
+        row, column = node.start_point
+        end_row, end_column = node.end_point
         qualified_name = keys.join_names(self._prefixes[self.scope_index], name)[-QUALIFIED_NAME_LENGTH_MAX:]
         unit = Unit(
             kind,
@@ -481,7 +487,8 @@ class FormBuilder:
             self.scope.unit,
             row + 1,
         )
-        text, header_start = source[start:end], start
+        text = source[start:end]
+        header_start = start
         if name_node is not None and start <= name_node.start_byte < end:
             text = source[start : name_node.start_byte] + source[name_node.end_byte : end]
             name_row, name_column = name_node.start_point
@@ -514,7 +521,8 @@ class FormBuilder:
 
     def _bind(self, assignment: ex.AssignExpr, block: int, visibility: Visibility) -> None:
         index = self._add(assignment, assignment.value)
-        scope, value = self.scopes[assignment.scope], self.expressions[assignment.value]
+        scope = self.scopes[assignment.scope]
+        value = self.expressions[assignment.value]
         is_import = isinstance(value, ex.ImportExpr)
         if is_import and scope.namespace is not None:
             visibility = "file"

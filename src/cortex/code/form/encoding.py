@@ -93,7 +93,8 @@ def _pack_numbers(code: Literal["I", "Q"], numbers: Iterable[int]) -> bytes:
 
 
 def _unpack_numbers(code: Literal["I", "Q"], planes: bytes) -> "array[int]":
-    data, width = bytearray(len(planes)), array(code).itemsize
+    data = bytearray(len(planes))
+    width = array(code).itemsize
     count = len(planes) // width
     for place in range(width):
         data[place::width] = planes[place * count : (place + 1) * count]
@@ -135,10 +136,14 @@ class Form:
 
     def __init__(self, encoded: bytes) -> None:
         stored = _FORM.decode(encoded)
-        expressions, units = _TableReader(stored.expressions, _EXPRESSION), _TableReader(stored.units, _UNIT)
-        self._expressions, self.decoded_expressions = expressions, _DecodedExpressions(expressions.read)
-        self.expression, self.expression_count = self.decoded_expressions.__getitem__, expressions.count
-        self.unit, self.unit_count = units.read, units.count
+        expressions = _TableReader(stored.expressions, _EXPRESSION)
+        units = _TableReader(stored.units, _UNIT)
+        self._expressions = expressions
+        self.decoded_expressions = _DecodedExpressions(expressions.read)
+        self.expression = self.decoded_expressions.__getitem__
+        self.expression_count = expressions.count
+        self.unit = units.read
+        self.unit_count = units.count
         self.block = _TableReader(stored.blocks, _BLOCK).read
         # An estimate, which grows as scopes are decoded.
         self.size_bytes = _FORM_OVERHEAD_BYTES + len(encoded)
@@ -151,7 +156,8 @@ class Form:
 
     @cached_property
     def _links(self) -> "array[int]":
-        links, self._packed_links = _unpack_numbers("Q", self._packed_links), b""
+        links = _unpack_numbers("Q", self._packed_links)
+        self._packed_links = b""
         return links
 
     def scope(self, index: int) -> FormScope:
@@ -186,7 +192,9 @@ class Form:
         return enumerate(chain.from_iterable(batches), scope.start)
 
     def list_consumers(self, operand: int) -> list[int]:
-        links, first, indexes = self._links, operand << LINK_SHIFT, []
+        links = self._links
+        first = operand << LINK_SHIFT
+        indexes = []
         position = bisect_left(links, first)
         while position < len(links) and links[position] >> LINK_SHIFT == operand:
             indexes.append(operand + links[position] - first)

@@ -66,7 +66,8 @@ class _File:
         use = self._expressions[index]
         if not isinstance(use, ex.NameExpr):
             return use
-        scope, position = self._scopes[use.scope], index
+        scope = self._scopes[use.scope]
+        position = index
         while not scope.wildcards and scope.namespace is None:
             if use.name in scope.bindings:
                 return self._find_only_value(scope, use.name, position) if scope.kind in _LEXICAL_KINDS else None

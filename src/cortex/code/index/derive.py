@@ -18,7 +18,8 @@ _MINIFIED_LINE_BYTES = 500
 
 def derive_blob(content: bytes, language: str, component: str = "") -> DerivedBlob:
     """Parse a file, unless its content shows that it is not ordinary source code. May raise ParseError."""
-    size, lines = len(content), len(content.splitlines())
+    size = len(content)
+    lines = len(content.splitlines())
     if content.startswith(LFS_HEADER):
         return skip_blob(language, size, "lfs_pointer", "run `git lfs pull`")
     if language not in WITH_EDGES and is_secret_file("", content):

@@ -44,7 +44,8 @@ def make_documents(units: Sequence[Unit], source: bytes) -> BlobDocuments:
     for ordinal, text in _divide_source(units, source).items():
         unit = units[ordinal]
         terms = _list_weighted_terms(unit, text)
-        key, parent = _hash_description(unit, source), units[unit.parent or MODULE_UNIT]
+        key = _hash_description(unit, source)
+        parent = units[unit.parent or MODULE_UNIT]
         is_local = parent.kind in CALLABLE_KINDS and is_searchable(parent)
         records[ordinal] = UNIT_RECORD.pack(key, len(terms), encode_kind(unit.kind), is_local)
         counted = [term if count == 1 else f"{term}!{count}" for term, count in Counter(terms).items()]
@@ -54,7 +55,8 @@ def make_documents(units: Sequence[Unit], source: bytes) -> BlobDocuments:
 
 def describe_unit(unit: Unit, source: bytes) -> str:
     """Return the text to embed: the name split into words, then the start of the docstring or else of the code."""
-    name, detail = " ".join(split_words(unit.qualified_name)), _choose_detail(unit, source)
+    name = " ".join(split_words(unit.qualified_name))
+    detail = _choose_detail(unit, source)
     if not unit.docstring:
         detail = " ".join([word for word in dict.fromkeys(split_words(detail)) if len(word) > 1][:_CODE_WORDS_MAX])
     return f"{name}. {detail}"
@@ -78,7 +80,8 @@ def _divide_source(units: Sequence[Unit], source: bytes) -> dict[int, bytes]:
         owner = owners[ordinal] = owners[unit.parent or MODULE_UNIT]
         if not is_searchable(unit):
             continue
-        owners[ordinal], members[ordinal] = ordinal, []
+        owners[ordinal] = ordinal
+        members[ordinal] = []
         is_in_function = units[owner].kind in CALLABLE_KINDS
         if is_in_function or owner in nested:
             nested.add(ordinal)

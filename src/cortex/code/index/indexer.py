@@ -91,7 +91,8 @@ class BlobIndexer:
             if time.monotonic() > due or done == total >= _PARALLEL_FILES_MIN:
                 self._commit(batch)
                 progress(done, total, "files indexed")
-                batch, due = {}, time.monotonic() + _COMMIT_SECONDS
+                batch = {}
+                due = time.monotonic() + _COMMIT_SECONDS
         self._commit(batch)
 
     def _commit(self, batch: Mapping[BlobKey, DerivedBlob]) -> None:

@@ -14,7 +14,8 @@ import msgspec
 if TYPE_CHECKING:  # the parser processes import this module, and they do not need SQLite
     from cortex.db.connect import Tx
 
-DEFINED, MENTIONED = "d", "m"
+DEFINED = "d"
+MENTIONED = "m"
 
 _NAME_CHARACTERS_MAX = 1_000
 _BLOB_IDS = msgspec.json.Decoder(list[int])

@@ -85,7 +85,8 @@ class ParserPool:
     def shrink(self) -> None:
         """Stop all idle processes except one with low memory use."""
         with self._lock:
-            idle, self._idle = self._idle, []
+            idle = self._idle
+            self._idle = []
         for parser in idle:
             is_small = (measure_resident_mb(parser.process.pid) or 0) <= _IDLE_PARSER_MB_MAX
             self._release(parser, reuse=is_small and not self._idle)
@@ -95,7 +96,8 @@ class ParserPool:
     def close(self) -> None:
         """Stop the idle processes. The pool remains usable."""
         with self._lock:
-            idle, self._idle = self._idle, []
+            idle = self._idle
+            self._idle = []
         for parser in idle:
             parser.close()
 

@@ -86,7 +86,8 @@ def _split_identifier(identifier: bytes) -> tuple[str, ...]:
     if identifier.isalpha() and identifier[1:].islower():
         return (_stem_word(text.lower()),)
     words = split_words(text)
-    stems, joined = tuple(map(_stem_word, words)), "".join(words)
+    stems = tuple(map(_stem_word, words))
+    joined = "".join(words)
     return (*stems, _stem_word(joined) if len(joined) <= _STEMMED_CHARS_MAX else joined) if len(words) > 1 else stems
 
 

@@ -77,7 +77,8 @@ class IndexedTree:
 
     @property
     def info(self) -> TreeInfo:
-        tree, skipped = self.tree, self.skipped()
+        tree = self.tree
+        skipped = self.skipped()
         left_out = [file.path for file in skipped if _may_hide_calls(file)]
         notes = tree.list_notes() + ([f"not indexed: {name_some(left_out)}"] if left_out else [])
         if absent := self.list_absent():
@@ -108,7 +109,8 @@ class IndexedTree:
         self.state = object()
         self._absent_blobs.clear()
         if self._resolver is not None:
-            recent_units, self._resolver = self._resolver.recent_units, None
+            recent_units = self._resolver.recent_units
+            self._resolver = None
             self.resolver.recent_units = recent_units
         if not self.sources and isinstance(self.files, PackedFiles):
             self.sources = PackedRows(self.files.listing)
@@ -132,7 +134,8 @@ class IndexedTree:
 
     def drop_caches(self) -> None:
         self.memo.clear()
-        self._units, self._cached_units = {}, 0
+        self._units = {}
+        self._cached_units = 0
         self._resolver = self._folder_index = None
 
     def keep_only_answers(self) -> None:

@@ -129,9 +129,13 @@ class _Mover:
         folders = find_git_folders(Path(move.root))
         if folders is None:
             raise FileNotFoundError(f"{move.root} is no longer a git worktree")
-        self._move, self._handle, self._git = move, handle, Git(Path(move.root), folders)
-        self._index, self._lock = folders.private / "index", folders.private / "index.lock"
-        self._draft, self._marker = folders.private / "cortex-index", folders.private / "cortex-lock"
+        self._move = move
+        self._handle = handle
+        self._git = Git(Path(move.root), folders)
+        self._index = folders.private / "index"
+        self._lock = folders.private / "index.lock"
+        self._draft = folders.private / "cortex-index"
+        self._marker = folders.private / "cortex-lock"
         self._signature = f"Cortex is merging {move.new}. Its next command removes this file."
         self._is_prepared = False
 
@@ -195,7 +199,8 @@ class _Mover:
             self._run("-C", move.detach, "update-ref", "--no-deref", "HEAD", move.old)
 
     def complete(self) -> None:
-        move, git = self._move, self._git
+        move = self._move
+        git = self._git
         self.lock_index()
         if git.find_commit(move.reference) == move.old:
             self.detach_worktree()

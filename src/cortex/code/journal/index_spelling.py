@@ -37,7 +37,8 @@ def respell_tracked(root: Path, renames: Mapping[str, str]) -> None:
     remaining = dict(renames)
     for top in sorted(paths.list_folders(renames), reverse=True):  # submodules first
         if folders := find_git_folders(root / top):
-            inside, start = [old for old in remaining if paths.is_at_or_below(old, top)], len(top) + bool(top)
+            inside = [old for old in remaining if paths.is_at_or_below(old, top)]
+            start = len(top) + bool(top)
             rename_entries(Git(root / top, folders), {old[start:]: remaining.pop(old)[start:] for old in inside})
 
 

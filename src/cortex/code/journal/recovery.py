@@ -63,7 +63,8 @@ def mark_committed(tx: Tx, write: StagedWrite) -> None:
 
 def finalize_journal(folder: Path, db: Tx) -> None:
     """Finish the journal's write if it was committed, and undo it otherwise. The caller holds the scan lock."""
-    journal, applying = folder / JOURNAL_NAME, folder / _APPLYING_NAME
+    journal = folder / JOURNAL_NAME
+    applying = folder / _APPLYING_NAME
     if not journal.exists():
         return
     try:

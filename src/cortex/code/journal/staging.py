@@ -73,11 +73,13 @@ class StagedWrite(Struct, frozen=True, kw_only=True):
         """Recreate a deleted staging folder (as after `git clean -x`) from the stored old versions of the files."""
         self.clean_up()
         self._make_staging()
-        lost, fold = [], find_fold(Path(self.root)) or str
+        lost = []
+        fold = find_fold(Path(self.root)) or str
         # After a rename by case, the old name opens the new file.
         written = {fold(change.path): change.new for change in self.changes}
         for step in self._list_steps():
-            path, old = step.change.path, step.change.old
+            path = step.change.path
+            old = step.change.old
             current, _ = targets.read_file(Path(self.root), path, self.algorithm) if old else (None, None)
             if old is None or current not in {step.change.new, written[fold(path)]}:
                 continue

@@ -18,7 +18,8 @@ def name_component(path: str) -> str:
     """Name the component that a file defines: `PayButton` for `pay-button.vue`. Return "" for any other file."""
     if detect_component_language(path) is None:
         return ""
-    stem, folder = read_stem(path), posixpath.basename(posixpath.dirname(path))
+    stem = read_stem(path)
+    folder = posixpath.basename(posixpath.dirname(path))
     if stem.lower() == "index" and folder not in _ROLE_FOLDERS and _WORDS.fullmatch(folder):
         stem = folder
     name = to_pascal_case(stem.replace("_", "-")) if _WORDS.fullmatch(stem) else stem

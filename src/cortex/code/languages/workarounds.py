@@ -117,7 +117,8 @@ _WORKAROUNDS: dict[str, tuple[_Workaround, ...]] = {
 
 def parse_with_workarounds(source: bytes, language: str) -> Tree:
     """Parse a file. If it has errors, try the language's workarounds near them, and keep those that help."""
-    tree, retries = parse_source(source, language), 0
+    tree = parse_source(source, language)
+    retries = 0
     for workaround in _WORKAROUNDS.get(language, ()):
         while tree.root_node.has_error and retries < RETRIES_MAX:
             patched = _apply_near_errors(workaround, source, tree)
@@ -127,13 +128,15 @@ def parse_with_workarounds(source: bytes, language: str) -> Tree:
             retried = parse_source(patched, language)
             if count_broken_bytes(retried) >= count_broken_bytes(tree):
                 break
-            source, tree = patched, retried
+            source = patched
+            tree = retried
     return tree
 
 
 def list_error_ranges(tree: Tree) -> list[tuple[int, int]]:
     """List the byte ranges that the parser skipped or found missing, in order."""
-    ranges, pending = [], [tree.root_node] if tree.root_node.has_error else []
+    ranges = []
+    pending = [tree.root_node] if tree.root_node.has_error else []
     while pending:
         node = pending.pop()
         broken = [] if node.is_error else [child for child in node.children if child.has_error]

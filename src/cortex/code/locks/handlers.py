@@ -32,7 +32,8 @@ _waiters = threading.BoundedSemaphore(WAITERS_MAX)
 
 def take_lock(ctx: JobContext, job: TakeLock) -> TakenLock:
     """Take a lock, waiting if requested. The workspace is locked during each attempt, but never while waiting."""
-    place, deadline = find_target(ctx, job), time.monotonic() + job.wait_seconds
+    place = find_target(ctx, job)
+    deadline = time.monotonic() + job.wait_seconds
     with use_workspace(ctx, place.record) as workspace:
         target = _find_lock_target(ctx, workspace, place, job.target)
     try:
@@ -95,7 +96,8 @@ def _try_lock(ctx: JobContext, job: TakeLock, place: JobTarget, target: LockTarg
                     raise Invalid(f"the lock {job.token} is on {lease.target}, not on {target}")
                 if lease.holder.tree_id != tree.id:
                     seconds_max = _limit_to_session(_find_session_of_lease(workspace, lease))
-                lease, renewed = leases.renew_lease(tx, lease, job), True
+                lease = leases.renew_lease(tx, lease, job)
+                renewed = True
             if lease.ttl_seconds > seconds_max:
                 lease = leases.renew_lease(tx, lease, replace(job, ttl_seconds=seconds_max))
     return TakenLock(**asdict(lease.to_held_lock()), renewed=renewed)
@@ -103,7 +105,8 @@ def _try_lock(ctx: JobContext, job: TakeLock, place: JobTarget, target: LockTarg
 
 def _find_session_of_lease(workspace: Workspace, lease: Lease) -> CodeSession | None:
     """Return the open session in which a lock was taken. A renewal by token may come from any other tree."""
-    db, tree_id = workspace.work_db, lease.holder.tree_id
+    db = workspace.work_db
+    tree_id = lease.holder.tree_id
     if tree_id.startswith("virtual/"):
         session = find_session(db, lease.tree_name)
     else:

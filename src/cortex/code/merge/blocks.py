@@ -32,7 +32,8 @@ class _Block:
 
 def merge_blocks(texts: Three[bytes], line_format: LineFormat) -> Three[bytes] | None:
     """Return the merges in which base, ours and theirs win the remaining conflicts, or None if nothing is gained."""
-    decoded, merger = texts.map(bytes.decode), _BlockMerger(line_format, "ours")
+    decoded = texts.map(bytes.decode)
+    merger = _BlockMerger(line_format, "ours")
     merged = merger.merge_text(decoded, ())
     if not merger.has_combined_entries or not line_format.is_sound(decoded, merged):
         return None
@@ -124,7 +125,8 @@ class _BlockMerger:
         if not (old_parts and ours.parts and theirs.parts):
             return None
         head_texts, bodies, tails = (Three(*each) for each in zip(old_parts, ours.parts, theirs.parts, strict=True))
-        head, tail = head_texts.merge_trivially(), tails.merge_trivially()
+        head = head_texts.merge_trivially()
+        tail = tails.merge_trivially()
         if head is None or tail is None or (base and not head_texts.are_equal()):
             return None
         return head + self.merge_text(bodies, (*heads, head)) + tail

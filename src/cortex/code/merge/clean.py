@@ -29,7 +29,8 @@ def merge_cleanly(roots: Three[MergeNode], merger: TreeMerger) -> tuple[bytes, M
 
 
 def _merge_trees(roots: Three[MergeNode], merger: TreeMerger) -> bytes:
-    texts, merged = roots.map(lambda root: root.source), merger.merge_roots(roots)
+    texts = roots.map(lambda root: root.source)
+    merged = merger.merge_roots(roots)
     if _is_complete_side(texts, merged):
         return merged
     check_syntax(roots, merged)

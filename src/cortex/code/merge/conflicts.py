@@ -30,7 +30,8 @@ class _Locator:
     """Maps the lines of a merge variant to the lines of the version that wins conflicts in that variant."""
 
     def __init__(self, variant: list[bytes], source: bytes, root: MergeNode | None) -> None:
-        self._variant, self.source = variant, source
+        self._variant = variant
+        self.source = source
         lines = _read_lines(source)
         self._offsets = [0, *accumulate(map(len, lines))]
         self._matches = match_items(variant, lines)
@@ -113,7 +114,8 @@ def add_proposals(parts: Parts, language: str) -> Parts:
     ]
     with suppress(TimeoutError, ParseError):
         for place, conflict in candidates[:_PROPOSALS_MAX]:
-            before, after = "".join(context[:place]), "".join(context[place + 1 :])
+            before = "".join(context[:place])
+            after = "".join(context[place + 1 :])
             proposed[place] = replace(conflict, proposal=_propose(conflict, before, after, language))
     return tuple(proposed)
 

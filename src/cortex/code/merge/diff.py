@@ -48,9 +48,11 @@ def match_items(old: Sequence[H], new: Sequence[H]) -> Pairs:
         old_start, old_end, new_start, new_end = pending.pop()
         while old_start < old_end and new_start < new_end and old[old_start] == new[new_start]:
             pairs.append((old_start, new_start))
-            old_start, new_start = old_start + 1, new_start + 1
+            old_start = old_start + 1
+            new_start = new_start + 1
         while old_start < old_end and new_start < new_end and old[old_end - 1] == new[new_end - 1]:
-            old_end, new_end = old_end - 1, new_end - 1
+            old_end = old_end - 1
+            new_end = new_end - 1
             pairs.append((old_end, new_end))
         if old_start == old_end or new_start == new_end:
             continue
@@ -64,7 +66,8 @@ def match_items(old: Sequence[H], new: Sequence[H]) -> Pairs:
         for i, j in [*anchors, (old_end, new_end)]:
             if old_start < i and new_start < j:
                 pending.append((old_start, i, new_start, j))
-            old_start, new_start = i + 1, j + 1
+            old_start = i + 1
+            new_start = j + 1
     return sorted(pairs)
 
 
@@ -121,7 +124,9 @@ def merge_lines_preferring(texts: Three[bytes], winner: VersionName) -> bytes:
 
 def includes_edits(base: list[bytes], side: list[bytes], other: list[bytes]) -> bool:
     """Check whether `other` is on a shortest edit path from `base` to `side`."""
-    start, middle, end = Counter(base), Counter(other), Counter(side)
+    start = Counter(base)
+    middle = Counter(other)
+    end = Counter(side)
     if start == middle or not start & end <= middle <= start | end:
         return False
     return _count_edits(base, other) + _count_edits(other, side) == _count_edits(base, side)
@@ -132,7 +137,8 @@ def _find_gaps(pairs: Pairs, old_length: int, new_length: int) -> Iterator[tuple
     for i, j in [*pairs, (old_length, new_length)]:
         if i > old_start or j > new_start:
             yield slice(old_start, i), slice(new_start, j)
-        old_start, new_start = i + 1, j + 1
+        old_start = i + 1
+        new_start = j + 1
 
 
 def _split_chunks(sequences: Three[list[H]], ours_pairs: Pairs, theirs_pairs: Pairs) -> Iterator[DiffChunk]:
@@ -196,7 +202,8 @@ def _repeats_edits(base: list[bytes], side: list[bytes], other: list[bytes]) -> 
     """Check whether `side` has the edits of `other`, and not merely the same lines among other new code."""
     if not includes_edits(base, side, other):
         return False
-    known, added = {*base, *other}, Counter(other) - Counter(base)
+    known = {*base, *other}
+    added = Counter(other) - Counter(base)
     for _, span in find_edits(base, side):
         lines = set(filter(bytes.strip, side[span]))
         if lines - known and lines & added.keys():

@@ -31,7 +31,8 @@ def find_interferences(roots: Three[MergeNode]) -> tuple[MergeWarning, ...]:
     if roots.base.language in LANGUAGES_WITHOUT_BINDINGS:
         return ()
     base = UnitFinder(roots.base)
-    ours, theirs = _read_changes(base, roots.ours, "ours"), _read_changes(base, roots.theirs, "theirs")
+    ours = _read_changes(base, roots.ours, "ours")
+    theirs = _read_changes(base, roots.theirs, "theirs")
     warnings = [
         *islice(_warn_of_callees(ours, theirs), _WARNINGS_MAX),
         *islice(_warn_of_callees(theirs, ours), _WARNINGS_MAX),
@@ -51,7 +52,8 @@ def _warn_of_callees(changer: _SideChanges, user: _SideChanges) -> Iterator[Merg
 
 
 def _warn_of_common_callers(base: UnitFinder, ours: _SideChanges, theirs: _SideChanges) -> Iterator[MergeWarning]:
-    only_ours, only_theirs = ours.functions.keys() - theirs.functions, theirs.functions.keys() - ours.functions
+    only_ours = ours.functions.keys() - theirs.functions
+    only_theirs = theirs.functions.keys() - ours.functions
     if not (only_ours and only_theirs):
         return
     callers = {

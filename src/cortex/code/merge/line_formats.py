@@ -151,7 +151,8 @@ def _read_setting(text: str, heads: tuple[str, ...]) -> ListEntry | None:
     setting = _SETTING.match(text)
     if setting is None:
         return None
-    key, value = setting[1], setting[2].strip()
+    key = setting[1]
+    value = setting[2].strip()
     claims = {f"port {value}"} if re.search(r"(?i)(^|[._])port$", key) and value else set()
     claims.add("key " + fold_spelling(key))
     reads = frozenset((name,) for name in re.findall(r"[$%][{(]?([\w.]+)", value))

@@ -103,12 +103,10 @@ def _mark(conflict: MergeConflict, style: MarkerStyle, encoding: str) -> str:
         return line.encode(encoding, "replace").decode(encoding) + "\n"
 
     if style.shows_base:
-        before, ours, theirs, after = (
-            "",
-            conflict.ours + format_marker("|", style.base) + conflict.base,
-            conflict.theirs,
-            "",
-        )
+        before = ""
+        ours = conflict.ours + format_marker("|", style.base) + conflict.base
+        theirs = conflict.theirs
+        after = ""
     else:
         before, ours, theirs, after = _split_common_lines(conflict.ours, conflict.theirs)
     return (

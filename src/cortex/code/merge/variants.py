@@ -93,7 +93,8 @@ def _revert_edits(base: bytes, side: bytes, refusals: list[Unmergeable]) -> byte
     if not refusals:
         return side
     patterns = [compile_word(line.strip()) for each in refusals for line in split_lines(each.subject) if line.strip()]
-    old_lines, lines = split_lines(base), split_lines(side)
+    old_lines = split_lines(base)
+    lines = split_lines(side)
     for old, new in reversed(list(find_edits(old_lines, lines))):
         edit = b"\n".join(old_lines[old] + lines[new])
         if any(pattern.search(edit) for pattern in patterns):

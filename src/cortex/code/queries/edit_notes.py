@@ -63,7 +63,8 @@ def _was_described(tree: Tree, path: str) -> bool:
 
 
 def _find_old_blobs(inquiry: Inquiry, names: Sequence[str]) -> dict[str, str | None]:
-    tree, edited = inquiry.view.tree, set()
+    tree = inquiry.view.tree
+    edited = set()
     for name in names:
         with suppress(Invalid):  # agents also edit files outside the tree
             edited.add(tree.locate(name, inquiry.folder))
@@ -117,7 +118,8 @@ def _describe_collisions(inquiry: Inquiry, changes: Sequence[UnitChange], users:
 
 
 def _format_location(inquiry: Inquiry, step: UnitStep) -> str:
-    name, place = format_name(inquiry.locate(step.unit)), f"{quote_name(step.site)}:{step.lines[0]}"
+    name = format_name(inquiry.locate(step.unit))
+    place = f"{quote_name(step.site)}:{step.lines[0]}"
     return "possibly " * (step.certainty == "possible") + (f"{name} ({place})" if step.unit.ordinal else place)
 
 

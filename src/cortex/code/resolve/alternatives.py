@@ -13,7 +13,8 @@ _DEPTH_MAX = 4
 
 def rate_indirect_call(solver: Solver, path: str, callee: int, target: v.FunctionValue) -> Certainty:
     """Rate a call that does not name its target. If a caller can supply another function, it depends on an argument."""
-    values, use = solver.evaluate(path, callee), solver.form(path).expression(callee)
+    values = solver.evaluate(path, callee)
+    use = solver.form(path).expression(callee)
     has_rival = any(
         isinstance(one, v.FunctionValue) and (one.path, one.scope) != (target.path, target.scope) for one in values
     )

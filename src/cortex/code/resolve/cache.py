@@ -76,7 +76,8 @@ class MemoTable:
 
     def shrink(self, answer_bytes_max: int) -> None:
         """Drop the intermediate results. Keep the newest final results, which save the most work for their size."""
-        answers, self._answer_bytes = [], 0
+        answers = []
+        self._answer_bytes = 0
         for key, cached in reversed(self.answers.copy().items()):
             edges = cached
             if answer_bytes_max and isinstance(cached, tuple) and len(cached) > PLAIN_EDGES_MAX:
@@ -125,7 +126,8 @@ class ResolverCache:
         self._additions += additions
         if self._additions * _RECOUNTS_PER_TURNOVER >= len(self.forms):
             self._counted_bytes = {key: form.size_bytes for key, form in self.forms.items()}
-            self.form_bytes, self._additions = sum(self._counted_bytes.values()), 0
+            self.form_bytes = sum(self._counted_bytes.values())
+            self._additions = 0
             self._adjust_budgets()
             self._limit_decoded_expressions()
         while self.form_bytes > self.form_bytes_max and len(self.forms) > 1:
@@ -161,7 +163,9 @@ class ResolverCache:
     def clear(self, spared: MemoTable | None = None) -> None:
         """Drop all cached files and empty all memo tables, except for the newest final results in `spared`."""
         with self._lock:
-            self.forms, self.form_bytes, self._counted_bytes = OrderedDict(), 0, {}
+            self.forms = OrderedDict()
+            self.form_bytes = 0
+            self._counted_bytes = {}
             for table in list(self._tables):
                 table.shrink(self.memo_bytes_max // 2 if table is spared else 0)
 

@@ -32,7 +32,8 @@ class SiteLinker:
     """A builder of the edges that start at a call, or at an access that may run a property."""
 
     def __init__(self, solver: Solver, site: Site) -> None:
-        self.solver, (self.path, self.index) = solver, site
+        self.solver = solver
+        self.path, self.index = site
         access = solver.form(self.path).expression(self.index)
         assert isinstance(access, _Access)
         self.access = access
@@ -93,7 +94,8 @@ class SiteLinker:
         return is_unlikely(self.solver, self.path, self.index, None, definition)
 
     def may_match_by_name(self, definition: Definition) -> bool:
-        scope, call = self.solver.scope(definition), self.access if isinstance(self.access, ex.CallExpr) else None
+        scope = self.solver.scope(definition)
+        call = self.access if isinstance(self.access, ex.CallExpr) else None
         return (
             self.name == scope.name
             and isinstance(self.callee, Use)
@@ -124,7 +126,8 @@ def find_callee_edges(
             and _may_call(solver, path, expression)
         ):
             solver.check_deadline()
-            call, targets = SiteLinker(solver, (path, index)), find_targets(solver, path, index)
+            call = SiteLinker(solver, (path, index))
+            targets = find_targets(solver, path, index)
             yield from (call.link_entered(one) for one in targets if isinstance(one, Definition))
             yield from (call.link(None, "outside", name=one.name) for one in targets if isinstance(one, v.OutsideValue))
             if possible:
@@ -166,7 +169,8 @@ def _link_possible_callees(call: SiteLinker, targets: v.Values) -> Iterator[Code
 
 
 def _list_matches_by_name(call: SiteLinker) -> list[Definition]:
-    solver, key = call.solver, keys.DEFINITION + call.name
+    solver = call.solver
+    key = keys.DEFINITION + call.name
     if len(solver.files_mentioning(key, call.path)) > SAME_NAME_FILES_MAX:
         return []
     scopes = find_scopes_by_key(solver, key, call.path)

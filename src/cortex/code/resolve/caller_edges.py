@@ -45,7 +45,8 @@ class _CallerFinder:
     """One search for callers, in three steps: link candidates, follow parameters, and add fallback edges."""
 
     def __init__(self, solver: Solver, definition: Definition, guesses: bool) -> None:
-        self.solver, self.definition = solver, definition
+        self.solver = solver
+        self.definition = definition
         self.search = CallSearch(solver, definition, thorough=True, guesses=guesses)
         self._followed_max = FOLLOWED_CANDIDATES_MAX if solver.level else 0
         self._postponed_named: list[Site] = []
@@ -57,7 +58,8 @@ class _CallerFinder:
 
     def link_candidates(self) -> Iterator[CodeEdge]:
         for site in self.search.find_calls():
-            call, is_indirect = SiteLinker(self.solver, site), site in self.search.indirect
+            call = SiteLinker(self.solver, site)
+            is_indirect = site in self.search.indirect
             if (
                 not is_indirect
                 and isinstance(call.access, ex.CallExpr)
@@ -75,7 +77,8 @@ class _CallerFinder:
 
     def _find_named_targets(self, call: SiteLinker) -> v.Values:
         """Find a call's targets. All calls of a top-level name in one file have the same targets, so cache them."""
-        solver, rules = self.solver, self.solver.rules(call.path)
+        solver = self.solver
+        rules = self.solver.rules(call.path)
         is_plain = (
             isinstance(call.access, ex.CallExpr)
             and call.access.kind == "call"
@@ -99,7 +102,9 @@ class _CallerFinder:
 
     def link_fallbacks(self) -> Iterator[CodeEdge]:
         """If the value could not be tracked, report the places that pass it on as possible callers."""
-        solver, definition, search = self.solver, self.definition, self.search
+        solver = self.solver
+        definition = self.definition
+        search = self.search
         is_function = search.named == [definition] and isinstance(definition, v.FunctionValue)
         if not self._has_callers or (is_function and not (search.flow.is_complete and self._has_indirect_callers)):
             yield from _link_handovers(search, has_callers=self._has_callers)
@@ -134,7 +139,8 @@ class _CallerFinder:
 
 def _may_pass_on(solver: Solver, site: Site, definition: Definition) -> bool:
     """Check a read of a member of an unknown owner. With checked types it is mostly a field, and only a reference."""
-    (path, index), rules = site, solver.rules(site[0])
+    path, index = site
+    rules = solver.rules(site[0])
     use = solver.form(path).expression(index)
     return (
         isinstance(use, ex.AttributeExpr)
@@ -149,10 +155,8 @@ def _link_outside_dispatch(solver: Solver, method: Definition) -> Iterator[CodeE
     """If a method overrides one from external code, report its enclosing symbol as a possible caller."""
     owners = list_declaring_classes(solver, method)
     if not list_overridden(solver, method) and all(find_foreign_base(solver, cls) for cls in owners):
-        source, target = (
-            solver.unit_id(method.path, solver.scope(method).parent or 0),
-            solver.unit_id(method.path, method.scope),
-        )
+        source = solver.unit_id(method.path, solver.scope(method).parent or 0)
+        target = solver.unit_id(method.path, method.scope)
         yield CodeEdge(source, target, solver.form(method.path).unit(target.ordinal).line, "possible", "dispatch")
 
 
@@ -178,18 +182,22 @@ def _link_creations(solver: Solver, method: Definition) -> Iterator[CodeEdge]:
 
 
 def _link_handovers(search: CallSearch, *, has_callers: bool) -> Iterator[CodeEdge]:
-    solver, definition = search.solver, search.definition
+    solver = search.solver
+    definition = search.definition
     for site in search.escapes:
         if not is_inert_use(solver, site):
             yield SiteLinker(solver, site).link(definition, "possible", "callback")
-    path, scope = definition.path, solver.scope(definition)
+    path = definition.path
+    scope = solver.scope(definition)
     if not has_callers and is_handed_over(solver, (path, scope.start)):
-        source, target = solver.unit_id(path, scope.parent or 0), solver.unit_id(path, definition.scope)
+        source = solver.unit_id(path, scope.parent or 0)
+        target = solver.unit_id(path, definition.scope)
         yield CodeEdge(source, target, solver.form(path).unit(scope.unit).line, "possible", "callback")
 
 
 def _link_candidate(call: SiteLinker, targets: v.Values, search: CallSearch) -> list[CodeEdge]:
-    solver, definition = call.solver, search.definition
+    solver = call.solver
+    definition = search.definition
     if entered := select_definition(targets, definition):
         return [call.link_entered(target) for target in entered]
     if any(_may_run_instead(call, target, definition) for target in targets):
@@ -230,7 +238,8 @@ def _may_run_instead(call: SiteLinker, target: v.AbstractValue, method: Definiti
 
 def _may_implement(solver: Solver, called: v.FunctionValue, method: Definition) -> bool:
     """Check whether `called` is a structural interface's method, and `method` implements it in an object literal."""
-    form, scope = solver.form(method.path), solver.scope(method)
+    form = solver.form(method.path)
+    scope = solver.scope(method)
     return (
         scope.name == solver.scope(called).name
         and any("structural" in solver.scope(cls).flags for cls in list_declaring_classes(solver, called))

@@ -31,7 +31,8 @@ def is_unknown(solver: Solver, path: str, values: v.Values, definition: Definiti
 def may_refer_to(solver: Solver, site: Site, use: Use, call: ex.CallExpr | None, definition: Definition) -> bool:
     """Check whether an unresolved use of a definition's name may mean that definition. `call` calls the use."""
     path, index = site
-    scope, rules = solver.scope(definition), solver.rules(path)
+    scope = solver.scope(definition)
+    rules = solver.rules(path)
     if is_local(solver, definition):
         return path == definition.path and isinstance(use, ex.NameExpr)
     if not _is_visible(solver, path, definition):
@@ -67,7 +68,8 @@ def may_accept_call(solver: Solver, path: str, call: ex.CallExpr, definition: De
 
 
 def _is_visible(solver: Solver, path: str, definition: Definition) -> bool:
-    scope, rules = solver.scope(definition), solver.rules(definition.path)
+    scope = solver.scope(definition)
+    rules = solver.rules(definition.path)
     if "internal" in scope.flags and rules.shared_namespaces:
         return solver.form(path).scope(0).namespace == solver.form(definition.path).scope(0).namespace
     return rules.can_access(path, definition.path, scope.name, scope.flags)
@@ -109,7 +111,8 @@ def is_unlikely(solver: Solver, path: str, index: int, call: ex.CallExpr | None,
     use = solver.form(path).expression(index)
     if not isinstance(use, ex.AttributeExpr) or not solver.rules(path).is_type_checked(path):
         return False
-    values, scope = solver.evaluate(path, index), solver.scope(definition)
+    values = solver.evaluate(path, index)
+    scope = solver.scope(definition)
     owners = list_declaring_classes(solver, definition)
     namesakes = [one for one in values if isinstance(one, v.FunctionValue) and solver.scope(one).name == scope.name]
     if called := [one for one in namesakes if may_dispatch(solver, one, definition)]:
@@ -150,8 +153,10 @@ def _is_tested_for(solver: Solver, path: str, index: int, use: ex.AttributeExpr,
 
 
 def _has_other_receiver(solver: Solver, path: str, index: int, use: ex.AttributeExpr, definition: Definition) -> bool:
-    values, receivers = solver.evaluate(path, index), solver.evaluate(path, use.owner)
-    scope, owners = solver.scope(definition), list_declaring_classes(solver, definition)
+    values = solver.evaluate(path, index)
+    receivers = solver.evaluate(path, use.owner)
+    scope = solver.scope(definition)
+    owners = list_declaring_classes(solver, definition)
     if v.FOREIGN in receivers or any(map(_is_library_member, values)):
         return True
     if not owners or values <= v.UNKNOWNS:
@@ -180,7 +185,8 @@ def _is_library_member(value: v.AbstractValue) -> bool:
 
 def _has_room(solver: Solver, path: str, call: ex.CallExpr, function: v.FunctionValue) -> bool:
     """Check the number of arguments. A method may have fewer parameters than the one that it implements."""
-    scope, read = solver.scope(function), solver.form(path).expression
+    scope = solver.scope(function)
+    read = solver.form(path).expression
     if not solver.rules(function.path).is_type_checked(function.path) or "property" in scope.flags:
         return True
     if any(isinstance(read(one), ex.SpreadExpr) for one in call.arguments):

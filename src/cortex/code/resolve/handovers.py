@@ -10,7 +10,8 @@ _CARRIERS = (ex.MappingExpr, ex.SequenceExpr, ex.UnionExpr, ex.DeclaredExpr)
 
 def is_inert_use(solver: Solver, site: Site) -> bool:
     """Check whether a use of a function only exports or unpacks it, or reads a property that was set on it."""
-    form, rules = solver.form(site[0]), solver.rules(site[0])
+    form = solver.form(site[0])
+    rules = solver.rules(site[0])
     if not rules.module_value:
         return False
     use = form.expression(site[1])
@@ -42,7 +43,9 @@ def is_handed_over(solver: Solver, site: Site) -> bool:
 
 
 def _list_destinations(solver: Solver, site: Site) -> list[ex.Expression]:
-    form, carriers, destinations = solver.form(site[0]), [site[1]], []
+    form = solver.form(site[0])
+    carriers = [site[1]]
+    destinations = []
     for carrier in carriers:
         for index in form.list_consumers(carrier):
             expression = form.expression(index)

@@ -226,7 +226,8 @@ def _may_hold(solver: Solver, holder: ClassValue, cls: ClassValue) -> bool:
 
 
 def _has_same_shape(solver: Solver, one: Definition, other: Definition) -> bool:
-    first, second = solver.scope(one), solver.scope(other)
+    first = solver.scope(one)
+    second = solver.scope(other)
     if ("setter" in first.flags) != ("setter" in second.flags):
         return False
     rules = solver.rules(one.path)

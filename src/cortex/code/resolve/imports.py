@@ -43,7 +43,8 @@ def _has_implicit_imports(solver: Solver, path: str) -> bool:
 
 
 def _list_shared_names(solver: Solver, path: str) -> list[str]:
-    form, rules = solver.form(path), solver.rules(path)
+    form = solver.form(path)
+    rules = solver.rules(path)
     scopes = [form.scope(index) for index in range(form.scope_count)]
     return [*rules.list_default_names(path)] + [
         name

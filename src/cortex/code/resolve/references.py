@@ -63,7 +63,8 @@ def find_variable_calls(solver: Solver, unit: UnitId) -> Iterator[CodeEdge]:
 
 def _find_variable_uses(solver: Solver, unit: UnitId) -> Iterator[Site]:
     form = solver.form(unit.path)
-    name, declaration = form.unit(unit.ordinal).name, form.expression(form.unit(unit.ordinal).expression)
+    name = form.unit(unit.ordinal).name
+    declaration = form.expression(form.unit(unit.ordinal).expression)
     if isinstance(declaration, ex.AssignExpr) and form.scope(declaration.scope).kind == "function":
         # Only its own file can use a variable that a component does not export.
         return ((unit.path, use) for use in form.list_uses(name) if isinstance(form.expression(use), ex.NameExpr))
@@ -125,7 +126,8 @@ def _link_uses(
 
 def _link_overload(solver: Solver, use: Site, definition: Definition) -> list[CodeEdge] | None:
     """Link a use to an overload only if the call's arguments match it. Return None if the use is not such a call."""
-    (path, index), form = use, solver.form(use[0])
+    path, index = use
+    form = solver.form(use[0])
     if not (solver.rules(path).overloads and isinstance(definition, v.FunctionValue)):
         return None
     for consumer in form.list_consumers(index):

@@ -137,11 +137,13 @@ class Resolver:
         deadline: float | None,
         level: int = 0,
     ) -> EdgeList:
-        solver, key = self._solver, (find, level, arguments)
+        solver = self._solver
+        key = (find, level, arguments)
         with self._lock:
             if (cached := solver.table.get_answer(key)) is not None:
                 return EdgeList(cached)
-            solver.level, solver.deadline = level, deadline
+            solver.level = level
+            solver.deadline = deadline
             collected: list[CodeEdge] = []
             try:
                 collected.extend(find(solver, *arguments))

@@ -79,7 +79,8 @@ class CodePattern:
     def find_matches(self, root: Node, source: bytes) -> list[SyntaxMatch]:
         """Find the matches in a file, in order. A statement and the expression in it count as one match."""
         source = source.translate(_SAME_QUOTES)
-        matches, parents = {}, [root]
+        matches = {}
+        parents = [root]
         while parents:
             parent = parents.pop()
             children = parent.children
@@ -116,7 +117,8 @@ class CodePattern:
         return None
 
     def _list_steps(self, state: _State, source: bytes) -> Iterator[_State]:
-        offset, cursor = self._skip_spaces(state.offset), state.cursor
+        offset = self._skip_spaces(state.offset)
+        cursor = state.cursor
         hole = _HOLE.match(self._text, offset)
         if hole:
             yield from self._fill_hole(hole, state, source)
@@ -150,7 +152,8 @@ class CodePattern:
         token = source[node.start_byte : node.end_byte]
         is_string = node.type.endswith(_STRING_CONTENTS)
         if not is_string:
-            token, offset = token.strip(), self._skip_spaces(offset)
+            token = token.strip()
+            offset = self._skip_spaces(offset)
         end = offset + len(token)
         is_cut = self._text[end : end + 1].isspace() if is_string else _WORD_PAIR.match(self._text, end - 1)
         return end if self._text.startswith(token, offset) and not (token and is_cut) else None

@@ -38,10 +38,12 @@ def parse_query(query: str, files_by_language: Counter[str]) -> WordQuery:
 
     Otherwise it is an ordinary search term.
     """
-    text, languages = query, set()
+    text = query
+    languages = set()
     weights: dict[str, float] = {}
     for mention in _LANGUAGE_NAME.finditer(query):
-        named, topic = find_languages(mention[1]), text.replace(mention[0], "", 1).split()
+        named = find_languages(mention[1])
+        topic = text.replace(mention[0], "", 1).split()
         files = sum(files_by_language[language] for language in named)
         if files > _LANGUAGE_SHARE_MIN * files_by_language.total() and len(topic) >= _TOPIC_WORDS_MIN:
             text = " ".join(topic)

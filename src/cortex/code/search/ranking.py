@@ -87,7 +87,8 @@ def _find_spelled_names(inquiry: Inquiry, table: UnitTable, query: str) -> list[
     words = [word for word in query.lower().split() if word not in _ARTICLES]
     named = []
     if 1 < len(words) <= _SPELLED_WORDS_MAX:
-        snake, pascal = "_".join(words), "".join(word.capitalize() for word in words)
+        snake = "_".join(words)
+        pascal = "".join(word.capitalize() for word in words)
         for name in (snake, f"_{snake}", pascal, pascal[0].lower() + pascal[1:]):
             named += [table.find_position(inquiry.view, unit) for unit in inquiry.find_named(name)]
     return named

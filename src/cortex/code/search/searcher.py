@@ -47,7 +47,9 @@ class UnitSearcher(Resident):
         close_arrays(self._connections)
 
     def rank_units(self, inquiry: Inquiry, job: RunCodeSearch) -> CodeHits:
-        search, wanted, table = job.search, SearchFilter(inquiry, job.search), self._load_table(inquiry.view)
+        search = job.search
+        wanted = SearchFilter(inquiry, job.search)
+        table = self._load_table(inquiry.view)
         vectors = self._load_vectors(inquiry.view, job.space) if job.space else None
         allowed = _mark_allowed(table, wanted)
         if table.size and not allowed.any():
@@ -67,7 +69,8 @@ class UnitSearcher(Resident):
             with transaction(inquiry.view.db) as tx:
                 search_rows.insert_vectors(tx, job.space.id, job.vectors)
         vectors = self._load_vectors(inquiry.view, job.space)
-        texts, query_text = {}, None
+        texts = {}
+        query_text = None
         if job.search and job.search.mode != "similar":
             query_text = parse_query(job.search.query, vectors.table.languages).text
         if vectors.coverage.pending and job.limit:
@@ -89,7 +92,8 @@ class UnitSearcher(Resident):
             self._table = UnitTable(view, self._table)
             if PROCESS_CACHE.lacks_room(RESERVED_ROOM_MB):
                 process_memory.trim()  # scoring cannot reuse the small blocks that loading has freed
-        self._generation, self._tree_state = generation, state
+        self._generation = generation
+        self._tree_state = state
         return self._table
 
     def _load_vectors(self, view: IndexedTree, space: VectorSpace) -> TreeVectors:
@@ -136,7 +140,8 @@ def _list_ranked(table: UnitTable, scores: Scores, count: int) -> Iterator[tuple
 
 def _pick_urgent(inquiry: Inquiry, vectors: TreeVectors, search: SearchCode, count: int) -> Positions:
     """Pick the symbols to embed first for a search: its best full-text matches, and those in recently edited files."""
-    table, pending = vectors.table, vectors.mark_pending()
+    table = vectors.table
+    pending = vectors.mark_pending()
     allowed = _mark_allowed(table, SearchFilter(inquiry, search))
     if search.mode == "similar":
         similar = SimilarUnits(inquiry, table, search.query, allowed)

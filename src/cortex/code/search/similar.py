@@ -48,7 +48,8 @@ class SimilarUnits:
     """A search for symbols similar to the one called `name`."""
 
     def __init__(self, inquiry: Inquiry, table: UnitTable, name: str, allowed: Mask) -> None:
-        self._inquiry, self._table = inquiry, table
+        self._inquiry = inquiry
+        self._table = table
         self.subject = _find_subject(inquiry, name)
         self.position = table.find_position(inquiry.view, self.subject)
         self._code = self._read_code(self.subject)
@@ -85,7 +86,8 @@ class SimilarUnits:
         return scores
 
     def overlaps(self, unit_id: UnitId) -> bool:
-        subject, unit = self._inquiry.get_unit(self.subject), self._inquiry.get_unit(unit_id)
+        subject = self._inquiry.get_unit(self.subject)
+        unit = self._inquiry.get_unit(unit_id)
         is_same_file = unit_id.path == self.subject.path
         return is_same_file and unit.start_byte < subject.end_byte and subject.start_byte < unit.end_byte
 

@@ -37,7 +37,8 @@ class _Matcher:
     """The matcher process of one search, started when it is needed."""
 
     def __init__(self, inquiry: Inquiry, search: SearchCode) -> None:
-        self._inquiry, self._search = inquiry, search
+        self._inquiry = inquiry
+        self._search = search
         self._process: ChildProcess | None = None
         self._thread = ThreadPoolExecutor(1, "cortex-match")
 
@@ -68,7 +69,8 @@ class _Matcher:
 
 def search_syntax(inquiry: Inquiry, search: SearchCode) -> CodeHits:
     """Find the first matches by path and line. Data and documentation files are searched only on request."""
-    wanted, view = SearchFilter(inquiry, search), inquiry.view
+    wanted = SearchFilter(inquiry, search)
+    view = inquiry.view
     words = CodePattern(search.query).words if search.mode == "pattern" else _list_required_words(search.query)
     files = {path: view.language(path) or "" for path in sorted(view.sources) if wanted.allows_file(path)}
     languages = set(files.values()) & WITH_EDGES.keys() or set(files.values())
@@ -91,7 +93,9 @@ def search_syntax(inquiry: Inquiry, search: SearchCode) -> CodeHits:
 
 def _list_required_words(query: str) -> list[bytes]:
     """List the words that `#eq?` requires, if the query is a single pattern with no optional parts."""
-    structure, depth, patterns = _QUERY_STRING_OR_PREDICATE.sub('"', query), 0, 0
+    structure = _QUERY_STRING_OR_PREDICATE.sub('"', query)
+    depth = 0
+    patterns = 0
     for character in re.sub(r"@[\w.-]+|\s", "", structure):
         patterns += depth == 0
         depth += (character == "(") - (character == ")")
@@ -117,7 +121,8 @@ def _make_query_error(errors: dict[str, str]) -> Invalid:
 
 
 def _search_file(inquiry: Inquiry, matcher: _Matcher, path: str, words: list[bytes]) -> Iterator[CodeHit]:
-    source, language = normalize_source(inquiry.view.read(path)), inquiry.view.language(path) or ""
+    source = normalize_source(inquiry.view.read(path))
+    language = inquiry.view.language(path) or ""
     if not all(word in source for word in words):
         return
     result = matcher.match(language, source)

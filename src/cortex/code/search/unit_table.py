@@ -79,7 +79,8 @@ class UnitTable:
 
         If `with_paths` is set, each word in a file's path counts once in each of its symbols.
         """
-        scores, score_max = np.zeros(self.size, np.float32), 0.0
+        scores = np.zeros(self.size, np.float32)
+        score_max = 0.0
         for term, weight in weights.items():
             matches, rarity = self._add_term(scores, weight, self._count_term(term, with_paths=with_paths))
             if matches or weight >= 1:  # terms with a lower weight are guesses, such as two joined words

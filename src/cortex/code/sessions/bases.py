@@ -41,7 +41,9 @@ def move_base(
 
 def skip_pulled_commits(workspace: Workspace, base: Tree, tree: Tree) -> Tree:
     """Add the commits that `tree` pulled from a remote to its base."""
-    git, started, own = workspace.trees.git, base.head.commit, tree.head.commit
+    git = workspace.trees.git
+    started = base.head.commit
+    own = tree.head.commit
     if not (git and started and own) or own == started:
         return base
     known = [started]
@@ -61,7 +63,8 @@ def _apply_commits(
 ) -> Tree:
     """Apply the difference between two commits to a base. Its uncommitted edits stay, unless they conflict."""
     trees = Three(workspace.trees.open_commit(old), base, workspace.trees.open_commit(new))
-    moved, changes = DraftTree(base), compare_files(trees.base.files, trees.theirs.files)
+    moved = DraftTree(base)
+    changes = compare_files(trees.base.files, trees.theirs.files)
     pending = {change.path: change for change in changes}
     for checkout in checkouts:
         converted = select_checked_out(checkout, trees.theirs, pending)

@@ -26,7 +26,8 @@ def release_branch(workspace: Workspace, session: CodeSession) -> list[str]:
 
 
 def _release_own_branch(workspace: Workspace, session: CodeSession) -> list[str]:
-    git, branch = workspace.trees.git, str(session.branch)
+    git = workspace.trees.git
+    branch = str(session.branch)
     merges = session_rows.list_merges(workspace.work_db, session)
     try:
         tip = git.find_commit(f"refs/heads/{branch}") if git else None
@@ -47,7 +48,8 @@ def _release_own_branch(workspace: Workspace, session: CodeSession) -> list[str]
 
 def find_merged_commit(workspace: Workspace, session: CodeSession) -> str | None:
     """Return the session's last commit that a merge brought over, if a branch or worktree still has the copies."""
-    git, merges = workspace.trees.git, session_rows.list_merges(workspace.work_db, session)
+    git = workspace.trees.git
+    merges = session_rows.list_merges(workspace.work_db, session)
     merge = next((merge for merge in reversed(merges) if merge.merged_commit), None)
     if not (git and merge and merge.commit and git.find_commit(merge.commit)):
         return None
@@ -70,7 +72,8 @@ def select_with_branch(workspace: Workspace, ended: Sequence[CodeSession]) -> li
 
 
 def _delete_branch(workspace: Workspace, git: Git, session: CodeSession, tip: str) -> bool:
-    branch, merged = str(session.branch), find_merged_commit(workspace, session)
+    branch = str(session.branch)
+    merged = find_merged_commit(workspace, session)
     own = _open_git(Path(session.folder)) if session.folder else None
     is_checked_out = own is not None and own.read_head().branch == branch
     if merged is None or find_shared_commit(git, tip, merged) != tip:

@@ -11,7 +11,8 @@ def stage_case_renames(tree: DiskTree) -> bool:
 
     A checkout can leave a folder under the name that it had in an earlier commit, so such a name is no rename.
     """
-    git, rules = tree.git, tree.walker.repositories.get("")
+    git = tree.git
+    rules = tree.walker.repositories.get("")
     if not (git and rules):
         return False
     names = {}

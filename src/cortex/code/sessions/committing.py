@@ -209,7 +209,8 @@ def _apply_gates(
 
 
 def _plan_run(ctx: JobContext, workspace: Workspace, session: CodeSession, run: _MergeRun) -> MergePlan:
-    job, committer = run.job, run.committer
+    job = run.job
+    committer = run.committer
     session_guards.require_open(session)
     plan_into = partial(_plan_into, ctx, workspace, session, job, ())
     make = partial(committer.make_plan, workspace, session, plan_into=plan_into) if committer else plan_into
@@ -279,13 +280,16 @@ def _check_expected_revisions(plan: MergePlan, job: MergeSession) -> None:
 def _make_batch(ctx: JobContext, plan: MergePlan, job: MergeJob[Any]) -> WriteBatch:
     """Create the write batch. The author is the session's agent, unless the caller passes its own lock tokens."""
     tokens = job.lock_tokens if isinstance(job, MergeSession) else []
-    writes, author = planning.list_writes(plan.result, plan.changes), ctx.caller.actor if tokens else plan.session.agent
+    writes = planning.list_writes(plan.result, plan.changes)
+    author = ctx.caller.actor if tokens else plan.session.agent
     return WriteBatch(writes, author, "merge", plan.target_revision, tokens, source=plan.trees.tree)
 
 
 def _record_merge(ctx: JobContext, workspace: Workspace, plan: MergePlan, run: _MergeRun, tx: Tx) -> None:
     """Record the merge. This runs in the transaction that commits the files."""
-    job, session, tree = run.job, plan.session, plan.trees.tree
+    job = run.job
+    session = plan.session
+    tree = plan.trees.tree
     if session.kind == "virtual" and sides.get_stored_tree(workspace, session.name).revision != tree.revision:
         raise VersionConflict(f"{session.name} was written to during its merge", "merge again")
     record = SessionMergeRecord(
@@ -348,7 +352,8 @@ def _prepare_check(
     """Export the merge result to a temporary folder, and return a function that runs the check command there."""
     name = str(merge.job.check_with)
     revision = _name_checked_revision(plan, merge)
-    command, record = runs.get_command(workspace.work_db, ctx.caller, name), workspace.record
+    command = runs.get_command(workspace.work_db, ctx.caller, name)
+    record = workspace.record
     folder = scratch_folders.enter_context(scratch.make_scratch_folder())
     if merge.commits:
         left_out = merge.commits.export_tip(plan, folder)

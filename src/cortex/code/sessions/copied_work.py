@@ -44,8 +44,11 @@ class CommittedCopies(NamedTuple):
 
 def find_committed_copies(workspace: Workspace, session: CodeSession, trees: sides.SessionSides) -> CommittedCopies:
     """Find the copied work that the session has committed and the target no longer has in that form."""
-    (base, tree, target), git, copies = trees, workspace.trees.git, CommittedCopies({}, set())
-    started, own = base.head.commit, tree.head.commit
+    base, tree, target = trees
+    git = workspace.trees.git
+    copies = CommittedCopies({}, set())
+    started = base.head.commit
+    own = tree.head.commit
     if not (git and session.folder and started and own and target and target.head.commit) or own == started:
         return copies
     if any(not merge.commit for merge in session_rows.list_merges(workspace.work_db, session)):
@@ -101,7 +104,8 @@ def _list_flushed_paths(workspace: Workspace, base: Tree, target: Tree) -> set[s
 def _remove_copy(
     workspace: Workspace, base: Tree, committed: Tree, path: str, entry: FileEntry | None
 ) -> CleanVersion | None:
-    copied, original = base.files.get(path), committed.files.get(path)
+    copied = base.files.get(path)
+    original = committed.files.get(path)
     if entry == original:
         return CleanVersion(entry)
     if entry == copied:

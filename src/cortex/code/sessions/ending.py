@@ -38,7 +38,8 @@ def abandon_session(ctx: JobContext, job: AbandonSession) -> SessionDetails:
     with opening.open_session(ctx, job) as (workspace, chosen):
         session_guards.require_open(chosen)
         owners.require_session_owner(workspace.work_db, ctx.caller, chosen, "abandon it")
-        session, record = _abandon(workspace, chosen), workspace.record
+        session = _abandon(workspace, chosen)
+        record = workspace.record
     notes = release_folder(ctx, record, session)
     tree = sides.name_snapshot(session, "last") if session.folder else session.name
     notes.append(
@@ -50,7 +51,8 @@ def abandon_session(ctx: JobContext, job: AbandonSession) -> SessionDetails:
 
 def clean_sessions(ctx: JobContext, job: CleanSessions) -> SessionCleanup:
     """End finished sessions, retry removing folders and branches, and delete old sessions if requested."""
-    record, notes = find_target(ctx, job).record, []
+    record = find_target(ctx, job).record
+    notes = []
     finish_interrupted(ctx, record)
     done = _end_done_sessions(ctx, record)
     with opening.lock_sessions(ctx, record) as workspace:
@@ -75,7 +77,8 @@ def clean_sessions(ctx: JobContext, job: CleanSessions) -> SessionCleanup:
             continue
         notes += _remove_folder(ctx, record, session) if session in left else []
         notes += _release_branch(ctx, record, session) if session in with_branch else []
-    removed, deleted = sorted({one for one in candidates if not os.path.lexists(one)}), 0
+    removed = sorted({one for one in candidates if not os.path.lexists(one)})
+    deleted = 0
     if job.older_than_days is not None:
         with opening.lock_sessions(ctx, record) as workspace, transaction(workspace.work_db) as tx:
             deleted, retained = _delete_old_sessions(tx, ctx.caller, job.older_than_days, force=job.force)
@@ -182,7 +185,9 @@ def _abandon(workspace: Workspace, session: CodeSession) -> CodeSession:
 
 def _delete_old_sessions(tx: Tx, caller: JobCaller, days: int, *, force: bool) -> tuple[int, list[CodeSession]]:
     """Delete old ended sessions with their stored trees. Return the number deleted, and the old ones that remain."""
-    latest_end, deleted, retained = times.add_seconds(times.now(), seconds=-days * 86_400), 0, []
+    latest_end = times.add_seconds(times.now(), seconds=-days * 86_400)
+    deleted = 0
+    retained = []
     for session in session_rows.list_sessions(tx, "ended"):
         if str(session.ended_at) > latest_end:
             continue
@@ -206,7 +211,8 @@ def _has_own_folder(session: CodeSession) -> bool:
 def _remove_folder(ctx: JobContext, record: WorkspaceRecord, session: CodeSession) -> list[str]:
     folder = Path(str(session.folder))
     with opening.lock_sessions(ctx, record) as workspace:
-        git, latest = workspace.trees.git, session_rows.find_by_folder(workspace.work_db, str(folder))
+        git = workspace.trees.git
+        latest = session_rows.find_by_folder(workspace.work_db, str(folder))
         if git is None or latest is None or latest.id != session.id:
             return []
         try:

@@ -31,11 +31,13 @@ def is_done(workspace: Workspace, session: CodeSession) -> bool:
 
 def delete_merged_branch(workspace: Workspace, session: CodeSession) -> bool:
     """Delete an ended session's branch if all its commits or their changes are elsewhere. Return whether it is gone."""
-    git, branch = workspace.trees.git, str(session.branch)
+    git = workspace.trees.git
+    branch = str(session.branch)
     assert git is not None
     if folders.delete_spare_branch(git, branch):
         return True
-    tip, target = git.find_commit(f"refs/heads/{branch}"), _read_target_head(workspace, session)
+    tip = git.find_commit(f"refs/heads/{branch}")
+    target = _read_target_head(workspace, session)
     line = sides.make_work_line(workspace, None, branch)
     if tip and target.commit and tip in history.divide_history(git, tip, line, target).settled:
         folders.delete_branch(git, branch)
@@ -43,7 +45,8 @@ def delete_merged_branch(workspace: Workspace, session: CodeSession) -> bool:
 
 
 def _were_commits_merged(workspace: Workspace, session: CodeSession) -> bool:
-    git, started = workspace.trees.git, sides.get_base_row(workspace, session).commit
+    git = workspace.trees.git
+    started = sides.get_base_row(workspace, session).commit
     root = Path(str(session.folder))
     own = _read_head(root)
     if git and own.commit is None:  # the folder is gone

@@ -95,5 +95,6 @@ def clear_marks(workspace: Workspace, session: CodeSession, trees: sides.Session
 
 
 def _find_marks(workspace: Workspace, session: CodeSession, trees: sides.SessionSides) -> FlushMarks | None:
-    row, root = workspace.store.find_row(trees.tree), trees.target.root if trees.target else None
+    row = workspace.store.find_row(trees.tree)
+    root = trees.target.root if trees.target else None
     return FlushMarks.for_session(row.id, session.id, str(root)) if row and root else None

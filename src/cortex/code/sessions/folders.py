@@ -62,7 +62,8 @@ def copy_uncommitted(origin: Tree, committed: Tree, folder: Path, submodules: se
         and (change.new or not (isinstance(origin, DiskTree) and origin.is_hidden(change.path)))
     ]
     if (fold := find_fold(folder)) and (git_folders := find_git_folders(folder)):
-        deleted, added = [one.path for one in changes if not one.new], [one.path for one in changes if not one.old]
+        deleted = [one.path for one in changes if not one.new]
+        added = [one.path for one in changes if not one.old]
         rename_entries(Git(folder, git_folders), pair_renamed(deleted, added, fold))
     for path in (change.path for change in changes if change.old):
         (folder / path).unlink(missing_ok=True)

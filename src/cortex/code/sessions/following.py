@@ -73,7 +73,8 @@ def follow_target(ctx: JobContext, workspace: Workspace, tree: Tree) -> bool:
     session = session_rows.find_by_tree(workspace.work_db, tree) if tree.kind == "virtual" else None
     if session is None or session.isolation != "read_committed" or session.state not in {"active", "merging"}:
         return False
-    before, target = tree.revision, sides.open_target(workspace, session.target)
+    before = tree.revision
+    target = sides.open_target(workspace, session.target)
     if target and target.head.branch == session.target_branch and _followed.get(tree) != (before, target.revision):
         update_from_target(ctx, workspace, session)
         _followed[tree] = tree.revision, target.revision
@@ -160,11 +161,14 @@ def _plan_update(
     started = flush_marks.advance_base(workspace, session, opened)
     base, undone = find_shared_edits(workspace, session, opened).add_to(workspace, session, started, tree)
     assert target is not None
-    changes, offered, notes = sides.list_changes(workspace, base, tree), sides.list_changes(workspace, base, target), []
+    changes = sides.list_changes(workspace, base, tree)
+    offered = sides.list_changes(workspace, base, target)
+    notes = []
     ours = sides.build_side(base, target, offered)
     if sides.started_clean(workspace, session) and (left_out := _drop_uncommitted(workspace, base, target, ours)):
         notes.append(f"Uncommitted work is left out, since the session started clean: {name_some(left_out)}.")
-    trees, gates = Three(base, ours, sides.build_side(base, tree, changes)), MergeDecisions()
+    trees = Three(base, ours, sides.build_side(base, tree, changes))
+    gates = MergeDecisions()
     with closing(FileMerger(workspace, ctx.check_cancelled)) as files:
         merger = ContentMerger(workspace, trees, files, MergeDecisions())
         merged = merge_trees(merger)

@@ -157,7 +157,8 @@ def _describe_status(
 
 
 def _open_worktree(workspace: Workspace, root: Path | None) -> sides.SessionSides:
-    tree, main = workspace.tree(start=root), workspace.tree()
+    tree = workspace.tree(start=root)
+    main = workspace.tree()
     workspace.refresh(tree)
     workspace.refresh(main)
     return sides.SessionSides(

@@ -85,12 +85,10 @@ def plan_move(
     _, tree, target = trees
     if not (isinstance(tree, DiskTree) and tree.git and isinstance(target, DiskTree)):
         return None
-    git, own, aimed, divided = (
-        tree.git,
-        tree.head.commit,
-        target.head.commit,
-        sides.read_history(workspace, tree, target),
-    )
+    git = tree.git
+    own = tree.head.commit
+    aimed = target.head.commit
+    divided = sides.read_history(workspace, tree, target)
     if not (own and aimed and divided and divided.shared):
         return None
     is_level = history.find_shared_commit(git, own, aimed) == aimed
@@ -98,7 +96,8 @@ def plan_move(
         return None
     if (command := find_unfinished_command(tree)) or list_unmerged(tree):
         raise Conflict(f"a git {command or 'merge'} is unfinished in its folder")
-    name, writer = target.head.branch or aimed[:12], CommitWriter(ctx, workspace, git)
+    name = target.head.branch or aimed[:12]
+    writer = CommitWriter(ctx, workspace, git)
     rewritten = [] if divided.is_target_behind else _find_rewritten_start(workspace, session, tree, target)
     known = [aimed, divided.shared, *rewritten]
     commits = [line.split() for line in history.list_commits(git, own, known, "--topo-order", "--reverse", "--parents")]
@@ -182,7 +181,9 @@ def _find_rewritten_start(workspace: Workspace, session: CodeSession, tree: Disk
 
     Either the target's branch had it before an amend or rebase, or it is the session's own and was merged as a copy.
     """
-    git, started, branch = tree.git, sides.get_base_row(workspace, session).commit, target.head.branch
+    git = tree.git
+    started = sides.get_base_row(workspace, session).commit
+    branch = target.head.branch
     if not (git and started and branch) or history.is_ancestor(git, started, target.head.commit):
         return []
     own = str(tree.head.commit)

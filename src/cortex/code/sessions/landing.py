@@ -55,7 +55,9 @@ def find_landed_commit(git: Git, start: str, commit: str, tip: str, *, since: st
                 earlier = [changes.get(other.id, []) for other in own[place + 1 :]]
                 has_landed = search.has_landed(before, after, one.second, earlier)
             if has_landed:
-                own, landed, before = own[:place], one.id, after
+                own = own[:place]
+                landed = one.id
+                before = after
                 break
         else:
             break
@@ -167,7 +169,8 @@ def _list_changes(before: _Files, after: _Files) -> _Changes:
 
 
 def _compare_lines(old: bytes, new: bytes) -> tuple[Counter[bytes], Counter[bytes]]:
-    before, after = Counter(old.splitlines()), Counter(new.splitlines())
+    before = Counter(old.splitlines())
+    after = Counter(new.splitlines())
     return before - after, after - before
 
 

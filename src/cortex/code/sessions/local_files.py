@@ -92,9 +92,13 @@ def _list_hooks(git: Git) -> list[str]:
 
 
 def bring_local_files(local: LocalFiles, folder: Path, *, link: bool = False) -> list[str]:
-    notes, cloned, copied, missing = _copy_settings(local, folder), [], [], []
+    notes = _copy_settings(local, folder)
+    cloned = []
+    copied = []
+    missing = []
     for path in _list_free(local.environments, folder):
-        source, destination = local.source / path, folder / path
+        source = local.source / path
+        destination = folder / path
         try:
             destination.parent.mkdir(parents=True, exist_ok=True)
             if link and not environments.loads_code_from(source, local.source):
@@ -129,9 +133,11 @@ def _explain_missing(folder: Path, missing: list[str], *, link: bool) -> list[st
 
 
 def _suggest_install(folder: Path, environment: Path) -> str:
-    project, name = folder / environment.parent, shlex.quote(environment.name)
+    project = folder / environment.parent
+    name = shlex.quote(environment.name)
     if environment.name == "node_modules":
-        choices, fallback = _NODE_INSTALLS, "npm install"
+        choices = _NODE_INSTALLS
+        fallback = "npm install"
     else:
         python, scripts = ("python", "Scripts") if sys.platform == "win32" else ("python3", "bin")
         fallback = f"{python} -m venv {name}"
@@ -145,7 +151,8 @@ def _suggest_install(folder: Path, environment: Path) -> str:
 
 def fill_scratch_folder(local: LocalFiles, folder: Path) -> list[str]:
     """Copy the settings and environments into a temporary folder. Raises OSError and Unavailable."""
-    notes, paths = _copy_settings(local, folder), environments.PathMap({local.source: folder})
+    notes = _copy_settings(local, folder)
+    paths = environments.PathMap({local.source: folder})
     for path in local.environments:
         if (folder / path).is_symlink():  # a rule such as `.venv/` does not match a link, so the tree included it
             (folder / path).unlink()
@@ -177,7 +184,8 @@ def _copy_settings(local: LocalFiles, folder: Path) -> list[str]:
 
 
 def _copy_files(source: Path, paths: list[str], folder: Path, heading: str) -> list[str]:
-    copied, notes = [], []
+    copied = []
+    notes = []
     for path in _list_free(paths, folder):
         try:
             (folder / path).parent.mkdir(parents=True, exist_ok=True)

@@ -36,8 +36,10 @@ def list_peers(
 
     Only changes to `paths` are listed, unless `whole` is set. Sessions that wrote nothing are skipped.
     """
-    db, wanted = workspace.work_db, None if whole else paths
-    own, target = session_rows.find_by_tree(db, tree), None
+    db = workspace.work_db
+    wanted = None if whole else paths
+    own = session_rows.find_by_tree(db, tree)
+    target = None
     if own:
         trees = sides.open_sides(workspace, own)
         if target := trees.target:
@@ -82,13 +84,16 @@ def list_changed_units(workspace: Workspace, base: Tree, tree: Tree, change: Pat
 def _find_base(workspace: Workspace, tree: Tree, sibling: Tree) -> Tree | None:
     if session := session_rows.find_by_tree(workspace.work_db, sibling):
         return None if session.ended_at else sides.open_sides(workspace, session).base
-    git, ours, theirs = workspace.trees.git, tree.head.commit, sibling.head.commit
+    git = workspace.trees.git
+    ours = tree.head.commit
+    theirs = sibling.head.commit
     shared = find_shared_commit(git, ours, theirs) if git and ours and theirs else None
     return skip_pulled_commits(workspace, workspace.trees.open_commit(shared), sibling) if shared else None
 
 
 def _make_virtual_peer(workspace: Workspace, session: CodeSession, reader: Tree) -> PeerTree:
     """Build a peer from a session's rows alone, so that tree size does not matter. `reader` only reads stored blobs."""
-    store, row = workspace.store, sides.get_stored_tree(workspace, session.name)
+    store = workspace.store
+    row = sides.get_stored_tree(workspace, session.name)
     changes = store.list_changes(replace(row, base=sides.get_base_row(workspace, session).base))
     return PeerTree(session.name, session, changes, reader, reader, partial(store.open_tree, row))

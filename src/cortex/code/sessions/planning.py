@@ -86,7 +86,8 @@ def plan_merge(
     check_markers(opened._replace(base=base), changes, decisions)
     _check_git_index(workspace, opened, passed, decisions)
     incoming = sides.list_changes(workspace, base, target)
-    ours, theirs = sides.build_side(base, target, incoming), sides.build_side(base, tree, changes)
+    ours = sides.build_side(base, target, incoming)
+    theirs = sides.build_side(base, tree, changes)
     _add_sparse_files(workspace, target, ours, changes)
     if session.isolation == "serializable":
         _check_reads(workspace, session, Three(base, _add_pulled(workspace, session, opened, ours), theirs), decisions)
@@ -233,7 +234,8 @@ def _decide_changes(
     for change in selected.unreadable:
         reason = "the file is too large or no longer stored; commit it and merge with --commit, or leave it out"
         decisions.decide(change.path, "unreadable", reason, change, choices=("ours",))
-    changes, unconfirmed = [], set(sides.list_unconfirmed(workspace, session, trees.tree))
+    changes = []
+    unconfirmed = set(sides.list_unconfirmed(workspace, session, trees.tree))
     for change in selected.carried:
         if not session_guards.may_write(session, change.path):
             reason = f"the session may write only {', '.join(session.write)}; ours leaves this change out"

@@ -27,8 +27,10 @@ class LastFiles(NamedTuple):
 
 
 def rebuild_last_files(workspace: Workspace, session: CodeSession, base: StoredTree) -> LastFiles:
-    store, row = workspace.store, rows.find_tree(workspace.work_db, str(session.folder))
-    seen, started = store.open_tree(row or base), store.read_listing(base.base)
+    store = workspace.store
+    row = rows.find_tree(workspace.work_db, str(session.folder))
+    seen = store.open_tree(row or base)
+    started = store.read_listing(base.base)
     tree = Tree("", seen.name, "virtual", seen.read_blob)
     tree.head = seen.head
     tree.copy_files(seen)
@@ -61,7 +63,8 @@ def _apply_commits(workspace: Workspace, tree: Tree, row: StoredTree | None, bas
     git = workspace.trees.git
     assert git is not None
     before = workspace.trees.open_commit(git.find_commit(tree.head.commit or "") or base.commit).files
-    after, second = workspace.trees.open_commit(tip).files, int(git.run("log", "-1", "--format=%ct", tip).split()[-1])
+    after = workspace.trees.open_commit(tip).files
+    second = int(git.run("log", "-1", "--format=%ct", tip).split()[-1])
     unseen = [
         change
         for change in compare_files(before, after)

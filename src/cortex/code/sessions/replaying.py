@@ -43,7 +43,9 @@ class CommitWriter:
     """Creates commits as the user of the worktree `git`. Its methods raise Conflict if files do not merge."""
 
     def __init__(self, ctx: JobContext, workspace: Workspace, git: Git) -> None:
-        self._ctx, self._workspace, self._git = ctx, workspace, git
+        self._ctx = ctx
+        self._workspace = workspace
+        self._git = git
         self.auto_resolved: list[AutoResolution] = []
         self._may_run_programs = bool(ctx.caller.folder or ctx.caller.may_register)
         self._config = git.read_config()

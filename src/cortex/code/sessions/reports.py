@@ -46,7 +46,8 @@ def describe_files(old: Tree, new: Tree, changes: Sequence[PathChange], top: str
 
 
 def add_patches(old: Tree, new: Tree, files: Sequence[SessionFile]) -> list[SessionFile]:
-    patched, size = [], 0
+    patched = []
+    size = 0
     for file in files:
         patch = format_patch(_make_side(old, file.old_path or file.path), _make_side(new, file.path))
         patched.append(replace(file, patch=patch))
@@ -70,13 +71,16 @@ def find_collisions(
         return [], []
     opened = OpenedTree(workspace, workspace.view(tree, ctx.progress), "")
     deadline = time.monotonic() + ctx.settings.deadline_ms * _DEADLINE_FACTOR / 1000
-    inquiry, files = Inquiry(opened, deadline, ctx.check_cancelled), sides.list_changes(workspace, base, tree)
+    inquiry = Inquiry(opened, deadline, ctx.check_cancelled)
+    files = sides.list_changes(workspace, base, tree)
     units = [
         unit
         for file in inquiry.iterate_until_deadline(files)
         for unit in peers.list_changed_units(workspace, base, tree, file)
     ]
-    search, paths, collisions = CollisionSearch(inquiry, units, []), {file.path for file in files}, []
+    search = CollisionSearch(inquiry, units, [])
+    paths = {file.path for file in files}
+    collisions = []
     others = peers.list_peers(workspace, tree, paths | search.concerns.keys(), PEERS_MAX, whole=True)
     compared = 0
     for peer in inquiry.iterate_until_deadline(
@@ -97,7 +101,8 @@ def describe_plan(workspace: Workspace, plan: MergePlan, limit: int, top: str = 
 
     Conflict texts are truncated, except those of the file `top`.
     """
-    files, decisions = describe_files(plan.target, plan.result, plan.changes, top), plan.decisions
+    files = describe_files(plan.target, plan.result, plan.changes, top)
+    decisions = plan.decisions
     conflicts, resolved = (
         [one if one.path == top else one.abridge(TEXT_CHARS_MAX) for one in group if is_at_or_below(one.path, top)]
         for group in (decisions.open, decisions.resolved)

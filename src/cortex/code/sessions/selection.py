@@ -24,10 +24,12 @@ class SelectedChanges(NamedTuple):
 
 
 def select_changes(workspace: Workspace, trees: SessionSides, changes: Sequence[PathChange]) -> SelectedChanges:
-    selected, (base, tree, target) = SelectedChanges([], [], [], []), trees
+    selected = SelectedChanges([], [], [], [])
+    base, tree, target = trees
     moved = {one.old.blob for one in changes if one.old and not one.new and is_tracked(workspace, base, one.path)}
     for change in changes:
-        path, is_in_target = change.path, target is not None and change.path in target.files
+        path = change.path
+        is_in_target = target is not None and change.path in target.files
         content = read_available(tree, path) if change.new else b""
         is_secret = is_secret_file(path, (content if change.new else read_available(target or base, path)) or b"")
         is_forced = change.new is not None and not is_in_target and is_tracked(workspace, tree, path)
@@ -49,7 +51,8 @@ def select_changes(workspace: Workspace, trees: SessionSides, changes: Sequence[
 
 def is_copy_of_target(trees: SessionSides, path: str) -> bool:
     """Check whether a file on disk equals the target's. Copies of ignored or oversized files are not in the base."""
-    own, target = trees.tree.root, trees.target
+    own = trees.tree.root
+    target = trees.target
     if not (own and target and target.root):
         return False
     # After a rename by case, the new name opens the target's old file.

@@ -48,7 +48,8 @@ class SessionSides(NamedTuple):
 
 def open_sides(workspace: Workspace, session: CodeSession, into: Tree | None = None) -> SessionSides:
     """Open the trees of a session. `into` overrides its target."""
-    tree, base = open_own_tree(workspace, session), workspace.store.open_base(get_base_row(workspace, session))
+    tree = open_own_tree(workspace, session)
+    base = workspace.store.open_base(get_base_row(workspace, session))
     target = into or (None if session.ended_at else open_target(workspace, session.target))
     if target and session.kind != "virtual":
         base = _add_sparse_files(workspace, _follow_history(workspace, base, tree, target), tree, target)
@@ -184,7 +185,8 @@ def open_target(workspace: Workspace, name: str) -> Tree | None:
 
 def open_worktree(workspace: Workspace, root: Path) -> Tree | None:
     """Open and refresh a folder's tree, or return None if the folder is no longer a worktree of the workspace."""
-    git_folders, own = find_git_folders(root), workspace.trees.git_folders
+    git_folders = find_git_folders(root)
+    own = workspace.trees.git_folders
     if root != workspace.trees.root and not (git_folders and own and git_folders.common == own.common):
         return None
     tree = workspace.tree(start=root)
@@ -253,7 +255,8 @@ def is_listed_file(tree: Tree, path: str) -> bool:
 
 
 def _follow_moved_folder(workspace: Workspace, session: CodeSession) -> Tree | None:
-    git, current = workspace.trees.git, session_rows.read_again(workspace.work_db, session)
+    git = workspace.trees.git
+    current = session_rows.read_again(workspace.work_db, session)
     if current.folder and current.folder != session.folder:  # an earlier step of this job recorded the move
         return open_worktree(workspace, Path(current.folder))
     if git and (folder := relink_worktree(git, Path(str(session.folder)))):
@@ -273,8 +276,10 @@ def _record_move(workspace: Workspace, session: CodeSession, folder: str) -> Non
 
 
 def _open_removed_folder(workspace: Workspace, session: CodeSession) -> Tree:
-    db, base = workspace.work_db, get_base_row(workspace, session)
-    row, last = tree_rows.find_tree(db, str(session.folder)) or base, rebuild_last_files(workspace, session, base).tree
+    db = workspace.work_db
+    base = get_base_row(workspace, session)
+    row = tree_rows.find_tree(db, str(session.folder)) or base
+    last = rebuild_last_files(workspace, session, base).tree
     if (last.revision, last.head.commit) != (row.revision, row.commit):
         name = name_snapshot(session, "last")
         with transaction(db):
@@ -315,7 +320,8 @@ def _take_over_locks(workspace: Workspace, session: CodeSession, tree: Tree) -> 
 
 def read_history(workspace: Workspace, tree: Tree, target: Tree, commit: str | None = None) -> SessionHistory | None:
     """Divide the history of a session's tree, or of its earlier `commit`. Return None if a side has no commit."""
-    git, commit = workspace.trees.git, commit or tree.head.commit
+    git = workspace.trees.git
+    commit = commit or tree.head.commit
     if not (git and commit and target.head.commit):
         return None
     branch = tree.row.branch if isinstance(tree, VirtualTree) else tree.head.branch
@@ -360,5 +366,6 @@ def _follow_history(workspace: Workspace, base: Tree, tree: Tree, target: Tree) 
     started = base.head.commit
     if not started or tree.head.commit in {None, started}:
         return base
-    before, now = read_history(workspace, tree, target, started), read_history(workspace, tree, target)
+    before = read_history(workspace, tree, target, started)
+    now = read_history(workspace, tree, target)
     return move_base(workspace, base, before.settled, now.settled, [tree, target]) if before and now else base

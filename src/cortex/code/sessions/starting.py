@@ -201,7 +201,8 @@ def _start_with_folder(
     ctx: JobContext, workspace: Workspace, job: StartSession, origin: Tree, commit: str
 ) -> tuple[CodeSession, list[str]]:
     """Start a session in a new worktree, and prepare it while git checks out. On failure, remove the worktree."""
-    git, name = workspace.trees.git, _choose_name(workspace, job.name)
+    git = workspace.trees.git
+    name = _choose_name(workspace, job.name)
     assert git is not None
     folder, branch = _choose_folder(ctx, workspace, job, name)
     with ExitStack() as on_failure:
@@ -213,7 +214,8 @@ def _start_with_folder(
             workspace.refresh(origin, ctx.progress)
             target = _choose_target(ctx, workspace, job, origin)
             source = next((tree.git for tree in (origin, target) if isinstance(tree, DiskTree)), None)
-            local, committed = source and find_local_files(source), workspace.trees.open_commit(commit)
+            local = source and find_local_files(source)
+            committed = workspace.trees.open_commit(commit)
         checkout.result()
         try:
             folders.copy_uncommitted(committed if job.clean else origin, committed, folder, set(git.submodules))
@@ -255,7 +257,8 @@ def _choose_folder(ctx: JobContext, workspace: Workspace, job: StartSession, nam
 
 def _has_branch(workspace: Workspace, name: str) -> bool:
     """Check for a branch in git's files if possible, since running git takes longer than starting a session."""
-    git, reference = workspace.trees.git, f"refs/heads/{name}"
+    git = workspace.trees.git
+    reference = f"refs/heads/{name}"
     if git is None:
         return False
     common = git.folders.common

@@ -31,7 +31,8 @@ def find_changed_submodules(trees: SessionSides) -> dict[str, str | None]:
     if git is None or base.head.commit is None or not any(".gitmodules" in one.files for one in (base, tree)):
         return {}
     started = _parse_submodules(git.run("ls-tree", "-r", "-z", base.head.commit), commit_column=2)
-    own, target_git = _read_current_commits(git), _get_git(target)
+    own = _read_current_commits(git)
+    target_git = _get_git(target)
     in_target = _read_current_commits(target_git) if target_git else started
     return {
         paths.printable(path): own.get(path)

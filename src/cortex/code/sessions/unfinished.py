@@ -79,12 +79,16 @@ def _find_markers(tree: Tree, path: str) -> list[int]:
     content = read_available(tree, path) or b""
     if b"<<<<<<<" not in content and b">>>>>>>" not in content:
         return []
-    matches, kinds, lines = list(_MARKER.finditer(content)), defaultdict(set), []
+    matches = list(_MARKER.finditer(content))
+    kinds = defaultdict(set)
+    lines = []
     for match in matches:
         kinds[len(match[1])].add(match[1])
-    line, position = 1, 0
+    line = 1
+    position = 0
     for match in matches:
-        line, position = line + content.count(b"\n", position, match.start()), match.start()
+        line = line + content.count(b"\n", position, match.start())
+        position = match.start()
         is_default = len(match[1]) == _DEFAULT_MARKER_LENGTH and match[2] is not None
         if not match[1].startswith(b"=") and (is_default or len(kinds[len(match[1])]) == len("<=>")):
             lines.append(line)

@@ -40,7 +40,8 @@ def parse_source(source: bytes, language: str, seconds_max: float = PARSE_SECOND
         raise ParseError(f"the file is too large to parse: {len(source):,} bytes, and the limit is {PARSE_BYTES_MAX:,}")
     parser = Parser(load_grammar(language))
     # Reading the processor time is a system call, so check it only after that much wall time has passed.
-    earliest, deadline = time.monotonic() + seconds_max, time.thread_time() + seconds_max
+    earliest = time.monotonic() + seconds_max
+    deadline = time.thread_time() + seconds_max
     try:
         # tree-sitter reports progress only when it reads through a callback.
         return parser.parse(
@@ -53,7 +54,8 @@ def parse_source(source: bytes, language: str, seconds_max: float = PARSE_SECOND
 
 def count_broken_bytes(tree: Tree) -> int:
     """Count the bytes that the parser skipped or found missing, to compare two parses of a file."""
-    count, pending = 0, [tree.root_node]
+    count = 0
+    pending = [tree.root_node]
     while pending:
         node = pending.pop()
         broken = [child for child in node.children if child.has_error]

@@ -13,7 +13,8 @@ from tree_sitter import Tree
 
 BROKEN_STATEMENTS_MAX = 3
 PARSED_BYTES_MAX = 2 * 1024 * 1024
-_PARSES_MIN, _PARSES_MAX = 12, 80
+_PARSES_MIN = 12
+_PARSES_MAX = 80
 _CONTINUATION = re.compile(rb"[{})\]>]|(?:end|else|elsif|elif|rescue|ensure|when|catch|except|finally|where)\b")
 _LONG_TOKEN = re.compile(rb'""".*?"""|"[^"\n]*"|(?://|#)[^\n]*|`[^`]*`|(?<!\S)/\*.*?(?:\*/|\Z)', re.DOTALL)
 

@@ -49,7 +49,8 @@ def read_clean_fingerprints(rules: GitRules) -> "array[int]":
 @lru_cache(_CACHED_INDEXES)
 def _read_index(root: Path, folders: GitFolders, written_ns: int, shares_clock: bool) -> "array[int]":
     """Read fingerprints from git's index. Caching is safe, since an outdated fingerprint matches nothing."""
-    git, fingerprints = Git(root, folders), array("q")
+    git = Git(root, folders)
+    fingerprints = array("q")
     for (mode, blob, ctime, ctime_ns, mtime, mtime_ns, inode, size), blob_size in _list_entries(git):
         changed_ns = int(ctime) * 1_000_000_000 + int(ctime_ns)
         # A file changed in the index's own clock tick may have been written again without getting new times.

@@ -105,12 +105,15 @@ class DiskTree(Tree):
         self._suspects.add(path)
 
     def distrust_stat_data(self) -> None:
-        self.fingerprints, self._trusts_git_index = array("q"), False
+        self.fingerprints = array("q")
+        self._trusts_git_index = False
         self.suspect()
 
     def refresh(self, record: Callable[[Sequence[SeenChange]], None], progress: Progress) -> None:
         """Find the changes on disk and pass them in batches to `record`, which must `apply` them."""
-        suspects, self._suspects = self._suspects, {""}  # if this is interrupted, the next refresh scans everything
+        # if this is interrupted, the next refresh scans everything
+        suspects = self._suspects
+        self._suspects = {""}
         suspects |= self._poll()
         batch: list[SeenChange] = []
         size = 0
@@ -119,7 +122,8 @@ class DiskTree(Tree):
             size += len(change.content or b"")
             if size > _BATCH_BYTES_MAX or len(batch) >= _BATCH_CHANGES_MAX:
                 record(batch)
-                batch, size = [], 0
+                batch = []
+                size = 0
         if batch:
             record(batch)
         self.files = repack_files(self.files)
@@ -175,7 +179,8 @@ class DiskTree(Tree):
         if self.walker.git_failure and find_git():  # try git again
             changed.add("")
         # Renaming a folder above the root causes no event.
-        before, self._root_identity = self._root_identity, None
+        before = self._root_identity
+        self._root_identity = None
         with suppress(OSError):
             status = self.root.stat()
             self._root_identity = (status.st_dev, status.st_ino)

@@ -32,7 +32,8 @@ def select_checked_out(tree: Tree, commit: Tree, paths: Iterable[str]) -> set[st
         listing = rules.git.run("--literal-pathspecs", "ls-files", "--stage", "--debug", "-z", "--", *batch)
         for blob, path, seconds, nanoseconds, size in _ENTRY.findall(listing):
             with suppress(OSError):
-                status, indexed_ns = (rules.git.root / path).lstat(), int(seconds) * 1_000_000_000 + int(nanoseconds)
+                status = (rules.git.root / path).lstat()
+                indexed_ns = int(seconds) * 1_000_000_000 + int(nanoseconds)
                 is_unedited = (status.st_mtime_ns, status.st_size) == (indexed_ns, int(size))
                 if is_unedited and path in commit.files and commit.files[path].blob == blob:
                     unedited.add(path)

@@ -213,7 +213,8 @@ class Git:
 
     def close(self) -> None:
         """End the process that `read_blob` started. The next read starts another."""
-        reader, self._object_reader = self._object_reader, None
+        reader = self._object_reader
+        self._object_reader = None
         if reader is not None:
             with suppress(OSError), reader:
                 reader.kill()

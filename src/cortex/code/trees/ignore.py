@@ -58,7 +58,8 @@ class GitRules:
 
     def list_twins(self, path: str) -> list[str]:
         """Return the other paths in the index that this disk takes for the same file."""
-        inner, root = self.relative(path), self.git.root
+        inner = self.relative(path)
+        root = self.git.root
         others = (other for other in self._spellings.list_files(inner) if other != inner) if self._spellings else ()
         return [self._prefix + other for other in others if is_same_file(f"{root}/{other}", f"{root}/{inner}")]
 

@@ -17,8 +17,12 @@ from cortex.code.trees import paths
 
 # From inotify(7): IN_MODIFY, IN_ATTRIB, IN_CLOSE_WRITE, IN_MOVED_FROM, IN_MOVED_TO, IN_CREATE and IN_DELETE.
 _CHANGES = 0x2 | 0x4 | 0x8 | 0x40 | 0x80 | 0x100 | 0x200
-_IN_DELETE_SELF, _IN_MOVE_SELF, _IN_Q_OVERFLOW = 0x400, 0x800, 0x4000
-_IN_ONLYDIR, _IN_DONT_FOLLOW, _IN_EXCL_UNLINK = 0x1000000, 0x2000000, 0x4000000
+_IN_DELETE_SELF = 0x400
+_IN_MOVE_SELF = 0x800
+_IN_Q_OVERFLOW = 0x4000
+_IN_ONLYDIR = 0x1000000
+_IN_DONT_FOLLOW = 0x2000000
+_IN_EXCL_UNLINK = 0x4000000
 _MASK = _CHANGES | _IN_DELETE_SELF | _IN_MOVE_SELF | _IN_ONLYDIR | _IN_DONT_FOLLOW | _IN_EXCL_UNLINK
 _EVENT = struct.Struct("iIII")
 _READ_BYTES = 1 << 16
@@ -59,7 +63,8 @@ class ChangeFeed:
             self._local_devices.add(device)
         watch = _load_libc().inotify_add_watch(self._handle, os.fsencode(f"{self._root}/{folder}".rstrip("/")), _MASK)
         if watch >= 0:
-            self._folders[watch], self._watches[folder] = folder, watch
+            self._folders[watch] = folder
+            self._watches[folder] = watch
         elif ctypes.get_errno() not in {errno.ENOENT, errno.ENOTDIR, errno.EACCES, errno.ENAMETOOLONG}:
             self.fail("the limit fs.inotify.max_user_watches is reached")
 
@@ -104,7 +109,8 @@ class ChangeFeed:
     def fail(self, reason: str) -> None:
         if self._handle >= 0:
             os.close(self._handle)
-        self.failure, self._handle = reason, -1
+        self.failure = reason
+        self._handle = -1
         self._folders.clear()
         self._watches.clear()
 

@@ -170,7 +170,8 @@ class OpenTrees:
 
     def _list_linked(self, common: Path) -> list[Worktree]:
         """List the linked worktrees. There may be thousands, so reread only those whose files have changed."""
-        known, self._linked = self._linked, {}
+        known = self._linked
+        self._linked = {}
         is_real = cache(lambda folder: git_layout.has_no_links(Path(folder)))
         for name in git_layout.list_linked_names(common):
             linked = known.get(name)
@@ -193,7 +194,8 @@ class OpenTrees:
         return _LinkedWorktree(worktree, root, str(root.parent), stamps)
 
     def _read_worktree(self, root: Path) -> Worktree | None:
-        folders, own = find_git_folders(root), self.git_folders
+        folders = find_git_folders(root)
+        own = self.git_folders
         if not (folders and own and folders.common == own.common and _is_worktree(root, folders)):
             return None
         name = git_layout.name_worktree(root, folders)

@@ -178,7 +178,8 @@ class FolderWalker:
         return self._include("", rules, self._list("", status)) if status else []
 
     def open_repository(self) -> GitRules | None:
-        folders, rules = find_git_folders(self.root), self.repositories.get("")
+        folders = find_git_folders(self.root)
+        rules = self.repositories.get("")
         self.git_failure = None
         try:
             if rules is None or rules.git.folders != folders or "" in rules.poll():

@@ -66,7 +66,8 @@ def note_missed_hook(code_folder: Path) -> None:
 
 def read_gap(folder: Path) -> WatchGap:
     """Return the latest gap, with the last successful and the last failed hook run since the gap began."""
-    period, status = _read_period(folder), stat_or_none(folder / _WATCHED_NAME)
+    period = _read_period(folder)
+    status = stat_or_none(folder / _WATCHED_NAME)
     since = until = None
     if period and status and (period.has_ended or time.time() - status.st_mtime > _SILENT_SECONDS_MAX):
         since = _read_time(folder / _WATCHED_NAME)

@@ -27,7 +27,8 @@ _SETTLED_MICROS = 3_000_000
 
 def keep_dirty_files(folder: Path, root: Path, budget_mb: int, deadline: float) -> None:
     """Record the uncommitted files of the tree `root` in the workspace at `folder`. Raises TimedOut at the deadline."""
-    path, own = folder / work_file.WORK_FILE_NAME, real_path(folder.parent)
+    path = folder / work_file.WORK_FILE_NAME
+    own = real_path(folder.parent)
     with work_file.translate_errors(path), closing(work_file.open_work_file(path)) as db:
         workspace_root = Path(work_file.read_record(db, "").root)
         trees = OpenTrees(workspace_root, own, partial(work_file.read_content, db), watch=False)
@@ -64,7 +65,8 @@ def _select_changed(store: TreeStore, row: StoredTree, root: Path, names: list[s
     written = {}
     for name in names:
         if paths.printable(name) == name and (status := stat_or_none(root / name)):
-            latest, micros = store.read_latest(row, name), max(status.st_ctime_ns, status.st_mtime_ns) // 1_000
+            latest = store.read_latest(row, name)
+            micros = max(status.st_ctime_ns, status.st_mtime_ns) // 1_000
             if latest.size != status.st_size or micros > times.to_micros(latest.at) - _SETTLED_MICROS:
                 written[name] = micros
     return sorted(written, key=lambda name: -written[name])

@@ -27,10 +27,13 @@ class EarlyEdits:
 
     def record(self) -> None:
         """Record the files written since the last call. Without a change feed, only the first call does anything."""
-        store, tree, walker = self._store, self._tree, self._tree.walker
+        store = self._store
+        tree = self._tree
+        walker = self._tree.walker
         if self._has_walked and not walker.feed.has_events():
             return
-        changed, self._has_walked = walker.poll(), True
+        changed = walker.poll()
+        self._has_walked = True
         walker.forget(changed)
         since = self._checked_out_at  # compare ctime too, since a moved or copied file may keep its mtime
         edited = [path for path, status in walker.walk(changed) if max(status.st_mtime, status.st_ctime) >= since]

@@ -36,7 +36,8 @@ class IdleFeed:
         with suppress(OSError):  # the worktree was removed in the meantime
             self._feed = self._feed or ChangeFeed(self._origin, enabled=True)
             self._feed.watch("", self._origin.stat().st_dev)
-            top, device = os.path.relpath(root, self._origin), root.stat().st_dev
+            top = os.path.relpath(root, self._origin)
+            device = root.stat().st_dev
             self._folders_by_root[root] = [f"{top}/{folder}".removesuffix("/") for folder in inner]
             for folder in self._folders_by_root[root]:
                 self._feed.watch(folder, device)

@@ -35,7 +35,8 @@ def store_listing(tx: Tx, tree: Tree) -> None:
     if parent:
         files = {change.path: change.new for change in compare_files(read_listing(tx, parent), tree.files)}
     if len(files) > len(tree.files) * _DIFFERING_SHARE_MAX:
-        parent, files = None, tree.files
+        parent = None
+        files = tree.files
     packed = bytearray([_MAP_32, *len(files).to_bytes(4)])
     for path, entry in files.items():
         packed += msgpack.encode(path) + msgpack.encode(entry and (entry.blob, entry.mode))

@@ -25,7 +25,8 @@ class PatchSide(NamedTuple):
 
 
 def format_patch(old: PatchSide, new: PatchSide) -> str:
-    old_name, new_name = quote_path(f"a/{old.path}"), quote_path(f"b/{new.path}")
+    old_name = quote_path(f"a/{old.path}")
+    new_name = quote_path(f"b/{new.path}")
     old_file, new_file = (side.entry or FileEntry("", 0) for side in (old, new))
     text = f"diff --git {old_name} {new_name}\n"
     if not (old.entry and new.entry):
@@ -37,7 +38,8 @@ def format_patch(old: PatchSide, new: PatchSide) -> str:
     if old_file.blob != new_file.blob and (is_secret_file(old.path) or is_secret_file(new.path)):
         return f"{text}{OMISSION_TEXTS['secret']}\n"
     try:
-        before, after = old.read_text(), new.read_text()
+        before = old.read_text()
+        after = new.read_text()
     except (NotFound, TooLarge) as error:
         return f"{text}{error.message}\n"
     if before is None or after is None:
@@ -51,7 +53,8 @@ def format_patch(old: PatchSide, new: PatchSide) -> str:
 def format_hunks(old_text: str, new_text: str) -> Iterator[str]:
     old, new = (io.StringIO(text, newline="\n").readlines() for text in (old_text, new_text))
     for group in _LineMatcher(old, new).get_grouped_opcodes(_CONTEXT_LINES):
-        first, last = group[0], group[-1]
+        first = group[0]
+        last = group[-1]
         yield f"@@ -{_format_range(first[1], last[2])} +{_format_range(first[3], last[4])} @@\n"
         for tag, old_start, old_end, new_start, new_end in group:
             lines = [(" " if tag == "equal" else "-") + line for line in old[old_start:old_end]]
@@ -64,7 +67,8 @@ class _LineMatcher(difflib.SequenceMatcher[str]):
 
     def __init__(self, old: list[str], new: list[str]) -> None:
         super().__init__()
-        self._old, self._new = old, new
+        self._old = old
+        self._new = new
 
     def get_matching_blocks(self) -> list[difflib.Match]:
         head = _count_equal(self._old, self._new)

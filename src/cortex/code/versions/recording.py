@@ -41,9 +41,11 @@ def register_tree(store: TreeStore, tree: DiskTree) -> StoredTree:
 
 
 def record_tree(store: TreeStore, tree: DiskTree) -> StoredTree:
-    row, cause = store.find_row(tree), "seen"
+    row = store.find_row(tree)
+    cause = "seen"
     if row is None:
-        row, cause = register_tree(store, tree), "found"
+        row = register_tree(store, tree)
+        cause = "found"
     changes = compare_files(store.list_files(row), tree.files) if row.revision != tree.revision else []
     record_paths(store, tree, row, [change.path for change in changes], cause)
     return row
@@ -56,7 +58,8 @@ def record_paths(store: TreeStore, tree: DiskTree, row: StoredTree, paths: Itera
     at = row.created_at if cause == "found" else ""
     while waiting and is_present(tree):
         with unsynced_transaction(store.db) as tx:
-            size, batch_at = 0, at or times.now()
+            size = 0
+            batch_at = at or times.now()
             while waiting and size < _TRANSACTION_BYTES_MAX:
                 with suppress(OSError):  # do not treat an unreadable file as deleted; `code status` lists it
                     version, content = read_disk_file(tree, waiting.popleft())

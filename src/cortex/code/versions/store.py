@@ -122,7 +122,8 @@ class TreeStore:
         A slow removal, as with a large ignored folder, is first detected as deletions of single files. Only a deletion
         that has an author or was committed is known to be intended.
         """
-        git, deletions = self.trees.git, rows.list_last_deletions(self.db, row.id)
+        git = self.trees.git
+        deletions = rows.list_last_deletions(self.db, row.id)
         if git and deletions:
             with suppress(Unavailable):  # git has garbage-collected the commit
                 tip = git.find_commit(f"refs/heads/{row.branch}") if row.branch else None

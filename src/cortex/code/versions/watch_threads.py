@@ -91,7 +91,8 @@ class WatchThread(threading.Thread):
 
     def _watch(self) -> None:
         """Watch until the workspace database is replaced, or the root moves or becomes a repository."""
-        identity, code_folder = identify_file(self._path), real_path(self._path.parents[1])
+        identity = identify_file(self._path)
+        code_folder = real_path(self._path.parents[1])
         with closing(work_file.open_work_file(self._path)) as db:
             root = work_file.read_record(db, "").root
             trees = OpenTrees(Path(root), code_folder, partial(work_file.read_content, db), watch=False)
@@ -112,7 +113,8 @@ class WatchThread(threading.Thread):
             if time.monotonic() - self._heartbeat_at > coverage.HEARTBEAT_SECONDS:
                 coverage.note_heartbeat(self._path.parent)
                 self._heartbeat_at = time.monotonic()
-            self.used_at, self.failure = max(self.used_at, watcher.changed_at), None
+            self.used_at = max(self.used_at, watcher.changed_at)
+            self.failure = None
             self.has_polled.set()
             if self.stopping.wait(POLL_SECONDS):
                 return

@@ -80,7 +80,8 @@ class WorktreeWatcher:
         ranked = sorted(self._worktrees.values(), key=lambda worktree: -worktree.active_at)
         files = max((len(worktree.tree.files) for worktree in ranked if worktree.tree), default=1)
         room = max(2, min(OPEN_WORKTREES_MAX, OPEN_FILES_MAX // max(files, 1)))
-        active, others = ranked[:room], ranked[room:]
+        active = ranked[:room]
+        others = ranked[room:]
         for worktree in active:
             if worktree.early_edits and worktree.early_edits.can_postpone_scan() and is_job_running():
                 continue
@@ -115,7 +116,8 @@ class WorktreeWatcher:
         for root in self._idle_feed.drain():
             self._idle_feed.unwatch(root)
             worktree = self._worktrees[root]
-            worktree.active_at, worktree.rest_seconds = time.time(), 0.0
+            worktree.active_at = time.time()
+            worktree.rest_seconds = 0.0
 
     def _make_idle(self, worktree: _Worktree) -> None:
         """Move a worktree to the idle feed. Read its own feed once more afterwards, so that no write is missed."""
@@ -199,7 +201,8 @@ class WorktreeWatcher:
         worktree.visited_at = time.monotonic()
 
     def _open(self, worktree: _Worktree) -> None:
-        store, trees = self._store, self._store.trees
+        store = self._store
+        trees = self._store.trees
         if worktree.tree:
             self._close(worktree)
         tree = self._make_tree(worktree.root)
@@ -234,7 +237,8 @@ class WorktreeWatcher:
                 tree.close()
 
     def _refresh(self, worktree: _Worktree, reported: list[str]) -> None:
-        tree, deleted_at = worktree.tree, worktree.deleted_at
+        tree = worktree.tree
+        deleted_at = worktree.deleted_at
         row = self._store.find_row(tree) if tree else None
         if tree is None or row is None or not recording.is_present(tree) or _is_being_added(tree.root):
             self._close(worktree)
@@ -248,16 +252,20 @@ class WorktreeWatcher:
         now = time.monotonic()
         tree.refresh(record, ignore_progress)
         tree.unindexed.clear()
-        first, last = min(deleted_at.values(), default=now), max(deleted_at.values(), default=now)
+        first = min(deleted_at.values(), default=now)
+        last = max(deleted_at.values(), default=now)
         if now - last > _DELETIONS_QUIET_SECONDS or now - first > _DELETIONS_SECONDS_MAX:
-            reported, worktree.deleted_at = [*reported, *deleted_at], {}
+            reported = [*reported, *deleted_at]
+            worktree.deleted_at = {}
         recording.record_paths(self._store, tree, row, reported)
 
     def _close(self, worktree: _Worktree) -> None:
         _end_early_edits(worktree)
         if worktree.tree:
             worktree.tree.close()
-            worktree.fingerprints, worktree.tree, worktree.deleted_at = worktree.tree.fingerprints, None, {}
+            worktree.fingerprints = worktree.tree.fingerprints
+            worktree.tree = None
+            worktree.deleted_at = {}
 
 
 def _end_early_edits(worktree: _Worktree) -> None:

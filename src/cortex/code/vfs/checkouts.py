@@ -98,7 +98,8 @@ def _list_changes(git: Git, lines: list[str]) -> list[tuple[str, str, str, str]]
     """Return (commit, path, old blob, new blob) tuples. Each input line names a commit, or two to compare."""
     stdin = "".join(f"{line}\n" for line in lines).encode()
     fields = iter(git.run("diff-tree", "--stdin", "-r", "-m", "-z", "--root", "--no-renames", stdin=stdin).split("\0"))
-    changes, commit = [], ""
+    changes = []
+    commit = ""
     for field in fields:
         if change := _RAW_CHANGE.fullmatch(field):
             changes.append((commit, next(fields), change[1], change[2]))

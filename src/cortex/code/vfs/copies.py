@@ -46,7 +46,8 @@ def import_source(ctx: JobContext, job: jobs.ImportSource) -> results.CopiedTree
     """Import a folder as a source. All content is copied, so the source outlives the folder."""
     folder = _find_source_folder(ctx, job.folder)
     with access.open_workspace(ctx, job) as workspace:
-        db, trees = workspace.work_db, workspace.trees
+        db = workspace.work_db
+        trees = workspace.trees
         walker = FolderWalker(folder, real_path(ctx.settings.folder), watch=False)
         with closing(DiskTree(walker, trees.algorithm, trees.read_blob)) as tree:
             sizes = (status.st_size for _, status in walker.walk({""}))

@@ -25,7 +25,8 @@ def diff_files(ctx: JobContext, job: jobs.DiffFiles) -> results.FileDifferences:
             names &= {change.path for change in opened.workspace.changes(opened.tree, source.tree)}
         pairs = [(old.get(name, FileVersion(name, 0)), new.get(name, FileVersion(name, 0))) for name in sorted(names)]
         pairs = [(before, after) for before, after in pairs if before.entry != after.entry]
-        files, size = [], 0
+        files = []
+        size = 0
         for before, after in pairs[: job.limit]:
             ctx.check_cancelled()
             files.append(_compare_versions(source, before, opened, after))
@@ -44,7 +45,8 @@ def _choose_old_side(
         number = job.to_version or new.get(path, history[0]).version
         earlier = next((each for each in history if each.version < number or each.cause == "base"), None)
         return opened, {path: earlier} if earlier else {}
-    tree, workspace = opened.tree, opened.workspace
+    tree = opened.tree
+    workspace = opened.workspace
     if isinstance(tree, VirtualTree):
         base = opened.store.open_base(tree.row)
     elif tree.kind == "folder" and opened.row:

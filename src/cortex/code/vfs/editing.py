@@ -57,10 +57,13 @@ def edit_file(ctx: JobContext, job: jobs.EditFile) -> results.WrittenFile:
     with open_versions(ctx, job, job.path) as opened:
         latest, content = opened.load(opened.require_file(opened.locate(job.path, follow=True)))
         check_expected(opened, latest.path, job.expected_version)
-        old, new, line_end = (job.old_text or "").encode(), job.new_text.encode(), b"\n"
+        old = (job.old_text or "").encode()
+        new = job.new_text.encode()
+        line_end = b"\n"
         if 0 < content.count(b"\r\n") == content.count(b"\n") and b"\r" not in old + new:
             line_end = b"\r\n"
-            old, new = old.replace(b"\n", line_end), new.replace(b"\n", line_end)
+            old = old.replace(b"\n", line_end)
+            new = new.replace(b"\n", line_end)
         if job.start_line:
             content = _replace_lines(content, job.start_line, job.end_line or job.start_line, new, line_end)
         else:
@@ -114,7 +117,8 @@ def apply_writes(
 
 def collect_writes(files: Iterable[FileWrite]) -> list[FileWrite]:
     """Collect the writes into a list. Raises TooLarge before their contents can exhaust memory."""
-    collected, size = [], 0
+    collected = []
+    size = 0
     for file in files:
         if (size := size + len(file.content or b"")) > BATCH_BYTES_MAX:
             raise TooLarge(f"these files have more than {BATCH_BYTES_MAX >> 20} MB", "process one folder at a time")
@@ -156,7 +160,8 @@ def _replace_lines(content: bytes, first: int, last: int, new: bytes, line_end: 
 def _plan_copies(
     source: VersionedTree, target: VersionedTree, job: jobs.MoveFiles
 ) -> tuple[list[FileVersion], list[FileWrite]]:
-    path, to = source.locate(job.path), target.locate(job.to)
+    path = source.locate(job.path)
+    to = target.locate(job.to)
     if path and (not to or job.to.endswith("/")):
         to = paths.join(to, path.rpartition("/")[2])
     elif source is target and to == path and target.tree.fold:  # a rename that changes only the spelling
@@ -175,7 +180,8 @@ def _plan_copies(
 
 def _refuse_user_settings(opened: VersionedTree, path: str) -> None:
     """Refuse dotfiles in the home folder. Every MCP tool set can create files, and a `~/.zshenv` would run code."""
-    root, home = opened.tree.root, find_user_home()
+    root = opened.tree.root
+    home = find_user_home()
     if root is None or home is None or not (root / path).is_relative_to(home := real_path(home)):
         return
     # Clients and sessions keep their worktrees in hidden folders in the home folder, so allow those.

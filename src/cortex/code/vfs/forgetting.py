@@ -18,7 +18,8 @@ from cortex.errors import Invalid, NotFound
 def forget_versions(ctx: JobContext, job: jobs.ForgetVersions) -> results.ForgottenVersions:
     """Erase versions. The databases are rewritten even if nothing matches, so that a rerun finishes a killed run."""
     with open_versions(ctx, job, job.path) as opened:
-        workspace, db = opened.workspace, opened.store.db
+        workspace = opened.workspace
+        db = opened.store.db
         roots = {tree.root for tree in (opened.tree, *workspace.siblings(opened.tree, ctx.progress)) if tree.root}
         names = _map_blobs_to_paths(opened)
         blobs = _choose_blobs(opened, job, names)
@@ -59,7 +60,8 @@ def _map_blobs_to_paths(opened: VersionedTree) -> dict[str, set[str]]:
 
 
 def _choose_blobs(opened: VersionedTree, job: jobs.ForgetVersions, names: dict[str, set[str]]) -> set[str]:
-    db, top = opened.store.db, opened.locate(job.path or "/", historic=True)
+    db = opened.store.db
+    top = opened.locate(job.path or "/", historic=True)
     if job.version:
         blobs = {opened.require_file(top, job.version).blob or ""}
     elif top:

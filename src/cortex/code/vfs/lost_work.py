@@ -50,7 +50,8 @@ def find_losses(source: VersionedTree, path: str) -> LostWork:
     """Find the losses at or below a path since the last recorded work there, even if several commands caused them."""
     committed = _list_committed(source)
     checkouts = CheckoutHistory(source, committed, _list_base(source) if source.tree.head.commit else {})
-    losses, worked_at = [], []
+    losses = []
+    worked_at = []
     for latest in _list_latest(source, path):
         source.ctx.check_cancelled()
         history = source.list_history(latest.path)
@@ -115,7 +116,9 @@ def select_last_deletions(source: VersionedTree, path: str) -> dict[str, FileVer
 
 def select_wiped(source: VersionedTree, path: str) -> dict[str, FileVersion]:
     """Return the work that a removed worktree lost in its final cleanup. Clients clean one before removing it."""
-    latest, committed, base = _list_latest(source, ""), _list_committed(source), _list_base(source)
+    latest = _list_latest(source, "")
+    committed = _list_committed(source)
+    base = _list_base(source)
     if not latest or any(each.entry not in {None, committed.get(each.path)} for each in latest):
         return {}
     if max(latest, key=lambda each: each.at).path not in (lost := select_last_losses(source, "")):
@@ -134,7 +137,9 @@ def select_own_work(
     source: VersionedTree, target: VersionedTree, files: dict[str, FileVersion]
 ) -> dict[str, FileVersion]:
     """Drop the files that a worktree began with or received in a merge or rebase. The target may have newer ones."""
-    trees, ours, theirs = source.workspace.trees, source.tree.head.commit, target.tree.head.commit
+    trees = source.workspace.trees
+    ours = source.tree.head.commit
+    theirs = target.tree.head.commit
     base = shared = _list_base(source)
     if trees.git and ours and theirs:
         with suppress(Unavailable):  # git has garbage-collected the worktree's commits

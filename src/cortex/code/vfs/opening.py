@@ -39,7 +39,11 @@ class VersionedTree:
     """A refreshed tree with its history. `folder` is the caller's folder in it; `row` is None for a commit."""
 
     def __init__(self, ctx: JobContext, workspace: Workspace, tree: Tree, folder: str = "") -> None:
-        self.ctx, self.workspace, self.store, self.tree, self.folder = ctx, workspace, workspace.store, tree, folder
+        self.ctx = ctx
+        self.workspace = workspace
+        self.store = workspace.store
+        self.tree = tree
+        self.folder = folder
         workspace.retry(lambda: workspace.refresh(tree, ctx.progress))
         follow_target(ctx, workspace, tree)
         self.row = recording.record_tree(self.store, tree) if isinstance(tree, DiskTree) else self.store.find_row(tree)
@@ -177,7 +181,8 @@ class VersionedTree:
         return version, content
 
     def _list_state(self, path: str, at: str | None) -> list[FileVersion]:
-        row, tree = self.row, self.tree
+        row = self.row
+        tree = self.tree
         if at and row is None:
             raise Invalid("cannot read a commit at an earlier time", "name a worktree or a virtual tree")
         if at and row and at < row.complete_since:
@@ -236,7 +241,8 @@ def _find_tree(ctx: JobContext, workspace: Workspace, name: str | None, start: P
     if name is None or ((row := rows.find_tree(workspace.work_db, name)) and row.kind != "disk"):
         return workspace.tree(name, start)
     here = Path(ctx.caller.folder or workspace.record.root)
-    folder, worktrees = access.expand_folder(name, here), workspace.worktrees()
+    folder = access.expand_folder(name, here)
+    worktrees = workspace.worktrees()
     roots = {worktree.root for worktree in worktrees}
     if str(folder) in roots:
         return workspace.tree(start=folder)

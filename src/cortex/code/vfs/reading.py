@@ -110,7 +110,8 @@ def collect_history(opened: VersionedTree, path: str, job: jobs.ShowFileHistory)
 def _list_versions(
     opened: VersionedTree, row: StoredTree, path: str, job: jobs.ShowFileHistory
 ) -> list[results.TreeFileVersion]:
-    db, at = opened.store.db, job.at and parse_moment(job.at)
+    db = opened.store.db
+    at = job.at and parse_moment(job.at)
     versions = rows.list_versions(db, row.id, path, job.limit + 1, at=at, author=job.author)
     if row is opened.row and not job.author and (base := opened.store.read_base_version(row, path)).blob:
         versions.append(base)
@@ -148,7 +149,9 @@ def _find_line(file: BinaryIO, number: int) -> int:
 
 
 def _describe(opened: VersionedTree, version: FileVersion) -> results.FolderItem:
-    tree, path, size = opened.tree, version.path, version.size
+    tree = opened.tree
+    path = version.path
+    size = version.size
     if size is None:
         with suppress(OSError, TooLarge):  # the size stays unknown
             if tree.root and tree.files.get(path) == version.entry:

@@ -26,7 +26,8 @@ def restore_files(ctx: JobContext, job: jobs.RestoreFiles) -> results.RestoredFi
     """Restore files atomically. In a folder, files that cannot be restored are skipped and reported."""
     with open_versions(ctx, job, job.path) as opened:
         is_listing = not (job.path or job.at or job.source or job.version or job.to or job.folder)
-        source, target = opened.open_other(job.source), opened if is_listing else _choose_target(opened, job)
+        source = opened.open_other(job.source)
+        target = opened if is_listing else _choose_target(opened, job)
         path = (opened if Path(job.path or "").is_absolute() else source).locate(job.path or "/", historic=True)
         to = _locate_destination(target, job.to) if job.to else path
         editing.check_expected(target, to, job.expected_version)
@@ -114,7 +115,8 @@ def _choose_target(opened: VersionedTree, job: jobs.RestoreFiles) -> VersionedTr
 
 def _locate_destination(target: VersionedTree, to: str) -> str:
     """Locate `to` in the tree. Refuse a path such as `/tmp/rescued`, which probably means a folder outside it."""
-    destination, root = Path(to), target.tree.root
+    destination = Path(to)
+    root = target.tree.root
     if root and destination.is_absolute() and not destination.is_relative_to(root) and len(destination.parts) > 1:
         top = destination.parts[1]
         if os.path.lexists(destination.anchor + top) and not os.path.lexists(root / top):
@@ -193,7 +195,8 @@ def _skip_twins(
     target: VersionedTree, writes: list[FileWrite], errors: dict[str, NotFound | TooLarge | Conflict]
 ) -> list[FileWrite]:
     """Skip the files that would overwrite another spelling of their name."""
-    tree, deleted = target.tree, {file.path for file in writes if file.content is None}
+    tree = target.tree
+    deleted = {file.path for file in writes if file.content is None}
     for path in (file.path for file in writes if file.content is not None and file.path not in tree.files):
         if (twin := tree.respell(path)) in tree.files and twin not in deleted:
             errors[path] = Conflict(f"{path} and {twin} would be one file on this disk", "pass another path as `to`")

@@ -28,7 +28,8 @@ def watch_workspace(ctx: JobContext, job: jobs.WatchWorkspace) -> results.Versio
 def show_status(ctx: JobContext, job: jobs.ShowVersionsStatus) -> results.VersionsStatus:
     """Return the status, after pruning in case the budget was lowered."""
     with open_versions(ctx, jobs.ListFiles(workspace=job.workspace)) as opened:
-        db, megabytes = opened.store.db, ctx.settings.versions_mb
+        db = opened.store.db
+        megabytes = ctx.settings.versions_mb
         opened.store.budget.enforce()
         thread = WATCHERS.watch(opened.workspace.folder, megabytes) if ctx.in_worker and megabytes else None
         while thread and not thread.has_polled.wait(POLL_SECONDS):

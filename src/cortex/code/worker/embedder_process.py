@@ -24,7 +24,8 @@ def embed_tree(settings: Settings, caller: JobCaller, job: ExchangeVectors) -> N
     if sys.platform != "win32":
         os.nice(_NICENESS)
     share_resident_model(may_start=False)
-    files, client = WorkerFiles(settings.code_folder), CodeClient(settings, may_start=False)
+    files = WorkerFiles(settings.code_folder)
+    client = CodeClient(settings, may_start=False)
     load_embedder = cache(lambda: open_embedder(settings))
 
     def exchange(job: ExchangeVectors) -> TextBatch:

@@ -59,7 +59,8 @@ class TreeEmbedder:
                 self.embed_all()
 
     def _embed_batch(self, batch: TextBatch) -> dict[int, bytes]:
-        texts, size = list(batch.texts.values()), self.texts_per_call
+        texts = list(batch.texts.values())
+        size = self.texts_per_call
         parts = (self.embed(texts[start : start + size]) for start in range(0, len(texts), size))
         return dict(zip(batch.texts, (quantize_vector(vector) for part in parts for vector in part), strict=True))
 

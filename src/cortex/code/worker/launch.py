@@ -54,7 +54,8 @@ class WorkerLauncher:
 
     def _start(self, check: WaitCheck) -> "Channel":
         for _ in range(STARTS_MAX):
-            process, running = launch.spawn_detached(self._files, [*COMMAND, str(self._files.code_folder)]), True
+            process = launch.spawn_detached(self._files, [*COMMAND, str(self._files.code_folder)])
+            running = True
             while running:
                 check()
                 time.sleep(POLL_SECONDS)

@@ -23,7 +23,8 @@ class MemoryLimit:
 
     def make_room(self, residents: ResidentPool) -> bool:
         """Trim caches as needed, and return whether there is room for background work."""
-        slots, now = residents.list_slots(), time.monotonic()
+        slots = residents.list_slots()
+        now = time.monotonic()
         for slot in reversed(slots):
             may_trim = slot.trimmed_at < min(slot.used_at, now - TRIM_SECONDS)
             is_unused = slot is not slots[0] and now - slot.used_at > UNUSED_SECONDS

@@ -95,7 +95,9 @@ class WorkerServer(DaemonServer):
         """Run a job, forward its progress and outcome, and cancel it if the client disconnects."""
         self.idle_seconds, self._memory.limit_mb = order.settings.idle_seconds, order.settings.memory_mb
         trust_folders(order.trusted_folders)
-        job, sent, finished = _RunningJob(), None, False
+        job = _RunningJob()
+        sent = None
+        finished = False
         thread = threading.Thread(target=self._run, args=(order, job), daemon=True)
         thread.start()
         try:

@@ -102,7 +102,8 @@ def find_target(ctx: JobContext, job: WorkspaceJob[Any]) -> JobTarget:
     location = locate_folder(folder, records)
     named_folder = _find_named_folder(tree_name, folder, location, records)
     if named_folder:
-        folder, location = named_folder, locate_folder(named_folder, records)
+        folder = named_folder
+        location = locate_folder(named_folder, records)
     if paths.printable(str(folder)) != str(folder):
         raise Invalid(f"the path {paths.printable(str(folder))} is not UTF-8", "rename the folder")
     if job.workspace:
@@ -146,7 +147,8 @@ def _find_named_folder(
 def _find_or_adopt(
     ctx: JobContext, records: list[WorkspaceRecord], location: TreeLocation, *, is_named: bool
 ) -> WorkspaceRecord:
-    root, record = location.tree_root, next(filter(location.belongs_to, records), None)
+    root = location.tree_root
+    record = next(filter(location.belongs_to, records), None)
     if record is None and ctx.caller.may_register:
         if not os.access(root, os.F_OK):  # as after a worktree removal; do not fall back to another workspace
             raise NotFound(f"the folder {root} does not exist", "change to a folder that exists")

@@ -52,7 +52,8 @@ def warm_resolver(view: IndexedTree) -> Iterator[None]:
 
 def _resolve_briefly(view: IndexedTree, subject: UnitId | str) -> bool:
     """Resolve a symbol or a file for one step. Return whether to move on to the next one."""
-    resolver, deadline = view.resolver, time.monotonic() + _WARM_STEP_SECONDS
+    resolver = view.resolver
+    deadline = time.monotonic() + _WARM_STEP_SECONDS
     if isinstance(subject, UnitId):
         return not resolver.callers(subject, deadline=deadline).partial
     resolver.calls_in(subject, deadline=deadline)

@@ -156,7 +156,8 @@ def _describe_workspace(workspace: Workspace) -> WorkspaceDetails:
 def _index_target(
     ctx: JobContext, workspace: Workspace, target: access.JobTarget, deadline: float | None
 ) -> IndexStatus:
-    started, parsed_before = time.monotonic(), workspace.indexer.parsed_count
+    started = time.monotonic()
+    parsed_before = workspace.indexer.parsed_count
 
     def index_and_describe() -> IndexStatus:
         view = workspace.view(workspace.tree(target.tree_name, target.root), ctx.progress, deadline)

@@ -33,7 +33,8 @@ _ADOPTED_NAME_CHARACTERS_MAX = 40
 
 def list_workspaces(folder: Path) -> WorkspaceList:
     """Return all workspaces, oldest first. One unreadable database does not hide the others."""
-    records, unreadable = [], []
+    records = []
+    unreadable = []
     for path in sorted(folder.glob(f"[!.]*/{WORK_FILE_NAME}")):
         try:
             records.append(_read_record(path, (stamp_file(path), stamp_file(Path(f"{path}-wal")))))

@@ -42,7 +42,8 @@ def refresh_tree(
     row = tree_rows.find_tree(index.db, tree.root)
     if row is None or row.revision != tree.revision:
         _load(index.db, trees, tree, row)
-    head, fingerprints = tree.head, tree.fingerprints
+    head = tree.head
+    fingerprints = tree.fingerprints
     tree.refresh(record, progress)
     if tree.fingerprints != fingerprints:
         tree_rows.save_fingerprints(index.db, tree.root, tree.fingerprints)

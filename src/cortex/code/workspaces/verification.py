@@ -17,7 +17,8 @@ _PROGRESS_BLOBS = 500
 def check_work_file(db: Tx, progress: Progress) -> tuple[int, list[str]]:
     """Return the number of contents in a workspace database, and the problems found in it."""
     try:
-        problems, blobs = _check_structure(db), work_file.list_contents(db)
+        problems = _check_structure(db)
+        blobs = work_file.list_contents(db)
     except (apsw.CorruptError, apsw.NotADBError, apsw.SQLError) as error:
         return 0, [f"{db.filename}: {error}"]
     for done, blob in enumerate(blobs, 1):

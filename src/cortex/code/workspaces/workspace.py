@@ -96,7 +96,8 @@ class Workspace(Resident):
     @contextmanager
     def serve_job(self, record: WorkspaceRecord, settings: CodeSettings) -> Iterator[None]:
         """Prepare for a job and clean up after it. Trees stay open until the outermost job ends."""
-        self.record, self.settings = record, settings
+        self.record = record
+        self.settings = settings
         self.store.budget.megabytes = settings.versions_mb
         if not self._jobs:
             recovery.recover_write(self.folder, self.work_db)
@@ -196,7 +197,8 @@ class Workspace(Resident):
         return compare_trees(against or self.trees.open_commit(tree.head.commit), tree)
 
     def merge_base(self, tree: Tree, other: Tree) -> Tree | None:
-        ours, theirs = tree.head.commit, other.head.commit
+        ours = tree.head.commit
+        theirs = other.head.commit
         if not (self.trees.git and ours and theirs):
             return None
         base = ours if ours == theirs else self.trees.git.find_merge_base(ours, theirs)

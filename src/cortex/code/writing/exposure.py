@@ -59,7 +59,8 @@ def _list_exposed(tree: DiskTree, top: str, new_rules: Mapping[str, bytes]) -> I
         folder, inherited = waiting.pop()
         rules = inherited + read_folder(folder)
         for entry in list(os.scandir(tree.root / folder)) if (tree.root / folder).is_dir() else ():
-            path, is_folder = paths.join(folder, entry.name), entry.is_dir(follow_symlinks=False)
+            path = paths.join(folder, entry.name)
+            is_folder = entry.is_dir(follow_symlinks=False)
             if entry.name == ".git" or path in tree.files or is_in_tool_folder(tree.root, path):
                 continue
             if ignore_rules.is_ignored(tree.root / path, rules, is_folder=is_folder):

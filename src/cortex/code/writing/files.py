@@ -129,7 +129,8 @@ def _check_folders(tree: Tree, files: Sequence[FileWrite]) -> None:
 
 
 def _plan_steps(workspace: Workspace, batch: WriteBatch, replaced: Sequence[FileVersion]) -> list[_Step]:
-    steps, at = [], times.now()
+    steps = []
+    at = times.now()
     for file, old in zip(batch.files, replaced, strict=True):
         new = FileVersion(file.path, 0, at=at, author=batch.author, cause=batch.cause)
         if file.content is not None:
@@ -178,7 +179,8 @@ def _write_to_rows(workspace: Workspace, tree: VirtualTree, batch: WriteBatch) -
 
 
 def _write_to_disk(workspace: Workspace, tree: DiskTree, batch: WriteBatch) -> list[FileVersion]:
-    store, names = workspace.store, [file.path for file in batch.files]
+    store = workspace.store
+    names = [file.path for file in batch.files]
     workspace.refresh(tree)
     disk.check_destinations(workspace, tree.root, [PathChange(name, None, None) for name in names])
     row = recording.record_tree(store, tree)
@@ -217,7 +219,8 @@ def _refuse_ignored(workspace: Workspace, tree: DiskTree, row: StoredTree, files
 
 def _refuse_data_loss(workspace: Workspace, tree: DiskTree, batch: WriteBatch, steps: Sequence[_Step]) -> None:
     """Refuse to destroy content that is not saved, committed or moved to another path."""
-    written, limit_bytes = {step.new.blob for step in steps}, workspace.store.budget.limit_bytes
+    written = {step.new.blob for step in steps}
+    limit_bytes = workspace.store.budget.limit_bytes
     for file, (old, _, _) in zip(batch.files, steps, strict=True):
         omitted = old.omitted or ("budget" if 0 < limit_bytes < (old.size or 0) else None)
         if omitted == "secret" and batch.cause in _MERGING_CAUSES and _is_tracked(tree, old.path):

@@ -21,7 +21,8 @@ _ADDED_PROMPT = "# AGENTS.md instructions for "
 
 def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
     """Yield one item per turn. The thread is named by session ID, so a re-import adds only new turns."""
-    session, history = _Session(), []
+    session = _Session()
+    history = []
     for record in json_records.read_values(path, options.encoding, ("messages", "items")):
         if isinstance(record, Skip):
             yield record

@@ -55,8 +55,10 @@ def _read_tree(where: str, conversation: dict[str, Any], source: str) -> Iterato
 
 def _read_message(where: str, message: dict[str, Any], source: str) -> Iterator[ChatTurn | Entry]:
     role = str(get_object(message, "author").get("role", message.get("role", "unknown"))).strip().lower()
-    content, metadata = get_object(message, "content"), get_object(message, "metadata")
-    kind, parts = content.get("content_type"), get_first(content, "parts", "text")
+    content = get_object(message, "content")
+    metadata = get_object(message, "metadata")
+    kind = content.get("content_type")
+    parts = get_first(content, "parts", "text")
     text = _CITATION.sub("", _NAME.sub(r"\1", turns.join_text(parts)))
     if kind == "user_editable_context" or metadata.get("user_context_message_data"):
         # Every conversation repeats the custom instructions. Omit their date so that they can be deduplicated.

@@ -57,11 +57,9 @@ def _read_text(path: Path, options: ReadOptions) -> Iterator[ChatTurn | Entry]:
             if turn:
                 turn.text = "\n".join(lines)
                 yield turn
-            turn, lines, chars = (
-                ChatTurn(f"line {number}", match["speaker"], "", match["time"]),
-                [match["said"] or ""],
-                0,
-            )
+            turn = ChatTurn(f"line {number}", match["speaker"], "", match["time"])
+            lines = [match["said"] or ""]
+            chars = 0
         elif turn is None and line.strip():
             yield Skip(f"line {number}", "text before the first turn: a turn begins with `Speaker: `")
         elif chars <= limits.CONTENT_BYTES_MAX:  # a longer turn is rejected anyway
@@ -107,7 +105,8 @@ def _read_messages(messages: Iterable[tuple[str, Any]]) -> Iterator[ChatTurn | E
 def _read_message(where: str, value: Any) -> ChatTurn | Skip:
     if not isinstance(value, dict):
         return Skip(where, "not a JSON object")
-    speaker, content = get_first(value, *json_keys.SPEAKERS), get_first(value, *json_keys.UTTERANCES)
+    speaker = get_first(value, *json_keys.SPEAKERS)
+    content = get_first(value, *json_keys.UTTERANCES)
     if isinstance(speaker, dict):
         speaker = get_first(speaker, "name", "role")
     if not isinstance(speaker, str):

@@ -84,7 +84,8 @@ def get_original_id(entry: Item | Skip) -> int | float | str | None:
 
 def open_file(path: Path) -> apsw.Connection:
     """Open the database read-only. The caller must close it."""
-    uri, flags = f"{path.absolute().as_uri()}?mode=ro", apsw.SQLITE_OPEN_READONLY | apsw.SQLITE_OPEN_URI
+    uri = f"{path.absolute().as_uri()}?mode=ro"
+    flags = apsw.SQLITE_OPEN_READONLY | apsw.SQLITE_OPEN_URI
     try:
         # Avoid creating a write-ahead log next to a database that has none.
         idle = None if Path(f"{path}-wal").exists() else open_if_idle(path)
@@ -205,7 +206,8 @@ def _build_item(where: str, largest: int, values: dict[str, Value], name: str, d
         return Skip(where, f"a column has {largest} bytes, more than {limits.CONTENT_BYTES_MAX}")
     if (reason := _find_skip_reason(row)) is not None:
         return Skip(where, reason, loss=all(row[flag] in {None, "", "0"} for flag in _FLAGS))
-    meta, (valid_from, valid_until) = _build_meta(row), _parse_validity(row)
+    meta = _build_meta(row)
+    valid_from, valid_until = _parse_validity(row)
     if duplicate_ids:
         meta["cortex4"]["duplicate_ids"] = duplicate_ids[:DUPLICATE_IDS_MAX]
     return check_item(
@@ -236,7 +238,8 @@ def _find_skip_reason(row: _Row) -> str | None:
 
 
 def _parse_validity(row: _Row) -> tuple[str | None, str | None]:
-    start, end = parse_time(row["valid_from"]) or parse_time(row["created_at"]), parse_time(row["valid_until"])
+    start = parse_time(row["valid_from"]) or parse_time(row["created_at"])
+    end = parse_time(row["valid_until"])
     if end is not None and end == start:
         end = end.replace(".000000Z", ".000001Z")  # the fact was stored and deprecated in the same second
     return start, end

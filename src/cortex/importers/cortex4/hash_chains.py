@@ -100,7 +100,8 @@ def check(connection: apsw.Connection) -> list[ChainFinding]:
 
 def check_votes(rows: Iterable[_Row], *, from_start: bool) -> Iterator[tuple[int, str]]:
     """Yield the index and problem of each bad `vote_ledger` row. The rows may start mid-chain."""
-    walk, log = _Walk(from_start=from_start), next(log for log in _LOGS if log.table == "vote_ledger")
+    walk = _Walk(from_start=from_start)
+    log = next(log for log in _LOGS if log.table == "vote_ledger")
     return ((index, why) for index, row in enumerate(rows) if (why := _check_row(walk, log, 0, row)))
 
 
@@ -183,7 +184,8 @@ def _check_row(walk: _Walk, log: _Log, largest: int, row: _Row) -> str:
     if why:
         walk.bad += 1
         if walk.first_bad is None:
-            walk.first_bad, walk.why = f"row {sanitize_label(_to_text(row['id']))}", why
+            walk.first_bad = f"row {sanitize_label(_to_text(row['id']))}"
+            walk.why = why
     return why
 
 
@@ -265,16 +267,19 @@ def _check_roots(connection: apsw.Connection, log: _Log, columns: set[str], chai
 
 def _check_root(connection: apsw.Connection, log: _Log, row: _Row, remaining: int) -> tuple[int, str]:
     """Verify one Merkle root. Return the number of rows read and the problem ("" if the root is valid)."""
-    first, last = row[f"{log.prefix}_start_id"], row[f"{log.prefix}_end_id"]
+    first = row[f"{log.prefix}_start_id"]
+    last = row[f"{log.prefix}_end_id"]
     if not isinstance(first, int) or not isinstance(last, int) or first > last:
         return 0, "it has no valid range of rows"
     tenant = _to_text(row.get("tenant_id"), _EVERY_TENANT)
-    all_tenants, one_tenant = _Tree(), _Tree()
+    all_tenants = _Tree()
+    one_tenant = _Tree()
     for stored, of_tenant in _read_leaves(connection, log.table, (first, last), remaining):
         all_tenants.add(stored)
         if of_tenant == tenant:
             one_tenant.add(stored)
-    stored_root, count = _to_text(row["root_hash"]), row.get(f"{log.prefix}_count")
+    stored_root = _to_text(row["root_hash"])
+    count = row.get(f"{log.prefix}_count")
     # Some versions computed roots over all tenants, and others over a single tenant.
     trees = [tree for tree in (all_tenants, one_tenant) if tree.leaves and tree.compute_root() == stored_root]
     if not trees:

@@ -123,7 +123,8 @@ def read(path: Path) -> OldTrust:
     Raises Invalid if it is not a CORTEX 4 database, and Corrupt if it is damaged.
     """
     files.check_size(path)
-    connection, reached = None, "its schema"
+    connection = None
+    reached = "its schema"
     try:
         connection = cortex4_facts.open_file(path)
         # Read all tables from one snapshot, in case another process is writing.
@@ -219,7 +220,8 @@ def _read_votes(connection: apsw.Connection, reading: _ReadState, table: str) ->
     needed = {fact_column, agent_column, vote_column}
     wanted = tuple(column for column in columns if column)
     for where, row in _read_rows(connection, reading, table, wanted, needed, IMPORT_OLD_VOTES_MAX):
-        fact, vote = _parse_fact_id(row[fact_column]), _VOTES.get((row[vote_column] or "").strip())
+        fact = _parse_fact_id(row[fact_column])
+        vote = _VOTES.get((row[vote_column] or "").strip())
         old_agent = (row[agent_column] or "").strip()
         if fact is None or not old_agent:
             reading.skip(where, f"the vote has no {'agent' if fact is not None else 'fact'}")
@@ -232,7 +234,8 @@ def _read_votes(connection: apsw.Connection, reading: _ReadState, table: str) ->
         if agent is None:
             reading.skip(where, f"its agent exceeds the limit of {IMPORT_OLD_AGENTS_MAX} agents")
             continue
-        at, reason = cortex4_facts.parse_time(row.get(at_column)), _sanitize_reason(row.get(reason_column))
+        at = cortex4_facts.parse_time(row.get(at_column))
+        reason = _sanitize_reason(row.get(reason_column))
         _record_ballot(reading, _Ballot(fact, agent, vote, at, reason, table, where))
 
 

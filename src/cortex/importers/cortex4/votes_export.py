@@ -60,7 +60,8 @@ def read_log(path: Path) -> EarlierVotesLog | None:
 
 def find_faults(log: EarlierVotesLog) -> Iterator[tuple[str, str, str]]:
     """Yield the code, location and description of each problem."""
-    summary, votes = log.export, log.votes
+    summary = log.export
+    votes = log.votes
     rows = (
         {name: part.encode() if isinstance(part, str) else part for name, part in msgspec.structs.asdict(vote).items()}
         for vote in votes

@@ -15,7 +15,8 @@ PACKED_REFS_BYTES_MAX = 64 << 20
 GIT_OUTPUT_SECONDS = 10
 
 USUAL_DEFAULTS = ("main", "master", "trunk")
-_BRANCHES, _REMOTES = "refs/heads/", "refs/remotes/"
+_BRANCHES = "refs/heads/"
+_REMOTES = "refs/remotes/"
 # The files that exist while git has not finished changing the working tree.
 _UNFINISHED = {
     "rebase-merge": "a rebase",

@@ -17,7 +17,8 @@ STAMPS_VERSION = 1
 _MISSING = 1
 _SECOND_NS = 10**9
 # Two writes within one tick of a file system's clock get the same time. FAT and HFS+ store whole seconds.
-_TICK_NS, _COARSE_TICK_NS = 20 * 10**6, 2 * _SECOND_NS
+_TICK_NS = 20 * 10**6
+_COARSE_TICK_NS = 2 * _SECOND_NS
 _RULE_ENDINGS = (b".md", b".mdc", b".org", b".rst", b".adoc", b".asciidoc", b".txt", b"hints", b"guidelines")
 # The files that editors and SQLite create and delete all the time.
 _SCRATCH_ENDINGS = (b"~", b".swp", b".swx", b".tmp", b"-wal", b"-shm", b".ds_store")

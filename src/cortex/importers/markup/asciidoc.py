@@ -86,7 +86,8 @@ class _Parser:
             else:
                 depth += 1
                 if not (applies or hidden_depth):
-                    hidden_depth, hidden_from = depth, number
+                    hidden_depth = depth
+                    hidden_from = number
         if hidden_depth:
             self._outline.skip(hidden_from, len(self._lines), "a condition is not closed: add endif::[]", loss=True)
 
@@ -178,7 +179,8 @@ class _Parser:
         self._outline.add_text(number)
 
     def _set_attribute(self, attribute: re.Match[str]) -> None:
-        name, value = attribute[2].lower(), attribute[4] or ""
+        name = attribute[2].lower()
+        value = attribute[4] or ""
         while value.endswith(" \\"):
             value = value[:-1] + next(self._unread, (0, ""))[1].strip()
         value = self._substitute(value)
@@ -212,7 +214,8 @@ def _convert_span(span: re.Match[str]) -> str:
         return re.sub(r"^`pass:\w*+\[(.+)\]`$", r"`\1`", span["code"])
     if span["target"] is None:
         return span["title"] or span["id"] or span["styled"] or ""
-    target, label = span["target"], span["label"].removesuffix("^")
+    target = span["target"]
+    label = span["label"].removesuffix("^")
     match span["macro"]:
         case "image" | "icon" | "anchor":
             return ""

@@ -242,7 +242,8 @@ def _remove_furniture(parent: Element, navigation_lines: list[int], *, in_conten
                 if child_size:
                     navigation_lines.append(child.line)
                 continue
-            size, linked = size + child_size, linked + child_linked
+            size = size + child_size
+            linked = linked + child_linked
         remaining.append(child)
     parent.children = remaining
     return size, size if parent.tag == "a" and parent.get("href") else linked
@@ -361,7 +362,8 @@ class _Writer:
 
     def _write_item(self, item: Element, bullet: str) -> None:
         self.end_line()
-        self._line, self._bullet = item.line, bullet
+        self._line = item.line
+        self._bullet = bullet
         self._list_depth += 1
         self.write_children(item)
         self.end_line()
@@ -401,7 +403,8 @@ def _format_inline(element: Element) -> str:
     if _is_checkbox(element):
         return "[x] " if "checked" in element.attributes or element.has_class("checkbox-on") else "[ ] "
     text = "".join(child if isinstance(child, str) else _format_inline(child) for child in element.children)
-    label, target = text.strip(), element.get("href")
+    label = text.strip()
+    target = element.get("href")
     if element.tag in _BLOCKS or element.tag == "br":
         return f" {text} "
     if not label:

@@ -55,7 +55,8 @@ def read_outline(path: Path, name: str, options: ReadOptions) -> NoteOutline:
 
 def find_blocks(lines: Sequence[str]) -> dict[str, str]:
     """Map the id of each block that has one to the block's first line."""
-    blocks, text = {}, ""
+    blocks = {}
+    text = ""
     for line in lines:
         if start := _BLOCK_START.match(line):
             text = line[start.end() :].lstrip("# ").rstrip()
@@ -92,7 +93,8 @@ def _parse_markdown(written: list[str]) -> NoteOutline:
     lines, numbers, skips = hidden_text.remove_hidden(written, set(_find_code(written)))
     outline.remarks += skips
     code = set(_find_code(lines))
-    is_top, indent = True, ""
+    is_top = True
+    indent = ""
     for index, (number, line) in enumerate(zip(numbers, lines, strict=True)):
         prop = _PROPERTY.fullmatch(line)
         indent = "" if line.startswith("-") else indent
@@ -117,12 +119,15 @@ def _parse_markdown(written: list[str]) -> NoteOutline:
 def _clear_hidden_blocks(lines: list[str]) -> None:
     """Blank out time logs, queries and comments."""
     code = set(_find_code(lines))
-    start, closer = 0, ""
+    start = 0
+    closer = ""
     for index, line in enumerate(lines):
         if index not in code and (hidden := _HIDDEN.fullmatch(line)):
-            start, closer = index, f"#+END_{hidden[1].upper()}" if hidden[1] else ":END:"
+            start = index
+            closer = f"#+END_{hidden[1].upper()}" if hidden[1] else ":END:"
         elif closer and line.strip().upper() == closer:
-            lines[start : index + 1], closer = [""] * (index + 1 - start), ""
+            lines[start : index + 1] = [""] * (index + 1 - start)
+            closer = ""
 
 
 def _remove_single_bullets(outline: NoteOutline) -> None:

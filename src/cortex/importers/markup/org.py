@@ -45,7 +45,8 @@ def parse(lines: list[str], *, all_keywords: bool = False) -> NoteOutline:
 
 class _Parser:
     def __init__(self, lines: list[str], *, all_keywords: bool) -> None:
-        self._lines, self._all_keywords = lines, all_keywords
+        self._lines = lines
+        self._all_keywords = all_keywords
         self._outline = NoteOutline()
         self._is_open = dict.fromkeys(_OPEN_STATES, True) | dict.fromkeys(_CLOSED_STATES, False)
         for keyword in filter(None, map(_KEYWORD.match, lines)):
@@ -98,7 +99,8 @@ class _Parser:
         last_index = {text: index for index, text in enumerate(lowered)}
         index = 0
         while index < len(lines):
-            block, drawer = _BLOCK.match(lines[index]), _DRAWER.fullmatch(lines[index])
+            block = _BLOCK.match(lines[index])
+            drawer = _DRAWER.fullmatch(lines[index])
             kind = (block[1] or block[2]).lower() if block else ""
             closer = ":end:" if drawer else "" if not block else f"#+end_{kind}" if block[1] else "#+end:"
             is_whole = drawer or kind in {"src", "example", *_HIDDEN_BLOCKS}

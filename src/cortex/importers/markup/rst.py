@@ -63,7 +63,8 @@ class _Parser:
         """Read lines that start at line number `first`. `depth` counts the directives around them."""
         index = 0
         while index < len(lines):
-            line, number = lines[index], first + index
+            line = lines[index]
+            number = first + index
             explicit = _EXPLICIT.fullmatch(line) if depth < _DEPTH_MAX else None
             if not depth and (size := self._read_heading(lines[index : index + 3], number)):
                 index += size

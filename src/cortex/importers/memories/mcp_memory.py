@@ -112,13 +112,15 @@ def _read_relation(where: str, rest: dict[str, Any], source: str, dates: DateRea
         if text is None:
             return Skip(where, f"the relation has no `{end}`")
     meta = {"relation": dict(zip(("from", "type", "to"), ends.values(), strict=True))}
-    content, record_id = " ".join(map(str, ends.values())), record_ids.read_id(rest.get("id"))
+    content = " ".join(map(str, ends.values()))
+    record_id = record_ids.read_id(rest.get("id"))
     return _build_item(rest, dates, content=content, where=where, source=source, meta=meta, record_id=record_id)
 
 
 def _build_item(rest: dict[str, Any], dates: DateReader, *, meta: dict[str, Any], **fields: Any) -> Item | Skip:
     since, until = (dates.read_if_possible(next(filter(None, map(rest.get, keys)), None)) for keys in (_SINCE, _UNTIL))
-    text, qualifiers = fields.pop("content"), record_roles.read_qualifiers(rest)
+    text = fields.pop("content")
+    qualifiers = record_roles.read_qualifiers(rest)
     content = qualifiers.add_to("", text)
     if find_deletion(rest) or (until and until <= (since or times.now())):
         over: dict[str, Any] = {"record_id": fields.get("record_id"), "owner": (fields.get("group"), qualifiers.person)}

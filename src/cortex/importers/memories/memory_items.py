@@ -42,7 +42,8 @@ def build_memory(
     content = qualifiers.add_to("", text) if text and text.strip() else text
 
     def skip_ended(reason: str) -> DeletedRecord:
-        texts, owner = (content or "", text or ""), (None, qualifiers.person)
+        texts = (content or "", text or "")
+        owner = (None, qualifiers.person)
         return DeletedRecord(record.where, reason, loss=False, record_id=record_id, texts=texts, owner=owner)
 
     if _is_deleted(rest, state):

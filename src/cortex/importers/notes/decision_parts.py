@@ -104,15 +104,19 @@ class _RecordReader:
     """Reads the section at `owner` as one decision. If it `is_whole` document, the text above it belongs to it."""
 
     def __init__(self, outline: NoteOutline, owner: int, children: Sequence[int], *, is_whole: bool) -> None:
-        self._outline, self._owner, self._is_whole = outline, owner, is_whole
+        self._outline = outline
+        self._owner = owner
+        self._is_whole = is_whole
         self._roles = {index: _find_role(outline.sections[index]) for index in children}
         self._values = {"status": "", "date": ""}
         self._status_date = ""
         self._used_lines: set[int] = set()
 
     def read(self, properties: Sequence[Property]) -> DecisionRecord | None:
-        all_sections, roles = self._outline.sections, self._roles
-        decided, reasons = self._select("decision"), self._select("reason")
+        all_sections = self._outline.sections
+        roles = self._roles
+        decided = self._select("decision")
+        reasons = self._select("reason")
         own = list(dict.fromkeys((0, self._owner) if self._is_whole else (self._owner,)))
         title = ""
         if not self._owner and decided and not roles[1]:  # the title is a heading next to "Decision"
@@ -130,7 +134,9 @@ class _RecordReader:
             self._outline.lines[index] = ""
         main = (decided or own[::-1])[0]
         if len(decided) > 1:  # "Decision: use X" and "Decision: drop Y" are separate decisions
-            decided, reasons, main = [], [], own[-1]
+            decided = []
+            reasons = []
+            main = own[-1]
         return DecisionRecord(
             main=main,
             joined=[index for index in (*reasons, *own, *fields) if index != main],
@@ -176,7 +182,8 @@ class _RecordReader:
             if len(line) > _LINE_CHARS_MAX or index in self._used_lines or self._read_table(index, section.end):
                 continue
             if (name := _FIELD_NAME().fullmatch(line)) and not expected:
-                expected, label = "status" if name["status"] else "date", [index]
+                expected = "status" if name["status"] else "date"
+                label = [index]
                 continue
             fields = [_FIELD().fullmatch(part) for part in _NEXT_FIELD().split(line)]
             pairs = [("status" if each["status"] else "date", each["value"]) for each in fields if each]
@@ -184,7 +191,8 @@ class _RecordReader:
             pairs = pairs or ([(expected or role, line)] if expected or is_history else [])
             if sum(self._set_value(*pair) for pair in pairs) == len(fields):
                 self._used_lines.update((*label, index))
-            expected, label = "", []
+            expected = ""
+            label = []
         self._remove_emptied_table(filled)
 
     def _read_table(self, index: int, end: int) -> bool:

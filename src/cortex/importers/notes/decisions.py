@@ -142,7 +142,8 @@ def _find_owner_section(path: tuple[Heading, ...]) -> tuple[Heading, ...]:
 
 def _find_property_statuses(properties: Iterable[Property]) -> Iterator[tuple[int, str]]:
     for prop in properties:
-        name, value = _normalize(re.sub(r"By$", " by", prop.name)), _normalize(format_value(prop.value))
+        name = _normalize(re.sub(r"By$", " by", prop.name))
+        value = _normalize(format_value(prop.value))
         if _STATUS_HEADING().fullmatch(name):
             yield prop.line, value
         elif name == "title":
@@ -197,7 +198,8 @@ def _find_table_status(rows: Sequence[str]) -> str | None:
     """Return the status from a table with a single row. A longer table lists other decisions."""
     if len(rows) < 3 or "|" not in rows[1] or rows[1].strip("|:- ") or "|" in "".join(rows[3:]):
         return None
-    header, cells = rows[0].split("|"), rows[2].split("|")
+    header = rows[0].split("|")
+    cells = rows[2].split("|")
     if any(map(_read_status, header)):
         return None
     return next((cell for name, cell in zip(header, cells, strict=False) if _STATUS_HEADING().fullmatch(name)), None)

@@ -27,7 +27,8 @@ EXPORTED_BYTES_MAX = 4 * limits.IMPORT_MARKDOWN_BYTES_MAX
 # The fields that are compared together, in the order of their checksums.
 FIELD_GROUPS = (("content",), ("tags",), tuple(name for name in FACT_FIELDS if name not in {"content", "tags"}))
 
-_HEADER_START, _DETAILS_START = "<!-- cortex export ", "<!-- cortex details"
+_HEADER_START = "<!-- cortex export "
+_DETAILS_START = "<!-- cortex details"
 _HEADER = re.compile(rf"^{_HEADER_START}(\{{.*\}}) -->[ \t]*$", re.MULTILINE)
 _HELP = "<!-- Edit or add list items and keep the comments. `cortex import` of this folder applies the changes. -->"
 _MARK = re.compile(r" ?<!-- id:([0-9a-f-]{36})(?: tags:([^<>]*?))? ?-->")

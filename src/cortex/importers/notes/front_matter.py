@@ -31,7 +31,8 @@ _COMMENT = re.compile(r"(?:^|(?<=\s))#+ .*", re.MULTILINE)
 # YAML reads `#tag` as a comment and `[[Note]]` as a nested list. Mask both with private-use characters.
 _TAG_OR_LINK = re.compile(r"#(?=[^\s#])|\[\[[^\[\]\n]*+\]\]")
 _STAND_INS = "\U0010fff0\U0010fff1\U0010fff2\U0010fff3"
-_MASK, _UNMASK = str.maketrans("#[],", _STAND_INS), str.maketrans(_STAND_INS, "#[],")
+_MASK = str.maketrans("#[],", _STAND_INS)
+_UNMASK = str.maketrans(_STAND_INS, "#[],")
 _PLAIN_VALUES: dict[str, Value] = {"true": True, "false": False, "null": "", "~": ""}
 
 

@@ -77,13 +77,19 @@ def _find_generated_blocks(lines: Sequence[str], code: Collection[int]) -> Itera
         line = written.strip().lower()
         if not line.startswith("<") or index in code or len(line) > _MARK_CHARS_MAX:
             continue
-        name, starts, ends = "", False, False
+        name = ""
+        starts = False
+        ends = False
         if tag := _TOOL_TAG().match(line):
-            name, starts, ends = tag[2], not tag[1], line.endswith(f"</{tag[2]}>")
+            name = tag[2]
+            starts = not tag[1]
+            ends = line.endswith(f"</{tag[2]}>")
         elif (mark := _MARK().fullmatch(line)) and (edge := _parse_marker(mark[1])):
             below = "".join(lines[index + 1 : index + 2]).strip().lower()[:_MARK_CHARS_MAX]
             warning = below if below.startswith("<!--") else ""
-            name, starts, ends = edge[0], edge[1] and bool(_GENERATED().search(f"{line} {warning}")), not edge[1]
+            name = edge[0]
+            starts = edge[1] and bool(_GENERATED().search(f"{line} {warning}"))
+            ends = not edge[1]
         if starts:
             opened[name] = index
         if ends and name in opened:
@@ -103,7 +109,8 @@ class _CommentRemover:
     """Removes HTML comments from lines in place, and in an Obsidian vault also `%%comments%%`."""
 
     def __init__(self, lines: list[str], code: Collection[int], *, vault: bool) -> None:
-        self._lines, self._code = lines, code
+        self._lines = lines
+        self._code = code
         self._closers = {"<!--": "-->", **({"%%": "%%"} if vault else {})}
         # The last line with each closer. This avoids searching to the end of the file for every unclosed comment.
         self._last = {
@@ -122,7 +129,10 @@ class _CommentRemover:
                 yield from self._clean_line(index)
 
     def _clean_line(self, index: int) -> Iterator[Skip]:
-        line, pieces, start, position = self._lines[index], [], 0, 0
+        line = self._lines[index]
+        pieces = []
+        start = 0
+        position = 0
         last: int | None = None
         while token := _TOKEN().search(line, position):
             position = token.end()
@@ -133,7 +143,8 @@ class _CommentRemover:
                 continue
             pieces.append(line[start : token.start()])
             if (end := line.find(closer, position)) >= 0:
-                last, start = index, end + len(closer)
+                last = index
+                start = end + len(closer)
                 position = start + (line[start : start + 1] == " " and pieces[-1][-1:] in {"", " "})
                 start = position
                 continue

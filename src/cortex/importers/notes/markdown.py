@@ -137,7 +137,8 @@ def filter_decisions(entries: Iterable[Entry]) -> Iterator[Entry]:
 
 def read_ended_status(path: Path) -> str | None:
     """Return the status of a decision record that is no longer in force, or None for any other document."""
-    name, options = path.as_posix(), ReadOptions()
+    name = path.as_posix()
+    options = ReadOptions()
     ended = _Note(path, name, options, None, read_outline(path, name, options)).ended.get(())
     return ended.status if ended else None
 
@@ -155,9 +156,12 @@ class _Note:
         *,
         is_former: bool = False,
     ) -> None:
-        self._name, self._vault = name, form in {"obsidian", "logseq"}
+        self._name = name
+        self._vault = form in {"obsidian", "logseq"}
         self._outline = outline
-        self._lines, self._sections, self._code = outline.lines, outline.sections, outline.code
+        self._lines = outline.lines
+        self._sections = outline.sections
+        self._code = outline.code
         self._front = NoteProperties(outline.properties)
         self._prose = outline.list_prose()
         # Static site generators also use permalinks, but theirs begin with a slash.
@@ -250,7 +254,8 @@ class _Note:
         ]
         optional = set(record.optional)
         for index in dict.fromkeys((*inside, *record.joined, *record.optional)):
-            section, first = self._sections[index], [part for part in parts[index][:1] if not part.suffix]
+            section = self._sections[index]
+            first = [part for part in parts[index][:1] if not part.suffix]
             if self._record_of[index] is not record or self._find_ended_section(index) is not None:
                 continue
             heading = "" if index in record.unlabelled else section.path[-1].text
@@ -274,7 +279,8 @@ class _Note:
         has_children = any(len(each.path) > len(section.path) for each in self._sections[index + 1 : index + 2])
         is_import = len(parts) == 1 and all(map(_FILE_IMPORT.fullmatch, parts[0].body.split() or [""]))
         if is_import and (has_children or not section.path):
-            parts, is_absorbed = [], True
+            parts = []
+            is_absorbed = True
         is_absorbed = is_absorbed or index in self._withheld_sections
         is_statement = not (is_absorbed or section.details.has_include) and (not has_children or section.details.type)
         if not parts and is_statement and self._has_own_label(section.path):
@@ -356,7 +362,8 @@ class _Note:
         return " > ".join(filter(None, names))
 
     def _build_item(self, index: int, part: _Part, tags: list[str]) -> Item:
-        section, record = self._sections[index], self._record_of.get(index)
+        section = self._sections[index]
+        record = self._record_of.get(index)
         headings = [heading.text for heading in section.path if heading.is_shown]
         anchor = f"{self._name}#{sections.format_anchor(section.path)}"
         key = anchor + part.suffix + ("~rest" if anchor + part.suffix in self._withheld_keys else "")
@@ -370,7 +377,8 @@ class _Note:
         date = section.details.date or self._outline.date
         if record is not None:
             fields = [Property("status", record.status, 1), Property("date", record.date, 1)]
-            properties, date = properties | NoteProperties(fields).meta, record.date or date
+            properties = properties | NoteProperties(fields).meta
+            date = record.date or date
             label = f"[{record.caveat}] {label}".strip() if record.caveat else label
         optional = {"front_matter": properties, "relations": relations, "tags": tags}
         line = self._outline.locate(part.line if part.suffix else section.line or part.line)

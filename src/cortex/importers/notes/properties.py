@@ -51,7 +51,8 @@ class NoteProperties:
                 self.safe.append(prop)
                 size = len(msgspec.json.encode(prop))
                 if size <= room and prop.name not in self.meta:
-                    self.meta[prop.name], room = prop.value, room - size
+                    self.meta[prop.name] = prop.value
+                    room = room - size
         self._by_name = {name.lower(): value for name, value in self.meta.items()}
         title = self.get_text("title") or self.get_text("name")
         self.title = " ".join(title.split()) if len(title) <= _TITLE_CHARS_MAX else ""
@@ -72,7 +73,8 @@ class NoteProperties:
                 yield format_property(prop)
 
     def _has_other_use(self, prop: Property) -> bool:
-        name, text = prop.name.lower(), format_value(prop.value)
+        name = prop.name.lower()
+        text = format_value(prop.value)
         if name in {"type", "metadata"}:
             kind = prop.value.get("type", "") if isinstance(prop.value, dict) else text
             return format_value(kind).lower() in _PLAIN_TYPES

@@ -86,7 +86,9 @@ def find_sections(lines: list[str]) -> tuple[list[NoteSection], set[int]]:
         path = extend_path(path, int(token.tag[1]), strip_markup(written), taken)
         # The heading path drops link targets and truncates long headings. Keep such headings in the body too.
         in_body = "](" in written or len(written) > HEADING_CHARS_MAX
-        line, start, blocks = token.map[0] + 1, token.map[0 if in_body else 1], []
+        line = token.map[0] + 1
+        start = token.map[0 if in_body else 1]
+        blocks = []
     return [*sections, NoteSection(path, line, start, blocks, len(lines))], code
 
 
@@ -114,7 +116,8 @@ def split_body(section: NoteSection, lines: list[str]) -> Iterator[tuple[int, st
             piece_size = len(piece.encode("utf-8", "replace")) + 1
             if pending and size + piece_size > IMPORT_SECTION_BYTES_MAX:
                 yield from _join_blocks(first, pending)
-                pending, size = [], 0
+                pending = []
+                size = 0
             first = first if pending else start + offset + 1
             pending.append(piece)
             size += piece_size

@@ -42,7 +42,8 @@ def find_superseded(paths: Mapping[str, Path], options: ReadOptions) -> dict[str
 
 def _read_predecessors(path: Path, options: ReadOptions) -> Iterator[int]:
     outline = markdown.read_outline(path, path.name, options)
-    properties, prose = outline.properties, outline.list_prose()
+    properties = outline.properties
+    prose = outline.list_prose()
     if decisions.was_in_force(properties, outline.sections, prose):
         fields = (f"{each.name}: {front_matter.format_value(each.value)}" for each in properties)
         for line in (*fields, *prose):

@@ -113,7 +113,8 @@ def _read_line(where: str, line: str | None, wrappers: Container[str]) -> Iterat
     if line.lstrip().startswith(_COMMENT):
         yield Skip(where, "a comment or a code fence", loss=False)
         return
-    line, end = replace_lone_surrogates(line.rstrip(" \t,")), 0
+    line = replace_lone_surrogates(line.rstrip(" \t,"))
+    end = 0
     # Appending to a file without a final newline puts two objects on one line.
     while start := _NOT_BLANK.search(line, end):
         try:
@@ -175,7 +176,9 @@ class JsonStream:
             yield Record(f"line {self.line}, {f'{group} ' if group else ''}item {number}", self._read_value(), group)
 
     def read_object(self, wrappers: Container[str]) -> Iterator[Record]:
-        where, pairs, group = f"line {self.line}", [], None
+        where = f"line {self.line}"
+        pairs = []
+        group = None
         for _ in self._iterate_members("{", "}"):
             key = str(self._read_value())
             self._expect(":")
@@ -229,5 +232,6 @@ class JsonStream:
             raise ValueError(f"one JSON value has more than {self._max_chars} characters")
         more = self._read(min(max(_CHUNK_CHARS, buffered), self._max_chars + 1 - buffered))
         if more:
-            self._text, self._at = self._text[self._at :] + more, 0
+            self._text = self._text[self._at :] + more
+            self._at = 0
         return bool(more)

@@ -259,7 +259,9 @@ class _ItemBuilder:
         if not (is_listed or layout.has_own_text):
             hidden = [] if layout.id is None or self._may_be_data(layout.id, title) else [layout.id]
             if described := record_roles.describe_record(values, self._columns, is_titled=bool(title), hidden=hidden):
-                text, shown, subject = described[0], [*shown, *described[1]], title
+                text = described[0]
+                shown = [*shown, *described[1]]
+                subject = title
         content = qualifiers.add_to(title, text) if title or text else ""
         for name, explanation in record_roles.read_explanations(unused, self._columns).items():
             if content and name not in shown:
@@ -364,7 +366,8 @@ def _take_content(rest: dict[str, Any], matched: dict[str, list[str]]) -> tuple[
                 rest[name] = "\n".join(lines)
         return "\n".join(rest.pop(name) for name in matched.get(field, ()) if isinstance(rest.get(name), str))
 
-    title, text = take("title"), take("content")
+    title = take("title")
+    text = take("content")
     if not text:
         spare = [name for name in rest if columns.find_field(name) == "content" and isinstance(rest[name], str)]
         text = rest.pop(spare[0]) if spare and "content" not in matched.get("content", ()) else ""

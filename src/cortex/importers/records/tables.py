@@ -51,16 +51,20 @@ def count_known(cells: Sequence[str], options: ReadOptions) -> int:
 
 def find_header(rows: Sequence[list[str]], options: ReadOptions) -> int | None:
     """Return the index of the header row, or None. A note that happens to say "task" is not a header."""
-    best, best_known, widest = None, 0, 0
+    best = None
+    best_known = 0
+    widest = 0
     for number, cells in enumerate(rows):
-        known, width = count_known(cells, options), count_filled(cells)
+        known = count_known(cells, options)
+        width = count_filled(cells)
         better = known >= max(1, best_known) if width > widest else (best is None and known > 1 and 2 * known > width)
         # Once a header is found, a later row replaces it only if that row has more field names.
         settled = best is not None and count_filled(rows[best]) > 1 and known <= best_known
         # If the next row has a field name in the same column, these are type values ("note", "task"), not a header.
         kinds = known == 1 < width and _have_field_names_in_same_column(cells, rows[number + 1 : number + 2])
         if better and not (settled or kinds or any(map(_is_date, cells))):
-            best, best_known = number, known
+            best = number
+            best_known = known
         widest = max(widest, width)
     if best is not None and count_filled(rows[best]) == 1 and all(count_filled(row) > 1 for row in rows[best + 1 :]):
         return best if best + 1 == len(rows) else None  # a title such as "Notes"

@@ -50,7 +50,8 @@ def _read_records(text: str, options: ReadOptions) -> Iterator[Record | Entry]:
         elif ":\xa0" in text:
             problem += " (a colon is followed by a no-break space)"
     except UnicodeEncodeError as error:
-        line, problem = text.count("\n", 0, error.start), "it contains bytes that are invalid in its encoding"
+        line = text.count("\n", 0, error.start)
+        problem = "it contains bytes that are invalid in its encoding"
     except (yaml.YAMLError, RecursionError) as error:
         raise Invalid(sanitize_label(f"not valid YAML: {' '.join(str(error).split())}"), "correct the file") from None
     yield Skip(
@@ -60,7 +61,9 @@ def _read_records(text: str, options: ReadOptions) -> Iterator[Record | Entry]:
 
 def _report_comments(text: str) -> Iterator[Skip]:
     """Yield a skip for each comment. The parser drops comments, so this searches the text between tokens."""
-    start, line, after_plain_text = 0, 1, False
+    start = 0
+    line = 1
+    after_plain_text = False
     for token in yaml.scan(text, _LOADER) if "#" in text else ():
         end = token.start_mark.index
         if getattr(token, "style", None) in {"|", ">"}:
@@ -72,7 +75,9 @@ def _report_comments(text: str) -> Iterator[Skip]:
                 yield Skip(f"line {line}", "YAML treats the text after ` #` as a comment; put the value in quotes")
             else:
                 yield Skip(f"line {line + offset}", "a comment", loss=False)
-        start, line, after_plain_text = token.end_mark.index, token.end_mark.line + 1, getattr(token, "plain", False)
+        start = token.end_mark.index
+        line = token.end_mark.line + 1
+        after_plain_text = getattr(token, "plain", False)
 
 
 def _drop_lines(value: Any) -> Any:
@@ -99,7 +104,8 @@ class _Builder:
         if depth > limits.META_DEPTH_MAX or self._size > self._size_max:
             problem = "it is nested too deeply, or its aliases expand to too much text"
             raise yaml.MarkedYAMLError(problem=problem, problem_mark=event.start_mark)
-        before, mark = self._size, event.start_mark
+        before = self._size
+        mark = event.start_mark
         if isinstance(event, yaml.AliasEvent):
             if event.anchor not in self._anchors:
                 raise yaml.MarkedYAMLError(problem="an alias without an anchor", problem_mark=mark)

@@ -66,7 +66,8 @@ class SourceFiles(ExitStack):
         self.folders: list[SourceFile] = []
         self._on_disk: set[str] = set()
         self._wrapped_names: dict[str, list[str]] = {}
-        self._format, self._options = form, options
+        self._format = form
+        self._options = options
         self._prefixes = cache(partial(document_naming.list_folder_prefixes, context=here))
         self._is_vault = cache(ignore_rules.is_vault)
 
@@ -135,7 +136,8 @@ class SourceFiles(ExitStack):
         def show(path: Path) -> str:
             return escape_name(str(folder.shown / path.relative_to(listing.root)))
 
-        before, web_files = len(self.files), WebFiles(listing.root)
+        before = len(self.files)
+        web_files = WebFiles(listing.root)
         self.passed_over += [
             structs.replace(each, path=show(Path(each.path)), reason=escape_name(each.reason))
             for each in listing.passed_over

@@ -126,7 +126,8 @@ class FolderListing:
         siblings = frozenset(name for name in entries if name.endswith(".json") or file_kinds.is_from_notion(name))
         below = []
         for name in sorted(entries.keys() - {".git"}):
-            path, entry = folder / name, entries[name]
+            path = folder / name
+            entry = entries[name]
             is_folder = entry.is_dir(follow_symlinks=False)
             if ignore_rules.is_ignored(path, rules, is_folder=is_folder):
                 reason: str | None = "ignored by .gitignore"

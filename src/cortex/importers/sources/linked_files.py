@@ -128,7 +128,8 @@ class LinkedFiles:
         """Leave only the rows without a page in a database's file. A page gets the cells that it lacks."""
         path = Path(table.path)
         own = [page for some in pages.values() for page in some if _is_row_folder(Path(page.source.path).parent, path)]
-        database, unused = notion.strip_id(path.stem), {page.source.path: page for page in own}
+        database = notion.strip_id(path.stem)
+        unused = {page.source.path: page for page in own}
         titles = {title for title, some in pages.items() if title and any(page.source.path in unused for page in some)}
         if moved := notion.move_title_first(path, self._options, lambda cell: _simplify(cell) in titles):
             self._write(table, moved)

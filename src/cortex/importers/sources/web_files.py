@@ -38,7 +38,8 @@ class WebFiles:
             return None
         if not self._list_names(path.parent).isdisjoint(path.stem + suffix for suffix in _SOURCE_SUFFIXES):
             return "built from the document with the same name"
-        folder, is_source = self._root, not _MANIFESTS.isdisjoint(self._list_names(self._root))
+        folder = self._root
+        is_source = not _MANIFESTS.isdisjoint(self._list_names(self._root))
         for name in path.relative_to(self._root).parts[:-1]:
             if name.endswith("_files") and f"{name.removesuffix('_files')}.html" in self._list_names(folder):
                 return "a part of a saved web page"

@@ -42,7 +42,9 @@ class TranscriptMessage(NamedTuple):
 
 
 def find_message(line: Mapping[str, Any]) -> TranscriptMessage | None:
-    message, payload, kind = line.get("message"), line.get("payload"), str(line.get("type", line.get("role")))
+    message = line.get("message")
+    payload = line.get("payload")
+    kind = str(line.get("type", line.get("role")))
     if isinstance(payload, Mapping):
         return _find_codex_message(payload)
     if isinstance(attachment := line.get("attachment"), Mapping) and attachment.get("type") == "queued_command":

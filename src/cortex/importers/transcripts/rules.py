@@ -342,7 +342,8 @@ def _blank_quotation(match: re.Match[str]) -> str:
 
 
 def _remove_blocks(prompt: str) -> str:
-    parts, start = [], 0
+    parts = []
+    start = 0
     unclosed: set[str] = set()  # avoids searching twice for a missing closing tag
     for match in _BLOCK_START().finditer(prompt):
         closing = f"</{match[1]}>" if match[1] else match[0].replace("<!--", "-->")

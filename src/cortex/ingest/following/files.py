@@ -122,7 +122,8 @@ async def import_rules(run: SourceRun) -> ImportReport:
 async def _import_rules(run: SourceRun, view: DiskView) -> ImportReport:
     discovered, skipped = await asyncio.to_thread(_discover_rules, run, view)
     discovered = destinations.select_importable(run, discovered, skipped)
-    target, reports = _ChangedFiles(run, view), []
+    target = _ChangedFiles(run, view)
+    reports = []
     target.included = {str(view.locate(each.path)) for each in discovered if each.imported_by}
     get_batch_key = attrgetter("format", "is_private")
     for (form, is_private), group in itertools.groupby(sorted(discovered, key=get_batch_key), get_batch_key):
@@ -143,7 +144,8 @@ class _ChangedFiles:
         self._view = view
         self._endings: list[FileImported] = []
         self.included: Collection[str] = ()
-        self._run, self._source = run, run.source
+        self._run = run
+        self._source = run.source
         self._seen: set[str] = set()
         self._is_shared: bool | None = None
         # A file that is followed more specifically is imported with that source's options.
@@ -163,7 +165,8 @@ class _ChangedFiles:
             return []
         if not before.version:  # see `_must_read_all`
             return []
-        edited, known = run.stamps.list_edited(before) or [], {file.path for file in run.state.files.values()}
+        edited = run.stamps.list_edited(before) or []
+        known = {file.path for file in run.state.files.values()}
         if not 0 < len(edited) <= _STEP_FILES or not all(path in known and stands_alone(Path(path)) for path in edited):
             return []
         self._seen.update(run.state.files)
@@ -171,7 +174,8 @@ class _ChangedFiles:
 
     async def import_changes(self, request: ImportFiles) -> ImportReport:
         def adapt(target: ImportTarget, naming: NamingContext) -> tuple[ImportTarget, NamingContext]:
-            self._target, self._request = target, request
+            self._target = target
+            self._request = request
             IMPORT_ADAPTER.set(None)  # the dry runs that compare versions are ordinary imports
             return self, self._view.adapt_naming(build_naming(self._source, shared=bool(naming.whose)))
 
@@ -295,7 +299,8 @@ class _ChangedFiles:
         return {file.name for file in listed if any(map(is_root, Path(self._view.show(file.path)).parents))}
 
     def _has_changed(self, file: SourceFile) -> bool:
-        before, stamp = self._run.state.files.get(file.name), self._stamp(file)
+        before = self._run.state.files.get(file.name)
+        stamp = self._stamp(file)
         if before is None or bool(before.is_private) != self._request.private:
             return True
         return stamp == UNSETTLED or (before.stamp, before.format, before.path) != (
@@ -309,7 +314,8 @@ class _ChangedFiles:
         return self._view.stamp(file.path) if escape_name(file.path) == file.shown else UNSETTLED
 
     async def _import_step(self, step: Sequence[SourceFile]) -> dict[str, FileImported]:
-        run, known = self._run, self._run.state.files
+        run = self._run
+        known = self._run.state.files
         stamps = {file.name: self._stamp(file) for file in step}
         refused = await asyncio.to_thread(self._find_exports, step) if self._source.repository else {}
         allowed = [file for file in step if file.name not in refused]
@@ -361,7 +367,8 @@ class _ChangedFiles:
 
         A repository's documents are read from copies, because a checkout may replace them at any moment.
         """
-        run, known = self._run, self._run.state.files
+        run = self._run
+        known = self._run.state.files
         with ExitStack() as stack:
             copies = list(allowed)
             if self._source.repository and not (run.is_requested or self._view.commit):
@@ -402,7 +409,8 @@ def stands_alone(path: Path) -> bool:
 
 def _copy_documents(listed: Sequence[SourceFile], folder: Path) -> list[SourceFile]:
     """Copy the documents among the files, and wait until a checkout that wrote them would have moved HEAD."""
-    copies, newest = list(listed), 0.0
+    copies = list(listed)
+    newest = 0.0
     for number, file in enumerate(listed):
         path = Path(file.path)
         is_document = file.format in markdown.FORMATS if file.format else folders.is_document(path.name)
@@ -429,7 +437,8 @@ def build_naming(source: FollowedSource, *, shared: bool) -> NamingContext:
 
 def is_export(file: SourceFile, request: ImportFiles) -> bool:
     """Check whether a file restores facts by their ids. Only such facts can have pins and review decisions."""
-    path, options = Path(file.path), request.read_options()
+    path = Path(file.path)
+    options = request.read_options()
     with suppress(CortexError, OSError):  # the import stops at the same place, and reports why
         form = file.format or detect(path, options)
         if form in {exported.FORMAT, "cortex", "cortex4"} or exported.is_export(path):
@@ -448,7 +457,8 @@ def _describe_failure(report: FileImported) -> str:
 def _stamp_folder(stamps: Stamps, root: Path) -> None:
     """Stamp the subfolders and files that an import of `root` reads, and the rules that make it skip others."""
     skipped = {each.path for each in FolderListing(root).passed_over if not each.unread}
-    waiting, count = [str(root)], 0
+    waiting = [str(root)]
+    count = 0
     for folder in waiting:  # the list grows as subfolders are found
         stamps.add_folder(folder)
         with suppress(OSError), os.scandir(folder) as entries:  # the import reports an unreadable folder
@@ -461,7 +471,9 @@ def _stamp_folder(stamps: Stamps, root: Path) -> None:
 
 
 def _discover_rules(run: SourceRun, view: DiskView) -> tuple[list[Discovered], list[SkippedFile]]:
-    source, stamps, root = run.source, run.stamps, Path(run.source.path)
+    source = run.source
+    stamps = run.stamps
+    root = Path(run.source.path)
     # A client's notes are outside of the project's folder, which is then in the options.
     project_root = Path(str(source.options.get("root", root)))
     naming = document_naming.build_naming_context(project_root, source.project, shared=False)

@@ -126,7 +126,8 @@ def locate_in_main(source: FollowedSource) -> FollowedSource:
         main = structs.replace(
             main, clone_project=checkouts.detect_project(clone), clone_identity=checkouts.identify_clone(clone)
         )
-    container, base = identify_folder(check.locate_container(main)), main.base and identify_folder(Path(main.base))
+    container = identify_folder(check.locate_container(main))
+    base = main.base and identify_folder(Path(main.base))
     return structs.replace(main, inode=container.inode if container else 0, identity=base or None)
 
 

@@ -194,7 +194,8 @@ async def _end_documents(call: FollowedCall, request: Any) -> Any:
 
 
 async def _rename_project(call: FollowedCall, request: Any) -> Any:
-    result, old = await call.proceed(request), check_name(request.old)
+    result = await call.proceed(request)
+    old = check_name(request.old)
 
     def rename(source: FollowedSource) -> FollowedSource:
         return structs.replace(source, project=result.name) if source.project == old else source
@@ -204,7 +205,8 @@ async def _rename_project(call: FollowedCall, request: Any) -> Any:
 
 
 async def _delete_project(call: FollowedCall, request: Any) -> Any:
-    result, name = await call.proceed(request), check_name(request.name)
+    result = await call.proceed(request)
+    name = check_name(request.name)
     if result.state != "preview":
         await asyncio.to_thread(
             sources.change_sources, call.settings, lambda each: None if each.project == name else each

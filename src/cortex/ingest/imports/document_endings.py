@@ -201,7 +201,9 @@ def free_key(ctx: Context, fact: Fact) -> ImportedChange:
 
 def list_in_files(ctx: Context, fact: Fact, files: list[str]) -> ImportedChange:
     """Build the revision that names other files as containing a fact. A record's key follows the first of them."""
-    meta, key, first = fact.meta or {}, fact.key, import_marks.list_files(fact.meta)[0]
+    meta = fact.meta or {}
+    key = fact.key
+    first = import_marks.list_files(fact.meta)[0]
     if key is not None and key.startswith(f"{first}#"):
         key = (files[0] + key.removeprefix(first))[: limits.KEY_CHARS_MAX]
     meta = meta | {import_marks.META_KEY: meta[import_marks.META_KEY] | {"files": files}}

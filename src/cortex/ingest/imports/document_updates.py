@@ -295,7 +295,8 @@ class DocumentUpdate:
             if fact_id in self._known.by_id:
                 self._seen.update([fact_id] if probe is parts[position][1] else [])
             elif fact_id is not None and fact_id not in self._rewritten:
-                item, fact = parts[position][0], lookup.get_current(tx, fact_id)
+                item = parts[position][0]
+                fact = lookup.get_current(tx, fact_id)
                 if self._adopt(tx, item, fact):
                     resolved[position] = None
                 elif probe.content == item.content and self._share(fact):
@@ -494,7 +495,8 @@ class DocumentUpdate:
         return Passage(item.where)
 
     def _note_details(self, known: KnownFact, item: Item) -> None:
-        meta, tags = fields.encode_meta(item.meta), fields.encode_tags(list(item.tags))
+        meta = fields.encode_meta(item.meta)
+        tags = fields.encode_tags(list(item.tags))
         meta = self._mark_meta(item, meta) if known.files and item.origin is None else meta
         if known.details != hash_details(self._task.name, tags, item.source, item.confidence, meta):
             self._changed[known.id] = item
@@ -615,7 +617,8 @@ class DocumentUpdate:
             for known in map(self._known.by_id.__getitem__, unseen)
             if known.is_current or known.valid_from > now or len(known.files) > 1 or self._hides_entry(known)
         ]
-        gone, past = [], []
+        gone = []
+        past = []
         for is_current, fact in document_facts.read_facts(tx, wanted, now, task.ctx.reach):
             known = self._known.by_id[fact.id]
             if fact.revision != known.revision or (fact.key is not None and self._failed_keys & {fact.key, ""}):
@@ -738,7 +741,8 @@ def _can_rewrite(fact: Fact, item: Item, edits: Sequence[tuple[Fact, Fact]]) -> 
 
 def _apply_edits(item: Item, fact: Fact, edits: Sequence[tuple[Fact, Fact]]) -> Item:
     """Repeat the user's changes to tags, `meta`, source and confidence on an entry."""
-    tags, meta = list(item.tags), _remove_mark(item.meta)
+    tags = list(item.tags)
+    meta = _remove_mark(item.meta)
     values: dict[str, Any] = {}
     stored = _remove_mark(fact.meta)
     if is_section(item) and "imported" in stored:  # It came through an export, which may lack the user's revisions.
@@ -753,7 +757,8 @@ def _apply_edits(item: Item, fact: Fact, edits: Sequence[tuple[Fact, Fact]]) -> 
 
 
 def _has_same_details(new: RevisionContent, fact: Fact, name: str) -> bool:
-    ours, theirs = msgspec.json.decode(new.meta or "{}"), fact.meta or {}
+    ours = msgspec.json.decode(new.meta or "{}")
+    theirs = fact.meta or {}
     if {tag.casefold() for tag in msgspec.json.decode(new.tags)} != {tag.casefold() for tag in fact.tags}:
         return False
     if is_section(fact):

@@ -124,7 +124,8 @@ def _locate(item: Item) -> FormerPart:
 
 
 def _find_decided(tx: Tx, task: ImportTask, parts: list[FormerPart]) -> Iterator[tuple[FormerPart, str]]:
-    now, facts = task.ctx.now(), []
+    now = task.ctx.now()
+    facts = []
     for part in parts:
         with suppress(CortexError):  # it cannot have been stored
             facts.append((part, task.decide(part.item, now)))

@@ -242,7 +242,8 @@ def _select_votes(ctx: Context, state: VotesImport, facts: Facts) -> list[_Pendi
     """Select the votes to cast, earliest first. If two texts became one fact, keep each agent's last vote."""
     votes: list[_PendingVote] = []
     for old in sorted(state.source.votes, key=lambda vote: vote.at or ""):
-        fact, agent = facts.get(old.fact), state.names.get(old.agent)
+        fact = facts.get(old.fact)
+        agent = state.names.get(old.agent)
         if fact is None:
             state.skips.append(_make_skip(old, "its fact was not imported"))
         elif agent is None:

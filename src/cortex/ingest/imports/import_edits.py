@@ -42,7 +42,10 @@ class _Merge:
     """The merge of one file with one snapshot of the database."""
 
     def __init__(self, tx: Tx, task: ImportTask, file: ExportedFile, run: ImportRun) -> None:
-        self._tx, self._task, self._file, self._run = tx, task, file, run
+        self._tx = tx
+        self._task = task
+        self._file = file
+        self._run = run
         self._now = task.ctx.now()
         self._judge = EntryJudge(tx, task.ctx, task.decisions, self._now)
         self._project = file.header.project if task.request.project is None else task.project
@@ -126,7 +129,8 @@ class _Merge:
         return None
 
     def _revise(self, item: ExportedItem, history: list[Fact]) -> ImportedChange | None:
-        fact, edits = history[-1], self._find_edits(item, history)
+        fact = history[-1]
+        edits = self._find_edits(item, history)
         if edits is None:
             reason = (
                 f"fact {fact.id[-8:]} was also revised in the database: export again, and repeat the edit in the new "
@@ -151,10 +155,12 @@ class _Merge:
     def _find_edits(self, item: ExportedItem, history: list[Fact]) -> dict[str, Any] | None:
         """Return the fields that the file changes, or None if one of them was also changed in the database."""
         edits: dict[str, Any] = {}
-        written, stored = compute_checksums(item), {fact.revision: compute_checksums(fact) for fact in history}
+        written = compute_checksums(item)
+        stored = {fact.revision: compute_checksums(fact) for fact in history}
         for group, names in enumerate(FIELD_GROUPS):
             values = {number: sums[group] for number, sums in stored.items()}
-            current, base = values[history[-1].revision], item.checksums[group]
+            current = values[history[-1].revision]
+            base = item.checksums[group]
             if written[group] == current:
                 continue
             own = self._find_own_revisions(history[-1].id)

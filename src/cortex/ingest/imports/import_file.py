@@ -154,7 +154,9 @@ async def _import_entries(task: ImportTask) -> None:
 
 async def _store_displaced(task: ImportTask, document: DocumentUpdate, items: list[Item]) -> None:
     """Store entries in a run of their own, and correct their earlier count as duplicates."""
-    resumed_at, stored, duplicates = task.resumed_at, task.stored, task.duplicates
+    resumed_at = task.resumed_at
+    stored = task.stored
+    duplicates = task.duplicates
     added = len(items)  # a dry run has not rewritten their duplicates
     if not task.request.dry_run:
         await _BatchWriter(task, await asyncio.to_thread(task.new_run, "displaced"), document).write_all(iter(items))
@@ -182,7 +184,8 @@ class _BatchWriter:
 
     def __init__(self, task: ImportTask, run: ImportRun, document: DocumentUpdate) -> None:
         self.run = run
-        self._task, self._document = task, document
+        self._task = task
+        self._document = document
         self._recorded = run.position > 0
         self._project_names: dict[str, list[str]] = {}
         # The entries of the present batch that continue earlier facts.
@@ -239,7 +242,8 @@ class _BatchWriter:
         self._task.personal = 0
 
     async def _accept(self, batch: list[Entry], now: str) -> tuple[RevisionContent, ...]:
-        task, entries = self._task, batch
+        task = self._task
+        entries = batch
         if not task.request.restore_forgotten and any(isinstance(entry, Item) and entry.origin for entry in batch):
             entries = await task.ctx.database.read(lambda tx: [self._skip_forgotten(tx, entry) for entry in batch])
         parts = await asyncio.to_thread(self._document.accept, entries, now)
@@ -257,7 +261,8 @@ class _BatchWriter:
         return entry
 
     async def _write(self, run: ImportRun, new: tuple[RevisionContent, ...], now: str) -> None:
-        read, stored = self._task.ctx.database.read, 0
+        read = self._task.ctx.database.read
+        stored = 0
         counted = restored_facts.list_counted(new)
         if len(counted) < len(new):
             self._task.notice("facts that are retracted in the export are imported as retracted, and are not counted")

@@ -69,10 +69,13 @@ async def embed_imported(ctx: Context) -> int:
 
 class _LocalTarget:
     def __init__(self, ctx: Context, project: str, request: ImportFiles) -> None:
-        self._ctx, self._project, self._request = ctx, project, request
+        self._ctx = ctx
+        self._project = project
+        self._request = request
 
     async def import_files(self, sources: Sequence[SourceFile]) -> list[FileImported]:
-        ctx, show = self._ctx, self._ctx.progress
+        ctx = self._ctx
+        show = self._ctx.progress
         if len(sources) > 1:  # Each label gets its own progress bar.
             ctx = replace(ctx, progress=lambda done, total, _: show(done, total, "entries of this file"))
         reports = []

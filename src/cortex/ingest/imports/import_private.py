@@ -63,7 +63,9 @@ class FileRouter:
     """Imports the files of one request, sending each fact to the shared or the private database."""
 
     def __init__(self, ctx: Context, project: str, request: ImportFiles) -> None:
-        self._ctx, self._project, self._request = ctx, project, request
+        self._ctx = ctx
+        self._project = project
+        self._request = request
         self.reviews = ImportedReviews()
         # The state shared by all files of an import: one copy for the shared database and one for the private.
         self._state: list[tuple[dict[str, dict[str, str]], UserDecisions, DocumentIndex]] = [

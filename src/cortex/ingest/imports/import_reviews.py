@@ -49,9 +49,11 @@ class ImportedReviews:
     def collect(self, ctx: Context, item: Item, project: str) -> str | None:
         """Collect the decisions of an item that goes to the database of `ctx`. Return a notice if they are dropped."""
         if isinstance(item, ExportedItem):
-            fact_id, is_edited = item.id, compute_checksums(item) != item.checksums
+            fact_id = item.id
+            is_edited = compute_checksums(item) != item.checksums
         elif item.origin is not None and not item.origin.retracted:
-            fact_id, is_edited = item.origin.id, False
+            fact_id = item.origin.id
+            is_edited = False
         else:
             return None
         if not is_person(ctx):
@@ -76,7 +78,8 @@ class ImportedReviews:
             own.settings.is_private_file: await own.database.read(partial(_index_facts, file=file, projects=projects))
             for file, own in enumerate(files)
         }
-        facts, renamed = [], {}
+        facts = []
+        renamed = {}
         for arrived in self._arrived:
             index = indexes.get(arrived.is_private, {})
             if fact := index.get((arrived.project, arrived.endings[0])) or index.get(

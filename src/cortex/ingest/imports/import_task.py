@@ -52,8 +52,12 @@ class ImportTask:
         reviews: ImportedReviews,
         index: DocumentIndex | None = None,
     ) -> None:
-        self.ctx, self.project, self.request = ctx, project, request
-        self.path, self.name, self.format = Path(source.path), source.name, source.format or ""
+        self.ctx = ctx
+        self.project = project
+        self.request = request
+        self.path = Path(source.path)
+        self.name = source.name
+        self.format = source.format or ""
         self.stored = self.revised = self.duplicates = self.passages = 0
         self.ended = self.personal = self.resumed_at = 0
         self.projects: set[str] = set()
@@ -62,7 +66,9 @@ class ImportTask:
         # The sources of the sections that have no text of their own.
         self.empty_sections: set[str | None] = set()
         # `copies` maps each project to its imported facts by original id. All files of an import share it.
-        self.copies, self.decisions, self.reviews = copies, decisions, reviews
+        self.copies = copies
+        self.decisions = decisions
+        self.reviews = reviews
         self.index = index or DocumentIndex(project)
         # The SHA-256 of the file, once a run has begun. It is never stored.
         self.file_digest = b""

@@ -212,7 +212,8 @@ class _NoteMatcher:
         """Read what a person did to a note's fact, across undone retractions."""
         from cortex.memory import entry_marks, histories  # most hooks find no changed note
 
-        tx, fact = self._tx, stored.fact
+        tx = self._tx
+        fact = stored.fact
         assert tx is not None, "the note was read from this database"
         revisions = [
             one for fact_id in histories.list_versions(tx, fact.id) for one in lookup.read_history(tx, fact_id)

@@ -39,7 +39,8 @@ def find_folders(folder: Path, client: str) -> list[MemoryFolder]:
     if home is None:
         return []
     locations = client_folders.locate_client_folders(home)
-    claude, codex = locations["claude"] or home, locations["codex"] or home
+    claude = locations["claude"] or home
+    codex = locations["codex"] or home
     root = find_root(folder)
     moved = _read_project_setting(home, folder, root)
     subagent_folders = _find_subagent_folders(root, claude)

@@ -168,7 +168,8 @@ def _name_project(ctx: Context, project: str | None) -> str:
 def _read_version(tx: Tx, project: str, repository: str) -> TeamVersion | None:
     if (data := team.read_version(tx, project, repository)) is None:
         return None
-    seconds, number = int.from_bytes(data[:8]), int.from_bytes(data[8:12])
+    seconds = int.from_bytes(data[:8])
+    number = int.from_bytes(data[8:12])
     return TeamVersion(repository=repository, commit=data[12:].hex(), seconds=seconds, number=number)
 
 

@@ -38,7 +38,10 @@ class TeamPlan:
     """The plan for one snapshot of the database. `twins` are the facts to mark as having the text of a file."""
 
     def __init__(self, tx: Tx, ctx: Context, request: UpdateTeamMemory, project: str) -> None:
-        self._tx, self._ctx, self._request, self._project = tx, ctx, request, project
+        self._tx = tx
+        self._ctx = ctx
+        self._request = request
+        self._project = project
         self.now = replacing.choose_time(tx, ctx.now())
         self.changes: list[ImportedChange] = []
         self.twins: list[str] = []

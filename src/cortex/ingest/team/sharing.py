@@ -211,7 +211,8 @@ def _place(git: Git, fact: FactView, existing: dict[str, TeamFile], links: dict[
             raise Conflict(f"cannot share {shorten_id(fact.id)}: {note}", "merge the default branch first")
         return _Placed(fact, structs.replace(wanted, id=state.file, path=state.path), "unchanged", note)
     texts = {one.id: one.content for one in fact.slot} | {one.id: one.content for one in fact.replaced}
-    earlier, earlier_ids = set(map(normalize_text, texts.values())), {links[one].file for one in texts if one in links}
+    earlier = set(map(normalize_text, texts.values()))
+    earlier_ids = {links[one].file for one in texts if one in links}
     if old := next((file for file in existing.values() if file.content in earlier or file.id in earlier_ids), None):
         wanted = structs.replace(wanted, id=old.id, path=old.path)
         return _Placed(fact, wanted, "updated") if old.content in earlier else _overwrite(git, fact, wanted)

@@ -147,7 +147,8 @@ def _split_batches(facts: Sequence[NewFact]) -> Iterator[list[NewFact]]:
         fact_bytes = len(json.encode([fact.content, fact.meta, fact.tags]))
         if len(batch) == limits.BATCH_FACTS_MAX or batch_bytes + fact_bytes > limits.BATCH_BYTES_MAX:
             yield batch
-            batch, batch_bytes = [], 0
+            batch = []
+            batch_bytes = 0
         batch.append(fact)
         batch_bytes += fact_bytes
     if batch:

@@ -97,7 +97,8 @@ class MemoryFiles:
 
     async def rename(self, old_path: str, new_path: str) -> str:
         """Move a file, or each file of a folder. If this is interrupted, every file is at one of its two paths."""
-        old, new = _parse_path(old_path), _parse_path(new_path)
+        old = _parse_path(old_path)
+        new = _parse_path(new_path)
         if not old:
             raise Invalid(f"Error: The {ROOT} directory itself cannot be renamed")
         files = await self._list_files()

@@ -77,7 +77,8 @@ def _update_session(event: Event, action: str | None) -> bool:
             action == "recall" and not is_resumed and not sessions.is_duplicate_event(session, f"start {event.source}")
         )
         if starts or action == "compact":
-            session.told, session.lacks_map = [], True
+            session.told = []
+            session.lacks_map = True
             _locate_late_map(event).unlink(missing_ok=True)
         return session.lacks_map
 

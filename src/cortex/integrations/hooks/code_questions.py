@@ -33,7 +33,9 @@ class HookQuestions:
     """Queries about a folder's tree. They run as the client's agent, so any changes found are attributed to it."""
 
     def __init__(self, settings: Settings, host: str, folder: Path, deadline: float, *, may_register: bool) -> None:
-        self._settings, self._folder, self._deadline = settings, folder, deadline
+        self._settings = settings
+        self._folder = folder
+        self._deadline = deadline
         self._client = CodeClient(settings)
         self._caller = JobCaller(
             actor=settings.agent or clients.get_agent_name(host),

@@ -65,7 +65,8 @@ def run(words: list[str]) -> NoReturn:
 
 
 def answer(words: list[str]) -> int:
-    current, (arguments, flags) = invocation.CURRENT.get(), split_options(words)
+    current = invocation.CURRENT.get()
+    arguments, flags = split_options(words)
     if home := flags.get("home"):
         current.environ["CORTEX_HOME"] = home  # applies to this hook and to the background save process
     is_shell = any(events.get_action(word) == "shell" for word in arguments[1:2])

@@ -83,7 +83,8 @@ class InstructionFiles:
         """Check whether every sentence of a fact is a full sentence in the files. "push" is not "never push"."""
         if not self._texts:
             return False
-        text, headings = fact.content, (fact.meta or {}).get("path")
+        text = fact.content
+        headings = (fact.meta or {}).get("path")
         if isinstance(headings, list):  # an imported section begins with its headings
             text = text.removeprefix(f"{' > '.join(map(str, headings))}:")
         return all(map(self._has_block, _split_blocks(text)))

@@ -80,8 +80,10 @@ def answer_prompt(event: Event, flags: dict[str, str]) -> RuleReply:
 
 def _is_repeated(state: sessions.Session, typed: str) -> bool:
     """Check for a duplicate event. A client that also runs another client's hooks reports each prompt twice."""
-    checksum, now = zlib.crc32(typed.encode(errors="replace")), time.time()
-    (last, at), state.last_cue = state.last_cue, (checksum, now)
+    checksum = zlib.crc32(typed.encode(errors="replace"))
+    now = time.time()
+    last, at = state.last_cue
+    state.last_cue = (checksum, now)
     return last == checksum and 0 <= now - at < sessions.HOOK_TWICE_SECONDS
 
 

@@ -213,7 +213,8 @@ def answer_prompt(event: Event, flags: dict[str, str]) -> list[str]:
         return []
     with sessions.open_session_state(settings.home(), event.context) as state:
         # The first prompt describes the task, so use it to choose among the facts that the briefing omitted.
-        loosely, state.lacks_facts = state.lacks_facts, False
+        loosely = state.lacks_facts
+        state.lacks_facts = False
     with closing(HookFiles(config)) as files:
         project = files.locate_project(event.folder).name
         activity.note_use(config, event, project)

@@ -56,7 +56,8 @@ _SUBJECTS: Mapping[type, str] = {
 
 def save_waiting(home: Path) -> set[Path]:
     """Save all queued entries, and return the paths of those that failed. They are logged and stay queued."""
-    failed, memories = set(), {}
+    failed = set()
+    memories = {}
     for path in save_queue.list_entries_to_save(home):
         entry = None
         try:
@@ -167,7 +168,8 @@ async def _save_episode(
         if episode and (episode.outcome != "unknown" or is_rollback(episode.task)) and uses_code_memory(config):
             await _draw_patterns(memory, home)
     with sessions.open_session_state(home, session.session) as state:
-        state.place, state.episode = place, fact_id
+        state.place = place
+        state.episode = fact_id
     hub_sync.start_sync(config, always=True)
 
 

@@ -36,7 +36,9 @@ REPOSITORY = "--repository"
 
 _TAKEN = ".taken"
 # File name prefixes. Session entries have none.
-_RULE, _CANDIDATE, _FOLDERS = "rule-", "candidate-", "notes-"
+_RULE = "rule-"
+_CANDIDATE = "candidate-"
+_FOLDERS = "notes-"
 
 
 class QueuedSession(Struct, frozen=True, kw_only=True):
@@ -127,7 +129,8 @@ def enqueue(home: Path, event: Event, flags: dict[str, str], *, always: bool) ->
         if not always and 0 <= now - state.saved < HOOK_SAVE_SECONDS and not _has_lesson(event.answer):
             return False
         state.saved = now
-    prompt, answer = event.prompt, event.answer
+    prompt = event.prompt
+    answer = event.answer
     if "private" in prompt.lower():
         from cortex.importers.transcripts.private_text import PrivateWords, split_private  # few prompts need it
 

@@ -86,7 +86,8 @@ def is_duplicate_event(state: Session, source: str) -> bool:
     now = time.time()
     if state.source == source and 0 <= now - state.asked < HOOK_TWICE_SECONDS:
         return True
-    state.asked, state.source = now, source
+    state.asked = now
+    state.source = source
     return False
 
 
@@ -112,7 +113,9 @@ def forget_answers(home: Path, session: str, subagent: str) -> None:
     """Reset the state, because the last reply may have been lost. It is better to repeat a fact than to omit it."""
     for name in (SUBAGENT_PREFIX + subagent if subagent else session, name_code_session(session, subagent)):
         with open_session_state(home, name) as state:
-            state.told, state.source, state.last_cue = [], "", (0, 0.0)
+            state.told = []
+            state.source = ""
+            state.last_cue = (0, 0.0)
 
 
 def name_code_session(session: str, subagent: str) -> str:

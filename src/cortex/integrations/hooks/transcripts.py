@@ -113,7 +113,8 @@ class SessionLog:
         self.turns[-1].prompt = max(self.turns[-1].prompt, plain, key=len)
 
     def add_answer(self, text: str) -> None:
-        turn, answer = self.turns[-1], text.strip()[:HOOK_TEXT_CHARS]
+        turn = self.turns[-1]
+        answer = text.strip()[:HOOK_TEXT_CHARS]
         if answer not in ("", turn.answer, NO_RESPONSE, self.client_answer):
             turn.answer, turn.at = answer, self.read_time()
             turn.is_unfinished = False
@@ -253,7 +254,9 @@ def _parse_line(line: _Line, log: SessionLog) -> None:
 
 
 def _parse_copilot_event(line: _Line, data: _Line, log: SessionLog) -> None:
-    kind, text, call = line.get("type"), get_first_text(data, "content"), get_first_text(data, "toolCallId")
+    kind = line.get("type")
+    text = get_first_text(data, "content")
+    call = get_first_text(data, "toolCallId")
     # Skills, subagents and the autopilot write messages too.
     is_own = data.get("source") in (None, "user") and not (line.get("agentId") or data.get("isAutopilotContinuation"))
     if kind == "user.message" and is_own:

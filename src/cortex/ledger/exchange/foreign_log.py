@@ -55,7 +55,8 @@ def hash_range(sent: LogRange) -> CheckedRange:
     if sent.start == 0:
         first = (sent.before, sent.leaves[0].subject)
         require(first == (encoding.hash_origin(sent.origin), sent.vkey), "entry 0 does not name its log and key")
-    head, entries = bytes.fromhex(sent.before), []
+    head = bytes.fromhex(sent.before)
+    entries = []
     batch = (sent.start, 0)
     for idx, leaf in enumerate(sent.leaves, sent.start):
         if leaf.v != encoding.VERSION or leaf.kind not in encoding.KINDS:
@@ -63,7 +64,8 @@ def hash_range(sent: LogRange) -> CheckedRange:
         batch = (idx, leaf.batch_n) if idx == sum(batch) else batch
         require((leaf.batch, leaf.batch_n) == batch, f"the batch of entry {idx} is incomplete")
         require(leaf.digest is None or _HASH.fullmatch(leaf.digest), f"entry {idx} has a malformed digest")
-        prev, head = head, merkle.hash_leaf(encoding.encode_new_leaf(idx=idx, prev=head.hex(), **leaf._asdict()))
+        prev = head
+        head = merkle.hash_leaf(encoding.encode_new_leaf(idx=idx, prev=head.hex(), **leaf._asdict()))
         entries.append(HashedLeaf(leaf, idx, prev, head))
     require(sum(batch) == sent.start + len(entries), "the last batch is incomplete")
     require(head.hex() == sent.head, "the entries do not hash to the head")
@@ -91,7 +93,9 @@ def check_continuation(tx: Tx, state: LogState, received: CheckedRange) -> None:
     """Check a range against the stored log: its key, times, revision ids and signed root. Raises Invalid."""
     require(received.sent.vkey == state.vkey, "the signing key differs from the one that the log started with")
     new = received.entries[state.size - received.sent.start :]
-    ts, clock, incarnation = state.ts, state.clock, state.incarnation
+    ts = state.ts
+    clock = state.clock
+    incarnation = state.incarnation
     for leaf, idx, _, _ in new:
         micros = times.to_micros(leaf.ts)
         require(leaf.ts >= ts and 0 <= micros < chain.MICROS_END, f"the time of entry {idx} is out of order")
@@ -115,7 +119,9 @@ def check_continuation(tx: Tx, state: LogState, received: CheckedRange) -> None:
 def append_entries(tx: Tx, state: LogState, entries: Sequence[HashedLeaf]) -> LogState:
     """Append checked entries, which must end with a complete batch. Return the log's new state."""
     log = state.id or chain.create_log(tx, state.origin, state.vkey, at=state.ts, active=False).id
-    compact, ts, clock = merkle.decode_range(state.range, state.size), state.ts, state.clock
+    compact = merkle.decode_range(state.range, state.size)
+    ts = state.ts
+    clock = state.clock
     rows: list[tuple[object, ...]] = []
     nodes: list[tuple[int, int, int, bytes]] = []
     for leaf, idx, prev, hashed in entries:
@@ -123,7 +129,8 @@ def append_entries(tx: Tx, state: LogState, entries: Sequence[HashedLeaf]) -> Lo
         ts, clock = leaf.ts, clock + 1 if leaf.ts == ts else 0
         digest = None if leaf.digest is None else bytes.fromhex(leaf.digest)
         rows.append((log, idx, leaf.v, *leaf[:5], digest, leaf.actor, ts, leaf.batch, leaf.batch_n, prev, hashed))
-    size, packed = state.size + len(entries), merkle.encode_range(compact)
+    size = state.size + len(entries)
+    packed = merkle.encode_range(compact)
     after = structs.replace(state, id=log, size=size, head=entries[-1].hash, range=packed, ts=ts, clock=clock)
     chain.write_entries(tx, after, rows, nodes)
     return after
@@ -131,7 +138,8 @@ def append_entries(tx: Tx, state: LogState, entries: Sequence[HashedLeaf]) -> Lo
 
 def store_note(tx: Tx, state: LogState, received: CheckedRange) -> None:
     """Store the range's checkpoint if the log has reached its size. Proofs and exports need it."""
-    signed, note = received.signed, received.sent.note
+    signed = received.signed
+    note = received.sent.note
     if signed is not None and note is not None and state.sealed_size < signed.size <= min(state.size, received.end):
         [(at,)] = tx.execute("SELECT ts FROM transactions WHERE log = ? AND idx = ?", (state.id, signed.size - 1))
         checkpoint_signing.store_checkpoint(tx, state, signed, note, str(at))

@@ -54,8 +54,11 @@ def compare_heads(tx: Tx, have: Mapping[str, str], skip: Collection[str] = ()) -
     skipped = set(skip)
     sizes = {origin: parse_size(head) for origin, head in have.items() if origin not in skipped}
     recorded = {fork.origin for fork in list_forks(tx)}
-    to_receive, to_send = sum(sizes.values()), 0
-    starts, forks, healed = {}, [], []
+    to_receive = sum(sizes.values())
+    to_send = 0
+    starts = {}
+    forks = []
+    healed = []
     rows: list[Any] = tx.execute("SELECT id, origin, size, head FROM ledger_log ORDER BY id").fetchall()
     for log, origin, size, head in rows:
         peer_size = sizes.get(origin, 0)

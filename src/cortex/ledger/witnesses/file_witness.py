@@ -123,7 +123,8 @@ def _iter_lines_reversed(handle: int, end: int) -> Iterator[bytes]:
         start = max(0, end - _BLOCK_BYTES)
         first, *lines = (_read_at(handle, start, end - start) + rest).split(b"\n")
         yield from (line for line in reversed(lines) if line)
-        rest, end = first, start
+        rest = first
+        end = start
         if len(rest) > WITNESS_LINE_BYTES_MAX:
             raise Corrupt(
                 "a line of the witness file is too long for a note", "check whether another program writes to it"

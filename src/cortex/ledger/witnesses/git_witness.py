@@ -58,7 +58,8 @@ def store_note(path: Path, origin: str, note: str, is_newer: Callable[[str | Non
 
     HEAD moves only if it has not changed since it was read.
     """
-    repository, note_path = _open_repository(path), get_note_path(origin)
+    repository = _open_repository(path)
+    note_path = get_note_path(origin)
     if not repository.bare and (path / _FOLDER).is_symlink():
         raise Invalid(f"{path / _FOLDER} is a symbolic link", "replace it with a folder")
     with _lock_repository(repository):

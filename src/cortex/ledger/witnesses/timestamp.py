@@ -32,7 +32,8 @@ TIMESTAMP_NAME_CHARS = 200
 INSTALL_HINT = advise_extra("timestamps")
 
 _SHA256 = "2.16.840.1.101.3.4.2.1"
-_GRANTED, _GRANTED_WITH_CHANGES = 0, 1
+_GRANTED = 0
+_GRANTED_WITH_CHANGES = 1
 _QUERY = "application/timestamp-query"
 _REASON = re.compile(r'(?:reason|data): "([^"]+)"')
 
@@ -108,7 +109,9 @@ def _decode_response(token: bytes) -> "TimeStampResponse":
         )
     try:
         response: TimeStampResponse = _import_extra("rfc3161_client").decode_timestamp_response(token)
-        status, status_text, _ = response.status, response.status_string, response.as_bytes()
+        status = response.status
+        status_text = response.status_string
+        _ = response.as_bytes()
     except ValueError as error:
         raise Corrupt(
             f"malformed timestamp ({_sanitize(error)})", "use it exactly as the authority returned it"
@@ -135,7 +138,8 @@ def _mark_granted(token: bytes) -> bytes:
 def _check_imprint(response: "TimeStampResponse", note: bytes) -> None:
     try:
         imprint = response.tst_info.message_imprint
-        kind, hashed = imprint.hash_algorithm.dotted_string, imprint.message
+        kind = imprint.hash_algorithm.dotted_string
+        hashed = imprint.message
     except ValueError as error:
         raise Corrupt(
             f"malformed timestamp ({_sanitize(error)})", "use it exactly as the authority returned it"
@@ -216,7 +220,8 @@ def _describe_authority(url: str) -> str:
 
 
 def _post_query(url: str, authority: str, query: bytes) -> bytes:
-    max_bytes, seconds = TIMESTAMP_BYTES_MAX, TIMESTAMP_SECONDS
+    max_bytes = TIMESTAMP_BYTES_MAX
+    seconds = TIMESTAMP_SECONDS
     response = http_post.post(url, query, kind=_QUERY, max_bytes=max_bytes, seconds=seconds)
     match response:
         case HttpFailure(kind="large"):

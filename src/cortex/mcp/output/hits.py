@@ -102,7 +102,8 @@ def format_later(
     for fact in later:
         if fact.id not in printed:
             printed.add(fact.id)
-            bracket, objection = fact_lines.format_bracket(fact, now, defaults), fact.objection
+            bracket = fact_lines.format_bracket(fact, now, defaults)
+            objection = fact.objection
             text = quote(fact.content, chars) + fact_lines.format_objection(objection, terse=True)
             lines.append(f"  {LATER_LABEL}: {bracket} {text}")
     return lines

@@ -101,7 +101,8 @@ def _take_first(values: list[Any], chars: int) -> list[Any]:
 
 def _shorten_list(response: Struct, name: str, fits: Callable[[Struct], bool]) -> Struct:
     items = getattr(response, name)
-    low, high = 0, len(items)
+    low = 0
+    high = len(items)
     while low < high:
         middle = (low + high + 1) // 2
         if fits(structs.replace(response, **{name: items[:middle]})):

@@ -69,7 +69,8 @@ class Lines:
         return bool(poll.poll(seconds * 1000))
 
     def _read_line(self) -> bytes | None:
-        size, searched = 0, 0
+        size = 0
+        searched = 0
         while True:
             end = self._buffer.find(b"\n", searched)
             if end >= 0 or self._ended:
@@ -176,7 +177,8 @@ def claim_standard_streams() -> tuple[int, int]:
     Descriptors 0 and 1 then point to the null device and to standard error. A stray print or a child process can
     therefore neither write into the protocol nor consume its lines.
     """
-    incoming, outgoing = os.dup(0), os.dup(1)
+    incoming = os.dup(0)
+    outgoing = os.dup(1)
     null = os.open(os.devnull, os.O_RDONLY)
     os.dup2(null, 0)
     os.close(null)

@@ -64,7 +64,8 @@ class HttpSession:
         """Submit a batch. Return None if nothing in it needs a response. Raises NotAMessage or NotFound."""
         for request_id in self._waiting.keys() & batch.request_ids:
             batch.refuse(request_id, jsonrpc.make_id_in_use_error(request_id))
-        call, request_ids = CallStream(), batch.request_ids
+        call = CallStream()
+        request_ids = batch.request_ids
 
         async def send(answers: list[JSONRPCMessage]) -> None:
             self._forget(request_ids)
@@ -102,7 +103,8 @@ class HttpSession:
             self._waiting.pop(request_id, None)
 
     async def _deliver(self, item: SessionMessage) -> None:
-        message, metadata = item.message, item.metadata
+        message = item.message
+        metadata = item.metadata
         related = metadata.related_request_id if isinstance(metadata, ServerMessageMetadata) else None
         stream: CallStream | NotificationStreams | None
         if isinstance(message, JSONRPCResponse | JSONRPCError) and message.id is not None:
@@ -173,7 +175,8 @@ class HttpSessions:
             if call is None:
                 await http_body.answer(send, 202)
                 return
-            name, outbox = [(SESSION.encode(), session.id.encode())], call.outbox
+            name = [(SESSION.encode(), session.id.encode())]
+            outbox = call.outbox
             first = await _wait_for_first_message(outbox, streams=streams)
             if isinstance(first, jsonrpc.ANSWERS):
                 if beginning and isinstance(first, JSONRPCError):
@@ -198,7 +201,8 @@ class HttpSessions:
         if (resumed := session.resumable.find(incoming.headers.get("last-event-id", ""))) is not None:
             call, event_ids = resumed
             with connection:
-                stream, outbox = EventStream(send, receive, event_ids), call.resume()
+                stream = EventStream(send, receive, event_ids)
+                outbox = call.resume()
                 await stream.begin(name)
                 await stream.follow(outbox, jsonrpc.ANSWERS)
             return

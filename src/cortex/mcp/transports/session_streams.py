@@ -74,7 +74,8 @@ class NotificationStreams:
     def listen(self) -> Iterator[Outbox]:
         if len(self._open) >= MCP_LISTENERS_MAX:
             self._open.pop(0).put(None)
-        outbox, self._backlog = self._backlog, Outbox()
+        outbox = self._backlog
+        self._backlog = Outbox()
         self._open.append(outbox)
         try:
             yield outbox

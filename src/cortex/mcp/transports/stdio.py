@@ -86,7 +86,9 @@ def _serve(settings: Settings, lines: Lines, outgoing: int, first: bytes, *, ans
         if remaining is None or (next_line := remaining.next()) is None:
             return
         # Either the server stopped and another may have started, or a private database was created.
-        source, first, answered = remaining, next_line, remaining.answered
+        source = remaining
+        first = next_line
+        answered = remaining.answered
     if settings.url is not None and not must_route_locally():
         if source is not lines and source.wait_for_close(0):
             return  # the client has disconnected too, so there is no one to report to

@@ -40,7 +40,8 @@ def _tune_process() -> None:
 
 
 async def _serve(settings: Settings, lines: LineSource, outgoing: int, first: bytes, answered: bool) -> None:
-    resolver, file = ProjectResolver(find_client_folder(os.environ) or get_current_folder()), LazyApp(settings)
+    resolver = ProjectResolver(find_client_folder(os.environ) or get_current_folder())
+    file = LazyApp(settings)
     session = ClientSession(
         settings, file.app, make_owner_identifier(settings, resolver), resolver, connection=identify_stdio()
     )

@@ -152,7 +152,8 @@ class StdioProxy:
     def _end(self) -> None:
         """Handle the end of the client's input. Pending responses are still delivered if they arrive soon."""
         with self._lock:
-            connected, waiting = self._connected, bool(self._waiting)
+            connected = self._connected
+            waiting = bool(self._waiting)
             self._client_left = connected
             self._later.put(None)
         self._gone.set()

@@ -27,7 +27,9 @@ MCP_FINISH_SECONDS = 300
 
 _SUBPROTOCOL = "mcp"
 # WebSocket close codes: going away, policy violation, and message too big.
-_GOING, _REFUSED, _TOO_LONG = 1001, 1008, 1009
+_GOING = 1001
+_REFUSED = 1008
+_TOO_LONG = 1009
 
 
 class McpConversation:
@@ -136,7 +138,8 @@ class SseTransport:
 
     async def stream(self, incoming: IncomingMessage, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one event stream. Running calls continue if it is cut."""
-        outbox, name = Outbox(), secrets.token_urlsafe(24)
+        outbox = Outbox()
+        name = secrets.token_urlsafe(24)
 
         async def deliver(message: jsonrpc.Outgoing) -> None:
             outbox.put(message)

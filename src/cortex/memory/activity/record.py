@@ -180,7 +180,8 @@ class ActivityRecord:
 
     def _prune(self) -> None:
         """Delete the files that exceed the age or size limit. The caller must hold the lock."""
-        now, total = time.time(), SEGMENT_BYTES_MAX
+        now = time.time()
+        total = SEGMENT_BYTES_MAX
         first_day = times.add_seconds(times.now(), seconds=-KEEP_DAYS * _DAY_SECONDS)[:10]
         for path in reversed(self._list_segments()):
             stat = path.stat()
@@ -210,7 +211,8 @@ class ActivityRecord:
                         self._rewrite_segment(path, change)
 
     def _rewrite_segment(self, path: Path, change: _Change) -> None:
-        before, stat = path.read_bytes(), path.stat()
+        before = path.read_bytes()
+        stat = path.stat()
         after = b"".join(b"\n" + _encode(changed) for event in decode_lines(before) if (changed := change(event)))
         if not after:
             files.remove_file(path)

@@ -40,7 +40,9 @@ def has_complete_record(settings: Settings, agent: str, api_key: str | None = No
     """
     record = ActivityRecord.locate(settings)
     try:
-        off, gaps, remote = record.read_marks("off"), record.read_marks("gap"), record.read_marks("remote")
+        off = record.read_marks("off")
+        gaps = record.read_marks("gap")
+        remote = record.read_marks("remote")
         clients = _list_clients(record.read_segments(), agent) if off or gaps else set()
     except (OSError, Unavailable):
         return False

@@ -88,7 +88,8 @@ def _split_into_groups(units: Sequence[EmbedTask]) -> Iterator[list[EmbedTask]]:
     for unit in units:
         if group and texts + len(unit.parts) > limits.EMBED_BATCH:
             yield group
-            group, texts = [], 0
+            group = []
+            texts = 0
         group.append(unit)
         texts += len(unit.parts)
     if group:

@@ -55,7 +55,9 @@ class LinkThread:
         count_requests: Callable[[], int],
         is_blocked: Callable[[], bool],
     ) -> None:
-        self._linker, self._count_requests, self._is_blocked = linker, count_requests, is_blocked
+        self._linker = linker
+        self._count_requests = count_requests
+        self._is_blocked = is_blocked
         self._worker = Worker(self._run_round, on_error, lambda: False)
         self._stopping = threading.Event()
         self._waking = threading.Lock()
@@ -181,7 +183,8 @@ class LinkThread:
         """Wait for `seconds` without a request, or until `sleep` returns True. Blocks only this thread's event loop."""
         until = time.monotonic() + wait_max
         while True:
-            now, requests = time.monotonic(), self._count_requests()
+            now = time.monotonic()
+            requests = self._count_requests()
             if requests != self._quiet[0]:
                 self._quiet = requests, now
             remaining = min(until, self._quiet[1] + seconds) - now

@@ -50,7 +50,9 @@ class Linker:
     """The linker of one database. The private database's linker also links to facts in the `shared` database."""
 
     def __init__(self, database: Database, embedder: EmbedderHandle, open_index: Callable[[], "VectorIndex"]) -> None:
-        self.database, self._embedder, self._open_index = database, embedder, open_index
+        self.database = database
+        self._embedder = embedder
+        self._open_index = open_index
         self.shared: Linker | None = None
         # The number of facts embedded or linked in bulk since memory was last returned to the operating system.
         self.bulk_facts = 0
@@ -74,7 +76,8 @@ class Linker:
         is_short = seconds < math.inf and not large
         if is_short and await self.has_work(large=False) and await self._is_locked():
             return
-        until, rounds = time.monotonic() + seconds, 1
+        until = time.monotonic() + seconds
+        rounds = 1
         while await self.run_round(large=large):
             if time.monotonic() >= until and (large or rounds >= ROUNDS_OF_A_STORE):
                 break
@@ -102,7 +105,8 @@ class Linker:
 
     def choose_method(self, tx: Tx) -> LinkMethod:
         """Choose a local model if the database has or will have its vectors, and word comparison otherwise."""
-        name, stored = self._embedder.name, backlog.find_stored_embedder(tx)
+        name = self._embedder.name
+        stored = backlog.find_stored_embedder(tx)
         if name in LINKS and name is not None and stored in {None, name} and not self._embedder.explain_unavailable():
             return LinkMethod(name, embeds=True)
         return LinkMethod(stored if stored is not None and stored in LINKS else WORDS, embeds=False)

@@ -265,18 +265,23 @@ class SemanticIndex:
         total = remaining = await self._database.read(backlog.count_pending)
         # With a deadline, skip large texts. They would be started on every call and never finished.
         bytes_max = None if until == math.inf else EMBED_BEFORE_SEARCH_BYTES
-        size, uncounted = limits.EMBED_BATCH, 0
+        size = limits.EMBED_BATCH
+        uncounted = 0
         started = counted_at = time.monotonic()
         while started <= until and await self._run_round(lambda: time.monotonic() > until, bytes_max, size):
-            now, uncounted = time.monotonic(), uncounted + size
+            now = time.monotonic()
+            uncounted = uncounted + size
             # Counting reads the entire backlog, so counting after each round would take quadratic time.
             if uncounted * RECOUNT_ONE_IN >= remaining or now - counted_at > RECOUNT_SECONDS:
-                remaining, uncounted, counted_at = await self._database.read(backlog.count_pending), 0, now
+                remaining = await self._database.read(backlog.count_pending)
+                uncounted = 0
+                counted_at = now
                 total = max(total, remaining)
                 progress(total - remaining, total, "embedding")
             # Large rounds save commits, but with a slow embedder an interruption would lose too much work.
             quick = now - started < ROUND_SECONDS and total > ROUND_MAX
-            size, started = min(2 * size, ROUND_MAX) if quick else max(size // 2, limits.EMBED_BATCH), now
+            size = min(2 * size, ROUND_MAX) if quick else max(size // 2, limits.EMBED_BATCH)
+            started = now
 
     async def try_embed_pending(self, progress: Progress = ignore_progress, *, for_ms: int | None = None) -> None:
         """Run `embed_pending` if the database is writable. Errors are only recorded, so the caller continues."""
@@ -354,7 +359,8 @@ class SemanticIndex:
         """Stop the threads and link the facts that this process stored most recently."""
         self._worker.stop()
         self.linking.stop()
-        commits, self.commits = self.commits, 0
+        commits = self.commits
+        self.commits = 0
         if (commits or (self._shared and self._shared.commits)) and not self.hindered():
             run_before_close(lambda: self._link_last_stores(commits), self.record_error)
         self._graph_builder.close()

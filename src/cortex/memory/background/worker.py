@@ -85,7 +85,8 @@ class Worker:
         """Run rounds until no work is left. Return True if the thread should retry later without being woken."""
         try:
             while not self.stopped:
-                requests_before, started = self._count_requests(), time.monotonic()
+                requests_before = self._count_requests()
+                started = time.monotonic()
                 if not runner.run(self._round):
                     self.crowded = False
                     break

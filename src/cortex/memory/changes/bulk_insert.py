@@ -81,7 +81,8 @@ class _RowBuffer:
         self._revisions.append(facts.make_revision_row(new, project_id, 1, None, placed, self._log.actor, mark))
 
     def flush(self) -> None:
-        tx, rows = self._tx, self._revisions
+        tx = self._tx
+        rows = self._revisions
         if not rows:
             return
         before = query_integer(tx, "SELECT coalesce(max(id), 0) FROM revision")

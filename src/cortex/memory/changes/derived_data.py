@@ -19,7 +19,9 @@ from cortex.retrieval.index import full_text, vector_store
 # inserting N texts.
 JOINED_ONE_IN = 20
 
-EMBED_PASSAGES, EMBED_WINDOW, EXTRACT = 1, dialogue_windows.EMBED, 3
+EMBED_PASSAGES = 1
+EMBED_WINDOW = dialogue_windows.EMBED
+EXTRACT = 3
 assert (EMBED_PASSAGES, EMBED_WINDOW) == (vector_store.PASSAGE, vector_store.WINDOW), (
     "embedding tasks are numbered like vector kinds"
 )

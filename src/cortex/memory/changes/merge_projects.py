@@ -17,7 +17,8 @@ def join(tx: Tx, name: str, other: str) -> None:
 
     Does nothing unless both exist. Raises TooLarge if neither is small enough to move in one transaction.
     """
-    first, second = projects.find_number(tx, name), projects.find_number(tx, other)
+    first = projects.find_number(tx, name)
+    second = projects.find_number(tx, other)
     if first is None or second is None or first == second:
         return
     (size, source_id), (_, target_id) = sorted((_count_revisions(tx, number), number) for number in (first, second))

@@ -164,7 +164,8 @@ def _has_duplicate(tx: Tx, new: RestoredFact, now: str, actor: str) -> bool:
     duplicate_id = None if new.retracted else facts.find_duplicate(tx, new, now, actor)
     if duplicate_id is None:
         return False
-    local, arriving = _describe(lookup.get_current(tx, duplicate_id)), _describe(new)
+    local = _describe(lookup.get_current(tx, duplicate_id))
+    arriving = _describe(new)
     # Keep two source facts separate if they differ in a detail, or if a fact key went from A to B and back to A.
     return local.first_id in (None, arriving.first_id) or (new.key is None and local.fields == arriving.fields)
 

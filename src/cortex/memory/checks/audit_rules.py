@@ -115,7 +115,10 @@ def make_audited_text(
     secret = next(_find_secrets(stored_project or project, texts), None)
     if secret is not None:
         texts = {name: match.redact(text, credentials.find(text)) for name, text in texts.items()}
-    content, kind, key, thread = texts["content"], texts["type"], texts.get("key"), texts.get("thread")
+    content = texts["content"]
+    kind = texts["type"]
+    key = texts.get("key")
+    thread = texts.get("thread")
     key = None if is_record else key
     text = content[: limits.LIKENESS_CHARS].strip()
     is_statement = thread is None and kind not in application_data.TYPES

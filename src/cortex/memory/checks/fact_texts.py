@@ -165,7 +165,8 @@ def check(tx: Tx, findings: Findings, *, since: dict[int, int], progress: Progre
 
     If `since` is empty, check all entries, and also that every stored fact has an entry.
     """
-    rule, erasures = _choose_rule(tx), Erasures(tx, whole=not since)
+    rule = _choose_rule(tx)
+    erasures = Erasures(tx, whole=not since)
     revisions = erased = done = 0
     total = query_integer(tx, "SELECT coalesce(sum(size), 0) FROM ledger_log") - sum(since.values())
     logs: list[Any] = tx.execute("SELECT id, origin FROM ledger_log ORDER BY id").fetchall()
@@ -188,7 +189,8 @@ def check(tx: Tx, findings: Findings, *, since: dict[int, int], progress: Progre
 
 def is_recorded(tx: Tx, fact_id: str) -> bool:
     """Check whether one fact matches its ledger entries. This does not verify the ledger itself."""
-    rule, erasures = _choose_rule(tx), Erasures(tx, whole=False)
+    rule = _choose_rule(tx)
+    erasures = Erasures(tx, whole=False)
     entries = [_parse_entry(row) for row in tx.execute(_OF_FACT, (fact_id,))]
     stored = query_integer(tx, "SELECT count(*) FROM revision WHERE fact_id = ?", (fact_id,))
     return stored == sum(entry.row is not None for entry in entries) and not any(

@@ -74,6 +74,7 @@ def _find_change(subject: frozenset[str], rollback: Episode, earlier: Sequence[E
 def _measure_overlap(subject: frozenset[str], task: str) -> float:
     """Return the word overlap, or 0 if too small. One shared word is enough only if either text has just one word."""
     stems = list_stems(task)
-    shared, shorter = len(subject & stems), min(len(subject), len(stems))
+    shared = len(subject & stems)
+    shorter = min(len(subject), len(stems))
     is_enough = shared >= max(1, min(2, shorter), _SHARED_WORDS_MIN * shorter)
     return shared / len(subject | stems) if is_enough else 0.0

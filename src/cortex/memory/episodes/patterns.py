@@ -115,5 +115,6 @@ def _compare(one: _Traits, other: _Traits) -> float:
     text_score = max(measure_likeness(one.task, other.task), measure_likeness(one.lessons, other.lessons))
     if not text_score or one.files.isdisjoint(other.files):
         return text_score
-    units, files = measure_likeness(one.units, other.units), measure_likeness(one.files, other.files)
+    units = measure_likeness(one.units, other.units)
+    files = measure_likeness(one.files, other.files)
     return text_score + SHARED_UNITS_WEIGHT * units + SHARED_FILES_WEIGHT * files

@@ -261,7 +261,8 @@ def _acts_like_a_name(items: Row, place: int) -> bool:
         if isinstance(item, Name):
             if words not in _LIST_SEPARATORS:
                 return relation_words.match_predicate(words) is not None and (several or _is_singular(words[0]))
-            words, several = [], True
+            words = []
+            several = True
             continue
         if not words and item in word_lists.NAME_VERBS:
             return True

@@ -174,7 +174,8 @@ def _is_site(low: str) -> bool:
 
 def _classify_symbol(core: str, *, code: bool) -> tuple[str, str] | None:
     if match := _CALL.fullmatch(core):
-        name, inside = match[1], match[2]
+        name = match[1]
+        inside = match[2]
         is_code = inside == ")" or code or not name.isalpha() or has_hump(name)
         return ("symbol", name) if is_code and len(name) > 1 and "." != name[-1] != ":" else None
     if _SCOPE.fullmatch(core):

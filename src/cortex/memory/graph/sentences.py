@@ -36,7 +36,8 @@ _POSSESSIVES = ("'s", "’s")
 _ACRONYM_CHARS_MAX = 10
 _PACKAGES_MAX = 10
 # Placeholders for unparsed text and for punctuation. No relation phrase contains them.
-OPAQUE, BREAK = "…", ","
+OPAQUE = "…"
+BREAK = ","
 _COMMON = word_lists.OPENING_WORDS | word_lists.PLAIN_WORDS
 _QUOTES = frozenset("\"'“‘«(")
 _COMMITS = f"{kept_sessions.COMMITS}: "
@@ -273,9 +274,12 @@ class _LineParser:
         self._flush()
         before = _DAY.fullmatch(self._items[-1]) if self._items and isinstance(self._items[-1], str) else None
         if _YEAR.fullmatch(cores[0]):
-            used, number = 1, int(before[1]) if before else None
+            used = 1
+            number = int(before[1]) if before else None
         elif _DAY.fullmatch(cores[0]) and _YEAR.fullmatch(cores[1]):
-            used, before, number = 2, None, int(cores[0].rstrip("sthndr"))
+            used = 2
+            before = None
+            number = int(cores[0].rstrip("sthndr"))
         else:
             return False
         entity = name_patterns.make_date_entity(int(cores[used - 1]), month, number)
@@ -362,13 +366,18 @@ class _LineParser:
     def _flush(self, *, possessive: bool = False) -> None:
         if not self._run:
             return
-        words, links = self._run, self._links
-        self._run, self._links = [], []
-        kind, titled = "name", bool(self._items) and self._items[-1] in word_lists.TITLES
+        words = self._run
+        links = self._links
+        self._run = []
+        self._links = []
+        kind = "name"
+        titled = bool(self._items) and self._items[-1] in word_lists.TITLES
         if len(words) > 1 and words[0].lower() in word_lists.PROJECT_WORDS:
-            kind, words = "project", words[1:]
+            kind = "project"
+            words = words[1:]
         elif len(words) > 1 and words[-1].lower() in word_lists.PROJECT_WORDS:
-            kind, words = "project", words[:-1]
+            kind = "project"
+            words = words[:-1]
         elif titled:
             kind = "person"
         unsure = self._unsure and len(words) == 1 and kind == "name"

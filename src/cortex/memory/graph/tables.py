@@ -200,7 +200,8 @@ def _insert_edges(
     tx: Tx, results: "list[tuple[int, int, Extracted]]", entities: list[list[int]], forms: dict[_Form, int]
 ) -> None:
     """Insert mentions, relations and links. `entities` holds the ids of the entities that each fact mentions."""
-    mentions, relations = [], []
+    mentions = []
+    relations = []
     together: Counter[_Pair] = Counter()
     related: Counter[_Pair] = Counter()
     for entity_ids, (row_id, _, extracted) in zip(entities, results, strict=True):

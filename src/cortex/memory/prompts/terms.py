@@ -34,7 +34,8 @@ _PAIR_WORDS = 0.4
 _PASTED_RIVALS = 5
 
 # The index stems English only. Words of other languages are compared by their first letters.
-_PREFIX_CHARS_MIN, _PREFIX_CHARS_MAX = 4, 6
+_PREFIX_CHARS_MIN = 4
+_PREFIX_CHARS_MAX = 6
 _ENDINGS = "aeiosаеийоуыьюя"
 _WORD = re.compile(r"[^\W_]+")
 # parse_order, parseOrder, KeyError, ECONNRESET
@@ -77,7 +78,8 @@ class TermReader:
         if sum(map(len, sentences)) <= SENTENCE_TERMS_MAX // 2:
             sentences = [list(chain(*sentences))]
         chosen: list[list[MatchTerm]] = []
-        room, half = PROMPT_TERMS_MAX, SENTENCE_TERMS_MAX // 2
+        room = PROMPT_TERMS_MAX
+        half = SENTENCE_TERMS_MAX // 2
         for sentence in sentences:
             unique = list({term.key: term for term in sentence}.values())
             if terms := (unique[:half] + unique[half:][-half:])[:room]:

@@ -202,7 +202,8 @@ def _count_rows(tx: Tx, project: int, *, exactly: bool) -> int:
     reached = None if exactly else query_value(tx, f"SELECT id {source} ORDER BY id LIMIT 1 OFFSET {COUNTED_ROWS_MAX}")
     if not isinstance(reached, int):
         return query_integer(tx, f"SELECT count(*) {source}")
-    first, last = query_integer(tx, f"SELECT min(id) {source}"), query_integer(tx, f"SELECT max(id) {source}")
+    first = query_integer(tx, f"SELECT min(id) {source}")
+    last = query_integer(tx, f"SELECT max(id) {source}")
     return COUNTED_ROWS_MAX * (last - first) // (reached - first)
 
 

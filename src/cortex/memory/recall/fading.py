@@ -28,8 +28,10 @@ def build_lasting_condition(view: TimeView) -> tuple[str, dict[str, str]]:
 def split_faded(sources: Sequence[Source], view: TimeView, facts: Sequence[Fact]) -> tuple[list[Fact], list[Fact]]:
     """Split facts into lasting facts and fallbacks, and drop faded facts. Fallbacks appear if nothing else matches."""
     marks = reading.read_marks(sources, facts) if facts else {}
-    status_fades, tasks_fade = subtract_days(view, STATUS_DAYS), subtract_days(view, TASK_DAYS)
-    lasting, passing = [], []
+    status_fades = subtract_days(view, STATUS_DAYS)
+    tasks_fade = subtract_days(view, TASK_DAYS)
+    lasting = []
+    passing = []
     for fact in facts:
         if fact.type == "pattern" and not fact.pinned and _is_unsupported(sources, view, fact):
             continue

@@ -131,7 +131,8 @@ class _Plan:
                 self._grant(fact, min(self._room, self.costs[fact.id] - self.allowed[fact.id]))
 
     def _fits_shares(self, group: list[Fact], sizes: list[int], type_share: float, document_share: float) -> bool:
-        by_type, by_document = Counter[str](), Counter[str]()
+        by_type = Counter[str]()
+        by_document = Counter[str]()
         for fact, size in zip(group, sizes, strict=True):
             by_type[fact.type] += size
             if (document := ranks.find_document(fact)) is not None:

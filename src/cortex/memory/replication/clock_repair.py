@@ -26,7 +26,8 @@ def find_cuts(tx: Tx, now: str, shared: Mapping[str, int]) -> dict[str, int]:
     A hub rejects such a rename, because until that date it would move every fact stored under the old name. `shared`
     maps each origin to the number of its entries that other nodes have.
     """
-    bound, state = times.add_seconds(now, seconds=limits.CLOCK_STEP_SECONDS), chain.find_active_log(tx)
+    bound = times.add_seconds(now, seconds=limits.CLOCK_STEP_SECONDS)
+    state = chain.find_active_log(tx)
     logs: list[chain.LogState] = []
     while state is not None and state.ts > bound:
         logs.insert(0, state)
@@ -51,7 +52,8 @@ def repair_clock(tx: Tx, key: NodeKey, cuts: dict[str, int], *, now: str, actor:
     Return the number of such facts, or None if the log is not ahead. The true time of those revisions is unknown, so
     they get the earliest possible time. They then cannot win against a later edit on another node.
     """
-    bound, before = times.add_seconds(now, seconds=limits.CLOCK_STEP_SECONDS), chain.find_active_log(tx)
+    bound = times.add_seconds(now, seconds=limits.CLOCK_STEP_SECONDS)
+    before = chain.find_active_log(tx)
     if before is None or before.ts <= bound:
         return None
     own = f"*/{chain.parse_node_name(before.origin)}/*"
@@ -82,10 +84,8 @@ def _begin_origin(tx: Tx, before: chain.LogState, key: NodeKey, size: int, *, at
     if key.vkey(before.origin) == before.vkey:
         checkpoint_signing.seal(tx, before, key)
     tx.execute("UPDATE ledger_log SET active = 0 WHERE id = ?", (before.id,))
-    origin, root = (
-        chain.generate_origin(chain.parse_node_name(before.origin)),
-        chain.open_log(tx, before.id).compute_root(size),
-    )
+    origin = chain.generate_origin(chain.parse_node_name(before.origin))
+    root = chain.open_log(tx, before.id).compute_root(size)
     log = chain.LogAppender(chain.create_log(tx, origin, key.vkey(origin), at=at, active=True))
     log.begin(at, actor)
     log.add("origin", subject=key.vkey(origin), parent=f"{before.origin} {size} {root.hex()}")

@@ -42,7 +42,8 @@ def record_conflicts(tx: Tx, fact_id: str, entries: Sequence[MergeEntry]) -> Non
 
 def _find_conflicts(tx: Tx, entries: Sequence[MergeEntry]) -> Iterator[tuple[str, str, str, str | None]]:
     ordered = rule.order_revisions(entries)
-    retracted, settled = find_retractions(entries), find_retractions(entries, settling=True)
+    retracted = find_retractions(entries)
+    settled = find_retractions(entries, settling=True)
     lost = _find_lost_branches(tx, ordered)
     _follow_clock_repairs(tx, ordered, lost, settled)
     for other, following in pairwise(ordered):
@@ -69,7 +70,8 @@ def _find_lost_branches(tx: Tx, ordered: Sequence[MergeEntry]) -> set[str]:
     children: dict[str, list[str]] = defaultdict(list)
     for entry in ordered:
         children[entry.parent].append(entry.rev)
-    branched, lost = set[str](), set[str]()
+    branched = set[str]()
+    lost = set[str]()
     for entry in ordered:
         siblings = children[entry.parent]
         if len(siblings) == 1 and entry.parent not in branched:

@@ -81,7 +81,8 @@ def take_slice(
 
 
 def _split_chunks(checked: CheckedRange, start: int) -> Iterator[list[HashedLeaf]]:
-    chunk, chars = [], 0
+    chunk = []
+    chars = 0
     for entry in checked.entries[start - checked.sent.start :]:
         chunk.append(entry)
         text = checked.sent.texts.get(entry.idx - checked.sent.start)
@@ -89,7 +90,8 @@ def _split_chunks(checked: CheckedRange, start: int) -> Iterator[list[HashedLeaf
         is_full = len(chunk) >= CHUNK_ENTRIES or chars >= CHUNK_CHARS or entry.idx + 1 == checked.end
         if is_full and entry.idx + 1 == entry.leaf.batch + entry.leaf.batch_n:
             yield chunk
-            chunk, chars = [], 0
+            chunk = []
+            chars = 0
 
 
 class _SliceWriter:
@@ -180,7 +182,8 @@ class _SliceWriter:
 
     def _apply_entry(self, log: int, sent: LogRange, entry: HashedLeaf) -> bool:
         """Store or erase the entry's revision. Return whether its fact needs to be recomputed."""
-        leaf, place = entry.leaf, entry.idx - sent.start
+        leaf = entry.leaf
+        place = entry.idx - sent.start
         if leaf.kind in {"erase", "retract"}:
             self.result.versions.add(str(leaf.subject))
         if leaf.kind == "erase" or place in sent.gone:
@@ -200,7 +203,8 @@ class _SliceWriter:
         return self._store_revision(log, entry, sent.texts[place]) if leaf.rev else leaf.kind == "retract"
 
     def _store_revision(self, log: int, entry: HashedLeaf, text: WireText) -> bool:
-        tx, fact_id = self._tx, str(entry.leaf.subject)
+        tx = self._tx
+        fact_id = str(entry.leaf.subject)
         fact_row: Any = tx.execute("SELECT project_id, erased_at FROM fact WHERE id = ?", (fact_id,)).fetchone()
         if fact_row is None:
             entries = rule.read_entries(tx, fact_id)

@@ -50,7 +50,8 @@ def read_ranges(
     tx: Tx, starts: Mapping[str, int], *, entries_max: int = SEND_ENTRIES, bytes_max: int = SEND_BYTES
 ) -> list[LogRange]:
     """Read complete batches of each origin, up to the limits. The active log is read only to its last checkpoint."""
-    room, ranges = _Room(entries_max, bytes_max), []
+    room = _Room(entries_max, bytes_max)
+    ranges = []
     for origin, start in starts.items():
         state = chain.find_log(tx, origin)
         if state is not None and (rows := _read_batches(tx, state, start, room)):
@@ -70,10 +71,12 @@ def _read_batches(tx: Tx, state: chain.LogState, start: int, room: _Room) -> lis
         room.size -= len(msgspec.json.encode((str(idx), erased_at, columns)))
         if room.is_exceeded():
             break
-        leaf, text = WireLeaf(*columns[: len(WireLeaf._fields)]), WireText(*columns[len(WireLeaf._fields) :])
+        leaf = WireLeaf(*columns[: len(WireLeaf._fields)])
+        text = WireText(*columns[len(WireLeaf._fields) :])
         rows.append((idx, prev, hashed, leaf, text, erased_at))
         if idx + 1 == leaf.batch + leaf.batch_n:
-            complete, room.empty = len(rows), False
+            complete = len(rows)
+            room.empty = False
     return rows[:complete]
 
 

@@ -111,7 +111,8 @@ class Renames:
 def find_deviation(tx: Tx, renames: Renames, fact_id: str) -> str | None:
     """Describe how a fact's rows differ from what the rule derives, or return None if they agree."""
     entries = read_entries(tx, fact_id)
-    erased_at, project = derive_erased_at(entries), renames.derive_project(entries)
+    erased_at = derive_erased_at(entries)
+    project = renames.derive_project(entries)
     rows: list[Any] = tx.execute(
         "SELECT f.erased_at, p.name, r.rev, r.number, r.retired_at, r.retired_log, r.retired_idx FROM fact AS f"
         " LEFT JOIN project AS p ON p.id = f.project_id LEFT JOIN revision AS r ON r.fact_id = f.id WHERE f.id = ?",

@@ -34,7 +34,8 @@ def check_ranges(ranges: Sequence[LogRange]) -> tuple[list[CheckedRange], dict[s
     count = sum(len(sent.leaves) for sent in ranges)
     if count > ENTRIES_MAX:
         raise TooLarge(f"too many entries in the message: {count}", f"at most {ENTRIES_MAX} are accepted")
-    valid, refused = [], {}
+    valid = []
+    refused = {}
     for sent in ranges:
         try:
             valid.append(_check_range(sent))

@@ -108,7 +108,8 @@ class RowReader:
 
     def __init__(self, sources: Sequence[Source], now: str, named: Mapping[str, Fact] | None = None) -> None:
         """`named` has the server's facts that the private database has records about."""
-        self.sources, self.now = sources, now
+        self.sources = sources
+        self.now = now
         self.records = open_records(narrow_sources(sources, hide_false=True), TimeView(now), named or {})
         names = sources[-1].filters.projects
         self.server_facts = {fact.id: fact for fact in (named or {}).values() if names is None or fact.project in names}

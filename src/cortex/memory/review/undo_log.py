@@ -19,7 +19,9 @@ if TYPE_CHECKING:
     from cortex.ledger.chain import LogAppender
 
 # A decision's name is its time in milliseconds plus four random digits. Items and steps each append four digits.
-TIME_DIGITS, DECISION_DIGITS, ITEM_DIGITS = 12, 16, 20
+TIME_DIGITS = 12
+DECISION_DIGITS = 16
+ITEM_DIGITS = 20
 
 _ARGUMENT_BITS = 56
 _STEPS = (

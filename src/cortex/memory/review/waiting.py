@@ -22,7 +22,8 @@ _WHY_TRAIT = {
     BOILERPLATE: "Many facts follow the same template.",
 }
 # A cursor has one part per database. `_DONE` marks a database that has no older revisions.
-_SEPARATOR, _DONE = "~", "-"
+_SEPARATOR = "~"
+_DONE = "-"
 # Junk detection is cached, because it takes a third of a scan and a long-running process rescans the same texts. The
 # cache key is a hash, so that no forgotten text stays in memory.
 VERDICTS_MAX = 4 * REVIEW_REVISIONS_MAX
@@ -79,7 +80,8 @@ def find_cases(
     yield from updates.find_updates(reader, rows)
     yield from updates.find_duplicates(reader, rows)
     view = TimeView(reader.now)
-    new_since, tasks_fade = fading.subtract_days(view, NEW_DAYS), fading.subtract_days(view, fading.TASK_DAYS)
+    new_since = fading.subtract_days(view, NEW_DAYS)
+    tasks_fade = fading.subtract_days(view, fading.TASK_DAYS)
     if last_ms := max(undo_log.read_last_time_ms(source.tx) for source in reader.sources):
         age_seconds = times.to_micros(reader.now) / 1e6 - last_ms / 1e3
         new_since = min(new_since, times.add_seconds(reader.now, seconds=-max(0.0, age_seconds)))
@@ -140,7 +142,8 @@ def arrange_cases(cases: Iterable[ReviewCase]) -> list[ReviewCase]:
     # Only a dispute keeps a fact from being listed with the reason why a model hid it.
     for case in sorted(cases, key=lambda case: (case.kind != "disputed", not case.is_marked, KINDS.index(case.kind))):
         # An update never changes its newer fact. The older fact may have several candidate successors.
-        is_update, pair = case.kind == "update", (case.rows[0].id, case.rows[-1].id)
+        is_update = case.kind == "update"
+        pair = (case.rows[0].id, case.rows[-1].id)
         affected = [row.id for row in (case.rows[:-1] if is_update else case.rows)]
         if case.is_marked:
             affected = [case.subject]

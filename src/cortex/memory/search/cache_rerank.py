@@ -54,7 +54,8 @@ def keep_rankings(tx: Tx, ranking: Ranking, names: tuple[str, ...] | None, *, pe
     if len(due) > limits.ADDITIONS_MAX:
         return None
     words = _pack(ranking.lists["text"]) if "text" in ranking.lists else None
-    near, is_complete = [*ranking.lists["vector"], *ranking.spare], len(ranking.spare) < limits.LIST_SPARE
+    near = [*ranking.lists["vector"], *ranking.spare]
+    is_complete = len(ranking.spare) < limits.LIST_SPARE
     return CachedRankings(words, _pack(near), is_complete, tuple(ranking.hits), tuple(row_id for (row_id,) in due))
 
 

@@ -92,9 +92,11 @@ def _list_years(words: Words, at: int, month: int, day: int | None, months: int 
     after = words.skip(words.skip(at, "of", "de"), "in")
     named = None
     if re.fullmatch("(19|20)[0-9]{2}", words[after]):
-        named, at = int(words[after]), after + 1
+        named = int(words[after])
+        at = after + 1
     elif words[after] in {"last", "this"} and words[after + 1] == "year":
-        named, at = words.today.year - (words[after] == "last"), after + 2
+        named = words.today.year - (words[after] == "last")
+        at = after + 2
     spans = []
     for year in [named] if named else range(words.today.year, words.today.year - YEARS_BACK - 1, -1):
         try:
@@ -141,7 +143,8 @@ def _read_day_of_month(words: Words, at: int) -> Reading | None:
     first = at + (words[at] in known.WEEKDAYS or words[at] in known.SHORT_WEEKDAYS)
     first = words.skip(first, "the")
     if words[first] in known.MONTH_NUMBERS:
-        named, last = first, words.skip(first + 1, "the")
+        named = first
+        last = words.skip(first + 1, "the")
         day = _read_day_number(words[last])
     elif day := _read_day_number(words[first]):
         named = last = words.skip(first + 1, "of", "de")
@@ -161,11 +164,14 @@ def _read_month(words: Words, at: int, *, is_expected: bool) -> Reading | None:
     named = words.skip(at + bool(which), "past" if which else " ")
     name = words[named]
     if name in known.MONTH_NUMBERS:
-        month, months = known.MONTH_NUMBERS[name], 1
+        month = known.MONTH_NUMBERS[name]
+        months = 1
     elif name in known.SEASONS:
-        month, months = known.SEASONS[name], 3
+        month = known.SEASONS[name]
+        months = 3
     elif name in {"q1", "q2", "q3", "q4"}:
-        month, months = 3 * int(name[1]) - 2, 3
+        month = 3 * int(name[1]) - 2
+        months = 3
     else:
         return None
     end, spans = _list_years(words, named + 1, month, None, months)
@@ -181,7 +187,8 @@ def _read_month(words: Words, at: int, *, is_expected: bool) -> Reading | None:
 
 def _is_time_alone(words: Words, at: int, *, is_expected: bool, which: str) -> bool:
     """Check whether a month or season without a year is a time, rather than a person, verb or framework."""
-    name, typed = words[at], words.typed[at]
+    name = words[at]
+    typed = words.typed[at]
     if name in known.SEASONS:
         return bool(which) or (is_expected and typed == name)
     if name not in known.AMBIGUOUS_MONTHS:
@@ -231,7 +238,8 @@ def _read_weekday(words: Words, at: int) -> Reading | None:
     if name in known.WEEKDAYS or name == "weekend":
         number, length = (5, 2 * DAY) if name == "weekend" else (known.WEEKDAYS.index(name), DAY)
     elif name in known.SHORT_WEEKDAYS and words[named - 1] in {"on", "last", "since"}:
-        number, length = known.SHORT_WEEKDAYS[name], DAY
+        number = known.SHORT_WEEKDAYS[name]
+        length = DAY
     else:
         return None
     end = named + 1 + (words[named + 1] in known.PARTS_OF_DAY)
@@ -239,7 +247,8 @@ def _read_weekday(words: Words, at: int) -> Reading | None:
     starts = [latest]
     after = words.skip(end, "of")
     if words[after] in {"last", "this"} and words[after + 1] == "week":
-        starts, end = [find_unit(words.today, "week", words[after] == "last")[0] + DAY * number], after + 2
+        starts = [find_unit(words.today, "week", words[after] == "last")[0] + DAY * number]
+        end = after + 2
     elif latest + length > words.today and words[at] != "this":
         starts = [latest - 7 * DAY] if words[at] in _LAST else [latest, latest - 7 * DAY]
     elif words[at] == "last" and number < words.today.weekday():
@@ -275,8 +284,11 @@ def _read_ago(words: Words, at: int) -> Reading | None:
             [(go_back(words.now, unit, count_max + 1 + count_max // 2), go_back(words.now, unit, count_min // 2))],
         )
     if unit == "fortnight":
-        count_min, count_max, unit = 2 * count_min, 2 * count_max, "week"
-    first, last = go_back(words.today, unit, count_max), go_back(words.today, unit, count_min)
+        count_min = 2 * count_min
+        count_max = 2 * count_max
+        unit = "week"
+    first = go_back(words.today, unit, count_max)
+    last = go_back(words.today, unit, count_min)
     if unit == "day":
         return Reading(end + 1, [(first, last + DAY)])
     span = min(first - 3 * DAY, find_unit(first, unit)[0]), max(last + 4 * DAY, find_unit(last, unit)[1])

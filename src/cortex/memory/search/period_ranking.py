@@ -37,7 +37,8 @@ DATED_IN_PRESENT = 0.25
 NAMED = 0.9
 NAMED_IN_PAST = 0.2
 # The score boost starts at the first relevance value and reaches full strength at the second.
-RELEVANT_FROM, RELEVANT = 0.33, 0.48
+RELEVANT_FROM = 0.33
+RELEVANT = 0.48
 # The minimum relevance of a fact that contains every word of the subject.
 ALL_WORDS = 0.7
 # The weight of the cosine for a fact that matches only semantically.

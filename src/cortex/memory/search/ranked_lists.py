@@ -55,7 +55,8 @@ class ListReader:
 
     def read(self, narrow: VectorFilter, among: list[int] | None = None) -> dict[ListName, Ranked]:
         """Return the best results that pass `narrow`. `among` lists the candidate rows, if they are few and known."""
-        tx, depth = self.tx, self.depth
+        tx = self.tx
+        depth = self.depth
         lists: dict[ListName, Ranked] = {}
         if self.has_words:
             lists["text"] = self.rank_by_text("text", self.parsed, narrow)

@@ -35,7 +35,9 @@ SESSIONS_ONE_IN = 10
 CHECKED_ROWS_MAX = 1_000
 
 # The BM25 parameters k1 and b, and the minimum IDF, as in SQLite.
-_SATURATION, _BY_LENGTH, _RARITY_MIN = 1.2, 0.75, 1e-6
+_SATURATION = 1.2
+_BY_LENGTH = 0.75
+_RARITY_MIN = 1e-6
 
 _OR = " OR "
 
@@ -222,7 +224,8 @@ def _read_match_counts(tx: Tx, parsed: Query, index: Index, narrow: VectorFilter
     If there are too many matches, take the latest rows that have all phrases and the latest rows of each phrase.
     """
     phrases = parsed.words.split(_OR)  # phrases are lowercase, so " OR " is always the operator
-    expression, first = parsed.to_expression(index), parsed.project.count(_OR) + 1 if parsed.project else 0
+    expression = parsed.to_expression(index)
+    first = parsed.project.count(_OR) + 1 if parsed.project else 0
 
     def read(extra: str, limit: int) -> dict[int, list[float]]:
         rows: Any = tx.execute(
@@ -236,7 +239,8 @@ def _read_match_counts(tx: Tx, parsed: Query, index: Index, narrow: VectorFilter
     matches = read("", SEEN_WORDS_MAX + 1)
     if len(matches) <= SEEN_WORDS_MAX:
         return matches
-    columns, share = f"{{{' '.join(index.searched)}}}", SEEN_WORDS_MAX // (1 + len(phrases))
+    columns = f"{{{' '.join(index.searched)}}}"
+    share = SEEN_WORDS_MAX // (1 + len(phrases))
     chosen: dict[int, list[float]] = {}
     for also in (" AND ".join(phrases), *phrases):
         chosen |= read(f" AND {columns} : ({also})", share)
@@ -251,7 +255,8 @@ def _score_rows(
     units: int = 1,
 ) -> dict[int, float]:
     """Compute BM25 for the rows in `lengths`, of `rows` in total. `counts` are PhraseCounts scaled by `units`."""
-    fixed, per_token = units * _SATURATION * (1 - _BY_LENGTH), units * _SATURATION * _BY_LENGTH / (mean_length or 1)
+    fixed = units * _SATURATION * (1 - _BY_LENGTH)
+    per_token = units * _SATURATION * _BY_LENGTH / (mean_length or 1)
     scores = dict.fromkeys(lengths, 0.0)
     for by_row, row_count in counts:
         weight = (_SATURATION + 1) * max(

@@ -70,7 +70,8 @@ def _count_facts_before(wanted: SearchQuery, facts: int, session: Fact) -> int:
     Normally all facts come first. If the query asks what was done, only the best fact does, in case the query was
     misread. If the best `session` is outside the query's period, all facts come first again.
     """
-    query, phrase = wanted.query, wanted.phrase
+    query = wanted.query
+    phrase = wanted.phrase
     if not asks_for_sessions(query) or (phrase is not None and not phrase.covers(session.valid_from)):
         return facts
     return 0 if session_languages.asks_only_for_sessions(phrase.rest if phrase else query) else min(facts, 1)

@@ -132,7 +132,9 @@ def _find_best_start(content: str, spans: list[tuple[int, int]]) -> int:
 
     Ties go to the part whose words are rarest in the text, and then to the one with the most matches.
     """
-    best, start, first = (0, 0, 0), 0, 0
+    best = (0, 0, 0)
+    start = 0
+    first = 0
     words = [content[a:b].lower() for a, b in spans]
     totals = Counter(words)
     inside = Counter[str]()  # the words from `first` to `last`, which fit in one snippet
@@ -145,7 +147,8 @@ def _find_best_start(content: str, spans: list[tuple[int, int]]) -> int:
             first += 1
         merit = (len(inside), -sum(totals[word] for word in inside), inside.total())
         if merit > best:
-            best, start = merit, spans[first][0]
+            best = merit
+            start = spans[first][0]
     if start <= _BEFORE:
         return 0
     # Start at a word boundary if there is one.
@@ -156,6 +159,7 @@ def _find_best_start(content: str, spans: list[tuple[int, int]]) -> int:
 def _cut(content: str, start: int, spans: list[tuple[int, int]]) -> Snippet:
     cut = content[start : start + _ROOM]
     end = start + len(cut)
-    before, after = _CUT if start else "", _CUT if end < len(content) else ""
+    before = _CUT if start else ""
+    after = _CUT if end < len(content) else ""
     shift = len(before) - start
     return f"{before}{cut}{after}", [(a + shift, b + shift) for a, b in spans if start <= a and b <= end]

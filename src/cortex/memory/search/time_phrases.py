@@ -116,7 +116,8 @@ def _make_phrase(query: str, tokens: list[re.Match[str]], words: Words, at: int,
     first = at - (words[at - 1] == "the")
     first -= words[first - 1] in known.PREPOSITIONS
     first -= words[first - 1] in _LEAD_INS
-    start, end = tokens[first].start(), tokens[reading.end - 1].end()
+    start = tokens[first].start()
+    end = tokens[reading.end - 1].end()
     core = " ".join(words[place] for place in range(at, reading.end))
     (since, until), *others = (
         (EARLIEST if span[0] == datetime.min else _to_stored_time(span[0]), _to_stored_time(span[1]))  # noqa: DTZ901 - local times
@@ -186,7 +187,8 @@ def _read_range(words: Words, at: int, joints: set[str]) -> Reading | None:
 def _read_period(words: Words, at: int, *, is_expected: bool) -> Reading | None:
     """Parse a plain or relative span: "late May", "the first week of June", "the week before May 3"."""
     at = words.skip(at, "the")
-    word, following = words[at], words[at + 1]
+    word = words[at]
+    following = words[at + 1]
     if word in _PARTS and (inner := _read_inner(words, words.skip(at + 1, "of"))):
         return inner._replace(spans=[_take_part(span, *_PARTS[word]) for span in inner.spans])
     is_numbered = word in known.ORDINALS or word == "last"

@@ -55,7 +55,9 @@ class WordCounter:
     """Counts phrases in one index, restricted to some projects. `rows` is the number of revisions in those projects."""
 
     def __init__(self, tx: Tx, index: Index, projects: tuple[int, ...]) -> None:
-        self._tx, self._index, self._projects = tx, index, projects
+        self._tx = tx
+        self._index = index
+        self._projects = projects
         self._weights = [round(float(weight) * UNITS) for weight in index.weights.split(",")]
         self._tokenizer = open_tokenizer(tx)
         self.rows = _count_revisions(tx, projects)
@@ -156,7 +158,8 @@ class WordCounter:
                 _encode(named),
             )
         else:
-            table, match = self._index.table, full_text.match_phrases(phrases, named, self._index)
+            table = self._index.table
+            match = full_text.match_phrases(phrases, named, self._index)
             matches = self._read_json(f"SELECT json_group_array(rowid) FROM {table} WHERE {table} MATCH ?", match)
         return rows.difference(matches) if names_others else rows.intersection(matches)
 
@@ -177,7 +180,8 @@ class WordCounter:
         return PhraseCounts(counts, len(counts))
 
     def _count_by_callback(self, phrase: str, limit: int) -> PhraseCounts:
-        tx, table = self._tx, self._index.table
+        tx = self._tx
+        table = self._index.table
         if tx not in _has_callback:
             tx.register_fts5_function("weigh_last_phrase", _weigh_last_phrase)
             count_instances: Any = operator.attrgetter("inst_count")
@@ -217,7 +221,8 @@ def _count_revisions(tx: Tx, projects: tuple[int, ...]) -> int:
     """Count the projects' revisions. Counting scans an index, so a large count is cached until its project changes."""
     if (count := small_projects.count_rows(tx, projects, CACHED_ROWS_MIN)) < CACHED_ROWS_MIN:
         return count
-    sizes, of_file = _sizes.setdefault(tx, {}), read_versions(tx, ())
+    sizes = _sizes.setdefault(tx, {})
+    of_file = read_versions(tx, ())
     rows: list[Any] = tx.execute(_VERSIONS, (_encode(projects),)).fetchall()
     for project, *project_versions in rows:
         versions = (*of_file, *project_versions)
@@ -242,7 +247,8 @@ def _sum_varints(packed: bytes) -> int:
     for byte in packed:
         number = number << 7 | byte & 0x7F
         if byte < 0x80:
-            total, number = total + number, 0
+            total = total + number
+            number = 0
     return total
 
 

@@ -97,7 +97,8 @@ def _compare_terms(one: ParsedStatement, other: ParsedStatement, cosine: float |
         return None
     ours = [term for term in one.terms if term.stem not in other.stems]
     theirs = [term for term in other.terms if term.stem not in one.stems]
-    our_kinds, their_kinds = {term.kind for term in ours}, {term.kind for term in theirs}
+    our_kinds = {term.kind for term in ours}
+    their_kinds = {term.kind for term in theirs}
     clashes = (our_kinds & their_kinds) - {""}
     if SCOPE in clashes or (_has_own_subject(one, other) and _has_own_subject(other, one)):
         return None

@@ -59,7 +59,8 @@ def _pair_near_duplicates(statements: Sequence[JudgedText]) -> Iterator[tuple[in
 
 def _hash_outline(statement: ParsedStatement) -> int:
     """Return a hash that is equal for statements that differ only in the values after their subject."""
-    subject, rest = statement.terms[: statement.subject_length], statement.terms[statement.subject_length :]
+    subject = statement.terms[: statement.subject_length]
+    rest = statement.terms[statement.subject_length :]
     return hash(frozenset([*(term.stem for term in subject), *(term.kind or term.stem for term in rest)]))
 
 

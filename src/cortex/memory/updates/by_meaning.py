@@ -42,7 +42,10 @@ class VectorFinder:
     """A neighbour search in some projects of one database. A bulk load ignores the rows after `last`."""
 
     def __init__(self, tx: Tx, model: str, projects: Sequence[int], last: int, index: VectorIndex) -> None:
-        self._tx, self._projects, self._last, self._index = tx, projects, last, index
+        self._tx = tx
+        self._projects = projects
+        self._last = last
+        self._index = index
         self._model = model
         self._bindings = {"projects": json.dumps(list(projects))}
 

@@ -14,7 +14,8 @@ from cortex.memory.updates.tables import BACKLOG, FRESH
 from cortex.memory.updates.texts import ComparedText
 
 # The indexes of the two databases in a round over both.
-SHARED, PRIVATE = 0, 1
+SHARED = 0
+PRIVATE = 1
 _BULK_ROWS = 48
 
 _IS_WAITING = f"SELECT 1 FROM link_queue WHERE task IN ({FRESH}, {BACKLOG}) AND revision_id = ?"

@@ -31,7 +31,10 @@ class FileReader:
     """Reads and caches one database's texts for one round. `model` is the embedder's name, or WORDS."""
 
     def __init__(self, tx: Tx, file: int, model: str, open_index: Callable[[], "VectorIndex"]) -> None:
-        self.tx, self._file, self._model, self._open_index = tx, file, model, open_index
+        self.tx = tx
+        self._file = file
+        self._model = model
+        self._open_index = open_index
         self._texts: dict[int, ComparedText | None] = {}
 
     def read_subjects(self, row_ids: Sequence[int]) -> list[ComparedText]:

@@ -117,7 +117,8 @@ def choose_crossing(shared: Tx, private: Tx, model: str, limit: int, *, embedded
     has_new_model = compared_by != model and (embedded or compared_by is None)
     # Compare all private facts again instead. That finds the same links, and there are far fewer private facts.
     if has_new_model or newest - starts[0] > SMALL_BACKLOG:
-        starts, marks = [newest, 0], {"private": None}
+        starts = [newest, 0]
+        marks = {"private": None}
         marks["shared"] = _make_mark(shared, starts[0])
     if compared_by != model:
         marks["compared_by"] = model

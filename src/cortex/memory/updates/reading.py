@@ -20,7 +20,9 @@ from cortex.memory.time_view import TimeView
 from cortex.settings.project_detection import USER
 
 # The values of `revision_trait.trait`.
-STATUS, MAYBE_STATUS, BOILERPLATE = 1, 2, 3
+STATUS = 1
+MAYBE_STATUS = 2
+BOILERPLATE = 3
 
 # Conditions on a revision aliased `r`. LASTING excludes status, probable status and boilerplate.
 NOT_STATUS = f"NOT EXISTS (SELECT 1 FROM revision_trait AS t WHERE t.revision_id = r.id AND t.trait = {STATUS})"
@@ -327,7 +329,8 @@ class _Graph:
     def _was_restated(self, fact_id: str, *, after: str) -> bool:
         if len(self._read_statement(fact_id).members) == 1:
             return False
-        theirs, ours = self.list_wordings(fact_id), self.list_wordings(after)
+        theirs = self.list_wordings(fact_id)
+        ours = self.list_wordings(after)
         return bool(theirs and ours) and self.get_sort_key(theirs[0]) > self.get_sort_key(ours[0])
 
     def _load_links(self, fact_ids: set[str]) -> None:

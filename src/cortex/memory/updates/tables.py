@@ -8,7 +8,8 @@ from cortex.memory.updates import status
 from cortex.memory.updates.reading import HAS_CURRENT_RULES, REPLACED_SCORE, RULES_NAME, RULES_VERSION, STATUS
 
 # The tasks in `link_queue`. A search waits for FRESH rows. BACKLOG rows come from bulk loads and upgrades.
-FRESH, BACKLOG = 4, 5
+FRESH = 4
+BACKLOG = 5
 # A transaction with at least this many facts counts as a bulk load.
 BULK_FACTS = 200
 # When a fact is forgotten, up to this many links on each side are reconnected.
@@ -75,7 +76,8 @@ def queue_range(tx: Tx, after: int, last: int) -> None:
     """Schedule a range of rows for linking. Only the range is stored, so the cost does not depend on its length."""
     marks: Any = dict(tx.execute("SELECT name, value FROM link_progress").fetchall())  # type: ignore[arg-type]
     if "unlinked_up_to" in marks:
-        after, last = min(after, marks.get("unlinked_after", 0)), max(last, marks["unlinked_up_to"])
+        after = min(after, marks.get("unlinked_after", 0))
+        last = max(last, marks["unlinked_up_to"])
     if after < last:
         rows = [("unlinked_after", after), ("unlinked_up_to", last)]
         tx.executemany("INSERT OR REPLACE INTO link_progress VALUES (?, ?)", rows)

@@ -82,7 +82,8 @@ class ComparedText:
     def list_replacements(self) -> list[tuple[str, str]]:
         """Return the (earlier id, later id) pairs of the explicit replacements recorded in `meta`."""
         meta = json.loads(self._meta or "{}")
-        successor, shared = meta.get(replacements.REPLACED_BY), meta.get(replacements.REPLACES_SHARED)
+        successor = meta.get(replacements.REPLACED_BY)
+        shared = meta.get(replacements.REPLACES_SHARED)
         pairs = [(one, self.id) for one in shared[: replacements.CHAIN_MAX]] if isinstance(shared, list) else []
         if self.until != "~" and successor != replacements.PRIVATE:
             pairs.append((self.id, successor))

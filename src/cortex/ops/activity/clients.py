@@ -12,7 +12,8 @@ from cortex.settings import Settings
 
 
 def list_clients(settings: Settings) -> list[ClientActivity]:
-    record, installed = ActivityRecord.locate(settings), list_installed(settings) | list_enabled_plugins().keys()
+    record = ActivityRecord.locate(settings)
+    installed = list_installed(settings) | list_enabled_plugins().keys()
     try:
         used, off = record.read_marks("used"), set(record.read_marks("off"))
     except OSError:  # `status` must still work. The command that lists sessions reports this error.

@@ -66,7 +66,8 @@ async def describe_sessions(
 
 
 async def look_up_all(revisions: Iterable[ToldRevision], look_up: LookUp) -> dict[ToldRevision, ToldFact | None]:
-    unique, facts = list(dict.fromkeys(revisions)), list[ToldFact | None]()
+    unique = list(dict.fromkeys(revisions))
+    facts = list[ToldFact | None]()
     for start in range(0, len(unique), LOOKUPS_MAX):
         facts += (await look_up(LookUpToldFacts(revisions=unique[start : start + LOOKUPS_MAX]))).facts
     return dict(zip(unique, facts, strict=True))

@@ -48,7 +48,8 @@ def _read_history(tx: Tx, ctx: Context, fact_id: str) -> list[Fact]:
 def _describe_revision(tx: Tx, ctx: Context, history: list[Fact], wanted: ToldRevision, now: str) -> ToldFact | None:
     if not history:
         return None
-    shown, latest = _find_revision(history, wanted), history[-1]
+    shown = _find_revision(history, wanted)
+    latest = history[-1]
     state, successor = _read_state(tx, ctx, shown or latest, latest, now)
     fact = ToldFact(
         id=latest.id,
@@ -63,7 +64,8 @@ def _describe_revision(tx: Tx, ctx: Context, history: list[Fact], wanted: ToldRe
     )
     if shown is None:
         return fact
-    content, tokens = abridge(shown.content, TOLD_CHARS_MAX), token_count.count(shown.content)
+    content = abridge(shown.content, TOLD_CHARS_MAX)
+    tokens = token_count.count(shown.content)
     return structs.replace(fact, revision=shown.revision, type=shown.type, content=content, tokens=tokens, state=state)
 
 

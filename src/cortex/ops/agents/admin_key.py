@@ -61,7 +61,8 @@ async def show(ctx: Context, request: ShowAdmin) -> AdminStatus:
 
 
 def _read_status(ctx: Context, log: Log, file: AdminKeyFile) -> AdminStatus:
-    state, passphrase = file.state, ctx.settings.admin_passphrase
+    state = file.state
+    passphrase = ctx.settings.admin_passphrase
     secret = None if passphrase is None else str(passphrase)
     public = old_key = None
     if state == "plain" or (state == "locked" and secret is not None):

@@ -64,7 +64,9 @@ async def add_key(ctx: Context, request: AddAgentKey) -> AgentChange:
     """
     log = await ctx.database.read(lambda tx: _require_unrevoked_agent(tx, request.name))
     by = await _find_agent_signer(ctx, log, request) or (await key_rotation.load_admin_key(ctx))[1]
-    path, at, event_id = fields.parse_path(request.out), ctx.now(), ctx.new_id()
+    path = fields.parse_path(request.out)
+    at = ctx.now()
+    event_id = ctx.new_id()
 
     def build_event(tx: Tx, public: str) -> KeyChanged:
         signer_projects = next((key.projects for key in list_keys(tx, request.name) if key.public == by.public), ALL)
@@ -180,7 +182,8 @@ async def _rotate(ctx: Context, log: Log, path: Path, name: str) -> AgentChange:
     shared = custody == "server" or await derived_keys.is_derived(ctx, log.origin, name, bytes.fromhex(old.public))
     derived = ctx.keyring.derive_key(log.origin, name, bytes.fromhex(old.public)) if shared else None
     new = make_signer(await asyncio.to_thread(agent_keys.prepare_next, path, derived), "agent", path)
-    at, event_id = ctx.now(), ctx.new_id()
+    at = ctx.now()
+    event_id = ctx.new_id()
 
     def decide(tx: Tx) -> Proposal[AgentChange]:
         old_key = require_valid_key(tx, name, old.public)

@@ -32,7 +32,8 @@ _LEVEL_HISTORY = (
 
 def is_person(ctx: Context) -> bool:
     """Check whether the caller is the database's owner or has an admin API key, and is not a model or a hook."""
-    caller, grant = ctx.caller, ctx.caller.grant
+    caller = ctx.caller
+    grant = ctx.caller.grant
     if caller.face == "mcp" or caller.for_model or is_client_agent(caller.actor):
         return False
     if grant.key is not None:

@@ -100,7 +100,8 @@ async def ensure_log(ctx: Context) -> bool:
     file = await _prepare_admin_key(ctx, at)
     if file is None:
         return False
-    key, origin = make_signer(file.open(), "agent", file.path), file.origin
+    key = make_signer(file.open(), "agent", file.path)
+    origin = file.origin
     event = Genesis(
         at=at,
         id=ctx.new_id(),

@@ -247,7 +247,8 @@ async def revoke(ctx: Context, request: RevokeAgent) -> AgentChange:
     if public is None:
         return await _set_trust(ctx, request.name, "revoked", "revoked")
     log, admin = await key_rotation.load_admin_key(ctx)
-    at, event_id = ctx.now(), ctx.new_id()
+    at = ctx.now()
+    event_id = ctx.new_id()
 
     def decide(tx: Tx) -> Proposal[AgentChange]:
         key = _find_key_by_prefix(tx, request.name, public)
@@ -282,7 +283,8 @@ async def _set_trust(
     ctx: Context, name: str, level: Literal["untrusted", "standard", "trusted", "revoked"], change: Change
 ) -> AgentChange:
     log, admin = await key_rotation.load_admin_key(ctx)
-    at, event_id = ctx.now(), ctx.new_id()
+    at = ctx.now()
+    event_id = ctx.new_id()
 
     def decide(tx: Tx) -> Proposal[AgentChange]:
         if verdicts.require_agent(tx, name).level == level:

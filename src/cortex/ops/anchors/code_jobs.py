@@ -72,7 +72,8 @@ class AnchorJobs:
 
     def _is_in_workspace(self) -> bool:
         """Check for a workspace in this process, so that storing a fact outside one does not start the worker."""
-        caller, records = describe_caller(self._ctx.caller), registry.recall_records(self._ctx.settings.code_folder)
+        caller = describe_caller(self._ctx.caller)
+        records = registry.recall_records(self._ctx.settings.code_folder)
         if caller.folder is None:
             return any(fold_case(record.project) == fold_case(caller.project) for record in records)
         return any(map(locate_folder(real_path(Path(caller.folder)), records).belongs_to, records))

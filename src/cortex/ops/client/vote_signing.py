@@ -47,7 +47,8 @@ async def cast(local: LocalSigner, request: CastVote) -> CountedVote | None:
     """Cast a vote with a local signing key. Return None if the agent has none, so that the server signs instead."""
     if request.key is not None:
         key = await asyncio.to_thread(vote_checker.load_key_file, request.key, request.agent)
-        origin, keys = await local.fetch_origin(), {key.name: key}
+        origin = await local.fetch_origin()
+        keys = {key.name: key}
         request = structs.replace(request, key=None, agent=key.name)
     else:
         origin, keys = await _find_local_keys(local, [request])

@@ -90,7 +90,8 @@ async def list_conflicts(ctx: Context, request: ListConflicts) -> ConflictList:
             " AND (:cursor IS NULL OR c.other < :cursor) ORDER BY c.other DESC LIMIT :limit",
             {**bindings, "settled": request.settled, "cursor": request.cursor, "limit": request.limit + 1},
         ).fetchall()
-        page, size = [], 0
+        page = []
+        size = 0
         for row in rows[: request.limit]:
             page.append(_read_conflict(tx, *row))
             size += len(page[-1].kept.content) + len(page[-1].other.content)
@@ -103,7 +104,8 @@ async def list_conflicts(ctx: Context, request: ListConflicts) -> ConflictList:
 
 
 def _read_conflict(tx: Tx, kept: str, other: str, found_at: str, settled_at: str | None) -> FactConflict:
-    winner, loser = _read_revision(tx, kept), _read_revision(tx, other)
+    winner = _read_revision(tx, kept)
+    loser = _read_revision(tx, other)
     differing = [name for name in FACT_FIELDS if name != "content" and getattr(winner, name) != getattr(loser, name)]
     return FactConflict(
         fact_id=winner.id,

@@ -87,7 +87,8 @@ async def _find_forks(ctx: Context, name: str, own: ProbeAnswer, theirs: ProbeAn
 
 async def _count_common_entries(ctx: Context, name: str, origin: str, size: int) -> int:
     """Count the entries before the first difference. A search works because each hash covers all earlier entries."""
-    low, high = 0, size
+    low = 0
+    high = size
     while low < high:
         indexes = list(range(high - 1, low - 1, -((high - low) // PROBED_HASHES_MAX + 1)))
         own, theirs = await _probe_peer(ctx, name, Probe(origin=origin, indexes=indexes))

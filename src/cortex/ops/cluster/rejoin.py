@@ -50,7 +50,8 @@ async def rejoin_cluster(ctx: Context, request: RejoinCluster) -> Rejoined:
     from cortex.memory.replication.rejoin import rejoin_log  # imported late: only clusters need it
     from cortex.ops.cluster import peer_probes
 
-    logs, notes = [], []
+    logs = []
+    notes = []
     for origin, common in (await peer_probes.find_forks_to_give_up(ctx)).items():
         forget = partial(verified_state.update, ctx.settings.home, ctx.database.path, partial(_drop_log, origin))
         # Clear the verified state twice: before the write in case of a crash, and after it in case a verification ran

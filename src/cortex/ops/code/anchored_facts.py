@@ -64,7 +64,8 @@ def _is_shown(anchor: Anchor, units: Sequence[UnitDetails]) -> bool:
 
 
 def _fit_facts(facts: Sequence[Fact], links: Arrangement, budget: int, now: str) -> Iterator[CodeFact]:
-    later, shown = arranging.resolve_later(links.facts, links.later), set()
+    later = arranging.resolve_later(links.facts, links.later)
+    shown = set()
     for group in group_lines(facts, later, times.parse(now), _SHOWN_CHARS_MAX):
         lines = [line for line in group if line.fact.id not in shown]
         for fact, text in lines:
@@ -84,10 +85,8 @@ async def _read_anchored_facts(ctx: Context) -> Arrangement:
     nothing = Arrangement(facts=[])
 
     def read(tx: Tx) -> Arrangement:
-        view, filters = (
-            TimeView(compute_effective_now(tx, ctx.now())),
-            Filters(projects=None, reach=ctx.reach).without_false(),
-        )
+        view = TimeView(compute_effective_now(tx, ctx.now()))
+        filters = Filters(projects=None, reach=ctx.reach).without_false()
         return arranging.attach_later([reading.Source(tx, filters)], view, stored.find_unprompted(tx, filters, view))
 
     def read_file() -> Arrangement:

@@ -63,7 +63,8 @@ def embed_later(ctx: Context, embedder: EmbedderHandle, job: ExchangeVectors) ->
 
 
 def _start_thread(ctx: Context, embedder: EmbedderHandle, caller: JobCaller, job: ExchangeVectors) -> None:
-    client, stopping = open_client(ctx), threading.Event()
+    client = open_client(ctx)
+    stopping = threading.Event()
 
     def check_allowed() -> None:
         if stopping.is_set() or (ctx.resource_guard and ctx.resource_guard.tight):

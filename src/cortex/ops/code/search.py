@@ -111,7 +111,8 @@ async def _search(ctx: Context, search: SearchCode) -> CodeHits:
 
 
 async def _search_with_vectors(ctx: Context, embedder: EmbedderHandle, job: RunCodeSearch) -> CodeHits:
-    search, space = job.search, await find_space(embedder)
+    search = job.search
+    space = await find_space(embedder)
     exchange = ExchangeVectors(workspace=job.workspace, tree=job.tree, space=space)
     if search.wait:
         await embed_now(ctx, embedder, exchange, lambda tree: tree.embed_all(ctx.progress))

@@ -181,7 +181,8 @@ async def _read_patterns(ctx: Context, projects: tuple[str, ...] | None) -> list
     """Read the patterns in order of rank. Their stored statistics may be outdated, so recount the evidence."""
 
     def read(tx: Tx) -> Iterator[WorkPattern]:
-        now, filters = compute_effective_now(tx, ctx.now()), fields.filters(ctx, projects, [], []).without_false()
+        now = compute_effective_now(tx, ctx.now())
+        filters = fields.filters(ctx, projects, [], []).without_false()
         facts = list(queries.read_facts(tx, model.PATTERN, filters, TimeView(now)))
         for project in dict.fromkeys(fact.project for fact in facts):
             counted, local_ids = read_evidence(tx, project, now)

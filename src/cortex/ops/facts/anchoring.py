@@ -41,7 +41,8 @@ async def anchor_new(
     detect = len(named) <= STORED_COMPARED_MAX and ctx.code.has_workspaces(ctx.settings)
     if not detect and not any(named):
         return command, {}
-    facts, notes = list(command.facts), {}
+    facts = list(command.facts)
+    notes = {}
     for number, (fact, at) in enumerate(zip(command.facts, named, strict=True)):
         if at:
             facts[number] = _add_records(fact, await _cite_named(ctx, at))

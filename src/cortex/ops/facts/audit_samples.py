@@ -135,7 +135,8 @@ def find_row(tx: Tx, name: str, reach: ProjectAccess) -> int:
 def _read_batch(tx: Tx, filters: lookup.Filters, now: str, before: int) -> tuple[list[AuditedText], int | None]:
     """Read the next batch of statements. Also return the row to continue from, or None at the end."""
     revisions = lookup.iter_revisions(tx, filters, TimeView(now), before=before, limit=AUDIT_STEP_FACTS)
-    rows, statements = [], []
+    rows = []
+    statements = []
     for revision in revisions:
         rows.append(revision.row_id)
         statement = _convert_revision(

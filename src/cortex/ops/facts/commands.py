@@ -74,7 +74,8 @@ class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="fac
         previous_holders = [slots.find_current_id(tx, new.project, new.key, log.ts) for new in self.facts]
         # Adding the windows after all turns indexes each only once. Ending a turn needs them to be up to date.
         adds_windows = any(new.replaces for new in self.facts)
-        inserted, ended = [], []
+        inserted = []
+        ended = []
         for number, (new, fingerprint) in enumerate(zip(self.facts, fingerprints, strict=True)):
             with name_position(number, is_batch=len(self.facts) > 1):
                 inserted.append(facts.insert(tx, log, new, fingerprint, adds_window=adds_windows))
@@ -135,7 +136,8 @@ class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="fac
             pins.pass_pin_by_key(tx, log, fact_id, new.project)
         if not new.replaces:
             return []
-        since, now = facts.date_from_recording(new, log.ts).valid_from, clamp_clock_step(self.at, log.ts)
+        since = facts.date_from_recording(new, log.ts).valid_from
+        now = clamp_clock_step(self.at, log.ts)
         fact = lookup.get_current(tx, fact_id)
         return replacing.end_replaced(
             tx, log, fact, new.replaces, since=since, now=now, reach=ProjectAccess(self.reach)

@@ -292,7 +292,8 @@ async def relate(ctx: Context, request: RelateEntities) -> StoredFact:
 
     The relation is stored as a fact, so it can be revised, retracted and forgotten.
     """
-    now, fact = ctx.now(), _build_relation_fact(request)
+    now = ctx.now()
+    fact = _build_relation_fact(request)
     decided = decide(ctx, fact, now, allow_secret=request.allow_secret)
     command = FactsStored(actor=ctx.caller.actor, at=now, facts=(decided,))
     stored = (await ctx.journal.commit(command))[0]

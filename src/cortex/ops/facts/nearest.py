@@ -112,7 +112,8 @@ async def _score_server_facts(
 
 async def _find_semantic_matches(ctx: Context, fact: StoredFact) -> dict[int, float] | None:
     """Return the cosines of similar revisions. Return None if the stored vectors come from a different embedder."""
-    index, text = ctx.semantic_index, fact.content[:COMPARED_CHARS]
+    index = ctx.semantic_index
+    text = fact.content[:COMPARED_CHARS]
     cosine_min = _COSINE_MIN[index.embedder.name or ""]
     limit = _UNEMBEDDED_MAX if index.embedder.loaded else _UNEMBEDDED_SCANNED_MAX
     near = await index.prepare_search(text, alike=False)

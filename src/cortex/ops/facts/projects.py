@@ -106,7 +106,8 @@ async def rename(ctx: Context, request: RenameProject) -> ProjectSummary:
 
     The project keeps its facts and their history.
     """
-    old, new = project_detection.check_name(request.old), project_detection.check_name(request.new)
+    old = project_detection.check_name(request.old)
+    new = project_detection.check_name(request.new)
     if project_detection.USER in (old, new):
         raise Invalid(
             f"the project name {project_detection.USER!r} is reserved for personal facts", "choose another name"

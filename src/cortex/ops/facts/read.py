@@ -161,7 +161,8 @@ def _read_chain(tx: Tx, ctx: Context, fact: Fact, known_at: str | None = None) -
 
 
 def _read_votes(tx: Tx, fact: Fact) -> dict[str, Any]:
-    log, digest = logs.get_log(tx), query_value(tx, _VOTED_DIGEST, (fact.id, fact.revision))
+    log = logs.get_log(tx)
+    digest = query_value(tx, _VOTED_DIGEST, (fact.id, fact.revision))
     if log is None or not isinstance(digest, bytes):
         return {"votes": [], "missing": [], "resolution": None}
     votes = standing.list_current_votes(tx, log, fact.id, digest, SHOWN_VOTES)
@@ -355,7 +356,8 @@ async def list_facts(ctx: Context, request: ListFacts) -> FactPage:
     if request.every and ctx.caller.grant.is_user_view:
         list_filters = structs.replace(list_filters, without_tag=PROGRESS_TYPE)
     cursor_state = _decode_cursor(request.cursor)
-    request_hash, now = _hash_request(request, names or ctx.reach.patterns), ctx.now()
+    request_hash = _hash_request(request, names or ctx.reach.patterns)
+    now = ctx.now()
     if cursor_state is not None:
         _check_cursor_matches(cursor_state, request, request_hash, now)
 

@@ -167,7 +167,8 @@ def carry_links(before: Fact, after: Fact, now: str) -> Fact:
 
 
 def only_ends_or_reopens(before: Fact, after: RevisionContent) -> bool:
-    previous, meta = fields.as_stored(before), msgspec.json.decode(after.meta or "{}")
+    previous = fields.as_stored(before)
+    meta = msgspec.json.decode(after.meta or "{}")
     return (
         (REPLACED_BY in meta or REPLACED_BY in (before.meta or {}))
         and (replacements.strip_links(meta) or None) == (replacements.strip_links(before.meta) or None)

@@ -131,7 +131,8 @@ async def store(ctx: Context, request: StoreFact) -> StoredFact:
     note = None
     if _is_personal_preference(ctx, request):
         place = await preferences.place_preference(ctx, request.project, request.type, request.key)
-        request, note = structs.replace(request, project=place.project, type=place.type), place.note
+        request = structs.replace(request, project=place.project, type=place.type)
+        note = place.note
     command = await refuse_secrets.in_thread_if_long(request, decide_all, ctx, [request], request.allow_secret)
     await refuse_user_facts(ctx, command.facts)
     command, anchor_notes = await anchoring.anchor_new(ctx, command, [request.at])
@@ -323,7 +324,8 @@ async def _revise_version(ctx: Context, request: ReviseFact) -> WrittenFact:
     for _ in range(_REVISE_ATTEMPTS_MAX):
         before, salt, replaced, earliest = await ctx.database.read(read)
         after = await refuse_secrets.in_thread_if_long(request, decide_revision, ctx, request, before)
-        at, restated = [] if "anchors" in request.clear else request.at, request.content is not None
+        at = [] if "anchors" in request.clear else request.at
+        restated = request.content is not None
         after = await anchoring.anchor_revised(ctx, before, after, at, restated=restated, confirm=request.confirm)
         is_same = request.if_revision in {None, before.revision} and is_unchanged(after, before)
         if request.confirm and ctx.settings.is_private_file and before.revision == 1:

@@ -263,7 +263,8 @@ async def revoke(ctx: Context, request: RevokeKey) -> ApiKey:
             raise NotFound(f"unknown API key {request.id[:60]!r}", "`cortex key list` shows them")
         # Each database that joined a cluster may have brought a key of this name. Revoke them all.
         revoked = tuple(structs.replace(key, revoked_at=at) for key in named if key.revoked_at is None)
-        query, shown = f"SELECT {COLUMNS} FROM api_key WHERE id = ?", (revoked or named)[-1].id
+        query = f"SELECT {COLUMNS} FROM api_key WHERE id = ?"
+        shown = (revoked or named)[-1].id
         return Proposal(
             KeysChanged(revoked), lambda tx, applied: decode_key_row(tx.execute(query, (shown,)).fetchone(), at)
         )

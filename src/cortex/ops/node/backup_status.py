@@ -66,7 +66,8 @@ def record_attempt(settings: Settings) -> Iterator[BackupRecord]:
             status = record.status
             status.running = True
             files.replace_atomically(path, msgspec.json.encode(record))
-            status.running, status.error = False, _INTERRUPTED
+            status.running = False
+            status.error = _INTERRUPTED
             try:
                 yield record
                 # keep any error message that the `with` block set
@@ -106,7 +107,8 @@ def _read_idle_record(path: Path) -> BackupRecord:
     """Read the record while holding the lock. A backup that is still marked as running must have been killed."""
     record = _read_record(path)
     if record.status.running:
-        record.status.running, record.status.error = False, _INTERRUPTED
+        record.status.running = False
+        record.status.error = _INTERRUPTED
     return record
 
 

@@ -54,7 +54,9 @@ async def health(ctx: Context, request: ReadEdgeHealth) -> EdgeHealth:
 
     Covers memory, disk space, connections and the query cache. A breaker is open while a failing service is paused.
     """
-    embedder, guard, shared = ctx.semantic_index.embedder, ctx.resource_guard, ctx.answers.shared
+    embedder = ctx.semantic_index.embedder
+    guard = ctx.resource_guard
+    shared = ctx.answers.shared
     if guard is not None:
         guard.measure()
     lacking = embedder.explain_unavailable()

@@ -288,7 +288,8 @@ def _build_project_options(projects: list[str] | None) -> list[str]:
 
 
 def _describe_key_change(tx: Tx, last: _LastEvents, public: str, event: KeyChanged | TrustSet) -> _Reversal | None:
-    agent, start = event.agent, public[:16]
+    agent = event.agent
+    start = public[:16]
     if _find_last_level(last, agent) == "revoked":
         return None  # Revoking the agent revokes its keys too.
     key = bytes.fromhex(public)
@@ -326,7 +327,8 @@ def _describe_resolution(tx: Tx, event: FactResolved) -> _Reversal | None:
 
 
 def _describe_policy_change(log: Log, event: PolicySet) -> _Reversal | None:
-    now, wanted = policy.decode(log.policy), event.policy
+    now = policy.decode(log.policy)
+    wanted = event.policy
     if now == wanted:
         return None
     before = _flatten_policy(now)

@@ -126,7 +126,8 @@ def diagnose_unseen_erasures(tx: Tx, now: str) -> tuple[str, str] | None:
 
 def explain_unconfirmed(tx: Tx, peers: list[str], now: str) -> list[str]:
     """Explain when, if ever, this hub's devices and the peers that did not confirm will erase a forgotten text."""
-    states, notes = list_states(tx, now), []
+    states = list_states(tx, now)
+    notes = []
     if "hub" in peers and (refusal := hub_state.read_value(tx, hub_state.REFUSAL)) is not None:
         peers = [name for name in peers if name != "hub"]
         notes.append(

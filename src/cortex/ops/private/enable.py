@@ -70,7 +70,8 @@ async def make_user_private(ctx: Context, hub_heads: Mapping[str, str] | None) -
     own = await ctx.database.read(list_own)
     sent = {one for one, is_sent in own.items() if is_sent}
     await moving.move_facts(ctx, own, keep=sent)
-    path, moved = str(ctx.settings.private_db), len(own) - len(sent)
+    path = str(ctx.settings.private_db)
+    moved = len(own) - len(sent)
     notes = [f"`user` facts stay on this machine, in {path}; {format_count(moved, 'fact')} moved there"]
     if sent:
         notes.append(

@@ -13,7 +13,8 @@ from cortex.ops.facts.read import FactPage, ListFacts
 from cortex.ops.private.files import BothFiles
 
 # A cursor has one part per database. `_DONE` marks a database with no more pages.
-_SEPARATOR, _DONE = "~", "-"
+_SEPARATOR = "~"
+_DONE = "-"
 
 
 async def list_facts(both: BothFiles, request: ListFacts) -> FactPage:

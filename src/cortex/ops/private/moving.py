@@ -115,14 +115,16 @@ async def move_facts(ctx: Context, fact_ids: Collection[str], *, keep: Collectio
 
     Erasures sync to other nodes, so `keep` must include every fact that another node has.
     """
-    private, left = await ctx.private.open(), list(fact_ids)
+    private = await ctx.private.open()
+    left = list(fact_ids)
     while left:
         histories = await ctx.database.read(partial(_read_histories, fact_ids=left))
         if steps := list_steps(histories, ctx.caller.actor, ctx.new_salt):
             await private.journal.commit(FactsCopied(actor=steps[0].actor, at=steps[0].at, steps=steps))
         await _copy_links(ctx, private, histories)
         await _copy_decisions(ctx, await ctx.private.open(ctx), histories)
-        leaving, left = [one for one in histories if one not in keep], []
+        leaving = [one for one in histories if one not in keep]
+        left = []
         for start in range(0, len(leaving), ERASE_BATCH_FACTS):
             batch = {one: histories[one] for one in leaving[start : start + ERASE_BATCH_FACTS]}
             left += await ctx.journal.commit(CopiedFactsErased(actor=ctx.caller.actor, at=ctx.now(), histories=batch))

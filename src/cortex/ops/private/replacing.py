@@ -54,8 +54,10 @@ async def refuse_taken(both: BothFiles, names: list[str], *, new_id: str | None,
 
 async def end_in_other_file(both: BothFiles, new: W, olds: list[FactView], *, since: str, is_private: bool) -> W:
     """End the facts in `olds` and pass their pins to `new`. `is_private` says whether `new` is private."""
-    own, other = _choose_target(both, shared=not is_private), _choose_target(both, shared=is_private)
-    ended, is_pinned = list(new.replaced), new.pinned
+    own = _choose_target(both, shared=not is_private)
+    other = _choose_target(both, shared=is_private)
+    ended = list(new.replaced)
+    is_pinned = new.pinned
     notes: list[str] = []
     try:
         replacing.check_successor(new)

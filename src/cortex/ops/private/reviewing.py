@@ -52,7 +52,8 @@ async def _list_queue(both: BothFiles, request: ListReview) -> ReviewQueue:
         (KINDS.index(group.kind), side, group) for side, one in enumerate(summaries) if one for group in one.groups
     )
     items: list[ReviewItem] = []
-    skip, totals = request.offset, Counter[str]()
+    skip = request.offset
+    totals = Counter[str]()
     for _, side, group in parts:
         totals[group.kind] += group.count
         if request.kinds and group.kind not in request.kinds:

@@ -22,7 +22,8 @@ if TYPE_CHECKING:
 
 async def store(both: BothFiles, request: StoreFact) -> Any:
     """Store a fact, privately if it is marked private, belongs to `user`, is personal, or replaces a private fact."""
-    ctx, project = both.ctx, request.project or both.ctx.caller.project
+    ctx = both.ctx
+    project = request.project or both.ctx.caller.project
     detect = request.detect_preference
     if detect is None:
         detect = preferences.detects_by_default(ctx.caller.face, ctx.settings)

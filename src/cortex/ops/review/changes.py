@@ -74,7 +74,8 @@ class CaseChanges:
 
     async def apply(self, action: ActionName, text: str | None) -> str:
         """Change the facts, and return a summary. Votes and marks are written for all cases together."""
-        case, first = self.case, self.case.rows[0]
+        case = self.case
+        first = self.case.rows[0]
         if action in ("true", "false"):
             return await self._resolve(first, is_true=action == "true")
         if case.kind == "update":
@@ -154,7 +155,8 @@ class CaseChanges:
         return f"{shorten_id(newer.id)} replaces {', '.join(shorten_id(row.id) for row in holding)}."
 
     def _dismiss_link(self) -> str:
-        older, newer = self.case.rows[0], self.case.rows[-1]
+        older = self.case.rows[0]
+        newer = self.case.rows[-1]
         if older.successor == newer.id and not older.holds:
             raise Conflict(
                 f"{shorten_id(newer.id)} has already replaced {shorten_id(older.id)}", "undo that decision first"

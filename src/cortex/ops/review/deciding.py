@@ -144,7 +144,8 @@ async def _select_cases(
     """Return the cases to which the action applies, and a failure for each other item."""
     action = request.action
     waiting = await listing.find_named_cases(files, request.items, request.gone or {})
-    cases, failures = {}, {}
+    cases = {}
+    failures = {}
     for item_id in request.items:
         case = waiting.get(item_id.strip())
         if case is None:

@@ -153,7 +153,8 @@ async def _find_stale(
 ) -> tuple[list[ReviewCase], stored.AnchorStates, list[str]]:
     """Return the cases of facts whose code changed, the anchor states, and a note if some could not be checked."""
     states = await check_facts(ctx, [fact for _, fact in anchored])
-    cases, reasons = [], []
+    cases = []
+    reasons = []
     for row, fact in anchored:
         anchors = stored.attach_states(fact, states).anchors
         outdated = [anchor for anchor in anchors if anchor.is_outdated]
@@ -192,7 +193,8 @@ def _make_item(files: ReviewFiles, reader: RowReader, case: ReviewCase, states: 
             user_repeats=len(reader.records.repeats.get(row.id, ())) if reader.records else 0,
         )
 
-    first, last = case.rows[0], case.rows[-1]
+    first = case.rows[0]
+    last = case.rows[-1]
     if case.kind == "update":
         facts = [*map(partial(describe, "older"), case.rows[:-1]), describe("newer", last)]
     elif case.kind == "duplicates":

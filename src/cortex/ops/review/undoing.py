@@ -121,7 +121,8 @@ async def _undo_item(files: ReviewFiles, steps: list[tuple[int, ReviewStep]]) ->
     finally:
         for file, ctx in enumerate(files.contexts):
             if own := [(step, mark) for of, step, mark in closed if of == file]:
-                marks, done = tuple(mark for _, mark in own if mark), tuple(step for step, _ in own)
+                marks = tuple(mark for _, mark in own if mark)
+                done = tuple(step for step, _ in own)
                 command = ReviewRecorded(actor=ctx.caller.actor, at=ctx.now(), marks=marks, steps=done, is_undo=True)
                 await ctx.journal.commit(command)
     return notes if failure is None else failure

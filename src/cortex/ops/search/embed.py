@@ -66,7 +66,8 @@ async def embed(ctx: Context, request: EmbedFacts) -> Embedded:
 async def _run_with_pauses(ctx: Context, step: Callable[[], Awaitable[int | None]]) -> None:
     """Run `step`, which returns the remaining work. If the embedding server requests a pause, wait and retry."""
     embedder = ctx.semantic_index.embedder
-    fruitless, pending_before = 0, None
+    fruitless = 0
+    pending_before = None
     while True:
         try:
             if not await step() or not embedder.retry_after_seconds:
@@ -75,7 +76,8 @@ async def _run_with_pauses(ctx: Context, step: Callable[[], Awaitable[int | None
             if not embedder.retry_after_seconds:
                 raise
         pending = await ctx.database.read(ctx.semantic_index.count_pending)
-        fruitless, pending_before = fruitless + 1 if pending == pending_before else 0, pending
+        fruitless = fruitless + 1 if pending == pending_before else 0
+        pending_before = pending
         pause = embedder.retry_after_seconds
         if pause > PAUSE_SECONDS_MAX or fruitless >= FRUITLESS_PAUSES_MAX:
             message = f"the embedder asks for a pause of {pause:.0f} s (Retry-After)"

@@ -139,7 +139,8 @@ async def status(ctx: Context, request: ReadModelStatus) -> ModelStatus:
 
     Verifies the local model files. An HTTP embedder is tested by embedding one word.
     """
-    model, folder = model_files.get_configured_model(ctx.settings), model_files.locate_model(ctx.settings)
+    model = model_files.get_configured_model(ctx.settings)
+    folder = model_files.locate_model(ctx.settings)
     states = {
         each: await asyncio.to_thread(model_files.read_state, model_files.locate_model(ctx.settings, each), each)
         for each in model_files.MODELS.values()

@@ -194,10 +194,8 @@ def check_embedder(files: Sequence[FactSource], ctx: Context, plan: SearchPlan) 
     other = next(filter(None, foreign.values()), None)
     if other is None:
         return plan
-    message, hint = (
-        f"the stored vectors were computed by a different embedder, {other}",
-        "run `cortex embed` to recompute them",
-    )
+    message = f"the stored vectors were computed by a different embedder, {other}"
+    hint = "run `cortex embed` to recompute them"
     if plan.mode == "semantic":
         raise Unavailable(message, hint)
     note = f"used full-text search only: {message}; {hint}"

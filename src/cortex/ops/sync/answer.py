@@ -34,7 +34,8 @@ async def answer_message(ctx: Context, message: SyncMessage, *, member: bool) ->
 
     A cluster `member` is trusted. Other senders are limited by their API key.
     """
-    started, peer = time.monotonic(), message.node
+    started = time.monotonic()
+    peer = message.node
     node, key_name = await ctx.database.read(lambda tx: _read_names(tx, ctx))
     if not member:
         key_rules.check_key(ctx.caller.grant)
@@ -92,7 +93,8 @@ async def _record_sync(
     ctx: Context, name: str, message: SyncMessage, reply: SyncMessage, refusals: dict[str, devices.Refusal]
 ) -> None:
     """Update a device's record after one message. A failure to record it does not fail the sync."""
-    now, hub_sizes = ctx.now(), {origin: heads.parse_size(head) for origin, head in reply.have.items()}
+    now = ctx.now()
+    hub_sizes = {origin: heads.parse_size(head) for origin, head in reply.have.items()}
     sizes = {origin: heads.parse_size(head) for origin, head in message.have.items()}
     sizes |= {part.origin: part.start + len(part.leaves) for part in reply.logs}
     offered = {part.origin for part in message.logs}

@@ -51,7 +51,8 @@ def find_bulk_removals(tx: Tx, key_name: str, part: LogRange, first_new: int) ->
 
 def _count_continued(tx: Tx, part: LogRange, position: int) -> int:
     """Return the size of the full batch that the entry at `position` continues. Return 0 for a new command."""
-    leaf, before = part.leaves[position], part.leaves[position - 1]
+    leaf = part.leaves[position]
+    before = part.leaves[position - 1]
     row: Any = (before.kind, before.batch_n, before.ts)
     if position == 0:
         row = tx.execute(_ENTRY, (part.origin, part.start - 1)).fetchone()

@@ -71,7 +71,9 @@ class ExchangeSide:
     def __init__(self, ctx: Context, node: str, peer: str, *, member: bool, is_hub: bool = False) -> None:
         # A hub that has a hub leaves the follow-ups to it.
         self._follows_up = is_hub and stat_or_none(ctx.settings.hub_file) is None
-        self._ctx, self._node, self._peer = ctx, node, peer
+        self._ctx = ctx
+        self._node = node
+        self._peer = peer
         self._missing = ctx.sync.missing_reasons.setdefault(peer, reasons.MissingReasons()) if member else None
         # The actor of entries that the exchange itself writes.
         self.actor = ctx.caller.actor
@@ -121,7 +123,8 @@ class ExchangeSide:
 
         Without arguments, the message has only this side's log heads.
         """
-        ctx, starts = self._ctx, lag.starts if lag else {}
+        ctx = self._ctx
+        starts = lag.starts if lag else {}
         at = ctx.now()
         if bool(starts) and await ctx.database.read(outgoing.needs_seal):
             await ctx.database.write(lambda tx: outgoing.seal_own_log(tx, ctx.node_key, at=at, actor=self.actor))
@@ -147,7 +150,8 @@ class ExchangeSide:
 
     async def _take_ranges(self, ranges: list[LogRange], progress: Progress) -> list[str]:
         """Store ranges in short transactions, so that local writes can proceed and a crash loses little."""
-        ctx, ranges = self._ctx, [one for one in ranges if one.origin not in self.refused]
+        ctx = self._ctx
+        ranges = [one for one in ranges if one.origin not in self.refused]
         forks: list[str] = []
         samples: tuple[Sample, ...] = ()
         erased = 0
@@ -171,7 +175,8 @@ class ExchangeSide:
             taken = await ctx.database.write(partial(self._take_slice, ranges=rest, at=ctx.now()))
             rest = taken.rest
             forks += taken.forks
-            samples, erased = samples or taken.samples, erased + taken.erased
+            samples = samples or taken.samples
+            erased = erased + taken.erased
             versions |= taken.versions
             if taken.has_team_version:
                 await asyncio.to_thread(_expire_team_sources, self._ctx)
@@ -209,7 +214,8 @@ class ExchangeSide:
             self._ctx.alerts.report_findings("sync", "transactions", origin, ["CLOCK_AHEAD"])
 
     async def _record_forks(self, forks: list[str], healed: list[str]) -> None:
-        ctx, new = self._ctx, sorted(set(forks) - set(self.result.forked))
+        ctx = self._ctx
+        new = sorted(set(forks) - set(self.result.forked))
         if not new and not healed:
             return
         self.result.forked = [*self.result.forked, *new]
@@ -231,7 +237,8 @@ async def _scrub_received(ctx: Context, samples: Sequence[Sample]) -> None:
 
 async def _scrub_leftovers(ctx: Context, unscrubbed: list[str]) -> None:
     """Finish a scrub that a crash or slow reader interrupted. Runs at the first exchange or after a grace period."""
-    before, now = ctx.sync.unscrubbed, time.monotonic()
+    before = ctx.sync.unscrubbed
+    now = time.monotonic()
     is_same = before is not None and before[0] == unscrubbed
     is_due = before is None or (is_same and now - before[1] >= SCRUB_GRACE_SECONDS)
     if is_due or not is_same:

@@ -159,7 +159,8 @@ async def apply_hub_settings(ctx: Context) -> None:
         return
     if settings.hub_key is None:
         raise Invalid("hub.url is set, but hub.key is not", "set CORTEX_HUB_KEY to an API key of the hub")
-    url, key = settings.hub_url.rstrip("/"), str(settings.hub_key)
+    url = settings.hub_url.rstrip("/")
+    key = str(settings.hub_key)
     ca = None if settings.hub_ca is None else str(settings.hub_ca)
     with suppress(Unavailable):  # A damaged hub file is rewritten below.
         if hub_file.read_address(settings) == HubAddress(url=url, key=key, ca=ca and _read_ca(ca)):
@@ -460,7 +461,8 @@ async def read_hub_info(ctx: Context, request: ReadHubInfo) -> HubInfo:
     is_unlimited = ctx.caller.grant.allows("admin") and ctx.caller.grant.agent is None
 
     def read(tx: Tx) -> HubInfo:
-        own, log = hub_file.identify_database(ctx.settings), votes_log.read_state(tx)
+        own = hub_file.identify_database(ctx.settings)
+        log = votes_log.read_state(tx)
         info = HubInfo(
             route=[own],
             have=heads.read_heads(tx),

@@ -57,7 +57,8 @@ def remove_address(settings: Settings) -> None:
 
 def identify_database(settings: Settings) -> str:
     """Return an id for this database file on this machine. A copy gets a different id."""
-    file, machine_id = folder_identity.identify_folder(settings.db), read_machine_id()
+    file = folder_identity.identify_folder(settings.db)
+    machine_id = read_machine_id()
     if not (machine_id or (file and file.created_ns)):  # an inode alone is easily the same on two machines
         return identify_by_host_name(settings)
     return _hash_place(machine_id, file)

@@ -32,7 +32,8 @@ def find_refusals(tx: Tx, ctx: Context, key_name: str, ranges: list[LogRange]) -
     grant = ctx.caller.grant
     if grant.allows("admin") and grant.agent is None:
         return {}  # An unbound admin key could create any other API key anyway.
-    admitted, refusals = set(devices.read_record(tx, key_name).admitted), {}
+    admitted = set(devices.read_record(tx, key_name).admitted)
+    refusals = {}
     for part in ranges:
         causes = {devices.fingerprint_entry(part, at): cause for at, cause in _find_causes(tx, ctx, key_name, part)}
         if refused := [entry for entry in causes if entry not in admitted]:

@@ -105,7 +105,8 @@ def _undo_changes(tx: Tx, log: LogAppender, entries: list[SkippableEntry]) -> No
     rows: list[Any] = tx.execute(_REVISIONS, (fact_id,)).fetchall()
     if not rows:
         return
-    head, is_retracted = rows[0][0], rows[0][1] is not None
+    head = rows[0][0]
+    is_retracted = rows[0][1] is not None
     written = {entry.target for entry in entries if entry.kind in {"fact", "revise"}}
     retracted = {entry.target for entry in entries if entry.kind == "retract"}
     if head not in (retracted if is_retracted else written):

@@ -90,10 +90,8 @@ async def list_verdicts(ctx: Context, request: ListHubVerdicts) -> HubVerdicts:
 
 def _read_page(tx: Tx, cursor: str) -> HubVerdicts:
     reweighed_then, position, hashed = cursor.split("-")
-    reweighed, size = (
-        query_integer(tx, _LAST_REWEIGHING),
-        query_integer(tx, "SELECT ifnull(max(id), 0) FROM vote_ledger"),
-    )
+    reweighed = query_integer(tx, _LAST_REWEIGHING)
+    size = query_integer(tx, "SELECT ifnull(max(id), 0) FROM vote_ledger")
     reset = int(position) > size or _read_hash(tx, int(position)) != hashed
     start = 0 if reset or int(reweighed_then) != reweighed else int(position)
     end = min(size, start + PAGE_EVENTS)

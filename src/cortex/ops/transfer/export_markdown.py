@@ -30,7 +30,9 @@ def write_folder(tx: Tx, filters: lookup.Filters, target: Path, ctx: Context) ->
     """Create the folder `target` atomically. Return the number of facts written."""
     condition, bindings = filters.to_sql()
     rows = tx.execute(f"SELECT DISTINCT p.name {lookup.FROM} WHERE {condition} ORDER BY 1", bindings).fetchall()
-    export_id, now, count = ctx.new_id(), compute_effective_now(tx, ctx.now()), 0
+    export_id = ctx.new_id()
+    now = compute_effective_now(tx, ctx.now())
+    count = 0
     decisions = exporting.read_all_decisions(tx)
     with files.create_folder(target) as folder:
         for project in (str(name) for (name,) in rows):
@@ -70,7 +72,8 @@ def _split_into_files(facts: Iterable[Fact], decisions: dict[str, FactDecisions]
         size += len(msgspec.json.encode(chunk[-1]))
         if len(chunk) == EXPORT_FILE_FACTS or size >= EXPORT_FILE_BYTES:
             yield chunk
-            chunk, size = [], 0
+            chunk = []
+            size = 0
     if chunk:
         yield chunk
 

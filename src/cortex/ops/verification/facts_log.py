@@ -129,7 +129,8 @@ def _check_logs(
     for state in states:
         own = runner.find_own_vkey(key, state.origin)
         before = verified.find_log_state(state.origin)
-        log, after = verification.summarize_unread_log(state), None
+        log = verification.summarize_unread_log(state)
+        after = None
         with report_unexpected_errors(findings, "the log", origin=state.origin):
             log, after = verification.check(
                 tx, state, findings, own_vkey=own, remembered=before, incremental=incremental, progress=progress

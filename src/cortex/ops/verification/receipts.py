@@ -92,7 +92,8 @@ async def compare(
         for path in paths:
             await _ReceiptFile(ctx, task, path, outcome, verified, is_explicit=True).compare(None)
         return outcome
-    marks, outcome.marks = {mark.name: mark for mark in saved_marks}, []
+    marks = {mark.name: mark for mark in saved_marks}
+    outcome.marks = []
     for path in sorted(outcome.own):
         try:
             mark = await _ReceiptFile(ctx, task, path, outcome, verified, is_explicit=False).compare(
@@ -129,7 +130,11 @@ class _ReceiptFile:
         *,
         is_explicit: bool,
     ) -> None:
-        self._ctx, self._task, self._path, self._outcome, self._is_explicit = ctx, task, path, outcome, is_explicit
+        self._ctx = ctx
+        self._task = task
+        self._path = path
+        self._outcome = outcome
+        self._is_explicit = is_explicit
         self._verified = verified
         self._evidence = OutsideEvidence(outcome.findings, outcome.own, outcome.checked)
         # Offsets from which receipts must be compared again in the next run.

@@ -144,7 +144,8 @@ async def verify_votes(
     started_at = ctx.now()
     size = await ctx.database.read(lambda tx: query_integer(tx, "SELECT coalesce(max(id), 0) FROM vote_ledger"))
     examined = await _run_task(ctx, task, size, votes_log.verify, VotesExamined)
-    report, to_save = VotesReport(**structs.asdict(examined.report), outside=[], unchecked=[]), examined.remember
+    report = VotesReport(**structs.asdict(examined.report), outside=[], unchecked=[])
+    to_save = examined.remember
     if report.origin is not None:
         saved_marks = to_save.receipts if to_save is not None and (task.incremental or report.reused) else []
         timer = PassTimer()
@@ -214,7 +215,8 @@ async def _record_and_alert(
 
 async def record_unfinished(ctx: Context, log: str, why: str, *, incremental: bool) -> None:
     """Record and report a verification that ended without a result. Tampering may be the cause."""
-    at, what = ctx.now(), runner.escape_surrogates(why)
+    at = ctx.now()
+    what = runner.escape_surrogates(why)
     finding = Finding(code="UNFINISHED", origin=None, entry=None, what=what)
     run = VerificationRun(
         log=log, started_at=at, finished_at=at, incremental=incremental, size=0, votes=0, ok=False, passes=[],
@@ -240,17 +242,21 @@ async def _compare_with_evidence(
     assert origin is not None, "only a log with an origin can be compared"
     command = "cortex vote-ledger checkpoint"
     notes = await receipts.run_blocking(task, lambda: witness_notes.read(ctx.settings, [origin], command))
-    witness_findings, lines, unread = Findings(), notes.told, notes.unread
+    witness_findings = Findings()
+    lines = notes.told
+    unread = notes.unread
     await ctx.database.read(lambda tx: _compare_witness_notes(tx, witness_findings, notes.held))
     outcome = await receipts.compare(ctx, task, report, paths, saved_marks, wanted=set_aside)
     lines += outcome.summary
     unread += outcome.unread
-    findings, more = [*report.findings, *witness_findings.list], report.more_findings + witness_findings.more
+    findings = [*report.findings, *witness_findings.list]
+    more = report.more_findings + witness_findings.more
     if set_aside and not findings:
         lines += await receipts.run_blocking(task, lambda: _set_receipts_aside(outcome.checked.unfit))
     else:
         has_mismatches = set_aside and bool(outcome.checked.unfit)
-        findings, more = [*findings, *outcome.findings.list], more + outcome.findings.more
+        findings = [*findings, *outcome.findings.list]
+        more = more + outcome.findings.more
         lines += ["receipts: none were set aside, because the log has other findings"] if has_mismatches else []
     unread = _sanitize_lines(unread)
     report = structs.replace(

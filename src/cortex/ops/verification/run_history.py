@@ -180,7 +180,8 @@ def remember_alarm(home: Path, database: Path, run: VerificationRun) -> str | No
 
     The scheduler does not trust the runs in the database, so without this it would repeat the alarm at every check.
     """
-    path, now = _get_alarm_path(home, database, run.log), times.now()
+    path = _get_alarm_path(home, database, run.log)
+    now = times.now()
     whole_at = load_alarm_times(home, database, run.log).whole_at if run.incremental else now
     try:
         private_files.make_folder(path.parent)

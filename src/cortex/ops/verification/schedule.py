@@ -165,7 +165,8 @@ class VerificationScheduler:
 
     async def _run(self, due: DueVerification) -> str | None:
         """Run a verification. Return the reason to retry it, or None if everything was compared and saved."""
-        ctx, nice = self._context, limits.WATCH_NICENESS
+        ctx = self._context
+        nice = limits.WATCH_NICENESS
         report: Verification | run.VotesReport
         if due.log == "votes":
             report = await run.verify_votes(ctx, run.build_task(ctx, VoteTask, incremental=due.incremental, nice=nice))
@@ -255,7 +256,9 @@ def _schedule_by_interval(
     # The verified state still lists a log that was completely removed from the database.
     if not verified_logs and not (chain.list_logs(tx) if log == "transactions" else logs.read_state(tx)):
         return []
-    alarms, every, full = _load_alarms(ctx, log), settings.verify_every_seconds, settings.verify_full_seconds
+    alarms = _load_alarms(ctx, log)
+    every = settings.verify_every_seconds
+    full = settings.verify_full_seconds
     full_times = _RunTimes(good=min((each.whole_at for each in verified_logs), default=""), alarmed=alarms.whole_at)
     any_times = _RunTimes(good=min((each.verified_at for each in verified_logs), default=""), alarmed=alarms.some_at)
     # The next incremental run retries unreadable evidence. If incremental runs are off, a full run does.

@@ -144,8 +144,10 @@ def examine(
 
     `copy_file` stores the replayed tables for the next run. If it is None, they are not saved.
     """
-    findings, passes = Findings(), PassTimer()
-    log, before = None, None
+    findings = Findings()
+    passes = PassTimer()
+    log = None
+    before = None
     if runner.check_schema(tx, findings):
         with report_unexpected_errors(findings, "the state row", "TREE_STATE"):
             log = logs.read_state(tx)
@@ -157,7 +159,9 @@ def examine(
     if not task.incremental:
         runner.check_structure(tx, TABLES, findings)
         passes.finish("structure")
-    checked, after, reusable = VotesChecked(log.size, b"", log.votes, 0, 0, 0), None, None
+    checked = VotesChecked(log.size, b"", log.votes, 0, 0, 0)
+    after = None
+    reusable = None
     with report_unexpected_errors(findings, "the log", origin=log.origin):
         checked, after = entries.check(
             tx, log, findings, remembered=before, incremental=task.incremental, progress=progress
@@ -207,7 +211,8 @@ def _build_verified_state(
     task: VoteTask, before: VerifiedVotesLog | None, after: VerifiedVotesLog, *, resumed: bool
 ) -> VerifiedVotesLog:
     """Return the state to save. For passes that this run skipped, keep the progress of earlier runs."""
-    size, now = after.size, times.now()
+    size = after.size
+    now = times.now()
     is_full = not (task.incremental or resumed) and task.signatures and task.policy and task.text
     return structs.replace(
         after,
@@ -257,7 +262,8 @@ def _check_events(
     progress: Progress,
 ) -> tuple[int, str | None]:
     """Check the signatures and replay the rules. Return the signature count and any error from saving the copy."""
-    origin, size = log.origin, checked.size
+    origin = log.origin
+    size = checked.size
     start = 0 if reusable is None else min(reusable.signed_size, reusable.size)
     with replay_copy.open_copy(copy_file, tx, origin, size, checked.root, resume=reusable is not None) as copy:
         signature_result = signatures.SignaturesChecked()

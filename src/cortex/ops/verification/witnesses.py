@@ -76,7 +76,8 @@ def list_witnesses(settings: Settings) -> list[WitnessTarget]:
 
 
 def list_last_checkpoints(tx: Tx) -> list[StoredCheckpoint]:
-    state, checkpoints = chain.find_active_log(tx), []
+    state = chain.find_active_log(tx)
+    checkpoints = []
     if state is not None and state.checkpoints:
         note = _read_note(chain.open_log(tx, state.id), state.sealed_size)
         checkpoints.append(StoredCheckpoint("transactions", state.id, state.sealed_size, note))

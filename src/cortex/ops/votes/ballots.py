@@ -318,16 +318,12 @@ def _build_response(tx: Tx, log: Log, vote: DecidedVote, event: Ballot, entry: A
         current = standing.find_agent_vote(tx, log, event.fact, bytes.fromhex(event.fact_digest), event.agent)
         if current is None:
             raise Corrupt(f"the vote {event.id} is in the log but missing from the tally", logs.EDITED)
-        level, weighed, replaced = (
-            current.level,
-            (current.weight, current.contribution, current.why_zero),
-            current.entry != entry.idx,
-        )
+        level = current.level
+        weighed = (current.weight, current.contribution, current.why_zero)
+        replaced = current.entry != entry.idx
     else:
-        level, weighed = (
-            entry.level,
-            standing.compute_contribution(log, event.vote, entry.weight_e6, entry.level, tally.sums),
-        )
+        level = entry.level
+        weighed = standing.compute_contribution(log, event.vote, entry.weight_e6, entry.level, tally.sums)
     return CountedVote(
         **to_tally_fields(vote.on, tally),
         agent=event.agent,
@@ -374,7 +370,8 @@ async def _add_promise(ctx: Context, counted: CountedVote, decided: DecidedVote,
     counted = msgspec.structs.replace(counted, promise=signed_promise)
     if decided.signer is None:
         return counted
-    salt, reason = decided.salt, decided.reason
+    salt = decided.salt
+    reason = decided.reason
     if counted.repeated:
         # Use the stored salt and reason of the original vote. This request generated a different salt.
         salt, reason = await ctx.database.read(lambda tx: read_reason(tx, counted.vote_id))

@@ -54,7 +54,8 @@ async def vouch_for_clients(ctx: Context, names: Sequence[str]) -> list[str]:
     if not await ctx.database.read(lambda tx: _select_waiting(tx, names)):
         return []
     log, admin = await key_rotation.load_admin_key(ctx)
-    at, event_ids = ctx.now(), {name: ctx.new_id() for name in names}
+    at = ctx.now()
+    event_ids = {name: ctx.new_id() for name in names}
 
     def decide(tx: Tx) -> Proposal[list[str]]:
         waiting = _select_waiting(tx, names)

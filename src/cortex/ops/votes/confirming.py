@@ -175,7 +175,8 @@ async def _list_wordings(ctx: Context, stored: StoredFact, same: Sequence[Fact])
 
 
 def _is_independent(ctx: Context, wordings: set[str]) -> bool:
-    settings, agent = ctx.settings, ctx.caller.actor
+    settings = ctx.settings
+    agent = ctx.caller.actor
     return shown.has_complete_record(settings, agent, ctx.caller.grant.key) and not shown.list_shown(
         settings, agent, wordings
     )

@@ -78,7 +78,8 @@ async def export_votes(ctx: Context, request: ExportVotes) -> ExportedVotes:
     checks it without Cortex.
     """
     assert request.path is not None, "the request sets a default path"
-    target, at = fields.parse_path(request.path), ctx.now()
+    target = fields.parse_path(request.path)
+    at = ctx.now()
     form = request.format or bundles.detect_format(target)
     files.refuse_existing(target)
 

@@ -96,7 +96,8 @@ async def _resume(ctx: Context, *, confirmed: bool) -> tuple[bool, str | None]:
         return False, None
     log, admin = await key_rotation.load_admin_key(ctx)
     by = signing.describe_old_key(ctx.settings, log, admin)
-    at, event_id = ctx.now(), ctx.new_id()
+    at = ctx.now()
+    event_id = ctx.new_id()
 
     def decide(tx: Tx) -> Proposal[bool]:
         if not _needs_resuming(tx, ctx):  # another process already resumed the log
@@ -128,7 +129,8 @@ def mark_restored(tx: Tx, settings: Settings, key: NodeKey) -> str | None:
         return f"the votes log accepts no votes until you run `cortex vote-ledger init`: {error.message}"
     if admin is None:
         return f"the votes log accepts no votes until you run `cortex vote-ledger init` with its admin key; then {hint}"
-    at, size = times.now(), log.size
+    at = times.now()
+    size = log.size
     try:
         policies.check_jump(log, at, "confirm it with `cortex vote-ledger init --confirm-clock`")
     except ClockAhead as error:

@@ -74,7 +74,8 @@ async def set_policy(ctx: Context, request: SetPolicy) -> PolicyView:
     if _apply_changes(current, request) == current:
         return await ctx.database.read(_read_policy_view)
     log, admin = await key_rotation.load_admin_key(ctx)
-    at, event_id = ctx.now(), ctx.new_id()
+    at = ctx.now()
+    event_id = ctx.new_id()
 
     def decide(tx: Tx) -> Proposal[PolicyView]:
         check_jump(logs.require_log(tx), at)
@@ -116,7 +117,8 @@ def _read_policy(tx: Tx) -> Policy:
 
 
 def _read_policy_view(tx: Tx) -> PolicyView:
-    log, current = logs.get_log(tx), _read_policy(tx)
+    log = logs.get_log(tx)
+    current = _read_policy(tx)
     return PolicyView(
         origin=None if log is None else log.origin,
         policy=msgspec.to_builtins(current),

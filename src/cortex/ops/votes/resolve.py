@@ -74,7 +74,9 @@ async def resolve(ctx: Context, request: ResolveFact) -> Resolution:
 async def _resolve(ctx: Context, request: ResolveFact) -> Resolution:
     # Unlocking the key is slow by design, so do it outside the transaction.
     _, admin = await key_rotation.load_admin_key(ctx)
-    at, event_id, salt = ctx.now(), ctx.new_id(), ctx.new_salt()
+    at = ctx.now()
+    event_id = ctx.new_id()
+    salt = ctx.new_salt()
     truth = _WORDS[request.truth] if isinstance(request.truth, bool) else request.truth
 
     def decide(tx: Tx) -> Proposal[Resolution]:

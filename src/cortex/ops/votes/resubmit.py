@@ -172,7 +172,8 @@ def extract_reason(receipt: AgentReceipt) -> tuple[str | None, str | None]:
 
 async def _resubmit_ballot(ctx: Context, stored: HeldReceipt, tally: ResubmitTally) -> None:
     ballot: Any = stored.receipt.ballot
-    fact, vote = str(ballot.get("fact")), ballot.get("vote")
+    fact = str(ballot.get("fact"))
+    vote = ballot.get("vote")
     try:
         reason, salt = extract_reason(stored.receipt)
         request = CastVote(

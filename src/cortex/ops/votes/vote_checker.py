@@ -132,7 +132,11 @@ class VoteChecker:
     """Checks the votes of one transaction: their target revision, their signing key, and permissions."""
 
     def __init__(self, tx: Tx, log: Log, at: str, signing_keys: Mapping[str, SigningKey], reach: ProjectAccess) -> None:
-        self._tx, self._log, self._at, self._signing_keys, self._reach = tx, log, at, signing_keys, reach
+        self._tx = tx
+        self._log = log
+        self._at = at
+        self._signing_keys = signing_keys
+        self._reach = reach
         self.registered: list[Signed] = []
         self._new: dict[str, EventSigner] = {}
 

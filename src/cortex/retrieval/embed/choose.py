@@ -79,7 +79,8 @@ def open_reranker(settings: Settings) -> "Reranker":
 
 def explain_too_big(settings: Settings, model: LocalModel) -> str | None:
     """Return why a model is too large for a small device, or None. A reranker must fit alongside the embedder."""
-    needed, limit_mb = _RUNTIME_MEMORY_MB + model.memory_mb, settings.max_memory_mb
+    needed = _RUNTIME_MEMORY_MB + model.memory_mb
+    limit_mb = settings.max_memory_mb
     if model.reads_pairs and settings.embedder_kind == "local":
         needed += model_files.get_configured_model(settings).memory_mb
     if settings.edge_mode == "off" or limit_mb == 0 or limit_mb >= needed:

@@ -166,7 +166,8 @@ def _watch(
     max_bytes = max(MODEL_DOWNLOAD_BYTES_MAX, 2 * model.published.bytes)
     while True:
         # The download is about as large as the weights. Cap the size so that progress does not exceed 100%.
-        size, total = _measure_folder(folder), model.published.bytes
+        size = _measure_folder(folder)
+        total = model.published.bytes
         progress(min(size, total) >> 20, total >> 20, "MiB of the model")
         if size > max_bytes:
             raise Corrupt(f"{source.name}: the download exceeds {max_bytes >> 20} MiB")

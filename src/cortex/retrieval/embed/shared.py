@@ -30,7 +30,9 @@ class SharedEmbedder:
     def __init__(self, settings: Settings, folder: Path, model: LocalModel, *, may_start: bool = True) -> None:
         """Connect, or load the model. Raises the same errors as `LocalEmbedder`."""
         self.name = model.version
-        self._settings, self._folder, self._model = settings, folder, model
+        self._settings = settings
+        self._folder = folder
+        self._model = model
         self._files = resident.locate_files(settings.home)
         self._may_start = may_start
         self._own: Embedder | None = None

@@ -13,7 +13,9 @@ import msgspec
 from msgspec import Struct
 from tokenizers import normalizers, pre_tokenizers
 
-_START, _END, _UNKNOWN = 0, 2, 3
+_START = 0
+_END = 2
+_UNKNOWN = 3
 _SPECIAL = ("<s>", "<pad>", "</s>", "<unk>", "<mask>")
 # An unknown character scores this much below the rarest piece.
 _UNKNOWN_PENALTY = 10.0

@@ -35,7 +35,8 @@ class Index(Struct, frozen=True):
 
 
 def _define_index(table: str, view: str, searched: tuple[str, ...], weights: str) -> Index:
-    columns, marks = ", ".join((*searched, "project")), ", ".join("?" * (len(searched) + 2))
+    columns = ", ".join((*searched, "project"))
+    marks = ", ".join("?" * (len(searched) + 2))
     return Index(
         table,
         view,

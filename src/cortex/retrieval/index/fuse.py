@@ -165,7 +165,9 @@ def _scale_scores(name: ListName, ranked: Ranked) -> dict[int, float]:
     counted = ranked[: limits.LIST_DEPTH]
     if not counted:
         return {}
-    highest, lowest, floor = counted[0][1], counted[-1][1], 0.0
+    highest = counted[0][1]
+    lowest = counted[-1][1]
+    floor = 0.0
     if name in _WORDS:
         lowest = 0.0 if len(counted) < limits.LIST_DEPTH else lowest
         spread = max(highest - lowest, BM25_MIN)

@@ -141,13 +141,15 @@ def detect_latin(words: Collection[str], english: frozenset[str]) -> Language | 
     distinct -= find_acronyms(words)
     # Capitalised words with accents may be names, which also occur in English text.
     accented = [word for word in words if word.islower() and not word.isascii()]
-    best, best_evidence = None, 0.0
+    best = None
+    best_evidence = 0.0
     for language in _LATIN:
         own = (distinct & language.stop_words) - english
         sure = len(own - _AMBIGUOUS) + any(not language.letters.isdisjoint(word) for word in accented)
         evidence = sure + sum(len(word) > 1 for word in own & _AMBIGUOUS) / 2
         if evidence >= 1 and evidence > max(best_evidence, len((distinct & english) - language.stop_words)):
-            best, best_evidence = language, evidence
+            best = language
+            best_evidence = evidence
     return best
 
 

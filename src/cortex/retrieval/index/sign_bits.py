@@ -46,7 +46,8 @@ class SignBits:
 
     def add(self, ids: Ints, revisions: Ints, projects: NDArray[np.int32], signs: NDArray[np.uint64]) -> None:
         """Append vectors, whose IDs must be higher than all existing ones."""
-        start, end = self._count, self._count + len(ids)
+        start = self._count
+        end = self._count + len(ids)
         if end > len(self._ids):
             self._grow(max(end, _START, int(len(self._ids) * _GROWTH)))
         self._ids[start:end] = ids

@@ -17,7 +17,8 @@ SEGMENT_VECTORS = 4_096
 
 PASSAGE = vector_query.PASSAGE
 WINDOW = vector_query.WINDOW
-RETIRED, REMOVED = 1, 2
+RETIRED = 1
+REMOVED = 2
 
 # An SQL condition for an intact `vector` row. Its one parameter is the dimension. Searches skip damaged rows, and
 # `reindex` rebuilds them. The scale of a unit vector is at most 1 / 127.
@@ -217,7 +218,8 @@ def _remove_from_segments(tx: Tx, ids: Iterable[int]) -> None:
 
 def _drop_records(packed: bytes, size: int, ids: Iterable[int]) -> bytes:
     places = (_find_record(packed, size, one) for one in ids)
-    chunks, at = [], 0
+    chunks = []
+    at = 0
     for place in (place for place in places if place is not None):
         chunks.append(packed[at : place * size])
         at = (place + 1) * size
@@ -225,7 +227,8 @@ def _drop_records(packed: bytes, size: int, ids: Iterable[int]) -> bytes:
 
 
 def _find_record(packed: bytes, size: int, vector_id: int) -> int | None:
-    low, high = 0, len(packed) // size
+    low = 0
+    high = len(packed) // size
     while low < high:
         middle = (low + high) // 2
         if _HEAD.unpack_from(packed, middle * size)[0] < vector_id:

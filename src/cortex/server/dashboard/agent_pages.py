@@ -48,7 +48,8 @@ def build_curve(points: list[Milestone]) -> ReputationCurve | None:
         return None
     scale = TimeScale.from_times([point.at for point in points])
     places = [(scale.place(point.at), round(100 - 100 * point.reputation, 2)) for point in points]
-    level, events = "", []
+    level = ""
+    events = []
     for point, (x, y) in zip(points, places, strict=True):
         changes = [f"trust: {point.level}"] if point.level != level else []
         changes += [f"{point.agreed} agreed"] if point.agreed else []

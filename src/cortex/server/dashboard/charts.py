@@ -32,7 +32,8 @@ class TimeScale:
     def from_times(cls, stored: Iterable[str | None], *, margin: float = 0.0) -> "TimeScale":
         """Build a scale that covers all the times. `margin` is the fraction of the range to add at each end."""
         known = [times.parse(at) for at in stored if at is not None and times.is_stored(at)]
-        first, last = min(known), max(known)
+        first = min(known)
+        last = max(known)
         pad = max((last - first) * margin, timedelta(minutes=1))
         return cls(_shift_time(first, -pad), _shift_time(last, pad))
 

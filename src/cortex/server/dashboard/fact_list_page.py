@@ -109,7 +109,8 @@ async def _read_page(request: PageRequest, filters: FactFilters) -> BrowsedFacts
 
 
 async def _act_on_selection(request: PageRequest) -> Response:
-    action, name = fact_actions.find_action(request), request.form["action"]
+    action = fact_actions.find_action(request)
+    name = request.form["action"]
     if name not in _PAST_TENSE:
         raise Invalid("this action does not apply to a selection", "open the page of one fact")
     selected = _read_selection(request)

@@ -42,7 +42,9 @@ class VerificationJob:
 
     def report_progress(self, done: int, total: int, label: str) -> None:
         """Record progress. This may be called from any thread."""
-        self.done, self.total, self.doing = done, total, label
+        self.done = done
+        self.total = total
+        self.doing = label
 
     @property
     def findings(self) -> list[Finding]:

@@ -80,7 +80,8 @@ class LoadSampler:
         """Return the latency in milliseconds at quantile `part` of recent requests, or None if there were none."""
         if len(self._samples) < 2:
             return None
-        first, last = self._samples[0].answered, self._samples[-1].answered
+        first = self._samples[0].answered
+        last = self._samples[-1].answered
         seconds = metrics.quantile_bound(part, {bound: count - first.get(bound, 0) for bound, count in last.items()})
         return None if seconds is None else 1000 * seconds
 
@@ -88,7 +89,8 @@ class LoadSampler:
     def cache_hit_rate(self) -> float | None:
         if not self._samples:
             return None
-        first, last = self._samples[0], self._samples[-1]
+        first = self._samples[0]
+        last = self._samples[-1]
         looked_up = last.looked_up - first.looked_up
         return (last.kept - first.kept) / looked_up if looked_up else None
 

@@ -76,7 +76,8 @@ class KeyLogin:
     async def enter(self, request: HttpRequest) -> Response:
         """Start a session if the API key is valid, and redirect to the page that was originally requested."""
         form = await read_form(request)
-        secret, wanted = form.get("key", "").strip(), form.get("next", "")
+        secret = form.get("key", "").strip()
+        wanted = form.get("next", "")
         address = request.client.host if request.client else ""
         try:
             self._attempts.check(address)

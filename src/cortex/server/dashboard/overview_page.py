@@ -123,7 +123,8 @@ async def preview_briefing(request: PageRequest, project: str) -> Briefing:
     budget = min(ctx.settings.recall_tokens, limits.HOOK_RECALL_TOKENS)
     await ctx.semantic_index.link_before_read(embeds=False)
     selected = await request.call(SelectHookFacts(project=project, max_tokens=budget))
-    anchored, anchors = HookFacts(facts=[]), BriefingAnchors()
+    anchored = HookFacts(facts=[])
+    anchors = BriefingAnchors()
     if ctx.code.has_workspaces(ctx.settings):
         anchored = await request.call(SelectHookFacts(project=project, anchored=True))
     if records := stored.collect_records(anchored.facts):

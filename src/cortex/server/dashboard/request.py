@@ -97,7 +97,8 @@ class PageRequest:
 async def read_form(request: HttpRequest, bytes_max: int = FORM_BYTES_MAX) -> dict[str, str]:
     """Read a posted form. Raises Forbidden if it does not come from the dashboard's own pages."""
     check_origin(request)
-    parts, size = [], 0
+    parts = []
+    size = 0
     async for part in request.stream():
         parts.append(part)
         size += len(part)
@@ -114,7 +115,8 @@ def check_origin(request: HttpRequest) -> None:
 
     The cookie's SameSite=Strict already blocks other sites, but not other ports or subdomains of the same site.
     """
-    origin, site = request.headers.get("origin", ""), request.headers.get("sec-fetch-site", "same-origin")
+    origin = request.headers.get("origin", "")
+    site = request.headers.get("sec-fetch-site", "same-origin")
     if site != "same-origin" or origin.partition("://")[2] != request.headers.get("host", "-"):
         raise Forbidden(
             "the request does not come from this server's dashboard", "use the buttons on the dashboard's pages"

@@ -92,7 +92,8 @@ async def act(request: PageRequest) -> Response:
 
 async def _read_page(request: PageRequest) -> QueuePage:
     """Read the page at `kind` and `offset`. If that kind has no more items, go on to the next one."""
-    kind, offset = request.get_query_value("kind"), request.get_query_value("offset") or "0"
+    kind = request.get_query_value("kind")
+    offset = request.get_query_value("offset") or "0"
     if kind not in {None, *KINDS} or not (offset.isascii() and offset.isdigit() and len(offset) <= _OFFSET_DIGITS_MAX):
         raise Invalid("the URL does not identify a page of the review queue", "open Review from the menu")
     if kind is None:
@@ -132,7 +133,8 @@ def _read_decision(request: PageRequest) -> DecideReview | UndoReview:
 
 
 def _summarize(outcome: ReviewOutcome, action: str) -> ActionNotice:
-    total, done = len(outcome.outcomes), [one for one in outcome.outcomes if one.error is None]
+    total = len(outcome.outcomes)
+    done = [one for one in outcome.outcomes if one.error is None]
     if total == len(done) == 1:
         summary = done[0].summary
     else:

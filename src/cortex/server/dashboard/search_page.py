@@ -62,7 +62,8 @@ class Slider:
 
 async def show(request: PageRequest) -> Response:
     """Show search results as of the selected times. Without a query, show the most recently changed facts."""
-    found, fault = Listing([], []), None
+    found = Listing([], [])
+    fault = None
     at = {name: request.get_query_value(name) for name in ("as_of", "known_at")}
     try:
         at = {name: None if value is None else parse_time(value) for name, value in at.items()}

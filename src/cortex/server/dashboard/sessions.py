@@ -35,7 +35,8 @@ class Sessions:
 
     def begin(self, key: bytes) -> str:
         """Start a session for the API key with this digest, and return its cookie."""
-        cookie, now = secrets.token_urlsafe(32), self._clock()
+        cookie = secrets.token_urlsafe(32)
+        now = self._clock()
         self._sessions[_hash_cookie(cookie)] = _Session(key, now, now)
         while len(self._sessions) > SESSIONS_MAX:
             self._sessions.popitem(last=False)
@@ -46,7 +47,8 @@ class Sessions:
 
         `present` means that a person made the request. Automatic refreshes do not keep a session alive.
         """
-        session, now = self._sessions.get(_hash_cookie(cookie)), self._clock()
+        session = self._sessions.get(_hash_cookie(cookie))
+        now = self._clock()
         if session is None:
             return None
         if now - session.used > SESSION_IDLE_SECONDS or now - session.since > limits.SESSION_SECONDS:

@@ -35,7 +35,8 @@ def _add_record_fields(_logger: WrappedLogger, _name: str, event: EventDict) -> 
 def _render_text(_logger: WrappedLogger, _name: str, event: EventDict) -> str:
     """Render `time level logger message name=value …`, followed by any traceback, indented."""
     prefix = [str(event.pop(name)) for name in ("time", "level", "logger")]
-    message, traceback = event.pop("event"), event.pop("exception", "")
+    message = event.pop("event")
+    traceback = event.pop("exception", "")
     line = " ".join(
         [*prefix, _make_printable(message), *(f"{name}={_quote_value(value)}" for name, value in event.items())]
     )

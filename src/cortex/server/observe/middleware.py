@@ -59,7 +59,8 @@ class RequestObserver:
 
     async def _observe_websocket(self, info: RequestInfo, scope: Scope, receive: Receive, send: Send) -> None:
         """Count a WebSocket when it closes. Its duration is up to the client, so it is not recorded as latency."""
-        info.method, info.status = "websocket", 403
+        info.method = "websocket"
+        info.status = 403
         started = perf_counter()
 
         async def send_and_count(message: Message) -> None:

@@ -28,8 +28,10 @@ def log_to(settings: Settings, stream: TextIO | None = None) -> Iterator[None]:
     output = logging.StreamHandler(sys.stderr if stream is None else stream)
     output.setFormatter(_LazyFormatter(settings.log_format))
     waiting: queue.Queue[Any] = queue.Queue(LOG_LINES_WAITING_MAX)
-    handler, listener = _DroppingQueueHandler(waiting), QueueListener(waiting, output)
-    root, own = logging.getLogger(), logging.getLogger("cortex")
+    handler = _DroppingQueueHandler(waiting)
+    listener = QueueListener(waiting, output)
+    root = logging.getLogger()
+    own = logging.getLogger("cortex")
     before = root.level, own.level
     level = logging.getLevelNamesMapping()[settings.log_level.upper()]
     root.setLevel(max(level, _LEVEL_OF_OTHERS))
@@ -57,7 +59,8 @@ class _DroppingQueueHandler(QueueHandler):
 
     def prepare(self, record: logging.LogRecord) -> logging.LogRecord:
         # Format the message now, because its arguments may change before the thread writes it.
-        record.msg, record.args = record.getMessage(), None
+        record.msg = record.getMessage()
+        record.args = None
         if (seen := CURRENT.get()) is not None and not hasattr(record, "request"):
             record.request = seen.id
             if seen.trace is not None:

@@ -66,14 +66,14 @@ class Rest:
         return SyncRoute()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        cached, is_complete, body = None, True, b""
+        cached = None
+        is_complete = True
+        body = b""
         if self._response_cache.needs_body(scope):
             first = await receive()
-            is_complete, body, receive = (
-                not first.get("more_body"),
-                first.get("body", b""),
-                replay_first(first, receive),
-            )
+            is_complete = not first.get("more_body")
+            body = first.get("body", b"")
+            receive = replay_first(first, receive)
         if is_complete:
             cached = self._response_cache.get(scope, body, request_info(scope))
         if cached is None:
@@ -113,7 +113,8 @@ class Rest:
         self, scope: Scope, headers: Mapping[str, str], receive: Receive, send: Send
     ) -> EncodedResponse | None:
         """Return the response, or None if it had files and was already sent."""
-        method, info = scope["method"], request_info(scope)
+        method = scope["method"]
+        info = request_info(scope)
         if method == "OPTIONS":
             return _build_options_response(self._match_path(scope)[0])
         admitted = self._authenticator.admit(headers, allow_stale=scope["path"] == _CLUSTER_STATUS_PATH)

@@ -56,10 +56,12 @@ class FileRequestHandler:
             try:
                 answer = await self._app.call(request, context=replace(context, emit=emit, called=uploads.called))
             except CortexError as error:
-                message, hint = uploads.restore_client_paths(error.message), uploads.restore_client_paths(error.hint)
+                message = uploads.restore_client_paths(error.message)
+                hint = uploads.restore_client_paths(error.hint)
                 if isinstance(error, Corrupt) and message != error.message:
                     raise CorruptUpload(message, hint) from None
-                error.message, error.hint = message, hint
+                error.message = message
+                error.hint = hint
                 raise
             finally:
                 returned.close()
@@ -69,7 +71,8 @@ class FileRequestHandler:
     def _reserve_slot(self, caller: Caller) -> Iterator[None]:
         """Reserve a slot. Raises Unavailable if none is free, and RateLimited if the caller has used its share."""
         caller_id = caller.grant.key or caller.actor
-        in_use, free = self._under_way[caller_id], HTTP_CARRYING_MAX - self._under_way.total()
+        in_use = self._under_way[caller_id]
+        free = HTTP_CARRYING_MAX - self._under_way.total()
         if free <= 0:
             raise Unavailable("too many file transfers are in progress", "try again", retry_after_ms=1_000)
         if in_use >= free:

@@ -54,7 +54,8 @@ class HealthPart:
 
     def _is_behind_cluster(self) -> bool:
         """Check whether this node is in cluster.peers and is still catching up, or has left."""
-        settings, member = self._context.settings, self._context.cluster
+        settings = self._context.settings
+        member = self._context.cluster
         if not settings.cluster_peers:
             return False
         return not (settings.roster_path.exists() if member is None else member.is_ready())

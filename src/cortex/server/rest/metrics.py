@@ -96,7 +96,8 @@ def _set_backup_metrics(status: BackupStatus | None) -> None:
 
 def _read_statistics(tx: Tx) -> tuple[dict[str, int], dict[str, float], int]:
     """Return each ledger's size and last verification time, and the number of pending embeddings."""
-    facts, cast = chain.find_active_log(tx), votes.read_state(tx)
+    facts = chain.find_active_log(tx)
+    cast = votes.read_state(tx)
     entries = {"transactions": facts.size if facts else 0, "votes": cast.size if cast else 0}
     verified = {run.log: times.to_micros(run.at) / 1e6 for run in run_history.list_last_runs(tx) if run.damaged is None}
     return entries, verified, backlog.count_pending(tx)

@@ -49,7 +49,8 @@ class ResponseHeaders:
 
 
 def plan_headers(operation: Operation, member: tuple[str, str] | None) -> ResponseHeaders:
-    answered, asked = operation.response.__struct_fields__, operation.request.__struct_fields__
+    answered = operation.response.__struct_fields__
+    asked = operation.request.__struct_fields__
     # In code memory, `revision` refers to a tree and cannot be used with If-Match.
     about_facts = operation.order != "home"
     return ResponseHeaders(

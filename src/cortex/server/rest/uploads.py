@@ -162,12 +162,14 @@ class _Text(io.BytesIO):
 
 
 async def _stream_body(receive: Receive) -> AsyncIterator[bytes]:
-    size, more = 0, True
+    size = 0
+    more = True
     while more:
         message = await receive()
         if message["type"] == "http.disconnect":
             raise Unavailable("the client disconnected before the request was complete", "send it again")
-        data, more = message.get("body", b""), message.get("more_body", False)
+        data = message.get("body", b"")
+        more = message.get("more_body", False)
         size += len(data)
         if size > HTTP_FILES_BYTES_MAX:
             raise TooLarge(f"the body has more than {HTTP_FILES_BYTES_MAX} bytes", "send fewer files at once")

@@ -211,14 +211,16 @@ def _parse_encrypted_seed(matched: re.Match[str]) -> _EncryptedSeed | None:
         content = decode_base64(matched[4])
     except Corrupt:
         return None
-    ops, memory = int(matched[2]), int(matched[3])
+    ops = int(matched[2])
+    memory = int(matched[3])
     fits = argon2id.OPSLIMIT_MIN <= ops <= PASSPHRASE_OPS_MAX
     fits = fits and argon2id.MEMLIMIT_MIN <= memory <= PASSPHRASE_MEMORY_BYTES_MAX
     return _EncryptedSeed(KdfCost(ops, memory), content) if fits and len(content) == _BOXED_BYTES else None
 
 
 def _decrypt_seed(path: Path, encrypted: _EncryptedSeed, passphrase: str) -> bytes:
-    salt, box = encrypted.content[: argon2id.SALTBYTES], encrypted.content[argon2id.SALTBYTES :]
+    salt = encrypted.content[: argon2id.SALTBYTES]
+    box = encrypted.content[argon2id.SALTBYTES :]
     try:
         return SecretBox(_derive_key(salt, passphrase, encrypted.hardness)).decrypt(box)
     except CryptoError:

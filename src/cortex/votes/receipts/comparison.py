@@ -149,7 +149,9 @@ class OutsideEvidence:
     """
 
     def __init__(self, findings: Findings, own: set[Path], checked: ReceiptsChecked) -> None:
-        self._findings, self._own, self._checked = findings, own, checked
+        self._findings = findings
+        self._own = own
+        self._checked = checked
 
     def compare_notes(self, tx: Tx, log: Log, notes: Iterable[WitnessNote]) -> None:
         """Compare notes with the log. Read the notes before opening `tx`."""
@@ -185,7 +187,11 @@ class OutsideEvidence:
 
 class _SnapshotComparison:
     def __init__(self, tx: Tx, log: Log, findings: Findings, own: set[Path], checked: ReceiptsChecked) -> None:
-        self._tx, self._log, self._findings, self._own, self.checked = tx, log, findings, own, checked
+        self._tx = tx
+        self._log = log
+        self._findings = findings
+        self._own = own
+        self.checked = checked
         self._vkeys: list[str] | None = None
         self._restore_points: list[RestorePoint] | None = None
 
@@ -278,7 +284,8 @@ class RestorePoint:
 
 
 def list_restore_points(tx: Tx, log: Log) -> list[RestorePoint]:
-    points, previous_vkey = [], ""
+    points = []
+    previous_vkey = ""
     for event in _iter_vkey_events(tx):
         if isinstance(event, LogRestored):
             same = event.vkey == previous_vkey

@@ -57,7 +57,8 @@ def _parse_body(text: str) -> Promise:
     matched = _TEXT.fullmatch(text)
     if matched is None:
         raise Corrupt("malformed promise: expected an origin, an index and a leaf hash", _hint)
-    idx, leaf_hash = int(matched[2]), notes.decode_base64(matched[3])
+    idx = int(matched[2])
+    leaf_hash = notes.decode_base64(matched[3])
     if idx > limits.SEQ_MAX or len(leaf_hash) != _HASH_BYTES:
         raise Corrupt(f"malformed promise: leaf {idx}, hash of {len(leaf_hash)} bytes", _hint)
     return Promise(matched[1], idx, leaf_hash)

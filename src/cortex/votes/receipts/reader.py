@@ -37,7 +37,8 @@ class ReceiptsReading:
     """
 
     def __init__(self, path: Path, mark: ReceiptsMark | None = None, *, lenient: bool = False) -> None:
-        self.path, self._mark = path, mark
+        self.path = path
+        self._mark = mark
         # The errors of the lines that were skipped.
         self.odd: list[Corrupt] = []
         self._lenient = lenient

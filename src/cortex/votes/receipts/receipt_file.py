@@ -266,7 +266,8 @@ def _append(handle: int, path: Path, line: bytes) -> None:
         files.sync_folder(path.parent)
     elif end < size and _is_complete_receipt(_read_at(handle, size - end, end)):
         # An editor removed the last newline. The line is complete, since a truncated JSON object never parses.
-        line, end = b"\n" + line, size
+        line = b"\n" + line
+        end = size
     elif end < size:
         os.ftruncate(handle, end)
     try:
@@ -348,10 +349,13 @@ def _iter_with_offsets(
     os.lseek(file.fileno(), 0, os.SEEK_SET)  # the buffered reader has read nothing, so it assumes offset 0
     file.seek(start)
     location_suffix = f" after byte {start}" if start else ""
-    number, offset = 0, start
+    number = 0
+    offset = start
     while offset < end:
         line = file.readline(limits.RECEIPT_LINE_BYTES_MAX + 1)
-        number, line_start, offset = number + 1, offset, offset + len(line)
+        number = number + 1
+        line_start = offset
+        offset = offset + len(line)
         try:
             receipt = _decode_if_mentioned(line, f"{path}, line {number}{location_suffix}", mentioning)
         except Corrupt as error:

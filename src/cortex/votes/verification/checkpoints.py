@@ -21,7 +21,10 @@ class CheckpointChecker:
     def __init__(
         self, tx: Tx, origin: str, start: int, findings: Findings, vkey_at: Callable[[int], str | None]
     ) -> None:
-        self._tx, self._origin, self._findings, self._vkey_at = tx, origin, findings, vkey_at
+        self._tx = tx
+        self._origin = origin
+        self._findings = findings
+        self._vkey_at = vkey_at
         self._size = start
         self._expected: dict[int, tuple[str, bytes]] = {}
         covered: Any = tx.execute(
@@ -85,7 +88,8 @@ class CheckpointChecker:
             self.seen += 1
             if number != self.seen or size <= self._last_size:
                 self._add("CHECKPOINT_SEQ", f"checkpoint {number} of {size} entries is out of order", size)
-            self._last_size, self._last_at = size, created_at
+            self._last_size = size
+            self._last_at = created_at
             if size > self._size:
                 return tuple(row)
             self._verify_row(row)

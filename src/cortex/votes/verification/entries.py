@@ -155,7 +155,8 @@ def _hash_rows(rows: list[Row], origin: str) -> list[bytes] | None:
 
     This is the hot loop of the pass, so it inlines `logs.encode_row` for votes.
     """
-    origin_json, sha256 = _text(origin), _sha256
+    origin_json = _text(origin)
+    sha256 = _sha256
     hashes: list[bytes] = []
     add = hashes.append
     try:
@@ -182,7 +183,8 @@ def _hash_rows(rows: list[Row], origin: str) -> list[bytes] | None:
 def _is_chunk_valid(walk: _Walk, rows: list[Row], hashes: list[bytes]) -> bool:
     """Check whether a chunk matches its hashes, links to the previous entry, and has valid times and no gaps."""
     columns = list(zip(*rows, strict=True))
-    times, stored = columns[13], columns[17]
+    times = columns[13]
+    stored = columns[17]
     return (
         hashes == list(stored)
         and columns[16] == (walk.head, *stored[:-1])
@@ -195,7 +197,10 @@ def _is_chunk_valid(walk: _Walk, rows: list[Row], hashes: list[bytes]) -> bool:
 
 
 def _check_row(walk: _Walk, row: Row) -> bytes:
-    number, ts, prev, stored = row[0], row[13], row[16], row[17]
+    number = row[0]
+    ts = row[13]
+    prev = row[16]
+    stored = row[17]
     idx = number - 1
     if idx != walk.next:
         walk.report("GAP", f"expected entry {walk.next}, found entry {idx}", walk.next)
@@ -213,7 +218,11 @@ def _check_row(walk: _Walk, row: Row) -> bytes:
 
 
 def _find_row_faults(row: Row) -> Iterator[tuple[str, str]]:
-    kind, weight, ts, version, mirror = row[1], row[5], row[13], row[15], row[18]
+    kind = row[1]
+    weight = row[5]
+    ts = row[13]
+    version = row[15]
+    mirror = row[18]
     if version != events.VERSION or _TIMES.fullmatch(f"{ts}\n") is None:
         yield "LEAF_FORM", f"invalid version or time: version {version}, time {ts!r}"
     if kind == "vote" and (weight is None or mirror != weight / UNIT):
@@ -222,7 +231,11 @@ def _find_row_faults(row: Row) -> Iterator[tuple[str, str]]:
 
 def _check_event(walk: _Walk, row: Row) -> None:
     """Check a leaf whose event is stored as JSON. Update the walk's keys and policy from it."""
-    number, kind, event_id, event_json, mirror = row[0], row[1], row[6], row[12], row[18]
+    number = row[0]
+    kind = row[1]
+    event_id = row[6]
+    event_json = row[12]
+    mirror = row[18]
     if event_json is None:
         return  # already reported as a row that cannot be encoded
     if mirror is not None:

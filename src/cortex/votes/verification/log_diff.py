@@ -28,7 +28,8 @@ def count_common_leaves(tx: Tx, other: str) -> int:
     Each hash covers all earlier leaves, so a binary search for the last equal hash is enough.
     """
     sizes = [query_integer(tx, f"SELECT coalesce(max(id), 0) FROM {name}.vote_ledger") for name in ("main", other)]
-    low, high = 0, min(sizes)
+    low = 0
+    high = min(sizes)
     while low < high:
         middle = (low + high + 1) // 2
         hashes = [
@@ -63,7 +64,8 @@ def iter_extra_events(tx: Tx, other: str, origin: str, diff: LogDiff) -> Iterato
 
 
 def _verify_event(row: tuple[Any, ...], origin: str, keys: KeyHistory) -> Event | None:
-    kind, signature = row[1], row[14]
+    kind = row[1]
+    signature = row[14]
     try:
         encoded = logs.encode_row_event(row, origin)
         event = events.decode(kind, encoded)

@@ -141,7 +141,8 @@ def _replay(
     done = 0
     while chunk := list(islice(rows, limits.TEXT_CHUNK_LEAVES)):
         for row in chunk:
-            idx, ts = row[0] - 1, _read_time(row, origin, findings)
+            idx = row[0] - 1
+            ts = _read_time(row, origin, findings)
             event = None if idx in void or ts is None else _read_event(row, origin, findings)
             if log is not None:
                 # A `restored` event is checked against the root at its index.
@@ -184,7 +185,9 @@ def _read_event(row: _Row, origin: str, findings: Findings) -> Event | None:
 
 def _apply_event(copy: Tx, log: Log | None, event: Event, row: _Row, findings: Findings) -> Log | None:
     """Apply one event. An event that the rules reject becomes a finding and has no effect."""
-    idx, weight, ts = row[0] - 1, row[5], row[13]
+    idx = row[0] - 1
+    weight = row[5]
+    ts = row[13]
     signed = Signed(event, ())
     try:
         if isinstance(event, Genesis):
@@ -256,7 +259,8 @@ class _Table:
 
 def _compare(table: _Table, stored: Iterable[_Row], replayed: Iterable[_Row], origin: str, findings: Findings) -> None:
     key = table.key
-    lefts, rights = iter(stored), iter(replayed)
+    lefts = iter(stored)
+    rights = iter(replayed)
     left, right = next(lefts, None), next(rights, None)
     while left is not None or right is not None:
         if left == right:

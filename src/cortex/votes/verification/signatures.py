@@ -50,7 +50,8 @@ def check(
 ) -> SignaturesChecked:
     """Check the leaves from index `start` on. `keys` is the state of the keys just before that index."""
     state = _Pass(origin, keys, findings, SignaturesChecked())
-    ids, numbers = array("q"), array("q")
+    ids = array("q")
+    numbers = array("q")
     total = logs.require_log(tx).size - start
     for rows in _iter_chunks(tx, start):
         for row in rows:
@@ -75,7 +76,12 @@ def _iter_chunks(tx: Tx, start: int) -> Iterator[list[_Row]]:
 
 def _check_row(state: _Pass, row: _Row) -> None:
     """Check one leaf. A malformed leaf is only marked void, since the integrity pass reports it."""
-    number, kind, agent, key, event, signature = row[0], row[1], row[3], row[7], row[12], row[14]
+    number = row[0]
+    kind = row[1]
+    agent = row[3]
+    key = row[7]
+    event = row[12]
+    signature = row[14]
     try:
         encoded = logs.encode_row_event(row, state.origin)
         if kind != "vote" or event is not None:

@@ -97,7 +97,8 @@ def spawn_detached(files: DaemonFiles, command: Sequence[str], *, piped: bool = 
 
     from cortex.base.system.child_process import start_process
 
-    stdin, environ = PIPE if piped else DEVNULL, _make_environment()
+    stdin = PIPE if piped else DEVNULL
+    environ = _make_environment()
     with files.open_file(files.log) as log:
         os.lseek(log, 0, os.SEEK_END)  # on Windows, a child does not inherit the append mode
         process = start_process(command, cwd=files.folder.anchor, env=environ, stdin=stdin, stdout=log, stderr=log)
@@ -113,7 +114,8 @@ def _make_environment() -> dict[str, str]:
     environ = {name: value for name, value in read_neutral_environment().items() if not name.startswith("CORTEX_")}
     environ["PATH"] = os.pathsep.join(list_program_folders())
     # The module path often includes a project's sources. Keep only installed packages and Cortex itself.
-    folders, own = [Path(folder).resolve() for folder in sys.path if folder], Path(channel.PACKAGE).parent
+    folders = [Path(folder).resolve() for folder in sys.path if folder]
+    own = Path(channel.PACKAGE).parent
     if "PYTHONPATH" in environ:
         installed = [folder for folder in folders if folder == own or folder.name == "site-packages"]
         environ["PYTHONPATH"] = os.pathsep.join(map(str, installed))

@@ -173,7 +173,8 @@ def _find_concrete_subclasses(inquiry: Inquiry, base: UnitId) -> list[UnitId]:
     language = inquiry.view.language(base.path)
     if inquiry.get_unit(base).kind not in TYPE_KINDS or language not in ("python", *_CLASS_LANGUAGES):
         return []
-    pending, seen = [base], {base}
+    pending = [base]
+    seen = {base}
     while pending:
         subclasses = {edge.source for edge in inquiry.ask(inquiry.resolver.subclasses, pending.pop())} - seen
         seen.update(subclasses)

@@ -112,19 +112,25 @@ def _choose_tags(files: ProjectFiles, path: str) -> tuple[str, ...]:
 def _evaluate_constraint(terms: Sequence[str], tags: Sequence[str]) -> bool:
     # For each open parenthesis: whether an earlier alternative holds, whether the current one does, and a pending `!`.
     outer: list[tuple[bool, bool, bool]] = []
-    earlier, current, is_negated = False, True, False
+    earlier = False
+    current = True
+    is_negated = False
     for term in terms:
         if term == "!":
             is_negated = not is_negated
         elif term == "||":
-            earlier, current = earlier or current, True
+            earlier = earlier or current
+            current = True
         elif term == "(":
             outer.append((earlier, current, is_negated))
-            earlier, current, is_negated = False, True, False
+            earlier = False
+            current = True
+            is_negated = False
         elif term != "&&":
             value = term in tags
             if term == ")" and outer:
                 value = earlier or current
                 earlier, current, is_negated = outer.pop()
-            current, is_negated = current and value != is_negated, False
+            current = current and value != is_negated
+            is_negated = False
     return earlier or current

@@ -58,7 +58,8 @@ def plan_commands(files: ProjectFiles, tests: Sequence[SelectedTest]) -> Iterato
 
 def _find_build(files: ProjectFiles, read_pom: _PomReader, path: str) -> _Build:
     root = files.find_folder(path, MANIFEST) or ""
-    chain, profiles = [root], set()
+    chain = [root]
+    profiles = set()
     for folder in paths.ancestors(root):
         for profile, section in _list_sections(read_pom(folder)):
             listed = (posixpath.normpath((one.text or "").strip()) for one in section.iterfind("{*}modules/{*}module"))

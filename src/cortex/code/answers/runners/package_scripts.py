@@ -108,7 +108,8 @@ def has_unknown_runner(scripts: JsonObject) -> bool:
 
 def _list_commands(scripts: JsonObject, name: str) -> Iterator[list[str]]:
     """Yield the words of each command in a script. A call of another script is replaced by that script's commands."""
-    pending, calls = _split_commands(scripts.get(name)), 0
+    pending = _split_commands(scripts.get(name))
+    calls = 0
     while pending:
         words = pending.pop(0)
         settings = list(filter(_SETTING.fullmatch, words))
@@ -129,7 +130,8 @@ def _split_commands(script: object) -> list[list[str]]:
     if not isinstance(script, str) or not script.isprintable():
         return []
     lexer = shlex.shlex(script, posix=True, punctuation_chars=True)
-    lexer.whitespace_split, lexer.commenters = True, ""
+    lexer.whitespace_split = True
+    lexer.commenters = ""
     commands: list[list[str]] = [[]]
     try:
         for word in lexer:
@@ -146,7 +148,8 @@ def _parse_run(script: str, words: Sequence[str]) -> ScriptRun | None:
     programs = [re.sub(r"^_|\.[cm]?js$", "", posixpath.basename(word)) for word in words]
     first = next((index for index, word in enumerate(words) if not _SETTING.fullmatch(word)), 0)
     for index in range(first, len(words) if programs[first] in _WRAPPERS else first + 1):
-        runner, arguments = programs[index], words[index + 1 :]
+        runner = programs[index]
+        arguments = words[index + 1 :]
         required = _TEST_ARGUMENTS.get(runner)
         if runner not in _OPTIONS or (required and required not in arguments):
             continue
@@ -174,7 +177,9 @@ def _simplify_setting(setting: str) -> str:
 def _split_arguments(runner: str, arguments: Sequence[str]) -> tuple[list[list[str]], tuple[str, ...]]:
     """Return the options to keep, each with its value, and the patterns that select files."""
     with_value, flags, dropped = (names.split() for names in _OPTIONS[runner])
-    options, patterns, remaining = [], [], iter(arguments)
+    options = []
+    patterns = []
+    remaining = iter(arguments)
     for word in remaining:
         name = word.partition("=")[0]
         group = [word, next(remaining, "")] if word in (*with_value, *dropped) else [word]

@@ -77,7 +77,9 @@ class ProjectFiles:
 
     def list_enclosing(self, test: SelectedTest) -> list[Unit]:
         """List a test's symbol and those around it, from the outermost to itself. The file is not included."""
-        units, unit, chain = self.view.units(test.path), test.unit, []
+        units = self.view.units(test.path)
+        unit = test.unit
+        chain = []
         while unit.parent is not None:
             chain.append(unit)
             unit = units[unit.parent]

@@ -60,7 +60,8 @@ def _find_workspace(files: ProjectFiles, package: str) -> str | None:
     for folder in paths.ancestors(paths.join(package, _MANIFEST)):
         if "workspace" not in (manifest := files.read_toml(paths.join(folder, _MANIFEST))):
             continue
-        table, parts = get_table(manifest, "workspace"), make_relative(package, folder).split("/")
+        table = get_table(manifest, "workspace")
+        parts = make_relative(package, folder).split("/")
         patterns = [posixpath.normpath(member).split("/") for member in list_strings(table.get("members"))]
         is_listed = any(len(one) == len(parts) and all(map(fnmatchcase, parts, one)) for one in patterns)
         excluded = map(posixpath.normpath, list_strings(table.get("exclude")))
@@ -73,7 +74,8 @@ def _list_features(manifest: JsonObject) -> set[str]:
     """List the features that can be turned on: those that the package defines, unless they are on by default."""
     features = get_table(manifest, "features")
     optional = {name for name, one in get_table(manifest, "dependencies").items() if as_object(one).get("optional")}
-    available, pending = {*features, *optional}, ["default"]
+    available = {*features, *optional}
+    pending = ["default"]
     while pending:
         if (name := pending.pop()) in available:
             available.remove(name)
@@ -150,7 +152,8 @@ def _trace_module(files: ProjectFiles, root: str, wanted: str) -> list[str] | No
         path, attributes = pending.pop()
         if path == wanted:
             return attributes + re.findall(r"#!\[[^\]]*\]", files.read_code(path))
-        code, stem = files.read_code(path), path.removesuffix(".rs")
+        code = files.read_code(path)
+        stem = path.removesuffix(".rs")
         folder = paths.parent(path) if path == root or stem.endswith("/mod") else stem
         for own, name, ending in _MODULE.findall(code) if "mod " in code else ():
             moved = re.search(r'\bpath\s*=\s*"([^"]*)"', own)

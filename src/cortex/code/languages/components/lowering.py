@@ -48,7 +48,8 @@ class ComponentLowering(ComponentScriptLowering):
         self._leave_offset = 0
 
     def lower_file(self) -> ParsedFile:
-        builder, component = self.builder, self.component
+        builder = self.builder
+        component = self.component
         with builder.function("component", self._name, component.locate(0, len(self.source))) as value:
             builder.unit.signature = f"component {self._name}"
             if description := _DESCRIPTION.search(self.source):
@@ -65,7 +66,8 @@ class ComponentLowering(ComponentScriptLowering):
         return builder.finish(sorted({*component.error_lines, *self._skipped_lines})[:ERROR_LINES_MAX])
 
     def _lower_parts(self) -> None:
-        builder, component = self.builder, self.component
+        builder = self.builder
+        component = self.component
         has_client_scripts = component.language == "astro"
         # Module scripts run before the script of an instance, wherever they are in the file.
         for script in sorted(component.scripts, key=lambda one: self._find_rank(one.tag)):
@@ -86,7 +88,8 @@ class ComponentLowering(ComponentScriptLowering):
 
     def _lower_client_script(self, script: Script, place: Node) -> None:
         """Lower an Astro script in a scope of its own, and name its symbols `script.name`."""
-        units, first = self.builder.units, len(self.builder.units)
+        units = self.builder.units
+        first = len(self.builder.units)
         with self.builder.function("lambda", "", place), self.lower_as_top_level():
             self.lower_script(script)
         for unit in units[first + 1 :]:
@@ -134,7 +137,8 @@ class ComponentLowering(ComponentScriptLowering):
 
     def lower_function(self, node: Node, *arguments: Any, **options: Any) -> int:
         # A default value in a pattern may be a function, whose own names are ordinary ones.
-        outer, self._declared = self._declared, None
+        outer = self._declared
+        self._declared = None
         try:
             return super().lower_function(node, *arguments, **options)
         finally:
@@ -194,12 +198,15 @@ class ComponentLowering(ComponentScriptLowering):
 
     @contextmanager
     def _open_snippet(self, step: EnterSnippet) -> Iterator[None]:
-        builder, name_place = self.builder, self.component.locate(step.name.start, step.name.end)
-        name, header = self.text(name_place), self.component.locate(step.start, step.parameters.end + 2)
+        builder = self.builder
+        name_place = self.component.locate(step.name.start, step.name.end)
+        name = self.text(name_place)
+        header = self.component.locate(step.start, step.parameters.end + 2)
         with builder.function("function", name, header, name_place) as value, self._limit_names():
             self._declare_parameters(step.parameters, OPAQUE)
             yield
-            unit, whole = builder.unit, self.component.locate(step.start, self._leave_offset)
+            unit = builder.unit
+            whole = self.component.locate(step.start, self._leave_offset)
             unit.end_byte, unit.end_line = whole.end_byte, min(whole.end_point[0] + 1, builder.units[0].end_line)
             unit.body_hash = hash_body(self.source[step.name.end : whole.end_byte])
         if step.is_passed:
@@ -210,7 +217,8 @@ class ComponentLowering(ComponentScriptLowering):
             builder.bind(name, value, "block" if builder.block_index else "scope")
 
     def _render(self, step: Render) -> None:
-        builder, place = self.builder, self.component.locate(step.start)
+        builder = self.builder
+        place = self.component.locate(step.start)
         properties = builder.sequence("Array", [self._lower_use(attribute) for attribute in step.attributes])
         builder.call(self._find_component(step.name, place), [properties], place)
 
@@ -240,7 +248,8 @@ class ComponentLowering(ComponentScriptLowering):
 
     def _evaluate(self, step: Evaluate) -> int:
         self._embedded |= {markup.start: markup for markup in step.code.embedded}
-        wrapper, value = self.component.parse_code(*step), OPAQUE
+        wrapper = self.component.parse_code(*step)
+        value = OPAQUE
         if wrapper is not None and step.role == "declaration":
             self._declare_constants(wrapper)
         elif wrapper is not None and step.role == "handler":

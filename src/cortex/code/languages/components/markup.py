@@ -83,7 +83,8 @@ class MarkupScanner:
 
     def __init__(self, source: bytes, language: str) -> None:
         self.error_offsets: list[int] = []
-        self._source, self._language = source, language
+        self._source = source
+        self._language = language
         self._position = self._nesting = 0
         self._open_templates = 0
 
@@ -106,10 +107,12 @@ class MarkupScanner:
                     yield token
             except _UnclosedError:
                 self.error_offsets.append(match.start())
-                self._position, self._nesting = match.end(), 0
+                self._position = match.end()
+                self._nesting = 0
 
     def _read_token(self, match: re.Match[bytes]) -> Token | None:
-        text, self._position = match[0], match.end()
+        text = match[0]
+        self._position = match.end()
         if text == b"<!--":
             self._skip_past(b"-->")
             return None
@@ -178,12 +181,14 @@ class MarkupScanner:
         return Code(start, end)
 
     def _read_attribute(self, name: str, start: int) -> Attribute:
-        source, expressions = self._source, list[Code]()
+        source = self._source
+        expressions = list[Code]()
         equals = _EQUALS.match(source, self._position)
         if equals is None:
             return Attribute(name, start, None, expressions)
         first = equals.end()
-        quote, self._position = source[first : first + 1], first + 1
+        quote = source[first : first + 1]
+        self._position = first + 1
         if quote in _VALUE_STOPS and self._language == "svelte":
             while (stop := _VALUE_STOPS[quote].search(source, self._position)) and stop[0] == b"{":
                 self._position = stop.end()
@@ -203,9 +208,12 @@ class MarkupScanner:
     def _skip_code(self, embedded: list[EmbeddedMarkup] | None, *, until_fence: bool = False) -> int:
         """Move past the closing brace or fence, and return its offset. Collect markup in `embedded`, if it is set."""
         self._nesting += 1
-        depth, comment_end = 0, -1
+        depth = 0
+        comment_end = -1
         while self._nesting <= CODE_NESTING_MAX and (match := _CODE.search(self._source, self._position)):
-            text, start, self._position = match[0], match.start(), match.end()
+            text = match[0]
+            start = match.start()
+            self._position = match.end()
             depth += (text == b"{") - (text == b"}")
             if text.startswith(b"\n") if until_fence else depth < 0:
                 self._nesting -= 1
@@ -246,7 +254,8 @@ class MarkupScanner:
             token = self._read_token(match)
             tokens += [token] if token else []
             if isinstance(token, Tag) and not token.is_closed and (not depth or token.name == outermost):
-                outermost, depth = token.name, depth + 1
+                outermost = token.name
+                depth = depth + 1
             elif isinstance(token, EndTag) and token.name == outermost and depth:
                 depth -= 1
             if not depth and not _SIBLING.match(self._source, self._position):

@@ -63,13 +63,15 @@ class ComponentSource:
     def __init__(self, source: bytes, language: str) -> None:
         if len(source) > PARSE_BYTES_MAX:
             raise ParseError(f"the file is too large to parse: {len(source):,} bytes")
-        self.source, self.language = source, language
+        self.source = source
+        self.language = language
         self._deadline = time.thread_time() + PARSE_SECONDS_MAX
         self._earliest = time.monotonic() + PARSE_SECONDS_MAX
         self._line_starts = [0, *(newline.end() for newline in re.finditer(rb"\n", source))]
         self._parser = Parser(load_grammar(TEMPLATE_GRAMMAR))
         self.scripts: list[Script] = []
-        scanner, reader = MarkupScanner(source, language), READERS[language](source)
+        scanner = MarkupScanner(source, language)
+        reader = READERS[language](source)
         front_matter = scanner.read_front_matter() if language == "astro" else None
         self.steps = list(reader.read(scanner.read_tokens()))
         self.error_lines = {self._find_point(offset)[0] + 1 for offset in scanner.error_offsets}
@@ -201,7 +203,8 @@ def extract_program(data: bytes, language: str) -> tuple[bytes, str]:
     source = normalize_source(data)
     component = ComponentSource(source, language)
     trees = sorted(component.list_trees(), key=lambda tree: tree[0].start)
-    pieces, position = [], 0
+    pieces = []
+    position = 0
     for code, root, _ in trees:
         text = source[code.start : code.end]
         if root.type != "program":

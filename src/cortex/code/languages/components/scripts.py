@@ -64,7 +64,8 @@ class ComponentScriptLowering(JavaScriptLowering):
         builder.move_to(*position)
 
     def lower_script(self, script: Script) -> None:
-        builder, tag = self.builder, script.tag
+        builder = self.builder
+        tag = script.tag
         for attribute in tag.attributes if tag else ():
             if attribute.name in ("generic", "generics") and attribute.value:
                 wrapper = self.component.parse_code(attribute.value, "type_parameters")
@@ -79,8 +80,10 @@ class ComponentScriptLowering(JavaScriptLowering):
     def share_exports(self) -> None:
         """Move the shared names from the component's scope to the file's, where other files look them up."""
         builder = self.builder
-        file, component = builder.scopes[0], builder.scopes[COMPONENT_SCOPE]
-        file.wildcards, component.wildcards = component.wildcards, []
+        file = builder.scopes[0]
+        component = builder.scopes[COMPONENT_SCOPE]
+        file.wildcards = component.wildcards
+        component.wildcards = []
         for name in sorted((self.shared_names | self._visible_names) & component.bindings.keys()):
             file.bindings[name] = component.bindings.pop(name)
             builder.mention(keys.DEFINITION + name)
@@ -131,7 +134,8 @@ class ComponentScriptLowering(JavaScriptLowering):
         return super().on_assignment_expression(node)
 
     def on_call_expression(self, node: Node) -> int:
-        function, arguments = node.children[0], list_code_children(node.children[-1])
+        function = node.children[0]
+        arguments = list_code_children(node.children[-1])
         callee = self.text(function) if function.end_byte - function.start_byte <= _CALLEE_BYTES_MAX else ""
         first = arguments[0] if arguments else node
         if callee in _TRANSPARENT and len(arguments) == 1:
@@ -237,7 +241,9 @@ class ComponentScriptLowering(JavaScriptLowering):
 
     def _lower_option(self, option: Node) -> list[tuple[int | None, int]]:
         """Lower one option, and return the members that it adds to the component."""
-        builder, name, value = self.builder, self._read_key(option), option.child_by_field_name("value")
+        builder = self.builder
+        name = self._read_key(option)
+        value = option.child_by_field_name("value")
         is_object = value is not None and value.type == "object"
         if name == "components" and is_object:
             self._register_components(list_code_children(value))
@@ -258,7 +264,9 @@ class ComponentScriptLowering(JavaScriptLowering):
         return []
 
     def _lower_instance_member(self, member: Node, option: str) -> tuple[int | None, int]:
-        builder, name, value = self.builder, self._read_key(member), member.child_by_field_name("value")
+        builder = self.builder
+        name = self._read_key(member)
+        value = member.child_by_field_name("value")
         if not name:
             self.has_open_members = True
             return None, self.lower_last(member)
@@ -284,7 +292,8 @@ class ComponentScriptLowering(JavaScriptLowering):
 
     def _register_components(self, members: list[Node]) -> None:
         for member in members:
-            name, value = to_pascal_case(self._read_key(member)), member.child_by_field_name("value")
+            name = to_pascal_case(self._read_key(member))
+            value = member.child_by_field_name("value")
             if value is None or name == self.text(value):
                 self.lower(member)
             else:

@@ -228,7 +228,8 @@ class VueReader(TemplateReader):
         match = _VUE_DIRECTIVE.match(attribute.name)
         if match is None:
             return
-        directive, argument = _VUE_SHORTHANDS.get(match[1], match[1]), match[2]
+        directive = _VUE_SHORTHANDS.get(match[1], match[1])
+        argument = match[2]
         if argument.startswith("["):
             start = attribute.start + match.start(2)
             yield Evaluate(Code(start + 1, start + len(argument.encode()) - 1))
@@ -286,7 +287,8 @@ class SvelteReader(TemplateReader):
             is_declaration = re.match(rb"\s*(?:const|let)\s", self.source[code.start : code.end])
             yield Evaluate(code, "declaration" if is_declaration else "value")
             return
-        keyword, rest = match[1].decode(), Code(match.end(), code.end)
+        keyword = match[1].decode()
+        rest = Code(match.end(), code.end)
         if keyword.startswith("/"):
             yield from self._close("#" + keyword[1:], code.end + 1)
         elif keyword == "@const":

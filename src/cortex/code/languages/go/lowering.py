@@ -43,7 +43,8 @@ class GoLowering(ExpressionLowering):
     on_qualified_type = on_type_identifier
 
     def on_generic_type(self, node: Node) -> int:
-        name, arguments = self.text(node.children[0]), self.lower_each(node.children[-1])
+        name = self.text(node.children[0])
+        arguments = self.lower_each(node.children[-1])
         if name in ("iter.Seq", "iter.Seq2") and arguments:  # `range` iterates over these like a map
             return self.builder.collection("map", arguments[-1], arguments[0])
         return self.builder.instance(self.lower_type_name(node), arguments)
@@ -81,10 +82,12 @@ class GoLowering(ExpressionLowering):
             self.builder.type_parameter(name, self.lower_field(declaration, "type"))
 
     def on_type_spec(self, node: Node) -> None:
-        name, definition = node.children[0], node.children[-1]
+        name = node.children[0]
+        definition = node.children[-1]
         kind = _TYPE_KINDS.get(definition.type, "type")
         flags: list[ScopeFlag] = ["structural"] if kind == "interface" else []
-        statement, body = find_declaration(node), None if kind == "type" else definition.child(1)
+        statement = find_declaration(node)
+        body = None if kind == "type" else definition.child(1)
         with self.builder.type_definition(kind, self.text(name), statement, name, body, flags) as value:
             self.set_metadata(self.builder.unit, statement)
             self.lower_field(node, "type_parameters")
@@ -188,7 +191,8 @@ class GoLowering(ExpressionLowering):
     on_receive_statement = on_short_var_declaration
 
     def on_assignment_statement(self, node: Node) -> None:
-        builder, targets = self.builder, list_code_children(node.child_by_field_name("left"))
+        builder = self.builder
+        targets = list_code_children(node.child_by_field_name("left"))
         for target, value in zip(targets, self._lower_values(targets, node.child_by_field_name("right")), strict=False):
             if target.type == "selector_expression":
                 builder.store(self.lower_field(target, "operand"), self.field_text(target, "field"), value, target)
@@ -207,7 +211,8 @@ class GoLowering(ExpressionLowering):
 
     def on_type_switch_statement(self, node: Node) -> None:
         self.lower_field(node, "initializer")
-        subject, alias = self.lower_field(node, "value"), self.field_text(node, "alias") or "_"
+        subject = self.lower_field(node, "value")
+        alias = self.field_text(node, "alias") or "_"
         for case in find_children(node, "type_case", "default_case"):
             types = case.children_by_field_name("type")
             with self.builder.block():
@@ -254,7 +259,8 @@ class GoLowering(ExpressionLowering):
 
     def on_type_conversion_expression(self, node: Node) -> int:
         """Lower a conversion, or a call such as `Generic[T](x)` or `table[key](x)` that the grammar parses as one."""
-        target, operand = node.children[0], self.lower_field(node, "operand")
+        target = node.children[0]
+        operand = self.lower_field(node, "operand")
         if target.type != "generic_type":
             return self.lower(target)
         self.lower(target.children[-1])
@@ -293,7 +299,9 @@ class GoLowering(ExpressionLowering):
         return self.lower(element)
 
     def _lower_function(self, node: Node, kind: str, name: str) -> int:
-        builder, body, result = self.builder, node.child_by_field_name("body"), node.child_by_field_name("result")
+        builder = self.builder
+        body = node.child_by_field_name("body")
+        result = node.child_by_field_name("result")
         with builder.function(kind, name, node, node.child_by_field_name("name"), body) as value:
             self.set_metadata(builder.unit, node)
             self.lower_field(node, "type_parameters")
@@ -323,7 +331,8 @@ class GoLowering(ExpressionLowering):
         return values + [OPAQUE] * (len(targets) - len(values))
 
     def _declare_values(self, node: Node, kind: str, declared: int) -> None:
-        targets, right = find_children(node, "identifier"), node.child_by_field_name("value")
+        targets = find_children(node, "identifier")
+        right = node.child_by_field_name("value")
         for target, value in zip(targets, self._lower_values(targets, right), strict=False):
             name = self.text(target)
             if self.builder.scope_index or name == "_" or _defines_function(targets, list_code_children(right)):

@@ -125,9 +125,11 @@ def _read_alias_option(text: str) -> Iterator[tuple[str, str]]:
     """Yield the aliases whose targets are paths, as in `'@': resolve(__dirname, 'src')`."""
     for item in list_items(find_option(text, "alias")):
         if item.startswith("{"):
-            names, value = list_literals(find_option(item, "find")), find_option(item, "replacement")
+            names = list_literals(find_option(item, "find"))
+            value = find_option(item, "replacement")
         elif pair := _KEY.match(item):
-            names, value = [pair[1]], pair[2]
+            names = [pair[1]]
+            value = pair[2]
         else:
             continue
         parts = [re.sub(r"^\$\{.*\}/?", "", part) for part in list_literals(value)]

@@ -57,7 +57,8 @@ class Conditions:
 
     def add_branches(self, node: Node) -> None:
         """Add the condition of an `if` or `?:` for its two branches."""
-        condition, first = node.child_by_field_name("condition"), node.child_by_field_name("consequence")
+        condition = node.child_by_field_name("condition")
+        first = node.child_by_field_name("consequence")
         if first is not None:
             if first.end_byte < node.end_byte:
                 self.add(condition, first.end_byte, node.end_byte, holds=False)
@@ -91,7 +92,8 @@ class Conditions:
         """Lower what the known conditions say about a receiver. Return OPAQUE if they say nothing."""
         if not self._known or receiver.type not in ("identifier", "member_expression"):
             return OPAQUE
-        subject, at = self._read(receiver), receiver.start_byte
+        subject = self._read(receiver)
+        at = receiver.start_byte
         known = [one for one in self._known if one.start <= at < one.end and subject in one.text][-_CONDITIONS_MAX:]
         if not known:
             return OPAQUE
@@ -102,7 +104,8 @@ class Conditions:
 
     def _may_change_in_loop(self, condition: _Condition, subject: bytes, at: int) -> bool:
         """Check for an assignment after a position that may run before it, in a loop that follows the condition."""
-        source, root = self._builder.source, subject.partition(b".")[0]
+        source = self._builder.source
+        root = subject.partition(b".")[0]
         is_assigned = any(source.find(name + b" = ", at, condition.end) >= 0 for name in {subject, root})
         return is_assigned and _LOOP.search(source, condition.start, at) is not None
 
@@ -132,7 +135,8 @@ class Conditions:
         return self._lower_binary(node, subject, holds, depth) if node.type == "binary_expression" else OPAQUE
 
     def _lower_binary(self, node: Node, subject: bytes, holds: bool, depth: int) -> int:
-        left, right = node.children[0], node.children[-1]
+        left = node.children[0]
+        right = node.children[-1]
         operator = self._read(node.child_by_field_name("operator")).decode(errors="replace")
         if operator in ("&&", "||"):
             tests = [self._lower(one, subject, holds, depth + 1) for one in (left, right)]
@@ -149,7 +153,8 @@ class Conditions:
         return OPAQUE
 
     def _lower_guard(self, node: Node, subject: bytes, holds: bool) -> int:
-        builder, function = self._builder, node.children[0]
+        builder = self._builder
+        function = node.children[0]
         passed = [self._read(one) for one in list_code_children(node.children[-1])]
         if self._read(function) == b"Array.isArray" and passed == [subject]:
             return builder.test("type", (builder.collection("Array", OPAQUE),), holds=holds)
@@ -163,7 +168,8 @@ class Conditions:
         return OPAQUE
 
     def _lower_comparison(self, tested: Node, other: Node, subject: bytes, equals: bool) -> int:
-        builder, tag = self._builder, self._read_tag(other)
+        builder = self._builder
+        tag = self._read_tag(other)
         if tested.type == "member_expression" and tag and self._read(tested.children[0]) == subject:
             name = self._read(tested.children[-1]).decode(errors="replace")
             return builder.test("tag", (builder.constant("string", tag),), name, holds=equals)

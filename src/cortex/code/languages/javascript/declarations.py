@@ -141,7 +141,8 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
             return self.builder.union([self.lower_field(node, "consequence"), self.lower_field(node, "alternative")])
 
     def on_lookup_type(self, node: Node) -> int:
-        owner, key = self.lower(node.named_child(0)), node.named_children[-1]
+        owner = self.lower(node.named_child(0))
+        key = node.named_children[-1]
         if key.type == "literal_type" and not self.text(key).isdigit():
             member = self.builder.attribute(owner, self.read_unquoted(key), node)
             return self.builder.call(member, [], node, kind="type_of")
@@ -171,7 +172,8 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
         clause = next(iter(find_children(member, "mapped_type_clause")), None)
         if clause is None:
             return self.builder.collection("Record", self.lower_field(member, "type"), OPAQUE)
-        key, source = self.field_text(clause, "name"), clause.child_by_field_name("type")
+        key = self.field_text(clause, "name")
+        source = clause.child_by_field_name("type")
         with self._use_type_variables({key: None}):
             value = self.lower_field(member, "type")
             self.lower_field(clause, "alias")
@@ -188,7 +190,8 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
 
     @contextmanager
     def _use_type_variables(self, variables: Mapping[str, int | None]) -> Iterator[None]:
-        outer, self._type_variables = self._type_variables, {**self._type_variables, **variables}
+        outer = self._type_variables
+        self._type_variables = {**self._type_variables, **variables}
         try:
             yield
         finally:
@@ -332,7 +335,8 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
             self.builder.bind(name, value, visibility if self.builder.block_index else "scope")
 
     def _store_item(self, target: Node, value: int) -> None:
-        owner, index = self.lower_field(target, "object"), target.child_by_field_name("index")
+        owner = self.lower_field(target, "object")
+        index = target.child_by_field_name("index")
         self.builder.store_item(owner, self.lower(index), value)
         if index is not None and index.type == "string":
             self.builder.store(owner, self.read_unquoted(index), value, index)
@@ -398,7 +402,8 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
 
     @contextmanager
     def use_this(self, this: str) -> Iterator[None]:
-        outer, self.this = self.this, this
+        outer = self.this
+        self.this = this
         try:
             yield
         finally:
@@ -462,14 +467,16 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
         return value
 
     def on_ambient_declaration(self, node: Node) -> None:
-        outer, self._is_global = self._is_global, self._is_global or bool(find_children(node, "global"))
+        outer = self._is_global
+        self._is_global = self._is_global or bool(find_children(node, "global"))
         self.lower_children(node)
         self._is_global = outer
 
     on_abstract_class_declaration = on_interface_declaration = on_enum_declaration = on_class_declaration
 
     def on_type_alias_declaration(self, node: Node) -> None:
-        name, value = node.child_by_field_name("name"), node.child_by_field_name("value")
+        name = node.child_by_field_name("name")
+        value = node.child_by_field_name("value")
         if value is not None and value.type == "object_type" and not find_children(value, "index_signature"):
             self.on_class_declaration(node)
             return
@@ -477,12 +484,14 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
             self.lower_field(parameter, "constraint")
             self.lower_field(parameter, "value")
         with self._use_type_variables({one: position for position, one in enumerate(self._list_type_parameters(node))}):
-            aliased, statement = self.builder.type_of(self.lower(value)), find_statement(node)
+            aliased = self.builder.type_of(self.lower(value))
+            statement = find_statement(node)
         with self.merge_bindings(self.text(name)):
             self._set_metadata(self.builder.variable("type", self.text(name), aliased, statement, name), statement)
 
     def on_internal_module(self, node: Node) -> None:
-        name, body = self.read_unquoted(node.child_by_field_name("name")), node.child_by_field_name("body")
+        name = self.read_unquoted(node.child_by_field_name("name"))
+        body = node.child_by_field_name("body")
         with self.builder.namespace(name, find_statement(node), body, shared=False) as value:
             self.lower_children(body)
         if node.type == "module" and self.field_text(node, "name") != name and self._is_global:
@@ -556,7 +565,9 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
         passed: Sequence[int] = (),
     ) -> int:
         """Lower a function to a symbol that spans `declaration`. `passed` are the arguments that a library supplies."""
-        builder, body, own_name = self.builder, node.child_by_field_name("body"), node.child_by_field_name("name")
+        builder = self.builder
+        body = node.child_by_field_name("body")
+        own_name = node.child_by_field_name("name")
         statement = find_statement(declaration) if name else node
         decorators = self._lower_decorators(declaration) if kind in ("method", "property") else ()
         with (
@@ -576,7 +587,8 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
 
     def _lower_signature(self, node: Node, passed: Sequence[int]) -> None:
         doc_types = read_doc_types(self.builder.unit.docstring)
-        overloads, self._overload_results = self._overload_results, []
+        overloads = self._overload_results
+        self._overload_results = []
         self.lower_field(node, "type_parameters")
         single = node.child_by_field_name("parameter")
         values = iter(passed)
@@ -603,7 +615,8 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
         for decorator in find_children(node, "decorator"):
             self.lower(decorator)
         self.conditions.note_assignment(name)
-        is_rest, is_optional = pattern.type == "rest_pattern", node.type == "optional_parameter"
+        is_rest = pattern.type == "rest_pattern"
+        is_optional = node.type == "optional_parameter"
         value = builder.parameter(
             name,
             "rest" if is_rest else "positional",
@@ -623,7 +636,8 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
         if node.type == "arrow_function" or not (fills_this or name in self.constructor_functions):
             return self.lower_function(node, "function", name, declaration, name_node)
         self.constructor_functions.add(name)
-        statement, body = find_statement(declaration), node.child_by_field_name("body")
+        statement = find_statement(declaration)
+        body = node.child_by_field_name("body")
         name_node = name_node or node.child_by_field_name("name")
         with self.builder.type_definition("class", name, statement, name_node, body) as value:
             self._set_metadata(self.builder.unit, statement)
@@ -671,7 +685,9 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
                 self.builder.add_base(self.lower(base))
 
     def _declare(self, node: Node, target: Node | None, keyword: str) -> None:
-        builder, initial, is_field = self.builder, node.child_by_field_name("value"), keyword == "field"
+        builder = self.builder
+        initial = node.child_by_field_name("value")
+        is_field = keyword == "field"
         name = "" if target is None or target.type.endswith("pattern") else self.read_unquoted(target)
         value = self._lower_initial_value(node, name, target, this=self.this if is_field else "")
         if self.find_definition(initial) and is_field:
@@ -683,7 +699,8 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
             self.bind_pattern(target, value, "scope" if keyword == "var" else "block")
             return
         kind = {"field": "field", "const": "constant"}.get(keyword, "variable")
-        statement, decorators = find_statement(node), self._lower_decorators(node)
+        statement = find_statement(node)
+        decorators = self._lower_decorators(node)
         with self.merge_bindings(name):
             self._set_metadata(builder.variable(kind, name, value, statement, target), statement, decorators)
         if initial is not None and self.source.startswith((b"exports =", b"module.exports"), initial.start_byte):

@@ -59,7 +59,9 @@ class JavaScriptLowering(JavaScriptDeclarationLowering):
         return self.builder.name(MODULE_EXPORTS if name == "exports" else name, node)
 
     def on_binary_expression(self, node: Node) -> int:
-        left, right, operator = node.children[0], node.children[-1], self.field_text(node, "operator")
+        left = node.children[0]
+        right = node.children[-1]
+        operator = self.field_text(node, "operator")
         if operator == "instanceof":
             value = self.lower(left)
             cls = self.conditions.values[node.id] = self.lower(right)
@@ -95,7 +97,8 @@ class JavaScriptLowering(JavaScriptDeclarationLowering):
         return self.builder.instance(owner) if name == "prototype" else self.builder.attribute(owner, name, member)
 
     def on_subscript_expression(self, node: Node) -> int:
-        owner, index = self.lower_field(node, "object"), node.child_by_field_name("index")
+        owner = self.lower_field(node, "object")
+        index = node.child_by_field_name("index")
         if index is not None and index.type == "string":
             return self.builder.attribute(owner, self.read_unquoted(index), index)
         return self.builder.subscript(owner, self.lower(index))
@@ -123,7 +126,8 @@ class JavaScriptLowering(JavaScriptDeclarationLowering):
         return value
 
     def on_assignment_expression(self, node: Node) -> int:
-        left, right = node.children[0], node.children[-1]
+        left = node.children[0]
+        right = node.children[-1]
         target = self.text(left)
         if not _DOTTED_NAME.fullmatch(target):
             value = self.lower(right)
@@ -142,7 +146,8 @@ class JavaScriptLowering(JavaScriptDeclarationLowering):
         return value
 
     def on_augmented_assignment_expression(self, node: Node) -> int:
-        old, new = self.lower_field(node, "left"), self.lower_field(node, "right")
+        old = self.lower_field(node, "left")
+        new = self.lower_field(node, "right")
         if self.field_text(node, "operator")[:-1] not in LOGICAL_OPERATORS:
             return old
         self.builder.count_branch()
@@ -151,7 +156,8 @@ class JavaScriptLowering(JavaScriptDeclarationLowering):
         return value
 
     def on_call_expression(self, node: Node) -> int:
-        function, listed = node.children[0], node.children[-1]
+        function = node.children[0]
+        listed = node.children[-1]
         # The grammar reads `!f<T>()` as `(!f)<T>()`, and `a + f<T>()` as `(a + f)<T>()`.
         while function.type in ("unary_expression", "binary_expression"):
             self.lower_field(function, "left")
@@ -190,7 +196,8 @@ class JavaScriptLowering(JavaScriptDeclarationLowering):
 
     def _add_hook_type(self, hook: str, value: int, types: list[int], node: Node) -> int:
         """Add the type that a React function returns. A context is treated as its value."""
-        builder, call = self.builder, self.builder.expressions[value]
+        builder = self.builder
+        call = self.builder.expressions[value]
         first = call.arguments[0] if isinstance(call, CallExpr) and call.arguments else OPAQUE
         if hook == "useContext":
             return builder.declared(first, value)
@@ -203,7 +210,8 @@ class JavaScriptLowering(JavaScriptDeclarationLowering):
         return builder.sequence("Array", [types[0], OPAQUE]) if hook == "useState" else types[0]
 
     def on_new_expression(self, node: Node) -> int:
-        builder, name = self.builder, self.field_text(node, "constructor")
+        builder = self.builder
+        name = self.field_text(node, "constructor")
         constructor = self.lower_field(node, "constructor")
         types = self.lower_each(node.child_by_field_name("type_arguments"))
         value = builder.call(constructor, self.lower_each(node.child_by_field_name("arguments")), node)
@@ -243,7 +251,8 @@ class JavaScriptLowering(JavaScriptDeclarationLowering):
         self.lower_field(node, "body")
 
     def on_for_in_statement(self, node: Node) -> None:
-        builder, left = self.builder, node.child_by_field_name("left")
+        builder = self.builder
+        left = node.child_by_field_name("left")
         subject = self.lower_field(node, "right")
         value = builder.element(subject) if find_children(node, "of") else builder.constant("string")
         if left is not None and left.type == "array_pattern":
@@ -277,7 +286,8 @@ class JavaScriptLowering(JavaScriptDeclarationLowering):
         return key, self.lower(member)
 
     def _assign_member(self, node: Node, left: Node, right: Node) -> int:
-        builder, member = self.builder, left.children[-1]
+        builder = self.builder
+        member = left.children[-1]
         owner_name, _, name = self.text(left).rpartition(".")
         class_name = owner_name.removesuffix(_PROTOTYPE)
         if name != "constructor" and (class_name != owner_name or class_name in self.constructor_functions):
@@ -330,7 +340,8 @@ class JavaScriptLowering(JavaScriptDeclarationLowering):
         test = _TEST_FUNCTION.match(callee)
         if test is None or not any(argument.type in FUNCTIONS for argument in arguments[1:]):
             return None
-        name, function = self.name_test(test[1], first), self.lower(node.children[0])
+        name = self.name_test(test[1], first)
+        function = self.lower(node.children[0])
         values = [
             self.lower_function(argument, "test", name, node, first)
             if argument.type in FUNCTIONS
@@ -340,8 +351,10 @@ class JavaScriptLowering(JavaScriptDeclarationLowering):
         return self.builder.call(function, values, node)
 
     def _call_method(self, function: Node, arguments: list[Node], types: list[int]) -> int:
-        builder, member = self.builder, function.children[-1]
-        owner, name = self.lower_field(function, "object"), self.text(member)
+        builder = self.builder
+        member = function.children[-1]
+        owner = self.lower_field(function, "object")
+        name = self.text(member)
         test = self.conditions.lower_test(function.children[0])
         if name == "reduce" and len(arguments) == 2:
             initial = self.lower(arguments[1])

@@ -31,7 +31,8 @@ class NuxtProjects:
     """The Nuxt projects of one state of a tree."""
 
     def __init__(self, tree: TreeView, bundlers: BundlerProjects) -> None:
-        self._tree, self._bundlers = tree, bundlers
+        self._tree = tree
+        self._bundlers = bundlers
 
     def covers(self, path: str) -> bool:
         return self._find_project(path) is not None
@@ -91,7 +92,9 @@ class _Project:
     """One application and its layers."""
 
     def __init__(self, tree: TreeView, bundlers: BundlerProjects, layers: list[str]) -> None:
-        self._tree, self._bundlers, self._layers = tree, bundlers, layers
+        self._tree = tree
+        self._bundlers = bundlers
+        self._layers = layers
 
     def is_server_file(self, path: str) -> bool:
         return any(path.startswith(join_path(layer, "server") + "/") for layer in self._layers)
@@ -120,7 +123,8 @@ class _Project:
         """Map each script whose exports the application can use to the name of its default export."""
         patterns = []
         for layer in self._layers:
-            text, source = self._bundlers.read_text(layer, "nuxt"), self._bundlers.find_nuxt_source_folder(layer)
+            text = self._bundlers.read_text(layer, "nuxt")
+            source = self._bundlers.find_nuxt_source_folder(layer)
             options = find_option(text, "imports")
             if find_option(options, "autoImport") == "false":
                 return {}

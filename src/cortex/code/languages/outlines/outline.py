@@ -48,7 +48,8 @@ def outline_file(source: bytes, outline: OutlineFormat) -> ParsedFile:
     if len(outermost) < len(entries):
         module.docstring = f"Outlined in part: {len(outermost):,} of {len(entries):,} units."
     line_starts = [0, *(match.end() for match in re.finditer(rb"\n", source))]
-    units, parents = [module], [MODULE_UNIT]
+    units = [module]
+    parents = [MODULE_UNIT]
     for depth, entry in outermost:
         del parents[depth + 1 :]
         unit = _make_unit(source, entry, line_starts)

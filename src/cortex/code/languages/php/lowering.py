@@ -142,7 +142,8 @@ class PhpLowering(ExpressionLowering):
         return lower_doc_type(self.builder, text, lambda name: self._lower_type(name, node))
 
     def _lower_class(self, node: Node, kind: str, name: str) -> int:
-        builder, body = self.builder, node.child_by_field_name("body")
+        builder = self.builder
+        body = node.child_by_field_name("body")
         clauses = find_children(node, "base_clause", "class_interface_clause")
         bases = [base for clause in clauses for base in self.lower_each(clause)]
         with builder.type_definition(kind, name, node, node.child_by_field_name("name"), body) as value:
@@ -157,7 +158,8 @@ class PhpLowering(ExpressionLowering):
         return value
 
     def _lower_function(self, node: Node, kind: str, name: str) -> int:
-        builder, body = self.builder, node.child_by_field_name("body")
+        builder = self.builder
+        body = node.child_by_field_name("body")
         flags: list[ScopeFlag] = ["class_method"] if name and find_children(node, "static_modifier") else []
         with builder.function(kind, name, node, node.child_by_field_name("name"), body, flags) as value:
             self._set_metadata(builder.unit, node)
@@ -173,7 +175,9 @@ class PhpLowering(ExpressionLowering):
         return value
 
     def _lower_parameter(self, node: Node, doc_types: dict[str, str]) -> None:
-        builder, name, default = self.builder, self.field_text(node, "name"), node.child_by_field_name("default_value")
+        builder = self.builder
+        name = self.field_text(node, "name")
+        default = node.child_by_field_name("default_value")
         builder.parameter(
             name,
             "rest" if node.type == "variadic_parameter" else "positional",
@@ -231,7 +235,8 @@ class PhpLowering(ExpressionLowering):
     on_nullsafe_member_access_expression = on_scoped_property_access_expression = on_member_access_expression
 
     def on_class_constant_access_expression(self, node: Node) -> int:
-        owner, name = self.lower(node.children[0]), self.text(node.children[-1])
+        owner = self.lower(node.children[0])
+        name = self.text(node.children[-1])
         return owner if name == "class" else self.builder.attribute(owner, name, node)
 
     def on_subscript_expression(self, node: Node) -> int:
@@ -256,7 +261,8 @@ class PhpLowering(ExpressionLowering):
         return self._call(self.lower_field(node, "function"), node.children[-1], self.field_text(node, "function"))
 
     def on_member_call_expression(self, node: Node) -> int:
-        owner, name = self.lower(node.children[0]), node.child_by_field_name("name")
+        owner = self.lower(node.children[0])
+        name = node.child_by_field_name("name")
         if name is not None and name.type == "name":
             return self._call(self.builder.attribute(owner, self.text(name), name), node.children[-1])
         self.lower(name)
@@ -282,14 +288,16 @@ class PhpLowering(ExpressionLowering):
     on_reference_assignment_expression = on_assignment_expression
 
     def on_augmented_assignment_expression(self, node: Node) -> int:
-        old, new = self.lower_field(node, "left"), self.lower_field(node, "right")
+        old = self.lower_field(node, "left")
+        new = self.lower_field(node, "right")
         if self.field_text(node, "operator") == "??=":
             with self.builder.block():
                 self._assign(node.children[0], new)
         return self.builder.union([old, new])
 
     def on_conditional_expression(self, node: Node) -> int:
-        condition, body = self.lower_field(node, "condition"), node.child_by_field_name("body")
+        condition = self.lower_field(node, "condition")
+        body = node.child_by_field_name("body")
         value = self.lower_alternatives([body, node.child_by_field_name("alternative")])
         return value if body else self.builder.union([condition, value])
 
@@ -332,7 +340,8 @@ class PhpLowering(ExpressionLowering):
     def _call(self, callee: int, arguments: Node, function: str = "") -> int:
         if find_children(arguments, "variadic_placeholder"):
             return callee
-        values, keywords = [], []
+        values = []
+        keywords = []
         for argument in find_children(arguments, "argument"):
             expression = argument.children[-1]
             if expression.type in _STRINGS and function.lstrip("\\") in _TAKE_NAMES:
@@ -347,7 +356,8 @@ class PhpLowering(ExpressionLowering):
 
     def _lower_property(self, node: Node) -> tuple[int, str]:
         """Return the owner and name of a property. The name is empty if it is computed."""
-        owner, name = self.lower(node.children[0]), node.child_by_field_name("name")
+        owner = self.lower(node.children[0])
+        name = node.child_by_field_name("name")
         if name is not None and (name.type == "name" or node.type.startswith("scoped")):
             return owner, "$" + self.text(name).lstrip("$")
         self.lower(name)
@@ -368,7 +378,8 @@ class PhpLowering(ExpressionLowering):
             self._destructure(target, value)
 
     def _destructure(self, pattern: Node, value: int) -> None:
-        position, key = 0, OPAQUE
+        position = 0
+        key = OPAQUE
         for part in pattern.children:
             position += part.type == ","
             if part.type in _STRINGS:

@@ -116,7 +116,8 @@ class PythonExpressions(Lowering):
         return self.builder.constant("str")
 
     def on_attribute(self, node: Node) -> int:
-        owner, name = node.child_by_field_name("object"), node.child_by_field_name("attribute")
+        owner = node.child_by_field_name("object")
+        name = node.child_by_field_name("attribute")
         return self.builder.attribute(self.lower(owner), self.text(name), name or node)
 
     def lower_item(self, node: Node, node_type: str) -> int:
@@ -167,7 +168,8 @@ class PythonExpressions(Lowering):
         return self.builder.mapping("dict", pairs)
 
     def on_list_comprehension(self, node: Node) -> int:
-        builder, body = self.builder, node.child_by_field_name("body")
+        builder = self.builder
+        body = node.child_by_field_name("body")
         with builder.block():
             for clause in node.named_children:
                 if clause != body:
@@ -320,7 +322,8 @@ class PythonExpressions(Lowering):
     def _lower_arguments(self, node: Node) -> tuple[list[int], list[tuple[str, int]]]:
         if node.type == "generator_expression":
             return [self.lower(node)], []
-        arguments, keywords = [], []
+        arguments = []
+        keywords = []
         for child in node.named_children:
             child_type = child.type
             if child_type == "identifier":

@@ -73,11 +73,13 @@ class PythonLowering(PythonExpressions):
     # Assignments, imports and control flow
 
     def on_assignment(self, node: Node) -> None:
-        targets, right = [node.child_by_field_name("left")], node.child_by_field_name("right")
+        targets = [node.child_by_field_name("left")]
+        right = node.child_by_field_name("right")
         while right is not None and right.type == "assignment":
             targets.append(right.child_by_field_name("left"))
             right = right.child_by_field_name("right")
-        annotation, value = node.child_by_field_name("type"), self.lower(right)
+        annotation = node.child_by_field_name("type")
+        value = self.lower(right)
         if annotation is None and self.builder.scope.kind == "function":
             for target in targets:
                 self.assign_target(target, value)
@@ -140,7 +142,8 @@ class PythonLowering(PythonExpressions):
 
     def on_augmented_assignment(self, node: Node) -> None:
         left = node.child_by_field_name("left")
-        current, added = self.lower(left), self.lower_field(node, "right")
+        current = self.lower(left)
+        added = self.lower_field(node, "right")
         if isinstance(self.builder.expressions[added], ex.SequenceExpr):
             self.builder.store_item(current, OPAQUE, self.builder.element(added))
         elif left is not None and left.type == "identifier":
@@ -185,7 +188,8 @@ class PythonLowering(PythonExpressions):
             self.outer_scopes[builder.scope_index, name] = outer or builder.scope.parent or 0
 
     def on_if_statement(self, node: Node) -> None:
-        condition, body = node.child_by_field_name("condition"), node.child_by_field_name("consequence")
+        condition = node.child_by_field_name("condition")
+        body = node.child_by_field_name("consequence")
         if body is not None and self.text(condition).rpartition(".")[2] == "TYPE_CHECKING":
             self._types_only_until_byte = body.end_byte
         for child in node.named_children:
@@ -262,7 +266,8 @@ class PythonLowering(PythonExpressions):
 
     def _lower_pattern(self, pattern: Node, subject: int) -> int:
         """Bind a pattern's captures, and return the subject's value as narrowed by the match."""
-        builder, children = self.builder, list_code_children(pattern)
+        builder = self.builder
+        children = list_code_children(pattern)
         match pattern.type, children:
             case ("dotted_name" | "splat_pattern", [name]):
                 self.assign_target(name, subject if pattern.type == "dotted_name" else OPAQUE)
@@ -358,19 +363,23 @@ class PythonLowering(PythonExpressions):
         self._lower_class(node, node, ())
 
     def on_lambda(self, node: Node) -> int:
-        parameters, body = self._lower_defaults(node), node.child_by_field_name("body")
+        parameters = self._lower_defaults(node)
+        body = node.child_by_field_name("body")
         with self.builder.function("lambda", "", node, None, body) as function:
             self._declare_parameters(parameters, has_receiver=False)
             self.builder.add_return(self.lower(body))
         return function
 
     def _lower_function(self, node: Node, statement: Node, decorators: Sequence[_Decorator]) -> None:
-        builder, name_node = self.builder, node.child_by_field_name("name")
-        name, is_method = self.text(name_node), builder.scope.kind == "class"
+        builder = self.builder
+        name_node = node.child_by_field_name("name")
+        name = self.text(name_node)
+        is_method = builder.scope.kind == "class"
         flags = [flag for decorator in decorators if (flag := decorator.flag)]
         if name in _IMPLICIT_CLASS_METHODS:
             flags.append("class_method")
-        parameters, colon = self._lower_defaults(node), _find_colon(node)
+        parameters = self._lower_defaults(node)
+        colon = _find_colon(node)
         with builder.function("method" if is_method else "function", name, statement, name_node, colon, flags) as value:
             self._declare_type_parameters(node, builder.unit.signature)
             self._declare_parameters(parameters, has_receiver=is_method and "static" not in flags)
@@ -393,11 +402,10 @@ class PythonLowering(PythonExpressions):
         self.assign_name(name, value)
 
     def _lower_class(self, node: Node, statement: Node, decorators: Sequence[_Decorator]) -> None:
-        builder, name_node = self.builder, node.child_by_field_name("name")
-        bases, bases_text = (
-            list_code_children(node.child_by_field_name("superclasses")),
-            self.field_text(node, "superclasses"),
-        )
+        builder = self.builder
+        name_node = node.child_by_field_name("name")
+        bases = list_code_children(node.child_by_field_name("superclasses"))
+        bases_text = self.field_text(node, "superclasses")
         flags: list[ScopeFlag] = ["structural"] if "Protocol" in _WORD.findall(bases_text) else []
         with builder.type_definition(
             "class", self.text(name_node), statement, name_node, _find_colon(node), flags
@@ -424,7 +432,8 @@ class PythonLowering(PythonExpressions):
         )
 
     def _lower_body(self, node: Node, decorators: Sequence[_Decorator]) -> None:
-        unit, body = self.builder.unit, node.child_by_field_name("body")
+        unit = self.builder.unit
+        body = node.child_by_field_name("body")
         unit.docstring, unit.exported = self._read_docstring(body), is_public(unit.name)
         if decorators:
             unit.decorators = tuple(
@@ -483,7 +492,8 @@ class PythonLowering(PythonExpressions):
                 plain_kind = "keyword"
             if pattern.type != "identifier" and pattern.type not in _STAR_KINDS:
                 continue
-            name, annotation = self.text(pattern).lstrip("* "), node.child_by_field_name("type")
+            name = self.text(pattern).lstrip("* ")
+            annotation = node.child_by_field_name("type")
             declared = OPAQUE if kind == "receiver" else self.lower_annotation(annotation)
             builder.parameter(
                 name,

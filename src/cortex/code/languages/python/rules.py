@@ -73,7 +73,8 @@ class PythonRules(LanguageRules):
         self._modules: dict[tuple[str, str], str | None] = {}
 
     def find_module(self, path: str, specifier: str) -> str | None:
-        folder, dotted = posixpath.dirname(path), specifier.lstrip(".")
+        folder = posixpath.dirname(path)
+        dotted = specifier.lstrip(".")
         if dots := len(specifier) - len(dotted):
             for _ in range(dots - 1):
                 folder = posixpath.dirname(folder)

@@ -69,7 +69,8 @@ class RubyLowering(ExpressionLowering):
 
     @contextmanager
     def use_body(self, body: RubyBody) -> Iterator[None]:
-        outer, self.body = self.body, body
+        outer = self.body
+        self.body = body
         try:
             yield
         finally:
@@ -97,7 +98,8 @@ class RubyLowering(ExpressionLowering):
         self.alias_method(list_code_children(node))
 
     def on_assignment(self, node: Node) -> int:
-        left, right = node.children[0], node.children[-1]
+        left = node.children[0]
+        right = node.children[-1]
         if left.type != "constant":
             value = self.lower(right)
             self.assign(left, value)
@@ -115,7 +117,8 @@ class RubyLowering(ExpressionLowering):
         left = node.children[0]
         if left.type == "identifier":
             self.body.variables.add(self.text(left))
-        old, new = self.lower(left), self.lower_field(node, "right")
+        old = self.lower(left)
+        new = self.lower_field(node, "right")
         if self.field_text(node, "operator") != "||=":
             self.assign(left, old)
             return old
@@ -125,14 +128,16 @@ class RubyLowering(ExpressionLowering):
         return self.builder.union([old, new])
 
     def assign(self, target: Node, value: int) -> None:
-        builder, name = self.builder, self.text(target)
+        builder = self.builder
+        name = self.text(target)
         if target.type == "identifier":
             self.body.variables.add(name)
             builder.bind(name, value, "file")
         elif target.type in ("instance_variable", "class_variable") and builder.find_enclosing_type():
             builder.store(self.on_self(target), name, value, target)
         elif target.type == "call":
-            owner, setter = self.lower_field(target, "receiver"), self.field_text(target, "method") + "="
+            owner = self.lower_field(target, "receiver")
+            setter = self.field_text(target, "method") + "="
             builder.call(builder.attribute(owner, setter, target), [value], target)
         elif target.type == "element_reference":
             owner, *indexes = self.lower_each(target)
@@ -144,7 +149,8 @@ class RubyLowering(ExpressionLowering):
 
     def define_method(self, name: str, node: Node, definition: Node) -> None:
         """Lower the method `node`, whose parameters and body are those of `definition`."""
-        builder, outer = self.builder, self.body
+        builder = self.builder
+        outer = self.body
         is_singleton = outer.is_singleton or node.type == "singleton_method"
         kind = "constructor" if name == "initialize" else "method" if builder.find_enclosing_type() else "function"
         flags: list[ScopeFlag] = ["class_method"] if is_singleton else []
@@ -264,7 +270,8 @@ class RubyLowering(ExpressionLowering):
         operator = self.field_text(node, "operator")
         if operator in LOGICAL_OPERATORS:
             return self.lower_binary(node)
-        left, right = self.lower_field(node, "left"), self.lower_field(node, "right")
+        left = self.lower_field(node, "left")
+        right = self.lower_field(node, "right")
         if operator == "<<":
             self.builder.store_item(left, OPAQUE, right)
         return self.builder.call(self.builder.attribute(left, operator, node), [right], node, kind="operator")
@@ -313,7 +320,8 @@ class RubyLowering(ExpressionLowering):
         return value
 
     def on_call(self, node: Node) -> int:
-        receiver, block = node.child_by_field_name("receiver"), node.child_by_field_name("block")
+        receiver = node.child_by_field_name("receiver")
+        block = node.child_by_field_name("block")
         name = self.field_text(node, "method") or "call"
         arguments = list_code_children(node.child_by_field_name("arguments"))
         if receiver is None or (receiver.type == "constant" and self.text(receiver) == "RSpec"):
@@ -330,9 +338,11 @@ class RubyLowering(ExpressionLowering):
         return value
 
     def _call_method(self, node: Node, owner: int | None, name: str, arguments: list[Node]) -> int:
-        builder, at = self.builder, node.child_by_field_name("method") or node
+        builder = self.builder
+        at = node.child_by_field_name("method") or node
         if name in _CALLS_BY_NAME and arguments and arguments[0].type == "simple_symbol":
-            callee, arguments = self._find_method(owner, self.read_symbol_name(arguments[0]), at), arguments[1:]
+            callee = self._find_method(owner, self.read_symbol_name(arguments[0]), at)
+            arguments = arguments[1:]
             if name == "method":
                 return callee
         elif name == "class" and owner is not None:
@@ -363,7 +373,9 @@ class RubyLowering(ExpressionLowering):
         return self.builder.unit.kind == "test" or any(binding.visibility == "scope" for binding in bindings)
 
     def _lower_arguments(self, arguments: list[Node], owner: int) -> tuple[list[int], list[tuple[str, int]]]:
-        builder, values, keywords = self.builder, [], []
+        builder = self.builder
+        values = []
+        keywords = []
         for argument in arguments:
             if argument.type in ("pair", "hash_splat_argument"):
                 self.lower_field(argument, "key")

@@ -85,7 +85,8 @@ class CLowering(ConditionalLowering):
         for parameter in list_code_children(parameters):
             if self.text(parameter) in ("void", "..."):
                 continue
-            declarator, default = get_field(parameter, "declarator"), get_field(parameter, "default_value")
+            declarator = get_field(parameter, "declarator")
+            default = get_field(parameter, "default_value")
             name = parameter if parameter.type == "identifier" else read_declarator(declarator).name
             before, _, after = self.text(parameter).partition("=")[0].rpartition(self.text(name) or "=")
             self.declare_parameter(
@@ -115,7 +116,8 @@ class CLowering(ConditionalLowering):
             and (pointer := find_child(function, "pointer_expression"))
         ):
             function = get_field(pointer, "argument")
-        name, types = self.read_simple_name(function), self.lower_type_arguments(function)
+        name = self.read_simple_name(function)
+        types = self.lower_type_arguments(function)
         arguments = self.lower_each(get_field(node, "arguments"))
         if types and name.endswith("_cast"):
             return types[0]
@@ -135,7 +137,8 @@ class CLowering(ConditionalLowering):
         return self.construct(self.lower_type_field(node), self.lower_each(get_field(node, "arguments")), node)
 
     def on_compound_literal_expression(self, node: Node) -> int:
-        declared, type_node = self.lower_type_field(node), get_field(node, "type")
+        declared = self.lower_type_field(node)
+        type_node = get_field(node, "type")
         items = self.initialize(get_field(node, "value"), declared, get_field(type_node, "type") or type_node)
         return self.construct(declared, items, node)
 
@@ -144,7 +147,8 @@ class CLowering(ConditionalLowering):
 
         The struct may be declared in another file, so items without a designator are stored by their position.
         """
-        items, type_name = [], self.read_simple_name(get_field(type_node, "name") or type_node)
+        items = []
+        type_name = self.read_simple_name(get_field(type_node, "name") or type_node)
         for position, item in enumerate(list_code_children(braces)):
             field = last_child(find_child(item, "field_designator"))
             value = last_child(item) if item.type == "initializer_pair" else item
@@ -162,7 +166,8 @@ class CLowering(ConditionalLowering):
         return items
 
     def on_field_expression(self, node: Node) -> int:
-        owner, name = self.lower_field(node, "argument"), get_field(node, "field")
+        owner = self.lower_field(node, "argument")
+        name = get_field(node, "field")
         if name is not None and name.type == "qualified_identifier":
             return self.lower_path(name)
         if name is not None and name.type == "dependent_name":
@@ -279,7 +284,9 @@ class CLowering(ConditionalLowering):
             return self.lower(fragment)
 
     def on_struct_specifier(self, node: Node) -> int:
-        tag, body, parent = get_field(node, "name"), get_field(node, "body"), node.parent
+        tag = get_field(node, "name")
+        body = get_field(node, "body")
+        parent = node.parent
         if body is None:
             return self.lower_type(tag)
         declared = read_declarator(get_field(parent, "declarator")).name
@@ -345,7 +352,8 @@ class CLowering(ConditionalLowering):
         self.declare(node, get_field(node, "name"), value, kind="constant")
 
     def on_type_definition(self, node: Node) -> None:
-        base, type_node = self.lower_type_field(node), get_field(node, "type")
+        base = self.lower_type_field(node)
+        type_node = get_field(node, "type")
         declarators = [read_declarator(child) for child in node.children_by_field_name("declarator")]
         tag = get_field(type_node, "name") if type_node and type_node.type.endswith("_specifier") else None
         names_the_body = tag is None and get_field(type_node, "body") is not None
@@ -368,7 +376,8 @@ class CLowering(ConditionalLowering):
             self._define(node, declarator, body)
 
     def _define(self, node: Node, declarator: Declarator, body: Node | None) -> None:
-        name_node, type_node = self.find_last_part(declarator.name), get_field(node, "type")
+        name_node = self.find_last_part(declarator.name)
+        type_node = get_field(node, "type")
         name = self.read_simple_name(name_node)
         if name.startswith("operator"):
             name = name.partition("(")[0] if get_field(name_node, "declarator") else name.replace(" ", "")
@@ -400,7 +409,8 @@ class CLowering(ConditionalLowering):
     @contextmanager
     def enter_qualifiers(self, name: Node | None) -> Iterator[None]:
         """Open the class `Cart` for the definition of `Cart::total`."""
-        qualifiers, owners = split_qualifiers(name)[0], list[int]()
+        qualifiers = split_qualifiers(name)[0]
+        owners = list[int]()
         for qualifier in qualifiers:
             owners.append(self.lower_path(qualifier, owners[-1] if owners else None))
         if not owners:
@@ -440,13 +450,15 @@ class CLowering(ConditionalLowering):
         return self.construct(declared, arguments, node)
 
     def _lower_as_argument(self, parameter: Node) -> int:
-        value, declarator = self.lower_path(get_field(parameter, "type")), get_field(parameter, "declarator")
+        value = self.lower_path(get_field(parameter, "type"))
+        declarator = get_field(parameter, "declarator")
         if inner := get_field(declarator, "parameters"):
             return self.builder.invoke(value, list(map(self._lower_as_argument, list_code_children(inner))), parameter)
         return OPAQUE if declarator else value
 
     def _declare_variable(self, node: Node, declarator: Declarator, base: int) -> None:
-        declared, type_node = self.apply_layers(base, declarator.layers), get_field(node, "type")
+        declared = self.apply_layers(base, declarator.layers)
+        type_node = get_field(node, "type")
         source = declarator.value or get_field(node, "value") or get_field(node, "default_value")
         is_extern = "extern" in self.read_modifiers(node)
         if source is not None and source.type not in ("initializer_list", "argument_list"):

@@ -23,7 +23,8 @@ class Declarator(NamedTuple):
 
 
 def read_declarator(node: Node | None) -> Declarator:
-    layers, value = [], get_field(node, "value")
+    layers = []
+    value = get_field(node, "value")
     while node is not None and node.type.endswith("_declarator") and node.type != "structured_binding_declarator":
         if node.type.endswith(_LAYERS):
             layers.append(node)

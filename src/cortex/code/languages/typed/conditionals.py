@@ -52,7 +52,8 @@ def flatten_conditionals(source: bytes, choice: int | None = None, errors: Seque
         return source
     text = bytearray(_DIRECTIVE.sub(lambda directive: blank_text(directive[0]), source))
     for conditional in conditionals:
-        omitted, branches = list(conditional.disabled), conditional.branches
+        omitted = list(conditional.disabled)
+        branches = conditional.branches
         if choice is not None and len(branches) > 1 and _needs_choice(conditional, text, errors):
             omitted += [branch for branch in branches if branch != branches[min(choice, len(branches) - 1)]]
         else:
@@ -91,7 +92,8 @@ def _list_conditionals(source: bytes) -> list[_Conditional]:
 
 
 def _needs_choice(conditional: _Conditional, text: bytearray, errors: Sequence[tuple[int, int]]) -> bool:
-    first, last = conditional.start - _ERROR_DISTANCE_BYTES, conditional.end + _ERROR_DISTANCE_BYTES
+    first = conditional.start - _ERROR_DISTANCE_BYTES
+    last = conditional.end + _ERROR_DISTANCE_BYTES
     if any(first <= start and end <= last for start, end in errors):
         return True
     branches = [code for start, end in conditional.branches if (code := _strip_comments(text[start:end]))]
@@ -135,7 +137,8 @@ class ConditionalLowering(TypedLowering):
     def lower_omitted_branches(self, owner: Node) -> None:
         """Lower the omitted uses that belong to a definition. Call this at the end of its scope."""
         if self._omitted and owner.type != "local_function_statement":
-            waiting, self._omitted = self._omitted, []
+            waiting = self._omitted
+            self._omitted = []
             for start, end, node in waiting:
                 if start < owner.end_byte and owner.start_byte < end:
                     self.lower(node)

@@ -25,7 +25,8 @@ class CppLowering(CLowering):
             self.builder.invoke(self.builder.name(name, node), [left, right], node, kind="operator")
 
     def on_namespace_definition(self, node: Node) -> None:
-        name, body = self.field_text(node, "name").replace("::", "."), get_field(node, "body")
+        name = self.field_text(node, "name").replace("::", ".")
+        body = get_field(node, "body")
         if name and not find_child(node, "inline"):
             with self.builder.namespace(name, node, body, shared=True):
                 self.lower(body)
@@ -83,7 +84,8 @@ class CppLowering(CLowering):
         self.lower(find_child(node, "function_definition"))
 
     def on_field_initializer(self, node: Node) -> None:
-        name, arguments = first_child(node), self.lower_each(last_child(node))
+        name = first_child(node)
+        arguments = self.lower_each(last_child(node))
         # The name is either a base class or a field. A field's type is known only if this file declares it.
         if name is not None and self.read_simple_name(name)[:1].isupper():
             self.construct(self.lower_named_type(name), arguments, node)
@@ -93,7 +95,8 @@ class CppLowering(CLowering):
             self.builder.store(self.builder.receiver(), self.text(name), arguments[0], node)
 
     def on_function_definition(self, node: Node) -> None:
-        header, body = get_field(node, "declarator"), get_field(node, "body")
+        header = get_field(node, "declarator")
+        body = get_field(node, "body")
         match list_code_children(get_field(header, "parameters")):
             case [suite, name] if self.text(get_field(header, "declarator")) in _TEST_MACROS:
                 with (

@@ -57,7 +57,8 @@ class CSharpLowering(ConditionalLowering):
         self.lower_children(node)
 
     def on_using_directive(self, node: Node) -> None:
-        target, alias = last_child(node), self.field_text(node, "name")
+        target = last_child(node)
+        alias = self.field_text(node, "name")
         name = self.text(target).removeprefix("global::")
         if not alias:
             add = self.builder.import_everywhere if find_child(node, "global") else self.builder.import_all
@@ -109,7 +110,8 @@ class CSharpLowering(ConditionalLowering):
         return self.builder.function_type(parameters, self.lower_type(get_field(node.parent, "type")))
 
     def on_method_declaration(self, node: Node) -> None:
-        body, parameters = get_field(node, "body"), get_field(node, "parameters")
+        body = get_field(node, "body")
+        parameters = get_field(node, "parameters")
         modifiers = self.read_modifiers(node)
         kind = "constructor" if node.type == "constructor_declaration" else self.function_kind
         flags: list[ScopeFlag] = ["declaration"] if body is None and "partial" in modifiers else []
@@ -138,7 +140,9 @@ class CSharpLowering(ConditionalLowering):
         return INDEXER if node.type == "indexer_declaration" else ""
 
     def on_property_declaration(self, node: Node) -> None:
-        accessors, value, name = get_field(node, "accessors"), get_field(node, "value"), get_field(node, "name")
+        accessors = get_field(node, "accessors")
+        value = get_field(node, "value")
+        name = get_field(node, "name")
         bodies = [body for accessor in list_code_children(accessors) if (body := get_field(accessor, "body"))]
         is_abstract = self.builder.unit.kind == "interface" or "abstract" in self.read_modifiers(node)
         if name and accessors and not bodies and not is_abstract:
@@ -155,7 +159,8 @@ class CSharpLowering(ConditionalLowering):
             self.lower_omitted_branches(node)
 
     def on_lambda_expression(self, node: Node) -> int:
-        parameters, body = get_field(node, "parameters"), last_child(node)
+        parameters = get_field(node, "parameters")
+        body = last_child(node)
         with self.builder.function("lambda", "", node, None, body) as function:
             if parameters and parameters.type == "implicit_parameter":
                 self.declare_parameter(parameters, None)
@@ -239,7 +244,8 @@ class CSharpLowering(ConditionalLowering):
         return declared
 
     def on_invocation_expression(self, node: Node) -> int:
-        function, arguments = get_field(node, "function"), get_field(node, "arguments")
+        function = get_field(node, "function")
+        arguments = get_field(node, "arguments")
         target, member = self.split_member(function) if function else (None, None)
         if member is None:
             if self.text(function) == "nameof":

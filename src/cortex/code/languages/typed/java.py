@@ -120,7 +120,8 @@ class JavaLowering(TypedLowering):
         self.declare_parameter(get_field(last_child(node), "name"), element, "rest")
 
     def on_lambda_expression(self, node: Node) -> int:
-        parameters, body = get_field(node, "parameters"), get_field(node, "body")
+        parameters = get_field(node, "parameters")
+        body = get_field(node, "body")
         with self.builder.function("lambda", "", node, None, body) as function:
             if parameters is None or parameters.type == "formal_parameters":
                 self.lower(parameters)
@@ -178,7 +179,8 @@ class JavaLowering(TypedLowering):
         return self.lower_member(node)
 
     def on_method_invocation(self, node: Node) -> int:
-        target, name = get_field(node, "object"), get_field(node, "name")
+        target = get_field(node, "object")
+        name = get_field(node, "name")
         callee = self.lower_path(name, self.lower(target) if target else None)
         types = self.lower_each(get_field(node, "type_arguments"))
         return self.builder.invoke(callee, self.lower_each(get_field(node, "arguments")), name or node, types)
@@ -194,7 +196,8 @@ class JavaLowering(TypedLowering):
     def on_object_creation_expression(self, node: Node) -> int:
         type_node = get_field(node, "type")
         outer = None if node.children[0].type == "new" else self.lower(node.children[0])
-        created, types = self.builder.mark_type(self.lower_path(type_node, outer)), self.lower_type_arguments(type_node)
+        created = self.builder.mark_type(self.lower_path(type_node, outer))
+        types = self.lower_type_arguments(type_node)
         value = self.builder.invoke(created, self.lower_each(get_field(node, "arguments")), node, types)
         if body := find_child(node, "class_body"):
             name = self.read_simple_name(type_node).rpartition(".")[2]

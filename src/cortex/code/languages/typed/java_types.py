@@ -76,7 +76,8 @@ def is_factory(owner: str, method: str) -> bool:
 
 def rate_conversion(declared: str, passed: str) -> int:
     """Return the cost of passing a value of one library type to a parameter of another."""
-    declared, passed = _LITERAL_TYPES.get(declared, declared), _LITERAL_TYPES.get(passed, passed)
+    declared = _LITERAL_TYPES.get(declared, declared)
+    passed = _LITERAL_TYPES.get(passed, passed)
     if declared == passed:
         return 0
     if declared in _BOX_NAMES:

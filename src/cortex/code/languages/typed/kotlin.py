@@ -42,7 +42,8 @@ class KotlinLowering(TypedLowering):
         return self.builder.constant(literal) if literal else self.lower_name(node)
 
     def on_this_expression(self, node: Node) -> int:
-        label, scope = self.text(first_child(node)), self.builder.scope
+        label = self.text(first_child(node))
+        scope = self.builder.scope
         while scope.parent is not None:
             if label in ("", scope.name):
                 if "this" in scope.bindings:
@@ -54,7 +55,8 @@ class KotlinLowering(TypedLowering):
 
     def on_navigation_expression(self, node: Node) -> int:
         """Lower `a.b`, which may also call the Java getter `getB`."""
-        owner, name = self.lower(first_child(node)), last_child(node) or node
+        owner = self.lower(first_child(node))
+        name = last_child(node) or node
         member = self.lower_path(name, owner)
         if find_child(node, "::"):
             return self.builder.mark_called(member)
@@ -76,7 +78,8 @@ class KotlinLowering(TypedLowering):
         trailing = find_child(find_child(node, "annotated_lambda"), "lambda_literal")
         function = first_child(node)
         if trailing and function and function.type == "call_expression" and not find_child(node, "value_arguments"):
-            node, function = function, first_child(function)
+            node = function
+            function = first_child(function)
         # The grammar reads `!done()` as a call of `!done`.
         while function and function.type == "unary_expression":
             function = get_field(function, "argument")
@@ -100,7 +103,8 @@ class KotlinLowering(TypedLowering):
 
     def _lower_scope_function(self, node: Node, function: Node, block: Node) -> int:
         target, member = self.split_member(function)
-        name, arguments = self.text(member or function), self.lower_arguments(node)
+        name = self.text(member or function)
+        arguments = self.lower_arguments(node)
         subject = self.lower(target) if target else self.on_this_expression(function)
         # The project may have a method of the same name.
         self.builder.call_operator(subject, name, [*(value for _, value in arguments), OPAQUE], node)
@@ -163,7 +167,8 @@ class KotlinLowering(TypedLowering):
             self.lower(find_child_after(node, ")"))
 
     def on_if_expression(self, node: Node) -> int:
-        condition, otherwise = get_field(node, "condition"), find_child_after(node, "else")
+        condition = get_field(node, "condition")
+        otherwise = find_child_after(node, "else")
         with self.builder.block():
             values = [self.lower(child) for child in list_code_children(node) if child != otherwise]
         if condition and find_child(condition, "!is"):
@@ -178,7 +183,8 @@ class KotlinLowering(TypedLowering):
 
     def on_when_expression(self, node: Node) -> int:
         header = find_child(node, "when_subject")
-        variable, subject = find_child(header, "variable_declaration"), last_child(header)
+        variable = find_child(header, "variable_declaration")
+        subject = last_child(header)
         self.declare_pattern(variable, self.lower(subject))
         values = []
         for entry in find_children(node, "when_entry"):
@@ -232,7 +238,8 @@ class KotlinLowering(TypedLowering):
         return [self.text(modifier) for modifier in list_code_children(find_child(node, "modifiers"))]
 
     def find_annotations(self, node: Node) -> list[Node]:
-        annotations, stray = [], _find_stray_annotations(node)
+        annotations = []
+        stray = _find_stray_annotations(node)
         while stray and (inner := find_child(stray, "annotated_expression")):
             annotations += find_children(stray, "annotation")
             stray = inner
@@ -269,7 +276,8 @@ class KotlinLowering(TypedLowering):
         self.declare_alias(node, get_field(node, "type"), last_child(node), self._read_generics(node))
 
     def on_class_declaration(self, node: Node) -> None:
-        body, modifiers = find_child(node, "class_body", "enum_class_body"), self.read_modifiers(node)
+        body = find_child(node, "class_body", "enum_class_body")
+        modifiers = self.read_modifiers(node)
         kind = "interface" if find_child(node, "interface") else "enum" if "enum" in modifiers else "class"
         name = self.field_text(node, "name") or "Companion"
         with self.define_type(kind, node, get_field(node, "name"), body, name) as definition:
@@ -333,7 +341,8 @@ class KotlinLowering(TypedLowering):
     def on_object_literal(self, node: Node) -> int:
         base = self.text(find_child(node, "delegation_specifiers"))
         name = base.replace("<", "(").replace(",", "(").partition("(")[0].rpartition(".")[2]
-        bases, body = self._lower_bases(node), find_child(node, "class_body")
+        bases = self._lower_bases(node)
+        body = find_child(node, "class_body")
         self._initialize_bases(node, bases)
         return self.define_anonymous_class(name or "object", bases, body) if body else OPAQUE
 
@@ -351,7 +360,8 @@ class KotlinLowering(TypedLowering):
             self.lower(body)
 
     def on_function_declaration(self, node: Node) -> None:
-        name, body = get_field(node, "name"), find_child(node, "function_body")
+        name = get_field(node, "name")
+        body = find_child(node, "function_body")
         receiver = _find_receiver_type(node, name)
         flags: list[ScopeFlag] = ["extension"] if receiver else []
         if "expect" in self.read_modifiers(node):
@@ -381,7 +391,8 @@ class KotlinLowering(TypedLowering):
         if variable is None:
             self.declare_pattern(find_child(node, "multi_variable_declaration"), value)
             return
-        name, type_node = find_child(variable, "identifier"), find_child(variable, *TYPES)
+        name = find_child(variable, "identifier")
+        type_node = find_child(variable, *TYPES)
         accessors = [one for one in find_children(node, "getter", "setter") if find_child(one, "function_body")]
         if not accessors:
             self._declare_property(node, name, self.lower(type_node), value)

@@ -65,7 +65,8 @@ class TypedLowering(ExpressionLowering):
         return []
 
     def is_exported(self, node: Node, unit: Unit) -> bool:
-        parent, modifiers = self.builder.units[unit.parent or 0], self.read_modifiers(node)
+        parent = self.builder.units[unit.parent or 0]
+        modifiers = self.read_modifiers(node)
         if parent.kind in ("interface", "trait"):
             return parent.exported and "private" not in modifiers
         return not self.exporting_modifiers.isdisjoint(modifiers)
@@ -133,7 +134,8 @@ class TypedLowering(ExpressionLowering):
 
     def declare(self, node: Node, name_node: Node | None, declared: int, value: int = OPAQUE, kind: str = "") -> None:
         """Declare a variable. Outside functions and blocks, it also becomes a symbol."""
-        builder, name = self.builder, self.text(name_node)
+        builder = self.builder
+        name = self.text(name_node)
         if not name:
             return
         self._variable_types[builder.scope_index, name] = declared
@@ -197,7 +199,8 @@ class TypedLowering(ExpressionLowering):
 
     def assign_variable(self, name_node: Node, value: int) -> None:
         """Assign to a bare name, which keeps its declared type."""
-        builder, name = self.builder, self.text(name_node)
+        builder = self.builder
+        name = self.text(name_node)
         index: int | None = builder.scope_index
         while index is not None and (index, name) not in self._variable_types:
             index = builder.scopes[index].parent
@@ -210,7 +213,8 @@ class TypedLowering(ExpressionLowering):
         previous = self.lower_name(name_node)
         if index is None or builder.scopes[index].kind == "class":
             return
-        scope, declared = builder.scopes[index], self._variable_types[index, name]
+        scope = builder.scopes[index]
+        declared = self._variable_types[index, name]
         bindings = scope.bindings[name]
         if len(bindings) > ASSIGNMENTS_MAX:
             builder.mark_escaped(value, name_node)
@@ -224,7 +228,8 @@ class TypedLowering(ExpressionLowering):
         return None, None
 
     def on_assignment_expression(self, node: Node) -> int:
-        target, value = get_field(node, "left"), self.lower_field(node, "right")
+        target = get_field(node, "left")
+        value = self.lower_field(node, "right")
         owner, name = self.split_member(target) if target else (None, None)
         if name is not None:
             self.store_member(self.lower(owner), name, value)
@@ -324,7 +329,8 @@ class TypedLowering(ExpressionLowering):
 
     def on_binary_expression(self, node: Node) -> int:
         operator = self.field_text(node, "operator")
-        left, right = self.lower_field(node, "left"), self.lower_field(node, "right")
+        left = self.lower_field(node, "left")
+        right = self.lower_field(node, "right")
         if operator in _SHORT_CIRCUITS:
             self.builder.count_branch()
         if operator in _FALLBACKS:

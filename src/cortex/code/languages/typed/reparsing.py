@@ -97,7 +97,8 @@ class FragmentParser:
 
     def parse(self, node: Node) -> Node | None:
         """Parse a node's text as `{ text; }`, keeping its file offsets. Return None if a limit is exceeded."""
-        size, end = node.end_byte - node.start_byte, len(self._wrapped)
+        size = node.end_byte - node.start_byte
+        end = len(self._wrapped)
         if size > min(FRAGMENT_BYTES_MAX, self._bytes_left) or node.start_byte == 0 or node.end_byte > end - 2:
             return None
         self._bytes_left -= size

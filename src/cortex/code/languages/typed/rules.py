@@ -68,7 +68,8 @@ class TypedRules(LanguageRules):
         return _BUILTIN_TYPES.get(type_name, type_name)
 
     def rate_conversion(self, declared: str, passed: str) -> int:
-        declared, passed = self.literal_type_name(declared), self.literal_type_name(passed)
+        declared = self.literal_type_name(declared)
+        passed = self.literal_type_name(passed)
         if declared == passed:
             return 0
         return CONVERSION if self.accepts_type(declared, passed) else MISMATCH
@@ -212,7 +213,8 @@ class CppRules(TypedRules):
 
     def find_included_files(self, path: str) -> Collection[str]:
         if self._closure[0] != path:
-            files, seen = [path], {path}
+            files = [path]
+            seen = {path}
             for file in files:
                 if len(files) < INCLUDED_FILES_MAX:
                     fresh = [header for header in self._list_includes(file) if header not in seen]

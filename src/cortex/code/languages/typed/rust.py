@@ -76,13 +76,16 @@ class RustLowering(TypedLowering):
         return (get_field(node, "value"), get_field(node, "field")) if node.type == "field_expression" else (None, None)
 
     def on_field_expression(self, node: Node) -> int:
-        owner, name = self.lower_field(node, "value"), get_field(node, "field")
+        owner = self.lower_field(node, "value")
+        name = get_field(node, "field")
         return self.builder.field(owner, self.text(name), name or node)
 
     def on_call_expression(self, node: Node) -> int:
-        function, arguments = get_field(node, "function"), get_field(node, "arguments")
+        function = get_field(node, "function")
+        arguments = get_field(node, "arguments")
         if function and function.type == "identifier" and (wrapper := _WRAPPING_VARIANTS.get(self.text(function))):
-            (name, count, position), value = wrapper, self.builder.join(self.lower_each(arguments))
+            name, count, position = wrapper
+            value = self.builder.join(self.lower_each(arguments))
             return self.builder.sequence(name, [value if one == position else OPAQUE for one in range(count)])
         types = self.lower_type_arguments(function)
         if function and function.type == "generic_function":
@@ -112,14 +115,16 @@ class RustLowering(TypedLowering):
         operator = self.field_text(node, "operator")
         if operator not in _ARITHMETIC:
             return super().on_binary_expression(node)
-        left, right = self.lower_field(node, "left"), self.lower_field(node, "right")
+        left = self.lower_field(node, "left")
+        right = self.lower_field(node, "right")
         if isinstance(self.builder.expressions[left], ConstantExpr):
             return right
         return self.builder.declared(self.builder.call_operator(left, self.operators[operator], [right], node), left)
 
     def on_unary_expression(self, node: Node) -> int:
         """Lower `**value`. References are not tracked, so only for `self` is it known that this goes past them."""
-        operand, value = last_child(node), self.lower_last(node)
+        operand = last_child(node)
+        value = self.lower_last(node)
         if operand is None or not self.source.startswith(b"**", node.start_byte):
             return value
         owner = self.builder.scopes[self.builder.find_enclosing_type() or 0]
@@ -196,12 +201,14 @@ class RustLowering(TypedLowering):
             self._declare_pattern(pattern, value)
 
     def on_let_declaration(self, node: Node) -> None:
-        declared, written = self.lower_type_field(node), get_field(node, "value")
+        declared = self.lower_type_field(node)
+        written = get_field(node, "value")
         is_default = declared and self._is_default_call(written)
         value = self._call_default(declared, written or node) if is_default else self.lower(written)
         self.lower_field(node, "alternative")
         value = self.builder.declared(declared, value)
-        pattern, before = get_field(node, "pattern"), node.prev_sibling
+        pattern = get_field(node, "pattern")
+        before = node.prev_sibling
         if pattern and before and before.type == "attribute_item" and self.text(pattern) in self.builder.scope.bindings:
             # Under `#[cfg]`, this is an alternative to the earlier declaration.
             value = self.builder.join([self.lower_name(pattern), value])
@@ -247,18 +254,22 @@ class RustLowering(TypedLowering):
 
     def _declare_fields(self, pattern: Node, value: int) -> None:
         """Declare the variables of a struct pattern. Enum variant fields are bound under names like `Circle.radius`."""
-        path, parts = get_field(pattern, "type"), _list_patterns(pattern)[1:]
+        path = get_field(pattern, "type")
+        parts = _list_patterns(pattern)[1:]
         if self.text(path) in _WRAPPING_VARIANTS and parts:
             self._declare_pattern(parts[0], self.builder.element(value, FAILURE if self.text(path) == "Err" else None))
             return
-        named, qualifier = self.lower_path(path), get_field(path, "path")
+        named = self.lower_path(path)
+        qualifier = get_field(path, "path")
         names_enum = self.read_simple_name(qualifier)[:1].isupper()
         # The type arguments are left open, as in `Poll<_>`.
         owner = self.builder.instance(self.lower_path(qualifier) if names_enum else named, [OPAQUE])
-        variant, has_gap = self.read_simple_name(path), False
+        variant = self.read_simple_name(path)
+        has_gap = False
         for position, part in enumerate(parts):
             name = get_field(part, "name") if part.type == "field_pattern" else None
-            key, field = self.text(name) or str(position), OPAQUE
+            key = self.text(name) or str(position)
+            field = OPAQUE
             has_gap |= part.type == "remaining_field_pattern"
             if not has_gap:
                 # A bare name refers to a struct or an imported enum variant. Only the value has the type arguments.
@@ -273,7 +284,8 @@ class RustLowering(TypedLowering):
         return self.builder.join([value, self.lower_field(node, "alternative")])
 
     def on_match_expression(self, node: Node) -> int:
-        subject, values = self.lower_field(node, "value"), list[int]()
+        subject = self.lower_field(node, "value")
+        values = list[int]()
         for arm in find_children(get_field(node, "body"), "match_arm"):
             if values:
                 self.builder.count_branch()
@@ -293,7 +305,8 @@ class RustLowering(TypedLowering):
     def on_struct_expression(self, node: Node) -> int:
         value = self.builder.invoke(self.lower_path(get_field(node, "name")), [], node)
         for field in list_code_children(get_field(node, "body")):
-            written, is_base = last_child(field), field.type == "base_field_initializer"
+            written = last_child(field)
+            is_base = field.type == "base_field_initializer"
             name = "" if is_base else self.text(get_field(field, "field") or written)
             if self._is_default_call(written):
                 stored = self._call_default(value if is_base else self.builder.field_type(value, name, field), field)
@@ -365,7 +378,8 @@ class RustLowering(TypedLowering):
         return [attribute for item in self._find_attribute_items(node) for attribute in list_code_children(item)]
 
     def _find_attribute_items(self, node: Node) -> list[Node]:
-        items, previous = [], node.prev_sibling
+        items = []
+        previous = node.prev_sibling
         while previous is not None and (previous.type == "attribute_item" or previous.type.endswith("comment")):
             if previous.type == "attribute_item":
                 items.append(previous)
@@ -453,7 +467,8 @@ class RustLowering(TypedLowering):
 
     def _lower_segments(self, segments: list[str], node: Node) -> int:
         """Lower a path. If it starts with `::`, its first segment is empty."""
-        head, modules = segments[0], self._list_enclosing_modules()
+        head = segments[0]
+        modules = self._list_enclosing_modules()
         if not head and len(segments) > 1:
             head, *rest = segments[1:]
             is_hidden = head in self._named_modules
@@ -481,7 +496,8 @@ class RustLowering(TypedLowering):
 
     def _list_enclosing_modules(self) -> list[FormScope]:
         """List the open inline modules, innermost first."""
-        modules, scope = [], self.builder.scope
+        modules = []
+        scope = self.builder.scope
         while scope.parent is not None:
             if scope.kind == "namespace":
                 modules.append(scope)
@@ -489,7 +505,8 @@ class RustLowering(TypedLowering):
         return modules
 
     def on_use_declaration(self, node: Node) -> None:
-        builder, count = self.builder, len(self.builder.scope.wildcards)
+        builder = self.builder
+        count = len(self.builder.scope.wildcards)
         self._use(get_field(node, "argument") or node, [])
         if len(builder.scope.wildcards) > count and self._is_conditional(node):
             # The conditions choose among these imports, so none hides another.
@@ -527,7 +544,8 @@ class RustLowering(TypedLowering):
         self.builder.bind(self.field_text(node, "alias") or name, self.builder.import_module(name, node))
 
     def on_mod_item(self, node: Node) -> None:
-        name, body = self.field_text(node, "name"), get_field(node, "body")
+        name = self.field_text(node, "name")
+        body = get_field(node, "body")
         if body is None:
             specifier = "::".join(["self", *(scope.name for scope in reversed(self._list_enclosing_modules())), name])
             for attribute in self.find_annotations(node):
@@ -568,7 +586,8 @@ class RustLowering(TypedLowering):
                 )
 
     def on_ordered_field_declaration_list(self, node: Node, prefix: str = "") -> None:
-        position, start = -1, node.start_byte
+        position = -1
+        start = node.start_byte
         for field in node.children_by_field_name("type"):
             # A field under `#[cfg(not(...))]` usually replaces the one before it.
             position += position < 0 or b"#[cfg(not(" not in self.source[start : field.start_byte]
@@ -576,7 +595,9 @@ class RustLowering(TypedLowering):
             start = field.end_byte
 
     def on_enum_variant(self, node: Node) -> None:
-        body, prefix, value = get_field(node, "body"), self.field_text(node, "name") + ".", self.builder.own_instance()
+        body = get_field(node, "body")
+        prefix = self.field_text(node, "name") + "."
+        value = self.builder.own_instance()
         if body is not None:
             value = self.builder.variant_constructor(
                 list(map(self.lower_type, body.children_by_field_name("type"))), value
@@ -601,7 +622,8 @@ class RustLowering(TypedLowering):
         self.declare(node, get_field(node, "name"), OPAQUE, self.builder.type_of(variable), "type")
 
     def on_impl_item(self, node: Node) -> None:
-        target, trait = get_field(node, "type"), get_field(node, "trait")
+        target = get_field(node, "type")
+        trait = get_field(node, "trait")
         is_reference = target is not None and target.type == "reference_type"
         while target is not None and target.type in ("reference_type", "dynamic_type"):
             target = get_field(target, "type") or get_field(target, "trait")
@@ -627,7 +649,8 @@ class RustLowering(TypedLowering):
         return [] if modifier == "pub" else ["internal"] if modifier else ["private"]
 
     def on_function_item(self, node: Node) -> None:
-        owner, body = self.builder.scope, get_field(node, "body")
+        owner = self.builder.scope
+        body = get_field(node, "body")
         parameters = find_children(get_field(node, "parameters"), "parameter", "self_parameter")
         receiver = find_child(parameters[0], "self") if parameters else None
         implements_trait = owner.kind == "extension" and bool(owner.bases)
@@ -685,7 +708,8 @@ def _unwrap_repetitions(source: bytes) -> bytes:
     """Blank the `$( ... )*` around a macro's items, statements and attributes, so that they parse as code."""
     if b"$(" not in source:
         return source
-    text, opened = bytearray(source), list[re.Match[bytes]]()
+    text = bytearray(source)
+    opened = list[re.Match[bytes]]()
     for mark in _PARENTHESIS.finditer(source):
         if mark[0].endswith(b"("):
             opened.append(mark)

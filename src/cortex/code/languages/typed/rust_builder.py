@@ -47,7 +47,8 @@ class RustBuilder(TypedBuilder):
 
     def outer_name(self, name: str, node: Node) -> int:
         """Add a module's name, skipping the variables of the open functions."""
-        place, outer = (self.scope_index, self.block_index), self.scope_index
+        place = (self.scope_index, self.block_index)
+        outer = self.scope_index
         while self.scopes[outer].kind not in ("module", "namespace"):
             outer = self.scopes[outer].parent or 0
         self.move_to(outer, 0)
@@ -70,7 +71,8 @@ class RustBuilder(TypedBuilder):
 
     def find_variable(self, name: str) -> tuple[int, int] | None:
         """Find the scope and first value of the variable that a name refers to here."""
-        index, block = self.scope_index, self.block_index
+        index = self.scope_index
+        block = self.block_index
         while self.scopes[index].kind == "function":
             blocks = {block}
             while block:

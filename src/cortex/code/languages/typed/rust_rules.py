@@ -91,7 +91,8 @@ class RustRules(TypedRules):
         """Check whether code in the file `user` may call a function of the file `path`."""
         if user == path or "override" in flags:
             return True
-        package, user_package = self._find_package(path), self._find_package(user)
+        package = self._find_package(path)
+        user_package = self._find_package(user)
         if package is None or user_package is None or not self._irregular_packages.isdisjoint((package, user_package)):
             return True
         folder = self._find_target_folder(package, path)
@@ -111,13 +112,15 @@ class RustRules(TypedRules):
 
     def _find_target_folder(self, package: str, path: str) -> str:
         """Find the folder of tests, examples or programs that a file is in. No library can depend on those."""
-        inner, library = path.removeprefix(package).lstrip("/"), self._manifests[package].lib.path
+        inner = path.removeprefix(package).lstrip("/")
+        library = self._manifests[package].lib.path
         return next((one for one in _TARGET_FOLDERS if inner.startswith(one + "/") and one not in library), "")
 
     def _list_dependencies(self, package: str) -> dict[str, str]:
         """Map the names under which a package imports its dependencies to their package names."""
         if package not in self._dependencies:
-            manifest, names = self._manifests[package], {}
+            manifest = self._manifests[package]
+            names = {}
             outer = [self._manifests.get(one) for one in list_ancestors(posixpath.join(package, "Cargo.toml"))]
             shared = next((one.workspace.dependencies for one in outer if one and one.workspace), {})
             for table in (manifest, *manifest.target.values()):
@@ -161,7 +164,8 @@ class RustRules(TypedRules):
             # In the 2015 edition, a leading `::` names the crate's root.
             return self._find_root(path)
         head, *rest = specifier.removeprefix("::").split("::")
-        module, library = self._follow_segment(path, head), self.find_global_module(path, head)
+        module = self._follow_segment(path, head)
+        library = self.find_global_module(path, head)
         is_crate = library is not None or self._is_dependency(path, head)
         if module is None or specifier.startswith("::") or (is_crate and not self._declares_module(path, head)):
             module = library

@@ -100,12 +100,14 @@ def _list_own(outlines: Three[Outline], side: Outline, occurrences: list[Occurre
 
 def _collect_claims(outlines: Three[Outline], side: Outline) -> dict[tuple[NamePath, bytes], NamePath]:
     """Map each (scope, value) that a side's new declarations use to the declaration that uses it."""
-    base, claims = outlines.base, dict[tuple[NamePath, bytes], NamePath]()
+    base = outlines.base
+    claims = dict[tuple[NamePath, bytes], NamePath]()
     # Skip values that the base already uses for the same key or for two siblings. Those need not be unique.
     by_key = {(each.owner[-1:], read_literal(each.node)) for each in base.literals}
     by_scope = Counter((each.owner[:-1], read_literal(each.node)) for each in base.literals)
     for each in _list_own(outlines, side, side.literals):
-        scope, value = base.find_scope(each.owner), read_literal(each.node)
+        scope = base.find_scope(each.owner)
+        value = read_literal(each.node)
         is_usual = (each.owner[-1:], value) in by_key or by_scope[scope, value] > 1
         if not is_usual and not _is_plain_quantity(each, scope, by_scope) and not _is_setting(each, scope):
             claims |= {(scope, text): each.owner[: len(scope) + 1] for text in _list_values(each, value)}
@@ -144,7 +146,8 @@ def _read_bean_type(annotation: MergeNode) -> bytes | None:
 
 def _collect_names(outlines: Three[Outline], side: Outline) -> dict[tuple[NamePath, bytes], NamePath]:
     """Map the commands, flags and migration numbers that a side added to the declarations that define them."""
-    base, claims = outlines.base, dict[tuple[NamePath, bytes], NamePath]()
+    base = outlines.base
+    claims = dict[tuple[NamePath, bytes], NamePath]()
     for each in _list_own(outlines, side, side.decorators):
         if command := _COMMAND.match(each.node.text):  # Without a name, click and Typer use the function's.
             claims[(command[1],), b"command " + (command[2] or each.owner[-1].replace(b"_", b"-"))] = each.owner
@@ -225,7 +228,8 @@ def _identify_decorator(node: MergeNode) -> bytes | None:
 
 def _read_route(decorator: MergeNode) -> tuple[set[bytes], bytes] | None:
     """Return a route's HTTP methods (empty for any method) and its path, or None if the decorator is not a route."""
-    name, string = _DECORATOR_NAME.search(decorator.text), _STRING.search(decorator.text)
+    name = _DECORATOR_NAME.search(decorator.text)
+    string = _STRING.search(decorator.text)
     path = string[1] if string else b""
     if name is None or _REPEATABLE.search(name[0]):
         return None
@@ -258,7 +262,8 @@ def _find_shifted_fields(outlines: Three[Outline]) -> Iterator[Unmergeable]:
         )
         if not (first and second):
             continue
-        one, two = ours[record][first[0]], theirs[record][second[0]]
+        one = ours[record][first[0]]
+        two = theirs[record][second[0]]
         # A Python record is often constructed in other files, and no compiler reports shifted arguments.
         is_open = one.language == "python" and is_required_field(one) == is_required_field(two)
         if is_open or any(_is_built_by_position(side.root, record[-1]) for side in outlines[1:]):

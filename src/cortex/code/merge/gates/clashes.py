@@ -72,7 +72,8 @@ def check_clashes(roots: Three[MergeNode], merged: MergeNode) -> None:
 
 
 def _list_combined_nodes(roots: Three[MergeNode], merged: MergeNode) -> Iterator[MergeNode]:
-    level, sides = [merged], [roots.ours, roots.theirs]
+    level = [merged]
+    sides = [roots.ours, roots.theirs]
     while level:
         common = {node.text for node in level} & {node.text for node in sides}
         combined = [node for node in level if node.text not in common]
@@ -82,7 +83,8 @@ def _list_combined_nodes(roots: Three[MergeNode], merged: MergeNode) -> Iterator
 
 
 def _count_clash(root: MergeNode, clash: _Clash) -> int:
-    count, pending = 0, [root]
+    count = 0
+    pending = [root]
     while pending:
         node = pending.pop()
         count += sum(other == clash for other in _list_clashes(node))

@@ -48,7 +48,8 @@ def find_broken_calls(
         lines = {line for line, callee in calls if callee == unit}
         for name in _find_callee_names(user, unit):
             for call in read_calls(user, [name], unit):
-                first, last = call.node.start_point[0] + 1, call.node.end_point[0] + 1
+                first = call.node.start_point[0] + 1
+                last = call.node.end_point[0] + 1
                 is_known = not lines.isdisjoint({first, name.start_point[0] + 1})
                 change = describe_break(call, old, new) if is_known else None
                 if change and strip_layout(call.node.text or b"") in merged_text:
@@ -114,7 +115,8 @@ def _find_lost_keys(base: Outline, changer: Outline, user: Outline) -> Iterator[
 
 
 def _list_keys(root: MergeNode) -> list[bytes]:
-    keys, pending = [], [root]
+    keys = []
+    pending = [root]
     while pending:
         node = pending.pop()
         pending += node.children
@@ -128,7 +130,8 @@ def _find_misfitting_calls(base: Outline, changer: Outline, user: Outline) -> It
         old_nodes = base.declarations.get(path, [])
         if not old_nodes or [node.text for node in nodes] == [node.text for node in old_nodes]:
             continue
-        old, new = read_signatures(old_nodes), read_signatures(nodes)
+        old = read_signatures(old_nodes)
+        new = read_signatures(nodes)
         if old == new or read_signatures(user.declarations.get(path, [])) != old:
             continue
         unit = b".".join(path).decode(errors="replace")

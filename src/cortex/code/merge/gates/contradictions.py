@@ -30,7 +30,9 @@ def list_assigned_constants(scope: MergeNode) -> Iterator[bytes]:
     """Yield this scope's JavaScript constants that are reassigned. Skip names redeclared in an inner scope."""
     declarations = map(unwrap_declaration, scope.children) if scope.language in SCRIPT_LANGUAGES else ()
     constants = {read_name(node) for node in declarations if node.read_field("kind") == b"const"}
-    assigned, declared, pending = [], Counter[bytes](), [scope] if constants else []
+    assigned = []
+    declared = Counter[bytes]()
+    pending = [scope] if constants else []
     while pending:
         node = pending.pop()
         pending += node.children
@@ -56,7 +58,8 @@ def list_exclusive_modifiers(node: MergeNode) -> Iterator[tuple[bytes, bytes]]:
 
 def list_fields_named_like_methods(body: MergeNode) -> list[bytes]:
     """Return the names used for both a field and a method, in languages in which the two share a namespace."""
-    fields, methods = set[bytes](), set[bytes]()
+    fields = set[bytes]()
+    methods = set[bytes]()
     for member in body.children if body.language in {"typescript", "tsx", "csharp", "cpp"} else ():
         if member.kind in _FIELDS | _METHODS and (name := read_name(member)):
             is_method = member.kind in _METHODS or is_prototype(member)
@@ -66,7 +69,9 @@ def list_fields_named_like_methods(body: MergeNode) -> list[bytes]:
 
 def list_twice_implemented(module: MergeNode) -> Iterator[bytes]:
     """Yield the Rust traits that a type in this module both derives and implements."""
-    derived, implemented, traits = set[tuple[bytes, bytes]](), [], []
+    derived = set[tuple[bytes, bytes]]()
+    implemented = []
+    traits = []
     for item in module.children if module.language == "rust" else ():
         if item.text.startswith(b"#[derive("):
             traits += re.findall(rb"(\w+)\s*[,)]", item.text)

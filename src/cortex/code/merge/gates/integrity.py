@@ -58,17 +58,21 @@ def check_tokens(texts: Three[bytes], merged: Counter[bytes]) -> None:
     ours_added, ours_removed = _count_changes(texts.base, texts.ours)
     theirs_added, theirs_removed = _count_changes(texts.base, texts.theirs)
     for token in sorted({*base, *merged, *ours_added, *theirs_added} - _PUNCTUATION):
-        added, removed = (ours_added[token], theirs_added[token]), (ours_removed[token], theirs_removed[token])
+        added = (ours_added[token], theirs_added[token])
+        removed = (ours_removed[token], theirs_removed[token])
         if not max(added) - sum(removed) <= merged[token] - base[token] <= sum(added) - max(removed):
             raise Unmergeable("broken", f"merging would lose or repeat {quote_code(token)}")
 
 
 def _count_changes(base: bytes, side: bytes) -> tuple[Counter[bytes], Counter[bytes]]:
     """Count the tokens that a side added and removed, ignoring those that only moved within one edit."""
-    old_lines, new_lines = split_lines(base), split_lines(side)
-    added, removed = Counter[bytes](), Counter[bytes]()
+    old_lines = split_lines(base)
+    new_lines = split_lines(side)
+    added = Counter[bytes]()
+    removed = Counter[bytes]()
     for old_span, new_span in find_edits(old_lines, new_lines):
-        old, new = count_tokens(b"\n".join(old_lines[old_span])), count_tokens(b"\n".join(new_lines[new_span]))
+        old = count_tokens(b"\n".join(old_lines[old_span]))
+        new = count_tokens(b"\n".join(new_lines[new_span]))
         added.update(new - old)
         removed.update(old - new)
     return added, removed
@@ -113,7 +117,8 @@ def _has_empty_block(root: MergeNode) -> bool:
 
 
 def _count_errors(root: MergeNode) -> int:
-    count, pending = 0, [root.raw]
+    count = 0
+    pending = [root.raw]
     while pending:
         node = pending.pop()
         count += node.is_error or node.is_missing

@@ -21,7 +21,8 @@ _RUN_BYTES_MIN = 100
 def check_moves(texts: Three[bytes], merged: bytes) -> None:
     """Raise Unmergeable if the result has a line that one side moved and the other deleted or moved elsewhere."""
     lines = texts.map(_list_significant_lines)
-    (base, ours, theirs), result = lines.map(Counter), Counter(_list_significant_lines(merged))
+    base, ours, theirs = lines.map(Counter)
+    result = Counter(_list_significant_lines(merged))
     surplus = [
         line
         for line, count in base.items()
@@ -91,7 +92,8 @@ def _list_significant_lines(text: bytes) -> list[bytes]:
 
 def _locate_runs(text: bytes) -> dict[tuple[bytes, ...], list[list[int]]]:
     """Map each run of consecutive lines to the line offsets of each of its occurrences."""
-    lines, offsets = [], []
+    lines = []
+    offsets = []
     every_line = split_lines(text)
     for line, end in zip(every_line, accumulate(len(line) + 1 for line in every_line), strict=True):
         if len(line.strip()) > 1:

@@ -48,7 +48,8 @@ def _list_key_paths(node: MergeNode, path: _Path = ()) -> Iterator[_Path]:
 
 def _check_documents(roots: Three[MergeNode], merged: MergeNode) -> None:
     """Raise Unmergeable if a new line moved to another YAML document. Documents are matched by shared base lines."""
-    results, old_lines = _split_documents(merged), set(split_lines(roots.base.source))
+    results = _split_documents(merged)
+    old_lines = set(split_lines(roots.base.source))
     for document in _split_documents(roots.ours) + _split_documents(roots.theirs) if len(results) > 1 else ():
         shared = [len(result & document & old_lines) for result in results]
         shared_max = max(shared)

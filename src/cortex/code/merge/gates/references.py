@@ -77,7 +77,8 @@ def find_broken_references(roots: Three[MergeNode], package_names: Container[str
     counts = roots.map(lambda root: Counter(pattern.findall(root.source)))
     rules = (_is_left_unbound, _is_member_left_undefined)
     for remover, user in _SIDE_PAIRS:
-        fewer, more = counts.get(remover), counts.get(user)
+        fewer = counts.get(remover)
+        more = counts.get(user)
         for name, count in counts.base.items():
             if (
                 fewer[name] < count < more[name]
@@ -163,7 +164,8 @@ def _is_local_left_unbound(name: bytes, base: MergeNode, remover: MergeNode, use
 
 def _count_roles_by_function(root: MergeNode, name: bytes) -> defaultdict[str, Counter[str]]:
     """Count a name's bindings and uses by function. Function names and code outside functions use the empty key."""
-    units, roles = UnitFinder(root), defaultdict[str, Counter[str]](Counter)
+    units = UnitFinder(root)
+    roles = defaultdict[str, Counter[str]](Counter)
     for node in find_identifiers(root, name):
         # The name of a keyword argument or of a called method is not a variable.
         is_label = node.parent and node.parent.type in _USES and node.parent.child_by_field_name("name") == node
@@ -175,7 +177,8 @@ def _count_roles_by_function(root: MergeNode, name: bytes) -> defaultdict[str, C
 
 
 def _has_function(root: MergeNode, function: str) -> bool:
-    units, name = UnitFinder(root), re.split(r"[.:]", function)[-1].encode()
+    units = UnitFinder(root)
+    name = re.split(r"[.:]", function)[-1].encode()
     return any(units.name_unit(node.start_byte) == function for node in find_identifiers(root, name))
 
 
@@ -216,7 +219,8 @@ def _is_member_left_undefined(name: bytes, base: MergeNode, remover: MergeNode, 
 
 
 def _count_member_roles(root: MergeNode, name: bytes) -> Counter[tuple[str, str]]:
-    units, roles = UnitFinder(root), Counter[tuple[str, str]]()
+    units = UnitFinder(root)
+    roles = Counter[tuple[str, str]]()
     for node in find_identifiers(root, name):
         function = units.find_function(node.start_byte)
         *owners, unit = units.name_unit(node.start_byte).split(".")

@@ -102,7 +102,8 @@ def _describe_misfit(call: CallArguments, signature: FunctionSignature) -> str |
     count = max(0, count - (call.is_through_type and signature.has_receiver))
     named = {one.name for one in parameters if one.by_name}
     if call.language == "ruby" and names and not (named or signature.takes_any_name):  # they are passed as one hash
-        count, names = count + 1, frozenset()
+        count = count + 1
+        names = frozenset()
     if not signature.takes_any_name and (unknown := names - named):
         return f"removed or renamed the parameter {quote_code(min(unknown))} of"
     positional = [one for one in parameters if one.by_position]
@@ -127,9 +128,11 @@ def _find_parameters(node: Node) -> Node | None:
 
 
 def _read_signature(declaration: MergeNode, parameter_list: Node) -> FunctionSignature:
-    language, parameters = declaration.language, list[DeclaredParameter]()
+    language = declaration.language
+    parameters = list[DeclaredParameter]()
     takes_rest = language in {"javascript", "php"} and _READS_ALL_ARGUMENTS.search(declaration.text) is not None
-    has_receiver, takes_any_name = declaration.raw.child_by_field_name("receiver") is not None, False
+    has_receiver = declaration.raw.child_by_field_name("receiver") is not None
+    takes_any_name = False
     is_named_only = False
     for place, nodes in enumerate(_split_parameters(parameter_list)):
         text = b" ".join(node.text or b"" for node in nodes)
@@ -169,7 +172,8 @@ def _read_parameters(
     is_optional = bool(types & {"=", "optional_parameter"} or (is_keyword and node.child_by_field_name("value")))
     first = next((child for child in node.children if child.type == "identifier"), node)
     words = (_WORD.search(name.text or b"") for name in node.children_by_field_name("name") or [first])  # `a, b int`
-    by_position, by_name = not (is_named_only or is_keyword), is_keyword or language != "ruby"
+    by_position = not (is_named_only or is_keyword)
+    by_name = is_keyword or language != "ruby"
     return [DeclaredParameter(word[0] if word else b"", not is_optional, by_position, by_name) for word in words]
 
 
@@ -177,7 +181,8 @@ def _find_call(name: Node, language: str) -> Node | None:
     """Return the call whose arguments follow a name, perhaps after type arguments."""
     node = name
     for _ in range(_CALLEE_DEPTH_MAX):
-        parent, following = node.parent, node.next_named_sibling
+        parent = node.parent
+        following = node.next_named_sibling
         if parent is None or parent.type in _ARGUMENT_LISTS:
             return None
         if following and following.type == "type_arguments":

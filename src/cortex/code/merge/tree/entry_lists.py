@@ -96,7 +96,8 @@ def _merge_row(context: MergeContext, row: Row[ListElement]) -> MergedElement | 
 
 
 def _merge_chain(chains: Three[list[_Link]]) -> bytes | None:
-    aligner, texts = EntryAligner(chains, lambda link: strip_layout(link.text), lambda link: link.entry), []
+    aligner = EntryAligner(chains, lambda link: strip_layout(link.text), lambda link: link.entry)
+    texts = []
     for _, rows in aligner.align():
         if rows is None:
             return None
@@ -106,7 +107,8 @@ def _merge_chain(chains: Three[list[_Link]]) -> bytes | None:
 
 def _split_calls(chain: MergeNode) -> list[_Link]:
     """Cut `Router::new().route(…).route(…)` after each call, and a union such as `A | B` after each member."""
-    cuts, node = {chain.start, chain.end}, chain
+    cuts = {chain.start, chain.end}
+    node = chain
     while node.kind in _CALLS | _MEMBERS | {"binary_operator"} and node.children:
         if node.kind not in _MEMBERS:
             cuts.add(node.end)
@@ -126,12 +128,14 @@ def _read_link(text: str, language: str) -> ListEntry | None:
 def _split_branches(chain: MergeNode) -> list[_Link]:
     """Cut `if … else if … else …` after each branch."""
     first = chain.read_field("condition").decode(errors="replace")
-    links, start = list[_Link](), chain.start
+    links = list[_Link]()
+    start = chain.start
     node: MergeNode | None = chain
     while node and node.kind == chain.kind and (body := node.find_field("consequence")):
         entry = read_branch(node.read_field("condition").decode(errors="replace"), first)
         links.append(_Link(chain.source[start : body.end], entry if links else None))
-        start, node = body.end, node.find_field("alternative")
+        start = body.end
+        node = node.find_field("alternative")
         if node and node.kind == "else_clause":
             node = node.children[-1]
     return [*links, _Link(chain.source[start : chain.end])]

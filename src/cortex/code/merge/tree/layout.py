@@ -58,7 +58,8 @@ def join_elements(
     head = merge_gaps(lists.map(lambda each: each.head if each.elements else None))
     tail = merge_gaps(lists.map(lambda each: each.tail if each.elements else None))
     if head is None or tail is None:
-        head, tail = lists.base.head, lists.base.tail
+        head = lists.base.head
+        tail = lists.base.tail
     usual = _find_usual_gap(lists, layout_side)
     if usual is None:
         usual = _invent_gap(lists, head, separator)

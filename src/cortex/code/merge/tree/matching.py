@@ -122,7 +122,8 @@ def _list_leftovers(version: KeyedElements, other: KeyedElements) -> list[Elemen
 
 
 def _match_by_similarity(base: KeyedElements, side: KeyedElements) -> dict[ElementKey, ElementKey]:
-    removed, added = _list_leftovers(base, side), _list_leftovers(side, base)
+    removed = _list_leftovers(base, side)
+    added = _list_leftovers(side, base)
     if not 0 < len(removed) * len(added) <= _CANDIDATE_PAIRS_MAX:
         return {}
     tokens = {key: count_tokens((base.get(key) or side[key]).text) for key in removed + added}
@@ -148,7 +149,8 @@ def _match_by_place(base: KeyedElements, side: KeyedElements) -> dict[ElementKey
     for anchor, removed in group_by_predecessor(list(base), common).items():
         added = additions.get(anchor, [])
         if len(removed) == len(added) == 1:
-            old, new = base[removed[0]], side[added[0]]
+            old = base[removed[0]]
+            new = side[added[0]]
             if _may_match(old, new) and measure_similarity(old.text, new.text) >= _SIMILARITY_IN_PLACE_MIN:
                 matches[added[0]] = removed[0]
     return matches

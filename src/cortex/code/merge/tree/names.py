@@ -123,7 +123,8 @@ def _name_import(node: MergeNode) -> bytes | None:
 
 def _name_function(node: MergeNode) -> bytes | None:
     """Return a function's name, including the receiver of a Kotlin extension or a Ruby class method."""
-    name, dot = node.find_field("name"), node.find_child(".")
+    name = node.find_field("name")
+    dot = node.find_child(".")
     if name and dot:
         return node.children[node.children.index(dot) - 1].text + b"." + name.text
     return _name_by_field(node)
@@ -162,7 +163,8 @@ def _name_assignment(statement: MergeNode) -> bytes | None:
     expressions = [child for child in statement.children if child.raw.is_named]
     if len(expressions) != 1:
         return None
-    kind, target = expressions[0].kind, expressions[0].read_field("left")
+    kind = expressions[0].kind
+    target = expressions[0].read_field("left")
     if kind == "assignment_expression" and statement.language in kinds.SCRIPT_LANGUAGES:
         return target
     return target if kind == "assignment" and re.fullmatch(rb"[\w\x80-\xff]+", target) else None

@@ -25,8 +25,14 @@ class MergeNode:
     def __init__(
         self, raw: Node, source: bytes, language: str, parent: "MergeNode | None" = None, field: str | None = None
     ) -> None:
-        self.raw, self.source, self.language, self.parent, self.field = raw, source, language, parent, field
-        self.kind, self.start, self.end = raw.type, raw.start_byte, raw.end_byte
+        self.raw = raw
+        self.source = source
+        self.language = language
+        self.parent = parent
+        self.field = field
+        self.kind = raw.type
+        self.start = raw.start_byte
+        self.end = raw.end_byte
         self._children: list[MergeNode] | None = None
         self._adopted: Sequence[Node] = ()
         if source[self.end - 1 : self.end] == b"\n" and not _VERBATIM_KIND.search(self.kind):

@@ -49,9 +49,11 @@ def has_fixed_position(member: MergeNode) -> bool:
 
 def read_attributes(node: MergeNode) -> bytes:
     """Return the comments and Rust attributes directly above a node."""
-    start, above = node.start, node.raw.prev_sibling
+    start = node.start
+    above = node.raw.prev_sibling
     while above and (above.type == "attribute_item" or "comment" in above.type):
-        start, above = above.start_byte, above.prev_sibling
+        start = above.start_byte
+        above = above.prev_sibling
     return node.source[start : node.start]
 
 

@@ -114,11 +114,15 @@ def _read_key(token: MergeNode) -> bytes:
 
 def _apply_edits(node: MergeNode, base: list[_Token], formatted: list[_Token], edited: list[_Token]) -> bytes:
     indents = _map_indentation(base, formatted)
-    parts, position = [], node.start
+    parts = []
+    position = node.start
     for old, new in find_edits([token.key for token in base], [token.key for token in edited]):
-        removed, added = formatted[old], edited[new]
+        removed = formatted[old]
+        added = edited[new]
         if removed and added:
-            start, end, source_start = removed[0].node.start, removed[-1].node.end, added[0].node.start
+            start = removed[0].node.start
+            end = removed[-1].node.end
+            source_start = added[0].node.start
         else:  # An insertion or a deletion includes the white space before it.
             start = _find_end_above(formatted, old.start, node.start)
             end = removed[-1].node.end if removed else start

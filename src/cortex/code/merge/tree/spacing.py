@@ -26,7 +26,8 @@ def space_elements(
     spaced = [merged[key] for key in order[:1]]
     for previous, key in pairwise(order):
         sides = [keyed.get(side) for side in _SIDES if successors.get(side).get(previous) == key]
-        element, above = merged[key], keyed.ours.get(previous) or keyed.theirs.get(previous)
+        element = merged[key]
+        above = keyed.ours.get(previous) or keyed.theirs.get(previous)
         if len(sides) < 2 and above and above.main.parent and above.main.parent.kind == "modifiers":
             element = element._replace(gap=above.main.following_space)
         elif len(sides) == 1:
@@ -60,13 +61,15 @@ def _choose_line_breaks(
 ) -> int | None:
     """Choose the spacing between elements from different sides. Use the gaps below the first and above the second."""
     for upper, lower in permutations(_SIDES):
-        first, second = keyed.get(upper).get(previous), keyed.get(lower).get(key)
+        first = keyed.get(upper).get(previous)
+        second = keyed.get(lower).get(key)
         if first is None or second is None:
             continue
         if first.kind in IMPORTS and _is_first_import(key, keyed.get(lower)):
             return 1
         successor = successors.get(upper).get(previous)
-        below, above = _count_line_breaks(keyed.get(upper), successor), _count_line_breaks(keyed.get(lower), key)
+        below = _count_line_breaks(keyed.get(upper), successor)
+        above = _count_line_breaks(keyed.get(lower), key)
         if _is_function(first) or _is_function(second):
             above = above or _count_line_breaks(keyed.get(lower), successors.get(lower).get(key))
             return max(above or 0, below or 0)

@@ -119,7 +119,8 @@ def _check_replacements(
 
 def _find_replacements(removed: ElementKey, base: KeyedElements, side: KeyedElements) -> KeyedElements:
     """Return the elements that a side added between the remaining neighbours of a removed element."""
-    base_keys, side_keys = list(base), list(side)
+    base_keys = list(base)
+    side_keys = list(side)
     place = base_keys.index(removed)
     start = next((side_keys.index(key) + 1 for key in reversed(base_keys[:place]) if key in side), 0)
     end = next((side_keys.index(key) for key in base_keys[place:] if key in side), len(side))
@@ -141,7 +142,8 @@ def _order_keys(
             yield anchor
         keys = Three(*(group.get(anchor, []) for group in groups))
         yield from (key for key in keys.base if key not in keyed.ours and key not in keyed.theirs)
-        ours, theirs = {key: keyed.ours[key] for key in keys.ours}, {key: keyed.theirs[key] for key in keys.theirs}
+        ours = {key: keyed.ours[key] for key in keys.ours}
+        theirs = {key: keyed.theirs[key] for key in keys.theirs}
         if not (ours and theirs) or can_insert_both(ours, theirs, rule, keyed):
             yield from order_insertions(ours, theirs, places)
         else:

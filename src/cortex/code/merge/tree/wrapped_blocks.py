@@ -91,7 +91,8 @@ def _breaks_edit(stripped: Three[Lines], wrapper: Side) -> bool:
 
 def _adds_match(counts: Three[Counter[bytes]], side: Side, pattern: re.Pattern[bytes]) -> bool:
     """Check whether `pattern` matches more of the lines that only this side added than of the lines that it removed."""
-    own, other = counts.get(side), counts.get(_OTHER_SIDE[side])
+    own = counts.get(side)
+    other = counts.get(_OTHER_SIDE[side])
     added, removed = (
         Counter(match for line in lines.elements() for match in pattern.findall(line))
         for lines in (own - (counts.base | other), counts.base - own)
@@ -106,7 +107,8 @@ def _separate_wrapper(chunk: DiffChunk, stripped: Three[Lines]) -> list[DiffChun
     versions = chunk.cut(stripped)
     size = len(versions.base)
     for wrapper, editor in _OTHER_SIDE.items():
-        wrapped, edited = versions.get(wrapper), versions.get(editor)
+        wrapped = versions.get(wrapper)
+        edited = versions.get(editor)
         if len(edited) != size or not all(map(_is_edit, versions.base, edited)):
             continue
         for offset in range(len(wrapped) - size + 1):
@@ -129,7 +131,8 @@ def _is_edit(old: bytes, new: bytes) -> bool:
 
 def _merge_chunk(chunks: list[DiffChunk], place: int, lines: Three[Lines]) -> Lines:
     check_deadline()
-    kind, versions = chunks[place].kind, chunks[place].cut(lines)
+    kind = chunks[place].kind
+    versions = chunks[place].cut(lines)
     if kind == "unchanged":
         return list(map(_merge_indentation, *versions))
     if kind == "both":

@@ -48,13 +48,15 @@ class ContentMerger:
         return Three(*(tree.files[path] if path else None for tree, path in zip(self.trees, places, strict=True)))
 
     def take_side(self, places: Three[str | None], side: Side) -> MergedContent:
-        tree, path = self.trees.get(side), places.get(side)
+        tree = self.trees.get(side)
+        path = places.get(side)
         assert path is not None
         return MergedContent(tree.files[path], partial(tree.read, path))
 
     def choose_side(self, places: Three[str | None], kind: str, reason: str) -> Side:
         """Record a conflict over the whole file, and return the side that wins it."""
-        path, subject = places.theirs or places.ours or "", (places, self.list_entries(places))
+        path = places.theirs or places.ours or ""
+        subject = (places, self.list_entries(places))
         resolution = self.decisions.decide(path, kind, reason, subject, **show_files(self.trees, places))
         return "theirs" if resolution and resolution.choice == "theirs" else "ours"
 
@@ -117,7 +119,8 @@ class ContentMerger:
 
     def _list_package_names(self, path: str) -> tuple[str, ...]:
         """Return the top-level names in the folder's changed files. A definition may have moved to one of them."""
-        folder, suffix = paths.parent(path), posixpath.splitext(path)[1]
+        folder = paths.parent(path)
+        suffix = posixpath.splitext(path)[1]
         return tuple(
             unit.name
             for tree in (self.trees.ours, self.trees.theirs)

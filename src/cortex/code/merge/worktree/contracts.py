@@ -81,7 +81,8 @@ def _plan_checks(
     for other, merged_path in changed.items():
         if other == path or not (other in calls or other in imported or _uses_without_import(path, content, other)):
             continue
-        before, after = read_shareable(tree, other), read_shareable(merged, merged_path)
+        before = read_shareable(tree, other)
+        after = read_shareable(merged, merged_path)
         if before and after and (other in calls or any(_count(word, before) > _count(word, after) for word in words)):
             yield UseCheckOrder(other, before, after, path, content, tuple(lines), tuple(sorted(calls.get(other, ()))))
 

@@ -16,7 +16,8 @@ class DraftTree(Tree):
     def __init__(self, origin: Tree) -> None:
         super().__init__(f"drafts/{origin.id}", origin.name, "virtual", origin.read_blob)
         self.copy_files(origin)
-        self.head, self.fold = origin.head, origin.fold
+        self.head = origin.head
+        self.fold = origin.fold
         self._origin = origin
         self._readers: dict[str, Callable[[], bytes]] = {}
 

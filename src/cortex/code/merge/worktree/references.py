@@ -59,7 +59,8 @@ def check_merged_tree(
         for use in uses:
             first_uses.setdefault((use.source.path, use.address), use)
     for (path, address), use in sorted(first_uses.items()):
-        text, unit = _read_line(result, path, use.line), result.locate(use.source).qualified_name
+        text = _read_line(result, path, use.line)
+        unit = result.locate(use.source).qualified_name
         reason = f"{use.user} has a new use of {address}, which {OTHER_SIDE[use.user]} removed or moved"
         details = {"unit": unit, "line": use.line, use.user: f"{text}\n"}
         decisions.decide(path, "reference", reason, (address, text), choices=("accept",), **details)
@@ -82,13 +83,15 @@ def _check_syntax(
     for file in files:
         was_broken = any(file.places.get(side) in inquiry.view.syntax_errors for side, inquiry in sides.items())
         if file.path in result.view.syntax_errors and not was_broken:
-            line, entry = result.view.syntax_errors[file.path], result.view.files[file.path]
+            line = result.view.syntax_errors[file.path]
+            entry = result.view.files[file.path]
             reason = "the resolved file has a syntax error that neither side has"
             decisions.decide(file.path, "broken", reason, entry, line=line, choices=("accept",))
 
 
 def _list_new_lines(trees: Three[Tree], file: TrackedFile, side: Side) -> set[str]:
-    before, after = file.places.base, file.places.get(side)
+    before = file.places.base
+    after = file.places.get(side)
     if after is None or (before and trees.base.files[before] == trees.get(side).files[after]):
         return set()
     old, new = (
@@ -106,7 +109,8 @@ def _find_lost_edges(
         place = file.places.get(user)
         if place is None or file.path not in new_lines or file.path not in result.view.sources:
             continue
-        before, after = _group_edges(side, place), _group_edges(result, file.path)
+        before = _group_edges(side, place)
+        after = _group_edges(result, file.path)
         for number, line in enumerate(map(str.strip, result.read_lines(file.path)), 1):
             for edge in before[line] if line in new_lines[file.path] else ():
                 if edge.target and edge.certainty == "certain" and _is_lost(side, edge, before[line], after[line]):

@@ -26,11 +26,13 @@ def find_renames(old: Tree, new: Tree, changes: Sequence[PathChange]) -> dict[st
         return {}
     renames = _pair_identical(old, new, deleted, added)
     renames |= pair_spellings(sorted({*deleted} - {*renames}), sorted({*added} - {*renames.values()}), fold_name)
-    deleted, added = sorted({*deleted} - {*renames}), sorted({*added} - {*renames.values()})
+    deleted = sorted({*deleted} - {*renames})
+    added = sorted({*added} - {*renames.values()})
     if deleted and added:
         renames |= _pair_similar(old, new, deleted, added)
     # An empty or rewritten file counts as renamed only if it moved with its folder.
-    folders, unpaired = find_folder_moves(new, renames), {*added} - {*renames.values()}
+    folders = find_folder_moves(new, renames)
+    unpaired = {*added} - {*renames.values()}
     for path in deleted:
         if path not in renames and (moved := follow_folder_moves(path, folders)) in unpaired:
             renames[path] = moved
@@ -62,7 +64,8 @@ def follow_folder_moves(path: str, moves: Mapping[str, str]) -> str:
 
 
 def _pair_identical(old: Tree, new: Tree, deleted: list[str], added: list[str]) -> dict[str, str]:
-    sources, destinations = defaultdict(list), defaultdict(list)
+    sources = defaultdict(list)
+    destinations = defaultdict(list)
     for path in deleted:
         sources[old.files[path].blob].append(path)
     for path in added:
@@ -76,7 +79,8 @@ def _pair_identical(old: Tree, new: Tree, deleted: list[str], added: list[str]) 
 
 def _pair_similar(old: Tree, new: Tree, deleted: list[str], added: list[str]) -> dict[str, str]:
     """Pair files that are each other's clear best match. An index of lines avoids comparing every pair."""
-    sizes, files_by_line = {}, defaultdict(list)
+    sizes = {}
+    files_by_line = defaultdict(list)
     for path in added:
         lines = _measure_lines(new, path)
         sizes[path] = sum(lines.values())
@@ -84,7 +88,8 @@ def _pair_similar(old: Tree, new: Tree, deleted: list[str], added: list[str]) ->
             files_by_line[line].append(path)
     scores: dict[str, dict[str, float]] = defaultdict(dict)
     for source in deleted:
-        lines, shared = _measure_lines(old, source), Counter[str]()
+        lines = _measure_lines(old, source)
+        shared = Counter[str]()
         for line, length in lines.items():
             if len(holders := files_by_line.get(line, [])) <= _FILES_WITH_LINE_MAX:
                 shared.update(dict.fromkeys(holders, length))

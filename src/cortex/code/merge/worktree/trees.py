@@ -40,7 +40,8 @@ class MergedTree(NamedTuple):
 
 
 def merge_trees(merger: ContentMerger) -> MergedTree:
-    trees, decisions = merger.trees, merger.decisions
+    trees = merger.trees
+    decisions = merger.decisions
     changes = {side: compare_files(trees.base.files, trees.get(side).files) for side in OTHER_SIDE}
     renames = {side: find_renames(trees.base, trees.get(side), changes[side]) for side in OTHER_SIDE}
     moves = {side: find_folder_moves(trees.get(side), renames[side]) for side in OTHER_SIDE}
@@ -68,7 +69,8 @@ def overwrite_tree(trees: Three[Tree]) -> tuple[DraftTree, list[str]]:
     changed = {change.path for change in compare_files(trees.base.files, trees.theirs.files)}
     written = changed & trees.theirs.files.keys()
     fold = trees.ours.fold
-    taken, parents = FoldedPaths(written | paths.list_folders(written), fold), FoldedPaths(written, fold)
+    taken = FoldedPaths(written | paths.list_folders(written), fold)
+    parents = FoldedPaths(written, fold)
     changed.update(path for path in trees.ours.files if path in taken or paths.is_below(path, parents))
     result = DraftTree(trees.ours)
     result.take_files(trees.theirs, changed)
@@ -103,7 +105,8 @@ def _merge_file(merger: ContentMerger, file: TrackedFile) -> None:
 
 
 def _survives_deletion(merger: ContentMerger, places: Three[str | None], keeper: Side) -> bool:
-    entries, deletion = merger.list_entries(places), f"{OTHER_SIDE[keeper]} deleted {places.base}, and {keeper}"
+    entries = merger.list_entries(places)
+    deletion = f"{OTHER_SIDE[keeper]} deleted {places.base}, and {keeper}"
     if places.get(keeper) != places.base:
         reason = f"{deletion} moved it to {places.get(keeper)}"
         return keeper == merger.choose_side(places, "deleted_and_renamed", reason)
@@ -130,7 +133,8 @@ def _follow_folder(merger: ContentMerger, file: TrackedFile, moves: Mapping[Side
 def _find_clashes(merger: ContentMerger, files: list[TrackedFile]) -> dict[str, list[TrackedFile]]:
     """Return the paths that several files would occupy on this disk, or that would be both a file and a folder."""
     fold = merger.fold or str
-    taken, groups = {fold(file.path): file.path for file in files if file.path}, defaultdict(list)
+    taken = {fold(file.path): file.path for file in files if file.path}
+    groups = defaultdict(list)
     for file in files:
         if file.path:
             place = fold(file.path)
@@ -151,17 +155,21 @@ def _are_twins_of_one_side(rivals: list[TrackedFile]) -> bool:
 def _resolve_clash(merger: ContentMerger, path: str, rivals: list[TrackedFile]) -> None:
     """Move each file to its path on the winning side. Drop a file that loses twice, so that the caller's loop ends."""
     if all(file.path == path for file in rivals):
-        kind, reason = "same_path", "each side put a different file at this path"
+        kind = "same_path"
+        reason = "each side put a different file at this path"
     elif merger.fold and len({merger.fold(str(file.path)) for file in rivals}) == 1:
         names = " and ".join(sorted({str(file.path) for file in rivals}))
-        kind, reason = "same_path", f"{names} would be one file on this disk; keep one, or rename one in the session"
+        kind = "same_path"
+        reason = f"{names} would be one file on this disk; keep one, or rename one in the session"
     else:
         owner: Side = "ours" if path in merger.trees.ours.files else "theirs"
-        kind, reason = "file_and_folder", f"{owner} has a file here, and {OTHER_SIDE[owner]} a folder"
+        kind = "file_and_folder"
+        reason = f"{owner} has a file here, and {OTHER_SIDE[owner]} a folder"
     subject = [(file.places, merger.list_entries(file.places)) for file in rivals]
     resolution = merger.decisions.decide(path, kind, reason, subject)
     for file in rivals:
         file.is_conflicted |= resolution is None
         place = file.places.theirs if resolution and resolution.choice == "theirs" else file.places.ours
         if place != file.path:
-            file.path, file.was_displaced = None if file.was_displaced else place, True
+            file.path = None if file.was_displaced else place
+            file.was_displaced = True

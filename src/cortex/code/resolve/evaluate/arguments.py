@@ -49,7 +49,8 @@ def match_arguments(solver: Solver, call: ex.CallExpr, function: v.FunctionValue
 def read_argument(solver: Solver, path: str, call: ex.CallExpr, function: v.FunctionValue, position: int) -> Values:
     """Return the values that a call passes to one parameter. The set is empty if the default is used."""
     parameters = solver.scope(function).parameters
-    parameter, place = parameters[position], position - count_bound_parameters(solver, function)
+    parameter = parameters[position]
+    place = position - count_bound_parameters(solver, function)
     if place < 0 and function.receiver is not None:
         return only(function.receiver)
     if parameter.kind == "rest":

@@ -26,7 +26,9 @@ def find_reaching_bindings(
     These are the last unconditional assignment, those after it, and any later ones in an enclosing loop.
     """
     blocks = find_enclosing_blocks(form, block)
-    earlier, later, last_certain = [], [], -1
+    earlier = []
+    later = []
+    last_certain = -1
     for binding in reversed(bindings):
         encloses = not binding.block or binding.block in blocks
         if binding.expression > position:

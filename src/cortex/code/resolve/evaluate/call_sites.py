@@ -59,7 +59,8 @@ def is_constructor(solver: Solver, definition: Definition) -> bool:
 
 @structure_query
 def _list_constructed_classes(solver: Solver, definition: Definition) -> tuple[v.ClassValue, ...]:
-    form, scope = solver.form(definition.path), solver.scope(definition)
+    form = solver.form(definition.path)
+    scope = solver.scope(definition)
     consumers = map(form.expression, form.list_consumers(scope.start))
     names = {scope.name, *[one.name for one in consumers if isinstance(one, ex.AssignExpr)]}
     is_named = not names.isdisjoint(solver.rules(definition.path).constructors)
@@ -99,7 +100,9 @@ def find_uses(
 @structure_query
 def _list_candidate_files(solver: Solver, name: str, definition: Definition) -> tuple[str, ...]:
     """List the files that mention a name, except those that use it only on their own, unrelated classes."""
-    tree, rules, path = solver.tree, solver.rules(definition.path), definition.path
+    tree = solver.tree
+    rules = solver.rules(definition.path)
+    path = definition.path
     is_plain = name == solver.scope(definition).name and name not in rules.constructors
     skipped = set(tree.files_mentioning(keys.OWN_CALLS + name)) if is_plain else set()
     if (
@@ -149,7 +152,8 @@ def _refers_to_other_constructor(solver: Solver, path: str, name: str, definitio
 @structure_query
 def _list_super_uses(solver: Solver, path: str, name: str) -> tuple[tuple[v.ClassValue, Values], ...]:
     """List the class and values of each `super().name` in a file. Return () if any use is unknown or not `super`."""
-    form, uses = solver.form(path), []
+    form = solver.form(path)
+    uses = []
     for use in map(form.expression, form.list_uses(name)):
         owners = solver.evaluate(path, use.owner) if isinstance(use, ex.AttributeExpr) else v.NOTHING
         if len(owners) != 1 or not isinstance(owner := next(iter(owners)), v.SuperValue):
@@ -217,7 +221,8 @@ def find_definition_uses(
     solver: Solver, definition: Definition, *, guesses: bool = True, filtered: bool = True
 ) -> Iterator[Site]:
     """Find the expressions that may name a function or class. Unless `filtered`, include all with the same name."""
-    scope, form = solver.scope(definition), solver.form(definition.path)
+    scope = solver.scope(definition)
+    form = solver.form(definition.path)
     if not is_local(solver, definition):
         return find_uses(solver, definition.path, scope.name, guesses=guesses, only_of=definition if filtered else None)
     parent = form.scope(scope.parent or 0)
@@ -287,7 +292,8 @@ class CallSearch:
                 self.flow.add(path, use)
 
     def _is_used_as_value(self, definition: Definition, path: str, use: int, consumer: ex.Expression) -> bool:
-        solver, read = self.solver, self.solver.form(path).expression
+        solver = self.solver
+        read = self.solver.form(path).expression
         if isinstance(definition, v.ClassValue) and (self.flow.is_full or isinstance(consumer, ex.AttributeExpr)):
             return False
         if isinstance(consumer, ex.CallExpr) and find_last_name(read, consumer.callee) in solver.rules(path).type_tests:
@@ -307,7 +313,8 @@ class CallSearch:
         return bool(select_definition(values, definition))
 
     def _find_unnamed_calls(self) -> Iterator[Site]:
-        solver, definition = self.solver, self.definition
+        solver = self.solver
+        definition = self.definition
         if isinstance(definition, v.ClassValue):
             yield from _list_own_constructor_calls(solver, definition)
             return

@@ -46,7 +46,8 @@ def find_scopes_by_key(solver: Solver, key: str, asking_path: str) -> Iterator[S
 
 
 def _find_extensions(solver: Solver, name: str, type_path: str) -> Iterator[ScopeValue]:
-    key, rules = keys.EXTENSION + name, solver.rules(type_path)
+    key = keys.EXTENSION + name
+    rules = solver.rules(type_path)
     files = [path for path in solver.files_mentioning(key, type_path) if rules.may_extend(path, type_path)]
     return _find_scopes(solver, solver.find_sites_in(files, key))
 
@@ -84,7 +85,8 @@ def find_owners(solver: Solver, path: str, scope_index: int) -> tuple[ClassValue
 @structure_query
 def list_parts(solver: Solver, cls: ClassValue) -> tuple[ScopeValue, ...]:
     """List the scopes that define a class's members: its bodies and its extensions."""
-    rules, name = solver.rules(cls.path), solver.scope(cls).name
+    rules = solver.rules(cls.path)
+    name = solver.scope(cls).name
     names = list_aliases(solver, cls.path, name) if rules.extends_aliases else (name,) * rules.has_extensions
     extensions = [one for alias in names for one in _find_extensions(solver, alias, cls.path)]
     return (
@@ -144,7 +146,8 @@ def list_descendants(solver: Solver, cls: ClassValue) -> tuple[ClassValue, ...]:
 
 
 def _walk_family(solver: Solver, cls: ClassValue) -> Iterator[ClassValue]:
-    family, seen = [cls], {cls}
+    family = [cls]
+    seen = {cls}
     for member in family:
         yield member
         fresh = [one for one in list_subclasses(solver, member) if one not in seen]
@@ -193,7 +196,8 @@ def find_own_bindings(solver: Solver, cls: ClassValue, name: str) -> list[Site]:
     sites: list[Site] = []
     overloads = solver.rules(cls.path).overloads
     for part in list_parts(solver, cls):
-        form, scope = solver.form(part.path), solver.scope(part)
+        form = solver.form(part.path)
+        scope = solver.scope(part)
         if name in scope.bindings:
             sites += [(part.path, index) for index in find_final_bindings(form, scope, name, overloads=overloads)]
         if name in scope.stores and not solver.rules(cls.path).static_types:

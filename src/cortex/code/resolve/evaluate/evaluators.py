@@ -21,7 +21,8 @@ from cortex.code.resolve.evaluate.values import NOTHING, UNKNOWNS, Values, only,
 
 
 def _evaluate_name(solver: Solver, path: str, index: int, expression: NamedExpression) -> Values:
-    bindings, rules = look_up(solver, path, index, expression), solver.rules(path)
+    bindings = look_up(solver, path, index, expression)
+    rules = solver.rules(path)
     values = read_bindings(solver, bindings)
     if not rules.overloads:
         return values
@@ -45,7 +46,8 @@ def _evaluate_attribute(solver: Solver, path: str, index: int, attribute: ex.Att
 
 
 def _evaluate_subscript(solver: Solver, path: str, _index: int, subscript: ex.SubscriptExpr) -> Values:
-    owners, key_values = solver.evaluate(path, subscript.owner), solver.evaluate(path, subscript.key)
+    owners = solver.evaluate(path, subscript.owner)
+    key_values = solver.evaluate(path, subscript.key)
     keys = list_keys(key_values)
     if len(keys) == 1 and (stored := _read_latest_store(solver, path, subscript.owner, f"[{keys[0]!r}]")):
         return stored
@@ -120,7 +122,8 @@ def _evaluate_declared(solver: Solver, path: str, _index: int, expression: ex.De
 
 def _find_created_subclasses(solver: Solver, path: str, value: int, declared: Values) -> Values:
     """Find the `Circle` in `Shape shape = new Circle()`, because its methods are the ones that run."""
-    read, classes = solver.form(path).expression, {one.type for one in declared if isinstance(one, v.InstanceValue)}
+    read = solver.form(path).expression
+    classes = {one.type for one in declared if isinstance(one, v.InstanceValue)}
     is_instance = isinstance(read(value), ex.InstanceExpr)
     if not classes or not (is_instance or find_last_name(read, value)[:1].isupper()):
         return NOTHING

@@ -59,8 +59,11 @@ def _is_on_import(solver: Solver, path: str, use: ex.AttributeExpr) -> bool:
 @structure_query
 def _find_exposure(solver: Solver, definition: Definition) -> tuple[Site, ...]:
     """Find a place that makes a definition the property of an object. Return () if there is none."""
-    path, form, scope = definition.path, solver.form(definition.path), solver.scope(definition)
-    module, rules = form.scope(0), solver.rules(path)
+    path = definition.path
+    form = solver.form(definition.path)
+    scope = solver.scope(definition)
+    module = form.scope(0)
+    rules = solver.rules(path)
     is_variable = any(
         isinstance(one, ex.AssignExpr) and one.scope == 0
         for one in map(form.expression, form.list_consumers(scope.start))

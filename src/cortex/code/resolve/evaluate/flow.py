@@ -87,7 +87,8 @@ class ValueFlow:
     def _follow_item(self, path: str, container: int, ahead: int) -> None:
         """Continue from the container's name. If it is a parameter, also follow the arguments passed in its file."""
         form = self.solver.form(path)
-        containers, variable = [container], form.expression(container)
+        containers = [container]
+        variable = form.expression(container)
         if isinstance(variable, ex.NameExpr):
             function = form.scope(variable.scope)
             for position in [at for at, one in enumerate(function.parameters) if one.name == variable.name]:
@@ -117,7 +118,8 @@ class ValueFlow:
                 self.add(path, form.scope(function.parent).start, ahead + 1 + (protocol == "call"))
 
     def _follow_container(self, path: str, index: int, consumer: int, ahead: int) -> None:
-        form, rules = self.solver.form(path), self.solver.rules(path)
+        form = self.solver.form(path)
+        rules = self.solver.rules(path)
         expression = form.expression(consumer)
         if not isinstance(expression, ex.AttributeExpr) or expression.name in rules.invoking_methods:
             self.add(path, consumer, ahead)
@@ -160,7 +162,8 @@ class ValueFlow:
         else:
             files = self.solver.files_mentioning(name, path)
             if self.is_full or len(files) > FOLLOWED_FILES_MAX:
-                files, self.is_complete = (), False
+                files = ()
+                self.is_complete = False
             else:
                 self._searched.add((name, ahead))
             uses = [

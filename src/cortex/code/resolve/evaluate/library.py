@@ -66,7 +66,10 @@ class _LibraryCall:
     """A call with its operands: the subject, and then the other arguments."""
 
     def __init__(self, solver: Solver, path: str, call: ex.CallExpr, operands: tuple[int, ...]) -> None:
-        self.solver, self.path, self.call, self.operands = solver, path, call, operands
+        self.solver = solver
+        self.path = path
+        self.call = call
+        self.operands = operands
 
     def read_operand(self, position: int) -> Values:
         return self.solver.evaluate_all(self.path, self.operands[position : position + 1 or None])

@@ -77,7 +77,8 @@ def _read_spread(solver: Solver, mappings: Values, key: ItemKey) -> Values:
 
 
 def _read_stored_items(solver: Solver, literal: LiteralValue, key: ItemKey) -> Values:
-    path, value_sets = literal.path, []
+    path = literal.path
+    value_sets = []
     for index in _list_item_stores(solver, path, literal.expression):
         store = solver.form(path).expression(index)
         assert isinstance(store, ex.StoreItemExpr)
@@ -94,7 +95,8 @@ def _read_stored_items(solver: Solver, literal: LiteralValue, key: ItemKey) -> V
 def _list_item_stores(solver: Solver, path: str, literal: int) -> tuple[int, ...]:
     """List the item assignments to any name that holds the literal in its file."""
     form = solver.form(path)
-    holders, stores = [literal], set()
+    holders = [literal]
+    stores = set()
     for holder in holders:
         for index in form.list_consumers(holder):
             following = [index] if isinstance(form.expression(index), _ENCLOSING) else []
@@ -118,7 +120,8 @@ def _list_bound_names(solver: Solver, path: str, value: int, consumer: int) -> l
         return [(expression.name, range(scope.start, scope.end) if is_local else range(form.expression_count))]
     if not isinstance(expression, ex.CallExpr) or value not in expression.arguments:
         return []
-    callee, position = form.expression(expression.callee), expression.arguments.index(value)
+    callee = form.expression(expression.callee)
+    position = expression.arguments.index(value)
     definitions = form.list_by_key(keys.DEFINITION + callee.name) if isinstance(callee, ex.NameExpr) else []
     scopes = [form.scope(one.scope) for one in map(form.expression, definitions) if isinstance(one, ex.DefinitionExpr)]
     return [

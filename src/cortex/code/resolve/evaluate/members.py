@@ -143,7 +143,8 @@ def _find_outside_member(solver: Solver, owner: v.AbstractValue, type_name: str,
         ]
         if extensions:
             return frozenset(extensions)
-    parts, rules = type_name.split("."), solver.rules(path)
+    parts = type_name.split(".")
+    rules = solver.rules(path)
     holds_own_type = rules.tracks_outside_types and may_hold_own_type(only(owner))
     # Limit the length, because a loop such as `node = node.parent` would create ever longer names.
     if len(parts) >= rules.outside_name_parts_max or name in parts[2:]:

@@ -29,7 +29,9 @@ _ALIASES_MAX = 64
 @value_query
 def find_module_member(solver: Solver, module: ModuleValue | ScopeValue, name: str) -> Values:
     """Find a name in a module's own bindings, its wildcard imports, or its submodules."""
-    pending, seen, bindings = deque([module]), {module}, NOTHING
+    pending = deque([module])
+    seen = {module}
+    bindings = NOTHING
     while pending:
         current = pending.popleft()
         if own := _find_own_member(solver, current, name):
@@ -88,7 +90,8 @@ def is_hidden_from_wildcard(solver: Solver, module: AbstractValue, name: str) ->
 @structure_query
 def _read_export_list(solver: Solver, module: ModuleValue) -> tuple[str | int | None, ...]:
     """Return the names in a module's export list, with None for computed ones."""
-    form, variable = solver.form(module.module), module.rules.export_list
+    form = solver.form(module.module)
+    variable = module.rules.export_list
     first, *others = form.scope(0).bindings[variable]
     value = get_assigned_expression(form, first.expression)
     if isinstance(value, ex.DeclaredExpr):
@@ -174,7 +177,8 @@ def find_namespace_member(solver: Solver, namespace: str, name: str, asking_path
 def _choose_definitions(solver: Solver, full_name: str, asking_path: str) -> Values:
     """Choose the included or nearest definitions, because several programs in a repository may define one name."""
     sites = list(solver.find_sites(keys.MEMBER + full_name, asking_path))
-    included, key = solver.rules(asking_path).find_included_files(asking_path), keys.FILE_MEMBER + full_name
+    included = solver.rules(asking_path).find_included_files(asking_path)
+    key = keys.FILE_MEMBER + full_name
     sites += [
         (file, index)
         for file in solver.files_mentioning(key, asking_path)

@@ -96,7 +96,8 @@ def _import_from(solver: Solver, path: str, module: v.ModuleValue, name: str) ->
 def _look_up_name(solver: Solver, path: str, index: int, use: ex.NameExpr) -> Values:
     form = solver.form(path)
     scope_index: int | None = use.scope
-    position, block = END_OF_FILE if use.is_type else index, use.block
+    position = END_OF_FILE if use.is_type else index
+    block = use.block
     variables = NOTHING
     while scope_index is not None:
         scope = form.scope(scope_index)
@@ -118,7 +119,8 @@ def _look_up_name(solver: Solver, path: str, index: int, use: ex.NameExpr) -> Va
         if scope.kind == "function":
             # A function runs later, so it sees the final state of its enclosing scopes.
             position = END_OF_FILE
-        scope_index, block = scope.parent, scope.block
+        scope_index = scope.parent
+        block = scope.block
     bindings = variables or _find_global(solver, path, use.name)
     is_outside = use.is_type and bindings == UNKNOWN and solver.rules(path).is_outside_type(use.name)
     return only(v.OutsideValue(use.name)) if is_outside else bindings
@@ -142,7 +144,9 @@ def _may_be_type(solver: Solver, candidate: v.AbstractValue) -> bool:
 
 
 def _find_bound(solver: Solver, path: str, scope: FormScope, name: str, position: int, block: int) -> list[int]:
-    form, rules, bindings = solver.form(path), solver.rules(path), scope.bindings[name]
+    form = solver.form(path)
+    rules = solver.rules(path)
+    bindings = scope.bindings[name]
     if len(bindings) == 1 and scope.namespace is None and not bindings[0].block and bindings[0].expression <= position:
         return [bindings[0].expression]
     if scope.namespace is not None:
@@ -163,7 +167,8 @@ def _find_bound(solver: Solver, path: str, scope: FormScope, name: str, position
 
 
 def _find_in_type(solver: Solver, part: v.ScopeValue, index: int, use: ex.NameExpr) -> Values:
-    scope, path = solver.scope(part), part.path
+    scope = solver.scope(part)
+    path = part.path
     bindings = scope.bindings.get(use.name, ())
     if type_parameters := [binding for binding in bindings if binding.visibility == "file"]:
         return only(v.BindingValue(path, type_parameters[-1].expression))

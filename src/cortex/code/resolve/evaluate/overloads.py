@@ -105,8 +105,10 @@ def list_parameter_types(solver: Solver, function: v.FunctionValue) -> list[Valu
 
 def may_take_arguments(solver: Solver, path: str, call: ex.CallExpr, function: v.FunctionValue) -> bool:
     """Check whether a function accepts this number of arguments, if its receiver is unknown."""
-    read, scope = solver.form(path).expression, solver.scope(function)
-    parameters, count = scope.parameters, len(call.arguments) + len(call.keywords)
+    read = solver.form(path).expression
+    scope = solver.scope(function)
+    parameters = scope.parameters
+    count = len(call.arguments) + len(call.keywords)
     # The number of arguments that the callee's owner supplies.
     supplied = [0]
     if parameters and (parameters[0].kind == "receiver" or "extension" in scope.flags):
@@ -117,7 +119,8 @@ def may_take_arguments(solver: Solver, path: str, call: ex.CallExpr, function: v
     if count + supplied[0] > len(parameters):
         return "rest" in [one.kind for one in parameters]
     required = sum([one.kind in ("positional", "receiver") and one.default is None for one in parameters])
-    rules, arguments = solver.rules(function.path), list(map(read, call.arguments))
+    rules = solver.rules(function.path)
+    arguments = list(map(read, call.arguments))
     return required <= count + supplied[-1] or (
         rules.has_prototypes
         or (rules.inherits_defaults and "override" in scope.flags)
@@ -156,12 +159,14 @@ def _may_have_other_arity(solver: Solver, function: v.FunctionValue) -> bool:
 
 
 def _rate_function(solver: Solver, path: str, call: ex.CallExpr, function: v.FunctionValue) -> int:
-    scope, rules = solver.scope(function), solver.rules(path)
+    scope = solver.scope(function)
+    rules = solver.rules(path)
     parameters = scope.parameters
     matches = match_arguments(solver, call, function)
     filled = {position for _, position in matches} | set(range(count_bound_parameters(solver, function)))
     unfilled = [parameter for position, parameter in enumerate(parameters) if position not in filled]
-    positional, by_keyword = matches[: len(call.arguments)], matches[len(call.arguments) :]
+    positional = matches[: len(call.arguments)]
+    by_keyword = matches[len(call.arguments) :]
     if None in filled or (by_keyword and {at for _, at in positional} & {at for _, at in by_keyword}):
         return 2 * _WRONG_COUNT
     cost = len(unfilled) + _REST * any(parameter.kind == "rest" for parameter in parameters)
@@ -198,7 +203,8 @@ def _rate_values(solver: Solver, rules: LanguageRules, declared: Values, passed:
 
 def _count_differences(declared: v.AbstractValue, passed: v.AbstractValue, depth: int) -> int:
     """Count the differences between two types' arguments. This breaks ties between overloads."""
-    wanted, actual = _list_type_arguments(declared), _list_type_arguments(passed)
+    wanted = _list_type_arguments(declared)
+    actual = _list_type_arguments(passed)
     if not wanted or not actual or depth >= v.TYPE_DEPTH_MAX:
         return int(
             depth > 0
@@ -274,7 +280,8 @@ def _rate_instance(solver: Solver, rules: LanguageRules, declared: v.AbstractVal
 
 
 def _rate_outside_argument(rules: LanguageRules, declared: v.AbstractValue, passed: v.AbstractValue) -> int:
-    declared_name, passed_name = _name_outside_type(declared), _name_outside_type(passed)
+    declared_name = _name_outside_type(declared)
+    passed_name = _name_outside_type(passed)
     if not declared_name or not passed_name:
         is_functional = rules.checks_argument_types and isinstance(declared, v.SignatureValue)
         return UNDECIDED + 1 if is_functional and isinstance(passed, v.OutsideValue) else MISMATCH

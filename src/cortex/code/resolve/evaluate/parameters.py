@@ -126,7 +126,8 @@ def _read_library_elements(solver: Solver, path: str, call: ex.CallExpr) -> Valu
 
 
 def _infer_from_callee(solver: Solver, function: v.FunctionValue, position: int) -> Values:
-    path, definition = function.path, solver.scope(function).start
+    path = function.path
+    definition = solver.scope(function).start
     types = [_read_parameter_type(solver, one, position) for one in _find_declared_types(solver, path, definition)]
     for index in solver.form(path).list_consumers(definition):
         call = solver.form(path).expression(index)
@@ -145,7 +146,8 @@ def _infer_from_callee(solver: Solver, function: v.FunctionValue, position: int)
 
 def _infer_from_context(solver: Solver, path: str, definition: int, position: int) -> Values:
     """Infer a parameter of a function that is passed to a callee of which only the type is known, or to a library."""
-    form, types = solver.form(path), []
+    form = solver.form(path)
+    types = []
     holders = [one for one in form.list_consumers(definition) if isinstance(form.expression(one), ex.MappingExpr)]
     for holder in holders:
         expected = _find_member_types(solver, path, holder, definition)
@@ -191,7 +193,8 @@ def _describe_method(solver: Solver, method: v.FunctionValue) -> v.SignatureValu
 
 def _find_literal_types(solver: Solver, path: str, literal: int, depth: int) -> Values:
     """Find the types expected of an object literal by its declaration, a callee, or the literal that contains it."""
-    form, types = solver.form(path), [_find_declared_types(solver, path, literal)]
+    form = solver.form(path)
+    types = [_find_declared_types(solver, path, literal)]
     for index in form.list_consumers(literal):
         consumer = form.expression(index)
         if isinstance(consumer, ex.MappingExpr) and depth < v.TYPE_DEPTH_MAX:
@@ -216,7 +219,8 @@ def _list_expected_types(solver: Solver, callees: Values, place: int) -> Values:
 
 def _find_declared_types(solver: Solver, path: str, definition: int) -> Values:
     """Find a function's declared type, from the variable that holds it or the function that returns it."""
-    form, declared = solver.form(path), []
+    form = solver.form(path)
+    declared = []
     for consumer in map(form.expression, form.list_consumers(definition)):
         if isinstance(consumer, ex.DeclaredExpr):
             declared.append(consumer.declared)
@@ -238,7 +242,8 @@ def _infer_from_library(
 
 
 def _find_expected_type(solver: Solver, path: str, call: ex.CallExpr, callee: v.FunctionValue, argument: int) -> Values:
-    scope, position = solver.scope(callee), dict(match_arguments(solver, call, callee))[argument]
+    scope = solver.scope(callee)
+    position = dict(match_arguments(solver, call, callee))[argument]
     if position is None:
         return NOTHING
     inferred = infer_type_arguments(solver, path, call, callee, without=argument) if scope.type_parameters else {}
@@ -271,7 +276,8 @@ def _read_parameter_type(solver: Solver, expected: v.AbstractValue, position: in
 
 def _list_abstract_names(solver: Solver, interface: v.ClassValue) -> list[str]:
     """List the names that a lambda must implement: an interface's only member, or else its abstract methods."""
-    form, members = solver.form(interface.path), solver.scope(interface).bindings
+    form = solver.form(interface.path)
+    members = solver.scope(interface).bindings
     names = [name for name, bindings in members.items() if bindings[0].visibility == "scope"]
     if len(names) == 1:
         return names

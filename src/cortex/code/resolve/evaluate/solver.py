@@ -246,7 +246,8 @@ class Solver:
     @contextmanager
     def without_parameters(self) -> Iterator[None]:
         """Switch to level 0 temporarily. Inside a query, use `at_level` instead."""
-        level, self.level = self.level, 0
+        level = self.level
+        self.level = 0
         try:
             yield
         finally:

@@ -32,8 +32,10 @@ def fill_holes(solver: Solver, declared: Values, actual: Values, depth: int = 0)
         return actual or declared
     if len(declared) != 1 or len(actual) != 1 or depth > TYPE_DEPTH_MAX or not t.has_holes(declared):
         return declared
-    (wanted,), (value,) = declared, actual
-    family, inner = t.get_family(wanted), t.get_arguments(value)
+    (wanted,) = declared
+    (value,) = actual
+    family = t.get_family(wanted)
+    inner = t.get_arguments(value)
     if t.get_family(value) == "Iter" and family != "Iter":
         inner = _collect(solver, wanted, inner[0])
     elif isinstance(value, t.UntrackedValue):
@@ -74,7 +76,9 @@ class Call:
     """One call, from which type parameters are inferred. The closure `pending` and later closures are ignored."""
 
     def __init__(self, solver: Solver, path: str, call: ex.CallExpr, pending: int | None = None) -> None:
-        self.solver, self.path, self.call = solver, path, call
+        self.solver = solver
+        self.path = path
+        self.call = call
         read = solver.form(path).expression
         self.access = read(call.callee)
         self.ignored = {
@@ -126,13 +130,15 @@ class Call:
         return find_returned(solver, only(callee))
 
     def _expand_macro(self, macro: v.FunctionValue) -> Values:
-        solver, scope = self.solver, self.solver.scope(macro)
+        solver = self.solver
+        scope = self.solver.scope(macro)
         if "unwrapping" in scope.flags:
             return find_elements(solver, solver.evaluate_all(self.path, self.call.type_arguments)) or UNKNOWN
         return solver.evaluate_all(macro.path, scope.returns) or UNKNOWN
 
     def _construct(self, cls: v.ClassValue) -> Values:
-        solver, scope = self.solver, self.solver.scope(cls)
+        solver = self.solver
+        scope = self.solver.scope(cls)
         if isinstance(self.access, ex.ReceiverExpr) and (
             own := solver.form(self.path).scope(self.access.scope).extends
         ):
@@ -147,7 +153,8 @@ class Call:
         return only(v.InstanceValue(cls, "constructed", tuple(arguments)))
 
     def infer(self, function: v.FunctionValue) -> Substitution:
-        solver, scope = self.solver, self.solver.scope(function)
+        solver = self.solver
+        scope = self.solver.scope(function)
         own = NOTHING
         if isinstance(self.access, ex.AttributeExpr) and self.access.owner_kind != "value":
             own = find_owner_types(solver, self.path, self.access)
@@ -189,7 +196,8 @@ class Call:
             self._unify(substitution, pairs)
             return substitution.apply(only(variable))
 
-        otherwise, substitution.find_default = substitution.find_default, find_default
+        otherwise = substitution.find_default
+        substitution.find_default = find_default
 
     def _unify(self, substitution: Substitution, pairs: list[tuple[Values, int]]) -> None:
         for declared, argument in pairs:
@@ -251,7 +259,8 @@ class Call:
 
     def _create(self, callee: t.LibraryMember, index: int) -> Values:
         """Find the result of a constructor such as `Vec::new()` or `Mutex::new(value)`."""
-        solver, owner = self.solver, callee.owner
+        solver = self.solver
+        owner = callee.owner
         if isinstance(owner, v.TypeVariableValue) or impls.is_generated(owner):
             return only(owner) if not self.call.arguments else NOTHING
         if t.get_arguments(owner) or not t.get_path(owner):
@@ -279,7 +288,8 @@ class Call:
 
     def find_expected_types(self, closure: int) -> Values:
         """Find the declared types of the parameter that takes a closure."""
-        solver, expected = self.solver, []
+        solver = self.solver
+        expected = []
         callees = self.list_callees()
         for callee in callees:
             if isinstance(callee, v.FunctionValue):
@@ -292,7 +302,8 @@ class Call:
         return unite(expected)
 
     def _find_library_parameter(self, callee: v.OutsideValue, closure: int, *, is_certain: bool) -> Values:
-        position, signature = self.call.arguments.index(closure), find_signature(callee)
+        position = self.call.arguments.index(closure)
+        signature = find_signature(callee)
         if signature and position < len(signature.parameters):
             declared = _list_signatures(self.solver, signature.parameters[position])
             return self.infer_from_library(callee, signature).apply(declared)
@@ -316,8 +327,10 @@ def _list_signatures(solver: Solver, declared: Values) -> Values:
 
 
 def infer_closure_parameter(solver: Solver, path: str, parameter: ex.ParameterExpr) -> Values:
-    form, position = solver.form(path), parameter.position
-    closure, types = form.scope(parameter.scope).start, []
+    form = solver.form(path)
+    position = parameter.position
+    closure = form.scope(parameter.scope).start
+    types = []
     for consumer in map(form.expression, form.list_consumers(closure)):
         expected = NOTHING
         if isinstance(consumer, ex.CallExpr) and closure in consumer.arguments:

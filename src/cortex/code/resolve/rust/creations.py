@@ -15,7 +15,8 @@ def find_creation_edges(solver: Solver, cls: v.ClassValue) -> Iterator[CodeEdge]
     for path, index in _find_sites(solver, cls):
         use = solver.form(path).expression(index)
         assert isinstance(use, NamedExpression)
-        source, target = solver.unit_id(path, use.scope), solver.unit_id(cls.path, cls.scope)
+        source = solver.unit_id(path, use.scope)
+        target = solver.unit_id(cls.path, cls.scope)
         yield CodeEdge(source, target, use.line, "certain", "instantiate")
 
 

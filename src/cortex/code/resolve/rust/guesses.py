@@ -14,7 +14,9 @@ from cortex.code.resolve.evaluate.solver import Solver
 
 def may_mean(solver: Solver, path: str, index: int, function: v.FunctionValue | v.ClassValue) -> bool:
     """Check whether an unresolved name, member or path may refer to a function."""
-    form, scope, rules = solver.form(path), solver.scope(function), solver.rules(path)
+    form = solver.form(path)
+    scope = solver.scope(function)
+    rules = solver.rules(path)
     use = form.expression(index)
     assert isinstance(rules, RustRules)
     if not isinstance(use, ex.NameExpr | ex.AttributeExpr):
@@ -52,7 +54,8 @@ def _may_qualify(solver: Solver, path: str, use: ex.AttributeExpr, macro: str, f
     """Check whether the unknown qualifier of a path may be the type or trait of an associated function."""
     if all(isinstance(one, v.ModuleValue | v.ScopeValue) for one in solver.evaluate(path, use.owner)):
         return False
-    parent, written = solver.scope(function).parent or 0, solver.form(path).expression(use.owner)
+    parent = solver.scope(function).parent or 0
+    written = solver.form(path).expression(use.owner)
     block = impls.describe_block(solver, function.path, parent)
     if block.kind != "class" or not isinstance(written, ex.NameExpr):
         return True

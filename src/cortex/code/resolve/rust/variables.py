@@ -34,7 +34,8 @@ def refine_variable(solver: Solver, path: str, index: int, bindings: Values, val
 def _list_earlier_uses(solver: Solver, path: str, index: int, bindings: Values) -> Iterator[int]:
     form = solver.form(path)
     start = min((one.expression for one in bindings if isinstance(one, v.BindingValue) and one.path == path), default=0)
-    variable, assignment = form.expression(index), form.expression(start)
+    variable = form.expression(index)
+    assignment = form.expression(start)
     if not isinstance(assignment, ex.AssignExpr) or form.scope(assignment.scope).kind != "function":
         return
     assert isinstance(variable, ex.NameExpr)
@@ -72,12 +73,15 @@ def _read_inserted(solver: Solver, path: str, use: int, limit: int, container: v
 
 def _add_expected_types(solver: Solver, path: str, uses: Iterator[int], limit: int, value: t.UntrackedValue) -> Values:
     """Add the types that earlier uses demand. In `let x = decode(text); save(&x)`, they choose the result's type."""
-    form, contents, is_decided = solver.form(path), value.contents, False
+    form = solver.form(path)
+    contents = value.contents
+    is_decided = False
     for use in uses:
         for consumer in map(form.expression, form.list_consumers(use)):
             if isinstance(consumer, ex.AttributeExpr):
                 # A member can only be read once the type is decided, but its type arguments may still be open.
-                contents, is_decided = contents | _list_passed_contents(solver, path, use, limit), True
+                contents = contents | _list_passed_contents(solver, path, use, limit)
+                is_decided = True
             elif is_decided:
                 continue
             elif isinstance(consumer, ex.CallExpr) and use in consumer.arguments and consumer.kind == "call":
@@ -91,7 +95,9 @@ def _add_expected_types(solver: Solver, path: str, uses: Iterator[int], limit: i
 
 def _list_passed_contents(solver: Solver, path: str, use: int, limit: int) -> Values:
     """List the types that a chain such as `cache.entry(key).or_insert(item)` passes in before `limit`."""
-    form, chain, passed = solver.form(path), [use], NOTHING
+    form = solver.form(path)
+    chain = [use]
+    passed = NOTHING
     for link in chain:
         for index in form.list_consumers(link):
             consumer = form.expression(index)

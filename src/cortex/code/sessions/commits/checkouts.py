@@ -163,7 +163,9 @@ def stage_large_files(
 
 def plan_index(merger: VersionMerger, repository: ScratchRepository, old: str | None, new: str) -> list[PathChange]:
     """Return the changes to git's index that keep the user's staged work on top of the new commits."""
-    index, changes, entangled = read_index(repository.origin), [], []
+    index = read_index(repository.origin)
+    changes = []
+    entangled = []
     for change in repository.list_changes(old, new):
         staged = index[change.path][1] if change.path in index else None
         merged = merger.merge(change.path, change.old, staged, change.new)

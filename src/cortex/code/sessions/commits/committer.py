@@ -59,7 +59,8 @@ class Committer:
     """The commits of one merge job. They are created once, and again only if the files or the branch change."""
 
     def __init__(self, ctx: JobContext, job: MergeSession) -> None:
-        self._ctx, self._job = ctx, job
+        self._ctx = ctx
+        self._job = job
         self._environ = hooks.select_environment(ctx.caller.environ or ENVIRON)
         self._repository: ScratchRepository | None = None
         self._series: Series | None = None
@@ -113,7 +114,8 @@ class Committer:
 
     def draft(self, workspace: Workspace, plan: MergePlan) -> MergePlan:
         """Draft the commits of a plan without conflicts. If hooks have changed their files, add that to the plan."""
-        own, checkout = self._own_plan, plan.target
+        own = self._own_plan
+        checkout = plan.target
         assert own is not None
         assert isinstance(checkout, DiskTree)
         changed = {change.path for change in compare_files(own.trees.base.files, own.offered.files)}
@@ -124,7 +126,8 @@ class Committer:
         self._open_repository(workspace, checkout)
         with self._open_merger(workspace) as merger:
             if self._series is None or self._inputs != inputs:
-                self._series, self._created = None, None
+                self._series = None
+                self._created = None
                 self._series = self._draft_series(workspace, merger, own, checkout)
                 self._inputs = inputs
                 self._created = None if self._series.drafts else hooks.CreatedCommits([])
@@ -140,7 +143,8 @@ class Committer:
         """Run git for each draft. Do not hold the workspace lock."""
         assert self._series is not None
         assert self._own_plan is not None
-        session, series = self._own_plan.session, self._series
+        session = self._own_plan.session
+        series = self._series
         message = self._job.message or session.purpose.strip() or f"Apply the changes of the session {session.name}"
         with _translate_errors():
             self._created = hooks.create_commits(
@@ -149,7 +153,8 @@ class Committer:
 
     def describe(self, workspace: Workspace, report: SessionMerge) -> SessionMerge:
         assert self._series is not None
-        created, notes = self._created, list(self._series.notes)
+        created = self._created
+        notes = list(self._series.notes)
         if created and created.failure:
             return replace(report, ok=False, commit_failure=created.failure, notes=[*report.notes, str(created.advice)])
         report = replace(report, auto_resolved=report.auto_resolved + self._series.auto_resolved)
@@ -183,7 +188,10 @@ class Committer:
     @contextmanager
     def move_branch(self, workspace: Workspace, plan: MergePlan) -> Iterator[None]:
         """Move the branch and the index if the block records the merge."""
-        checkout, repository, tip, name = plan.target, self._get_repository(), self.tip, self._job.branch
+        checkout = plan.target
+        repository = self._get_repository()
+        tip = self.tip
+        name = self._job.branch
         assert isinstance(checkout, DiskTree)
         if tip is None or (tip == checkout.head.commit and not name):
             yield
@@ -217,7 +225,9 @@ class Committer:
 
     def describe_outcome(self, plan: MergePlan, report: SessionMerge) -> SessionMerge:
         assert self._created is not None
-        name, notes, commits = self._job.branch, [], self._created.commits
+        name = self._job.branch
+        notes = []
+        commits = self._created.commits
         if name:
             notes += advise_on_push(self._get_repository().origin, plan, name, str(self.tip))
         elif commits and plan.target.head.branch is None:
@@ -254,7 +264,8 @@ class Committer:
         assert checkout.git is not None
         if self._repository is None or self._repository.origin.root != checkout.root:
             branch_moves.remove_scratch(workspace.folder)
-            folder, origin = workspace.folder / branch_moves.SCRATCH_NAME, Git(checkout.root, checkout.git.folders)
+            folder = workspace.folder / branch_moves.SCRATCH_NAME
+            origin = Git(checkout.root, checkout.git.folders)
             with _translate_errors():
                 self._repository = ScratchRepository(folder, origin, workspace.trees.algorithm, self._environ)
             self._series = None
@@ -323,7 +334,8 @@ def _translate_errors() -> Iterator[None]:
 
 def _read_replaced_branch(git: Git, plan: MergePlan, name: str) -> str | None:
     """Return the commit of the branch `name`, which must be new or the one that Cortex created for the session."""
-    reference, session = f"refs/heads/{name}", plan.session
+    reference = f"refs/heads/{name}"
+    session = plan.session
     is_plain = name.isprintable() and not name.startswith(("-", "refs/")) and name not in {"HEAD", "@"}
     if not is_plain or git.run("check-ref-format", "--normalize", reference).strip() != reference:
         raise Invalid(f"invalid branch name {name!r}")

@@ -50,7 +50,8 @@ def store_sides(
     opaque: Collection[str],
 ) -> StoredSides:
     """Convert the files that the session or the merge changes, and those in `history`, except the `opaque` ones."""
-    base, start = plan.trees.base, commits.start
+    base = plan.trees.base
+    start = commits.start
     own = compare_files(base.files, plan.offered.files)
     paths = {change.path for change in (*history, *own, *plan.changes)}
     temporary_paths = _find_temporary_paths(plan, committed, history)
@@ -69,9 +70,11 @@ def store_sides(
     target |= {path: start.files.get(path) for path in paths if not target[path] and checkout.is_hidden(path)}
     tracked = merger.store(plan.trees.tree, _list_newly_tracked(plan, start), commits, attributes)
     result = merger.store(plan.result, paths & {change.path for change in plan.changes}, commits, attributes)
-    offered, result = merger.store(plan.offered, paths, commits, attributes) | tracked, target | result | tracked
+    offered = merger.store(plan.offered, paths, commits, attributes) | tracked
+    result = target | result | tracked
     if checkout.walker.repositories[""].config.get("core.filemode") == "false":
-        offered, result = _take_committed_modes(offered, commits), _take_committed_modes(result, commits)
+        offered = _take_committed_modes(offered, commits)
+        result = _take_committed_modes(result, commits)
     stored_base = merger.store(base, paths, commits)
     advanced = [path for path in paths if plan.base.files.get(path) != base.files.get(path)]
     return StoredSides(
@@ -132,7 +135,8 @@ def compute_final_files(
     declined = {one.path for one in plan.decisions.applied if one.choice not in {"theirs", "accept"}}
     moved_by_session = {new: old for old, new in sides.session_renames.items() if old in sides.base}
     moved_by_target = {new: old for old, new in sides.target_renames.items() if old in sides.base}
-    final, entangled = dict(sides.result), []
+    final = dict(sides.result)
+    entangled = []
     for path in sorted(final):
         origin = moved_by_session.get(path) or moved_by_target.get(path) or path
         in_target = sides.target_renames.get(origin, origin) if path in moved_by_session else path

@@ -136,7 +136,8 @@ def _fill_checkout(repository: ScratchRepository, start: str | None) -> None:
     """Check out the files, and add the local settings and installed tools that hooks have in the real checkout."""
     if start:
         repository.run("read-tree", "--reset", "-u", start)
-    local, copied = find_local_files(repository.origin), []
+    local = find_local_files(repository.origin)
+    copied = []
     for path in local.environments:
         if environments.loads_code_from(local.source / path, local.source):
             copied.append(path)
@@ -148,7 +149,8 @@ def _fill_checkout(repository: ScratchRepository, start: str | None) -> None:
 def _run_commit(
     ctx: JobContext, repository: ScratchRepository, draft: DraftCommit, message: str, launchers: Path
 ) -> str | None:
-    file, environ = repository.folder / "message", dict(repository.environ)
+    file = repository.folder / "message"
+    environ = dict(repository.environ)
     file.write_bytes(os.fsencode(message))
     if draft.source:
         name, email, date = draft.source.author

@@ -11,8 +11,11 @@ from cortex.code.trees.remotes import read_remotes
 
 def advise_on_push(git: Git, plan: MergePlan, name: str, tip: str) -> list[str]:
     """Return notes with the command that pushes the branch `name`, and on commits that the user may not expect."""
-    target, remotes = plan.target.head, read_remotes(git)
-    remote, notes, options = _choose_remote(git, target.branch), [], ["-u"]
+    target = plan.target.head
+    remotes = read_remotes(git)
+    remote = _choose_remote(git, target.branch)
+    notes = []
+    options = ["-u"]
     if remote is None:
         return [f"The repository has no remote. To push it: git push -u REMOTE {shlex.quote(name)}"]
     upstream = remotes.find_upstream(target.branch)
@@ -29,6 +32,7 @@ def advise_on_push(git: Git, plan: MergePlan, name: str, tip: str) -> list[str]:
 
 
 def _choose_remote(git: Git, branch: str | None) -> str | None:
-    config, remotes = git.read_config(), git.run("remote").split()
+    config = git.read_config()
+    remotes = git.run("remote").split()
     wanted = (config.get("remote.pushdefault"), config.get(f"branch.{branch}.remote"), "origin", *remotes)
     return next((remote for remote in wanted if remote in remotes), None)

@@ -47,8 +47,11 @@ class ScratchRepository:
     """A repository in `folder`, used instead of `origin`'s worktree. Methods raise Unavailable and OSError."""
 
     def __init__(self, folder: Path, origin: Git, algorithm: str, environ: Mapping[str, str]) -> None:
-        self.origin, self.algorithm, self.environ = origin, algorithm, dict(environ)
-        self.folder, self.root = folder, folder / "checkout" / origin.root.name
+        self.origin = origin
+        self.algorithm = algorithm
+        self.environ = dict(environ)
+        self.folder = folder
+        self.root = folder / "checkout" / origin.root.name
         self.git = Git(self.root, GitFolders(self.root / ".git", self.root / ".git"))
         self._require_git()
         for name in ("objects/info", "refs/heads", "info"):
@@ -61,7 +64,8 @@ class ScratchRepository:
 
     def reset(self, branch: str | None, start: str | None) -> None:
         """Put HEAD on a branch at the commit `start`. Its attributes then decide how files are converted."""
-        own, self._start = self.git.folders.common, start
+        own = self.git.folders.common
+        self._start = start
         references = self.origin.run("for-each-ref", "--format=%(objectname) %(refname)").splitlines()
         lines = [line for line in references if line.partition(" ")[2] != f"refs/heads/{branch}"]
         lines += [f"{start} refs/heads/{branch}"] if start and branch else []
@@ -147,7 +151,8 @@ class ScratchRepository:
             raise Unavailable(f"cannot commit: this needs git {needed} or later", "upgrade git")
 
     def _copy_settings(self) -> None:
-        own, (private, common) = self.git.folders.common, self.origin.folders
+        own = self.git.folders.common
+        private, common = self.origin.folders
         (own / "HEAD").write_text("ref: refs/heads/main\n", encoding="utf-8")
         (own / "objects/info/alternates").write_bytes(os.fsencode((common / "objects").as_posix()) + b"\n")
         (own / "config").write_bytes(os.fsencode(self._format_config()))

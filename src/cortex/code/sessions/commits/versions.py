@@ -33,7 +33,8 @@ class VersionMerger:
         self, tree: Tree, paths: Collection[str], commits: Iterable[Tree], attributes: Entries | None = None
     ) -> dict[str, FileEntry | None]:
         """Return the entries that git would store for a tree's files. One that is in `commits` is already stored."""
-        entries, listings = {path: tree.files.get(path) for path in paths}, [commit.files for commit in commits]
+        entries = {path: tree.files.get(path) for path in paths}
+        listings = [commit.files for commit in commits]
         unknown = [
             path
             for path, entry in entries.items()

@@ -77,7 +77,8 @@ def _build_branches(visit: WorkspaceVisit, units: Sequence[RelatedUnit]) -> list
 
 
 def _describe_unit(visit: WorkspaceVisit, unit: UnitLocation, style: str) -> PictureNode:
-    file, link = posixpath.basename(unit.path), visit.link("unit", name=unit.address)
+    file = posixpath.basename(unit.path)
+    link = visit.link("unit", name=unit.address)
     if not unit.qualified_name:
         return PictureNode(file, "top level", link, style)
     return PictureNode(unit.name, unit.qualified_name.removesuffix(unit.name).rstrip(".") or file, link, style)

@@ -15,7 +15,8 @@ _NEIGHBOURS_MAX = 8
 _ROWS_MAX = 12
 _TEXT_MARGINS = 20
 # The character widths of the monospaced fonts for a box's two lines, as set in the style sheet.
-_LABEL_CHAR_WIDTH, _DETAIL_CHAR_WIDTH = 7.3, 6.4
+_LABEL_CHAR_WIDTH = 7.3
+_DETAIL_CHAR_WIDTH = 6.4
 
 
 @dataclass(frozen=True)
@@ -55,7 +56,8 @@ class GraphPicture:
 
 def lay_out_picture(centre: PictureNode, left: Sequence[PictureNode], right: Sequence[PictureNode]) -> GraphPicture:
     """Lay out the graph. Nodes that do not fit are replaced by an "N more" box that links to their parent."""
-    left, right = _trim_side(left, centre), _trim_side(right, centre)
+    left = _trim_side(left, centre)
+    right = _trim_side(right, centre)
     columns = _count_columns(left) + 1 + _count_columns(right)
     step = min(_BOX_WIDTH_MAX + _COLUMN_GAP, (_WIDTH + _COLUMN_GAP) // columns)
     picture = GraphPicture(max(_count_rows(left), _count_rows(right)) * _ROW_HEIGHT, step - _COLUMN_GAP)
@@ -109,7 +111,8 @@ def _place_box(picture: GraphPicture, node: PictureNode, x: float, y: float) -> 
 
 
 def _draw_arrow(picture: GraphPicture, source: PictureBox, target: PictureBox) -> str:
-    start_x, bend_x = source.x + picture.box_width, target.x - _COLUMN_GAP * 0.6
+    start_x = source.x + picture.box_width
+    bend_x = target.x - _COLUMN_GAP * 0.6
     start_y, end_y = (box.y + picture.box_height / 2 for box in (source, target))
     curve = f"C{bend_x:g} {start_y:g} {bend_x:g} {end_y:g} {target.x - _COLUMN_GAP * 0.2:g} {end_y:g}"
     return f"M{start_x:g} {start_y:g}{curve}H{target.x:g}"

@@ -21,7 +21,8 @@ _FILES_SHOWN = 100
 
 
 async def show_sessions(visit: WorkspaceVisit) -> Response:
-    offset, with_ended = visit.read_number("offset") or 0, visit.read_text("state") == "all"
+    offset = visit.read_number("offset") or 0
+    with_ended = visit.read_text("state") == "all"
     listing = await visit.run_job(
         jobs.ListSessions(state="all" if with_ended else "open", offset=offset, limit=_SESSIONS_PER_PAGE)
     )
@@ -78,11 +79,13 @@ async def merge_session(visit: WorkspaceVisit) -> Response:
 
 
 async def resolve_conflict(visit: WorkspaceVisit) -> Response:
-    form, name = visit.request.form, visit.read_text("session")
+    form = visit.request.form
+    name = visit.read_text("session")
     take = cast("ResolutionChoice", form.get("take", ""))  # validated by the operation
     # Browsers send CRLF. The merge converts the text to the file's own line endings.
     text = form.get("text", "").replace("\r\n", "\n") if take == "text" else None
-    conflict, strategy = visit.read_text("conflict"), _read_strategy(visit)
+    conflict = visit.read_text("conflict")
+    strategy = _read_strategy(visit)
     try:
         await visit.run_job(
             jobs.ResolveConflict(session=name, strategy=strategy, conflict=conflict, take=take, text=text, commit=False)

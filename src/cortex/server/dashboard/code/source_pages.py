@@ -18,7 +18,8 @@ _OUTLINE_TOKENS = 30_000
 
 
 async def show_search(visit: WorkspaceVisit) -> Response:
-    request, modes = visit.request, get_args(SearchMode)
+    request = visit.request
+    modes = get_args(SearchMode)
     hits = fault = None
     if query := request.get_query_value("q"):
         search = SearchCode(
@@ -36,7 +37,8 @@ async def show_search(visit: WorkspaceVisit) -> Response:
 
 
 async def show_folder(visit: WorkspaceVisit) -> Response:
-    path, offset = visit.read_text("path"), visit.read_number("offset") or 0
+    path = visit.read_text("path")
+    offset = visit.read_number("offset") or 0
     listing = await visit.run_job(ListFiles(path=path or "/", offset=offset, limit=_ITEMS_PER_PAGE))
     return visit.render("folder", path=path, listing=listing, next_offset=offset + _ITEMS_PER_PAGE)
 

@@ -16,7 +16,8 @@ async def show_recent_versions(visit: WorkspaceVisit) -> Response:
 
 async def show_file_history(visit: WorkspaceVisit) -> Response:
     """Show a file's versions and the chosen version's diff. The oldest version is compared with the current one."""
-    path, number = visit.read_text("path"), visit.read_number("version")
+    path = visit.read_text("path")
+    number = visit.read_number("version")
     history = await visit.run_job(ShowFileHistory(path=path, limit=_VERSIONS_SHOWN))
     versions = [version for version in history.versions if version.path == path]
     chosen = next((version for version in versions if number in (None, version.version)), None)

@@ -72,7 +72,8 @@ def read_branch(condition: str, first_condition: str) -> ListEntry | None:
 
 def read_dispatch(statement: MergeNode, block: MergeNode) -> ListEntry | None:
     """Read one of a series of statements such as `if command == "a": return a()`."""
-    first, body = block.find_child(statement.kind) or statement, statement.find_field("consequence")
+    first = block.find_child(statement.kind) or statement
+    body = statement.find_field("consequence")
     if body is None or statement.find_field("alternative") or not _ends_with_jump(body):
         return None
     entry = read_branch(*(each.read_field("condition").decode(errors="replace") for each in (statement, first)))

@@ -23,7 +23,8 @@ _ASSERTIONS = [
 
 def list_expectations(test: str) -> frozenset[Expectation]:
     """Return each literal that a test compares a value with. The test's title is not part of the situation."""
-    expectations, earlier_code = set(), 0
+    expectations = set()
+    earlier_code = 0
     for line in map(str.strip, _TITLE.sub("", test, count=1).splitlines()):
         if assertion := next(filter(None, (pattern.fullmatch(line) for pattern in _ASSERTIONS)), None):
             situation = hash((earlier_code, assertion["subject"]))

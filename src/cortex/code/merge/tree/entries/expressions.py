@@ -39,7 +39,8 @@ def parse_call(text: str) -> ParsedCall | None:
         arguments, rest = split_bracket(after)
     elif re.match(r"""[\w"':]""", after):
         line = re.split(r"\s+do\b|(?<!,)\n", after, maxsplit=1)[0]
-        arguments, rest = split_bracket(f"({line}\n)")[0], after[len(line) :]
+        arguments = split_bracket(f"({line}\n)")[0]
+        rest = after[len(line) :]
     else:
         return None
     receiver = re.sub(r"\s+", "", match["receiver"]).rstrip("?.:->")
@@ -49,7 +50,8 @@ def parse_call(text: str) -> ParsedCall | None:
 def split_bracket(text: str) -> tuple[list[str], str]:
     """Split the bracket at the start of `text` at its commas. Return the parts and the text after the bracket."""
     parts: list[list[str]] = [[]]
-    depth, end = 0, len(text)
+    depth = 0
+    end = len(text)
     for match in _TOKEN.finditer(text):
         token = match[0]
         depth += (token in {"(", "[", "{"}) - (token in {")", "]", "}"})

@@ -55,7 +55,8 @@ def read_item(text: str, names: list[str], language: str) -> ListEntry | None:
     if names[:1] == ["_fields_"]:  # The memory layout of a ctypes structure.
         return None
     names = [re.sub(r"(?<=[a-z])(?=[A-Z])|\W+", "_", name).lower().strip("_") for name in names] or [""]
-    name, is_yaml = names[0], language == "yaml"
+    name = names[0]
+    is_yaml = language == "yaml"
     if is_yaml and _STEPS.fullmatch(name):
         return read_step(text)
     if is_yaml:
@@ -69,7 +70,8 @@ def read_item(text: str, names: list[str], language: str) -> ListEntry | None:
 
 
 def _read_by_list_name(text: str, fields: list[str], names: list[str], language: str) -> ListEntry | None:
-    name, value = names[0], read_string(text) or text
+    name = names[0]
+    value = read_string(text) or text
     if _TEST_TABLE.fullmatch(name) or (language == "yaml" and "matrix" in names):
         return _read_test_row(text, fields)
     if _PACKAGES.fullmatch(name) or "extras_require" in names:

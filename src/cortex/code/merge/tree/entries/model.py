@@ -79,7 +79,8 @@ def combine_entries(name: str, entries: Sequence[ListEntry]) -> ListEntry:
 
 def are_independent(ours: Sequence[ListEntry | None], theirs: Sequence[ListEntry | None]) -> bool:
     """Check whether two sides' entries have the same effect in either order. None stands for unknown code."""
-    first, second = _drop_private_effects(ours), _drop_private_effects(theirs)
+    first = _drop_private_effects(ours)
+    second = _drop_private_effects(theirs)
     return first is not None and second is not None and not any(_clash(*pair) for pair in product(first, second))
 
 

@@ -46,7 +46,8 @@ def read_entry(node: MergeNode, start: int | None = None) -> ListEntry | None:
 
     `start` is where the entry begins if it consists of several tokens of a macro, the last of which is `node`.
     """
-    parent, text = node.parent, node.source[node.start if start is None else start : node.end].decode(errors="replace")
+    parent = node.parent
+    text = node.source[node.start if start is None else start : node.end].decode(errors="replace")
     if parent is None or _has_order_warning(node, parent):
         return None
     if node.is_comment:
@@ -62,7 +63,8 @@ def read_entry(node: MergeNode, start: int | None = None) -> ListEntry | None:
 def _has_order_warning(node: MergeNode, parent: MergeNode) -> bool:
     """Check the comments above and beside a node, and those at the start of its list."""
     for offset in {node.start, parent.start} - {0}:
-        line_start, line_end = node.source.rfind(b"\n", 0, offset) + 1, node.source.find(b"\n", offset)
+        line_start = node.source.rfind(b"\n", 0, offset) + 1
+        line_end = node.source.find(b"\n", offset)
         above = node.source[max(0, line_start - _COMMENT_BYTES_MAX) : line_start].splitlines()
         lines = [*takewhile(_COMMENT.match, reversed(above)), node.source[line_start:line_end]]
         if any(warns_of_order(each.decode(errors="replace")) for line in lines for each in _COMMENT.findall(line)):
@@ -136,7 +138,8 @@ def _read_title(text: bytes, language: str) -> bytes | None:
 
 def read_declaration(node: MergeNode) -> ListEntry:
     """Return the entry for a declaration that is known to be free to move."""
-    text, name = node.text.decode(errors="replace"), (read_name(node) or b"").decode(errors="replace")
+    text = node.text.decode(errors="replace")
+    name = (read_name(node) or b"").decode(errors="replace")
     if unwrap_declaration(node) is node and (entry := read_entry(node)) and not entry.needs_own_receiver:
         return entry
     value = text.partition("=")[2] if re.match(r"[^({\n]*=", text) else ""
@@ -152,7 +155,8 @@ def _read_constant(text: str, node: MergeNode, parent: MergeNode) -> ListEntry |
         return None
     if constant is None or not constant[3]:  # A macro without a value configures the headers below it.
         return None
-    name, value = constant[1] or constant[2], re.split(r"\s*/[/*]", constant[3])[0]
+    name = constant[1] or constant[2]
+    value = re.split(r"\s*/[/*]", constant[3])[0]
     entry = read_value(f"constant {name}", value, node.language)
     return ListEntry(
         entry.name, frozenset({f"value {normalize(value)}"}), frozenset({(name,)}), entry.reads | entry.writes

@@ -48,7 +48,8 @@ class EntryAligner(Generic[T]):
 
     def _has_rivals(self) -> bool:
         """Check whether the sides added competing entries in different stretches."""
-        ours, theirs = list[tuple[DiffChunk, list[T]]](), list[tuple[DiffChunk, list[T]]]()
+        ours = list[tuple[DiffChunk, list[T]]]()
+        theirs = list[tuple[DiffChunk, list[T]]]()
         for chunk in self._chunks:
             if chunk.kind not in {"unchanged", "both"}:
                 base, *sides = chunk.cut(self._lists)
@@ -103,7 +104,9 @@ class EntryAligner(Generic[T]):
         return not any((run[0] and run[0].continues_above) or (run[-1] and run[-1].continues_below) for run in entries)
 
     def _are_changes_independent(self, rows: list[Row[T]], deletions: list[Row[T]]) -> bool:
-        ours, theirs, shared = list[ListEntry | None](), list[ListEntry | None](), list[ListEntry | None]()
+        ours = list[ListEntry | None]()
+        theirs = list[ListEntry | None]()
+        shared = list[ListEntry | None]()
         for row in deletions:
             survivor = row.ours or row.theirs
             if row.base is None or survivor is None or self._read_content(survivor) != self._read_content(row.base):

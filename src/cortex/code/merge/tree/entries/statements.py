@@ -99,7 +99,8 @@ def _read_assignment(target: str, value: str, language: str) -> ListEntry | None
     is_unsafe = _UNSAFE_VALUE.search(re.sub(STRING, '""', value)) and not is_function(value)
     if is_unsafe or _PROCESS_STATE.match(target) or not all(map(is_path, targets)):
         return None
-    call, name = parse_call(value), "variable " + normalize(target)
+    call = parse_call(value)
+    name = "variable " + normalize(target)
     registration = read_registration(call, language) if call and call.receiver else None
     if registration and not registration.name.startswith("key "):
         entry = registration._replace(name=name, claims=registration.claims | {registration.name}, creates=target)

@@ -19,7 +19,8 @@ class Substitution:
     """The types that are known for the type parameters of one member or call. `own` is the type of `Self`."""
 
     def __init__(self, solver: Solver, own: Values = NOTHING) -> None:
-        self.solver, self.own = solver, own
+        self.solver = solver
+        self.own = own
         self.types: dict[tuple[str, int, int], Values] = {}
         self.find_default: Callable[[v.TypeVariableValue], Values] = lambda _: UNKNOWN
 
@@ -222,7 +223,8 @@ def find_elements(solver: Solver, values: Values) -> Values:
 
 
 def _find_elements(solver: Solver, value: v.AbstractValue) -> Values:
-    family, arguments = t.get_family(value), t.get_arguments(value)
+    family = t.get_family(value)
+    arguments = t.get_arguments(value)
     if family in _SEQUENCES:
         return arguments[0]
     if family == "Map":

@@ -63,7 +63,8 @@ def _describe_block(solver: Solver, path: str, scope_index: int) -> tuple[Block,
     scope = solver.form(path).scope(scope_index)
     if scope.kind == "class":
         return (Block("trait", NOTHING, scope.name, v.ClassValue(path, scope_index)),)
-    target, bases = solver.evaluate(path, scope.extends), solver.evaluate_all(path, scope.bases)
+    target = solver.evaluate(path, scope.extends)
+    bases = solver.evaluate_all(path, scope.bases)
     trait = min((one.type for one in bases if isinstance(one, v.InstanceValue)), default=None)
     written = [find_last_name(solver.form(path).expression, one) or "?" for one in scope.bases]
     name = solver.scope(trait).name if trait else max(map(t.get_name, bases), default="") or "".join(written)
@@ -164,7 +165,8 @@ def is_in_scope(solver: Solver, block: Block, path: str) -> bool:
     rules = solver.rules(path)
     if isinstance(rules, RustRules) and not rules.can_name(path, block.trait.path, ()):
         return False
-    form, names = solver.form(path), list_aliases(solver, path, block.trait_name)
+    form = solver.form(path)
+    names = list_aliases(solver, path, block.trait_name)
     return any(form.list_by_key(name) for name in names if name != "_") or any(
         find_module_member(solver, module, name)
         if isinstance(module, v.ModuleValue | v.ScopeValue)

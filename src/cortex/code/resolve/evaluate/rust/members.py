@@ -158,10 +158,8 @@ def _may_accept(solver: Solver, path: str, call: ex.CallExpr, candidate: v.Abstr
     block = impls.describe_block(solver, binding.path, scope.parent or 0)
     if block.trait is not None:
         return True
-    declared, passed = (
-        solver.evaluate(binding.path, scope.parameters[-1].declared),
-        solver.evaluate(path, call.arguments[-1]),
-    )
+    declared = solver.evaluate(binding.path, scope.parameters[-1].declared)
+    passed = solver.evaluate(path, call.arguments[-1])
     if call.kind == "operator" and block.kind != "class":
         # The standard library implements the operator too, so only an operand of the tree's type selects this one.
         return any(isinstance(one, v.InstanceValue) for one in passed) and t.may_be_same(declared, passed)
@@ -211,7 +209,9 @@ class _Lookup:
     """The lookup of one name from one file."""
 
     def __init__(self, solver: Solver, path: str, name: str) -> None:
-        self.solver, self.path, self.name = solver, path, name
+        self.solver = solver
+        self.path = path
+        self.name = name
 
     def find_field(self, owner: v.AbstractValue, depth: int) -> Values:
         if owner in v.UNKNOWNS or depth > TYPE_DEPTH_MAX:
@@ -301,7 +301,8 @@ class _Lookup:
 
     def _find_in_bounds(self, owner: v.AbstractValue, bounds: Values, depth: int, *, is_method: bool = True) -> Values:
         """Find a function of a type that is only known by its traits. Each implementation may be the one that runs."""
-        solver, functions = self.solver, self._list_functions(methods_only=is_method)
+        solver = self.solver
+        functions = self._list_functions(methods_only=is_method)
         traits = [one for one in bounds if isinstance(one, v.InstanceValue)]
         declared = frozenset(
             v.BindingValue(*site, one if is_method else one.type)
@@ -329,7 +330,8 @@ class _Lookup:
 
     def _find_added(self, owner: v.AbstractValue, *, is_method: bool = True) -> Values:
         """Find the functions that a type gets from blanket implementations, macros, and traits of the tree."""
-        solver, receiver = self.solver, owner if is_method else None
+        solver = self.solver
+        receiver = owner if is_method else None
         functions = [
             one
             for one in self._list_functions(methods_only=is_method)
@@ -366,7 +368,8 @@ class _Lookup:
         return added | self._name_outside(owner, is_method=is_method)
 
     def _find_in_blocks(self, owner: v.AbstractValue, *, is_method: bool) -> Values:
-        solver, receiver = self.solver, owner if is_method else None
+        solver = self.solver
+        receiver = owner if is_method else None
         if not is_method and t.get_name(owner) in library.POINTERS:
             own = [
                 one for one in self._list_functions(methods_only=False) if one.block.written_name == t.get_name(owner)
@@ -396,7 +399,8 @@ class _Lookup:
         )
 
     def find_in_path(self, owner: v.AbstractValue, index: int, access: ex.AttributeExpr) -> Values:
-        solver, is_type = self.solver, self.name[:1].isupper()
+        solver = self.solver
+        is_type = self.name[:1].isupper()
         if isinstance(owner, v.ModuleValue | v.ScopeValue) or owner in v.UNKNOWNS:
             return find_members(solver, only(owner), self.name, self.path)
         if own := self._find_own_type(access):
@@ -430,7 +434,8 @@ class _Lookup:
 
     def _find_expected(self, callee: int) -> Values:
         """Find the type that a call must return, if its result is returned or passed to a function of the tree."""
-        solver, form = self.solver, self.solver.form(self.path)
+        solver = self.solver
+        form = self.solver.form(self.path)
         for index in form.list_consumers(callee):
             for consumer in map(form.expression, form.list_consumers(index)):
                 expected = NOTHING

@@ -92,7 +92,8 @@ def find_stored_functions(solver: Solver, path: str, binding: int) -> Values:
     field = solver.form(path).expression(binding)
     if not isinstance(field, ex.AssignExpr) or len(solver.files_mentioning(field.name, path)) > FOLLOWED_FILES_MAX:
         return NOTHING
-    owners, stored = set(find_owners(solver, path, field.scope)), []
+    owners = set(find_owners(solver, path, field.scope))
+    stored = []
     for file, index in solver.find_sites(field.name, path):
         store = solver.form(file).expression(index)
         if isinstance(store, ex.StoreExpr) and any(

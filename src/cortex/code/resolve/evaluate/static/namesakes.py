@@ -37,7 +37,8 @@ def select_by_use(
 
 def find_declared_function(solver: Solver, prototype: v.FunctionValue) -> v.FunctionValue:
     """Find the definition for a prototype, or return the prototype if the tree has none."""
-    path, scope = prototype.path, solver.scope(prototype)
+    path = prototype.path
+    scope = solver.scope(prototype)
     namespace = solver.form(path).scope(scope.parent or 0).namespace
     owners = find_owners(solver, path, scope.parent or 0) if namespace is None else [v.NamespaceValue(namespace)]
     form = solver.form(path)
