@@ -166,6 +166,8 @@ class Expected:
             if statement.is_current and not before.is_adopted:
                 statement.change(status="dropped")
             return
+        if before.status == "forgotten":
+            self._release_file_owners(statement)
         # An edit changes only the last sentence. The first stays as the user left it: corrected, or withdrawn.
         is_withdrawn = before.status in {"retracted", "replaced"}
         if is_withdrawn:
@@ -175,6 +177,13 @@ class Expected:
         statement.state = replace(before.rewrite(markers), is_adopted=markers[0] not in statement.in_file)
         if is_withdrawn:  # nothing is promised about the pin of a withdrawn fact
             statement.alternatives.append(replace(statement.state, is_pinned=not before.is_pinned))
+
+    def _release_file_owners(self, heir: Statement) -> None:
+        """Once a replacement is forgotten, an edit of its team file revises the fact that had the file before."""
+        for owner in self.statements:
+            if owner.file_heir is heir:
+                owner.change(ids=())
+                self._release_file_owners(owner)
 
     def roll_back(self, statement: Statement, saved: State) -> None:
         """Return a statement to its state in a backup. What the user removed since then stays removed."""
