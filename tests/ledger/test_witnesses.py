@@ -8,7 +8,7 @@ import sys
 import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
@@ -334,7 +334,8 @@ def answering(answer: Answering) -> Iterator[WitnessTarget]:
             self.send_response(status)
             self.send_header("Location", "http://127.0.0.1:1/elsewhere")
             self.end_headers()
-            self.wfile.write(body)
+            with suppress(ConnectionError):  # the client refuses a response that is too large
+                self.wfile.write(body)
 
         def log_message(self, *_: object) -> None:
             pass

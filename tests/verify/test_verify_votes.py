@@ -1081,10 +1081,10 @@ def test_standalone_script_checks_a_votes_log_with_workers(tmp_path: Path, pytho
     alone = tmp_path / "alone"
     alone.mkdir()
     # Other processes are worth it for far more signatures than are needed to see that they start.
-    bound = "MANY, ENOUGH = 8_192, 2_048"
+    bound = "ENOUGH = 2_048"
     text = Path(verify.__file__).read_text(encoding="utf-8")
     assert bound in text
-    (alone / "verify.py").write_text(text.replace(bound, "MANY, ENOUGH = 8_192, 100"), encoding="utf-8")
+    (alone / "verify.py").write_text(text.replace(bound, "ENOUGH = 100"), encoding="utf-8")
     log = long_log(200)
     log.seal().directory(tmp_path / "bundle")
     receipts(tmp_path / "kept", log.receipt(9, proof=log.proof(9)))
