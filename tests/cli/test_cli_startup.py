@@ -13,6 +13,8 @@ from cortex.cli.command_tree import list_command_specs
 from cortex.cli.main import main
 from cortex.dispatch.catalog import OPERATIONS, load_module_operations
 from cortex.memory.review import waiting
+from cortex.ops.facts import browse
+from cortex.ops.transfer import download
 from repositories import CodeHome, Repository
 
 ROOT = Path(__file__).parents[2]
@@ -106,8 +108,12 @@ def test_the_command_table_and_the_help_are_current() -> None:
 
 def test_modules_hold_only_operations_of_the_catalog() -> None:
     modules = [name for name in sys.modules if name.startswith(("cortex.ops.", "cortex.ingest."))]
+    # The dashboard's listings are copies of `fact.list`, with its permissions, that no other interface offers.
+    listings = (browse.browse_facts, browse.count_by_day, browse.count_by_project, download.download_facts)
 
-    assert {id(each) for each in OPERATIONS} == {id(each) for name in modules for each in load_module_operations(name)}
+    found = {id(each) for name in modules for each in load_module_operations(name)}
+
+    assert {id(each) for each in (*OPERATIONS, *listings)} == found
 
 
 def test_response_format_does_not_depend_on_the_loaded_operation() -> None:

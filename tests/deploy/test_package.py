@@ -87,7 +87,9 @@ def read_client_command(home: Path) -> list[str]:
 
 def test_the_wheel_has_every_file_of_the_package_and_no_other() -> None:
     sources = copy_sources() / "src"
-    expected = {path.relative_to(sources).as_posix() for path in (sources / "cortex").rglob("*") if path.is_file()}
+    files = [path for path in (sources / "cortex").rglob("*") if path.is_file()]
+    # setup.py imports a few modules, which leaves their bytecode among the sources.
+    expected = {path.relative_to(sources).as_posix() for path in files if path.suffix != ".pyc"}
 
     with zipfile.ZipFile(build_package()["wheel"]) as wheel:
         assert expected == {name for name in wheel.namelist() if ".dist-info/" not in name}

@@ -538,6 +538,7 @@ from cortex.retrieval.embed.stub import WordEmbedder
 from embedders import contents, search_semantic
 from memory_harness import Clock, Memory
 from cortex.db import migrate
+from cortex.ops.verification import schedule  # the other user may be unable to read Python's own modules
 from cortex.retrieval.index import vector_index
 
 known = migrate.load_migrations()  # read while this may be read
