@@ -12,8 +12,9 @@ from tests.cli.argv import drive, run
 from tests.cli.conftest import Process
 
 from cortex.base import letter_case
-from cortex.errors import Conflict, Forbidden
+from cortex.errors import Conflict, Forbidden, Invalid
 from cortex.memory.project_access import ProjectAccess
+from cortex.memory.spellings import TAG_ROWS_MAX
 from cortex.ops.permissions import Permissions
 from cortex.requests import (
     CreateKey,
@@ -21,6 +22,7 @@ from cortex.requests import (
     ImportFiles,
     ListFacts,
     NewFact,
+    RecordEpisode,
     RenameProject,
     ReviseFact,
     SearchFacts,
@@ -120,6 +122,15 @@ def test_a_revision_can_change_the_case_of_its_own_tag(memory: Memory) -> None:
 
     assert ["OPS", "Billing"] == memory.call(ReviseFact(id=fact.id, tags=["OPS", "billing"])).tags
     assert ["a1", "b1"] == list_texts(memory, tags=["ops"])
+
+
+@pytest.mark.parametrize("facts", [1, TAG_ROWS_MAX + 1])
+def test_tag_with_a_null_character_is_refused_in_a_project_of_any_size(memory: Memory, facts: int) -> None:
+    for number in range(facts):
+        memory.store(f"a{number}", tags=["Ops"])
+
+    with pytest.raises(Invalid, match="tag"):
+        memory.call(RecordEpisode(task="Ship the order", tags=["ops\0team"]))
 
 
 def test_reserved_names_are_not_respelled(memory: Memory) -> None:

@@ -62,6 +62,8 @@ def list_types(tx: Tx, project_id: int, kind: str) -> list[str]:
 
 
 def list_tags(tx: Tx, project_id: int, tag: str) -> list[str]:
+    if "\0" in tag:  # SQLite would end the full-text query and the pattern there
+        return []
     source = "SELECT id FROM revision WHERE project_id = :project_id"
     if not small_projects.has_few_rows(tx, (project_id,), TAG_ROWS_MAX):
         source = f"SELECT rowid AS id FROM {full_text.FACTS.table}(:match)"
