@@ -8,13 +8,8 @@ import pytest
 from tests.sampling import mark_cases
 
 ROOT = Path(__file__).parents[2]
-# These concern files and their names most. `make soak` runs all.
-QUICK = (
-    "flush/test_flush.py",
-    "sessions/test_session_folders.py",
-    "versions/test_kept_versions.py",
-    "versions/test_virtual_files.py",
-)
+# A flush depends most on the names of files. `make soak` runs all.
+QUICK = ("flush/test_flush.py",)
 FILES = sorted(file.relative_to(ROOT / "tests/code").as_posix() for file in ROOT.glob("tests/code/**/test_*.py"))
 
 
