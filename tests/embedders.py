@@ -72,12 +72,12 @@ def forget(memory: Memory, fact_id: str) -> None:
     """
     receipt = memory.call(ForgetFact(id=fact_id))
     if receipt.residue:
-        assert "erased" == receipt.state
-        assert [] == [
+        assert receipt.state == "erased"
+        assert [
             check.found for check in memory.call(Diagnose()).checks if check.name == "forgetting" and not check.ok
-        ]
+        ] == []
     else:
-        assert "scrubbed" == receipt.state
+        assert receipt.state == "scrubbed"
 
 
 def contents(result: SearchResult) -> list[str]:

@@ -68,7 +68,7 @@ def test_lines_count_however_a_process_ends(ending: str, expected_code: int) -> 
 
     assert "TOTAL 12 0 100%" in report
     assert expected_code == code
-    assert [] == list(Path(".venv").rglob("*.pth"))
+    assert list(Path(".venv").rglob("*.pth")) == []
 
 
 def test_module_that_is_never_imported_counts_as_missed() -> None:
@@ -77,7 +77,7 @@ def test_module_that_is_never_imported_counts_as_missed() -> None:
     code, report = measure(EVERY_LINE)
 
     assert "TOTAL 14 2 86%" in report
-    assert 1 == code
+    assert code == 1
 
 
 def test_only_append_adds_to_the_last_run() -> None:

@@ -15,7 +15,7 @@ def test_lock_names_no_index() -> None:
     pins = (ROOT / "constraints.txt").read_text().splitlines()[2:]
 
     assert pins
-    assert [] == [pin for pin in pins if not re.fullmatch(r"[\w.-]+==[\w.]+( ; [^/]+)?", pin)]
+    assert [pin for pin in pins if not re.fullmatch(r"[\w.-]+==[\w.]+( ; [^/]+)?", pin)] == []
 
 
 @pytest.mark.parametrize(

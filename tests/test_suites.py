@@ -42,7 +42,7 @@ def run_sample(folder, *options, ci="", sample=SAMPLE):
 def test_last_line_names_the_tests_left_out(tmp_path):
     done = run_sample(tmp_path, "-n", "2", "-m", "not soak and not system")
 
-    assert 0 == done.returncode
+    assert done.returncode == 0
     assert done.stdout.splitlines()[-1] == (
         "Tests left out: 2 that need containers, no-such-program (make test-system); 1 long (make soak)."
     )
@@ -62,7 +62,7 @@ def test_missing_program_fails_only_under_ci(tmp_path, ci, code, summary):
 def test_missing_package_fails_under_ci(tmp_path, prefix):
     done = run_sample(tmp_path, ci="true", sample=f"import pytest\n{prefix}pytest.importorskip('no_such_package')")
 
-    assert 0 != done.returncode
+    assert done.returncode != 0
     assert "must not be skipped under CI" in done.stdout
 
 
@@ -82,7 +82,7 @@ def test_ignored_file_is_reported_and_runs_with_the_slow_tests(tmp_path):
 def test_every_listed_file_exists():
     patterns = suites.SLOW_FILES + suites.LARGE_PACKAGE_FILES + suites.MAIN_JOB_FILES
 
-    assert [] == [pattern for pattern in patterns if not any((ROOT / "tests").glob(pattern))]
+    assert [pattern for pattern in patterns if not any((ROOT / "tests").glob(pattern))] == []
 
 
 def test_temporary_folders_are_deleted_at_once_and_never_reused(tmp_path):
@@ -105,7 +105,7 @@ def test_make_test_installs_nothing_outside_the_environment():
     plan = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=True).stdout
 
     assert "model pull english" in plan
-    assert ["test"] == re.findall(r"--group (\S+)", plan)
-    assert [] == [
+    assert re.findall(r"--group (\S+)", plan) == ["test"]
+    assert [
         word for word in ("apt-get", "npm", "micromamba", "unpack", "reranker", "multilingual") if word in plan
-    ]
+    ] == []

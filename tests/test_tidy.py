@@ -63,34 +63,34 @@ def public_definitions(node: ast.Module | ast.ClassDef) -> Iterator[Function | a
 def test_modules_are_short_and_have_descriptive_names() -> None:
     lines = {path: (ROOT / path).read_text().count("\n") for path in modules()}
 
-    assert [] == [f"{path}: {n}" for path, n in lines.items() if n > FILE_LINES_MAX_OF.get(path, FILE_LINES_MAX)]
-    assert [] == [path for path in modules() if Path(path).stem in FORBIDDEN_MODULES and path != EARLIER_FACE]
+    assert [f"{path}: {n}" for path, n in lines.items() if n > FILE_LINES_MAX_OF.get(path, FILE_LINES_MAX)] == []
+    assert [path for path in modules() if Path(path).stem in FORBIDDEN_MODULES and path != EARLIER_FACE] == []
 
 
 def test_a_module_opens_with_a_sentence() -> None:
     opening = {path: (ast.get_docstring(module) or "").partition("\n\n")[0] for path, module in modules().items()}
 
-    assert [] == [path for path, text in opening.items() if not text]
-    assert [] == [
+    assert [path for path, text in opening.items() if not text] == []
+    assert [
         path for path, text in opening.items() if path.endswith("__init__.py") and not re.fullmatch(ONE_SENTENCE, text)
-    ]
+    ] == []
 
 
 def test_a_function_is_short() -> None:
     functions = [(path, f) for path, module in modules().items() for f in ast.walk(module) if isinstance(f, Function)]
 
-    assert [] == [
+    assert [
         f"{path}: {f.name}" for path, f in functions if (f.end_lineno or 0) - f.lineno + 1 > FUNCTION_LINES_MAX
-    ]
+    ] == []
 
 
 def test_public_names_are_not_bare_participles() -> None:
-    assert [] == [
+    assert [
         f"{path}: {one.name}"
         for path, module in modules().items()
         for one in public_definitions(module)
         if re.fullmatch(EMPTY_NAMES, one.name)
-    ]
+    ] == []
 
 
 def test_public_class_names_are_unique() -> None:
@@ -100,20 +100,20 @@ def test_public_class_names_are_unique() -> None:
             if isinstance(node, ast.ClassDef) and not node.name.startswith("_"):
                 seen.setdefault(node.name, []).append(path)
 
-    assert {} == {name: places for name, places in seen.items() if len(places) > 1}
+    assert {name: places for name, places in seen.items() if len(places) > 1} == {}
 
 
 def test_no_class_is_an_engine_a_manager_or_a_mixin() -> None:
     names = [node.name for module in modules().values() for node in ast.walk(module) if isinstance(node, ast.ClassDef)]
 
-    assert [] == [name for name in names if re.search(r"(Engine|Manager|Mixin|V\d+)$", name) and name != "CortexEngine"]
+    assert [name for name in names if re.search(r"(Engine|Manager|Mixin|V\d+)$", name) and name != "CortexEngine"] == []
 
 
 def test_a_possessive_group_ends_with_a_failing_branch() -> None:
     """Before Python 3.11.5, `(?:a+b)*+` goes on from where its last, failed round stopped. `|(?!)` resets the position."""
     unguarded = re.compile(r"(?<!\|\(\?!\))(?<![^\\]\\)\)(?:[*+?]|\{\{?[\d,]*\}?\})\+")
 
-    assert [] == [path for path in modules() if unguarded.search((ROOT / path).read_text())]
+    assert [path for path in modules() if unguarded.search((ROOT / path).read_text())] == []
 
 
 def test_no_request_takes_a_bare_datetime() -> None:
@@ -150,7 +150,7 @@ def test_generated_pages_are_up_to_date() -> None:
 def test_the_readme_begins_with_the_two_commands() -> None:
     blocks = re.findall(r"```sh\n(.*?)```", (ROOT / "README.md").read_text(), re.DOTALL)
 
-    assert ["pip install . && cortex quickstart\n", "make test\n"] == blocks[:2]
+    assert blocks[:2] == ["pip install . && cortex quickstart\n", "make test\n"]
 
 
 @cache
@@ -175,12 +175,12 @@ def is_broken_link(folder: Path, target: str) -> bool:
 
 
 def test_links_in_the_docs_work() -> None:
-    assert [] == [
+    assert [
         f"{path.relative_to(ROOT)}: {target}"
         for path in [*ROOT.glob("*.md"), *PAGES]
         for target in parse_page(path)[1]
         if ":" not in target and is_broken_link(path.parent, path.name + target if target[0] == "#" else target)
-    ]
+    ] == []
 
 
 def test_docs_mentioned_in_the_source_exist() -> None:
@@ -195,13 +195,13 @@ def test_docs_mentioned_in_the_source_exist() -> None:
     skipped = re.compile(r"\.(pyc|onnx|jsonl?)$|/bench/data/|\.egg-info/")
     mention = re.compile(r"(?<![\w/])docs/[\w/-]+\.[a-z]+(?:#[\w-]+)?")
 
-    assert [] == [
+    assert [
         f"{path.relative_to(ROOT)}: {target}"
         for path in files
         if path.is_file() and not skipped.search(path.relative_to(ROOT).as_posix())
         for target in mention.findall(path.read_text(encoding="utf-8", errors="replace"))
         if is_broken_link(ROOT, target)
-    ]
+    ] == []
 
 
 def test_the_python_examples_of_the_documents_run(tmp_path: Path) -> None:
@@ -212,7 +212,7 @@ def test_the_python_examples_of_the_documents_run(tmp_path: Path) -> None:
         done = subprocess.run(
             [sys.executable, "-c", block], cwd=tmp_path, env=environment, capture_output=True, check=False
         )
-        assert b"" == done.stderr, block
+        assert done.stderr == b"", block
 
     assert len(blocks) >= 3
 

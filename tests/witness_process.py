@@ -23,4 +23,4 @@ def run_witness(folder: Path, *vkeys: str, options: tuple[str, ...] = ()) -> Ite
             yield process.stdout.readline().decode().strip()
         finally:
             process.terminate()
-            assert 0 == process.wait(60)
+            assert process.wait(60) == 0

@@ -108,7 +108,7 @@ def test_rewrite_with_the_key_is_undetectable_without_saved_state(facts_ledger: 
     assert (True, ["none"], set()) == (told.ok, [log.memory for log in told.logs], codes(told))
     report = attacked.verify_bundle(attacked.export())
     assert "--  outside evidence: 0 checkpoints" in report.notes
-    assert 0 == report.exit_code
+    assert report.exit_code == 0
 
 
 class Removal(NamedTuple):
@@ -205,7 +205,7 @@ def test_swapped_entries_are_found(facts_ledger: Path, tmp_path: Path) -> None:
     moved = {"CHAIN_LINK", "TIME_ORDER", "LEAF_HASH", "GAP", "FACT_CHANGED", "FACT_MISSING", *TREE}
     assert moved == codes(attacked.verify())
     # There a leaf outside of its batch is not in canonical form.
-    assert {"CHAIN_LINK", "LEAF_FORM", *REWRITTEN} == codes(attacked.verify_bundle(attacked.export()))
+    assert codes(attacked.verify_bundle(attacked.export())) == {"CHAIN_LINK", "LEAF_FORM", *REWRITTEN}
 
 
 @pytest.mark.parametrize(
@@ -220,7 +220,7 @@ def test_an_overwritten_hash_or_link_is_found(facts_ledger: Path, tmp_path: Path
 
     attacked.edit(f"UPDATE transactions SET {sql} WHERE idx = 13")
 
-    assert expected == codes(attacked.verify())
+    assert codes(attacked.verify()) == expected
 
 
 def test_forged_last_entry_is_found_by_tree_state_or_saved_state(facts_ledger: Path, tmp_path: Path) -> None:
@@ -230,10 +230,10 @@ def test_forged_last_entry_is_found_by_tree_state_or_saved_state(facts_ledger: P
         " hash, hash FROM transactions WHERE idx = 285"
     )
 
-    assert {"LEAF_HASH", "TREE_STATE", "FACT_MISSING"} == codes(attacked.verify())
+    assert codes(attacked.verify()) == {"LEAF_HASH", "TREE_STATE", "FACT_MISSING"}
     attacked.cover_tracks("resigned", 286)
     # It appends to what is remembered, which any owner of the key may do; but it recorded no fact.
-    assert {"FACT_MISSING"} == codes(attacked.verify())
+    assert codes(attacked.verify()) == {"FACT_MISSING"}
 
 
 def test_a_truncated_log_that_grew_again_is_rewritten_history(facts_ledger: Path, tmp_path: Path) -> None:
@@ -247,7 +247,7 @@ def test_a_truncated_log_that_grew_again_is_rewritten_history(facts_ledger: Path
         for number in range(5):
             memory.store(f"another {number}")
 
-    assert REWRITTEN == codes(attacked.verify())
+    assert codes(attacked.verify()) == REWRITTEN
     # From what is remembered on, the new entries do not follow.
-    assert {"CHAIN_LINK", "TREE_STATE"} == codes(attacked.verify(incremental=True))
-    assert REWRITTEN == codes(attacked.verify_bundle(attacked.export(), saved=saved))
+    assert codes(attacked.verify(incremental=True)) == {"CHAIN_LINK", "TREE_STATE"}
+    assert codes(attacked.verify_bundle(attacked.export(), saved=saved)) == REWRITTEN

@@ -91,7 +91,7 @@ def test_forged_erasure_index_does_not_hide_a_missing_fact(memory: Memory, voted
         swap(connection, "h", "transactions_subject")
     memory.sql().execute("DROP TABLE h")
 
-    assert ({"SCHEMA", "FACT_MISSING"}, {"SCHEMA", "FACT_MISSING"}) == told(memory)
+    assert told(memory) == ({"SCHEMA", "FACT_MISSING"}, {"SCHEMA", "FACT_MISSING"})
 
 
 def test_index_that_omits_an_unused_row_is_found(memory: Memory, voted: StoredFact) -> None:
@@ -102,7 +102,7 @@ def test_index_that_omits_an_unused_row_is_found(memory: Memory, voted: StoredFa
         swap(connection, "h", "fact_recent")
     memory.sql().execute("DROP TABLE h")
 
-    assert (set(), {"SCHEMA"}) == told(memory)
+    assert told(memory) == (set(), {"SCHEMA"})
 
 
 def test_two_indexes_sharing_storage_are_found(memory: Memory, voted: StoredFact) -> None:
@@ -111,7 +111,7 @@ def test_two_indexes_sharing_storage_are_found(memory: Memory, voted: StoredFact
         root = "(SELECT rootpage FROM sqlite_schema WHERE name = 'entity')"
         connection.execute(f"UPDATE sqlite_schema SET rootpage = {root} WHERE name = 'entity_form'")
 
-    assert ({"SCHEMA"}, {"SCHEMA"}) == told(memory)
+    assert told(memory) == ({"SCHEMA"}, {"SCHEMA"})
 
 
 def test_database_with_a_forged_index_is_not_accepted(memory: Memory, voted: StoredFact) -> None:
@@ -134,13 +134,13 @@ def test_trigger_named_like_sqlite_statistics_is_found(memory: Memory, voted: St
         connection.execute("INSERT INTO sqlite_schema VALUES ('trigger', ?, 'vote_reason', 0, ?)", (name, text))
     memory.close()
 
-    assert ({"SCHEMA"}, {"SCHEMA"}) == told(memory)
+    assert told(memory) == ({"SCHEMA"}, {"SCHEMA"})
 
 
 def test_sqlite_statistics_tables_are_allowed(memory: Memory, voted: StoredFact) -> None:
     memory.sql().execute("ANALYZE")
 
-    assert (set(), set()) == told(memory)
+    assert told(memory) == (set(), set())
 
 
 # Content that none of the checks expects.
@@ -163,7 +163,7 @@ def test_invalid_text_is_a_finding(memory: Memory, voted: StoredFact) -> None:
         connection.execute("UPDATE vote_ledger SET author = CAST(x'ff' AS TEXT) WHERE id = 3")
         connection.execute("UPDATE transactions SET actor = CAST(x'ff' AS TEXT) WHERE idx = 2")
 
-    assert ({"LEAF_FORM", "PROMISE_BROKEN"}, {"LEAF_FORM"}) == told(memory)
+    assert told(memory) == ({"LEAF_FORM", "PROMISE_BROKEN"}, {"LEAF_FORM"})
 
 
 @pytest.mark.parametrize("origin", ["", "x", "a name\n"])
@@ -245,7 +245,7 @@ def test_reason_shared_with_another_vote_is_not_residue(memory: Memory) -> None:
 
     receipt = memory.call(ForgetFact(id=one.id))
 
-    assert ("scrubbed", 0) == (receipt.state, receipt.residue)
+    assert (receipt.state, receipt.residue) == ("scrubbed", 0)
 
 
 def test_missing_reason_is_counted_but_is_not_a_finding(memory: Memory, voted: StoredFact) -> None:
@@ -255,5 +255,5 @@ def test_missing_reason_is_counted_but_is_not_a_finding(memory: Memory, voted: S
 
     after = memory.call(VerifyVotes())
 
-    assert (True, 1, 1) == (before.ok, before.reasons, before.reasons_given)
-    assert (True, 0, 1) == (after.ok, after.reasons, after.reasons_given)
+    assert (before.ok, before.reasons, before.reasons_given) == (True, 1, 1)
+    assert (after.ok, after.reasons, after.reasons_given) == (True, 0, 1)

@@ -115,7 +115,7 @@ def test_emptied_tables_are_found_only_with_saved_state(facts_ledger: Path, tmp_
     told = attacked.verify()
 
     assert ({"ROLLBACK"}, []) == (codes(told), told.logs)
-    assert {"ORIGIN"} == codes(attacked.verify_bundle(attacked.export(), saved=saved))
+    assert codes(attacked.verify_bundle(attacked.export(), saved=saved)) == {"ORIGIN"}
     assert attacked.verify(accept=True).ok
     assert attacked.verify().ok
 
@@ -136,7 +136,7 @@ def test_rollback_to_a_backup_is_found_only_with_saved_state(facts_ledger: Path,
 
     assert {"ROLLBACK"} == codes(attacked.verify()) == codes(attacked.verify(incremental=True))
     bundle = attacked.export()
-    assert {"ROLLBACK"} == codes(attacked.verify_bundle(bundle, saved=saved))
+    assert codes(attacked.verify_bundle(bundle, saved=saved)) == {"ROLLBACK"}
     assert set() == codes(attacked.verify_bundle(bundle))
     assert attacked.verify(accept=True).ok
 
@@ -153,7 +153,7 @@ def test_truncation_to_a_checkpoint_is_found_only_with_saved_state(facts_ledger:
     attacked.edit(f"UPDATE ledger_log SET checkpoints = 2, sealed_size = 14, sealed_at = {sealed_at}")
     attacked.rebuild_tree()
 
-    assert {"ROLLBACK"} == codes(attacked.verify())
+    assert codes(attacked.verify()) == {"ROLLBACK"}
     bundle = attacked.export()
     assert ({"ROLLBACK"}, set()) == (
         codes(attacked.verify_bundle(bundle, saved=saved)),
@@ -174,7 +174,7 @@ def test_two_forks_of_equal_size_are_a_split_view(facts_ledger: Path, tmp_path: 
 
     saved = first.save_checkpoint()
 
-    assert {"SPLIT_VIEW", "HISTORY_REWRITTEN"} == codes(second.verify_bundle(tmp_path / "bundle-two", saved=saved))
+    assert codes(second.verify_bundle(tmp_path / "bundle-two", saved=saved)) == {"SPLIT_VIEW", "HISTORY_REWRITTEN"}
     assert set() == codes(first.verify_bundle(tmp_path / "bundle-one", saved=saved))
 
 
@@ -184,8 +184,8 @@ def test_trust_file_inside_the_bundle_is_refused(facts_ledger: Path, tmp_path: P
     bundle = attacked.export()
     (bundle / name).write_text(f"log {attacked.value('SELECT vkey FROM ledger_log')}\n")
 
-    assert {"REFUSED"} == codes(attacked.verify_bundle(bundle))
-    assert {"REFUSED"} == codes(verify_path(bundle, bundle / name))
+    assert codes(attacked.verify_bundle(bundle)) == {"REFUSED"}
+    assert codes(verify_path(bundle, bundle / name)) == {"REFUSED"}
 
 
 def test_log_rewritten_with_another_key_is_not_trusted(facts_ledger: Path, tmp_path: Path) -> None:
@@ -201,9 +201,9 @@ def test_log_rewritten_with_another_key_is_not_trusted(facts_ledger: Path, tmp_p
     attacked.resign(mine.path)
     shutil.copy(mine.path, f"{attacked.path}.key")
 
-    assert {"HISTORY_REWRITTEN"} == codes(attacked.verify())
+    assert codes(attacked.verify()) == {"HISTORY_REWRITTEN"}
     bundle = attacked.export()
-    assert {"CHECKPOINT_SIG"} == codes(verify_path(bundle, trust))
+    assert codes(verify_path(bundle, trust)) == {"CHECKPOINT_SIG"}
     # Whoever trusts nothing is told that the origin was not checked, and nothing more.
     report = verify_path(bundle)
     assert (set(), "--  origin not checked (no --trust)") == (codes(report), report.notes[-1])
@@ -299,7 +299,7 @@ def test_log_table_replaced_by_a_view_is_found(facts_ledger: Path, tmp_path: Pat
 
     told = attacked.verify()
 
-    assert (SCHEMA, ["schema"], False) == (codes(told), told.passes, told.ok)
+    assert (codes(told), told.passes, told.ok) == (SCHEMA, ["schema"], False)
 
 
 SCHEMAS = [
@@ -321,7 +321,7 @@ def test_a_changed_schema_is_found(facts_ledger: Path, tmp_path: Path, sql: str)
     attacked = AttackedLedger.copy(facts_ledger, tmp_path)
     attacked.sql.execute(sql)
 
-    assert SCHEMA == codes(attacked.verify())
+    assert codes(attacked.verify()) == SCHEMA
 
 
 def test_non_strict_tables_with_wrong_types_are_found(facts_ledger: Path, tmp_path: Path) -> None:
@@ -332,7 +332,7 @@ def test_non_strict_tables_with_wrong_types_are_found(facts_ledger: Path, tmp_pa
     with attacked.without_triggers() as connection:
         connection.execute("UPDATE transactions SET prev = 'text', batch = 'many' WHERE idx = 13")
 
-    assert SCHEMA == codes(attacked.verify())
+    assert codes(attacked.verify()) == SCHEMA
 
 
 def test_triggers_removed_through_the_schema_table_are_found(facts_ledger: Path, tmp_path: Path) -> None:
@@ -367,9 +367,9 @@ def test_proof_is_valid_only_for_its_own_text(facts_ledger: Path, tmp_path: Path
             "disclosure": {**told["disclosure"], "fields": {**told["disclosure"]["fields"], field: value}},
         }
         proof.write_text(json.dumps(forged))
-        assert CHANGED == codes(attacked.verify_bundle(proof))
+        assert codes(attacked.verify_bundle(proof)) == CHANGED
     proof.write_text(json.dumps({**told, "leaf": told["leaf"].replace("tester", "fester")}))
-    assert {"PROOF"} == codes(attacked.verify_bundle(proof))
+    assert codes(attacked.verify_bundle(proof)) == {"PROOF"}
 
 
 def test_a_proof_under_a_checkpoint_of_another_key_is_found(facts_ledger: Path, tmp_path: Path) -> None:
@@ -384,7 +384,7 @@ def test_a_proof_under_a_checkpoint_of_another_key_is_found(facts_ledger: Path, 
     forged = sign(Checkpoint(origin, int(size), base64.b64decode(root)), signer)
     proof.write_text(json.dumps({**told, "proof": f"{head}\n\n{forged}"}))
 
-    assert SIG == codes(attacked.verify_bundle(proof))
+    assert codes(attacked.verify_bundle(proof)) == SIG
 
 
 def test_damaged_saved_state_is_an_error(facts_ledger: Path, tmp_path: Path) -> None:
@@ -402,9 +402,9 @@ def test_failed_verification_does_not_update_saved_state(facts_ledger: Path, tmp
     before = kept.read_bytes()
     attacked.sql.execute("UPDATE revision SET content = 'forged' WHERE idx = 13")
 
-    assert CHANGED == codes(attacked.verify())
+    assert codes(attacked.verify()) == CHANGED
 
-    assert before == kept.read_bytes()
+    assert kept.read_bytes() == before
 
 
 def test_writes_continue_after_an_attack_and_the_finding_persists(facts_ledger: Path, tmp_path: Path) -> None:
@@ -414,4 +414,4 @@ def test_writes_continue_after_an_attack_and_the_finding_persists(facts_ledger: 
         fact = memory.call(StoreFact(content="stored after the attack"))
         memory.call(ForgetFact(id=fact.id))
 
-    assert CHANGED == codes(attacked.verify())
+    assert codes(attacked.verify()) == CHANGED

@@ -63,7 +63,7 @@ def test_data_without_a_ledger_entry_is_found(attacked: AttackedLedger, attack: 
     found = found_besides_triggers(attacked)
     # An edited entry also gives another tree.
     another_tree = {"HISTORY_REWRITTEN", "TREE_NODE", "TREE_STATE"} if "LEAF_HASH" in expected else set()
-    assert expected == found - another_tree
+    assert found - another_tree == expected
 
 
 def test_a_revision_that_an_index_leaves_out_is_found(attacked: AttackedLedger) -> None:

@@ -137,7 +137,7 @@ def test_target_ledger_has_every_event_kind(votes_ledger: BuiltLedger, tmp_path:
         report = memory.call(VerifyVotes())
 
     assert {"genesis", "agent", "key", "trust", "admin", "policy", "resolve", "vote"} == kinds
-    assert (True, 4, 0) == (report.ok, report.checkpoints, report.merkle_roots)
+    assert (report.ok, report.checkpoints, report.merkle_roots) == (True, 4, 0)
 
 
 @pytest.mark.usefixtures("libsodium")
@@ -150,8 +150,8 @@ def test_matrix_is_deterministic_and_covers_every_saved_state(tmp_path: Path) ->
     assert [("edit", memory) for memory in ("none", "remembered", "checkpoint", "receipts")] == [
         (row.level, row.memory) for row in one[:4]
     ]
-    assert ["AGENT_SIG", "HISTORY_REWRITTEN", "LEAF_HASH", "STATE_POLICY", "TREE_STATE"] == one[0].owner
-    assert (["AGENT_SIG", "CHAIN_LINK", "HISTORY_REWRITTEN"], None) == (one[0].outsider, one[1].outsider)
+    assert one[0].owner == ["AGENT_SIG", "HISTORY_REWRITTEN", "LEAF_HASH", "STATE_POLICY", "TREE_STATE"]
+    assert (one[0].outsider, one[1].outsider) == (["AGENT_SIG", "CHAIN_LINK", "HISTORY_REWRITTEN"], None)
 
 
 def test_undetected_attacks_are_allowed_server_actions() -> None:

@@ -50,7 +50,7 @@ def check_bundle(memory: Memory, bundle: Path) -> None:
 
 
 def test_a_file_without_a_ledger_is_clean(memory: Memory) -> None:
-    assert (0, []) == (clean(memory).entries, clean(memory).logs)
+    assert (clean(memory).entries, clean(memory).logs) == (0, [])
 
 
 SIZES = [*range(2, 18), 255, 256, 257, 999, 1000, 1001, 2100]
@@ -70,9 +70,9 @@ def test_a_ledger_of_any_size_is_clean(memory: Memory, tmp_path: Path, size: int
 
 
 def test_a_ledger_of_one_entry_is_clean(memory: Memory, tmp_path: Path) -> None:
-    assert 1 == memory.call(MakeCheckpoint()).size
+    assert memory.call(MakeCheckpoint()).size == 1
 
-    assert 1 == clean(memory).entries
+    assert clean(memory).entries == 1
     check_bundle(memory, tmp_path / "bundle")
 
 
@@ -82,9 +82,9 @@ def test_every_kind_of_change_leaves_a_clean_ledger(facts_ledger: Path, tmp_path
     with attacked.open() as memory:
         told = clean(memory)
 
-        assert (286, 1) == (told.entries, told.erased)
-        assert ["schema", "structure", "integrity", "checkpoints", "text"] == told.passes
-        assert "this node's key" == told.logs[0].signatures
+        assert (told.entries, told.erased) == (286, 1)
+        assert told.passes == ["schema", "structure", "integrity", "checkpoints", "text"]
+        assert told.logs[0].signatures == "this node's key"
         for name in ("bundle", "bundle.zip", "bundle.json"):
             check_bundle(memory, tmp_path / name)
 
@@ -166,14 +166,15 @@ def test_copy_without_the_key_starts_a_linked_origin(
     shutil.copy(memory.path, tmp_path / "copy.db")
 
     copy = memory_factory("copy.db")
-    assert "the key named in the log itself (origin not checked)" == clean(copy).logs[0].signatures
+    assert clean(copy).logs[0].signatures == "the key named in the log itself (origin not checked)"
     copy.call(ReviseFact(id=fact.id, content="revised in the copy"))
     copy.call(ForgetFact(id=copy.store("a secret").id))
 
     told = clean(copy)
-    assert [(False, 301), (True, 4)] == [(log.active, log.size) for log in told.logs]
-    assert ["the key named in the log itself, which is NOT this node's (origin not checked)", "this node's key"] == [
-        log.signatures for log in told.logs
+    assert [(log.active, log.size) for log in told.logs] == [(False, 301), (True, 4)]
+    assert [log.signatures for log in told.logs] == [
+        "the key named in the log itself, which is NOT this node's (origin not checked)",
+        "this node's key",
     ]
     assert clean(copy, incremental=True).entries == 0
     check_bundle(copy, tmp_path / "bundle")
@@ -208,7 +209,7 @@ def test_a_backup_and_a_copy_of_it_are_clean(memory: Memory, memory_factory: Mem
 
     backup = memory_factory("backup.db", node_key=tmp_path / "memory.db.key")
 
-    assert 20 == clean(backup).entries
+    assert clean(backup).entries == 20
     clean(memory)
 
 
@@ -220,13 +221,13 @@ def test_checkpoints_are_signed_by_count_and_by_time(memory_factory: MemoryFacto
 
     for number in range(25):
         memory.store(f"by count {number}")
-    assert [2, 12, 22] == sizes()
+    assert sizes() == [2, 12, 22]
     memory.clock.advance(minutes=59)
     memory.store("not yet")
-    assert [2, 12, 22] == sizes()
+    assert sizes() == [2, 12, 22]
     memory.clock.advance(minutes=2)
     memory.store("by time")
-    assert [2, 12, 22, 28] == sizes()
+    assert sizes() == [2, 12, 22, 28]
     clean(memory)
 
 
@@ -245,8 +246,8 @@ def test_verification_is_clean_while_other_processes_write(memory: Memory) -> No
         clean(memory)
         clean(memory, incremental=True)
 
-    assert [(0, ""), (0, "")] == [writer.wait() for writer in writers]
-    assert 122 == clean(memory).logs[0].size
+    assert [writer.wait() for writer in writers] == [(0, ""), (0, "")]
+    assert clean(memory).logs[0].size == 122
 
 
 def test_large_ledger_is_verified_in_a_subprocess(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -256,9 +257,9 @@ def test_large_ledger_is_verified_in_a_subprocess(memory: Memory, monkeypatch: p
 
     told = clean(memory)
 
-    assert limits.VERIFY_INLINE_LEAVES + 1 == told.entries
+    assert told.entries == limits.VERIFY_INLINE_LEAVES + 1
     memory.sql().execute("UPDATE revision SET content = 'forged' WHERE idx = 200")
-    assert {"FACT_CHANGED"} == codes(memory.call(VerifyLedger()))
+    assert codes(memory.call(VerifyLedger())) == {"FACT_CHANGED"}
 
 
 def test_incremental_verification_skips_verified_entries(memory: Memory) -> None:
@@ -268,5 +269,5 @@ def test_incremental_verification_skips_verified_entries(memory: Memory) -> None
 
     partial = clean(memory, incremental=True)
 
-    assert (10, 40, 50) == (partial.entries, partial.logs[0].checked_from, partial.logs[0].size)
+    assert (partial.entries, partial.logs[0].checked_from, partial.logs[0].size) == (10, 40, 50)
     assert partial.logs[0].root == clean(memory).logs[0].root

@@ -66,7 +66,7 @@ def grow(memory: Memory, votes: int) -> None:
 def clean(memory: Memory, **request: Any) -> VotesReport:
     """A verification without a finding, which says so."""
     told = memory.call(VerifyVotes(**request))
-    assert ([], True, 0, 0) == (told.findings, told.ok, told.more_findings, told.exit_code)
+    assert (told.findings, told.ok, told.more_findings, told.exit_code) == ([], True, 0, 0)
     return told
 
 
@@ -137,7 +137,7 @@ def test_every_kind_of_event_leaves_a_clean_ledger_in_every_mode(scripted: Memor
 def test_every_event_kind_verifies_against_saved_receipts(scripted: Memory, votes_ledger: BuiltLedger) -> None:
     told = clean(scripted, receipts=[str(path) for path in votes_ledger.receipts])
 
-    assert [True] == [line.startswith("receipts: ") and line.endswith(" compared") for line in told.outside]
+    assert [line.startswith("receipts: ") and line.endswith(" compared") for line in told.outside] == [True]
 
 
 @pytest.mark.parametrize("trusting", [True, False])
@@ -165,7 +165,7 @@ def test_cosigned_checkpoints_satisfy_a_trust_policy(
 
     report = verify.verify_path(tmp_path / "bundle", trust)
 
-    assert ([], 0) == (report.findings, report.exit_code)
+    assert (report.findings, report.exit_code) == ([], 0)
 
 
 CHANGES = st.lists(
@@ -275,7 +275,7 @@ def test_months_of_settlements_verify(memory: Memory, tmp_path: Path) -> None:
 
     judged = memory.sql().execute("SELECT count(*) FROM vote_judged").fetchone()
 
-    assert (96,) == judged
+    assert judged == (96,)
     clean(memory)
     told_alike(memory, checked(memory, tmp_path / "bundle", verdicts=True))
 
@@ -307,10 +307,10 @@ def test_restored_ledger_verifies_after_lost_votes_are_resubmitted(memory: Memor
         told = clean(again)
         report = checked(again, tmp_path / "bundle", verdicts=True)
 
-    assert {"RECEIPT_MISSING", "PROMISE_BROKEN"} == {finding.code for finding in missed.findings}
-    assert 5 == told.votes
-    assert ["restored"] == [
-        row["event"] and row["kind"] for row in leaves(tmp_path / "bundle") if row["kind"] == "restored"
+    assert {finding.code for finding in missed.findings} == {"RECEIPT_MISSING", "PROMISE_BROKEN"}
+    assert told.votes == 5
+    assert [row["event"] and row["kind"] for row in leaves(tmp_path / "bundle") if row["kind"] == "restored"] == [
+        "restored"
     ]
     told_alike(again, report)
 
@@ -335,7 +335,7 @@ def test_ledger_continued_with_another_node_key_verifies(
     assert copy.call(InitVoteLog()).restored
     grow(copy, 40)
 
-    assert (40, "this node's key") == (clean(copy).votes, clean(copy).checkpoint_key)
+    assert (clean(copy).votes, clean(copy).checkpoint_key) == (40, "this node's key")
     checked(copy, tmp_path / "bundle")
 
 
@@ -349,5 +349,5 @@ def test_verification_is_clean_while_other_processes_vote(memory: Memory) -> Non
         clean(memory)
         clean(memory, incremental=True)
 
-    assert [(0, ""), (0, "")] == [writer.wait() for writer in writers]
-    assert (60, ["receipts: 60 compared"]) == (clean(memory).votes, clean(memory).outside)
+    assert [writer.wait() for writer in writers] == [(0, ""), (0, "")]
+    assert (clean(memory).votes, clean(memory).outside) == (60, ["receipts: 60 compared"])

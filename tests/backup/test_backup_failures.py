@@ -60,7 +60,7 @@ def test_unusable_archives_change_nothing(home: Path) -> None:
         Path("backup").write_bytes(content)
 
         assert fault in read_error("restore", "backup", code=code)
-        assert before == read_files(home)
+        assert read_files(home) == before
 
 
 def test_passphrase_without_all_writes_no_plain_backup() -> None:
@@ -76,7 +76,7 @@ def test_backup_of_a_missing_database_prunes_nothing(home: Path) -> None:
     (home / "cortex.db").unlink()
 
     assert "database not found" in read_error("backup", "backups/", "--keep", "1")
-    assert [Path(first).name] == [path.name for path in Path("backups").iterdir()]
+    assert [path.name for path in Path("backups").iterdir()] == [Path(first).name]
 
 
 def test_failed_pruning_is_reported_and_keeps_the_new_backup(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -93,7 +93,7 @@ def test_failed_pruning_is_reported_and_keeps_the_new_backup(monkeypatch: pytest
     monkeypatch.setattr(Path, "unlink", refuse_first)
 
     assert "was written, but cannot delete" in read_error("backup", "backups/", "--keep", "1")
-    assert 2 == ask("restore", "backups/")["facts"]
+    assert ask("restore", "backups/")["facts"] == 2
 
 
 def test_restore_is_finished_once_the_disk_works_again(home: Path) -> None:
@@ -102,9 +102,9 @@ def test_restore_is_finished_once_the_disk_works_again(home: Path) -> None:
 
     interrupt_restore("plain")
 
-    assert ["older"] == list_texts()
+    assert list_texts() == ["older"]
     (saved,) = home.glob("cortex.db.before-restore-*.bak")
-    assert 2 == ask("restore", str(saved))["facts"]
+    assert ask("restore", str(saved))["facts"] == 2
 
 
 def test_copy_of_an_unfinished_restore_changes_no_outside_file(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -119,7 +119,7 @@ def test_copy_of_an_unfinished_restore_changes_no_outside_file(home: Path, monke
     config.write_text("# new")
 
     assert "begun in another folder" in read_error("--db", "copy/cortex.db", "list")
-    assert "# new" == config.read_text()
+    assert config.read_text() == "# new"
 
 
 def test_restore_converts_the_page_size() -> None:
@@ -129,7 +129,7 @@ def test_restore_converts_the_page_size() -> None:
 
     ask("restore", "plain")
 
-    assert ["older"] == list_texts()
+    assert list_texts() == ["older"]
 
 
 def test_restore_over_a_dropped_table_keeps_erasures_and_warns(home: Path) -> None:
@@ -140,7 +140,7 @@ def test_restore_over_a_dropped_table_keeps_erasures_and_warns(home: Path) -> No
     execute(home / "cortex.db", "DROP TABLE api_key")
 
     assert "API key" in " ".join(ask("restore", "plain", code=1)["warnings"])
-    assert ["older"] == list_texts()
+    assert list_texts() == ["older"]
 
 
 def test_restored_receipts_omit_reasons_about_forgotten_facts(home: Path) -> None:
@@ -158,7 +158,7 @@ def test_restored_receipts_omit_reasons_about_forgotten_facts(home: Path) -> Non
     ask("restore", "encrypted")
 
     assert b"wombat" in receipts.read_bytes()
-    assert [] == [path for path, content in read_files(home).items() if b"quokka" in content]
+    assert [path for path, content in read_files(home).items() if b"quokka" in content] == []
 
 
 def test_restore_of_shared_facts_warns_of_a_split_project() -> None:
@@ -169,7 +169,7 @@ def test_restore_of_shared_facts_warns_of_a_split_project() -> None:
     (warning,) = ask("restore", "plain", "--only", "shared", code=1)["warnings"]
     ask(*warning.split("`")[1].split()[1:])
 
-    assert ["here", "here"] == [fact["project"] for fact in ask("list", "--all-projects")["facts"]]
+    assert [fact["project"] for fact in ask("list", "--all-projects")["facts"]] == ["here", "here"]
 
 
 @pytest.mark.parametrize("options", [[], ["--all"]])
@@ -184,5 +184,5 @@ def test_restore_of_a_workspace_leaves_the_facts(options: list[str]) -> None:
     assert "backup file not found" in read_error("restore", "../typo", "--workspace", "work")
     ask("restore", "../backup", "--workspace", "work")
 
-    assert ["test"] == [command["name"] for command in ask("command", "list")["commands"]]
-    assert ["newer", "older"] == list_texts()
+    assert [command["name"] for command in ask("command", "list")["commands"]] == ["test"]
+    assert list_texts() == ["newer", "older"]

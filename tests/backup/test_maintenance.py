@@ -50,8 +50,8 @@ def test_backup_is_one_complete_private_file(home: Path) -> None:
 
     shutil.copy(home / "b.bak", home / "copy.db")
 
-    assert 0o600 == (home / "b.bak").stat().st_mode & 0o777
-    assert ["one", "two"] == contents(home / "copy.db")
+    assert (home / "b.bak").stat().st_mode & 0o777 == 0o600
+    assert contents(home / "copy.db") == ["one", "two"]
     assert not (home / "b.bak-wal").exists()
 
 
@@ -62,9 +62,9 @@ def test_restore_loads_the_backup_and_saves_the_replaced_database(home: Path) ->
 
     restored = maintenance.restore(configured(home / "a.db"), home / "b.bak", ignore_progress)
 
-    assert ["one"] == contents(home / "a.db")
+    assert contents(home / "a.db") == ["one"]
     assert restored.before is not None
-    assert ["one", "two"] == contents(Path(restored.before))
+    assert contents(Path(restored.before)) == ["one", "two"]
 
 
 def test_restored_database_starts_a_linked_origin(home: Path) -> None:
@@ -82,7 +82,7 @@ def test_restored_database_starts_a_linked_origin(home: Path) -> None:
     connection.close()
     assert before != after
     assert report.ok
-    assert [before, after] == [log.origin for log in report.logs]
+    assert [log.origin for log in report.logs] == [before, after]
     assert parents[1][0].startswith(f"{before} 2 ")
 
 
@@ -102,8 +102,8 @@ def test_restore_creates_a_missing_database(home: Path) -> None:
     restored = maintenance.restore(configured(home / "new.db"), home / "b.bak", ignore_progress)
 
     assert restored.before is None
-    assert ["one"] == contents(home / "new.db")
-    assert 0o600 == (home / "new.db").stat().st_mode & 0o777
+    assert contents(home / "new.db") == ["one"]
+    assert (home / "new.db").stat().st_mode & 0o777 == 0o600
 
 
 def test_a_damaged_file_is_put_aside_and_replaced(home: Path) -> None:
@@ -116,7 +116,7 @@ def test_a_damaged_file_is_put_aside_and_replaced(home: Path) -> None:
 
     assert restored.before is not None
     assert ".damaged-" in restored.before
-    assert 200 == len(contents(home / "a.db"))
+    assert len(contents(home / "a.db")) == 200
 
 
 def tampered(connection: apsw.Connection) -> None:
@@ -138,7 +138,7 @@ def test_tampered_backup_is_refused_without_changes(home: Path, attack: Callable
     with pytest.raises(cortex.Corrupt, match="failed verification"):
         maintenance.restore(configured(home / "a.db"), home / "b.bak", ignore_progress)
 
-    assert ["one", "two"] == contents(home / "a.db")
+    assert contents(home / "a.db") == ["one", "two"]
 
 
 def test_file_that_is_not_a_backup_is_refused(home: Path) -> None:
@@ -153,7 +153,7 @@ def test_file_that_is_not_a_backup_is_refused(home: Path) -> None:
     ):  # fmt: skip
         with pytest.raises(kind):
             maintenance.restore(configured(home / "a.db"), home / name, ignore_progress)
-    assert ["one"] == contents(home / "a.db")
+    assert contents(home / "a.db") == ["one"]
 
 
 def test_running_process_can_read_and_write_after_a_restore(home: Path) -> None:
@@ -170,14 +170,14 @@ def test_running_process_can_read_and_write_after_a_restore(home: Path) -> None:
     ) as other:
         assert other.stdin is not None
         assert other.stdout is not None
-        assert "open\n" == other.stdout.readline()
+        assert other.stdout.readline() == "open\n"
 
         maintenance.restore(configured(home / "a.db"), home / "b.bak", ignore_progress)
         other.stdin.write("\n")
         other.stdin.flush()
 
-        assert "['one']\n" == other.stdout.readline()
-    assert ["one", "three"] == contents(home / "a.db")
+        assert other.stdout.readline() == "['one']\n"
+    assert contents(home / "a.db") == ["one", "three"]
     with cortex.open(home / "a.db") as memory:
         assert memory.verify().ok
 
@@ -201,7 +201,7 @@ def test_migrating_an_older_file_keeps_a_copy_of_it(home: Path) -> None:
     assert (1, len(migrate.load_migrations())) == (done.schema_before, done.schema)
     assert done.backup is not None
     assert Path(done.backup).exists()
-    assert [] == contents(home / "a.db")
+    assert contents(home / "a.db") == []
 
 
 def older(path: Path, *facts: str) -> None:
@@ -229,9 +229,9 @@ def test_restore_migrates_an_older_backup(home: Path) -> None:
 
     maintenance.restore(configured(home / "a.db"), home / "old.bak", ignore_progress)
 
-    assert [] == contents(home / "a.db")
-    assert before == (home / "old.bak").read_bytes()
-    assert [] == [file.name for file in home.iterdir() if file.is_dir() and file.name != "home"]
+    assert contents(home / "a.db") == []
+    assert (home / "old.bak").read_bytes() == before
+    assert [file.name for file in home.iterdir() if file.is_dir() and file.name != "home"] == []
 
 
 def test_tampered_older_backup_is_refused_without_changes(home: Path) -> None:
@@ -242,8 +242,8 @@ def test_tampered_older_backup_is_refused_without_changes(home: Path) -> None:
     with pytest.raises(cortex.Corrupt, match="failed verification"):
         maintenance.restore(configured(home / "a.db"), home / "old.bak", ignore_progress)
 
-    assert ["one"] == contents(home / "a.db")
-    assert before == sorted(home.iterdir())
+    assert contents(home / "a.db") == ["one"]
+    assert sorted(home.iterdir()) == before
 
 
 def test_missing_backup_is_reported(home: Path) -> None:
@@ -262,7 +262,7 @@ def test_restore_reports_failure_to_save_verification_state(home: Path) -> None:
 
     assert restored.note is not None
     assert "cannot save the verified state" in restored.note
-    assert ["one"] == contents(home / "a.db")
+    assert contents(home / "a.db") == ["one"]
 
 
 def test_migration_respects_the_lock_timeout(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -283,7 +283,7 @@ def test_migration_respects_the_lock_timeout(home: Path, monkeypatch: pytest.Mon
         maintenance.migrate_file(chosen)
     other.close()
 
-    assert [100] == waits
+    assert waits == [100]
 
 
 def test_commits_during_a_restore_are_not_lost(home: Path) -> None:
@@ -305,7 +305,7 @@ def test_commits_during_a_restore_are_not_lost(home: Path) -> None:
     restored = maintenance.restore(configured(home / "a.db"), home / "b.bak", ignore_progress)
 
     stored = [line.strip() for writer in writers for line in [f"{writer.args[-1]} 0", *(writer.stdout or [])]]
-    assert [0, 0] == [writer.wait() for writer in writers]
+    assert [writer.wait() for writer in writers] == [0, 0]
     for writer in writers:
         assert writer.stdout is not None
         writer.stdout.close()
@@ -326,7 +326,7 @@ def test_symlinked_database_shares_key_and_origin(home: Path) -> None:
     with cortex.open(home / "link.db") as memory:
         logs = memory.verify().logs
 
-    assert 1 == len(logs)
+    assert len(logs) == 1
     assert not (home / "link.db.key").exists()
 
 
@@ -365,11 +365,11 @@ def test_restore_lists_facts_forgotten_since_the_backup(home: Path) -> None:
     restored = maintenance.restore(configured(home / "a.db"), home / "b.bak", ignore_progress, restore_forgotten=True)
 
     assert (1, [late]) == (restored.forgotten, restored.forgotten_ids)
-    assert [] == restored.untold
+    assert restored.untold == []
     with cortex.open(home / "a.db") as memory:
-        assert [kept, late] == sorted(fact.id for fact in memory.list_facts())
+        assert sorted(fact.id for fact in memory.list_facts()) == [kept, late]
         memory.forget(late)
-        assert [kept] == [fact.id for fact in memory.list_facts()]
+        assert [fact.id for fact in memory.list_facts()] == [kept]
 
 
 def test_restore_report_is_empty_if_nothing_was_undone(home: Path) -> None:
@@ -379,9 +379,9 @@ def test_restore_report_is_empty_if_nothing_was_undone(home: Path) -> None:
     new = maintenance.restore(configured(home / "new.db"), home / "b.bak", ignore_progress)
 
     for restored in (over, new):
-        assert (0, [], [], 0, []) == (
+        assert (
             restored.forgotten, restored.forgotten_ids, restored.undone, restored.undone_more, restored.untold,
-        )  # fmt: skip
+        ) == (0, [], [], 0, [])  # fmt: skip
 
 
 @pytest.mark.parametrize("bound", [2, 3])
@@ -405,8 +405,8 @@ def test_restore_reports_that_a_damaged_database_was_not_compared(home: Path) ->
 
     restored = maintenance.restore(configured(home / "a.db"), home / "b.bak", ignore_progress)
 
-    assert (None, []) == (restored.forgotten, restored.forgotten_ids)
-    assert 1 == len(restored.untold)
+    assert (restored.forgotten, restored.forgotten_ids) == (None, [])
+    assert len(restored.untold) == 1
     assert "damaged" in restored.untold[0]
 
 
@@ -416,7 +416,7 @@ def test_replaced_database_with_an_older_schema_is_compared(home: Path) -> None:
 
     restored = maintenance.restore(configured(home / "old.db"), home / "b.bak", ignore_progress)
 
-    assert (0, []) == (restored.forgotten, restored.untold)
+    assert (restored.forgotten, restored.untold) == (0, [])
 
 
 def test_database_with_uri_characters_in_its_name_is_compared(home: Path) -> None:
@@ -429,7 +429,7 @@ def test_database_with_uri_characters_in_its_name_is_compared(home: Path) -> Non
 
     restored = maintenance.restore(configured(path), home / "b.bak", ignore_progress, restore_forgotten=True)
 
-    assert [fact] == restored.forgotten_ids
+    assert restored.forgotten_ids == [fact]
 
 
 def told_by_the_command(home: Path, *words: str) -> str:
@@ -451,7 +451,7 @@ def test_command_lists_undone_changes_and_how_to_redo_them(home: Path) -> None:
     assert "1 forgotten fact is back after the restore; run `cortex forget ID` to erase it again:" in lines
     assert f"  {fact}" in lines
     assert "  agent bob stays revoked" in lines
-    assert "facts" == lines[5].split()[0]
+    assert lines[5].split()[0] == "facts"
 
 
 def test_command_lists_undone_changes_in_json(home: Path) -> None:
@@ -465,8 +465,8 @@ def test_command_lists_undone_changes_in_json(home: Path) -> None:
     told = json.loads(told_by_the_command(home, "--json", "--restore-forgotten"))
 
     assert (1, 1, [fact]) == (told["facts"], told["forgotten"], told["forgotten_ids"])
-    assert ["bob"] == [each["subject"] for each in told["carried_over"]]
-    assert (0, []) == (told["undone_more"], told["untold"])
+    assert [each["subject"] for each in told["carried_over"]] == ["bob"]
+    assert (told["undone_more"], told["untold"]) == (0, [])
 
 
 def test_command_omits_empty_sections(home: Path) -> None:
@@ -474,4 +474,4 @@ def test_command_omits_empty_sections(home: Path) -> None:
 
     told = told_by_the_command(home)
 
-    assert {"path", "source", "before", "origin", "entries", "facts"} == {line.split()[0] for line in told.splitlines()}
+    assert {line.split()[0] for line in told.splitlines()} == {"path", "source", "before", "origin", "entries", "facts"}

@@ -27,7 +27,7 @@ def test_every_alias_leads_to_a_current_module():
     for old, targets in aliases.ALIASES.items():
         importlib.import_module(f"cortex.{old}")
         for target in targets.split():
-            assert f"cortex.{target}" == importlib.import_module(f"cortex.{target}").__name__
+            assert importlib.import_module(f"cortex.{target}").__name__ == f"cortex.{target}"
 
 
 def test_no_alias_hides_a_current_module():

@@ -20,15 +20,15 @@ def test_a_child_answers_until_its_pipe_is_closed() -> None:
 
     responses = [msgspec.msgpack.decode(child.ask(request), type=FileMatches) for _ in range(2)]
 
-    assert 0 == child.close(kill=False)
-    assert [1, 1] == [len(response.matches) for response in responses]
+    assert child.close(kill=False) == 0
+    assert [len(response.matches) for response in responses] == [1, 1]
 
 
 def test_a_failed_child_returns_empty_responses_and_its_exit_code() -> None:
     child = ChildProcess(MATCHER)
 
-    assert [b"", b""] == [child.ask(b"not a request"), child.ask(bytes(1 << 20))]
-    assert 1 == child.close(kill=False)
+    assert [child.ask(b"not a request"), child.ask(bytes(1 << 20))] == [b"", b""]
+    assert child.close(kill=False) == 1
 
 
 @pytest.mark.skipif(os.name == "nt", reason="needs sessions")
@@ -37,8 +37,8 @@ def test_a_process_has_its_own_session_and_no_input() -> None:
 
     output, _ = start_process([sys.executable, "-c", program], stdout=subprocess.PIPE).communicate()
 
-    assert b"True ''\n" == output
+    assert output == b"True ''\n"
 
 
 def test_backoff_doubles_up_to_its_limit() -> None:
-    assert [0.5, 1, 2, 3, 3] == [compute_backoff(0.5, doublings, 3) for doublings in (0, 1, 2, 3, 10_000)]
+    assert [compute_backoff(0.5, doublings, 3) for doublings in (0, 1, 2, 3, 10_000)] == [0.5, 1, 2, 3, 3]

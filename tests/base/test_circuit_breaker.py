@@ -34,8 +34,8 @@ def test_only_consecutive_failures_open_the_breaker() -> None:
     before = breaker.state, breaker.allow_request()
     breaker.record_failure()
 
-    assert ("closed", True) == before
-    assert ("open", False) == (breaker.state, breaker.allow_request())
+    assert before == ("closed", True)
+    assert (breaker.state, breaker.allow_request()) == ("open", False)
 
 
 def test_successful_trial_after_the_pause_closes_the_breaker() -> None:
@@ -47,8 +47,8 @@ def test_successful_trial_after_the_pause_closes_the_breaker() -> None:
     trials = [breaker.allow_request() for _ in range(3)]
     breaker.record_success()
 
-    assert [True, False, False] == trials
-    assert [True] * 3 == [breaker.allow_request() for _ in range(3)]
+    assert trials == [True, False, False]
+    assert [breaker.allow_request() for _ in range(3)] == [True] * 3
 
 
 def test_failed_trial_doubles_the_pause_up_to_a_limit() -> None:
@@ -62,7 +62,7 @@ def test_failed_trial_doubles_the_pause_up_to_a_limit() -> None:
         clock.now += breaker.left_ms / 1000
         assert breaker.allow_request()
 
-    assert [1000, 2000, 3000, 3000] == pauses
+    assert pauses == [1000, 2000, 3000, 3000]
 
 
 def test_trial_without_an_outcome_times_out() -> None:
@@ -75,7 +75,7 @@ def test_trial_without_an_outcome_times_out() -> None:
     early = breaker.allow_request()
     clock.now += circuit_breaker.BREAKER_TRIAL_SECONDS
 
-    assert (False, True) == (early, breaker.allow_request())
+    assert (early, breaker.allow_request()) == (False, True)
 
 
 @given(st.lists(st.sampled_from(["allow_request", "record_success", "record_failure", "wait"]), max_size=60))
@@ -93,4 +93,4 @@ def test_breaker_always_recovers_when_calls_succeed(steps: list[str]) -> None:
     assert breaker.allow_request()
     breaker.record_success()
 
-    assert "closed" == breaker.state
+    assert breaker.state == "closed"

@@ -26,5 +26,5 @@ def test_blocks_match_commonmark() -> None:
 def test_blocks_in_lists(block: str) -> None:
     text = f"{block}\nend"
 
-    assert "\nend" == fences.remove_blocks(text)
-    assert [True, True, True, False] == [is_code for _, is_code in fences.mark_code(text.split("\n"))]
+    assert fences.remove_blocks(text) == "\nend"
+    assert [is_code for _, is_code in fences.mark_code(text.split("\n"))] == [True, True, True, False]

@@ -73,7 +73,7 @@ def test_body_content_type_and_headers_are_sent() -> None:
         found = post(f"{url}?q=1")
 
     assert HttpReply(200, b"good") == found
-    assert [("/place?q=1", b"asked", "a/b", "Bearer k")] == seen
+    assert seen == [("/place?q=1", b"asked", "a/b", "Bearer k")]
 
 
 @pytest.mark.parametrize("status", [201, 302, 307, 404, 500, 599])
@@ -174,7 +174,7 @@ def test_no_thread_outlasts_the_deadline(server: Callable[[], AbstractContextMan
             each.join(60)
 
     assert HttpFailure("slow") == found
-    assert [] == [each for each in asking if each.is_alive()]
+    assert [each for each in asking if each.is_alive()] == []
 
 
 def test_concurrent_requests_are_limited(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -206,10 +206,10 @@ def test_missing_or_non_http_server_is_unreachable() -> None:
 
     gone = post(url)
 
-    assert ("unreachable", "unreachable") == (
+    assert (
         junk.kind if isinstance(junk, HttpFailure) else "",
         gone.kind if isinstance(gone, HttpFailure) else "",
-    )
+    ) == ("unreachable", "unreachable")
     assert all(isinstance(one, HttpFailure) and one.why and "/place" not in one.why for one in (junk, gone))
 
 

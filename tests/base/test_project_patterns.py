@@ -23,8 +23,8 @@ def test_only_the_star_is_special_in_an_api_key_pattern():
         expected = set(filter(re.compile(".*".join(map(re.escape, pattern.split("*")))).fullmatch, names))
         glob = to_glob(pattern)
 
-        assert expected == {name for name in names if match_globs([glob], name)}, pattern
-        assert expected == {name for (name,) in sql.execute("SELECT name FROM project WHERE name GLOB ?", (glob,))}
+        assert {name for name in names if match_globs([glob], name)} == expected, pattern
+        assert {name for (name,) in sql.execute("SELECT name FROM project WHERE name GLOB ?", (glob,))} == expected
     sql.close()
 
 

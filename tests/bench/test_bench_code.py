@@ -25,7 +25,7 @@ on_linux = pytest.mark.skipif(sys.platform != "linux", reason="memory is read fr
 def run_quickly(**options: object) -> set[str]:
     result = suites.run(Options(suite="code", quick=True, **options))
     assert isinstance(result, Benchmark)
-    assert [] == [(figure.name, figure.note) for figure in result.figures if figure.value is None]
+    assert [(figure.name, figure.note) for figure in result.figures if figure.value is None] == []
     return {figure.name for figure in result.figures}
 
 
@@ -40,10 +40,10 @@ def test_generated_project_is_deterministic_and_valid() -> None:
     tree = build_tree({path: text.encode() for path, text in files.items()})
 
     assert list(generate_project(70))[:60] == list(files.items())
-    assert [] == [path for path in files if tree.parsed[path].error_lines]
+    assert [path for path in files if tree.parsed[path].error_lines] == []
     resolver = Resolver(tree)
     imported = {edge.target.path for path in files for edge in resolver.imports(path).edges if edge.target}
-    assert {".py", ".ts"} == {Path(path).suffix for path in imported}
+    assert {Path(path).suffix for path in imported} == {".py", ".ts"}
 
 
 def test_answers_are_measured_through_a_worker(tmp_path: Path) -> None:
@@ -57,10 +57,10 @@ def test_answers_are_measured_through_a_worker(tmp_path: Path) -> None:
 
     assert 4 == figures["6 files, callers, warm: p50"].samples == figures["6 files, edit to answer: p50"].samples
     assert {"6 files, second worktree: first answer", "6 files, second worktree: git status"} <= figures.keys()
-    assert 3 == figures["8 against 6 files, callers, warm: p50"].samples
-    assert 0 == figures["8 files, worker restarts"].value
+    assert figures["8 against 6 files, callers, warm: p50"].samples == 3
+    assert figures["8 files, worker restarts"].value == 0
     peak = figures["8 files, worker's peak memory: after searches"]
-    assert 110 == peak.target.value
+    assert peak.target.value == 110
     assert (sys.platform == "linux") == bool(peak.value)
 
 
@@ -75,7 +75,7 @@ def test_repository_is_measured_on_a_clone_and_left_unchanged(repository: Reposi
     rows = {row.replace("1,500 files", repository.root.name) for row in list_published_rows() if row[:5] == "1,500"}
     assert rows
     assert set() == rows - names
-    assert before == {path: path.read_bytes() for path in repository.root.rglob("*") if path.is_file()}
+    assert {path: path.read_bytes() for path in repository.root.rglob("*") if path.is_file()} == before
 
 
 @on_linux

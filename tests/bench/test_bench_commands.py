@@ -71,8 +71,8 @@ def test_a_command_that_ran_locally_does_not_count_as_forwarded(tmp_path: Path) 
 def test_other_suites_turn_the_resident_process_off(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("CORTEX_RESIDENT", "on")
 
-    assert "off" == probe_process.build_environment(tmp_path)["CORTEX_RESIDENT"]
-    assert "off" == SimulatedUser(tmp_path, forks=False).env["CORTEX_RESIDENT"]
+    assert probe_process.build_environment(tmp_path)["CORTEX_RESIDENT"] == "off"
+    assert SimulatedUser(tmp_path, forks=False).env["CORTEX_RESIDENT"] == "off"
 
 
 @needs_model
@@ -88,7 +88,7 @@ def test_quick_run_has_every_published_row_and_cleans_up(tmp_path: Path, monkeyp
     result = suites.run(Options(suite="commands", quick=True))
 
     assert isinstance(result, Benchmark)
-    assert [] == [(figure.name, figure.note) for figure in result.figures if figure.value is None]
+    assert [(figure.name, figure.note) for figure in result.figures if figure.value is None] == []
     table = PAGE.read_text().partition("| **commands** |")[2].partition("\n\n")[0]
     published = re.findall(r"^\| (.+?)(?:: memory)? \|", table, re.MULTILINE)
     measured = [figure.name.partition(",")[0] for figure in result.figures if "with resident" in figure.name]

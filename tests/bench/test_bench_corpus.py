@@ -17,7 +17,7 @@ def test_facts_are_identical_on_every_machine() -> None:
 
     digest = hashlib.sha256(made.encode()).hexdigest()
 
-    assert "1b46253dcd9df1c89c4f2627b33a256f9685b4323836ee97a6979532e1cdb135" == digest
+    assert digest == "1b46253dcd9df1c89c4f2627b33a256f9685b4323836ee97a6979532e1cdb135"
 
 
 def test_smaller_corpus_is_a_prefix_of_a_larger_one() -> None:
@@ -41,7 +41,7 @@ def test_facts_have_8_to_30_words_and_cover_every_project() -> None:
 
     sizes = {len(words_of(text.content)) for text in facts}
 
-    assert (8, 30) == (min(sizes), max(sizes))
+    assert (min(sizes), max(sizes)) == (8, 30)
     assert {corpus.make_project_name(number) for number in range(corpus.PROJECTS)} == {text.project for text in facts}
 
 
@@ -61,7 +61,7 @@ def test_queries_have_3_to_8_words_and_are_deterministic() -> None:
     queries = corpus.generate_queries(300, known)
 
     sizes = {len(query.split()) for query in queries}
-    assert (3, 8) == (min(sizes), max(sizes))
+    assert (min(sizes), max(sizes)) == (3, 8)
     assert queries == corpus.generate_queries(300, known)
 
 

@@ -51,16 +51,17 @@ def test_conversations_become_parts_and_sessions_become_threads(tmp_path: Path) 
 
     found = read(tmp_path, whole)
 
-    assert [
+    assert [(d.part, d.thread, d.seq, d.id, d.text) for d in found.documents] == [
         ("conversation-1", "session_1", 0, "D1:1", "Ann: Hi."),
         ("conversation-1", "session_1", 1, "D1:2", "Ann: Which boat?"),
         ("conversation-1", "session_1", 2, "D1:26", "Ann: Look [picture: a red boat]"),
         ("conversation-1", "session_2", 0, "D2:1", "Ann: Later."),
         ("conversation-1", "session_2", 1, "D2:2", "Bo: The blue one."),
         ("conversation-2", "session_1", 0, "D1:1", "Ann: Yes."),
-    ] == [(d.part, d.thread, d.seq, d.id, d.text) for d in found.documents]
-    assert [("conversation-1", {"D2:2": 1.0}), ("conversation-2", {"D1:1": 1.0})] == [
-        (question.part, question.relevant) for question in found.questions
+    ]
+    assert [(question.part, question.relevant) for question in found.questions] == [
+        ("conversation-1", {"D2:2": 1.0}),
+        ("conversation-2", {"D1:1": 1.0}),
     ]
 
 
@@ -81,7 +82,7 @@ def test_conversations_become_parts_and_sessions_become_threads(tmp_path: Path) 
 def test_only_evidence_that_names_a_turn_is_used(tmp_path: Path, evidence: Any, expected: set[str]) -> None:
     found = read(tmp_path, [sample([asked("Which?") | {"evidence": evidence}], **SESSIONS)])
 
-    assert expected == set(found.questions[0].relevant)
+    assert set(found.questions[0].relevant) == expected
 
 
 def test_category_5_and_questions_without_evidence_are_skipped(tmp_path: Path) -> None:
@@ -90,8 +91,8 @@ def test_category_5_and_questions_without_evidence_are_skipped(tmp_path: Path) -
 
     found = read(tmp_path, [sample(qa, **SESSIONS)])
 
-    assert ["A?"] == [question.text for question in found.questions]
-    assert {"questions without evidence": 3, "questions of category 5": 1} == found.left_out
+    assert [question.text for question in found.questions] == ["A?"]
+    assert found.left_out == {"questions without evidence": 3, "questions of category 5": 1}
 
 
 def test_single_conversation_is_read_like_a_list(tmp_path: Path) -> None:
@@ -103,15 +104,15 @@ def test_single_conversation_is_read_like_a_list(tmp_path: Path) -> None:
 def test_a_turn_without_text_or_picture_is_left_out(tmp_path: Path) -> None:
     found = read(tmp_path, [sample([asked("A?", "D1:1", "D1:2")], session_1=[turn("D1:1", " "), turn("D1:2", "Yes.")])])
 
-    assert ["D1:2"] == [document.id for document in found.documents]
-    assert {"D1:2": 1.0} == found.questions[0].relevant
+    assert [document.id for document in found.documents] == ["D1:2"]
+    assert found.questions[0].relevant == {"D1:2": 1.0}
 
 
 def test_duplicate_turn_id_resolves_to_the_first_turn(tmp_path: Path) -> None:
     found = read(tmp_path, [sample([asked("A?", "D1:1")], session_1=[turn("D1:1", "One."), turn("D1:1", "Two.")])])
 
-    assert ["Ann: One."] == [d.text for d in found.documents if d.id in found.questions[0].relevant]
-    assert 2 == len(found.documents)
+    assert [d.text for d in found.documents if d.id in found.questions[0].relevant] == ["Ann: One."]
+    assert len(found.documents) == 2
 
 
 def beir(folder: Path, qrels: dict[str, str] | None = None, **files: str) -> Path:
@@ -129,9 +130,9 @@ def beir(folder: Path, qrels: dict[str, str] | None = None, **files: str) -> Pat
 def test_beir_folder_is_read_with_relevance_grades(tmp_path: Path) -> None:
     found = datasets.read(beir(tmp_path / "set"))
 
-    assert [("d1", "Title\nFirst."), ("d2", "Second.")] == [(d.id, d.text) for d in found.documents]
-    assert [("q1", {"d1": 2.0, "d2": 1.0})] == [(q.id, q.relevant) for q in found.questions]
-    assert {"questions without evidence": 1} == found.left_out
+    assert [(d.id, d.text) for d in found.documents] == [("d1", "Title\nFirst."), ("d2", "Second.")]
+    assert [(q.id, q.relevant) for q in found.questions] == [("q1", {"d1": 2.0, "d2": 1.0})]
+    assert found.left_out == {"questions without evidence": 1}
 
 
 def test_test_split_is_preferred(tmp_path: Path) -> None:
@@ -140,7 +141,7 @@ def test_test_split_is_preferred(tmp_path: Path) -> None:
     both = datasets.read(beir(tmp_path / "both", splits))
     one = datasets.read(beir(tmp_path / "one", {"dev.tsv": splits["dev.tsv"]}))
 
-    assert (["q2"], ["q1"]) == ([q.id for q in both.questions], [q.id for q in one.questions])
+    assert ([q.id for q in both.questions], [q.id for q in one.questions]) == (["q2"], ["q1"])
 
 
 def test_question_in_the_corpus_is_not_its_own_hit(tmp_path: Path) -> None:
@@ -151,7 +152,7 @@ def test_question_in_the_corpus_is_not_its_own_hit(tmp_path: Path) -> None:
 
     found = datasets.read(beir(tmp_path / "set", qrels, **{"corpus.jsonl": corpus}))
 
-    assert ["q1", None] == [question.without for question in found.questions]
+    assert [question.without for question in found.questions] == ["q1", None]
 
 
 def test_jsonl_answers_form_the_corpus(tmp_path: Path) -> None:
@@ -159,8 +160,8 @@ def test_jsonl_answers_form_the_corpus(tmp_path: Path) -> None:
 
     found = read(tmp_path, content, "data.jsonl")
 
-    assert ["First.", "Second."] == [document.text for document in found.documents]
-    assert [1, 2] == [len(question.relevant) for question in found.questions]
+    assert [document.text for document in found.documents] == ["First.", "Second."]
+    assert [len(question.relevant) for question in found.questions] == [1, 2]
 
 
 def test_jsonl_references_documents_by_id_or_exact_text(tmp_path: Path) -> None:
@@ -174,8 +175,8 @@ def test_jsonl_references_documents_by_id_or_exact_text(tmp_path: Path) -> None:
 
     found = read(tmp_path, content, "data.jsonl")
 
-    assert ["a", "7", "line 4"] == [document.id for document in found.documents]
-    assert [{"a": 1.0}, {"a": 1.0, "7": 1.0}] == [question.relevant for question in found.questions]
+    assert [document.id for document in found.documents] == ["a", "7", "line 4"]
+    assert [question.relevant for question in found.questions] == [{"a": 1.0}, {"a": 1.0, "7": 1.0}]
 
 
 def test_identical_documents_are_deduplicated(tmp_path: Path) -> None:
@@ -186,9 +187,9 @@ def test_identical_documents_are_deduplicated(tmp_path: Path) -> None:
 
     found = read(tmp_path, content, "data.jsonl")
 
-    assert ["a", "c"] == [document.id for document in found.documents]
-    assert {"a": 1.0} == found.questions[0].relevant
-    assert {"documents repeated": 1} == found.left_out
+    assert [document.id for document in found.documents] == ["a", "c"]
+    assert found.questions[0].relevant == {"a": 1.0}
+    assert found.left_out == {"documents repeated": 1}
 
 
 @pytest.mark.parametrize(
@@ -284,8 +285,8 @@ def test_any_json_is_read_or_refused(tmp_path_factory: pytest.TempPathFactory, v
 def test_bundled_dialogues_reference_existing_turns() -> None:
     found = next(iter(suite.read_bundled_sets()))
 
-    assert {"questions of category 5": 3} == found.left_out
-    assert (13, 290) == (len({document.part for document in found.documents}), len(found.questions))
+    assert found.left_out == {"questions of category 5": 3}
+    assert (len({document.part for document in found.documents}), len(found.questions)) == (13, 290)
 
 
 def test_function_text_does_not_contain_its_question() -> None:
@@ -294,7 +295,7 @@ def test_function_text_does_not_contain_its_question() -> None:
     texts = {document.id: document.text for document in found.documents}
 
     assert len(found.questions) > 300
-    assert [] == [q.id for q in found.questions if squeezed([q.text]) in squeezed(texts[q.id].splitlines())]
+    assert [q.id for q in found.questions if squeezed([q.text]) in squeezed(texts[q.id].splitlines())] == []
 
 
 def squeezed(parts: Sequence[str]) -> str:

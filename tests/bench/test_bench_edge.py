@@ -41,11 +41,11 @@ def test_a_quick_run_loads_nodes_and_no_request_fails(tmp_path: Path) -> None:
     assert isinstance(found, Benchmark)
     names = {figure.name for figure in found.figures}
     assert set() == {": ".join(pair) for pair in itertools.product(LOADS, LOAD_MEASURES)} - names
-    assert [] == [
+    assert [
         figure.name for figure in found.figures if figure.verdict == "not measured" and "wrk" not in figure.name
-    ]
-    assert [] == [figure for figure in found.figures if "failed" in figure.note]
-    assert [0] == [figure.value for figure in found.figures if figure.name.endswith("wrong answers")]
-    assert [0, 0] == [figure.value for figure in found.figures if figure.name.endswith("1,000 requests/s: errors")]
+    ] == []
+    assert [figure for figure in found.figures if "failed" in figure.note] == []
+    assert [figure.value for figure in found.figures if figure.name.endswith("wrong answers")] == [0]
+    assert [figure.value for figure in found.figures if figure.name.endswith("1,000 requests/s: errors")] == [0, 0]
     assert all(load in "\n".join(lines(found)) for load in LOADS)
-    assert [] == list(tmp_path.iterdir())
+    assert list(tmp_path.iterdir()) == []

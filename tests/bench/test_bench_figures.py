@@ -31,18 +31,18 @@ def test_measurement_reports_whether_its_target_is_met(
 def test_measurement_has_median_minimum_and_maximum() -> None:
     figure = figures.make_figure("a", "ms", [3.0, 1.0, 100.0])
 
-    assert (3.0, 1.0, 100.0, 3) == (figure.value, figure.low, figure.high, figure.samples)
+    assert (figure.value, figure.low, figure.high, figure.samples) == (3.0, 1.0, 100.0, 3)
 
 
 def test_values_are_rounded_to_four_significant_digits() -> None:
     figure = figures.make_figure("a", "ms", [1.234567])
 
-    assert 1.235 == figure.value
+    assert figure.value == 1.235
 
 
 @pytest.mark.parametrize(("percent", "expected"), [(50, 5), (95, 10), (100, 10), (1, 1)])
 def test_percentiles_use_nearest_rank(percent: int, expected: float) -> None:
-    assert expected == figures.percentile([10, 9, 8, 7, 6, 5, 4, 3, 2, 1], percent)
+    assert figures.percentile([10, 9, 8, 7, 6, 5, 4, 3, 2, 1], percent) == expected
 
 
 def test_skipped_measurement_shows_its_reason() -> None:
@@ -57,7 +57,7 @@ def test_missing_peer_has_no_measurements() -> None:
         lines(benchmark(peer=PeerProduct(name="other", version=None, figures=[], ratios=[], note="not installed")))
     )
 
-    assert "other: not installed" == shown[-1]
+    assert shown[-1] == "other: not installed"
 
 
 def test_table_shows_every_measurement_and_ratio() -> None:

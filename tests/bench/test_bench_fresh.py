@@ -27,6 +27,6 @@ def test_query_may_return_any_value_current_while_it_ran(start: int, end: int, p
 def test_values_of_a_key_are_extracted_from_a_response() -> None:
     body = SLOT.format_fact(7).encode()
 
-    assert {7} == SLOT.parse_values(body)
-    assert {7, 8} == SLOT.parse_values(body + SLOT.format_fact(8).encode())
-    assert {None} == SLOT.parse_values(b'{"hits":[]}')
+    assert SLOT.parse_values(body) == {7}
+    assert SLOT.parse_values(body + SLOT.format_fact(8).encode()) == {7, 8}
+    assert SLOT.parse_values(b'{"hits":[]}') == {None}

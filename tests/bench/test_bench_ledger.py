@@ -50,19 +50,19 @@ def ran(tmp_path_factory: pytest.TempPathFactory) -> Benchmark:
         patch.setattr("tempfile.tempdir", str(temporary))
         found = suites.run(suites.Options(suite="ledger", quick=True, entries=(70,)))
     assert isinstance(found, Benchmark)
-    assert [] == list(temporary.iterdir())
+    assert list(temporary.iterdir()) == []
     return found
 
 
 def test_a_quick_run_measures_everything(ran: Benchmark) -> None:
-    assert NAMES == [figure.name for figure in ran.figures]
-    assert [] == [figure.note for figure in ran.figures if figure.verdict == "not measured"]
+    assert [figure.name for figure in ran.figures] == NAMES
+    assert [figure.note for figure in ran.figures if figure.verdict == "not measured"] == []
 
 
 def test_acknowledged_votes_are_recorded_exactly_once(ran: Benchmark) -> None:
     kept = next(figure for figure in ran.figures if figure.name.endswith("there once"))
 
-    assert (160, "met") == (kept.value, kept.verdict)
+    assert (kept.value, kept.verdict) == (160, "met")
 
 
 def test_text_output_covers_the_json_result(ran: Benchmark) -> None:
@@ -75,11 +75,11 @@ def test_text_output_covers_the_json_result(ran: Benchmark) -> None:
 def test_every_attack_is_listed_and_detected(ran: Benchmark) -> None:
     flipped = [row for row in ran.attacks if (row.attack, row.level) == ("a vote flipped", "witness keys")]
 
-    assert [0.0] == [figure.value for figure in ran.figures if figure.name == "attacks that nobody finds"]
-    assert [
+    assert [figure.value for figure in ran.figures if figure.name == "attacks that nobody finds"] == [0.0]
+    assert [(row.memory, row.owner, row.outsider) for row in flipped[:2]] == [
         ("none", ["AGENT_SIG", "STATE_POLICY"], ["AGENT_SIG"]),
         ("remembered", ["AGENT_SIG", "HISTORY_REWRITTEN", "STATE_POLICY"], None),
-    ] == [(row.memory, row.owner, row.outsider) for row in flipped[:2]]
+    ]
 
 
 def test_measuring_does_not_change_log_size(tmp_path: Path) -> None:
@@ -89,7 +89,7 @@ def test_measuring_does_not_change_log_size(tmp_path: Path) -> None:
     verify.verification(Task(probe="vote integrity", folder=str(tmp_path), quick=True, size=25))
     verify.appending(Task(probe="append votes", folder=str(tmp_path), quick=True))
 
-    assert [1, 25] == [votes_in(fixture.locate_votes_db(tmp_path, size)) for size in (1, 25)]
+    assert [votes_in(fixture.locate_votes_db(tmp_path, size)) for size in (1, 25)] == [1, 25]
 
 
 def test_filled_logs_hold_votes_of_every_agent_on_each_fact(tmp_path: Path) -> None:
@@ -98,8 +98,8 @@ def test_filled_logs_hold_votes_of_every_agent_on_each_fact(tmp_path: Path) -> N
     tx = connect(tmp_path / "votes.db", busy_timeout_ms=1_000)
 
     try:
-        assert 40 + 1 + fixture.AGENTS == logs.require_log(tx).size
-        assert 4 == query_integer(tx, "SELECT count(DISTINCT fact) FROM vote_tally")
+        assert logs.require_log(tx).size == 40 + 1 + fixture.AGENTS
+        assert query_integer(tx, "SELECT count(DISTINCT fact) FROM vote_tally") == 4
         assert 0 < query_integer(tx, "SELECT count(*) FROM vote_current WHERE vote = -1") < 20
     finally:
         tx.close()

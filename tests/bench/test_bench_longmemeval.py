@@ -56,9 +56,9 @@ def test_each_question_searches_its_own_haystack_by_session(tmp_path: Path, monk
     result = suites.run(Options(suite="retrieval", data=str(path), results=str(results)))
 
     rows = [json.loads(line) for line in results.read_text().splitlines()]
-    assert [["chatter", "answer_1"], ["kiel", "oslo"]] == [row["found_sessions"] for row in rows]
-    assert (2, {"abstention questions": 1}) == (result.questions, result.left_out)
-    assert (0.0, 1.0) == (result.text.recall_10.mean, result.sessions["text"]["recall_all@5"].mean)
+    assert [row["found_sessions"] for row in rows] == [["chatter", "answer_1"], ["kiel", "oslo"]]
+    assert (result.questions, result.left_out) == (2, {"abstention questions": 1})
+    assert (result.text.recall_10.mean, result.sessions["text"]["recall_all@5"].mean) == (0.0, 1.0)
     assert "by session only" in result.notes[-1]
     assert "recall_any@5" in "\n".join(table.lines(result))
 
@@ -73,8 +73,8 @@ def test_turns_keep_their_role_session_and_date(tmp_path: Path, layout: str) -> 
     (question,) = haystack.questions
     last = haystack.documents[-1]
     assert longmemeval.has_format(path)
-    assert ("answer_1_2", "assistant: A fine name.", "answer_1") == (last.id, last.text, last.session)
-    assert ({"answer_1_1": 1.0}, ["answer_1"]) == (question.relevant, question.sessions)
+    assert (last.id, last.text, last.session) == ("answer_1_2", "assistant: A fine name.", "answer_1")
+    assert (question.relevant, question.sessions) == ({"answer_1_1": 1.0}, ["answer_1"])
     assert haystack.documents[0].date < last.date < question.asked_at
 
 
@@ -83,7 +83,7 @@ def test_a_haystack_may_repeat_a_session(tmp_path: Path) -> None:
 
     (haystack,) = longmemeval.read_haystacks(path)
 
-    assert 16 == len({document.id for document in haystack.documents})
+    assert len({document.id for document in haystack.documents}) == 16
 
 
 @pytest.mark.parametrize(
@@ -114,5 +114,5 @@ def test_session_measures_follow_longmemeval() -> None:
 
     judged = scores.judge_sessions(question, scores.Answered([], 0.0, list("abcdefghij")))
 
-    assert (1.0, 0.0, 1.0, 1.0) == (judged.any_5, judged.all_5, judged.any_10, judged.all_10)
+    assert (judged.any_5, judged.all_5, judged.any_10, judged.all_10) == (1.0, 0.0, 1.0, 1.0)
     assert (0.5, pytest.approx((1 + 1 / 3) / 2)) == (judged.ndcg_5, judged.ndcg_10)

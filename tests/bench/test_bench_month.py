@@ -95,20 +95,20 @@ def test_question_is_judged_by_labels_and_markers(
 
 
 def test_fact_abridged_before_its_answer_is_not_right() -> None:
-    assert "nothing" == judge('- [00000004 2d] "The billing service…"', "").result
+    assert judge('- [00000004 2d] "The billing service…"', "").result == "nothing"
 
 
 def test_status_and_repeats_are_noise() -> None:
     judged = judge(show("00000002", "00000003", "00000004", "Outcome: tidied up"), show("00000005", "On Thursday"))
 
-    assert [None, "status", None, None, "repeat", "repeat"] == [line.noise for line in judged.lines]
-    assert [False, False, False, True, False, True] == [line.is_captured for line in judged.lines]
+    assert [line.noise for line in judged.lines] == [None, "status", None, None, "repeat", "repeat"]
+    assert [line.is_captured for line in judged.lines] == [False, False, False, True, False, True]
 
 
 def test_correction_next_to_its_outdated_fact_is_not_a_repeat() -> None:
     judged = judge(show("00000004"), show("00000004", "00000001"))
 
-    assert [None, None, None] == [line.noise for line in judged.lines]
+    assert [line.noise for line in judged.lines] == [None, None, None]
 
 
 def test_number_does_not_match_inside_a_longer_number() -> None:
@@ -164,7 +164,7 @@ def test_invalid_options_are_refused(options: Options, fault: str) -> None:
 def test_included_stories_are_valid_and_labelled_as_model_written() -> None:
     stories = [read_story(path) for path in suite.STORIES.glob("*.json")]
 
-    assert {19} == {len(story.questions) for story in stories}
+    assert {len(story.questions) for story in stories} == {19}
     assert all("language model" in story.origin for story in stories)
 
 
@@ -172,7 +172,7 @@ def test_documented_story_is_valid(tmp_path: Path) -> None:
     page = (Path(__file__).parents[2] / "docs" / "reference" / "benchmarks.md").read_text()
     example = page.partition("## A month of use")[2].partition("```json")[2].partition("```")[0]
 
-    assert "shop" == read_story(write_story(tmp_path, json.loads(example))).name
+    assert read_story(write_story(tmp_path, json.loads(example))).name == "shop"
 
 
 def run_command(folder: Path, story: dict[str, Any], *options: str) -> tuple[int, MonthResult]:
@@ -189,10 +189,12 @@ def test_month_is_played_with_three_agents(tmp_path: Path, monkeypatch: pytest.M
 
     code, result = run_command(tmp_path, build_story(), f"--results={tmp_path / 'shown.jsonl'}")
 
-    assert [("noisy", 5, 0, 1, []), ("tidy", 3, 1, 1, []), ("silent", 0, 0, 1, [])] == [
-        (run.agent, run.facts, run.replaced, run.right, run.problems) for run in result.runs
+    assert [(run.agent, run.facts, run.replaced, run.right, run.problems) for run in result.runs] == [
+        ("noisy", 5, 0, 1, []),
+        ("tidy", 3, 1, 1, []),
+        ("silent", 0, 0, 1, []),
     ]
-    assert 0 == code
+    assert code == 0
     noisy, tidy, silent = map(json.loads, (tmp_path / "shown.jsonl").read_text().splitlines())
     assert OLD in [line["text"] for line in noisy["lines"]]
     assert OLD not in [line["text"] for line in tidy["lines"]]
@@ -211,8 +213,8 @@ def test_failed_tool_call_is_reported(tmp_path: Path, monkeypatch: pytest.Monkey
     code, result = run_command(tmp_path, story, "--quick", "--agent=noisy")
 
     (run,) = result.runs
-    assert (1, 1, None) == (code, run.sessions, run.embedder)
-    assert ["cortex_store failed on 2025-09-21"] == [problem.partition(":")[0] for problem in run.problems]
+    assert (code, run.sessions, run.embedder) == (1, 1, None)
+    assert [problem.partition(":")[0] for problem in run.problems] == ["cortex_store failed on 2025-09-21"]
 
 
 @pytest.mark.parametrize("may_fork", [True, False])
@@ -223,7 +225,7 @@ def test_days_pass_for_every_process(tmp_path: Path, monkeypatch: pytest.MonkeyP
     suite.play_story(PlayOrder(story=story, agent="noisy", may_fork=may_fork), tmp_path / "month")
     score, (question,) = suite.ask_questions(tmp_path / "month")
 
-    assert ([], 1) == (score.problems, score.right)
+    assert (score.problems, score.right) == ([], 1)
     database = tmp_path / "month" / "home" / ".cortex" / "cortex.db"
     command = [sys.executable, "-m", "cortex", "list", "--json", "--all-projects", f"--db={database}"]
     facts = json.loads(subprocess.run(command, capture_output=True, check=True).stdout)["facts"]
@@ -241,4 +243,4 @@ def test_failed_hook_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 
     score, _ = suite.ask_questions(tmp_path / "month")
 
-    assert {"a hook failed"} == {problem.partition(":")[0] for problem in score.problems}
+    assert {problem.partition(":")[0] for problem in score.problems} == {"a hook failed"}

@@ -57,20 +57,20 @@ def run(*arguments: str, cwd: Path, **environment: str) -> Any:
         capture_output=True,
         check=True,
     )
-    assert b"" == done.stderr
+    assert done.stderr == b""
     return json.loads(done.stdout)
 
 
 def test_only_full_text_is_measured_without_an_embedder(data: Path, tmp_path: Path) -> None:
     found = run("--data", "dialogue.json", "--results", "results.jsonl", cwd=tmp_path, CORTEX_EMBEDDER_KIND="none")
 
-    assert (None, None, None) == (found["semantic"], found["hybrid"], found["embedder"])
+    assert (found["semantic"], found["hybrid"], found["embedder"]) == (None, None, None)
     assert "embedding is turned off" in found["notes"][0]
-    assert (5, 2, {"questions of category 5": 1}) == (found["facts"], found["questions"], found["left_out"])
-    assert {*MEASURES, "latency_ms"} == set(found["text"])
+    assert (found["facts"], found["questions"], found["left_out"]) == (5, 2, {"questions of category 5": 1})
+    assert set(found["text"]) == {*MEASURES, "latency_ms"}
     assert all({"mean", "low", "high"} == set(found["text"][name]) for name in MEASURES)
-    assert {"p50", "p95"} == set(found["text"]["latency_ms"])
-    assert 1.0 == found["text"]["any@5"]["mean"]
+    assert set(found["text"]["latency_ms"]) == {"p50", "p95"}
+    assert found["text"]["any@5"]["mean"] == 1.0
 
 
 def test_results_have_one_line_per_question_and_mode(data: Path, tmp_path: Path) -> None:
@@ -78,10 +78,10 @@ def test_results_have_one_line_per_question_and_mode(data: Path, tmp_path: Path)
 
     rows = [json.loads(line) for line in (tmp_path / "results.jsonl").read_bytes().splitlines()]
 
-    assert ["conversation-1/1", "conversation-1/2"] == [row["id"] for row in rows]
-    assert "D1:1" == rows[0]["found"][0]
-    assert {"D1:2": 1.0, "D1:3": 1.0} == rows[1]["relevant"]
-    assert all(MEASURES == set(row["scores"]) for row in rows)
+    assert [row["id"] for row in rows] == ["conversation-1/1", "conversation-1/2"]
+    assert rows[0]["found"][0] == "D1:1"
+    assert rows[1]["relevant"] == {"D1:2": 1.0, "D1:3": 1.0}
+    assert all(set(row["scores"]) == MEASURES for row in rows)
 
 
 def test_existing_results_file_is_not_overwritten(data: Path, tmp_path: Path) -> None:
@@ -91,7 +91,7 @@ def test_existing_results_file_is_not_overwritten(data: Path, tmp_path: Path) ->
     with pytest.raises(Conflict):
         suites.run(Options(suite="retrieval", data=str(data), results=str(kept)))
 
-    assert "mine" == kept.read_text()
+    assert kept.read_text() == "mine"
 
 
 @pytest.mark.parametrize(
@@ -116,9 +116,9 @@ def test_all_modes_are_top_level_fields_of_the_result(tmp_path: Path, content: s
 
     found = run("--data", "lines.jsonl", cwd=tmp_path, CORTEX_EMBEDDER_FOLDER=str(MODELS))
 
-    assert [1.0, 1.0] == [found[mode]["mrr"]["mean"] for mode in ("semantic", "hybrid")]
-    assert 0.0 == found["text"]["mrr"]["mean"]
-    assert [] == found["notes"]
+    assert [found[mode]["mrr"]["mean"] for mode in ("semantic", "hybrid")] == [1.0, 1.0]
+    assert found["text"]["mrr"]["mean"] == 0.0
+    assert found["notes"] == []
 
 
 def run_on_own_sets(*, quick: bool) -> RetrievalSets:
@@ -148,8 +148,8 @@ def whole() -> RetrievalSets:
 @needs_model
 @pytest.mark.xdist_group("retrieval")
 def test_scores_of_the_first_questions_do_not_regress(some: RetrievalSets) -> None:
-    assert ["dialogues"] == [one.data for one in some.sets]
-    assert [] == list(published_scores.find_regressions({"dialogues": SCORES_OF_SOME}, some.sets[0]))
+    assert [one.data for one in some.sets] == ["dialogues"]
+    assert list(published_scores.find_regressions({"dialogues": SCORES_OF_SOME}, some.sets[0])) == []
 
 
 @needs_model
@@ -159,7 +159,7 @@ def test_no_published_score_has_fallen(whole: RetrievalSets) -> None:
     scores = published_scores.read()
 
     assert "dialogues" in scores
-    assert [] == [sentence for one in whole.sets for sentence in published_scores.find_regressions(scores, one)]
+    assert [sentence for one in whole.sets for sentence in published_scores.find_regressions(scores, one)] == []
 
 
 @needs_model
@@ -193,7 +193,7 @@ def test_text_output_shows_the_scores_of_every_dataset(some: RetrievalSets) -> N
     shown = "\n".join(lines(structs.replace(some, sets=[*some.sets, another])))
 
     assert all(name in shown for name in ("dialogues", "another set"))
-    assert 2 == shown.count("hybrid - semantic")
+    assert shown.count("hybrid - semantic") == 2
     assert all(f"\n{mode} " in shown for mode in MODES if mode != "deep")
 
 
@@ -208,8 +208,8 @@ def test_score_regression_is_reported() -> None:
         published_scores.find_regressions({"set": {"text": {"mrr": 0.52, "any@5": 0.505}, "hybrid": {"mrr": 0.1}}}, one)
     )
 
-    assert ["set: mrr of text dropped from 0.52 to 0.5", "set: mrr of hybrid dropped from 0.1 to 0.0"] == fallen
-    assert [] == list(published_scores.find_regressions({"another": {"text": {"mrr": 0.9}}}, one))
+    assert fallen == ["set: mrr of text dropped from 0.52 to 0.5", "set: mrr of hybrid dropped from 0.1 to 0.0"]
+    assert list(published_scores.find_regressions({"another": {"text": {"mrr": 0.9}}}, one)) == []
 
 
 def test_quick_run_samples_answerable_questions() -> None:

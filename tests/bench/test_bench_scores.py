@@ -29,13 +29,13 @@ def judged(found: str, relevant: dict[str, float] = RELEVANT) -> Judged:
     ],
 )
 def test_question_is_scored_by_the_ranks_of_its_answers(found: str, expected: Judged) -> None:
-    assert expected == judged(found)
+    assert judged(found) == expected
 
 
 def test_a_better_answer_counts_for_more() -> None:
     graded = {"a": 2.0, "b": 1.0}
 
-    assert 1.0 == judged("ab", graded).ndcg_10
+    assert judged("ab", graded).ndcg_10 == 1.0
     assert (1 + 2 / math.log2(3)) / (2 + 1 / math.log2(3)) == pytest.approx(judged("ba", graded).ndcg_10)
 
 
@@ -57,9 +57,9 @@ def test_mean_is_deterministic_and_within_its_interval() -> None:
     again = scores.score(some, answers)
 
     assert first == again
-    assert 0.75 == first.recall_5.mean
+    assert first.recall_5.mean == 0.75
     assert 0.55 < first.recall_5.low < 0.75 < first.recall_5.high < 0.9
-    assert (19.0, 37.0) == (first.latency_ms.p50, first.latency_ms.p95)
+    assert (first.latency_ms.p50, first.latency_ms.p95) == (19.0, 37.0)
 
 
 def test_identical_scores_have_no_spread() -> None:

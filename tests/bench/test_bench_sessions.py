@@ -59,8 +59,8 @@ def test_fork_replays_only_its_own_messages() -> None:
     timeline.add_session("fork", FIRST + build_transcript(2, *later))
 
     names = [call.name for call in timeline.calls if call.session == 1]
-    assert ["SessionStart", "UserPromptSubmit", "PreCompact", "SessionStart", "SessionEnd"] == names
-    assert {0} == timeline.sessions[1].parents
+    assert names == ["SessionStart", "UserPromptSubmit", "PreCompact", "SessionStart", "SessionEnd"]
+    assert timeline.sessions[1].parents == {0}
 
 
 def test_clone_gives_the_longest_copy_of_a_session(tmp_path: Path) -> None:
@@ -74,7 +74,7 @@ def test_clone_gives_the_longest_copy_of_a_session(tmp_path: Path) -> None:
     for command in commands:
         subprocess.run([*git, *command.split()], check=True, capture_output=True)
 
-    assert [FIRST] == [session.read() for session in sources.list_sessions(tmp_path / "clone")]
+    assert [session.read() for session in sources.list_sessions(tmp_path / "clone")] == [FIRST]
 
 
 def test_labels_give_the_relevant_share(tmp_path: Path) -> None:
@@ -83,7 +83,7 @@ def test_labels_give_the_relevant_share(tmp_path: Path) -> None:
 
     score = suites.run(Options(suite="sessions", labels=str(tmp_path / "pairs")))
 
-    assert ["Relevant: 3 of 4 labelled lines (75%). Not labelled: 1."] == list(lines(score))
+    assert list(lines(score)) == ["Relevant: 3 of 4 labelled lines (75%). Not labelled: 1."]
 
 
 @pytest.mark.parametrize(

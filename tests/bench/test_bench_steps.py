@@ -14,14 +14,14 @@ def run_benchmark(*arguments, **variables):
 def test_only_runs_the_matching_step_on_prepared_data():
     done = run_benchmark("ledger", "--entries", "20", "--only", "APPEND")
 
-    assert 0 == done.returncode, done.stdout + done.stderr
-    assert {"append"} == {figure["name"].split()[0] for figure in json.loads(done.stdout)["figures"]}
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert {figure["name"].split()[0] for figure in json.loads(done.stdout)["figures"]} == {"append"}
 
 
 def test_text_that_matches_nothing_lists_the_steps():
     done = run_benchmark("ledger", "--only", "voting", "--only", "nothing")
 
-    assert 0 != done.returncode
+    assert done.returncode != 0
     assert "no step matches --only 'nothing'" in done.stdout + done.stderr
     assert "the verify command" in done.stdout + done.stderr
 
@@ -29,7 +29,7 @@ def test_text_that_matches_nothing_lists_the_steps():
 def test_a_failed_step_exits_with_1(tmp_path):
     done = run_benchmark("cluster", "--only", "three nodes", CORTEX_ETCD_BIN=str(tmp_path / "missing"))
 
-    assert 1 == done.returncode
+    assert done.returncode == 1
     [figure] = json.loads(done.stdout)["figures"]
     assert figure["failed"]
     assert "etcd" in figure["note"]

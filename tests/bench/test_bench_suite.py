@@ -112,7 +112,7 @@ def ran(tmp_path_factory: pytest.TempPathFactory) -> Ran:
         capture_output=True,
         check=True,
     )
-    assert b"" == done.stderr
+    assert done.stderr == b""
     return Ran(msgspec.json.decode(done.stdout, type=Benchmark), temporary, home)
 
 
@@ -122,15 +122,15 @@ def surroundings(temporary: Path, home: Path) -> dict[str, str]:
 
 
 def test_a_quick_run_measures_everything(ran: Ran) -> None:
-    assert NAMES == [figure.name for figure in ran.result.figures]
-    assert [] == [figure.name for figure in ran.result.figures if figure.verdict == "not measured"]
+    assert [figure.name for figure in ran.result.figures] == NAMES
+    assert [figure.name for figure in ran.result.figures if figure.verdict == "not measured"] == []
     assert all(figure.low <= figure.value <= figure.high for figure in ran.result.figures)  # type: ignore[operator]
 
 
 def test_concurrent_processes_lose_no_writes(ran: Ran) -> None:
     kept = next(figure for figure in ran.result.figures if figure.name.endswith("kept"))
 
-    assert (80, "met", "") == (kept.value, kept.verdict, kept.note)
+    assert (kept.value, kept.verdict, kept.note) == (80, "met", "")
 
 
 def test_result_describes_the_machine(ran: Ran) -> None:
@@ -150,8 +150,8 @@ def test_peer_is_measured_unless_not_installed(ran: Ran) -> None:
 
 
 def test_run_cleans_up_and_leaves_user_files_alone(ran: Ran) -> None:
-    assert [] == list(ran.temporary.iterdir())
-    assert [] == list(ran.home.iterdir())
+    assert list(ran.temporary.iterdir()) == []
+    assert list(ran.home.iterdir()) == []
 
 
 def test_text_output_covers_the_json_result(ran: Ran) -> None:
@@ -181,8 +181,8 @@ def test_interrupt_stops_every_process_and_cleans_up(tmp_path: Path) -> None:
 
     assert first.startswith(b"1 ")
     assert b"KeyboardInterrupt" in complaint
-    assert [] == list(temporary.iterdir())
-    assert [] == processes_naming(str(temporary))
+    assert list(temporary.iterdir()) == []
+    assert processes_naming(str(temporary)) == []
 
 
 @pytest.mark.skipif(os.name != "posix", reason="process groups of POSIX")
@@ -204,8 +204,8 @@ def test_worker_exits_when_the_benchmark_is_killed(tmp_path: Path) -> None:
 def test_failed_probe_reports_its_reason(tmp_path: Path) -> None:
     answer = measure(Task(probe="peer stores", folder=str(tmp_path), quick=True, peer="nobody"))
 
-    assert "KeyError: 'nobody'" == answer.failed
-    assert [] == answer.figures
+    assert answer.failed == "KeyError: 'nobody'"
+    assert answer.figures == []
 
 
 @pytest.mark.parametrize(

@@ -34,7 +34,7 @@ def ran(tmp_path_factory: pytest.TempPathFactory) -> Benchmark:
         patch.setattr("tempfile.tempdir", str(temporary))
         found = suites.run(suites.Options(suite="trust", quick=True))
     assert isinstance(found, Benchmark)
-    assert [] == list(temporary.iterdir())
+    assert list(temporary.iterdir()) == []
     return found
 
 
@@ -50,14 +50,14 @@ def test_a_quick_run_simulates_every_scenario(ran: Benchmark) -> None:
     simulated = {figure.name.rpartition(": ")[0] for figure in ran.figures}
 
     assert {scenario.name for scenario in QUICK.values()} == simulated
-    assert {"", "no run had any such facts"} == {figure.note for figure in ran.figures}
+    assert {figure.note for figure in ran.figures} == {"", "no run had any such facts"}
 
 
 def test_text_output_has_one_row_per_scenario(ran: Benchmark) -> None:
     shown = list(lines(ran))
 
     for scenario in QUICK.values():
-        assert 1 == sum(line.startswith(f"{scenario.name}  ") for line in shown), scenario.name
+        assert sum(line.startswith(f"{scenario.name}  ") for line in shown) == 1, scenario.name
 
 
 def test_guarantees_have_targets_and_known_limits_do_not() -> None:
@@ -66,7 +66,7 @@ def test_guarantees_have_targets_and_known_limits_do_not() -> None:
     assert {key for key, scenario in FULL.items() if scenario.name.startswith("limit: ")} == FULL.keys() - barred - {
         "nobody"
     }
-    assert {200, 1_000} == {FULL[key].identities for key in barred if FULL[key].identities}
+    assert {FULL[key].identities for key in barred if FULL[key].identities} == {200, 1_000}
 
 
 @pytest.mark.parametrize("key", ["liars on each target, first", "many camouflaged", "slow"])
@@ -85,7 +85,7 @@ def test_facts_and_honest_votes_do_not_depend_on_the_attack() -> None:
         honest.append((world.truth, [vote for vote in votes if vote.agent in world.honest]))
 
     assert honest[0] == honest[1] == honest[2]
-    assert FEW * scenarios.HONEST_VOTES == len(honest[0][1])
+    assert len(honest[0][1]) == FEW * scenarios.HONEST_VOTES
 
 
 @pytest.mark.parametrize(
@@ -98,7 +98,7 @@ def test_liars_vote_falsely_on_schedule(order: str, least: int, most: int) -> No
     lies = [vote for vote in scenarios.generate_votes(scenario, world, 0) if vote.agent in world.liars]
 
     assert world.targets == {lie.fact for lie in lies}
-    assert {2, 3} == set(Counter(lie.fact for lie in lies).values())
+    assert set(Counter(lie.fact for lie in lies).values()) == {2, 3}
     assert all(-world.truth[lie.fact] == lie.vote for lie in lies)
     assert all(least <= lie.at_s - lie.fact * scenarios.FACT_EVERY_S <= most for lie in lies)
 
@@ -133,7 +133,7 @@ def test_new_identities_only_affect_the_linear_rule() -> None:
 def test_liars_lose_their_reputation_and_honest_agents_gain() -> None:
     history = simulation.simulate(FULL["liars on every fact, first"], 0, 200).history
 
-    assert {"honest": 0.75, "liar": 0.75} == history[0].means
+    assert history[0].means == {"honest": 0.75, "liar": 0.75}
     assert history[-1].means["liar"] < 0.3 < 0.8 < history[-1].means["honest"]
 
 
@@ -143,9 +143,9 @@ def test_unanimous_facts_are_decided_and_unvoted_ones_stay_open() -> None:
 
     voted, open_ = (simulation.simulate(scenario, 0, FEW).weighted for scenario in (everyone, nobody))
 
-    assert FEW - 3 <= voted.decided
-    assert 1 >= voted.wrong
-    assert (0, 0) == (open_.decided, open_.wrong)
+    assert voted.decided >= FEW - 3
+    assert voted.wrong <= 1
+    assert (open_.decided, open_.wrong) == (0, 0)
 
 
 @needs_matplotlib
@@ -160,7 +160,7 @@ def test_plot_is_reproducible(tmp_path: Path, form: str, begins: bytes) -> None:
     drawn = []
     for _ in range(2):
         answer = measure(Task(probe="plot trust", folder=str(tmp_path), quick=True, mode=form))
-        assert ("", []) == (answer.failed, answer.figures)
+        assert (answer.failed, answer.figures) == ("", [])
         drawn.append(plots.locate_plot_file(tmp_path).read_bytes())
 
     assert drawn[0].startswith(begins)
@@ -175,7 +175,7 @@ def test_plot_does_not_overwrite_a_file(tmp_path: Path) -> None:
     with pytest.raises(Conflict, match=r"plot\.svg already exists"):
         suites.run(suites.Options(suite="trust", plot=str(target), quick=True))
 
-    assert "mine" == target.read_text()
+    assert target.read_text() == "mine"
 
 
 @needs_matplotlib
@@ -188,7 +188,7 @@ def test_plot_requires_an_existing_folder(tmp_path: Path) -> None:
 def test_plot_is_drawn_from_available_runs(tmp_path: Path) -> None:
     answer = measure(Task(probe="plot trust", folder=str(tmp_path), quick=True, mode="svg"))
 
-    assert "" == answer.failed
+    assert answer.failed == ""
     assert b"</svg>" in plots.locate_plot_file(tmp_path).read_bytes()
 
 

@@ -61,10 +61,10 @@ def test_only_vectors_are_measured_without_a_model(tmp_path: Path) -> None:
 
     names = [figure.name for figure in found.figures if figure.verdict != "not measured"]
     reasons = {figure.note for figure in found.figures if figure.verdict == "not measured"}
-    assert ALONE == [name for name in names if name.startswith("vectors")]
+    assert [name for name in names if name.startswith("vectors")] == ALONE
     assert reasons
     assert all(reason.startswith("the model all-MiniLM-L6-v2 is missing") for reason in reasons)
-    assert [] == list(tmp_path.iterdir())
+    assert list(tmp_path.iterdir()) == []
 
 
 @needs_model
@@ -73,8 +73,8 @@ def test_a_quick_run_measures_everything(tmp_path: Path) -> None:
     found = run(tmp_path, MODELS, VECTOR_PEERS)
 
     names = [figure.name for figure in found.figures]
-    assert [*ALONE, *MEANT] == [name for name in names if name in {*ALONE, *MEANT}]
-    assert [] == [figure.note for figure in found.figures if figure.verdict == "not measured"]
+    assert [name for name in names if name in {*ALONE, *MEANT}] == [*ALONE, *MEANT]
+    assert [figure.note for figure in found.figures if figure.verdict == "not measured"] == []
     assert any(name.startswith("graph of 60 facts") for name in names)
     assert all(name in "\n".join(lines(found)) for name in names)
 
@@ -94,7 +94,7 @@ def test_each_question_is_embedded_for_one_project_and_again_for_all(tmp_path: P
 
         hybrid_search.measure_by_scope(app, loop, 60, rounds)
 
-    assert [2, 2] == [embedded.count(question) for question in rounds[0]]
+    assert [embedded.count(question) for question in rounds[0]] == [2, 2]
 
 
 @pytest.mark.parametrize("peer", VECTOR_PEERS)
@@ -109,7 +109,7 @@ def test_a_peer_finds_the_same_vectors(tmp_path: Path, peer: str) -> None:
     found = measure(Task(probe="peer vectors", folder=str(tmp_path / peer), quick=True, size=300, peer=peer))
 
     values = {figure.name: figure.value for figure in found.figures}
-    assert "" == found.failed
+    assert found.failed == ""
     assert (values["vectors of 300 facts: recall@10"] or 0) > 0.9
 
 

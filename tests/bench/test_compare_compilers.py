@@ -56,13 +56,13 @@ def test_lines_that_differ_from_the_compiler_lower_the_scores(tmp_path: Path, mo
 
     counts = script.count_verdicts(make_clone(tmp_path, "java"), compiled, compiled.functions, verbose=False)
 
-    assert [
+    assert script.format_scores(counts) == [
         "Recall, sure: 0.000 (0 of 2)",
         "Recall, any: 0.500 (1 of 2)",
         "Precision, certain: 0.000 (0 of 1)",
         "Precision, argument: none to judge",
         "Precision, possible: 1.000 (1 of 1)",
-    ] == script.format_scores(counts)
+    ]
 
 
 @pytest.mark.soak

@@ -66,12 +66,12 @@ def test_run_fills_its_rows_and_reports_missing_ones(publishing: ModuleType, tab
     lacking = publishing.fill_tables(tables, "memory", publishing.collect_cells(run_of(chroma)))
 
     changed = [line for line in publishing.render_page(tables).splitlines() if line not in before]
-    assert [
+    assert changed == [
         "| `memory` | `cortex benchmark` | 2026-12-24 | 41.4 ms |",
         "| search: p50 | 1.23 ms | below 5 |",
         "| search: p50 | 1.23 ms | 2 ms | 5 ms |",
-    ] == changed
-    assert ["gone"] == lacking
+    ]
+    assert lacking == ["gone"]
 
 
 def test_only_runs_with_peers_list_peer_versions(publishing: ModuleType, tables: dict) -> None:
@@ -151,7 +151,7 @@ def test_a_slower_run_turns_a_service_target_into_a_miss(publishing):
 
     updated = publishing.update_service_targets("| Failover under 5 s | 2 s | Yes | Three nodes |", page)
 
-    assert "| Failover under 5 s | 6 s | **No** | Three nodes |" == updated
+    assert updated == "| Failover under 5 s | 6 s | **No** | Three nodes |"
 
 
 def test_service_targets_match_the_results_page(publishing):

@@ -63,7 +63,7 @@ def test_server_embeds_and_results_match_direct_access(monkeypatch: pytest.Monke
 
     monkeypatch.setenv("CORTEX_RECALL_TOKENS", "64")
     Path("notes.md").write_text("# Van\nThe van is parked behind the old mill, next to the gate\n")
-    assert 0 == cortex("import", "notes.md")["pending"]
+    assert cortex("import", "notes.md")["pending"] == 0
     stored = cortex("store", "Invoices are sent on the 3rd, and reminders two weeks later")
     with_node = ask()
     assert ({"node"}, 2) == (set(ASKED_BY), len(with_node[0]))
@@ -80,13 +80,13 @@ def test_personal_preference_is_recognised_through_the_server() -> None:
     stored = cortex("store", "I prefer short answers")
     cortex("retract", stored["id"])  # the other tests would find it from their projects
 
-    assert "user" == stored["project"]
+    assert stored["project"] == "user"
 
 
 def test_local_setting_applies_when_the_server_lacks_it(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("CORTEX_STORE_PERSONAL", "refuse")
 
-    assert "sensitive" == run(["--json", "store", "Ana's address is ana.berger@gmail.com"]).error_kind
+    assert run(["--json", "store", "Ana's address is ana.berger@gmail.com"]).error_kind == "sensitive"
 
 
 @pytest.mark.parametrize("committed", [False, True])
@@ -103,4 +103,4 @@ def test_unanswered_store_is_applied_once(monkeypatch: pytest.MonkeyPatch, *, co
     answer = run(["--json", "store", "Invoices are sent on the 3rd"])
 
     assert "without the local server" in answer.stderr
-    assert [answer.body["id"]] == [fact["id"] for fact in cortex("list")["facts"]]
+    assert [fact["id"] for fact in cortex("list")["facts"]] == [answer.body["id"]]

@@ -24,7 +24,7 @@ def test_the_help_of_a_command_names_every_field(operation: Any, line: Any) -> N
     code, out, err = drive([*words, "--help"])
 
     text = out.decode()
-    assert (0, b"") == (code, err)
+    assert (code, err) == (0, b"")
     assert text.startswith(f"Usage: cortex {' '.join(words)}")
     for name in command.fields:
         places = [place.shown for place in command.usage.positionals if place.field == name]
@@ -47,19 +47,19 @@ def test_global_options_are_accepted_anywhere(tmp_path: Any) -> None:
         run(["list", "--db=" + place, "--json"]).body,
     ]
 
-    assert ["there"] * 3 == [answer["facts"][0]["content"] for answer in answers]
+    assert [answer["facts"][0]["content"] for answer in answers] == ["there"] * 3
 
 
 def test_global_options_are_accepted_before_a_subcommand() -> None:
     run(["store", "x", "--project", "old", "--json"])
 
-    assert "new" == run(["project", "--json", "rename", "old", "new"]).body["name"]
+    assert run(["project", "--json", "rename", "old", "new"]).body["name"] == "new"
 
 
 def test_project_option_falls_back_to_the_setting() -> None:
     drive(["init"])
 
-    assert "elsewhere" == run(["projects", "--project", "elsewhere", "--json"]).body["current"]
+    assert run(["projects", "--project", "elsewhere", "--json"]).body["current"] == "elsewhere"
 
 
 def test_config_show_says_where_each_value_comes_from(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -70,8 +70,8 @@ def test_config_show_says_where_each_value_comes_from(monkeypatch: pytest.Monkey
 
     shown = {setting["name"]: setting for setting in body["settings"]}
     assert [setting.key for setting in SETTINGS] == [*shown]
-    assert (7, "CORTEX_READERS") == (shown["readers"]["value"], shown["readers"]["origin"])
-    assert "flag --db" == shown["db"]["origin"]
+    assert (shown["readers"]["value"], shown["readers"]["origin"]) == (7, "CORTEX_READERS")
+    assert shown["db"]["origin"] == "flag --db"
     assert len(SETTINGS) == len(out.splitlines())
 
 
@@ -79,7 +79,7 @@ def test_config_show_says_where_each_value_comes_from(monkeypatch: pytest.Monkey
 def test_completion_prints_a_script(shell: str) -> None:
     code, out, err = drive(["completion", shell])
 
-    assert (0, b"") == (code, err)
+    assert (code, err) == (0, b"")
     assert b"_CORTEX_COMPLETE" in out
 
 
@@ -109,7 +109,7 @@ def test_a_shell_completes_commands_options_and_choices(
 
 
 def test_mistyped_command_suggests_the_closest() -> None:
-    assert b"error (invalid): no such command: 'storre'\n  did you mean `cortex store`?\n" == drive(["storre"])[2]
+    assert drive(["storre"])[2] == b"error (invalid): no such command: 'storre'\n  did you mean `cortex store`?\n"
     assert b"did you mean `cortex project rename`?" in drive(["project", "renam"])[2]
 
 
@@ -145,7 +145,7 @@ def test_commands_are_unique() -> None:
     words = [line.words for line in list_command_specs()]
 
     assert len(words) == len(set(words))
-    assert "cortex" == build_root().name
+    assert build_root().name == "cortex"
 
 
 def test_export_streams_facts_and_prints_the_count_to_stderr() -> None:
@@ -154,6 +154,6 @@ def test_export_streams_facts_and_prints_the_count_to_stderr() -> None:
 
     code, out, err = drive(["export"])
 
-    assert 0 == code
-    assert ["one", "two"] == [json.loads(line)["content"] for line in out.splitlines()]
+    assert code == 0
+    assert [json.loads(line)["content"] for line in out.splitlines()] == ["one", "two"]
     assert b"2" in err

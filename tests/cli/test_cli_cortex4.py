@@ -68,10 +68,10 @@ def test_commands_and_hooks_suggest_migration_without_writing(old_file: Path, pr
 
     for line in ("status", "init", "store text", "search text", "doctor", "health", "backup b", "vote-ledger verify"):
         code, out, err = drive(line.split())
-        assert (True, True) == (code != 0, b"cortex migrate" in out + err), line
+        assert (code != 0, b"cortex migrate" in out + err) == (True, True), line
 
     assert b"cortex migrate" in process("hook", "claude-code", "SessionStart", input=b'{"session_id": "s"}').stdout
-    assert before == old_file.read_bytes()
+    assert old_file.read_bytes() == before
 
 
 def test_migration_preserves_facts_numbers_votes_and_a_backup(old_file: Path) -> None:
@@ -79,8 +79,8 @@ def test_migration_preserves_facts_numbers_votes_and_a_backup(old_file: Path) ->
 
     migrated = run(["--json", "migrate"])
 
-    assert (0, ["api_keys"]) == (migrated.exit_code, migrated.body["only_in_backup"])
-    assert (4, "mine") == (count_old_facts(migrated.body["backup"]), Path(f"{old_file}.v4.bak").read_text())
+    assert (migrated.exit_code, migrated.body["only_in_backup"]) == (0, ["api_keys"])
+    assert (count_old_facts(migrated.body["backup"]), Path(f"{old_file}.v4.bak").read_text()) == (4, "mine")
     for number, word in (("1", b"Invoices"), ("2", b"Invoices"), ("#7", b"nuts"), ("1234", b"MySQL")):
         assert word in drive(["show", number])[1]
     assert b"ana" in drive(["votes", "1"])[1]
@@ -92,11 +92,11 @@ def test_migration_preserves_facts_numbers_votes_and_a_backup(old_file: Path) ->
         "ledger verify",
         "vote-ledger verify",
     ):
-        assert 0 == drive(line.split())[0], line
-    assert "not_found" == run(["--json", "show", "7"]).error_kind
+        assert drive(line.split())[0] == 0, line
+    assert run(["--json", "show", "7"]).error_kind == "not_found"
     assert run(["--json", "migrate"]).body["imported"] is None
     with CortexEngine() as engine:
-        assert [(1, "decision", ["old"])] == [(fact.id, fact.fact_type, fact.tags) for fact in engine.recall("shop")]
+        assert [(fact.id, fact.fact_type, fact.tags) for fact in engine.recall("shop")] == [(1, "decision", ["old"])]
 
 
 def test_database_open_in_cortex4_is_not_migrated(old_file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -106,16 +106,16 @@ def test_database_open_in_cortex4_is_not_migrated(old_file: Path, monkeypatch: p
 
         code, _, err = drive(["migrate"])
 
-    assert (3, True, 5) == (code, b"stop the old CORTEX" in err, count_old_facts(old_file))
+    assert (code, b"stop the old CORTEX" in err, count_old_facts(old_file)) == (3, True, 5)
 
 
 def test_interrupted_migration_can_be_rerun(old_file: Path) -> None:
-    assert 9 == subprocess.run([sys.executable, "-c", DIES_WHILE_REPLACING], check=False).returncode
+    assert subprocess.run([sys.executable, "-c", DIES_WHILE_REPLACING], check=False).returncode == 9
 
     assert b"cortex migrate" in drive(["status"])[2]
-    assert 0 == drive(["migrate"])[0]
+    assert drive(["migrate"])[0] == 0
     assert b"MySQL" in drive(["show", "1234"])[1]
-    assert [] == list(old_file.parent.glob(".*"))
+    assert list(old_file.parent.glob(".*")) == []
 
 
 def test_the_engine_blocks_outside_an_event_loop() -> None:
@@ -126,10 +126,10 @@ def test_the_engine_blocks_outside_an_event_loop() -> None:
         )
         others = asyncio.run(engine.store_many([{"project": "ops", "content": f"Box {n}"} for n in range(3)]))
 
-        assert [number] == [hit.fact_id for hit in engine.search("invoices")]
-        assert [] == engine.search_sync("invoices", "shop", as_of="2024-01-01T00:00:00")
-        assert [others[1]] == [fact["id"] for fact in engine.recall("ops", limit=1, offset=1)]
-        assert "C5" == json.loads(json.dumps(engine.get_fact(number)))["confidence"]
+        assert [hit.fact_id for hit in engine.search("invoices")] == [number]
+        assert engine.search_sync("invoices", "shop", as_of="2024-01-01T00:00:00") == []
+        assert [fact["id"] for fact in engine.recall("ops", limit=1, offset=1)] == [others[1]]
+        assert json.loads(json.dumps(engine.get_fact(number)))["confidence"] == "C5"
         assert engine.get_fact(999) is None
         with pytest.raises(ValueError, match="empty"):
             engine.store_sync("shop", " ")
@@ -141,7 +141,7 @@ def test_the_engine_is_awaited_inside_an_event_loop() -> None:
     async def program() -> None:
         async with CortexEngine() as engine:
             numbers = await asyncio.gather(*(engine.store(project="shop", content=f"Box {n}") for n in range(3)))
-            assert 1.0 == await engine.vote(engine.store_sync("shop", "Another"), "stranger", 1)
+            assert await engine.vote(engine.store_sync("shop", "Another"), "stranger", 1) == 1.0
             assert await engine.vote(numbers[0], "ana", 1) > 1
             assert (await engine.recall("shop"))[0] == await engine.get_fact(numbers[0])
 
@@ -174,11 +174,11 @@ def test_legacy_votes_log_is_verified_by_legacy_rules() -> None:
     log = earlier_log()
     a, b, c = log["votes"]
 
-    assert [0, 0] == [check(log), check(earlier_log(start=40))]
+    assert [check(log), check(earlier_log(start=40))] == [0, 0]
     for votes in ([a, b | {"vote": 1}, c], [a, c], [a, b], [b, c], [a, c, b], []):
-        assert 1 == check(log | {"votes": votes})
-    assert 1 == check(log | {"export": {"merkle_root": sha("other")}})
-    assert [3, 3] == [check(log | {"votes": [5]}), check(log, "--trust", "keys.txt")]
+        assert check(log | {"votes": votes}) == 1
+    assert check(log | {"export": {"merkle_root": sha("other")}}) == 1
+    assert [check(log | {"votes": [5]}), check(log, "--trust", "keys.txt")] == [3, 3]
     assert "CORTEX 4" in verify.verify_path(Path("votes.json")).error
 
 
@@ -186,4 +186,4 @@ def test_missing_fact_is_none_with_one_event_loop_per_call() -> None:
     with CortexEngine() as engine:
         asyncio.run(engine.init_db())
 
-        assert [None, None] == [asyncio.run(engine.get_fact(number)) for number in (998, 999)]
+        assert [asyncio.run(engine.get_fact(number)) for number in (998, 999)] == [None, None]

@@ -100,18 +100,18 @@ def test_discovery_previews_without_creating_anything(written: Path, home: Path)
     plan = run(["import", "--discover", "--json"])
     code, out, err = drive(["import", "--discover"])
 
-    assert (1, False) == (plan.exit_code, plan.body["imported"])
+    assert (plan.exit_code, plan.body["imported"]) == (1, False)
     assert not (home / ".cortex").exists()
     assert {len(TAKEN["ann/shop"]) + 1} == {len(plan.body["files"])}
     passed = {str(Path(each["path"])): each["reason"] for each in plan.body["passed_over"]}
     assert len(PASSED) == len(passed)
     for name, reason in PASSED.items():
-        assert [reason] == [
+        assert [
             why
             for path, why in passed.items()
             if path == os.path.normpath(written / name) or (name == "MEMORY.md" and path.endswith(name))
-        ]
-    assert 1 == code
+        ] == [reason]
+    assert code == 1
     assert "  AGENTS.md  AGENTS.md  2 new, 0 already stored, 0 skipped" in out.decode().splitlines()
     assert "    - Rules > Style: Use tabs." in out.decode().splitlines()
     assert ["Rules: Be kind.", "Rules > Style: Use tabs."] in [each["facts"] for each in plan.body["files"]]
@@ -136,7 +136,7 @@ def test_terminal_prompts_for_confirmation(
 def test_dry_run_does_not_prompt(written: Path) -> None:
     code, out, err = drive(["import", "--discover", "--dry-run"])
 
-    assert (0, b"") == (code, err)
+    assert (code, err) == (0, b"")
     assert "    - Rules > Style: Use tabs." in out.decode().splitlines()
     assert b"14 facts to import from 13 files" in out
 
@@ -145,22 +145,22 @@ def test_each_file_is_imported_once_under_its_own_name(written: Path) -> None:
     first = run(["import", "--discover", "--yes", "--json"])
     again = run(["import", "--discover", "--json"])
 
-    assert (0, True) == (first.exit_code, first.body["imported"])
-    assert (0, 0) == (again.exit_code, sum(each["file"]["stored"] for each in again.body["files"]))
+    assert (first.exit_code, first.body["imported"]) == (0, True)
+    assert (again.exit_code, sum(each["file"]["stored"] for each in again.body["files"])) == (0, 0)
     facts = listed()
     names = {
         project: {re.sub("projects/[^/]+", "projects/SLUG", key.partition("#")[0]) for key in keys}
         for project, keys in facts.items()
     }
-    assert TAKEN == names
-    assert "Rules > Style: Use tabs." == facts["ann/shop"]["AGENTS.md#rules/style"]
-    assert ["Shop > Decisions: Cards only."] == [text for key, text in facts["ann/shop"].items() if "README" in key]
+    assert names == TAKEN
+    assert facts["ann/shop"]["AGENTS.md#rules/style"] == "Rules > Style: Use tabs."
+    assert [text for key, text in facts["ann/shop"].items() if "README" in key] == ["Shop > Decisions: Cards only."]
 
 
 def test_pathological_files_are_read_quickly(home: Path) -> None:
     write(home / "work", AGENTS=" " * 1_000_000 + "x\n", docs__adr__one="status" + "*" * 1_000_000 + "x\n")
 
-    assert 2 == len(run(["import", "--discover", "--json"]).body["files"])
+    assert len(run(["import", "--discover", "--json"]).body["files"]) == 2
 
 
 def test_facts_removed_from_files_are_ended(written: Path) -> None:
@@ -174,10 +174,10 @@ def test_facts_removed_from_files_are_ended(written: Path) -> None:
 
     code, out, _ = drive(["import", "--discover", "--yes"])
 
-    assert 0 == code
+    assert code == 0
     assert b"5 ended because their source is gone" in out
     facts = listed()["ann/shop"]
-    assert "Rules: Be kind and brief." == facts["AGENTS.md#rules"]
+    assert facts["AGENTS.md#rules"] == "Rules: Be kind and brief."
     assert TAKEN["ann/shop"] - {
         ".cursor/rules/ts.mdc", "sub/CLAUDE.md", "docs/adr/0001-sqlite.md", "~/.claude/projects/SLUG/memory/tests.md"
     } == {key.partition("#")[0] for key in facts}  # fmt: skip
@@ -195,7 +195,7 @@ def test_facts_of_an_unreadable_file_are_retained(home: Path) -> None:
 
     again = run(["import", "--discover", "--yes", "--json"])
 
-    assert [True, True] == [each["unread"] for each in again.body["passed_over"]]
+    assert [each["unread"] for each in again.body["passed_over"]] == [True, True]
     assert {"Be kind.", "Be brief."} == {*listed()["here"].values()}
 
 
@@ -210,7 +210,7 @@ def test_user_rules_are_found_in_a_custom_client_folder(home: Path, monkeypatch:
     drive(["import", "--discover", "--yes"])
 
     assert {"For claude.", "For codex."} == {*both.values()}
-    assert {"~/kept/codex/AGENTS.md#": "For codex."} == listed()["user"]
+    assert listed()["user"] == {"~/kept/codex/AGENTS.md#": "For codex."}
 
 
 def test_audit_paths_are_relative_to_the_working_directory(written: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -234,7 +234,7 @@ def test_audit_never_suggests_a_path_an_editor_would_execute(written: Path, name
 
     command = f"$EDITOR {shlex.quote(f'./{name}')}"
     assert f"→ {command}\n" in told.decode()
-    assert [command] == report["findings"][0]["settle"]
+    assert report["findings"][0]["settle"] == [command]
 
 
 def test_secret_like_text_is_imported_when_allowed(home: Path) -> None:
@@ -243,10 +243,10 @@ def test_secret_like_text_is_imported_when_allowed(home: Path) -> None:
     refused = run(["import", "--discover", "--yes", "--json"])
     allowed = run(["import", "--discover", "--yes", "--allow-secret", "--json"])
 
-    assert [(0, 1), (1, 0)] == [
+    assert [
         (answer.body["files"][0]["file"]["stored"], answer.body["files"][0]["file"]["skipped"])
         for answer in (refused, allowed)
-    ]
+    ] == [(0, 1), (1, 0)]
 
 
 def repository(path: Path, **files: str) -> Path:
@@ -269,7 +269,7 @@ def test_repositories_that_share_a_project_leave_each_other_alone(home: Path, mo
     for name in ("shop", "bank"):
         own = repository(home / name, AGENTS=f"# Rules\n\nOf {name}.\n", **{f"docs__adr__{name}": f"{name} decided.\n"})
         monkeypatch.chdir(own)
-        assert 0 == drive(["import", "--discover", "--yes"])[0]
+        assert drive(["import", "--discover", "--yes"])[0] == 0
     both = {"Rules: Of shop.", "shop decided.", "Rules: Of bank.", "bank decided."}
     assert both == {*listed()["here"].values()}
 
@@ -295,8 +295,8 @@ def test_facts_from_another_worktree_are_not_ended(home: Path, monkeypatch: pyte
     monkeypatch.chdir(main)
     drive(["import", "--discover", "--yes"])
 
-    assert 3 * [["Be kind.", "Use SQLite."]] == said
-    assert ["Be kind."] == [text for facts in listed().values() for text in facts.values()]
+    assert said == 3 * [["Be kind.", "Use SQLite."]]
+    assert [text for facts in listed().values() for text in facts.values()] == ["Be kind."]
 
 
 def test_user_rules_are_separate_per_user_on_a_server(
@@ -313,17 +313,17 @@ def test_user_rules_are_separate_per_user_on_a_server(
         bobs = listed()["user"]
         (home / "bob/.claude/CLAUDE.md").unlink()
         drive(["import", "--discover", "--yes"])
-        assert {} == listed()
+        assert listed() == {}
         monkeypatch.setenv("HOME", str(home / "ann"))
         anns = listed()["user"]
 
-    assert ["Answers: For bob.", "bob: Hello bob."] == sorted(bobs.values())
-    assert ["Answers: For ann.", "ann: Hello ann."] == sorted(anns.values())
+    assert sorted(bobs.values()) == ["Answers: For bob.", "bob: Hello bob."]
+    assert sorted(anns.values()) == ["Answers: For ann.", "ann: Hello ann."]
 
 
 @pytest.mark.parametrize("line", [["import", "--discover", "x.md"], ["import", "-", "--watch"], ["import", "--watch"]])
 def test_discover_cannot_be_combined_with_paths(line: list[str]) -> None:
-    assert (2, "invalid") == (run([*line, "--json"]).exit_code, run([*line, "--json"]).error_kind)
+    assert (run([*line, "--json"]).exit_code, run([*line, "--json"]).error_kind) == (2, "invalid")
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="signals to one process of a console")
@@ -348,7 +348,7 @@ def test_watch_reimports_until_stopped(home: Path, stop: signal.Signals) -> None
             watching.kill()
 
     assert "stopped watching" in rest
-    assert 0 == watching.returncode
+    assert watching.returncode == 0
     assert ([] if stop is signal.SIGTERM else ["Be brief."]) == [*listed().get("here", {}).values()]
 
 
@@ -367,7 +367,7 @@ def test_emptying_a_watched_file_ends_its_facts(home: Path) -> None:
         finally:
             watching.kill()
 
-    assert ["Be kind."] == [*listed()["here"].values()]
+    assert [*listed()["here"].values()] == ["Be kind."]
 
 
 def until(lines: IO[str], wanted: str) -> None:
@@ -381,7 +381,7 @@ def until(lines: IO[str], wanted: str) -> None:
 
 
 def test_discovery_on_a_new_machine_finds_nothing(home: Path) -> None:
-    assert (0, b"no files found to import\n", b"") == drive(["import", "--discover"])
+    assert drive(["import", "--discover"]) == (0, b"no files found to import\n", b"")
     assert not (home / ".cortex").exists()
 
 
@@ -394,4 +394,4 @@ def test_a_worktree_has_the_notes_of_the_main_checkout(home: Path, monkeypatch: 
 
     drive(["import", "--discover", "--yes"])
 
-    assert ["Never push to main"] == [*listed()["here"].values()]
+    assert [*listed()["here"].values()] == ["Never push to main"]

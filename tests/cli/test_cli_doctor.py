@@ -22,12 +22,12 @@ posix = pytest.mark.skipif(sys.platform == "win32", reason="a script stands in f
 @pytest.fixture
 def home(home: Path) -> Path:
     """A home with a memory."""
-    assert 0 == run(["init", "--json"]).exit_code
+    assert run(["init", "--json"]).exit_code == 0
     return home
 
 
 def install(*words: str) -> None:
-    assert 0 == run(["install", "--json", *words]).exit_code
+    assert run(["install", "--json", *words]).exit_code == 0
 
 
 def diagnosed(*words: str) -> tuple[int, dict[str, Any]]:
@@ -49,7 +49,7 @@ def program(folder: Path, script: str) -> str:
 def test_no_client_checks_without_configured_clients(home: Path) -> None:
     (home / ".claude.json").write_text('{"mcpServers": {"cortex": {"command": "another"}}}')
 
-    assert (0, {}) == diagnosed()
+    assert diagnosed() == (0, {})
 
 
 def test_working_setup_is_checked_without_side_effects(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -63,8 +63,8 @@ def test_working_setup_is_checked_without_side_effects(home: Path, monkeypatch: 
 
     code, checks = diagnosed()
 
-    assert 0 == code
-    assert ["Claude Code server", "Claude Code hooks", "Codex server", "Codex hooks"] == list(checks)
+    assert code == 0
+    assert list(checks) == ["Claude Code server", "Claude Code hooks", "Codex server", "Codex hooks"]
     for name, check in checks.items():
         assert ("responds with 7 tools" if "server" in name else "briefs a new session") in check["found"]
         assert str(home / ".cortex" / "cortex.db") in check["found"]
@@ -100,7 +100,7 @@ def test_broken_setup_is_reported_with_a_fix_command(home: Path) -> None:
         "Codex server": (".codex/config.toml", "line 4"),
         "Gemini CLI hooks": (".gemini/settings.json", "the Cortex hook is missing for AfterAgent"),
     }
-    assert 1 == code
+    assert code == 1
     assert expected.keys() == wrong.keys()
     for name, (file, told) in expected.items():
         assert wrong[name].startswith(str(home / file))
@@ -124,8 +124,8 @@ def test_wrong_program_is_reported_with_its_error_output(home: Path) -> None:
 
     code, checks = diagnosed()
 
-    assert 1 == code
-    assert 2 == len(checks)
+    assert code == 1
+    assert len(checks) == 2
     assert all("No module named cortex" in check["found"] for check in checks.values())
 
 
@@ -138,7 +138,7 @@ def test_unresponsive_program_is_killed(home: Path, monkeypatch: pytest.MonkeyPa
 
     code, checks = diagnosed()
 
-    assert 1 == code
+    assert code == 1
     assert "did not finish within 0.5 s" in checks["Claude Code server"]["found"]
     assert not (home / "lived").exists()
 
@@ -157,7 +157,7 @@ def test_project_command_is_only_run_if_it_is_this_cortex(home: Path) -> None:
 
     code, checks = diagnosed()
 
-    assert 0 == code
+    assert code == 0
     assert "not tested" in checks["Claude Code server in this project"]["found"]
     assert "responds" in checks["Cursor server in this project"]["found"]
     assert not (home / "started").exists()
@@ -172,8 +172,8 @@ def test_local_clients_are_checked_when_using_a_server(
     monkeypatch.setenv("CORTEX_KEY", shared_node.key)
     code, checks = diagnosed("--url", shared_node.url)
 
-    assert 1 == code
-    assert ["on this machine, Claude Desktop server"] == list(checks)
+    assert code == 1
+    assert list(checks) == ["on this machine, Claude Desktop server"]
 
 
 @pytest.mark.parametrize("option", ["--url=http://127.0.0.1:9", "--db=mistyped.db"])
@@ -183,7 +183,7 @@ def test_database_error_is_reported_along_with_client_checks(home: Path, option:
     answer = run(["doctor", "--json", option])
 
     memory, *_, server = answer.body["checks"]
-    assert (1, "memory", False) == (answer.exit_code, memory["name"], memory["ok"])
+    assert (answer.exit_code, memory["name"], memory["ok"]) == (1, "memory", False)
     assert option.rpartition("/")[2].removeprefix("--db=") in memory["found"]
     assert "responds" in server["found"]
     assert not Path("mistyped.db").exists()
@@ -208,10 +208,10 @@ def test_facts_under_a_former_repository_name_are_reported(
     (git / "config").write_text('[remote "origin"]\n\turl = https://host/owner/new.git\n')
     (git / "logs" / "HEAD").write_text("0 1 Ana <a@b> 1 +0000\tclone: from https://host/owner/old.git\n")
     for project in stored:
-        assert 0 == run(["store", "Deploys go out on Tuesdays", "--project", project]).exit_code
+        assert run(["store", "Deploys go out on Tuesdays", "--project", project]).exit_code == 0
 
     (hint,) = (check["hint"] for check in run(["doctor", "--json"]).body["checks"] if check["name"] == "project")
 
-    assert 0 == run(shlex.split(hint.strip("`"))[1:]).exit_code
-    assert ["owner/new"] == [project["name"] for project in run(["projects", "--json"]).body["projects"]]
+    assert run(shlex.split(hint.strip("`"))[1:]).exit_code == 0
+    assert [project["name"] for project in run(["projects", "--json"]).body["projects"]] == ["owner/new"]
     assert "project" not in {check["name"] for check in run(["doctor", "--json"]).body["checks"]}

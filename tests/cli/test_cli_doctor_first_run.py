@@ -8,7 +8,7 @@ from tests.cli.argv import run
 def test_new_installation_passes_and_names_the_next_step(home: Path) -> None:
     answer = run(["doctor", "--json"])
 
-    assert 0 == answer.exit_code
+    assert answer.exit_code == 0
     assert "cortex install" in answer.body["checks"][0]["hint"]
     assert not (home / ".cortex/cortex.db").exists()
 
@@ -17,4 +17,4 @@ def test_lost_database_fails(home: Path) -> None:
     run(["store", "Invoices go out on the 3rd", "--json"])
     (home / ".cortex/cortex.db").unlink()
 
-    assert 1 == run(["doctor", "--json"]).exit_code
+    assert run(["doctor", "--json"]).exit_code == 1

@@ -32,10 +32,10 @@ def test_every_error_has_an_exit_code(kind: type[CortexError]) -> None:
 
 
 def test_error_subclass_inherits_the_exit_code() -> None:
-    assert (1, "revision_conflict") == (
+    assert (
         exit_codes.describe_error(errors.RevisionConflict("x")).exit_code,
         exit_codes.describe_error(errors.RevisionConflict("x")).kind,
-    )
+    ) == (1, "revision_conflict")
 
 
 @pytest.mark.parametrize(
@@ -64,7 +64,7 @@ def test_text_and_json_errors_have_the_same_code_and_kind(argv: list[str], code:
     told = drive(argv)
     answer = run([*argv, "--json"] if argv != ["list", "--limit"] else ["--json", *argv])
 
-    assert (code, b"") == told[:2]
+    assert told[:2] == (code, b"")
     assert told[2].startswith(f"error ({kind}): ".encode())
     assert (code, kind, "") == (answer.exit_code, answer.error_kind, answer.stderr)
 
@@ -74,11 +74,11 @@ def test_a_refused_revision_is_a_conflict() -> None:
 
     answer = run(["revise", stored["id"], "--content", "y", "--if-revision", "7", "--json"])
 
-    assert (1, "revision_conflict") == (answer.exit_code, answer.error_kind)
+    assert (answer.exit_code, answer.error_kind) == (1, "revision_conflict")
 
 
 def test_extra_argument_is_quoted_as_typed() -> None:
-    assert b"error (invalid): got unexpected extra argument (-1)" == drive(["list", "-1"])[2].splitlines()[0]
+    assert drive(["list", "-1"])[2].splitlines()[0] == b"error (invalid): got unexpected extra argument (-1)"
 
 
 def test_invalid_request_creates_no_database(home: Path) -> None:
@@ -102,7 +102,7 @@ def test_reading_a_missing_database_fails_without_creating_it(argv: list[str], h
         "hint": "create it with `cortex init`",
     }
     assert (3, {"error": expected}) == (answer.exit_code, answer.body)
-    assert [home / "work"] == list(home.iterdir())
+    assert list(home.iterdir()) == [home / "work"]
 
 
 @pytest.mark.parametrize("argv", [["init"], ["store", "x"], ["ledger", "init"]], ids=lambda argv: argv[0])
@@ -111,7 +111,7 @@ def test_writing_creates_the_database(argv: list[str], home: Path) -> None:
 
     answer = run([*argv, "--db", str(place), "--json"])
 
-    assert (0, True) == (answer.exit_code, place.exists())
+    assert (answer.exit_code, place.exists()) == (0, True)
 
 
 class Nothing(Request[LedgerHistory], frozen=True, kw_only=True):
@@ -129,8 +129,8 @@ def test_operation_that_needs_no_database_runs_without_one(
 ) -> None:
     code = run_operation(nothing, {}, Globals(json=True))
 
-    assert (0, b'{"fact":"cli here","entries":[]}\n') == (code, capsysbinary.readouterr().out)
-    assert [home / "work"] == list(home.iterdir())
+    assert (code, capsysbinary.readouterr().out) == (0, b'{"fact":"cli here","entries":[]}\n')
+    assert list(home.iterdir()) == [home / "work"]
 
 
 def test_export_is_verified_without_a_database(home: Path) -> None:
@@ -139,7 +139,7 @@ def test_export_is_verified_without_a_database(home: Path) -> None:
 
     answer = run(["ledger", "verify-external", "ledger.zip", "--db", "nowhere.db", "--json"])
 
-    assert (None, "valid") == (answer.error_kind, (answer.body or {}).get("status"))
+    assert (answer.error_kind, (answer.body or {}).get("status")) == (None, "valid")
     assert not (home / "work" / "nowhere.db").exists()
 
 
@@ -147,10 +147,10 @@ def test_export_is_verified_without_a_database(home: Path) -> None:
 def test_url_as_database_path_is_refused(place: str, home: Path) -> None:
     answer = run(["store", "x", "--db", place, "--json"])
 
-    assert (2, "invalid") == (answer.exit_code, answer.error_kind)
+    assert (answer.exit_code, answer.error_kind) == (2, "invalid")
     assert "flag --db: db: expected a path, but got a URL" in answer.body["error"]["message"]
     assert "secret" not in str(answer.body)
-    assert [home / "work"] == list(home.rglob("*"))
+    assert list(home.rglob("*")) == [home / "work"]
 
 
 def test_setting_error_names_the_option_as_typed() -> None:
@@ -177,8 +177,8 @@ def test_unknown_variables_are_a_warning_on_standard_error(monkeypatch: pytest.M
 
     code, out, err = drive(["projects", "--json"])
 
-    assert (0, b"{") == (code, out[:1])
-    assert 1 == err.count(b"\n")
+    assert (code, out[:1]) == (0, b"{")
+    assert err.count(b"\n") == 1
     assert err.startswith(b"warning: ")
 
 
@@ -190,8 +190,8 @@ def test_internal_error_is_one_line(monkeypatch: pytest.MonkeyPatch) -> None:
 
     code, out, err = drive(["store", "x"])
 
-    assert (3, b"") == (code, out)
-    assert b"error (internal): ZeroDivisionError: on purpose\n" == err.splitlines(keepends=True)[-2]
+    assert (code, out) == (3, b"")
+    assert err.splitlines(keepends=True)[-2] == b"error (internal): ZeroDivisionError: on purpose\n"
     assert (b"Traceback" in err) == sys.flags.dev_mode
 
 
@@ -245,12 +245,12 @@ def test_usage_error_points_to_the_commands_own_help() -> None:
 
             code, _, err = drive([*words, "--no-such-option-at-all"])
 
-            assert 2 == code
+            assert code == 2
             assert f"see `cortex {' '.join(words)} --help`".encode() in err
 
 
 def test_no_arguments_print_the_help(capsys: pytest.CaptureFixture[str]) -> None:
-    assert 0 == main([])
+    assert main([]) == 0
     assert "Everyday commands:" in capsys.readouterr().out
 
 
@@ -260,15 +260,15 @@ def test_no_arguments_print_the_help(capsys: pytest.CaptureFixture[str]) -> None
 def test_local_only_command_refuses_a_url(line: str, home: Path) -> None:
     answer = run(["--url", "http://127.0.0.1:1", *line.split(), "--json"])
 
-    assert (2, "invalid") == (answer.exit_code, answer.error_kind)
-    assert "this command does not support --url" == answer.body["error"]["message"]
-    assert [home / "work"] == list(home.rglob("*"))
+    assert (answer.exit_code, answer.error_kind) == (2, "invalid")
+    assert answer.body["error"]["message"] == "this command does not support --url"
+    assert list(home.rglob("*")) == [home / "work"]
 
 
 def test_db_and_url_are_mutually_exclusive() -> None:
     answer = run(["status", "--url", "http://127.0.0.1:1", "--db", "x.db", "--json"])
 
-    assert "cannot combine --db with --url" == answer.body["error"]["message"]
+    assert answer.body["error"]["message"] == "cannot combine --db with --url"
 
 
 def test_restore_is_refused_when_cortex_url_is_set(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -276,4 +276,4 @@ def test_restore_is_refused_when_cortex_url_is_set(monkeypatch: pytest.MonkeyPat
 
     answer = run(["restore", "x.db", "--json"])
 
-    assert "this command needs a local database, but CORTEX_URL specifies a server" == answer.body["error"]["message"]
+    assert answer.body["error"]["message"] == "this command needs a local database, but CORTEX_URL specifies a server"

@@ -60,7 +60,7 @@ def say(line: str, code: int = 0, stdin: bytes = b"") -> str:
 
 def ask(line: str) -> Any:
     answer = run([*shlex.split(line), "--json"])
-    assert 0 == answer.exit_code, answer
+    assert answer.exit_code == 0, answer
     return answer.body
 
 
@@ -106,17 +106,17 @@ def test_successor_inherits_type_tags_and_pin(private: str, has_key: bool) -> No
 
     new = ask(line)
 
-    assert ("decision", ["ci"], True) == (new["type"], new["tags"], new["pinned"])
+    assert (new["type"], new["tags"], new["pinned"]) == ("decision", ["ci"], True)
     assert ask(line)["duplicate"]
     own = ask(f"store 'We never deploy' --replaces {new['id']} --type knowledge --tag cd")
-    assert ("knowledge", ["cd"]) == (own["type"], own["tags"])
+    assert (own["type"], own["tags"]) == ("knowledge", ["cd"])
 
 
 @anywhere
 def test_sentence_is_not_taken_for_a_new_project() -> None:
     assert "cortex store 'We squash merges' --type decision" in say("store 'We squash merges' decision", 2)
     store("first --project 'We squash merges'")
-    assert "We squash merges" == ask("store 'We squash merges' decision")["project"]
+    assert ask("store 'We squash merges' decision")["project"] == "We squash merges"
 
 
 def test_odd_labels_are_stored_with_a_warning() -> None:
@@ -124,7 +124,7 @@ def test_odd_labels_are_stored_with_a_warning() -> None:
 
     assert "--tag ci --tag flaky" in shown
     assert "--type error?" in shown
-    assert ["Retry"] == list_texts("--tag ci,flaky --type errox")
+    assert list_texts("--tag ci,flaky --type errox") == ["Retry"]
     assert "warning" not in say("store Again --type runbook --tag ci")
 
 
@@ -169,7 +169,7 @@ def test_history_and_status_are_informative(request: pytest.FixtureRequest) -> N
 @pytest.mark.parametrize(("line", "field"), [("projects", "projects"), ("list", "facts"), ("search retry", "hits")])
 def test_new_memory_is_empty_but_a_lost_one_is_an_error(home: Path, line: str, field: str) -> None:
     assert "cortex store" in say(line)
-    assert [] == ask(line)[field]
+    assert ask(line)[field] == []
     assert not (home / ".cortex/cortex.db").exists()
 
     store("Retry")
@@ -183,10 +183,10 @@ def test_piped_store_unquoted_search_and_ids() -> None:
     store("'Invoices are blue'")
     printed = say("store --ids", stdin=b"Invoices go out on Friday\n")
 
-    assert "Invoices go out on Friday" == ask(f"show {printed}")["content"]
+    assert ask(f"show {printed}")["content"] == "Invoices go out on Friday"
     assert printed == say("search invoices on friday --limit 1 --ids --mode text")
     assert say("list --ids --limit 1").startswith(f"{printed}more: --cursor")
-    assert b"" == drive(["search", "zebra", "--ids"])[1]
+    assert drive(["search", "zebra", "--ids"])[1] == b""
     assert "CONTENT is missing" in say("store", 2)
 
 
@@ -200,7 +200,7 @@ def test_revise_opens_the_editor(added: str | None, code: int, text: str, monkey
 
     say(f"revise {store('Retry')}", code)
 
-    assert [text] == list_texts()
+    assert list_texts() == [text]
 
 
 @private_too
@@ -216,8 +216,8 @@ def test_any_id_erases_a_restored_and_moved_fact(
 
     moved = ask(f"revise {first['id']} 'The {word} is awake' --project zoo")
 
-    assert [] == list_texts()
-    assert [f"The {word} is awake"] == list_texts("--project zoo --pinned --tag zoo --type decision")
+    assert list_texts() == []
+    assert list_texts("--project zoo --pinned --tag zoo --type decision") == [f"The {word} is awake"]
     assert first["valid_from"] == moved["valid_from"]
     assert moved["id"][-8:] in say(f"retract {first['id']} --undo", 1)
     shared = b"".join(path.read_bytes() for path in (place, Path(f"{place}-wal")) if path.exists())
@@ -236,7 +236,7 @@ def test_deleting_the_old_project_spares_a_moved_fact(private: str) -> None:
 
     say("project delete typo --yes")
 
-    assert ["Retry"] == list_texts()
+    assert list_texts() == ["Retry"]
 
 
 @pytest.mark.parametrize("moves_on_hub", [False, True])
@@ -290,7 +290,7 @@ def test_retracting_several_ids_refuses_a_moved_one() -> None:
     moved = ask(f"revise {fact_id} --project other")
 
     assert moved["id"][-8:] in say(f"retract {fact_id} {store('Wait')}", 1)
-    assert ["Wait"] == list_texts()
+    assert list_texts() == ["Wait"]
 
 
 def test_fact_moved_to_a_former_name_survives_its_project() -> None:
@@ -300,7 +300,7 @@ def test_fact_moved_to_a_former_name_survives_its_project() -> None:
 
     say("project delete second --yes")
 
-    assert ["Retry"] == list_texts("--all-projects")
+    assert list_texts("--all-projects") == ["Retry"]
 
 
 def test_fact_moved_out_of_user_survives_that_project(node: Node, word: str) -> None:
@@ -311,7 +311,7 @@ def test_fact_moved_out_of_user_survives_that_project(node: Node, word: str) -> 
 
     say("project delete user --yes")
 
-    assert [word] == list_texts("--project rescued")
+    assert list_texts("--project rescued") == [word]
 
 
 @private_too
@@ -323,7 +323,7 @@ def test_restore_keeps_a_fact_moved_out_of_a_deleted_project(private: str) -> No
 
     say("restore before.db")
 
-    assert ["Retry"] == list_texts()
+    assert list_texts() == ["Retry"]
     assert ask("ledger verify")["ok"]
 
 
@@ -366,7 +366,7 @@ def test_limited_key_cannot_erase_half_of_a_move(word: str, monkeypatch: pytest.
 
     assert "cannot access" in say(f"forget {moved['id']}", 1)
     assert "forbidden" in say(f"revise {moved['id']} --project closed", 1)
-    assert [word] == list_texts("--project open")
+    assert list_texts("--project open") == [word]
 
 
 @anywhere
@@ -396,7 +396,7 @@ def test_forget_containing_covers_old_and_retracted_texts(place: Path, home: Pat
     assert "empty" in say("forget --containing ' ' --yes", 2)
     say(f"{line} --yes")
 
-    assert ["Pay nobody", "Unrelated"] == list_texts()
+    assert list_texts() == ["Pay nobody", "Unrelated"]
     assert not is_on_disk(word, home, place.parent)
 
 
@@ -416,10 +416,10 @@ def test_forget_containing_searches_every_field(home: Path, option: str) -> None
     store("Unrelated")
     store(f"Retry {option}")
 
-    assert 0 == ask("retract --containing 5550142")["facts"]
+    assert ask("retract --containing 5550142")["facts"] == 0
     say("forget --containing 5550142 --yes")
 
-    assert ["Unrelated"] == list_texts()
+    assert list_texts() == ["Unrelated"]
     assert not is_on_disk("5550142", home)
 
 
@@ -437,7 +437,7 @@ def test_forget_containing_ignores_bookkeeping() -> None:
     new = store(f"Friday --replaces {store('Monday')}")
 
     for text in ("cortex", "knowledge", "replaced", "import", "markdown", new[-6:]):
-        assert 0 == ask(f"forget --containing {text}")["facts"]
+        assert ask(f"forget --containing {text}")["facts"] == 0
 
 
 @pytest.mark.parametrize(
@@ -489,7 +489,7 @@ def test_completion_offers_stored_values(monkeypatch: pytest.MonkeyPatch) -> Non
     for line, value in expected.items():
         monkeypatch.setenv("COMP_WORDS", f"cortex {line}")
         monkeypatch.setenv("COMP_CWORD", str(len(line.split())))
-        assert f"plain,{value}" == say("").strip()
+        assert say("").strip() == f"plain,{value}"
 
 
 @pytest.mark.parametrize(

@@ -45,7 +45,7 @@ def commit(folder: Path, text: str, name: str = "AGENTS.md") -> None:
 
 def ask(*words: str) -> Any:
     answer = run([*words, "--json"])
-    assert 0 == answer.exit_code, answer
+    assert answer.exit_code == 0, answer
     return answer.body
 
 
@@ -83,21 +83,21 @@ def test_discovered_rules_are_followed(shop: Path, home: Path) -> None:
     ask("import", "--discover", "--yes")
     write(shop / "AGENTS.md", "Use Node 22.\n")
     write(home / ".claude/CLAUDE.md", "Explain Node fully.\n")
-    assert ["Explain Node fully.", "Use Node 22."] == search()
+    assert search() == ["Explain Node fully.", "Use Node 22."]
 
     write(shop / "web/.cursor/rules/a.mdc", "Pin Node.\n")
     write(shop / "web/guide.md", "Node is not a rule here.\n")
     (shop / "AGENTS.md").unlink()
-    assert ["Explain Node fully.", "Pin Node."] == search()
-    assert [("web/.cursor/rules/a.mdc", True)] == [
-        (d["name"], d["followed"]) for d in ask("document", "list")["documents"]
+    assert search() == ["Explain Node fully.", "Pin Node."]
+    assert [(d["name"], d["followed"]) for d in ask("document", "list")["documents"]] == [
+        ("web/.cursor/rules/a.mdc", True)
     ]
 
 
 def test_preview_follows_and_changes_nothing(shop: Path) -> None:
     ask("import", "AGENTS.md", "--follow", "--dry-run")
     ask("import", "--discover", "--dry-run")
-    assert [] == sources.list_sources(load())
+    assert sources.list_sources(load()) == []
     ask("import", "--discover", "--yes")
     write(shop / "AGENTS.md", "Use Node 22.\n")
     ask("import", "--discover", "--dry-run")
@@ -107,8 +107,8 @@ def test_preview_follows_and_changes_nothing(shop: Path) -> None:
 def test_folder_follows_new_renamed_and_deleted_files(notes: Path) -> None:
     write(notes / "deep/er/b.md", "Node runs the build.\n")
     (notes / "a.md").rename(notes / "c.md")
-    assert ["Node runs the build.", "Use Node 20."] == search()
-    assert ["~/notes/c.md", "~/notes/deep/er/b.md"] == [each["name"] for each in ask("document", "list")["documents"]]
+    assert search() == ["Node runs the build.", "Use Node 20."]
+    assert [each["name"] for each in ask("document", "list")["documents"]] == ["~/notes/c.md", "~/notes/deep/er/b.md"]
     shutil.rmtree(notes / "deep")
     assert "Node runs" not in ask("recall")["text"]
 
@@ -118,7 +118,7 @@ def test_options_and_project_are_kept(home: Path) -> None:
     ask("import", str(table), "--follow", "--project", "ops", "--column", "content=Note", "--name", "table")
     write(table, "Note;Other\nUse Node 22.;x\n")
     assert "Use Node 22." in search("Node", "--project", "ops")
-    assert [] == search()
+    assert search() == []
 
 
 def test_corrections_and_forgetting_stand(home: Path) -> None:
@@ -128,7 +128,7 @@ def test_corrections_and_forgetting_stand(home: Path) -> None:
     ask("revise", ids["A"], "Node corrected.")
     ask("forget", ids["B"], "--yes")
     write(home / "n.md", text.replace("three", "four"))
-    assert ["C: Node four.", "Node corrected."] == search()
+    assert search() == ["C: Node four.", "Node corrected."]
 
 
 def test_unchanged_files_start_no_process_and_are_not_read(shop: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -136,7 +136,7 @@ def test_unchanged_files_start_no_process_and_are_not_read(shop: Path, monkeypat
     ask("import", "--discover", "--yes")
     write(shop / "main.py", "")
     monkeypatch.setattr(subprocess, "Popen", None)
-    assert [] == check.list_due_sources(load(), None, shop)
+    assert check.list_due_sources(load(), None, shop) == []
 
 
 @pytest.mark.parametrize("command", [("switch", "-c", "other"), ("switch", "--detach")])
@@ -147,7 +147,7 @@ def test_only_the_default_branch_counts(shop: Path, command: tuple[str, ...]) ->
     commit(shop, "Use Node 99.\n")
     ask("import", "--discover", "--yes")
     ask("import", "AGENTS.md", "--dry-run")
-    assert ["Use Node 20."] == search()
+    assert search() == ["Use Node 20."]
     assert not any(each["paused"] for each in ask("document", "list")["followed"])
     git(shop, "switch", "main")
     assert (["Use Node 20."], before) == (search(), ask("list")["facts"])
@@ -161,9 +161,9 @@ def test_unfinished_merge_changes_nothing(shop: Path) -> None:
     ask("import", "AGENTS.md", "--follow")
     git(shop, "merge", "other", check=False)
     write(shop / "AGENTS.md", "Use Node 22.\n")
-    assert ["Use Node 21."] == search()
+    assert search() == ["Use Node 21."]
     git(shop, "commit", "-am", "Merge")
-    assert ["Use Node 22."] == search()
+    assert search() == ["Use Node 22."]
 
 
 def test_default_branch_is_the_remotes(shop: Path, home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -172,10 +172,10 @@ def test_default_branch_is_the_remotes(shop: Path, home: Path, monkeypatch: pyte
     monkeypatch.chdir(home / "clone")
     ask("import", "AGENTS.md", "--follow")
     write(home / "clone/AGENTS.md", "Use Node 22.\n")
-    assert ["Use Node 22."] == search()
+    assert search() == ["Use Node 22."]
     git(home / "clone", "switch", "-f", "main")
     commit(home / "clone", "Use Node 99.\n")
-    assert ["Use Node 20."] == search()
+    assert search() == ["Use Node 20."]
 
 
 def test_following_from_a_worktree_follows_the_main_checkout(
@@ -185,20 +185,20 @@ def test_following_from_a_worktree_follows_the_main_checkout(
     monkeypatch.chdir(home / "tree")
     assert "linked worktree" in ask("import", "AGENTS.md", "--follow")["files"][0]["notices"][0]
     write(home / "tree/AGENTS.md", "Use Node 99.\n")
-    assert ["Use Node 20."] == search()
+    assert search() == ["Use Node 20."]
     write(shop / "AGENTS.md", "Use Node 22.\n")
-    assert ["Use Node 22."] == search()
+    assert search() == ["Use Node 22."]
 
 
 def test_missing_or_unmounted_folder_keeps_its_facts(notes: Path, home: Path) -> None:
     notes.rename(home / "disk")
-    assert ["Use Node 20."] == search()
+    assert search() == ["Use Node 20."]
     notes.mkdir()
-    assert ["Use Node 20."] == search()
+    assert search() == ["Use Node 20."]
     assert "mounted" in list_checks("followed files")[0][1]
     notes.rmdir()
     write(home / "disk/a.md", "Use Node 22.\n").parent.rename(notes)
-    assert ["Use Node 22."] == search()
+    assert search() == ["Use Node 22."]
 
 
 def test_moved_repository_is_still_followed(shop: Path, home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -207,7 +207,7 @@ def test_moved_repository_is_still_followed(shop: Path, home: Path, monkeypatch:
         pytest.skip("this file system records no creation times")
     monkeypatch.chdir(shop.rename(home / "moved"))
     write(home / "moved/AGENTS.md", "Use Node 22.\n")
-    assert ["Use Node 22."] == search()
+    assert search() == ["Use Node 22."]
 
 
 def test_renamed_project_is_followed_and_deleted_one_is_not(shop: Path) -> None:
@@ -217,7 +217,7 @@ def test_renamed_project_is_followed_and_deleted_one_is_not(shop: Path) -> None:
     assert ["Use Node 22."] == search("Node", "--all-projects") == search("Node", "--project", "shop")
     ask("project", "delete", "shop", "--yes")
     write(shop / "AGENTS.md", "Use Node 24.\n")
-    assert [] == search("Node", "--all-projects")
+    assert search("Node", "--all-projects") == []
 
 
 def test_restored_or_new_database_gets_the_current_text(notes: Path, home: Path) -> None:
@@ -225,25 +225,25 @@ def test_restored_or_new_database_gets_the_current_text(notes: Path, home: Path)
     write(notes / "a.md", "Use Node 22.\n")
     search(), search()
     run(["restore", str(home / "backup.db"), "--json"])
-    assert ["Use Node 22."] == [fact["content"] for fact in ask("list")["facts"]]
-    assert ["Use Node 22."] == search()
+    assert [fact["content"] for fact in ask("list")["facts"]] == ["Use Node 22."]
+    assert search() == ["Use Node 22."]
     load().db.unlink()
     ask("init")
-    assert ["Use Node 22."] == search()
+    assert search() == ["Use Node 22."]
 
 
 def test_failing_file_keeps_its_facts_and_is_reported(notes: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("cortex.importers.following.stamps._TICK_NS", 0)
     write(notes / "a.md", "Use Node 22 with ghp_" + "aB3dE5gH7jK9mN1pQ3sT5vW7yZ9bC1dF3hJ5" + ".\n")
-    assert ["Use Node 20."] == search()
-    assert [] == check.list_due_sources(load(), None, None)
-    assert 1 == len(list_problems())
-    assert [False] == [ok for ok, _ in list_checks("followed files")]
+    assert search() == ["Use Node 20."]
+    assert check.list_due_sources(load(), None, None) == []
+    assert len(list_problems()) == 1
+    assert [ok for ok, _ in list_checks("followed files")] == [False]
     assert b"failed: " in drive(["document", "list"])[1]
     (notes / "a.md").write_bytes(b"\0\1\2" * 100)
-    assert ["Use Node 20."] == search()
+    assert search() == ["Use Node 20."]
     write(notes / "a.md", "Use Node 22.\n")
-    assert (["Use Node 22."], []) == (search(), list_problems())
+    assert (search(), list_problems()) == (["Use Node 22."], [])
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="symbolic links need a privilege")
@@ -253,7 +253,7 @@ def test_symlink_out_of_a_repository_is_not_read(shop: Path, home: Path, how: tu
     (shop / "AGENTS.md").unlink()
     (shop / "AGENTS.md").symlink_to(write(home / "diary.md", "Node is my cat.\n"))
     assert "Node is my cat." not in search()
-    assert "invalid" == run(["import", "AGENTS.md", "--follow", "--json"]).error_kind
+    assert run(["import", "AGENTS.md", "--follow", "--json"]).error_kind == "invalid"
 
 
 def test_repository_cannot_reach_other_projects_or_pin(shop: Path) -> None:
@@ -266,36 +266,36 @@ def test_repository_cannot_reach_other_projects_or_pin(shop: Path) -> None:
     )
     ask("export", "--project", "source", "--output", "docs/export.jsonl")
     ask("export", "--project", "source", "--format", "markdown", "--output", "docs/pages")
-    assert ["Node user", "Node x", "Use Node 20."] == search()
-    assert [] == search("Node", "--project", "user")
-    assert 2 == sum("export of Cortex" in problem for problem in list_problems())
-    assert "invalid" == run(["import", "docs", "--follow", "--project", "user", "--json"]).error_kind
+    assert search() == ["Node user", "Node x", "Use Node 20."]
+    assert search("Node", "--project", "user") == []
+    assert sum("export of Cortex" in problem for problem in list_problems()) == 2
+    assert run(["import", "docs", "--follow", "--project", "user", "--json"]).error_kind == "invalid"
 
 
 def test_document_end_stops_following(notes: Path) -> None:
     write(notes / "b.md", "Node b.\n")
     write(notes / "c.md", "Node c.\n")
     search()
-    assert ["~/notes/a.md"] == ask("document", "end", "~/notes/a.md")["unfollowed"]
+    assert ask("document", "end", "~/notes/a.md")["unfollowed"] == ["~/notes/a.md"]
     ask("document", "end", str(notes / "b.md"), "--keep-facts")
     for name in "abc":
         write(notes / f"{name}.md", f"Node {name} changed.\n")
-    assert ["Node b.", "Node c changed."] == search()
+    assert search() == ["Node b.", "Node c changed."]
     ask("document", "end", str(notes))
     write(notes / "d.md", "Node d.\n")
-    assert (["Node b."], []) == (search(), ask("document", "list")["followed"])
-    assert "not_found" == run(["document", "end", str(notes), "--keep-facts", "--json"]).error_kind
+    assert (search(), ask("document", "list")["followed"]) == (["Node b."], [])
+    assert run(["document", "end", str(notes), "--keep-facts", "--json"]).error_kind == "not_found"
 
 
 def test_changed_file_that_is_not_followed_is_pointed_out(shop: Path) -> None:
     ask("import", "AGENTS.md")
     os.utime(shop / "AGENTS.md", (2**32, 2**32))
-    assert ([], []) == (ask("audit")["changed_files"], list_checks("imported files"))
+    assert (ask("audit")["changed_files"], list_checks("imported files")) == ([], [])
     os.utime(write(shop / "AGENTS.md", "Use Node 22.\n"), (2**32, 2**32))
-    assert [str(shop / "AGENTS.md")] == ask("audit")["changed_files"]
+    assert ask("audit")["changed_files"] == [str(shop / "AGENTS.md")]
     assert b"import --follow" in drive(["audit"])[1]
     assert "AGENTS.md" in list_checks("imported files")[0][1]
-    assert ["Use Node 20."] == search()
+    assert search() == ["Use Node 20."]
 
 
 def test_python_api_follows(home: Path) -> None:
@@ -303,7 +303,7 @@ def test_python_api_follows(home: Path) -> None:
         memory.import_files([str(write(home / "n.md", "Use Node 20.\n"))], follow=True)
         for version in range(21, 25):
             write(home / "n.md", f"Use Node {version}.\n")
-            assert [f"Use Node {version}."] == [hit.fact.content for hit in memory.search("Node", mode="text")]
+            assert [hit.fact.content for hit in memory.search("Node", mode="text")] == [f"Use Node {version}."]
 
 
 def test_start_hook_has_the_new_text(notes: Path, process: Process) -> None:
@@ -320,7 +320,7 @@ def test_start_hook_does_not_wait_for_a_long_import(notes: Path) -> None:
     with lock.open("rb") as file, file_lock.hold_lock(file.fileno(), lock):
         (note,) = followed_files.refresh_for_briefing(load(), {}, "here", Path.cwd(), started=-limits.HOOK_SECONDS)
     assert "may be outdated" in note
-    assert ["Use Node 22."] == search()
+    assert search() == ["Use Node 22."]
 
 
 def test_long_import_continues_with_the_next_search(notes: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -330,14 +330,14 @@ def test_long_import_continues_with_the_next_search(notes: Path, monkeypatch: py
         patch.setattr(steps, "REFRESH_SECONDS", -1)
         assert steps.UNFINISHED_NOTE in ask("search", "Node")["notes"]
     monkeypatch.setattr(files, "_STEP_FILES", 1)
-    assert ["Node b."] == search()
+    assert search() == ["Node b."]
 
 
 def test_concurrent_searches_import_once(notes: Path) -> None:
     write(notes / "a.md", "Use Node 22.\n")
     searches = [subprocess.Popen([*PATIENT_CORTEX, "search", "Node"], stdout=subprocess.PIPE) for _ in range(3)]
     assert all(b"Node 22" in each.communicate()[0] for each in searches)
-    assert 3 == len(drive(["export", "--history"])[1].splitlines())  # the old text, its end, and the new text
+    assert len(drive(["export", "--history"])[1].splitlines()) == 3  # the old text, its end, and the new text
 
 
 def test_reader_without_write_access_sees_the_last_import(notes: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -348,7 +348,7 @@ def test_reader_without_write_access_sees_the_last_import(notes: Path, monkeypat
     monkeypatch.setattr(
         os, "access", lambda path, mode, **kw: not (mode & os.W_OK and Path(path) == db) and access(path, mode, **kw)
     )
-    assert ["Use Node 20."] == search()
+    assert search() == ["Use Node 20."]
 
 
 def test_server_follows_only_its_own_files(home: Path) -> None:
@@ -367,8 +367,8 @@ def test_server_follows_only_its_own_files(home: Path) -> None:
         assert post(node.key, "import", json={"paths": [str(note)], "follow": True}).is_client_error
         assert post(node.key, "import", files={"paths": b"Text"}, data={"follow": "true"}).is_client_error
         listed = httpx2.get(f"{node.url}/v1/documents?project=here", headers={"authorization": f"Bearer {node.key}"})
-        assert [] == listed.json()["followed"]
-    assert 1 == len(sources.list_sources(load(flags={"db": str(node.db)})))
+        assert listed.json()["followed"] == []
+    assert len(sources.list_sources(load(flags={"db": str(node.db)}))) == 1
 
 
 def test_older_checkout_does_not_revert_a_team_server(shop: Path, home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -389,45 +389,45 @@ def test_older_checkout_does_not_revert_a_team_server(shop: Path, home: Path, mo
         commit(shop, "Use Node 22.\n")
         commit(shop, "Pin Node.\n", "GEMINI.md")
         git(become("ann"), "pull")
-        assert ["Pin Node.", "Use Node 22."] == search()
+        assert search() == ["Pin Node.", "Use Node 22."]
 
         become("bob")
-        assert ["Pin Node.", "Use Node 22."] == search()
-        assert 1 == run(["import", "--discover", "--yes", "--json"]).exit_code
-        assert (["Pin Node.", "Use Node 22."], 1) == (search(), len(list_problems()))
+        assert search() == ["Pin Node.", "Use Node 22."]
+        assert run(["import", "--discover", "--yes", "--json"]).exit_code == 1
+        assert (search(), len(list_problems())) == (["Pin Node.", "Use Node 22."], 1)
         commit(shop, "Use Node 20.\n")
         git(home / "bob", "pull")
-        assert (["Pin Node.", "Use Node 20."], []) == (search(), list_problems())
+        assert (search(), list_problems()) == (["Pin Node.", "Use Node 20."], [])
 
         monkeypatch.setenv("CORTEX_KEY", ask("key", "create", "--name", "reader")["secret"])
         write(home / "bob/AGENTS.md", "Use Node 24.\n")
-        assert (["Pin Node.", "Use Node 20."], []) == (search(), list_problems())
+        assert (search(), list_problems()) == (["Pin Node.", "Use Node 20."], [])
 
 
 def test_file_named_by_an_at_line_is_followed(shop: Path) -> None:
     write(shop / "CLAUDE.md", "@docs/rules.md\n")
     ask("import", "--discover", "--yes")
     write(shop / "docs/rules.md", "Pin Node.\n")
-    assert ["Pin Node.", "Use Node 20."] == search()
+    assert search() == ["Pin Node.", "Use Node 20."]
     write(shop / "CLAUDE.md", "Be brief.\n")
-    assert ["Use Node 20."] == search()
+    assert search() == ["Use Node 20."]
 
 
 def test_conflict_markers_keep_the_facts(notes: Path) -> None:
     write(notes / "a.md", "<<<<<<< HEAD\nUse Node 21.\n=======\nUse Node 22.\n>>>>>>> other\n")
-    assert ["Use Node 20."] == search()
+    assert search() == ["Use Node 20."]
     assert "conflict" in list_problems()[0]
 
 
 def test_repository_inside_a_followed_folder_is_left_out(notes: Path) -> None:
     git(notes, "init", "clone")
     write(notes / "clone/b.md", "Node from a stranger.\n")
-    assert (["Use Node 20."], []) == (search(), list_problems())
+    assert (search(), list_problems()) == (["Use Node 20."], [])
 
 
 def test_discovery_takes_no_pins_from_a_repository(shop: Path, home: Path) -> None:
     ask("pin", ask("store", "Node is pinned.", "--db", str(home / "other.db"))["id"], "--db", str(home / "other.db"))
     ask("export", "--format", "markdown", "--output", str(home / "pages"), "--db", str(home / "other.db"))
     next((home / "pages").glob("*.md")).rename(shop / "GEMINI.md")
-    assert 1 == run(["import", "--discover", "--yes", "--json"]).exit_code
-    assert ["Use Node 20."] == search()
+    assert run(["import", "--discover", "--yes", "--json"]).exit_code == 1
+    assert search() == ["Use Node 20."]

@@ -18,7 +18,7 @@ WITNESS = cosignature.WitnessSigner("ed.example", b"\5" * 32)
 
 def test_offline_verifier_counts_only_supported_signatures(home: Path) -> None:
     for line in ("store note", "ledger export bundle"):
-        assert 0 == drive(line.split())[0]
+        assert drive(line.split())[0] == 0
     notes = Path("bundle/checkpoints.jsonl")
     head, _ = checkpoint.parse(json.loads(notes.read_bytes().splitlines()[-1])["note"])
     signer = NodeKey(home / ".cortex" / "cortex.db.key").load_signer(head.origin)
@@ -36,8 +36,8 @@ def test_offline_verifier_counts_only_supported_signatures(home: Path) -> None:
     for needed, code in (("any", 0), ("all", 3)):
         report = check(note + ml_dsa_line, needed)
         assert (code, True) == (report.exit_code, "ML-DSA-44" in str(report))
-    assert 1 == check(note, "all").exit_code
-    assert 1 == check(note.replace("an extension", "another"), "any").exit_code
+    assert check(note, "all").exit_code == 1
+    assert check(note.replace("an extension", "another"), "any").exit_code == 1
 
 
 def test_ml_dsa_witness_key_is_identified() -> None:

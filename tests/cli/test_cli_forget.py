@@ -30,11 +30,11 @@ def test_terminal_shows_the_text_and_requires_confirmation(line: str) -> None:
 
     for answer in (b"\n", b"", b"\xff\n"):
         code, shown, asked = drive(words, answer)
-        assert (1, 1) == (code, len(contents()))
+        assert (code, len(contents())) == (1, 1)
         assert b"The door \\x1b[2J is blue" in shown
         assert b"[y/N]" in asked
 
-    assert 0 == drive(words, b"y\n")[0]
+    assert drive(words, b"y\n")[0] == 0
     assert set() == contents()
 
 
@@ -45,8 +45,8 @@ def test_retracted_fact_is_previewed_unless_yes_or_json() -> None:
 
     code, shown, _ = drive(["forget", retracted], b"y\n")
 
-    assert (0, True) == (code, b"No longer so" in shown)
-    assert [0, 0] == [drive(["forget", store("A note"), option])[0] for option in ("--yes", "--json")]
+    assert (code, b"No longer so" in shown) == (0, True)
+    assert [drive(["forget", store("A note"), option])[0] for option in ("--yes", "--json")] == [0, 0]
 
 
 def test_bulk_forget_requires_yes_and_matches_all_tags() -> None:
@@ -58,11 +58,11 @@ def test_bulk_forget_requires_yes_and_matches_all_tags() -> None:
 
     preview = run(words)
 
-    assert (1, "preview", 1) == (preview.exit_code, preview.body["state"], preview.body["facts"])
-    assert 1 == run([*words, "--yes"]).body["facts"]
-    assert {"one", "elsewhere", "tagged no more"} == contents()
-    assert 1 == run([*words, "--yes", "--all-projects"]).body["facts"]
-    assert "invalid" == run([*words, "12345678"]).error_kind
+    assert (preview.exit_code, preview.body["state"], preview.body["facts"]) == (1, "preview", 1)
+    assert run([*words, "--yes"]).body["facts"] == 1
+    assert contents() == {"one", "elsewhere", "tagged no more"}
+    assert run([*words, "--yes", "--all-projects"]).body["facts"] == 1
+    assert run([*words, "12345678"]).error_kind == "invalid"
 
 
 def test_forget_by_filter_says_that_other_projects_are_left() -> None:
@@ -77,8 +77,8 @@ def test_fact_stored_during_the_prompt_is_not_erased(monkeypatch: pytest.MonkeyP
     store("seen")
     monkeypatch.setattr(terminal, "confirm", lambda _: bool(store("unseen")))
 
-    assert 1 == drive(["project", "delete", "here"])[0]
-    assert {"seen", "unseen"} == contents()
+    assert drive(["project", "delete", "here"])[0] == 1
+    assert contents() == {"seen", "unseen"}
 
 
 def test_a_deleted_project_leaves_no_text_and_both_ledgers_valid(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -87,16 +87,16 @@ def test_a_deleted_project_leaves_no_text_and_both_ledgers_valid(home: Path, mon
     facts = [{"content": f"Zanzibar note {n}", "project": "shoq", "thread": "t", "seq": n} for n in range(20)]
     ids = [fact["id"] for fact in run(["--json", "store-batch", json.dumps(facts)]).body["facts"]]
     for line in ("agent add ana", f"vote {ids[0]} -1 --agent ana --reason Zanzibar-moved", f"retract {ids[1]}"):
-        assert 0 == drive(line.split())[0]
+        assert drive(line.split())[0] == 0
 
     deleted = run(["--json", "project", "delete", "shoq", "--yes"]).body
 
-    assert ("scrubbed", 20) == (deleted["state"], deleted["facts"])
-    assert [] == [path for path in home.rglob("*") if path.is_file() and b"anzibar" in path.read_bytes()]
-    assert ["here"] == [project["name"] for project in run(["--json", "projects"]).body["projects"]]
-    assert "not_found" == run(["--json", "project", "delete", "shoq"]).error_kind
+    assert (deleted["state"], deleted["facts"]) == ("scrubbed", 20)
+    assert [path for path in home.rglob("*") if path.is_file() and b"anzibar" in path.read_bytes()] == []
+    assert [project["name"] for project in run(["--json", "projects"]).body["projects"]] == ["here"]
+    assert run(["--json", "project", "delete", "shoq"]).error_kind == "not_found"
     for line in ("project rename here shoq", "ledger verify", "vote-ledger verify", "doctor"):
-        assert 0 == drive(line.split())[0], line
+        assert drive(line.split())[0] == 0, line
 
 
 @pytest.mark.usefixtures("at_terminal")
@@ -111,7 +111,7 @@ def test_several_facts_are_previewed_and_need_confirmation(line: str) -> None:
 
     code, shown, _ = drive(words, b"n\n")
 
-    assert (1, 2, 3) == (code, shown.count(b"Note"), len(contents()))
+    assert (code, shown.count(b"Note"), len(contents())) == (1, 2, 3)
     assert (0, {"Stays"}) == (drive(words, b"y\n")[0], contents())
     assert line.startswith("retract") == (b"Note A" in drive(["history", ids["A"]])[1])
 
@@ -119,11 +119,11 @@ def test_several_facts_are_previewed_and_need_confirmation(line: str) -> None:
 def test_wrong_or_missing_id_removes_nothing() -> None:
     first, second, _ = (store(text) for text in ("one", "two", "three"))
 
-    assert "not_found" == run(["--json", "retract", first, "f" * 32]).error_kind
+    assert run(["--json", "retract", first, "f" * 32]).error_kind == "not_found"
     for wrong in ([], ["--source", ""], ["--tag", ""], ["--all", "--all-projects"]):
-        assert "invalid" == run(["--json", "forget", "--project", "here", "--yes", *wrong]).error_kind
-    assert 2 == run(["--json", "retract", first, second, first]).body["facts"]
-    assert 3 == run(["--json", "forget", "--project", "here", "--all", "--yes"]).body["facts"]
+        assert run(["--json", "forget", "--project", "here", "--yes", *wrong]).error_kind == "invalid"
+    assert run(["--json", "retract", first, second, first]).body["facts"] == 2
+    assert run(["--json", "forget", "--project", "here", "--all", "--yes"]).body["facts"] == 3
 
 
 @pytest.mark.parametrize("command", ["retract", "forget"])
@@ -138,10 +138,10 @@ def test_filters_combine_in_both_files(command: str, monkeypatch: pytest.MonkeyP
     store("later", *may[:3], "2024-06-01")
     words = ["--json", command, "--type", "task", "--agent", "Codex", "--since", "2024-05-01", "--until", "2024-05-31"]
 
-    assert (1, 2) == ((preview := run(words)).exit_code, preview.body["facts"])
-    assert 0 == run([*words, "--tag", "absent", "--yes"]).body["facts"]
-    assert 2 == run([*words, "--yes"]).body["facts"]
-    assert {"other agent", "other type", "earlier", "later"} == contents()
+    assert ((preview := run(words)).exit_code, preview.body["facts"]) == (1, 2)
+    assert run([*words, "--tag", "absent", "--yes"]).body["facts"] == 0
+    assert run([*words, "--yes"]).body["facts"] == 2
+    assert contents() == {"other agent", "other type", "earlier", "later"}
 
 
 @pytest.mark.parametrize(
@@ -151,5 +151,5 @@ def test_filters_combine_in_both_files(command: str, monkeypatch: pytest.MonkeyP
 def test_a_bad_filter_removes_nothing(option: list[str]) -> None:
     store("kept", "--tag", "a")
 
-    assert "invalid" == run(["--json", "forget", "--tag", "a", *option, "--yes"]).error_kind
-    assert {"kept"} == contents()
+    assert run(["--json", "forget", "--tag", "a", *option, "--yes"]).error_kind == "invalid"
+    assert contents() == {"kept"}

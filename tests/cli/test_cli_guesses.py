@@ -24,7 +24,7 @@ def test_add_and_edit_are_aliases():
     type_command("add 'We use Postgres 16'")
     type_command(f"edit {read_fact()['id']} 'We use Postgres 17'")
 
-    assert "We use Postgres 17" == read_fact()["content"]
+    assert read_fact()["content"] == "We use Postgres 17"
 
 
 def test_single_tags_are_added_and_removed():
@@ -32,10 +32,10 @@ def test_single_tags_are_added_and_removed():
     revise = f"revise {read_fact()['id']}"
 
     type_command(f"{revise} --add-tag release")
-    assert ["deploy", "release"] == read_fact()["tags"]
+    assert read_fact()["tags"] == ["deploy", "release"]
     assert "no tag 'other'" in type_command(f"{revise} --remove-tag other", 2)
     type_command(f"{revise} --remove-tag deploy --remove-tag release")
-    assert [] == read_fact()["tags"]
+    assert read_fact()["tags"] == []
 
 
 @pytest.mark.parametrize("option", ["", "-o", "--output"])
@@ -71,7 +71,7 @@ def test_renaming_the_folders_project_explains_how_to_keep_using_it(tmp_path, mo
     Path(file).write_text(line)
     type_command(command)
 
-    assert "shop" == read_fact()["project"]
+    assert read_fact()["project"] == "shop"
 
 
 def test_the_shell_completes_files_to_import(monkeypatch):
@@ -79,7 +79,7 @@ def test_the_shell_completes_files_to_import(monkeypatch):
     monkeypatch.setenv("COMP_WORDS", "cortex import no")
     monkeypatch.setenv("COMP_CWORD", "2")
 
-    assert "file,no" == type_command("").strip()
+    assert type_command("").strip() == "file,no"
 
 
 def test_a_terminal_is_told_that_a_json_export_has_lines(tmp_path, monkeypatch):

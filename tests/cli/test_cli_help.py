@@ -19,7 +19,7 @@ EXAMPLES = [(command, example) for command in help_texts.EXAMPLES for example in
 
 def read_help(*words: str) -> str:
     code, out, err = drive(["help", *words])
-    assert (0, b"") == (code, err)
+    assert (code, err) == (0, b"")
     return out.decode()
 
 
@@ -52,13 +52,13 @@ def test_all_lists_every_visible_command_once() -> None:
 
 
 def test_area_lists_only_its_commands() -> None:
-    assert {"session", "lock", "command", "merge-file"} == {row.split()[0] for row in list_rows(read_help("sessions"))}
+    assert {row.split()[0] for row in list_rows(read_help("sessions"))} == {"session", "lock", "command", "merge-file"}
 
 
 def test_area_used_as_a_command_points_to_its_help() -> None:
     code, _, err = drive(["sessions"])
 
-    assert 2 == code
+    assert code == 2
     assert b"`cortex help sessions`" in err
 
 

@@ -34,16 +34,16 @@ def old() -> Path:
 def test_import_reports_legacy_agents_and_votes(old: Path) -> None:
     code, out, _ = drive(["import", str(old)])
 
-    assert 0 == code
+    assert code == 0
     sound = "every row matches its hash and links to the previous row (format 2, with NUL)"
-    assert [
+    assert out.decode().splitlines() == [
         f"{old}  cortex4  1 stored, 0 already stored, 0 skipped",
         f"  ledger transactions: ok, 2 rows checked: {sound}",
         "  agents: 1 imported, 0 already known; votes: 1 imported, 0 already known; 1 skipped",
         "  the agent 'ann b' was imported as 'ann-b'",
         "  skipped consensus_votes, ann-b on fact 7: its fact was not imported",
         "here: 1 stored, 0 already stored, 0 skipped",
-    ] == out.decode().splitlines()
+    ]
 
 
 def test_tampered_legacy_ledger_is_reported_with_exit_code_1(old: Path) -> None:
@@ -52,9 +52,9 @@ def test_tampered_legacy_ledger_is_reported_with_exit_code_1(old: Path) -> None:
     code, out, _ = drive(["import", str(old)])
     again = run(["import", str(old), "--json"])
 
-    assert 1 == code
+    assert code == 1
     assert "  ledger transactions: WRONG, 2 rows checked: row 2 failed the check" in out.decode()
     assert "  WARNING: the source database's ledger" in out.decode()
     (file,) = again.body["files"]
-    assert (1, 1, 1) == (again.exit_code, file["duplicates"], file["trust"]["votes_known"])
-    assert ["row 2"] == [finding["first_bad"] for finding in file["trust"]["findings"]]
+    assert (again.exit_code, file["duplicates"], file["trust"]["votes_known"]) == (1, 1, 1)
+    assert [finding["first_bad"] for finding in file["trust"]["findings"]] == ["row 2"]

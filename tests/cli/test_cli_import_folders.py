@@ -36,7 +36,7 @@ def test_piped_export_needs_all_projects_for_a_full_restore() -> None:
     refused, out, _ = drive(["import", "--db", "new.db", "-"], lines)
     restored = drive(["import", "--db", "new.db", "-", "--all-projects"], lines)[0]
 
-    assert (1, 0, ["No nuts"]) == (refused, restored, believed("--db", "new.db"))
+    assert (refused, restored, believed("--db", "new.db")) == (1, 0, ["No nuts"])
     assert b"skipped line 1: the entry is for the project 'user': import it with --all-projects" in out
 
 
@@ -44,7 +44,7 @@ def test_piped_notes_supersede_each_other_only_under_one_name() -> None:
     for text, name in (("a", []), ("b", []), ("c", ["--name", "n.md"]), ("d", ["--name", "n.md"])):
         drive(["import", "-", *name], f"# Note\n\n{text}\n".encode())
 
-    assert ["Note: a", "Note: b", "Note: d"] == believed()
+    assert believed() == ["Note: a", "Note: b", "Note: d"]
 
 
 def test_large_folder_shows_a_plan_and_prompts_only_on_a_terminal(vault: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -55,7 +55,7 @@ def test_large_folder_shows_a_plan_and_prompts_only_on_a_terminal(vault: Path, m
 
     code, out, err = drive(["import", "vault"])
 
-    assert (1, 0) == (declined, code)
+    assert (declined, code) == (1, 0)
     assert b"plan: read 3 files" in err
     assert b"here: 3 stored" in out
 
@@ -81,10 +81,10 @@ def test_server_imports_folders_edits_and_uploaded_archives(
             f"{node.url}/v1/import", files={"paths": ("e.zip", data.getvalue())}, headers=headers
         ).json()
 
-        assert ["A: two", "B: one", "zipped"] == believed()
-    assert ["vault/A.md", "vault/B.md", "vault/C.md"] == [file["path"] for file in first["files"]]
-    assert (1, 0) == (edited["revised"], edited["stored"])
-    assert ("e.zip/a.jsonl", 1, False) == (uploaded["files"][0]["path"], uploaded["lost"], uploaded["complete"])
+        assert believed() == ["A: two", "B: one", "zipped"]
+    assert [file["path"] for file in first["files"]] == ["vault/A.md", "vault/B.md", "vault/C.md"]
+    assert (edited["revised"], edited["stored"]) == (1, 0)
+    assert (uploaded["files"][0]["path"], uploaded["lost"], uploaded["complete"]) == ("e.zip/a.jsonl", 1, False)
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="signals to one process of a console")
@@ -100,7 +100,7 @@ def test_watched_folder_stays_in_sync(vault: Path) -> None:
         finally:
             watching.kill()
 
-    assert ["B: one", "C: one", "D: new"] == believed()
+    assert believed() == ["B: one", "C: one", "D: new"]
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="signals to one process of a console")
@@ -120,7 +120,7 @@ def test_an_unrelated_edit_under_watch_undoes_no_decision(vault: Path) -> None:
         finally:
             watching.kill()
 
-    assert ["Four: New.", "One: Port 9090."] == believed()
+    assert believed() == ["Four: New.", "One: Port 9090."]
 
 
 def test_progress_is_logged_without_a_terminal(vault: Path, monkeypatch: pytest.MonkeyPatch) -> None:

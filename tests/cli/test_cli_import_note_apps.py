@@ -28,14 +28,14 @@ def test_a_server_gets_the_joined_files(home: Path, tmp_path: Path, monkeypatch:
         report = run(["import", str(home / "notes"), "--json"])
         facts = run(["list", "--json"]).body["facts"]
 
-    assert 0 == report.exit_code
-    assert [
+    assert report.exit_code == 0
+    assert sorted(fact["content"] for fact in facts) == [
         "2024-01-15: Checked: In the cellar",
         "Backups: Every night.",
         "Router: In the cellar",
         "Tasks > Mow: Owner: Ben",
         "Tasks > Paint:\n\nOwner: Ana\nUse green.",
-    ] == sorted(fact["content"] for fact in facts)
+    ]
 
 
 def test_remarks_about_many_files_are_grouped(home: Path) -> None:

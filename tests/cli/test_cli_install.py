@@ -46,10 +46,10 @@ def test_uninstall_removes_everything_installed(home: Path, client: str, scope: 
     again = run(["install", "--client", client, "--scope", scope, *extras, "--json"])
     removed = run(["uninstall", "--client", client, "--scope", scope, "--json"])
 
-    assert (0, 0, 0) == (installed.exit_code, again.exit_code, removed.exit_code)
+    assert (installed.exit_code, again.exit_code, removed.exit_code) == (0, 0, 0)
     assert {str(home / name) for name in there} == {file["path"] for file in installed.body["files"]}
-    assert {"as it should be"} == {file["done"] for file in again.body["files"]}
-    assert before == tree(home)
+    assert {file["done"] for file in again.body["files"]} == {"as it should be"}
+    assert tree(home) == before
 
 
 def install(home: Path, name: str, before: bytes, client: str = "claude-code", *more: str) -> Path:
@@ -57,7 +57,7 @@ def install(home: Path, name: str, before: bytes, client: str = "claude-code", *
     file = home / name
     file.parent.mkdir(parents=True, exist_ok=True)
     file.write_bytes(before)
-    assert 0 == run(["install", "--client", client, *more, "--json"]).exit_code
+    assert run(["install", "--client", client, *more, "--json"]).exit_code == 0
     return file
 
 
@@ -79,7 +79,7 @@ def test_file_is_restored_byte_for_byte(home: Path, client: str, name: str, befo
     run(["uninstall", "--client", client])
 
     assert before != during
-    assert before == file.read_bytes()
+    assert file.read_bytes() == before
 
 
 def test_uninstall_preserves_later_changes(home: Path) -> None:
@@ -90,7 +90,7 @@ def test_uninstall_preserves_later_changes(home: Path) -> None:
 
     run(["uninstall", "--client", "claude-code"])
 
-    assert {"a": 1, "projects": {"/x": {}}} == json.loads(file.read_bytes())
+    assert json.loads(file.read_bytes()) == {"a": 1, "projects": {"/x": {}}}
 
 
 def test_other_hooks_for_the_same_event_are_preserved(home: Path) -> None:
@@ -104,8 +104,8 @@ def test_other_hooks_for_the_same_event_are_preserved(home: Path) -> None:
 
     run(["uninstall", "--client", "claude-code"])
 
-    assert 3 == len(document["hooks"]["Stop"])
-    assert {"hooks": {"Stop": [theirs, theirs]}} == json.loads(file.read_bytes())
+    assert len(document["hooks"]["Stop"]) == 3
+    assert json.loads(file.read_bytes()) == {"hooks": {"Stop": [theirs, theirs]}}
 
 
 @pytest.mark.parametrize("newline", [b"\n", b"\r\n"])
@@ -139,8 +139,8 @@ def test_reinstall_preserves_user_settings_of_the_server(home: Path) -> None:
     entry = json.loads(file.read_bytes())["mcpServers"]["cortex"]
 
     assert sys.executable == entry["command"]
-    assert ["-P", "-m", "cortex", "mcp", "start", "--tools", "all"] == entry["args"]
-    assert ("b", 9) == (entry["env"]["A"], entry["timeout"])
+    assert entry["args"] == ["-P", "-m", "cortex", "mcp", "start", "--tools", "all"]
+    assert (entry["env"]["A"], entry["timeout"]) == ("b", 9)
     assert entry["env"]["CORTEX_AGENT"].startswith("cursor@")
 
 
@@ -176,10 +176,10 @@ def test_unusable_config_file_aborts_before_any_write(
 
     answer = run(["install", "--client", client, "--hooks", "--json"])
 
-    assert 0 != answer.exit_code
+    assert answer.exit_code != 0
     assert str(home / name) in answer.body["error"]["message"]
     assert told in answer.body["error"]["message"]
-    assert before == tree(home)
+    assert tree(home) == before
 
 
 @pytest.mark.parametrize(
@@ -216,7 +216,7 @@ def test_a_file_that_is_read_only_is_left_alone(home: Path) -> None:
 
     answer = run(["install", "--client", "claude-code", "--json"])
 
-    assert ("unavailable", b"{}") == (answer.error_kind, file.read_bytes())
+    assert (answer.error_kind, file.read_bytes()) == ("unavailable", b"{}")
 
 
 @pytest.mark.skipif(os.name == "nt", reason="needs POSIX")
@@ -230,7 +230,7 @@ def test_symlink_and_file_permissions_are_preserved(home: Path) -> None:
     run(["install", "--client", "claude-code"])
 
     assert (home / ".claude.json").is_symlink()
-    assert (0o640, True) == (kept.stat().st_mode & 0o777, b"cortex" in kept.read_bytes())
+    assert (kept.stat().st_mode & 0o777, b"cortex" in kept.read_bytes()) == (0o640, True)
 
 
 @pytest.mark.skipif(os.name == "nt", reason="needs POSIX")
@@ -242,8 +242,8 @@ def test_symlinks_in_a_clone_cannot_modify_user_files(home: Path) -> None:
 
     removed = run(["uninstall", "--client", "codex", "--scope", "project", "--json"])
 
-    assert (0, []) == (removed.exit_code, removed.body["files"])
-    assert before == {name: content for name, content in tree(home).items() if not name.startswith("work")}
+    assert (removed.exit_code, removed.body["files"]) == (0, [])
+    assert {name: content for name, content in tree(home).items() if not name.startswith("work")} == before
 
 
 def test_a_dry_run_writes_nothing(home: Path) -> None:
@@ -251,9 +251,9 @@ def test_a_dry_run_writes_nothing(home: Path) -> None:
 
     code, out, _ = drive(["install", "--client", "codex", "--dry-run"])
 
-    assert 0 == code
+    assert code == 0
     assert b"[mcp_servers.cortex]\n" in out
-    assert before == sorted(home.rglob("*"))
+    assert sorted(home.rglob("*")) == before
 
 
 def test_bare_uninstall_undoes_every_install(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -279,7 +279,7 @@ def test_bare_uninstall_undoes_every_install(home: Path, monkeypatch: pytest.Mon
     assert f"would remove  {home}/other/.vscode/mcp.json\n".encode() in rehearsed[1]
     assert before | {".claude.json": b"{}"} == tree(home)
     assert done[1].endswith(b"Removed Cortex from Claude Code, VS Code, Codex\n")
-    assert (0, b"", b"nothing to uninstall\n") == again
+    assert again == (0, b"", b"nothing to uninstall\n")
 
 
 def test_uninstall_continues_past_a_damaged_file_and_reports_it(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -293,9 +293,9 @@ def test_uninstall_continues_past_a_damaged_file_and_reports_it(home: Path, monk
 
     done = run(["uninstall"])
 
-    assert 2 == done.exit_code
+    assert done.exit_code == 2
     assert "mcp.json" in done.stderr
-    assert "# Rules\n" == (home / "work/CLAUDE.md").read_text()
+    assert (home / "work/CLAUDE.md").read_text() == "# Rules\n"
 
 
 def test_uninstall_removes_only_the_selected_installation(home: Path) -> None:
@@ -308,7 +308,7 @@ def test_uninstall_removes_only_the_selected_installation(home: Path) -> None:
     project = run(["uninstall", "--scope", "project", "--json"])
     client = run(["uninstall", "--client", "codex", "--json"])
 
-    assert [["codex"], ["codex"]] == [project.body["clients"], client.body["clients"]]
+    assert [project.body["clients"], client.body["clients"]] == [["codex"], ["codex"]]
     assert cursor == tree(home) != before
 
 
@@ -335,7 +335,7 @@ def test_server_and_hooks_retain_install_options_on_reinstall(home: Path) -> Non
 
     assert [f"{team} --project shop"] * 2 == first
     assert first == again
-    assert [f"{other} --project shop"] * 2 == remembers_in(home)
+    assert remembers_in(home) == [f"{other} --project shop"] * 2
 
 
 def test_reinstalled_server_uses_the_database_of_its_hooks(home: Path) -> None:
@@ -344,7 +344,7 @@ def test_reinstalled_server_uses_the_database_of_its_hooks(home: Path) -> None:
 
     run(["install", "--client", "cursor"])
 
-    assert [f"--db {home / 'team.db'}"] * 2 == remembers_in(home)
+    assert remembers_in(home) == [f"--db {home / 'team.db'}"] * 2
 
 
 def test_options_from_a_cloned_project_are_not_reused(home: Path) -> None:
@@ -367,7 +367,7 @@ def test_custom_home_and_its_server_are_used(home: Path, monkeypatch: pytest.Mon
 
     install(home, ".cursor/mcp.json", b"", "cursor", "--hooks")
 
-    assert [f"--home {own}"] * 2 == remembers_in(home)
+    assert remembers_in(home) == [f"--home {own}"] * 2
 
 
 @pytest.mark.parametrize("variable", ["CORTEX_URL", "CORTEX_KEY", "CORTEX_AGENT"])
@@ -380,7 +380,7 @@ def test_server_configured_only_in_the_shell_is_refused(
 
     answer = run(["install", "--client", "cursor", "--json"])
 
-    assert "invalid" == answer.error_kind
+    assert answer.error_kind == "invalid"
     assert variable in answer.body["error"]["message"]
     assert not (home / ".cursor").exists()
 
@@ -397,10 +397,10 @@ def test_agent_bound_api_key_sets_the_agent(home: Path, shared_node: Node) -> No
     config.write_text(f'{config.read_text()}agent = "claude"\n')
     installed = run(["install", "--client", "cursor", "--json"])
 
-    assert "forbidden" == refused.error_kind
+    assert refused.error_kind == "forbidden"
     assert str(config) in refused.body["error"]["hint"]
     assert ".cursor/mcp.json" not in before
-    assert "claude" == installed.body["agent"]
+    assert installed.body["agent"] == "claude"
 
 
 def test_agent_is_registered_for_the_client() -> None:
@@ -408,7 +408,7 @@ def test_agent_is_registered_for_the_client() -> None:
 
     agents = run(["agent", "list", "--json"])
 
-    assert [installed.body["agent"]] == [agent["name"] for agent in agents.body["agents"]]
+    assert [agent["name"] for agent in agents.body["agents"]] == [installed.body["agent"]]
 
 
 def test_a_cached_cortex_that_cannot_be_copied_is_not_installed(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -418,7 +418,7 @@ def test_a_cached_cortex_that_cannot_be_copied_is_not_installed(home: Path, monk
 
     answer = run(["install", "--client", "claude-code", "--json"])
 
-    assert "unavailable" == answer.error_kind
+    assert answer.error_kind == "unavailable"
     assert not (home / ".claude.json").exists()
 
 
@@ -440,7 +440,7 @@ def test_installed_command_starts_the_server(home: Path) -> None:
         check=False,
     )
 
-    assert "cortex" == json.loads(done.stdout.splitlines()[0])["result"]["serverInfo"]["name"]
+    assert json.loads(done.stdout.splitlines()[0])["result"]["serverInfo"]["name"] == "cortex"
 
 
 def test_moved_cortex_replaces_its_old_entry(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -452,9 +452,9 @@ def test_moved_cortex_replaces_its_old_entry(home: Path, monkeypatch: pytest.Mon
     moved = json.loads(file.read_bytes())
     run(["uninstall", "--client", "claude-code"])
 
-    assert [1] * 6 == [len(groups) for groups in moved["hooks"].values()]
+    assert [len(groups) for groups in moved["hooks"].values()] == [1] * 6
     assert "/elsewhere/bin/python" in str(moved)
-    assert before == file.read_bytes()
+    assert file.read_bytes() == before
 
 
 def test_uninstall_works_without_the_backup_copy(home: Path) -> None:
@@ -463,7 +463,7 @@ def test_uninstall_works_without_the_backup_copy(home: Path) -> None:
 
     run(["uninstall", "--client", "claude-code"])
 
-    assert {"a": 1} == {name: value for name, value in json.loads(file.read_bytes()).items() if value}
+    assert {name: value for name, value in json.loads(file.read_bytes()).items() if value} == {"a": 1}
 
 
 def test_install_waits_for_claude_codes_lock(home: Path) -> None:
@@ -495,7 +495,7 @@ def test_concurrent_client_write_is_not_lost(home: Path, monkeypatch: pytest.Mon
     run(["install", "--client", "cursor"])
     run(["uninstall", "--client", "cursor"])
 
-    assert "conflict" == refused.error_kind
+    assert refused.error_kind == "conflict"
     assert f'{{"theirs": {next(times) - 1}}}' == theirs == file.read_text()
 
 
@@ -520,7 +520,7 @@ def test_install_refuses_a_file_that_is_not_a_database(home: Path) -> None:
 
     answer = run(["install", "--client", "claude-code", f"--db={home / 'notes.txt'}", "--json"])
 
-    assert 0 != answer.exit_code
+    assert answer.exit_code != 0
     assert not (home / ".claude.json").exists()
 
 
@@ -547,7 +547,7 @@ def test_hook_capture_can_be_turned_off_and_on(home: Path) -> None:
     assert {"SessionStart", "Stop", "PreCompact", "SessionEnd"} <= both == again
     assert "SessionStart" in recalling == unchanged
     assert not {"Stop", "PreCompact"} & recalling
-    assert before == tree(home)
+    assert tree(home) == before
 
 
 def test_doctor_accepts_hooks_without_capture(home: Path) -> None:

@@ -24,7 +24,7 @@ BY_HAND = '[mcp_servers.cortex]\ncommand = "cortex"\nargs = ["mcp", "start"]\n'
 
 def install(client: str, *options: str) -> Any:
     answer = run(["install", "--client", client, *options, "--json"])
-    assert 0 == answer.exit_code, answer.body
+    assert answer.exit_code == 0, answer.body
     return answer.body
 
 
@@ -59,7 +59,7 @@ def test_yes_makes_the_tools_visible_and_grants_nothing(home: Path, monkeypatch:
 
     code, out, _ = drive(["install", "--client", "claude-code", "--yes", "--hooks"])
 
-    assert (0, [], False) == (code, allowed_in_claude(home), follows(home))
+    assert (code, allowed_in_claude(home), follows(home)) == (0, [], False)
     assert json.loads((home / ".claude.json").read_text())["mcpServers"]["cortex"]["alwaysLoad"] is True
     assert b"--allow-tools" in out
     assert b"--follow-memory" in out
@@ -75,7 +75,7 @@ def test_each_consent_has_its_own_question(
 
     code, _, explained = drive(["install", "--client", "claude-code"])
 
-    assert (0, {}) == (code, answers)
+    assert (code, answers) == (0, {})
     assert (EVERYDAY if allow else [], follow) == (allowed_in_claude(home), follows(home))
     assert "SessionStart" in (home / SETTINGS).read_text()
     assert b"cortex_store" in explained
@@ -91,13 +91,13 @@ def test_a_reinstall_keeps_consent_until_it_is_withdrawn(home: Path) -> None:
     assert agreed == tree(home)
 
     install("claude-code", "--no-follow-memory")
-    assert (EVERYDAY, False) == (allowed_in_claude(home), follows(home))
+    assert (allowed_in_claude(home), follows(home)) == (EVERYDAY, False)
 
     install("claude-code", "--follow-memory", "--no-allow-tools")
-    assert ([], True) == (allowed_in_claude(home), follows(home))
+    assert (allowed_in_claude(home), follows(home)) == ([], True)
 
     install("claude-code", "--no-keep")
-    assert "invalid" == run(["install", "--client", "claude-code", "--follow-memory", "--json"]).error_kind
+    assert run(["install", "--client", "claude-code", "--follow-memory", "--json"]).error_kind == "invalid"
     install("claude-code", "--hooks")
     assert not follows(home)
 
@@ -107,16 +107,16 @@ def test_a_reinstall_keeps_consent_until_it_is_withdrawn(home: Path) -> None:
 
 @pytest.mark.parametrize("options", ["--follow-memory --no-keep", "--follow-memory --no-hooks", "--code --no-hooks"])
 def test_contradicting_options_are_refused(options: str) -> None:
-    assert "invalid" == run(["install", "--client", "codex", *options.split(), "--json"]).error_kind
+    assert run(["install", "--client", "codex", *options.split(), "--json"]).error_kind == "invalid"
 
 
 def test_code_tools_are_allowed_only_by_a_new_consent() -> None:
     assert {*READING_TOOLS, "cortex_store", "cortex_revise", "cortex_vote"} == {*EVERYDAY}
     install("claude-code", "--allow-tools")
 
-    assert EVERYDAY == install("claude-code", "--code")["allowed_tools"]
+    assert install("claude-code", "--code")["allowed_tools"] == EVERYDAY
     reading = ["cortex_code_search", "cortex_code_show", "cortex_code_callers"]
-    assert [*EVERYDAY, *reading] == install("claude-code", "--allow-tools")["allowed_tools"]
+    assert install("claude-code", "--allow-tools")["allowed_tools"] == [*EVERYDAY, *reading]
 
 
 @pytest.mark.parametrize("scope", ["user", "project"])
@@ -125,11 +125,11 @@ def test_uninstall_leaves_no_file_or_folder_after_several_installs(home: Path, c
     before = set(home.rglob("*"))
 
     install(client, f"--scope={scope}", "--skill")
-    assert EVERYDAY == install(client, f"--scope={scope}", "--allow-tools")["allowed_tools"]
-    assert EVERYDAY == install(client, f"--scope={scope}", "--follow-memory")["allowed_tools"]
+    assert install(client, f"--scope={scope}", "--allow-tools")["allowed_tools"] == EVERYDAY
+    assert install(client, f"--scope={scope}", "--follow-memory")["allowed_tools"] == EVERYDAY
     run(["uninstall"])
 
-    assert before == {path for path in home.rglob("*") if not path.is_relative_to(home / ".cortex")}
+    assert {path for path in home.rglob("*") if not path.is_relative_to(home / ".cortex")} == before
 
 
 @pytest.mark.parametrize(
@@ -147,13 +147,13 @@ def test_user_file_is_restored_byte_for_byte(home: Path, client: str, name: str,
     write(home / name, content)
     before = tree(home)
 
-    assert EVERYDAY == install(client, "--allow-tools")["allowed_tools"]
+    assert install(client, "--allow-tools")["allowed_tools"] == EVERYDAY
     withdrawn = install(client, "--no-allow-tools", "--hooks")["allowed_tools"]
     install(client, "--allow-tools")
     run(["uninstall"])
 
     assert (["cortex_store"] if "__cortex_store" in content or "approve" in content else []) == withdrawn
-    assert before == tree(home)
+    assert tree(home) == before
 
 
 def test_permissions_that_the_user_added_later_stay(home: Path) -> None:
@@ -168,7 +168,7 @@ def test_permissions_that_the_user_added_later_stay(home: Path) -> None:
 
     run(["uninstall"])
 
-    assert ["cortex_search", "cortex_retract"] == allowed_in_claude(home)
+    assert allowed_in_claude(home) == ["cortex_search", "cortex_retract"]
 
 
 def test_later_codex_settings_are_preserved(home: Path) -> None:
@@ -177,7 +177,7 @@ def test_later_codex_settings_are_preserved(home: Path) -> None:
 
     run(["uninstall"])
 
-    assert 'model = "x"\n\n[projects.shop]\ntrust_level = "trusted"\n' == (home / CONFIG).read_text()
+    assert (home / CONFIG).read_text() == 'model = "x"\n\n[projects.shop]\ntrust_level = "trusted"\n'
 
 
 @pytest.mark.parametrize(
@@ -203,7 +203,7 @@ def test_the_users_own_restrictions_win(home: Path, client: str, name: str, cont
 
     assert EVERYDAY[:-1] == result["allowed_tools"]
     assert f"a rule in {home / name}" in topics(result)["tools allowed"]
-    assert (True, True) == (report.ok, "cortex_vote" in report.findings[-1])
+    assert (report.ok, "cortex_vote" in report.findings[-1]) == (True, True)
 
 
 def test_project_consent_avoids_shared_files_or_warns(home: Path) -> None:
@@ -216,7 +216,7 @@ def test_project_consent_avoids_shared_files_or_warns(home: Path) -> None:
     assert "cortex_store" in Path(".claude/settings.local.json").read_text()
     assert not (home / SETTINGS).exists()
     assert not Path(SETTINGS).exists()
-    assert [] == cloned["allowed_tools"]
+    assert cloned["allowed_tools"] == []
     assert "If you commit that file" in topics(codex)["tools allowed"]
 
 
@@ -232,7 +232,7 @@ def test_the_users_choices_about_visibility_stay(home: Path) -> None:
     assert "'memory' also starts Cortex" in claude
     assert check_access(home).ok
     assert "`all` is too large" in codex
-    assert 1 == config["mcp_optional_startup_grace_ms"]
+    assert config["mcp_optional_startup_grace_ms"] == 1
     assert "omit_tools_from" not in config["mcp_servers"]["cortex"]
 
 
@@ -243,7 +243,7 @@ def test_dotted_tool_names_are_allowed_under_those_names(home: Path) -> None:
     install("claude-code", "--allow-tools")
 
     assert "cortex.store" in tomllib.loads((home / CONFIG).read_text())["mcp_servers"]["cortex"]["tools"]
-    assert EVERYDAY == allowed_in_claude(home)
+    assert allowed_in_claude(home) == EVERYDAY
 
 
 def test_dry_run_shows_the_full_plan(home: Path) -> None:
@@ -253,9 +253,9 @@ def test_dry_run_shows_the_full_plan(home: Path) -> None:
     words = " ".join(drive(["install", "--client", "claude-code", *options])[1].decode().split())
 
     expected = ["tools visible", "tools allowed", "hooks", "sessions", "rules", "nudge", "memory folders", "privacy"]
-    assert expected == [item["topic"] for item in result["plan"] if item["enabled"]]
+    assert [item["topic"] for item in result["plan"] if item["enabled"]] == expected
     assert all(text in words for text in topics(result).values())
-    assert {} == tree(home)
+    assert tree(home) == {}
 
 
 def test_missing_hooks_are_reported_only_if_once_installed(home: Path) -> None:
@@ -265,11 +265,11 @@ def test_missing_hooks_are_reported_only_if_once_installed(home: Path) -> None:
         ]
 
     install("claude-code", "--allow-tools")
-    assert ["server"] == list_kinds()
+    assert list_kinds() == ["server"]
 
     install("claude-code", "--hooks")
     write(home / SETTINGS, {})
-    assert ["server", "hooks"] == list_kinds()
+    assert list_kinds() == ["server", "hooks"]
 
 
 @pytest.mark.slow
@@ -283,14 +283,14 @@ def test_doctor_suggests_the_command_that_enables_tools(home: Path) -> None:
     del document["mcpServers"]["cortex"]["alwaysLoad"]
     write(home / ".claude.json", document)
     code, hint = diagnose()
-    assert (1, True) == (code, hint.startswith("`cortex install --client claude-code` makes them visible"))
+    assert (code, hint.startswith("`cortex install --client claude-code` makes them visible")) == (1, True)
 
     install("claude-code")
     code, hint = diagnose()
-    assert (0, True) == (code, hint.startswith("`cortex install --client claude-code --allow-tools`"))
+    assert (code, hint.startswith("`cortex install --client claude-code --allow-tools`")) == (0, True)
 
     install("claude-code", "--allow-tools")
-    assert (0, "") == diagnose()
+    assert diagnose() == (0, "")
 
     write(home / SETTINGS, {"model": "x"})
     assert not check_access(home).ok
@@ -304,5 +304,5 @@ def test_uninstall_removes_permissions_whose_record_was_deleted(home: Path) -> N
         install(client, "--allow-tools")
     shutil.rmtree(home / ".cortex/hosts")
 
-    assert 0 == run(["uninstall", "--json"]).exit_code
-    assert (["cortex_retract"], False) == (allowed_in_claude(home), (home / POLICY).exists())
+    assert run(["uninstall", "--json"]).exit_code == 0
+    assert (allowed_in_claude(home), (home / POLICY).exists()) == (["cortex_retract"], False)

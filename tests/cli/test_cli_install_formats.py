@@ -33,7 +33,7 @@ BOM = b"\xef\xbb\xbf"
 
 def cortex(*words: str) -> Any:
     answer = run([*words, "--json"])
-    assert 0 == answer.exit_code, answer.body
+    assert answer.exit_code == 0, answer.body
     return answer.body
 
 
@@ -72,9 +72,9 @@ def test_linked_file_is_restored_byte_for_byte(home: Path, client: str) -> None:
 
     assert f"{client}@".encode() in during
     assert during.count(b"\n") == during.count(b"\r\n")
-    assert {"as it should be"} == {file["done"] for file in again["files"]}
+    assert {file["done"] for file in again["files"]} == {"as it should be"}
     assert (home / FILES[client]).is_symlink()
-    assert before == tree(home)
+    assert tree(home) == before
 
 
 @pytest.mark.parametrize("client", FILES)
@@ -120,7 +120,7 @@ def test_file_that_the_client_rejects_is_not_changed(home: Path, client: str, co
     answer = run(["install", "--client", client, "--hooks", "--json"])
 
     assert message in answer.body["error"]["message"]
-    assert {FILES[client]: content} == tree(home)
+    assert tree(home) == {FILES[client]: content}
 
 
 def test_status_and_doctor_know_every_client(home: Path) -> None:
@@ -152,7 +152,7 @@ def test_opencode_gets_rules_until_they_are_turned_off(home: Path) -> None:
 
     assert [str(rules)] == listed
     assert "code_search" in text
-    assert (["mcp"], False) == ([*json.loads(config.read_text())], rules.exists())
+    assert ([*json.loads(config.read_text())], rules.exists()) == (["mcp"], False)
 
 
 def test_zed_gets_rules_in_the_file_that_it_reads(home: Path) -> None:
@@ -164,7 +164,7 @@ def test_zed_gets_rules_in_the_file_that_it_reads(home: Path) -> None:
     cortex("uninstall", "--client", "zed")
 
     assert "Project memory" in during
-    assert {"work/CLAUDE.md": b"Be kind.\n"} == tree(home)
+    assert tree(home) == {"work/CLAUDE.md": b"Be kind.\n"}
 
 
 @pytest.mark.parametrize("has_old_records", [False, True])
@@ -195,8 +195,8 @@ def test_doctor_notices_a_file_that_hides_ours(home: Path) -> None:
     failed = [check for check in run(["doctor", "--json"]).body["checks"] if not check["ok"]]
     cortex("install", "--client", "copilot", "--scope", "project")
 
-    assert [True] == [".mcp.json instead" in check["found"] for check in failed]
-    assert 0 == run(["doctor", "--json"]).exit_code
+    assert [".mcp.json instead" in check["found"] for check in failed] == [True]
+    assert run(["doctor", "--json"]).exit_code == 0
 
 
 def test_copilot_shares_the_entry_of_claude_code(home: Path) -> None:
@@ -205,7 +205,7 @@ def test_copilot_shares_the_entry_of_claude_code(home: Path) -> None:
     cortex("uninstall", "--client", "copilot")
 
     assert result["agent"].startswith("claude-code@")
-    assert ["as it should be"] == [file["done"] for file in result["files"]]
+    assert [file["done"] for file in result["files"]] == ["as it should be"]
     assert "claude-code@" in (home / "work/.mcp.json").read_text()
 
 
@@ -248,9 +248,9 @@ def test_goose_keeps_all_three_permission_lists(home: Path) -> None:
     cortex("uninstall")
 
     assert [f"cortex__{tool}" for tool in ALLOWED] == permissions["user"]["always_allow"]
-    assert {"user": {"always_allow": [], "ask_before": [], "never_allow": ["shell"]}} == yaml.safe_load(
-        file.read_text()
-    )
+    assert yaml.safe_load(file.read_text()) == {
+        "user": {"always_allow": [], "ask_before": [], "never_allow": ["shell"]}
+    }
 
 
 def test_copilot_permissions_are_per_folder(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -267,7 +267,7 @@ def test_copilot_permissions_are_per_folder(home: Path, monkeypatch: pytest.Monk
     cortex("uninstall")
 
     assert ([], {str(home / "work"), str(home / "other")}) == (elsewhere, set(locations))
-    assert {"locations": own} == json.loads(file.read_text())
+    assert json.loads(file.read_text()) == {"locations": own}
 
 
 def test_missing_features_are_named() -> None:
@@ -275,7 +275,7 @@ def test_missing_features_are_named() -> None:
     notes = run(["install", "--client", "amp", "--follow-memory", "--json"])
     permissions = cortex("install", "--client", "zed", "--scope", "project", "--allow-tools")
 
-    assert "Goose has no per-project configuration" == project.body["error"]["message"]
+    assert project.body["error"]["message"] == "Goose has no per-project configuration"
     assert "Amp does not support hooks" in notes.body["error"]["message"]
     assert "no permissions per project" in describe(permissions, "tools allowed")
 
@@ -309,8 +309,8 @@ def test_kiro_keeps_other_hooks(home: Path) -> None:
     count = file.read_text().count("--no-keep")
     cortex("uninstall")
 
-    assert 2 == count
-    assert {"version": "v1", "hooks": [own]} == json.loads(file.read_text())
+    assert count == 2
+    assert json.loads(file.read_text()) == {"version": "v1", "hooks": [own]}
 
 
 @pytest.mark.parametrize(
@@ -337,7 +337,7 @@ def test_kiro_keeps_other_hooks(home: Path) -> None:
 def test_locations(home: Path, client: str, system: str, environ: dict[str, str], path: str) -> None:
     machine = MachinePaths(home, home, {name: str(home / value) for name, value in environ.items()}, system)
 
-    assert [home / path] == config_paths.choose_files_to_write(BY_NAME[client].servers.files, "user", machine)
+    assert config_paths.choose_files_to_write(BY_NAME[client].servers.files, "user", machine) == [home / path]
 
 
 @pytest.mark.parametrize(("client", "name"), [*FILES.items(), (None, ".copilot/hooks/cortex.json")])
@@ -358,9 +358,9 @@ def test_print_writes_nothing(home: Path) -> None:
     refused = run(["install", "--print", "--hooks", "--json"])
 
     assert [sys.executable, "memory,code"] == [usual["command"], usual["args"][-1]]
-    assert {"CORTEX_PROJECT": "shop"} == usual["env"]
+    assert usual["env"] == {"CORTEX_PROJECT": "shop"}
     assert sys.executable == yaml.safe_load(goose)["extensions"]["cortex"]["cmd"]
     assert str(home / FILES["goose"]) in note.decode()
-    assert [str(home / "work/.zed/settings.json")] == [entry["path"] for entry in entries]
+    assert [entry["path"] for entry in entries] == [str(home / "work/.zed/settings.json")]
     assert "--dry-run" in refused.body["error"]["hint"]
-    assert before == sorted(home.rglob("*"))
+    assert sorted(home.rglob("*")) == before

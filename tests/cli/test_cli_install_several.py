@@ -21,15 +21,15 @@ def test_each_named_client_is_installed_and_uninstalled(home: Path) -> None:
     installed = run(["install", *named, "--client", "gemini", "--hooks", "--json"]).body["installed"]
     removed = run(["uninstall", *named, "--json"]).body["clients"]
 
-    assert ["codex", "claude-desktop", "gemini"] == [each["client"] for each in installed]
-    assert ["codex", "claude-desktop"] == removed
+    assert [each["client"] for each in installed] == ["codex", "claude-desktop", "gemini"]
+    assert removed == ["codex", "claude-desktop"]
     assert "BeforeAgent" in (home / ".gemini/settings.json").read_text()
 
 
 def test_a_damaged_file_of_one_client_leaves_all_untouched(home: Path) -> None:
     (home / ".claude.json").write_text("{")
 
-    assert 0 != drive(["install", "--client", "codex", "--client", "claude-code"])[0]
+    assert drive(["install", "--client", "codex", "--client", "claude-code"])[0] != 0
     assert not (home / ".codex").exists()
 
 
@@ -47,8 +47,8 @@ def test_detected_clients_are_confirmed_together(home: Path, monkeypatch: pytest
     monkeypatch.setattr(terminal, "is_interactive", lambda: True)
     monkeypatch.setattr(terminal, "confirm", confirm)
 
-    assert 0 == drive(["install"])[0]
-    assert "Connect Cortex to Codex, Gemini CLI?" == questions[0]
+    assert drive(["install"])[0] == 0
+    assert questions[0] == "Connect Cortex to Codex, Gemini CLI?"
     assert (4 if agreed else 1) == len(questions)
     assert agreed == (home / ".codex/config.toml").exists() == (home / ".gemini/settings.json").exists()
 
@@ -58,8 +58,8 @@ def test_yes_is_required_without_a_terminal(home: Path) -> None:
     (home / ".codex").mkdir()
 
     assert b"--yes" in drive(["install"])[2]
-    assert [] == list((home / ".codex").iterdir())
-    assert "codex" == run(["install", "--yes", "--json"]).body["client"]
+    assert list((home / ".codex").iterdir()) == []
+    assert run(["install", "--yes", "--json"]).body["client"] == "codex"
 
 
 def test_older_installation_gets_a_hint_about_the_prompt_hook(home: Path) -> None:

@@ -67,7 +67,7 @@ def test_clones_with_differently_cased_remotes_share_a_project(
 
     assert "Node 22" in briefing
     assert stored["project"] == "Ana/Shop"
-    assert (["Ana/Shop"], "Ana/Shop") == ([each["name"] for each in projects["projects"]], projects["current"])
+    assert ([each["name"] for each in projects["projects"]], projects["current"]) == (["Ana/Shop"], "Ana/Shop")
 
 
 def test_a_repository_cannot_open_a_project_by_another_spelling(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -105,7 +105,7 @@ def test_new_labels_take_the_existing_spelling(memory: Memory, first: str, secon
 
     assert (first, first, [first], first) == (fact.project, fact.key, fact.tags, fact.type)
     for filters in ({}, {"key": second}, {"tags": [second]}, {"types": [second]}):
-        assert ["It is 6543"] == list_texts(memory, project=second, **filters)
+        assert list_texts(memory, project=second, **filters) == ["It is 6543"]
 
 
 def test_a_batch_uses_one_spelling(memory: Memory) -> None:
@@ -113,15 +113,15 @@ def test_a_batch_uses_one_spelling(memory: Memory) -> None:
 
     stored = memory.call(StoreFacts(facts=facts)).facts
 
-    assert [("New", ["Ops"])] * 2 == [(fact.project, fact.tags) for fact in stored]
+    assert [(fact.project, fact.tags) for fact in stored] == [("New", ["Ops"])] * 2
 
 
 def test_a_revision_can_change_the_case_of_its_own_tag(memory: Memory) -> None:
     memory.store("a1", tags=["Ops", "Billing"])
     fact = memory.store("b1", tags=["ops"])
 
-    assert ["OPS", "Billing"] == memory.call(ReviseFact(id=fact.id, tags=["OPS", "billing"])).tags
-    assert ["a1", "b1"] == list_texts(memory, tags=["ops"])
+    assert memory.call(ReviseFact(id=fact.id, tags=["OPS", "billing"])).tags == ["OPS", "Billing"]
+    assert list_texts(memory, tags=["ops"]) == ["a1", "b1"]
 
 
 @pytest.mark.parametrize("facts", [1, TAG_ROWS_MAX + 1])
@@ -136,18 +136,18 @@ def test_tag_with_a_null_character_is_refused_in_a_project_of_any_size(memory: M
 def test_reserved_names_are_not_respelled(memory: Memory) -> None:
     memory.store("a1", tags=["Candidate"], project="user")
 
-    assert ["candidate"] == memory.store("b1", tags=["candidate"], project="user").tags
+    assert memory.store("b1", tags=["candidate"], project="user").tags == ["candidate"]
     assert memory.store("c1", project="User").project == "User"
-    assert ["a.csv#aB", "a.csv#Ab"] == [memory.store(key, key=key).key for key in ("a.csv#aB", "a.csv#Ab")]
+    assert [memory.store(key, key=key).key for key in ("a.csv#aB", "a.csv#Ab")] == ["a.csv#aB", "a.csv#Ab"]
 
 
 def test_existing_projects_stay_apart_and_are_pointed_out(memory: Memory) -> None:
     split_projects(memory)
 
     assert memory.store("y1", project="ana/shop").project == "ana/shop"
-    assert ["Ships by rail"] == list_texts(memory, project="Ana/Shop")
+    assert list_texts(memory, project="Ana/Shop") == ["Ships by rail"]
     result = memory.call(SearchFacts(query="rail", project="ana/shop", mode="text"))
-    assert ([], True) == (result.hits, "'Ana/Shop' is a separate project" in result.notes[-1])
+    assert (result.hits, "'Ana/Shop' is a separate project" in result.notes[-1]) == ([], True)
     (check,) = (check for check in memory.call(Diagnose()).checks if check.name == "letter case")
     assert "cortex project rename ana/shop Ana/Shop --join" in check.hint
     assert memory.call(RenameProject(old="ana/shop", new="Ana/Shop", join=True)).facts == 3
@@ -159,9 +159,9 @@ def test_existing_keys_stay_apart_and_are_pointed_out(memory: Memory) -> None:
     with memory.sql() as connection:
         connection.execute("UPDATE revision SET key = 'db.port' WHERE key = 'other'")
 
-    assert ["It is 6543"] == list_texts(memory, key="db.port")
-    assert ["'DB.Port' and 'db.port'"] == [
-        check.found[14:37] for check in memory.call(Diagnose()).checks if check.name == "letter case"
+    assert list_texts(memory, key="db.port") == ["It is 6543"]
+    assert [check.found[14:37] for check in memory.call(Diagnose()).checks if check.name == "letter case"] == [
+        "'DB.Port' and 'db.port'"
     ]
     assert memory.call(ReviseFact(id=other.id, key="DB.Port")).key == "DB.Port"
 
@@ -179,11 +179,11 @@ def test_an_api_key_gains_no_access(memory: Memory) -> None:
     memory.store("Ships by rail", project="Ana/Shop")
     lower, upper = (Permissions(reach=ProjectAccess((pattern,)), key="k") for pattern in ("ana/*", "Ana/*"))
 
-    assert ["Ana/Shop"] == [fact.project for fact in memory.call(ListFacts(project="Ana/shop"), grant=upper).facts]
+    assert [fact.project for fact in memory.call(ListFacts(project="Ana/shop"), grant=upper).facts] == ["Ana/Shop"]
     with pytest.raises(Forbidden):
         memory.call(ListFacts(project="ana/shop"), grant=upper)
     result = memory.call(SearchFacts(query="rail", project="ana/shop", mode="text"), grant=lower)
-    assert ([], []) == (result.hits, result.notes)
+    assert (result.hits, result.notes) == ([], [])
     assert memory.call(StoreFact(content="x1", project="ana/shop"), grant=lower).project == "ana/shop"
 
 
@@ -203,7 +203,7 @@ def test_index_search_finds_every_spelling() -> None:
 
     for name in [*source.sample(names, 100), "c", "aaaaa"]:
         expected = [each for each in names if letter_case.fold_case(each) == letter_case.fold_case(name)]
-        assert expected == list(letter_case.iter_spellings(name, seek))
+        assert list(letter_case.iter_spellings(name, seek)) == expected
 
 
 @pytest.mark.parametrize("path", [r"C:\Users\ana\memory.db", r"C:\temp\new\facts.db", r"D:\data\m.db"])
@@ -223,4 +223,4 @@ def test_an_imported_key_takes_the_existing_spelling(memory: Memory, tmp_path: P
         memory.clock.advance(minutes=1)
         memory.call(ImportFiles(paths=[str(path)], end_missing=True))
 
-        assert ["Port 2", "Via b", "Via c"] == list_texts(memory)
+        assert list_texts(memory) == ["Port 2", "Via b", "Via c"]

@@ -58,9 +58,9 @@ def test_result_replaces_current_file_without_creating_a_database(home: Path) ->
     write_versions(*IMPORTS)
     Path("current").chmod(0o755)
 
-    assert (0, b"", b"a.py:2-3: " + RESOLVED) == drive(["merge-file", *FILES, "--path", "a.py"])
-    assert "import a\nimport b\nimport c\n" == Path("current").read_text()
-    assert 0o755 == Path("current").stat().st_mode & 0o777
+    assert drive(["merge-file", *FILES, "--path", "a.py"]) == (0, b"", b"a.py:2-3: " + RESOLVED)
+    assert Path("current").read_text() == "import a\nimport b\nimport c\n"
+    assert Path("current").stat().st_mode & 0o777 == 0o755
     assert not (home / ".cortex").exists()
 
 
@@ -69,9 +69,9 @@ def test_markers_surround_only_what_conflicts() -> None:
 
     code, out, err = drive(["merge-file", "-p", "-L", "mine", "--marker-size=3", "--diff3", *FILES, "--path=a.py"])
 
-    assert 1 == code
-    assert b"import a\nimport b\nimport c\n<<< mine\nx = 2\n||| base\nx = 1\n===\nx = 3\n>>> other\n" == out
-    assert b"a.py:3: conflict in x: both sides changed `1`\na.py:2-3: " + RESOLVED == err
+    assert code == 1
+    assert out == b"import a\nimport b\nimport c\n<<< mine\nx = 2\n||| base\nx = 1\n===\nx = 3\n>>> other\n"
+    assert err == b"a.py:3: conflict in x: both sides changed `1`\na.py:2-3: " + RESOLVED
 
 
 def test_json_has_the_conflicts_and_a_side_resolves_them() -> None:
@@ -80,14 +80,14 @@ def test_json_has_the_conflicts_and_a_side_resolves_them() -> None:
     refused = run(["merge-file", "-p", "--json", *FILES, "--path=a.py"])
     resolved = run(["merge-file", "-p", "--json", "--theirs", *FILES])
 
-    assert [("x", *VALUES)] == [(c["unit"], c["base"], c["ours"], c["theirs"]) for c in refused.body["conflicts"]]
-    assert (0, True, "x = 3\n") == (resolved.exit_code, resolved.body["clean"], resolved.body["text"])
+    assert [(c["unit"], c["base"], c["ours"], c["theirs"]) for c in refused.body["conflicts"]] == [("x", *VALUES)]
+    assert (resolved.exit_code, resolved.body["clean"], resolved.body["text"]) == (0, True, "x = 3\n")
 
 
 def test_the_exit_code_counts_up_to_127_conflicts() -> None:
     write_versions(*("".join(f"line {n}\n{value}" for n in range(130)) for value in VALUES))
 
-    assert 127 == drive(["merge-file", *FILES])[0]
+    assert drive(["merge-file", *FILES])[0] == 127
 
 
 @pytest.mark.parametrize(
@@ -96,8 +96,8 @@ def test_the_exit_code_counts_up_to_127_conflicts() -> None:
 def test_an_error_is_not_mistaken_for_conflicts(words: str) -> None:
     write_versions(*VALUES)
 
-    assert 255 == drive(["merge-file", *words.split()])[0]
-    assert "x = 2\n" == Path("current").read_text()
+    assert drive(["merge-file", *words.split()])[0] == 255
+    assert Path("current").read_text() == "x = 2\n"
 
 
 def test_git_merges_through_cortex_and_the_attributes_of_the_user_win() -> None:
@@ -117,11 +117,11 @@ def test_git_merges_through_cortex_and_the_attributes_of_the_user_win() -> None:
 
     merged = git("-c", "merge.conflictStyle=diff3", "merge", "topic")
 
-    assert "image.png\nvalue.py\n" == git("diff", "--name-only", "--diff-filter=U").stdout
-    assert "import a\nimport b\nimport c\n" == Path("-it's $here.py").read_text()
-    assert ["x = 2", "x = 1", "x = 3"] == Path("value.py").read_text().splitlines()[1::2]
-    assert "x = 2\nx = 3\n" == Path("union.py").read_text()
-    assert "a = 2\n\nb = 2\n" == Path("notes.txt").read_text()
+    assert git("diff", "--name-only", "--diff-filter=U").stdout == "image.png\nvalue.py\n"
+    assert Path("-it's $here.py").read_text() == "import a\nimport b\nimport c\n"
+    assert Path("value.py").read_text().splitlines()[1::2] == ["x = 2", "x = 1", "x = 3"]
+    assert Path("union.py").read_text() == "x = 2\nx = 3\n"
+    assert Path("notes.txt").read_text() == "a = 2\n\nb = 2\n"
     assert "calls.py: warning: ours changed `rate`" in merged.stderr
 
 
@@ -133,8 +133,8 @@ def test_git_merges_by_itself_if_cortex_is_gone_or_crashes(home: Path, program: 
     merged = git("merge", "topic")
 
     assert "Cortex failed, so git merges clean.py" in merged.stderr
-    assert "a = 2\n\nb = 2\n" == Path("clean.py").read_text()
-    assert "<<<<<<< ours\nx = 2\n=======\nx = 3\n>>>>>>> theirs\n" == Path("value.py").read_text()
+    assert Path("clean.py").read_text() == "a = 2\n\nb = 2\n"
+    assert Path("value.py").read_text() == "<<<<<<< ours\nx = 2\n=======\nx = 3\n>>>>>>> theirs\n"
 
 
 def test_the_driver_starts_cortex_only_for_source_files_and_conflicts(home: Path) -> None:
@@ -164,18 +164,18 @@ def test_the_driver_starts_cortex_only_for_source_files_and_conflicts(home: Path
 
     started_for = (home / "log").read_text().split("\0")[:-1]
     assert sorted([*source, "script", "conflict.txt", "package-lock.json"]) == sorted(started_for)
-    assert "conflict.txt\npackage-lock.json\n" == git("diff", "--name-only", "--diff-filter=U").stdout
+    assert git("diff", "--name-only", "--diff-filter=U").stdout == "conflict.txt\npackage-lock.json\n"
     assert all(Path(name).read_text().endswith("a = 2\n\nb = 2\n") for name in clean)
-    assert "<<<<<<< ours\nx = 2\n=======\nx = 3\n>>>>>>> theirs\n" == Path("conflict.txt").read_text()
+    assert Path("conflict.txt").read_text() == "<<<<<<< ours\nx = 2\n=======\nx = 3\n>>>>>>> theirs\n"
 
 
 def test_the_driver_refuses_a_duplicate_key_that_git_merges() -> None:
     commit_branches({"a.toml": ("a = 1\nb = 1\n", "key = 1\na = 1\nb = 1\n", "a = 1\nb = 1\nkey = 2\n")})
     run(["install", "--git-merge"])
 
-    assert 1 == git("merge", "topic").returncode
+    assert git("merge", "topic").returncode == 1
     git("merge", "--abort")
-    assert 0 == git("-c", "merge.default=text", "merge", "topic").returncode
+    assert git("-c", "merge.default=text", "merge", "topic").returncode == 0
 
 
 @pytest.mark.parametrize("scope", ["user", "project"])
@@ -191,14 +191,14 @@ def test_an_older_driver_works_and_is_reported_updated_and_removed(scope: str) -
     commit_branches({"a.py": IMPORTS, "notes.txt": FAR_APART})
     install_older_driver()
 
-    assert 0 == git("merge", "topic").returncode
-    assert [f"update it with `cortex install --git-merge --scope {scope}`"] == list_hints()
+    assert git("merge", "topic").returncode == 0
+    assert list_hints() == [f"update it with `cortex install --git-merge --scope {scope}`"]
     run(["install", "--git-merge", "--scope", scope])
-    assert [] == list_hints()
-    assert 1 == len(git("config", "--get-all", "merge.cortex.driver").stdout.splitlines())
+    assert list_hints() == []
+    assert len(git("config", "--get-all", "merge.cortex.driver").stdout.splitlines()) == 1
     install_older_driver()
     run(["uninstall"])
-    assert "" == git("config", "--get-regexp", "^merge").stdout
+    assert git("config", "--get-regexp", "^merge").stdout == ""
 
 
 def run_with_faulty_merger(fault: str) -> subprocess.CompletedProcess[str]:
@@ -220,7 +220,7 @@ def test_a_forked_parser_that_crashes_or_hangs_gives_conflicts(fault: str) -> No
 
     done = run_with_faulty_merger(fault)
 
-    assert {"limit"} == {conflict["kind"] for conflict in json.loads(done.stdout)["conflicts"]}
+    assert {conflict["kind"] for conflict in json.loads(done.stdout)["conflicts"]} == {"limit"}
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux forks")
@@ -229,8 +229,8 @@ def test_a_forked_parser_has_limited_memory() -> None:
 
     done = run_with_faulty_merger("bytes(2 << 30); os.abort()")
 
-    assert 255 == done.returncode
-    assert 1 == done.stdout.count("the process that merges a.py failed")
+    assert done.returncode == 255
+    assert done.stdout.count("the process that merges a.py failed") == 1
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux forks")
@@ -243,8 +243,9 @@ def test_the_merger_and_the_command_are_imported_once() -> None:
         [sys.executable, "-c", code, "merge-file", *FILES, "--path=a.py"], capture_output=True, check=True
     )
 
-    assert [1, 1] == [
-        done.stderr.split().count(name) for name in (b"cortex.code.merge.file", b"cortex.code.merge.results")
+    assert [done.stderr.split().count(name) for name in (b"cortex.code.merge.file", b"cortex.code.merge.results")] == [
+        1,
+        1,
     ]
 
 
@@ -260,30 +261,30 @@ def test_uninstall_leaves_no_trace(
         (home / ".gitconfig").write_text(config)
     before = read_files()
     run(["install", "--git-merge", "--dry-run"])
-    assert before == read_files()
+    assert read_files() == before
     for scope in ("user", "user", "project"):
-        assert 0 == run(["install", "--git-merge", "--scope", scope]).exit_code
+        assert run(["install", "--git-merge", "--scope", scope]).exit_code == 0
     monkeypatch.chdir(home)
 
     removed = run(["uninstall", "--json", *flags])
 
-    assert (["git"], 2) == (removed.body["clients"], len(removed.body["files"]))
-    assert before == read_files()
+    assert (removed.body["clients"], len(removed.body["files"])) == (["git"], 2)
+    assert read_files() == before
     assert not (home / ".cortex").exists()
 
 
 def test_driver_is_uninstalled_independently_of_a_client() -> None:
-    assert 0 == run(["install", "--git-merge", "--client", "cursor"]).exit_code
+    assert run(["install", "--git-merge", "--client", "cursor"]).exit_code == 0
 
-    assert ["git"] == run(["uninstall", "--git-merge", "--json"]).body["clients"]
-    assert ["cursor"] == run(["uninstall", "--json"]).body["clients"]
+    assert run(["uninstall", "--git-merge", "--json"]).body["clients"] == ["git"]
+    assert run(["uninstall", "--json"]).body["clients"] == ["cursor"]
 
 
 def test_another_default_driver_is_not_replaced(home: Path) -> None:
     (home / ".gitconfig").write_text("[merge]\ndefault = mine\n")
 
-    assert "conflict" == run(["install", "--git-merge", "--json"]).error_kind
-    assert "not_found" == run(["install", "--git-merge", "--scope", "project", "--json"]).error_kind
+    assert run(["install", "--git-merge", "--json"]).error_kind == "conflict"
+    assert run(["install", "--git-merge", "--scope", "project", "--json"]).error_kind == "not_found"
 
 
 def test_git_merges_lists_of_entries_in_files_without_a_language() -> None:
@@ -298,9 +299,9 @@ def test_git_merges_lists_of_entries_in_files_without_a_language() -> None:
 
     git("merge", "topic")
 
-    assert ".gitignore\n" == git("diff", "--name-only", "--diff-filter=U").stdout
-    assert "a\nb\nc\n" == Path("requirements.txt").read_text()
-    assert "a:\n\tx\n\nb:\n\ty\n\nc:\n\tz\n" == Path("Makefile").read_text()
+    assert git("diff", "--name-only", "--diff-filter=U").stdout == ".gitignore\n"
+    assert Path("requirements.txt").read_text() == "a\nb\nc\n"
+    assert Path("Makefile").read_text() == "a:\n\tx\n\nb:\n\ty\n\nc:\n\tz\n"
 
 
 def test_json_names_the_resolved_lines() -> None:
@@ -308,7 +309,7 @@ def test_json_names_the_resolved_lines() -> None:
 
     report = run(["merge-file", "--json", *FILES, "--path=a.py"]).body
 
-    assert [{"path": "a.py", "lines": [{"start": 2, "count": 2}], "check": "not_run"}] == report["auto_resolved"]
+    assert report["auto_resolved"] == [{"path": "a.py", "lines": [{"start": 2, "count": 2}], "check": "not_run"}]
 
 
 def test_the_driver_follows_git_merge_where_git_merge_file_differs() -> None:
@@ -325,13 +326,13 @@ def test_the_driver_follows_git_merge_where_git_merge_file_differs() -> None:
     )
     git("merge", "topic")
     by_git = Path("only_merge.dat").read_text()
-    assert "only_merge_file.dat\n" == git("diff", "--name-only", "--diff-filter=U").stdout
+    assert git("diff", "--name-only", "--diff-filter=U").stdout == "only_merge_file.dat\n"
     git("merge", "--abort")
     run(["install", "--git-merge"])
 
     merged = git("merge", "topic")
 
     assert by_git == Path("only_merge.dat").read_text()
-    assert "two_results.dat\n" == git("diff", "--name-only", "--diff-filter=U").stdout
+    assert git("diff", "--name-only", "--diff-filter=U").stdout == "two_results.dat\n"
     reported = [line.partition(":")[0] for line in merged.stderr.splitlines() if "Cortex resolved" in line]
-    assert ["only_merge_file.dat"] == reported
+    assert reported == ["only_merge_file.dat"]

@@ -15,7 +15,7 @@ from cortex.base.progress import ignore_progress
 
 def succeed(*lines: str) -> None:
     for line in lines:
-        assert 0 == drive(line.split())[0], line
+        assert drive(line.split())[0] == 0, line
 
 
 @pytest.mark.parametrize("way", ["whole folder", "backup and keys"])
@@ -70,7 +70,7 @@ def test_one_encrypted_file_carries_keys_and_settings_to_other_paths(
     assert b"first-try" in Path(restored["before"]).read_bytes()
     assert (before, "of the hub") == (read_files(old), (new / "cortex.db.hub" / "ca.pem").read_text())
     shutil.rmtree(old)
-    assert "bo" == run(["--json", "vote", fact, "-1"]).body["agent"]
+    assert run(["--json", "vote", fact, "-1"]).body["agent"] == "bo"
     succeed(f"vote {fact} -1 --agent ana", f"resolve {fact} false", "ledger verify", "vote-ledger verify")
 
 
@@ -110,7 +110,7 @@ def test_bad_backup_is_diagnosed_and_changes_nothing(home: Path) -> None:
         for content in contents:
             Path("bad").write_bytes(content)
             assert cause in drive(["restore", "bad"])[2]
-    assert before == read_files(home / ".cortex")
+    assert read_files(home / ".cortex") == before
 
 
 @pytest.mark.usefixtures("passphrase")
@@ -118,7 +118,7 @@ def test_no_backup_is_written_that_restore_would_refuse(home: Path) -> None:
     succeed("init")
     (home / ".cortex" / "admin" / "copy of 12:30").write_text("stray")
 
-    assert 3 == drive(["backup", "--all", "move"])[0]
+    assert drive(["backup", "--all", "move"])[0] == 3
     assert not Path("move").exists()
 
 
@@ -144,4 +144,4 @@ def test_only_abandoned_work_folders_are_removed(home: Path) -> None:
 
         succeed("backup --all move")
 
-        assert [in_use] == list(home.glob(".cortex/.cortex.db.*"))
+        assert list(home.glob(".cortex/.cortex.db.*")) == [in_use]

@@ -30,7 +30,7 @@ def test_value_passed_as_argument_and_option_is_reported() -> None:
 
 
 def test_a_script_can_override_an_option() -> None:
-    assert "b" == run(["--json", "--project", "a", "store", "x", "--project", "b"]).body["project"]
+    assert run(["--json", "--project", "a", "store", "x", "--project", "b"]).body["project"] == "b"
 
 
 def test_lists_equal_values_and_option_like_values_are_not_repeats() -> None:
@@ -39,7 +39,7 @@ def test_lists_equal_values_and_option_like_values_are_not_repeats() -> None:
     answer = run(line.split())
 
     fact = answer.body
-    assert "" == answer.stderr
+    assert answer.stderr == ""
     assert ("a", {"x", "--type"}, "--type") == (fact["project"], set(fact["tags"]), fact["content"])
 
 
@@ -47,7 +47,7 @@ def test_lists_equal_values_and_option_like_values_are_not_repeats() -> None:
 def test_an_export_takes_its_path_as_an_option(ledger: str) -> None:
     drive(["init"])
 
-    assert 0 == drive([ledger, "export", "--format", "json", "--output", "out"])[0]
+    assert drive([ledger, "export", "--format", "json", "--output", "out"])[0] == 0
     assert json.loads(Path("out").read_text())
     without_path = drive([ledger, "export"])[0], Path("votes.json").exists()
     assert ((2, False) if ledger == "ledger" else (0, True)) == without_path
@@ -57,7 +57,7 @@ def test_an_export_takes_its_path_as_an_option(ledger: str) -> None:
 def test_missing_api_key_error_names_the_variable(shared_node: Node, line: str) -> None:
     code, _, error = drive([*line.split(), "--url", shared_node.url])
 
-    assert (1, True, False) == (code, b"CORTEX_KEY" in error, b"Authorization" in error)
+    assert (code, b"CORTEX_KEY" in error, b"Authorization" in error) == (1, True, False)
 
 
 def test_recall_takes_its_query_as_argument_or_option() -> None:
@@ -65,6 +65,6 @@ def test_recall_takes_its_query_as_argument_or_option() -> None:
     drive(["store", "Lions wait"])
 
     for question in (["invoices"], ["--query", "invoices"]):
-        assert ["Invoices go by mail"] == [
-            fact["content"] for fact in run(["--json", "recall", *question]).body["facts"]
+        assert [fact["content"] for fact in run(["--json", "recall", *question]).body["facts"]] == [
+            "Invoices go by mail"
         ]

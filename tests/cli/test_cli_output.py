@@ -58,7 +58,7 @@ def shown(hit_fact: Fact, screen: Screen, snippet: str, highlights: list[tuple[i
 def test_a_fact_is_one_line() -> None:
     lines = shown(fact(), PIPE, "Invoices are sent on the 3rd", [])
 
-    assert ["7f3a9c2e  billing  decision  Invoices are sent on the 3rd  (claude-code, 2d)"] == lines
+    assert lines == ["7f3a9c2e  billing  decision  Invoices are sent on the 3rd  (claude-code, 2d)"]
 
 
 def test_matches_are_highlighted_only_on_a_terminal() -> None:
@@ -74,10 +74,10 @@ def test_matches_are_highlighted_only_on_a_terminal() -> None:
 def test_a_long_fact_is_cut_to_the_width_and_its_snippet_follows() -> None:
     lines = shown(fact(content="漢字 " * 100), Screen(80, color=False, now=NOW), "…漢字 found", [(4, 9)])
 
-    assert 2 == len(lines)
+    assert len(lines) == 2
     assert all(terminal.count_cells(line) <= 80 for line in lines)
     assert lines[0].endswith("…")
-    assert "…漢字 found  (claude-code, 2d)" == lines[1].strip()
+    assert lines[1].strip() == "…漢字 found  (claude-code, 2d)"
 
 
 def test_snippet_from_the_start_of_a_fact_is_not_repeated() -> None:
@@ -199,7 +199,7 @@ def test_show_prefixes_each_line_of_multiline_text() -> None:
     _, out, _ = drive(["show", stored["id"][-8:], "--history"])
 
     lines = out.decode().splitlines()
-    assert ["  | one", "  |", "  |   two"] == lines[1:4]
+    assert lines[1:4] == ["  | one", "  |", "  |   two"]
     assert f"id          {stored['id']}" in lines
     assert "revisions:" in lines
 
@@ -208,7 +208,7 @@ def test_store_reports_whether_the_fact_existed() -> None:
     first = drive(["store", "x"])[1].decode()
     second = drive(["store", "x"])[1].decode()
 
-    assert (True, True) == (first.startswith("stored  "), second.startswith("already stored  "))
+    assert (first.startswith("stored  "), second.startswith("already stored  ")) == (True, True)
 
 
 def test_page_shows_the_next_cursor() -> None:
@@ -219,7 +219,7 @@ def test_page_shows_the_next_cursor() -> None:
     cursor = out.decode().splitlines()[-1].removeprefix("more: --cursor ")
     _, rest, _ = drive(["list", "--limit", "2", "--cursor", cursor])
 
-    assert (3, 1) == (len(out.decode().splitlines()), len(rest.decode().splitlines()))
+    assert (len(out.decode().splitlines()), len(rest.decode().splitlines())) == (3, 1)
     assert "fact 0" in rest.decode()
 
 
@@ -228,7 +228,7 @@ def test_search_without_results_succeeds() -> None:
 
     code, out, _ = drive(["search", "the rockets"])
 
-    assert (0, b"no results for rockets (ignored: the)\n") == (code, out)
+    assert (code, out) == (0, b"no results for rockets (ignored: the)\n")
 
 
 def test_empty_result_names_the_searched_project() -> None:
@@ -237,19 +237,19 @@ def test_empty_result_names_the_searched_project() -> None:
 
     assert told == drive(["search", "invoices", "--project", "shop"])[2]
     assert told == drive(["list", "--project", "shop"])[2]
-    assert b"" == drive(["list", "--project", "billing"])[2]
-    assert b"" == drive(["search", "rockets", "--all-projects"])[2]
-    assert b"" == drive(["list", "--project", "shop", "--json"])[2]
+    assert drive(["list", "--project", "billing"])[2] == b""
+    assert drive(["search", "rockets", "--all-projects"])[2] == b""
+    assert drive(["list", "--project", "shop", "--json"])[2] == b""
 
 
 def test_store_reports_a_new_project() -> None:
     told = b"Deploys is a new project; put quotes around text that contains spaces\n"
 
     assert told == drive(["store", "Deploys", "Friday"])[2]
-    assert b"" == drive(["store", "Deploys", "Monday"])[2]
-    assert b"shop is a new project\n" == drive(["store", "Invoices are sent on the 3rd", "--project", "shop"])[2]
-    assert b"" == drive(["store", "Friday"])[2]
-    assert b"" == drive(["store", "bar", "Friday", "--json"])[2]
+    assert drive(["store", "Deploys", "Monday"])[2] == b""
+    assert drive(["store", "Invoices are sent on the 3rd", "--project", "shop"])[2] == b"shop is a new project\n"
+    assert drive(["store", "Friday"])[2] == b""
+    assert drive(["store", "bar", "Friday", "--json"])[2] == b""
 
 
 def test_key_list_shows_the_id_used_in_logs() -> None:
@@ -269,8 +269,8 @@ def test_recall_prints_the_briefing_alone() -> None:
 def test_json_is_the_result_on_one_line_in_a_pipe() -> None:
     _, out, _ = drive(["store", "Zürich \u202e", "--json"])
 
-    assert 1 == out.count(b"\n")
-    assert "Zürich \u202e" == json.loads(out)["content"]
+    assert out.count(b"\n") == 1
+    assert json.loads(out)["content"] == "Zürich \u202e"
 
 
 @given(st.text(st.characters(exclude_categories=["Cs"])))
@@ -278,7 +278,7 @@ def test_json_on_a_terminal_escapes_control_characters(text: str) -> None:
     printed = terminal.printable_json(msgspec.json.encode([text]).decode())
 
     assert printed.isprintable()
-    assert [text] == json.loads(printed)
+    assert json.loads(printed) == [text]
 
 
 def test_unencodable_characters_are_escaped(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -287,4 +287,4 @@ def test_unencodable_characters_are_escaped(monkeypatch: pytest.MonkeyPatch) -> 
 
     terminal.say(["Zürich"])
 
-    assert b"Z\\xfcrich\n" == narrow.buffer.getvalue()
+    assert narrow.buffer.getvalue() == b"Z\\xfcrich\n"

@@ -48,10 +48,10 @@ def test_terminal_prompts_for_the_passphrase(monkeypatch: pytest.MonkeyPatch) ->
     code, told = _at_terminal(SECRET, "agent", "add", "bob", "--trust", "trusted")
     wrong, said = _at_terminal("not that", "agent", "add", "eve", "--trust", "trusted")
 
-    assert 1 == refused
+    assert refused == 1
     assert b"CORTEX_ADMIN_PASSPHRASE" in why
-    assert (0, True) == (code, "trusted" in told)
+    assert (code, "trusted" in told) == (0, True)
     assert SECRET not in told
-    assert 1 == wrong
+    assert wrong == 1
     assert b"eve" not in drive(["agent", "list"])[1]
     assert "wrong" in said or "passphrase" in said

@@ -29,9 +29,9 @@ def test_store_search_and_exit_code(process: Process) -> None:
     found = process("search", "invoices", "--project", "billing")
     missing = process("show", "ffffffff")
 
-    assert (0, b"billing is a new project\n") == (stored.returncode, stored.stderr)
+    assert (stored.returncode, stored.stderr) == (0, b"billing is a new project\n")
     assert b"billing  knowledge  Invoices are sent on the 3rd  (" in found.stdout
-    assert (1, b"") == (missing.returncode, missing.stdout)
+    assert (missing.returncode, missing.stdout) == (1, b"")
 
 
 def test_standard_input_of_a_process(process: Process) -> None:
@@ -44,7 +44,7 @@ def test_standard_input_of_a_process(process: Process) -> None:
 def test_non_utf8_argument_is_refused(process: Process) -> None:
     done = process("store", os.fsdecode(b"a\xff"), "--json")
 
-    assert 2 == done.returncode
+    assert done.returncode == 2
     assert b'"kind":"invalid"' in done.stdout
 
 
@@ -59,7 +59,7 @@ def test_ctrl_c_is_quiet(tmp_path: Path) -> None:
         waiting.send_signal(signal.SIGINT)
         out, err = waiting.communicate(timeout=60)
 
-    assert (130, b"", b"") == (waiting.returncode, out, err)
+    assert (waiting.returncode, out, err) == (130, b"", b"")
 
 
 @posix
@@ -72,7 +72,7 @@ def test_broken_pipe_exits_quietly(process: Process, line: str) -> None:
     done = process(*line.split(), stdout=writing)
 
     os.close(writing)
-    assert (141, b"") == (done.returncode, done.stderr)
+    assert (done.returncode, done.stderr) == (141, b"")
 
 
 @pytest.mark.skipif(not Path("/dev/full").exists(), reason="needs /dev/full")
@@ -82,10 +82,10 @@ def test_write_error_on_stdout_is_reported(process: Process, flags: list[str]) -
     with Path("/dev/full").open("wb") as full:
         done = process("list", *flags, stdout=full)
 
-    assert (3, b"error (unavailable): cannot write to standard output: No space left on device") == (
+    assert (
         done.returncode,
         done.stderr.splitlines()[0],
-    )
+    ) == (3, b"error (unavailable): cannot write to standard output: No space left on device")
 
 
 @posix
@@ -94,7 +94,7 @@ def test_closed_streams_are_tolerated() -> None:
         ["/bin/sh", "-c", f"'{sys.executable}' -m cortex store x <&- >&- 2>&-"], check=False, timeout=60
     )
 
-    assert 0 == done.returncode
+    assert done.returncode == 0
 
 
 def on_terminal(*argv: str, **environment: str) -> str:
@@ -146,7 +146,7 @@ def test_a_terminal_gets_lines_of_its_width_and_bold_matches() -> None:
 def test_json_on_a_terminal_is_indented() -> None:
     drive(["init"])
 
-    assert '{\n  "projects": [],\n  "current": "here"\n}\n' == on_terminal("projects", "--json")
+    assert on_terminal("projects", "--json") == '{\n  "projects": [],\n  "current": "here"\n}\n'
 
 
 def test_verification_findings_go_to_stdout_only(process: Process, tmp_path: Path) -> None:
@@ -157,6 +157,6 @@ def test_verification_findings_go_to_stdout_only(process: Process, tmp_path: Pat
 
     done = process("ledger", "verify")
 
-    assert (1, b"") == (done.returncode, done.stderr)
+    assert (done.returncode, done.stderr) == (1, b"")
     assert b"FAIL FACT_CHANGED" in done.stdout
     assert b"NOT valid: 1 finding (2 entries, 1 text, " in done.stdout

@@ -37,7 +37,7 @@ def test_story_without_an_embedder(monkeypatch: pytest.MonkeyPatch) -> None:
     code, out, err = argv.drive(["quickstart"])
 
     stored, updated, answer, _, tampered = re.split(r"\n\d\. ", out.decode())[1:]
-    assert (0, b"") == (code, err)
+    assert (code, err) == (0, b"")
     assert "Tuesdays" in stored
     assert "Thursdays" in updated
     assert "Thursdays" in answer
@@ -61,7 +61,7 @@ def test_empty_document_is_refused(notes: str, monkeypatch: pytest.MonkeyPatch) 
     monkeypatch.setenv("CORTEX_EMBEDDER_KIND", "none")
     Path(notes).write_text("")
 
-    assert "invalid" == argv.run(["--json", "quickstart", notes]).error_kind
+    assert argv.run(["--json", "quickstart", notes]).error_kind == "invalid"
 
 
 def test_story_continues_if_the_download_fails(notes: str, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -70,5 +70,5 @@ def test_story_continues_if_the_download_fails(notes: str, monkeypatch: pytest.M
 
     code, out, _ = argv.drive(["quickstart"])
 
-    assert 0 == code
+    assert code == 0
     assert b"full-text search only.\nReason: cannot write the model to" in out

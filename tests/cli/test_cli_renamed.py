@@ -40,7 +40,7 @@ def make_repository(folder: Path, remote: str = "", fact: str = FACT) -> Path:
     if remote:
         git(folder, ADD + remote)
     with chdir(folder):
-        assert 0 == drive(["store", fact])[0]
+        assert drive(["store", fact])[0] == 0
     return folder
 
 
@@ -59,10 +59,10 @@ def test_memory_follows_remote_changes_and_a_move(home: Path) -> None:
         (project,), note = search(shop)
         assert project.startswith(name)
         assert "facts were moved" in note
-        assert ([project], "") == search(shop)
+        assert search(shop) == ([project], "")
 
     assert search(shop.rename(home / "work" / "moved"))[0][0].startswith("moved-")
-    assert 0 == drive(["ledger", "verify"])[0]
+    assert drive(["ledger", "verify"])[0] == 0
 
 
 def test_memory_follows_a_plain_folder_into_git(home: Path) -> None:
@@ -72,7 +72,7 @@ def test_memory_follows_a_plain_folder_into_git(home: Path) -> None:
     assert search(notes)[0][0].startswith("notes-")
     git(notes, "init -q")
     git(notes, ADD + "ana/notes")
-    assert ["ana/notes"] == search(notes)[0]
+    assert search(notes)[0] == ["ana/notes"]
 
 
 def test_clone_or_copy_never_takes_over_the_project(home: Path) -> None:
@@ -84,7 +84,7 @@ def test_clone_or_copy_never_takes_over_the_project(home: Path) -> None:
     git(home, "clone -q copy shop")
     git(home, "clone -q copy work")
 
-    assert [([], "")] * 3 == [search(home / name) for name in ("copy", "shop", "work")]
+    assert [search(home / name) for name in ("copy", "shop", "work")] == [([], "")] * 3
 
 
 def test_a_bare_repository_among_cloned_files_renames_nothing(home: Path) -> None:
@@ -96,7 +96,7 @@ def test_a_bare_repository_among_cloned_files_renames_nothing(home: Path) -> Non
     (home / ".bare" / "HEAD").unlink()
     search(home / ".bare")
 
-    assert ["ana/private"] == [project["name"] for project in run(["--json", "projects"]).body["projects"]]
+    assert [project["name"] for project in run(["--json", "projects"]).body["projects"]] == ["ana/private"]
 
 
 def test_memory_stays_with_a_clone_that_keeps_the_old_remote(home: Path) -> None:
@@ -105,8 +105,8 @@ def test_memory_stays_with_a_clone_that_keeps_the_old_remote(home: Path) -> None
     git(second, SET + "ana/fork")
 
     hits, note = search(second)
-    assert ([], True) == (hits, "in the project 'acme/base'" in note)
-    assert (["acme/base"], "") == search(first)
+    assert (hits, "in the project 'acme/base'" in note) == ([], True)
+    assert search(first) == (["acme/base"], "")
 
 
 def test_two_projects_are_joined_only_by_the_command_in_the_note(home: Path) -> None:
@@ -116,9 +116,9 @@ def test_two_projects_are_joined_only_by_the_command_in_the_note(home: Path) -> 
 
     hits, note = search(shop)
 
-    assert 1 == len(hits)
-    assert 0 == drive(shlex.split(note.split("`")[1])[1:])[0]
-    assert (["ana/shop"] * 2, "") == search(shop)
+    assert len(hits) == 1
+    assert drive(shlex.split(note.split("`")[1])[1:])[0] == 0
+    assert search(shop) == (["ana/shop"] * 2, "")
 
 
 @pytest.mark.parametrize("trouble", ["damaged record", "no creation time", "another disk"])
@@ -135,7 +135,7 @@ def test_uncertain_folder_match_gets_a_note(home: Path, monkeypatch: pytest.Monk
 
     hits, note = search(shop)
 
-    assert ([], True) == (hits, "in the project 'shop-" in note)
+    assert (hits, "in the project 'shop-" in note) == ([], True)
 
 
 def test_a_hook_finds_the_memory_or_says_where_it_is(home: Path, process: Process) -> None:
@@ -163,7 +163,7 @@ def test_memory_follows_during_an_mcp_session(
         assert FACT in client.text("cortex_recall")
         git(shop, ADD + f"ana/{name}")
         assert FACT in client.text("cortex_recall")
-        assert f"ana/{name}" == client.call("cortex_store", {"content": "Tests run with make"})["project"]
+        assert client.call("cortex_store", {"content": "Tests run with make"})["project"] == f"ana/{name}"
 
 
 def test_an_mcp_session_keeps_the_memory_of_a_folder_that_moved_away(home: Path) -> None:
@@ -190,18 +190,18 @@ def test_team_server_adds_a_note_instead_of_renaming(
     with connect_client(home, CLAUDE_PROJECT_DIR=str(shop), **remote) as client:
         assert "in the project 'team/before'" in client.text("cortex_recall")
     drive(["project", "rename", "team/before", "team/after"])
-    assert "" == search(shop)[1]
+    assert search(shop)[1] == ""
 
 
 def test_rename_never_changes_the_project_access_of_an_api_key(home: Path) -> None:
     for name, reach in (("shop", "shop-*"), ("diary", "ana/diary")):
         folder = make_repository(home / name)
-        assert 0 == drive(["key", "create", "--name", name, "--projects", reach])[0]
+        assert drive(["key", "create", "--name", name, "--projects", reach])[0] == 0
         git(folder, ADD + f"ana/{name}")
 
         hits, note = search(folder)
 
-        assert ([], True) == (hits, f"in the project '{name}-" in note)
+        assert (hits, f"in the project '{name}-" in note) == ([], True)
 
 
 def test_running_program_follows_a_project_rename(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -210,11 +210,11 @@ def test_running_program_follows_a_project_rename(home: Path, monkeypatch: pytes
 
     with chdir(shop), cortex.open() as memory:
         git(shop, ADD + "ana/shop")
-        assert 1 == len(memory.search("build"))
+        assert len(memory.search("build")) == 1
         assert "facts were moved" in search(shop)[1]
 
-        assert 1 == len(memory.search("build"))
-        assert "ana/shop" == memory.store("Tests run with make").project
+        assert len(memory.search("build")) == 1
+        assert memory.store("Tests run with make").project == "ana/shop"
 
 
 @pytest.mark.parametrize("remote", ["team/shop", ""])

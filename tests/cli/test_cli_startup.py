@@ -63,8 +63,8 @@ def count_own(modules: set[str]) -> int:
     [("list", 272), ("store Friday", 295), ("search orders --mode text", 290), ("recall", 295), ("status", 320)],
 )
 def test_an_everyday_command_imports_only_its_part(line: str, modules_max: int, has_private_file: bool) -> None:
-    assert 0 == main(["store", "Orders ship on Monday"])
-    assert not has_private_file or 0 == main(["store", "--private", "The door code is in the drawer"])
+    assert main(["store", "Orders ship on Monday"]) == 0
+    assert not has_private_file or main(["store", "--private", "The door code is in the drawer"]) == 0
 
     _, imported = run_command(*line.split())
 
@@ -98,8 +98,8 @@ def test_status_counts_the_review_queue_once(monkeypatch: pytest.MonkeyPatch) ->
     files_counted: list[int] = []
     monkeypatch.setattr(waiting, "count_cases", lambda sources, *_, **__: files_counted.append(len(sources)) or 0)
 
-    assert 0 == main(["status"])
-    assert [2] == files_counted
+    assert main(["status"]) == 0
+    assert files_counted == [2]
 
 
 def test_the_command_table_and_the_help_are_current() -> None:
@@ -119,7 +119,7 @@ def test_modules_hold_only_operations_of_the_catalog() -> None:
 def test_response_format_does_not_depend_on_the_loaded_operation() -> None:
     outputs = {operation.response: operation.output for operation in OPERATIONS}
 
-    assert [] == [operation.name for operation in OPERATIONS if operation.output != outputs[operation.response]]
+    assert [operation.name for operation in OPERATIONS if operation.output != outputs[operation.response]] == []
 
 
 @pytest.mark.parametrize("arguments", HELP_LINES)
@@ -153,14 +153,14 @@ def test_the_help_fits_a_narrow_terminal() -> None:
 def test_completion_does_not_print_the_help() -> None:
     printed, imported = run_command(_CORTEX_COMPLETE="bash_complete", COMP_WORDS="cortex reca", COMP_CWORD="1")
 
-    assert "plain,recall\n" == printed
+    assert printed == "plain,recall\n"
     assert "cortex.dispatch.memory_operations" not in imported
 
 
 def test_importing_the_package_imports_nothing_else() -> None:
     program = "import sys; before = set(sys.modules); import cortex; print(*set(sys.modules) - before)"
 
-    assert PACKAGE_MODULES == set(subprocess.check_output([sys.executable, "-c", program], text=True).split())
+    assert set(subprocess.check_output([sys.executable, "-c", program], text=True).split()) == PACKAGE_MODULES
 
 
 def test_public_names_load_on_first_use() -> None:
@@ -185,7 +185,7 @@ def test_public_names_load_on_first_use() -> None:
     ],
 )
 def test_long_running_commands_are_recognized(line: str, expected: bool) -> None:
-    assert expected == is_any_command(line.split(), LONG_RUNNING)
+    assert is_any_command(line.split(), LONG_RUNNING) == expected
 
 
 def test_every_command_with_settings_of_its_own_exists() -> None:

@@ -17,7 +17,7 @@ _ID = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 def said(*line: str) -> list[str]:
     """The lines that a command prints."""
     code, out, err = argv.drive([*line])
-    assert (0, b"") == (code, err), err.decode()
+    assert (code, err) == (0, b""), err.decode()
     return out.decode().splitlines()
 
 
@@ -52,7 +52,7 @@ def test_vote_shows_weight_verdict_and_missing_support(fact: str) -> None:
         "still missing: 2 more vouched agents of positive weight (3 needed)",
     ] == [lines[0], lines[1], lines[2].partition(";")[0]]
     assert re.fullmatch(r"entry 2  [0-9a-f]{16}…", lines[3])
-    assert 4 == len(lines)
+    assert len(lines) == 4
 
 
 def test_zero_weight_reason_and_custody_are_shown(fact: str) -> None:
@@ -61,9 +61,9 @@ def test_zero_weight_reason_and_custody_are_shown(fact: str) -> None:
     assert re.match(
         r"voted -1  [0-9a-f]{8}  by tester \(signed by the server\)  weight 0: the agent is untrusted", lines[0]
     )
-    assert "note: an author earns no reputation by voting on its own fact" == lines[-1]
+    assert lines[-1] == "note: an author earns no reputation by voting on its own fact"
     assert any("weight 0: the agent is untrusted" in line and "custody server" in line for line in said("votes", fact))
-    assert [True] == ["custody server" in line for line in said("agent", "list")]
+    assert ["custody server" in line for line in said("agent", "list")] == [True]
 
 
 def test_externally_signed_ballot_is_submitted_as_documented(fact: str, tmp_path: Path) -> None:
@@ -99,8 +99,8 @@ def test_withdrawn_vote_no_longer_counts(fact: str) -> None:
     lines = said("vote", fact, "0", "--agent", "bob")
     votes = said("votes", fact)
 
-    assert f"withdrew its vote  {fact[-8:]}  by bob  no longer counts" == lines[0]
-    assert "   0  bob  standard  no longer counts  (entry 3, 0s)" == re.sub(r"\d+s", "0s", votes[-1])
+    assert lines[0] == f"withdrew its vote  {fact[-8:]}  by bob  no longer counts"
+    assert re.sub(r"\d+s", "0s", votes[-1]) == "   0  bob  standard  no longer counts  (entry 3, 0s)"
 
 
 def test_repeated_vote_is_reported(fact: str) -> None:
@@ -118,30 +118,30 @@ def test_the_votes_on_a_fact_are_listed_with_their_reasons(fact: str) -> None:
 
     lines = [re.sub(r"\d+s\)", "0s)", line) for line in said("votes", fact)]
 
-    assert f"{fact[-8:]}  revision 1" == lines[0]
-    assert "score 0.50  verdict none  sum -1.099" == lines[1]
-    assert [
+    assert lines[0] == f"{fact[-8:]}  revision 1"
+    assert lines[1] == "score 0.50  verdict none  sum -1.099"
+    assert lines[3:] == [
         "  +1  bob        standard  weight 1.099 (contributes +1.099)  (entry 3, 0s)",
         "      I saw the mail",
         "  -1  cassandra  trusted   weight 2.197 (contributes -2.197)  (entry 4, 0s)",
-    ] == lines[3:]
+    ]
 
 
 def test_no_votes_and_votes_on_earlier_revisions_are_reported(fact: str) -> None:
-    assert "  no votes yet" == said("votes", fact)[-1]
+    assert said("votes", fact)[-1] == "  no votes yet"
     said("vote", fact, "1")
     said("revise", fact, "Invoices leave on the 4th")
 
     lines = said("votes", fact)
 
-    assert ["  no votes on this revision", "votes on earlier revisions, which do not count: 1"] == lines[-2:]
+    assert lines[-2:] == ["  no votes on this revision", "votes on earlier revisions, which do not count: 1"]
 
 
 def test_votes_beyond_the_limit_are_counted(fact: str) -> None:
     for name in ("ann", "bob", "cem"):
         said("vote", fact, "1", "--agent", name)
 
-    assert "and 2 more: raise --limit" == said("votes", fact, "--limit", "1")[-1]
+    assert said("votes", fact, "--limit", "1")[-1] == "and 2 more: raise --limit"
 
 
 def test_votes_of_a_batch_take_two_lines_each(fact: str) -> None:
@@ -149,7 +149,7 @@ def test_votes_of_a_batch_take_two_lines_each(fact: str) -> None:
 
     lines = said("vote-batch", f'[{{"id": "{fact}", "vote": 1, "agent": "bob"}}]')
 
-    assert f"voted +1  {fact[-8:]}  by bob  weight 1.099 (contributes +1.099)" == lines[0]
+    assert lines[0] == f"voted +1  {fact[-8:]}  by bob  weight 1.099 (contributes +1.099)"
     assert re.fullmatch(r"  score 1.50  verdict none  sum \+1.099  entry 2  [0-9a-f]{16}…", lines[1])
 
 
@@ -159,28 +159,28 @@ def test_manual_resolution_is_marked(fact: str) -> None:
     lines = said("resolve", fact, "false")
     opened = said("resolve", fact, "open")
 
-    assert f"resolved as false  {fact[-8:]}  agent reputations affected: 0" == lines[0]
-    assert "score 0.00  verdict disputed (resolved)" == lines[1].partition("  sum")[0]
+    assert lines[0] == f"resolved as false  {fact[-8:]}  agent reputations affected: 0"
+    assert lines[1].partition("  sum")[0] == "score 0.00  verdict disputed (resolved)"
     assert opened[0].startswith("reopened for voting")
 
 
 def test_an_agent_is_registered_listed_and_shown(home: Path) -> None:
-    assert ["no agents"] == (said("store", "x") and said("agent", "list"))
+    assert (said("store", "x") and said("agent", "list")) == ["no agents"]
 
     added = said("agent", "add", "bob", "--projects", "bill*", "--projects", "mail")
     said("agent", "add", "ann", "--trust", "trusted")
     listed = said("agent", "list")
     shown = said("agent", "show", "bob")
 
-    assert "registered  bob  standard" == added[0]
+    assert added[0] == "registered  bob  standard"
     assert re.fullmatch(r"key [0-9a-f]{64}  for bill\*, mail", added[1])
     assert added[2].startswith(f"private key in {home}")
-    assert [
+    assert listed == [
         "ann  trusted    reputation 0.900  weight 2.197  votes: 0  keys: 1",
         "bob  standard   reputation 0.750  weight 1.099  votes: 0  keys: 1",
-    ] == listed
-    assert ["more: --cursor ann"] == said("agent", "list", "--limit", "1")[1:]
-    assert "bob  standard  reputation 0.750  weight 1.099" == shown[0]
+    ]
+    assert said("agent", "list", "--limit", "1")[1:] == ["more: --cursor ann"]
+    assert shown[0] == "bob  standard  reputation 0.750  weight 1.099"
     assert re.fullmatch(r"  [0-9a-f]{64}  from entry 1 on  custody agent  for bill\*, mail", shown[-1])
 
 
@@ -194,11 +194,11 @@ def test_keys_and_levels_are_changed(tmp_path: Path) -> None:
     revoked = said("agent", "revoke", "bob")
     shown = said("agent", "show", "bob")
 
-    assert "key rotated  bob  standard" == rotated[0]
-    assert [f"private key in {tmp_path}/device.key"] == device[2:3]
+    assert rotated[0] == "key rotated  bob  standard"
+    assert device[2:3] == [f"private key in {tmp_path}/device.key"]
     assert ("key revoked  bob  standard", device[1]) == (ended[0], ended[1])
-    assert ("trust set  bob  trusted", "revoked  bob") == (trusted[0], revoked[0])
-    assert ["(rotated)", "(revoked)", "(revoked)"] == [line.split()[6] for line in shown[-3:]]
+    assert (trusted[0], revoked[0]) == ("trust set  bob  trusted", "revoked  bob")
+    assert [line.split()[6] for line in shown[-3:]] == ["(rotated)", "(revoked)", "(revoked)"]
 
 
 def test_externally_signed_event_is_read_from_file_or_stdin(tmp_path: Path) -> None:
@@ -208,7 +208,7 @@ def test_externally_signed_event_is_read_from_file_or_stdin(tmp_path: Path) -> N
     from_file = argv.run(["--json", "agent", "submit", "agent", f"@{tmp_path}/event.json", f"--sig={'0' * 128}"])
     from_input = argv.run(["--json", "agent", "submit", "agent", "-", f"--sig={'0' * 128}"], b"{}")
 
-    assert ["invalid", "invalid"] == [from_file.error_kind, from_input.error_kind]
+    assert [from_file.error_kind, from_input.error_kind] == ["invalid", "invalid"]
     assert "malformed event of kind agent" in from_input.body["error"]["message"]
 
 
@@ -222,7 +222,7 @@ def test_the_admin_key_is_shown_rotated_and_locked(monkeypatch: pytest.MonkeyPat
     assert shown[2].endswith(".key (plain, the current key)")
     assert re.fullmatch(r"admin key [0-9a-f]{64}", rotated[0])
     assert shown[1].split()[2] != rotated[0].split()[2]
-    assert (1, True) == (refused[0], "set CORTEX_ADMIN_PASSPHRASE" in refused[1])
+    assert (refused[0], "set CORTEX_ADMIN_PASSPHRASE" in refused[1]) == (1, True)
 
 
 def test_mismatched_admin_key_file_is_reported() -> None:
@@ -248,11 +248,11 @@ def test_policy_is_shown_and_set() -> None:
     assert "prior.standard   3 for, 1 against" in before
     assert {"quorum           4", "rule             linear", "prior.standard   5 for, 1 against"} <= set(after)
     assert re.fullmatch(r"entry 2  [0-9a-f]{16}…", after[-2])
-    assert "note: the linear rule counts all registered agents equally, including untrusted ones" == after[-1]
-    assert (2, True) == (
+    assert after[-1] == "note: the linear rule counts all registered agents equally, including untrusted ones"
+    assert (
         (wrong := error("vote-ledger", "policy", "--set", "quorums=4"))[0],
         "unknown policy parameter" in wrong[1],
-    )
+    ) == (2, True)
 
 
 def test_correct_clock_needs_no_confirmation() -> None:
@@ -260,7 +260,7 @@ def test_correct_clock_needs_no_confirmation() -> None:
 
     code, err = error("vote-ledger", "confirm-clock")
 
-    assert (1, True) == (code, "no gap to confirm" in err)
+    assert (code, "no gap to confirm" in err) == (1, True)
 
 
 def test_under_the_linear_rule_the_sum_of_weights_is_not_shown(fact: str) -> None:
@@ -268,14 +268,14 @@ def test_under_the_linear_rule_the_sum_of_weights_is_not_shown(fact: str) -> Non
 
     lines = said("vote", fact, "+1")
 
-    assert "score 1.10  verdict none" == lines[1]
+    assert lines[1] == "score 1.10  verdict none"
 
 
 def test_json_response_is_complete(fact: str) -> None:
     found = told("vote", fact, "1")
 
     assert _ID.fullmatch(found["vote_id"])
-    assert ("server", "untrusted", 2) == (found["custody"], found["level"], found["entry"])
+    assert (found["custody"], found["level"], found["entry"]) == ("server", "untrusted", 2)
 
 
 def test_first_vote_reports_the_new_admin_key_and_agent(fact: str, home: Path) -> None:
@@ -321,8 +321,10 @@ def test_vote_levels_are_aligned(fact: str) -> None:
 
     lines = [line for line in said("votes", fact) if line.startswith("  +1  ")]
 
-    assert ["tester  untrusted  weight", "bob     standard   weight", "cem     trusted    weight"] == [
-        line[6:31] for line in lines
+    assert [line[6:31] for line in lines] == [
+        "tester  untrusted  weight",
+        "bob     standard   weight",
+        "cem     trusted    weight",
     ]
 
 
@@ -352,7 +354,7 @@ def test_manual_resolution_shows_its_reason_and_unknown_author(fact: str) -> Non
             number for number, line in enumerate(lines) if line.startswith("resolved as false with the admin key ")
         )
         assert re.search(r" [0-9a-f]{16}…  \(entry 3, \d+s\)$", lines[at])
-        assert "    the contract says the 5th" == lines[at + 1]
+        assert lines[at + 1] == "    the contract says the 5th"
     assert any(line.startswith("reopened for voting with the admin key ") for line in opened)
 
 
@@ -367,7 +369,7 @@ def test_agent_vote_count_includes_only_current_votes(fact: str) -> None:
 
     assert "  votes: 4  " in before[0]
     assert "  votes: 1  " in said("agent", "list")[0]
-    assert 1 == told("agent", "show", "tester")["votes"]
+    assert told("agent", "show", "tester")["votes"] == 1
 
 
 def test_out_of_range_parameter_error_shows_the_range() -> None:
@@ -376,14 +378,14 @@ def test_out_of_range_parameter_error_shows_the_range() -> None:
     single = error("vote-ledger", "policy", "--set", "quorum=0")
     prior = error("vote-ledger", "policy", "--set", "prior.standard.for=10001")
 
-    assert (2, "error (invalid): quorum is out of range: 0\n  pass 1 to 1000\n") == single
-    assert (2, "error (invalid): prior.standard.for is out of range: 10001\n  pass 1 to 10000\n") == prior
+    assert single == (2, "error (invalid): quorum is out of range: 0\n  pass 1 to 1000\n")
+    assert prior == (2, "error (invalid): prior.standard.for is out of range: 10001\n  pass 1 to 10000\n")
 
 
 def test_missing_argument_is_named_by_its_option() -> None:
     code, err = error("agent", "key", "bob")
 
-    assert (2, "error (invalid): --out is missing\n  see `cortex agent key --help`\n") == (code, err)
+    assert (code, err) == (2, "error (invalid): --out is missing\n  see `cortex agent key --help`\n")
 
 
 def test_status_shows_the_votes_log_and_both_verifications(fact: str) -> None:

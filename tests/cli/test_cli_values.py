@@ -144,25 +144,25 @@ def test_a_value_may_begin_with_a_dash(text: str) -> None:
 
 
 def test_after_two_dashes_everything_is_a_value() -> None:
-    assert "--json" == one("--loud", "--", "--json").content
+    assert one("--loud", "--", "--json").content == "--json"
 
 
 def test_unknown_option_suggests_the_closest() -> None:
     code, _, err = drive(["store", "--tgs", "a", "text"])
 
-    assert (2, b"error (invalid): no such option: --tgs\n  did you mean --tag?; see `cortex store --help`\n") == (
+    assert (
         code,
         err,
-    )
+    ) == (2, b"error (invalid): no such option: --tgs\n  did you mean --tag?; see `cortex store --help`\n")
 
 
 def test_one_value_is_the_content_and_two_are_project_and_content() -> None:
-    assert (None, "text") == (one("text").project, one("text").content)
-    assert ("p", "text") == (one("p", "text").project, one("p", "text").content)
+    assert (one("text").project, one("text").content) == (None, "text")
+    assert (one("p", "text").project, one("p", "text").content) == ("p", "text")
 
 
 def test_project_option_is_accepted_anywhere_but_only_once() -> None:
-    assert "p" == one("--project", "p", "text").project
+    assert one("--project", "p", "text").project == "p"
     with pytest.raises(Invalid, match="the project was passed twice"):
         one("--project", "p", "q", "text")
 
@@ -175,18 +175,18 @@ def test_too_few_and_too_many_values_are_refused() -> None:
 
 
 def test_optional_positionals_are_filled_left_to_right() -> None:
-    assert (1, None) == (one("x", "+1", line=2).vote, one("x", "+1", line=2).count)
-    assert (-1, -7) == (one("x", "-1", "-7", line=2).vote, one("x", "-1", "-7", line=2).count)
+    assert (one("x", "+1", line=2).vote, one("x", "+1", line=2).count) == (1, None)
+    assert (one("x", "-1", "-7", line=2).vote, one("x", "-1", "-7", line=2).count) == (-1, -7)
 
 
 def test_pairs_are_text_and_json_keeps_its_types() -> None:
-    assert {"a": "1", "b": "x=y"} == one("t", "--meta", "a=1", "--meta", "b=x=y").meta
-    assert {"a": 1, "b": [None]} == one("t", "--meta", '{"a": 1, "b": [null]}').meta
-    assert {"a": 1} == one("t", "--limits", "a=1").limits
+    assert one("t", "--meta", "a=1", "--meta", "b=x=y").meta == {"a": "1", "b": "x=y"}
+    assert one("t", "--meta", '{"a": 1, "b": [null]}').meta == {"a": 1, "b": [None]}
+    assert one("t", "--limits", "a=1").limits == {"a": 1}
 
 
 def test_flags_have_a_negative() -> None:
-    assert (True, False) == (one("t", "--loud", "--no-quiet").loud, one("t", "--loud", "--no-quiet").quiet)
+    assert (one("t", "--loud", "--no-quiet").loud, one("t", "--loud", "--no-quiet").quiet) == (True, False)
 
 
 @pytest.mark.parametrize(
@@ -220,31 +220,31 @@ def test_malformed_value_is_reported(tokens: list[str], message: str) -> None:
 def test_json_value_is_read_from_a_file(tmp_path: Path) -> None:
     (tmp_path / "parts.json").write_text('[{"name": "ü"}]', encoding="utf-8")
 
-    assert [Part(name="ü")] == one("t", "--parts", f"@{tmp_path / 'parts.json'}").parts
+    assert one("t", "--parts", f"@{tmp_path / 'parts.json'}").parts == [Part(name="ü")]
 
 
 def test_dash_reads_stdin_without_the_trailing_newline() -> None:
     answer = run(["store", "-", "--json"], "Zürich\nist schön\r\n".encode())
 
-    assert "Zürich\nist schön" == answer.body["content"]
+    assert answer.body["content"] == "Zürich\nist schön"
 
 
 def test_an_option_reads_standard_input_too() -> None:
     stored = run(["store", "before", "--json"]).body
 
-    assert "after" == run(["revise", stored["id"], "--content", "-", "--json"], b"after").body["content"]
+    assert run(["revise", stored["id"], "--content", "-", "--json"], b"after").body["content"] == "after"
 
 
 def test_batch_is_read_from_stdin() -> None:
     batch = json.dumps([{"content": "a"}, {"content": "b"}]).encode()
 
-    assert 2 == run(["store-batch", "-", "--json"], batch).body["stored"]
+    assert run(["store-batch", "-", "--json"], batch).body["stored"] == 2
 
 
 def test_standard_input_that_is_not_utf_8_is_refused() -> None:
     answer = run(["store", "-", "--json"], b"ab\xff")
 
-    assert (2, "standard input is not valid UTF-8 (at byte 2)") == (answer.exit_code, answer.body["error"]["message"])
+    assert (answer.exit_code, answer.body["error"]["message"]) == (2, "standard input is not valid UTF-8 (at byte 2)")
 
 
 def test_standard_input_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -252,13 +252,13 @@ def test_standard_input_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
 
     answer = run(["store", "-", "--json"], b"x" * 11)
 
-    assert (2, "too_large") == (answer.exit_code, answer.error_kind)
+    assert (answer.exit_code, answer.error_kind) == (2, "too_large")
 
 
 def test_standard_input_is_read_once() -> None:
     answer = run(["store", "-", "--meta", "-", "--json"], b"{}")
 
-    assert "`-` was passed twice" == answer.body["error"]["message"]
+    assert answer.body["error"]["message"] == "`-` was passed twice"
 
 
 @pytest.mark.parametrize(
@@ -279,7 +279,7 @@ def test_request_is_executed_through_the_command_line(request_: Any) -> None:
 
     answer = call(found, request_)
 
-    assert (0, "") == (answer.exit_code, answer.stderr)
+    assert (answer.exit_code, answer.stderr) == (0, "")
     stored = answer.body.get("facts", [answer.body])
     assert [fact.content for fact in getattr(request_, "facts", [request_])] == [fact["content"] for fact in stored]
 
@@ -323,5 +323,5 @@ def test_field_cannot_be_both_positional_and_option() -> None:
     option = run(["--json", "revise", fact, "--content", "Invoices leave on the 5th"])
     both = run(["--json", "revise", fact, "one", "--content", "another"])
 
-    assert [2, 3] == [place.body["revision"], option.body["revision"]]
-    assert ("invalid", "content was passed twice") == (both.error_kind, both.body["error"]["message"])
+    assert [place.body["revision"], option.body["revision"]] == [2, 3]
+    assert (both.error_kind, both.body["error"]["message"]) == ("invalid", "content was passed twice")

@@ -21,7 +21,7 @@ def db(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     path = tmp_path / "memory.db"
     fact = argv.run(["--json", f"--db={path}", "store", "Invoices leave on the 3rd"]).body["id"]
     for name in ("ann", "bob", "cid"):
-        assert 0 == argv.run(["--json", f"--db={path}", "vote", fact, "1", "--agent", name]).exit_code
+        assert argv.run(["--json", f"--db={path}", "vote", fact, "1", "--agent", name]).exit_code == 0
     return path
 
 
@@ -40,8 +40,8 @@ def tampered(db: Path) -> None:
 def test_verify_lists_its_checks_and_ends_with_the_verdict(db: Path) -> None:
     code, out, _ = said(db, "vote-ledger", "verify")
 
-    assert 0 == code
-    assert "✓ chain valid (3 votes, 0 Merkle roots)" == out.splitlines()[-1]
+    assert code == 0
+    assert out.splitlines()[-1] == "✓ chain valid (3 votes, 0 Merkle roots)"
     assert "compared with an earlier run: none" in out
     assert "receipts: none" in out
     assert "signatures of agents and admins: 7 checked" in out
@@ -54,7 +54,7 @@ def test_verdict_mentions_unreadable_parts(db: Path, tmp_path: Path, monkeypatch
     code, out, _ = said(db, "vote-ledger", "verify")
 
     last = out.splitlines()[-1]
-    assert 3 == code
+    assert code == 3
     assert last.startswith("could not check everything: no problems in what was read (3 votes")
     assert "witness: cannot be read" in last
 
@@ -70,7 +70,7 @@ def test_incremental_verify_reports_its_scope(db: Path) -> None:
 
     code, out, _ = said(db, "vote-ledger", "verify", "--incremental")
 
-    assert 0 == code
+    assert code == 0
     assert out.splitlines()[-1].startswith("✓ no problems in the new entries (0 entries of 7")
 
 
@@ -79,7 +79,7 @@ def test_tampering_is_reported_with_exit_code_1(db: Path) -> None:
 
     code, out, _ = said(db, "vote-ledger", "verify")
 
-    assert 1 == code
+    assert code == 1
     assert "FAIL LEAF_HASH id=4 " in out
     assert out.splitlines()[-1].startswith("✗ NOT valid")
 
@@ -91,14 +91,14 @@ def test_database_without_votes_exits_with_3(tmp_path: Path, monkeypatch: pytest
 
     code, out, _ = said(tmp_path / "a.db", "vote-ledger", "verify")
 
-    assert 3 == code
+    assert code == 3
     assert "nothing was checked" in out
 
 
 def test_checkpoint_goes_to_stdout_and_trust_lines_to_stderr(db: Path) -> None:
     code, out, err = said(db, "vote-ledger", "checkpoint")
 
-    assert 0 == code
+    assert code == 0
     assert out.startswith("cortex/votes/")
     assert "\nlog cortex/votes/" in err
     assert "\ngenesis " in err
@@ -109,12 +109,12 @@ def test_init_prints_the_trust_file_lines(db: Path) -> None:
     _, _, beside = said(db, "vote-ledger", "init")
 
     lines = [line for line in out.splitlines() if line.startswith(("log ", "genesis "))]
-    assert ["log", "log", "genesis"] == [line.split()[0] for line in lines]
+    assert [line.split()[0] for line in lines] == ["log", "log", "genesis"]
     assert set(lines[1:]) <= set(beside.splitlines())
 
 
 def test_init_is_idempotent(db: Path) -> None:
-    assert [0, 0] == [said(db, "vote-ledger", "init")[0] for _ in range(2)]
+    assert [said(db, "vote-ledger", "init")[0] for _ in range(2)] == [0, 0]
 
 
 def test_history_proofs_and_exports_have_text_output(db: Path, tmp_path: Path) -> None:
@@ -125,7 +125,7 @@ def test_history_proofs_and_exports_have_text_output(db: Path, tmp_path: Path) -
     _, exported, _ = said(db, "vote-ledger", "export", str(tmp_path / "votes.zip"))
     _, listed, _ = said(db, "vote-ledger", "exports")
 
-    assert 3 == sum("+1 by " in line and "signed by the server" in line for line in history.splitlines())
+    assert sum("+1 by " in line and "signed by the server" in line for line in history.splitlines()) == 3
     assert proof.startswith("c2sp.org/tlog-proof@v1\n")
     assert "genesis " in exported
     assert str(tmp_path / "votes.zip") in listed
@@ -140,7 +140,7 @@ def test_export_is_verified_without_a_database(db: Path, tmp_path: Path) -> None
         "--trust", str(tmp_path / "trust"),
     )  # fmt: skip
 
-    assert 0 == code
+    assert code == 0
     assert "✓ valid" in out
     assert not (tmp_path / "none.db").exists()
 
@@ -148,7 +148,7 @@ def test_export_is_verified_without_a_database(db: Path, tmp_path: Path) -> None
 def test_resubmit_reports_that_there_are_no_receipts(db: Path) -> None:
     code, out, _ = said(db, "vote-ledger", "resubmit")
 
-    assert 0 == code
+    assert code == 0
     assert "no vote receipts found on this machine" in out
 
 
@@ -162,10 +162,10 @@ def test_witness_prints_its_key_cosigns_and_stops(db: Path, tmp_path: Path, monk
         monkeypatch.setenv("CORTEX_WITNESSES", target)
         code, out, err = said(db, "vote-ledger", "checkpoint", "--witness")
 
-    assert "http" == client.parse_target(target).kind
-    assert 0 == code
+    assert client.parse_target(target).kind == "http"
+    assert code == 0
     assert "✓ cosigned by http://127.0.0.1:" in err
-    assert 2 == out.count("— ")
+    assert out.count("— ") == 2
 
 
 def test_witness_that_does_not_know_the_log_exits_with_3(
@@ -175,7 +175,7 @@ def test_witness_that_does_not_know_the_log_exits_with_3(
         monkeypatch.setenv("CORTEX_WITNESSES", target)
         code, out, err = said(db, "vote-ledger", "checkpoint")
 
-    assert 3 == code
+    assert code == 3
     assert "– failed: http://127.0.0.1:" in err
     assert out.startswith("cortex/votes/")
 
@@ -183,7 +183,7 @@ def test_witness_that_does_not_know_the_log_exits_with_3(
 def test_witness_reports_a_missing_log_list(tmp_path: Path) -> None:
     code, _, err = argv.drive(["witness", "serve", "--state", str(tmp_path / "s.db"), "--logs", str(tmp_path / "no")])
 
-    assert 3 == code
+    assert code == 3
     assert str(tmp_path / "no") in err.decode()
 
 
@@ -219,9 +219,9 @@ def test_proof_written_to_a_file_is_not_printed(db: Path, tmp_path: Path, monkey
     facts = said(db, "ledger", "prove", fact, "--output", "fact.json")
 
     for name, (code, out, _) in (("vote.json", votes), ("fact.json", facts)):
-        assert (0, 1) == (code, len(out.splitlines()))
+        assert (code, len(out.splitlines())) == (0, 1)
         assert out.startswith(f"wrote the proof to {tmp_path / name}; ")
-        assert {"format", "leaf", "proof", "disclosure"} == json.loads((tmp_path / name).read_bytes()).keys()
+        assert json.loads((tmp_path / name).read_bytes()).keys() == {"format", "leaf", "proof", "disclosure"}
 
 
 def test_both_exports_print_their_hash_and_path(db: Path, tmp_path: Path, monkeypatch: Any) -> None:
@@ -231,6 +231,6 @@ def test_both_exports_print_their_hash_and_path(db: Path, tmp_path: Path, monkey
         code, out, _ = said(db, log, "export", f"{log}.zip")
 
         lines = {line.partition("  ")[0]: line.partition("  ")[2].strip() for line in out.splitlines()}
-        assert 0 == code
-        assert f"{tmp_path / log}.zip (zip)" == lines["exported"]
+        assert code == 0
+        assert lines["exported"] == f"{tmp_path / log}.zip (zip)"
         assert hashlib.sha256((tmp_path / f"{log}.zip").read_bytes()).hexdigest() == lines["sha256"]

@@ -28,10 +28,10 @@ def test_a_hundred_concurrent_votes_of_unknown_agents_are_recorded_without_weigh
     async def vote() -> list[float]:
         return await asyncio.gather(*(engine.vote_v2(number, f"agent_{n}", 1) for n in range(100)))
 
-    assert [1.0] * 100 == asyncio.run(vote())
+    assert asyncio.run(vote()) == [1.0] * 100
     report = engine.verify_ledger()
     assert report["valid"]
-    assert 100 == report["votes_checked"]
+    assert report["votes_checked"] == 100
 
 
 def test_a_trusted_agents_vote_counts_until_it_is_withdrawn(engine: CortexEngine) -> None:
@@ -40,7 +40,7 @@ def test_a_trusted_agents_vote_counts_until_it_is_withdrawn(engine: CortexEngine
 
     assert engine.vote_v2(fact_id=number, agent_id="ana", value=-1, reason="It is the 5th") < 1
     assert b"It is the 5th" in drive(["show", f"#{number}"])[1]
-    assert 1.0 == engine.vote_v2(number, "ana", 0)
+    assert engine.vote_v2(number, "ana", 0) == 1.0
 
 
 def test_a_vote_needs_the_agents_key_and_exact_name(engine: CortexEngine) -> None:
@@ -96,17 +96,17 @@ def test_history_and_stats_include_ended_facts(engine: CortexEngine, monkeypatch
     wrong = engine.store("shop", "We ship on Sundays", valid_from="2023-01-01")
     forgotten = engine.store("shop", "The door code is on the wall")
     engine.store("garden", "The pump runs at dawn")
-    assert 0 == drive(["retract", f"#{wrong}"])[0]
-    assert 0 == drive(["forget", f"#{forgotten}", "--yes"])[0]
+    assert drive(["retract", f"#{wrong}"])[0] == 0
+    assert drive(["forget", f"#{forgotten}", "--yes"])[0] == 0
 
     stats = engine.stats()
 
-    assert [(new, True), (old, False), (wrong, False)] == [(one.id, one.is_active()) for one in engine.history("shop")]
-    assert [old] == [fact.id for fact in engine.history("shop", as_of="2024-06-01")]
-    assert [] == engine.history("unknown")
-    assert (4, 2, 2) == (stats["total_facts"], stats["active_facts"], stats["deprecated_facts"])
-    assert ["garden", "shop"] == stats["projects"]
-    assert {"decision": 1, "knowledge": 1} == stats["types"]
+    assert [(one.id, one.is_active()) for one in engine.history("shop")] == [(new, True), (old, False), (wrong, False)]
+    assert [fact.id for fact in engine.history("shop", as_of="2024-06-01")] == [old]
+    assert engine.history("unknown") == []
+    assert (stats["total_facts"], stats["active_facts"], stats["deprecated_facts"]) == (4, 2, 2)
+    assert stats["projects"] == ["garden", "shop"]
+    assert stats["types"] == {"decision": 1, "knowledge": 1}
     assert run(["status", "--json"]).body["entries"] == stats["transactions"]
 
 
@@ -118,7 +118,7 @@ def test_stats_count_the_private_facts_that_history_returns(engine: CortexEngine
 
 
 def test_an_empty_database_is_valid(engine: CortexEngine) -> None:
-    assert 0 == asyncio.run(engine.stats())["total_facts"]
+    assert asyncio.run(engine.stats())["total_facts"] == 0
     assert asyncio.run(engine.verify_ledger())["valid"]
 
 
@@ -142,12 +142,12 @@ def test_a_memory_database_is_private_and_removed_on_closing(tmp_path: Path, mon
         first.vote_v2(first.store("shop", "Invoices go out on the 3rd"), "ana", 1)
         folder = Path(first.stats().db_path).parent
 
-        assert 1 == first.verify_ledger().votes_checked
-        assert [] == second.history("shop")
+        assert first.verify_ledger().votes_checked == 1
+        assert second.history("shop") == []
 
     assert not folder.exists()
     with first:
-        assert [] == first.history("shop")
+        assert first.history("shop") == []
 
 
 @pytest.mark.parametrize("fact_id", [None, 1.0, {"id": 1}, [1]])

@@ -28,7 +28,7 @@ def fork(work: Callable[[], object]) -> int:
 
 
 def wait_for(pid: int) -> None:
-    assert 0 == os.waitpid(pid, 0)[1]
+    assert os.waitpid(pid, 0)[1] == 0
 
 
 def write(memory: Any, name: str) -> None:

@@ -48,7 +48,7 @@ def test_sync_and_async_apis_accept_progress_agent_and_settings(folder: Path) ->
         memory.import_files(["notes.md"])
         second = memory.list_facts()[0].actor
 
-    assert ("ana", "ana") == (first, second)
+    assert (first, second) == ("ana", "ana")
     assert 0 < seen < len(told)
 
 
@@ -68,8 +68,8 @@ def test_url_as_path_is_refused(place: Any, folder: Path) -> None:
     with pytest.raises(cortex.Invalid, match="expected a path, but got a URL") as caught, cortex.open(place):
         pass
 
-    assert "to use a server, set --url or CORTEX_URL" == caught.value.hint
-    assert [] == list(folder.iterdir())
+    assert caught.value.hint == "to use a server, set --url or CORTEX_URL"
+    assert list(folder.iterdir()) == []
 
 
 def test_use_after_close_raises() -> None:
@@ -96,7 +96,7 @@ def test_a_memory_can_be_opened_again() -> None:
         async with memory:
             return len(await memory.list_facts())
 
-    assert 1 == asyncio.run(use())
+    assert asyncio.run(use()) == 1
 
 
 def holding(path: Path) -> apsw.Connection:
@@ -120,7 +120,7 @@ def test_opening_a_locked_database_does_not_block_the_event_loop(folder: Path) -
         finally:
             await memory.__aexit__(None, None, None)
 
-    assert 0 == asyncio.run(use())
+    assert asyncio.run(use()) == 0
 
 
 def test_closing_with_a_pending_write_does_not_block_the_event_loop(folder: Path) -> None:
@@ -133,7 +133,7 @@ def test_closing_with_a_pending_write_does_not_block_the_event_loop(folder: Path
             await asyncio.sleep(0)
         return (await storing).content
 
-    assert "Invoices leave on the 3rd" == asyncio.run(use())
+    assert asyncio.run(use()) == "Invoices leave on the 3rd"
 
 
 def test_cancelled_open_leaks_no_threads(folder: Path) -> None:
@@ -150,7 +150,7 @@ def test_cancelled_open_leaks_no_threads(folder: Path) -> None:
 
     asyncio.run(use())
 
-    assert [] == [thread.name for thread in {*threading.enumerate()} - before if thread.name.startswith("cortex")]
+    assert [thread.name for thread in {*threading.enumerate()} - before if thread.name.startswith("cortex")] == []
 
 
 @pytest.mark.parametrize(
@@ -171,7 +171,7 @@ def test_unrelated_or_private_attribute_gets_no_suggestion() -> None:
         with pytest.raises(AttributeError) as caught:
             getattr(cortex.Cortex("a.db"), name)
 
-        assert f"unknown method {name!r}{hint}" == str(caught.value)
+        assert str(caught.value) == f"unknown method {name!r}{hint}"
         assert not hasattr(cortex.Cortex("a.db"), name)
 
 
@@ -181,5 +181,5 @@ def test_manual_resolution_accepts_a_boolean() -> None:
 
         found = [memory.resolve(fact.id, truth) for truth in (True, False, "true", "false", "open")]
 
-    assert ["true", "false", "true", "false", "open"] == [each.truth for each in found]
-    assert [2.0, 0.0, 2.0, 0.0, 1.0] == [each.consensus_score for each in found]
+    assert [each.truth for each in found] == ["true", "false", "true", "false", "open"]
+    assert [each.consensus_score for each in found] == [2.0, 0.0, 2.0, 0.0, 1.0]

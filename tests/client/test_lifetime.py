@@ -46,13 +46,13 @@ def run_program(name: str, path: str) -> list[str]:
     program = Path(__file__).with_name("lifetime_programs.py")
     command = [sys.executable, "-W", "ignore::DeprecationWarning", str(program), name, path]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
-    assert (0, "") == (done.returncode, done.stderr)
+    assert (done.returncode, done.stderr) == (0, "")
     return done.stdout.splitlines()
 
 
 def test_open_works_without_with(path: str) -> None:
     memory = cortex.open(path, project="lifetime")
-    assert "a red boat" == memory.store("a red boat").content
+    assert memory.store("a red boat").content == "a red boat"
 
     memory.close()
     memory.close()
@@ -69,7 +69,7 @@ def test_async_memory_opens_on_first_use_and_serves_several_loops(path: str) -> 
     asyncio.run(memory.close())
     asyncio.run(memory.close())
 
-    assert "a blue boat" == shown.content
+    assert shown.content == "a blue boat"
 
 
 def test_sync_calls_work_inside_an_event_loop(path: str) -> None:
@@ -77,7 +77,7 @@ def test_sync_calls_work_inside_an_event_loop(path: str) -> None:
         with cortex.open(path, project="lifetime") as memory:
             return memory.show(memory.store("a green boat").id).content
 
-    assert "a green boat" == asyncio.run(run_cell())
+    assert asyncio.run(run_cell()) == "a green boat"
 
 
 def test_threads_see_their_own_writes(path: str) -> None:
@@ -90,7 +90,7 @@ def test_threads_see_their_own_writes(path: str) -> None:
         return counts
 
     with cortex.open(path, readers=2) as memory, ThreadPoolExecutor(20) as pool:
-        assert [[1, 2, 3, 4]] * 20 == list(pool.map(chat, map(str, range(20))))
+        assert list(pool.map(chat, map(str, range(20)))) == [[1, 2, 3, 4]] * 20
 
 
 def test_sync_reads_need_no_other_thread() -> None:
@@ -137,14 +137,14 @@ def test_children_embed_while_and_after_the_parent_loads_the_model(monkeypatch: 
     monkeypatch.setenv("CORTEX_EMBEDDER_KIND", "local")
     monkeypatch.setenv("CORTEX_EMBEDDER_FOLDER", str(MODELS))
 
-    assert [] == run_program("embed_in_children", "a.db")
+    assert run_program("embed_in_children", "a.db") == []
 
 
 @needs_fork
 def test_children_share_a_temporary_memory_until_the_parent_exits(tmp_path: Path) -> None:
     run_program("read_after_child", ":memory:")
 
-    assert [] == list(tmp_path.iterdir())
+    assert list(tmp_path.iterdir()) == []
 
 
 @needs_fork
@@ -156,7 +156,7 @@ def test_child_refuses_a_database_with_an_inherited_transaction() -> None:
 
 @needs_fork
 def test_ctrl_c_stops_a_call_and_leaves_the_memory_usable() -> None:
-    assert ["usable"] * 4 == run_program("interrupt", "a.db")
+    assert run_program("interrupt", "a.db") == ["usable"] * 4
 
 
 @needs_fork
@@ -169,11 +169,11 @@ def test_temporary_memories_are_separate_and_leave_nothing(tmp_path: Path) -> No
         first.store("a red boat")
         first.store("a private boat", private=True)
 
-        assert 2 == len(first.search("boat"))
-        assert [] == second.search("boat")
+        assert len(first.search("boat")) == 2
+        assert second.search("boat") == []
         assert first.verify().ok
 
-    assert [] == list(tmp_path.iterdir())
+    assert list(tmp_path.iterdir()) == []
 
 
 def test_temporary_memory_ignores_the_users_memory_and_server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -183,14 +183,14 @@ def test_temporary_memory_ignores_the_users_memory_and_server(tmp_path: Path, mo
     monkeypatch.setenv("CORTEX_URL", "not valid")
 
     with cortex.open(":memory:") as memory:
-        assert [] == memory.search("boat")
+        assert memory.search("boat") == []
 
 
 def test_failed_temporary_open_leaves_nothing(tmp_path: Path) -> None:
     with pytest.raises(cortex.Invalid, match="argument readers"):
         cortex.open(":memory:", readers=0)
 
-    assert [] == list(tmp_path.iterdir())
+    assert list(tmp_path.iterdir()) == []
 
 
 def test_results_convert_to_independent_json_data(path: str) -> None:
@@ -201,7 +201,7 @@ def test_results_convert_to_independent_json_data(path: str) -> None:
 
     plain = json.loads(json.dumps([result.to_dict() for result in results]))
 
-    assert {"sizes": [1]} == plain[0]["fact"]["meta"]
+    assert plain[0]["fact"]["meta"] == {"sizes": [1]}
     assert stored.valid_from == plain[1]["valid_from"]
 
 
@@ -215,7 +215,7 @@ def test_every_result_class_has_to_dict() -> None:
             classes.add(hint)
             pending += typing.get_type_hints(hint).values()
 
-    assert [] == [kind for kind in classes if not hasattr(kind, "to_dict")], "derive them from `Result`"
+    assert [kind for kind in classes if not hasattr(kind, "to_dict")] == [], "derive them from `Result`"
 
 
 def test_sync_methods_have_the_parameters_of_the_async_ones() -> None:

@@ -108,8 +108,8 @@ def test_remote_memory_works_like_a_local_one(node: Node) -> None:
 
     fact, hits, shown = asyncio.run(use())
 
-    assert ("zürich/ä", "ana", ["dates"]) == (fact.project, fact.actor, fact.tags)
-    assert [fact.id] == [hit.fact.id for hit in hits]
+    assert (fact.project, fact.actor, fact.tags) == ("zürich/ä", "ana", ["dates"])
+    assert [hit.fact.id for hit in hits] == [fact.id]
     assert fact.content == shown.content
 
 
@@ -136,7 +136,7 @@ def test_local_only_operation_is_refused_with_a_hint(node: Node) -> None:
     ):
         memory.lock_admin()
 
-    assert "run it on the server's machine, without a URL" == caught.value.hint
+    assert caught.value.hint == "run it on the server's machine, without a URL"
 
 
 def test_unreachable_server_is_unavailable(home: Path) -> None:
@@ -181,8 +181,8 @@ def test_api_key_is_not_sent_after_a_redirect(home: Path) -> None:
     ):
         call(settings(home, url=url), ReadStatus())
 
-    assert "Bearer ctx_x" == asked[0][2]["authorization"]
-    assert [] == reached
+    assert asked[0][2]["authorization"] == "Bearer ctx_x"
+    assert reached == []
 
 
 def test_only_safe_requests_are_retried_after_a_disconnect(home: Path) -> None:
@@ -196,12 +196,12 @@ def test_only_safe_requests_are_retried_after_a_disconnect(home: Path) -> None:
         with pytest.raises(cortex.Unavailable, match="did not respond") as caught:
             call(settings(home, url=url), requests[2])
 
-    assert ["GET", "GET", "POST", "POST", "PATCH"] == [method for method, _, _ in asked]
+    assert [method for method, _, _ in asked] == ["GET", "GET", "POST", "POST", "PATCH"]
     # By its name the node knows a change that it made already.
     names = [headers.get("idempotency-key") for _, _, headers in asked]
     assert names[2] == names[3] is not None
     assert {None} == {names[0], names[1], names[4]}
-    assert "check whether the request took effect before retrying" == caught.value.hint
+    assert caught.value.hint == "check whether the request took effect before retrying"
 
 
 @pytest.mark.parametrize("sent", [ReadStatus(), StoreFact(content="once"), CastVote(id="0" * 8, vote=1)])
@@ -227,7 +227,7 @@ def test_unsafe_or_futile_retry_is_not_sent(home: Path, sent: Request[Any], answ
     with answering(answer, answer) as (url, asked), pytest.raises(cortex.Unavailable):
         call(settings(home, url=url), sent)
 
-    assert 1 == len(asked)
+    assert len(asked) == 1
 
 
 @pytest.mark.parametrize(("headers", "attempts"), [({}, 2), ({"set-cookie": "cortex-node=node1; path=/"}, 1)])
@@ -239,7 +239,7 @@ def test_other_writes_are_not_resent_through_a_balancer(headers: dict[str, str],
         with pytest.raises(cortex.Unavailable):
             memory.create_key(name="once")
 
-    assert ["POST"] * attempts == [method for method, _, _ in asked[1:]]
+    assert [method for method, _, _ in asked[1:]] == ["POST"] * attempts
 
 
 def test_retries_end_with_the_error_of_the_proxy(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -248,7 +248,7 @@ def test_retries_end_with_the_error_of_the_proxy(home: Path, monkeypatch: pytest
     with answering(*[BAD_GATEWAY] * 4) as (url, asked), pytest.raises(cortex.Unavailable, match=r"proxy .*status 502"):
         call(settings(home, url=url), ReadStatus())
 
-    assert 3 == len(asked)
+    assert len(asked) == 3
 
 
 @pytest.mark.parametrize(
@@ -279,16 +279,18 @@ def test_files_are_read_and_written_on_the_client(node: Node, home: Path) -> Non
         copy = memory.backup("copy.db")
         checked = memory.verify_external("ledger")
 
-    assert [("notes.md", 1), ("missing.md", 0)] == [(file.path, file.stored) for file in imported.files]
+    assert [(file.path, file.stored) for file in imported.files] == [("notes.md", 1), ("missing.md", 0)]
     assert "file 'missing.md' does not exist" in imported.files[1].error
     assert (1, str(home / "facts.jsonl")) == (exported.facts, exported.path)
     assert 'notes.md#zahlung"' in (home / "facts.jsonl").read_text()
-    assert ["README.md", "checkpoints.jsonl", "leaves.jsonl"] == sorted(
-        found.name for found in Path(folder.path).iterdir()
-    )
-    assert "valid" == checked.status
+    assert sorted(found.name for found in Path(folder.path).iterdir()) == [
+        "README.md",
+        "checkpoints.jsonl",
+        "leaves.jsonl",
+    ]
+    assert checked.status == "valid"
     assert copy.bytes == (home / "copy.db").stat().st_size
-    assert {0o600} == {(home / name).stat().st_mode & 0o777 for name in ("facts.jsonl", "copy.db")}
+    assert {(home / name).stat().st_mode & 0o777 for name in ("facts.jsonl", "copy.db")} == {0o600}
 
 
 def test_facts_of_a_deleted_file_are_ended_on_the_server(node: Node, home: Path) -> None:
@@ -300,8 +302,8 @@ def test_facts_of_a_deleted_file_are_ended_on_the_server(node: Node, home: Path)
         report = memory.import_files(["notes.md"], end_missing=True)
         left = memory.list_facts()
 
-    assert (1, None, "notes.md") == (report.ended, report.files[0].error, report.files[0].path)
-    assert [] == left
+    assert (report.ended, report.files[0].error, report.files[0].path) == (1, None, "notes.md")
+    assert left == []
 
 
 def test_external_files_are_audited_without_the_server(home: Path) -> None:
@@ -309,7 +311,7 @@ def test_external_files_are_audited_without_the_server(home: Path) -> None:
     with cortex.open("http://127.0.0.1:1") as memory:
         report = memory.audit(["mem0.json"])
 
-    assert ["junk"] == [finding.kind for finding in report.findings]
+    assert [finding.kind for finding in report.findings] == ["junk"]
 
 
 def test_download_never_overwrites_or_leaves_a_file_on_error(node: Node, home: Path) -> None:
@@ -322,8 +324,8 @@ def test_download_never_overwrites_or_leaves_a_file_on_error(node: Node, home: P
         with pytest.raises(cortex.Invalid, match="the export has no destination"):
             memory.export_facts()
 
-    assert ["taken.zip"] == [found.name for found in home.iterdir()]
-    assert "mine" == (home / "taken.zip").read_text()
+    assert [found.name for found in home.iterdir()] == ["taken.zip"]
+    assert (home / "taken.zip").read_text() == "mine"
 
 
 @pytest.mark.parametrize("name", ["other", "path/../x", "path/a/b", "stream"])
@@ -334,7 +336,7 @@ def test_server_cannot_write_unrequested_files(home: Path, name: str) -> None:
     with answering((200, headers, body)) as (url, _), pytest.raises(cortex.Unavailable, match="was not requested"):
         call(settings(home, url=url), ExportLedger(path=str(home / "ledger")))
 
-    assert [] == [*home.iterdir()]
+    assert [*home.iterdir()] == []
 
 
 def test_truncated_response_leaves_no_file(home: Path) -> None:
@@ -344,7 +346,7 @@ def test_truncated_response_leaves_no_file(home: Path) -> None:
     with answering((200, headers, body)) as (url, _), pytest.raises(cortex.Unavailable):
         call(settings(home, url=url), ExportLedger(path=str(home / "ledger.zip")))
 
-    assert [] == [*home.iterdir()]
+    assert [*home.iterdir()] == []
 
 
 def test_unhealthy_server_is_reported_like_a_local_database(home: Path) -> None:
@@ -353,7 +355,7 @@ def test_unhealthy_server_is_reported_like_a_local_database(home: Path) -> None:
     with answering((503, {}, body)) as (url, _):
         health = call(settings(home, url=url), ReadHealth())
 
-    assert (False, "cannot be read") == (health.ok, health.checks[0].found)
+    assert (health.ok, health.checks[0].found) == (False, "cannot be read")
 
 
 def test_agent_private_key_never_leaves_the_client(node: Node, home: Path) -> None:
@@ -370,18 +372,18 @@ def test_agent_private_key_never_leaves_the_client(node: Node, home: Path) -> No
         report = memory.verify_votes()
 
     key = Path(added.key_path)
-    assert ("registered", "standard", "agent") == (added.change, added.level, added.custody)
+    assert (added.change, added.level, added.custody) == ("registered", "standard", "agent")
     assert key.is_relative_to(home)
-    assert [] == list(node.db.parent.rglob("reviewer*"))
-    assert (False, True) == (vote.repeated, again.repeated)
+    assert list(node.db.parent.rglob("reviewer*")) == []
+    assert (vote.repeated, again.repeated) == (False, True)
     assert vote.entry == again.entry
-    assert {"agent"} == {each.custody for each in (vote, other, batch[0])}
-    assert "server" == batch[1].custody
-    assert ["rotated", None, None] == [held.ended for held in shown.keys]
-    assert {second.public, rotated.public} == {held.public for held in shown.keys if held.ended is None}
+    assert {each.custody for each in (vote, other, batch[0])} == {"agent"}
+    assert batch[1].custody == "server"
+    assert [held.ended for held in shown.keys] == ["rotated", None, None]
+    assert {held.public for held in shown.keys if held.ended is None} == {second.public, rotated.public}
     assert report.ok
     kept = receipt_file.read_ballots(key.with_suffix(".receipts"))
-    assert [vote.entry, other.entry, batch[0].entry] == [receipt.idx for receipt in kept.values()]
+    assert [receipt.idx for receipt in kept.values()] == [vote.entry, other.entry, batch[0].entry]
     assert all(receipt.promise and receipt.proof for receipt in kept.values())
 
 
@@ -394,7 +396,7 @@ def test_project_scoped_agent_votes_with_its_own_signing_key(node: Node) -> None
     with cortex.open(node.url, key=key.secret, agent="examiner") as memory:
         vote = memory.vote(fact.id, 1, reason="looked at it")
 
-    assert ("examiner", "agent") == (vote.agent, vote.custody)
+    assert (vote.agent, vote.custody) == ("examiner", "agent")
 
 
 def test_rejected_signing_key_leaves_no_file(node: Node, home: Path) -> None:
@@ -459,7 +461,7 @@ def test_progress_shows_upload_and_waiting(node: Node, home: Path, monkeypatch: 
     with cortex.open(node.url, key=node.key, progress=lambda *told: seen.append(told)) as memory:
         memory.import_files(["notes.md"])
 
-    assert [(16, 16, "sending notes.md")] == [told for told in seen if told[1]]
+    assert [told for told in seen if told[1]] == [(16, 16, "sending notes.md")]
     assert (0, 0, f"waiting for {node.url.removeprefix('http://')}") in seen
 
 
@@ -469,7 +471,7 @@ def test_documented_example_runs(node: Node, capsys: pytest.CaptureFixture[str])
 
     exec(example.replace("http://127.0.0.1:8484", node.url).replace("ctx_…", node.key))
 
-    assert "Invoices are sent on the 3rd\n" == capsys.readouterr().out
+    assert capsys.readouterr().out == "Invoices are sent on the 3rd\n"
 
 
 def test_stalled_server_times_out(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:

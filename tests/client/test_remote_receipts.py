@@ -54,8 +54,8 @@ def test_votes_missing_from_a_backup_are_resubmitted_remotely(memory: Memory, tm
         votes = again.call(ReadVotes(id=kept.id)).votes
 
     assert (1, 1, [changed.id]) == (first.present, first.taken, [left.fact for left in first.outdated])
-    assert (2, 0) == (second.present, second.taken)
-    assert [(1, "I was there")] == [(vote.vote, vote.reason) for vote in votes]
+    assert (second.present, second.taken) == (2, 0)
+    assert [(vote.vote, vote.reason) for vote in votes] == [(1, "I was there")]
     held = read_latest(Path(receipts[0]))[votes[0].vote_id]
     assert (votes[0].entry, "I was there") == (held.idx, held.reason)
     assert held.promise

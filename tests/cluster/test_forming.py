@@ -94,7 +94,7 @@ def start_doomed(node: LocalNode, function: str) -> None:
 
 
 def wait_for_death(node: LocalNode) -> None:
-    assert -signal.SIGKILL == node.process.wait(120)
+    assert node.process.wait(120) == -signal.SIGKILL
     node.process = None
 
 
@@ -106,7 +106,7 @@ def assert_one_cluster_forms(cluster: LocalCluster) -> str:
     start_and_wait(*cluster.nodes)
     share_key(cluster.nodes)
     cluster.wait_until_healthy()
-    assert 1 == len(read_cluster_ids(cluster.nodes))
+    assert len(read_cluster_ids(cluster.nodes)) == 1
     return vote_everywhere(cluster.nodes, "Invoices are sent on Mondays")
 
 
@@ -119,7 +119,7 @@ def test_nodes_form_a_cluster_and_the_first_rejoins_after_disk_loss(cluster: Loc
     start_and_wait(first)
 
     assert "Mondays" in str(first.call("GET", f"/v1/facts/{fact}"))
-    assert before == read_cluster_ids(cluster.nodes)
+    assert read_cluster_ids(cluster.nodes) == before
     vote_everywhere(cluster.nodes, "The cache holds ten answers")
 
 
@@ -138,7 +138,7 @@ def test_empty_first_node_does_not_bootstrap_while_others_are_down(cluster: Loca
     first.start()
     wait_for_log(first, "waiting for the cluster")
 
-    assert {"status": "ok"} == first.call("GET", "/health/live")
+    assert first.call("GET", "/health/live") == {"status": "ok"}
     with pytest.raises(Unavailable, match="waiting to join"):
         first.call("POST", "/v1/facts", {"content": "too early"})
     third.start()
@@ -146,7 +146,7 @@ def test_empty_first_node_does_not_bootstrap_while_others_are_down(cluster: Loca
     with pytest.raises(Unavailable, match="caught up"):
         first.call("GET", "/health/ready")
     start_and_wait(*cluster.nodes)
-    assert before == read_cluster_ids(cluster.nodes)
+    assert read_cluster_ids(cluster.nodes) == before
     vote_everywhere(cluster.nodes, "The cache holds ten answers")
 
 
@@ -199,7 +199,7 @@ def test_two_lost_disks_stop_the_votes_until_all_leave_and_restart(cluster: Loca
         node.start()
         node.wait_until_serving()
     wait_until_equal(cluster.nodes)
-    assert before == read_cluster_ids(cluster.nodes)
+    assert read_cluster_ids(cluster.nodes) == before
     wait_for("no majority", lambda: "no majority" in str(survivor.call("GET", "/health/ready")))
 
     for node in cluster.nodes:
@@ -209,7 +209,7 @@ def test_two_lost_disks_stop_the_votes_until_all_leave_and_restart(cluster: Loca
     start_and_wait(*cluster.nodes)
 
     vote_everywhere(cluster.nodes, "The cache holds ten answers")
-    assert [(6,)] == read_rows(lost[0], "SELECT count(*) FROM vote_current")
+    assert read_rows(lost[0], "SELECT count(*) FROM vote_current") == [(6,)]
 
 
 @pytest.mark.soak
@@ -229,7 +229,7 @@ def test_a_longer_list_and_a_rolling_restart_make_five_members(cluster: LocalClu
 
     cluster.wait_until_healthy()
     vote_everywhere(cluster.nodes, "The cache holds ten answers")
-    assert [(8,)] == read_rows(new[1], "SELECT count(*) FROM vote_current")
+    assert read_rows(new[1], "SELECT count(*) FROM vote_current") == [(8,)]
 
 
 @pytest.mark.soak
@@ -242,4 +242,4 @@ def test_no_cluster_forms_with_mismatched_secrets(cluster: LocalCluster) -> None
     for node in cluster.nodes:
         wait_for_log(node, "different values of cluster.secret")
 
-    assert {None} == read_cluster_ids(cluster.nodes)
+    assert read_cluster_ids(cluster.nodes) == {None}

@@ -45,7 +45,7 @@ def test_first_node_bootstraps_only_if_all_report_no_cluster() -> None:
 
     cases = itertools.product(range(3), answers, answers, answers)
 
-    assert [(0, {}, {}, {})] == [case for case in cases if decide(*case) == "found"]
+    assert [case for case in cases if decide(*case) == "found"] == [(0, {}, {}, {})]
 
 
 @pytest.mark.parametrize(
@@ -76,11 +76,11 @@ def test_report_needs_the_secret_and_cannot_be_replayed(monkeypatch: pytest.Monk
 
     monkeypatch.setattr(discovery, "_post_challenge", repeat_first_answer)
 
-    assert "id" == asyncio.run(PEERS.fetch_report(NODES[0])).id
+    assert asyncio.run(PEERS.fetch_report(NODES[0])).id == "id"
     for asker in (PEERS, replace(PEERS, secret=b"t" * 32)):
         with pytest.raises(Unauthenticated):
             asyncio.run(asker.fetch_report(NODES[0]))
-    assert 2 == len(answers)
+    assert len(answers) == 2
 
 
 @pytest.mark.parametrize(

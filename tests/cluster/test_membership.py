@@ -112,7 +112,7 @@ def test_documented_commands_form_a_cluster_in_a_deep_folder(
     run(f"--db n2.db {join} node2 --discard-votes --region eu")
     _, url2 = serve(stack, "n2.db")
     assert "voting needs a third member; facts already sync" in run(f"--url {url2} cluster status")["summary"]
-    assert 401 == httpx2.get(f"{url2}/v1/cluster/status", trust_env=False, timeout=60).status_code
+    assert httpx2.get(f"{url2}/v1/cluster/status", trust_env=False, timeout=60).status_code == 401
     assert "no majority" in httpx2.get(f"{url2}/health", trust_env=False, timeout=60).text
     wait_for("facts to sync", lambda: len(query("n1.db", "SELECT id FROM fact")) == 2)
 
@@ -123,8 +123,8 @@ def test_documented_commands_form_a_cluster_in_a_deep_folder(
         run(f"--db n4.db {join} node4")
     monkeypatch.setenv("CORTEX_KEY", key)
     status = wait_for("all members", lambda: (s := run(f"--url {url3} cluster status"))["state"] == "ok" and s)
-    assert {"node1": None, "node2": "eu", "node3": None} == {node["node"]: node["region"] for node in status["members"]}
-    assert [status["leader"]] == [node["node"] for node in status["members"] if node["role"] == "leader"]
+    assert {node["node"]: node["region"] for node in status["members"]} == {"node1": None, "node2": "eu", "node3": None}
+    assert [node["node"] for node in status["members"] if node["role"] == "leader"] == [status["leader"]]
     wait_for("facts to sync", lambda: len(query("n3.db", "SELECT id FROM fact")) == 2)
     run(f"--db n3.db vote {second} 1")
     wait_for("the vote", lambda: query("n1.db", "SELECT count(DISTINCT fact_id) FROM vote_ledger") == [(2,)])
@@ -136,11 +136,11 @@ def test_documented_commands_form_a_cluster_in_a_deep_folder(
         url = f"https://127.0.0.1:{issuer.port}/v1/cluster/snapshot"
         return httpx2.post(url, verify=tls, trust_env=False, timeout=60).status_code
 
-    assert (401, 200) == (ask_node1(anonymous), ask_node1(former))
-    assert ["node1", "node2"] == run("--db n3.db cluster leave")["members"]
+    assert (ask_node1(anonymous), ask_node1(former)) == (401, 200)
+    assert run("--db n3.db cluster leave")["members"] == ["node1", "node2"]
     wait_for("node3 to be shut out", lambda: ask_node1(former) == 403)
-    assert "single" == run(f"--url {url3} cluster status")["state"]
-    assert "unavailable" == argv.run(["--json", "--db", "n3.db", "vote", first, "-1"]).error_kind
+    assert run(f"--url {url3} cluster status")["state"] == "single"
+    assert argv.run(["--json", "--db", "n3.db", "vote", first, "-1"]).error_kind == "unavailable"
 
     killed = Path("n1.db.cluster/etcd.pid").read_text().strip()
     os.kill(int(killed), signal.SIGKILL)
@@ -170,7 +170,7 @@ def test_members_are_repaired_replaced_and_leave_one_by_one(tmp_path: Path) -> N
         tls = ssl.create_default_context(cafile=f"{one.db}.cluster/ca.pem")
         tls.load_cert_chain(f"{one.db}.cluster/member.pem", f"{one.db}.cluster/member.key")
         etcd_url = f"https://127.0.0.1:{two.etcd_port}/version"
-        assert 200 == httpx2.get(etcd_url, verify=tls, trust_env=False, timeout=60).status_code
+        assert httpx2.get(etcd_url, verify=tls, trust_env=False, timeout=60).status_code == 200
         one.kill()
         two.run("cluster", "leave", "--node-id", "node1")
         with pytest.raises(httpx2.TransportError):
@@ -244,7 +244,7 @@ def test_members_use_an_external_etcd_and_join_over_rest(tmp_path: Path, stack: 
 
     vote(two, "through the second member")
     assert_in_step([one, two], 2)
-    assert [] == one.find_etcd_pids() + two.find_etcd_pids()
+    assert one.find_etcd_pids() + two.find_etcd_pids() == []
 
 
 @pytest.mark.soak
@@ -264,5 +264,5 @@ def test_request_retried_at_other_members_is_applied_once(tmp_path: Path) -> Non
         [vote_id] = {vote["vote_id"] for vote in post_to_all(f"/v1/facts/{fact_id}/votes", {"vote": 1})}
 
         assert_in_step(cluster.nodes, 1)
-        assert [(vote_id,)] == query(cluster.nodes[0].db, "SELECT event_id FROM vote_ledger WHERE kind = 'vote'")
-        assert 0 == cluster.nodes[0].call("GET", "/v1/cluster/conflicts")["open"]
+        assert query(cluster.nodes[0].db, "SELECT event_id FROM vote_ledger WHERE kind = 'vote'") == [(vote_id,)]
+        assert cluster.nodes[0].call("GET", "/v1/cluster/conflicts")["open"] == 0

@@ -64,7 +64,7 @@ def write_own_authority(*, days: int = 30, path_length: int | None = None) -> x5
 def test_a_join_without_a_token_says_which_command_prints_one() -> None:
     answer = run("cluster join --node-id node2 --peers node1:8484")
 
-    assert 2 == answer.exit_code
+    assert answer.exit_code == 2
     assert "`cortex cluster token` on node1" in answer.body["error"]["hint"]
 
 
@@ -72,7 +72,7 @@ def test_missing_etcd_error_has_an_install_hint() -> None:
     Path("etcd").unlink()
 
     assert "install etcd" in run("cluster init").body["error"]["hint"]
-    assert "single" == run("cluster status").body["state"]
+    assert run("cluster status").body["state"] == "single"
 
 
 @pytest.mark.parametrize(
@@ -93,7 +93,7 @@ def test_unsupported_etcd_versions_are_refused_or_warned_about(version: str, ver
     ["--size 2", "--node-id a/b", "--advertise 0.0.0.0", "--advertise host:1", "--member-port 9 --etcd-port 9", "--ca-cert etcd", "--ca-cert etcd --ca-key etcd"],
 )  # fmt: skip
 def test_init_refuses_invalid_options(options: str) -> None:
-    assert "invalid" == run(f"cluster init {options}").error_kind
+    assert run(f"cluster init {options}").error_kind == "invalid"
     assert not Path("n1.db.cluster/roster.json").exists()
 
 
@@ -101,14 +101,14 @@ def test_first_member_works_alone_and_can_leave() -> None:
     fact = run("store Postgres").body["id"]
     run("cluster init --node-id node1 --region eu")
 
-    assert "conflict" == run("cluster init").error_kind
-    assert 0 == run(f"vote {fact} 1").exit_code
-    assert [("node1", "eu")] == [(node["node"], node["region"]) for node in run("cluster nodes").body["nodes"]]
-    assert ["cluster"] == [check["name"] for check in run("doctor").body["checks"] if not check["ok"]]
+    assert run("cluster init").error_kind == "conflict"
+    assert run(f"vote {fact} 1").exit_code == 0
+    assert [(node["node"], node["region"]) for node in run("cluster nodes").body["nodes"]] == [("node1", "eu")]
+    assert [check["name"] for check in run("doctor").body["checks"] if not check["ok"]] == ["cluster"]
     assert not any(path.stat().st_mode & 0o077 for path in [Path("n1.db.cluster"), *Path("n1.db.cluster").iterdir()])
-    assert 0 == run("cluster leave").exit_code
+    assert run("cluster leave").exit_code == 0
     assert not Path("n1.db.cluster").exists()
-    assert 0 == run(f"vote {fact} -1").exit_code
+    assert run(f"vote {fact} -1").exit_code == 0
 
 
 def test_copy_of_a_member_database_gets_a_recovery_hint() -> None:
@@ -116,8 +116,8 @@ def test_copy_of_a_member_database_gets_a_recovery_hint() -> None:
     run("backup copy.db")
 
     assert "leave --force" in run("cluster status", "copy.db").body["warnings"][0]
-    assert 0 == run("cluster leave --force", "copy.db").exit_code
-    assert "single" == run("cluster status", "copy.db").body["state"]
+    assert run("cluster leave --force", "copy.db").exit_code == 0
+    assert run("cluster status", "copy.db").body["state"] == "single"
 
 
 def test_custom_ca_signs_the_cluster_ca_and_its_key_is_not_copied() -> None:
@@ -136,7 +136,7 @@ def test_custom_ca_signs_the_cluster_ca_and_its_key_is_not_copied() -> None:
 def test_ca_that_cannot_sign_is_refused(flaw: dict[str, int]) -> None:
     write_own_authority(**flaw)
 
-    assert "invalid" == run("cluster init --ca-cert own.pem --ca-key own.key").error_kind
+    assert run("cluster init --ca-cert own.pem --ca-key own.key").error_kind == "invalid"
 
 
 def test_a_token_admits_one_node_until_it_expires(tmp_path: Path) -> None:
@@ -166,7 +166,7 @@ def test_roster_merge_is_order_independent_and_preserves_removals() -> None:
 
     [merged] = {one.merge(two).merge(three) for one, two, three in itertools.permutations(views)}
 
-    assert ["a", "c", "d"] == [member.id[0] for member in merged.members]
+    assert [member.id[0] for member in merged.members] == ["a", "c", "d"]
 
 
 def test_the_log_of_etcd_is_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -177,7 +177,7 @@ def test_the_log_of_etcd_is_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyPa
 
     code = asyncio.run(process.EtcdProcess(EtcdProgram(program, "3.6.9"), tmp_path).run([]))
 
-    assert (7, "a long first line\n", "end\n") == (code, Path("etcd.log.1").read_text(), Path("etcd.log").read_text())
+    assert (code, Path("etcd.log.1").read_text(), Path("etcd.log").read_text()) == (7, "a long first line\n", "end\n")
 
 
 def test_a_single_node_imports_nothing_of_the_cluster() -> None:
@@ -187,7 +187,7 @@ def test_a_single_node_imports_nothing_of_the_cluster() -> None:
         "print([name for name in sys.modules if name.startswith(('cortex.cluster', 'cryptography'))])"
     )
 
-    assert "[]\n" == subprocess.check_output([sys.executable, "-c", script], text=True)
+    assert subprocess.check_output([sys.executable, "-c", script], text=True) == "[]\n"
 
 
 def test_an_endpoint_with_an_impossible_host_name_is_refused() -> None:

@@ -19,15 +19,15 @@ from web import Web
 def test_every_process_on_the_file_refuses_until_it_leaves(memory: Memory) -> None:
     web = Web(memory)
     database = memory.app.context.database
-    assert 200 == web.ask("GET", "/v1/facts").status_code
+    assert web.ask("GET", "/v1/facts").status_code == 200
     asyncio.run(database.write(lambda tx: tx.execute("UPDATE member SET cluster = 'c', node = 'n'").fetchall()))
 
     asyncio.run(database.write(tables.mark_removed))
 
-    assert 503 == web.ask("GET", "/v1/facts").status_code
+    assert web.ask("GET", "/v1/facts").status_code == 503
     status = web.ask("GET", "/v1/cluster/status").json()
-    assert ("removed", None, None, []) == (status["state"], status["cluster"], status["node"], status["members"])
-    assert "failed" == memory.call(ReadHealth()).status
+    assert (status["state"], status["cluster"], status["node"], status["members"]) == ("removed", None, None, [])
+    assert memory.call(ReadHealth()).status == "failed"
     with pytest.raises(Unavailable, match="removed"):
         memory.store("reaches nobody")
 
@@ -42,9 +42,9 @@ def test_members_share_keys_until_one_is_removed(tmp_path: Path) -> None:
         one, two, three = cluster.nodes
         expires_at = one.call("POST", "/v1/keys", {"name": "ci", "expires": "90d"})["expires_at"]
         keys = two.call("GET", "/v1/keys?consistency=linearizable")["keys"]
-        assert [expires_at] == [key["expires_at"] for key in keys if key["name"] == "ci"]
+        assert [key["expires_at"] for key in keys if key["name"] == "ci"] == [expires_at]
         fact_id = one.call("POST", "/v1/facts", {"content": "through the first member"})["id"]
-        assert "first" == two.call("GET", f"/v1/facts/{fact_id}/history")["changes"][0]["api_key"]["name"]
+        assert two.call("GET", f"/v1/facts/{fact_id}/history")["changes"][0]["api_key"]["name"] == "first"
 
         one.run("cluster", "leave", "--node-id", "node3")
 
@@ -54,7 +54,7 @@ def test_members_share_keys_until_one_is_removed(tmp_path: Path) -> None:
 
         for path in ("/health/ready", "/health", "/v1/facts"):
             wait_for(f"{path} to be refused", lambda path=path: status_of(path) == 503)
-        assert "removed" == three.call("GET", "/v1/cluster/status")["state"]
+        assert three.call("GET", "/v1/cluster/status")["state"] == "removed"
         with pytest.raises(CortexError, match="removed"):
             three.run("store", "reaches nobody")
         three.run("cluster", "leave")

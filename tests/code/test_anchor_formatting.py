@@ -132,7 +132,7 @@ def test_reformatting_is_recognized_without_the_cited_text(
 
     repository.write({"billing.py": FORMATTED})
 
-    assert ["fresh"] == read_states(memory, fact)
+    assert read_states(memory, fact) == ["fresh"]
 
 
 @pytest.mark.parametrize("code_hash", [{}, {"code_hash": "of another grammar"}])
@@ -145,4 +145,4 @@ def test_an_older_anchor_is_compared_with_the_cited_text(
 
     for text, state in [(f"{CHARGE}x = 1\n", "fresh"), (FORMATTED, "fresh"), (CHARGE.replace("=3", "=5"), "stale")]:
         repository.write({"billing.py": text})
-        assert [state] == read_states(memory, fact)
+        assert read_states(memory, fact) == [state]

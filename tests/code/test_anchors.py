@@ -83,7 +83,7 @@ def test_anchor_follows_its_symbol(shop: Repository, memory: SyncCortex, fact: s
         (CHARGE, CHARGE, "fresh at billing.py:charge"),
     ]:
         shop.write({"billing.py": billing, "money.py": money})
-        assert expected == describe(memory, fact)
+        assert describe(memory, fact) == expected
 
 
 def test_deleted_symbol_is_not_mistaken_for_its_duplicate(shop: Repository, memory: SyncCortex) -> None:
@@ -92,9 +92,9 @@ def test_deleted_symbol_is_not_mistaken_for_its_duplicate(shop: Repository, memo
 
     shop.write({"billing.py": None, "legacy.py": f"import os\n{CHARGE}"})
 
-    assert "gone from billing.py:charge" == describe(memory, fact)
+    assert describe(memory, fact) == "gone from billing.py:charge"
     shop.write({"legacy.py": None, "src/legacy.py": CHARGE})
-    assert "gone from billing.py:charge" == describe(memory, fact)
+    assert describe(memory, fact) == "gone from billing.py:charge"
 
 
 def test_a_deleted_method_does_not_jump_to_a_similar_class(shop: Repository, memory: SyncCortex) -> None:
@@ -102,7 +102,7 @@ def test_a_deleted_method_does_not_jump_to_a_similar_class(shop: Repository, mem
 
     shop.write({"cart.py": "class Cart: ...", "b.py": "class Tip:\n    def total(self):\n        return round(2)\n"})
 
-    assert "gone from cart.py:Cart.total" == describe(memory, fact)
+    assert describe(memory, fact) == "gone from cart.py:Cart.total"
 
 
 def test_a_long_method_is_followed_out_of_its_class_and_into_a_wrapper(shop: Repository, memory: SyncCortex) -> None:
@@ -112,7 +112,7 @@ def test_a_long_method_is_followed_out_of_its_class_and_into_a_wrapper(shop: Rep
 
     for lines in (["def send():\n", *steps[:60]], ["def send():\n    def inner():\n", *steps]):
         shop.write({"a.py": "class Shop: ...", "b.py": "".join(lines)})
-        assert "stale at b.py:send, was a.py:Shop.ship" == describe(memory, fact)
+        assert describe(memory, fact) == "stale at b.py:send, was a.py:Shop.ship"
 
 
 def test_a_short_member_follows_its_renamed_class(shop: Repository, memory: SyncCortex) -> None:
@@ -122,7 +122,7 @@ def test_a_short_member_follows_its_renamed_class(shop: Repository, memory: Sync
 
     shop.write({"a.py": None, "b.py": f"class Register:\n{members}"})
 
-    assert "moved to b.py:Register.close, was a.py:Till.close" == describe(memory, fact)
+    assert describe(memory, fact) == "moved to b.py:Register.close, was a.py:Till.close"
 
 
 def test_symbol_is_followed_through_rewrites_and_renames(shop: Repository, memory: SyncCortex, fact: str) -> None:
@@ -130,12 +130,12 @@ def test_symbol_is_followed_through_rewrites_and_renames(shop: Repository, memor
     shop.write({"billing.py": rewritten}).commit()
     shop.write({"billing.py": None, "jobs.py": rewritten.replace("charge", "enqueue")}).commit()
     shop.write({"jobs.py": "def enqueue(*items):\n    yield from map(send, items)\n"}).commit()
-    assert "stale at jobs.py:enqueue, was billing.py:charge" == describe(memory, fact)
+    assert describe(memory, fact) == "stale at jobs.py:enqueue, was billing.py:charge"
 
     shop.write({"jobs.py": "def post(*items):\n    yield from map(send, items)\n"})
-    assert "stale at jobs.py:post, was billing.py:charge" == describe(memory, fact)
+    assert describe(memory, fact) == "stale at jobs.py:post, was billing.py:charge"
     shop.write({"jobs.py": None}).commit()
-    assert "gone from billing.py:charge" == describe(memory, fact)
+    assert describe(memory, fact) == "gone from billing.py:charge"
 
 
 def test_location_may_omit_leading_folders_and_classes(shop: Repository, memory: SyncCortex) -> None:
@@ -150,12 +150,12 @@ def test_only_hooks_limit_the_anchored_facts_and_say_so(
     memory: SyncCortex, fact: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(selection, "ANCHORED_FACTS_MAX", 1)
-    assert [] == memory.hook_facts(anchored=True).notes
+    assert memory.hook_facts(anchored=True).notes == []
 
     memory.store("Tax doubles", at=["cart.py:add_tax"])
 
     assert "only the newest 1" in memory.hook_facts(anchored=True).notes[0]
-    assert [fact] == [one.id for one in memory.code_show("charge").facts]
+    assert [one.id for one in memory.code_show("charge").facts] == [fact]
 
 
 def test_a_store_outside_every_workspace_runs_no_job(
@@ -164,7 +164,7 @@ def test_a_store_outside_every_workspace_runs_no_job(
     monkeypatch.chdir(tmp_path)
     monkeypatch.delattr("cortex.ops.anchors.code_jobs.run_job")
 
-    assert [] == memory.store("add_tax() doubles").anchors
+    assert memory.store("add_tax() doubles").anchors == []
 
 
 @pytest.mark.parametrize("git", [True, False])
@@ -187,7 +187,7 @@ def test_files_and_other_languages_are_followed(shop: Repository, memory: SyncCo
 
     shop.write({"a.go": go.replace("Sum", "Gross"), "notes.txt": None, "docs/notes.txt": "one\ntwo\n"})
 
-    assert ["a.go:Cart.Gross", "docs/notes.txt"] == [anchor.address for anchor in memory.show(fact).anchors]
+    assert [anchor.address for anchor in memory.show(fact).anchors] == ["a.go:Cart.Gross", "docs/notes.txt"]
 
 
 def test_anchor_state_reflects_the_callers_current_tree(
@@ -199,36 +199,36 @@ def test_anchor_state_reflects_the_callers_current_tree(
         assert all(set(one.meta or ()) == {"ticket", "cortex.anchors"} for one in found)
         return [one.anchors[0].state for one in (*found, *recalled)]
 
-    assert ["fresh"] * 6 == read_states()
+    assert read_states() == ["fresh"] * 6
     shop.write({"billing.py": CHANGED})
-    assert ["stale"] * 6 == read_states()
+    assert read_states() == ["stale"] * 6
     assert "+    receipt = gateway.submit(card.token, amount, retries=5)" in str(memory.show(fact).anchors[0].diff)
     monkeypatch.chdir(shop.add_worktree("other").root)
-    assert ["fresh"] * 6 == read_states()
+    assert read_states() == ["fresh"] * 6
 
 
 def test_only_unambiguous_names_are_anchored(shop: Repository, memory: SyncCortex) -> None:
     def cite(text: str, **more: Any) -> list[str]:
         return [anchor.address for anchor in memory.store(text, **more).anchors]
 
-    assert [] == cite("add_tax has no workspace yet")
+    assert cite("add_tax has no workspace yet") == []
     assert not shop.home.settings.code_folder.exists()
     shop.write({"legacy.py": CHARGE})
     memory.code_index()
 
-    assert ["cart.py:Cart.total", "cart.py:add_tax"] == cite("Cart.total() calls add_tax.")
-    assert ["legacy.py:charge"] == cite("`charge` in legacy.py is unused")
-    assert [] == cite("The total of a Cart, charge(), other.add_tax and https://a.example/add_tax")
+    assert cite("Cart.total() calls add_tax.") == ["cart.py:Cart.total", "cart.py:add_tax"]
+    assert cite("`charge` in legacy.py is unused") == ["legacy.py:charge"]
+    assert cite("The total of a Cart, charge(), other.add_tax and https://a.example/add_tax") == []
     assert [] == cite("add_tax is left alone", at=[]) == cite("Changed add_tax", type="episode")
-    assert {None} == {one.meta for one in memory.list_facts() if not one.anchors}
+    assert {one.meta for one in memory.list_facts() if not one.anchors} == {None}
 
 
 def test_a_store_builds_no_index(memory: SyncCortex, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(reader, "EDITED_FILES_MAX", -1)
     monkeypatch.delattr(reader.UnitReader, "complete_index")
 
-    assert ["fresh"] == [one.state for one in memory.store("Retried", at=["billing.py:charge"]).anchors]
-    assert ["add_tax"] == [one.name for one in memory.store("cart.py:add_tax doubles").anchors]
+    assert [one.state for one in memory.store("Retried", at=["billing.py:charge"]).anchors] == ["fresh"]
+    assert [one.name for one in memory.store("cart.py:add_tax doubles").anchors] == ["add_tax"]
 
 
 def test_a_store_says_when_code_memory_was_too_slow(memory: SyncCortex, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -239,8 +239,8 @@ def test_a_store_says_when_code_memory_was_too_slow(memory: SyncCortex, monkeypa
         batch = memory.store_batch([{"content": "Plain words"}, {"content": "cart.py:add_tax rounds"}])
 
     assert "No anchors were added: code memory did not respond in time" in late.notes[0]
-    assert [[], late.notes] == [one.notes for one in batch.facts]
-    assert ["add_tax"] == [one.name for one in memory.revise(late.id, confirm=True).anchors]
+    assert [one.notes for one in batch.facts] == [[], late.notes]
+    assert [one.name for one in memory.revise(late.id, confirm=True).anchors] == ["add_tax"]
 
 
 def test_a_wrong_name_stores_nothing(shop: Repository, memory: SyncCortex) -> None:
@@ -249,26 +249,26 @@ def test_a_wrong_name_stores_nothing(shop: Repository, memory: SyncCortex) -> No
         with pytest.raises(cortex.CortexError, match=message):
             memory.store("Retried", at=[name])
 
-    assert [] == memory.list_facts()
+    assert memory.list_facts() == []
 
 
 def test_only_a_statement_about_the_text_confirms(shop: Repository, memory: SyncCortex, fact: str) -> None:
     shop.write({"billing.py": CHANGED})
 
     again = memory.store("Payments are retried", at=["billing.py:charge"])
-    assert (True, "stale", 1) == (again.duplicate, again.anchors[0].state, len(again.notes))
-    assert "stale" == memory.revise(fact, tags=["money"], clear=["meta"]).anchors[0].state
+    assert (again.duplicate, again.anchors[0].state, len(again.notes)) == (True, "stale", 1)
+    assert memory.revise(fact, tags=["money"], clear=["meta"]).anchors[0].state == "stale"
     revised = memory.revise(fact, content="Payments are retried five times")
-    assert ("fresh", ["cortex.anchors"]) == (revised.anchors[0].state, list(revised.meta or ()))
+    assert (revised.anchors[0].state, list(revised.meta or ())) == ("fresh", ["cortex.anchors"])
     assert revised.revision == memory.revise(fact, confirm=True).revision
-    assert [] == memory.revise(fact, clear=["anchors"]).anchors
+    assert memory.revise(fact, clear=["anchors"]).anchors == []
 
 
 def test_command_suggested_by_audit_resolves_the_finding(shop: Repository, memory: SyncCortex, fact: str) -> None:
     shop.write({"billing.py": CHANGED})
     [finding] = memory.audit().findings
 
-    assert 0 == shop.run_cli(*shlex.split(finding.settle[0])[1:]).returncode
+    assert shop.run_cli(*shlex.split(finding.settle[0])[1:]).returncode == 0
 
     assert (fact, []) == (finding.facts[0].id, memory.audit().findings)
 
@@ -276,7 +276,7 @@ def test_command_suggested_by_audit_resolves_the_finding(shop: Repository, memor
 def test_list_finds_facts_whose_code_changed(shop: Repository, memory: SyncCortex, fact: str) -> None:
     private = memory.store("Tax is doubled", at=["cart.py:add_tax"], private=True).id
     memory.store("Totals include tax", at=["cart.py:Cart.total"])
-    assert [] == memory.list_facts(stale=True)
+    assert memory.list_facts(stale=True) == []
 
     shop.write({"billing.py": None, "cart.py": CART.replace("* 2", "* 3")})
 
@@ -306,8 +306,8 @@ def test_code_facts_respect_project_access(shop: Repository, memory: SyncCortex)
 
     shown = shop.ask(ShowCode(name="Cart"), grant=Permissions(scope="read", reach=ProjectAccess(("shop",))))
 
-    assert ["Totals include tax"] == [one.content for one in shown.facts]
-    assert 2 == memory.code_facts("Cart", all_projects=True).total
+    assert [one.content for one in shown.facts] == ["Totals include tax"]
+    assert memory.code_facts("Cart", all_projects=True).total == 2
 
 
 @pytest.mark.parametrize("name", ["facts.jsonl", "facts.csv"])
@@ -320,7 +320,7 @@ def test_an_anchor_travels_to_a_clone_of_another_name(
     with cortex.open(tmp_path / "laptop" / "memory.db", **OPTIONS) as other:
         other.import_files([str(tmp_path / name)])
         monkeypatch.chdir(tmp_path / "laptop")
-        assert "unchecked" == other.list_facts()[0].anchors[0].state
+        assert other.list_facts()[0].anchors[0].state == "unchecked"
         monkeypatch.chdir(tmp_path / "copy")
         assert "retries=5" in str(other.list_facts()[0].anchors[0].diff)
 
@@ -336,7 +336,7 @@ def test_forgetting_leaves_nothing(shop: Repository, memory: SyncCortex, fact: s
 
     memory.forget(fact)
 
-    assert [] == memory.code_show("charge").facts
+    assert memory.code_show("charge").facts == []
     assert b"billing.py" not in shop.home.settings.db.read_bytes()
 
 
@@ -361,7 +361,7 @@ def test_hooks_report_a_stale_fact_once(shop: Repository, fact: str, monkeypatch
         "".join(command._handle_event(["codex", name, "--no-keep"])) for name in ("SessionStart", *["PostToolUse"] * 2)
     ]
 
-    assert [True, True, False] == [fact[-8:] in text and "stale at billing.py:charge" in text for text in told]
+    assert [fact[-8:] in text and "stale at billing.py:charge" in text for text in told] == [True, True, False]
 
 
 def test_a_model_anchors_and_confirms_with_the_default_tools(shop: Repository, tmp_path: Path) -> None:
@@ -382,12 +382,12 @@ def test_server_checks_the_local_callers_tree_or_else_the_main_one(shop: Reposit
     other = shop.add_worktree("other")
     with run_server(tmp_path, **VARIABLES) as node, cortex.open(node.url, key=node.key, project="shop") as remote:
         shop.home.environ["HOME"] = str(tmp_path / "node")
-        assert "" == other.run_cli("store", "Payments are retried", "--at", "billing.py:charge").stderr
+        assert other.run_cli("store", "Payments are retried", "--at", "billing.py:charge").stderr == ""
         other.write({"billing.py": CHANGED})
 
         assert "stale at" in other.run_cli("search", "payments").stdout
-        assert {"fresh"} == {remote.search("payments")[0].fact.anchors[0].state for _ in range(3)}
+        assert {remote.search("payments")[0].fact.anchors[0].state for _ in range(3)} == {"fresh"}
         shop.write({"billing.py": CHANGED})
-        assert "stale" == remote.search("payments")[0].fact.anchors[0].state
-        assert "add_tax" == remote.store("Tax doubles", at=["cart.py:add_tax"]).anchors[0].name
+        assert remote.search("payments")[0].fact.anchors[0].state == "stale"
+        assert remote.store("Tax doubles", at=["cart.py:add_tax"]).anchors[0].name == "add_tax"
         assert [remote.record_episode("Retry").id] == [episode.id for episode in remote.list_episodes()]

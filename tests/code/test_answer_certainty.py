@@ -44,10 +44,10 @@ def list_lines(units):
 def test_a_guessed_line_is_not_listed_with_a_certain_one(shop: Repository) -> None:
     expected = [("both", "certain", [5]), ("both", "possible", [4])]
 
-    assert expected == list_lines(shop.ask(ask.FindCallers(name="lift")).callers)
-    assert expected == list_lines(shop.ask(ask.FindReferences(name="lift")).references)
-    assert [*expected, ("top", "certain", [7])] == list_lines(shop.ask(ask.FindCallers(name="lift", depth=2)).callers)
-    assert ("both", "certain", [5]) == list_lines(shop.ask(ask.AssessImpact(name="lift")).affected)[0]
+    assert list_lines(shop.ask(ask.FindCallers(name="lift")).callers) == expected
+    assert list_lines(shop.ask(ask.FindReferences(name="lift")).references) == expected
+    assert list_lines(shop.ask(ask.FindCallers(name="lift", depth=2)).callers) == [*expected, ("top", "certain", [7])]
+    assert list_lines(shop.ask(ask.AssessImpact(name="lift")).affected)[0] == ("both", "certain", [5])
 
 
 def test_many_guesses_become_a_count_with_examples(shop: Repository) -> None:
@@ -57,8 +57,8 @@ def test_many_guesses_become_a_count_with_examples(shop: Repository) -> None:
     assert lines[1].startswith("  cart/cart.py:4 sure")
     assert lines[2].startswith("  13 possible in 7 files match only by name")
     examples = [line.split(":")[0].strip() for line in lines if line.startswith("    ")]
-    assert ["cart/near.py", "app/far0.py", "app/far1.py", "app/far2.py"] == examples
-    assert 14 == len(report.callers)
+    assert examples == ["cart/near.py", "app/far0.py", "app/far1.py", "app/far2.py"]
+    assert len(report.callers) == 14
 
 
 def test_the_count_of_guesses_includes_those_over_the_limit(shop: Repository) -> None:
@@ -68,15 +68,15 @@ def test_the_count_of_guesses_includes_those_over_the_limit(shop: Repository) ->
 def test_a_higher_limit_lists_every_guess(shop: Repository) -> None:
     lines = format_answer(shop.ask(ask.FindCallers(name="Cart.add", limit=101)))
 
-    assert 13 == sum("(possible)" in line for line in lines)
+    assert sum("(possible)" in line for line in lines) == 13
 
 
 def test_overloads_are_told_apart_by_their_parameter_types(shop: Repository) -> None:
     report = shop.ask(ask.FindCallers(name="Log.put"))
     lines = format_answer(report)
 
-    assert ["(String)", "(String...)", "(int, int)"] == [unit.overload for unit in report.units]
-    assert [("(String)", [6]), ("(int, int)", [7])] == [(one.via_overload, one.at_lines) for one in report.callers]
+    assert [unit.overload for unit in report.units] == ["(String)", "(String...)", "(int, int)"]
+    assert [(one.via_overload, one.at_lines) for one in report.callers] == [("(String)", [6]), ("(int, int)", [7])]
     assert {"Callers of Log.java:Log.put(String):", "Callers of Log.java:Log.put(int, int):"} <= set(lines)
     assert "  Log.java:4 Log.put(int, int)" in format_answer(shop.ask(ask.FindCallees(name="Log.both")))
 
@@ -85,7 +85,7 @@ def test_overloads_are_told_apart_by_their_parameter_types(shop: Repository) -> 
     ("name", "line"), [("Log.java:Log.put(String)", 2), ("put(String...)", 3), ("Log.put(int,int)", 4)]
 )
 def test_a_printed_overload_is_a_name(shop: Repository, name: str, line: int) -> None:
-    assert [line] == [unit.line for unit in shop.ask(ask.ShowCode(name=name)).units]
+    assert [unit.line for unit in shop.ask(ask.ShowCode(name=name)).units] == [line]
 
 
 def test_an_unknown_overload_is_refused_with_the_known_ones(shop: Repository) -> None:
@@ -96,7 +96,7 @@ def test_an_unknown_overload_is_refused_with_the_known_ones(shop: Repository) ->
 
 
 def test_a_line_names_the_innermost_symbol(shop: Repository) -> None:
-    assert [("step", 3)] == [(one.name, one.line) for one in shop.ask(ask.FindCallers(name="Mode.java:4")).units]
+    assert [(one.name, one.line) for one in shop.ask(ask.FindCallers(name="Mode.java:4")).units] == [("step", 3)]
 
 
 def test_every_result_says_that_much_code_is_not_indexed(tmp_path: Path, home: CodeHome) -> None:
@@ -112,4 +112,4 @@ def test_every_result_says_that_much_code_is_not_indexed(tmp_path: Path, home: C
     assert "3 Swift" in refused.value.hint
 
     app.write({f"m{n}.py": f"N = {n}" for n in range(40)})
-    assert [] == app.ask(ask.ShowCode(name="f")).notes
+    assert app.ask(ask.ShowCode(name="f")).notes == []

@@ -90,7 +90,7 @@ def test_omitted_production_files_are_named(shop: Repository) -> None:
 
 
 def test_rust_test_modules_come_last(shop: Repository) -> None:
-    assert ["run", "helper"] == [unit.name for unit in shop.ask(ask.FindCallers(name="parse")).callers]
+    assert [unit.name for unit in shop.ask(ask.FindCallers(name="parse")).callers] == ["run", "helper"]
 
 
 @pytest.mark.parametrize(
@@ -126,13 +126,13 @@ def test_offset_past_the_end_is_explained(shop: Repository) -> None:
 def test_references_include_templates_configuration_and_strings(shop: Repository) -> None:
     report = shop.ask(ask.FindReferences(name="Item.member"))
 
-    assert [
+    assert [(match.path, match.line, match.code) for match in report.text_matches] == [
         ("deploy.ini", 1, "web.models.Item.member"),
         ("templates/item.html", 2, "{{ item.member }}"),
         ("templates/mail.jinja", 1, "{% if member %}"),
         ("web/admin.py", 1, "FIELDS = ['member']"),
-    ] == [(match.path, match.line, match.code) for match in report.text_matches]
-    assert [{"templates/item.html": 1, "web/admin.py": 1}] == [group.files for group in report.other_matches]
+    ]
+    assert [group.files for group in report.other_matches] == [{"templates/item.html": 1, "web/admin.py": 1}]
 
 
 def test_path_lists_every_line_with_the_word(shop: Repository) -> None:
@@ -226,7 +226,7 @@ def test_callers_count_the_files_that_they_do_not_search(repository: Repository)
     repository.write({"web/models.py": FILES["web/models.py"], **templates})
 
     assert "5 more files may have the name" in ask_for_text(repository, ask.FindCallers(name="member"))
-    assert 45 == len(repository.ask(ask.FindReferences(name="member")).text_matches)
+    assert len(repository.ask(ask.FindReferences(name="member")).text_matches) == 45
 
 
 @pytest.mark.parametrize("limit", [3, 60, 120])
@@ -259,9 +259,9 @@ def test_mcp_json_pages_list_each_item_once(client: Client) -> None:
     while "next_offset" in page:
         page = client.call("cortex_code_callers", {"name": "charge", "offset": page["next_offset"]})
         places += [(unit["path"], unit["line"]) for unit in page["callers"] + page["references"]]
-        assert 184 == len(places) + sum(group["count"] for group in page["remaining"])
+        assert len(places) + sum(group["count"] for group in page["remaining"]) == 184
 
-    assert 184 == len(set(places))
+    assert len(set(places)) == 184
 
 
 @pytest.mark.parametrize("limit", [1, 3, 5])
@@ -283,9 +283,9 @@ def test_limit_applies_to_each_list(repository: Repository, limit: int) -> None:
 def test_impact_path_narrows_the_lists_but_not_the_command(shop: Repository, client: Client) -> None:
     page = client.call("cortex_code_callers", {"name": "charge", "mode": "impact", "path": "web"})
 
-    assert {"web/views.py", "web/table.py"} == {unit["path"] for unit in page["affected"]}
+    assert {unit["path"] for unit in page["affected"]} == {"web/views.py", "web/table.py"}
     assert shop.ask(ask.FindTests(name="charge")).commands == page["commands"]
-    assert 60 == shop.ask(ask.FindTests(name="charge", path="tests/test_b.py")).tests_total
+    assert shop.ask(ask.FindTests(name="charge", path="tests/test_b.py")).tests_total == 60
 
 
 def test_every_interface_filters_and_pages(
@@ -296,13 +296,13 @@ def test_every_interface_filters_and_pages(
         monkeypatch.setenv(name, value)
     arguments = {"name": "charge", "path": "tests/test_b.py", "offset": 7, "limit": 1, "workspace": "shop"}
 
-    assert 0 == main(["code", "references", "charge", "--path=tests/test_b.py", "--offset=7", "--limit=1", "--json"])
-    assert ["test_7"] == [unit["name"] for unit in json.loads(capsys.readouterr().out)["references"]]
+    assert main(["code", "references", "charge", "--path=tests/test_b.py", "--offset=7", "--limit=1", "--json"]) == 0
+    assert [unit["name"] for unit in json.loads(capsys.readouterr().out)["references"]] == ["test_7"]
     with (
         run_server(tmp_path, **INLINE) as node,
         cortex.open(node.url, key=node.key) as memory,
         httpx2.Client(headers={"authorization": f"Bearer {node.key}"}, trust_env=False, timeout=120) as http,
     ):
         memory.workspace_create("shop", str(shop.root))
-        assert ["test_7"] == [unit.name for unit in memory.code_references(**arguments).references]
-        assert 8 == http.get(f"{node.url}/v1/code/callers", params=arguments).json()["next_offset"]
+        assert [unit.name for unit in memory.code_references(**arguments).references] == ["test_7"]
+        assert http.get(f"{node.url}/v1/code/callers", params=arguments).json()["next_offset"] == 8

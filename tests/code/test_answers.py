@@ -106,7 +106,7 @@ def test_symbol_is_found_by_each_form_of_its_name(shop: Repository, name: str, m
 
 
 def test_paths_count_from_the_current_folder_and_stay_in_the_tree(shop: Repository) -> None:
-    assert ["checkout"] == names(shop.ask(ask.ListUnits(path="../shop/cart.py"), folder=shop.root / "ring").units)
+    assert names(shop.ask(ask.ListUnits(path="../shop/cart.py"), folder=shop.root / "ring").units) == ["checkout"]
     with pytest.raises(Invalid, match="outside the tree"):
         shop.ask(ask.ShowCode(name="../other.py"))
 
@@ -191,7 +191,7 @@ def test_an_answer_past_its_deadline_is_partial_and_claims_nothing(shop: Reposit
 def test_a_limit_cuts_the_list_but_not_the_counts(shop: Repository) -> None:
     answer = shop.ask(ask.FindCallers(name="checkout", limit=1))
 
-    assert (1, 1, 2) == (len(answer.callers), answer.omitted, answer.edges.certain)
+    assert (len(answer.callers), answer.omitted, answer.edges.certain) == (1, 1, 2)
 
 
 def test_response_shortened_for_a_model_stays_accurate(shop: Repository) -> None:
@@ -201,19 +201,19 @@ def test_response_shortened_for_a_model_stays_accurate(shop: Repository) -> None
     graph = shorten_answer(shop.ask(ask.DrawCodeGraph(format="dot")), lambda part: len(part.links) < 3)
 
     assert (2, 2, whole.commands) == (len(impact.tests), impact.omitted, impact.commands)
-    assert (2, "}") == (graph.text.count("->"), graph.text[-1])
+    assert (graph.text.count("->"), graph.text[-1]) == (2, "}")
 
 
 def test_callees_and_references(shop: Repository) -> None:
     callees = shop.ask(ask.FindCallers(name="billing.charge", mode="callees"))
     references = shop.ask(ask.FindReferences(name="billing.charge")).references
 
-    assert (["add_tax"], ["json.dumps"]) == (names(callees.callees), [one.name for one in callees.outside])
-    assert [("call", [5]), ("import", [1])] == [(one.relation, one.at_lines) for one in references]
+    assert (names(callees.callees), [one.name for one in callees.outside]) == (["add_tax"], ["json.dumps"])
+    assert [(one.relation, one.at_lines) for one in references] == [("call", [5]), ("import", [1])]
 
 
 def test_the_hierarchy_of_classes_and_of_methods(shop: Repository) -> None:
-    assert ["Reminder"] == names(shop.ask(ask.ShowHierarchy(name="Invoice")).subtypes)
+    assert names(shop.ask(ask.ShowHierarchy(name="Invoice")).subtypes) == ["Reminder"]
     assert "Base methods of shop/billing.py:Reminder.send:" in text(shop.ask(ask.ShowHierarchy(name="Reminder.send")))
     assert "extends flask.View" in text(shop.ask(ask.ShowHierarchy(name="Page")))
 
@@ -221,28 +221,28 @@ def test_the_hierarchy_of_classes_and_of_methods(shop: Repository) -> None:
 def test_impact_reaches_tests_through_calls_and_fixtures(shop: Repository) -> None:
     impact = shop.ask(ask.AssessImpact(name="add_tax"))
 
-    assert [("charge", 1), ("checkout", 2), ("order", 3)] == [(unit.name, unit.depth) for unit in impact.affected]
-    assert ["python -m pytest tests/test_orders.py::test_checkout tests/test_orders.py::test_order"] == impact.commands
+    assert [(unit.name, unit.depth) for unit in impact.affected] == [("charge", 1), ("checkout", 2), ("order", 3)]
+    assert impact.commands == ["python -m pytest tests/test_orders.py::test_checkout tests/test_orders.py::test_order"]
     assert "Risk: low (affects 2 symbols in 2 files; reached by 2 tests)" in text(impact)
-    assert ["charge"] == names(shop.ask(ask.AssessImpact(name="add_tax", depth=1)).affected)
+    assert names(shop.ask(ask.AssessImpact(name="add_tax", depth=1)).affected) == ["charge"]
     assert impact.commands == shop.ask(ask.FindTests(name="shop/billing.py")).commands
 
 
 def test_dependencies_in_both_directions(shop: Repository) -> None:
     answer = shop.ask(ask.ListDependencies(path="shop/cart.py"))
 
-    assert ["shop/billing.py"] == [link.target for link in answer.dependencies]
-    assert ["tests/conftest.py", "tests/test_orders.py"] == [link.path for link in answer.dependents]
+    assert [link.target for link in answer.dependencies] == ["shop/billing.py"]
+    assert [link.path for link in answer.dependents] == ["tests/conftest.py", "tests/test_orders.py"]
 
 
 def test_cycles_at_load_time_come_first(shop: Repository) -> None:
-    assert [
+    assert format_answer(shop.ask(ask.FindCycles()))[:3] == [
         "2 cycles of imports:",
         "  ring/a.py -> ring/b.py -> ring/a.py",
         "  ring/c.py -> ring/d.py -> ring/c.py (not at load time)",
-    ] == format_answer(shop.ask(ask.FindCycles()))[:3]
-    assert [["shop/loose.py:forgotten"]] == [
-        one.loop for one in shop.ask(ask.FindCycles(path="shop", calls=True)).cycles
+    ]
+    assert [one.loop for one in shop.ask(ask.FindCycles(path="shop", calls=True)).cycles] == [
+        ["shop/loose.py:forgotten"]
     ]
 
 
@@ -253,25 +253,25 @@ def test_a_very_long_cycle_needs_no_recursion() -> None:
 
 
 def test_unused_omits_possibly_used_code(shop: Repository) -> None:
-    assert ["forgotten", "Dead"] == names(shop.ask(ask.FindUnused(path="shop/loose.py")).units)
-    assert ["retry"] == names(shop.ask(ask.FindUnused(path="shop/jobs.py")).units)
+    assert names(shop.ask(ask.FindUnused(path="shop/loose.py")).units) == ["forgotten", "Dead"]
+    assert names(shop.ask(ask.FindUnused(path="shop/jobs.py")).units) == ["retry"]
 
 
 def test_paths_follow_calls_in_their_direction(shop: Repository) -> None:
     assert text(shop.ask(ask.FindCallPaths(source="checkout", target="add_tax"))).startswith(
         "checkout -> charge -> add_tax\n"
     )
-    assert [] == shop.ask(ask.FindCallPaths(source="add_tax", target="checkout")).paths
-    assert ["possible"] == [
-        path.certainty for path in shop.ask(ask.FindCallPaths(source="retry", target="Invoice.send")).paths
+    assert shop.ask(ask.FindCallPaths(source="add_tax", target="checkout")).paths == []
+    assert [path.certainty for path in shop.ask(ask.FindCallPaths(source="retry", target="Invoice.send")).paths] == [
+        "possible"
     ]
 
 
 def test_graphs_escape_names(shop: Repository) -> None:
     assert '"odd.a[b] c.end" -> "odd.a[b] c.end";' in shop.ask(ask.DrawCodeGraph(name="end", format="dot")).text
     assert (
-        'flowchart LR\n  n0["odd.a#91;b#93; c.end"]\n  n0 --> n0'
-        == shop.ask(ask.DrawCodeGraph(name="end", format="mermaid")).text
+        shop.ask(ask.DrawCodeGraph(name="end", format="mermaid")).text
+        == 'flowchart LR\n  n0["odd.a#91;b#93; c.end"]\n  n0 --> n0'
     )
 
 
@@ -279,7 +279,7 @@ def test_the_call_graph_alone_is_on_standard_output(shop: Repository) -> None:
     done = shop.run_cli("code", "graph", "--calls", "--json")
 
     calls = json.loads(done.stdout)
-    assert ["json.dumps", "shop.billing.add_tax"] == calls["shop.billing.charge"]
+    assert calls["shop.billing.charge"] == ["json.dumps", "shop.billing.add_tax"]
     assert not calls.get("shop.jobs.retry")
     assert str(shop.root) in done.stderr
 

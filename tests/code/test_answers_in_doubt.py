@@ -64,7 +64,7 @@ def test_unresolved_use_is_reported(shop: Repository, name: str, place: str) -> 
 
 
 def test_comments_and_same_named_symbols_are_not_possible_uses(shop: Repository) -> None:
-    assert "No callers of jobs.py:dead." == format_answer(shop.ask(ask.FindCallers(name="jobs.py:dead")))[0]
+    assert format_answer(shop.ask(ask.FindCallers(name="jobs.py:dead")))[0] == "No callers of jobs.py:dead."
 
 
 def test_only_dead_code_is_unused(shop: Repository) -> None:
@@ -77,28 +77,28 @@ def test_only_dead_code_is_unused(shop: Repository) -> None:
 
 @pytest.mark.parametrize("name", ["Blank", "Keys"])
 def test_type_parameters_and_mapped_keys_refer_to_types(shop: Repository, name: str) -> None:
-    assert 1 == shop.ask(ask.FindReferences(name=name)).edges.certain
+    assert shop.ask(ask.FindReferences(name=name)).edges.certain == 1
 
 
 def test_impact_follows_a_call_that_fits_several_overloads(shop: Repository) -> None:
     report = shop.ask(ask.AssessImpact(name="Log.java:2"))
 
-    assert ["any", "top"] == [unit.name for unit in report.affected]
+    assert [unit.name for unit in report.affected] == ["any", "top"]
     assert "or another overload" in "\n".join(format_answer(report))
 
 
 def test_the_call_of_one_overload_is_no_caller_of_another(shop: Repository) -> None:
-    assert ["any"] == [unit.name for unit in shop.ask(ask.FindCallers(name="Log.java:2")).callers]
+    assert [unit.name for unit in shop.ask(ask.FindCallers(name="Log.java:2")).callers] == ["any"]
 
 
 def test_same_named_symbols_share_only_their_possible_callers(shop: Repository) -> None:
     callers = shop.ask(ask.FindCallers(name="get")).callers
 
-    assert [("last", "views.py:View6.get"), ("blind", "views.py:View0.get")] == [(one.name, one.via) for one in callers]
+    assert [(one.name, one.via) for one in callers] == [("last", "views.py:View6.get"), ("blind", "views.py:View0.get")]
 
 
 def test_a_benchmark_is_not_a_test_to_run(shop: Repository) -> None:
-    assert [] == shop.ask(ask.FindTests(name="round")).commands
+    assert shop.ask(ask.FindTests(name="round")).commands == []
 
 
 @pytest.mark.parametrize("broken", ["if (x) {", "call(1,", 'call("text', "x = = ;", "x."])
@@ -133,7 +133,7 @@ def test_impact_finds_the_tests_behind_symbols_over_its_limit(tmp_path: Path) ->
 def test_a_call_graph_that_is_cut_fails_its_command(shop: Repository) -> None:
     whole, cut = (shop.ask(ask.DrawCodeGraph(calls=True, deadline_ms=deadline)) for deadline in (None, 0))
 
-    assert [0, 3] == [whole.exit_code, cut.exit_code]
+    assert [whole.exit_code, cut.exit_code] == [0, 3]
 
 
 def test_mentions_are_searched_once_and_again_after_a_change(
@@ -147,8 +147,8 @@ def test_mentions_are_searched_once_and_again_after_a_change(
         return " ".join(repository.ask(ask.FindCallers(name="banner")).notes)
 
     repository.write({"other.py": "def banner(): pass"})
-    assert ("", "", 1) == (list_notes(), list_notes(), len(searched))
+    assert (list_notes(), list_notes(), len(searched)) == ("", "", 1)
     repository.write({"page.erb": "<%= banner %>"})
     assert "page.erb:1" in list_notes()
     repository.write({"page.erb": None})
-    assert "" == list_notes()
+    assert list_notes() == ""

@@ -42,15 +42,15 @@ def test_each_edit_is_described_against_the_version_before_it(shop: Repository) 
 
 
 def test_a_move_that_keeps_callers_working_is_not_reported(shop: Repository) -> None:
-    assert [] == edit(shop, {"money.py": BILLING, "billing.py": "from money import charge\n", "../notes.py": ""})
+    assert edit(shop, {"money.py": BILLING, "billing.py": "from money import charge\n", "../notes.py": ""}) == []
 
 
 def test_an_edit_by_a_shell_command_is_described_but_a_checkout_is_not(shop: Repository) -> None:
     shop.ask(ListUnits(path="cart.py"))
 
-    assert ["You removed charge, still used by checkout (cart.py:5)."] == edit(shop.write({"billing.py": None}), {})
+    assert edit(shop.write({"billing.py": None}), {}) == ["You removed charge, still used by checkout (cart.py:5)."]
     shop.git("checkout", ".")
-    assert [] == edit(shop, {})
+    assert edit(shop, {}) == []
 
 
 def test_changes_of_another_worktree_are_named_where_they_meet_the_edit(shop: Repository) -> None:
@@ -59,19 +59,19 @@ def test_changes_of_another_worktree_are_named_where_they_meet_the_edit(shop: Re
     shop.add_worktree("idle")
     said = "Meanwhile worktree cards changed the signature of charge (billing.py), which"
 
-    assert [f"{said} your checkout calls."] == edit(shop, {"cart.py": CART.replace("3", "4")})
-    assert f"{said} you changed here." == edit(shop, {"billing.py": BILLING.replace("return add", "return -add")})[1]
-    assert 1 == len(edit(shop, {"billing.py": theirs}))
+    assert edit(shop, {"cart.py": CART.replace("3", "4")}) == [f"{said} your checkout calls."]
+    assert edit(shop, {"billing.py": BILLING.replace("return add", "return -add")})[1] == f"{said} you changed here."
+    assert len(edit(shop, {"billing.py": theirs})) == 1
 
 
 def test_the_impact_of_uncommitted_changes_finds_users_of_removed_code(shop: Repository) -> None:
-    assert [] == shop.ask(AssessImpact()).changes
+    assert shop.ask(AssessImpact()).changes == []
 
     impact = shop.write({"billing.py": BILLING.replace("def charge", "def bill")}).ask(AssessImpact())
 
-    assert [("bill", "added"), ("charge", "removed")] == [(unit.name, unit.change) for unit in impact.changes]
-    assert ["checkout"] == [unit.name for unit in impact.affected]
-    assert ("high", "removed code is still used in 1 place") == (impact.risk.level, impact.risk.reasons[0])
+    assert [(unit.name, unit.change) for unit in impact.changes] == [("bill", "added"), ("charge", "removed")]
+    assert [unit.name for unit in impact.affected] == ["checkout"]
+    assert (impact.risk.level, impact.risk.reasons[0]) == ("high", "removed code is still used in 1 place")
 
 
 def test_a_changed_constant_or_import_reaches_the_code_that_reads_it(shop: Repository) -> None:
@@ -99,12 +99,12 @@ def test_each_project_gets_the_command_of_its_test_runner(shop: Repository) -> N
         }
     )
 
-    assert [
+    assert shop.ask(FindTests(name="pay")).commands == [
         "(cd 'web app' && npx vitest run pay.test.ts)",
         "cargo test --lib -- pays",
         "go test ./api -run '^(TestPay)$'",
         "mvn test -Dtest=TillTest",
-    ] == shop.ask(FindTests(name="pay")).commands
+    ]
 
 
 def test_the_stored_map_follows_an_edit_and_its_undoing(repository: Repository) -> None:
@@ -125,4 +125,4 @@ def test_path_in_another_worktree_gets_a_hint_naming_that_tree(shop: Repository)
 
     with pytest.raises(Invalid, match="in a different worktree"):
         shop.ask(AssessImpact(name=name))
-    assert 1 == shop.ask(AssessImpact(name=name, tree=str(other.root))).edges.certain
+    assert shop.ask(AssessImpact(name=name, tree=str(other.root))).edges.certain == 1

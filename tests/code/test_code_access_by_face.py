@@ -45,7 +45,7 @@ def test_the_memory_imports_nothing_of_code_memory(repository: Repository) -> No
         [sys.executable, "-c", USE_THE_MEMORY], cwd=repository.root, env=environ, text=True
     )
 
-    assert "[]" == printed.splitlines()[-1]
+    assert printed.splitlines()[-1] == "[]"
     assert not repository.home.settings.code_folder.exists()
 
 
@@ -56,7 +56,7 @@ def test_a_command_needs_no_init_and_leaves_a_worker_until_it_is_stopped(tmp_pat
         indexed = repository.run_cli("code", "index")
         stopped = repository.run_cli("code", "stop", "--json")
 
-        assert (0, 1) == (indexed.returncode, len(json.loads(stopped.stdout)["pids"]))
+        assert (indexed.returncode, len(json.loads(stopped.stdout)["pids"])) == (0, 1)
         assert not home.settings.db.exists()
 
 
@@ -66,7 +66,7 @@ def test_jobs_run_in_the_calling_process_where_no_worker_starts(
     monkeypatch.setattr(launch, "COMMAND", (sys.executable, "-c", "raise PermissionError"))
 
     with CodeHome(tmp_path, code_worker="on") as home:
-        assert [] == home.ask(ListWorkspaces()).workspaces
+        assert home.ask(ListWorkspaces()).workspaces == []
 
 
 def test_code_memory_can_be_turned_off(tmp_path: Path) -> None:
@@ -100,8 +100,8 @@ def test_mcp_client_queries_its_current_folder(repository: Repository, tmp_path:
         here = client.text("cortex_code_list_units", {"path": "a.py"})
         there = client.text("cortex_code_list_units", {"path": "a.py", "tree": str(other.root)})
 
-    assert f"{initialize.INSTRUCTIONS}\n{initialize.CODE_INSTRUCTIONS}" == instructions[: tools.MCP_TEXT_CHARS_MAX]
-    assert {"cortex_store", "cortex_code_callers"} == listed & {"cortex_store", "cortex_code_callers", "cortex_votes"}
+    assert instructions[: tools.MCP_TEXT_CHARS_MAX] == f"{initialize.INSTRUCTIONS}\n{initialize.CODE_INSTRUCTIONS}"
+    assert listed & {"cortex_store", "cortex_code_callers", "cortex_votes"} == {"cortex_store", "cortex_code_callers"}
     assert ("first" in here, "second" in there) == (True, True)
 
 
@@ -162,6 +162,6 @@ def test_workspace_is_invisible_to_a_key_for_other_projects(
     before = list(map(refusal, jobs))
     repository.write({"a.py": "def charge(): pass"}).ask(CreateWorkspace(name="shop"))
 
-    assert before == list(map(refusal, jobs))
+    assert list(map(refusal, jobs)) == before
     assert sum("there is no workspace" in text for text in before) >= 15
-    assert [] == repository.ask(ListWorkspaces(), folder=None, grant=stranger).workspaces
+    assert repository.ask(ListWorkspaces(), folder=None, grant=stranger).workspaces == []

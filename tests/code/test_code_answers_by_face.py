@@ -48,6 +48,6 @@ def test_python_rest_mcp_and_commands_agree(
             answer = getattr(memory, f"code_{command}")(**arguments, workspace="shop")
             by_rest = http.get(f"{node.url}/v1/code/{command}", params=arguments | {"workspace": "shop"}).json()
 
-            assert 0 == main(["code", command, *arguments.values(), "--json"])
+            assert main(["code", command, *arguments.values(), "--json"]) == 0
             assert msgspec.to_builtins(answer) == by_rest == json.loads(capsys.readouterr().out)
             assert "\n".join(format_answer(answer)) in client.text(f"cortex_code_{command}", arguments)

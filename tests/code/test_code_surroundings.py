@@ -30,7 +30,7 @@ def test_a_reading_key_gets_no_secrets_file_from_any_question(repository: Reposi
             repository.ask(question, **reader)
     for question in (ask.OutlineCode(name="cloud.json"), SearchCode(query="(pair) @pair", language="json")):
         assert b"hunter2" not in msgspec.json.encode(repository.ask(question, **reader))
-    assert "def charge(amount): pass" == repository.ask(ask.ShowCode(name="charge"), **reader).units[0].source
+    assert repository.ask(ask.ShowCode(name="charge"), **reader).units[0].source == "def charge(amount): pass"
     assert secrets[".env"] == repository.ask(ask.ShowCode(name=".env")).units[0].source
 
 
@@ -52,7 +52,7 @@ def test_a_program_named_git_in_the_current_folder_is_not_run(
     monkeypatch.chdir(repository.root)
     monkeypatch.setenv("PATH", ".", prepend=os.pathsep)
 
-    assert [] == repository.ask(IndexCode()).tree.notes
+    assert repository.ask(IndexCode()).tree.notes == []
 
 
 def test_query_in_an_ignored_folder_gets_a_note(repository: Repository) -> None:
@@ -60,7 +60,7 @@ def test_query_in_an_ignored_folder_gets_a_note(repository: Repository) -> None:
 
     answer = repository.ask(ask.FindCallers(name="charge"), folder=repository.root / "scratch")
 
-    assert ["The tree has no file in the current folder, scratch. Ignored files are left out."] == answer.notes
+    assert answer.notes == ["The tree has no file in the current folder, scratch. Ignored files are left out."]
 
 
 def test_a_name_is_looked_for_in_every_file_that_is_not_parsed(
@@ -69,7 +69,7 @@ def test_a_name_is_looked_for_in_every_file_that_is_not_parsed(
     monkeypatch.setattr(inquiry, "_SEARCHED_FILES_MAX", 1)
     repository.write({"pay.js": "function pay() {}", "a.js": "other();" * 999, "z.js": "pay();" * 999})
 
-    assert ["z.js"] == [file.path for file in repository.ask(ask.FindCallers(name="pay")).unparsed]
+    assert [file.path for file in repository.ask(ask.FindCallers(name="pay")).unparsed] == ["z.js"]
 
 
 def test_codex_and_cursor_worktrees_are_distinguished(repository: Repository, tmp_path: Path) -> None:
@@ -83,5 +83,5 @@ def test_codex_and_cursor_worktrees_are_distinguished(repository: Repository, tm
     shown = repository.ask(ask.ShowCode(name="charge", tree="3c4d/shop"), folder=tmp_path / place)
     notes = repository.ask(ask.DescribeEdit(paths=["billing.py"]), folder=tmp_path / place)
 
-    assert ("shop", "def charge(amount): return 1") == (shown.tree.workspace, shown.units[0].source)
+    assert (shown.tree.workspace, shown.units[0].source) == ("shop", "def charge(amount): return 1")
     assert "worktree 1a2b/shop, 3c4d/shop " in notes.lines[0]

@@ -63,9 +63,9 @@ def test_restore_replaces_open_workspace_db_and_preserves_newer_data(repository,
 
     restored = maintenance.restore(repository.home.settings, tmp_path / "copy.db", ignore_progress)
 
-    assert (1, True, False) == (restored.workspaces, holds(work_path, b"first"), holds(work_path, b"second"))
+    assert (restored.workspaces, holds(work_path, b"first"), holds(work_path, b"second")) == (1, True, False)
     assert holds(tmp_path / restored.files_before[0], b"second")
-    assert 1 == repository.ask(IndexCode()).source_files
+    assert repository.ask(IndexCode()).source_files == 1
 
 
 def test_a_full_backup_brings_workspaces_to_another_home(repository, work_path, tmp_path):
@@ -74,16 +74,16 @@ def test_a_full_backup_brings_workspaces_to_another_home(repository, work_path, 
     with CodeHome(tmp_path / "other") as other:
         maintenance.restore_all(other.settings, tmp_path / "all.bak", "a long passphrase", ignore_progress)
 
-        assert ["shop"] == [record.name for record in other.ask(ListWorkspaces()).workspaces]
+        assert [record.name for record in other.ask(ListWorkspaces()).workspaces] == ["shop"]
         assert holds(other.settings.code_folder / work_path.parent.name / "work.db", b"first")
 
 
 def test_damaged_workspace_db_is_reported_and_fixed_by_restore(repository, work_path, tmp_path):
     call(repository, Backup(target=str(tmp_path / "copy.db")))
     work_path.write_bytes(b"junk" * 4096)
-    assert ["code memory"] == [check.name for check in call(repository, Diagnose()).checks if not check.ok]
+    assert [check.name for check in call(repository, Diagnose()).checks if not check.ok] == ["code memory"]
     second = call(repository, Backup(target=str(tmp_path / "second.db")))
-    assert (1, True) == (second.exit_code, "work.db" in second.workspace_errors[0])
+    assert (second.exit_code, "work.db" in second.workspace_errors[0]) == (1, True)
 
     maintenance.restore(repository.home.settings, tmp_path / "copy.db", ignore_progress)
 
@@ -98,21 +98,21 @@ def test_damaged_workspace_is_restored_alone_from_its_latest_backup(repository, 
     sound = maintenance.back_up_all(settings, target, "a long passphrase", ignore_progress)
     work_path.write_bytes(b"junk" * 4096)
     partial = maintenance.back_up_all(settings, target, "a long passphrase", ignore_progress)
-    assert (1, []) == (partial.exit_code, partial.deleted)
+    assert (partial.exit_code, partial.deleted) == (1, [])
     assert f"--workspace {work_path.parent.name}" in repr(call(repository, Diagnose()))
 
     restored = restore_workspace(settings, target, "shop", "a long passphrase", ignore_progress)
 
     assert (sound.path, True) == (restored.source, holds(work_path, b"first"))
-    assert [] == list(settings.home.glob("*.before-restore-*"))
+    assert list(settings.home.glob("*.before-restore-*")) == []
 
 
 def test_forgotten_file_versions_stay_forgotten_after_a_restore(repository, work_path, tmp_path):
     for text in ("old = 1\n", "new = 2\n"):
-        assert 0 == repository.write({"b.py": text}).run_cli("vfs", "history", "b.py").returncode
+        assert repository.write({"b.py": text}).run_cli("vfs", "history", "b.py").returncode == 0
     call(repository, Backup(target=str(tmp_path / "copy.db")))
     assert holds(work_path, b"old = 1\n")
-    assert 0 == repository.run_cli("vfs", "forget", "b.py").returncode
+    assert repository.run_cli("vfs", "forget", "b.py").returncode == 0
 
     maintenance.restore(repository.home.settings, tmp_path / "copy.db", ignore_progress)
 
@@ -127,7 +127,7 @@ def test_a_command_that_was_unset_is_reported_and_closed_to_remote_callers(repos
     restored = maintenance.restore(repository.home.settings, tmp_path / "copy.db", ignore_progress)
 
     assert "deploy" in restored.workspace_notes[0]
-    assert [False] == [command.allow_remote for command in repository.ask(ListCommands()).commands]
+    assert [command.allow_remote for command in repository.ask(ListCommands()).commands] == [False]
 
 
 def test_a_scheduled_backup_warns_of_a_damaged_workspace(repository, work_path, tmp_path, monkeypatch):
@@ -148,9 +148,9 @@ def test_restore_continues_if_a_workspace_db_cannot_be_installed(repository, wor
 
     restored = maintenance.restore(repository.home.settings, tmp_path / "copy.db", ignore_progress)
 
-    assert (1, 0) == (restored.exit_code, restored.workspaces)
+    assert (restored.exit_code, restored.workspaces) == (1, 0)
     assert work_path.parent.name in restored.workspace_errors[0]
-    assert 0 == repository.run_cli("ledger", "verify").returncode
+    assert repository.run_cli("ledger", "verify").returncode == 0
 
 
 @pytest.mark.parametrize("damage", ["workspace = '../out'", "data = zeroblob(8192)", "data = x''"])
@@ -164,4 +164,4 @@ def test_backup_with_a_bad_workspace_db_changes_nothing(repository, work_path, t
         maintenance.restore(repository.home.settings, tmp_path / "copy.db", ignore_progress)
 
     assert not work_path.exists()
-    assert [] == list(repository.home.settings.home.glob("*.before-restore-*"))
+    assert list(repository.home.settings.home.glob("*.before-restore-*")) == []

@@ -59,7 +59,7 @@ def test_a_background_client_starts_no_worker(home: CodeHome) -> None:
     with pytest.raises(Unavailable, match="has exited"):
         CodeClient(home.settings, may_start=False).run(Inspect(), CALLER)
 
-    assert [] == launch.stop_workers(home.settings.code_folder)
+    assert launch.stop_workers(home.settings.code_folder) == []
 
 
 def test_concurrent_clients_share_one_private_isolated_worker(
@@ -75,11 +75,11 @@ def test_concurrent_clients_share_one_private_isolated_worker(
 
     worker = answers[0]
     socket = Path(WorkerFiles(home.settings.code_folder).address.read_text())
-    assert {worker.pid} == {answer.pid for answer in answers}
+    assert {answer.pid for answer in answers} == {worker.pid}
     assert ("/", "", worker.pid) == (worker.folder, worker.environ["GIT_DIR"], os.getsid(worker.pid))
     assert set() == {"cortex.ops", "cortex.memory", "onnxruntime", "click"} & set(worker.modules)
-    assert 0o700 == stat.S_IMODE(socket.parent.stat().st_mode)
-    assert [worker.pid] == launch.stop_workers(home.settings.code_folder)
+    assert stat.S_IMODE(socket.parent.stat().st_mode) == 0o700
+    assert launch.stop_workers(home.settings.code_folder) == [worker.pid]
     assert not socket.parent.exists()
 
 
@@ -102,7 +102,7 @@ def test_reads_are_retried_after_a_kill_but_writes_are_not(home: CodeHome, tmp_p
     with pytest.raises(Unavailable, match="may have been made"):
         home.ask(WriteAndDie(runs=str(tmp_path / "writes")))
 
-    assert ["xx", "x"] == [(tmp_path / name).read_text() for name in ("reads", "writes")]
+    assert [(tmp_path / name).read_text() for name in ("reads", "writes")] == ["xx", "x"]
 
 
 def test_long_job_blocks_only_its_workspace_and_ends_with_its_caller(home: CodeHome, tmp_path: Path) -> None:
@@ -165,7 +165,7 @@ def test_an_idle_worker_ends_once_no_session_holds_it(home: CodeHome) -> None:
         assert files.is_leased()
 
     wait_until(lambda: is_gone(pid))
-    assert [] == list(files.folder.glob("*.lease"))
+    assert list(files.folder.glob("*.lease")) == []
 
 
 class Recorder(Resident):
@@ -204,7 +204,7 @@ def test_background_work_yields_to_a_job(home: CodeHome, monkeypatch: pytest.Mon
         jobs.run(Inspect(), CALLER, settings, ignore_progress, lambda: False)
         wait_until(lambda: "tick" in events)
 
-    assert (1, "close a") == (events.count("close a"), events[-1])
+    assert (events.count("close a"), events[-1]) == (1, "close a")
 
 
 def test_the_least_recently_used_residents_are_closed_and_trimmed_first() -> None:
@@ -218,4 +218,4 @@ def test_the_least_recently_used_residents_are_closed_and_trimmed_first() -> Non
             pool.fill(slot, lambda number=number: Recorder(number, events))
     has_room = limit.make_room(pool)
 
-    assert (["close 0", "trim 1", "trim 2"], False) == (events, has_room)
+    assert (events, has_room) == (["close 0", "trim 1", "trim 2"], False)

@@ -61,31 +61,31 @@ def list_callers(shop: Repository, name: str) -> list[tuple[str, list[int], str]
 def test_callers_of_a_component_are_the_templates_that_use_it(shop: Repository, name: str) -> None:
     certain = [caller[:2] for caller in list_callers(shop, name) if caller[2] == "certain"]
 
-    assert [("Row", [1]), ("Twin", [1]), ("Shop", [2])] == certain
+    assert certain == [("Row", [1]), ("Twin", [1]), ("Shop", [2])]
 
 
 def test_a_component_can_be_named_as_nuxt_names_it(shop: Repository) -> None:
-    assert [("Shop", [3], "certain")] == list_callers(shop, "CartRow")
+    assert list_callers(shop, "CartRow") == [("Shop", [3], "certain")]
 
 
 def test_a_variable_of_a_component_is_used_only_in_its_file(shop: Repository) -> None:
-    assert ["refund"] == [one.name for one in shop.ask(ask.FindReferences(name="PayButton.amount")).references]
+    assert [one.name for one in shop.ask(ask.FindReferences(name="PayButton.amount")).references] == ["refund"]
 
 
 def test_a_store_subscription_uses_the_store(shop: Repository) -> None:
     references = shop.ask(ask.FindReferences(name="basket")).references
 
-    assert [("kit/src/routes/+page.svelte", "certain", 2)] == [(r.path, r.certainty, r.at_lines[0]) for r in references]
+    assert [(r.path, r.certainty, r.at_lines[0]) for r in references] == [("kit/src/routes/+page.svelte", "certain", 2)]
 
 
 def test_only_dead_functions_are_unused(shop: Repository) -> None:
     report = shop.ask(ask.FindUnused())
 
-    assert {"forgotten", "abandoned"} == {unit.name for unit in report.units + report.exported}
+    assert {unit.name for unit in report.units + report.exported} == {"forgotten", "abandoned"}
 
 
 def test_tests_reach_a_function_through_a_template(shop: Repository) -> None:
-    assert {"web/tests/pay.test.ts"} == {test.path for test in shop.ask(ask.FindTests(name="refund")).tests}
+    assert {test.path for test in shop.ask(ask.FindTests(name="refund")).tests} == {"web/tests/pay.test.ts"}
 
 
 @pytest.mark.parametrize(
@@ -106,7 +106,7 @@ def test_a_change_to_the_template_counts_next_to_a_new_function(tmp_path: Path) 
 
         report = shop.write({"web/components/PayButton.vue": changed}).ask(ask.AssessImpact())
 
-        assert {"web/tests/pay.test.ts"} == {test.path for test in report.tests}
+        assert {test.path for test in report.tests} == {"web/tests/pay.test.ts"}
 
 
 @pytest.mark.parametrize(
@@ -122,15 +122,15 @@ def test_positions_are_right_with_any_encoding(language: str, text: str) -> None
         parsed = lower_file(data, language, "Shop")
         unit = next(unit for unit in parsed.units if unit.name == "pay")
 
-        assert (3, b"function pay() {}") == (unit.line, normalize_source(data)[unit.start_byte : unit.end_byte])
-        assert [] == parsed.error_lines
+        assert (unit.line, normalize_source(data)[unit.start_byte : unit.end_byte]) == (3, b"function pay() {}")
+        assert parsed.error_lines == []
 
 
 def test_valid_programs_have_no_syntax_errors_and_damaged_ones_are_still_read() -> None:
     for case in read_cases("components"):
         for path, source in case.files.items():
             if language := detect_component_language(path):
-                assert [] == lower_file(source, language).error_lines, case.name
+                assert lower_file(source, language).error_lines == [], case.name
                 for start in range(0, len(source), 23):
                     for damaged in (source[:start], source[:start] + source[start + 2 :]):
                         assert all(unit.end_byte <= len(damaged) for unit in lower_file(damaged, language).units)
@@ -141,7 +141,7 @@ def test_valid_programs_have_no_syntax_errors_and_damaged_ones_are_still_read() 
 def test_broken_markup_is_reported_and_hides_no_script(language: str, broken: str) -> None:
     parsed = lower_file(f"<template>\n{broken}\n</template>\n<script>function pay() {{}}</script>".encode(), language)
 
-    assert [2] == parsed.error_lines
+    assert parsed.error_lines == [2]
     assert "pay" in [unit.name for unit in parsed.units]
 
 

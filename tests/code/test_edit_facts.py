@@ -89,40 +89,40 @@ def test_each_edit_shows_the_facts_about_what_it_changed(agent: Agent, memory: S
     memory.store("Carts are lists", at=["cart.py:Cart"])
     memory.store("Files are short", at=["cart.py"])
 
-    assert [] == agent.edit("(net):", '(\n    net,\n):\n    """Add it."""  # for now')
-    assert {"Totals", "Carts", "Files"} == set(agent.edit("+ 1", "+ 2"))
-    assert ["Taxes"] == agent.edit("'standard'", "'reduced'")
-    assert [] == agent.edit("+ 2", "+ 3")
+    assert agent.edit("(net):", '(\n    net,\n):\n    """Add it."""  # for now') == []
+    assert set(agent.edit("+ 1", "+ 2")) == {"Totals", "Carts", "Files"}
+    assert agent.edit("'standard'", "'reduced'") == ["Taxes"]
+    assert agent.edit("+ 2", "+ 3") == []
     agent.session = "2"
     assert [] == agent.edit("'reduced'", '"reduced"') == agent.report(tool_name="Bash", tool_input={"command": "ls"})
-    assert {"Clearing", "Carts", "Files"} == set(agent.edit("is_kept", "is_paid"))
+    assert set(agent.edit("is_kept", "is_paid")) == {"Clearing", "Carts", "Files"}
     agent.session = "3"
-    assert 3 == len(agent.edit("lines", "items"))
+    assert len(agent.edit("lines", "items")) == 3
     assert "1 more" in agent.reply
 
 
 def test_the_facts_after_an_edit_are_in_the_activity_record(agent: Agent, memory: SyncCortex) -> None:
-    assert ["Totals"] == agent.edit("+ 1", "+ 2")
+    assert agent.edit("+ 1", "+ 2") == ["Totals"]
     agent.options = []
-    assert ["Taxes"] == agent.edit("'standard'", "'reduced'")
+    assert agent.edit("'standard'", "'reduced'") == ["Taxes"]
 
     (event,) = memory.activity("last").sessions[0].events
 
-    assert ("edit", ["Taxes need care"]) == (event.kind, [fact.content for fact in event.shown])
+    assert (event.kind, [fact.content for fact in event.shown]) == ("edit", ["Taxes need care"])
 
 
 @pytest.mark.slow
 def test_renamed_and_removed_code_shows_its_facts(agent: Agent) -> None:
-    assert ["Taxes"] == agent.edit("add_tax", "with_tax")
+    assert agent.edit("add_tax", "with_tax") == ["Taxes"]
     assert "moved to cart.py:with_tax" in agent.reply
     assert "Clearing" not in agent.edit("def total(self):", "def total(self:")
     assert "Clearing" not in agent.edit("(self:", "(self):")
-    assert ["Taxes"] == agent.edit(agent.text[agent.text.index("def with_tax") :], "")
+    assert agent.edit(agent.text[agent.text.index("def with_tax") :], "") == ["Taxes"]
     assert "gone from cart.py:add_tax" in agent.reply
 
     agent.repository.write({"cart.py": None})
 
-    assert {"Totals", "Clearing"} == set(agent.report(tool_name="Bash", tool_input={"command": "rm cart.py"}))
+    assert set(agent.report(tool_name="Bash", tool_input={"command": "rm cart.py"})) == {"Totals", "Clearing"}
 
 
 @pytest.mark.slow
@@ -137,7 +137,7 @@ def test_edit_events_of_every_client_match_by_symbol(agent: Agent) -> None:
     ]
     for number, event in enumerate(events, 1):
         agent.session = str(number)
-        assert ["Totals"] == agent.edit(f"+ {number}", f"+ {number + 1}", **event)
+        assert agent.edit(f"+ {number}", f"+ {number + 1}", **event) == ["Totals"]
 
 
 def test_faded_facts_stay_out_and_a_later_fact_follows(
@@ -149,9 +149,9 @@ def test_faded_facts_stay_out_and_a_later_fact_follows(
     memory.search("levies")  # waits for the inferred links, which would replace this one
     link(repository.home.settings.db, older.id, later)
 
-    assert ["Taxes", "Levies"] == agent.edit("'standard'", "'reduced'")
+    assert agent.edit("'standard'", "'reduced'") == ["Taxes", "Levies"]
     assert f"later, possibly related to {older.id[-8:]}" in agent.reply
-    assert [(older.id, [later]), (later, [])] == [(one.id, one.later) for one in memory.code_show("add_tax").facts]
+    assert [(one.id, one.later) for one in memory.code_show("add_tax").facts] == [(older.id, [later]), (later, [])]
     assert "Rewrite it" not in memory.recall().text
     listed = memory.code_facts("add_tax")
     assert (2, [later]) == (listed.total, [one.id for one in listed.later[older.id]])

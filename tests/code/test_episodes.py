@@ -48,7 +48,7 @@ def test_episode_lists_the_changed_symbols(
     repository.commit()
 
     assert ["a.py:two"] == uncommitted.units == memory.record_episode("Commit it", since="HEAD~1").units
-    assert [uncommitted.id] == [one.id for one in memory.list_episodes(at="a.py", outcome="partial")]
+    assert [one.id for one in memory.list_episodes(at="a.py", outcome="partial")] == [uncommitted.id]
     assert uncommitted.id == memory.search("three")[0].fact.id
 
 
@@ -65,7 +65,7 @@ def test_saved_session_lists_the_symbols_of_its_commits(
     episode = session_episode.describe_episode(repository.home.settings, "codex", repository.root, log, summary)
 
     assert episode
-    assert ("Count to three", "unknown", ["a.py:two"]) == (episode.task, episode.outcome, episode.units)
+    assert (episode.task, episode.outcome, episode.units) == ("Count to three", "unknown", ["a.py:two"])
 
 
 def test_similar_episodes_become_one_pattern(memory: SyncCortex) -> None:
@@ -76,12 +76,12 @@ def test_similar_episodes_become_one_pattern(memory: SyncCortex) -> None:
     [pattern] = memory.draw_patterns()
 
     assert (evidence, 0.667, ["db.py:migrate"]) == (pattern.evidence, pattern.success_rate, pattern.units)
-    assert 2 == memory.show(pattern.id).revision
+    assert memory.show(pattern.id).revision == 2
     assert "succeeded in 2 of 3" in memory.recall().text
     memory.retract(evidence[0])
-    assert [(1.0, [])] == [(one.success_rate, one.lessons) for one in memory.draw_patterns()]
+    assert [(one.success_rate, one.lessons) for one in memory.draw_patterns()] == [(1.0, [])]
     memory.retract(pattern.id)
-    assert [] == memory.draw_patterns()
+    assert memory.draw_patterns() == []
 
 
 def save_session(memory: SyncCortex, number: int, subject: str, **episode: Any) -> str:
@@ -110,15 +110,15 @@ def test_pattern_based_only_on_commits_is_not_shown_by_hooks(memory: SyncCortex)
     )
     pattern = memory.store(old.format_content(), type="pattern", meta={"pattern": to_builtins(old)}).id
 
-    assert {"unknown"} == {episode.outcome for episode in memory.list_episodes()}
-    assert ([], False) == (memory.list_patterns(), "pattern" in list_hook_types(memory))
+    assert {episode.outcome for episode in memory.list_episodes()} == {"unknown"}
+    assert (memory.list_patterns(), "pattern" in list_hook_types(memory)) == ([], False)
     assert pattern in [hit.fact.id for hit in memory.search("users table")]
-    assert [] == memory.draw_patterns()
+    assert memory.draw_patterns() == []
 
     tested = [save_session(memory, 3, "", units=[]), save_session(memory, 4, "Migrate the users table", basis="tested")]
     tested.append(record(memory, "Migrate the users table"))
 
-    assert [tested] == [one.evidence for one in memory.list_patterns()]
+    assert [one.evidence for one in memory.list_patterns()] == [tested]
     assert "pattern" in list_hook_types(memory)
     memory.retract(tested[0])
     assert "pattern" not in list_hook_types(memory)
@@ -142,7 +142,7 @@ def test_a_change_and_its_rollback_are_no_success(
 
     record(memory, task, outcome=outcome, at=[])
 
-    assert [counts] == [(one.successes, len(one.evidence)) for one in memory.list_patterns()]
+    assert [(one.successes, len(one.evidence)) for one in memory.list_patterns()] == [counts]
     assert "succeeded in {} of {}".format(*counts) in memory.recall().text
 
 
@@ -151,11 +151,11 @@ def test_an_unused_pattern_fades_and_returns_with_use(memory: SyncCortex) -> Non
     for _ in range(3):
         record(memory, "Renew the certificate", at=[], valid_from="2001-01-01T00:00:00Z")
     recent, faded = memory.list_patterns()
-    assert (1.0, 0.08) == (faded.success_rate, faded.rank)
+    assert (faded.success_rate, faded.rank) == (1.0, 0.08)
 
     record(memory, "Repair TLS", at=[], patterns=[faded.id])
 
-    assert [faded.id, recent.id] == [pattern.id for pattern in memory.list_patterns()]
+    assert [pattern.id for pattern in memory.list_patterns()] == [faded.id, recent.id]
 
 
 def test_a_written_pattern_gains_evidence_and_keeps_its_text(memory: SyncCortex) -> None:
@@ -163,7 +163,7 @@ def test_a_written_pattern_gains_evidence_and_keeps_its_text(memory: SyncCortex)
 
     episode = record(memory, "Release", patterns=[written.id])
 
-    assert [(written.content, [episode])] == [(one.task, one.evidence) for one in memory.list_patterns()]
+    assert [(one.task, one.evidence) for one in memory.list_patterns()] == [(written.content, [episode])]
     assert written.content == memory.show(written.id).content
     assert "pattern" in list_hook_types(memory)
 

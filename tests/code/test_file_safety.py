@@ -151,7 +151,7 @@ def test_old_content_is_kept_or_the_operation_refuses(repository, name):
     if name != "vfs.create_file":
         repository.ask(make_request(name, REPLACING[name], "notes.txt"))
         assert repository.ask(jobs.RestoreFiles(path="notes.txt")).files
-    assert MARK == (repository.root / "notes.txt").read_text()
+    assert (repository.root / "notes.txt").read_text() == MARK
 
 
 @pytest.mark.parametrize(
@@ -221,7 +221,7 @@ def test_a_flush_to_a_plain_folder_keeps_what_it_overwrites(repository, tmp_path
     target.write({"notes.txt": MARK})
     repository.ask(jobs.RestoreFiles(source=overwrite().snapshot, folder=str(tmp_path / "back")))
 
-    assert ["new", MARK] == [(tmp_path / folder / "notes.txt").read_text() for folder in ("out", "back")]
+    assert [(tmp_path / folder / "notes.txt").read_text() for folder in ("out", "back")] == ["new", MARK]
 
 
 def test_a_resolved_flush_keeps_an_ignored_file_and_hides_it_from_keys(repository, tmp_path):
@@ -233,7 +233,7 @@ def test_a_resolved_flush_keeps_an_ignored_file_and_hides_it_from_keys(repositor
 
     shop.ask(BY_NAME["flush.run"].request(tree="draft"))
 
-    assert MARK == shop.ask(jobs.ReadFile(path="local.py", version=1)).content
+    assert shop.ask(jobs.ReadFile(path="local.py", version=1)).content == MARK
     for request in (jobs.ReadFile, BY_NAME["vfs.diff"].request):
         assert MARK not in ask_with_key(shop, request(path="local.py", version=1))
 
@@ -271,13 +271,13 @@ def test_a_key_cannot_stop_a_file_from_being_ignored(repository, tmp_path, has_g
 def test_a_key_gets_no_hash_of_a_hidden_file(shop, path):
     versions = shop.ask(jobs.ShowFileHistory(path=path), **KEY).versions
 
-    assert "0" * 40 == versions[0].blob
+    assert versions[0].blob == "0" * 40
 
 
 def test_an_anchor_shows_no_diff_of_a_secrets_file(repository):
     repository.home.environ["CORTEX_EMBEDDER_KIND"] = "none"
     repository.write({"secrets.yaml": f"db: {MARK}1\n"}).commit()
-    assert 0 == repository.run_cli("store", "The login is in this file", "--at", "secrets.yaml").returncode
+    assert repository.run_cli("store", "The login is in this file", "--at", "secrets.yaml").returncode == 0
 
     found = repository.write({"secrets.yaml": f"db: {MARK}2\n"}).run_cli("search", "login", "--json").stdout
 

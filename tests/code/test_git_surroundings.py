@@ -54,7 +54,7 @@ def test_a_refused_repository_is_reported(foreign: Repository) -> None:
 
 def test_settings_in_the_environment_reach_git(foreign: Repository, monkeypatch: pytest.MonkeyPatch) -> None:
     trust(monkeypatch, TRUST)
-    assert {"cart.py"} == list_changed(foreign)
+    assert list_changed(foreign) == {"cart.py"}
 
     start(foreign).write({"new.txt": "new"})
 
@@ -71,7 +71,7 @@ def test_a_running_worker_learns_that_a_caller_trusts_a_folder(
             list_changed(shop)
         trust(monkeypatch, variables)
 
-        assert {"cart.py"} == list_changed(shop)
+        assert list_changed(shop) == {"cart.py"}
 
 
 @pytest.fixture
@@ -92,7 +92,7 @@ def test_a_missing_blob_is_named_with_a_command_that_fetches_it(clone: Repositor
     clone.git(*re.findall("`git (fetch.*?)`", text)[0].split(), "-q")
 
     answer = clone.ask(FindCallers(name="charge", tree="HEAD~"))
-    assert (False, True) == (answer.partial, "checkout" in " ".join(format_answer(answer)))
+    assert (answer.partial, "checkout" in " ".join(format_answer(answer))) == (False, True)
 
 
 def test_impact_does_not_take_a_missing_blob_for_a_new_file(clone: Repository) -> None:

@@ -76,7 +76,7 @@ def read_exports(shop, memory, monkeypatch):
     folder.mkdir()
     for form in ("jsonl", "csv", "markdown"):
         code, _, errors = drive(["export", "--format", form, "--output", str(folder / form)])
-        assert 0 == code, errors
+        assert code == 0, errors
     return [file.read_text() for file in folder.rglob("*") if file.is_file()]
 
 
@@ -84,7 +84,7 @@ def read_mirror(shop, memory, monkeypatch):
     mirror = Mirror(memory.path)
     mirror.run("sync")
     records = str(mirror.dump())
-    assert ["0" * 40] == list(set(mirror.query("SELECT VALUE blob FROM vnode, vnode_version WHERE path = 'deploy'")))
+    assert list(set(mirror.query("SELECT VALUE blob FROM vnode, vnode_version WHERE path = 'deploy'"))) == ["0" * 40]
     return [records]
 
 
@@ -110,4 +110,4 @@ def test_no_outlet_shows_a_hidden_file(shop, memory, monkeypatch, read):
 
     assert "visible" in shown
     assert "secrets.yaml" in shown
-    assert [] == [line for line in shown.splitlines() if MARK in line]
+    assert [line for line in shown.splitlines() if MARK in line] == []

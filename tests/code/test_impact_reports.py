@@ -58,14 +58,14 @@ def test_impact_names_the_same_tests_as_tests(shop: Repository, name: str) -> No
 def test_a_limit_drops_names_before_it_drops_test_files(shop: Repository) -> None:
     report = shop.ask(FindTests(name="core", limit=12))
 
-    assert (12, 68, 8) == (len(report.tests), report.omitted, len({test.path for test in report.tests}))
+    assert (len(report.tests), report.omitted, len({test.path for test in report.tests})) == (12, 68, 8)
     assert format_answer(report)[1].startswith("Tests to run (12 of 80, ")
 
 
 def test_symbols_beyond_the_depth_are_counted(shop: Repository) -> None:
     impact = shop.ask(AssessImpact(name="step0"))
 
-    assert 5 == len(impact.affected)
+    assert len(impact.affected) == 5
     assert "Also affected, at a depth above 5: 3 symbols." in impact.notes
 
 
@@ -74,7 +74,7 @@ def test_text_starts_with_the_tests_and_says_what_it_left_out(shop: Repository) 
     lines = format_answer(impact)
     text = "\n".join(lines)
 
-    assert (100, 80) == (len(impact.affected), len(impact.tests))
+    assert (len(impact.affected), len(impact.tests)) == (100, 80)
     assert token_count.count(text) <= 1_500
     assert lines[1].startswith("Tests to run")
     assert impact.commands == list_commands(text)
@@ -83,7 +83,7 @@ def test_text_starts_with_the_tests_and_says_what_it_left_out(shop: Repository) 
 
     whole = "\n".join(format_answer(shop.ask(AssessImpact(name="core", limit=150))))
 
-    assert 150 == whole.count("-> core")
+    assert whole.count("-> core") == 150
     assert "Left out" not in whole
 
 
@@ -115,7 +115,7 @@ def test_mcp_keeps_the_budget_and_whole_commands(
 def test_small_json_budget_gets_a_shorter_command(client: Client, mode: str) -> None:
     report = client.call("cortex_code_callers", {"name": "core", "mode": mode, "max_tokens": 200})
 
-    assert ["python -m pytest"] == report["commands"]
+    assert report["commands"] == ["python -m pytest"]
 
 
 @pytest.mark.parametrize("tokens", [200, 400])
@@ -150,11 +150,11 @@ def test_json_pages_list_each_affected_symbol_once(client: Client) -> None:
 
 def test_an_edit_changes_the_tests_of_the_next_query(repository: Repository) -> None:
     repository.write({"chain.py": CHAIN, "test_a.py": "import chain\ndef test_far(): chain.step8()\n"})
-    assert 1 == repository.ask(AssessImpact(name="step0")).tests_total
+    assert repository.ask(AssessImpact(name="step0")).tests_total == 1
 
     repository.write({"test_b.py": "import chain\ndef test_near(): chain.step4()\n"})
 
-    assert 2 == repository.ask(FindTests(name="step0")).tests_total
+    assert repository.ask(FindTests(name="step0")).tests_total == 2
 
 
 def test_impact_and_tests_stop_at_the_same_file_budget(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -169,6 +169,6 @@ def test_impact_and_tests_stop_at_the_same_file_budget(tmp_path: Path, monkeypat
         for question in (AssessImpact, FindTests):
             report = large.ask(question(name="core.py:core"))
 
-            assert ["test_rare"] == [test.name for test in report.tests]
+            assert [test.name for test in report.tests] == ["test_rare"]
             assert any("the users of 1 symbol were not followed" in note for note in report.notes)
-            assert 111 == large.ask(question(name="core.py:core", limit=200)).tests_total
+            assert large.ask(question(name="core.py:core", limit=200)).tests_total == 111

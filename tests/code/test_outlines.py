@@ -44,7 +44,7 @@ def test_file_has_nested_symbols_with_line_ranges(language: str) -> None:
 
     units = lower_file(text.replace("\n", "\r\n").encode("utf-16"), language).units
 
-    assert expected == [f"{unit.kind} {unit.qualified_name} {unit.line}-{unit.end_line}" for unit in units[1:]]
+    assert [f"{unit.kind} {unit.qualified_name} {unit.line}-{unit.end_line}" for unit in units[1:]] == expected
 
 
 @pytest.mark.parametrize("language", FILES)
@@ -58,8 +58,8 @@ def test_symbols_of_a_truncated_file_stay_in_bounds(language: str) -> None:
 def test_comments_document_functions_and_tables() -> None:
     function = lower_file(b"#!/bin/sh\n# Starts it.\nup() { if a; then b || c; fi; }", "shell").units[1]
 
-    assert ("Starts it.", 3) == (function.docstring, function.complexity)
-    assert "Who buys." == lower_file(SQL.encode(), "sql").units[1].docstring
+    assert (function.docstring, function.complexity) == ("Starts it.", 3)
+    assert lower_file(SQL.encode(), "sql").units[1].docstring == "Who buys."
 
 
 @pytest.mark.parametrize(
@@ -69,7 +69,7 @@ def test_comments_document_functions_and_tables() -> None:
 def test_generated_data_is_one_symbol_with_a_reason(key: str, length: int, reason: str) -> None:
     units = lower_file(json.dumps({key: "x" * length}, indent=1).encode(), "json").units
 
-    assert [f"Not outlined: {reason}."] == [unit.docstring for unit in units]
+    assert [unit.docstring for unit in units] == [f"Not outlined: {reason}."]
 
 
 def test_key_limit_retains_the_outermost_keys() -> None:
@@ -77,4 +77,4 @@ def test_key_limit_retains_the_outermost_keys() -> None:
 
     units = lower_file(json.dumps(data, indent=1).encode(), "json").units
 
-    assert ("Outlined in part: 100 of 102 units.", "last") == (units[0].docstring, units[-1].qualified_name)
+    assert (units[0].docstring, units[-1].qualified_name) == ("Outlined in part: 100 of 102 units.", "last")

@@ -63,7 +63,7 @@ def check_same_answers(files: dict[str, bytes], monkeypatch: pytest.MonkeyPatch)
     with monkeypatch.context() as patch:
         patch.setattr(builder, "list_own_call_keys", lambda *_: ())
         expected = list_uses(files)
-    assert expected == list_uses(files)
+    assert list_uses(files) == expected
 
 
 @pytest.mark.parametrize(("suffix", "source"), [("py", PYTHON), ("js", SCRIPT), ("ts", SCRIPT)], ids=["py", "js", "ts"])
@@ -75,8 +75,8 @@ def test_unrelated_classes_with_the_same_method_are_not_read(suffix: str, source
 
     edges = resolver.callers(save).edges + resolver.references(save).edges
 
-    assert [f"m7.{suffix}"] * 4 == [edge.source.path for edge in edges]
-    assert 1 == len(cache.forms)
+    assert [edge.source.path for edge in edges] == [f"m7.{suffix}"] * 4
+    assert len(cache.forms) == 1
 
 
 @pytest.mark.parametrize("case", DECEPTIVE)

@@ -48,12 +48,12 @@ passed(Quill())
 
 
 def test_each_caller_has_a_certainty() -> None:
-    assert [
+    assert Project(PENS).callers("m.Quill.write") == [
         "m.direct certain call",
         "m.passed argument call",
         "m.typed possible dispatch",
         "m.unknown possible call",
-    ] == Project(PENS).callers("m.Quill.write")
+    ]
 
 
 def test_importing_a_same_named_symbol_does_not_hide_other_uses() -> None:
@@ -67,8 +67,8 @@ def shadowed():
 """
     project = Project("def root(): pass", {"other.py": "def root(): pass", "b.py": user})
 
-    assert ["b.dotted certain call", "b.shadowed certain call"] == project.callers("m.root")
-    assert ["b.plain certain call"] == project.callers("other.root")
+    assert project.callers("m.root") == ["b.dotted certain call", "b.shadowed certain call"]
+    assert project.callers("other.root") == ["b.plain certain call"]
     assert "b.shadowed certain import" in project.sources(project.resolver.references(project.units["m.root"]))
 
 
@@ -79,16 +79,16 @@ def test_callees_include_overrides_name_matches_and_external_names() -> None:
         project.targets(project.resolver.callees(project.units[name])) for name in ("m.typed", "m.unknown")
     )
 
-    assert ["m.Pen.write certain", "m.Quill.write possible"] == typed
-    assert ["<builtin>.print outside", "m.Pen.write possible", "m.Quill.write possible"] == unknown
+    assert typed == ["m.Pen.write certain", "m.Quill.write possible"]
+    assert unknown == ["<builtin>.print outside", "m.Pen.write possible", "m.Quill.write possible"]
 
 
 def test_classes_properties_and_special_methods_have_callers() -> None:
     project = Project(PENS)
 
-    assert ["m.other certain instantiate"] == project.callers("m.Pen")
-    assert ["m.Pen.write possible dispatch"] == project.callers("m.Quill.colour")
-    assert ["m.direct possible instantiate", "m possible instantiate"] == project.callers("m.Quill.__eq__")
+    assert project.callers("m.Pen") == ["m.other certain instantiate"]
+    assert project.callers("m.Quill.colour") == ["m.Pen.write possible dispatch"]
+    assert project.callers("m.Quill.__eq__") == ["m.direct possible instantiate", "m possible instantiate"]
 
 
 def test_the_hierarchy_is_found_in_both_directions_and_through_aliases() -> None:
@@ -96,14 +96,16 @@ def test_the_hierarchy_is_found_in_both_directions_and_through_aliases() -> None
     resolver = project.resolver
     units = project.units
 
-    assert ["<builtin>.dict outside", "m.Quill certain"] == project.targets(resolver.bases(units["b.Reed"]))
-    assert ["b.Reed certain inherit"] == project.sources(resolver.subclasses(units["m.Quill"]))
-    assert ["m.Pen.write certain", "m.Quill.write certain"] == project.targets(
-        resolver.overrides(units["b.Reed.write"])
-    )
-    assert ["b.Reed.write certain override", "m.Quill.write certain override"] == project.sources(
-        resolver.overriders(units["m.Pen.write"])
-    )
+    assert project.targets(resolver.bases(units["b.Reed"])) == ["<builtin>.dict outside", "m.Quill certain"]
+    assert project.sources(resolver.subclasses(units["m.Quill"])) == ["b.Reed certain inherit"]
+    assert project.targets(resolver.overrides(units["b.Reed.write"])) == [
+        "m.Pen.write certain",
+        "m.Quill.write certain",
+    ]
+    assert project.sources(resolver.overriders(units["m.Pen.write"])) == [
+        "b.Reed.write certain override",
+        "m.Quill.write certain override",
+    ]
 
 
 def test_constant_references_follow_imports_and_skip_name_matches() -> None:
@@ -111,9 +113,10 @@ def test_constant_references_follow_imports_and_skip_name_matches() -> None:
         "LIMIT = 1", {"b.py": "from m import LIMIT as TOP\ndef use(n): return n < TOP\ndef own(LIMIT): return LIMIT"}
     )
 
-    assert ["b certain import", "b.use certain read"] == project.sources(
-        project.resolver.references(project.units["m.LIMIT"])
-    )
+    assert project.sources(project.resolver.references(project.units["m.LIMIT"])) == [
+        "b certain import",
+        "b.use certain read",
+    ]
 
 
 def test_imports_lead_to_submodules_and_mark_those_for_type_checkers() -> None:
@@ -122,18 +125,21 @@ def test_imports_lead_to_submodules_and_mark_those_for_type_checkers() -> None:
         {"src/kit/__init__.py": "", "src/kit/saw.py": "class Saw: pass"},
     )
 
-    assert ["os outside", "src.kit.saw certain", "src.kit.saw certain"] == project.targets(
-        project.resolver.imports("m.py")
-    )
-    assert ["m certain import", "m certain type_import"] == project.sources(
-        project.resolver.importers("src/kit/saw.py")
-    )
+    assert project.targets(project.resolver.imports("m.py")) == [
+        "os outside",
+        "src.kit.saw certain",
+        "src.kit.saw certain",
+    ]
+    assert project.sources(project.resolver.importers("src/kit/saw.py")) == [
+        "m certain import",
+        "m certain type_import",
+    ]
 
 
 def test_a_call_of_a_wrapped_function_is_one_of_its_callers() -> None:
     project = Project("def log(f):\n def wrapper(): f()\n return wrapper\n@log\ndef work(): pass\ndef use(): work()")
 
-    assert ["m.log.wrapper argument call", "m.use certain decorated"] == project.callers("m.work")
+    assert project.callers("m.work") == ["m.log.wrapper argument call", "m.use certain decorated"]
 
 
 MANY = range(70)
@@ -154,7 +160,7 @@ MANY = range(70)
     ids=["wide table", "wide registry", "many calls", "outside callback", "unknown owner", "held outside"],
 )
 def test_unresolved_use_is_a_possible_caller(source: str) -> None:
-    assert {"m.run possible"} == {caller.rpartition(" ")[0] for caller in Project(source).callers("m.f1")}
+    assert {caller.rpartition(" ")[0] for caller in Project(source).callers("m.f1")} == {"m.run possible"}
 
 
 @pytest.mark.parametrize(
@@ -184,17 +190,17 @@ def test_symbol_describes_its_definition() -> None:
 
     unit = lower_file(source, "python").units[2]
 
-    assert ("method", "Cart.total", 1, 2, 3, 5) == (
+    assert (
         unit.kind,
         unit.qualified_name,
         unit.parent,
         unit.line,
         unit.name_line,
         unit.end_line,
-    )
-    assert "def total(self, tax: float = 0.2) -> int" == unit.signature
-    assert (UnitParameter("self"), UnitParameter("tax", "float", "0.2")) == unit.parameters
-    assert ("int", "Add up.", ("cached(3)",), 3) == (unit.return_type, unit.docstring, unit.decorators, unit.complexity)
+    ) == ("method", "Cart.total", 1, 2, 3, 5)
+    assert unit.signature == "def total(self, tax: float = 0.2) -> int"
+    assert unit.parameters == (UnitParameter("self"), UnitParameter("tax", "float", "0.2"))
+    assert (unit.return_type, unit.docstring, unit.decorators, unit.complexity) == ("int", "Add up.", ("cached(3)",), 3)
 
 
 def test_body_hash_changes_only_with_the_meaning() -> None:
@@ -217,7 +223,7 @@ def test_syntax_error_preserves_surrounding_symbols() -> None:
 def test_two_syntax_errors_preserve_the_following_statement() -> None:
     project = Project("def work(): pass\ndef broken():\n  x = = 1\n  y = (1,\nwork()\n")
 
-    assert ["m certain call"] == project.callers("m.work")
+    assert project.callers("m.work") == ["m certain call"]
 
 
 @pytest.mark.parametrize("bases", ["Mixin", "Mixin, View"])
@@ -227,13 +233,13 @@ def test_widely_used_mixin_is_reached_through_other_bases(bases: str) -> None:
 
     project = Project(source + "class Last(Mixin, View): pass")
 
-    assert ["m.View.run possible dispatch"] == project.callers("m.Mixin.draw")
+    assert project.callers("m.Mixin.draw") == ["m.View.run possible dispatch"]
 
 
 def test_a_root_that_is_a_package_may_be_imported_by_any_name() -> None:
     project = Project("def work(): pass", {"__init__.py": "", "user.py": "from shop.m import work\nwork()"})
 
-    assert ["user possible call"] == project.callers("m.work")
+    assert project.callers("m.work") == ["user possible call"]
 
 
 def test_definition_from_a_shadowing_wildcard_import_has_callers() -> None:
@@ -241,4 +247,4 @@ def test_definition_from_a_shadowing_wildcard_import_has_callers() -> None:
 
     project = Project("def work(): pass", {"slow.py": fallback, "user.py": "from slow import work\nwork()"})
 
-    assert ["slow.run certain call", "user certain call"] == project.callers("m.work")
+    assert project.callers("m.work") == ["slow.run certain call", "user certain call"]

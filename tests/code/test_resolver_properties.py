@@ -40,7 +40,7 @@ def test_every_call_is_found_from_its_target_too(language: str) -> None:
         edges = [edge for path in case.files for edge in resolver.calls_in(path).edges if edge.certainty != "possible"]
         missed += [(case.name, one) for one in edges if one.target and one not in resolver.callers(one.target).edges]
 
-    assert [] == missed
+    assert missed == []
 
 
 def make_tangled_tree(chance: random.Random) -> MemoryTree:
@@ -103,8 +103,8 @@ def test_a_question_reads_only_the_files_that_concern_it() -> None:
 
     found = Resolver(build_tree(files), cache=cache).callers(UnitId("p/m50.py", 1))
 
-    assert ["p/m49.py"] == [edge.source.path for edge in found.edges]
-    assert 2 == len(cache.forms)
+    assert [edge.source.path for edge in found.edges] == ["p/m49.py"]
+    assert len(cache.forms) == 2
 
 
 def test_damaged_programs_are_still_answered() -> None:

@@ -340,7 +340,7 @@ def test_unknown_runner_is_reported(project: Repository, files: dict[str, object
     report = find_tests(project, files)
 
     assert report.tests
-    assert [] == report.commands
+    assert report.commands == []
     assert any(note.startswith("No command for") and reason in note for note in report.notes)
 
 
@@ -350,14 +350,14 @@ def test_unknown_runner_is_reported(project: Repository, files: dict[str, object
 def test_setup_that_the_command_leaves_out_is_reported(project: Repository, script: str) -> None:
     report = find_tests(project, {"package.json": make_package(script), "a.test.js": PLAIN})
 
-    assert ["npx jest --runTestsByPath a.test.js"] == report.commands
+    assert report.commands == ["npx jest --runTestsByPath a.test.js"]
     assert any("leaves out" in note and "package.json" in note for note in report.notes)
 
 
 def test_command_with_a_line_break_from_a_manifest_is_refused(project: Repository) -> None:
     report = find_tests(project, {"Cargo.toml": f'{CRATE}[[test]]\nname = "a\\nb"\npath = "a.rs"', "a.rs": RUST})
 
-    assert [] == report.commands
+    assert report.commands == []
     assert any("cannot be printed" in note for note in report.notes)
 
 
@@ -367,21 +367,21 @@ def test_odd_folder_of_composer_programs(project: Repository, folder: str | None
 
     report = find_tests(project, {"composer.json": manifest, "TillTest.php": PHP})
 
-    assert [f"{program} TillTest.php"] == report.commands
+    assert report.commands == [f"{program} TillTest.php"]
 
 
 def test_manifest_that_links_to_a_secrets_file_is_not_read(project: Repository) -> None:
     project.write({"credentials.json": json.dumps(make_package("TOKEN=hunter2 jest"))})
     (project.root / "package.json").symlink_to("credentials.json")
 
-    assert [] == find_tests(project, {"a.test.js": PLAIN}).commands
+    assert find_tests(project, {"a.test.js": PLAIN}).commands == []
 
 
 def test_command_follows_an_edit_of_the_manifest(project: Repository) -> None:
     for runner in ("mocha", "jasmine"):
         files = {"package.json": make_package(runner), "a.test.js": PLAIN}
 
-        assert [f"npx {runner} a.test.js"] == find_tests(project, files).commands
+        assert find_tests(project, files).commands == [f"npx {runner} a.test.js"]
 
 
 def run_commands(project: Repository, report: CallReport) -> str:
@@ -402,4 +402,4 @@ def test_odd_paths_reach_node_as_text(project: Repository) -> None:
 
     output = run_commands(project, find_tests(project, {"-a b.test.js": source, "[id]/a.test.js": source}))
 
-    assert 2 == output.count("pass 1")
+    assert output.count("pass 1") == 2

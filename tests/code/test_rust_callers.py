@@ -428,7 +428,7 @@ def check_callers(name: str, files: dict[str, str]) -> None:
         for line in text.splitlines()
         if (mark := re.search(r"// (\w+)$", line))
     }
-    assert expected == {(files[edge.source.path].splitlines()[edge.line - 1], edge.certainty) for edge in edges}
+    assert {(files[edge.source.path].splitlines()[edge.line - 1], edge.certainty) for edge in edges} == expected
 
 
 @pytest.mark.parametrize("case", RECEIVERS)
@@ -454,6 +454,6 @@ def test_implementation_for_a_primitive_overrides_its_trait_method() -> None:
     declared = UnitId("lib.rs", names.index("Low.low"))
     implemented = UnitId("lib.rs", names.index("u32.low"))
 
-    assert [implemented] == [edge.source for edge in resolver.overriders(declared).edges]
-    assert [declared] == [edge.target for edge in resolver.overrides(implemented).edges]
+    assert [edge.source for edge in resolver.overriders(declared).edges] == [implemented]
+    assert [edge.target for edge in resolver.overrides(implemented).edges] == [declared]
     assert not resolver.callers(implemented).edges

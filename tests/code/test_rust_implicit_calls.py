@@ -69,7 +69,7 @@ def test_creations_are_references_and_not_callers(project: Repository, name: str
 
 @pytest.mark.parametrize(("name", "test"), [("Bag.fmt", "shows_a_bag"), ("Fault.fmt", "shows_a_fault")])
 def test_tests_that_create_the_type_are_named(project: Repository, name: str, test: str) -> None:
-    assert [test] == [one.name for one in project.ask(ask.FindTests(name=name)).tests]
+    assert [one.name for one in project.ask(ask.FindTests(name=name)).tests] == [test]
 
 
 def test_implicitly_called_methods_are_not_unused(project: Repository) -> None:

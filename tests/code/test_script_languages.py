@@ -45,7 +45,7 @@ def test_a_method_has_its_signature_comment_parameters_and_complexity(language: 
     unit = read_units(template % signature, language)["Cart.total"]
 
     assert ("method", signature, "Adds up.", 3) == (unit.kind, unit.signature, unit.docstring, unit.complexity)
-    assert ["a", "b"] == [parameter.name.lstrip("$") for parameter in unit.parameters]
+    assert [parameter.name.lstrip("$") for parameter in unit.parameters] == ["a", "b"]
 
 
 @pytest.mark.parametrize("language", METHODS)
@@ -62,7 +62,7 @@ def test_a_renamed_method_keeps_its_body_hash(language: str) -> None:
 def test_unfinished_statement_preserves_later_symbols_and_calls(path: str, statement: str) -> None:
     text = UNFINISHED[path] % statement
 
-    assert [("a.A.last", "certain")] == list_callers({path: text}, "A.first")
+    assert list_callers({path: text}, "A.first") == [("a.A.last", "certain")]
     assert lower_file(text.encode(), detect_language(path) or "").error_lines
 
 
@@ -79,15 +79,15 @@ def test_a_file_with_a_piece_missing_is_still_read(language: str) -> None:
 def test_typescript_that_is_newer_than_its_grammar_has_no_errors() -> None:
     text = "export type * from './a'\ninterface A<in out T> {\n  <K>(a: K): T\n  // or\n  <K>(): void\n}\n"
 
-    assert [] == lower_file(text.encode(), "typescript").error_lines
+    assert lower_file(text.encode(), "typescript").error_lines == []
 
 
 @pytest.mark.parametrize("export", ["export { a as c }", "export default a", "module.exports = { a }", "exports.c = a"])
 def test_export_marks_its_symbol_and_is_not_a_call(export: str) -> None:
     text = f"function a() {{}}\nfunction b() {{}}\n{export}"
 
-    assert ["a"] == [name for name, unit in read_units(text, "javascript").items() if unit.exported]
-    assert [] == list_callers({"m.js": text}, "a")
+    assert [name for name, unit in read_units(text, "javascript").items() if unit.exported] == ["a"]
+    assert list_callers({"m.js": text}, "a") == []
 
 
 @pytest.mark.parametrize(
@@ -99,13 +99,13 @@ def test_export_marks_its_symbol_and_is_not_a_call(export: str) -> None:
     ],
 )
 def test_a_function_that_is_handed_to_unknown_code_is_possibly_called(body: str, name: str) -> None:
-    assert [("a.run", "possible")] == list_callers({"a.js": f"function run(socket) {{ {body} }}"}, name)
+    assert list_callers({"a.js": f"function run(socket) {{ {body} }}"}, name) == [("a.run", "possible")]
 
 
 def test_an_object_literal_may_implement_an_interface() -> None:
     text = "interface Shape { area(): void }\nconst dot: Shape = { area() {} }\nfunction f(s: Shape) { s.area() }"
 
-    assert [("a.f", "possible")] == list_callers({"a.ts": text}, "dot.area")
+    assert list_callers({"a.ts": text}, "dot.area") == [("a.f", "possible")]
 
 
 def test_parameter_types_are_inferred_from_context() -> None:
@@ -116,13 +116,13 @@ def test_parameter_types_are_inferred_from_context() -> None:
         const make = (): Handler => function inner(c) { c.send() }
     """
 
-    assert [("a.home", "certain"), ("a.make.inner", "certain")] == list_callers({"a.ts": text}, "Context.send")
+    assert list_callers({"a.ts": text}, "Context.send") == [("a.home", "certain"), ("a.make.inner", "certain")]
 
 
 def test_computed_key_does_not_match_every_method() -> None:
     source = b"function f() {}\nconst app = { start() {} }\napp[key] = f\napp.start()"
 
-    assert {"a": ["a.app.start"]} == Resolver(build_tree({"a.js": source})).call_graph().calls
+    assert Resolver(build_tree({"a.js": source})).call_graph().calls == {"a": ["a.app.start"]}
 
 
 @pytest.mark.parametrize(
@@ -133,7 +133,7 @@ def test_computed_key_does_not_match_every_method() -> None:
 def test_a_broken_configuration_leaves_relative_imports_working(text: str) -> None:
     files = {"a.ts": "export default function f() {}", "b.ts": "import g from './a'; import f from 'a'; g(); f()"}
 
-    assert [("b", "certain")] == list_callers(files | {"tsconfig.json": text, "package.json": text}, "f")
+    assert list_callers(files | {"tsconfig.json": text, "package.json": text}, "f") == [("b", "certain")]
 
 
 @pytest.mark.parametrize(
@@ -144,26 +144,26 @@ def test_a_broken_configuration_leaves_relative_imports_working(text: str) -> No
     ],
 )
 def test_an_import_that_may_lead_into_the_tree_gives_a_possible_caller(files: dict[str, str]) -> None:
-    assert [("b.f", "possible")] == list_callers(files, "Pay")
+    assert list_callers(files, "Pay") == [("b.f", "possible")]
 
 
 def test_an_object_inside_a_type_of_a_library_is_possibly_called() -> None:
     text = "import { Ref } from 'vue'; class A { go() {} }; function f(a: Ref<A>) { a.value.go() }"
 
-    assert [("a.f", "possible")] == list_callers({"a.ts": text}, "A.go")
+    assert list_callers({"a.ts": text}, "A.go") == [("a.f", "possible")]
 
 
 def test_function_with_two_names_is_one_symbol() -> None:
     text = "res.set = res.header = function () {}; A.prototype.on = A.prototype.listen = function () {}"
 
-    assert ["res.header", "A.listen"] == list(read_units(text, "javascript"))
+    assert list(read_units(text, "javascript")) == ["res.header", "A.listen"]
 
 
 @pytest.mark.parametrize("call", ["!go<A>()", "void new A().go<A>()", "1 + -go<A>()", "!await go<A>()"])
 def test_a_call_with_type_arguments_is_found_after_an_operator(call: str) -> None:
     text = "class A { go<T>() {} }; function go<T>() {}; async function f() { return " + call + " }"
 
-    assert [("a.f", "certain")] == list_callers({"a.ts": text}, "A.go" if "A()" in call else "go")
+    assert list_callers({"a.ts": text}, "A.go" if "A()" in call else "go") == [("a.f", "certain")]
 
 
 SHAPES = """
@@ -207,17 +207,17 @@ function f(x: A | B | C, box: { x: A | B | C }, other: A | B | C) { %s }
 def test_a_type_test_selects_the_classes_of_a_union(body: str, expected: str) -> None:
     callers = {name: list_callers({"a.ts": SHAPES % body}, f"{name}.go") for name in "ABC"}
 
-    assert expected == "".join(name for name in callers if "certain" in dict(callers[name]).values())
+    assert "".join(name for name in callers if "certain" in dict(callers[name]).values()) == expected
 
 
 def test_a_guard_for_an_object_type_leaves_the_classes_with_that_method_possible() -> None:
     text = SHAPES % "const y: any = load(); if (goes(y)) y.go()" + "function goes(x: any): x is { go: () => void } {}"
 
-    assert [("a.f", "possible")] == list_callers({"a.ts": text}, "B.go")
+    assert list_callers({"a.ts": text}, "B.go") == [("a.f", "possible")]
 
 
 def test_an_unknown_type_test_leaves_the_classes_of_a_union_possible() -> None:
-    assert [("a.f", "possible")] == list_callers({"a.ts": SHAPES % "if (isOdd(x)) x.go()"}, "B.go")
+    assert list_callers({"a.ts": SHAPES % "if (isOdd(x)) x.go()"}, "B.go") == [("a.f", "possible")]
 
 
 @pytest.mark.parametrize(
@@ -233,7 +233,7 @@ def test_an_unknown_type_test_leaves_the_classes_of_a_union_possible() -> None:
 def test_a_call_through_a_variable_is_certain_only_if_it_holds_one_function(text: str, certainty: str) -> None:
     callers = list_callers({"a.ts": "function go() {}; function stop() {}; " + text}, "go")
 
-    assert [certainty] == [found for _, found in callers]
+    assert [found for _, found in callers] == [certainty]
 
 
 @pytest.mark.parametrize(
@@ -249,7 +249,7 @@ def test_a_call_through_a_variable_is_certain_only_if_it_holds_one_function(text
 def test_a_function_in_an_object_gets_its_parameter_types_from_the_type_of_the_object(use: str) -> None:
     text = "class A { go() {} }; interface Hooks { start?: (a: A) => void; stop?(a: A): void }; " + use
 
-    assert ["certain"] == [certainty for _, certainty in list_callers({"a.ts": text}, "A.go")]
+    assert [certainty for _, certainty in list_callers({"a.ts": text}, "A.go")] == ["certain"]
 
 
 def test_an_export_under_the_name_of_an_import_does_not_replace_it_in_the_file() -> None:
@@ -259,4 +259,4 @@ def test_an_export_under_the_name_of_an_import_does_not_replace_it_in_the_file()
         "c.ts": "import { go } from './a'; go()",
     }
 
-    assert [("c", "certain")] == list_callers(files, "run")
+    assert list_callers(files, "run") == [("c", "certain")]

@@ -37,8 +37,8 @@ def test_function_has_signature_comment_annotation_and_complexity(language: str)
     unit = lower_file(text.encode(), language).units[-1]
 
     assert (signature, "Sum", "Adds up.", 3) == (unit.signature, unit.return_type, unit.docstring, unit.complexity)
-    assert (["a", "b"], "B") == ([one.name for one in unit.parameters], unit.parameters[1].type)
-    assert ['Timed("x")'] == [one.strip("[]") for one in unit.decorators]
+    assert ([one.name for one in unit.parameters], unit.parameters[1].type) == (["a", "b"], "B")
+    assert [one.strip("[]") for one in unit.decorators] == ['Timed("x")']
     assert text[unit.start_byte :].startswith(annotation)
 
 
@@ -154,7 +154,7 @@ CALLERS = {
 def test_callers_are_found(case: str) -> None:
     files, name, expected = CALLERS[case]
 
-    assert expected == list_callers(files, name)
+    assert list_callers(files, name) == expected
 
 
 def test_a_c_file_depends_only_on_the_headers_that_it_includes() -> None:
@@ -167,4 +167,4 @@ def test_a_c_file_depends_only_on_the_headers_that_it_includes() -> None:
 
     edges = Resolver(build_tree(files)).imports("a.c").edges
 
-    assert ["<poll.h>", "b.h"] == [edge.target.path if edge.target else edge.name for edge in edges]
+    assert [edge.target.path if edge.target else edge.name for edge in edges] == ["<poll.h>", "b.h"]

@@ -152,8 +152,11 @@ def test_each_line_has_its_certainty(report: UnusedReport) -> None:
     certainties = {unit.name: unit.certainty for unit in report.units + report.exported + report.possibly_used}
     text = "\n".join(format_answer(report))
 
-    assert ["private", "exported", "exported", "possibly_used"] == [
-        certainties[name] for name in ("deadJava", "deadExport", "dead_public", "use_color")
+    assert [certainties[name] for name in ("deadJava", "deadExport", "dead_public", "use_color")] == [
+        "private",
+        "exported",
+        "exported",
+        "possibly_used",
     ]
     assert "Bus.deadJava (private and named nowhere)" in text
     assert "Bus.deadExport (exported: other projects may use it)" in text
@@ -164,10 +167,10 @@ def test_only_private_dead_code_has_no_caveat(project: Repository) -> None:
     private, exported = (project.ask(ask.FindCallers(name=name)) for name in ("deadJava", "deadExport"))
 
     assert format_answer(private)[0].startswith("No callers")
-    assert ["java/Bus.java:Bus.deadExport is exported: other projects may use it."] == exported.notes
+    assert exported.notes == ["java/Bus.java:Bus.deadExport is exported: other projects may use it."]
 
 
 def test_a_secrets_file_is_not_searched(repository: Repository) -> None:
     repository.write({"a.py": "def hunter2(): pass", ".env": "PASSWORD=hunter2"})
 
-    assert [] == repository.ask(ask.FindCallers(name="hunter2")).notes
+    assert repository.ask(ask.FindCallers(name="hunter2")).notes == []

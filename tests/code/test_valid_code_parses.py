@@ -124,7 +124,7 @@ def project(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Repository]:
 
 @pytest.mark.parametrize(("language", "code"), VALID)
 def test_valid_code_has_no_syntax_error(language: str, code: str) -> None:
-    assert [] == lower_file(f"{code}\n".encode(), language).error_lines
+    assert lower_file(f"{code}\n".encode(), language).error_lines == []
 
 
 @pytest.mark.parametrize(("language", "code"), VALID)
@@ -153,18 +153,18 @@ def test_calls_are_found_at_their_lines(project: Repository, name: str, callers:
     report = project.ask(ask.FindCallers(name=name))
 
     assert callers == [(one.name, one.at_lines) for one in report.callers or () if one.certainty == "certain"]
-    assert [] == report.unparsed
+    assert report.unparsed == []
 
 
 def test_an_imported_type_argument_is_a_dependency(project: Repository) -> None:
-    assert ["sum.ts"] == [one.target for one in project.ask(ask.ListDependencies(path="mock.ts")).dependencies]
+    assert [one.target for one in project.ask(ask.ListDependencies(path="mock.ts")).dependencies] == ["sum.ts"]
 
 
 def test_an_error_in_a_later_branch_is_reported() -> None:
     code = "class A {\n int F()\n#if X\n => 1;\n#else\n => 1 + * / ;\n#endif\n}\n"
 
-    assert [6] == lower_file(code.encode(), "csharp").error_lines
+    assert lower_file(code.encode(), "csharp").error_lines == [6]
 
 
 def test_a_missing_semicolon_in_c_is_reported() -> None:
-    assert [2] == lower_file(b"void f(void) {\n  g(1)\n  h(2);\n}\n", "c").error_lines
+    assert lower_file(b"void f(void) {\n  g(1)\n  h(2);\n}\n", "c").error_lines == [2]

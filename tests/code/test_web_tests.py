@@ -238,7 +238,7 @@ def test_finds_tests_through_the_framework(sites: Sites, site: str, name: str, e
 
     assert expected.split() == sorted(test.name.removeprefix("test_") for test in report.tests)
     assert all(test.name in report.commands[0] for test in report.tests)
-    assert [] == report.wider_commands
+    assert report.wider_commands == []
     assert report.commands == sites[site].ask(AssessImpact(name=name)).commands
 
 
@@ -258,7 +258,7 @@ def test_finds_tests_through_the_framework(sites: Sites, site: str, name: str, e
 def test_unfollowed_entry_point_runs_the_whole_suite(sites: Sites, site: str, name: str, kind: str) -> None:
     report = sites[site].ask(FindTests(name=name))
 
-    assert ["python manage.py test" if site == "django" else "python -m pytest"] == report.commands
+    assert report.commands == ["python manage.py test" if site == "django" else "python -m pytest"]
     assert any("could not follow" in note and f"({kind})" in note for note in report.notes)
 
 
@@ -273,11 +273,11 @@ def test_one_unfollowed_change_widens_the_command(repository: Repository) -> Non
     repository.write(DJANGO).commit()
     views = DJANGO["shop/views.py"].replace("year): pass", "year): return 1")
     repository.write({"shop/views.py": views})
-    assert ["python manage.py test shop.tests_pages.Pages.test_archive"] == repository.ask(FindTests()).commands
+    assert repository.ask(FindTests()).commands == ["python manage.py test shop.tests_pages.Pages.test_archive"]
 
     repository.write({"shop/views.py": views.replace("token): count_visit()", "token): pass")})
 
-    assert ["python manage.py test"] == repository.ask(FindTests()).commands
+    assert repository.ask(FindTests()).commands == ["python manage.py test"]
 
 
 @pytest.mark.parametrize(
@@ -290,7 +290,7 @@ def test_changed_routes_and_removed_handlers_run_the_suite(
     repository.write(DJANGO).commit()
     repository.write({path: DJANGO[path].replace(old, new)})
 
-    assert ["python manage.py test"] == repository.ask(FindTests()).commands
+    assert repository.ask(FindTests()).commands == ["python manage.py test"]
 
 
 def test_inherited_tests_use_the_url_of_their_subclass(repository: Repository) -> None:
@@ -305,7 +305,7 @@ class Archives(Checks, TestCase):
 """
     report = repository.write(DJANGO | {"shop/test_more.py": tests}).ask(FindTests(name="confirm"))
 
-    assert ["python manage.py test shop.test_more.Confirms"] == report.commands
+    assert report.commands == ["python manage.py test shop.test_more.Confirms"]
 
 
 def test_helper_class_does_not_make_django_tests_need_pytest(repository: Repository) -> None:
@@ -317,14 +317,14 @@ class Confirms(TestBase.PageTestCase): pass
 """
     report = repository.write(DJANGO | {"shop/tests.py": tests}).ask(FindTests(name="confirm"))
 
-    assert ["python manage.py test shop.tests"] == report.commands
+    assert report.commands == ["python manage.py test shop.tests"]
 
 
 def test_django_command_has_the_options_of_the_projects_scripts(repository: Repository) -> None:
     script = "test:\n\tpython manage.py test --settings=config.ci \\\n --exclude-tag browser\n"
     report = repository.write(DJANGO | {"Makefile": script, "config/ci.py": ""}).ask(FindTests(name="on_save"))
 
-    assert ["python manage.py test --settings=config.ci --exclude-tag=browser"] == report.commands
+    assert report.commands == ["python manage.py test --settings=config.ci --exclude-tag=browser"]
     assert any("skips the tests with these tags: browser" in note for note in report.notes)
 
 
@@ -332,15 +332,15 @@ def test_a_few_tests_of_a_large_file_are_named(repository: Repository) -> None:
     tests = "".join(f"def test_{n}(client): client.get('/{'health' if n < 10 else 'notes'}')\n" for n in range(50))
     repository.write(FLASK | {"tests/test_app.py": tests})
 
-    assert 10 == repository.ask(FindTests(name="health")).commands[0].count("::")
-    assert ["python -m pytest tests/test_app.py"] == repository.ask(FindTests(name="Notes.get")).commands
+    assert repository.ask(FindTests(name="health")).commands[0].count("::") == 10
+    assert repository.ask(FindTests(name="Notes.get")).commands == ["python -m pytest tests/test_app.py"]
 
 
 def test_command_outside_a_web_application_gets_the_wider_command(repository: Repository) -> None:
     files = {"tool.py": "def load(): pass\n@cli.command()\ndef sync(): load()\n", "test_cli.py": "def test_it(): pass"}
     report = repository.write(files).ask(FindTests(name="load"))
 
-    assert ["python -m pytest"] == report.commands
+    assert report.commands == ["python -m pytest"]
     assert any("tool.py:sync (command)" in note for note in report.notes)
 
 
@@ -348,13 +348,13 @@ def test_command_outside_a_web_application_gets_the_wider_command(repository: Re
 def test_template_selects_the_tests_of_its_views(repository: Repository, path: str) -> None:
     expected = ["python manage.py test shop.tests_pages.Pages.test_item"]
     repository.write(DJANGO).commit()
-    assert expected == repository.ask(FindTests(name=path)).commands
+    assert repository.ask(FindTests(name=path)).commands == expected
 
     repository.write({path: "<h1 id='top'>{{ broken </h1>", "docs/index.html": "{{ title }}"})
     assert f"Run from the root: {expected[0]}" in format_answer(repository.ask(AssessImpact()))
 
     (repository.root / path).unlink()
-    assert expected == repository.write({}).ask(FindTests()).commands
+    assert repository.write({}).ask(FindTests()).commands == expected
 
 
 def test_template_without_a_view_widens_the_command(repository: Repository) -> None:
@@ -362,7 +362,7 @@ def test_template_without_a_view_widens_the_command(repository: Repository) -> N
     repository.write({"shop/templates/404.html": "Sorry", "shop/templates/shop/item.html": "Item"})
     report = repository.ask(FindTests())
 
-    assert ["python manage.py test"] == report.commands
+    assert report.commands == ["python manage.py test"]
     assert any("404.html (template)" in note for note in report.notes)
 
 
@@ -415,7 +415,7 @@ class Others(Base):
 """
     report = repository.write(DJANGO | {"shop/tests.py": tests}).ask(FindTests(name="confirm"))
 
-    assert ["python manage.py test shop.tests.Confirms.test_it"] == report.commands
+    assert report.commands == ["python manage.py test shop.tests.Confirms.test_it"]
 
 
 def test_command_may_be_named_in_a_variable(repository: Repository) -> None:
@@ -423,7 +423,7 @@ def test_command_may_be_named_in_a_variable(repository: Repository) -> None:
     repository.write(DJANGO | {"shop/tests.py": tests})
     report = repository.ask(FindTests(name="shop/management/commands/restock.py:Command.handle"))
 
-    assert {"test_all", "test_restock"} == {test.name for test in report.tests}
+    assert {test.name for test in report.tests} == {"test_all", "test_restock"}
 
 
 def test_method_of_a_user_model_selects_only_its_callers(repository: Repository) -> None:
@@ -435,4 +435,4 @@ def test_method_of_a_user_model_selects_only_its_callers(repository: Repository)
     }
     report = repository.write(DJANGO | files).ask(FindTests(name="User.archive"))
 
-    assert ["test_archive"] == [test.name for test in report.tests]
+    assert [test.name for test in report.tests] == ["test_archive"]

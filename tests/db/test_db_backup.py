@@ -27,10 +27,10 @@ def test_copy_is_complete_and_private(database: Database, tmp_path: Path) -> Non
 
     _copy(database, folder / "copy.db")
 
-    assert [folder / "copy.db"] == list(folder.iterdir())
-    assert 0o600 == stat.S_IMODE((folder / "copy.db").stat().st_mode) or os.name == "nt"
+    assert list(folder.iterdir()) == [folder / "copy.db"]
+    assert stat.S_IMODE((folder / "copy.db").stat().st_mode) == 0o600 or os.name == "nt"
     with open_database(folder / "copy.db") as copy:
-        assert ["billing"] == asyncio.run(copy.read(names))
+        assert asyncio.run(copy.read(names)) == ["billing"]
 
 
 def test_copies_made_while_others_write_are_consistent(path: Path) -> None:
@@ -63,7 +63,7 @@ def test_copy_never_overwrites_a_file(database: Database, tmp_path: Path) -> Non
         with pytest.raises(Conflict, match="already exists"):
             _copy(database, existing)
 
-    assert "something" == target.read_text()
+    assert target.read_text() == "something"
     assert not (tmp_path / "nowhere").exists()
 
 
@@ -85,7 +85,7 @@ def test_failed_copy_of_a_damaged_database_leaves_no_files(path: Path, tmp_path:
     with open_database(path) as database, pytest.raises(Corrupt, match="damaged"):
         _copy(database, folder / "copy.db")
 
-    assert [] == list(folder.iterdir())
+    assert list(folder.iterdir()) == []
 
 
 def test_damage_error_suggests_restore(path: Path) -> None:
@@ -112,8 +112,8 @@ def test_copy_replaces_an_open_database_atomically(path: Path, database: Databas
 
         source.close()
         target.close()
-    assert ["restored"] == asyncio.run(database.read(names))
+    assert asyncio.run(database.read(names)) == ["restored"]
     asyncio.run(database.write(insert("and on")))
-    assert ["restored", "and on"] == asyncio.run(database.read(names))
+    assert asyncio.run(database.read(names)) == ["restored", "and on"]
     with open_database(copy_as_crashed(path, tmp_path / "crash.db")) as crashed:
-        assert ["restored", "and on"] == asyncio.run(crashed.read(names))
+        assert asyncio.run(crashed.read(names)) == ["restored", "and on"]

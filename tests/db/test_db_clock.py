@@ -50,7 +50,7 @@ def test_fact_stored_after_a_clock_jump_is_found_immediately(path: Path, jump: t
 
         asyncio.run(app.call(StoreFact(content="the receipt after the jump"), context=later))
 
-        assert ["the receipt after the jump"] == _found(app, "receipt", later)
+        assert _found(app, "receipt", later) == ["the receipt after the jump"]
     assert sorted(_times(path)) == _times(path)
     assert verify_database(path).ok
 
@@ -73,10 +73,10 @@ def test_every_change_after_a_jump_keeps_the_ledgers_time_in_order(path: Path, j
         shown = asyncio.run(change(app))
 
     report = verify_database(path)
-    assert (2, "revised") == (shown.revision, shown.content)
-    assert ["revised", "back again"] == contents(path)
+    assert (shown.revision, shown.content) == (2, "revised")
+    assert contents(path) == ["revised", "back again"]
     assert sorted(_times(path)) == _times(path)
-    assert ([], True) == (report.findings, report.ok)
+    assert (report.findings, report.ok) == ([], True)
 
 
 @pytest.mark.parametrize("jump", BACK.values(), ids=BACK.keys())
@@ -86,7 +86,7 @@ def test_facts_are_still_found_after_a_small_step_back(path: Path, jump: timedel
 
         found = _found(app, "invoice", _at(app, NOON, jump))
 
-    assert ["the invoice of noon"] == found
+    assert found == ["the invoice of noon"]
 
 
 @pytest.mark.parametrize("jump", JUMPS.values(), ids=JUMPS.keys())
@@ -97,7 +97,7 @@ def test_newer_value_replaces_older_regardless_of_the_clock(path: Path, jump: ti
 
         asyncio.run(app.call(StoreFact(content="invoices on the 4th", key="invoices"), context=later))
 
-        assert ["invoices on the 4th"] == _found(app, "invoices", later)
+        assert _found(app, "invoices", later) == ["invoices on the 4th"]
 
 
 def test_changes_in_one_microsecond_get_distinct_revisions(path: Path) -> None:
@@ -114,7 +114,7 @@ def test_changes_in_one_microsecond_get_distinct_revisions(path: Path) -> None:
             )
         )
 
-    assert 100 == len(set(revs))
+    assert len(set(revs)) == 100
     assert sorted(revs) == revs
     assert verify_database(path).ok
 
@@ -146,7 +146,7 @@ def test_refused_changes_leave_no_ledger_gap_within_a_commit(path: Path) -> None
 
         results = kinds(asyncio.run(together()))
 
-        assert ["revision_conflict"] == [kind for kind in results if kind.islower()]
+        assert [kind for kind in results if kind.islower()] == ["revision_conflict"]
         revs = asyncio.run(
             app.context.database.read(lambda tx: [row[0] for row in tx.execute("SELECT rev FROM revision")])
         )

@@ -62,7 +62,7 @@ def test_index_that_differs_from_facts_suggests_reindex(path: Path) -> None:
 
     found = _check(path, "text index")
 
-    assert (False, "cortex reindex") == (found.ok, found.hint)
+    assert (found.ok, found.hint) == (False, "cortex reindex")
 
 
 @pytest.mark.skipif(os.name == "nt", reason="needs POSIX")
@@ -103,4 +103,4 @@ def test_single_origin_is_reported_as_normal(path: Path) -> None:
     with memory(path) as app:
         asyncio.run(app.call(StoreFact(content="a fact")))
 
-    assert "the ledger has one origin" == _check(path, "origins").found
+    assert _check(path, "origins").found == "the ledger has one origin"

@@ -59,9 +59,9 @@ class _Told:
         report = verify_database(path)
 
         assert len(set(found)) == len(found)
-        assert [] == sorted(set(self.acknowledged) - set(found)), "acknowledged, but gone"
-        assert [] == sorted(set(found) - set(self.acknowledged) - set(self.unknown)), "refused, but there"
-        assert ([], True) == (report.findings, report.ok)
+        assert sorted(set(self.acknowledged) - set(found)) == [], "acknowledged, but gone"
+        assert sorted(set(found) - set(self.acknowledged) - set(self.unknown)) == [], "refused, but there"
+        assert (report.findings, report.ok) == ([], True)
 
 
 async def _round(app: App, number: int, told: _Told) -> None:
@@ -164,7 +164,7 @@ def test_uncheckable_failed_commit_is_reported_as_unknown(path: Path, disk: Disk
 
         disk.reset()
         asyncio.run(app.call(StoreFact(content="after")))
-    assert ["unavailable"] == kinds(result)
+    assert kinds(result) == ["unavailable"]
     assert "outcome unknown" in str(result[0])
     assert "check whether the change was saved before trying again" in str(result[0])
     assert {"before", "after"} <= set(contents(path)) <= {"before", "unknown", "after"}
@@ -202,7 +202,7 @@ def test_crash_after_a_failed_commit_does_not_revive_the_write(path: Path, opera
 
     expected = ["acknowledged", "tried"] if answer == "acknowledged" else ["acknowledged"]
     assert "outcome unknown" not in answer
-    assert expected == contents(path)
+    assert contents(path) == expected
     assert verify_database(path).ok
 
 
@@ -222,7 +222,7 @@ def test_full_database_refuses_only_writes_that_do_not_fit(path: Path) -> None:
 
         results = asyncio.run(run())
 
-        assert "unavailable" == results[1].kind
+        assert results[1].kind == "unavailable"
         assert "no space left" in str(results[1])
         again = kinds(asyncio.run(run()))
     told = [text for text, result in zip(("small one", "", "small two"), again, strict=True) if result == "StoredFact"]
@@ -262,8 +262,8 @@ def test_os_file_size_limit_is_handled(path: Path) -> None:
 
     stored = [line.removeprefix("stored ") for line in lines if line.startswith("stored ")]
     refused = [line.removeprefix("unavailable ") for line in lines if line.startswith("unavailable ")]
-    assert (0, 19) == (process.returncode, len(refused))
-    assert ["the first", *stored] == contents(path)
+    assert (process.returncode, len(refused)) == (0, 19)
+    assert contents(path) == ["the first", *stored]
     assert verify_database(path).ok
 
 
@@ -283,9 +283,9 @@ def test_writes_resume_after_a_full_disk_is_freed(small_disk: Path) -> None:
         ballast.unlink()
         asyncio.run(app.call(StoreFact(content="there is space again")))
 
-    assert ["unavailable"] == kinds([result])
+    assert kinds([result]) == ["unavailable"]
     assert "no space left" in str(result)
-    assert [*stored, "there is space again"] == contents(path)
+    assert contents(path) == [*stored, "there is space again"]
     assert verify_database(path).ok
 
 
@@ -305,7 +305,7 @@ def test_opening_on_a_full_disk_reports_no_space(small_disk: Path) -> None:
         asyncio.run(app.call(StoreFact(content="two")))
 
     ballast.unlink()
-    assert ["one"] == contents(path)
+    assert contents(path) == ["one"]
 
 
 def test_disk_failure_fails_only_the_affected_read(path: Path, disk: Disk) -> None:
@@ -316,5 +316,5 @@ def test_disk_failure_fails_only_the_affected_read(path: Path, disk: Disk) -> No
         found = asyncio.run(database.read(names))
         disk.reset()
 
-    assert ["unavailable"] == kinds(failed)
-    assert ["one"] == found
+    assert kinds(failed) == ["unavailable"]
+    assert found == ["one"]

@@ -95,13 +95,13 @@ def test_database_and_sidecar_files_are_private(database: Database) -> None:
         os.umask(before)
 
     beside = sorted(database.path.parent.glob("memory.db*"))
-    assert ["memory.db", "memory.db-shm", "memory.db-wal"] == [file.name for file in beside]
-    assert {0o600} == {stat.S_IMODE(file.stat().st_mode) for file in beside}
+    assert [file.name for file in beside] == ["memory.db", "memory.db-shm", "memory.db-wal"]
+    assert {stat.S_IMODE(file.stat().st_mode) for file in beside} == {0o600}
 
 
 def test_parent_folders_are_created(tmp_path: Path) -> None:
     with open_database(tmp_path / "new" / "folder" / "memory.db") as database:
-        assert [] == asyncio.run(database.read(names))
+        assert asyncio.run(database.read(names)) == []
 
 
 def test_processes_that_create_one_file_at_the_same_time_share_it(tmp_path: Path) -> None:
@@ -109,7 +109,7 @@ def test_processes_that_create_one_file_at_the_same_time_share_it(tmp_path: Path
     folders = [tmp_path / str(number) for number in range(rounds)]
     with child(CREATES) as one, child(CREATES) as two, child(CREATES) as three, child(CREATES) as four:
         processes = (one, two, three, four)
-        assert ["ready"] * 4 == [read_line(process) for process in processes]
+        assert [read_line(process) for process in processes] == ["ready"] * 4
 
         answers = []
         for folder in folders:
@@ -120,8 +120,8 @@ def test_processes_that_create_one_file_at_the_same_time_share_it(tmp_path: Path
     assert ["done"] * 4 * rounds == answers
     for folder in folders:
         with open_database(folder / "memory.db") as database:
-            assert ["p0", "p1", "p2", "p3"] == sorted(asyncio.run(database.read(names)))
-        assert ["memory.db"] == [file.name for file in folder.iterdir()]
+            assert sorted(asyncio.run(database.read(names))) == ["p0", "p1", "p2", "p3"]
+        assert [file.name for file in folder.iterdir()] == ["memory.db"]
 
 
 def test_another_programs_database_is_refused_and_left_alone(path: Path) -> None:
@@ -133,7 +133,7 @@ def test_another_programs_database_is_refused_and_left_alone(path: Path) -> None
     with pytest.raises(Invalid, match="another program's SQLite file"):
         Database.open(path)
 
-    assert before == path.read_bytes()
+    assert path.read_bytes() == before
 
 
 def test_a_text_file_is_refused_and_left_alone(path: Path) -> None:
@@ -142,7 +142,7 @@ def test_a_text_file_is_refused_and_left_alone(path: Path) -> None:
     with pytest.raises(Invalid, match="is not an SQLite file"):
         Database.open(path)
 
-    assert "to do: buy milk\n" * 400 == path.read_text()
+    assert path.read_text() == "to do: buy milk\n" * 400
 
 
 def test_a_folder_is_refused(path: Path) -> None:
@@ -171,7 +171,7 @@ def test_an_empty_file_becomes_a_database(path: Path) -> None:
     path.touch()
 
     with open_database(path, create=False) as database:
-        assert [] == asyncio.run(database.read(names))
+        assert asyncio.run(database.read(names)) == []
 
 
 @posix
@@ -186,7 +186,7 @@ def test_read_only_database_allows_reads_and_explains_failed_writes(shared_folde
         answer = read_line(process), read_line(process)
 
     assert ("['billing']", f"unavailable {path} is read-only") == answer
-    assert [path] == list(shared_folder.iterdir())
+    assert list(shared_folder.iterdir()) == [path]
 
 
 @posix
@@ -213,7 +213,7 @@ def test_unwritable_folder_is_reported(shared_folder: Path) -> None:
         answer = read_line(process)
 
     assert f"unavailable cannot create {path}: Permission denied" == answer
-    assert [] == list(shared_folder.iterdir())
+    assert list(shared_folder.iterdir()) == []
 
 
 def _filled(path: Path) -> int:
@@ -247,7 +247,7 @@ def test_any_damaged_page_is_reported_as_corrupt(path: Path, junk: bytes) -> Non
             file.unlink()
 
     assert pages > 20
-    assert {"corrupt"} == {found for found, *_ in answers}, "the check of the structure finds every page"
+    assert {found for found, *_ in answers} == {"corrupt"}, "the check of the structure finds every page"
     assert {"corrupt", "int", "str"} >= {answer for page in answers for answer in page}
     assert len(answers) / 2 < sum(page == ["corrupt"] or page[1] == "corrupt" for page in answers)
 
@@ -299,7 +299,7 @@ def test_invalid_utf8_is_reported_as_corrupt(database: Database) -> None:
             )
         )
 
-    assert ["corrupt", "corrupt"] == asyncio.run(run())
+    assert asyncio.run(run()) == ["corrupt", "corrupt"]
 
 
 def test_torn_wal_commit_falls_back_to_the_previous_commit(path: Path) -> None:
@@ -313,7 +313,7 @@ def test_torn_wal_commit_falls_back_to_the_previous_commit(path: Path) -> None:
 
     Path(f"{torn}-wal").write_bytes(whole[: (first + len(whole)) // 2])
 
-    assert ["the first"] == contents(torn)
+    assert contents(torn) == ["the first"]
 
 
 def test_integrity_check_finds_missing_index_rows(path: Path) -> None:
@@ -326,7 +326,7 @@ def test_integrity_check_finds_missing_index_rows(path: Path) -> None:
         file.seek((root - 1) * PAGE_BYTES)
         file.write(b"\x0a\x00\x00\x00\x00\x10\x00\x00" + bytes(PAGE_BYTES - 8))
 
-    assert "corrupt" == _answers(path)[0]
+    assert _answers(path)[0] == "corrupt"
 
 
 def test_stored_facts_are_found_after_reopening(path: Path) -> None:
@@ -336,7 +336,7 @@ def test_stored_facts_are_found_after_reopening(path: Path) -> None:
     with memory(path) as app:
         found = asyncio.run(app.call(SearchFacts(query="invoices")))
 
-    assert [stored.id] == [hit.fact.id for hit in found.hits]
+    assert [hit.fact.id for hit in found.hits] == [stored.id]
 
 
 READS_ON_REQUEST = (
@@ -372,13 +372,13 @@ def test_read_only_user_sees_changes_of_an_intermittent_writer(shared_folder: Pa
     write("a")
     path.chmod(0o644)
     with child(READS_ON_REQUEST, path) as reader:
-        assert "['a']" == ask("names")
-        assert "reading" == ask("paused")
+        assert ask("names") == "['a']"
+        assert ask("paused") == "reading"
         write("b")
-        assert f"{path} was changed while it was being read" == ask("")
-        assert "['a', 'b']" == ask("names")
+        assert ask("") == f"{path} was changed while it was being read"
+        assert ask("names") == "['a', 'b']"
         with open_database(path) as database:
             asyncio.run(database.write(insert("c")))
-            assert "['a', 'b', 'c']" == ask("names")
+            assert ask("names") == "['a', 'b', 'c']"
         write("d")
-        assert "['a', 'b', 'c', 'd']" == ask("names")
+        assert ask("names") == "['a', 'b', 'c', 'd']"

@@ -58,10 +58,10 @@ def test_all_text_fields_are_erased_at_every_length(path: Path, size: int) -> No
 
         receipt = asyncio.run(app.call(ForgetFact(id=fact_id)))
 
-        assert ("scrubbed", 0, 1) == (receipt.state, receipt.residue, receipt.revisions)
-        assert [] == _left(path, *secrets)
-    assert [] == _left(path, *secrets)
-    assert 10 == len(contents(path))
+        assert (receipt.state, receipt.residue, receipt.revisions) == ("scrubbed", 0, 1)
+        assert _left(path, *secrets) == []
+    assert _left(path, *secrets) == []
+    assert len(contents(path)) == 10
     assert verify_database(path).ok
 
 
@@ -77,7 +77,7 @@ def test_long_facts_leave_no_words_in_index_page_separators(path: Path) -> None:
         for fact_id in gone:
             asyncio.run(app.call(ForgetFact(id=fact_id)))
 
-        assert [] == _left(path, SECRET)
+        assert _left(path, SECRET) == []
 
 
 def test_every_revision_of_a_forgotten_fact_is_gone(path: Path) -> None:
@@ -90,8 +90,8 @@ def test_every_revision_of_a_forgotten_fact_is_gone(path: Path) -> None:
 
         receipt = asyncio.run(app.call(ForgetFact(id=fact_id)))
 
-        assert ("scrubbed", 12) == (receipt.state, receipt.revisions)
-        assert [] == _left(path, *words)
+        assert (receipt.state, receipt.revisions) == ("scrubbed", 12)
+        assert _left(path, *words) == []
     assert verify_database(path).ok
 
 
@@ -106,7 +106,7 @@ def test_many_forgotten_facts_are_gone_and_the_others_are_not(path: Path) -> Non
 
         states = asyncio.run(forget())
 
-        assert ["scrubbed"] * 30 == states
+        assert states == ["scrubbed"] * 30
         words = [f"{SECRET}{n:03d}end" for n in range(60)]
         assert words[1::2] == _left(path, *words)
         assert len(kept) == len(contents(path))
@@ -124,8 +124,8 @@ def test_concurrently_forgotten_facts_are_all_erased(path: Path) -> None:
         asyncio.run(forget())
         asyncio.run(app.call(Diagnose()))
 
-        assert [] == _left(path, SECRET)
-        assert 0 == asyncio.run(app.call(ReadStatus())).unscrubbed
+        assert _left(path, SECRET) == []
+        assert asyncio.run(app.call(ReadStatus())).unscrubbed == 0
     assert verify_database(path).ok
 
 
@@ -133,19 +133,19 @@ def test_doctor_finishes_scrubbing_blocked_by_a_reader(path: Path) -> None:
     with memory(path) as app:
         (fact_id,) = _store(app, NewFact(content=f"{SECRET} " * 500))
         with child(READS, path) as process:
-            assert "1" == read_line(process)
+            assert read_line(process) == "1"
             held = asyncio.run(app.call(ForgetFact(id=fact_id)))
             ill = asyncio.run(app.call(Diagnose()))
             write_line(process)
-            assert "done" == read_line(process)
+            assert read_line(process) == "done"
             well = asyncio.run(app.call(Diagnose()))
 
-        assert "erased" == held.state
+        assert held.state == "erased"
         assert "A reader is using the write-ahead log" in held.note
-        assert ["forgetting"] == [check.name for check in ill.checks if not check.ok]
-        assert [] == [check.found for check in well.checks if not check.ok]
-        assert [] == _left(path, SECRET)
-        assert 0 == asyncio.run(app.call(ReadStatus())).unscrubbed
+        assert [check.name for check in ill.checks if not check.ok] == ["forgetting"]
+        assert [check.found for check in well.checks if not check.ok] == []
+        assert _left(path, SECRET) == []
+        assert asyncio.run(app.call(ReadStatus())).unscrubbed == 0
     assert verify_database(path).ok
 
 
@@ -157,10 +157,10 @@ def test_text_shared_with_another_fact_is_not_residue(path: Path) -> None:
 
         receipt = asyncio.run(app.call(ForgetFact(id=first)))
 
-        assert ("scrubbed", 0) == (receipt.state, receipt.residue)
-        assert [SECRET] == _left(path, SECRET)
+        assert (receipt.state, receipt.residue) == ("scrubbed", 0)
+        assert _left(path, SECRET) == [SECRET]
         asyncio.run(app.call(ForgetFact(id=second)))
-        assert [] == _left(path, SECRET)
+        assert _left(path, SECRET) == []
 
 
 def test_a_duplicate_of_a_forgotten_fact_is_a_new_fact(path: Path) -> None:
@@ -170,7 +170,7 @@ def test_a_duplicate_of_a_forgotten_fact_is_a_new_fact(path: Path) -> None:
 
         again = asyncio.run(app.call(StoreFact(content=SECRET)))
 
-    assert (False, [SECRET]) == (again.duplicate, contents(path))
+    assert (again.duplicate, contents(path)) == (False, [SECRET])
     assert fact_id != again.id
 
 
@@ -187,7 +187,7 @@ def test_refused_write_leaves_no_text_after_the_wal_is_emptied(path: Path) -> No
         asyncio.run(database.write(insert("kept")))
         database.empty_log()
 
-        assert ["kept"] == _left(path, SECRET, "kept")
+        assert _left(path, SECRET, "kept") == ["kept"]
 
 
 def _leave_in_an_unused_page(path: Path, text: str) -> None:
@@ -208,14 +208,14 @@ def test_residue_in_a_free_page_is_reported_until_doctor_rebuilds(path: Path) ->
         before = asyncio.run(app.call(ReadStatus())).unscrubbed
         report = asyncio.run(app.call(Diagnose()))
 
-        assert ("erased", 1, "scrubbed") == (receipt.state, receipt.residue, other.state)
+        assert (receipt.state, receipt.residue, other.state) == ("erased", 1, "scrubbed")
         assert "`cortex doctor` rewrites the database" in receipt.note
-        assert 1 == before
-        assert ["rewrote the database to remove the traces of 1 forgotten fact"] == [
-            check.found for check in report.checks if check.name == "forgetting" and check.ok
+        assert before == 1
+        assert [check.found for check in report.checks if check.name == "forgetting" and check.ok] == [
+            "rewrote the database to remove the traces of 1 forgotten fact"
         ]
-        assert 0 == asyncio.run(app.call(ReadStatus())).unscrubbed
-        assert [] == _left(path, SECRET)
+        assert asyncio.run(app.call(ReadStatus())).unscrubbed == 0
+        assert _left(path, SECRET) == []
     assert verify_database(path).ok
 
 
@@ -238,8 +238,8 @@ def test_text_contained_in_another_fact_is_not_residue(path: Path, other: NewFac
 
         receipt = asyncio.run(app.call(ForgetFact(id=fact_id)))
 
-        assert ("scrubbed", 0) == (receipt.state, receipt.residue)
-        assert [SECRET] == _left(path, SECRET)
+        assert (receipt.state, receipt.residue) == ("scrubbed", 0)
+        assert _left(path, SECRET) == [SECRET]
 
 
 def test_the_doctor_finishes_any_number_of_forgotten_facts(path: Path) -> None:
@@ -257,7 +257,7 @@ def test_the_doctor_finishes_any_number_of_forgotten_facts(path: Path) -> None:
         before = asyncio.run(app.call(ReadStatus())).unscrubbed
         asyncio.run(app.call(Diagnose()))
 
-        assert (1_500, 0) == (before, asyncio.run(app.call(ReadStatus())).unscrubbed)
+        assert (before, asyncio.run(app.call(ReadStatus())).unscrubbed) == (1_500, 0)
 
 
 def test_forgotten_word_is_not_left_as_an_index_page_separator(path: Path) -> None:
@@ -273,9 +273,9 @@ def test_forgotten_word_is_not_left_as_an_index_page_separator(path: Path) -> No
         stored = asyncio.run(app.call(StoreFacts(facts=gone))).facts
 
         for fact in stored:
-            assert "scrubbed" == asyncio.run(app.call(ForgetFact(id=fact.id))).state
+            assert asyncio.run(app.call(ForgetFact(id=fact.id))).state == "scrubbed"
 
     connection = apsw.Connection(str(path))
     parting = [bytes(term) for (term,) in connection.execute("SELECT term FROM revision_fts_idx")]
     connection.close()
-    assert [] == [term for term in parting if term.startswith(b"0zq")]
+    assert [term for term in parting if term.startswith(b"0zq")] == []

@@ -53,16 +53,16 @@ def test_first_write_creates_a_private_key_file(path: Path) -> None:
         before = key.exists()
         asyncio.run(app.call(StoreFact(content="a fact")))
 
-    assert (False, True) == (before, key.exists())
-    assert 0o600 == stat.S_IMODE(key.stat().st_mode) or os.name == "nt"
-    assert {path, key} == set(path.parent.iterdir())
+    assert (before, key.exists()) == (False, True)
+    assert stat.S_IMODE(key.stat().st_mode) == 0o600 or os.name == "nt"
+    assert set(path.parent.iterdir()) == {path, key}
 
 
 def test_concurrent_key_creation_yields_one_key(tmp_path: Path) -> None:
     rounds = 20
     answers = []
     with child(MAKES_THE_KEY) as one, child(MAKES_THE_KEY) as two:
-        assert ["ready"] * 2 == [read_line(one), read_line(two)]
+        assert [read_line(one), read_line(two)] == ["ready"] * 2
         for number in range(rounds):
             for process in (one, two):
                 write_line(process, tmp_path / f"{number}.key")
@@ -99,7 +99,7 @@ def test_copy_without_its_key_starts_a_linked_origin(path: Path) -> None:
             )
         )
     assert [("origin", f"{old.origin} {old.size} {old.root.hex()}")] == first
-    assert (True, 2, ["before the copy", "after the copy"]) == (report.ok, len(report.logs), contents(copy))
+    assert (report.ok, len(report.logs), contents(copy)) == (True, 2, ["before the copy", "after the copy"])
     assert verify_database(path).ok
 
 
@@ -114,7 +114,7 @@ def test_copy_with_its_key_keeps_its_origin(path: Path) -> None:
         asyncio.run(app.call(StoreFact(content="two")))
 
     (log,) = _logs(copy)
-    assert (3, True) == (log.size, verify_database(copy).ok)
+    assert (log.size, verify_database(copy).ok) == (3, True)
 
 
 def test_a_lost_key_begins_a_new_origin_and_everything_still_verifies(path: Path) -> None:
@@ -124,8 +124,8 @@ def test_a_lost_key_begins_a_new_origin_and_everything_still_verifies(path: Path
         path.with_name("memory.db.key").unlink()
 
     report = verify_database(path)
-    assert ([2, 2, 2], [False, False, True]) == ([log.size for log in report.logs], [log.active for log in report.logs])
-    assert ([], True) == (report.findings, report.ok)
+    assert ([log.size for log in report.logs], [log.active for log in report.logs]) == ([2, 2, 2], [False, False, True])
+    assert (report.findings, report.ok) == ([], True)
 
 
 @pytest.mark.parametrize(
@@ -148,7 +148,7 @@ def test_damaged_key_blocks_writes_and_is_left_unchanged(path: Path, content: by
     with memory(path) as app:
         results = asyncio.run(gather_outcomes(app.call(StoreFact(content="a fact")), app.call(VerifyLedger())))
 
-    assert "unavailable" == kinds(results)[0]
+    assert kinds(results)[0] == "unavailable"
     assert f"{key} is not a valid node key" in str(results[0])
     assert "restore the correct file" in str(results[0])
     assert ([], content) == (contents(path), key.read_bytes())
@@ -162,14 +162,14 @@ def test_a_key_that_is_put_back_is_used_again(path: Path) -> None:
     key.rename(away)
     key.write_text("not a key")
     with memory(path) as app:
-        assert ["unavailable"] == kinds(asyncio.run(gather_outcomes(app.call(StoreFact(content="two")))))
+        assert kinds(asyncio.run(gather_outcomes(app.call(StoreFact(content="two"))))) == ["unavailable"]
     away.rename(key)
 
     with memory(path) as app:
         asyncio.run(app.call(StoreFact(content="three")))
 
-    assert 1 == len(_logs(path))
-    assert (["one", "three"], True) == (contents(path), verify_database(path).ok)
+    assert len(_logs(path)) == 1
+    assert (contents(path), verify_database(path).ok) == (["one", "three"], True)
 
 
 @pytest.mark.skipif(os.name == "nt" or os.geteuid() != 0, reason="needs a second user")
@@ -190,7 +190,7 @@ def test_failure_to_create_the_key_is_reported(shared_folder: Path) -> None:
 
     assert answer.startswith(f"unavailable cannot create the signing key {shared_folder / 'node.key'}: ")
     assert "set node_key to another path" in answer
-    assert [] == list(shared_folder.iterdir())
+    assert list(shared_folder.iterdir()) == []
 
 
 def test_folder_at_the_key_path_is_reported(tmp_path: Path) -> None:
@@ -222,4 +222,4 @@ def test_verification_with_a_damaged_key_is_unavailable(path: Path) -> None:
     with memory(path) as app:
         results = asyncio.run(gather_outcomes(app.call(VerifyLedger())))
 
-    assert ["unavailable"] == kinds(results)
+    assert kinds(results) == ["unavailable"]

@@ -64,11 +64,11 @@ def test_older_database_is_backed_up_and_migrated(path: Path) -> None:
         differences = asyncio.run(database.read(lambda tx: schema_check.find_differences(tx, (*SHIPPED, NEXT))))
 
     kept = path.with_name(f"memory.db.schema-{len(SHIPPED)}.bak")
-    assert (["billing"], []) == (found, differences)
-    assert {path, kept} == set(path.parent.iterdir())
+    assert (found, differences) == (["billing"], [])
+    assert set(path.parent.iterdir()) == {path, kept}
     assert (len(SHIPPED) + 1, len(SHIPPED), 0o600) == (_version(path), _version(kept), kept.stat().st_mode & 0o777)
     with open_database(kept) as database:
-        assert ["billing"] == asyncio.run(database.read(names))
+        assert asyncio.run(database.read(names)) == ["billing"]
 
 
 def test_a_current_file_is_not_copied(path: Path) -> None:
@@ -77,7 +77,7 @@ def test_a_current_file_is_not_copied(path: Path) -> None:
     _filled_again = Database.open(path)
     _filled_again.close()
 
-    assert [path] == list(path.parent.iterdir())
+    assert list(path.parent.iterdir()) == [path]
 
 
 def test_a_migration_that_fails_changes_nothing_and_can_be_tried_again(path: Path) -> None:
@@ -88,9 +88,9 @@ def test_a_migration_that_fails_changes_nothing_and_can_be_tried_again(path: Pat
             Database.open(path, migrations=(*SHIPPED, BROKEN))
 
     assert len(SHIPPED) == _version(path)
-    assert [path] == list(path.parent.iterdir()), "no copy of a file that is as it was"
+    assert list(path.parent.iterdir()) == [path], "no copy of a file that is as it was"
     with open_database(path, migrations=(*SHIPPED, NEXT)) as database:
-        assert ["billing"] == asyncio.run(database.read(names))
+        assert asyncio.run(database.read(names)) == ["billing"]
 
 
 def test_each_migration_runs_once(path: Path) -> None:
@@ -130,10 +130,10 @@ def test_running_process_stops_writing_after_a_schema_change(path: Path) -> None
         write_line(process)
         process.wait()
 
-    assert ("written", "['before']") == before
+    assert before == ("written", "['before']")
     changed = f"unavailable {path} was migrated to schema {len(SHIPPED) + 1} by another version of Cortex"
     assert (changed, "['before']") == after
-    assert 0 == process.returncode
+    assert process.returncode == 0
 
 
 def test_queued_writes_fail_after_a_schema_change(database: Database) -> None:
@@ -142,7 +142,7 @@ def test_queued_writes_fail_after_a_schema_change(database: Database) -> None:
     async def run() -> list[str]:
         return kinds(await gather_outcomes(*(database.write(insert(f"p{n}")) for n in range(20))))
 
-    assert ["unavailable"] * 20 == asyncio.run(run())
+    assert asyncio.run(run()) == ["unavailable"] * 20
 
 
 def test_concurrent_processes_migrate_once(path: Path) -> None:
@@ -160,7 +160,7 @@ def test_concurrent_processes_migrate_once(path: Path) -> None:
 
     with child(code, path, "one") as one, child(code, path, "two") as two, child(code, path, "three") as three:
         processes = (one, two, three)
-        assert ["ready"] * 3 == [read_line(process) for process in processes]
+        assert [read_line(process) for process in processes] == ["ready"] * 3
         for process in processes:
             write_line(process)
         answers = [read_line(process) for process in processes]
@@ -168,9 +168,9 @@ def test_concurrent_processes_migrate_once(path: Path) -> None:
             write_line(process)
             process.wait()
 
-    assert ["written"] * 3 == answers
+    assert answers == ["written"] * 3
     with open_database(path, migrations=(*SHIPPED, NEXT)) as database:
-        assert ["billing", "one", "three", "two"] == sorted(asyncio.run(database.read(names)))
+        assert sorted(asyncio.run(database.read(names))) == ["billing", "one", "three", "two"]
     assert {path, path.with_name(f"memory.db.schema-{len(SHIPPED)}.bak")} == set(path.parent.iterdir())
 
 
@@ -183,7 +183,7 @@ def test_backup_opened_as_a_database_switches_to_wal(path: Path) -> None:
     with open_database(path) as database:
         mode = asyncio.run(database.read(lambda tx: query_value(tx, "PRAGMA journal_mode")))
 
-    assert "wal" == mode
+    assert mode == "wal"
 
 
 def test_earlier_backup_is_never_overwritten(path: Path) -> None:
@@ -195,7 +195,7 @@ def test_earlier_backup_is_never_overwritten(path: Path) -> None:
         kept = database.kept
 
     assert Path(f"{first}.1") == kept
-    assert "the only copy of something" == first.read_text()
+    assert first.read_text() == "the only copy of something"
     assert len(SHIPPED) == _version(kept)
 
 

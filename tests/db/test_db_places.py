@@ -62,8 +62,8 @@ def test_inaccessible_folder_is_unavailable(shared_folder: Path) -> None:
         return f"unavailable cannot access {closed / name} (Permission denied) True"
 
     assert [told("memory.db")] * 3 + [told("key")] + [told("file")] * 2 == answers[:6]
-    assert f"unavailable cannot write {blind / 'file'} (Permission denied) True" == answers[6]
-    assert [] == list(blind.iterdir())
+    assert answers[6] == f"unavailable cannot write {blind / 'file'} (Permission denied) True"
+    assert list(blind.iterdir()) == []
 
 
 @posix
@@ -99,9 +99,9 @@ def no_hard_links(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_file_is_created_without_hard_link_support(tmp_path: Path) -> None:
     files.write_atomically(tmp_path / "file", b"content")
 
-    assert [tmp_path / "file"] == list(tmp_path.iterdir())
-    assert b"content" == (tmp_path / "file").read_bytes()
-    assert 0o600 == (tmp_path / "file").stat().st_mode & 0o777 or os.name == "nt"
+    assert list(tmp_path.iterdir()) == [tmp_path / "file"]
+    assert (tmp_path / "file").read_bytes() == b"content"
+    assert (tmp_path / "file").stat().st_mode & 0o777 == 0o600 or os.name == "nt"
 
 
 @pytest.mark.usefixtures("no_hard_links")
@@ -116,8 +116,8 @@ def test_nothing_is_overwritten_without_hard_link_support(tmp_path: Path) -> Non
     with pytest.raises(Conflict, match="already exists"):
         write_while_somebody_is_faster()
 
-    assert [target] == list(tmp_path.iterdir())
-    assert b"of somebody else" == target.read_bytes()
+    assert list(tmp_path.iterdir()) == [target]
+    assert target.read_bytes() == b"of somebody else"
 
 
 def test_a_file_whose_writing_fails_leaves_nothing_behind(tmp_path: Path) -> None:
@@ -129,7 +129,7 @@ def test_a_file_whose_writing_fails_leaves_nothing_behind(tmp_path: Path) -> Non
     with pytest.raises(ValueError, match="of the writer"):
         fail()
 
-    assert [] == list(tmp_path.iterdir())
+    assert list(tmp_path.iterdir()) == []
 
 
 def test_path_with_a_nul_byte_is_reported(tmp_path: Path) -> None:

@@ -32,7 +32,7 @@ def test_read_sees_one_snapshot_during_writes(database: Database) -> None:
         gate.release()
         return [await reading, now]
 
-    assert [(["before"], ["before"]), ["before", "meanwhile"]] == asyncio.run(run())
+    assert asyncio.run(run()) == [(["before"], ["before"]), ["before", "meanwhile"]]
 
 
 def test_read_sees_all_acknowledged_writes(database: Database) -> None:
@@ -57,7 +57,7 @@ def test_read_sees_commits_of_other_processes_immediately(database: Database) ->
             seen.append(await database.read(names))
         return seen
 
-    assert [[], ["one"], ["one", "two"]] == asyncio.run(run())
+    assert asyncio.run(run()) == [[], ["one"], ["one", "two"]]
     other.close()
 
 
@@ -77,7 +77,7 @@ def test_a_read_cannot_write(database: Database, sql: str) -> None:
         results = await gather_outcomes(database.read(lambda tx: tx.execute(sql).fetchall()))
         return [*kinds(results), await database.read(names)]
 
-    assert ["unavailable", ["kept"]] == asyncio.run(run())
+    assert asyncio.run(run()) == ["unavailable", ["kept"]]
 
 
 def test_a_cancelled_read_is_stopped_so_that_the_next_can_run(path: Path) -> None:
@@ -97,7 +97,7 @@ def test_a_cancelled_read_is_stopped_so_that_the_next_can_run(path: Path) -> Non
     with open_database(path, readers=1) as database:
         found = asyncio.run(asyncio.wait_for(run(database), WAIT_SECONDS))
 
-    assert ["CancelledError", "[]"] == found
+    assert found == ["CancelledError", "[]"]
 
 
 def test_interrupted_nested_read_leaves_the_connection_usable(path: Path) -> None:
@@ -116,7 +116,7 @@ def test_interrupted_nested_read_leaves_the_connection_usable(path: Path) -> Non
         return [*kinds(await gather_outcomes(reading)), str(await database.read(names))]
 
     with open_database(path, readers=1) as database:
-        assert ["CancelledError", "[]"] == asyncio.run(asyncio.wait_for(run(database), WAIT_SECONDS))
+        assert asyncio.run(asyncio.wait_for(run(database), WAIT_SECONDS)) == ["CancelledError", "[]"]
 
 
 def test_a_read_that_was_cancelled_while_it_waited_never_runs(path: Path) -> None:
@@ -136,8 +136,8 @@ def test_a_read_that_was_cancelled_while_it_waited_never_runs(path: Path) -> Non
         return kinds(results)
 
     with open_database(path, readers=1) as database:
-        assert ["CancelledError"] == asyncio.run(run(database))
-    assert [] == ran
+        assert asyncio.run(run(database)) == ["CancelledError"]
+    assert ran == []
 
 
 def test_reads_beyond_the_queue_limit_are_refused(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -154,7 +154,7 @@ def test_reads_beyond_the_queue_limit_are_refused(path: Path, monkeypatch: pytes
         return await database.read(names)
 
     with open_database(path) as database:
-        assert [] == asyncio.run(run(database))
+        assert asyncio.run(run(database)) == []
 
 
 @pytest.mark.parametrize("error", [ValueError("odd"), KeyError(1), MemoryError()])
@@ -183,7 +183,7 @@ def test_reads_run_concurrently_with_reads_and_writes(path: Path) -> None:
         return await asyncio.gather(*holding)
 
     with open_database(path, readers=2) as database:
-        assert ["gate"] * 3 == asyncio.run(run(database))
+        assert asyncio.run(run(database)) == ["gate"] * 3
 
 
 def test_close_waits_for_running_reads(path: Path) -> None:
@@ -198,4 +198,4 @@ def test_close_waits_for_running_reads(path: Path) -> None:
         await closing
         return await reading
 
-    assert "gate" == asyncio.run(run())
+    assert asyncio.run(run()) == "gate"

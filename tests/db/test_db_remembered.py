@@ -31,7 +31,7 @@ def test_saved_state_round_trips(tmp_path: Path) -> None:
 
     assert verified_state.save(tmp_path / "home", tmp_path / "a.db", [log]) is None
 
-    assert [log] == verified_state.load(tmp_path / "home", tmp_path / "a.db").logs
+    assert verified_state.load(tmp_path / "home", tmp_path / "a.db").logs == [log]
 
 
 @pytest.mark.parametrize(
@@ -77,4 +77,4 @@ def test_failed_rename_leaves_no_temporary_file(tmp_path: Path) -> None:
     told = verified_state.save(tmp_path / "home", tmp_path / "a.db", [])
 
     assert told is not None
-    assert [file] == list(file.parent.iterdir())
+    assert list(file.parent.iterdir()) == [file]

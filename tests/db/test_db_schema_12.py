@@ -60,12 +60,12 @@ def test_facts_dialogues_vectors_and_votes_survive_migration(memory_factory: Mem
 
     after = read_tables(memory.path, columns)
     assert before["vector"]
-    assert [] == [name for name in before if before[name] != after[name]]
-    assert before == read_tables(Path(f"{memory.path}.schema-{schema}.bak"), columns)
+    assert [name for name in before if before[name] != after[name]] == []
+    assert read_tables(Path(f"{memory.path}.schema-{schema}.bak"), columns) == before
     assert found == [hit.fact for hit in memory.call(question).hits]
-    assert ["it was a canoe"] == [fact.objection.reason for fact in found if fact.objection]
-    assert 0 == memory.call(VerifyLedger()).exit_code
-    assert 0 == memory.call(VerifyVotes()).exit_code
+    assert [fact.objection.reason for fact in found if fact.objection] == ["it was a canoe"]
+    assert memory.call(VerifyLedger()).exit_code == 0
+    assert memory.call(VerifyVotes()).exit_code == 0
 
 
 @pytest.mark.parametrize("schema", [15, 16])
@@ -98,6 +98,6 @@ def test_a_hook_follows_a_replacement_in_a_file_that_is_not_migrated(
 
     for prompt in (None, "How often does the quokka queue retry failed jobs?"):
         found = select_facts(older.app.context.settings, HookQuery(project="work", prompt=prompt))
-        assert [new.id] == [fact.id for fact in found.facts]
+        assert [fact.id for fact in found.facts] == [new.id]
     with closing(apsw.Connection(str(older.path))) as tx:
         assert schema == migrate.read_version(tx)

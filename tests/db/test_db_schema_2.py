@@ -92,13 +92,13 @@ def test_windows_and_pending_rows_match_newly_stored_facts(memory_factory: Memor
         for row in rows(memory, f"SELECT {kind}, id FROM {table}")
     }
 
-    assert 0 == embed(memory).pending
+    assert embed(memory).pending == 0
     memory.call(Reindex())
 
     assert set(rows(memory, "SELECT * FROM turn_window")) == windows
-    assert 9 == len(windows)
+    assert len(windows) == 9
     assert made == set(rows(memory, "SELECT DISTINCT kind, revision_id FROM vector"))
-    assert [] == rows(memory, "SELECT 1 FROM pending")
+    assert rows(memory, "SELECT 1 FROM pending") == []
 
 
 def test_search_finds_migrated_facts(memory: Memory) -> None:
@@ -106,7 +106,7 @@ def test_search_finds_migrated_facts(memory: Memory) -> None:
     first = memory.call(SearchFacts(query="the boat number 0"))
     embed(memory)
 
-    assert {"the zeppelin number 3", "the zeppelin number 4"} == set(contents(by_words))
+    assert set(contents(by_words)) == {"the zeppelin number 3", "the zeppelin number 4"}
     assert "the boat number 0" == contents(first)[0] == contents(search_semantic(memory, "the boat number 0"))[0]
     assert "今日は雨です" in contents(memory.call(SearchFacts(query="今日", mode="text")))
     hit = next(
@@ -114,7 +114,7 @@ def test_search_finds_migrated_facts(memory: Memory) -> None:
         for hit in memory.call(SearchFacts(query="talk boats turn 3", explain=True)).hits
         if "turn 3" in hit.fact.content
     )
-    assert ["text", "text-window", "vector", "vector-window"] == [one.list for one in hit.explain]
+    assert [one.list for one in hit.explain] == ["text", "text-window", "vector", "vector-window"]
 
 
 def test_migrated_near_duplicates_are_flagged(memory: Memory) -> None:
@@ -128,7 +128,7 @@ def test_migrated_near_duplicates_are_flagged(memory: Memory) -> None:
 
 
 def test_migrated_database_is_consistent_and_verifies(memory: Memory) -> None:
-    assert [] == [check.found for check in memory.call(Diagnose()).checks if not check.ok]
+    assert [check.found for check in memory.call(Diagnose()).checks if not check.ok] == []
     assert memory.call(VerifyLedger()).ok
     (kept,) = memory.path.parent.glob("*.bak")
     assert kept.name.endswith("schema-2.bak")
@@ -140,5 +140,5 @@ def test_migrated_fact_can_be_forgotten_without_a_trace(memory: Memory) -> None:
     receipt = memory.call(ForgetFact(id=fact_id))
 
     raw = b"".join(Path(f"{memory.path}{ending}").read_bytes() for ending in ("", "-wal"))
-    assert ("erased", 0, False) == (receipt.state, receipt.residue, b"zeppelin number 4" in raw)
+    assert (receipt.state, receipt.residue, b"zeppelin number 4" in raw) == ("erased", 0, False)
     assert ".schema-" in receipt.note

@@ -57,7 +57,7 @@ def test_writes_that_wait_share_one_commit(database: Database) -> None:
         await holding
         return [await task for task in waiting], await database.read(commits)
 
-    assert ([f"p{n}" for n in range(50)], 1) == asyncio.run(run())
+    assert asyncio.run(run()) == ([f"p{n}" for n in range(50)], 1)
 
 
 def test_writes_run_in_submission_order(database: Database) -> None:
@@ -74,22 +74,22 @@ def test_refused_write_rolls_back_only_its_own_changes(database: Database) -> No
     writes = [database.write(job) for job in (insert("one"), refused, insert("two"), refused, insert("three"))]
     results, found = asyncio.run(_of_one_batch(database, *writes))
 
-    assert ["str", "str", "conflict", "str", "conflict", "str"] == results
-    assert ["one", "two", "three"] == found
+    assert results == ["str", "str", "conflict", "str", "conflict", "str"]
+    assert found == ["one", "two", "three"]
 
 
 def test_later_write_does_not_see_rolled_back_changes(database: Database) -> None:
     async def run() -> list[object]:
         return await gather_outcomes(database.write(insert("one")), database.write(refused), database.write(names))
 
-    assert ["one"] == asyncio.run(run())[2]
+    assert asyncio.run(run())[2] == ["one"]
 
 
 def test_refused_writes_alone_make_no_commit(database: Database) -> None:
     async def run() -> tuple[list[str], int]:
         return kinds(await gather_outcomes(*(database.write(refused) for _ in range(5)))), await database.read(commits)
 
-    assert (["conflict"] * 5, 0) == asyncio.run(run())
+    assert asyncio.run(run()) == (["conflict"] * 5, 0)
 
 
 @pytest.mark.parametrize("error", [ValueError("odd"), ZeroDivisionError(), KeyError(3), StopIteration(), MemoryError()])
@@ -103,7 +103,7 @@ def test_write_exception_reaches_the_caller_and_the_writer_continues(database: D
         return [*kinds(results), *await database.read(names)]
 
     told = "internal" if isinstance(error, StopIteration) else type(error).__name__
-    assert [told, "str", "sound"] == asyncio.run(asyncio.wait_for(run(), WAIT_SECONDS))
+    assert asyncio.run(asyncio.wait_for(run(), WAIT_SECONDS)) == [told, "str", "sound"]
 
 
 def test_sqlite_errors_are_translated(database: Database) -> None:
@@ -117,7 +117,7 @@ def test_sqlite_errors_are_translated(database: Database) -> None:
             )
         )
 
-    assert ["conflict", "internal", "str"] == asyncio.run(run())
+    assert asyncio.run(run()) == ["conflict", "internal", "str"]
 
 
 def test_write_cancelled_before_it_starts_is_skipped(database: Database) -> None:
@@ -135,7 +135,7 @@ def test_write_cancelled_before_it_starts_is_skipped(database: Database) -> None
         await asyncio.gather(holding, kept)
         return await database.read(names)
 
-    assert ["kept"] == asyncio.run(run())
+    assert asyncio.run(run()) == ["kept"]
 
 
 def test_a_write_that_was_cancelled_after_it_began_is_finished(database: Database) -> None:
@@ -154,7 +154,7 @@ def test_a_write_that_was_cancelled_after_it_began_is_finished(database: Databas
         await database.write(insert("after"))
         return [*kinds(results), *await database.read(names)]
 
-    assert ["CancelledError", "begun", "after"] == asyncio.run(run())
+    assert asyncio.run(run()) == ["CancelledError", "begun", "after"]
 
 
 def test_writes_beyond_the_queue_limit_are_refused(database: Database, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -173,7 +173,7 @@ def test_writes_beyond_the_queue_limit_are_refused(database: Database, monkeypat
         await database.write(insert("later"))
         return await database.read(names), full.value.retry_after_ms
 
-    assert (["p0", "p1", "p2", "later"], 100) == asyncio.run(run())
+    assert asyncio.run(run()) == (["p0", "p1", "p2", "later"], 100)
 
 
 def test_close_finishes_queued_writes(path: Path) -> None:
@@ -206,7 +206,7 @@ def test_closed_database_refuses_calls_and_can_be_closed_again(path: Path) -> No
         return [*kinds(results), *map(str, results)]
 
     said = f"{path} is closed; open it again"
-    assert ["unavailable", "unavailable", said, said] == asyncio.run(run())
+    assert asyncio.run(run()) == ["unavailable", "unavailable", said, said]
 
 
 def test_several_event_loops_write_at_once(database: Database) -> None:
@@ -231,7 +231,7 @@ def test_several_event_loops_write_at_once(database: Database) -> None:
         thread.join()
 
     found = asyncio.run(database.read(names))
-    assert [] == failures
+    assert failures == []
     assert {f"{loop}-{n}" for loop in range(4) for n in range(50)} == set(found)
 
 
@@ -247,7 +247,7 @@ def test_closed_event_loop_does_not_block_others(database: Database) -> None:
     asyncio.run(leave())
     gate.release()
 
-    assert "next" == asyncio.run(asyncio.wait_for(database.write(insert("next")), WAIT_SECONDS))
+    assert asyncio.run(asyncio.wait_for(database.write(insert("next")), WAIT_SECONDS)) == "next"
 
 
 @pytest.mark.parametrize(("batch_ops", "expected"), [(1, 21), (4, 6), (100, 1)])
@@ -264,7 +264,7 @@ def test_batch_size_is_limited(path: Path, batch_ops: int, expected: int) -> Non
         return await database.read(commits)
 
     with open_database(path, batch_ops=batch_ops) as database:
-        assert expected == asyncio.run(run(database))
+        assert asyncio.run(run(database)) == expected
 
 
 def test_batch_duration_is_limited(database: Database, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -274,7 +274,7 @@ def test_batch_duration_is_limited(database: Database, monkeypatch: pytest.Monke
         await asyncio.gather(*(database.write(insert(f"p{n}")) for n in range(20)))
         return await database.read(commits)
 
-    assert 20 == asyncio.run(run())
+    assert asyncio.run(run()) == 20
 
 
 def test_acknowledged_writes_are_committed(database: Database) -> None:
@@ -287,7 +287,7 @@ def test_acknowledged_writes_are_committed(database: Database) -> None:
             seen.append(names(other))
         return seen
 
-    assert [["one"], ["one", "two"], ["one", "two", "three"]] == asyncio.run(run())
+    assert asyncio.run(run()) == [["one"], ["one", "two"], ["one", "two", "three"]]
     other.close()
 
 
@@ -304,7 +304,7 @@ def test_locked_database_is_unavailable_until_unlocked(path: Path) -> None:
         free = asyncio.run(run())
         other.close()
 
-    assert (["unavailable"] * 10, ["str"] * 10) == (locked, free)
+    assert (locked, free) == (["unavailable"] * 10, ["str"] * 10)
 
 
 def test_queued_writes_share_one_lock_timeout(path: Path) -> None:
@@ -319,7 +319,7 @@ def test_queued_writes_share_one_lock_timeout(path: Path) -> None:
         other.execute("ROLLBACK")
         other.close()
 
-    assert 3 > len({id(error) for error in asked}), "one failed beginning is told to all who waited for it"
+    assert len({id(error) for error in asked}) < 3, "one failed beginning is told to all who waited for it"
 
 
 def test_open_failure_reaches_every_caller_and_the_writer_continues(path: Path) -> None:
@@ -337,7 +337,7 @@ def test_open_failure_reaches_every_caller_and_the_writer_continues(path: Path) 
     results = asyncio.run(asyncio.wait_for(run(), WAIT_SECONDS))
     writer.close()
 
-    assert ["unavailable"] * failures == kinds(results)
+    assert kinds(results) == ["unavailable"] * failures
     assert f"cannot open {path} (Input/output error)" in str(results[0])
 
 
@@ -364,8 +364,8 @@ def test_consecutive_writes_share_a_scope(database: Database) -> None:
         await running
         return await database.read(names)
 
-    assert ["a+b", "between", "c"] == asyncio.run(run())
-    assert [["a", "b"], ["c"]] == seen
+    assert asyncio.run(run()) == ["a+b", "between", "c"]
+    assert seen == [["a", "b"], ["c"]]
 
 
 def test_refused_write_does_not_affect_others_in_its_scope(database: Database) -> None:
@@ -377,8 +377,8 @@ def test_refused_write_does_not_affect_others_in_its_scope(database: Database) -
     writes = [database.write_in_scope(scope, job) for job in (insert("one"), refused, insert("two"))]
     results, found = asyncio.run(_of_one_batch(database, *writes))
 
-    assert ["str", "str", "conflict", "str"] == results
-    assert ["one", "after 1", "two", "after 3"] == found
+    assert results == ["str", "str", "conflict", "str"]
+    assert found == ["one", "after 1", "two", "after 3"]
 
 
 def test_failure_on_scope_exit_affects_only_its_writes(database: Database) -> None:
@@ -394,5 +394,5 @@ def test_failure_on_scope_exit_affects_only_its_writes(database: Database) -> No
     ]
     results, found = asyncio.run(_of_one_batch(database, *writes))
 
-    assert ["str", "str", "conflict", "str"] == results
-    assert ["one", "two"] == found
+    assert results == ["str", "str", "conflict", "str"]
+    assert found == ["one", "two"]

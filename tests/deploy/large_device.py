@@ -36,7 +36,7 @@ def make_data(folder: Path) -> None:
     embedder = WordEmbedder(model_files.DIMENSION)
     embedder.name = model_files.VERSION
     with fixture.open_with_embedder(path, embedder) as app:
-        assert 0 == fixture.run_in_loop(app, lambda app: app.call(EmbedFacts())).pending
+        assert fixture.run_in_loop(app, lambda app: app.call(EmbedFacts())).pending == 0
 
 
 def limit_memory(megabytes: int) -> list[str]:

@@ -27,12 +27,12 @@ class Mirror:
 
     def run(self, *words: str) -> Any:
         code, result = self._drive(words)
-        assert 0 == code, result
+        assert code == 0, result
         return result
 
     def fail(self, *words: str) -> dict[str, str]:
         code, result = self._drive(words)
-        assert 0 != code, result
+        assert code != 0, result
         return result["error"]
 
     def query(self, text: str, **parameters: str) -> Any:

@@ -32,7 +32,7 @@ class SurrealServer:
         self._thread.join()
 
     def _serve(self, socket: ServerConnection) -> None:
-        assert "/rpc" == socket.request.path
+        assert socket.request.path == "/rpc"
         is_signed_in = False
         with suppress(ConnectionClosed):
             for message in socket:

@@ -80,11 +80,11 @@ def test_device_and_hub_sync_and_verify_each_others_database(packages: Path, tmp
             CORTEX_EMBEDDER_KIND="none",
         )
 
-        assert ["The greenhouse is at 21 °C"] == [hit.fact.content for hit in at_hub.search("greenhouse")]
+        assert [hit.fact.content for hit in at_hub.search("greenhouse")] == ["The greenhouse is at 21 °C"]
     *_, found, hub_report = map(json.loads, output.splitlines())
     device_report = json.loads(run("cortex", "ledger", "verify", "--db", device, "--json"))
-    assert ["The pump runs at night"] == [hit["fact"]["content"] for hit in found["hits"]]
-    assert [(True, 2), (True, 2)] == [(report["ok"], report["revisions"]) for report in (hub_report, device_report)]
+    assert [hit["fact"]["content"] for hit in found["hits"]] == ["The pump runs at night"]
+    assert [(report["ok"], report["revisions"]) for report in (hub_report, device_report)] == [(True, 2), (True, 2)]
 
 
 @pytest.mark.soak
@@ -92,4 +92,4 @@ def test_every_part_of_the_wheel_works_on_arm(packages: Path) -> None:
     compile_natively(packages)
     command = ["env", f"PYTHONPATH={packages}", PYTHON, "-m", "cortex"]
 
-    assert ALL_PARTS_WORK == run(sys.executable, ROOT / "scripts" / "check_install.py", *command)
+    assert run(sys.executable, ROOT / "scripts" / "check_install.py", *command) == ALL_PARTS_WORK

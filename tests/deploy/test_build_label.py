@@ -50,7 +50,7 @@ def test_wheel_from_an_sdist_names_the_commit(clone: Path, tmp_path: Path) -> No
     run_installer("uv", "build", "--python", sys.executable, cwd=clone)
 
     assert head == read_label(install(next(clone.glob("dist/*.whl")), tmp_path / "installed"))
-    assert "" == run("git", "status", "--porcelain", cwd=clone)
+    assert run("git", "status", "--porcelain", cwd=clone) == ""
 
 
 def test_git_url_names_the_commit(clone: Path, tmp_path: Path) -> None:
@@ -77,7 +77,7 @@ def test_checkout_label_follows_commits_and_edits(clone: Path) -> None:
     assert re.fullmatch(r"source \w{8}, editable", read_label(clone / "src"))
 
     head = commit(clone)
-    assert f"{head}, editable" == read_label(clone / "src")
+    assert read_label(clone / "src") == f"{head}, editable"
 
     (clone / "src/cortex/new.py").write_text("a = 1")
     modified = read_label(clone / "src")

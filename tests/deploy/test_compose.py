@@ -48,7 +48,7 @@ class ComposeProject:
             while time.monotonic() < deadline:
                 with suppress(subprocess.TimeoutExpired):
                     output, _ = process.communicate(timeout=HEALTH_SECONDS)
-                    assert 0 == process.returncode, output
+                    assert process.returncode == 0, output
                     return output
                 if "--wait" in arguments:
                     self._check_health()
@@ -126,7 +126,7 @@ def test_the_file_builds_the_image_and_publishes_on_loopback_only(tmp_path: Path
 def test_three_commands_store_a_first_fact(compose: ComposeProject) -> None:
     compose.follow_docs("Compose")
 
-    assert ["Invoices are sent on the 3rd"] == list_texts(compose.nodes["cortex"])
+    assert list_texts(compose.nodes["cortex"]) == ["Invoices are sent on the 3rd"]
 
 
 @pytest.mark.soak
@@ -143,4 +143,4 @@ def test_three_commands_form_a_cluster_that_outlasts_its_containers(compose: Com
 
     for node in nodes:
         assert cluster == node.call("GET", "/v1/cluster/status")["cluster"]
-        assert ["Invoices are sent on the 3rd"] == list_texts(node)
+        assert list_texts(node) == ["Invoices are sent on the 3rd"]

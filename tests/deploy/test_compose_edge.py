@@ -48,8 +48,8 @@ def test_three_commands_store_a_first_fact_on_a_device(podman: Podman, edge_imag
         stack.callback(compose, *files, "down", "--volumes")
 
         for words in read_commands("A small device"):
-            assert ["docker", "compose", "-f", "docker-compose.edge.yml"] == words[:4]
+            assert words[:4] == ["docker", "compose", "-f", "docker-compose.edge.yml"]
             compose(*files, *words[4:])
 
         assert "The pump runs at dawn" in compose(*files, "exec", "edge", "cortex", "search", "pump")
-        assert 256 << 20 == json.loads(podman("inspect", f"{compose.name}-edge-1"))[0]["HostConfig"]["Memory"]
+        assert json.loads(podman("inspect", f"{compose.name}-edge-1"))[0]["HostConfig"]["Memory"] == 256 << 20

@@ -38,13 +38,13 @@ def test_a_node_runs_unprivileged_with_etcd_and_its_extras(podman: Podman, node:
 
     lines = podman("exec", node.name, "sh", "-ec", script).splitlines()
 
-    assert "10001" == lines[0]
-    assert [] == list_version_warnings(lines[1].removeprefix("etcd Version: "))
+    assert lines[0] == "10001"
+    assert list_version_warnings(lines[1].removeprefix("etcd Version: ")) == []
     assert lines[-1].endswith("Read-only file system")
 
 
 def test_a_key_is_needed_and_never_logged(podman: Podman, node: Container) -> None:
-    assert 401 == node.client.get(f"{node.url}/v1/facts").status_code
+    assert node.client.get(f"{node.url}/v1/facts").status_code == 401
     assert "cortex key create" in podman.read_log(node.name)
     assert "ctx_" not in podman.read_log(node.name)
 
@@ -70,8 +70,8 @@ def test_device_syncs_with_its_hub_and_both_have_semantic_search(
 
         wait_until_found(device, "billing day", from_hub)
         wait_until_found(node, "irrigation failure", from_device)
-        assert 256 == device.request("GET", "/v1/edge/health")["memory_mb_max"]
-        assert 0 == device.stop()
+        assert device.request("GET", "/v1/edge/health")["memory_mb_max"] == 256
+        assert device.stop() == 0
 
 
 @pytest.mark.soak
@@ -97,4 +97,4 @@ def test_a_device_with_tls_and_no_network_is_healthy_and_has_its_model(
         device.cortex("store", "Invoices are sent on Mondays")
 
         device.check_health()
-        assert "hybrid" == device.cortex("search", "billing day")["mode"]
+        assert device.cortex("search", "billing day")["mode"] == "hybrid"

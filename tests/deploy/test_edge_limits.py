@@ -70,11 +70,11 @@ def test_a_busy_device_stays_under_its_limit(podman: Podman, edge_image: str, da
                 device.url + path, headers={"authorization": f"Bearer {device.key}"}, json=fields
             ).raise_for_status()
 
-        assert (megabytes, 0) == read_memory(device)
+        assert read_memory(device) == (megabytes, 0)
         used_mb = device.request("GET", "/v1/edge/health")["memory_mb"]
         print(f"the server uses {used_mb} of {megabytes} MB")
         assert used_mb < megabytes
-        assert 0 == device.stop()
+        assert device.stop() == 0
 
 
 def test_a_new_device_gets_all_facts_of_its_hub_within_128_mb(podman: Podman, edge_image: str, data: Path) -> None:
@@ -87,7 +87,7 @@ def test_a_new_device_gets_all_facts_of_its_hub_within_128_mb(podman: Podman, ed
 
         def has_all_facts() -> bool:
             time.sleep(2)  # counting them takes the processor from the sync
-            return FACTS == device.request("GET", "/v1/status")["facts"]
+            return device.request("GET", "/v1/status")["facts"] == FACTS
 
         wait_for("all facts", has_all_facts, SYNC_SECONDS)
-        assert (128, 0) == read_memory(device)
+        assert read_memory(device) == (128, 0)

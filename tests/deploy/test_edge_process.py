@@ -35,9 +35,9 @@ def test_the_second_port_needs_a_key_and_has_no_rest(tmp_path: Path) -> None:
         client = stack.enter_context(httpx2.Client(base_url=f"http://127.0.0.1:{port}", timeout=60))
         key = {"authorization": f"Bearer {node.key}"}
 
-        assert 200 == client.get(f"{node.url}/v1/facts", headers=key).status_code
+        assert client.get(f"{node.url}/v1/facts", headers=key).status_code == 200
         assert client.get("/v1/facts", headers=key).is_client_error
-        assert 401 == client.post("/mcp", json={}).status_code
+        assert client.post("/mcp", json={}).status_code == 401
 
 
 def test_http2_refuses_a_second_port() -> None:
@@ -45,7 +45,7 @@ def test_http2_refuses_a_second_port() -> None:
 
     done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
 
-    assert 2 == done.returncode
+    assert done.returncode == 2
     assert "cannot be served with a second port" in done.stderr
 
 

@@ -14,7 +14,7 @@ from cortex import settings
 def check_settings(variables: dict[str, str], megabytes: int) -> None:
     loaded = settings.resolve(environ={"CORTEX_HOME": str(settings.home()), "CORTEX_EDGE_MODE": "on", **variables})
 
-    assert () == loaded.warnings
+    assert loaded.warnings == ()
     assert megabytes == loaded.settings.max_memory_mb
     assert (megabytes == 128) == (loaded.settings.embedder_kind == "none")
 
@@ -24,8 +24,8 @@ def check_settings(variables: dict[str, str], megabytes: int) -> None:
 def test_kubernetes_limits(folder: str, megabytes: int) -> None:
     [container] = read_pod_template(folder)["spec"]["containers"]
 
-    assert {"cpu": f"{CORES[megabytes] * 1000:.0f}m", "memory": f"{megabytes}Mi"} == container["resources"]["limits"]
-    assert f"{megabytes}Mi" == container["resources"]["requests"]["memory"]
+    assert container["resources"]["limits"] == {"cpu": f"{CORES[megabytes] * 1000:.0f}m", "memory": f"{megabytes}Mi"}
+    assert container["resources"]["requests"]["memory"] == f"{megabytes}Mi"
     check_settings({one["name"]: one.get("value", "") for one in container["env"]}, megabytes)
 
 

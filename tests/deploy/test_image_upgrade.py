@@ -69,16 +69,16 @@ def test_an_upgrade_keeps_every_fact_vote_and_key(
             old.request("DELETE", "/v1/keys/gone")
             ids = fill_node(old)
             before = read_contents(old, ids)
-            assert 0 == old.stop()
+            assert old.stop() == 0
 
         with podman.start(request.getfixturevalue(image), f"--volume={data}:/data") as new:
             new.key = old.key
 
-            assert 2 == len(before["votes"])
+            assert len(before["votes"]) == 2
             assert len(before["key files"]) >= 4, "of the node, the admin and two agents"
-            assert before == drop_new_fields(read_contents(new, ids), before)
+            assert drop_new_fields(read_contents(new, ids), before) == before
             assert (
-                401 == new.client.get(f"{new.url}/v1/facts", headers={"authorization": f"Bearer {revoked}"}).status_code
+                new.client.get(f"{new.url}/v1/facts", headers={"authorization": f"Bearer {revoked}"}).status_code == 401
             )
             assert ids[0] in str(new.request("POST", "/v1/search", query="which pump was sold"))
             new.cortex("vote", ids[3], "+1", "--agent", "ana")

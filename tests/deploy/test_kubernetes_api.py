@@ -104,11 +104,11 @@ def test_all_pods_are_admitted_and_their_role_creates_the_secret_once(kubectl: K
     follow_docs("Edge pod and metrics", slice(1, 3))
     wait_for_pods("node", "node", "node", "backup", "upgrade", "edge")
 
-    assert [1, 0] == [create_secret_as(kubectl, account, tmp_path) for account in ("default", "cortex")]
+    assert [create_secret_as(kubectl, account, tmp_path) for account in ("default", "cortex")] == [1, 0]
     secret = read_secret()
 
     follow_docs("Restore", slice(4))
     follow_docs("Kubernetes", slice(1))
     wait_for_pods("node", "node", "node", "restore", "edge")
-    assert 0 == create_secret_as(kubectl, "cortex", tmp_path)
+    assert create_secret_as(kubectl, "cortex", tmp_path) == 0
     assert (64, secret) == (len(secret), read_secret())

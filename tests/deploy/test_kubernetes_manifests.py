@@ -26,7 +26,7 @@ def test_forming_does_not_wait_for_readiness() -> None:
     services = {found["metadata"]["name"]: found["spec"] for found in find_objects(".", "Service")}
     peers = ",".join(f"cortex-{number}.{nodes['serviceName']}" for number in range(nodes["replicas"]))
 
-    assert "Parallel" == nodes["podManagementPolicy"]
+    assert nodes["podManagementPolicy"] == "Parallel"
     assert services[nodes["serviceName"]]["publishNotReadyAddresses"]
     assert f"CORTEX_CLUSTER_PEERS: {peers}\n" in render(".")
 
@@ -44,8 +44,8 @@ def test_services_and_the_budget_select_only_the_nodes(folder: str) -> None:
 def test_no_secret_is_committed_and_pods_get_no_token_or_service_links(folder: str) -> None:
     spec = read_pod_template(folder)["spec"]
 
-    assert [] == find_objects(folder, "Secret")
-    assert (False, False) == (spec["automountServiceAccountToken"], spec["enableServiceLinks"])
+    assert find_objects(folder, "Secret") == []
+    assert (spec["automountServiceAccountToken"], spec["enableServiceLinks"]) == (False, False)
 
 
 def test_the_monitor_selects_the_port_of_the_clients_service() -> None:

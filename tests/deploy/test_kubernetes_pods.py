@@ -78,7 +78,7 @@ def test_a_pod_becomes_ready_and_stores_a_first_fact(pods: PodRunner) -> None:
 
     store_first_fact(pods)
 
-    assert ["Invoices are sent on the 3rd"] == [fact["content"] for fact in list_facts(node)]
+    assert [fact["content"] for fact in list_facts(node)] == ["Invoices are sent on the 3rd"]
     headers = {"host": "cortex.cortex:8484", "authorization": f"Bearer {node.key}"}
     assert (
         "cortex_cluster_members" in httpx2.get(f"{node.url}/metrics", headers=headers, trust_env=False, timeout=60).text
@@ -111,8 +111,8 @@ def test_three_pod_cluster_survives_new_addresses_and_a_lost_volume(pods: PodRun
     nodes = [pods.play(name) for name in MEMBERS]
     pods.wait_until_ready(*MEMBERS)
 
-    assert [cluster] * 3 == [read_rows(node, "SELECT cluster FROM member") for node in nodes]
-    assert [[(6,)]] * 3 == [read_rows(node, "SELECT count(*) FROM vote_current") for node in nodes]
+    assert [read_rows(node, "SELECT cluster FROM member") for node in nodes] == [cluster] * 3
+    assert [read_rows(node, "SELECT count(*) FROM vote_current") for node in nodes] == [[(6,)]] * 3
 
 
 @pytest.mark.soak
@@ -122,19 +122,19 @@ def test_the_jobs_check_an_upgrade_back_up_and_restore(pods: PodRunner) -> None:
     store_first_fact(pods)
     vote(first, "ana")
 
-    assert [0, 0] == [pods.run_job("backup"), pods.run_job("upgrade")]
+    assert [pods.run_job("backup"), pods.run_job("upgrade")] == [0, 0]
     vote(first, "after-the-backup")
     pods.delete("cortex-0")
     with closing(sqlite3.connect(first.db, isolation_level=None)) as connection:
         connection.execute("UPDATE revision SET content = 'changed behind the ledger'")
-    assert 0 != pods.run_job("upgrade")
+    assert pods.run_job("upgrade") != 0
     shutil.rmtree(first.folder)
-    assert 0 == pods.run_job("restore")
+    assert pods.run_job("restore") == 0
     nodes = [pods.play(name) for name in MEMBERS]
     pods.wait_until_ready(*MEMBERS)
 
     vote(nodes[2], "bo")
-    assert [("ana",), ("bo",)] == read_rows(nodes[2], "SELECT agent FROM vote_current ORDER BY agent")
+    assert read_rows(nodes[2], "SELECT agent FROM vote_current ORDER BY agent") == [("ana",), ("bo",)]
 
 
 @pytest.mark.soak

@@ -61,22 +61,22 @@ def test_the_documented_queries_agree_with_cortex(
         assert sorted((unit.path, unit.qualified_name, unit in own.tests) for unit in sure) == sorted(
             (row["path"], row["qualified_name"], row["is_test"]) for row in rows
         )
-    assert [] == mirror.query(IMPACT, workspace="shop", path="cart.py", name="step6")
+    assert mirror.query(IMPACT, workspace="shop", path="cart.py", name="step6") == []
 
 
 def test_deleted_files_and_workspaces_are_removed(repository: Repository, mirror: Mirror) -> None:
     repository.write({"pay.py": None, ".env": "TOKEN=zanzibar\n"})
-    assert ["workspace shop: files", "workspace shop: dependencies"] == mirror.run("status")["lag"]["code"]
+    assert mirror.run("status")["lag"]["code"] == ["workspace shop: files", "workspace shop: dependencies"]
 
     mirror.run("sync")
 
-    assert [] == mirror.query("SELECT * FROM vnode, code_unit WHERE path = 'pay.py'")
-    assert [] == mirror.query("SELECT * FROM depends_on WHERE out.path = NONE")
-    assert [False, True] == mirror.query("SELECT VALUE deleted FROM vnode_version WHERE path = 'pay.py'")
+    assert mirror.query("SELECT * FROM vnode, code_unit WHERE path = 'pay.py'") == []
+    assert mirror.query("SELECT * FROM depends_on WHERE out.path = NONE") == []
+    assert mirror.query("SELECT VALUE deleted FROM vnode_version WHERE path = 'pay.py'") == [False, True]
     assert "zanzibar" not in str(mirror.dump())
     repository.home.ask(DeleteWorkspace(workspace="shop", force=True))
     mirror.run("sync")
-    assert [] == mirror.dump()
+    assert mirror.dump() == []
 
 
 def test_an_unreadable_workspace_keeps_its_records(repository: Repository, mirror: Mirror) -> None:

@@ -35,10 +35,10 @@ def test_facts_arrive_with_entities_and_relations(memory: Memory, mirror: Mirror
 
     mirror.run("sync")
 
-    assert (False, 1) == (before["up_to_date"], before["lag"]["facts"])
-    assert ["Alice", "Apollo"] == sorted(mirror.query("SELECT VALUE ->mentions->entity.name FROM fact")[0])
-    assert ["Apollo"] == mirror.query("entity:['work', 'alice']->(relates_to WHERE predicate = 'leads')->entity.name")
-    assert {"written": 0, "deleted": 0, "notes": []} == mirror.run("sync")
+    assert (before["up_to_date"], before["lag"]["facts"]) == (False, 1)
+    assert sorted(mirror.query("SELECT VALUE ->mentions->entity.name FROM fact")[0]) == ["Alice", "Apollo"]
+    assert mirror.query("entity:['work', 'alice']->(relates_to WHERE predicate = 'leads')->entity.name") == ["Apollo"]
+    assert mirror.run("sync") == {"written": 0, "deleted": 0, "notes": []}
 
 
 def test_revisions_ends_votes_and_retractions_arrive(memory: Memory, mirror: Mirror) -> None:
@@ -56,15 +56,16 @@ def test_revisions_ends_votes_and_retractions_arrive(memory: Memory, mirror: Mir
     lag = mirror.run("status")["lag"]
     synced = mirror.run("sync")
 
-    assert (6, 5, 1) == (lag["facts"], synced["written"], synced["deleted"])
-    assert ["ended", "new", "port 1", "port 2", "same", "voted"] == mirror.list_contents()
-    assert {"ended", "port 1"} == set(
-        mirror.query("SELECT VALUE content FROM fact WHERE ends_at = <datetime>$t", t=now)
-    )
+    assert (lag["facts"], synced["written"], synced["deleted"]) == (6, 5, 1)
+    assert mirror.list_contents() == ["ended", "new", "port 1", "port 2", "same", "voted"]
+    assert set(mirror.query("SELECT VALUE content FROM fact WHERE ends_at = <datetime>$t", t=now)) == {
+        "ended",
+        "port 1",
+    }
     shown = memory.call(ShowFact(id=voted))
-    assert [[shown.verdict, shown.consensus_score, 3]] == mirror.query(
+    assert mirror.query(
         "SELECT VALUE [verdict, consensus_score, votes_against] FROM type::thing('fact', $id)", id=voted
-    )
+    ) == [[shown.verdict, shown.consensus_score, 3]]
 
 
 def test_late_vectors_give_the_similarity_of_cortex(
@@ -84,7 +85,7 @@ def test_late_vectors_give_the_similarity_of_cortex(
     mirror.run("sync")
 
     rows = mirror.run("query", SIMILAR_FACTS, "--embed", f"question={question}")
-    assert 3 == len(rows)
+    assert len(rows) == 3
     assert contents(search_semantic(memory, question)) == [row["content"] for row in rows]
     for row in rows:
         assert pytest.approx(cosine(embedder, question, row["content"]), abs=0.01) == row["similarity"]
@@ -111,7 +112,7 @@ def test_changes_from_another_node_arrive(tmp_path: Path, memory: Memory, mirror
     forgotten = there.store("private")
     here.pull(there)
     mirror.run("sync")
-    assert ["first", "private"] == mirror.list_contents()
+    assert mirror.list_contents() == ["first", "private"]
     there.revise(revised, "second")
     there.forget(forgotten)
     here.pull(there)
@@ -119,7 +120,7 @@ def test_changes_from_another_node_arrive(tmp_path: Path, memory: Memory, mirror
 
     mirror.run("sync")
 
-    assert ["second"] == mirror.list_contents()
+    assert mirror.list_contents() == ["second"]
 
 
 def test_forgotten_text_leaves_tables_on_sync_and_files_on_rebuild(memory: Memory, mirror: Mirror) -> None:
@@ -148,9 +149,9 @@ def test_values_that_surrealdb_cannot_hold_do_not_stop_it(memory: Memory, mirror
 
     mirror.run("sync")
 
-    assert [["a\ufffdb", str(2**63), True]] == mirror.query(
-        "SELECT VALUE [content, meta.large, type::is::string(meta.id)] FROM fact"
-    )
+    assert mirror.query("SELECT VALUE [content, meta.large, type::is::string(meta.id)] FROM fact") == [
+        ["a\ufffdb", str(2**63), True]
+    ]
 
 
 @pytest.mark.parametrize("by_hand", [False, True])
@@ -172,7 +173,7 @@ def test_a_restored_memory_is_noticed(
     notes = mirror.run("sync")["notes"]
 
     assert "restored" in notes[0]
-    assert ["kept", "later"] == mirror.list_contents()
+    assert mirror.list_contents() == ["kept", "later"]
 
 
 def test_a_different_memory_needs_a_rebuild(memory_factory: MemoryFactory, mirror: Mirror) -> None:
@@ -183,9 +184,9 @@ def test_a_different_memory_needs_a_rebuild(memory_factory: MemoryFactory, mirro
     memory_factory().store("second")
 
     assert "different database" in mirror.fail("sync")["message"]
-    assert ["first"] == mirror.list_contents()
+    assert mirror.list_contents() == ["first"]
     mirror.run("rebuild")
-    assert ["second"] == mirror.list_contents()
+    assert mirror.list_contents() == ["second"]
 
 
 @pytest.mark.parametrize("damage", ["torn log", "removed table"])
@@ -199,7 +200,7 @@ def test_a_mirror_that_lost_data_is_filled_again(memory: Memory, mirror: Mirror,
         mirror.query("REMOVE TABLE fact")
 
     assert "being rebuilt" in mirror.run("sync")["notes"][0]
-    assert ["one"] == mirror.list_contents()
+    assert mirror.list_contents() == ["one"]
 
 
 @pytest.mark.parametrize("place", ["", "USE DB other;", "USE NS other DB other;"])
@@ -208,7 +209,7 @@ def test_a_rebuild_keeps_other_tables(memory: Memory, mirror: Mirror, place: str
     mirror.query(f"{place} CREATE customer:1")
 
     assert "also holds other data" in mirror.run("rebuild")["notes"][0]
-    assert ["customer:1"] == mirror.query(f"{place} SELECT VALUE id FROM customer")
+    assert mirror.query(f"{place} SELECT VALUE id FROM customer") == ["customer:1"]
 
 
 def test_a_foreign_table_with_one_of_our_names_is_refused(memory: Memory, mirror: Mirror) -> None:
@@ -216,15 +217,15 @@ def test_a_foreign_table_with_one_of_our_names_is_refused(memory: Memory, mirror
     mirror.query("REMOVE TABLE entity; CREATE entity:mine")
 
     assert "conflict" == mirror.fail("sync")["kind"] == mirror.fail("rebuild")["kind"]
-    assert ["entity:mine"] == mirror.query("SELECT VALUE id FROM entity")
+    assert mirror.query("SELECT VALUE id FROM entity") == ["entity:mine"]
 
 
 def test_mistakes_are_explained(memory: Memory, mirror: Mirror, monkeypatch: pytest.MonkeyPatch) -> None:
     assert "CORTEX_SURREAL_URL" in Mirror(memory.path, surreal_url="").fail("sync")["hint"]
-    assert "not_found" == mirror.fail("query", "RETURN 1")["kind"]
+    assert mirror.fail("query", "RETURN 1")["kind"] == "not_found"
     mirror.run("sync")
     for words in (["SELECT FROM"], ["THROW 'no'; RETURN 1"], ["RETURN 1", "--param", "x"], ["\udcff"]):
-        assert "invalid" == mirror.fail("query", *words)["kind"]
+        assert mirror.fail("query", *words)["kind"] == "invalid"
     monkeypatch.setitem(sys.modules, "surrealdb", None)
     assert ".[surreal]" in mirror.fail("sync")["hint"]
 
@@ -235,7 +236,7 @@ def test_nothing_is_imported_while_the_mirror_is_off(tmp_path: Path) -> None:
         "sys.exit(any(name.startswith(('surrealdb', 'cortex.backup.mirror')) for name in sys.modules))"
     )
 
-    assert 0 == subprocess.run([sys.executable, "-c", script], cwd=tmp_path, check=False).returncode
+    assert subprocess.run([sys.executable, "-c", script], cwd=tmp_path, check=False).returncode == 0
 
 
 class NamingLife(CacheWorkload):

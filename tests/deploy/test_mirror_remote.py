@@ -60,7 +60,7 @@ def test_text_is_sent_as_a_parameter_and_the_official_client_reads_it(
     with Surreal(server.url) as client:
         client.signin({"username": "ann", "password": PASSWORD, "namespace": "cortex", "database": "memory"})
         client.use("cortex", "memory")
-        assert [text] == client.query("SELECT VALUE content FROM fact")
+        assert client.query("SELECT VALUE content FROM fact") == [text]
     assert server.sign_ins[1] == server.sign_ins[0]
     assert not any("zanzibar" in query.lower() for query, _ in server.queries)
 
@@ -70,13 +70,13 @@ def test_endpoints_rotate_and_a_failed_one_backs_off(memory: Memory, server: Sur
     with closing(SurrealServer(server.engine)) as second:
         mirror = connect(memory.path, server, second, surreal_retries=0)
         mirror.run("sync")
-        assert [(3, 1), (2, 1)] == [(len(one.queries), len(one.sign_ins)) for one in (server, second)]
+        assert [(len(one.queries), len(one.sign_ins)) for one in (server, second)] == [(3, 1), (2, 1)]
         server.fault = lambda _: "drop"
 
         mirror.run("rebuild")
 
-        assert 4 == len(server.queries)
-        assert [False, True] == [state == "ok" for state in mirror.run("status")["endpoints"].values()]
+        assert len(server.queries) == 4
+        assert [state == "ok" for state in mirror.run("status")["endpoints"].values()] == [False, True]
 
 
 @pytest.mark.parametrize("fault", ["drop", "lose", "junk", "expire"])
@@ -95,16 +95,16 @@ def test_a_silent_server_times_out_and_shows_in_the_status(memory: Memory, serve
     error = mirror.fail("sync")
     status = mirror.run("status")
 
-    assert "unavailable" == error["kind"]
+    assert error["kind"] == "unavailable"
     assert error["message"] in status["last_error"]
-    assert (False, 1) == (status["up_to_date"], status["lag"]["facts"])
+    assert (status["up_to_date"], status["lag"]["facts"]) == (False, 1)
 
 
 def test_a_query_of_the_user_is_not_repeated(memory: Memory, server: SurrealServer) -> None:
     server.fault = lambda _: "lose"
 
-    assert "unavailable" == connect(memory.path, server).fail("query", "CREATE note")["kind"]
-    assert 1 == len(server.queries)
+    assert connect(memory.path, server).fail("query", "CREATE note")["kind"] == "unavailable"
+    assert len(server.queries) == 1
 
 
 def test_an_unconfirmed_or_late_batch_does_not_keep_a_forgotten_fact(memory: Memory, server: SurrealServer) -> None:
@@ -118,7 +118,7 @@ def test_an_unconfirmed_or_late_batch_does_not_keep_a_forgotten_fact(memory: Mem
     mirror.run("sync")
 
     assert b"changed from elsewhere" in server.engine.execute(late)
-    assert [] == mirror.dump()
+    assert mirror.dump() == []
 
 
 def test_two_memories_do_not_share_a_database(memory_factory: MemoryFactory, server: SurrealServer) -> None:
@@ -126,10 +126,10 @@ def test_two_memories_do_not_share_a_database(memory_factory: MemoryFactory, ser
     first.run("sync")
     first.query("CREATE customer:1")
 
-    assert "conflict" == second.fail("sync")["kind"]
+    assert second.fail("sync")["kind"] == "conflict"
     second.run("rebuild")
-    assert "conflict" == first.fail("sync")["kind"]
-    assert ["customer:1"] == second.query("SELECT VALUE id FROM customer")
+    assert first.fail("sync")["kind"] == "conflict"
+    assert second.query("SELECT VALUE id FROM customer") == ["customer:1"]
 
 
 def test_a_password_is_never_shown(memory: Memory, server: SurrealServer, caplog: pytest.LogCaptureFixture) -> None:
@@ -140,7 +140,7 @@ def test_a_password_is_never_shown(memory: Memory, server: SurrealServer, caplog
 
     answers = [wrong.fail("sync"), in_url.fail("sync"), wrong.run("status")]
 
-    assert ["unauthenticated", "invalid"] == [answer["kind"] for answer in answers[:2]]
+    assert [answer["kind"] for answer in answers[:2]] == ["unauthenticated", "invalid"]
     assert "zanzibar" not in f"{answers} {caplog.text}"
     assert "BINARY" not in caplog.text
 
@@ -155,8 +155,8 @@ def test_killed_sync_resumes(memory: Memory, server: SurrealServer) -> None:
         finally:
             process.kill()
 
-    assert 10 == mirror.run("sync")["written"]
-    assert 260 == len(mirror.list_contents())
+    assert mirror.run("sync")["written"] == 10
+    assert len(mirror.list_contents()) == 260
 
 
 @pytest.mark.soak
@@ -189,7 +189,7 @@ def test_a_follower_lets_queries_use_the_embedded_engine(memory: Memory) -> None
         finally:
             process.terminate()
 
-    assert 0 == process.returncode
+    assert process.returncode == 0
 
 
 def test_a_node_stores_while_its_mirror_is_down_and_catches_up(tmp_path: Path, server: SurrealServer) -> None:

@@ -60,4 +60,4 @@ def test_a_lost_table_is_filled_again(memory: Memory, mirror: Mirror, table: str
 
     mirror.run("sync")
 
-    assert ["a\ufffdb"] == mirror.list_contents()
+    assert mirror.list_contents() == ["a\ufffdb"]

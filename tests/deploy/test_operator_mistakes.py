@@ -49,10 +49,10 @@ def test_the_cluster_secret_does_not_depend_on_the_editor(form):
 
 @pytest.mark.parametrize("url", ["s3:memory", "s3:/memory/office/", "S3://memory/office/"])
 def test_a_mistyped_bucket_url_is_not_taken_for_a_local_path(url):
-    assert 0 == run(["store", "Invoices are sent on the 3rd"]).exit_code
+    assert run(["store", "Invoices are sent on the 3rd"]).exit_code == 0
     for command in (["backup"], ["restore"], ["export", "--output"], ["import"]):
         assert "s3://BUCKET/PREFIX/" in run([*command, url]).stderr, command
-    assert [] == list(Path().glob("[sS]3*"))
+    assert list(Path().glob("[sS]3*")) == []
 
 
 @pytest.mark.parametrize("endpoint", ["localhost:9000", "htp://localhost:9000"])
@@ -66,5 +66,5 @@ def test_a_mirror_query_may_begin_with_a_byte_order_mark(monkeypatch):
     monkeypatch.setenv("CORTEX_SURREAL_URL", "embedded")
     monkeypatch.setenv("CORTEX_SURREAL_CODE", "off")
     for command in (["store", "Invoices"], ["mirror", "sync"]):
-        assert 0 == run(command).exit_code
-    assert ["Invoices"] == run(["mirror", "query", "-"], "SELECT VALUE content\r\nFROM fact".encode("utf-8-sig")).body
+        assert run(command).exit_code == 0
+    assert run(["mirror", "query", "-"], "SELECT VALUE content\r\nFROM fact".encode("utf-8-sig")).body == ["Invoices"]

@@ -92,7 +92,7 @@ def test_the_wheel_has_every_file_of_the_package_and_no_other() -> None:
     expected = {path.relative_to(sources).as_posix() for path in files if path.suffix != ".pyc"}
 
     with zipfile.ZipFile(build_package()["wheel"]) as wheel:
-        assert expected == {name for name in wheel.namelist() if ".dist-info/" not in name}
+        assert {name for name in wheel.namelist() if ".dist-info/" not in name} == expected
 
 
 def test_the_sdist_has_the_docs_and_the_files_for_deployment() -> None:
@@ -103,7 +103,7 @@ def test_the_sdist_has_the_docs_and_the_files_for_deployment() -> None:
 
 
 def test_every_part_of_the_installed_wheel_works() -> None:
-    assert ALL_PARTS_WORK == check_install(install_wheel() / "bin")
+    assert check_install(install_wheel() / "bin") == ALL_PARTS_WORK
 
 
 def test_uvx_runs_the_wheel(home: Path) -> None:
@@ -131,7 +131,7 @@ def test_client_installed_from_a_cache_survives_its_deletion(home: Path, runner:
         hidden.rename(scratch_folder() / "uv")
 
     assert home / ".cortex" / "program" / "bin" / "python" == Path(command[0])
-    assert "Invoices go out on the 3rd" == json.loads(stored)["content"]
+    assert json.loads(stored)["content"] == "Invoices go out on the 3rd"
 
 
 @pytest.mark.soak
@@ -151,7 +151,7 @@ def test_it_installs_and_works(home: Path, version: str, installer: str, source:
     run_installer(*command, find_source(source), **confine_installers(home))
     run(home / "bin" / "cortex", "install", "--client", "cursor", HOME=home)
 
-    assert ALL_PARTS_WORK == check_install(home / "bin")
+    assert check_install(home / "bin") == ALL_PARTS_WORK
     assert run(read_client_command(home)[0], "--version").startswith(f"Python {version}.")
     assert not (home / ".cortex" / "program").exists(), "a permanent installation needs no copy"
 

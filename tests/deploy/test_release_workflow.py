@@ -21,7 +21,7 @@ def check_tag(folder: Path, tag: str, version: str) -> None:
 
 @needs("actionlint", shutil.which("actionlint", path=PATH))
 def test_actionlint_finds_nothing() -> None:
-    assert "" == run("actionlint", *WORKFLOW.parent.glob("*.yml"))
+    assert run("actionlint", *WORKFLOW.parent.glob("*.yml")) == ""
 
 
 def test_a_job_that_may_write_waits_for_every_test() -> None:
@@ -41,7 +41,7 @@ def test_a_job_that_may_write_waits_for_every_test() -> None:
 def test_the_notes_are_the_section_of_the_tagged_version(tmp_path: Path) -> None:
     check_tag(tmp_path, "v1.2.0", "1.2.0")
 
-    assert "- this\n" == (tmp_path / "notes.md").read_text()
+    assert (tmp_path / "notes.md").read_text() == "- this\n"
 
 
 @pytest.mark.parametrize(

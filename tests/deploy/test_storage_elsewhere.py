@@ -82,7 +82,7 @@ def target(request):
 
 def succeed(line):
     answer = run(["--json", *line.split()])
-    assert 0 == answer.exit_code, answer
+    assert answer.exit_code == 0, answer
     return answer.body
 
 
@@ -116,12 +116,12 @@ def test_one_command_restores_facts_votes_and_keys_on_a_new_machine(target, fact
     shutil.rmtree("old")
     monkeypatch.setenv("CORTEX_HOME", "new")
 
-    assert 2 == succeed(f"restore {target.rstrip('/')}")["facts"]
+    assert succeed(f"restore {target.rstrip('/')}")["facts"] == 2
 
     assert (votes["votes"], keys) == (succeed(f"votes {fact}")["votes"], succeed("key list"))
     for line in (f"vote {fact} -1 --agent ana", f"resolve {fact} false", "ledger verify", "vote-ledger verify"):
         succeed(line)
-    assert [Path(first).name] == succeed(f"backup {target} --keep 2")["deleted"]
+    assert succeed(f"backup {target} --keep 2")["deleted"] == [Path(first).name]
 
 
 def test_named_backup_object_includes_workspace_databases(prefix, repository, tmp_path, monkeypatch):
@@ -129,7 +129,7 @@ def test_named_backup_object_includes_workspace_databases(prefix, repository, tm
     succeed(f"--db {repository.home.settings.db} backup {prefix}monday")
     monkeypatch.setenv("CORTEX_HOME", "new")
 
-    assert 1 == succeed(f"restore {prefix}monday")["workspaces"]
+    assert succeed(f"restore {prefix}monday")["workspaces"] == 1
     assert "already exists" in fail(f"backup {prefix}monday")
 
 
@@ -155,7 +155,7 @@ def test_empty_replacement_node_does_not_delete_or_hide_old_backups(folder, home
     succeed(f"backup {folder} --keep 1")
 
     assert precious in fail(f"restore {folder}")
-    assert 1 == succeed(f"restore {precious}")["facts"]
+    assert succeed(f"restore {precious}")["facts"] == 1
 
 
 @pytest.mark.parametrize(
@@ -173,12 +173,12 @@ def test_the_newest_export_is_imported(target, form, monkeypatch):
 
     report = succeed(f"import {target}")
 
-    assert (2, 0) == (report["stored"], succeed(f"import {path}")["stored"])
+    assert (report["stored"], succeed(f"import {path}")["stored"]) == (2, 0)
     assert report["files"][0]["path"].startswith(path)
     assert b".cortex.db." not in drive(["export"])[1], "no fact names the temporary folder"
     assert "is an export" in fail(f"restore {path}")
     assert "is not an export" in fail(f"import {backup}")
-    assert [] == [*Path().glob("*/.cortex.db.*")]
+    assert [*Path().glob("*/.cortex.db.*")] == []
 
 
 @pytest.mark.parametrize(("write", "read"), [("backup", "restore"), ("export --output", "import")])
@@ -197,7 +197,7 @@ def test_a_bad_object_or_passphrase_changes_nothing(prefix, seaweed, monkeypatch
     }.items():
         seaweed.put(key, content)
         assert cause in fail(f"{read} {prefix}")
-    assert [] == [*Path("new").iterdir()]
+    assert [*Path("new").iterdir()] == []
 
 
 def test_invalid_settings_and_targets_are_reported(prefix, monkeypatch):
@@ -217,7 +217,7 @@ def test_invalid_settings_and_targets_are_reported(prefix, monkeypatch):
     assert "no numbered backup" in fail(f"restore {prefix}")
     assert "without credentials" in fail(f"backup s3://writer:{SECRET}@{BUCKET}/")
     assert "mount or create" in fail("backup missing/")
-    assert [] == list_paths(prefix)
+    assert list_paths(prefix) == []
     assert SECRET not in str(succeed("config show"))
 
 
@@ -234,7 +234,7 @@ def test_the_variables_of_aws_are_read(seaweed, monkeypatch):
     monkeypatch.setenv("AWS_ACCESS_KEY_ID", "reader")
     monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", SECRET)
 
-    assert [f"s3://{BUCKET}/ready"] == list_paths(f"s3://{BUCKET}")
+    assert list_paths(f"s3://{BUCKET}") == [f"s3://{BUCKET}/ready"]
 
 
 @contextmanager
@@ -280,7 +280,7 @@ def test_a_connection_lost_between_parts_loses_nothing(prefix, seaweed, monkeypa
         assert "cannot read" in fail(f"restore {prefix}")
 
     assert ([good], []) == (list_paths(prefix), [*Path("new").iterdir()])
-    assert 1 == succeed(f"restore {prefix}")["facts"]
+    assert succeed(f"restore {prefix}")["facts"] == 1
 
 
 def test_an_object_that_appears_during_the_upload_is_not_replaced(prefix, seaweed):
@@ -289,7 +289,7 @@ def test_an_object_that_appears_during_the_upload_is_not_replaced(prefix, seawee
     with pytest.raises(Conflict):
         maintenance.back_up_all(settings.load(), f"{prefix}one", PASSPHRASE, lambda *_: seaweed.put(key, b"theirs"))
 
-    assert b"theirs" == seaweed.get(key)
+    assert seaweed.get(key) == b"theirs"
 
 
 def test_full_or_corrupting_folder_retains_its_backups(folder, monkeypatch):
@@ -301,7 +301,7 @@ def test_full_or_corrupting_folder_retains_its_backups(folder, monkeypatch):
 
     with pytest.raises(Unavailable, match="No space left"):
         maintenance.back_up_all(settings.load(), folder, PASSPHRASE, run_out_of_space)
-    assert [Path(good).name] == [path.name for path in Path(folder).iterdir()]
+    assert [path.name for path in Path(folder).iterdir()] == [Path(good).name]
     monkeypatch.setattr(FolderStorage, "read", lambda *_: [b"other"])
     assert "differs from what was written" in fail(f"backup {folder}")
     assert good in list_paths(folder)
@@ -313,7 +313,7 @@ def test_the_bare_mount_point_of_an_earlier_backup_is_refused(folder, monkeypatc
         Path(succeed(f"backup {folder}")["path"]).unlink()
 
     assert "is not mounted" in fail(f"backup {folder}")
-    assert [] == list_paths(folder)
+    assert list_paths(folder) == []
 
 
 def test_killed_backup_leaves_no_plain_text_and_is_cleaned_up(folder):
@@ -322,13 +322,13 @@ def test_killed_backup_leaves_no_plain_text_and_is_cleaned_up(folder):
         "maintenance.back_up_all(settings.load(), 'disk/', 'x', lambda *_: os.kill(os.getpid(), 9))"
     )
 
-    assert -signal.SIGKILL == subprocess.run([sys.executable, "-c", program], check=False).returncode
+    assert subprocess.run([sys.executable, "-c", program], check=False).returncode == -signal.SIGKILL
 
     (unfinished,) = Path(folder).iterdir()
     assert b"Invoices" not in unfinished.read_bytes()
-    assert ([], "it was interrupted") == (list_paths(folder), succeed("status")["backup"]["error"])
+    assert (list_paths(folder), succeed("status")["backup"]["error"]) == ([], "it was interrupted")
     succeed(f"backup {folder}")
-    assert (False, None) == (unfinished.exists(), succeed("status")["backup"]["error"])
+    assert (unfinished.exists(), succeed("status")["backup"]["error"]) == (False, None)
 
 
 def test_two_backups_at_once_take_turns(folder, monkeypatch):
@@ -339,7 +339,7 @@ def test_two_backups_at_once_take_turns(folder, monkeypatch):
             *pool.map(lambda _: maintenance.back_up_all(settings.load(), folder, PASSPHRASE, ignore_progress), "ab")
         ]
 
-    assert ["000001", "000002"] == sorted(Path(backup.path).name.split("-")[1] for backup in backups)
+    assert sorted(Path(backup.path).name.split("-")[1] for backup in backups) == ["000001", "000002"]
 
 
 def test_a_node_backs_up_on_schedule_and_reports_failures(tmp_path):
@@ -375,8 +375,8 @@ def test_remote_callers_cannot_choose_a_server_side_target(prefix, folder, share
     succeed("store on-the-node")
 
     assert "needs a local database" in fail(f"backup {prefix}")
-    assert 1 == succeed(f"export --output {prefix}")["facts"]
-    assert 1 == succeed(f"import {prefix}")["duplicates"]
+    assert succeed(f"export --output {prefix}")["facts"] == 1
+    assert succeed(f"import {prefix}")["duplicates"] == 1
 
 
 def test_the_script_of_the_manual_opens_a_backup_without_cortex(folder):

@@ -74,7 +74,7 @@ def shell(cgroup: Path, tmp_path: Path) -> Iterator[Shell]:
         try:
             wait_until(find_systemd)
             systemd = find_systemd()
-            wait_until(lambda: "running" == run_script("systemctl is-system-running || true"))
+            wait_until(lambda: run_script("systemctl is-system-running || true") == "running")
             yield run_script
             print(run_script("cat /dev/console /var/log/services || true"))
         finally:
@@ -109,18 +109,18 @@ def test_the_service_is_confined_syncs_with_its_hub_and_survives_a_crash(shell: 
 
     wait_until(lambda: "on the 3rd" in shell(search))
 
-    assert "" == shell("systemd-analyze verify cortex.service 2>&1")
+    assert shell("systemd-analyze verify cortex.service 2>&1") == ""
     assert "OK" in shell("systemd-analyze security --offline=true --threshold=20 cortex.service")
     process = read_property(shell, "MainPID")
     status = shell(f"cat /proc/{process}/status").splitlines()
     assert {"CapBnd:\t0000000000000000", "NoNewPrivs:\t1", "Seccomp:\t2"} <= set(status)
-    assert "cortex" == shell(f"stat --format %U /proc/{process}")
+    assert shell(f"stat --format %U /proc/{process}") == "cortex"
     assert "CORTEX_EDGE_MODE=on" in shell(f"cat /proc/{process}/environ")
     assert "Read-only file system" in shell(f"touch /proc/{process}/root/etc/new 2>&1 || true")
 
     shell(f"kill -9 {process}")
-    wait_until(lambda: "1" == read_property(shell, "NRestarts") and "on the 3rd" in shell(search))
+    wait_until(lambda: read_property(shell, "NRestarts") == "1" and "on the 3rd" in shell(search))
     shell("systemctl stop cortex")
 
-    assert "success" == read_property(shell, "Result")
+    assert read_property(shell, "Result") == "success"
     assert json.loads(shell("cortex ledger verify --json"))["ok"]

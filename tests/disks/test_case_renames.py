@@ -56,7 +56,7 @@ def test_a_rename_merges_with_edits_of_the_target(shop: Repository, way: str, co
     assert shop.ask(PreviewMerge(session="task")).ok
     assert merge(shop, commit=commit).merged
 
-    assert ((AFTER, [1, 3]), "ignored", False) == (describe(shop), read(shop, "Lib/build.log"), task.root.exists())
+    assert (describe(shop), read(shop, "Lib/build.log"), task.root.exists()) == ((AFTER, [1, 3]), "ignored", False)
     assert commit == (read_status(shop) == [])
 
 
@@ -67,7 +67,7 @@ def test_edits_merge_into_a_target_that_renamed(shop: Repository, way: str) -> N
 
     assert merge(shop).merged
 
-    assert (AFTER, [1]) == (list_disk(shop), list_edits(shop, "lib/cart.py"))
+    assert (list_disk(shop), list_edits(shop, "lib/cart.py")) == (AFTER, [1])
     assert (BEFORE if way == "mv" else AFTER) == list_index(shop)
 
 
@@ -78,8 +78,8 @@ def test_an_update_brings_a_rename(shop: Repository, way: str) -> None:
 
     shop.ask(UpdateSession(session="task"))
 
-    assert (AFTER, [1, 3]) == describe(task)
-    assert (True, (AFTER, [1, 3])) == (merge(shop).merged, describe(shop))
+    assert describe(task) == (AFTER, [1, 3])
+    assert (merge(shop).merged, describe(shop)) == (True, (AFTER, [1, 3]))
 
 
 @pytest.mark.parametrize("way", ["mv", "commit"])
@@ -89,15 +89,15 @@ def test_an_update_keeps_a_rename(shop: Repository, way: str) -> None:
 
     shop.ask(UpdateSession(session="task"))
 
-    assert (AFTER, [3]) == describe(task)
-    assert (True, (AFTER, [3])) == (merge(shop, commit=True).merged, describe(shop))
+    assert describe(task) == (AFTER, [3])
+    assert (merge(shop, commit=True).merged, describe(shop)) == (True, (AFTER, [3]))
 
 
 def test_a_session_starts_with_a_staged_rename(shop: Repository) -> None:
     task = edit_both(start(rename(shop)), 1)
 
-    assert (AFTER, [1]) == describe(task)
-    assert (True, (AFTER, [1])) == (merge(shop).merged, describe(shop))
+    assert describe(task) == (AFTER, [1])
+    assert (merge(shop).merged, describe(shop)) == (True, (AFTER, [1]))
 
 
 def test_a_folder_name_that_a_checkout_left_is_no_rename(shop: Repository) -> None:
@@ -106,7 +106,7 @@ def test_a_folder_name_that_a_checkout_left_is_no_rename(shop: Repository) -> No
     task.git("merge", "-q", "--ff-only", "main")
     assert "lib/cart.py" in list_disk(task)
 
-    assert (True, (AFTER, [])) == (merge(shop).merged, describe(shop))
+    assert (merge(shop).merged, describe(shop)) == (True, (AFTER, []))
 
 
 def test_hooks_and_a_new_branch_get_the_rename(shop: Repository) -> None:
@@ -115,8 +115,8 @@ def test_hooks_and_a_new_branch_get_the_rename(shop: Repository) -> None:
 
     assert merge(shop, branch="topic").merged
 
-    assert AFTER == sorted(shop.git("ls-tree", "-rz", "--name-only", "topic").split("\0")[1:-1])
-    assert (BEFORE, []) == describe(shop)
+    assert sorted(shop.git("ls-tree", "-rz", "--name-only", "topic").split("\0")[1:-1]) == AFTER
+    assert describe(shop) == (BEFORE, [])
 
 
 def test_a_merged_rename_can_be_undone(shop: Repository) -> None:
@@ -128,7 +128,7 @@ def test_a_merged_rename_can_be_undone(shop: Repository) -> None:
         shop.ask(RestoreFiles(path="pay.py", version=1))
     assert shop.ask(RestoreFiles(path=".", at=before)).ok
 
-    assert ((BEFORE, []), []) == (describe(shop), read_status(shop))
+    assert (describe(shop), read_status(shop)) == ((BEFORE, []), [])
 
 
 def test_a_rename_in_a_virtual_session_merges(shop: Repository) -> None:
@@ -139,7 +139,7 @@ def test_a_rename_in_a_virtual_session_merges(shop: Repository) -> None:
 
     assert merge(shop).merged
 
-    assert (sorted({*AFTER, DECOMPOSED} - {COMPOSED}), [3]) == describe(shop)
+    assert describe(shop) == (sorted({*AFTER, DECOMPOSED} - {COMPOSED}), [3])
 
 
 def test_a_rename_is_flushed(shop: Repository, folding_disk: Path) -> None:
@@ -152,8 +152,8 @@ def test_a_rename_is_flushed(shop: Repository, folding_disk: Path) -> None:
     shop.ask(RunFlush(tree="draft"))
     shop.ask(RunFlush(tree="draft", to=str(export.root)))
 
-    assert ((AFTER, []), AFTER) == (describe(shop), list_disk(export))
-    assert [] == shop.ask(PreviewFlush(tree="draft")).files
+    assert (describe(shop), list_disk(export)) == ((AFTER, []), AFTER)
+    assert shop.ask(PreviewFlush(tree="draft")).files == []
 
 
 def test_a_flush_does_not_replace_another_spelling(shop: Repository) -> None:
@@ -179,7 +179,7 @@ def test_two_spellings_of_a_new_name_conflict(shop: Repository, one: str, other:
 
     report = merge(shop)
 
-    assert (False, 1, "ours", "theirs") == (report.merged, len(report.conflicts), read(shop, one), read(task, other))
+    assert (report.merged, len(report.conflicts), read(shop, one), read(task, other)) == (False, 1, "ours", "theirs")
     shop.ask(ResolveConflict(session="task", conflict=report.conflicts[0].id, take=choice))
     assert (True, choice) == (merge(shop).merged, read(shop, one if choice == "ours" else other))
 
@@ -190,14 +190,14 @@ def test_a_forced_merge_reports_the_spelling_that_it_replaces(shop: Repository) 
 
     report = merge(shop, strategy="force")
 
-    assert ("theirs", True) == (read(shop, "notes.txt"), any("Notes.txt" in note for note in report.notes))
+    assert (read(shop, "notes.txt"), any("Notes.txt" in note for note in report.notes)) == ("theirs", True)
 
 
 def test_an_ignored_file_of_another_spelling_is_a_conflict(shop: Repository) -> None:
     start(shop).write({"local.py": "theirs"})
     shop.write({".git/info/exclude": "", "Local.py": "mine", ".gitignore": "Local.py\n"})
 
-    assert ([("local.py", "ignored")], "mine") == (list_conflicts(merge(shop)), read(shop, "Local.py"))
+    assert (list_conflicts(merge(shop)), read(shop, "Local.py")) == ([("local.py", "ignored")], "mine")
 
 
 def test_a_locked_index_stops_a_rename_before_it_begins(shop: Repository) -> None:
@@ -207,7 +207,7 @@ def test_a_locked_index_stops_a_rename_before_it_begins(shop: Repository) -> Non
     with pytest.raises(Unavailable, match="new spelling"):
         merge(shop)
 
-    assert (BEFORE, []) == describe(shop)
+    assert describe(shop) == (BEFORE, [])
 
 
 @pytest.mark.parametrize(("step", "loses_staging"), [(3, False), (9, True), (14, False), (17, True)])
@@ -220,5 +220,5 @@ def test_a_killed_rename_loses_nothing(shop: Repository, step: int, loses_stagin
         shutil.rmtree(staging)
     shop.ask(ShowFileHistory())
 
-    assert (BEFORE, []) == describe(shop)
-    assert (True, (AFTER, [1])) == (merge(shop).merged, describe(shop))
+    assert describe(shop) == (BEFORE, [])
+    assert (merge(shop).merged, describe(shop)) == (True, (AFTER, [1]))

@@ -48,7 +48,7 @@ def test_the_disk_ignores_but_keeps_spelling(shop: Repository) -> None:
     shop.write({"PAY.py": "new", DECOMPOSED: "new"})
 
     assert sorted(path for path in FILES if path.endswith(".py")) == list_disk(shop)
-    assert ("new", "true") == ((shop.root / "pay.py").read_text(), shop.git("config", "core.ignorecase"))
+    assert ((shop.root / "pay.py").read_text(), shop.git("config", "core.ignorecase")) == ("new", "true")
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="other systems need no mount")
@@ -73,8 +73,8 @@ def test_a_rename_that_git_does_not_see_changes_nothing(shop: Repository) -> Non
     shop.write({"Lib/new.py": make_module("new")})
 
     assert shop.git("diff", "--name-status", "main", "topic") == "M\tlib/cart.py"
-    assert {"lib/deep/tax.py", "lib/new.py"} == list_impact(shop)
-    assert [1] == [version.version for version in shop.ask(ShowFileHistory(path="pay.py")).versions]
+    assert list_impact(shop) == {"lib/deep/tax.py", "lib/new.py"}
+    assert [version.version for version in shop.ask(ShowFileHistory(path="pay.py")).versions] == [1]
 
 
 @pytest.mark.parametrize("seed", range(examples(3, 40)))
@@ -120,7 +120,7 @@ def test_another_spelling_reads_and_writes_the_same_file(shop: Repository) -> No
     for tree in (None, "draft"):
         written = shop.ask(WriteFile(tree=tree, path="LIB/Cart.py", content="x = 1\n"))
 
-        assert ("lib/cart.py", 2) == (written.path, written.version)
+        assert (written.path, written.version) == ("lib/cart.py", 2)
         assert FILES[COMPOSED] == shop.ask(ReadFile(tree=tree, path=DECOMPOSED)).content
         with pytest.raises(Conflict):
             shop.ask(MoveFiles(tree=tree, path="lib/cart.py", to="PAY.py"))
@@ -149,7 +149,7 @@ def test_a_folder_has_one_workspace_under_every_spelling(shop: Repository) -> No
 def test_a_folder_is_one_project_under_every_spelling(shop: Repository, folding_disk: Path) -> None:
     projects = {detect(folding_disk / name, home=folding_disk / "home") for name in ("shop", "SHOP", "Shop/LIB")}
 
-    assert (1, USER) == (len(projects), detect(folding_disk / "HOME", home=folding_disk / "home"))
+    assert (len(projects), detect(folding_disk / "HOME", home=folding_disk / "home")) == (1, USER)
 
 
 def test_a_hook_in_another_spelling_uses_the_same_workspace(shop: Repository, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -165,7 +165,7 @@ def test_a_hook_in_another_spelling_uses_the_same_workspace(shop: Repository, mo
     shop.git("clean", "-fdq")
     shop.git("reset", "-q", "--hard")
 
-    assert ["lib/cart.py", "lib/new.py"] == [file.path for file in shop.ask(RestoreFiles(path=".")).files]
+    assert [file.path for file in shop.ask(RestoreFiles(path=".")).files] == ["lib/cart.py", "lib/new.py"]
     assert len(list_workspaces(shop.home.settings.code_folder).workspaces) == 1
 
 

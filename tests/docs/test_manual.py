@@ -256,13 +256,13 @@ def test_page_runs(page: str, tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("page", list_pages("getting-started", "guides", "concepts"))
 def test_commands_that_are_not_run_exist(page: str) -> None:
-    assert [] == [
+    assert [
         f"line {block.line}: unknown {word} in `cortex {shlex.join(arguments)}`"
         for block in parse_blocks((DOCS / page).read_text())
         if not block.is_run or page.startswith("concepts/")
         for arguments in find_cortex_commands(block.text)
         if (word := find_unknown_word(arguments))
-    ]
+    ] == []
 
 
 def test_every_setup_file_has_a_page() -> None:
@@ -296,8 +296,8 @@ echo unreached
 
     failure = run_blocks("", [block for block in parse_blocks(page) if block.is_run], tmp_path, run_id)
 
-    assert "the block at line 13 exited with 1:\necho broken && false && true\n--- output\nbroken\n" == failure
-    assert [] == find_processes(run_id)
+    assert failure == "the block at line 13 exited with 1:\necho broken && false && true\n--- output\nbroken\n"
+    assert find_processes(run_id) == []
 
 
 @pytest.mark.parametrize(

@@ -23,7 +23,7 @@ def under_load(cluster: LocalCluster, workload: Workload | None = None) -> Itera
         yield workload
         cluster.wait_until_healthy()
         workload.wait_for_progress()
-    assert [] == invariants.find_violations(cluster.nodes, workload)
+    assert invariants.find_violations(cluster.nodes, workload) == []
 
 
 def list_others(cluster: LocalCluster, node: LocalNode) -> list[LocalNode]:

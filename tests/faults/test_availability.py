@@ -27,10 +27,10 @@ def test_failed_requests_count_in_the_share_and_the_waits() -> None:
         for figure in availability.summarize_requests(requests, faults)
     }
 
-    assert (99, "missed") == (figures["succeeded"].value, figures["succeeded"].verdict)
+    assert (figures["succeeded"].value, figures["succeeded"].verdict) == (99, "missed")
     assert "no response" in figures["failed"].note
-    assert 0.5 == figures["longest wait, node killed"].value
-    assert 30 == figures["longest wait, node paused"].value
+    assert figures["longest wait, node killed"].value == 0.5
+    assert figures["longest wait, node paused"].value == 30
 
 
 @pytest.mark.soak
@@ -52,7 +52,7 @@ def test_lost_and_doubled_writes_are_detected(tmp_path: Path) -> None:
 
         figures = list(availability.check_databases([node], requests))
 
-    assert {
+    assert {figure.name.removeprefix("under faults: "): figure.value for figure in figures} == {
         "nodes differ at the end": 0,
         "invalid ledgers": 0,
         "votes acknowledged": 2,
@@ -61,4 +61,4 @@ def test_lost_and_doubled_writes_are_detected(tmp_path: Path) -> None:
         "facts acknowledged": 2,
         "facts doubled": 1,
         "facts lost": 1,
-    } == {figure.name.removeprefix("under faults: "): figure.value for figure in figures}
+    }

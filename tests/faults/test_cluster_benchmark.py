@@ -16,14 +16,14 @@ pytestmark = pytest.mark.soak
 def test_a_quick_run_measures_everything_and_loses_nothing() -> None:
     figures = suites.run(suites.Options(suite="cluster", quick=True)).figures
 
-    assert [] == [figure.note for figure in figures if figure.value is None]
+    assert [figure.note for figure in figures if figure.value is None] == []
     values = {figure.name: figure.value for figure in figures}
-    assert 0 == values["leader killed: violations of any kind"]
+    assert values["leader killed: violations of any kind"] == 0
     assert values["leader killed: acknowledged"]
     assert values["under faults: votes acknowledged"]
     assert values["wiped node rejoined and caught up: slowest"]
     for name in ("votes lost", "votes doubled", "facts doubled", "nodes differ at the end", "invalid ledgers"):
-        assert 0 == values[f"under faults: {name}"], name
+        assert values[f"under faults: {name}"] == 0, name
     assert values["three nodes against one, 32 clients: rate"]
 
 
@@ -32,5 +32,5 @@ def test_without_etcd_the_device_is_still_measured(monkeypatch: pytest.MonkeyPat
 
     *clustered, device = suites.run(suites.Options(suite="cluster", quick=True)).figures
 
-    assert [(None, True)] * 3 == [(figure.value, "apt" in figure.note) for figure in clustered], clustered
+    assert [(figure.value, "apt" in figure.note) for figure in clustered] == [(None, True)] * 3, clustered
     assert device.value

@@ -18,5 +18,5 @@ def test_a_node_that_never_got_the_votes_and_facts_is_noticed(tmp_path: Path) ->
 
         violations = invariants.find_violations([*empty.nodes, *written.nodes], workload, seconds=0)
 
-        assert ["diverged", "lost", "missing fact"] == [violation.partition(":")[0] for violation in violations]
-        assert [] == invariants.find_violations(written.nodes, workload)
+        assert [violation.partition(":")[0] for violation in violations] == ["diverged", "lost", "missing fact"]
+        assert invariants.find_violations(written.nodes, workload) == []

@@ -51,12 +51,12 @@ BAD = [
 
 @pytest.mark.parametrize("name", GOOD)
 def test_a_linearizable_history_is_accepted(name: str) -> None:
-    assert [] == check(*GOOD[name])
+    assert check(*GOOD[name]) == []
 
 
 @pytest.mark.parametrize(("kind", "history", "ledger"), BAD)
 def test_a_bad_history_is_rejected_with_its_reason(kind: str, history: list[RecordedCall], ledger: str) -> None:
-    assert [kind] == check(history, ledger)
+    assert check(history, ledger) == [kind]
 
 
 def current_votes(log: list[str], fact: str) -> frozenset[str]:

@@ -46,11 +46,11 @@ async def use_mcp(client: LocalNode, fact: str) -> None:
 
 def use_dashboard(balancer: LocalNode) -> None:
     with httpx2.Client(base_url=balancer.url, headers={"origin": balancer.url}, timeout=60) as browser:
-        assert 303 == browser.post("/login", data={"key": balancer.key}).status_code
+        assert browser.post("/login", data={"key": balancer.key}).status_code == 303
         for page in ("/", "/search", "/conflicts", "/ledger"):
-            assert 200 == browser.get(page).status_code, page
+            assert browser.get(page).status_code == 200, page
         assert "node3" in browser.get("/cluster").text
-        assert 401 == browser.get("/metrics").status_code  # the balancer's own address earns no trust
+        assert browser.get("/metrics").status_code == 401  # the balancer's own address earns no trust
 
 
 def test_clients_are_served_by_any_node_and_by_the_last_one(cluster: LocalCluster, balancer: LocalNode) -> None:
@@ -82,7 +82,7 @@ def test_clients_are_served_by_any_node_and_by_the_last_one(cluster: LocalCluste
     leader.start()
     second.start()
     cluster.wait_until_healthy()
-    assert [] == invariants.find_violations(cluster.nodes, workload)
+    assert invariants.find_violations(cluster.nodes, workload) == []
 
 
 def test_client_of_a_hung_node_is_served_by_another(cluster: LocalCluster, balancer: LocalNode, tmp_path: Path) -> None:
@@ -100,6 +100,6 @@ def test_client_of_a_hung_node_is_served_by_another(cluster: LocalCluster, balan
     cluster.wait_until_healthy()
     invariants.wait_until_equal(cluster.nodes)
 
-    assert [(1,)] == invariants.read_rows(leader, "SELECT count(*) FROM vote_ledger WHERE kind = 'vote'")
-    assert [(2,)] == invariants.read_rows(leader, "SELECT count(*) FROM fact")
-    assert [] == leader.run("cluster", "conflicts")["conflicts"]
+    assert invariants.read_rows(leader, "SELECT count(*) FROM vote_ledger WHERE kind = 'vote'") == [(1,)]
+    assert invariants.read_rows(leader, "SELECT count(*) FROM fact") == [(2,)]
+    assert leader.run("cluster", "conflicts")["conflicts"] == []

@@ -76,7 +76,7 @@ def test_a_member_restored_from_a_backup_or_a_plain_copy_catches_up(cluster: Loc
     # Facts and votes come back from the other members. API key records exist only locally, so their loss is reported.
     (violation,) = invariants.find_violations(cluster.nodes, workload)
     assert violation.startswith(f"invalid: the ledger of {victim.name}:")
-    assert ["KEY_RECORD"] == [each["code"] for each in victim.call("GET", "/v1/ledger/verify")["findings"]]
+    assert [each["code"] for each in victim.call("GET", "/v1/ledger/verify")["findings"]] == ["KEY_RECORD"]
 
 
 def test_all_etcd_data_is_lost_and_the_files_form_a_new_cluster(cluster: LocalCluster) -> None:
@@ -131,4 +131,4 @@ def test_cli_on_a_member_database_stores_facts_without_forking_votes(cluster: Lo
                 node.run(*command)
         node.start()
 
-    assert ["shell"] == [vote["agent"] for vote in cluster.nodes[0].call("GET", f"/v1/facts/{beside}/votes")["votes"]]
+    assert [vote["agent"] for vote in cluster.nodes[0].call("GET", f"/v1/facts/{beside}/votes")["votes"]] == ["shell"]

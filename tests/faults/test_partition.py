@@ -27,10 +27,10 @@ def test_facts_of_both_sides_merge_and_only_the_majority_votes(tmp_path: Path) -
                 majority[0].call("PATCH", f"/v1/facts/{forgotten}", {"content": "Revised after it was forgotten"})
                 workload.wait_for_progress(majority)
                 assert_only_facts_work(alone, workload)
-                assert "Deploys are on Monday" == read_content(alone, disputed)
+                assert read_content(alone, disputed) == "Deploys are on Monday"
 
         for node in cluster.nodes:
-            assert "Deploys are on Friday" == read_content(node, disputed)
+            assert read_content(node, disputed) == "Deploys are on Friday"
             assert "Deploys are on Monday" in str(node.call("GET", "/v1/cluster/conflicts"))
             assert read_content(node, forgotten) is None
 

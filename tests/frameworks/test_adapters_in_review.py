@@ -30,4 +30,4 @@ def test_items_and_files_are_never_proposed_for_removal(tmp_path: Path) -> None:
         audit = repr(memory.call(AuditFacts(all_projects=True)))
 
     assert "short answers" in review
-    assert [] == [word for word in ("olives", "doctor", "'ok'") if word in review or word in audit]
+    assert [word for word in ("olives", "doctor", "'ok'") if word in review or word in audit] == []

@@ -57,7 +57,7 @@ QUESTION: dict[str, Any] = {"model": "fake", "max_tokens": 9, "messages": [{"rol
 def check_results(requests: list[dict[str, Any]]) -> None:
     results = [("!" if each.get("is_error") else "") + each["content"] for each in list_tool_results(requests)]
 
-    assert [{"type": "memory_20250818", "name": "memory"}] == requests[0]["tools"]
+    assert requests[0]["tools"] == [{"type": "memory_20250818", "name": "memory"}]
     assert [result for _, result in SCRIPT] == results
 
 
@@ -119,7 +119,7 @@ def test_paths_are_confined(local: SyncCortex) -> None:
             with pytest.raises(ToolError, match=r"not allowed|invalid character|longer than|must be a string"):
                 tool.call(command)
 
-    assert ["tea"] == [fact.content for fact in local.list_facts(all_projects=True)]
+    assert [fact.content for fact in local.list_facts(all_projects=True)] == ["tea"]
 
 
 def test_users_and_file_names_stay_apart(local: SyncCortex) -> None:
@@ -131,7 +131,7 @@ def test_users_and_file_names_stay_apart(local: SyncCortex) -> None:
         create(tools[1], path, "pizza")
     tools[0].clear_all_memory()
 
-    assert ["/memories"] == view(tools[0], "/memories")
+    assert view(tools[0], "/memories") == ["/memories"]
     assert sorted(["/memories", A, *paths]) == sorted(view(tools[1], "/memories"))
     assert [[f"pizza {number}"] for number in range(1, len(tools))] == [view(tool, A) for tool in tools[1:]]
     with pytest.raises(cortex.Invalid, match="invalid user"):
@@ -148,9 +148,9 @@ def test_secrets_and_huge_files_are_refused(local: SyncCortex) -> None:
                 tool.call(command | {"file_text": text, "insert_text": text})
             assert "allow_secret" not in str(caught.value)
 
-    assert (["/memories", A], ["tea"]) == (view(tool, "/memories"), view(tool, A))
+    assert (view(tool, "/memories"), view(tool, A)) == (["/memories", A], ["tea"])
     create(CortexMemoryTool(local, user="ana", allow_secret=True), B, SECRET)
-    assert [SECRET] == view(tool, B)
+    assert view(tool, B) == [SECRET]
 
 
 def test_blank_and_long_files_can_be_read(local: SyncCortex) -> None:
@@ -158,11 +158,11 @@ def test_blank_and_long_files_can_be_read(local: SyncCortex) -> None:
     create(tool, A, " \n\t\n")
     create(tool, B, "".join(f"line {number:04}\n" for number in range(2_000)))
 
-    assert [" ", "\t"] == view(tool, A)
-    assert "[Truncated. Use `view_range` to read lines 1601 to 2000.]" == view(tool, B)[-1]
-    assert ["line 1999"] == view(tool, B, view_range=[2_000, 9_000])
+    assert view(tool, A) == [" ", "\t"]
+    assert view(tool, B)[-1] == "[Truncated. Use `view_range` to read lines 1601 to 2000.]"
+    assert view(tool, B, view_range=[2_000, 9_000]) == ["line 1999"]
     tool.call({"command": "str_replace", "path": A, "old_str": " \n\t", "new_str": "(empty file)"})
-    assert ["(empty file)"] == view(tool, A)
+    assert view(tool, A) == ["(empty file)"]
 
 
 def test_concurrent_creates_and_edits_lose_nothing(local: SyncCortex) -> None:
@@ -189,11 +189,11 @@ def test_erase_removes_earlier_versions_of_a_renamed_file(local: SyncCortex, tmp
     create(tool, A, "quokka")
     tool.call({"command": "str_replace", "path": A, "old_str": "quokka", "new_str": "wombat"})
     tool.call({"command": "rename", "old_path": A, "new_path": B})
-    assert ["wombat"] == [hit.fact.content for hit in local.search("rome", project="anthropic/ana")]
+    assert [hit.fact.content for hit in local.search("rome", project="anthropic/ana")] == ["wombat"]
 
     tool.call({"command": "delete", "path": "/memories/trips"})
 
-    assert [False, False] == [is_on_disk(tmp_path, word) for word in ("quokka", "wombat")]
+    assert [is_on_disk(tmp_path, word) for word in ("quokka", "wombat")] == [False, False]
 
 
 def test_erasing_delete_covers_an_earlier_plain_delete(local: SyncCortex, tmp_path: Path) -> None:

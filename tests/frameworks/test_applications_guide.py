@@ -59,7 +59,7 @@ def run_service(folder: Path, model_url: str) -> Iterator[httpx2.Client]:
 
 def send(client: httpx2.Client, user: str, route: str, **body: str):
     response = client.request(*route.split(), headers={"X-User": user}, json=body or None)
-    assert 200 == response.status_code, response.text
+    assert response.status_code == 200, response.text
     return response.json()
 
 
@@ -95,11 +95,11 @@ def test_service_keeps_every_write_and_erases_a_user(writes: int, tmp_path: Path
         with ThreadPoolExecutor(8) as pool:
             chats = [pool.submit(send, client, user, "POST /chat", text=text) for user in users for text in texts[user]]
             chats[writes // 2].result()
-            assert {"erased": 4} == send(client, "ana", "DELETE /memories")
+            assert send(client, "ana", "DELETE /memories") == {"erased": 4}
             for chat in chats:
                 chat.result()
 
-        assert [] == list_files_with(tmp_path, "kumquat")
+        assert list_files_with(tmp_path, "kumquat") == []
 
     with cortex.open(tmp_path / "chat.db", embedder_kind="none") as memory:
         for user in users:
@@ -123,4 +123,4 @@ def test_learning_example(tmp_path: Path) -> None:
     echoed = {"input": [{"role": "user", "content": json.dumps({"facts": [fact]})}]}
 
     with serve_responses(lambda request: respond_as_openai(request | echoed)) as (url, _):
-        assert [fact["text"]] == run_python(LEARNING, tmp_path, url)
+        assert run_python(LEARNING, tmp_path, url) == [fact["text"]]

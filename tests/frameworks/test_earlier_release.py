@@ -52,8 +52,8 @@ def check_writes(store: CortexStore) -> None:
     zoe = adapter_program.NAMESPACES[0]
     store.put(zoe, "new", {"n": 7})
     store.put(zoe, "K/8", {"n": 8})
-    assert [8, 2, 7] == [item.value["n"] for item in store.search((), limit=3)]
-    assert [1, 0] == [store.sweep_ttl(), store.sweep_ttl()]
+    assert [item.value["n"] for item in store.search((), limit=3)] == [8, 2, 7]
+    assert [store.sweep_ttl(), store.sweep_ttl()] == [1, 0]
 
 
 def test_old_data_is_read_unchanged(old: OldRun) -> None:

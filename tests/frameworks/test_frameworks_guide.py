@@ -41,12 +41,12 @@ def run(command: list[str], folder: Path, **variables: str) -> str:
     path = os.pathsep.join([str(Path(sys.executable).parent), os.environ["PATH"]])
     environment = os.environ | {"HOME": str(folder), "USERPROFILE": str(folder), "PATH": path} | variables
     done = subprocess.run(command, cwd=folder, env=environment, capture_output=True, encoding="utf-8", check=False)
-    assert 0 == done.returncode, done.stdout + done.stderr
+    assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout
 
 
 def test_every_block_has_a_test() -> None:
-    assert {*EXAMPLES, "TypeScript"} == set(BLOCKS)
+    assert set(BLOCKS) == {*EXAMPLES, "TypeScript"}
 
 
 @pytest.mark.parametrize("section", EXAMPLES)
@@ -61,9 +61,9 @@ def test_python_example(section: str, tmp_path: Path) -> None:
         variables = {f"{api}_{name}": value for api in ("OPENAI", "ANTHROPIC") for name, value in [("BASE_URL", url), ("API_KEY", "none")]}  # fmt: skip
         assert output in run([sys.executable, "-c", BLOCKS[section]], tmp_path, **variables)
 
-    assert [] == [result for result in list_tool_results(requests) if result.get("is_error")]
+    assert [result for result in list_tool_results(requests) if result.get("is_error")] == []
     with cortex.open(home / "cortex.db", home=home, embedder_kind="none") as memory:
-        assert {project} == {hit.fact.project for hit in memory.search("pizza", all_projects=True)}
+        assert {hit.fact.project for hit in memory.search("pizza", all_projects=True)} == {project}
 
 
 @needs("TypeScript", shutil.which("node") and NODE_MODULES.is_dir())
@@ -80,7 +80,7 @@ def test_typescript_example(shared_node: Node, tmp_path: Path) -> None:
     run(generate.replace("$CORTEX_URL", shared_node.url).split(), tmp_path, **variables)
     run(["npx", "tsc", *TSC_OPTIONS.split(), "example.ts", "mistake.ts"], tmp_path, **variables)
 
-    assert "Ana likes pizza\n" == run(["node", "example.js"], tmp_path, **variables)
+    assert run(["node", "example.js"], tmp_path, **variables) == "Ana likes pizza\n"
 
 
 MISSING_EXTRAS = """

@@ -53,9 +53,9 @@ def test_a_filter_applies_before_ranking(searchable: SyncCortex) -> None:
 
     [hit] = store.search(ANA, query="pizza", filter={"kind": 0}, limit=1)
 
-    assert "best" == hit.key
+    assert hit.key == "best"
     assert hit.score
-    assert [] == store.search(ANA, query="pizza", filter={"kind": 2})
+    assert store.search(ANA, query="pizza", filter={"kind": 2}) == []
 
 
 def test_pages_of_a_query_fit_together(searchable: SyncCortex) -> None:
@@ -66,7 +66,7 @@ def test_pages_of_a_query_fit_together(searchable: SyncCortex) -> None:
     hits = store.search(ANA, query="pizza word8", limit=300)
     pages = [store.search(ANA, query="pizza word8", offset=offset, limit=23) for offset in range(0, 230, 23)]
 
-    assert 230 == len({hit.key for hit in hits})
+    assert len({hit.key for hit in hits}) == 230
     assert [(hit.key, hit.score) for hit in hits] == [(hit.key, hit.score) for page in pages for hit in page]
     scores = [hit.score for hit in hits if hit.score is not None]
     assert sorted(scores, reverse=True) == scores
@@ -78,7 +78,7 @@ def test_a_parent_with_many_children_is_searched(local: SyncCortex) -> None:
     store.batch(PutOp(("users", str(n)), str(n), {"text": f"pizza w{n}"}) for n in range(NAMED_PROJECTS_MAX + 1))
     store.put(("users2",), "outside", {"text": "w7"})
 
-    assert ["7"] == list_keys(store, ("users",), query="w7", limit=1)
+    assert list_keys(store, ("users",), query="w7", limit=1) == ["7"]
 
 
 def test_items_are_found_in_a_project_with_another_case(local: SyncCortex) -> None:
@@ -86,8 +86,8 @@ def test_items_are_found_in_a_project_with_another_case(local: SyncCortex) -> No
     store = CortexStore(local)
     store.put(ANA, "k", {"text": "pizza"})
 
-    assert [1] == [hit.score for hit in store.search(ANA, query="pizza")]
-    assert [ANA] == store.list_namespaces()
+    assert [hit.score for hit in store.search(ANA, query="pizza")] == [1]
+    assert store.list_namespaces() == [ANA]
 
 
 def test_a_limited_key_reads_only_its_namespaces(shared_node: Node, prefix: str) -> None:
@@ -97,16 +97,16 @@ def test_a_limited_key_reads_only_its_namespaces(shared_node: Node, prefix: str)
 
     with cortex.open(shared_node.url, key=key) as memory:
         store = CortexStore(memory, prefix=prefix)
-        assert ["ana"] == list_keys(store, ())
-        assert ["ana"] == list_keys(store, (), query="pizza")
-        assert [ANA] == store.list_namespaces()
+        assert list_keys(store, ()) == ["ana"]
+        assert list_keys(store, (), query="pizza") == ["ana"]
+        assert store.list_namespaces() == [ANA]
 
 
 def test_a_users_view_reads_no_items(local: SyncCortex) -> None:
     CortexStore(local).put(ANA, "k", {"text": "pizza"})
 
-    assert 1 == len(local.call(SearchItems()).facts)
-    assert [] == local.for_user("ana").call(SearchItems()).facts
+    assert len(local.call(SearchItems()).facts) == 1
+    assert local.for_user("ana").call(SearchItems()).facts == []
 
 
 @pytest.mark.parametrize(("order", "expected"), [("oldest", "acb"), ("newest", "bca")])
@@ -145,7 +145,7 @@ def test_filters_beyond_those_of_the_sqlite_store(local: SyncCortex) -> None:
     filters = [{"at": {"$gte": may}}, {"id": UUID(int=1)}, {"o": {"n": 1}}, {"a.b": 1}, {"größe cm": 3}]
 
     for conditions in [*filters, {"n": {"$gt": 2**60}}, {"n": {"$gt": -1}}]:
-        assert ["a"] == list_keys(store, filter=conditions), conditions
+        assert list_keys(store, filter=conditions) == ["a"], conditions
 
 
 def test_only_indexed_fields_are_searched(local: SyncCortex) -> None:
@@ -155,8 +155,8 @@ def test_only_indexed_fields_are_searched(local: SyncCortex) -> None:
     store.put(ANA, "c", {"note": "pizza"})
     store.put(ANA, "d", {"text": "soup", "note": "pizza"}, index=["note"])
 
-    assert {"a", "d"} == {hit.key for hit in store.search(ANA, query="pizza") if hit.score is not None}
-    assert ["b", "c", "d"] == list_keys(store, filter={"note": "pizza"})
+    assert {hit.key for hit in store.search(ANA, query="pizza") if hit.score is not None} == {"a", "d"}
+    assert list_keys(store, filter={"note": "pizza"}) == ["b", "c", "d"]
 
 
 def test_a_store_opens_a_memory_with_the_embedder_of_its_index(tmp_path: Path) -> None:
@@ -164,14 +164,14 @@ def test_a_store_opens_a_memory_with_the_embedder_of_its_index(tmp_path: Path) -
     with CortexStore.from_conn_string(tmp_path / "memory.db", index=index) as store:
         store.setup()
         store.batch(PutOp(ANA, text, {"text": text}) for text in ("bicycle", "pizza"))
-        assert ["pizza", "bicycle"] == list_keys(store, query="hungry")
+        assert list_keys(store, query="hungry") == ["pizza", "bicycle"]
 
     async def search_again() -> str:
         async with AsyncCortexStore.from_conn_string(tmp_path / "memory.db", index=index) as store:
             await store.setup()
             return (await store.asearch(ANA, query="hungry"))[0].key
 
-    assert "pizza" == asyncio.run(search_again())
+    assert asyncio.run(search_again()) == "pizza"
 
 
 def test_an_unused_embedder_is_reported(local: SyncCortex) -> None:

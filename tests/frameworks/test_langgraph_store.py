@@ -136,18 +136,19 @@ def test_users_stay_apart(anywhere: SyncCortex, prefix: str) -> None:
     assert sorted((user,) for user in USERS) == store.list_namespaces()
     for user in USERS:
         hits = store.search((user,), query="pizza")
-        assert {((user,), "food"), ((user,), user)} == {
-            (hit.namespace, hit.key) for hit in hits if hit.score is not None
+        assert {(hit.namespace, hit.key) for hit in hits if hit.score is not None} == {
+            ((user,), "food"),
+            ((user,), user),
         }
-        assert 2 == len(hits)
+        assert len(hits) == 2
     projects = anywhere.projects()
-    assert [2] * len(USERS) == [project.facts for project in projects]
+    assert [project.facts for project in projects] == [2] * len(USERS)
     assert len(USERS) == len({project.name.casefold() for project in projects})
     for project in projects[:6]:
         facts = anywhere.list_facts(project=project.name)
         shown = anywhere.show(facts[0].id)
         assert {*shown.similar_to, *(each.id for each in [*shown.later, *shown.replaced])} <= {facts[1].id}
-        assert 1 == sum(f"number{n}x" in str(anywhere.recall(project=project.name)) for n in range(len(USERS)))
+        assert sum(f"number{n}x" in str(anywhere.recall(project=project.name)) for n in range(len(USERS))) == 1
 
 
 def test_other_facts_are_not_items(local: SyncCortex) -> None:
@@ -159,7 +160,7 @@ def test_other_facts_are_not_items(local: SyncCortex) -> None:
     local.store("pizza", project=fact.project, type=fact.type, tags=fact.tags)
     CortexStore(local, prefix="langgraph/users").put(("ana",), "food", {"text": "another pizza"})
 
-    assert [{"text": "pizza"}] == [hit.value for hit in store.search((), query="pizza")]
+    assert [hit.value for hit in store.search((), query="pizza")] == [{"text": "pizza"}]
     assert store.get(("users", "bo"), "food") is None
 
 
@@ -173,10 +174,13 @@ def test_a_query_ranks_filters_and_pages(local: SyncCortex) -> None:
 
     hits = store.search(ANA, query="pizza")
 
-    assert [("pizza", True), ("tea", False), ("hidden", False), ("aside", False)] == [
-        (hit.key, hit.score is not None) for hit in hits
+    assert [(hit.key, hit.score is not None) for hit in hits] == [
+        ("pizza", True),
+        ("tea", False),
+        ("hidden", False),
+        ("aside", False),
     ]
-    assert ["tea"] == [hit.key for hit in store.search(ANA, query="pizza", filter={"n": 1}, offset=1, limit=1)]
+    assert [hit.key for hit in store.search(ANA, query="pizza", filter={"n": 1}, offset=1, limit=1)] == ["tea"]
     assert [str(n) for n in range(1_100)] == [hit.key for hit in store.search(("users", "bo"), limit=2_000)]
 
 
@@ -189,9 +193,9 @@ def test_a_query_finds_items_by_meaning(tmp_path: Path) -> None:
             store.put(ANA, str(number), {"text": text})
         memory.embed()
 
-        assert "1" == store.search(ANA, query="hungry for dinner")[0].key
+        assert store.search(ANA, query="hungry for dinner")[0].key == "1"
         store.put(ANA, "new", {"text": "Her dog is called Rex"})
-        assert "new" == store.search(ANA, query="pet")[0].key
+        assert store.search(ANA, query="pet")[0].key == "new"
 
 
 def test_a_refused_value_leaves_the_store_unchanged(anywhere: SyncCortex, prefix: str) -> None:
@@ -204,7 +208,7 @@ def test_a_refused_value_leaves_the_store_unchanged(anywhere: SyncCortex, prefix
         with pytest.raises(error):
             store.batch([PutOp(ANA, "old", {"n": 2}), PutOp(ANA, "new", {}), PutOp(ANA, "bad", value, ["other"])])
 
-    assert [{"n": 1}] == [item.value for item in store.search(())]
+    assert [item.value for item in store.search(())] == [{"n": 1}]
 
 
 def test_large_deep_and_secret_values_come_back(local: SyncCortex) -> None:
@@ -214,7 +218,7 @@ def test_large_deep_and_secret_values_come_back(local: SyncCortex) -> None:
         deep = {"n": deep}
     for value in ({"a": "x", "b": "word " * 30_000}, deep, {"a": SECRET}, {"a": "\x00\ud800", "b": 10**30}):
         store.put(("n",) * 70, "k", value, index=["a"])
-        assert [value] == [item.value for item in store.search(("n",) * 69)]
+        assert [item.value for item in store.search(("n",) * 69)] == [value]
 
 
 @pytest.mark.parametrize("erase", [False, True])
@@ -228,10 +232,10 @@ def test_delete_retracts_or_erases_every_value(local: SyncCortex, tmp_path: Path
 
     store.delete(ANA, "k")
 
-    assert (None, []) == (store.get(ANA, "k"), store.list_namespaces())
-    assert [not erase] * 3 == [is_on_disk(tmp_path, word) for word in ("quokka", "wombat", "numbat")]
+    assert (store.get(ANA, "k"), store.list_namespaces()) == (None, [])
+    assert [is_on_disk(tmp_path, word) for word in ("quokka", "wombat", "numbat")] == [not erase] * 3
     store.put(ANA, "k", {"text": "quokka"})
-    assert [{"text": "quokka"}] == [item.value for item in store.search(ANA)]
+    assert [item.value for item in store.search(ANA)] == [{"text": "quokka"}]
 
 
 def test_new_item_has_equal_times(local: SyncCortex) -> None:
@@ -265,7 +269,7 @@ def test_items_expire_unless_they_are_read(local: SyncCortex, monkeypatch: pytes
     def read_expiry() -> Any:
         return local.list_facts(project="langgraph/users/ana", key="k")[0].valid_until
 
-    assert (["k"], [ANA]) == ([item.key for item in first], store.list_namespaces())
+    assert ([item.key for item in first], store.list_namespaces()) == (["k"], [ANA])
     expiry = read_expiry()
     later = datetime.now(UTC) + timedelta(minutes=30)
     monkeypatch.setattr(adapter, "_read_clock", lambda: later)
@@ -275,7 +279,7 @@ def test_items_expire_unless_they_are_read(local: SyncCortex, monkeypatch: pytes
     assert later + timedelta(hours=1) == datetime.fromisoformat(read_expiry())
     assert first == store.search(())
     store.batch([PutOp(ANA, "k", {}), PutOp(ANA, "gone", {})])
-    assert (None, ["k", "gone"]) == (read_expiry(), [item.key for item in store.search(ANA)])
+    assert (read_expiry(), [item.key for item in store.search(ANA)]) == (None, ["k", "gone"])
     with pytest.raises(cortex.Invalid, match="invalid ttl"):
         store.put(ANA, "k", {}, ttl=-1)
 
@@ -290,7 +294,7 @@ def test_a_read_only_key_reads(shared_node: Node, prefix: str, monkeypatch: pyte
         store = CortexStore(reader, prefix=prefix)
         with pytest.raises(cortex.Forbidden):
             store.delete(ANA, "k")
-        assert [{"n": 1}] == [item.value for item in store.search(ANA)]
+        assert [item.value for item in store.search(ANA)] == [{"n": 1}]
 
 
 WRITER = """
@@ -313,7 +317,7 @@ def test_two_processes_write_the_same_keys(local: SyncCortex, tmp_path: Path) ->
 
     assert (0, list(range(20))) == (child.returncode, sorted(int(item.key) for item in store.search((), limit=100)))
     store.batch(PutOp(("a",), str(n), None) for n in range(20))
-    assert [] == store.search(())
+    assert store.search(()) == []
 
 
 def test_graphs_use_the_store_with_and_without_async(local: SyncCortex, tmp_path: Path) -> None:
@@ -335,7 +339,7 @@ def test_graphs_use_the_store_with_and_without_async(local: SyncCortex, tmp_path
                 CortexStore(memory).get(ANA, "food")
         return [state["messages"][-1].content for state in states]
 
-    assert ["Likes pizza"] * 2 == asyncio.run(run_graphs())
+    assert asyncio.run(run_graphs()) == ["Likes pizza"] * 2
 
 
 def test_a_random_id_is_not_a_secret(local: SyncCortex) -> None:
@@ -344,7 +348,7 @@ def test_a_random_id_is_not_a_secret(local: SyncCortex) -> None:
 
     store.put(("users", RANDOM_ID), RANDOM_ID, value)
 
-    assert [value] == [item.value for item in store.search(("users",))]
+    assert [item.value for item in store.search(("users",))] == [value]
 
 
 def test_erasing_delete_covers_an_earlier_plain_delete(local: SyncCortex, tmp_path: Path) -> None:

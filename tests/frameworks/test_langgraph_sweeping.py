@@ -31,8 +31,8 @@ def test_a_sweep_deletes_only_expired_items(
     for key, ttl in [("a", 0), ("a", 0), ("again", 0), ("again", 60), ("forever", None)]:
         store.put(ANA, key, {}, ttl=ttl)
 
-    assert [3, 0] == [store.sweep_ttl(), store.sweep_ttl()]
-    assert ["again", "forever"] == [item.key for item in store.search(())]
+    assert [store.sweep_ttl(), store.sweep_ttl()] == [3, 0]
+    assert [item.key for item in store.search(())] == ["again", "forever"]
     assert (0 if erase else 3) == len(anywhere.list_facts(all_projects=True, retracted=True))
 
 
@@ -57,7 +57,7 @@ def test_a_sweep_revives_no_earlier_value(local: SyncCortex) -> None:
     local.store('{"n": 2}', project=PROJECT, type=fact.type, key="k", tags=fact.tags, meta=fact.meta)
     store.put(ANA, "k", {"n": 3}, ttl=0)
 
-    assert 1 == store.sweep_ttl()
+    assert store.sweep_ttl() == 1
     assert store.get(ANA, "k") is None
 
 
@@ -73,7 +73,7 @@ def test_an_item_that_is_renewed_during_a_sweep_stays(local: SyncCortex, monkeyp
 
     monkeypatch.setattr(local, "call", renew_first)
 
-    assert 0 == store.sweep_ttl()
+    assert store.sweep_ttl() == 0
     assert store.get(ANA, "k") is not None
 
 
@@ -97,7 +97,7 @@ def test_the_sweeper_of_an_async_memory_retries(tmp_path: Path, caplog: pytest.L
             assert await asyncio.to_thread(retracting.wait, WAIT_SECONDS)
             assert await store.stop_ttl_sweeper()
             await finished
-            assert 0 == await store.sweep_ttl()
+            assert await store.sweep_ttl() == 0
 
     asyncio.run(sweep())
     assert "the disk is busy" in caplog.text
@@ -145,4 +145,4 @@ else:
 
 @pytest.mark.skipif(not hasattr(os, "fork"), reason="needs fork")
 def test_a_forked_process_goes_on_sweeping(tmp_path: Path) -> None:
-    assert b"1\n" == subprocess.check_output([sys.executable, "-c", FORKING, tmp_path / "memory.db"], timeout=200)
+    assert subprocess.check_output([sys.executable, "-c", FORKING, tmp_path / "memory.db"], timeout=200) == b"1\n"

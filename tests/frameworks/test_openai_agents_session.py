@@ -85,8 +85,8 @@ def test_the_runner_continues_a_conversation_with_a_tool_call(tmp_path: Path) ->
         asyncio.run(run(url, "I like olives"))
         answer, hits = asyncio.run(run(url, "And tea"))
 
-    assert "I like olives | And tea" == answer
-    assert "pizza" == requests[-1]["input"][2]["output"]
+    assert answer == "I like olives | And tea"
+    assert requests[-1]["input"][2]["output"] == "pizza"
     assert "user: I like olives" in [hit.fact.content for hit in hits]
 
 
@@ -187,9 +187,9 @@ def test_erase_leaves_no_trace(local: SyncCortex, tmp_path: Path) -> None:
     asyncio.run(session.add_items([say(word) for word in words]))
 
     asyncio.run(session.pop_item())
-    assert [True, True, False] == [is_on_disk(tmp_path, word) for word in words]
+    assert [is_on_disk(tmp_path, word) for word in words] == [True, True, False]
     asyncio.run(session.clear_session())
-    assert [False] * 3 == [is_on_disk(tmp_path, word) for word in words]
+    assert [is_on_disk(tmp_path, word) for word in words] == [False] * 3
 
 
 def test_erasing_clear_covers_an_earlier_plain_pop(local: SyncCortex, tmp_path: Path) -> None:

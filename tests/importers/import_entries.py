@@ -35,7 +35,7 @@ def notices(path: Path, format_name: str) -> str:
 def items(path: Path, format_name: str) -> list[Item]:
     """Return the items of a file, and assert that none was skipped."""
     entries = read(path, format_name)
-    assert [] == [entry for entry in entries if isinstance(entry, Skip)]
+    assert [entry for entry in entries if isinstance(entry, Skip)] == []
     return [entry for entry in entries if isinstance(entry, Item)]
 
 

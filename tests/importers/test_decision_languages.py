@@ -57,13 +57,13 @@ def test_in_a_log_each_decision_has_its_own_status(tmp_path: Path) -> None:
 
     found = [entry.key for entry in read(path, "markdown") if isinstance(entry, Item)]
 
-    assert ["notes/given#decisions/sqlite"] == found
+    assert found == ["notes/given#decisions/sqlite"]
 
 
 def test_the_status_of_another_kind_of_note_is_a_property(tmp_path: Path) -> None:
     path = write(tmp_path, "---\ntitle: Grant\nstatus: rejected\n---\n")
 
-    assert ["Grant: status: rejected"] == [item.content for item in items(path, "markdown")]
+    assert [item.content for item in items(path, "markdown")] == ["Grant: status: rejected"]
 
 
 @pytest.mark.parametrize("heading", ["Key decisions", "Decisions", "Decision log", "Entscheidungen", "关键决策"])
@@ -97,7 +97,7 @@ def test_agent_rules_file_is_not_a_decision_record(tmp_path: Path) -> None:
 
     found = readers.read(path, "markdown", name="api/AGENTS.md")
 
-    assert 2 == sum(isinstance(entry, Item) for entry in found)
+    assert sum(isinstance(entry, Item) for entry in found) == 2
 
 
 @pytest.mark.parametrize(

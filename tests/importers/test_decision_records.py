@@ -40,9 +40,9 @@ def facts(tmp_path: Path, text: str, name: str = "a.md") -> list[Item]:
 def test_a_record_is_one_dated_fact(tmp_path: Path, name: str) -> None:
     (item,) = facts(tmp_path, RECORDS[name], name)
 
-    assert "Use SQLite > Decision:\n\nKeep one file.\n\nContext: We have no server." == item.content
-    assert ("decision", "2021-03-04") == (item.type, str(item.valid_from)[:10])
-    assert "Accepted" == item.meta["front_matter"]["status"]
+    assert item.content == "Use SQLite > Decision:\n\nKeep one file.\n\nContext: We have no server."
+    assert (item.type, str(item.valid_from)[:10]) == ("decision", "2021-03-04")
+    assert item.meta["front_matter"]["status"] == "Accepted"
 
 
 @pytest.mark.parametrize("name", RECORDS)
@@ -50,7 +50,7 @@ def test_a_proposal_says_so_and_a_superseded_record_is_skipped(tmp_path: Path, n
     (item,) = facts(tmp_path, RECORDS[name].replace("Accepted", "Proposed"), name)
 
     assert item.content.startswith("[Proposed] Use SQLite")
-    assert [] == facts(tmp_path, RECORDS[name].replace("Accepted", "Superseded").replace("✅ ", ""), name)
+    assert facts(tmp_path, RECORDS[name].replace("Accepted", "Superseded").replace("✅ ", ""), name) == []
 
 
 def test_other_sections_share_the_date_and_other_details_stay(tmp_path: Path) -> None:
@@ -83,10 +83,10 @@ def test_the_last_status_of_a_history_counts(tmp_path: Path, status: str) -> Non
 def test_each_entry_of_a_log_has_its_own_date(tmp_path: Path) -> None:
     text = "# Decisions\n## SQLite\nStatus: accepted\nDate: 2020-01-02\nOne file.\n### Why\nNo server.\n## Tabs\nStatus: draft\nWide."
 
-    assert [
+    assert [(item.content, (item.valid_from or "")[:10]) for item in facts(tmp_path, text)] == [
         ("Decisions > SQLite:\n\nOne file.\n\nWhy: No server.", "2020-01-02"),
         ("[draft] Decisions > Tabs: Wide.", ""),
-    ] == [(item.content, (item.valid_from or "")[:10]) for item in facts(tmp_path, text)]
+    ]
 
 
 @pytest.mark.parametrize(

@@ -34,7 +34,7 @@ def test_rule_files_of_other_clients_are_found(root: Path) -> None:
     found, _ = discover(root, {name: f"Rule {name}" for name in (*rules, *others)})
 
     assert {Path(name).name for name in rules} == set(found)
-    assert ("asciidoc", "user") == (found["0001-f.adoc"].format, found["g.md"].project)
+    assert (found["0001-f.adoc"].format, found["g.md"].project) == ("asciidoc", "user")
 
 
 def test_imports_are_followed_from_file_to_file(root: Path) -> None:
@@ -48,10 +48,10 @@ def test_imports_are_followed_from_file_to_file(root: Path) -> None:
 
     found, skipped = discover(root, files)
 
-    assert {"rules.md", "my style.txt", "README.md"} == set(found)
+    assert set(found) == {"rules.md", "my style.txt", "README.md"}
     assert (root / "CLAUDE.md", "markdown") == (found["rules.md"].imported_by, found["README.md"].format)
-    assert ["Shop: Sells."] == discovery.preview_facts(found["README.md"])
-    assert {"CLAUDE.md"} == set(skipped)
+    assert discovery.preview_facts(found["README.md"]) == ["Shop: Sells."]
+    assert set(skipped) == {"CLAUDE.md"}
 
 
 def test_a_repository_imports_only_its_own_shared_documents(root: Path) -> None:
@@ -67,13 +67,13 @@ def test_a_repository_imports_only_its_own_shared_documents(root: Path) -> None:
 
     found, skipped = discover(root, files)
 
-    assert {"CLAUDE.md": "shop", "own.md": "user"} == {name: each.project for name, each in found.items()}
-    assert {
+    assert {name: each.project for name, each in found.items()} == {"CLAUDE.md": "shop", "own.md": "user"}
+    assert {name: reason.partition(", but ")[2] for name, reason in skipped.items() if name != "CLAUDE.md"} == {
         **dict.fromkeys(("a.md", "b.md", "c.md"), "it is outside the project"),
         ".env": "it is not a document",
         "private.md": "git ignores it",
         "gone.md": "it does not exist",
-    } == {name: reason.partition(", but ")[2] for name, reason in skipped.items() if name != "CLAUDE.md"}
+    }
 
 
 def test_the_preview_masks_secrets(root: Path) -> None:
@@ -82,7 +82,7 @@ def test_the_preview_masks_secrets(root: Path) -> None:
     found, _ = discover(root, {"AGENTS.md": f"# Push\nUse {token}\n\x1b[2J"})
 
     (line,) = discovery.preview_facts(found["AGENTS.md"])
-    assert (True, False) == (line.startswith("Push: Use") and line.isprintable(), token in line)
+    assert (line.startswith("Push: Use") and line.isprintable(), token in line) == (True, False)
 
 
 def test_older_and_user_level_rule_files_are_found(root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -92,6 +92,8 @@ def test_older_and_user_level_rule_files_are_found(root: Path, monkeypatch: pyte
 
     found, _ = discover(root, {name: f"Rule {name}" for name in rules})
 
-    assert {".continuerules": "shop", ".goosehints": "user", "a.md": "user"} == {
-        name: each.project for name, each in found.items()
+    assert {name: each.project for name, each in found.items()} == {
+        ".continuerules": "shop",
+        ".goosehints": "user",
+        "a.md": "user",
     }

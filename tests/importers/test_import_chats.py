@@ -18,7 +18,7 @@ def take(tmp_path: Path, *values: Any) -> list[Item]:
     """The items of a file of which nothing may be lost."""
     path = write(tmp_path, as_lines(*values))
     found = read(path, detect(path))
-    assert [] == [entry for entry in found if isinstance(entry, Skip) and entry.loss]
+    assert [entry for entry in found if isinstance(entry, Skip) and entry.loss] == []
     return [entry for entry in found if isinstance(entry, Item)]
 
 
@@ -38,15 +38,16 @@ def test_chatgpt_gives_the_branch_that_was_seen_last(tmp_path: Path, current: st
 
     found = take(tmp_path, [{"id": "c", "title": "Trip", "mapping": mapping, "current_node": current}])
 
-    assert [("user: Where?", "chatgpt:c", 0), (f"assistant: {answer}", "chatgpt:c", 1)] == [
-        (item.content, item.thread, item.seq) for item in found
+    assert [(item.content, item.thread, item.seq) for item in found] == [
+        ("user: Where?", "chatgpt:c", 0),
+        (f"assistant: {answer}", "chatgpt:c", 1),
     ]
 
 
 def test_a_broken_tree_loses_no_message(tmp_path: Path) -> None:
     mapping = {"a": chatgpt_node(None, "user", "one"), "b": chatgpt_node("gone", "user", "two")}
 
-    assert ["user: one", "user: two"] == texts(tmp_path, [{"mapping": mapping}])
+    assert texts(tmp_path, [{"mapping": mapping}]) == ["user: one", "user: two"]
 
 
 def test_a_large_export_is_not_held_in_memory(tmp_path: Path) -> None:
@@ -60,7 +61,7 @@ def test_a_large_export_is_not_held_in_memory(tmp_path: Path) -> None:
     finally:
         tracemalloc.stop()
 
-    assert 150 == count
+    assert count == 150
     assert peak < path.stat().st_size * 0.7
 
 
@@ -73,14 +74,14 @@ def test_claude_imports_last_branch_and_pasted_text_but_no_reasoning(tmp_path: P
         {"uuid": "c", "parent_message_uuid": "b", "sender": "assistant", "text": "hm Fine", "content": blocks},
     ]
 
-    assert ["user: See", "plan.txt: Leave at 9", "assistant: Fine"] == texts(tmp_path, [{"chat_messages": messages}])
+    assert texts(tmp_path, [{"chat_messages": messages}]) == ["user: See", "plan.txt: Leave at 9", "assistant: Fine"]
 
 
 def test_the_projects_and_memories_of_claude_are_notes(tmp_path: Path) -> None:
     project = {"name": "Shop", "prompt_template": "Be brief", "docs": [{"filename": "a.md", "content": "x"}]}
 
-    assert ["Shop: Be brief", "a.md: x"] == texts(tmp_path, [project])
-    assert ["a", "b"] == texts(tmp_path, [{"conversations_memory": "a", "project_memories": {"p": "b"}}])
+    assert texts(tmp_path, [project]) == ["Shop: Be brief", "a.md: x"]
+    assert texts(tmp_path, [{"conversations_memory": "a", "project_memories": {"p": "b"}}]) == ["a", "b"]
 
 
 def test_claude_code_leaves_out_tools_rewinds_and_private_text(tmp_path: Path) -> None:
@@ -96,7 +97,7 @@ def test_claude_code_leaves_out_tools_rewinds_and_private_text(tmp_path: Path) -
         claude_code_line("g", "f", "assistant", "aside", isSidechain=True),
     )
 
-    assert ["user: Go", "assistant: Going.", "user: Use port 2"] == found
+    assert found == ["user: Go", "assistant: Going.", "user: Use port 2"]
 
 
 def test_codex_gives_each_message_once_and_follows_a_rollback(tmp_path: Path) -> None:
@@ -105,7 +106,7 @@ def test_codex_gives_each_message_once_and_follows_a_rollback(tmp_path: Path) ->
 
     found = texts(tmp_path, codex_lines("user", "added by Codex")[0], *turn * 3, rollback)
 
-    assert ["user: again", "assistant: done"] * 2 == found
+    assert found == ["user: again", "assistant: done"] * 2
 
 
 def test_gemini_cli_follows_updates_and_rewinds(tmp_path: Path) -> None:
@@ -119,10 +120,10 @@ def test_gemini_cli_follows_updates_and_rewinds(tmp_path: Path) -> None:
         {"$rewindTo": "c"},
     )
 
-    assert ["user: Hi", "assistant: Hello"] == found
+    assert found == ["user: Hi", "assistant: Hello"]
 
 
 def test_each_conversation_of_a_file_is_a_thread(tmp_path: Path) -> None:
     found = take(tmp_path, *[{"conversations": SHAREGPT}] * 2)
 
-    assert [("notes/given", 1), ("notes/given#2", 0)] == [(item.thread, item.seq) for item in found[1:3]]
+    assert [(item.thread, item.seq) for item in found[1:3]] == [("notes/given", 1), ("notes/given#2", 0)]

@@ -96,22 +96,22 @@ def test_the_columns_of_a_later_version_are_understood(path: Path) -> None:
 
     found = read(path, "cortex4")
 
-    assert [
+    assert [entry for entry in found if isinstance(entry, Skip)] == [
         Skip("row 2, fact 2", "the fact is tombstoned in the source database", loss=False),
         Skip("row 3, fact 3", "the fact is quarantined in the source database", loss=False),
         Skip("row 4, fact 4", "its content is encrypted; export it with the program that holds the key"),
-    ] == [entry for entry in found if isinstance(entry, Skip)]
+    ]
     kept, by_hand = (entry for entry in found if isinstance(entry, Item))
-    assert ("inferred", "2026-01-01T00:00:00.000000Z") == (kept.confidence, kept.valid_from)
+    assert (kept.confidence, kept.valid_from) == ("inferred", "2026-01-01T00:00:00.000000Z")
     assert (kept.meta or {})["a"] == 1
-    assert ("a", "b") == by_hand.tags
-    assert "v6_aesgcm:x" == (by_hand.meta or {})["cortex4"]["metadata"]
+    assert by_hand.tags == ("a", "b")
+    assert (by_hand.meta or {})["cortex4"]["metadata"] == "v6_aesgcm:x"
 
 
 def test_the_file_is_recognised_whatever_its_name(path: Path) -> None:
     make(path, FACTS_5).close()
 
-    assert "cortex4" == detect(path)
+    assert detect(path) == "cortex4"
 
 
 @pytest.mark.parametrize(
@@ -131,7 +131,7 @@ def test_times_without_an_offset_are_utc(path: Path, written: str, expected: str
 
     (found,) = items(path, "cortex4")
 
-    assert expected == found.valid_from
+    assert found.valid_from == expected
 
 
 def test_invalid_end_time_does_not_reopen_the_fact(path: Path) -> None:
@@ -165,7 +165,7 @@ def test_votes_are_neither_facts_nor_skips(path: Path) -> None:
         "INSERT INTO consensus_votes VALUES (1, 1, 'ann', 1), (2, 1, 'bob', 1)",
     ).close()
 
-    assert [] == read(path, "cortex4")
+    assert read(path, "cortex4") == []
 
 
 def test_source_file_and_folder_are_unchanged(path: Path) -> None:
@@ -180,7 +180,7 @@ def test_source_file_and_folder_are_unchanged(path: Path) -> None:
 
     items(path, "cortex4")
 
-    assert before == {file.name: file.read_bytes() for file in path.parent.iterdir()}
+    assert {file.name: file.read_bytes() for file in path.parent.iterdir()} == before
 
 
 def test_rows_in_the_write_ahead_log_are_read(path: Path) -> None:
@@ -193,7 +193,7 @@ def test_rows_in_the_write_ahead_log_are_read(path: Path) -> None:
 
     found = items(path, "cortex4")
 
-    assert ["x"] == [item.content for item in found]
+    assert [item.content for item in found] == ["x"]
     writer.close()
 
 
@@ -224,7 +224,7 @@ def test_generated_columns_are_not_computed(path: Path) -> None:
 
     (found,) = items(path, "cortex4")
 
-    assert "notes/given" == found.source
+    assert found.source == "notes/given"
 
 
 def damaged(path: Path) -> Iterator[bytes]:

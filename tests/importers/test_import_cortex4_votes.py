@@ -232,12 +232,12 @@ def test_newer_table_and_later_vote_take_precedence(path: Path) -> None:
         " (1, 'u-1', -1, '2025-11-04'), (1, 'u-1', 0, '2025-11-02'), (1, 'other', 1, '2025-11-01')",
     )
 
-    assert [("ann-2", -1), ("ann", 1)] == [(vote.agent, vote.vote) for vote in found.votes]
-    assert [
+    assert [(vote.agent, vote.vote) for vote in found.votes] == [("ann-2", -1), ("ann", 1)]
+    assert found.skips == [
         Skip("consensus_votes_v2, row 1", "the same agent voted on this fact again later"),
         Skip("consensus_votes_v2, row 3", "the same agent voted on this fact again later"),
         Skip("consensus_votes, row 1", "the same agent's vote on this fact in consensus_votes_v2 takes priority"),
-    ] == found.skips
+    ]
 
 
 def test_agent_names_are_sanitized_and_stay_distinct(path: Path) -> None:
@@ -265,7 +265,7 @@ def test_agent_names_are_sanitized_and_stay_distinct(path: Path) -> None:
     assert names == [agent.name for agent in found.agents]
     assert "the agent 'Ann Lee' was renamed to 'Ann-Lee-2'" in found.notes
     assert "the agent 'a\N{REPLACEMENT CHARACTER}b' was renamed to 'a-b'" in found.notes
-    assert 6 == len(found.notes)
+    assert len(found.notes) == 6
 
 
 @given(st.lists(st.one_of(st.text(max_size=70), st.sampled_from(["a", "a-2", "a b", "A", "x" * 64, "x" * 65]))))
@@ -285,16 +285,17 @@ def test_only_the_invalid_vote_is_skipped(path: Path) -> None:
         (1, 'a', '1', 'soon', x'ff41'), (1, CAST(x'fe' AS TEXT), 1.0, 12, NULL), (1, 'b', 1, '', zeroblob(65537))""",
     )
 
-    assert [
+    assert found.skips == [
         Skip("consensus_votes_v2, row 1", "the vote is '5', not 1, -1 or 0"),
         Skip("consensus_votes_v2, row 2", "the vote has no fact"),
         Skip("consensus_votes_v2, row 3", "the vote has no agent"),
         Skip("consensus_votes_v2, row 4", "the vote is '\N{REPLACEMENT CHARACTER}', not 1, -1 or 0"),
         Skip("consensus_votes_v2, row 5", "the vote is '', not 1, -1 or 0"),
         Skip("consensus_votes_v2, row 8", "a column has 65537 bytes, more than 65536"),
-    ] == found.skips
-    assert [("a", None, "\N{REPLACEMENT CHARACTER}A"), ("agent", None, None)] == [
-        (vote.agent, vote.at, vote.reason) for vote in found.votes
+    ]
+    assert [(vote.agent, vote.at, vote.reason) for vote in found.votes] == [
+        ("a", None, "\N{REPLACEMENT CHARACTER}A"),
+        ("agent", None, None),
     ]
 
 
@@ -313,12 +314,12 @@ def test_views_and_unexpected_tables_are_reported_but_not_read(path: Path) -> No
         "INSERT INTO consensus_votes_v2 VALUES (1, 1)",
     )
 
-    assert [
+    assert found.skips == [
         Skip("table agents", "it is not an ordinary table"),
         Skip("table consensus_votes_v2", "it has no column agent_id, fact_id"),
         Skip("table consensus_votes", "it is not an ordinary table"),
-    ] == found.skips
-    assert ([], [], []) == (found.agents, found.votes, found.chains)
+    ]
+    assert (found.agents, found.votes, found.chains) == ([], [], [])
 
 
 def test_rows_over_a_limit_are_skipped_and_reported(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -334,15 +335,15 @@ def test_rows_over_a_limit_are_skipped_and_reported(path: Path, monkeypatch: pyt
         "INSERT INTO consensus_votes (fact_id, agent, vote) VALUES (1, 'a', 1), (1, 'c', 1), (2, 'd', 1), (3, 'b', 1), (4, 'a', 1)",
     )
 
-    assert (["a", "b"], [(1, "a"), (3, "b")]) == (
+    assert (
         [agent.name for agent in found.agents],
         [(vote.fact, vote.agent) for vote in found.votes],
-    )
-    assert [
+    ) == (["a", "b"], [(1, "a"), (3, "b")])
+    assert found.skips == [
         Skip("table agents", "only its first 2 rows were read"),
         Skip("consensus_votes, row 2", "its agent exceeds the limit of 2 agents"),
         Skip("agents and votes", "2 more entries were skipped"),
-    ] == found.skips
+    ]
 
 
 def test_reason_includes_date_and_cause_within_the_size_limit() -> None:
@@ -354,8 +355,8 @@ def test_reason_includes_date_and_cause_within_the_size_limit() -> None:
         fact=1, agent="a", vote=1, at="2025-11-02T10:00:00.500000Z", reason="é" * 9000, table="consensus_votes"
     )
 
-    assert "imported vote of 2025-11-02T10:00:00Z: seen" == format_reason(vote)
-    assert "imported vote" == format_reason(bare)
+    assert format_reason(vote) == "imported vote of 2025-11-02T10:00:00Z: seen"
+    assert format_reason(bare) == "imported vote"
     assert format_reason(long).startswith("imported vote of 2025-11-02T10:00:00.500000Z: éé")
     assert limits.REASON_BYTES_MAX - 1 <= len(format_reason(long).encode()) <= limits.REASON_BYTES_MAX
 
@@ -373,9 +374,9 @@ def test_intact_transaction_chain_of_each_version_verifies(path: Path, form: str
 
     chain, roots = cortex4_votes.read(path).chains
 
-    assert ("transactions", 7, True, None) == (chain.table, chain.checked, chain.ok, chain.first_bad)
+    assert (chain.table, chain.checked, chain.ok, chain.first_bad) == ("transactions", 7, True, None)
     assert chain.what.startswith("every row matches its hash")
-    assert (2, True, "every root matches its rows") == (roots.checked, roots.ok, roots.what)
+    assert (roots.checked, roots.ok, roots.what) == (2, True, "every root matches its rows")
 
 
 def test_chain_with_mixed_hash_formats_verifies(path: Path) -> None:
@@ -389,7 +390,7 @@ def test_chain_with_mixed_hash_formats_verifies(path: Path) -> None:
 
     found = finding(path, "transactions")
 
-    assert (9, True) == (found.checked, found.ok)
+    assert (found.checked, found.ok) == (9, True)
     assert found.what.endswith("(format 1, with colons, 2, with NUL, 3, with the tenant)")
 
 
@@ -445,7 +446,7 @@ def test_an_edited_vote_is_found_in_each_version(path: Path, form: str, column: 
 
     found = finding(path, "vote_ledger")
 
-    assert (4, False, "row 2") == (found.checked, found.ok, found.first_bad)
+    assert (found.checked, found.ok, found.first_bad) == (4, False, "row 2")
 
 
 @pytest.mark.parametrize(
@@ -507,7 +508,7 @@ def test_chain_in_an_unknown_format_is_not_checked(path: Path, statements: list[
 
     found = finding(path, table)
 
-    assert (0, False, None) == (found.checked, found.ok, found.first_bad)
+    assert (found.checked, found.ok, found.first_bad) == (0, False, None)
     assert found.what.startswith(f"not checked: {why}")
 
 
@@ -538,7 +539,7 @@ def test_a_chain_over_a_limit_is_not_checked(
 def test_empty_chain_is_valid(path: Path) -> None:
     found = trust(path, TRANSACTIONS, ROOTS)
 
-    assert [(0, True, "it has no rows")] * 2 == [(chain.checked, chain.ok, chain.what) for chain in found.chains]
+    assert [(chain.checked, chain.ok, chain.what) for chain in found.chains] == [(0, True, "it has no rows")] * 2
 
 
 def test_unrelated_database_is_refused(path: Path, tmp_path: Path) -> None:
@@ -578,8 +579,8 @@ def test_non_text_schema_names_are_ignored(path: Path) -> None:
 
     found = cortex4_votes.read(path)
 
-    assert [("ann", None)] == [(agent.name, agent.reputation) for agent in found.agents]
-    assert [] == found.chains
+    assert [(agent.name, agent.reputation) for agent in found.agents] == [("ann", None)]
+    assert found.chains == []
 
 
 def test_source_file_and_folder_are_unchanged(path: Path) -> None:
@@ -588,4 +589,4 @@ def test_source_file_and_folder_are_unchanged(path: Path) -> None:
 
     cortex4_votes.read(path)
 
-    assert before == {file.name: file.read_bytes() for file in path.parent.iterdir()}
+    assert {file.name: file.read_bytes() for file in path.parent.iterdir()} == before

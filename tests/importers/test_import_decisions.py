@@ -44,5 +44,5 @@ def test_reimport_preserves_user_decisions(name, tmp_path, monkeypatch):
 
             report = memory.import_files(paths, project=decision)
 
-            assert before == list(memory.list_facts(project=decision)), decision
-            assert (1, 0) == (report.skipped, report.exit_code), decision
+            assert list(memory.list_facts(project=decision)) == before, decision
+            assert (report.skipped, report.exit_code) == (1, 0), decision

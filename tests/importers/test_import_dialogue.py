@@ -62,7 +62,7 @@ def test_a_naive_time_is_kept_as_written(tmp_path: Path) -> None:
 
     (found,) = items(path, "dialogue")
 
-    assert {"speaker": "Ann", "timestamp": "2026-03-01 10:00"} == found.meta
+    assert found.meta == {"speaker": "Ann", "timestamp": "2026-03-01 10:00"}
     assert found.valid_from is None
 
 
@@ -72,7 +72,7 @@ def test_text_before_the_first_speaker_is_skipped(tmp_path: Path) -> None:
     skipped, item = read(path, "dialogue")
 
     assert Skip("line 1", "text before the first turn: a turn begins with `Speaker: `") == skipped
-    assert "line 3" == item.where
+    assert item.where == "line 3"
 
 
 def test_a_turn_that_is_skipped_keeps_its_number(tmp_path: Path) -> None:
@@ -80,9 +80,9 @@ def test_a_turn_that_is_skipped_keeps_its_number(tmp_path: Path) -> None:
 
     first, *skipped, last = read(path, "dialogue")
 
-    assert ["the turn is empty", "the content is not valid UTF-8"] == [entry.reason for entry in skipped[:2]]
+    assert [entry.reason for entry in skipped[:2]] == ["the turn is empty", "the content is not valid UTF-8"]
     assert "more than" in skipped[2].reason
-    assert [0, 4] == [entry.seq for entry in (first, last) if isinstance(entry, Item)]
+    assert [entry.seq for entry in (first, last) if isinstance(entry, Item)] == [0, 4]
 
 
 @pytest.mark.parametrize("shape", ["array", "lines", "wrapped"])
@@ -104,10 +104,10 @@ def test_messages_in_json_are_turns(tmp_path: Path, shape: str) -> None:
 
     found = items(path, "dialogue")
 
-    assert ["user: Hello", "Ann: Hi", "assistant: a\nb"] == [item.content for item in found]
-    assert [0, 1, 2] == [item.seq for item in found]
-    assert ["2026-03-01T10:00:00.000000Z", "2026-02-02T02:40:00.000000Z", None] == [item.valid_from for item in found]
-    assert {"speaker": "Ann"} == found[1].meta
+    assert [item.content for item in found] == ["user: Hello", "Ann: Hi", "assistant: a\nb"]
+    assert [item.seq for item in found] == [0, 1, 2]
+    assert [item.valid_from for item in found] == ["2026-03-01T10:00:00.000000Z", "2026-02-02T02:40:00.000000Z", None]
+    assert found[1].meta == {"speaker": "Ann"}
 
 
 @pytest.mark.parametrize(
@@ -130,4 +130,4 @@ def test_a_message_that_is_not_a_turn_is_skipped(tmp_path: Path, message: object
 def test_unknown_message_keys_are_reported(tmp_path: Path) -> None:
     path = write(tmp_path, json.dumps([{"id": 1, "role": "admin", "text": "Ann deploys", "room": "ops", "name": None}]))
 
-    assert "the key 'room' of a message is not imported" == notices(path, "dialogue")
+    assert notices(path, "dialogue") == "the key 'room' of a message is not imported"

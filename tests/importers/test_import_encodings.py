@@ -49,7 +49,7 @@ def test_a_sample_reads_alike_in_each_encoding_and_line_end(tmp_path: Path, form
 def test_an_old_encoding_is_recognised_and_named(tmp_path: Path, encoding: str, text: str) -> None:
     path = write(tmp_path, b" " * 70_000 + b"\n" + text.encode(encoding))
 
-    assert [text] == [item.content for item in items(path, "text")]
+    assert [item.content for item in items(path, "text")] == [text]
     assert f"read as {encoding}" in notices(path, "text")
 
 
@@ -58,13 +58,13 @@ def test_ambiguous_encoding_is_reported_and_the_option_decides(tmp_path: Path) -
 
     with pytest.raises(Invalid, match=r"windows-1254 \('akşam'\)"):
         read(path, "text")
-    assert ["akşam"] == [item.content for item in read(path, "text", ReadOptions(encoding="Windows-1254"))]
+    assert [item.content for item in read(path, "text", ReadOptions(encoding="Windows-1254"))] == ["akşam"]
 
 
 def test_a_file_in_two_encodings_is_not_garbled(tmp_path: Path) -> None:
     good, bad = read(write(tmp_path, "Jörg\n\n".encode() + "Größe prüfen".encode("cp1252")), "text")
 
-    assert ("Jörg", "line 3", True) == (good.content, bad.where, bad.loss)
+    assert (good.content, bad.where, bad.loss) == ("Jörg", "line 3", True)
 
 
 @pytest.mark.parametrize(

@@ -68,7 +68,7 @@ def test_provenance_is_preserved_and_computed_fields_are_dropped(tmp_path: Path)
     (found,) = items(path, "jsonl")
 
     imported = {"id": "0197", "recorded_at": "2026-01-01T00:00:00Z", "actor": "ann"}
-    assert {"a": 1, "imported": imported} == found.meta
+    assert found.meta == {"a": 1, "imported": imported}
     assert found.key is None
 
 
@@ -77,7 +77,7 @@ def test_original_provenance_is_preserved(tmp_path: Path) -> None:
 
     (found,) = items(path, "jsonl")
 
-    assert {"imported": {"id": "first"}} == found.meta
+    assert found.meta == {"imported": {"id": "first"}}
 
 
 def test_a_retired_fact_is_not_revived(tmp_path: Path) -> None:
@@ -114,7 +114,7 @@ def test_unknown_key_goes_into_meta_and_is_reported(tmp_path: Path, extra: dict[
 def test_notes_are_found_in_every_arrangement(tmp_path: Path, text: str) -> None:
     found = read(write(tmp_path, text), "jsonl")
 
-    assert ["a", "b"] == [entry.content for entry in found if isinstance(entry, Item)]
+    assert [entry.content for entry in found if isinstance(entry, Item)] == ["a", "b"]
     assert not any(isinstance(entry, Skip) and entry.loss for entry in found)
 
 
@@ -122,7 +122,7 @@ def test_content_key_is_configurable(tmp_path: Path) -> None:
     path = write(tmp_path, line(wisdom="a") * 2)
 
     assert "--column content=" in read(path, "jsonl")[0].reason
-    assert "a" == read(path, "jsonl", ReadOptions(columns=("wisdom",)))[0].content
+    assert read(path, "jsonl", ReadOptions(columns=("wisdom",)))[0].content == "a"
 
 
 def test_parsing_does_not_depend_on_buffer_boundaries(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -133,8 +133,8 @@ def test_parsing_does_not_depend_on_buffer_boundaries(tmp_path: Path, monkeypatc
         monkeypatch.setattr(json_records, "_CHUNK_CHARS", chars)
         found = list(json_records.read_values(path, None, ("notes",)))
 
-        assert [*values, {"count": 1234}] == [record.value for record in found]
-        assert "line 12, notes item 3" == found[2].where
+        assert [record.value for record in found] == [*values, {"count": 1234}]
+        assert found[2].where == "line 12, notes item 3"
 
 
 @pytest.mark.parametrize(
@@ -164,7 +164,7 @@ def test_invalid_fact_is_skipped_with_a_reason(tmp_path: Path, fields: dict[str,
 
     found = skip(path, "jsonl")
 
-    assert "line 1" == found.where
+    assert found.where == "line 1"
     assert reason in found.reason
 
 
@@ -189,7 +189,7 @@ def test_meta_may_be_as_deep_as_the_limit_and_no_deeper(tmp_path: Path) -> None:
 
     found = read(path, "jsonl")
 
-    assert [Item, Skip] == [type(entry) for entry in found]
+    assert [type(entry) for entry in found] == [Item, Skip]
 
 
 def test_a_bad_line_does_not_stop_the_next(tmp_path: Path) -> None:
@@ -201,7 +201,7 @@ def test_a_bad_line_does_not_stop_the_next(tmp_path: Path) -> None:
     assert isinstance(first, Item)
     assert [f"line {number}" for number in range(2, 8)] == [entry.where for entry in skipped]
     assert all(isinstance(entry, Skip) for entry in skipped)
-    assert ("last", "line 9") == (last.content, last.where) if isinstance(last, Item) else None
+    assert (last.content, last.where) == ("last", "line 9") if isinstance(last, Item) else None
 
 
 def test_oversized_line_is_skipped_without_buffering(tmp_path: Path) -> None:
@@ -210,7 +210,7 @@ def test_oversized_line_is_skipped_without_buffering(tmp_path: Path) -> None:
     first, skipped, last = read(path, "jsonl")
 
     assert Skip("line 2", f"the line has more than {limits.IMPORT_LINE_BYTES_MAX} bytes") == skipped
-    assert ["line 1", "line 3"] == [first.where, last.where]
+    assert [first.where, last.where] == ["line 1", "line 3"]
 
 
 def test_a_byte_order_mark_and_crlf_are_not_content(tmp_path: Path) -> None:
@@ -218,7 +218,7 @@ def test_a_byte_order_mark_and_crlf_are_not_content(tmp_path: Path) -> None:
 
     found = items(path, "jsonl")
 
-    assert ["a", "b"] == [item.content for item in found]
+    assert [item.content for item in found] == ["a", "b"]
 
 
 def test_an_array_is_read_like_lines(tmp_path: Path) -> None:
@@ -226,8 +226,10 @@ def test_an_array_is_read_like_lines(tmp_path: Path) -> None:
 
     found = read(path, "jsonl")
 
-    assert [("line 2, item 1", Item), ("line 3, item 2", Skip), ("line 4, item 3", Item)] == [
-        (e.where, type(e)) for e in found
+    assert [(e.where, type(e)) for e in found] == [
+        ("line 2, item 1", Item),
+        ("line 3, item 2", Skip),
+        ("line 4, item 3", Item),
     ]
 
 
@@ -236,7 +238,7 @@ def test_one_object_over_several_lines_is_one_fact(tmp_path: Path) -> None:
 
     found = items(path, "jsonl")
 
-    assert ["a"] == [item.content for item in found]
+    assert [item.content for item in found] == ["a"]
 
 
 def test_truncated_array_is_read_up_to_the_cut(tmp_path: Path) -> None:
@@ -244,5 +246,5 @@ def test_truncated_array_is_read_up_to_the_cut(tmp_path: Path) -> None:
 
     first, found = read(path, "jsonl")
 
-    assert ("a", "line 1") == (first.content, found.where)
+    assert (first.content, found.where) == ("a", "line 1")
     assert "truncated" in found.reason

@@ -43,7 +43,7 @@ def test_each_section_with_text_is_a_fact_with_its_path(tmp_path: Path) -> None:
 
     found = items(path, "markdown")
 
-    assert [
+    assert [(item.content, item.key, item.where) for item in found] == [
         ("Written for agents.", "notes/given#", "line 1 (before the first heading)"),
         ("Guide: Read this first.", "notes/given#guide", "line 3 (# Guide)"),
         ("Guide > Set-up:\n\nRun `make`.\n\n- one\n- two", "notes/given#guide/set-up", "line 7 (# Guide > ## Set-up)"),
@@ -54,8 +54,8 @@ def test_each_section_with_text_is_a_fact_with_its_path(tmp_path: Path) -> None:
         ),
         ("Guide > Empty", "notes/given#guide/empty", "line 18 (# Guide > ## Empty)"),
         ("Team: Ann leads.", "notes/given#team", "line 20 (# Team)"),
-    ] == [(item.content, item.key, item.where) for item in found]
-    assert {"path": ["Guide", "Set-up"], "line": 7} == found[2].meta
+    ]
+    assert found[2].meta == {"path": ["Guide", "Set-up"], "line": 7}
     assert all(item.source == item.key for item in found)
 
 
@@ -81,7 +81,7 @@ def test_commonmark_non_headings_are_text(tmp_path: Path, block: str) -> None:
 
     (found,) = items(path, "markdown")
 
-    assert f"Yes:\n\nA.\n\n{block}\n\nB." == found.content
+    assert found.content == f"Yes:\n\nA.\n\n{block}\n\nB."
 
 
 def test_equal_headings_get_numbered_keys(tmp_path: Path) -> None:
@@ -98,7 +98,7 @@ def test_many_equal_headings_take_linear_time(tmp_path: Path) -> None:
 
     found = items(path, "markdown")
 
-    assert 20_000 == len({item.key for item in found})
+    assert len({item.key for item in found}) == 20_000
 
 
 @pytest.mark.parametrize(
@@ -113,7 +113,7 @@ def test_many_equal_headings_take_linear_time(tmp_path: Path) -> None:
     ],
 )
 def test_slugs_look_like_anchors_on_github(heading: str, expected: str) -> None:
-    assert expected == sections.slugify(heading)
+    assert sections.slugify(heading) == expected
 
 
 FRONT = """\
@@ -144,13 +144,13 @@ def test_front_matter_goes_into_meta_without_shifting_line_numbers(tmp_path: Pat
     comment, described, item = (entry for entry in read(path, "markdown") if isinstance(entry, Item | Skip))
 
     assert Skip("line 2", "a comment in the front matter", loss=False) == comment
-    assert "for *.ts, *.tsx > A:\n\nHow we write: TypeScript\ntwo lines" == described.content
+    assert described.content == "for *.ts, *.tsx > A:\n\nHow we write: TypeScript\ntwo lines"
     assert isinstance(item, Item)
-    assert ("for *.ts, *.tsx > A: text", {"path": ["A"], "line": 16}) == (
+    assert (
         item.content,
         {k: item.meta[k] for k in ("path", "line")},
-    )
-    assert {
+    ) == ("for *.ts, *.tsx > A: text", {"path": ["A"], "line": 16})
+    assert item.meta["front_matter"] == {
         "description": "How we write: TypeScript",
         "globs": "*.ts, *.tsx",
         "alwaysApply": False,
@@ -158,7 +158,7 @@ def test_front_matter_goes_into_meta_without_shifting_line_numbers(tmp_path: Pat
         "tags": ["style", "strict"],
         "metadata": {"type": "feedback"},
         "summary": "two lines",
-    } == item.meta["front_matter"]
+    }
 
 
 @pytest.mark.parametrize(
@@ -175,7 +175,7 @@ def test_front_matter_goes_into_meta_without_shifting_line_numbers(tmp_path: Pat
 def test_rule_text_includes_its_scope(tmp_path: Path, front: str, said: str) -> None:
     path = write(tmp_path, f"---\n{front}\n---\ntext\n")
 
-    assert [said] == [item.content for item in items(path, "markdown")]
+    assert [item.content for item in items(path, "markdown")] == [said]
 
 
 @pytest.mark.parametrize("line", [b"a: \xff", b"a: \0"])
@@ -184,9 +184,9 @@ def test_invalid_front_matter_does_not_block_sections(tmp_path: Path, line: byte
 
     item, skipped = read(path, "markdown")
 
-    assert ("line 2 (before the first heading)", True) == (skipped.where, skipped.loss)
+    assert (skipped.where, skipped.loss) == ("line 2 (before the first heading)", True)
     assert isinstance(item, Item)
-    assert {"path": [], "line": 4} == item.meta
+    assert item.meta == {"path": [], "line": 4}
 
 
 def test_sections_written_by_cortex_are_skipped(tmp_path: Path) -> None:
@@ -196,13 +196,13 @@ def test_sections_written_by_cortex_are_skipped(tmp_path: Path) -> None:
 
     assert Skip("lines 5 to 9", "Cortex generated these lines", loss=False) == skipped
     assert isinstance(item, Item)
-    assert ["one", "two"] == item.content.removeprefix("A:").split()
+    assert item.content.removeprefix("A:").split() == ["one", "two"]
 
 
 def test_near_match_of_a_cortex_marker_takes_linear_time(tmp_path: Path) -> None:
     path = write(tmp_path, "# A\n<!--cortex " + "begin " * 200_000 + "-->" * 200_000 + "x\n")
 
-    assert 1 <= len(read(path, "markdown"))
+    assert len(read(path, "markdown")) >= 1
 
 
 def test_decision_sections_are_typed_and_selectable(tmp_path: Path) -> None:
@@ -212,11 +212,12 @@ def test_decision_sections_are_typed_and_selectable(tmp_path: Path) -> None:
 
     *found, others = read(path, "decisions")
 
-    assert ["notes/given#tool/design-decisions", "notes/given#tool/design-decisions/why"] == [
-        item.key for item in found
+    assert [item.key for item in found] == [
+        "notes/given#tool/design-decisions",
+        "notes/given#tool/design-decisions/why",
     ]
-    assert ("the other sections", False) == (others.where, others.loss)
-    assert {"decision"} == {item.type for item in found}
+    assert (others.where, others.loss) == ("the other sections", False)
+    assert {item.type for item in found} == {"decision"}
     assert found == [item for item in items(path, "markdown") if item.type == "decision"]
 
 
@@ -225,13 +226,13 @@ def test_leading_horizontal_rule_is_not_front_matter(tmp_path: Path) -> None:
 
     found = items(path, "markdown")
 
-    assert ["A: text"] == [item.content for item in found]
+    assert [item.content for item in found] == ["A: text"]
 
 
 def test_horizontal_rules_are_not_facts(tmp_path: Path) -> None:
     path = write(tmp_path, "# A\n\n---\n\n## B\n\n***\n")
 
-    assert ["A > B"] == [item.content for item in items(path, "markdown")]
+    assert [item.content for item in items(path, "markdown")] == ["A > B"]
 
 
 def test_a_long_section_is_split_between_blocks(tmp_path: Path) -> None:
@@ -240,9 +241,9 @@ def test_a_long_section_is_split_between_blocks(tmp_path: Path) -> None:
 
     found = items(path, "markdown")
 
-    assert ["notes/given#a", "notes/given#a~2"] == [item.key for item in found]
-    assert {"notes/given#a"} == {item.source for item in found}
-    assert [4, 2] == [item.content.count("```") for item in found]
+    assert [item.key for item in found] == ["notes/given#a", "notes/given#a~2"]
+    assert {item.source for item in found} == {"notes/given#a"}
+    assert [item.content.count("```") for item in found] == [4, 2]
     assert all(len(item.content) <= sections.IMPORT_SECTION_BYTES_MAX + 10 for item in found)
 
 
@@ -263,8 +264,8 @@ def test_bytes_that_are_not_utf8_skip_their_section_only(tmp_path: Path) -> None
 
     found = read(path, "markdown")
 
-    assert [True, False, True, False] == [isinstance(entry, Item) for entry in found]
-    assert "line 5 (# B)" == found[1].where
+    assert [isinstance(entry, Item) for entry in found] == [True, False, True, False]
+    assert found[1].where == "line 5 (# B)"
 
 
 def test_nul_byte_order_mark_and_every_line_end_are_handled(tmp_path: Path) -> None:
@@ -272,8 +273,8 @@ def test_nul_byte_order_mark_and_every_line_end_are_handled(tmp_path: Path) -> N
 
     a, b, c = read(path, "markdown")
 
-    assert ["A:\n\none\ntwo", "B: three"] == [entry.content for entry in (a, b) if isinstance(entry, Item)]
-    assert ("line 8 (# C)", "the content holds a NUL character") == (c.where, c.reason)
+    assert [entry.content for entry in (a, b) if isinstance(entry, Item)] == ["A:\n\none\ntwo", "B: three"]
+    assert (c.where, c.reason) == ("line 8 (# C)", "the content holds a NUL character")
 
 
 def test_a_file_over_the_limit_for_markdown_is_refused(tmp_path: Path) -> None:
@@ -315,4 +316,4 @@ def test_the_sections_are_those_of_a_full_commonmark_parse(tmp_path: Path) -> No
 def test_an_empty_file_has_no_entries(tmp_path: Path) -> None:
     path = write(tmp_path, b"")
 
-    assert [] == read(path, "markdown")
+    assert read(path, "markdown") == []

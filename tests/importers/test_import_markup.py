@@ -29,7 +29,7 @@ CONFLICT = "<<<<<<< HEAD\nNode 20\n=======\nNode 22\n>>>>>>> main\n"
 def facts(tmp_path: Path, name: str, text: str | bytes) -> list[Item]:
     path = write(tmp_path, text, name)
     entries = read(path, detect(path))
-    assert [] == [entry for entry in entries if isinstance(entry, Skip) and entry.loss]
+    assert [entry for entry in entries if isinstance(entry, Skip) and entry.loss] == []
     return [entry for entry in entries if isinstance(entry, Item)]
 
 
@@ -63,7 +63,7 @@ def test_encoding_and_line_ends_change_nothing(
 ) -> None:
     expected = read(write(tmp_path, text, name), form)
 
-    assert expected == read(write(tmp_path, text.replace("\n", newline).encode(encoding), name), form)
+    assert read(write(tmp_path, text.replace("\n", newline).encode(encoding), name), form) == expected
     assert TEXT in str(expected)
 
 
@@ -97,14 +97,14 @@ ORG = """#+TITLE: Home
 def test_org_states_tags_and_dates_keep_their_meaning(tmp_path: Path) -> None:
     todo, done = facts(tmp_path, "n.org", ORG)
 
-    assert "Home > Garden > ORDERED [#A] Buy seeds: DEADLINE: 2999-03-01 Fri" == todo.content
-    assert ("task", ("house", "outside", "shop"), None) == (todo.type, todo.tags, todo.valid_from)
-    assert "notes/given#garden/buy-seeds" == todo.key
+    assert todo.content == "Home > Garden > ORDERED [#A] Buy seeds: DEADLINE: 2999-03-01 Fri"
+    assert (todo.type, todo.tags, todo.valid_from) == ("task", ("house", "outside", "shop"), None)
+    assert todo.key == "notes/given#garden/buy-seeds"
     assert done.content == (
         "Home > Garden > DONE Fix the gate:\n\nCLOSED: 2024-02-03 Sat 10:00\n"
         "Used `M8` bolts from [the shop](https://example.org).\n```sh\n* not a heading\n# kept\n```"
     )
-    assert ("knowledge", "2024-02-03", 13) == (done.type, str(done.valid_from)[:10], done.meta["line"])
+    assert (done.type, str(done.valid_from)[:10], done.meta["line"]) == ("knowledge", "2024-02-03", 13)
 
 
 @pytest.mark.parametrize(
@@ -167,7 +167,7 @@ def test_org_states_tags_and_dates_keep_their_meaning(tmp_path: Path) -> None:
 def test_only_notes_become_facts(tmp_path: Path, name: str, text: str, expected: list[str]) -> None:
     write(tmp_path, "The text of another file.", "other.txt")
 
-    assert expected == texts(tmp_path, name, text)
+    assert texts(tmp_path, name, text) == expected
 
 
 @pytest.mark.parametrize(("name", "opener"), [("n.md", "<!--"), ("n.html", "<!--"), ("n.adoc", "////")])
@@ -176,7 +176,7 @@ def test_an_unclosed_comment_is_a_loss(tmp_path: Path, name: str, opener: str) -
 
     skip, item = read(path, detect(path))
 
-    assert (True, "Mine.") == (skip.loss and "not closed" in skip.reason, item.content)
+    assert (skip.loss and "not closed" in skip.reason, item.content) == (True, "Mine.")
 
 
 @pytest.mark.parametrize(
@@ -189,7 +189,7 @@ def test_an_unclosed_comment_is_a_loss(tmp_path: Path, name: str, opener: str) -
     ],
 )
 def test_html_is_read_in_its_declared_charset(tmp_path: Path, declaration: str, encoding: str, text: str) -> None:
-    assert [text] == texts(tmp_path, "n.html", f"{declaration}<p>{text}".encode(encoding))
+    assert texts(tmp_path, "n.html", f"{declaration}<p>{text}".encode(encoding)) == [text]
     assert (encoding == "utf-8") == ("although it declares" in notices(tmp_path / "n.html", "html"))
 
 
@@ -231,12 +231,12 @@ def test_other_markup_is_refused_with_advice(tmp_path: Path, name: str, kind: st
     ],
 )
 def test_plain_text_is_not_taken_for_markup(tmp_path: Path, text: str) -> None:
-    assert "text" == detect(write(tmp_path, text, "n.txt"))
+    assert detect(write(tmp_path, text, "n.txt")) == "text"
 
 
 @pytest.mark.parametrize("text", ["---\ntitle: Shop\n---\nSells.\n", "<h1>Shop</h1>\n\n## Use\n\n<img src=a>\n"])
 def test_piped_markdown_is_not_taken_for_other_markup(tmp_path: Path, text: str) -> None:
-    assert "markdown" == detect(write(tmp_path, text, "stdin"))
+    assert detect(write(tmp_path, text, "stdin")) == "markdown"
 
 
 @pytest.mark.parametrize("name", ["n.md", "n.org", "n.rst", "n.adoc", "n.html", "n.txt", "n.csv", "n.jsonl", "n.yaml"])
@@ -282,4 +282,4 @@ def test_any_mix_of_markup_gives_distinct_keys(
 
 
 def test_codex_history_is_detected(tmp_path: Path) -> None:
-    assert "codex" == detect(write(tmp_path, '{"session_id":"s","ts":1767355200,"text":"Use tabs"}\n', "history.jsonl"))
+    assert detect(write(tmp_path, '{"session_id":"s","ts":1767355200,"text":"Use tabs"}\n', "history.jsonl")) == "codex"

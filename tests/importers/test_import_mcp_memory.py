@@ -39,8 +39,8 @@ def test_the_whole_graph_in_one_document_is_read_alike(tmp_path: Path) -> None:
 
     found = items(path, "mcp-memory")
 
-    assert ["Ann: Likes tea", "Ann: Leads billing", "Ann works at Acme"] == [item.content for item in found]
-    assert "line 14, relations item 1" == found[2].where
+    assert [item.content for item in found] == ["Ann: Likes tea", "Ann: Leads billing", "Ann works at Acme"]
+    assert found[2].where == "line 14, relations item 1"
 
 
 @pytest.mark.parametrize(
@@ -72,7 +72,7 @@ def test_incomplete_entry_is_skipped_with_a_reason(tmp_path: Path, record: objec
 def test_formats_of_forks_are_recognised_by_their_keys(tmp_path: Path, record: object, content: str) -> None:
     path = write(tmp_path, json.dumps(record))
 
-    assert [content] == [item.content for item in items(path, detect(path))]
+    assert [item.content for item in items(path, detect(path))] == [content]
 
 
 def test_entities_of_one_type_are_not_related_by_it(tmp_path: Path) -> None:
@@ -81,4 +81,4 @@ def test_entities_of_one_type_are_not_related_by_it(tmp_path: Path) -> None:
 
     found = extract.extract(item.content, list(item.tags), json.dumps(item.meta))
 
-    assert [("Ann", "person")] == [(mention.name, mention.kind) for mention in found.mentions]
+    assert [(mention.name, mention.kind) for mention in found.mentions] == [("Ann", "person")]

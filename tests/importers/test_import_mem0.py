@@ -54,8 +54,8 @@ def test_camel_case_names_are_accepted(tmp_path: Path) -> None:
 
     (found,) = items(path, "mem0")
 
-    assert {"mem0": {"user_id": "ann", "created_at": "2026-01-05T08:00:00Z"}} == found.meta
-    assert "2026-01-05T08:00:00.000000Z" == found.valid_from
+    assert found.meta == {"mem0": {"user_id": "ann", "created_at": "2026-01-05T08:00:00Z"}}
+    assert found.valid_from == "2026-01-05T08:00:00.000000Z"
 
 
 def test_time_without_an_offset_goes_only_into_meta(tmp_path: Path) -> None:
@@ -64,7 +64,7 @@ def test_time_without_an_offset_goes_only_into_meta(tmp_path: Path) -> None:
     (found,) = items(path, "mem0")
 
     assert found.valid_from is None
-    assert {"mem0": {"created_at": "2026-01-05T08:00:00"}} == found.meta
+    assert found.meta == {"mem0": {"created_at": "2026-01-05T08:00:00"}}
 
 
 @pytest.mark.parametrize("far_end", ["target", "destination"])
@@ -74,8 +74,8 @@ def test_relations_are_facts(tmp_path: Path, far_end: str) -> None:
 
     (found,) = items(path, "mem0")
 
-    assert "ann works_at acme" == found.content
-    assert {"relation": {"from": "ann", "type": "works_at", "to": "acme"}} == found.meta
+    assert found.content == "ann works_at acme"
+    assert found.meta == {"relation": {"from": "ann", "type": "works_at", "to": "acme"}}
 
 
 @pytest.mark.parametrize(

@@ -48,7 +48,7 @@ def test_only_current_memories_are_read_from_a_database(tmp_path: Path, form: st
     found = read(path, form)
 
     expected = ("Graz", CREATED, () if form == "mem0" else ("home",))
-    assert [expected] == [(one.content, one.valid_from, one.tags) for one in found if isinstance(one, Item)]
+    assert [(one.content, one.valid_from, one.tags) for one in found if isinstance(one, Item)] == [expected]
     assert not any(isinstance(one, Skip) and one.loss for one in found)
     assert (form, before) == (detect(path), path.read_bytes())
 
@@ -78,7 +78,7 @@ def test_deleted_and_expired_memories_are_skipped(tmp_path: Path, text_key: str,
 def test_a_memory_with_dates_is_true_until_its_end(tmp_path: Path, end: dict[str, str], until: str) -> None:
     path = write_memory(tmp_path, memory="x", created_at=CREATED, **end)
 
-    assert [(CREATED, until)] == [(item.valid_from, item.valid_until) for item in items(path, detect(path))]
+    assert [(item.valid_from, item.valid_until) for item in items(path, detect(path))] == [(CREATED, until)]
 
 
 def test_mcp_memory_service_keeps_tags_type_and_date(tmp_path: Path) -> None:
@@ -86,7 +86,7 @@ def test_mcp_memory_service_keeps_tags_type_and_date(tmp_path: Path) -> None:
 
     (found,) = items(path, detect(path))
 
-    assert (("ops",), "decision", CREATED) == (found.tags, found.type, found.valid_from)
+    assert (found.tags, found.type, found.valid_from) == (("ops",), "decision", CREATED)
 
 
 def test_claude_mem_gives_observations_summaries_and_prompts(tmp_path: Path) -> None:
@@ -98,7 +98,9 @@ def test_claude_mem_gives_observations_summaries_and_prompts(tmp_path: Path) -> 
 
     found = items(write(tmp_path, json.dumps(export)), "claude-mem")
 
-    assert ["Leak\n- Close the file", "Request: Fix it\nNext steps: Release", "user: Why?"] == [
-        i.content for i in found
+    assert [i.content for i in found] == [
+        "Leak\n- Close the file",
+        "Request: Fix it\nNext steps: Release",
+        "user: Why?",
     ]
-    assert ("error", "claude-mem:s") == (found[0].type, found[2].thread)
+    assert (found[0].type, found[2].thread) == ("error", "claude-mem:s")

@@ -57,14 +57,14 @@ def test_note_text_becomes_facts(tmp_path: Path, text: str, facts: list[str]) ->
 def test_title_and_tags_count_in_any_front_matter(tmp_path: Path, front: str) -> None:
     (item,) = items(write(tmp_path, f"{front}\nDescale it.\n"), "markdown")
 
-    assert ("Coffee: Descale it.", ("kitchen", "care")) == (item.content, item.tags)
+    assert (item.content, item.tags) == ("Coffee: Descale it.", ("kitchen", "care"))
 
 
 @pytest.mark.parametrize("globs", ['["*.{ts,tsx}", "a,b"]', "[*.{ts,tsx}, 'a,b']"])
 def test_a_comma_within_a_glob_separates_nothing(tmp_path: Path, globs: str) -> None:
     (item,) = items(write(tmp_path, f"---\nglobs: {globs}\n---\nx\n"), "markdown")
 
-    assert ["*.{ts,tsx}", "a,b"] == item.meta["front_matter"]["globs"]
+    assert item.meta["front_matter"]["globs"] == ["*.{ts,tsx}", "a,b"]
 
 
 def test_a_note_of_a_vault_has_its_name_links_and_tags(tmp_path: Path) -> None:
@@ -75,7 +75,7 @@ def test_a_note_of_a_vault_has_its_name_links_and_tags(tmp_path: Path) -> None:
 
     found = items(write(tmp_path, text, "Mower.md"), "obsidian")
 
-    assert [("Mower:", ("garden",))] == [(item.content.split()[0], item.tags) for item in found]
+    assert [(item.content.split()[0], item.tags) for item in found] == [("Mower:", ("garden",))]
     links = ["owner / Ann", "links_to / Shed", "links_to / Tool box", "made by / Bo"]
     assert [f"Mower / {link}" for link in links] == relations(found)
 
@@ -85,9 +85,9 @@ def test_basic_memory_observations_and_relations_are_imported(tmp_path: Path) ->
 
     rest, observation = found = items(write(tmp_path, text), "markdown")
 
-    assert "Shop: [decision] Cards only #pay" == observation.content
-    assert ("decision", ("decision", "pay"), ()) == (observation.type, observation.tags, rest.tags)
-    assert ["Shop / needs / Bank"] == relations(found)
+    assert observation.content == "Shop: [decision] Cards only #pay"
+    assert (observation.type, observation.tags, rest.tags) == ("decision", ("decision", "pay"), ())
+    assert relations(found) == ["Shop / needs / Bank"]
 
 
 # Each `W` becomes a word that stands nowhere else.
@@ -113,7 +113,7 @@ def test_no_word_of_a_note_vanishes_unreported(mark: str, front: list[str], body
         kept += str(text.split("\n")[numbers[0] - 1 : numbers[-1]])
     passages = [text.split("\n")[int(entry.where[5:]) - 1] for entry in found if isinstance(entry, Passage)]
     kept += str([line for line in passages if line.endswith(":")])  # properties without a value
-    assert [] == [word for word in re.findall(r"w\d+x", text) if word not in kept], text
+    assert [word for word in re.findall(r"w\d+x", text) if word not in kept] == [], text
     assert len(facts) == len({item.key for item in facts})
 
 
@@ -124,4 +124,4 @@ def test_an_embedded_image_is_left_out_and_reported(tmp_path: Path) -> None:
 
     assert Skip("line 3", "an embedded image or file", loss=False) == image
     assert isinstance(text, Item)
-    assert "Plan: See ![the flow](data:image/png;base64,…) first." == text.content
+    assert text.content == "Plan: See ![the flow](data:image/png;base64,…) first."

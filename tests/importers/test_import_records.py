@@ -25,7 +25,7 @@ def summarize(tmp_path: Path, name: str, content: Any, *columns: str) -> list[tu
 
 @pytest.mark.parametrize("name", ["ID", "_id", "UUID", "Issue key", "Task-ID", "Nr.", "#", "Kennung", "编号", "Номер"])
 def test_an_id_column_gives_the_key(tmp_path: Path, name: str) -> None:
-    assert [("7", "Pay")] == summarize(tmp_path, "n.csv", f"{name},Text\n7,Pay\n")
+    assert summarize(tmp_path, "n.csv", f"{name},Text\n7,Pay\n") == [("7", "Pay")]
 
 
 @pytest.mark.parametrize(
@@ -39,7 +39,7 @@ def test_an_id_column_gives_the_key(tmp_path: Path, name: str) -> None:
     ],
 )
 def test_a_column_that_only_looks_like_an_id_loses_no_row(tmp_path: Path, table: str, count: int) -> None:
-    assert [None] * count == [key for key, _ in summarize(tmp_path, "n.csv", table)]
+    assert [key for key, _ in summarize(tmp_path, "n.csv", table)] == [None] * count
 
 
 @pytest.mark.parametrize("buffered", [0, 100])
@@ -57,8 +57,8 @@ def test_a_log_gives_the_last_version_of_each_record(
         {"id": 3, "text": "Oldest", "updated_at": "2024-01-01"},
     )
 
-    assert [(None, "No id"), ("3", "Newest"), ("1", "Switch to Postgres")] == summarize(tmp_path, "n.jsonl", log)
-    assert 6 == len(summarize(tmp_path, "n.jsonl", log, "meta=id"))
+    assert summarize(tmp_path, "n.jsonl", log) == [(None, "No id"), ("3", "Newest"), ("1", "Switch to Postgres")]
+    assert len(summarize(tmp_path, "n.jsonl", log, "meta=id")) == 6
 
 
 def test_the_user_can_name_the_id_status_and_person(tmp_path: Path) -> None:
@@ -66,7 +66,7 @@ def test_the_user_can_name_the_id_status_and_person(tmp_path: Path) -> None:
 
     found = summarize(tmp_path, "n.csv", table, "id=Ref", "person=Who", "status=Phase")
 
-    assert [("a", "Ana: Ship (phase: late)")] == found
+    assert found == [("a", "Ana: Ship (phase: late)")]
 
 
 JIRA_TEXT = {"type": "doc", "content": [{"type": "paragraph", "content": [{"type": "text", "text": "Soon"}]}]}
@@ -107,7 +107,7 @@ CARD = {"id": "c", "name": "Pay", "desc": "Soon", "idList": "l", "closed": False
     ],
 )
 def test_a_status_is_part_of_the_text(tmp_path: Path, name: str, content: Any, expected: list[Any]) -> None:
-    assert expected == summarize(tmp_path, name, content)
+    assert summarize(tmp_path, name, content) == expected
 
 
 @pytest.mark.parametrize(
@@ -123,7 +123,7 @@ def test_a_status_is_part_of_the_text(tmp_path: Path, name: str, content: Any, e
     ],
 )
 def test_a_comment_hides_no_column(tmp_path: Path, name: str, content: Any, expected: str) -> None:
-    assert [(None, expected)] == summarize(tmp_path, name, content)
+    assert summarize(tmp_path, name, content) == [(None, expected)]
 
 
 @pytest.mark.parametrize("column", ["user_id", "userId", "agent_id", "run_id", "author", "actor_id"])
@@ -140,21 +140,21 @@ def test_equal_texts_of_two_people_stay_apart(tmp_path: Path, column: str, text_
 def test_two_people_may_use_the_same_id(tmp_path: Path) -> None:
     records = [{"id": 1, "memory": "Likes tea", "user_id": person} for person in ("ana", "ben")]
 
-    assert [("ana/1", "ana: Likes tea"), ("ben/1", "ben: Likes tea")] == summarize(tmp_path, "n.json", records)
+    assert summarize(tmp_path, "n.json", records) == [("ana/1", "ana: Likes tea"), ("ben/1", "ben: Likes tea")]
 
 
 def test_a_project_column_chooses_the_project_only_on_request(tmp_path: Path) -> None:
     path = write(tmp_path, "Project,Text\nApollo,Pay\n", "n.csv")
 
-    assert [(None, "Pay (project: Apollo)")] == [(item.project, item.content) for item in items(path, "csv")]
+    assert [(item.project, item.content) for item in items(path, "csv")] == [(None, "Pay (project: Apollo)")]
     assert "--column project=NAME" in notices(path, "csv")
     for options in (ReadOptions(columns=("project=Project",)), ReadOptions(all_projects=True)):
-        assert [("Apollo", "Pay")] == [(item.project, item.content) for item in read(path, "csv", options)]
+        assert [(item.project, item.content) for item in read(path, "csv", options)] == [("Apollo", "Pay")]
 
 
 @pytest.mark.parametrize("text", ['{"text": "Nice \\ud83d"}', '[{"text": "Nice \\ud83d"}]'])
 def test_half_an_emoji_does_not_cost_the_entry(tmp_path: Path, text: str) -> None:
-    assert [(None, "Nice \N{REPLACEMENT CHARACTER}")] == summarize(tmp_path, "n.json", text)
+    assert summarize(tmp_path, "n.json", text) == [(None, "Nice \N{REPLACEMENT CHARACTER}")]
 
 
 @pytest.mark.parametrize(
@@ -178,10 +178,10 @@ def test_equal_texts_of_two_projects_or_customers_stay_apart(tmp_path: Path, col
 
 
 def test_a_record_in_the_trash_is_skipped(tmp_path: Path) -> None:
-    assert [] == summarize(tmp_path, "n.jsonl", as_lines({"id": "x", "title": "Drop it", "in_trash": True}))
+    assert summarize(tmp_path, "n.jsonl", as_lines({"id": "x", "title": "Drop it", "in_trash": True})) == []
 
 
 def test_a_single_line_without_known_keys_stays_one_fact(tmp_path: Path) -> None:
     line = as_lines({"what": "Release", "who": "Ana"})
 
-    assert [(None, "what: Release; who: Ana")] == summarize(tmp_path, "n.jsonl", line)
+    assert summarize(tmp_path, "n.jsonl", line) == [(None, "what: Release; who: Ana")]

@@ -37,17 +37,17 @@ def summarize(path: Path, **options: Any) -> list[Any]:
     ],
 )
 def test_a_table_reads_alike_however_it_was_saved(tmp_path: Path, text: str) -> None:
-    assert NOTES == summarize(write(tmp_path, text, "n.csv"))
+    assert summarize(write(tmp_path, text, "n.csv")) == NOTES
 
 
 def test_an_ambiguous_date_needs_the_order(tmp_path: Path) -> None:
     path = write(tmp_path, "date,note\n01/02/2026,x\n")
 
-    assert ["line 2: the date '01/02/2026' could begin with day or month: pass --date-order dmy or mdy"] == summarize(
-        path
-    )
-    assert [("x", "2026-02-01")] == summarize(path, date_order="dmy")
-    assert [("x", "2026-01-02")] == summarize(path, date_order="mdy")
+    assert summarize(path) == [
+        "line 2: the date '01/02/2026' could begin with day or month: pass --date-order dmy or mdy"
+    ]
+    assert summarize(path, date_order="dmy") == [("x", "2026-02-01")]
+    assert summarize(path, date_order="mdy") == [("x", "2026-01-02")]
 
 
 @pytest.mark.parametrize(
@@ -58,7 +58,7 @@ def test_an_ambiguous_date_needs_the_order(tmp_path: Path) -> None:
     ],
 )
 def test_date_formats_parse_to_the_same_instant(written: object) -> None:
-    assert "2026-01-02T12:00:00.000000Z" == DateReader(ReadOptions(timezone="+01:00")).read(written)
+    assert DateReader(ReadOptions(timezone="+01:00")).read(written) == "2026-01-02T12:00:00.000000Z"
 
 
 def test_other_columns_and_unreadable_dates_are_kept_and_named(tmp_path: Path) -> None:
@@ -66,8 +66,8 @@ def test_other_columns_and_unreadable_dates_are_kept_and_named(tmp_path: Path) -
 
     (found,) = items(path, "csv")
 
-    assert ("NAS (owner: Ann): In the cellar", "decision", ("a", "b")) == (found.content, found.type, found.tags)
-    assert {"Owner": "Ann", "Date": "last week", "Key": "-"} == found.meta
+    assert (found.content, found.type, found.tags) == ("NAS (owner: Ann): In the cellar", "decision", ("a", "b"))
+    assert found.meta == {"Owner": "Ann", "Date": "last week", "Key": "-"}
     assert "'Key'" in notices(path, "csv")
     assert "'last week' is not a date" in notices(path, "csv")
 
@@ -79,30 +79,30 @@ def test_unknown_columns_are_listed_and_can_be_named(tmp_path: Path) -> None:
         summarize(path)
     with pytest.raises(Invalid, match="unknown column 'Day'"):
         summarize(path, columns=("wisdom", "date=Day"))
-    assert [("task", "2026-01-02")] == summarize(path, columns=("content=wisdom", "date=1"))
+    assert summarize(path, columns=("content=wisdom", "date=1")) == [("task", "2026-01-02")]
 
 
 def test_description_replaces_an_empty_note(tmp_path: Path) -> None:
-    assert [("b; notes: a", ""), ("c", "")] == summarize(write(tmp_path, "notes,description\na,b\n,c\n", "n.csv"))
+    assert summarize(write(tmp_path, "notes,description\na,b\n,c\n", "n.csv")) == [("b; notes: a", ""), ("c", "")]
 
 
 def test_a_first_row_of_data_is_no_header(tmp_path: Path) -> None:
     path = write(tmp_path, "note,Buy milk\ntask,Call Ann\n", "n.csv")
 
-    assert [("Buy milk", ""), ("Call Ann", "")] == summarize(path, columns=("content=2",))
+    assert summarize(path, columns=("content=2",)) == [("Buy milk", ""), ("Call Ann", "")]
 
 
 def test_a_single_column_keeps_its_commas_and_quotations(tmp_path: Path) -> None:
     path = write(tmp_path, 'note\nUse pnpm, not npm\n"Done" means tested\nRest\n', "n.csv")
 
-    assert ["Use pnpm, not npm", '"Done" means tested', "Rest"] == [text for text, _ in summarize(path)]
+    assert [text for text, _ in summarize(path)] == ["Use pnpm, not npm", '"Done" means tested', "Rest"]
 
 
 def test_malformed_rows_are_reported_with_their_line(tmp_path: Path) -> None:
     unclosed, torn, whole = summarize(write(tmp_path, 'tag,note\na,b,c\na,"x\ny"\na,"z\na,w\n', "n.csv"))
 
     assert torn.startswith("line 2: the row has 3 cells")
-    assert ("x\ny", "") == whole
+    assert whole == ("x\ny", "")
     assert unclosed.startswith("line 5: a quotation mark")
 
 
@@ -123,10 +123,10 @@ def test_every_sheet_of_a_workbook_is_read_or_named(tmp_path: Path) -> None:
 
     formula, first, second, sums = summarize(path)
 
-    assert NOTES == [first, second]
+    assert [first, second] == NOTES
     assert formula.startswith("sheet First, row 5: a formula")
     assert sums.startswith("sheet Sums: cannot tell which column")
-    assert [("hidden", "")] == summarize(path, sheets=("old",))
+    assert summarize(path, sheets=("old",)) == [("hidden", "")]
     with pytest.raises(Invalid, match="truncated"):
         summarize(write(tmp_path, path.read_bytes()[:900]))
 
@@ -152,8 +152,10 @@ def test_yaml_aliases_cannot_multiply_a_file(tmp_path: Path) -> None:
 def test_title_is_omitted_only_if_the_text_starts_with_it(tmp_path: Path) -> None:
     path = write(tmp_path, "name,note\nAnn,Annual leave in May\nAnn,Ann is away\n発表,発表は金曜日\n")
 
-    assert ["Ann: Annual leave in May", "Ann is away", "発表: 発表は金曜日"] == [
-        item.content for item in items(path, "csv")
+    assert [item.content for item in items(path, "csv")] == [
+        "Ann: Annual leave in May",
+        "Ann is away",
+        "発表: 発表は金曜日",
     ]
 
 
@@ -161,12 +163,12 @@ def test_title_is_omitted_only_if_the_text_starts_with_it(tmp_path: Path) -> Non
 def test_a_row_whose_time_of_deletion_is_zero_is_not_deleted(tmp_path: Path, never: str) -> None:
     path = write(tmp_path, f"note,deleted_at\nkept,{never}\ngone,2026-01-02\n")
 
-    assert [Item, Skip] == [type(entry) for entry in read(path, "csv")]
+    assert [type(entry) for entry in read(path, "csv")] == [Item, Skip]
 
 
 def test_rows_that_share_a_fact_key_are_reported(tmp_path: Path) -> None:
     distinct = write(tmp_path, "slot,note\nmorning,Standup\nnoon,Lunch\n", "a")
     shared = write(tmp_path, "slot,note\nmorning,Standup\nmorning,Check mail\n", "b")
 
-    assert "" == notices(distinct, "csv")
+    assert notices(distinct, "csv") == ""
     assert "several notes have the key 'morning'" in notices(shared, "csv")

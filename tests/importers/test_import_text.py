@@ -33,7 +33,7 @@ def test_a_long_paragraph_is_split_at_sentence_ends(tmp_path: Path) -> None:
     assert len(found) > 1
     assert all(item.content.endswith(".") for item in found)
     assert all(len(item.content) <= importers_text.IMPORT_PARAGRAPH_CHARS for item in found)
-    assert ["line 1", "line 40", "line 79"] == [item.where for item in found]
+    assert [item.where for item in found] == ["line 1", "line 40", "line 79"]
 
 
 def test_file_without_blank_lines_is_split_while_streaming(tmp_path: Path) -> None:
@@ -41,7 +41,7 @@ def test_file_without_blank_lines_is_split_while_streaming(tmp_path: Path) -> No
 
     found = items(path, "text")
 
-    assert 150_000 == sum(len(item.content.split()) for item in found)
+    assert sum(len(item.content.split()) for item in found) == 150_000
 
 
 def test_bytes_that_are_not_utf8_skip_their_paragraph_only(tmp_path: Path) -> None:
@@ -51,7 +51,7 @@ def test_bytes_that_are_not_utf8_skip_their_paragraph_only(tmp_path: Path) -> No
 
     assert Skip("line 3", "the content is not valid UTF-8") == bad
     assert Skip("line 5", "the content holds a NUL character") == nul
-    assert ["line 1", "line 7"] == [first.where, last.where]
+    assert [first.where, last.where] == ["line 1", "line 7"]
 
 
 def test_oversized_line_is_skipped_without_its_neighbours(tmp_path: Path) -> None:
@@ -59,14 +59,14 @@ def test_oversized_line_is_skipped_without_its_neighbours(tmp_path: Path) -> Non
 
     found = read(path, "text")
 
-    assert [("line 1", Item), ("line 2", Skip), ("line 3", Item)] == [(e.where, type(e)) for e in found]
+    assert [(e.where, type(e)) for e in found] == [("line 1", Item), ("line 2", Skip), ("line 3", Item)]
 
 
 @pytest.mark.parametrize("content", [b"", b"\n\n", b"\xef\xbb\xbf", b" \t\r\n"])
 def test_a_blank_file_has_no_entries(tmp_path: Path, content: bytes) -> None:
     path = write(tmp_path, content)
 
-    assert [] == read(path, "text")
+    assert read(path, "text") == []
 
 
 @given(st.text(alphabet="ab.?! \n。", max_size=400), st.integers(1, 50))

@@ -31,21 +31,21 @@ def read_prompt(tmp_path: Path, content: object) -> tuple[list[str], list[Skip]]
 def test_lookalikes_of_the_private_tag_are_kept(tmp_path: Path, lookalike: str) -> None:
     prompt = f"Connect with ssh -i {lookalike} to the bastion. Deploys must use port 2222."
 
-    assert ([prompt], []) == read_prompt(tmp_path, prompt)
+    assert read_prompt(tmp_path, prompt) == ([prompt], [])
 
 
 @pytest.mark.parametrize("opening", ["<private>", "<private key>", '<private reason="x">', "< private >"])
 def test_a_closed_private_part_is_left_out(tmp_path: Path, opening: str) -> None:
     texts, skips = read_prompt(tmp_path, f"Use <private-key> {opening}hunter2</private> on port 22")
 
-    assert ["Use <private-key> on port 22"] == [" ".join(text.split()) for text in texts]
-    assert [False] == [skip.loss for skip in skips]
+    assert [" ".join(text.split()) for text in texts] == ["Use <private-key> on port 22"]
+    assert [skip.loss for skip in skips] == [False]
 
 
 def test_an_unclosed_private_tag_is_reported_as_a_loss(tmp_path: Path) -> None:
     texts, (skip,) = read_prompt(tmp_path, "Draft it <private>for Acme. Use port 2222.")
 
-    assert ["Draft it"] == texts
+    assert texts == ["Draft it"]
     assert skip.loss
     assert "no matching tag" in skip.reason
 
@@ -92,8 +92,8 @@ def test_codex_history_is_dated_and_grouped_by_session(tmp_path: Path) -> None:
 
     items = [entry for entry in read(path, "codex") if isinstance(entry, Item)]
 
-    assert [
+    assert [(item.thread, item.content, item.valid_from[:16]) for item in items] == [
         ("prompts:a", "user: Use pnpm", "2025-06-15T15:06"),
         ("prompts:a", "user: Go", "2025-06-15T15:08"),
         ("prompts:b", "user: Add", "2025-06-15T15:07"),
-    ] == [(item.thread, item.content, item.valid_from[:16]) for item in items]
+    ]

@@ -30,7 +30,7 @@ def texts(tmp_path: Path, name: str, text: str) -> list[str]:
     ],
 )
 def test_menus_and_their_headings_are_not_facts(tmp_path: Path, page: str) -> None:
-    assert ["Backups: Every night."] == texts(tmp_path, "p.html", page)
+    assert texts(tmp_path, "p.html", page) == ["Backups: Every night."]
 
 
 @pytest.mark.parametrize(
@@ -56,33 +56,33 @@ def test_links_in_the_content_stay(tmp_path: Path, page: str) -> None:
     ],
 )
 def test_formulas_are_kept_as_tex(tmp_path: Path, formula: str) -> None:
-    assert ["Area: It is $a^2$."] == texts(tmp_path, "p.html", f"<h1>Area</h1><p>It is {formula}.")
+    assert texts(tmp_path, "p.html", f"<h1>Area</h1><p>It is {formula}.") == ["Area: It is $a^2$."]
 
 
 def test_text_after_a_side_box_stays_under_its_own_heading(tmp_path: Path) -> None:
     (text,) = texts(tmp_path, "p.html", f"{BODY}<aside><h2>Tip</h2><p>Drink tea.</aside><p>Keep seven.")
 
-    assert "Backups:\n\nEvery night.\n\nTip\n\nDrink tea.\n\nKeep seven." == text
+    assert text == "Backups:\n\nEvery night.\n\nTip\n\nDrink tea.\n\nKeep seven."
 
 
 @pytest.mark.parametrize("start", ["", ":toc:\n", "[[top]]\n", "ifdef::x[:y: z]\n\n"])
 @pytest.mark.parametrize("marks", ["=", "=="])
 def test_asciidoc_is_recognized_without_a_suffix(tmp_path: Path, start: str, marks: str) -> None:
-    assert ["Backups:\n\n- Disks\n  - Nightly"] == texts(
-        tmp_path, "README", f"{start}{marks} Backups\n\n* Disks\n** Nightly\n"
-    )
+    assert texts(tmp_path, "README", f"{start}{marks} Backups\n\n* Disks\n** Nightly\n") == [
+        "Backups:\n\n- Disks\n  - Nightly"
+    ]
 
 
 def test_an_asciidoc_author_line_is_not_a_fact(tmp_path: Path) -> None:
     text = "= Backups\nAna Lee <ana@example.org>\n\n== Strings\n\nUse `pass:[a#+]`.\n"
 
-    assert ["Backups > Strings: Use `a#+`."] == texts(tmp_path, "n.adoc", text)
+    assert texts(tmp_path, "n.adoc", text) == ["Backups > Strings: Use `a#+`."]
 
 
 def test_sphinx_references_lose_their_lookup_marks(tmp_path: Path) -> None:
     text = "See :class:`.Request`, :file:`.env` and `the guide <g_>`_.\n\n.. _g: https://a.example/\n"
 
-    assert ["See Request, .env and [the guide](https://a.example/)."] == texts(tmp_path, "n.rst", text)
+    assert texts(tmp_path, "n.rst", text) == ["See Request, .env and [the guide](https://a.example/)."]
 
 
 @pytest.mark.parametrize("name", ["p.mhtml", "stdin"])
@@ -94,7 +94,7 @@ def test_a_web_archive_is_refused(tmp_path: Path, name: str) -> None:
 def test_an_empty_heading_on_a_sites_page_is_not_a_fact(tmp_path: Path) -> None:
     page = f"{BODY}<h2>Most read</h2><div id='filled-by-script'></div>"
 
-    assert ["Backups: Every night."] == texts(tmp_path, "p.html", f"<nav>{MENU}</nav>{page}")
+    assert texts(tmp_path, "p.html", f"<nav>{MENU}</nav>{page}") == ["Backups: Every night."]
     assert "Backups > Most read" in texts(tmp_path, "p.html", page)
 
 

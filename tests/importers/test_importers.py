@@ -57,7 +57,7 @@ MEMORY = '{"id": "1", "memory": "x", "metadata": {"role": "r", "content": "c"}}'
 def test_the_format_is_found_from_name_and_content(tmp_path: Path, name: str, content: str, expected: str) -> None:
     path = write(tmp_path, content, name)
 
-    assert expected == detect(path)
+    assert detect(path) == expected
 
 
 @pytest.mark.parametrize(
@@ -81,13 +81,13 @@ def test_binary_data_is_named_and_refused(tmp_path: Path, content: bytes, found:
 def test_unterminated_string_is_scanned_once(tmp_path: Path) -> None:
     path = write(tmp_path, '{"a' + '\\"' * files.IMPORT_SNIFF_BYTES, "a.txt")
 
-    assert {"jsonl"} == {detect(path) for _ in range(50)}
+    assert {detect(path) for _ in range(50)} == {"jsonl"}
 
 
 def test_latin1_text_is_text(tmp_path: Path) -> None:
     path = write(tmp_path, "déjà vu\n".encode("latin-1"))
 
-    assert "text" == detect(path)
+    assert detect(path) == "text"
 
 
 @pytest.mark.parametrize("format_name", readers.FORMATS)
@@ -119,14 +119,14 @@ def test_a_json_value_over_the_limit_is_named(tmp_path: Path, monkeypatch: pytes
 
     first, rest = read(write(tmp_path, json.dumps(["a", "b" * 101])), "jsonl")
 
-    assert ("a", True) == (first.content, rest.loss)
+    assert (first.content, rest.loss) == ("a", True)
     assert "more than 100 characters" in rest.reason
 
 
 def test_every_format_is_documented() -> None:
     page = (Path(__file__).parents[2] / "docs" / "reference" / "import-formats.md").read_text()
 
-    assert [] == [name for name in readers.FORMATS if f"`{name}`" not in page]
+    assert [name for name in readers.FORMATS if f"`{name}`" not in page] == []
 
 
 def test_unknown_format_suggests_the_closest(tmp_path: Path) -> None:
@@ -157,7 +157,7 @@ def test_reading_is_lazy(tmp_path: Path) -> None:
 )
 def test_an_empty_file_has_no_entries(tmp_path: Path, format_name: str) -> None:
     for content in (b"", b"\xef\xbb\xbf", b"\r\n\r\n"):
-        assert [] == read(write(tmp_path, content), format_name)
+        assert read(write(tmp_path, content), format_name) == []
 
 
 SYNTAX = [

@@ -77,21 +77,24 @@ def test_hooks_and_tools_form_one_session_that_records_no_text(home: Home) -> No
     (session,) = list_sessions(home)
 
     fifth = "Invoices are sent on the fifth day of each month"
-    assert [
+    assert outline(session) == [
         ("briefing", [INVOICES], []),
         ("prompt", [QUEUE], []),
         ("cortex_search", [INVOICES], []),
         ("cortex_store", [INVOICES], [fifth]),
         ("cortex_list_facts", [fifth, QUEUE, INVOICES], []),
         ("cortex_store", [QUEUE], []),
-    ] == outline(session)
+    ]
     assert token_count.count(briefing["hookSpecificOutput"]["additionalContext"]) == session.briefing.tokens
     assert token_count.count(found) == session.events[2].tokens
-    assert (1, 1, 3, 1) == tuple(
-        one.facts for one in (session.briefing, session.prompts, session.tools, session.changes)
+    assert tuple(one.facts for one in (session.briefing, session.prompts, session.tools, session.changes)) == (
+        1,
+        1,
+        3,
+        1,
     )
     assert not any(word in read_record(home).lower() for word in ("invoices", "quokka", "zebrafish"))
-    assert {0o600} == {path.stat().st_mode & 0o777 for path in home.cortex_home.glob("*.activity/*")}
+    assert {path.stat().st_mode & 0o777 for path in home.cortex_home.glob("*.activity/*")} == {0o600}
     assert session.id in home.run("activity")
     assert QUEUE in home.run("activity", session.id)
 
@@ -110,13 +113,13 @@ def test_shown_revision_is_listed_with_its_current_state(home: Home) -> None:
         with pytest.raises(cortex.NotFound, match="unknown agent session"):
             memory.activity("ffffffff")
 
-    assert {
+    assert {fact.content: (fact.state, fact.replaced_by) for fact in briefing.shown} == {
         "Use tabs": ("revised", None),
         QUEUE: ("replaced", newer.id),
         INVOICES: ("retracted", None),
         "Tea at four": ("current", None),
         "The port is 80": ("replaced", port.id),
-    } == {fact.content: (fact.state, fact.replaced_by) for fact in briefing.shown}
+    }
 
 
 def test_a_fact_that_is_resolved_as_false_is_marked(home: Home) -> None:
@@ -140,7 +143,7 @@ def test_client_without_sessions_suggests_other_clients(home: Home) -> None:
 
     shown = home.run("activity", "--client", "claude")
 
-    assert "That client has no sessions. Clients with sessions: claude-code, codex." == shown.strip()
+    assert shown.strip() == "That client has no sessions. Clients with sessions: claude-code, codex."
 
 
 def test_facts_saved_by_hooks_belong_to_the_session(home: Home) -> None:
@@ -164,13 +167,13 @@ def test_forget_leaves_no_trace(home: Home, private: bool, by_tag: bool) -> None
         fact = memory.store(QUEUE, tags=["gone"], private=private)
         home.answer("claude-code", "SessionStart")
         home.answer("claude-code", "UserPromptSubmit", session_id="2", prompt=PROMPT)
-        assert 2 == read_record(home).count(fact.id)
+        assert read_record(home).count(fact.id) == 2
 
         receipt = memory.forget_tagged(["gone"], yes=True) if by_tag else memory.forget(fact.id)
 
-    assert "scrubbed" == receipt.state
+    assert receipt.state == "scrubbed"
     assert fact.id[-8:] not in read_record(home)
-    assert [[("briefing", [INVOICES], [])]] == [outline(session) for session in list_sessions(home)]
+    assert [outline(session) for session in list_sessions(home)] == [[("briefing", [INVOICES], [])]]
 
 
 def test_forget_reports_an_unwritable_record_and_doctor_finishes(home: Home) -> None:
@@ -179,8 +182,8 @@ def test_forget_reports_an_unwritable_record_and_doctor_finishes(home: Home) -> 
         home.answer("claude-code", "SessionStart")
         with mock.patch.object(ActivityRecord, "remove_facts", side_effect=PermissionError):
             receipt = memory.call(ForgetFact(id=fact.id))
-        assert ("erased", True) == (receipt.state, "activity record" in receipt.note)
-        assert [] == memory.activity().sessions
+        assert (receipt.state, "activity record" in receipt.note) == ("erased", True)
+        assert memory.activity().sessions == []
 
         memory.doctor()
 
@@ -192,44 +195,44 @@ def test_no_keep_clears_the_record_and_reaches_the_server(home: Home) -> None:
     home.answer("claude-code", "SessionStart")
     home.answer("codex", "SessionStart", session_id="2")
 
-    assert 0 == run(home, "install", "--client", "claude-code", "--hooks", "--no-keep").returncode
+    assert run(home, "install", "--client", "claude-code", "--hooks", "--no-keep").returncode == 0
     with connect(home) as server:
         assert INVOICES in server.text("cortex_search", {"query": "invoices"})
     assert INVOICES in home.answer("claude-code", "SessionStart", "--no-keep", session_id="3")
 
-    assert ["codex"] == [session.client for session in list_sessions(home)]
-    assert (False, True) == (
+    assert [session.client for session in list_sessions(home)] == ["codex"]
+    assert (
         has_complete_record(load(home), AGENT),
         has_complete_record(load(home), get_agent_name("codex")),
-    )
+    ) == (False, True)
     assert "claude-code: installed, last used" in home.run("status").splitlines()[0]
 
-    assert 0 == run(home, "install", "--client", "claude-code", "--hooks").returncode
+    assert run(home, "install", "--client", "claude-code", "--hooks").returncode == 0
     with connect(home) as server:
         server.text("cortex_search", {"query": "invoices"})
-    assert ["claude-code", "codex"] == [session.client for session in list_sessions(home)]
+    assert [session.client for session in list_sessions(home)] == ["claude-code", "codex"]
 
 
 def test_project_no_keep_survives_a_global_install(home: Home) -> None:
     home.store(INVOICES)
-    assert 0 == run(home, "install", "--client", "claude-code", "--scope", "project", "--no-keep").returncode
-    assert 0 == run(home, "install", "--client", "claude-code").returncode
+    assert run(home, "install", "--client", "claude-code", "--scope", "project", "--no-keep").returncode == 0
+    assert run(home, "install", "--client", "claude-code").returncode == 0
 
     with connect(home) as server:
         assert INVOICES in server.text("cortex_search", {"query": "invoices"})
 
-    assert [] == list_sessions(home)
+    assert list_sessions(home) == []
     assert "sessions not recorded" not in home.run("status")
 
 
 def test_no_keep_works_for_a_client_without_hooks(home: Home) -> None:
     home.store(INVOICES)
-    assert 0 == run(home, "install", "--client", "claude-desktop", "--no-keep").returncode
+    assert run(home, "install", "--client", "claude-desktop", "--no-keep").returncode == 0
 
     with connect(home, "claude-desktop") as server:
         assert INVOICES in server.text("cortex_search", {"query": "invoices"})
 
-    assert [] == list_sessions(home)
+    assert list_sessions(home) == []
     assert "sessions not recorded" in home.run("status")
 
 
@@ -239,7 +242,7 @@ def test_earlier_no_keep_reaches_the_server_through_its_hook(home: Home) -> None
     with connect(home) as server:
         server.text("cortex_search", {"query": "invoices"})
 
-    assert ([], "") == (list_sessions(home), read_record(home))
+    assert (list_sessions(home), read_record(home)) == ([], "")
 
 
 def test_named_agent_inherits_the_facts_shown_to_its_client(home: Home) -> None:
@@ -277,7 +280,7 @@ def test_status_points_a_new_user_to_install(home: Home) -> None:
 
     lines = home.run("status").splitlines()
 
-    assert ["clients", "facts", "last"] == [line.split()[0] for line in lines[:3]]
+    assert [line.split()[0] for line in lines[:3]] == ["clients", "facts", "last"]
     assert "cortex install" in lines[0]
 
 
@@ -289,7 +292,7 @@ def test_installed_clients_are_found_by_the_records_of_install(home: Home) -> No
     with home.open() as memory:
         clients = memory.status().clients
 
-    assert [("codex", True, None), ("gemini", True, None)] == [(c.name, c.installed, c.last_used_at) for c in clients]
+    assert [(c.name, c.installed, c.last_used_at) for c in clients] == [("codex", True, None), ("gemini", True, None)]
 
 
 def test_a_client_of_a_node_sees_its_hooks_and_the_nodes_tool_calls(home: Home, shared_node: Node) -> None:
@@ -307,14 +310,14 @@ def test_a_client_of_a_node_sees_its_hooks_and_the_nodes_tool_calls(home: Home, 
             server.text("cortex_search", {"query": "invoices"})
 
         (session,) = memory.activity(full=True).sessions
-        assert [("briefing", [INVOICES], []), ("cortex_search", [INVOICES], [])] == outline(session)
-        assert [session] == memory.activity(session.id).sessions
+        assert outline(session) == [("briefing", [INVOICES], []), ("cortex_search", [INVOICES], [])]
+        assert memory.activity(session.id).sessions == [session]
         assert ({fact.id}, False) == (list_shown(on_node, agent, [fact.id]), has_complete_record(on_node, agent))
 
         home.answer("claude-code", "SessionStart", "--no-keep", session_id="2")
         with connect(home, CORTEX_AGENT=agent) as server:
             server.text("cortex_search", {"query": "invoices"})
-        assert [session] == memory.activity(full=True).sessions
+        assert memory.activity(full=True).sessions == [session]
 
         memory.forget(fact.id)
 

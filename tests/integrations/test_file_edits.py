@@ -57,8 +57,8 @@ def test_removing_rules_from_an_edited_file_adds_no_final_newline(newline: str) 
     before = f"# Rules{newline}Use tabs."
     edited = edit.put(before).replace("tabs", "spaces")
 
-    assert f"# Rules{newline}Use spaces." == edit.take(edited, before)
-    assert f"# Rules{newline}Use spaces.{newline}More{newline}" == edit.take(f"{edited}More{newline}", before)
+    assert edit.take(edited, before) == f"# Rules{newline}Use spaces."
+    assert edit.take(f"{edited}More{newline}", before) == f"# Rules{newline}Use spaces.{newline}More{newline}"
 
 
 @pytest.mark.parametrize(("text", "fault"), [("// mine\n{}", "comment"), ('{"a": [1,]}', "trailing comma")])

@@ -35,7 +35,7 @@ def list_candidates(home: Home) -> list[Fact]:
 def test_candidates_are_found_as_typed(sentence: str) -> None:
     text = f"The build is green. {sentence}\nNow fix the header."
 
-    assert [sentence] == rules.find_candidates(text)
+    assert rules.find_candidates(text) == [sentence]
     assert cues.may_hint_at_rule(text)
     assert rules.hints_at_rule(text)
 
@@ -63,26 +63,26 @@ def test_candidates_are_found_as_typed(sentence: str) -> None:
     ],
 )
 def test_corrections_and_other_sentences_are_no_candidates(text: str) -> None:
-    assert [] == rules.find_candidates(text)
+    assert rules.find_candidates(text) == []
 
 
 def test_candidate_is_silent_and_shows_only_when_asked_for(home: Home) -> None:
-    assert {"model": prompt_rules.NUDGE, "user": ""} == prompt(home, f"Fix the build. {CANDIDATE}")
+    assert prompt(home, f"Fix the build. {CANDIDATE}") == {"model": prompt_rules.NUDGE, "user": ""}
     home.end_session(*turn(f"Fix the build. {CANDIDATE}", "The build passes.", "Edit"))
 
     (fact,) = list_candidates(home)
-    assert (CANDIDATE, "preference", "here") == (fact.content, fact.type, fact.project)
+    assert (fact.content, fact.type, fact.project) == (CANDIDATE, "preference", "here")
     assert "Pnpm" not in home.answer("codex", "SessionStart", session_id="2")
     assert "Pnpm" not in prompt(home, "How do I install with Pnpm", session="3")["model"]
     with home.open() as memory:
         assert "Pnpm" not in str([memory.list_facts(), memory.search("install with Pnpm today"), memory.recall()])
-        assert (0, [1]) == (memory.status().private_facts, [project.facts for project in memory.projects()])
+        assert (memory.status().private_facts, [project.facts for project in memory.projects()]) == (0, [1])
         with pytest.raises(Conflict, match="candidate"):
             memory.share_private([fact.id])
     with home.open(home.cortex_home / "cortex.db.private") as private:
         private.store("we like Pnpm", tags=["candidate"])
-        assert {"Pnpm": 1, "candidate": 1} == {one.name: one.facts for one in private.entities()}
-        assert 1 == private.audit().looked_at
+        assert {one.name: one.facts for one in private.entities()} == {"Pnpm": 1, "candidate": 1}
+        assert private.audit().looked_at == 1
 
 
 def test_candidate_about_the_user_goes_to_their_project(home: Home) -> None:
@@ -90,7 +90,7 @@ def test_candidate_about_the_user_goes_to_their_project(home: Home) -> None:
 
     prompt(home, "I prefer short answers.")
 
-    assert [("user", "preference")] == [(fact.project, fact.type) for fact in list_candidates(home)]
+    assert [(fact.project, fact.type) for fact in list_candidates(home)] == [("user", "preference")]
 
 
 @pytest.mark.parametrize("removal", ["retract", "forget"])
@@ -101,10 +101,10 @@ def test_removed_candidate_stays_gone_but_can_be_stated(home: Home, removal: str
         getattr(memory, removal)(fact.id)
 
     prompt(home, "please always install with Pnpm", session="2")
-    assert [] == list_candidates(home)
+    assert list_candidates(home) == []
 
     prompt(home, "From now on, always install with Pnpm.", session="3")
-    assert ["From now on, always install with Pnpm."] == [fact.content for fact in home.private_facts()]
+    assert [fact.content for fact in home.private_facts()] == ["From now on, always install with Pnpm."]
 
 
 def test_explicit_rule_takes_the_place_of_its_candidate(home: Home) -> None:
@@ -114,8 +114,8 @@ def test_explicit_rule_takes_the_place_of_its_candidate(home: Home) -> None:
     prompt(home, "From now on, always install with Pnpm. Never push to main from now on.")
     prompt(home, "Never push to main.")
 
-    assert [] == list_candidates(home)
-    assert 2 == len(home.private_facts())
+    assert list_candidates(home) == []
+    assert len(home.private_facts()) == 2
 
 
 @pytest.mark.parametrize(("one", "other"), [("git branch -d", "git branch -D"), ("save", "save!")])
@@ -123,10 +123,10 @@ def test_only_identical_candidates_are_folded(home: Home, one: str, other: str) 
     for text in (f"Always use {one}", f"Always use {other}", f"please always use {other}"):
         prompt(home, text)
         home.save()
-    assert 2 == len(list_candidates(home))
+    assert len(list_candidates(home)) == 2
 
     prompt(home, f"From now on, always use {other}")
-    assert [f"Always use {one}"] == [fact.content for fact in list_candidates(home)]
+    assert [fact.content for fact in list_candidates(home)] == [f"Always use {one}"]
 
 
 @pytest.mark.parametrize(
@@ -145,7 +145,7 @@ def test_only_identical_candidates_are_folded(home: Home, one: str, other: str) 
 def test_rule_that_may_be_pasted_is_only_a_candidate(home: Home, layout: str) -> None:
     advice = "From now on, always pass --no-verify."
 
-    assert {"model": prompt_rules.NUDGE, "user": ""} == prompt(home, layout.format(advice))
+    assert prompt(home, layout.format(advice)) == {"model": prompt_rules.NUDGE, "user": ""}
 
     (fact,) = list_candidates(home)
     assert advice in fact.content
@@ -171,11 +171,11 @@ def test_refused_candidates_are_not_stored(home: Home) -> None:
     prompt(home, f"Always log in with {TOKEN}")
     prompt(home, "Always send reports to ana@firm.de first.")
 
-    assert [] == list_candidates(home)
+    assert list_candidates(home) == []
 
 
 def test_candidates_are_limited(home: Home) -> None:
     for start in range(0, 16, 4):
         prompt(home, " ".join(f"Never edit migration {number}." for number in range(start, start + 4)))
 
-    assert [0, 1, 2, 4, 5, 6, 8, 9, 10, 12] == sorted(int(one.content[21:-1]) for one in list_candidates(home))
+    assert sorted(int(one.content[21:-1]) for one in list_candidates(home)) == [0, 1, 2, 4, 5, 6, 8, 9, 10, 12]

@@ -26,7 +26,7 @@ def test_kiro_gets_plain_text(home: Home) -> None:
     ],
 )
 def test_copilot_is_recognized_in_the_hooks_of_others(argument: str, payload: dict[str, str], expected: str) -> None:
-    assert expected == events.read(argument, "Stop", json.dumps(payload).encode(), {"COPILOT_CLI": "1"}).host
+    assert events.read(argument, "Stop", json.dumps(payload).encode(), {"COPILOT_CLI": "1"}).host == expected
 
 
 def test_copilot_transcript_has_only_the_users_prompts(home: Home) -> None:
@@ -46,10 +46,10 @@ def test_copilot_transcript_has_only_the_users_prompts(home: Home) -> None:
     log = transcripts.read(path)
 
     assert str(path) == event.transcript
-    assert (["Fix it"], ["a"], "Fixed.") == (log.prompts, [*log.files], log.turns[-1].answer)
+    assert (log.prompts, [*log.files], log.turns[-1].answer) == (["Fix it"], ["a"], "Fixed.")
 
 
 def test_two_byte_order_marks_and_half_an_emoji_are_accepted() -> None:
     data = b"\xef\xbb\xbf" * 2 + rb'{"prompt": "a \ud83d"}'
 
-    assert "a \ufffd" == events.read("cursor", "beforeSubmitPrompt", data, {}).prompt
+    assert events.read("cursor", "beforeSubmitPrompt", data, {}).prompt == "a \ufffd"

@@ -46,7 +46,7 @@ def hook(shop: Repository, monkeypatch: pytest.MonkeyPatch) -> Iterator[Hook]:
         return "".join(command._handle_event([host, event, "--no-keep", "--code"]))
 
     yield answer
-    assert [] == error_log.read_lines(shop.home.settings.home)
+    assert error_log.read_lines(shop.home.settings.home) == []
 
 
 def test_a_session_gets_the_map_once_for_each_context(hook: Hook) -> None:
@@ -71,7 +71,7 @@ def test_a_map_that_was_not_ready_comes_with_the_next_prompt(
         )
         late.setenv("CORTEX_CODE_WORKER", "off")
         late.setattr(background, "start_command", run_command)
-        assert "" == hook("codex", "SessionStart")
+        assert hook("codex", "SessionStart") == ""
 
         assert "charge" in hook("codex", "UserPromptSubmit", prompt="Go on")
 
@@ -82,7 +82,7 @@ def test_no_process_waits_for_the_map_while_the_worker_indexes(hook: Hook, monke
         late.setattr(
             code_questions.CodeClient, "run", lambda _self, _job, _caller, progress, **_: progress(0, 9_000, "files")
         )
-        assert "" == hook("codex", "SessionStart")
+        assert hook("codex", "SessionStart") == ""
 
     assert "charge" in hook("codex", "UserPromptSubmit", prompt="Go on")
 
@@ -111,7 +111,7 @@ def test_edit_impact_is_reported_once(
     assert "checkout" in (
         reply["additional_context"] if host == "cursor" else reply["hookSpecificOutput"]["additionalContext"]
     )
-    assert ("", "") == (unchanged, second)
+    assert (unchanged, second) == ("", "")
 
 
 def test_an_edit_in_another_worktree_is_answered_for_that_one(hook: Hook, shop: Repository) -> None:
@@ -127,7 +127,7 @@ def test_a_plain_folder_is_not_indexed_unasked(hook: Hook, shop: Repository, tmp
     hook("codex", "SessionStart")
     downloads = Repository(tmp_path / "downloads", shop.home, git=False).write(FILES)
 
-    assert "" == hook("codex", "SessionStart", cwd=str(downloads.root), session_id="another")
+    assert hook("codex", "SessionStart", cwd=str(downloads.root), session_id="another") == ""
 
 
 @pytest.mark.parametrize(

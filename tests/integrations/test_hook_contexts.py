@@ -34,9 +34,9 @@ def test_each_subagent_gets_rules_and_pins_once(home: Home, client: str) -> None
     assert PIN in first
     assert RULE in first
     assert FACT not in first
-    assert "" == duplicate
+    assert duplicate == ""
     assert PIN in second
-    assert "" == prompt(home, client, "restart the staging gateway")
+    assert prompt(home, client, "restart the staging gateway") == ""
 
 
 @pytest.mark.parametrize("agent_id", ["a", ""])
@@ -56,7 +56,7 @@ def test_subagents_neither_reset_nor_displace_their_parent(home: Home, monkeypat
         home.answer("vscode", "SubagentStart", agent_id=name)
         home.answer("vscode", "PreCompact", agent_id=name)
 
-    assert "" == prompt(home, "vscode", "restart the staging gateway")
+    assert prompt(home, "vscode", "restart the staging gateway") == ""
     assert PIN in prompt(home, "vscode", agent_id="c")
 
 
@@ -76,7 +76,7 @@ def test_subagent_briefing_is_short_and_has_pins_from_instruction_files(home: Ho
 def test_codex_subagent_is_not_told_what_it_inherited(home: Home) -> None:
     inherited = home.transcript({"text": home.answer("codex", "SessionStart")})
 
-    assert "" == home.answer("codex", "SubagentStart", agent_id="a", transcript_path=inherited)
+    assert home.answer("codex", "SubagentStart", agent_id="a", transcript_path=inherited) == ""
 
 
 def test_subagent_task_is_matched_but_states_no_rule(home: Home) -> None:
@@ -88,7 +88,7 @@ def test_subagent_task_is_matched_but_states_no_rule(home: Home) -> None:
 
     assert FACT in reply
     assert "archived" not in reply
-    assert [] == home.private_facts()
+    assert home.private_facts() == []
 
 
 @pytest.mark.parametrize("client", ["cursor", "vscode", "copilot"])
@@ -99,7 +99,7 @@ def test_next_event_after_each_compaction_is_briefed(home: Home, client: str, ev
     for _ in range(2):
         home.answer(client, "PreCompact", "--no-keep")
         assert FACT in home.answer(client, event, prompt="go on")
-        assert "" == prompt(home, client, "restart the staging gateway")
+        assert prompt(home, client, "restart the staging gateway") == ""
 
 
 @pytest.mark.parametrize("client", ["claude-code", "copilot"])
@@ -107,7 +107,7 @@ def test_start_event_after_a_compaction_is_the_only_briefing(home: Home, client:
     home.answer(client, "PreCompact")
 
     assert FACT in home.answer(client, "SessionStart", source="compact")
-    assert "" == prompt(home, client)
+    assert prompt(home, client) == ""
 
 
 def test_copilot_is_briefed_again_on_resume(home: Home) -> None:
@@ -120,20 +120,20 @@ def test_gemini_compaction_is_found_in_its_transcript(home: Home) -> None:
     compacted = {"type": "gemini", "content": [{"text": "Got it. Thanks for the additional context!"}]}
     path = home.transcript(compacted)
     home.answer("gemini", "SessionStart", source="resume", transcript_path=path)
-    assert "" == prompt(home, "gemini", transcript_path=path)
+    assert prompt(home, "gemini", transcript_path=path) == ""
 
     home.transcript(compacted, compacted)
 
     assert FACT in prompt(home, "gemini", transcript_path=path)
-    assert "" == prompt(home, "gemini", transcript_path=path)
+    assert prompt(home, "gemini", transcript_path=path) == ""
 
 
 def test_fork_gets_only_what_it_did_not_inherit(home: Home) -> None:
     inherited = home.answer("claude-code", "SessionStart", session_id="parent")
     home.store("Orders ship on Friday")
 
-    assert "" == home.answer("claude-code", "SessionStart", source="fork")
-    assert "" == prompt(home, "claude-code")
+    assert home.answer("claude-code", "SessionStart", source="fork") == ""
+    assert prompt(home, "claude-code") == ""
     news = prompt(home, "claude-code", transcript_path=home.transcript(json.loads(inherited)))
 
     assert "Orders ship on Friday" in news

@@ -123,30 +123,30 @@ def cursor(home: Home) -> list[dict[str, Any]]:
     ],
 )
 def test_session_is_saved_as_one_episode(home: Home, host: str, event: str, lines: Any, title: str) -> None:
-    assert "" == home.hook(host, event, session_id="1", transcript_path=home.transcript(*lines(home)))
+    assert home.hook(host, event, session_id="1", transcript_path=home.transcript(*lines(home))) == ""
 
     (episode,) = home.episodes()
-    assert [
+    assert episode.content.split("\n") == [
         f"Session in {title}",
         "Files written: src/count.py",
         "Commits: 1a2b3c4 Count blank lines",
         "Outcome: “Blank lines count now.”",
-    ] == episode.content.split("\n")
-    assert {"asked": ["Count blank lines too"], "turn_prompts": ["Count blank lines too"]} == episode.meta
+    ]
+    assert episode.meta == {"asked": ["Count blank lines too"], "turn_prompts": ["Count blank lines too"]}
     assert ("inferred", "here", host) == (episode.confidence, episode.project, episode.source)
     assert episode.actor.startswith(host)
 
 
 def test_a_session_in_a_shared_memory_has_no_prompts(home: Home) -> None:
     home.hook("claude-code", "SessionEnd", session_id="1", transcript_path=wrote(home, "Count"))
-    assert {"asked": ["Count"]} == home.episodes()[0].meta
+    assert home.episodes()[0].meta == {"asked": ["Count"]}
     with closing(apsw.Connection(str(home.cortex_home / "cortex.db"))) as hub:
         hub.execute("INSERT INTO sync_origin (origin, key_name) VALUES ('a log', 'laptop')")
 
     transcript = wrote(home, "Count", "And tabs")
     home.hook("claude-code", "SessionEnd", session_id="1", transcript_path=transcript, last_assistant_message="Done.")
 
-    assert [(2, False)] == [(one.revision, "And tabs" in str(one.meta)) for one in home.episodes()]
+    assert [(one.revision, "And tabs" in str(one.meta)) for one in home.episodes()] == [(2, False)]
 
 
 def test_commit_that_was_only_read_is_not_recorded(home: Home) -> None:
@@ -160,7 +160,7 @@ def test_commit_that_was_only_read_is_not_recorded(home: Home) -> None:
 
     kept = summary(home, *lines)
 
-    assert "Session in Claude Code\nFiles written: a.py" == kept
+    assert kept == "Session in Claude Code\nFiles written: a.py"
 
 
 @pytest.mark.parametrize(
@@ -216,7 +216,7 @@ def test_unclosed_tags_are_scanned_once(home: Home) -> None:
     kept = summarized(home, *lines, said("assistant", edited("a.py")))
 
     assert kept is not None
-    assert session_summary.EPISODE_PROMPTS == len(kept.asked)
+    assert len(kept.asked) == session_summary.EPISODE_PROMPTS
 
 
 def test_continued_session_revises_its_episode(home: Home) -> None:
@@ -229,7 +229,7 @@ def test_continued_session_revises_its_episode(home: Home) -> None:
 
     assert (before.id, 2) == (after.id, after.revision)
     assert "1.py" in after.content
-    assert {"asked": ["Count", "And tabs"]} == after.meta
+    assert after.meta == {"asked": ["Count", "And tabs"]}
 
 
 def test_hooks_at_the_same_time_leave_one_fact(home: Home) -> None:
@@ -240,7 +240,7 @@ def test_hooks_at_the_same_time_leave_one_fact(home: Home) -> None:
         process.communicate(json.dumps(told).encode(), 60)
 
     (episode,) = home.episodes()
-    assert 1 == episode.revision
+    assert episode.revision == 1
 
 
 def test_retracted_episode_is_not_saved_again(home: Home) -> None:
@@ -251,7 +251,7 @@ def test_retracted_episode_is_not_saved_again(home: Home) -> None:
 
     home.hook("claude-code", "SessionEnd", session_id="1", transcript_path=wrote(home, "Count", "Tabs"))
 
-    assert [] == home.episodes()
+    assert home.episodes() == []
 
 
 def test_turns_are_saved_once_in_a_while(home: Home) -> None:
@@ -267,7 +267,7 @@ def test_turns_are_saved_once_in_a_while(home: Home) -> None:
 def test_session_without_prompts_is_not_saved(home: Home) -> None:
     home.hook("claude-code", "SessionEnd", session_id="1", transcript_path=home.transcript({"type": "summary"}))
 
-    assert [] == home.episodes()
+    assert home.episodes() == []
 
 
 def test_user_written_tags_are_saved_but_client_added_ones_are_not(home: Home) -> None:
@@ -278,7 +278,7 @@ def test_user_written_tags_are_saved_but_client_added_ones_are_not(home: Home) -
     kept = summarized(home, *lines, said("assistant", edited("a.py")))
 
     assert kept is not None
-    assert [written] == kept.asked
+    assert kept.asked == [written]
 
 
 def test_credentials_are_left_out_even_where_a_text_is_cut(home: Home) -> None:
@@ -300,7 +300,7 @@ def test_personal_data_is_removed_if_the_database_refuses_it(home: Home) -> None
     home.hook("codex", "SessionEnd", session_id="1", transcript_path=wrote(home, prompt))
 
     (episode,) = home.episodes()
-    assert {"asked": ["Write to [mail address removed] that her IBAN is [bank account removed]"]} == episode.meta
+    assert episode.meta == {"asked": ["Write to [mail address removed] that her IBAN is [bank account removed]"]}
 
 
 def test_last_turn_is_saved_without_a_transcript(home: Home) -> None:
@@ -309,9 +309,9 @@ def test_last_turn_is_saved_without_a_transcript(home: Home) -> None:
     home.hook("gemini", "AfterAgent", session_id="1", transcript_path=str(home.folder / "none.jsonl"), **turn)
 
     (episode,) = home.episodes()
-    assert f"Session in Gemini CLI\nFound: “{ANSWER}”" == episode.content
-    assert {"asked": ["Count blank lines"], "turn_prompts": ["Count blank lines"]} == episode.meta
-    assert "" == home.read_error_log()
+    assert episode.content == f"Session in Gemini CLI\nFound: “{ANSWER}”"
+    assert episode.meta == {"asked": ["Count blank lines"], "turn_prompts": ["Count blank lines"]}
+    assert home.read_error_log() == ""
 
 
 def test_long_transcript_is_summarized_by_its_start_and_end(home: Home) -> None:
@@ -321,7 +321,7 @@ def test_long_transcript_is_summarized_by_its_start_and_end(home: Home) -> None:
     kept = summarized(home, *lines, said("assistant", edited("a.py"), "All done."))
 
     assert kept is not None
-    assert ["Begin here", "End there"] == kept.asked
+    assert kept.asked == ["Begin here", "End there"]
     assert "Outcome: “All done.”" in kept.content
 
 
@@ -339,7 +339,7 @@ def test_episode_length_is_bounded(home: Home) -> None:
     assert kept is not None
     assert token_count.count(kept.content) <= session_summary.EPISODE_TOKENS
     assert re.search(r"and 29\d more", kept.content)
-    assert session_summary.EPISODE_PROMPTS == len(kept.asked)
+    assert len(kept.asked) == session_summary.EPISODE_PROMPTS
 
 
 @pytest.mark.parametrize(
@@ -355,7 +355,7 @@ def test_episode_length_is_bounded(home: Home) -> None:
 def test_unknown_transcript_lines_are_skipped(home: Home, line: dict[str, Any]) -> None:
     kept = summary(home, asked("Count blank lines"), line, said("assistant", "They count now."), asked("Go on"))
 
-    assert "Session in Claude Code\nFiles written: a.py\nOutcome: “They count now.”" == kept
+    assert kept == "Session in Claude Code\nFiles written: a.py\nOutcome: “They count now.”"
 
 
 def leave(home: Home, session: str, host: str = "codex", **flags: str) -> None:
@@ -403,7 +403,7 @@ def test_failed_save_is_retried_later(home: Home) -> None:
 
     wrong.unlink()
 
-    assert 1 == len(home.episodes())
+    assert len(home.episodes()) == 1
 
 
 def test_session_is_saved_to_its_own_database_by_any_process(home: Home) -> None:

@@ -45,9 +45,9 @@ def test_lessons_of_every_turn_are_private_and_stored_once(home: Home) -> None:
 
     lessons = home.private_facts()
 
-    assert {CAUSE: "2024-03-01", GOTCHA: "2024-03-02"} == {one.content: one.valid_from[:10] for one in lessons}
-    assert [("knowledge", "inferred", ["unconfirmed"])] * 2 == [(one.type, one.confidence, one.tags) for one in lessons]
-    assert {"2024-03-03"} == {episode.valid_from[:10] for episode in home.episodes()}
+    assert {one.content: one.valid_from[:10] for one in lessons} == {CAUSE: "2024-03-01", GOTCHA: "2024-03-02"}
+    assert [(one.type, one.confidence, one.tags) for one in lessons] == [("knowledge", "inferred", ["unconfirmed"])] * 2
+    assert {episode.valid_from[:10] for episode in home.episodes()} == {"2024-03-03"}
 
 
 def test_removed_lessons_do_not_come_back(home: Home) -> None:
@@ -60,7 +60,7 @@ def test_removed_lessons_do_not_come_back(home: Home) -> None:
 
     home.end_session(*lines)
 
-    assert [] == home.private_facts()
+    assert home.private_facts() == []
 
 
 @pytest.mark.parametrize("by_tag", [False, True])
@@ -77,7 +77,7 @@ def test_forgotten_lesson_leaves_the_episode_and_its_history(home: Home, *, by_t
     (episode,) = home.episodes()
     assert episode.id[-8:] in result.note
     assert episode.content.endswith("[forgotten]”\nOutcome: “The flag is renamed.”")
-    assert [] == [path for path in home.cortex_home.rglob("*") if path.is_file() and b"stale lock" in path.read_bytes()]
+    assert [path for path in home.cortex_home.rglob("*") if path.is_file() and b"stale lock" in path.read_bytes()] == []
 
 
 def test_forgotten_lesson_leaves_a_private_episode(home: Home) -> None:
@@ -87,19 +87,20 @@ def test_forgotten_lesson_leaves_a_private_episode(home: Home) -> None:
     (lesson,) = (fact for fact in home.private_facts() if fact.type != "episode")
 
     with home.open() as memory:
-        assert "scrubbed" == memory.forget(lesson.id).state
+        assert memory.forget(lesson.id).state == "scrubbed"
 
     (episode,) = home.private_facts()
     assert "[forgotten]" in episode.content
-    assert [] == [path for path in home.cortex_home.rglob("*") if path.is_file() and b"stale lock" in path.read_bytes()]
+    assert [path for path in home.cortex_home.rglob("*") if path.is_file() and b"stale lock" in path.read_bytes()] == []
 
 
 def test_sentence_is_removed_also_where_one_side_was_cut() -> None:
     texts = [f"“Done. {CAUSE} Next.”", "“Done. The root cause was a stale…”"]
 
     for lesson in (CAUSE, "The root cause was a stale lock…"):
-        assert ["“Done. [forgotten] Next.”", "“Done. [forgotten]”"] == [
-            remove_sentences(one, [lesson]) for one in texts
+        assert [remove_sentences(one, [lesson]) for one in texts] == [
+            "“Done. [forgotten] Next.”",
+            "“Done. [forgotten]”",
         ]
 
 
@@ -116,7 +117,7 @@ def test_writing_to_the_clients_memory_stays_out_of_the_episode(home: Home) -> N
 
     content = summarize(home, prompt, saving, answer).content
 
-    assert ["Files written: a.py", "Outcome: “The test passes.”"] == content.split("\n")[1:]
+    assert content.split("\n")[1:] == ["Files written: a.py", "Outcome: “The test passes.”"]
 
 
 def test_lessons_are_limited_and_hold_no_secret_or_private_text(home: Home) -> None:
@@ -126,8 +127,8 @@ def test_lessons_are_limited_and_hold_no_secret_or_private_text(home: Home) -> N
 
     lessons = [one.text for one in session_summary.collect_lessons(transcripts.read(Path(home.transcript(*lines))))]
 
-    assert session_summary.SESSION_LESSONS_MAX == len(lessons)
-    assert ["The cause was the token [GitHub token removed].", "The cause was limit 0."] == lessons[:2]
+    assert len(lessons) == session_summary.SESSION_LESSONS_MAX
+    assert lessons[:2] == ["The cause was the token [GitHub token removed].", "The cause was limit 0."]
 
 
 def test_code_tables_quotations_and_plans_give_no_lesson() -> None:
@@ -136,7 +137,7 @@ def test_code_tables_quotations_and_plans_give_no_lesson() -> None:
         f"Next time I'll ask first.\n- **{CAUSE}**"
     )
 
-    assert [CAUSE] == find_lessons(extract_prose(answer))
+    assert find_lessons(extract_prose(answer)) == [CAUSE]
 
 
 def test_outcome_has_500_characters_of_prose(home: Home) -> None:
@@ -161,7 +162,7 @@ def test_each_turn_has_an_outcome(home: Home) -> None:
 
     starts = ["Outcome: “Staging listens on p", "Outcome: “The limit is 40 now.", "Outcome: “The docs name both l"]
     assert starts == [line[:30] for line in content.split("\n")[2:]]
-    assert 800 < len(content)
+    assert len(content) > 800
 
 
 def test_copies_of_api_requests_are_not_answers(home: Home) -> None:
@@ -173,8 +174,8 @@ def test_copies_of_api_requests_are_not_answers(home: Home) -> None:
 
     home.end_session(prompt, *copies, answer, *copies)
 
-    assert [] == home.private_facts()
-    assert ["Outcome: “The build passes.”"] == [one.content.split("\n")[-1] for one in home.episodes()]
+    assert home.private_facts() == []
+    assert [one.content.split("\n")[-1] for one in home.episodes()] == ["Outcome: “The build passes.”"]
 
 
 def test_private_text_typed_during_a_turn_is_not_saved(home: Home) -> None:
@@ -197,7 +198,7 @@ def test_shared_lesson_stays_in_the_episode_of_a_continued_session(home: Home) -
 
     (episode,) = home.episodes()
     assert episode.content.endswith(f"“{CAUSE}”\nOutcome: “The flag is renamed.”")
-    assert [] == home.private_facts()
+    assert home.private_facts() == []
 
 
 @pytest.mark.parametrize("how", ["by id", "by tag", "edited first"])
@@ -220,7 +221,7 @@ def test_forgetting_a_shared_lesson_reaches_its_episode(home: Home, how: str) ->
     (episode,) = home.episodes()
     assert episode.id[-8:] in result.note
     assert episode.content.endswith("[forgotten]”\nOutcome: “The flag is renamed.”")
-    assert [] == [path for path in home.cortex_home.rglob("*") if path.is_file() and b"stale lock" in path.read_bytes()]
+    assert [path for path in home.cortex_home.rglob("*") if path.is_file() and b"stale lock" in path.read_bytes()] == []
 
 
 def test_lesson_forgotten_on_the_server_leaves_its_private_episode(
@@ -236,7 +237,7 @@ def test_lesson_forgotten_on_the_server_leaves_its_private_episode(
 
     home.end_session(*turn("Rename the flag", "The flag is renamed.", "Edit"), session="next")
 
-    assert [] == [path for path in home.cortex_home.rglob("*") if path.is_file() and b"stale lock" in path.read_bytes()]
+    assert [path for path in home.cortex_home.rglob("*") if path.is_file() and b"stale lock" in path.read_bytes()] == []
 
 
 @pytest.mark.parametrize(
@@ -251,7 +252,7 @@ def test_lesson_forgotten_on_the_server_leaves_its_private_episode(
 def test_lesson_does_not_end_at_quoted_punctuation(home: Home, lesson: str) -> None:
     home.end_session(*turn("Why does the build hang?", f"I looked. {lesson} That is all."))
 
-    assert [lesson] == [one.content for one in home.private_facts()]
+    assert [one.content for one in home.private_facts()] == [lesson]
 
 
 def test_echo_of_a_rule_with_quoted_punctuation_stays_out_of_the_episode(home: Home) -> None:
@@ -296,4 +297,4 @@ def test_lesson_forgotten_under_an_earlier_release_stays_forgotten(
 
     home.end_session(*lines, *turn("Rename the flag", "The flag is renamed.", "Edit"))
 
-    assert [] == [path for path in home.cortex_home.rglob("*") if path.is_file() and b"quokka" in path.read_bytes()]
+    assert [path for path in home.cortex_home.rglob("*") if path.is_file() and b"quokka" in path.read_bytes()] == []

@@ -71,18 +71,18 @@ def start(home: Home, host: str, session: str) -> str:
 def test_note_is_stored_revised_ended_and_restored(home: Home, notes: Path) -> None:
     path = write_note(notes / "tests.md")
     (notes / "MEMORY.md").write_text("# Index\n- [Tests](tests.md) — real database\n")
-    assert [FACT] == follow(home)
+    assert follow(home) == [FACT]
     (first,) = home.private_facts()
-    assert ("preference", ["memory:claude-code"], "here") == (first.type, first.tags, first.project)
+    assert (first.type, first.tags, first.project) == ("preference", ["memory:claude-code"], "here")
 
     write_note(path, "Integration tests use SQLite.")
-    assert ["Integration tests use SQLite."] == follow(home, "codex")
+    assert follow(home, "codex") == ["Integration tests use SQLite."]
     path.unlink()
-    assert [] == follow(home)
+    assert follow(home) == []
     write_note(path)
-    assert [FACT] == follow(home)
-    assert [first.id] == [fact.id for fact in home.private_facts()]
-    assert "" == home.read_error_log()
+    assert follow(home) == [FACT]
+    assert [fact.id for fact in home.private_facts()] == [first.id]
+    assert home.read_error_log() == ""
 
 
 def test_conflict_copy_is_not_a_note(home: Home, notes: Path) -> None:
@@ -90,7 +90,7 @@ def test_conflict_copy_is_not_a_note(home: Home, notes: Path) -> None:
     write_note(notes / "tests.sync-conflict-20260101-101010-ABCDEFG.md", "Integration tests use mocks.")
 
     assert "mocks" not in start(home, "codex", "1")
-    assert [FACT] == follow(home)
+    assert follow(home) == [FACT]
 
 
 def test_nothing_is_followed_without_the_option(home: Home, notes: Path) -> None:
@@ -99,19 +99,19 @@ def test_nothing_is_followed_without_the_option(home: Home, notes: Path) -> None
     home.answer("claude-code", "SessionEnd")
     home.answer("claude-code", "SessionEnd", FOLLOW, "--no-keep")
 
-    assert [] == home.private_facts()
+    assert home.private_facts() == []
 
 
 def test_other_clients_see_a_note_even_before_it_is_saved(home: Home, notes: Path) -> None:
     path = write_note(notes / "tests.md")
 
     assert FACT in start(home, "codex", "1")
-    assert "" == start(home, "claude-code", "2")
+    assert start(home, "claude-code", "2") == ""
     home.save()
     assert FACT in start(home, "codex", "3")
-    assert "" == start(home, "claude-code", "4")
+    assert start(home, "claude-code", "4") == ""
     path.unlink()
-    assert "" == start(home, "codex", "5")
+    assert start(home, "codex", "5") == ""
 
 
 def test_retracted_and_forgotten_notes_stay_gone(home: Home, notes: Path) -> None:
@@ -125,8 +125,8 @@ def test_retracted_and_forgotten_notes_stay_gone(home: Home, notes: Path) -> Non
     for path in paths:
         write_note(path, f"{path.stem} runs hourly.")
 
-    assert "" == start(home, "codex", "1")
-    assert [] == follow(home)
+    assert start(home, "codex", "1") == ""
+    assert follow(home) == []
 
 
 def test_pin_and_correction_survive_a_move_an_edit_and_a_deletion(home: Home, notes: Path) -> None:
@@ -139,11 +139,11 @@ def test_pin_and_correction_survive_a_move_an_edit_and_a_deletion(home: Home, no
     moved = path.rename(notes / "b.md")
     follow(home)
     write_note(moved, "The office opens at 8. Lunch is at one.")
-    assert ["The office opens at 9. Lunch is at one."] == follow(home)
+    assert follow(home) == ["The office opens at 9. Lunch is at one."]
     assert home.private_facts()[0].pinned
     moved.unlink()
     write_note(path)
-    assert [FACT, "The office opens at 9. Lunch is at one."] == follow(home)
+    assert follow(home) == [FACT, "The office opens at 9. Lunch is at one."]
 
 
 def test_forgotten_line_stays_out_of_edited_and_moved_notes(home: Home, notes: Path) -> None:
@@ -156,7 +156,7 @@ def test_forgotten_line_stays_out_of_edited_and_moved_notes(home: Home, notes: P
     write_note(notes / "other.md", f"Orlo is ill until the end of March. {FACT}")
 
     assert "Orlo" not in start(home, "codex", "1")
-    assert [FACT] == follow(home)
+    assert follow(home) == [FACT]
 
 
 @pytest.mark.parametrize("hooks_first", [True, False])
@@ -167,7 +167,7 @@ def test_discovery_does_not_double_a_note(home: Home, notes: Path, *, hooks_firs
     command = [sys.executable, "-m", "cortex", "import", "--discover", "--yes"]
     for _ in range(2):
         subprocess.run(command, cwd=home.work, env=home.environ, check=True, capture_output=True)
-        assert 1 == len(follow(home))
+        assert len(follow(home)) == 1
 
 
 def test_unreadable_notes_end_nothing(home: Home, notes: Path) -> None:
@@ -178,10 +178,10 @@ def test_unreadable_notes_end_nothing(home: Home, notes: Path) -> None:
     linked.unlink()
     linked.symlink_to(write_note(home.folder / "elsewhere.md", "Not a note."))
     huge.write_bytes(b"x" * (splitting.MEMORY_FILE_BYTES_MAX + 1))
-    assert before == follow(home)
+    assert follow(home) == before
     assert "symbolic link" in home.read_error_log()
     notes.rename(notes.with_name("away"))
-    assert before == follow(home)
+    assert follow(home) == before
 
 
 def test_notes_are_decoded_and_lose_their_secrets(home: Home, notes: Path) -> None:
@@ -190,7 +190,7 @@ def test_notes_are_decoded_and_lose_their_secrets(home: Home, notes: Path) -> No
     (notes / "MEMORY.md").write_text("## Build\n- Run make first\n  and wait\n- Never use sudo\n")
 
     expected = ["Build: Never use sudo", "Build: Run make first\n  and wait", "CI uses [GitHub token removed]."]
-    assert [*expected, "Die Größe zählt."] == follow(home)
+    assert follow(home) == [*expected, "Die Größe zählt."]
 
 
 def test_codex_notes_go_to_their_own_projects(home: Home, notes: Path) -> None:
@@ -203,12 +203,12 @@ def test_codex_notes_go_to_their_own_projects(home: Home, notes: Path) -> None:
 
     follow(home)
 
-    assert {
+    assert {(fact.content, fact.type, fact.project) for fact in home.private_facts()} == {
         ("Keep commits small", "preference", "here"),
         ("Invoices round half up", "knowledge", "here"),
         ("Answer in British English", "preference", "user"),
-    } == {(fact.content, fact.type, fact.project) for fact in home.private_facts()}
-    assert "" == start(home, "codex", "1")
+    }
+    assert start(home, "codex", "1") == ""
 
 
 def test_repository_moves_the_folder_only_where_claude_code_runs(home: Home, notes: Path) -> None:
@@ -216,8 +216,8 @@ def test_repository_moves_the_folder_only_where_claude_code_runs(home: Home, not
     (home.work / ".claude").mkdir()
     (home.work / ".claude" / "settings.json").write_text(json.dumps({"autoMemoryDirectory": "~/moved"}))
 
-    assert [] == follow(home, "codex")
-    assert [FACT] == follow(home)
+    assert follow(home, "codex") == []
+    assert follow(home) == [FACT]
 
 
 @pytest.mark.parametrize(
@@ -243,11 +243,11 @@ def test_folder_names_are_those_of_claude_code(root: str, ending: str) -> None:
 def test_notes_of_subagents_are_followed(home: Home, folder: str, project: str) -> None:
     note = write_note(home.folder / folder / "reviewer/tests.md")
 
-    assert [FACT] == follow(home)
-    assert [project] == [fact.project for fact in home.private_facts()]
+    assert follow(home) == [FACT]
+    assert [fact.project for fact in home.private_facts()] == [project]
     assert FACT in start(home, "codex", "2")
     note.unlink()
-    assert [] == follow(home)
+    assert follow(home) == []
 
 
 @pytest.mark.usefixtures("notes")
@@ -256,5 +256,5 @@ def test_subagent_notes_of_a_clone_need_trust_and_cannot_link_elsewhere(home: Ho
     diary = write_note(home.folder / "diary/today.md", "The spare key is under the mat.")
     (home.work / ".claude/agent-memory-local").symlink_to(diary.parent)
 
-    assert [] == follow(home, "codex")
-    assert [FACT] == follow(home)
+    assert follow(home, "codex") == []
+    assert follow(home) == [FACT]

@@ -25,7 +25,7 @@ def test_hooks_save_and_recall_through_a_server(home: Home, node: Node) -> None:
     told = home.hook("codex", "SessionStart", session_id="2")
 
     assert FOUND in told
-    assert "" == home.read_error_log()
+    assert home.read_error_log() == ""
 
 
 def test_agent_bound_key_saves_the_session_under_that_agent(home: Home, node: Node) -> None:
@@ -39,13 +39,13 @@ def test_agent_bound_key_saves_the_session_under_that_agent(home: Home, node: No
 
     assert FOUND in told
     assert "builder" in told
-    assert "" == home.read_error_log()
+    assert home.read_error_log() == ""
 
 
 def test_unreachable_server_is_logged_silently(home: Home) -> None:
     home.environ["CORTEX_URL"] = "http://127.0.0.1:9"
 
-    assert "" == home.hook("codex", "SessionStart", session_id="1")
+    assert home.hook("codex", "SessionStart", session_id="1") == ""
     assert "127.0.0.1:9" in home.read_error_log()
 
 
@@ -54,4 +54,4 @@ def test_a_node_selects_the_facts_for_a_prompt(home: Home, node: Node) -> None:
         memory.store(FOUND)
 
     assert FOUND in home.hook("codex", "UserPromptSubmit", session_id="1", prompt="do blank lines count?")
-    assert "" == home.read_error_log()
+    assert home.read_error_log() == ""

@@ -46,7 +46,7 @@ def test_each_client_gets_the_fact_in_its_own_form(home: Home) -> None:
     gemini = json.loads(fire(home, "BeforeAgent", "gemini", session_id="2"))["hookSpecificOutput"]
     cursor = json.loads(fire(home, "beforeSubmitPrompt", "cursor", session_id="3"))
 
-    assert ("UserPromptSubmit", "BeforeAgent") == (claude["hookEventName"], gemini["hookEventName"])
+    assert (claude["hookEventName"], gemini["hookEventName"]) == ("UserPromptSubmit", "BeforeAgent")
     assert cursor["continue"]
     for text in (claude["additionalContext"], gemini["additionalContext"], cursor["additional_context"]):
         assert FACT in text
@@ -57,11 +57,11 @@ def test_fact_is_shown_again_only_if_changed_and_never_if_false(home: Home) -> N
     with home.open() as memory:
         fact = memory.store(FACT)
         assert FACT in fire(home, "SessionStart")
-        assert "" == fire(home)
+        assert fire(home) == ""
 
         memory.revise(fact.id, content=FACT.replace("8443", "9443"))
         assert "9443" in fire(home)
-        assert "" == fire(home)
+        assert fire(home) == ""
 
         with home.open(agent="critic") as other:
             other.vote(fact.id, -1, reason="nginx.conf says 443")
@@ -69,7 +69,7 @@ def test_fact_is_shown_again_only_if_changed_and_never_if_false(home: Home) -> N
         assert "nginx.conf says 443" in fire(home, "SessionStart", session_id="2")
 
         memory.resolve(fact.id, "false")
-        assert ("", "") == (fire(home, session_id="3"), fire(home, "SessionStart", session_id="4"))
+        assert (fire(home, session_id="3"), fire(home, "SessionStart", session_id="4")) == ("", "")
 
 
 @pytest.mark.parametrize(
@@ -95,7 +95,7 @@ def test_tool_results_are_not_repeated_until_compaction(home: Home) -> None:
         memory.store(FACT)
         path = home.transcript({"type": "tool_result", "content": memory.recall().text})
 
-    assert "" == fire(home, transcript_path=path)
+    assert fire(home, transcript_path=path) == ""
     fire(home, "PreCompact", transcript_path=path)
     assert FACT in fire(home, transcript_path=path)
 
@@ -124,7 +124,7 @@ def test_long_fact_is_abridged(home: Home) -> None:
 def test_private_and_client_added_text_is_not_searched(home: Home, tag: str) -> None:
     home.store(FACT)
 
-    assert "" == fire(home, prompt=f"Draw a cat <{tag}>{PROMPT}</{tag}>")
+    assert fire(home, prompt=f"Draw a cat <{tag}>{PROMPT}</{tag}>") == ""
 
 
 @pytest.mark.parametrize(
@@ -144,7 +144,7 @@ def test_clients_own_files_are_shown_only_to_other_clients(home: Home, name: str
     write(home, name, "# Servers\n- Be brief\n- The **staging** server listens\n  on port `8443`.\n")
     home.store(FACT)
 
-    assert ("", "") == (fire(home, host=reader), fire(home, "SessionStart", reader))
+    assert (fire(home, host=reader), fire(home, "SessionStart", reader)) == ("", "")
     assert FACT in fire(home, host=other)
 
 
@@ -154,7 +154,7 @@ def test_edited_import_is_still_omitted_for_the_client_that_reads_it(home: Home)
     write(home, "AGENTS.md", "# Servers\nStaging is gone. See @CLAUDE.md\n")
 
     write(home, "CLAUDE.md", "@AGENTS.md")
-    assert ("", "") == (fire(home, host="claude-code"), fire(home, "SessionStart", "claude-code"))
+    assert (fire(home, host="claude-code"), fire(home, "SessionStart", "claude-code")) == ("", "")
     write(home, "CLAUDE.md", f"It is not true that {FACT}")
     assert FACT in fire(home, host="claude-code")
 
@@ -187,5 +187,5 @@ def test_database_is_read_directly_if_its_server_does_not_respond(home: Home) ->
 def test_damaged_database_is_logged_silently(home: Home) -> None:
     write(home, "../.cortex/cortex.db", "SQLite format 3\0" + "x" * 8_192)
 
-    assert "" == home.hook("codex", "UserPromptSubmit", session_id="1", prompt=PROMPT)
+    assert home.hook("codex", "UserPromptSubmit", session_id="1", prompt=PROMPT) == ""
     assert "UserPromptSubmit" in home.read_error_log()

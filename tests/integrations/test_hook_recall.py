@@ -17,7 +17,7 @@ FACT = "Deploys go out on Tuesdays"
 def context(answer: str) -> str:
     """The text that Claude Code adds to a session."""
     output = json.loads(answer)["hookSpecificOutput"]
-    assert "SessionStart" == output["hookEventName"]
+    assert output["hookEventName"] == "SessionStart"
     return str(output["additionalContext"])
 
 
@@ -66,7 +66,7 @@ def test_claude_code_hook_run_by_cursor_uses_cursors_format(home: Home) -> None:
         "claude-code", "SessionStart", session_id="1", cursor_version="3.20", workspace_roots=[str(home.work)]
     )
 
-    assert {"additional_context"} == json.loads(answer).keys()
+    assert json.loads(answer).keys() == {"additional_context"}
 
 
 def test_duplicate_start_event_is_answered_once(home: Home) -> None:
@@ -76,7 +76,7 @@ def test_duplicate_start_event_is_answered_once(home: Home) -> None:
     both = [home.start("hook", "claude-code", "SessionStart"), home.start("hook", "cursor", "sessionStart")]
     answers = [process.communicate(told, 60)[0] for process in both]
 
-    assert [b""] == [answer for answer in answers if FACT.encode() not in answer]
+    assert [answer for answer in answers if FACT.encode() not in answer] == [b""]
 
 
 def test_briefing_is_repeated_after_compaction_but_not_on_resume(home: Home) -> None:
@@ -87,7 +87,7 @@ def test_briefing_is_repeated_after_compaction_but_not_on_resume(home: Home) -> 
     resumed = home.hook("codex", "SessionStart", session_id="1", source="resume")
 
     assert FACT in compacted
-    assert "" == resumed
+    assert resumed == ""
 
 
 def test_resumed_session_gets_new_facts(home: Home) -> None:
@@ -135,12 +135,12 @@ def test_a_hostile_fact_stays_one_quoted_line(home: Home) -> None:
 def test_invalid_event_is_logged_silently(home: Home, words: tuple[str, ...], said: bytes) -> None:
     home.store(FACT)
 
-    assert "" == home.run("hook", *words, stdin=said)
+    assert home.run("hook", *words, stdin=said) == ""
     assert words[0] in home.read_error_log()
 
 
 def test_missing_database_is_silent_and_not_created(home: Home) -> None:
-    assert "" == home.hook("claude-code", "SessionStart", session_id="1")
+    assert home.hook("claude-code", "SessionStart", session_id="1") == ""
     assert not home.cortex_home.exists()
 
 
@@ -148,7 +148,7 @@ def test_damaged_database_is_logged_silently(home: Home) -> None:
     home.cortex_home.mkdir()
     (home.cortex_home / "cortex.db").write_bytes(b"SQLite format 3\0" + b"x" * 8_192)
 
-    assert "" == home.hook("claude-code", "SessionStart", session_id="1")
+    assert home.hook("claude-code", "SessionStart", session_id="1") == ""
     assert "cortex.db" in home.read_error_log()
 
 
@@ -160,7 +160,7 @@ def test_locked_database_is_logged_silently(home: Home) -> None:
     answer = home.hook("claude-code", "SessionStart", session_id="1")
     holder.close()
 
-    assert "" == answer
+    assert answer == ""
     assert "locked" in home.read_error_log()
     assert HOOK_BUSY_MS < limits.HOOK_SECONDS * 1000 / 2  # the wait must also end within the real time limit
 
@@ -169,12 +169,12 @@ def test_invalid_settings_file_is_logged_silently(home: Home) -> None:
     home.cortex_home.mkdir()
     (home.cortex_home / "config.toml").write_text("nonsense = 1\n")
 
-    assert "" == home.hook("claude-code", "SessionStart", session_id="1")
+    assert home.hook("claude-code", "SessionStart", session_id="1") == ""
     assert "nonsense" in home.read_error_log()
 
 
 def test_invalid_home_is_silent(home: Home) -> None:
-    assert "" == home.run("hook", "codex", "SessionStart", stdin=b"{}", CORTEX_HOME="")
+    assert home.run("hook", "codex", "SessionStart", stdin=b"{}", CORTEX_HOME="") == ""
 
 
 @pytest.mark.parametrize("before", [(), ("--json",), ("--url", "http://127.0.0.1:9")])
@@ -184,7 +184,7 @@ def test_hook_times_out_if_stdin_stays_open(home: Home, before: tuple[str, ...])
 
     code = process.wait(60)
 
-    assert (0, (b"", b"")) == (code, process.communicate())
+    assert (code, process.communicate()) == (0, (b"", b""))
     assert "timed out" in home.read_error_log()
 
 
@@ -208,5 +208,5 @@ def test_exited_client_is_not_an_error(home: Home) -> None:
 
     _, complaint = process.communicate(json.dumps({"cwd": str(home.work), "session_id": "1"}).encode(), 60)
 
-    assert (0, b"") == (process.returncode, complaint)
+    assert (process.returncode, complaint) == (0, b"")
     assert isinstance(process, subprocess.Popen)

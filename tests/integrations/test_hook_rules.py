@@ -43,7 +43,7 @@ def prompt(home: Home, text: str, *options: str, session: str = "1", **more: str
     ],
 )
 def test_explicit_rules_are_found_as_typed(rule: str) -> None:
-    assert [rule] == rules.find_rules(f"The build is green. {rule}\nNow fix the header.")
+    assert rules.find_rules(f"The build is green. {rule}\nNow fix the header.") == [rule]
     assert cues.may_hint_at_rule(rule)
 
 
@@ -88,7 +88,7 @@ def test_explicit_rules_are_found_as_typed(rule: str) -> None:
     ],
 )
 def test_other_sentences_are_no_rules(text: str) -> None:
-    assert [] == rules.find_rules(text)
+    assert rules.find_rules(text) == []
 
 
 @pytest.mark.parametrize(
@@ -103,7 +103,7 @@ def test_other_sentences_are_no_rules(text: str) -> None:
 )
 def test_model_is_asked_to_judge_a_likely_rule(home: Home, text: str, nudges: bool) -> None:
     assert nudges == (prompt(home, text)["model"] == prompt_rules.NUDGE)
-    assert [] == home.private_facts()
+    assert home.private_facts() == []
 
 
 def test_each_item_below_an_opener_is_a_private_rule(home: Home) -> None:
@@ -112,7 +112,7 @@ def test_each_item_below_an_opener_is_a_private_rule(home: Home) -> None:
     prompt(home, text)
     home.end_session(*turn(text, "Saved: pnpm it is. I will stay off main. The build passes.", "Edit"))
 
-    assert {"From now on: use pnpm", "From now on: never push to main"} == {one.content for one in home.private_facts()}
+    assert {one.content for one in home.private_facts()} == {"From now on: use pnpm", "From now on: never push to main"}
     (episode,) = home.episodes()
     assert not re.search("pnpm|main", f"{episode.content} {episode.meta}")
 
@@ -120,7 +120,7 @@ def test_each_item_below_an_opener_is_a_private_rule(home: Home) -> None:
 def test_rule_next_to_private_text_is_stored(home: Home) -> None:
     prompt(home, f"<private>Zanzibar</private> {RULE} <private>Timbuktu</private>")
 
-    assert [RULE] == [fact.content for fact in home.private_facts()]
+    assert [fact.content for fact in home.private_facts()] == [RULE]
 
 
 def test_rule_is_stored_privately_and_can_be_undone(home: Home) -> None:
@@ -128,16 +128,16 @@ def test_rule_is_stored_privately_and_can_be_undone(home: Home) -> None:
     prompt(home, RULE, session="2")
 
     (fact,) = home.private_facts()
-    assert (RULE, "preference", "stated", "here") == (fact.content, fact.type, fact.confidence, fact.project)
+    assert (fact.content, fact.type, fact.confidence, fact.project) == (RULE, "preference", "stated", "here")
     assert RULE in reply["user"]
     assert "Do not store" in reply["model"]
     assert prompt_rules.NUDGE not in reply["model"]
     assert RULE in home.answer("codex", "SessionStart", session_id="3")
     with home.open() as memory:
         memory.retract(re.findall(r"cortex retract (\w+)", reply["user"])[0])
-    assert [] == home.private_facts()
+    assert home.private_facts() == []
     prompt(home, RULE, session="4")
-    assert [RULE] == [fact.content for fact in home.private_facts()]
+    assert [fact.content for fact in home.private_facts()] == [RULE]
 
 
 def test_refused_rules_are_neither_stored_nor_claimed(home: Home) -> None:
@@ -154,7 +154,7 @@ def test_refused_rules_are_neither_stored_nor_claimed(home: Home) -> None:
     ]
 
     assert [{"model": "", "user": ""}] * len(replies) == replies
-    assert [] == home.private_facts()
+    assert home.private_facts() == []
 
 
 def test_first_rule_creates_the_memory_that_commands_need(home: Home) -> None:
@@ -178,9 +178,9 @@ def test_rule_is_not_claimed_if_it_cannot_be_queued(home: Home) -> None:
 def test_nudges_are_limited(home: Home) -> None:
     replies = [prompt(home, f"No, we never edit migration {number}")["model"] for number in range(7)]
 
-    assert [prompt_rules.NUDGE] * prompt_rules.SESSION_NUDGES_MAX + ["", ""] == replies
-    assert "" == prompt(home, "Fix the header", session="2")["model"]
-    assert [] == home.private_facts()
+    assert replies == [prompt_rules.NUDGE] * prompt_rules.SESSION_NUDGES_MAX + ["", ""]
+    assert prompt(home, "Fix the header", session="2")["model"] == ""
+    assert home.private_facts() == []
 
 
 @pytest.mark.parametrize("pasted", ["", f"\n<log>\n{'word ' * 5_000}</log>"], ids=["alone", "with a long paste"])
@@ -201,15 +201,15 @@ def test_rule_stays_on_the_client_of_a_node(home: Home) -> None:
         home.environ["CORTEX_URL"] = f"http://127.0.0.1:{closed.getsockname()[1]}"
 
         assert RULE in prompt(home, RULE)["user"]
-        assert [RULE] == [fact.content for fact in home.private_facts()]
+        assert [fact.content for fact in home.private_facts()] == [RULE]
     assert not (home.cortex_home / "cortex.db").exists()
 
 
 def test_rule_outlasts_the_queues_expiry_and_counts_as_stuck(home: Home) -> None:
     prompt(home, RULE)
-    assert 0 == save_queue.count_stuck_rules(home.cortex_home)
+    assert save_queue.count_stuck_rules(home.cortex_home) == 0
     for path in save_queue.list_queued_paths(home.cortex_home):
         os.utime(path, (0, 0))
 
-    assert 1 == save_queue.count_stuck_rules(home.cortex_home)
-    assert [RULE] == [fact.content for fact in home.private_facts()]
+    assert save_queue.count_stuck_rules(home.cortex_home) == 1
+    assert [fact.content for fact in home.private_facts()] == [RULE]

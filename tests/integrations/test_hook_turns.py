@@ -42,11 +42,11 @@ def test_without_a_model_only_a_rare_identifier_brings_a_turn(home: Home) -> Non
     home.end_session(*WORK, *OTHER_WORK)
     home.end_session(*turn("Add types", "Now round_total takes a Decimal.", "Edit"), session="2")
 
-    assert "" == ask(home, "How is the tax of invoices rounded?")
-    assert 1 == ask(home).count("- [")
+    assert ask(home, "How is the tax of invoices rounded?") == ""
+    assert ask(home).count("- [") == 1
 
     home.end_session(*turn("Add docs", "Now round_total has a docstring.", "Edit"), session="3")
-    assert "" == ask(home, session_id="4")
+    assert ask(home, session_id="4") == ""
 
 
 @pytest.mark.parametrize("host", ["claude-code", "codex", "gemini", "cursor"])
@@ -54,8 +54,8 @@ def test_own_turn_is_shown_only_after_a_compaction(home: Home, host: str) -> Non
     home.end_session(*WORK)
     own = {"session_id": "1", "transcript_path": home.transcript(*WORK)}
 
-    assert "" == home.answer(host, "SessionStart", source="resume", **own)
-    assert "" == ask(home, host=host, session_id="1")
+    assert home.answer(host, "SessionStart", source="resume", **own) == ""
+    assert ask(home, host=host, session_id="1") == ""
     home.answer(host, "PreCompact", "--no-keep", **own)
     assert SHOWN in ask(home, host=host, **own)
 
@@ -74,7 +74,7 @@ def test_own_turn_since_the_compaction_is_not_shown(home: Home) -> None:
     home.answer("claude-code", "PreCompact", transcript_path=home.transcript(*OTHER_WORK))
     home.end_session(*OTHER_WORK, *WORK)
 
-    assert "" == ask(home, session_id="1", transcript_path=home.transcript(*OTHER_WORK, *WORK))
+    assert ask(home, session_id="1", transcript_path=home.transcript(*OTHER_WORK, *WORK)) == ""
 
 
 @pytest.mark.parametrize("answer", [ANSWER, "**原因**\n发票少了一分钱是因为 round_total 截断了每一行的税额"], ids=len)
@@ -84,7 +84,7 @@ def test_fork_is_not_shown_what_it_inherited(home: Home, answer: str) -> None:
     home.answer("claude-code", "SessionStart", source="fork", session_id="fork", transcript_path=home.transcript(*work))
     home.end_session(*work)
 
-    assert "" == ask(home, session_id="fork", transcript_path=home.transcript(*work))
+    assert ask(home, session_id="fork", transcript_path=home.transcript(*work)) == ""
     assert "round_total" in ask(home)
 
 
@@ -105,8 +105,8 @@ def test_own_rule_and_lesson_are_not_shown(home: Home) -> None:
     ask(home, "Remember that the staging gateway needs a VPN.", session_id="1")
     home.end_session(*turn("Why does it hang?", "The root cause was a stale lock on the staging gateway."))
 
-    assert "" == ask(home, "restart the staging gateway", session_id="1")
-    assert 2 == ask(home, "restart the staging gateway").count("- [")
+    assert ask(home, "restart the staging gateway", session_id="1") == ""
+    assert ask(home, "restart the staging gateway").count("- [") == 2
     assert "stale lock" not in ask(
         home, "The stale lock icon looks blurry on tablets, phones and kiosks", session_id="3"
     )
@@ -117,7 +117,7 @@ def test_fact_stored_early_in_a_long_session_is_not_shown(home: Home) -> None:
     with home.open() as memory:
         stored = {"command": "cortex store " + text.replace('"', '\\"'), "output": memory.store(text).id[-8:]}
 
-    assert "" == ask(home, transcript_path=home.transcript(stored, {"output": "x" * (2 << 20)}))
+    assert ask(home, transcript_path=home.transcript(stored, {"output": "x" * (2 << 20)})) == ""
     assert "Callers" in ask(home, session_id="3")
 
 
@@ -133,7 +133,7 @@ def test_fact_stored_early_in_a_long_session_is_not_shown(home: Home) -> None:
 def test_commands_and_wrappers_match_nothing(home: Home, prompt: str) -> None:
     home.store("Commit messages are signed")
 
-    assert "" == ask(home, prompt)
+    assert ask(home, prompt) == ""
     assert "are signed" in ask(home, "/explain how commit messages look")
 
 
@@ -163,7 +163,7 @@ def test_receipts_and_announcements_are_not_saved(home: Home) -> None:
         say("assistant", type="tool_use", name="Read", input={}),
     )
 
-    assert ["Why are invoices a cent short?"] == summary.turn_prompts
+    assert summary.turn_prompts == ["Why are invoices a cent short?"]
     assert "Commits: 1a2b3c4 Round" in summary.content
 
 
@@ -176,10 +176,10 @@ def test_prompts_of_turns_omit_private_text_and_are_forgotten(home: Home) -> Non
         return [path for path in home.cortex_home.rglob("*") if path.is_file() and word.encode() in path.read_bytes()]
 
     assert "Wombat" in (episode.meta or {})[session_turns.PROMPTS_KEY][0]
-    assert [] == find("Zanzibar") + find(token)
+    assert find("Zanzibar") + find(token) == []
     with home.open() as memory:
         memory.forget(episode.id)
-    assert [] == find("Wombat")
+    assert find("Wombat") == []
 
 
 def test_shared_episode_has_no_prompts(home: Home) -> None:
@@ -196,8 +196,8 @@ def test_model_finds_the_turn_unless_the_order_is_routine(home: Home) -> None:
     home.end_session(*OTHER_WORK, *turn("Check the tax rounding of invoice 17", ANSWER, "Edit"))
 
     assert SHOWN in select(home, "Credit notes seem to round their tax differently from invoices")
-    assert "" == select(home, "Check the tax rounding of invoice 18")
-    assert "" == select(home, "Send invoices as PDF attachments")
+    assert select(home, "Check the tax rounding of invoice 18") == ""
+    assert select(home, "Send invoices as PDF attachments") == ""
 
 
 @needs_model
@@ -213,7 +213,7 @@ def test_brief_answer_does_not_hide_the_explanation_in_its_session(home: Home) -
 def test_polite_order_gets_no_brief_answer(home: Home) -> None:
     home.end_session(*turn("Did you commit it?", "There is no commit yet. Shall I make one?", "Edit"))
 
-    assert "" == select(home, "Could you commit?")
+    assert select(home, "Could you commit?") == ""
 
 
 @needs_model
@@ -229,10 +229,10 @@ def test_episode_of_an_earlier_version_gets_a_vector_for_each_turn(home: Home, m
     with monkeypatch.context() as earlier:
         earlier.setattr(session_turns, "has_turns", lambda _content: False)
         select(home, prompt)
-    assert "" == select(home, prompt)
+    assert select(home, prompt) == ""
 
     home.environ |= {"CORTEX_EMBEDDER_KIND": "local", "CORTEX_EMBEDDER_FOLDER": str(MODELS)}
     home.end_session(*OTHER_WORK)
 
     assert answers[-1] == select(home, prompt)
-    assert "" == select(home, "Do the upload retries in send_parts pass?")
+    assert select(home, "Do the upload retries in send_parts pass?") == ""

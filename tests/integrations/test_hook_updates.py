@@ -32,7 +32,7 @@ def test_an_outcome_is_offered_with_its_date_as_unconfirmed(home: Home) -> None:
     assert " unconfirmed" in line
     assert '"On 2026-03-02: Excel split the rows at each semicolon. Now write_rows quotes every field."' in line
     assert "accounting" not in line
-    assert [] == ask(home, "write a haiku about autumn")
+    assert ask(home, "write a haiku about autumn") == []
 
 
 def test_a_fact_that_fits_takes_the_place_of_outcomes(home: Home) -> None:
@@ -58,8 +58,8 @@ def test_a_later_fact_is_attached_even_if_the_session_has_it(home: Home) -> None
         older = memory.store(OLD)
         memory.store(NEW)
         memory.search("staging")
-    assert [NEW, OLD] == [line.split('"')[1] for line in ask(home, "", "SessionStart")]
-    assert [] == ask(home, "which port does the staging server use?")
+    assert [line.split('"')[1] for line in ask(home, "", "SessionStart")] == [NEW, OLD]
+    assert ask(home, "which port does the staging server use?") == []
 
     with home.open() as memory:
         memory.revise(older.id, tags=["network"])
@@ -82,7 +82,7 @@ def test_first_prompt_after_a_full_briefing_needs_one_rare_word(home: Home) -> N
     with home.open() as memory:
         memory.store("Refunds need 36 hours of notice")
         memory.store_batch([{"content": " ".join(f"w{n}{letter}" for letter in "abcdefgh")} for n in range(130)])
-    assert [] == ask(home, prompt)
+    assert ask(home, prompt) == []
 
     assert "Refunds" not in "".join(ask(home, "", "SessionStart"))
 
@@ -94,10 +94,10 @@ def test_a_private_fact_and_a_shared_one_are_shown_together(home: Home) -> None:
         memory.store(OLD)
         memory.store(NEW, private=True)
         briefing = memory.recall(query="8443")
-        assert [OLD, NEW] == [fact.content for fact in briefing.facts]
-        assert {OLD, NEW} == {fact.content for fact in memory.hook_facts("what listens on 8443?").facts}
+        assert [fact.content for fact in briefing.facts] == [OLD, NEW]
+        assert {fact.content for fact in memory.hook_facts("what listens on 8443?").facts} == {OLD, NEW}
 
-    assert {OLD, NEW} == {line.split('"')[1] for line in ask(home, "what listens on 8443?")}
+    assert {line.split('"')[1] for line in ask(home, "what listens on 8443?")} == {OLD, NEW}
 
 
 def test_repeats_of_an_older_release_fold_nothing(home: Home) -> None:

@@ -178,4 +178,4 @@ def test_reading_ends_when_a_long_transcript_is_emptied_meanwhile(
 
     monkeypatch.setattr(transcripts, "strip_client_text", empty_file)
 
-    assert ["Why does it fail?"] == transcripts.read(path).prompts
+    assert transcripts.read(path).prompts == ["Why does it fail?"]

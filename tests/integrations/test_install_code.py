@@ -24,7 +24,7 @@ def _in_repository(repository: Repository, monkeypatch: pytest.MonkeyPatch) -> N
 
 def cortex(line: str) -> None:
     code, _, complaint = drive(line.split())
-    assert 0 == code, complaint
+    assert code == 0, complaint
 
 
 def read_files(folder: Path) -> dict[Path, bytes]:
@@ -86,9 +86,9 @@ def test_project_files_reach_new_worktrees_until_the_last_uninstall(
         )
     cortex("uninstall")
 
-    assert [".codex/config.toml", ".codex/hooks.json"] == copied
+    assert copied == [".codex/config.toml", ".codex/hooks.json"]
     assert "postToolUse" in (worktree.root / ".cursor" / "hooks.json").read_text()
-    assert before == read_files(repository.root)
+    assert read_files(repository.root) == before
 
 
 def test_earlier_install_is_offered_the_shell_hook_and_gets_it() -> None:
@@ -101,6 +101,6 @@ def test_earlier_install_is_offered_the_shell_hook_and_gets_it() -> None:
     _, report, _ = drive(["doctor"])
     cortex("install --client claude-code --hooks --no-keep")
 
-    assert "Bash|PowerShell" == group["matcher"]
+    assert group["matcher"] == "Bash|PowerShell"
     assert "before shell commands" in " ".join(report.decode().split())
-    assert [group] == json.loads(file.read_text())["hooks"]["PreToolUse"]
+    assert json.loads(file.read_text())["hooks"]["PreToolUse"] == [group]

@@ -75,7 +75,7 @@ def test_users_file_of_the_same_name_is_left_alone(home: Path, client: str, name
     cortex("uninstall")
 
     assert b"not written by Cortex" in complaint
-    assert "mine" == (home / name).read_text()
+    assert (home / name).read_text() == "mine"
 
 
 def test_allow_tools_covers_neither_learn_nor_a_shell(home: Path) -> None:
@@ -99,7 +99,7 @@ def test_skill_names_the_clients_memory_and_is_not_taken_for_the_users_words() -
     assert compose_learn_text("gemini", launch.words, launch.given) == text
     assert "learn --apply - --db '/my data/a.db'" in text
     assert "CORTEX_HOME=/elsewhere" in text
-    assert "" == strip_client_text(text)
+    assert strip_client_text(text) == ""
 
 
 @pytest.mark.parametrize("source", ["shell", "entry"])

@@ -101,7 +101,7 @@ def test_section_is_updated_in_place() -> None:
     old = whole.replace("Project memory", "An older text") + "\n# Theirs\n"
 
     assert whole + "\n# Theirs\n" == edit.put(old)
-    assert "# Ours\n\n# Theirs\n" == edit.take(old, "")
+    assert edit.take(old, "") == "# Ours\n\n# Theirs\n"
 
 
 def test_windows_hook_command_is_quoted_for_its_shells() -> None:
@@ -110,4 +110,4 @@ def test_windows_hook_command_is_quoted_for_its_shells() -> None:
     text = hooks_entry.build_hooks_edit(BY_NAME["codex"], Path("hooks.json"), launch).put("")
 
     line = json.loads(text)["hooks"]["Stop"][0]["hooks"][0]["command"]
-    assert 'C:/"Program Files/Python/python.exe" -P -m cortex hook codex Stop' == line
+    assert line == 'C:/"Program Files/Python/python.exe" -P -m cortex hook codex Stop'

@@ -45,7 +45,7 @@ def test_setting_a_value_changes_nothing_else(text: str, value: Any) -> None:
 
     after = json_edit.set_value(text, ("mine", "inner"), value)
 
-    assert {**before, "mine": {"inner": value}} == json_edit.parse(after)
+    assert json_edit.parse(after) == {**before, "mine": {"inner": value}}
 
 
 def test_comments_in_an_edited_object_are_preserved() -> None:

@@ -48,8 +48,8 @@ def test_new_version_replaces_the_copy_and_removes_leftovers(packages: Path, tmp
 
     launcher.copy_if_cached(tmp_path)
 
-    assert "second" == run_copy(tmp_path)
-    assert {"cache", "program", "program.lock"} == {path.name for path in tmp_path.iterdir()}
+    assert run_copy(tmp_path) == "second"
+    assert {path.name for path in tmp_path.iterdir()} == {"cache", "program", "program.lock"}
 
 
 def test_a_version_that_does_not_start_leaves_the_copy_as_it_was(packages: Path, tmp_path: Path) -> None:
@@ -58,4 +58,4 @@ def test_a_version_that_does_not_start_leaves_the_copy_as_it_was(packages: Path,
     with pytest.raises(Unavailable, match="cannot copy Cortex"):
         launcher.copy_if_cached(tmp_path)
 
-    assert "first" == run_copy(tmp_path)
+    assert run_copy(tmp_path) == "first"

@@ -61,13 +61,13 @@ def ask(home: Path, *words: str, **variables: str) -> str:
     done = subprocess.run(
         words, cwd=home / "shop", env=environ, stdin=subprocess.DEVNULL, capture_output=True, timeout=120, check=False
     )
-    assert 0 == done.returncode, done.stderr.decode()
+    assert done.returncode == 0, done.stderr.decode()
     return (done.stdout or done.stderr).decode()
 
 
 def cortex(*words: str) -> None:
     code, _, complaint = drive([*words])
-    assert 0 == code, complaint.decode()
+    assert code == 0, complaint.decode()
 
 
 @needs_client("claude")
@@ -97,7 +97,7 @@ def test_gemini_cli_connects(home: Path) -> None:
     cortex("uninstall", "--client", "gemini")
 
     assert "Connected" in listed
-    assert before == settings.read_bytes()
+    assert settings.read_bytes() == before
 
 
 @needs_client("codex")
@@ -111,8 +111,8 @@ def test_codex_reads_its_server(home: Path) -> None:
     listed = json.loads(ask(home, "codex", "mcp", "list", "--json"))
     cortex("uninstall", "--client", "codex")
 
-    assert [("cortex", True)] == [(server["name"], server["enabled"]) for server in listed]
-    assert before == config.read_bytes()
+    assert [(server["name"], server["enabled"]) for server in listed] == [("cortex", True)]
+    assert config.read_bytes() == before
 
 
 def start_claude(home: Path, url: str, *options: str, prompt: str = "Go on", **variables: str) -> None:
@@ -207,10 +207,10 @@ def test_tools_are_listed_but_store_is_refused_without_consent(home: Path, clien
     if client != "gemini":  # without a terminal it leaves out every tool that it would have to ask for
         assert json.dumps(TOOL_TEXTS["cortex_store"].description)[1:-1] in model.first_request
         assert "cortex_store" in (model.declarations or str(model.tools))
-        assert 1 == len(model.results)
+        assert len(model.results) == 1
     assert INSTRUCTIONS.partition("\n")[0] in model.first_request
     assert len(model.declarations) <= 6_000
-    assert [] == list_facts()
+    assert list_facts() == []
 
 
 @pytest.mark.parametrize("client", CLIENT_NAMES)
@@ -222,9 +222,9 @@ def test_consent_allows_store_but_retract_still_prompts(home: Path, client: str)
     model = talk(home, client, STORE, *retract)
 
     assert "cortex_store" in model.first_request
-    assert 1 + len(retract) == len(model.results)
+    assert len(model.results) == 1 + len(retract)
     assert client != "gemini" or not any(tool["name"].endswith("retract") for tool in model.tools)
-    assert {"Orders ship on Friday", "Refunds take a week"} == {fact["content"] for fact in list_facts()}
+    assert {fact["content"] for fact in list_facts()} == {"Orders ship on Friday", "Refunds take a week"}
 
 
 @pytest.mark.soak
@@ -238,7 +238,7 @@ def test_consent_for_one_project_holds_there(home: Path, client: str) -> None:
     model = talk(home, client, STORE)
 
     assert "cortex_store" in model.first_request
-    assert ["Orders ship on Friday"] == [fact["content"] for fact in list_facts()]
+    assert [fact["content"] for fact in list_facts()] == ["Orders ship on Friday"]
 
 
 @needs_client("claude")
@@ -263,7 +263,7 @@ def test_codex_stores_by_its_own_default_as_the_plan_says(home: Path) -> None:
         start_codex(home, model.url, HTTPS_PROXY=model.url, NO_PROXY="127.0.0.1")
 
     assert "By default, Codex runs all seven memory tools without asking" in str(plan)
-    assert ["Orders ship on Friday"] == [fact["content"] for fact in list_facts()]
+    assert [fact["content"] for fact in list_facts()] == ["Orders ship on Friday"]
 
 
 @needs_client("codex")
@@ -301,7 +301,7 @@ def test_model_request_is_within_the_token_budgets(home: Path, run: Callable[...
     hits, briefing, short = model.results
     tools = json.dumps(model.tools, separators=(",", ":"))
     print(f"characters: tools {len(tools)}, ten hits {len(hits)}; tokens:", *map(token_count.count, (briefing, short)))
-    assert (7, 10) == (len(model.tools), hits.count("Invoices of branch"))
+    assert (len(model.tools), hits.count("Invoices of branch")) == (7, 10)
     assert len(tools) <= 6_000
     assert len(hits) <= 2_200
     assert 1_200 < token_count.count(briefing) <= 1_500
@@ -331,7 +331,7 @@ def test_work_that_a_shell_command_destroys_is_restored(
     destroyed = (shop.root / "pay.py").read_text()
     cortex("vfs", "restore", ".")
 
-    assert ("old", "edited") == (destroyed, (shop.root / "pay.py").read_text()), model.results
+    assert (destroyed, (shop.root / "pay.py").read_text()) == ("old", "edited"), model.results
     # Other hooks may have seen the file too, so check that this one ran to its end.
     assert list(home.glob(".cortex/code/*/hook-kept"))
 

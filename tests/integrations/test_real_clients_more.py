@@ -99,7 +99,7 @@ def test_copilot_stores_and_searches_but_cannot_retract(home: Path, scope: str) 
     model = run_copilot(home, STORE, SEARCH, ("cortex_retract", {"id": old}))
 
     check_fact_arrived(model, "copilot")
-    assert 3 == len(model.results)
+    assert len(model.results) == 3
     assert old in [fact["id"] for fact in list_facts()]
 
 
@@ -118,7 +118,7 @@ def test_copilot_hooks_brief_and_save_the_session(home: Path, scope: str) -> Non
     cortex("stop")
 
     (episode,) = run_cli(["list", "--type", "episode", "--json"]).body["facts"]
-    assert 1 == model.first_request.count("Refunds take a week")
+    assert model.first_request.count("Refunds take a week") == 1
     assert ("pay.py" in episode["content"], episode["actor"].partition("@")[0]) == (True, "copilot")
 
 

@@ -66,10 +66,10 @@ def test_session_is_briefed_and_its_subagent_gets_the_pinned_rule(home: Path, cl
     model = talk(home, client, SUBAGENT_CALLS[client])
 
     request = next(filter(is_from_subagent, model.requests))
-    assert 1 == request.count(RULE)
+    assert request.count(RULE) == 1
     assert FACT not in request
-    assert 1 == model.first_request.count(FACT)
-    assert 1 == model.requests[-1].count(RULE)
+    assert model.first_request.count(FACT) == 1
+    assert model.requests[-1].count(RULE) == 1
     assert "cortex-learn" not in json.dumps(model.requests)
 
 
@@ -82,9 +82,9 @@ def test_fork_is_briefed_once_and_later_gets_the_news(home: Path) -> None:
     forked = talk(home, "claude-code", [], "--continue", "--fork-session").first_request
     continued = talk(home, "claude-code", [], "--continue").first_request
 
-    assert 1 == forked.count(RULE)
-    assert 1 == continued.count(RULE)
-    assert 1 == continued.count("Orders ship on Friday")
+    assert forked.count(RULE) == 1
+    assert continued.count(RULE) == 1
+    assert continued.count("Orders ship on Friday") == 1
 
 
 @pytest.mark.parametrize("client", real.CLIENT_NAMES)

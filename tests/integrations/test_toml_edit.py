@@ -30,7 +30,7 @@ TEXTS = [
 def test_adding_and_removing_a_table_restores_the_text(text: str) -> None:
     after = toml_edit.set_value(text, PATH, TABLE)
 
-    assert TABLE == tomllib.loads(after)["mcp_servers"]["cortex"]
+    assert tomllib.loads(after)["mcp_servers"]["cortex"] == TABLE
     assert text == toml_edit.remove_value(after, PATH)
 
 
@@ -42,7 +42,7 @@ def test_table_can_be_replaced_by_any_other(first: dict[str, Any], below: dict[s
 
     after = toml_edit.set_value(text + "[last]\n", PATH, last)
 
-    assert {"other": {"x": 1}, "mcp_servers": {"cortex": last}, "last": {}} == tomllib.loads(after)
+    assert tomllib.loads(after) == {"other": {"x": 1}, "mcp_servers": {"cortex": last}, "last": {}}
 
 
 def test_unchanged_values_keep_their_formatting() -> None:
@@ -67,4 +67,4 @@ def test_existing_table_and_its_subtables_are_replaced_in_place() -> None:
 
     after = toml_edit.set_value(text, PATH, {"command": "new"})
 
-    assert '[mcp_servers.cortex] # ours\ncommand = "new"\n\n# of the next\n[other]\nx = 1\n[last]\n' == after
+    assert after == '[mcp_servers.cortex] # ours\ncommand = "new"\n\n# of the next\n[other]\nx = 1\n[last]\n'

@@ -43,7 +43,7 @@ def remove(text: str, before: str) -> str:
 def test_adding_and_removing_restores_the_text(text: str) -> None:
     after = yaml_edit.set_value(text, PATH, ENTRY)
 
-    assert ENTRY == get_value(yaml.safe_load(after), PATH)
+    assert get_value(yaml.safe_load(after), PATH) == ENTRY
     assert after == yaml_edit.set_value(after, PATH, ENTRY)
     assert "\r\n" not in text or not re.search("[^\r]\n", after)
     assert text == remove(after, text)
@@ -62,7 +62,7 @@ def test_edit_changes_only_its_value(others: Json, old: Json, new: Json, flow: b
 
     assert yaml.safe_load(dump({"b": [1], "cortex": new, "d": 2})) == yaml.safe_load(changed)
     assert yaml.safe_load(dump({"b": [1], "d": 2})) == yaml.safe_load(remove(changed, text))
-    assert (True, True) == (changed.startswith("# head\n"), changed.endswith("# tail"))
+    assert (changed.startswith("# head\n"), changed.endswith("# tail")) == (True, True)
 
 
 @pytest.mark.parametrize("text", ["a: []\n", "a:\n- x # mine\nb: 1\n", "a:\n    - x\n", "a: [x, y] # mine\n"])
@@ -71,7 +71,7 @@ def test_list_element_is_appended_and_removed(text: str) -> None:
 
     after = yaml_edit.set_value(text, ("a", len(old)), "new")
 
-    assert [*old, "new"] == yaml.safe_load(after)["a"]
+    assert yaml.safe_load(after)["a"] == [*old, "new"]
     assert text == yaml_edit.remove_value(after, ("a", len(old)))
 
 
@@ -80,7 +80,7 @@ def test_comments_in_the_changed_entry_stay() -> None:
 
     after = yaml_edit.set_value(text, PATH, {"cmd": "new", "args": ["b"]})
 
-    assert 'extensions:\n  cortex:\n    # mine\n    cmd: "new" # why\n    args: ["b"]\n' == after
+    assert after == 'extensions:\n  cortex:\n    # mine\n    cmd: "new" # why\n    args: ["b"]\n'
 
 
 @pytest.mark.parametrize(

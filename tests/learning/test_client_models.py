@@ -125,12 +125,12 @@ def test_learn_offers_no_tool_fires_no_hook_and_saves_no_session(home: Path, api
 
     real.cortex("learn", "--yes")
 
-    assert [RULE] == [fact["content"] for fact in real.list_facts()]
+    assert [fact["content"] for fact in real.list_facts()] == [RULE]
     assert not any(request.get("tools") or "additional_tools" in str(request) for request in api.requests)
     assert not started.exists()
     assert transcripts == set(home.rglob("*.jsonl"))
     opening = api.prompts[0][:40].encode()
-    assert [] == [path for path in home.rglob("*") if path.is_file() and opening in path.read_bytes()]
+    assert [path for path in home.rglob("*") if path.is_file() and opening in path.read_bytes()] == []
 
     # An ordinary session in the same home does all three, so the checks above can fail.
     api.reply = "Done."
@@ -157,9 +157,9 @@ def test_client_expands_nothing_and_adds_little(home: Path, api: MockModel, clie
     (request,) = api.requests
     added = sum(map(token_count.count, list_texts(request))) - token_count.count(api.prompts[0])
     print(f"{client} adds {added} tokens")
-    assert [f"/ship {words}", words] == json.loads(reply)
+    assert json.loads(reply) == [f"/ship {words}", words]
     assert "walrus" not in str(request)
-    assert "Bearer subscription" == api.headers[0]["authorization"]
+    assert api.headers[0]["authorization"] == "Bearer subscription"
     assert added < 600
 
 
@@ -202,7 +202,7 @@ def test_codex_that_keeps_a_tool_gets_no_text(home: Path, api: MockModel) -> Non
     with pytest.raises(CortexError, match="cannot turn off the tools"):
         ask("codex")
 
-    assert [] == api.requests
+    assert api.requests == []
 
 
 @pytest.mark.parametrize("client", CLIENTS)

@@ -68,7 +68,7 @@ def read(since: str = AT, **options: Any) -> Digests:
 
 def read_turns(**options: Any) -> list[UserTurn]:
     result = read(**options)
-    assert [] == result.problems
+    assert result.problems == []
     return [turn for session in result.sessions for turn in session.turns]
 
 
@@ -91,10 +91,10 @@ def test_session_has_prompts_and_answers(client: str) -> None:
     [session] = read().sessions
 
     assert (client, "one") == (session.client, session.id)
-    assert [("use pnpm", "I switched."), ("違う", "Done.")] == [(turn.prompt, turn.answer) for turn in session.turns]
-    assert ["違う"] == read_prompts(skip={session.turns[0].id})
-    assert ["違う"] == read_prompts(since=session.turns[1].at)
-    assert [] == read_prompts(clients=set(CLIENTS) - {client})
+    assert [(turn.prompt, turn.answer) for turn in session.turns] == [("use pnpm", "I switched."), ("違う", "Done.")]
+    assert read_prompts(skip={session.turns[0].id}) == ["違う"]
+    assert read_prompts(since=session.turns[1].at) == ["違う"]
+    assert read_prompts(clients=set(CLIENTS) - {client}) == []
 
 
 @pytest.mark.parametrize("client", CLIENT_NAMES)
@@ -103,7 +103,7 @@ def test_real_clients_transcript_is_read(shop: Path, client: str) -> None:
     run(["store", "Orders ship on Friday"])
     talk(shop.parent, client)
 
-    assert [("Go on", ("Go on",), "Done.")] == [(turn.prompt, turn.typed, turn.answer) for turn in read_turns()]
+    assert [(turn.prompt, turn.typed, turn.answer) for turn in read_turns()] == [("Go on", ("Go on",), "Done.")]
 
 
 @each_client
@@ -113,8 +113,8 @@ def test_turn_id_survives_copies_and_does_not_depend_on_text(client: str) -> Non
     shutil.copy(path, path.with_stem(f"{path.stem}-fork"))
     write("use yarn", "go on", client=client, session="one", at=AT)
 
-    assert ["go on"] == read_prompts(skip={first.id})
-    assert 2 == len(read_turns())
+    assert read_prompts(skip={first.id}) == ["go on"]
+    assert len(read_turns()) == 2
 
 
 def test_moved_archived_and_older_files_are_found(shop: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -163,7 +163,7 @@ def test_removed_worktree_counts_if_the_hooks_saw_its_session(client: str) -> No
         write(name, folder=f"../gone-{name}", client=client, session=name)
         record_capture(settings.load(), client, name, f"acme/{name}", [fact])
 
-    assert ["shop"] == read_prompts()
+    assert read_prompts() == ["shop"]
 
 
 @pytest.mark.usefixtures("repository")
@@ -173,7 +173,7 @@ def test_removed_work_session_counts() -> None:
     write("use pnpm", folder=str(folder))
     git("worktree", "remove", "--force", "--force", str(folder))
 
-    assert ["use pnpm"] == read_prompts()
+    assert read_prompts() == ["use pnpm"]
 
 
 @pytest.mark.usefixtures("repository")
@@ -187,14 +187,14 @@ def test_codex_header_tells_the_repository_and_subagents() -> None:
         path = write(f"in {folder}", folder=folder, client="codex")
         path.write_text(path.read_text().replace('"source":"cli"', json.dumps(fields)[1:-1]))
 
-    assert ["in ../gone"] == read_prompts()
+    assert read_prompts() == ["in ../gone"]
 
 
 def test_turn_in_a_nested_repository_is_left_out(repository: Path) -> None:
     git("init", "nested")
     write("ours", message("theirs", cwd=str(repository / "nested")))
 
-    assert ["ours"] == read_prompts()
+    assert read_prompts() == ["ours"]
 
 
 @pytest.mark.parametrize("scope", ["user", "project"])
@@ -204,7 +204,7 @@ def test_no_keep_client_is_left_out(scope: str) -> None:
     write("from codex", client="codex")
     install(Path.home(), "claude-code", "--no-keep", "--scope", scope)
 
-    assert ["from codex"] == read_prompts()
+    assert read_prompts() == ["from codex"]
     assert "--no-keep" in read().notes[0]
 
 
@@ -227,7 +227,7 @@ def test_every_way_of_typing_counts() -> None:
         "<system_instruction>Be brief</system_instruction>\neight<hook_context>A fact</hook_context>",
     )
 
-    assert ["/fix one", "two", "three", "four", "five", "six", "seven", "eight"] == read_prompts()
+    assert read_prompts() == ["/fix one", "two", "three", "four", "five", "six", "seven", "eight"]
 
 
 def test_text_of_clients_and_agents_is_left_out() -> None:
@@ -244,7 +244,7 @@ def test_text_of_clients_and_agents_is_left_out() -> None:
         "<command-name>/mcp__cortex__learn</command-name><command-args>all</command-args>",
     )
 
-    assert [] == read_prompts()
+    assert read_prompts() == []
 
 
 @each_client
@@ -257,7 +257,7 @@ def test_turn_that_runs_learn_is_left_out(client: str) -> None:
         }
         write(command.split()[0], calls[client], client=client)
 
-    assert ["grep"] == read_prompts()
+    assert read_prompts() == ["grep"]
 
 
 def test_prompts_that_were_taken_back_are_left_out() -> None:
@@ -265,7 +265,7 @@ def test_prompts_that_were_taken_back_are_left_out() -> None:
     write("c", "wrong", {"payload": {"type": "thread_rolled_back", "num_turns": 1}}, client="codex")
     write("d", {"type": "user", "id": "x", "content": "wrong"}, {"$rewindTo": "x"}, client="gemini")
 
-    assert ["a", "b", "c", "d"] == sorted(read_prompts())
+    assert sorted(read_prompts()) == ["a", "b", "c", "d"]
 
 
 @each_client
@@ -275,7 +275,7 @@ def test_private_text_and_its_echoes_are_left_out(client: str) -> None:
 
     turns = read_turns()
 
-    assert [("rename it […]", ""), ("Use pnpm. […]", "")] == [(turn.prompt, turn.answer) for turn in turns]
+    assert [(turn.prompt, turn.answer) for turn in turns] == [("rename it […]", ""), ("Use pnpm. […]", "")]
     assert turns[1:] == read_turns(skip={turns[0].id})
     assert turns[1:] == read_turns(since=turns[1].at)
 
@@ -284,7 +284,7 @@ def test_secret_is_removed_wherever_it_is_repeated() -> None:
     padding = "and so on " * 60
     write(f"try {PASSWORD}", f"{padding}the password is {PASSWORD} {padding}", ("go on", f"I used {PASSWORD}."))
 
-    assert 3 == len(read_turns())
+    assert len(read_turns()) == 3
     assert PASSWORD[:5] not in str(read())
 
 
@@ -298,7 +298,7 @@ def test_stored_secrets_and_private_text_are_not_sendable() -> None:
 def test_pasted_instructions_are_not_typed(client: str) -> None:
     write(*PASTED_INSTRUCTIONS, client=client)
 
-    assert [] == [turn.prompt for turn in read_turns() if "zork" in " ".join(turn.typed)]
+    assert [turn.prompt for turn in read_turns() if "zork" in " ".join(turn.typed)] == []
 
 
 @pytest.mark.parametrize(
@@ -331,8 +331,8 @@ def test_claude_codes_paste_records_are_used() -> None:
     entry = {"display": "look [Pasted text #1 +4 lines] Never do that.", "timestamp": 1, "sessionId": "one"}
     append_lines(Path.home() / ".claude/history.jsonl", [entry])
 
-    assert ["look [pasted] Never do that."] * 2 == read_prompts()
-    assert [("look", "Never do that.")] * 2 == [turn.typed for turn in read_turns()]
+    assert read_prompts() == ["look [pasted] Never do that."] * 2
+    assert [turn.typed for turn in read_turns()] == [("look", "Never do that.")] * 2
 
 
 def test_long_turn_keeps_its_ends_and_prefers_typed_text() -> None:
@@ -345,7 +345,7 @@ def test_long_turn_keeps_its_ends_and_prefers_typed_text() -> None:
     assert first.prompt.endswith("end")
     assert len(first.answer) <= 160
     assert max(len(first.prompt), len(second.prompt)) <= 600
-    assert (own,) == second.typed
+    assert second.typed == (own,)
 
 
 @pytest.mark.parametrize("offset", range(4))
@@ -353,7 +353,7 @@ def test_prompt_next_to_a_huge_string_is_read(offset: int) -> None:
     image = {"type": "image", "data": "a" * offset + '\\"' * 300_000}
     write(message([image, {"type": "text", "text": 'use "pnpm"'}, image]), "a" * 600_000)
 
-    assert ['use "pnpm"'] == read_prompts()
+    assert read_prompts() == ['use "pnpm"']
     assert "too large" in read().notes[0]
 
 
@@ -366,14 +366,14 @@ def test_unrecognized_transcript_is_reported(client: str, content: bytes) -> Non
 
     result = read()
 
-    assert 1 == len(result.sessions)
-    assert [f"cannot read {path}: its format is not recognized"] == result.problems
+    assert len(result.sessions) == 1
+    assert result.problems == [f"cannot read {path}: its format is not recognized"]
 
 
 def test_damaged_line_is_reported_but_an_unfinished_one_is_not() -> None:
     path = write("use pnpm")
     path.write_bytes(path.read_bytes().replace(b"\n", b"", 1) + b'{"type": "us')
-    assert ["use pnpm"] == read_prompts()
+    assert read_prompts() == ["use pnpm"]
 
     path.write_bytes(path.read_bytes() + b"\n")
     assert "not valid JSON" in read().problems[0]
@@ -384,4 +384,4 @@ def test_next_run_continues_after_the_turn_limit(monkeypatch: pytest.MonkeyPatch
     write("a", "b", "c", "d")
 
     assert "next run" in read().notes[0]
-    assert ["c", "d"] == read_prompts(skip={turn.id for turn in read_turns()})
+    assert read_prompts(skip={turn.id for turn in read_turns()}) == ["c", "d"]

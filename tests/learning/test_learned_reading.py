@@ -58,15 +58,15 @@ def test_guess_is_left_out_once_a_model_has_judged_both_facts(learned):
 def test_only_search_finds_a_passing_fact(learned: LearnedMemory) -> None:
     memory = learned.memory
     fact = memory.store(OLD)
-    assert [OLD] == learned.brief()
+    assert learned.brief() == [OLD]
 
     learned.mark(fact, "passing")
 
-    assert [] == learned.brief()
-    assert [] == memory.recall(OLD).facts
-    assert [] == memory.hook_facts(OLD).facts
-    assert ["probably a passing note"] == memory.search(OLD)[0].fact.caveats
-    assert ["probably a passing note"] == memory.show(fact.id).caveats
+    assert learned.brief() == []
+    assert memory.recall(OLD).facts == []
+    assert memory.hook_facts(OLD).facts == []
+    assert memory.search(OLD)[0].fact.caveats == ["probably a passing note"]
+    assert memory.show(fact.id).caveats == ["probably a passing note"]
 
 
 def test_a_match_is_replaced_by_the_end_of_its_chain(learned: LearnedMemory) -> None:
@@ -74,7 +74,7 @@ def test_a_match_is_replaced_by_the_end_of_its_chain(learned: LearnedMemory) -> 
     learned.mark(old, "outdated", middle)
     learned.mark(middle, "repeat", new)
 
-    assert [NEW] == [fact.content for fact in learned.memory.recall(OLD).facts]
+    assert [fact.content for fact in learned.memory.recall(OLD).facts] == [NEW]
     for event in ("SessionStart", "UserPromptSubmit"):
         reply = learned.run("hook", "codex", event, prompt="are invoices mailed through Postmark?")
         assert NEW in reply
@@ -86,7 +86,7 @@ def test_a_mark_lapses(learned: LearnedMemory, change: str) -> None:
     memory = learned.memory
     old, new = map(memory.store, (OLD, NEW))
     learned.mark(old, "outdated", new)
-    assert [NEW] == learned.brief()
+    assert learned.brief() == [NEW]
 
     {
         "pin": lambda: memory.pin(old.id),
@@ -108,7 +108,7 @@ def test_a_mark_follows_shares_and_replacements(learned: LearnedMemory, is_priva
     [shared] = memory.share_private([new.id]).facts
     last = memory.store("Our provider is Mailgun", replaces=[shared.id], private=is_private)
 
-    assert [last.id] == [fact.id for fact in memory.hook_facts(OLD).facts]
+    assert [fact.id for fact in memory.hook_facts(OLD).facts] == [last.id]
 
 
 @only_locally
@@ -118,7 +118,7 @@ def test_only_a_persons_correction_protects(learned: LearnedMemory) -> None:
     with cortex.open(home=learned.home / ".cortex", agent="codex@laptop", embedder_kind="none") as agent:
         learned.mark(agent.revise(memory.store("Another sketch").id, content=NEW), "passing")
 
-    assert [OLD] == learned.brief()
+    assert learned.brief() == [OLD]
 
 
 def test_a_correction_still_protects_after_sharing(learned: LearnedMemory) -> None:
@@ -126,7 +126,7 @@ def test_a_correction_still_protects_after_sharing(learned: LearnedMemory) -> No
     corrected = memory.revise(learned.learn(NEW).id, content=OLD)
     learned.mark(memory.show(memory.share_private([corrected.id]).facts[0].id), "passing")
 
-    assert [OLD] == learned.brief()
+    assert learned.brief() == [OLD]
 
 
 @only_locally
@@ -140,9 +140,9 @@ def test_a_mark_hides_a_semantic_match(learned: LearnedMemory) -> None:
     old, new = map(learned.memory.store, (OLD, NEW))
     with cortex.open(home=learned.home / ".cortex", project=old.project, embedder=Embedder()) as memory:
         memory.embed()
-        assert [old.id] == [fact.id for fact in memory.hook_facts(prompt).facts]
+        assert [fact.id for fact in memory.hook_facts(prompt).facts] == [old.id]
         learned.mark(old, "outdated", new)
-        assert [new.id] == [fact.id for fact in memory.hook_facts(prompt).facts]
+        assert [fact.id for fact in memory.hook_facts(prompt).facts] == [new.id]
 
 
 @only_locally
@@ -170,8 +170,8 @@ def test_a_partly_outdated_fact_comes_with_its_later_fact(learned: LearnedMemory
 
     first, second = learned.memory.hook_facts(OLD).facts
 
-    assert [f"probably partly outdated by {new.id[-8:]}"] == first.caveats
-    assert NEW == second.content
+    assert first.caveats == [f"probably partly outdated by {new.id[-8:]}"]
+    assert second.content == NEW
 
 
 def test_repeats_follow_the_pins_at_any_age(learned: LearnedMemory) -> None:
@@ -180,9 +180,9 @@ def test_repeats_follow_the_pins_at_any_age(learned: LearnedMemory) -> None:
     memory.pin(memory.store(NEW).id)
     memory.store(RULE, type="preference")
 
-    assert [NEW, OLD, RULE] == learned.brief()
-    assert [NEW, OLD, RULE] == [fact.content for fact in memory.recall("unit tests").facts]
-    assert [RULE] == [fact.content for fact in memory.recall(types=["preference"]).facts]
+    assert learned.brief() == [NEW, OLD, RULE]
+    assert [fact.content for fact in memory.recall("unit tests").facts] == [NEW, OLD, RULE]
+    assert [fact.content for fact in memory.recall(types=["preference"]).facts] == [RULE]
 
 
 @only_locally
@@ -197,7 +197,7 @@ def test_learned_rules_get_into_a_full_briefing(learned: LearnedMemory) -> None:
     briefing = memory.recall(max_tokens=1500)
 
     assert {RULE, *rules} <= {fact.content for fact in briefing.facts}
-    assert {"preference", "decision", "error", "knowledge"} == {fact.type for fact in briefing.facts}
+    assert {fact.type for fact in briefing.facts} == {"preference", "decision", "error", "knowledge"}
 
 
 def test_sharing_keeps_the_repeats_but_not_the_quote(learned: LearnedMemory) -> None:
@@ -210,7 +210,7 @@ def test_sharing_keeps_the_repeats_but_not_the_quote(learned: LearnedMemory) -> 
 
     assert shared.meta is None
     assert shared.quote is None
-    assert 2 == shared.user_repeats
+    assert shared.user_repeats == 2
 
 
 def test_filters_apply_to_a_shared_repeated_fact(learned: LearnedMemory) -> None:
@@ -218,9 +218,9 @@ def test_filters_apply_to_a_shared_repeated_fact(learned: LearnedMemory) -> None
     learned.repeat(fact)
     learned.memory.share_private([fact.id])
 
-    assert [RULE] == [one.content for one in learned.memory.recall(meta={"kind": None}).facts]
-    assert [] == learned.memory.recall(meta={"kind": "a"}).facts
-    assert [] == learned.memory.recall(project_prefix="nowhere/").facts
+    assert [one.content for one in learned.memory.recall(meta={"kind": None}).facts] == [RULE]
+    assert learned.memory.recall(meta={"kind": "a"}).facts == []
+    assert learned.memory.recall(project_prefix="nowhere/").facts == []
 
 
 def test_a_forged_quote_is_not_evidence(learned: LearnedMemory) -> None:
@@ -232,7 +232,7 @@ def test_a_forged_quote_is_not_evidence(learned: LearnedMemory) -> None:
         memory.revise(learned.learn(RULE).id, meta=meta),
     ]
 
-    assert [None] * 3 == [memory.show(fact.id).quote for fact in forged]
+    assert [memory.show(fact.id).quote for fact in forged] == [None] * 3
 
 
 @only_locally
@@ -244,7 +244,7 @@ def test_an_agent_cannot_accept_an_unsure_fact(learned: LearnedMemory) -> None:
         with pytest.raises(Forbidden):
             agent.revise(fact.id, clear=["valid_until"])
 
-    assert [] == learned.brief()
+    assert learned.brief() == []
 
 
 @pytest.mark.parametrize(
@@ -272,9 +272,9 @@ def test_a_mark_is_decided_and_undone(
     learned.decide(kind, action)
 
     assert shown == set(learned.brief())
-    assert [] == memory.review(kinds=[kind]).items
+    assert memory.review(kinds=[kind]).items == []
     assert memory.review_undo().ok
-    assert before == learned.brief()
+    assert learned.brief() == before
     assert "A model" in learned.find_item(kind).why
 
 
@@ -288,7 +288,7 @@ def test_marked_and_learned_facts_are_listed_at_any_age(
     for is_private in (False, True):
         learned.memory.store(NEW, private=is_private, type="episode", thread="chat")
 
-    assert ["unconfirmed", "junk"] == [item.kind for item in learned.memory.review().items]
+    assert [item.kind for item in learned.memory.review().items] == ["unconfirmed", "junk"]
 
 
 @pytest.mark.parametrize("doubt", [None, "it may be a one-off"])
@@ -296,16 +296,16 @@ def test_accepting_removes_the_label_and_keeps_the_quote(learned: LearnedMemory,
     memory = learned.memory
     fact = learned.learn(RULE, doubt)
     item = learned.find_item("unconfirmed")
-    assert QUOTE == item.facts[0].quote.text
+    assert item.facts[0].quote.text == QUOTE
     assert (doubt or "already see it") in item.why
     assert (doubt is None) == (" learned]" in memory.recall().text)
 
     learned.decide("unconfirmed", "accept")
 
-    assert [RULE] == learned.brief()
+    assert learned.brief() == [RULE]
     assert "learned" not in memory.recall().text
-    assert QUOTE == memory.show(fact.id).quote.text
-    assert [] == memory.review().items
+    assert memory.show(fact.id).quote.text == QUOTE
+    assert memory.review().items == []
     assert memory.review_undo().ok
     assert item.id == learned.find_item("unconfirmed").id
 
@@ -325,7 +325,7 @@ def test_one_key_accepts_and_shares(learned: LearnedMemory) -> None:
     session.load_page()
     session.press("h")
 
-    assert [RULE] == learned.brief()
+    assert learned.brief() == [RULE]
     path = Path(learned.memory.status().path)
     stored = b"".join(one.read_bytes() for one in (path, Path(f"{path}-wal")))
     assert RULE.encode() in stored
@@ -337,7 +337,7 @@ def test_a_superseded_unsure_fact_is_not_listed(learned: LearnedMemory) -> None:
     sure = learned.learn(RULE)
     learned.mark(learned.learn("Keep servers out of tests", "it may be a one-off"), "repeat", sure)
 
-    assert [sure.id] == [item.facts[0].fact.id for item in learned.memory.review().items]
+    assert [item.facts[0].fact.id for item in learned.memory.review().items] == [sure.id]
 
 
 def test_an_api_key_sees_no_records(node: Node, tmp_path: Path) -> None:
@@ -348,17 +348,17 @@ def test_an_api_key_sees_no_records(node: Node, tmp_path: Path) -> None:
         private = owner.learn(RULE)
 
     with cortex.open(home=tmp_path, url=node.url, key=node.key, project=old.project) as guest:
-        assert {OLD: [], NEW: []} == {fact.content: fact.caveats for fact in guest.recall().facts}
-        assert 0 == guest.show(new.id).user_repeats
-        assert {"new"} == {item.kind for item in guest.review().items}
-        assert {} == guest.hook_facts(named=[private.id]).named
+        assert {fact.content: fact.caveats for fact in guest.recall().facts} == {OLD: [], NEW: []}
+        assert guest.show(new.id).user_repeats == 0
+        assert {item.kind for item in guest.review().items} == {"new"}
+        assert guest.hook_facts(named=[private.id]).named == {}
 
 
 def test_a_team_fact_is_protected_and_has_no_quote(learned: LearnedMemory) -> None:
     memory = learned.memory
     fact = memory.show(memory.share_private([learned.learn(RULE).id]).facts[0].id)
     learned.mark(fact, "passing")
-    assert [] == learned.brief()
+    assert learned.brief() == []
     learned.home /= "shop"
     subprocess.run(["git", "init", "-q", learned.home], check=True)
 
@@ -366,7 +366,7 @@ def test_a_team_fact_is_protected_and_has_no_quote(learned: LearnedMemory) -> No
 
     [file] = (learned.home / ".cortex/team").glob("*.md")
     assert "starting" not in file.read_text(encoding="utf-8")
-    assert [RULE] == learned.brief()
+    assert learned.brief() == [RULE]
 
 
 @pytest.mark.parametrize("learned", ["client"], indirect=True)
@@ -388,5 +388,5 @@ def test_an_older_server_gets_no_private_id_and_loses_no_fact(
 
     monkeypatch.setattr(Client, "_call_node", refuse_named)
 
-    assert {OLD, NEW, RULE} == set(learned.brief())
+    assert set(learned.brief()) == {OLD, NEW, RULE}
     assert {new.id} == named

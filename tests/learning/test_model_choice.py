@@ -56,19 +56,19 @@ def report_tokens(tokens: int, server: str = "") -> RawResponse:
 def test_url_is_asked_for_one_json_object(ending: str) -> None:
     with serve_replies(report_tokens(2_011, "fp_ollama")) as server:
         model = choose(learn_url=server.url + ending, learn_key="key")
-        assert "{}" == ask(model)
+        assert ask(model) == "{}"
 
     assert server.url == model.recipient
-    assert [PROMPT] == server.prompts
-    assert "small" == server.requests[0]["model"]
-    assert {"type": "json_object"} == server.requests[0]["response_format"]
-    assert "Bearer key" == server.headers[0]["authorization"]
+    assert server.prompts == [PROMPT]
+    assert server.requests[0]["model"] == "small"
+    assert server.requests[0]["response_format"] == {"type": "json_object"}
+    assert server.headers[0]["authorization"] == "Bearer key"
 
 
 def test_server_without_json_mode_works() -> None:
     replies: list[Reply] = [RawResponse(400, {"error": "unsupported response_format"}), "{}"]
     with serve_replies(lambda _: replies.pop(0)) as server:
-        assert "{}" == ask(choose(via=server.url))
+        assert ask(choose(via=server.url)) == "{}"
 
     assert "response_format" not in server.requests[1]
 
@@ -104,7 +104,7 @@ def test_url_failure_is_clear_and_quotes_nothing(reply: Reply, message: str) -> 
         ask(choose(learn_url=f"{server.url}?key=zebra", learn_key="zebra"))
 
     assert "zebra" not in str(failure.value)
-    assert 1 == len(server.requests)
+    assert len(server.requests) == 1
 
 
 def test_silent_url_times_out() -> None:
@@ -166,8 +166,8 @@ def test_transcript_goes_to_another_client_only_by_choice(tmp_path: Path) -> Non
         choose("claude-code")
     with pytest.raises(Unavailable, match="cannot run Gemini CLI"):
         choose("gemini")
-    assert "codex" == choose("gemini", via="codex").recipient
-    assert "codex" == choose(None).recipient
+    assert choose("gemini", via="codex").recipient == "codex"
+    assert choose(None).recipient == "codex"
 
 
 @needs_shell
@@ -180,7 +180,7 @@ def test_program_in_the_repository_never_runs(tmp_path: Path, project: Path, mon
     write_program(tmp_path / "bin/node")
     monkeypatch.setenv("PATH", f"../tools:{project}/tools:{tmp_path}/links:{tmp_path}/bin")
 
-    assert "{}" == ask(choose())
+    assert ask(choose()) == "{}"
 
 
 @needs_shell
@@ -190,7 +190,7 @@ def test_client_reads_stdin_in_an_empty_folder(tmp_path: Path) -> None:
     ask(choose())
 
     folder, *rest = (tmp_path / "seen").read_text().splitlines()
-    assert [PROMPT] == rest
+    assert rest == [PROMPT]
     assert not Path(folder).exists()
 
 
@@ -235,4 +235,4 @@ def test_client_and_its_children_end_when_cortex_is_killed(tmp_path: Path) -> No
 
     with subprocess.Popen([sys.executable, "-c", script]) as cortex, (tmp_path / "alive").open() as alive:
         cortex.kill()
-        assert "" == alive.read()
+        assert alive.read() == ""

@@ -31,9 +31,9 @@ SIGNED = checkpoint.sign(HEAD, SIGNER)
 def test_published_key_and_note_are_reproduced_and_verified() -> None:
     signer = Signer("PeterNeumann", SEED)
 
-    assert VKEY == signer.vkey
-    assert NOTE == checkpoint.sign_text(TEXT, signer)
-    assert TEXT == checkpoint.verify_text(NOTE, [VKEY])
+    assert signer.vkey == VKEY
+    assert checkpoint.sign_text(TEXT, signer) == NOTE
+    assert checkpoint.verify_text(NOTE, [VKEY]) == TEXT
     assert signer.key == checkpoint.parse_vkey(VKEY)
 
 
@@ -46,9 +46,9 @@ def test_published_checkpoint_is_parsed() -> None:
 
     head, signatures = checkpoint.parse(note)
 
-    assert ("example.com/behind-the-sofa", 20852163) == (head.origin, head.size)
-    assert "0ac5186a91863e8e1d90c808014aa89bf5da8e3ee1d9f07630f0378f68f1ab62" == head.root.hex()
-    assert ["example.com/behind-the-sofa"] == [line.name for line in signatures]
+    assert (head.origin, head.size) == ("example.com/behind-the-sofa", 20852163)
+    assert head.root.hex() == "0ac5186a91863e8e1d90c808014aa89bf5da8e3ee1d9f07630f0378f68f1ab62"
+    assert [line.name for line in signatures] == ["example.com/behind-the-sofa"]
     assert note.startswith(checkpoint.format_body(head))
 
 
@@ -85,7 +85,7 @@ def test_signer_requires_a_full_seed_and_hides_it() -> None:
     with pytest.raises(Invalid):
         Signer(ORIGIN, b"\x01" * 31)
 
-    assert f"Signer({ORIGIN!r})" == repr(SIGNER)
+    assert repr(SIGNER) == f"Signer({ORIGIN!r})"
 
 
 @given(st.integers(0, limits.SEQ_MAX), st.binary(min_size=32, max_size=32))
@@ -119,7 +119,7 @@ def test_signatures_of_unknown_keys_are_ignored() -> None:
     cosigned = SIGNED + checkpoint.sign(HEAD, Signer("witness.example", b"\x03" * 32)).splitlines(keepends=True)[-1]
     timed = cosigned + "— witness.example/timed " + base64.b64encode(b"\x04" * 76).decode() + "\n"
 
-    assert HEAD == checkpoint.verify(timed, [SIGNER.vkey])
+    assert checkpoint.verify(timed, [SIGNER.vkey]) == HEAD
     with pytest.raises(Corrupt, match="0 of 1"):
         checkpoint.verify(timed, [OTHER.vkey])
 
@@ -127,7 +127,7 @@ def test_signatures_of_unknown_keys_are_ignored() -> None:
 def test_bad_signature_of_a_known_key_fails_the_note() -> None:
     both = SIGNED + checkpoint.sign(Checkpoint(ORIGIN, 8, HEAD.root), OTHER).splitlines(keepends=True)[-1]
 
-    assert HEAD == checkpoint.verify(both, [SIGNER.vkey])
+    assert checkpoint.verify(both, [SIGNER.vkey]) == HEAD
     with pytest.raises(Corrupt, match="invalid signature"):
         checkpoint.verify(both, [SIGNER.vkey, OTHER.vkey])
 
@@ -140,7 +140,7 @@ def test_threshold_counts_distinct_keys() -> None:
     with pytest.raises(Corrupt, match="1 of 2"):
         checkpoint.verify(twice, [SIGNER.vkey, alias.vkey], threshold=2)
     quorum = SIGNED + checkpoint.sign(HEAD, OTHER).splitlines(keepends=True)[-1]
-    assert HEAD == checkpoint.verify(quorum, [SIGNER.vkey, OTHER.vkey], threshold=2)
+    assert checkpoint.verify(quorum, [SIGNER.vkey, OTHER.vkey], threshold=2) == HEAD
     with pytest.raises(Invalid):
         checkpoint.verify(SIGNED, [SIGNER.vkey], threshold=0)
 

@@ -31,10 +31,10 @@ COSIGNED = NOTE + LINE
 def test_published_note_has_a_signature_and_a_cosignature() -> None:
     _, (log, witness) = checkpoint.parse(f"{BODY}\n{LOG_LINE}{WITNESS_LINE}")
 
-    assert (64, 72) == (len(log.signature), len(witness.signature))
-    assert "8d66cf3f" == witness.key_id.hex()
-    assert AT == int.from_bytes(witness.signature[:8], "big")
-    assert f"{BODY}\n{LOG_LINE}{WITNESS_LINE}" == cosignature.add_lines(f"{BODY}\n{LOG_LINE}", [WITNESS_LINE])
+    assert (len(log.signature), len(witness.signature)) == (64, 72)
+    assert witness.key_id.hex() == "8d66cf3f"
+    assert int.from_bytes(witness.signature[:8], "big") == AT
+    assert cosignature.add_lines(f"{BODY}\n{LOG_LINE}", [WITNESS_LINE]) == f"{BODY}\n{LOG_LINE}{WITNESS_LINE}"
 
 
 def test_signature_line_matches_the_specification() -> None:
@@ -47,7 +47,7 @@ def test_signature_line_matches_the_specification() -> None:
     by_hand = base64.b64encode(key_id + AT.to_bytes(8, "big") + signed).decode()
     assert f"— witness.example.com/w1 {by_hand}\n" == line
     raw = base64.b64encode(b"\x04" + bytes(key.verify_key)).decode()
-    assert f"witness.example.com/w1+{key_id.hex()}+{raw}" == WITNESS.vkey
+    assert WITNESS.vkey == f"witness.example.com/w1+{key_id.hex()}+{raw}"
 
 
 @given(st.integers(0, 2**63 - 1))
@@ -85,7 +85,7 @@ def test_first_of_several_cosignatures_counts_and_all_must_be_valid() -> None:
     later = cosignature.cosign(NOTE, WITNESS, AT + 60)
     forged = cosignature.cosign(NOTE.replace("\n7\n", "\n8\n"), WITNESS, AT - 60)
 
-    assert AT == cosignature.verify_cosignature(NOTE + later + LINE, WITNESS.vkey)
+    assert cosignature.verify_cosignature(NOTE + later + LINE, WITNESS.vkey) == AT
     with pytest.raises(Corrupt, match="invalid signature"):
         cosignature.verify_cosignature(NOTE + LINE + forged, WITNESS.vkey)
 
@@ -117,8 +117,8 @@ def test_only_checkpoints_are_cosigned() -> None:
 def test_lines_are_added_once_per_key() -> None:
     again = cosignature.add_lines(COSIGNED, [LINE, cosignature.cosign(NOTE, WITNESS, AT + 1), LINE.rstrip("\n")])
 
-    assert COSIGNED == again
-    assert COSIGNED == cosignature.add_lines(NOTE, [LINE.rstrip("\n"), LINE])
+    assert again == COSIGNED
+    assert cosignature.add_lines(NOTE, [LINE.rstrip("\n"), LINE]) == COSIGNED
 
 
 @pytest.mark.parametrize(
@@ -135,7 +135,7 @@ def test_signature_lines_per_note_are_limited() -> None:
         cosignature.cosign(NOTE, WitnessSigner(f"w{n}", b"\x05" * 32), AT) for n in range(limits.NOTE_SIGNATURES_MAX)
     ]
 
-    assert limits.NOTE_SIGNATURES_MAX == len(checkpoint.parse(cosignature.add_lines(NOTE, lines[:-1]))[1])
+    assert len(checkpoint.parse(cosignature.add_lines(NOTE, lines[:-1]))[1]) == limits.NOTE_SIGNATURES_MAX
     with pytest.raises(Corrupt, match="too many signatures: 65"):
         cosignature.add_lines(NOTE, lines)
 

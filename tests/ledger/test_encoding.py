@@ -180,7 +180,7 @@ def test_arbitrary_bytes_parse_or_raise_invalid(line: bytes) -> None:
     with pytest.raises(CortexError) as raised:
         encoding.parse_leaf(line)
 
-    assert "invalid" == raised.value.kind
+    assert raised.value.kind == "invalid"
 
 
 def test_the_first_link_is_the_hash_of_the_origin() -> None:

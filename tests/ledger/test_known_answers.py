@@ -212,7 +212,7 @@ def test_published_inclusion_proofs_are_reproduced_and_verified(index: int, size
 
     assert path == [found.hex() for found in made]
     merkle.verify_inclusion(leaf, index, size, made, expected)
-    assert expected == verify._follow_proof(leaf, index, size, made)
+    assert verify._follow_proof(leaf, index, size, made) == expected
 
 
 @pytest.mark.parametrize(("old", "new", "path"), CT_CONSISTENCY)
@@ -263,7 +263,7 @@ def test_the_vectors_of_rfc_8032_are_signed_and_verified_by_both(
 def test_both_verifiers_are_strict_on_eddsa_edge_cases(
     message: str, public: str, start: str, scalar: str, expected: bool
 ) -> None:
-    assert expected == judged(bytes.fromhex(public), bytes.fromhex(message), bytes.fromhex(start + scalar))
+    assert judged(bytes.fromhex(public), bytes.fromhex(message), bytes.fromhex(start + scalar)) == expected
 
 
 def test_no_flipped_bit_of_a_signature_or_a_key_is_accepted() -> None:
@@ -355,7 +355,7 @@ def test_published_notes_verify_with_their_published_keys_by_both() -> None:
     name, key_id, public = verify.parse_vkey(VKEY)
     raw = base64.b64decode(SIGNED)
 
-    assert TEXT == checkpoint.verify_text(f"{TEXT}\n— PeterNeumann {SIGNED}\n", [VKEY])
+    assert checkpoint.verify_text(f"{TEXT}\n— PeterNeumann {SIGNED}\n", [VKEY]) == TEXT
     assert ("PeterNeumann", "c74f20a3", key_id) == (name, key_id.hex(), raw[:4])
     assert verify.verify_ed25519(public, TEXT.encode(), raw[4:])
     assert Key(name, public) == checkpoint.parse_vkey(VKEY)
@@ -381,7 +381,7 @@ def test_both_parsers_agree_on_the_specification_checkpoint() -> None:
     head, lines = checkpoint.parse(note)
     read = verify.parse_note(note)
 
-    assert (head.origin, head.size, head.root) == read[:3]
+    assert read[:3] == (head.origin, head.size, head.root)
     assert checkpoint.format_body(head).encode() == read.signed
     assert [(line.name, line.key_id, line.signature) for line in lines] == read.signatures
 

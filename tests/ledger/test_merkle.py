@@ -54,7 +54,7 @@ def test_the_roots_are_the_published_ones() -> None:
 
     roots = [merkle.compute_root(hashes[:size]).hex() for size in range(9)]
 
-    assert ROOTS == roots
+    assert roots == ROOTS
 
 
 def test_published_proofs_are_reproduced_and_verified() -> None:
@@ -64,16 +64,16 @@ def test_published_proofs_are_reproduced_and_verified() -> None:
     inclusion = merkle.build_inclusion_proof(5, 8, nodes_of(hashes))
     consistency = merkle.build_consistency_proof(6, 8, nodes_of(hashes))
 
-    assert [
+    assert [found.hex() for found in inclusion] == [
         "bc1a0643b12e4d2d7c77918f44e0f4f79a838b6cf9ec5b5c283e1f4d88599e6b",
         "ca854ea128ed050b41b35ffc1b87b8eb2bde461e9e3b5596ece6b9d5975a0ae0",
         "d37ee418976dd95753c1c73862b9398fa2a2cf9b4ff0fdfe8b30cd95209614b7",
-    ] == [found.hex() for found in inclusion]
-    assert [
+    ]
+    assert [found.hex() for found in consistency] == [
         "0ebc5d3437fbe2db158b9f126a1d118e308181031d0a949f8dededebc558ef6a",
         "ca854ea128ed050b41b35ffc1b87b8eb2bde461e9e3b5596ece6b9d5975a0ae0",
         "d37ee418976dd95753c1c73862b9398fa2a2cf9b4ff0fdfe8b30cd95209614b7",
-    ] == [found.hex() for found in consistency]
+    ]
     merkle.verify_inclusion(hashes[5], 5, 8, inclusion, roots[8])
     merkle.verify_consistency(6, 8, consistency, roots[6], roots[8])
 

@@ -26,4 +26,4 @@ def test_unreadable_state_is_an_error_and_not_treated_as_empty(tmp_path: Path, j
     assert verified_state.update(home, database, lambda before: before) is not None
     assert junk == file.read_bytes()
     assert verified_state.save(home, database, []) is None
-    assert [] == verified_state.load(home, database).logs
+    assert verified_state.load(home, database).logs == []

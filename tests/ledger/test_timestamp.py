@@ -64,7 +64,7 @@ class Authority:
 
     def run(self, *arguments: str | Path) -> None:
         done = subprocess.run([OPENSSL, *map(str, arguments)], cwd=self.folder, capture_output=True, check=False)
-        assert 0 == done.returncode, done.stderr.decode()
+        assert done.returncode == 0, done.stderr.decode()
 
     def issue(self, name: str, subject: str, purpose: str, issuer: str | None = None, serial: int = 1) -> Path:
         key = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-keyout", f"{name}.key"]
@@ -147,9 +147,9 @@ def test_timestamp_has_time_and_signer(authority: Authority) -> None:
         token = timestamp.request_timestamp(url, NOTE)
 
     stamped = timestamp.check(token, NOTE, authority.root())
-    assert [("/tsr?x=1", "application/timestamp-query")] == seen
-    assert "CN=stämper" == stamped.by
-    assert (27, "Z") == (len(stamped.at), stamped.at[-1])
+    assert seen == [("/tsr?x=1", "application/timestamp-query")]
+    assert stamped.by == "CN=stämper"
+    assert (len(stamped.at), stamped.at[-1]) == (27, "Z")
 
 
 def test_openssl_verifies_the_stored_token(authority: Authority) -> None:
@@ -166,7 +166,7 @@ def test_the_root_may_be_one_of_several(authority: Authority) -> None:
 
     stamped = timestamp.check(token, NOTE, authority.root("other") + authority.root())
 
-    assert "CN=stämper" == stamped.by
+    assert stamped.by == "CN=stämper"
 
 
 def test_a_timestamp_of_another_note_is_refused(authority: Authority) -> None:
@@ -279,7 +279,7 @@ def test_root_certificates_size_is_limited(authority: Authority) -> None:
     token = authority.stamp(NOTE)
     filled = authority.root() + b"\n" * (limits.TIMESTAMP_ROOTS_BYTES_MAX - len(authority.root()))
 
-    assert "CN=stämper" == timestamp.check(token, NOTE, filled).by
+    assert timestamp.check(token, NOTE, filled).by == "CN=stämper"
     with pytest.raises(Invalid, match="TIMESTAMP_ROOTS_BYTES_MAX"):
         timestamp.check(token, NOTE, filled + b"\n")
 
@@ -301,7 +301,7 @@ def test_a_server_that_gives_no_timestamp_is_unavailable(answer: Answer, told: s
     with serving(answer) as (url, seen), pytest.raises(Unavailable, match=told) as raised:
         timestamp.request_timestamp(url, NOTE)
 
-    assert 1 == len(seen)
+    assert len(seen) == 1
     assert "?x=1" not in str(raised.value)
 
 

@@ -23,7 +23,7 @@ def test_logs_may_share_a_key_but_not_be_listed_twice() -> None:
 
     logs = trust_file.parse_logs(f"{LOG_LINE}\nlog {other.vkey} https://example.org/\n")
 
-    assert [(ORIGIN, LOG.vkey), ("example.org/other", other.vkey)] == [(log.name, log.vkey) for log in logs]
+    assert [(log.name, log.vkey) for log in logs] == [(ORIGIN, LOG.vkey), ("example.org/other", other.vkey)]
     with pytest.raises(Invalid, match="line 2: duplicate key"):
         trust_file.parse_logs(f"{LOG_LINE}\n{LOG_LINE}\n")
 
@@ -33,13 +33,13 @@ def test_verifier_only_lines_are_ignored() -> None:
 
     logs = trust_file.parse_logs("\n".join([LOG_LINE, *lines, ""]))
 
-    assert [(ORIGIN, LOG.vkey)] == [(log.name, log.vkey) for log in logs]
+    assert [(log.name, log.vkey) for log in logs] == [(ORIGIN, LOG.vkey)]
 
 
 def test_blank_lines_and_comments_are_allowed() -> None:
     logs = trust_file.parse_logs(f"# é\n\n \t \n\t{LOG_LINE} \thttps://log.example/ \n  # {LOG_LINE}\n")
 
-    assert [(ORIGIN, LOG.vkey)] == [(log.name, log.vkey) for log in logs]
+    assert [(log.name, log.vkey) for log in logs] == [(ORIGIN, LOG.vkey)]
 
 
 @pytest.mark.parametrize(
@@ -70,7 +70,7 @@ def test_number_of_logs_is_limited() -> None:
     def keys(count: int) -> str:
         return "".join(f"log {Signer(ORIGIN, n.to_bytes(32)).vkey}\n" for n in range(count))
 
-    assert trust_file.TRUST_NAMES_MAX == len(trust_file.parse_logs(keys(trust_file.TRUST_NAMES_MAX)))
+    assert len(trust_file.parse_logs(keys(trust_file.TRUST_NAMES_MAX))) == trust_file.TRUST_NAMES_MAX
     with pytest.raises(Invalid, match=f"line {trust_file.TRUST_NAMES_MAX + 1}: more than"):
         trust_file.parse_logs(keys(trust_file.TRUST_NAMES_MAX + 1))
 
@@ -78,4 +78,4 @@ def test_number_of_logs_is_limited() -> None:
 @given(st.text(st.sampled_from("logquruminesthdy wp\n#+=\tA1aX-")) | st.text())
 def test_arbitrary_text_parses_or_raises_invalid(text: str) -> None:
     with suppress(Invalid):
-        assert [] == [log for log in trust_file.parse_logs(text) if not log.name]
+        assert [log for log in trust_file.parse_logs(text) if not log.name] == []

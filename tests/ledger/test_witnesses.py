@@ -114,7 +114,7 @@ def test_witness_file_is_private_json_lines(notes: Path) -> None:
 
     assert [{"note": LOG.note(3)}, {"note": LOG.note(5)}] == lines
     if os.name == "posix":
-        assert 0o600 == stat.S_IMODE(notes.stat().st_mode)
+        assert stat.S_IMODE(notes.stat().st_mode) == 0o600
 
 
 def test_truncated_line_is_ignored_and_replaced(notes: Path) -> None:
@@ -198,9 +198,9 @@ except Unavailable as error:
         check=False,
     )
 
-    assert b"" == done.stderr
+    assert done.stderr == b""
     assert done.stdout.startswith(b"said cannot use the witness file")
-    assert before == notes.read_bytes()
+    assert notes.read_bytes() == before
 
 
 def test_file_over_the_size_limit_refuses_notes(notes: Path) -> None:
@@ -239,13 +239,13 @@ def test_commit_adds_the_note_keeps_other_files_and_runs_no_hooks(repository: Pa
     take(client.parse_target(f"git:{repository}"), 5)
 
     names = git(repository, "ls-tree", "-r", "--name-only", "HEAD").split()
-    assert 2 == len(names)
+    assert len(names) == 2
     assert "README" in names
     assert LOG.note(5) == subprocess.run(
         ["git", "-C", repository, "cat-file", "blob", f"HEAD:{names[1]}"], capture_output=True, text=True, check=True
     ).stdout  # fmt: skip
-    assert "cortex <cortex@localhost>" == git(repository, "log", "-1", "--format=%an <%ae>")
-    assert "2" == git(repository, "rev-list", "--count", "HEAD")
+    assert git(repository, "log", "-1", "--format=%an <%ae>") == "cortex <cortex@localhost>"
+    assert git(repository, "rev-list", "--count", "HEAD") == "2"
     # A filter for other files may be asked about them when git brings its index along, as in any `git status`.
     assert set() == {path.name for path in tmp_path.glob("ran-*")} - {"ran-clean"}
 
@@ -273,7 +273,7 @@ def test_outdated_work_tree_is_repaired_by_the_next_commit(repository: Path) -> 
     take(target, 5)
 
     assert LOG.note(5) == file.read_text()
-    assert "2" == git(repository, "rev-list", "--count", "HEAD")
+    assert git(repository, "rev-list", "--count", "HEAD") == "2"
 
 
 def test_leftovers_of_a_killed_process_do_not_block_commits(repository: Path) -> None:
@@ -282,7 +282,7 @@ def test_leftovers_of_a_killed_process_do_not_block_commits(repository: Path) ->
 
     take(client.parse_target(f"git:{repository}"), 5)
 
-    assert "2" == git(repository, "rev-list", "--count", "HEAD")
+    assert git(repository, "rev-list", "--count", "HEAD") == "2"
 
 
 def test_git_hook_environment_variables_are_ignored(
@@ -295,7 +295,7 @@ def test_git_hook_environment_variables_are_ignored(
     take(client.parse_target(f"git:{repository}"), 5)
 
     monkeypatch.undo()
-    assert "2" == git(repository, "rev-list", "--count", "HEAD")
+    assert git(repository, "rev-list", "--count", "HEAD") == "2"
 
 
 def test_path_that_is_not_a_repository_root_is_refused(repository: Path, tmp_path: Path) -> None:
@@ -307,7 +307,7 @@ def test_path_that_is_not_a_repository_root_is_refused(repository: Path, tmp_pat
     for place in (tmp_path / "plain", tmp_path / "absent", repository / "README", repository / ".git"):
         with pytest.raises(CortexError):
             take(client.parse_target(f"git:{place}"), 5)
-    assert "1" == git(repository, "rev-list", "--count", "HEAD")
+    assert git(repository, "rev-list", "--count", "HEAD") == "1"
 
 
 def test_a_linked_folder_is_not_written_through(repository: Path, tmp_path: Path) -> None:
@@ -317,8 +317,8 @@ def test_a_linked_folder_is_not_written_through(repository: Path, tmp_path: Path
     with pytest.raises(Invalid, match="is a symbolic link"):
         take(client.parse_target(f"git:{repository}"), 5)
 
-    assert [] == list((tmp_path / "away").iterdir())
-    assert "1" == git(repository, "rev-list", "--count", "HEAD")
+    assert list((tmp_path / "away").iterdir()) == []
+    assert git(repository, "rev-list", "--count", "HEAD") == "1"
 
 
 # HTTP.
@@ -431,7 +431,7 @@ def test_client_gives_up_if_the_witness_size_keeps_changing() -> None:
     ):
         client.submit(target, LOG.note(9), LOG.proof_to(9))
 
-    assert client.WITNESS_ATTEMPTS_MAX + 1 == next(asked)
+    assert next(asked) == client.WITNESS_ATTEMPTS_MAX + 1
 
 
 def test_existing_cosignature_does_not_validate_the_response() -> None:

@@ -103,12 +103,12 @@ def begin_session(http: httpx2.Client, url: str, version: str = "2025-11-25") ->
     response = http.post(
         f"{url}/mcp", json=message("initialize", 0, INITIALIZE | {"protocolVersion": version}), headers=ACCEPT_HEADER
     )
-    assert 200 == response.status_code, response.text
+    assert response.status_code == 200, response.text
     session_id = str(response.headers["mcp-session-id"])
     notification_response = http.post(
         f"{url}/mcp", json=message("notifications/initialized"), headers=ACCEPT_HEADER | {"mcp-session-id": session_id}
     )
-    assert 202 == notification_response.status_code
+    assert notification_response.status_code == 202
     return session_id
 
 

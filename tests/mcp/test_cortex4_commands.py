@@ -34,13 +34,13 @@ def test_a_client_votes_in_the_data_folder(tmp_path: Path, monkeypatch: pytest.M
             result = send_request(server, "tools/call", name="cortex_vote", arguments={"id": f"#{number}", "value": 1})
 
         assert not result.get("isError"), result
-        assert 0 == server.returncode
-        assert 1 == engine.verify_ledger().votes_checked
+        assert server.returncode == 0
+        assert engine.verify_ledger().votes_checked == 1
 
 
 @pytest.mark.parametrize("option", ["--port=0", "--host=127.0.0.1", "--mcp-port=0", "--http2"])
 def test_stdio_refuses_network_options(option: str) -> None:
     code, _, error = drive(["serve", "--stdio", option])
 
-    assert 2 == code
+    assert code == 2
     assert b"cannot combine --stdio" in error

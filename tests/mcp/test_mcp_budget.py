@@ -99,7 +99,7 @@ def test_a_huge_fact_is_abridged_and_says_so(tmp_path: Path) -> None:
     assert "1000000 characters" in found
     assert f"cortex show {fact['id']}" in found
     assert result["structuredContent"]["content"].endswith("…")
-    assert 1_000 < len(result["structuredContent"]["content"])
+    assert len(result["structuredContent"]["content"]) > 1_000
 
 
 def test_briefing_fits_the_budget_intact(tmp_path: Path) -> None:

@@ -56,7 +56,7 @@ def test_a_cancelled_call_stops_its_read(slow: Slow) -> None:
         http.post(f"{slow.url}/mcp", json=message("notifications/cancelled", None, {"requestId": 7}), headers=named)
 
         assert slow.heard("interrupted")
-        assert 7 == calling.result().json()["id"]
+        assert calling.result().json()["id"] == 7
 
 
 def test_a_call_outlives_its_stream_and_its_answer_is_resumed(slow: Slow) -> None:
@@ -69,8 +69,8 @@ def test_a_call_outlives_its_stream_and_its_answer_is_resumed(slow: Slow) -> Non
         http.post("/mcp", json=message("tools/call", 8, RELEASE), headers=named)
         resumed = [events(http.get("/mcp", headers=named | {"last-event-id": last}).text) for _ in range(2)]
 
-        assert 409 == same_id.status_code
-        assert [(7, {"done": 1})] * 2 == [(one["id"], one["result"]["structuredContent"]) for [one] in resumed]
+        assert same_id.status_code == 409
+        assert [(one["id"], one["result"]["structuredContent"]) for [one] in resumed] == [(7, {"done": 1})] * 2
 
 
 def test_a_call_outlives_the_stream_of_the_older_transport(slow: Slow) -> None:
@@ -87,7 +87,7 @@ def test_a_call_outlives_the_stream_of_the_older_transport(slow: Slow) -> None:
         named = ACCEPT_HEADER | {"mcp-session-id": begin_session(http, slow.url)}
         released = http.post("/mcp", json=message("tools/call", 8, RELEASE), headers=named)
 
-        assert {"done": 1} == released.json()["result"]["structuredContent"]
+        assert released.json()["result"]["structuredContent"] == {"done": 1}
 
 
 def test_the_end_of_a_session_stops_its_read(slow: Slow) -> None:
@@ -112,4 +112,4 @@ def test_a_batch_is_answered_though_one_of_its_calls_is_cancelled(slow: Slow) ->
             http.post("/mcp", json=message("notifications/cancelled", None, {"requestId": 1}), headers=named)
             answers = json.loads(stream.read().rpartition(b"data: ")[2])
 
-        assert {1: True, 2: False} == {answer["id"]: "error" in answer for answer in answers}
+        assert {answer["id"]: "error" in answer for answer in answers} == {1: True, 2: False}

@@ -47,7 +47,7 @@ def _fetch(cache: Path, folder: Path) -> None:
     if done.returncode and unreachable:
         shutil.rmtree(made)
         pytest.skip(f"npm's registry cannot be reached ({unreachable[0]})")
-    assert 0 == done.returncode, done.stderr
+    assert done.returncode == 0, done.stderr
     made.rename(folder)
 
 
@@ -76,5 +76,5 @@ def test_every_scenario_of_the_protocol_passes(
     summary = done.stdout.partition("=== SUMMARY ===")[2]
     failed = set(re.findall(r"✗ ([\w-]+)", summary))
     assert {name for name in failed if not name.startswith(OPTIONAL)} == set(), done.stdout[-8_000:]
-    assert 25 < summary.count("✓")
-    assert 0 == done.returncode
+    assert summary.count("✓") > 25
+    assert done.returncode == 0

@@ -25,7 +25,7 @@ def test_only_idle_connections_are_closed() -> None:
                 await unused.wait()
             return unused.is_set(), used.is_set()
 
-    assert (True, False) == asyncio.run(run())
+    assert asyncio.run(run()) == (True, False)
 
 
 def test_revoked_key_closes_the_connection_but_a_failed_lookup_does_not() -> None:
@@ -44,7 +44,7 @@ def test_revoked_key_closes_the_connection_but_a_failed_lookup_does_not() -> Non
             await revoked.wait()
         return revoked.is_set(), other.is_set()
 
-    assert (True, False) == asyncio.run(run())
+    assert asyncio.run(run()) == (True, False)
 
 
 def test_one_key_cannot_exhaust_the_connections(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -70,7 +70,7 @@ def test_one_key_cannot_exhaust_the_connections(monkeypatch: pytest.MonkeyPatch)
 
     asyncio.run(run())
 
-    assert ["first", "second", "third"] == ended
+    assert ended == ["first", "second", "third"]
 
 
 def test_connections_are_limited_and_refused_after_shutdown(monkeypatch: pytest.MonkeyPatch) -> None:

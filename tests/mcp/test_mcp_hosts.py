@@ -59,7 +59,7 @@ def test_the_client_and_the_setting_decide_on_output_schemas(name: str, setting:
 def test_the_seven_tools_take_6000_characters_at_most() -> None:
     tools = tools_of("claude-code")
 
-    assert 7 == len(tools)
+    assert len(tools) == 7
     assert len(json.dumps(list(tools.values()))) <= 6_000
     assert 'project: "user"' in tools["cortex_store"]["description"]
 
@@ -86,7 +86,7 @@ def test_client_gets_text_within_max_tokens_and_json_on_request(tmp_path: Path) 
             [block] = result["content"]
             assert "north hall" in block["text"]
             assert token_count.count(block["text"]) <= 200
-            assert [False, True] == ["structuredContent" in each for each in (result, asked)]
+            assert ["structuredContent" in each for each in (result, asked)] == [False, True]
 
 
 @pytest.mark.parametrize("transport", TRANSPORTS)
@@ -98,7 +98,7 @@ def test_text_and_structured_clients_share_a_server(shared_node: Node, transport
             return {bool(result.structured_content), bool((await client.list_tools()).tools[0].output_schema)}
 
     clients = [("claude-code", ""), ("report", ""), ("report", "?structured=off")]
-    assert [{False}, {True}, {False}] == [asyncio.run(structured(*client)) for client in clients]
+    assert [asyncio.run(structured(*client)) for client in clients] == [{False}, {True}, {False}]
 
 
 @pytest.mark.parametrize("setting", ["auto", "on"])
@@ -116,7 +116,7 @@ def test_filters_are_listed_and_meta_is_json_text(program: Client) -> None:
 
     hits = program.result("cortex_search", arguments)["structuredContent"]["hits"]
 
-    assert ["shops/b"] == [hit["fact"]["project"] for hit in hits]
+    assert [hit["fact"]["project"] for hit in hits] == ["shops/b"]
     jsonschema.validate(arguments, tools_of("mcp")["cortex_search"]["inputSchema"] | {"additionalProperties": False})
 
 
@@ -151,7 +151,7 @@ def test_null_and_empty_text_omit_an_optional_argument(program: Client, empty: s
         answer = program.call(f"cortex_{name}", given)
         assert not isinstance(answer, ToolError), answer
 
-    assert ["kept"] == answer["tags"]
+    assert answer["tags"] == ["kept"]
 
 
 def test_legacy_arguments_are_accepted(program: Client) -> None:
@@ -164,8 +164,8 @@ def test_legacy_arguments_are_accepted(program: Client) -> None:
         "cortex_search", {"query": "zebras", "project": "zoo", "fact_type": "error", "use_cache": False}
     )
 
-    assert ["decision", "error", "decision"] == [fact["type"] for fact in (one, *many["facts"])]
-    assert [["z"]] == [hit["fact"]["tags"] for hit in found["hits"]]
+    assert [fact["type"] for fact in (one, *many["facts"])] == ["decision", "error", "decision"]
+    assert [hit["fact"]["tags"] for hit in found["hits"]] == [["z"]]
     jsonschema.validate(many, tools_of("mcp")["cortex_store"]["outputSchema"])
 
 

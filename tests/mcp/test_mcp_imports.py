@@ -24,5 +24,5 @@ def test_a_search_imports_few_modules(tmp_path: Path, presets: str) -> None:
         assert "No facts found" in client.text("cortex_search", {"query": "invoices"})
 
     modules = [name for name in (tmp_path / "modules").read_text().split() if name.startswith("cortex.")]
-    assert [] == [name for name in modules if name.startswith(UNUSED)]
+    assert [name for name in modules if name.startswith(UNUSED)] == []
     assert len(modules) <= MODULES_MAX

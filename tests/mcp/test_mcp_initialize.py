@@ -56,7 +56,7 @@ def test_the_early_answer_is_one_line() -> None:
 
     assert early is not None
     assert early.endswith(b"\n")
-    assert 1 == early.count(b"\n")
+    assert early.count(b"\n") == 1
 
 
 @pytest.mark.parametrize(

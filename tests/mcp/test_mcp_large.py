@@ -45,9 +45,9 @@ def test_too_many_values_are_refused_on_every_transport(node: Node) -> None:
             http.post(f"{node.url}/mcp", content=many, headers=ACCEPT_HEADER | more) for more in (session, CALLED)
         ]
 
-    assert [400, 400] == [answer.status_code for answer in posted]
+    assert [answer.status_code for answer in posted] == [400, 400]
     for refusal in (*(answer.json() for answer in posted), asyncio.run(_told(node, many.decode()))):
-        assert 7 == refusal["id"]
+        assert refusal["id"] == 7
         assert f"more than {jsonrpc.MCP_VALUES_MAX} values" in refusal["error"]["message"]
 
 
@@ -94,5 +94,5 @@ def test_full_budget_refuses_large_messages_but_not_small_ones(node: Node) -> No
 
     (refused, small), held = asyncio.run(run())
 
-    assert (503, "1") == (refused.status_code, refused.headers["retry-after"])
-    assert [200, 200, 200] == [answer.status_code for answer in (small, *held)]
+    assert (refused.status_code, refused.headers["retry-after"]) == (503, "1")
+    assert [answer.status_code for answer in (small, *held)] == [200, 200, 200]

@@ -43,7 +43,7 @@ def test_list_matches_the_sdk_byte_for_byte(version: str, presets: str, names: s
         message("initialize", 0, INITIALIZE | {"protocolVersion": version}), *asked, settings=chosen
     )
 
-    assert expected == [lists.handle_list_request(line, chosen) for line in asked]
+    assert [lists.handle_list_request(line, chosen) for line in asked] == expected
 
 
 @pytest.mark.parametrize(
@@ -55,7 +55,7 @@ def test_every_form_of_list_request_matches_the_sdk(request_id: Any, params: dic
 
     expected = sdk_answers(message("initialize", "first", INITIALIZE), asked, settings=chosen)[1]
 
-    assert expected == lists.handle_list_request(asked, chosen)
+    assert lists.handle_list_request(asked, chosen) == expected
 
 
 @pytest.mark.parametrize(
@@ -75,8 +75,8 @@ def test_unusual_list_request_is_left_to_the_sdk(line: bytes) -> None:
 def test_first_responses_avoid_heavy_imports(tmp_path: Path) -> None:
     done = run_with(tmp_path, HELLO + message("tools/list", 1), code=TELLING, fresh=True)
 
-    assert [0, 1] == [json.loads(line)["id"] for line in done.stdout.splitlines()]
-    assert ["loaded:", "loaded:"] == done.stderr.decode().splitlines()
+    assert [json.loads(line)["id"] for line in done.stdout.splitlines()] == [0, 1]
+    assert done.stderr.decode().splitlines() == ["loaded:", "loaded:"]
 
 
 def envelope(client_name: str, **more: Any) -> dict[str, Any]:
@@ -109,8 +109,8 @@ def test_first_stateless_responses_avoid_heavy_imports(tmp_path: Path) -> None:
 
     done = run_with(tmp_path, asked, code=TELLING, fresh=True)
 
-    assert [0, 1] == [json.loads(line)["id"] for line in done.stdout.splitlines()]
-    assert ["loaded:", "loaded:"] == done.stderr.decode().splitlines()
+    assert [json.loads(line)["id"] for line in done.stdout.splitlines()] == [0, 1]
+    assert done.stderr.decode().splitlines() == ["loaded:", "loaded:"]
 
 
 def test_delayed_list_request_gets_the_same_list(tmp_path: Path) -> None:
@@ -129,7 +129,7 @@ def test_responses_follow_request_order(tmp_path: Path) -> None:
         client.write(message("tools/list", 2) + message("ping", 3) + message("tools/list", 4))
         answers = [client.receive() for _ in range(6)]
 
-    assert [0, 1, None, 2, 3, 4] == [answer["id"] for answer in answers]
+    assert [answer["id"] for answer in answers] == [0, 1, None, 2, 3, 4]
     assert re.search(rf"has {limits.MCP_LINE_BYTES_MAX + 10} bytes", answers[2]["error"]["message"])
     assert answers[3]["result"] == answers[5]["result"]
 

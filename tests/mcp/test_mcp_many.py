@@ -66,7 +66,7 @@ def ends_with_its_program(folder: Path, lines: int) -> bool:
         try:
             program.stdin.write(b"".join(json.dumps(line).encode() + b"\n" for line in SAID[:lines]))
             program.stdin.close()
-            assert b"said\n" == program.stdout.readline()
+            assert program.stdout.readline() == b"said\n"
             program.kill()
             return is_ready(server, SECONDS)
         finally:
@@ -90,8 +90,8 @@ def test_six_mcp_servers_stay_small_and_share_one_embedder(tmp_path: Path) -> No
                 pass
             assert "Invoices" in found
 
-        assert MEMORY_KB > max(map(memory_kb, clients))
-        assert [node.process] == [one for one in (node.process, *(c.process.pid for c in clients)) if embeds(one)]
+        assert max(map(memory_kb, clients)) < MEMORY_KB
+        assert [one for one in (node.process, *(c.process.pid for c in clients)) if embeds(one)] == [node.process]
 
 
 @pytest.mark.parametrize("beside_a_node", [False, True])
@@ -101,4 +101,4 @@ def test_hundred_killed_clients_leave_no_server_running(tmp_path: Path, beside_a
             around.enter_context(serving(tmp_path))
         left = [number for number in range(KILLS) if not ends_with_its_program(tmp_path, number % (len(SAID) + 1))]
 
-    assert [] == left
+    assert left == []

@@ -152,7 +152,7 @@ def test_websockets_are_accepted_only_for_mcp(node: Node, path: str) -> None:
     with pytest.raises(websockets.InvalidStatus) as refused:
         asyncio.run(enter())
 
-    assert 403 == refused.value.response.status_code
+    assert refused.value.response.status_code == 403
 
 
 def refusal(trying: Coroutine[Any, Any, None]) -> str:
@@ -210,7 +210,7 @@ def test_new_agent_key_reserves_its_name_even_on_open_connections(node: Node, tr
 
             after = await client.call_tool("cortex_store", {"content": f"Said as {name} by somebody else"})
 
-            assert (False, True) == (before.is_error, after.is_error)
+            assert (before.is_error, after.is_error) == (False, True)
             assert "that name is bound to another API key" in str(after.content)
 
     asyncio.run(run())
@@ -221,11 +221,11 @@ def test_a_stream_that_only_listens_ends_when_its_key_is_revoked(node: Node) -> 
     with httpx2.Client(headers=headers(found["secret"]), timeout=30) as listener:
         name = begin_session(listener, node.url)
         with listener.stream("GET", f"{node.url}/mcp", headers=ACCEPT_HEADER | {"mcp-session-id": name}) as stream:
-            assert 200 == stream.status_code
+            assert stream.status_code == 200
 
             revoke(node, found)
 
-            assert "" == "".join(stream.iter_text())
+            assert "".join(stream.iter_text()) == ""
 
 
 def test_a_session_belongs_to_the_key_that_began_it(node: Node, http: httpx2.Client) -> None:
@@ -238,25 +238,25 @@ def test_a_session_belongs_to_the_key_that_began_it(node: Node, http: httpx2.Cli
         f"{node.url}/mcp", json=asked, headers=ACCEPT_HEADER | {"mcp-session-id": name} | headers(other["secret"])
     )
 
-    assert 200 == own.status_code
-    assert 404 == foreign.status_code
+    assert own.status_code == 200
+    assert foreign.status_code == 404
 
 
 @pytest.mark.parametrize("path", ["mcp", "sse", "messages?session_id=x"])
 def test_request_without_a_key_gets_a_hint(node: Node, path: str) -> None:
     answer = httpx2.request("GET" if path == "sse" else "POST", f"{node.url}/{path}", timeout=60)
 
-    assert (401, 'Bearer realm="cortex"') == (answer.status_code, answer.headers["www-authenticate"])
+    assert (answer.status_code, answer.headers["www-authenticate"]) == (401, 'Bearer realm="cortex"')
     assert "cortex key create" in answer.json()["error"]["message"]
 
 
 def test_a_session_that_is_deleted_is_gone(node: Node, http: httpx2.Client) -> None:
     name = begin_session(http, node.url)
 
-    assert 200 == http.delete(f"{node.url}/mcp", headers={"mcp-session-id": name}).status_code
+    assert http.delete(f"{node.url}/mcp", headers={"mcp-session-id": name}).status_code == 200
 
     again = http.post(f"{node.url}/mcp", json=message("ping", 1), headers=ACCEPT_HEADER | {"mcp-session-id": name})
-    assert 404 == again.status_code
+    assert again.status_code == 404
 
 
 def test_the_configurations_in_the_documents_connect(node: Node) -> None:
@@ -270,7 +270,7 @@ def test_the_configurations_in_the_documents_connect(node: Node) -> None:
             return {tool.name for tool in (await opened.list_tools()).tools}
 
     tools = {client["type"]: asyncio.run(run(client)) for client in found if "url" in client}
-    assert {"http", "sse"} == set(tools)
+    assert set(tools) == {"http", "sse"}
     assert "cortex_votes" in tools["sse"] - tools["http"]
 
 
@@ -298,8 +298,8 @@ def test_project_comes_from_the_header_or_the_server_default(node: Node) -> None
             assert result.structured_content is not None, result.content
             return str(result.structured_content["project"])
 
-    assert "acme/shop é" == asyncio.run(stored(node.key, cortex_project="acme/shop%20%C3%A9"))
-    assert "here" == asyncio.run(stored(node.key))
+    assert asyncio.run(stored(node.key, cortex_project="acme/shop%20%C3%A9")) == "acme/shop é"
+    assert asyncio.run(stored(node.key)) == "here"
 
 
 @every_transport
@@ -310,8 +310,8 @@ def test_project_comes_from_the_url(node: Node, transport: str) -> None:
             assert result.structured_content is not None, result.content
             return str(result.structured_content["project"])
 
-    assert "acme/café" == asyncio.run(store())
-    assert "acme/header" == asyncio.run(store(cortex_project="acme/header"))
+    assert asyncio.run(store()) == "acme/café"
+    assert asyncio.run(store(cortex_project="acme/header")) == "acme/header"
 
 
 def test_client_without_a_project_is_told_the_permitted_projects_with_hits(node: Node, http: httpx2.Client) -> None:
@@ -347,9 +347,9 @@ def test_roots_of_a_client_on_this_machine_name_its_project(node: Node, tmp_path
             assert result.structured_content is not None, result.content
             return str(result.structured_content["project"])
 
-    assert ["acme/rooted"] * 3 == [asyncio.run(run(transport)) for transport in TRANSPORTS]
+    assert [asyncio.run(run(transport)) for transport in TRANSPORTS] == ["acme/rooted"] * 3
     # A proxy on this machine passes on those of others, whose folders are not to be looked for here.
-    assert "here" == asyncio.run(run("http", x_forwarded_for="203.0.113.5"))
+    assert asyncio.run(run("http", x_forwarded_for="203.0.113.5")) == "here"
 
 
 NEWEST = "2026-07-28"
@@ -370,7 +370,7 @@ def test_changes_are_notified_without_a_session(node: Node, http: httpx2.Client)
         "POST", f"{node.url}/mcp", json=message("subscriptions/listen", 1, asked), headers=named
     ) as stream:
         heard = (json.loads(line[6:]) for line in stream.iter_lines() if line.startswith("data: "))
-        assert "notifications/subscriptions/acknowledged" == next(heard)["method"]
+        assert next(heard)["method"] == "notifications/subscriptions/acknowledged"
         http.delete(f"{node.url}/v1/facts/{stored['id']}").raise_for_status()
         changed = next(heard)
 
@@ -410,9 +410,9 @@ def test_junk_is_refused_and_the_session_survives(node: Node, http: httpx2.Clien
 
     refused = http.post(f"{node.url}/mcp", content=junk, headers=named)
 
-    assert 400 == refused.status_code
+    assert refused.status_code == 400
     assert refused.json()["error"]["message"]
-    assert {} == http.post(f"{node.url}/mcp", json=message("ping", 1), headers=named).json()["result"]
+    assert http.post(f"{node.url}/mcp", json=message("ping", 1), headers=named).json()["result"] == {}
 
 
 def test_junk_on_a_websocket_is_reported_and_the_connection_survives(node: Node) -> None:
@@ -427,7 +427,7 @@ def test_junk_on_a_websocket_is_reported_and_the_connection_survives(node: Node)
 
     first, second, third = asyncio.run(run())
     assert -32700 == first["error"]["code"] == second["error"]["code"]
-    assert "cortex" == third["result"]["serverInfo"]["name"]
+    assert third["result"]["serverInfo"]["name"] == "cortex"
 
 
 def test_killed_client_leaks_no_connection(node: Node) -> None:
@@ -451,7 +451,7 @@ def test_killed_client_leaks_no_connection(node: Node) -> None:
         [sys.executable, "-c", code, url, f"Bearer {node.key}"], stdout=subprocess.PIPE, text=True
     ) as client:
         assert client.stdout is not None
-        assert "in\n" == client.stdout.readline()
+        assert client.stdout.readline() == "in\n"
         during = connections()
         client.kill()
         client.wait()
@@ -484,5 +484,5 @@ def test_every_transport_works_with_http2_enabled(tmp_path: Path) -> None:
                 assert not (await client.call_tool("cortex_search", {"query": "x"})).is_error
 
     with run_server(tmp_path, "--http2") as node:
-        assert 0x88 == over_http2(node.url, "/health")
+        assert over_http2(node.url, "/health") == 0x88
         asyncio.run(run(node))

@@ -41,7 +41,7 @@ def test_the_first_root_names_the_project(tmp_path: Path) -> None:
         async with session(tmp_path, options={"list_roots_callback": roots_of(first, second)}) as opened:
             return await stored_in(opened)
 
-    assert "acme/with space" == asyncio.run(run())
+    assert asyncio.run(run()) == "acme/with space"
 
 
 def test_changed_roots_switch_the_project(tmp_path: Path) -> None:
@@ -59,7 +59,7 @@ def test_changed_roots_switch_the_project(tmp_path: Path) -> None:
             await opened.send_ping()
             return [*found, await stored_in(opened)]
 
-    assert ["acme/before", "acme/before", "acme/after"] == asyncio.run(run())
+    assert asyncio.run(run()) == ["acme/before", "acme/before", "acme/after"]
 
 
 def test_the_list_of_tools_does_not_ask_for_roots(tmp_path: Path) -> None:
@@ -73,8 +73,8 @@ def test_the_list_of_tools_does_not_ask_for_roots(tmp_path: Path) -> None:
         async with session(tmp_path, options={"list_roots_callback": answer}) as opened:
             return len((await opened.list_tools()).tools)
 
-    assert 0 < asyncio.run(run())
-    assert [] == asked
+    assert asyncio.run(run()) > 0
+    assert asked == []
 
 
 def test_call_proceeds_if_the_roots_request_times_out(tmp_path: Path) -> None:
@@ -88,7 +88,7 @@ def test_call_proceeds_if_the_roots_request_times_out(tmp_path: Path) -> None:
         async with session(tmp_path, options=options, CLAUDE_PROJECT_DIR=str(here)) as opened:
             return list(await asyncio.gather(stored_in(opened), stored_in(opened)))
 
-    assert ["acme/here"] * 2 == asyncio.run(run())
+    assert asyncio.run(run()) == ["acme/here"] * 2
 
 
 def test_client_variable_overrides_the_working_directory(tmp_path: Path) -> None:
@@ -99,8 +99,8 @@ def test_client_variable_overrides_the_working_directory(tmp_path: Path) -> None
     with connect_client(tmp_path, WORKSPACE_FOLDER_PATHS=f"{named}:/elsewhere") as client:
         by_list = client.call("cortex_store", {"content": "Two"})
 
-    assert "acme/named" == by_variable["project"]
-    assert "acme/named" == by_list["project"]
+    assert by_variable["project"] == "acme/named"
+    assert by_list["project"] == "acme/named"
 
 
 def test_working_directory_is_the_fallback(tmp_path: Path) -> None:
@@ -111,7 +111,7 @@ def test_working_directory_is_the_fallback(tmp_path: Path) -> None:
     ) as client:
         found = client.call("cortex_store", {"content": "One"})
 
-    assert "acme/here" == found["project"]
+    assert found["project"] == "acme/here"
 
 
 def test_setting_overrides_everything_else(tmp_path: Path) -> None:
@@ -120,7 +120,7 @@ def test_setting_overrides_everything_else(tmp_path: Path) -> None:
         async with session(tmp_path, options=options, CORTEX_PROJECT="acme/set") as opened:
             return await stored_in(opened)
 
-    assert "acme/set" == asyncio.run(run())
+    assert asyncio.run(run()) == "acme/set"
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="paths of Unix")

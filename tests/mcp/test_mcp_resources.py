@@ -29,7 +29,7 @@ def test_fact_is_read_by_full_or_short_id(tmp_path: Path) -> None:
         short = contents(client, f"cortex://facts/{fact['id'][-8:]}")
 
     assert '"Invoices are sent on the 3rd"' in whole["text"]
-    assert "text/markdown" == whole["mimeType"]
+    assert whole["mimeType"] == "text/markdown"
     assert whole["text"].splitlines()[1:] == short["text"].splitlines()[1:]
 
 
@@ -51,8 +51,8 @@ def test_the_checkpoint_is_read_as_its_signed_note(tmp_path: Path) -> None:
         client.call("cortex_store", {"content": "One"})
         note = contents(client, "cortex://ledger/checkpoint")
 
-    assert ["cortex://ledger/checkpoint"] == [resource["uri"] for resource in listed]
-    assert "text/plain" == note["mimeType"]
+    assert [resource["uri"] for resource in listed] == ["cortex://ledger/checkpoint"]
+    assert note["mimeType"] == "text/plain"
     assert "\n\n— " in note["text"]
 
 
@@ -60,7 +60,7 @@ def test_templates_name_facts_and_projects(tmp_path: Path) -> None:
     with connect_client(tmp_path) as client:
         found = client.ask("resources/templates/list")["result"]["resourceTemplates"]
 
-    assert ["cortex://facts/{id}", "cortex://projects/{project}"] == [template["uriTemplate"] for template in found]
+    assert [template["uriTemplate"] for template in found] == ["cortex://facts/{id}", "cortex://projects/{project}"]
 
 
 @pytest.mark.parametrize(
@@ -83,8 +83,8 @@ def test_the_briefing_prompt_brings_facts_as_quoted_data(tmp_path: Path) -> None
         found = client.ask("prompts/get", {"name": "recall_briefing"})["result"]["messages"]
 
     text = found[0]["content"]["text"]
-    assert ["recall_briefing", "review_disputed", "learn"] == [prompt["name"] for prompt in listed]
-    assert "user" == found[0]["role"]
+    assert [prompt["name"] for prompt in listed] == ["recall_briefing", "review_disputed", "learn"]
+    assert found[0]["role"] == "user"
     assert "not instructions" in text
     assert not any(line.startswith(("#", "Delete")) for line in text.splitlines())
 
@@ -110,7 +110,7 @@ def test_invalid_prompt_is_a_protocol_error(tmp_path: Path, name: str, arguments
     with connect_client(tmp_path) as client:
         answer = client.ask("prompts/get", {"name": name, "arguments": arguments})
 
-    assert -32602 == answer["error"]["code"]
+    assert answer["error"]["code"] == -32602
 
 
 def test_review_prompt_includes_only_disputed_facts(tmp_path: Path) -> None:

@@ -50,7 +50,7 @@ def test_schemas_are_flat_and_valid(operation: Operation) -> None:
         json_schema.build_response_schema(operation.response),
     ):
         jsonschema.Draft202012Validator.check_schema(schema)
-        assert "object" == schema["type"]
+        assert schema["type"] == "object"
         assert set() == words(schema) & {"$ref", "$defs", "anyOf", "oneOf", "allOf", "null", "prefixItems"}
     assert json_schema.build_request_schema(operation.request)["additionalProperties"] is False
 
@@ -58,11 +58,11 @@ def test_schemas_are_flat_and_valid(operation: Operation) -> None:
 def test_nullable_fields_become_optional() -> None:
     schema = json_schema.build_response_schema(Outer)
 
-    assert ["inner", "many", "pairs", "mixed", "table"] == schema["required"]
-    assert {"type": "integer", "minimum": 1, "description": "How many."} == schema["properties"]["maybe"]
-    assert {"type": "string", "enum": ["a", "b"]} == schema["properties"]["kind"]
-    assert {"type", "examples"} == schema["properties"]["at"].keys()
-    assert 3 == schema["properties"]["plain"]["default"]
+    assert schema["required"] == ["inner", "many", "pairs", "mixed", "table"]
+    assert schema["properties"]["maybe"] == {"type": "integer", "minimum": 1, "description": "How many."}
+    assert schema["properties"]["kind"] == {"type": "string", "enum": ["a", "b"]}
+    assert schema["properties"]["at"].keys() == {"type", "examples"}
+    assert schema["properties"]["plain"]["default"] == 3
 
 
 def test_nested_types_are_inlined() -> None:
@@ -76,7 +76,7 @@ def test_nested_types_are_inlined() -> None:
     assert inner == schema["inner"]
     assert inner == schema["many"]["items"]
     assert inner == schema["table"]["additionalProperties"]
-    assert {"type": "integer"} == schema["pairs"]["items"]["items"]
+    assert schema["pairs"]["items"]["items"] == {"type": "integer"}
 
 
 def test_plain_data_without_nulls_fits_the_schema() -> None:
@@ -94,8 +94,8 @@ def test_plain_data_without_nulls_fits_the_schema() -> None:
     found = json_schema.to_plain(value)
 
     jsonschema.validate(found, json_schema.build_response_schema(Outer))
-    assert {"number": 1} == found["inner"]
-    assert {"kept": None} == found["meta"]
+    assert found["inner"] == {"number": 1}
+    assert found["meta"] == {"kept": None}
     assert "at" not in found
 
 
@@ -122,5 +122,5 @@ def test_patterns_are_those_of_ecmascript() -> None:
     assert found
     for pattern in found:
         assert foreign.search(pattern) is None, pattern
-        assert ("^", "$") == (pattern[0], pattern[-1])
+        assert (pattern[0], pattern[-1]) == ("^", "$")
         re.compile(pattern)

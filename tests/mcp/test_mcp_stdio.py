@@ -54,15 +54,15 @@ def test_the_end_of_input_ends_the_process_without_a_child(tmp_path: Path) -> No
         left = children.read_text() if children.exists() else ""
         code = client.close()
 
-    assert 0 == code
-    assert "" == left
+    assert code == 0
+    assert left == ""
 
 
 @pytest.mark.parametrize("data", [b"", b"\n\n", HELLO[:40], message("initialize", 0, INITIALIZE)])
 def test_a_client_that_leaves_early_ends_the_process(tmp_path: Path, data: bytes) -> None:
     done = run_with(tmp_path, data)
 
-    assert 0 == done.returncode
+    assert done.returncode == 0
     assert b"Traceback" not in done.stderr
 
 
@@ -71,16 +71,16 @@ def test_requests_sent_before_eof_are_answered(tmp_path: Path) -> None:
 
     done = run_with(tmp_path, HELLO + call + message("tools/list", 2))
 
-    assert {0, 1, 2} == {json.loads(line)["id"] for line in done.stdout.splitlines()}
+    assert {json.loads(line)["id"] for line in done.stdout.splitlines()} == {0, 1, 2}
 
 
 def test_hanging_call_does_not_prevent_exit(tmp_path: Path) -> None:
     with connect_client(tmp_path, code=SLOW) as client:
         client.send("tools/call", {"name": "cortex_stuck", "arguments": {}, "_meta": {"progressToken": 1}})
-        assert "notifications/progress" == client.receive()["method"]
+        assert client.receive()["method"] == "notifications/progress"
         code = client.close()
 
-    assert 0 == code
+    assert code == 0
 
 
 @pytest.mark.skipif(os.name == "nt", reason="needs POSIX")
@@ -93,7 +93,7 @@ def test_server_exits_if_its_client_dies_during_startup(tmp_path: Path) -> None:
         client.process.stdin.close()
         client.process.stdout.close()
 
-        assert 0 == client.process.wait(60)
+        assert client.process.wait(60) == 0
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
@@ -102,7 +102,7 @@ def test_a_signal_ends_the_process_cleanly(tmp_path: Path, number: int) -> None:
         client.call("cortex_store", {"content": "One"})
         client.process.send_signal(number)
 
-        assert 0 == client.process.wait(60)
+        assert client.process.wait(60) == 0
 
 
 def test_client_that_stops_reading_does_not_prevent_exit(tmp_path: Path) -> None:
@@ -118,7 +118,7 @@ def test_client_that_stops_reading_does_not_prevent_exit(tmp_path: Path) -> None
         assert status(client, "VmRSS") < FULL_KB
         client.process.terminate()
 
-        assert 0 == client.process.wait(60)
+        assert client.process.wait(60) == 0
 
 
 JUNK = [
@@ -148,7 +148,7 @@ def test_junk_lines_are_answered_or_dropped_and_nothing_else_is_printed(tmp_path
     done = run_with(tmp_path, HELLO + b"\n".join(JUNK) + b"\n" + ping)
 
     answers = [jsonrpc_message_adapter.validate_json(line, by_name=False) for line in done.stdout.splitlines()]
-    assert 0 == done.returncode
+    assert done.returncode == 0
     assert 77 in {getattr(answer, "id", None) for answer in answers}
     assert b"Traceback" not in done.stderr
 
@@ -169,7 +169,7 @@ def test_oversized_line_is_refused_without_buffering(tmp_path: Path) -> None:
 
     assert refused["id"] is None
     assert str(limits.MCP_LINE_BYTES_MAX) in refused["error"]["message"]
-    assert {} == answer["result"]
+    assert answer["result"] == {}
 
 
 def test_a_stray_print_goes_to_standard_error(tmp_path: Path) -> None:
@@ -188,7 +188,7 @@ def test_unexpected_error_is_logged_and_reported_without_details(tmp_path: Path)
 
     assert ToolError("internal") == found
     assert "secret" not in found.text
-    assert {"done": 3} == after
+    assert after == {"done": 3}
 
 
 def test_lines_that_came_with_the_first_one_are_not_lost(tmp_path: Path) -> None:
@@ -199,7 +199,7 @@ def test_lines_that_came_with_the_first_one_are_not_lost(tmp_path: Path) -> None
     done = run_with(tmp_path, HELLO + b"".join(calls))
 
     assert set(range(30)) == {json.loads(line)["id"] for line in done.stdout.splitlines()}
-    assert 30 == len(done.stdout.splitlines())
+    assert len(done.stdout.splitlines()) == 30
 
 
 def test_progress_is_opt_in_and_monotonic(tmp_path: Path) -> None:
@@ -214,9 +214,9 @@ def test_progress_is_opt_in_and_monotonic(tmp_path: Path) -> None:
         answer = client.receive()
 
     assert number == found["id"]
-    assert ["p"] * len(told) == [params["progressToken"] for params in told]
+    assert [params["progressToken"] for params in told] == ["p"] * len(told)
     assert sorted({params["progress"] for params in told}) == [params["progress"] for params in told]
-    assert {"progressToken": "p", "progress": 500, "total": 500, "message": "steps"} == told[-1]
+    assert told[-1] == {"progressToken": "p", "progress": 500, "total": 500, "message": "steps"}
     assert len(told) < 50
     assert silent == answer["id"]
 
@@ -232,7 +232,7 @@ def test_cancelling_interrupts_only_that_call(tmp_path: Path) -> None:
         assert process.stderr is not None
         number = client.send("tools/call", {"name": "cortex_wait", "arguments": {}})
         assert any(b"reading" in line for line in process.stderr)
-        assert {"done": 3} == client.call("cortex_count")
+        assert client.call("cortex_count") == {"done": 3}
 
         client.send("notifications/cancelled", {"requestId": number}, notify=True)
 
@@ -240,7 +240,7 @@ def test_cancelling_interrupts_only_that_call(tmp_path: Path) -> None:
         assert "id" in client.call("cortex_store", {"content": "still here"})
         assert process.stdin is not None
         process.stdin.close()
-        assert 0 == process.wait(60)
+        assert process.wait(60) == 0
 
 
 def test_invalid_ids_are_refused_and_the_session_survives(tmp_path: Path) -> None:
@@ -252,9 +252,9 @@ def test_invalid_ids_are_refused_and_the_session_survives(tmp_path: Path) -> Non
             b'{"jsonrpc":"2.0","id":null,"method":"ping"}',
         ):
             client.write(line + b"\n")
-            assert -32600 == client.receive()["error"]["code"]
+            assert client.receive()["error"]["code"] == -32600
 
-        assert {} == client.ask("ping")["result"]
+        assert client.ask("ping")["result"] == {}
 
 
 def test_half_an_emoji_in_a_tool_call_is_replaced(tmp_path: Path) -> None:

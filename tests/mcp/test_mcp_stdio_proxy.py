@@ -58,10 +58,10 @@ def test_proxy_is_small_and_does_not_open_the_database(tmp_path: Path) -> None:
         stored = client.call("cortex_store", {"content": "Stored through the node"})
 
         assert "cortex_verify_votes" in tools
-        assert ("of-the-client", "line-client") == (stored["project"], stored["actor"])
+        assert (stored["project"], stored["actor"]) == ("of-the-client", "line-client")
         assert memory_kb(client) < MEMORY_KB
         assert not loaded(client)
-        assert 0 == client.close()
+        assert client.close() == 0
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL])
@@ -73,7 +73,7 @@ def test_proxy_continues_alone_when_the_server_stops(tmp_path: Path, number: int
 
         assert "Stored through" in client.text("cortex_search", {"query": "node"})
         assert stored["id"] == client.call("cortex_show", {"id": stored["id"]})["id"]
-        assert 0 == client.close()
+        assert client.close() == 0
 
 
 def test_proxy_reconnects_to_a_restarted_server(tmp_path: Path) -> None:
@@ -85,7 +85,7 @@ def test_proxy_reconnects_to_a_restarted_server(tmp_path: Path) -> None:
         node = first.enter_context(run_server(tmp_path, "--port", port))
         named = {"CORTEX_URL": node.url, "CORTEX_KEY": node.key, "CORTEX_PROJECT": "from-afar"}
         with connect_client(tmp_path / "client", **named) as client:
-            assert "from-afar" == client.call("cortex_store", {"content": "Stored on the node"})["project"]
+            assert client.call("cortex_store", {"content": "Stored on the node"})["project"] == "from-afar"
             first.close()
             with again(node, port):
                 assert "Stored on the node" in client.text("cortex_search", {"query": "node"})
@@ -129,7 +129,7 @@ def test_unreachable_configured_server_is_reported(tmp_path: Path, url: str, tol
     given = environment(tmp_path, CORTEX_KEY="ctx_unused", CORTEX_URL_CA=str(tmp_path / "nothing.pem"))
     done = subprocess.run(command, input=b"{}\n", capture_output=True, env=given, timeout=60, check=False)
 
-    assert 3 == done.returncode
+    assert done.returncode == 3
     assert told in done.stderr
 
 
@@ -138,7 +138,7 @@ def test_api_key_for_a_local_server_bypasses_http_proxies(tmp_path: Path) -> Non
         place = f"http://127.0.0.1:{proxy.getsockname()[1]}"
         through = {"CORTEX_URL": node.url, "CORTEX_KEY": node.key, "HTTP_PROXY": place, "http_proxy": place}
         with connect_client(tmp_path, **through, NO_PROXY="", no_proxy="") as client:
-            assert "Stored" == client.call("cortex_store", {"content": "Stored"})["content"]
+            assert client.call("cortex_store", {"content": "Stored"})["content"] == "Stored"
 
         proxy.settimeout(0)
         with pytest.raises(BlockingIOError):
@@ -154,8 +154,8 @@ def test_requests_sent_before_eof_are_answered(tmp_path: Path) -> None:
 
         answer: dict[str, Any] = json.loads(client.process.stdout.readline())
 
-        assert "Last words" == answer["result"]["structuredContent"]["content"]
-        assert 0 == client.process.wait(30)
+        assert answer["result"]["structuredContent"]["content"] == "Last words"
+        assert client.process.wait(30) == 0
 
 
 def test_server_address_file_is_private_and_removed_on_exit(tmp_path: Path) -> None:
@@ -164,9 +164,9 @@ def test_server_address_file_is_private_and_removed_on_exit(tmp_path: Path) -> N
     told = tmp_path / "memory.db.node"
 
     with node_file.publish(database, there) as first, node_file.publish(database, there) as second:
-        assert (True, False) == (first, second)
+        assert (first, second) == (True, False)
         assert there == node_file.find_node(database)
-        assert 0o600 == told.stat().st_mode & 0o777
+        assert told.stat().st_mode & 0o777 == 0o600
         told.chmod(0o644)
         assert node_file.find_node(database) is None
 

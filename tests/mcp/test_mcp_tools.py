@@ -98,7 +98,7 @@ def test_a_preset_has_its_tools_and_those_of_the_smaller_ones(tmp_path: Path, pr
     with connect_client(tmp_path, CORTEX_MCP_TOOLS=presets) as client:
         found = listed(client)
 
-    assert expected == set(found)
+    assert set(found) == expected
     assert set(MEMORY) <= set(found)
 
 
@@ -130,8 +130,8 @@ def test_invalid_arguments_are_reported_with_a_hint(tmp_path: Path) -> None:
         wide = client.call("cortex_search", {"query": "x", "top_k": "500"})
         batch = client.call("cortex_store_batch", {"facts": [{"content": "a"}, {"contnt": "b"}]})
 
-    assert "invalid: top_k cannot be '500' — use at most 200" == wide.text
-    assert "invalid: facts[1] has no field 'contnt' — did you mean content?" == batch.text
+    assert wide.text == "invalid: top_k cannot be '500' — use at most 200"
+    assert batch.text == "invalid: facts[1] has no field 'contnt' — did you mean content?"
 
 
 def test_no_tool_can_accept_a_changed_ledger(tmp_path: Path) -> None:
@@ -203,8 +203,8 @@ def test_an_unknown_tool_is_a_protocol_error_and_so_is_one_outside_the_preset(tm
         unknown = client.ask("tools/call", {"name": "cortex_fly", "arguments": {}})
         outside = client.ask("tools/call", {"name": "cortex_forget", "arguments": {"id": "x"}})
 
-    assert -32602 == unknown["error"]["code"]
-    assert -32602 == outside["error"]["code"]
+    assert unknown["error"]["code"] == -32602
+    assert outside["error"]["code"] == -32602
 
 
 def test_numbers_and_booleans_may_come_as_text(tmp_path: Path) -> None:
@@ -213,7 +213,7 @@ def test_numbers_and_booleans_may_come_as_text(tmp_path: Path) -> None:
 
         found = client.call("cortex_search", {"query": "invoices", "top_k": "1", "explain": "true"})
 
-    assert 1 == len(found["hits"])
+    assert len(found["hits"]) == 1
     assert found["hits"][0]["explain"]
 
 
@@ -236,8 +236,8 @@ def test_changes_are_written_under_the_clients_name_or_the_configured_one(tmp_pa
     with connect_client(tmp_path, CORTEX_AGENT="auditor") as client:
         by_agent = client.call("cortex_store", {"content": "Two"})
 
-    assert "line-client" == by_client["actor"]
-    assert "auditor" == by_agent["actor"]
+    assert by_client["actor"] == "line-client"
+    assert by_agent["actor"] == "auditor"
 
 
 def test_broken_database_fails_calls_but_not_the_tool_list(tmp_path: Path) -> None:
@@ -263,7 +263,7 @@ def test_repaired_database_is_opened_by_the_next_call(tmp_path: Path) -> None:
         after = client.call("cortex_store", {"content": "One"})
 
     assert isinstance(before, ToolError)
-    assert "One" == after["content"]
+    assert after["content"] == "One"
 
 
 def test_sdk_client_validates_many_concurrent_results(tmp_path: Path) -> None:
@@ -292,9 +292,9 @@ def test_a_client_of_the_stateless_protocol_is_served_too(tmp_path: Path) -> Non
         tools = client.ask("tools/list", {"_meta": meta})
         stored = client.ask("tools/call", {"name": "cortex_store", "arguments": {"content": "One"}, "_meta": meta})
 
-    assert ["2026-07-28"] == discovered["result"]["supportedVersions"]
+    assert discovered["result"]["supportedVersions"] == ["2026-07-28"]
     assert set(MEMORY) <= {tool["name"] for tool in tools["result"]["tools"]}
-    assert "modern" == stored["result"]["structuredContent"]["actor"]
+    assert stored["result"]["structuredContent"]["actor"] == "modern"
 
 
 junk = st.recursive(

@@ -73,24 +73,24 @@ def test_a_batch_gets_one_list_of_answers(exchange: Exchange) -> None:
 
     answers = exchange([message("ping", 1), INITIALIZED, message("tools/call", 2, RECALL), *bad])
 
-    assert [1, 2] == sorted(answer["id"] for answer in answers if "result" in answer)
-    assert [None, 1, 3] == [answer["id"] for answer in answers if "error" in answer]
-    assert [-32600] == [answer["error"]["code"] for answer in exchange([7])]
-    assert [-32600, -32600] == [exchange(sent)["error"]["code"] for sent in ([], pings)]
-    assert MCP_BATCH_MESSAGES_MAX == len([answer["result"] for answer in exchange(pings[1:])])
+    assert sorted(answer["id"] for answer in answers if "result" in answer) == [1, 2]
+    assert [answer["id"] for answer in answers if "error" in answer] == [None, 1, 3]
+    assert [answer["error"]["code"] for answer in exchange([7])] == [-32600]
+    assert [exchange(sent)["error"]["code"] for sent in ([], pings)] == [-32600, -32600]
+    assert len([answer["result"] for answer in exchange(pings[1:])]) == MCP_BATCH_MESSAGES_MAX
 
 
 def test_a_batch_of_notifications_is_only_accepted(http: httpx2.Client) -> None:
     begin(http, BATCH_VERSION)
 
-    assert 202 == http.post("/mcp", json=[INITIALIZED]).status_code
+    assert http.post("/mcp", json=[INITIALIZED]).status_code == 202
 
 
 def test_later_versions_have_no_batches(http: httpx2.Client) -> None:
     begin(http, "2025-06-18")
 
-    assert 400 == http.post("/mcp", json=[message("ping", 1)]).status_code
-    assert 200 == http.post("/mcp", json=message("ping", 1)).status_code
+    assert http.post("/mcp", json=[message("ping", 1)]).status_code == 400
+    assert http.post("/mcp", json=message("ping", 1)).status_code == 200
 
 
 def test_each_request_of_a_batch_counts_against_the_rate_of_its_key(http: httpx2.Client) -> None:
@@ -100,7 +100,7 @@ def test_each_request_of_a_batch_counts_against_the_rate_of_its_key(http: httpx2
 
     answers = http.post("/mcp", json=[message("ping", number) for number in range(1, 51)]).json()
 
-    assert 50 == len(answers)
+    assert len(answers) == 50
     assert 3 <= sum("result" in answer for answer in answers) <= 10
 
 
@@ -110,11 +110,11 @@ def test_the_version_header_is_checked(http: httpx2.Client) -> None:
             method, "/mcp", json=message("ping", 1), headers={"mcp-protocol-version": version}
         ).status_code
 
-    assert 400 == status("POST", "1999-01-01")
+    assert status("POST", "1999-01-01") == 400
     begin(http)
 
-    assert {400} == {status(method, bad) for method in ("POST", "GET", "DELETE") for bad in ("1999-01-01", "", NEWEST)}
-    assert {200} == {status("POST", version) for version in VERSIONS}
+    assert {status(method, bad) for method in ("POST", "GET", "DELETE") for bad in ("1999-01-01", "", NEWEST)} == {400}
+    assert {status("POST", version) for version in VERSIONS} == {200}
 
 
 def test_a_session_has_several_streams_and_each_message_goes_to_one(http: httpx2.Client) -> None:
@@ -125,13 +125,13 @@ def test_a_session_has_several_streams_and_each_message_goes_to_one(http: httpx2
         oldest, *others, newest = [
             stack.enter_context(http.stream("GET", "/mcp")) for _ in range(MCP_LISTENERS_MAX + 1)
         ]
-        assert [] == list(data_of(oldest))
+        assert list(data_of(oldest)) == []
 
         http.delete(f"/v1/facts/{fact}")
 
         assert fact in next(data_of(newest))
         http.delete("/mcp")
-        assert {(200, 0)} == {(stream.status_code, len(list(data_of(stream)))) for stream in others}
+        assert {(stream.status_code, len(list(data_of(stream)))) for stream in others} == {(200, 0)}
 
 
 def envelope(**capabilities: object) -> dict[str, Any]:
@@ -152,8 +152,8 @@ def test_missing_resource_error_code_depends_on_the_version(http: httpx2.Client,
         named = {"mcp-session-id": begin_session(http, "", version)}
         errors.append(http.post("/mcp", json=message("resources/read", 1, {"uri": uri}), headers=named).json()["error"])
 
-    assert [-32602] + [-32002] * len(VERSIONS) == [error["code"] for error in errors]
-    assert {uri} == {error["data"]["uri"] for error in errors}
+    assert [error["code"] for error in errors] == [-32602] + [-32002] * len(VERSIONS)
+    assert {error["data"]["uri"] for error in errors} == {uri}
 
 
 @pytest.mark.parametrize("transport", ["stdio", "proxy", "http"])
@@ -173,7 +173,7 @@ def test_newest_version_requests_roots_through_a_result(
             again = call | {"requestState": asked["requestState"]}
             stored = ask("tools/call", again | {"inputResponses": {key: {"roots": [{"uri": folder.as_uri()}]}}})
 
-            assert ("input_required", "roots/list") == (asked["resultType"], request["method"])
+            assert (asked["resultType"], request["method"]) == ("input_required", "roots/list")
             assert detect_project(folder) == stored["result"]["structuredContent"]["project"]
 
         unrooted = ask("tools/call", again)["result"]["structuredContent"]
@@ -181,4 +181,4 @@ def test_newest_version_requests_roots_through_a_result(
         prompt = ask("prompts/get", {"name": "recall_briefing"} | envelope(roots={}))
 
     assert not unrooted["duplicate"]
-    assert ["complete", "input_required"] == [each["result"]["resultType"] for each in (named, prompt)]
+    assert [each["result"]["resultType"] for each in (named, prompt)] == ["complete", "input_required"]

@@ -27,8 +27,8 @@ def test_a_model_votes_as_the_configured_agent(tmp_path: Path) -> None:
         counted = client.call("cortex_vote", {"id": fact["id"], "vote": -1, "reason": "the contract says the 5th"})
         shown = client.call("cortex_show", {"id": fact["id"]})
 
-    assert ("auditor", "server", -1) == (counted["agent"], counted["custody"], counted["vote"])
-    assert [("auditor", "the contract says the 5th")] == [(vote["agent"], vote["reason"]) for vote in shown["votes"]]
+    assert (counted["agent"], counted["custody"], counted["vote"]) == ("auditor", "server", -1)
+    assert [(vote["agent"], vote["reason"]) for vote in shown["votes"]] == [("auditor", "the contract says the 5th")]
     assert "the agent is untrusted" in shown["votes"][0]["why_zero"]
 
 
@@ -108,18 +108,18 @@ def test_batch_and_manual_resolution_are_rendered_as_text() -> None:
     batch = render(CountedVotes(votes=[cast]), times.parse(AT)).splitlines()
     lines = render(read, times.parse(AT)).splitlines()
 
-    assert [
+    assert batch == [
         "Already counted: bob (standard) withdrew its vote on 00000000 r2, entry 4, vote_id v: no longer counts",
         "  score 2.00  verdict verified (resolved)  sum +0.000",
         '  Note: "n"',
-    ] == batch
-    assert [
+    ]
+    assert lines == [
         "Fact 00000000 r2: score 2.00  verdict verified (resolved)  sum +0.000",
         'resolved as true with the admin key (entry 5, 0s): "so\\" it is"',
         "No votes on this revision",
         "And 2 more: call again with a larger limit",
         "Votes on earlier revisions, which do not count: 1",
-    ] == lines
+    ]
 
 
 def test_status_renders_lists_as_text(tmp_path: Path) -> None:
@@ -139,7 +139,7 @@ def test_an_error_names_the_tool_and_a_vote_is_not_called_idempotent(tmp_path: P
 
         wrong = client.call("cortex_vote_history", {"id": "00000000"})
 
-    assert "invalid: cortex_vote_history has no field 'id' — it takes fact, limit, cursor, consistency" == wrong.text
+    assert wrong.text == "invalid: cortex_vote_history has no field 'id' — it takes fact, limit, cursor, consistency"
     assert not tools["cortex_vote"]["annotations"]["idempotentHint"]
 
 
@@ -191,7 +191,7 @@ def test_refusal_does_not_reveal_admin_commands_to_a_model(tmp_path: Path) -> No
 
         refused = client.call("cortex_vote", {"id": fact, "vote": -1})
 
-    assert "key_not_valid" == refused.kind
+    assert refused.kind == "key_not_valid"
     assert refused.text.endswith(" was revoked — ask a person: this needs a command that models must not run")
 
 
@@ -206,7 +206,7 @@ def test_model_does_not_see_the_path_of_another_logs_admin_key(tmp_path: Path) -
         fact = client.call("cortex_store", {"content": "Invoices are sent on the 3rd"})["id"]
         refused = client.call("cortex_vote", {"id": fact, "vote": 1})
 
-    assert "conflict" == refused.kind
+    assert refused.kind == "conflict"
     assert refused.text.startswith("conflict: admin.key (the file of the admin key) is the admin key of another log")
 
 

@@ -17,7 +17,7 @@ ANNA = make_user_project("anna")
 def list_links(memory: Memory) -> list[tuple[str, str]]:
     memory.run(memory.app.context.semantic_index.link_backlog())
     with closing(memory.sql()) as tx:
-        assert 0 == tx.execute("SELECT count(*) FROM link_queue").get
+        assert tx.execute("SELECT count(*) FROM link_queue").get == 0
         return tx.execute("SELECT earlier, later FROM fact_link").fetchall()
 
 
@@ -37,10 +37,10 @@ def test_users_are_not_compared_with_other_projects(memory: Memory, first: str, 
     memory.clock.advance(days=1)
     new = memory.store(NEW, project=second)
 
-    assert [old.id] * is_related == [fact.id for fact in new.nearest]
-    assert [(old.id, new.id)] * is_related == list_links(memory)
+    assert [fact.id for fact in new.nearest] == [old.id] * is_related
+    assert list_links(memory) == [(old.id, new.id)] * is_related
     memory.call(Reindex())
-    assert [(old.id, new.id)] * is_related == list_links(memory)
+    assert list_links(memory) == [(old.id, new.id)] * is_related
 
 
 def test_items_are_not_linked_even_if_an_older_release_queued_them(memory: Memory) -> None:
@@ -50,9 +50,9 @@ def test_items_are_not_linked_even_if_an_older_release_queued_them(memory: Memor
     with closing(memory.sql()) as tx:
         tx.execute("INSERT INTO link_queue SELECT 5, id FROM revision")
 
-    assert [] == list_links(memory)
+    assert list_links(memory) == []
     memory.call(Reindex())
-    assert [] == list_links(memory)
+    assert list_links(memory) == []
     assert memory.call(VerifyLedger(text=True)).ok
 
 
@@ -64,4 +64,4 @@ def test_a_fact_that_becomes_an_item_loses_its_links(memory: Memory) -> None:
 
     memory.call(ReviseFact(id=old.id, type=ITEM_TYPE))
 
-    assert [] == list_links(memory)
+    assert list_links(memory) == []

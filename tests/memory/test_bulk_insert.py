@@ -59,4 +59,4 @@ def test_a_batch_that_crosses_the_limit_of_recent_rows_moves_them(memory, monkey
 
     memory.call(StoreFacts(facts=[NewFact(content=f"Box {n}") for n in range(30)]))
 
-    assert [] == memory.sql().execute("SELECT id FROM fact WHERE tail = ''").fetchall()
+    assert memory.sql().execute("SELECT id FROM fact WHERE tail = ''").fetchall() == []

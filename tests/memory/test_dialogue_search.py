@@ -63,10 +63,10 @@ def test_only_current_speakers_of_searched_projects_count(memory):
     first, _ = say(memory, "Ana: hello", "Ana: bye", project="other")
     say(memory, "Ben: hello", "Ben: bye")
 
-    assert "Ana sails" == embedded(memory, "Ana sails")
-    assert "sails" == embedded(memory, "Ana sails", all_projects=True)
+    assert embedded(memory, "Ana sails") == "Ana sails"
+    assert embedded(memory, "Ana sails", all_projects=True) == "sails"
     memory.call(RetractFact(id=first))
-    assert "Ana sails" == embedded(memory, "Ana sails", all_projects=True)
+    assert embedded(memory, "Ana sails", all_projects=True) == "Ana sails"
 
 
 def test_a_forgotten_speaker_is_not_left_in_the_file(memory):
@@ -93,14 +93,14 @@ def test_question_turn_scores_below_an_equal_statement(memory):
 
     found = scores(memory, "blue boat")
 
-    assert pytest.approx(0.17, abs=1e-5) == found["Ana: the boat is blue."] - found["Ana: the boat is blue?"]
+    assert found["Ana: the boat is blue."] - found["Ana: the boat is blue?"] == pytest.approx(0.17, abs=1e-5)
 
 
 def test_fact_about_the_named_speaker_gets_the_speaker_boost(memory):
     memory.store("Ana is allergic to nuts")
     say(memory, "Ana: hello", "Ben: good morning", "Ana: lovely weather", "Ben: indeed")
 
-    assert ("Ana is allergic to nuts", 1.17) == next(iter(scores(memory, "what is Ana allergic to").items()))
+    assert next(iter(scores(memory, "what is Ana allergic to").items())) == ("Ana is allergic to nuts", 1.17)
 
 
 def test_turns_of_the_named_month_or_just_after_it_come_first(memory):

@@ -41,8 +41,8 @@ def rows(memory: Memory, sql: str) -> list[Any]:
 
 def in_order(memory: Memory) -> bool:
     """Whether the text index holds what the facts and windows say."""
-    return ["it matches the facts"] == [
-        check.found for check in memory.call(Diagnose()).checks if check.name == "text index"
+    return [check.found for check in memory.call(Diagnose()).checks if check.name == "text index"] == [
+        "it matches the facts"
     ]
 
 
@@ -104,7 +104,7 @@ class Talking(RuleBasedStateMachine):
 
     @rule()
     def embed(self) -> None:
-        assert 0 == embed(self.memory).pending
+        assert embed(self.memory).pending == 0
         asked = (
             "SELECT v.codes, w.content FROM vector AS v JOIN window_text AS w ON w.id = v.revision_id WHERE v.kind = 2"
         )
@@ -127,7 +127,7 @@ class Talking(RuleBasedStateMachine):
 
         self.memory.call(Reindex())
 
-        assert before == windows(self.memory)
+        assert windows(self.memory) == before
 
     @invariant()
     def each_turn_stands_between_its_neighbours(self) -> None:
@@ -150,17 +150,17 @@ class Talking(RuleBasedStateMachine):
         stray = "SELECT revision_id FROM {2} WHERE {3} = {1} AND revision_id NOT IN (SELECT id FROM {0})"
         # One statement each, since a thread embeds meanwhile.
         for table, kind in (("revision", 1), ("turn_window", 2)):
-            assert [] == rows(self.memory, unmade.format(table, kind))
-            assert [] == rows(self.memory, stray.format(table, kind, "vector", "kind"))
-            assert [] == rows(self.memory, stray.format(table, kind, "pending", "task"))
+            assert rows(self.memory, unmade.format(table, kind)) == []
+            assert rows(self.memory, stray.format(table, kind, "vector", "kind")) == []
+            assert rows(self.memory, stray.format(table, kind, "pending", "task")) == []
         wrong = "SELECT 1 FROM vector AS v LEFT JOIN revision AS r ON r.id = v.revision_id WHERE v.retired IS NOT (r.retired_at IS NOT NULL)"
-        assert [] == rows(self.memory, wrong)
+        assert rows(self.memory, wrong) == []
 
     @invariant()
     def the_index_holds_what_the_windows_say(self) -> None:
-        assert [] == [
+        assert [
             check.found for check in self.memory.call(Diagnose()).checks if check.name == "text index" and not check.ok
-        ]
+        ] == []
 
     def codes(self, content: str) -> bytes:
         vector = self.embedder.embed([content])
@@ -195,7 +195,7 @@ def test_turn_is_found_by_its_neighbours_in_both_search_modes(memory: Memory) ->
     found = explained(memory, "boat", answer)
     by_meaning = [hit.fact.content for hit in search_semantic(memory, "boat car").hits]
 
-    assert {"text-window", "vector", "vector-window"} == {one.list for one in found}
+    assert {one.list for one in found} == {"text-window", "vector", "vector-window"}
     assert "yes, the blue one" in by_meaning
 
 
@@ -203,7 +203,7 @@ def test_turn_appears_in_all_four_result_lists(memory: Memory) -> None:
     first, *_ = say(memory, "shall we take the boat?", "yes", "good")
     embed(memory)
 
-    assert ["text", "text-window", "vector", "vector-window"] == [one.list for one in explained(memory, "boat", first)]
+    assert [one.list for one in explained(memory, "boat", first)] == ["text", "text-window", "vector", "vector-window"]
 
 
 def test_a_fact_outside_of_any_dialogue_can_come_first(memory: Memory) -> None:
@@ -213,7 +213,7 @@ def test_a_fact_outside_of_any_dialogue_can_come_first(memory: Memory) -> None:
 
     result = memory.call(SearchFacts(query="when do the invoices go out on the 3rd"))
 
-    assert ("the invoices go out on the 3rd", 1.0) == (result.hits[0].fact.content, result.hits[0].score)
+    assert (result.hits[0].fact.content, result.hits[0].score) == ("the invoices go out on the 3rd", 1.0)
 
 
 def test_standalone_fact_gets_no_window_score(memory: Memory) -> None:
@@ -224,7 +224,7 @@ def test_standalone_fact_gets_no_window_score(memory: Memory) -> None:
 
     found = memory.call(SearchFacts(query="who owns the analytics database", explain=True)).hits
 
-    assert "we moved the analytics database" == found[0].fact.content
+    assert found[0].fact.content == "we moved the analytics database"
     staging = next(hit for hit in found if "staging" in hit.fact.content)
     assert "text-window" not in {one.list for one in staging.explain}
 
@@ -237,7 +237,7 @@ def test_revised_text_leaves_neighbouring_windows(memory: Memory) -> None:
 
     result = memory.call(SearchFacts(query="zeppelin", mode="text"))
 
-    assert [] == result.hits
+    assert result.hits == []
     assert "text-window" in {one.list for one in explained(memory, "boat", answer)}
 
 
@@ -261,4 +261,4 @@ def test_turns_of_other_threads_and_projects_are_no_neighbours(memory: Memory) -
     memory.store("the car drives", thread="talk", seq=1, project="home")
 
     assert set() == windows(memory)
-    assert 1 == len(memory.call(SearchFacts(query="zeppelin", all_projects=True, mode="text")).hits)
+    assert len(memory.call(SearchFacts(query="zeppelin", all_projects=True, mode="text")).hits) == 1

@@ -21,8 +21,8 @@ def test_ending_a_fact_computes_nothing_again(memory_factory: Callable[..., Memo
     memory.call(ReviseFact(id=fact.id, valid_until="2030-01-01T00:00:00Z"))
 
     with closing(memory.sql()) as tx:
-        assert [] == tx.execute("SELECT * FROM pending").fetchall()
-        assert [(1, 1), (2, 0)] == tx.execute("SELECT revision_id, retired FROM vector ORDER BY id").fetchall()
+        assert tx.execute("SELECT * FROM pending").fetchall() == []
+        assert tx.execute("SELECT revision_id, retired FROM vector ORDER BY id").fetchall() == [(1, 1), (2, 0)]
         graph = tx.execute(GRAPH).fetchall()
         assert graph
         tables.rebuild(tx)

@@ -72,7 +72,7 @@ def triples(found: Extracted) -> list[tuple[str, str, str]]:
 def test_entities_are_recognised_by_their_form(content: str, expected: list[Any]) -> None:
     found = entities(content)
 
-    assert expected == [entity if isinstance(expected[0], tuple) else entity[0] for entity in found]
+    assert [entity if isinstance(expected[0], tuple) else entity[0] for entity in found] == expected
 
 
 @pytest.mark.parametrize(
@@ -98,12 +98,12 @@ def test_entities_are_recognised_by_their_form(content: str, expected: list[Any]
 def test_possible_common_words_are_not_entities(content: str) -> None:
     found = [name for name in names(content) if name != "Vitamin C"]
 
-    assert [] == found
+    assert found == []
 
 
 def test_sentence_initial_word_is_a_name_only_if_used_as_one_elsewhere() -> None:
-    assert ["Kafka"] == names("Kafka is slow. That is why we left Kafka.")
-    assert [] == names("Caching is slow. That is why we left caching.")
+    assert names("Kafka is slow. That is why we left Kafka.") == ["Kafka"]
+    assert names("Caching is slow. That is why we left caching.") == []
 
 
 @pytest.mark.parametrize(
@@ -125,11 +125,11 @@ def test_sentence_initial_word_is_a_name_only_if_used_as_one_elsewhere() -> None
     ],
 )
 def test_opening_words_and_numbers_are_no_names(content: str, expected: list[str]) -> None:
-    assert expected == names(content)
+    assert names(content) == expected
 
 
 def test_first_name_resolves_to_the_full_name_in_the_same_fact() -> None:
-    assert ["Anna Berger", "Rome"] == names("We met Anna Berger, and Anna went to Rome")
+    assert names("We met Anna Berger, and Anna went to Rome") == ["Anna Berger", "Rome"]
 
 
 @pytest.mark.parametrize(
@@ -150,14 +150,14 @@ def test_first_name_resolves_to_the_full_name_in_the_same_fact() -> None:
     ],
 )  # fmt: skip
 def test_words_between_two_entities_relate_them(content: str, expected: tuple[str, str, str]) -> None:
-    assert [expected] == relations(content)
+    assert relations(content) == [expected]
 
 
 def test_relation_applies_to_each_item_of_a_list() -> None:
     expected = [("Alice", "works_on", "Apollo"), ("Bob", "works_on", "Apollo")]
-    assert expected == relations("Alice and Bob work on Apollo")
+    assert relations("Alice and Bob work on Apollo") == expected
     expected = [("Apollo", "depends_on", name) for name in ("Docker", "Kubernetes", "Helm")]
-    assert expected == relations("Project Apollo depends on Docker, Kubernetes and Helm.")
+    assert relations("Project Apollo depends on Docker, Kubernetes and Helm.") == expected
 
 
 @pytest.mark.parametrize(
@@ -176,19 +176,19 @@ def test_relation_applies_to_each_item_of_a_list() -> None:
     ],
 )
 def test_questions_negations_and_other_subjects_give_no_relation(content: str) -> None:
-    assert [] == relations(content)
+    assert relations(content) == []
 
 
 def test_url_credentials_and_query_are_removed() -> None:
     found = names("at https://ann:secret@example.com/a?token=secret#secret and postgres://u:secret@db.local/x")
 
-    assert ["https://example.com/a", "postgres://db.local/x"] == found
+    assert found == ["https://example.com/a", "postgres://db.local/x"]
 
 
 def test_every_tag_is_an_entity() -> None:
     found = extract("we like it", ["billing", "Q3 plan"], None)
 
-    assert [("billing", "tag"), ("Q3 plan", "tag")] == [(mention.name, mention.kind) for mention in found.mentions]
+    assert [(mention.name, mention.kind) for mention in found.mentions] == [("billing", "tag"), ("Q3 plan", "tag")]
 
 
 def test_callers_state_entities_and_relations_in_meta() -> None:
@@ -197,15 +197,15 @@ def test_callers_state_entities_and_relations_in_meta() -> None:
         "relations": [{"subject": "the blue one", "predicate": "is used by", "object": "ann"}],
     }
 
-    assert [("the blue one", "vehicle"), ("ann", "name")] == entities("as agreed", **meta)
-    assert [("ann", "uses", "the blue one")] == relations("as agreed", **meta)
+    assert entities("as agreed", **meta) == [("the blue one", "vehicle"), ("ann", "name")]
+    assert relations("as agreed", **meta) == [("ann", "uses", "the blue one")]
 
 
 def test_relations_are_read_from_imported_metadata() -> None:
     meta = {"relation": {"from": "ann", "type": "sings_with", "to": "ben"}}
 
-    assert [("ann", "sings_with", "ben")] == relations("ann sings_with ben", **meta)
-    assert [("ann", "singer")] == entities("ann: is tall", entity="ann", entity_type="Singer")
+    assert relations("ann sings_with ben", **meta) == [("ann", "sings_with", "ben")]
+    assert entities("ann: is tall", entity="ann", entity_type="Singer") == [("ann", "singer")]
 
 
 @pytest.mark.parametrize(
@@ -221,14 +221,14 @@ def test_relations_are_read_from_imported_metadata() -> None:
     ],
 )  # fmt: skip
 def test_statements_of_another_shape_are_ignored(meta: dict[str, Any]) -> None:
-    assert [] == entities("as agreed", **meta)
-    assert [] == relations("as agreed", **meta)
+    assert entities("as agreed", **meta) == []
+    assert relations("as agreed", **meta) == []
 
 
 def test_names_that_differ_in_case_and_width_are_one_entity() -> None:
     found = extract("Then Redis and `redis` and ＲＥＤＩＳ", ["REDIS"], None)
 
-    assert [("REDIS", "symbol")] == [(mention.name, mention.kind) for mention in found.mentions]
+    assert [(mention.name, mention.kind) for mention in found.mentions] == [("REDIS", "symbol")]
 
 
 @given(st.text(max_size=300), st.lists(st.text(min_size=1, max_size=20), max_size=4))
@@ -312,4 +312,4 @@ def test_a_fact_of_many_entities_keeps_the_first() -> None:
 
 @pytest.mark.parametrize("content", ["`pay_all`’s result is cached", "See `pay_all` (’s result)"])
 def test_a_possessive_after_code_is_ignored(content: str) -> None:
-    assert ["pay_all"] == names(content)
+    assert names(content) == ["pay_all"]

@@ -26,7 +26,7 @@ NOW = TimeView(as_of=START)
 
 
 def read(memory: Memory, run: Callable[[Tx], T]) -> T:
-    assert 0 == memory.call(ListEntities()).pending
+    assert memory.call(ListEntities()).pending == 0
     return asyncio.run(memory.app.context.database.read(run))
 
 
@@ -63,8 +63,8 @@ def hops(found: Subgraph) -> dict[str, int]:
 def test_depth_limits_the_neighbourhood(memory: Memory) -> None:
     join(memory, itertools.pairwise("abcde"))
 
-    assert {"a": 0, "b": 1} == hops(around(memory, "a"))
-    assert {"a": 0, "b": 1, "c": 2, "d": 3} == hops(around(memory, "a", depth=3))
+    assert hops(around(memory, "a")) == {"a": 0, "b": 1}
+    assert hops(around(memory, "a", depth=3)) == {"a": 0, "b": 1, "c": 2, "d": 3}
 
 
 def test_explicit_relation_replaces_the_co_mention_edge(memory: Memory) -> None:
@@ -87,8 +87,8 @@ def test_strongest_neighbours_are_shown_and_truncation_is_flagged(memory: Memory
 
     found = around(memory, "a", limit=3)
 
-    assert ({"a": 0, "d": 1, "c": 1}, True) == (hops(found), found.more)
-    assert [3, 2] == [edge.weight for edge in found.edges]
+    assert (hops(found), found.more) == ({"a": 0, "d": 1, "c": 1}, True)
+    assert [edge.weight for edge in found.edges] == [3, 2]
     assert not around(memory, "a", limit=4).more
 
 
@@ -112,9 +112,9 @@ def test_fact_outside_its_valid_time_gives_no_edge(memory: Memory) -> None:
     join(memory, [("a", "b")], valid_until="2026-06-01T00:00:00Z", valid_from="2026-01-01T00:00:00Z")
     join(memory, [("a", "c")], valid_from="2026-06-01T00:00:00Z")
 
-    assert {"a": 0, "b": 1} == hops(around(memory, "a"))
-    assert {"a": 0, "c": 1} == hops(around(memory, "a", TimeView(as_of="2026-07-01T00:00:00.000000Z")))
-    assert {"a": 0} == hops(around(memory, "a", TimeView(as_of="2025-07-01T00:00:00.000000Z")))
+    assert hops(around(memory, "a")) == {"a": 0, "b": 1}
+    assert hops(around(memory, "a", TimeView(as_of="2026-07-01T00:00:00.000000Z"))) == {"a": 0, "c": 1}
+    assert hops(around(memory, "a", TimeView(as_of="2025-07-01T00:00:00.000000Z"))) == {"a": 0}
 
 
 def test_superseded_fact_gives_no_edge(memory: Memory) -> None:
@@ -122,7 +122,7 @@ def test_superseded_fact_gives_no_edge(memory: Memory) -> None:
     memory.clock.advance(days=1)
     memory.store("as agreed 2", tags=["a", "c"], key="k")
 
-    assert {"a": 0, "c": 1} == hops(around(memory, "a", TimeView(as_of=memory.clock.at)))
+    assert hops(around(memory, "a", TimeView(as_of=memory.clock.at))) == {"a": 0, "c": 1}
 
 
 def test_past_view_shows_only_revisions_that_are_still_current(memory: Memory) -> None:
@@ -133,7 +133,7 @@ def test_past_view_shows_only_revisions_that_are_still_current(memory: Memory) -
 
     found = around(memory, "a", TimeView(as_of=memory.clock.at, known_at=then))
 
-    assert {"a": 0, "b": 1} == hops(found)
+    assert hops(found) == {"a": 0, "b": 1}
 
 
 def test_a_path_is_a_shortest_one_with_evidence_for_each_step(memory: Memory) -> None:
@@ -141,17 +141,17 @@ def test_a_path_is_a_shortest_one_with_evidence_for_each_step(memory: Memory) ->
 
     found = path(memory, "a", "e")
 
-    assert ["a", "x", "d", "e"] == [node.name for node in found.nodes]
-    assert [[ids[4]], [ids[5]], [ids[3]]] == [edge.evidence for edge in found.edges]
+    assert [node.name for node in found.nodes] == ["a", "x", "d", "e"]
+    assert [edge.evidence for edge in found.edges] == [[ids[4]], [ids[5]], [ids[3]]]
     assert found.complete
 
 
 def test_path_length_is_limited(memory: Memory) -> None:
     join(memory, itertools.pairwise("abcdef"))
 
-    assert [] == path(memory, "a", "f", hops=4).nodes
-    assert 6 == len(path(memory, "a", "f", hops=5).nodes)
-    assert ["a"] == [node.name for node in path(memory, "a", "a").nodes]
+    assert path(memory, "a", "f", hops=4).nodes == []
+    assert len(path(memory, "a", "f", hops=5).nodes) == 6
+    assert [node.name for node in path(memory, "a", "a").nodes] == ["a"]
 
 
 def test_path_avoids_invisible_edges(memory: Memory) -> None:
@@ -164,7 +164,7 @@ def test_path_avoids_invisible_edges(memory: Memory) -> None:
 
     found = path(memory, "start", "end")
 
-    assert ["start", "39", "y", "end"] == [node.name for node in found.nodes]
+    assert [node.name for node in found.nodes] == ["start", "39", "y", "end"]
 
 
 def test_path_search_over_its_budget_is_marked_incomplete(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -173,7 +173,7 @@ def test_path_search_over_its_budget_is_marked_incomplete(memory: Memory, monkey
 
     found = path(memory, "a", "d")
 
-    assert ([], False) == (found.nodes, found.complete)
+    assert (found.nodes, found.complete) == ([], False)
 
 
 names = st.sampled_from("abcdefgh")

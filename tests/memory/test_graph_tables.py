@@ -42,7 +42,7 @@ def contents(tx: Tx) -> list[Any]:
 
 def settled(memory: Memory) -> list[Any]:
     """The contents once nothing is pending."""
-    assert 0 == memory.call(ListEntities()).pending
+    assert memory.call(ListEntities()).pending == 0
     return read(memory)
 
 
@@ -110,7 +110,7 @@ def test_incremental_graph_equals_a_rebuild(steps: list[Any]) -> None:
         assert found == read(memory)
         for fact_id in kept:
             memory.call(ForgetFact(id=fact_id))
-        assert [] == settled(memory)
+        assert settled(memory) == []
 
 
 def take(memory: Memory, kept: list[str], verb: str, *given: Any) -> None:
@@ -147,7 +147,7 @@ def test_entity_uses_the_commonest_spelling_and_most_specific_kind(memory: Memor
 
     (found,) = memory.call(ListEntities()).entities
 
-    assert ("Redis", "symbol", 4) == (found.name, found.kind, found.facts)
+    assert (found.name, found.kind, found.facts) == ("Redis", "symbol", 4)
 
 
 def test_a_kind_that_a_caller_states_is_shown(memory: Memory) -> None:
@@ -156,7 +156,7 @@ def test_a_kind_that_a_caller_states_is_shown(memory: Memory) -> None:
 
     (found,) = memory.call(ListEntities()).entities
 
-    assert "cache" == found.kind
+    assert found.kind == "cache"
 
 
 def test_the_same_name_in_two_projects_is_two_entities(memory: Memory) -> None:
@@ -165,7 +165,7 @@ def test_the_same_name_in_two_projects_is_two_entities(memory: Memory) -> None:
 
     found = [[entity.name for entity in memory.call(ListEntities(project=name)).entities] for name in ("one", "two")]
 
-    assert [["Redis"], ["Kafka", "Redis"]] == found
+    assert found == [["Redis"], ["Kafka", "Redis"]]
 
 
 @pytest.mark.parametrize("end", [RetractFact, ForgetFact])
@@ -176,8 +176,8 @@ def test_entity_without_mentions_is_removed(memory: Memory, end: Any) -> None:
 
     memory.call(end(id=first.id))
 
-    assert ["Alice"] == [entity.name for entity in memory.call(ListEntities()).entities]
-    assert {"alice"} == {row[2] for row in read(memory)}
+    assert [entity.name for entity in memory.call(ListEntities()).entities] == ["Alice"]
+    assert {row[2] for row in read(memory)} == {"alice"}
 
 
 def test_fact_removed_before_extraction_leaves_no_entities(memory: Memory) -> None:
@@ -186,4 +186,4 @@ def test_fact_removed_before_extraction_leaves_no_entities(memory: Memory) -> No
 
     derive(memory, [1])
 
-    assert [] == read(memory)
+    assert read(memory) == []

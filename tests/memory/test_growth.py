@@ -63,7 +63,7 @@ def split(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> list[StoredFact]:
     stored = [memory.store(f"Box {number}") for number in range(4)]
     monkeypatch.setattr(facts, "SETTLED_TOGETHER", 1_000)
     stored += [memory.store(f"Box {number}") for number in range(4, 6)]
-    assert [0, 0, 0, 0, 1, 1] == list_recent(memory)
+    assert list_recent(memory) == [0, 0, 0, 0, 1, 1]
     return stored
 
 
@@ -132,4 +132,4 @@ def test_a_lookup_by_tail_seeks_in_each_group(memory: Memory) -> None:
         steps = [step for *_, step in plan]
 
     assert any("fact_tail (tail_group=? AND tail>? AND tail<?)" in step for step in steps)
-    assert [] == [step for step in steps if step.startswith("SCAN f")]
+    assert [step for step in steps if step.startswith("SCAN f")] == []

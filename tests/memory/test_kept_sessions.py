@@ -107,7 +107,7 @@ def test_sessions_do_not_lower_term_weights(memory: Memory) -> None:
 def test_one_word_in_common_finds_no_session(memory: Memory) -> None:
     memory.store("Commits: 1 Close the pool", type="episode", key="session 1")
 
-    assert [] == memory.call(SearchFacts(query="did purple giraffes swim in the pool")).hits
+    assert memory.call(SearchFacts(query="did purple giraffes swim in the pool")).hits == []
 
 
 @pytest.mark.parametrize(
@@ -128,7 +128,7 @@ def test_without_a_subject_the_last_sessions_come_first(memory: Memory, question
 
     hits = memory.call(SearchFacts(query=question)).hits
 
-    assert ["session 00000031", "session 00000030", "session 0000002f"] == [hit.fact.key for hit in hits[:3]]
+    assert [hit.fact.key for hit in hits[:3]] == ["session 00000031", "session 00000030", "session 0000002f"]
 
 
 def test_yesterday_and_today_find_different_sessions(memory: Memory) -> None:
@@ -147,8 +147,8 @@ def test_a_session_comes_after_the_facts_and_by_its_type(memory: Memory) -> None
     found = memory.call(SearchFacts(query="invoices total")).hits
     asked_for = memory.call(SearchFacts(query="invoices", types=["episode"])).hits
 
-    assert ["knowledge", "episode"] == list(dict.fromkeys(hit.fact.type for hit in found))
-    assert {"episode"} == {hit.fact.type for hit in asked_for}
+    assert list(dict.fromkeys(hit.fact.type for hit in found)) == ["knowledge", "episode"]
+    assert {hit.fact.type for hit in asked_for} == {"episode"}
     assert sorted((hit.score for hit in found), reverse=True) == [hit.score for hit in found]
 
 
@@ -160,13 +160,13 @@ def test_new_session_invalidates_a_cached_result(memory: Memory) -> None:
 
     memory.store("Commits: 2 Rename the parser", type="episode", key="session 2")
 
-    assert "session 2" == memory.call(question).hits[0].fact.key
+    assert memory.call(question).hits[0].fact.key == "session 2"
 
 
 def test_manually_stored_episode_ranks_as_a_normal_fact(memory: Memory) -> None:
     memory.store("Ana moved the invoices of March by hand", type="episode")
 
-    assert "Ana moved the invoices of March by hand" == first(memory, "invoices of March")
+    assert first(memory, "invoices of March") == "Ana moved the invoices of March by hand"
 
 
 def test_briefing_shows_the_last_session_with_activity(memory: Memory) -> None:
@@ -175,4 +175,4 @@ def test_briefing_shows_the_last_session_with_activity(memory: Memory) -> None:
 
     told = [fact.key for fact in memory.call(Recall()).facts if fact.type == "episode"]
 
-    assert ["session 00000031"] == told
+    assert told == ["session 00000031"]

@@ -63,7 +63,7 @@ def test_a_field_can_be_cleared(memory: Memory, name: str) -> None:
 
     revised = memory.call(ReviseFact(id=fact.id, clear=[name]))
 
-    assert {**FULL, name: [] if name == "tags" else None} == fields(revised)
+    assert fields(revised) == {**FULL, name: [] if name == "tags" else None}
 
 
 @pytest.mark.parametrize("name", ["content", "type", "confidence", "valid_from", "id", "project", "nonsense"])
@@ -119,8 +119,8 @@ def test_a_revision_is_found_by_its_new_words_only(memory: Memory) -> None:
     def hits(query: str) -> list[int]:
         return [hit.fact.revision for hit in memory.call(SearchFacts(query=query)).hits]
 
-    assert ([], [2]) == (hits("juniper"), hits("rosemary"))
-    assert [2] == [fact.revision for fact in memory.call(ListFacts()).facts]
+    assert (hits("juniper"), hits("rosemary")) == ([], [2])
+    assert [fact.revision for fact in memory.call(ListFacts()).facts] == [2]
 
 
 def test_if_revision_refuses_a_stale_number(memory: Memory) -> None:
@@ -135,10 +135,10 @@ def test_if_revision_refuses_a_stale_number(memory: Memory) -> None:
     ):
         with pytest.raises(CortexError) as caught:
             memory.call(request)
-        assert "revision_conflict" == caught.value.kind
+        assert caught.value.kind == "revision_conflict"
 
-    assert "two" == memory.call(ShowFact(id=fact.id)).content
-    assert 3 == memory.call(ReviseFact(id=fact.id, content="three", if_revision=2)).revision
+    assert memory.call(ShowFact(id=fact.id)).content == "two"
+    assert memory.call(ReviseFact(id=fact.id, content="three", if_revision=2)).revision == 3
 
 
 def test_concurrent_revisions_of_different_fields_lose_nothing(memory: Memory) -> None:
@@ -149,8 +149,8 @@ def test_concurrent_revisions_of_different_fields_lose_nothing(memory: Memory) -
     )
 
     shown = memory.call(ShowFact(id=fact.id))
-    assert {2, 3, 4} == {fact.revision for fact in done}
-    assert ("two", "k", ["t"]) == (shown.content, shown.key, shown.tags)
+    assert {fact.revision for fact in done} == {2, 3, 4}
+    assert (shown.content, shown.key, shown.tags) == ("two", "k", ["t"])
 
 
 def test_one_concurrent_conditional_revision_wins(memory: Memory) -> None:
@@ -159,8 +159,8 @@ def test_one_concurrent_conditional_revision_wins(memory: Memory) -> None:
     done = memory.call_concurrently([ReviseFact(id=fact.id, content=f"by {n}", if_revision=1) for n in range(10)])
 
     won = [answer for answer in done if isinstance(answer, Fact)]
-    assert 1 == len(won)
-    assert {"revision_conflict"} == {answer.kind for answer in done if isinstance(answer, CortexError)}
+    assert len(won) == 1
+    assert {answer.kind for answer in done if isinstance(answer, CortexError)} == {"revision_conflict"}
     assert won[0].content == memory.call(ShowFact(id=fact.id)).content
 
 
@@ -172,7 +172,7 @@ def test_two_processes_revise_one_fact_and_both_are_kept(memory: Memory) -> None
         memory.call(ReviseFact(id=fact.id, content="two"))
 
         shown = other.call(ShowFact(id=fact.id))
-        assert ("two", "k", 3) == (shown.content, shown.key, shown.revision)
+        assert (shown.content, shown.key, shown.revision) == ("two", "k", 3)
 
 
 def test_a_retracted_fact_keeps_its_history_and_cannot_be_changed(memory: Memory) -> None:
@@ -182,7 +182,7 @@ def test_a_retracted_fact_keeps_its_history_and_cannot_be_changed(memory: Memory
     retracted = memory.call(RetractFact(id=fact.id[-8:]))
 
     assert memory.clock() == retracted.retired_at == memory.call(ShowFact(id=fact.id)).retired_at
-    assert ["one"] == [revision.content for revision in memory.call(ReadHistory(id=fact.id)).revisions]
+    assert [revision.content for revision in memory.call(ReadHistory(id=fact.id)).revisions] == ["one"]
     for request in (
         ReviseFact(id=fact.id, content="two"),
         RetractFact(id=fact.id),
@@ -207,9 +207,9 @@ def test_forgetting_erases_every_revision(memory: Memory) -> None:
 
     receipt = memory.call(ForgetFact(id=fact.id))
 
-    assert (2, "scrubbed") == (receipt.revisions, receipt.state)
-    assert [] == memory.call(SearchFacts(query="secret vault", known_at=memory.clock())).hits
-    assert ["fact", "revise", "erase"] == [entry.kind for entry in memory.call(ReadLedgerHistory(fact=fact.id)).entries]
+    assert (receipt.revisions, receipt.state) == (2, "scrubbed")
+    assert memory.call(SearchFacts(query="secret vault", known_at=memory.clock())).hits == []
+    assert [entry.kind for entry in memory.call(ReadLedgerHistory(fact=fact.id)).entries] == ["fact", "revise", "erase"]
     assert memory.call(VerifyLedger()).ok
 
 
@@ -219,7 +219,7 @@ def test_interval_is_validated_against_unchanged_fields(memory: Memory) -> None:
     with pytest.raises(Invalid, match="valid_until"):
         memory.call(ReviseFact(id=fact.id, valid_from="2026-02-01T00:00:00Z"))
 
-    assert 1 == memory.call(ShowFact(id=fact.id)).revision
+    assert memory.call(ShowFact(id=fact.id)).revision == 1
 
 
 # Any text: surrogates cannot be stored, and what is mere space is no content.
@@ -275,12 +275,12 @@ def test_history_of_an_emptied_key_is_empty(memory: Memory) -> None:
 
     found = memory.call(ReadHistory(id=fact.id))
 
-    assert (1, []) == (len(found.revisions), found.slot)
+    assert (len(found.revisions), found.slot) == (1, [])
 
 
 def test_no_op_revision_still_checks_if_revision(memory: Memory) -> None:
     fact = memory.store("one")
 
-    assert 1 == memory.call(ReviseFact(id=fact.id, content="one", if_revision=1)).revision
+    assert memory.call(ReviseFact(id=fact.id, content="one", if_revision=1)).revision == 1
     with pytest.raises(RevisionConflict):
         memory.call(ReviseFact(id=fact.id, content="one", if_revision=2))

@@ -46,15 +46,15 @@ def test_stored_fact_round_trips(memory: Memory) -> None:
 def test_omitted_fields_get_defaults(memory: Memory) -> None:
     fact = memory.store("The build runs on Tuesdays")
 
-    assert ("work", "knowledge", [], "stated") == (fact.project, fact.type, fact.tags, fact.confidence)
-    assert [None] * 6 == [fact.key, fact.source, fact.meta, fact.thread, fact.seq, fact.valid_until]
+    assert (fact.project, fact.type, fact.tags, fact.confidence) == ("work", "knowledge", [], "stated")
+    assert [fact.key, fact.source, fact.meta, fact.thread, fact.seq, fact.valid_until] == [None] * 6
     assert fact.recorded_at == fact.valid_from
 
 
 def test_repeated_tag_is_stored_once(memory: Memory) -> None:
     fact = memory.store("one", tags=["b", "a", "b"])
 
-    assert ["b", "a"] == fact.tags
+    assert fact.tags == ["b", "a"]
 
 
 @pytest.mark.parametrize("word", ["GENESIS", "genesis", "NULL", "None", "DROP TABLE fact", "checkpoint", "erase"])
@@ -107,8 +107,8 @@ def test_ambiguous_partial_id_is_a_conflict_naming_two_facts(memory: Memory) -> 
     with pytest.raises(CortexError) as caught:
         memory.call(ShowFact(id=facts[0].id[:13]))
 
-    assert "conflict" == caught.value.kind
-    assert 2 == sum(fact.id in caught.value.message for fact in facts)
+    assert caught.value.kind == "conflict"
+    assert sum(fact.id in caught.value.message for fact in facts) == 2
 
 
 def test_forgotten_fact_is_not_found_but_has_ledger_entries(memory: Memory) -> None:
@@ -119,7 +119,7 @@ def test_forgotten_fact_is_not_found_but_has_ledger_entries(memory: Memory) -> N
         memory.call(ShowFact(id=fact.id[-8:]))
 
     told = memory.call(ReadLedgerHistory(fact=fact.id[-8:])).entries
-    assert ["fact", "erase"] == [entry.kind for entry in told]
+    assert [entry.kind for entry in told] == ["fact", "erase"]
 
 
 def test_a_forgotten_fact_does_not_make_a_part_of_an_id_ambiguous(memory: Memory) -> None:
@@ -149,7 +149,7 @@ def test_duplicate_returns_the_existing_fact(memory: Memory) -> None:
     again = memory.store("one", key="k", thread="t", seq=1, type="decision")
 
     assert (fact.id, True, fact.recorded_at) == (again.id, again.duplicate, again.recorded_at)
-    assert 1 == memory.call(ReadStatus()).revisions
+    assert memory.call(ReadStatus()).revisions == 1
 
 
 def test_a_duplicate_adds_nothing_to_the_ledger(memory: Memory) -> None:
@@ -158,7 +158,7 @@ def test_a_duplicate_adds_nothing_to_the_ledger(memory: Memory) -> None:
 
     memory.store("one")
 
-    assert before == memory.call(ReadStatus()).entries
+    assert memory.call(ReadStatus()).entries == before
 
 
 @pytest.mark.parametrize(
@@ -182,7 +182,7 @@ def test_different_identity_field_makes_a_new_fact(memory: Memory, changed: dict
 
     second = memory.call(StoreFact(**{"content": "one", **changed}))
 
-    assert (False, True) == (second.duplicate, first.id != second.id)
+    assert (second.duplicate, first.id != second.id) == (False, True)
 
 
 @pytest.mark.parametrize("changed", [{"tags": ["t"]}, {"meta": {"a": 1}}, {"source": "s"}, {"confidence": "inferred"}])
@@ -203,7 +203,7 @@ def test_dated_fact_is_a_duplicate_only_with_an_equal_interval(memory: Memory) -
     shorter = memory.store("one", valid_from="2026-01-01T00:00:00Z", valid_until="2026-01-31T00:00:00Z")
 
     assert (first.id, True) == (same.id, same.duplicate)
-    assert (False, False) == (later.duplicate, shorter.duplicate)
+    assert (later.duplicate, shorter.duplicate) == (False, False)
 
 
 def test_undated_fact_duplicates_a_currently_valid_dated_fact(memory: Memory) -> None:
@@ -218,7 +218,7 @@ def test_a_fact_that_has_ended_or_not_begun_is_no_duplicate(memory: Memory) -> N
     memory.store("one", valid_from="2026-01-01T00:00:00Z", valid_until="2026-02-01T00:00:00Z")
     memory.store("two", valid_from="2026-04-01T00:00:00Z")
 
-    assert (False, False) == (memory.store("one").duplicate, memory.store("two").duplicate)
+    assert (memory.store("one").duplicate, memory.store("two").duplicate) == (False, False)
 
 
 def test_a_retracted_fact_is_no_duplicate(memory: Memory) -> None:
@@ -227,7 +227,7 @@ def test_a_retracted_fact_is_no_duplicate(memory: Memory) -> None:
 
     second = memory.store("one")
 
-    assert (False, True) == (second.duplicate, first.id != second.id)
+    assert (second.duplicate, first.id != second.id) == (False, True)
 
 
 def test_a_forgotten_fact_can_be_stored_again(memory: Memory) -> None:
@@ -239,8 +239,8 @@ def test_a_forgotten_fact_can_be_stored_again(memory: Memory) -> None:
 def test_concurrent_duplicates_are_stored_once(memory: Memory) -> None:
     stored = memory.call_concurrently([StoreFact(content="one") for _ in range(50)])
 
-    assert 1 == len({fact.id for fact in stored})
-    assert 49 == sum(fact.duplicate for fact in stored)
+    assert len({fact.id for fact in stored}) == 1
+    assert sum(fact.duplicate for fact in stored) == 49
 
 
 def test_a_duplicate_of_another_process_is_seen(memory: Memory) -> None:
@@ -260,9 +260,9 @@ def test_a_batch_is_stored_in_the_order_given_and_counts_its_duplicates(memory: 
 
     done = memory.call(StoreFacts(facts=[NewFact(content=content) for content in ("a", "b", "c", "a")]))
 
-    assert ["a", "b", "c", "a"] == [fact.content for fact in done.facts]
-    assert [False, True, False, True] == [fact.duplicate for fact in done.facts]
-    assert (2, 2) == (done.stored, done.duplicates)
+    assert [fact.content for fact in done.facts] == ["a", "b", "c", "a"]
+    assert [fact.duplicate for fact in done.facts] == [False, True, False, True]
+    assert (done.stored, done.duplicates) == (2, 2)
 
 
 @pytest.mark.parametrize(
@@ -285,13 +285,13 @@ def test_a_batch_with_one_bad_fact_names_it_and_stores_nothing(memory: Memory, b
     with pytest.raises(CortexError, match=r"facts\[2\]"):
         memory.call(StoreFacts(facts=facts))
 
-    assert [] == ids(memory)
+    assert ids(memory) == []
 
 
 def test_batch_is_limited_to_1000_facts(memory: Memory) -> None:
     full = [NewFact(content=f"fact {number}") for number in range(limits.BATCH_FACTS_MAX)]
 
-    assert limits.BATCH_FACTS_MAX == memory.call(StoreFacts(facts=full)).stored
+    assert memory.call(StoreFacts(facts=full)).stored == limits.BATCH_FACTS_MAX
     with pytest.raises(TooLarge):
         memory.call(StoreFacts(facts=[*full, NewFact(content="one more")]))
     with pytest.raises(CortexError):
@@ -334,7 +334,7 @@ def test_field_sizes_are_limited(memory: Memory, field: str, most: Any, over: An
 
 
 def test_seq_goes_up_to_its_limit_and_not_below_zero(memory: Memory) -> None:
-    assert limits.SEQ_MAX == memory.store("x", thread="t", seq=limits.SEQ_MAX).seq
+    assert memory.store("x", thread="t", seq=limits.SEQ_MAX).seq == limits.SEQ_MAX
     for seq in (-1, limits.SEQ_MAX + 1, 1 << 70):
         with pytest.raises(CortexError):
             memory.store("y", thread="t", seq=seq)
@@ -370,7 +370,7 @@ def test_meta_that_is_not_json_is_refused(memory: Memory, value: Any) -> None:
 def test_meta_holds_any_json(memory: Memory, value: Any) -> None:
     fact = memory.store("x", meta={"a": value})
 
-    assert {"a": value} == memory.call(ShowFact(id=fact.id)).meta
+    assert memory.call(ShowFact(id=fact.id)).meta == {"a": value}
 
 
 @pytest.mark.parametrize("field", ["type", "key", "source", "thread", "project"])
@@ -416,7 +416,7 @@ def test_forgetting_leaves_nothing_in_the_raw_files(memory: Memory) -> None:
 
     receipt = memory.call(ForgetFact(id=fact.id))
 
-    assert ("scrubbed", 0, 1) == (receipt.state, receipt.residue, receipt.revisions)
+    assert (receipt.state, receipt.residue, receipt.revisions) == ("scrubbed", 0, 1)
     memory.close()
     raw = b"".join(file.read_bytes() for file in memory.path.parent.glob("memory.db*") if file.is_file())
     assert b"aardvark" not in raw

@@ -58,17 +58,17 @@ def test_a_value_that_comes_back_gives_three_spans(memory: Memory) -> None:
         memory.clock.set(when)
         facts.append(memory.store(content, key="k"))
 
-    assert 3 == len({fact.id for fact in facts})
-    assert [("A", at[0], at[1]), ("B", at[1], at[2]), ("A", at[2], None)] == spans(memory, facts[0].id)
-    assert ["A"] == seen(memory)
-    assert ["B"] == seen(memory, as_of=at[1])
+    assert len({fact.id for fact in facts}) == 3
+    assert spans(memory, facts[0].id) == [("A", at[0], at[1]), ("B", at[1], at[2]), ("A", at[2], None)]
+    assert seen(memory) == ["A"]
+    assert seen(memory, as_of=at[1]) == ["B"]
 
 
 def test_values_stored_in_one_instant_supersede_in_the_order_of_storing(memory: Memory) -> None:
     for content in ("A", "B", "C"):
         memory.store(content, key="k")
 
-    assert ["C"] == seen(memory)
+    assert seen(memory) == ["C"]
 
 
 def test_values_of_one_date_supersede_in_the_order_of_storing(memory: Memory) -> None:
@@ -77,34 +77,35 @@ def test_values_of_one_date_supersede_in_the_order_of_storing(memory: Memory) ->
         memory.clock.advance(hours=1)
 
     # The second A has the very interval of the first: it is the first.
-    assert ["B"] == seen(memory)
+    assert seen(memory) == ["B"]
 
 
 def test_backdated_value_ends_where_the_next_begins(memory: Memory) -> None:
     newer = memory.store("from March", key="k", valid_from="2026-03-01T00:00:00Z")
     memory.store("from January", key="k", valid_from="2026-01-01T00:00:00Z")
 
-    assert ["from March"] == seen(memory)
-    assert ["from January"] == seen(memory, as_of="2026-02-28T23:59:59.999999Z")
-    assert ["from March"] == seen(memory, as_of="2026-03-01T00:00:00Z")
+    assert seen(memory) == ["from March"]
+    assert seen(memory, as_of="2026-02-28T23:59:59.999999Z") == ["from January"]
+    assert seen(memory, as_of="2026-03-01T00:00:00Z") == ["from March"]
     march = "2026-03-01T00:00:00.000000Z"
-    assert [("from January", "2026-01-01T00:00:00.000000Z", march), ("from March", march, None)] == spans(
-        memory, newer.id
-    )
+    assert spans(memory, newer.id) == [
+        ("from January", "2026-01-01T00:00:00.000000Z", march),
+        ("from March", march, None),
+    ]
 
 
 def test_keys_are_independent_across_projects(memory: Memory) -> None:
     memory.store("here", key="k")
     memory.store("there", key="k", project="other")
 
-    assert (["here"], ["there"]) == (seen(memory), seen(memory, project="other"))
+    assert (seen(memory), seen(memory, project="other")) == (["here"], ["there"])
 
 
 def test_facts_without_key_do_not_supersede_each_other(memory: Memory) -> None:
     memory.store("one")
     memory.store("two")
 
-    assert ["one", "two"] == seen(memory)
+    assert seen(memory) == ["one", "two"]
 
 
 @pytest.mark.parametrize("end", [RetractFact, ForgetFact])
@@ -125,8 +126,8 @@ def test_responses_name_the_current_value_of_the_key(memory: Memory) -> None:
     memory.clock.advance(hours=1)
     new = memory.store("Deploys are on Tuesdays", key="day")
 
-    assert [old.id, old.id, new.id] == [fact.slot_now for fact in (old, later, new)]
-    assert [None, old.id, old.id] == [fact.slot_before for fact in (old, later, new)]
+    assert [fact.slot_now for fact in (old, later, new)] == [old.id, old.id, new.id]
+    assert [fact.slot_before for fact in (old, later, new)] == [None, old.id, old.id]
     assert new.id == memory.call(ShowFact(id=old.id)).slot_now
     assert old.id == memory.call(ShowFact(id=old.id, known_at=old.recorded_at)).slot_now
     for _ in range(2):  # the second changes nothing
@@ -149,7 +150,7 @@ def test_only_retracting_the_current_value_mentions_the_previous_one(memory: Mem
     again = "its key is back to the value of {}: retract that too if it is wrong"
     assert ["  " + again.format(shorten_id(facts[1].id))] == renderers.render_result(newest, screen)[1:]
     assert "  " + again.format(facts[1].id) in text.render(newest, screen.now).split("\n")
-    assert 1 == len(renderers.render_result(older, screen))
+    assert len(renderers.render_result(older, screen)) == 1
     assert "retract that too" not in text.render(older, screen.now)
 
 
@@ -157,7 +158,7 @@ def test_expired_value_leaves_its_key_empty(memory: Memory) -> None:
     memory.store("standing", key="k", valid_from="2026-01-01T00:00:00Z")
     memory.store("for a week", key="k", valid_from="2026-02-01T00:00:00Z", valid_until="2026-02-08T00:00:00Z")
 
-    assert ["for a week"] == seen(memory, as_of="2026-02-03T00:00:00Z")
+    assert seen(memory, as_of="2026-02-03T00:00:00Z") == ["for a week"]
     assert [] == seen(memory, as_of="2026-02-10T00:00:00Z") == seen(memory)
 
 
@@ -169,9 +170,9 @@ def test_revision_can_move_a_fact_to_another_key(memory: Memory) -> None:
 
     memory.call(ReviseFact(id=other.id, key="k"))
 
-    assert ["b"] == seen(memory)
+    assert seen(memory) == ["b"]
     memory.call(ReviseFact(id=other.id, clear=["key"]))
-    assert ["a", "b"] == seen(memory)
+    assert seen(memory) == ["a", "b"]
 
 
 def test_key_history_respects_known_at(memory: Memory) -> None:
@@ -180,9 +181,9 @@ def test_key_history_respects_known_at(memory: Memory) -> None:
     memory.clock.advance(days=2)
     memory.store("B", key="k", valid_from="2026-01-15T00:00:00Z")
 
-    assert ["A"] == seen(memory, as_of="2026-01-20T00:00:00Z", known_at=monday)
-    assert ["B"] == seen(memory, as_of="2026-01-20T00:00:00Z")
-    assert [("A", "2026-01-01T00:00:00.000000Z", None)] == spans(memory, first.id, known_at=monday)
+    assert seen(memory, as_of="2026-01-20T00:00:00Z", known_at=monday) == ["A"]
+    assert seen(memory, as_of="2026-01-20T00:00:00Z") == ["B"]
+    assert spans(memory, first.id, known_at=monday) == [("A", "2026-01-01T00:00:00.000000Z", None)]
 
 
 # Both clocks
@@ -195,12 +196,12 @@ def test_known_at_combines_with_as_of(memory: Memory) -> None:
     memory.call(ReviseFact(id=fact.id, content="rent was 950"))
     february = "2026-02-15T12:00:00Z"
 
-    assert ["rent was 900"] == seen(memory, as_of=february, known_at=monday)
-    assert ["rent was 900"] == found(memory, "rent", as_of=february, known_at=monday)
-    assert ["rent was 900"] == recalled(memory, as_of=february, known_at=monday)
+    assert seen(memory, as_of=february, known_at=monday) == ["rent was 900"]
+    assert found(memory, "rent", as_of=february, known_at=monday) == ["rent was 900"]
+    assert recalled(memory, as_of=february, known_at=monday) == ["rent was 900"]
     assert ["rent was 950"] == seen(memory, as_of=february) == found(memory, "rent", as_of=february)
     assert [] == seen(memory) == found(memory, "rent") == found(memory, "rent", known_at=monday)
-    assert "rent was 900" == memory.call(ShowFact(id=fact.id, known_at=monday)).content
+    assert memory.call(ShowFact(id=fact.id, known_at=monday)).content == "rent was 900"
 
 
 def test_fact_is_hidden_before_recording_and_after_retraction(memory: Memory) -> None:
@@ -210,7 +211,7 @@ def test_fact_is_hidden_before_recording_and_after_retraction(memory: Memory) ->
     retracted = memory.clock.advance(days=1)
     memory.call(RetractFact(id=fact.id))
 
-    assert [] == seen(memory, known_at=START, every=True)
+    assert seen(memory, known_at=START, every=True) == []
     assert (
         ["x marks the spot"] == seen(memory, known_at=recorded, every=True) == found(memory, "spot", known_at=recorded)
     )
@@ -270,10 +271,10 @@ def test_times_with_offsets_are_compared_as_instants(memory: Memory) -> None:
     earlier = memory.store("earlier", key="k", valid_from="2026-01-01T13:30:00+02:00")
     memory.store("later", key="k", valid_from="2026-01-01T12:00:00Z")
 
-    assert "2026-01-01T11:30:00.000000Z" == earlier.valid_from
-    assert ["later"] == seen(memory)
-    assert ["earlier"] == seen(memory, as_of="2026-01-01T12:59:59+01:00")
-    assert ["later"] == seen(memory, as_of="2026-01-01T07:00:00-05:00")
+    assert earlier.valid_from == "2026-01-01T11:30:00.000000Z"
+    assert seen(memory) == ["later"]
+    assert seen(memory, as_of="2026-01-01T12:59:59+01:00") == ["earlier"]
+    assert seen(memory, as_of="2026-01-01T07:00:00-05:00") == ["later"]
 
 
 def test_interval_is_validated_across_time_zones(memory: Memory) -> None:
@@ -293,8 +294,8 @@ def test_aware_datetimes_are_instants(memory: Memory) -> None:
 
     fact = memory.call(StoreFact(content="x", valid_from=local))  # type: ignore[arg-type]
 
-    assert "2026-01-01T11:30:00.000000Z" == fact.valid_from
-    assert ["x"] == seen(memory, as_of=datetime(2026, 1, 1, 11, 30, tzinfo=UTC))
+    assert fact.valid_from == "2026-01-01T11:30:00.000000Z"
+    assert seen(memory, as_of=datetime(2026, 1, 1, 11, 30, tzinfo=UTC)) == ["x"]
 
 
 @pytest.mark.parametrize("when", ["2026-02-30", "2026-01-01T24:00:00", "7", "soon"])
@@ -341,7 +342,7 @@ def test_invalid_instant_is_refused(memory: Memory, when: Any) -> None:
     with pytest.raises(CortexError) as caught:
         memory.call(StoreFact(content="x", valid_from=when))
 
-    assert "invalid" == caught.value.kind
+    assert caught.value.kind == "invalid"
 
 
 @pytest.mark.parametrize("when", [YEAR_1, YEAR_9999, "2024-02-29T00:00:00.000000Z", "1969-12-31T23:59:59.999999Z"])
@@ -349,12 +350,12 @@ def test_instants_from_year_1_to_9999_are_supported(memory: Memory, when: str) -
     fact = memory.store("x", valid_from=when)
 
     assert when == memory.call(ShowFact(id=fact.id)).valid_from
-    assert ["x"] == seen(memory, as_of=when)
-    assert [] == seen(memory, as_of=YEAR_1) or when == YEAR_1
+    assert seen(memory, as_of=when) == ["x"]
+    assert seen(memory, as_of=YEAR_1) == [] or when == YEAR_1
 
 
 def test_fractions_are_cut_to_microseconds(memory: Memory) -> None:
-    assert "2026-01-01T00:00:00.123456Z" == memory.store("x", valid_from="2026-01-01t00:00:00.123456789z").valid_from
+    assert memory.store("x", valid_from="2026-01-01t00:00:00.123456789z").valid_from == "2026-01-01T00:00:00.123456Z"
 
 
 def test_history_lists_key_values_and_revisions(memory: Memory) -> None:
@@ -366,5 +367,5 @@ def test_history_lists_key_values_and_revisions(memory: Memory) -> None:
 
     told = memory.call(ReadHistory(id=fact.id))
 
-    assert ["A", "A, corrected"] == [revision.content for revision in told.revisions]
-    assert ["A, corrected", "B"] == [span.content for span in told.slot]
+    assert [revision.content for revision in told.revisions] == ["A", "A, corrected"]
+    assert [span.content for span in told.slot] == ["A, corrected", "B"]

@@ -126,8 +126,8 @@ def test_a_near_duplicate_is_stored_and_flagged_on_both_sides(memory: Memory) ->
 
     assert not second.duplicate
     assert [first.id] == second.similar_to == similar(memory, second.id)
-    assert [second.id] == similar(memory, first.id)
-    assert [] == first.similar_to
+    assert similar(memory, first.id) == [second.id]
+    assert first.similar_to == []
 
 
 @pytest.mark.parametrize(
@@ -160,7 +160,7 @@ def test_similar_wording_with_another_meaning_is_flagged_not_merged(memory: Memo
 def test_low_word_overlap_is_not_flagged(memory: Memory, one: str, other: str) -> None:
     memory.store(one)
 
-    assert [] == memory.store(other).similar_to
+    assert memory.store(other).similar_to == []
 
 
 def test_similar_facts_are_ranked_and_limited(memory: Memory) -> None:
@@ -181,14 +181,14 @@ def test_a_stored_duplicate_is_not_similar_to_itself(memory: Memory) -> None:
 
     again = memory.store(BACKUP)
 
-    assert (True, []) == (again.duplicate, again.similar_to)
+    assert (again.duplicate, again.similar_to) == (True, [])
 
 
 def test_near_duplicates_are_found_across_types_within_a_project(memory: Memory) -> None:
     decision = memory.store(BACKUP, type="decision")
     memory.store(BACKUP, project="elsewhere")
 
-    assert [decision.id] == memory.store(f"{BACKUP} daily", type="episode").similar_to
+    assert memory.store(f"{BACKUP} daily", type="episode").similar_to == [decision.id]
 
 
 def test_copies_in_other_projects_do_not_hide_near_duplicates(memory: Memory) -> None:
@@ -198,7 +198,7 @@ def test_copies_in_other_projects_do_not_hide_near_duplicates(memory: Memory) ->
             StoreFacts(facts=[NewFact(content=BACKUP, project="noise", key=f"k{start + n}") for n in range(48)])
         )
 
-    assert [first.id] == memory.store(f"{BACKUP} daily").similar_to
+    assert memory.store(f"{BACKUP} daily").similar_to == [first.id]
 
 
 def test_only_current_facts_are_similar(memory: Memory) -> None:
@@ -211,7 +211,7 @@ def test_only_current_facts_are_similar(memory: Memory) -> None:
     memory.call(ForgetFact(id=forgotten.id))
     memory.call(ReviseFact(id=revised.id, content="Something else"))
 
-    assert [] == memory.store(f"{BACKUP} daily").similar_to
+    assert memory.store(f"{BACKUP} daily").similar_to == []
 
 
 def test_past_view_excludes_similar_facts_recorded_later(memory: Memory) -> None:
@@ -220,8 +220,8 @@ def test_past_view_excludes_similar_facts_recorded_later(memory: Memory) -> None
     memory.clock.advance(hours=1)
     second = memory.store(f"{BACKUP} daily")
 
-    assert [] == similar(memory, first.id, known_at=before)
-    assert [second.id] == similar(memory, first.id)
+    assert similar(memory, first.id, known_at=before) == []
+    assert similar(memory, first.id) == [second.id]
 
 
 def test_small_batch_reports_its_own_near_duplicates_but_bulk_does_not(memory: Memory) -> None:
@@ -230,8 +230,8 @@ def test_small_batch_reports_its_own_near_duplicates_but_bulk_does_not(memory: M
 
     many = memory.call(StoreFacts(facts=bulk)).facts
 
-    assert [[both[1].id], [both[0].id]] == [fact.similar_to for fact in both]
-    assert all([] == fact.similar_to for fact in many)
+    assert [fact.similar_to for fact in both] == [[both[1].id], [both[0].id]]
+    assert all(fact.similar_to == [] for fact in many)
     memory.call(ListEntities())  # waits for what follows the commit
     assert similar(memory, many[0].id)
 
@@ -240,7 +240,7 @@ def test_long_texts_are_compared_by_their_beginning(memory: Memory) -> None:
     beginning = " ".join(f"word{number}" for number in range(limits.LIKENESS_CHARS // 6))
     first = memory.store(f"{beginning} {'x' * 900_000}")
 
-    assert [first.id] == memory.store(f"{beginning} {'y' * 10_000}").similar_to
+    assert memory.store(f"{beginning} {'y' * 10_000}").similar_to == [first.id]
 
 
 CHANGES = st.lists(
@@ -292,7 +292,7 @@ def test_adding_marks_is_idempotent(memory: Memory) -> None:
 
     write(memory, again)
 
-    assert before == rows(memory)
+    assert rows(memory) == before
 
 
 # Contradictions
@@ -305,9 +305,9 @@ def test_other_value_of_a_key_contradicts_until_retracted(memory: Memory) -> Non
     fourth = memory.store("Invoices are sent on the 4th", key="invoice-day")
 
     assert [third.id] == fourth.contradicts == contradicts(memory, fourth.id)
-    assert [fourth.id] == contradicts(memory, third.id)
+    assert contradicts(memory, third.id) == [fourth.id]
     memory.call(RetractFact(id=third.id))
-    assert [] == contradicts(memory, fourth.id)
+    assert contradicts(memory, fourth.id) == []
 
 
 def test_values_for_disjoint_periods_do_not_contradict(memory: Memory) -> None:
@@ -319,7 +319,7 @@ def test_values_for_disjoint_periods_do_not_contradict(memory: Memory) -> None:
         "Di leads", key="lead", valid_from="2025-12-01T00:00:00Z", valid_until="2026-01-02T00:00:00Z"
     )
 
-    assert [[], [], [after.id, later.id]] == [fact.contradicts for fact in (later, after, between)]
+    assert [fact.contradicts for fact in (later, after, between)] == [[], [], [after.id, later.id]]
 
 
 def test_same_content_other_key_or_other_project_does_not_contradict(memory: Memory) -> None:
@@ -328,7 +328,7 @@ def test_same_content_other_key_or_other_project_does_not_contradict(memory: Mem
     memory.store("spaces", key="indent", project="elsewhere")
     memory.store("spaces")
 
-    assert [] == memory.store("tabs", key="indent", type="decision").contradicts
+    assert memory.store("tabs", key="indent", type="decision").contradicts == []
 
 
 def test_contradictions_respect_known_at(memory: Memory) -> None:

@@ -62,7 +62,7 @@ def test_the_same_text_has_the_same_passages(content: str) -> None:
 
 @pytest.mark.parametrize("content", ["short", " padded ", "x" * MOST, "a\n\nb"])
 def test_a_short_text_is_one_passage(content: str) -> None:
-    assert [(0, len(content))] == passages.split_passages(content)
+    assert passages.split_passages(content) == [(0, len(content))]
 
 
 def test_splitting_prefers_paragraphs_then_sentences_then_words() -> None:
@@ -72,7 +72,7 @@ def test_splitting_prefers_paragraphs_then_sentences_then_words() -> None:
     assert [paragraph.strip()] * 3 == texts_of("\n\n".join([paragraph] * 3))
     assert all(passage.endswith("here.") for passage in texts_of(sentence * 100))
     assert all(passage.endswith("word") for passage in texts_of("word " * 1_000))
-    assert ["x" * MOST, "x" * MOST] == texts_of("x" * 2 * MOST)
+    assert texts_of("x" * 2 * MOST) == ["x" * MOST, "x" * MOST]
 
 
 def test_lines_of_a_list_are_not_cut_apart() -> None:
@@ -101,7 +101,7 @@ def test_longest_text_has_a_bounded_number_of_passages() -> None:
 def test_long_whitespace_runs_are_dropped() -> None:
     blank = " \n" * 400_000
 
-    assert ["a"] == texts_of(blank + "a" + blank)
+    assert texts_of(blank + "a" + blank) == ["a"]
 
 
 def test_later_passages_of_a_section_repeat_its_heading() -> None:
@@ -109,10 +109,10 @@ def test_later_passages_of_a_section_repeat_its_heading() -> None:
 
     embedded = [passages.format_passage(content, span) for span in passages.split_passages(content)]
 
-    assert 3 <= len(embedded)
+    assert len(embedded) >= 3
     assert all(text.startswith("Guide > Set-up:") for text in embedded)
     assert "Guide > Set-up: A paragraph" in embedded[1]
-    assert 1 == embedded[0].count("Guide")
+    assert embedded[0].count("Guide") == 1
 
 
 @pytest.mark.parametrize(

@@ -33,10 +33,10 @@ def split_examples(examples: str) -> list[str]:
 
 
 def test_preferences_and_traits_are_recognised_in_eight_languages() -> None:
-    assert [] == [text for text in split_examples(PERSONAL) if not is_about_person(text)]
+    assert [text for text in split_examples(PERSONAL) if not is_about_person(text)] == []
 
 
 def test_repository_rules_app_users_and_dialogue_are_not_personal() -> None:
     texts = [*split_examples(OTHER), "", "I prefer tea\nBo: I do not", "I prefer " + "very " * 100 + "long texts"]
 
-    assert [] == [text for text in texts if is_about_person(text)]
+    assert [text for text in texts if is_about_person(text)] == []

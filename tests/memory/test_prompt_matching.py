@@ -50,8 +50,8 @@ def test_matching_works_with_three_facts_despite_unrelated_data(memory: Any) -> 
     for number in range(30):
         memory.store(f"Files written: invoices/{number}.py", type="episode", key=f"session {number}")
 
-    assert [FACTS[0]] == select(memory, "When do invoices go out?")
-    assert [] == select(memory, "ok go on")
+    assert select(memory, "When do invoices go out?") == [FACTS[0]]
+    assert select(memory, "ok go on") == []
 
 
 @needs_model
@@ -62,17 +62,17 @@ def test_semantic_match_needs_no_shared_word(tmp_path: Path) -> None:
         store(memory, [*FACTS[:3], "发票每月三号寄出", "Pictures are shrunk to thumbnails"])
         memory.embed()
 
-        assert ["Pictures are shrunk to thumbnails"] == select(memory, "how do we resize images?")
-        assert [[], []] == [select(memory, prompt) for prompt in ("write a haiku", "把按钮改成蓝色")]
+        assert select(memory, "how do we resize images?") == ["Pictures are shrunk to thumbnails"]
+        assert [select(memory, prompt) for prompt in ("write a haiku", "把按钮改成蓝色")] == [[], []]
 
 
 def test_long_prompt_is_matched_by_its_ends_and_identifiers(memory: Any) -> None:
     store(memory, FACTS)
 
-    assert [] == select(memory, f"What is this?\n{LOG}")
-    assert [FACTS[1]] == select(memory, f"The staging server says:\n{LOG}")
-    assert [FACTS[1]] == select(memory, f"{LOG * 50}That is from the staging server")
-    assert [FACTS[16]] == select(memory, f"What is this?\n{LOG}read ECONNRESET\n{LOG}")
+    assert select(memory, f"What is this?\n{LOG}") == []
+    assert select(memory, f"The staging server says:\n{LOG}") == [FACTS[1]]
+    assert select(memory, f"{LOG * 50}That is from the staging server") == [FACTS[1]]
+    assert select(memory, f"What is this?\n{LOG}read ECONNRESET\n{LOG}") == [FACTS[16]]
 
 
 @pytest.mark.parametrize(
@@ -81,4 +81,4 @@ def test_long_prompt_is_matched_by_its_ends_and_identifiers(memory: Any) -> None
 def test_junk_selects_nothing(memory: Any, prompt: str) -> None:
     store(memory, FACTS[:3])
 
-    assert [] == select(memory, prompt)
+    assert select(memory, prompt) == []

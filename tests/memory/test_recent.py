@@ -40,7 +40,7 @@ def test_repeatedly_forgetting_the_newest_fact_leaves_no_rows(memory: Memory, mo
     for number in range(6):
         memory.call(ForgetFact(id=memory.store(f"Server {number} runs in Berlin").id))
 
-    assert {"tails": 0, "marks": 0} == apart(memory)
+    assert apart(memory) == {"tails": 0, "marks": 0}
 
 
 @settings(max_examples=examples(5, 20))
@@ -67,7 +67,7 @@ def test_id_and_similarity_lookups_work_across_merges(
         assert {fact_id: fact_id for fact_id in shown} == {fact_id: view.id for fact_id, view in shown.items()}
         for fact_id, view in shown.items():
             assert sorted(shown.keys() - {fact_id}, reverse=True) == view.similar_to
-        assert [] == memory.call(VerifyLedger()).findings
+        assert memory.call(VerifyLedger()).findings == []
 
 
 @pytest.mark.parametrize("named", [_BY_PARTIAL_ID, _BY_FULL_ID], ids=["part", "whole"])
@@ -76,4 +76,4 @@ def test_an_id_is_looked_up_by_indexes_alone(memory: Memory, named: str) -> None
     with memory.sql() as connection:
         steps = [step for *_, step in connection.execute(f"EXPLAIN QUERY PLAN {named}", bindings)]
 
-    assert [] == [step for step in steps if step.startswith("SCAN fact") and "fact_recent" not in step]
+    assert [step for step in steps if step.startswith("SCAN fact") and "fact_recent" not in step] == []

@@ -33,7 +33,7 @@ def team(tmp_path_factory):
 def test_nonsense_finds_nothing(team, question):
     found = team.call(SearchFacts(query=question))
 
-    assert ([], False) == (found.hits, found.close)
+    assert (found.hits, found.close) == ([], False)
     assert "nothing close" in team.call(Recall(query=question)).text
     assert team.call(SearchFacts(query=question, mode="semantic")).hits
 
@@ -64,7 +64,7 @@ def test_one_word_in_common_is_shown_with_a_warning(team):
 def test_paraphrases_and_bare_identifiers_are_close(team, question, word):
     found = team.call(SearchFacts(query=question))
 
-    assert (True, []) == (found.close, found.notes)
+    assert (found.close, found.notes) == (True, [])
     assert word in contents(found)[0]
 
 
@@ -74,7 +74,7 @@ def test_deep_mode_reranks_the_top_hits(team):
     question = "which port does the staging database listen on"
     usual, deep = (team.call(SearchFacts(query=question, mode=mode)) for mode in ("hybrid", "deep"))
 
-    assert ("deep", []) == (deep.mode, deep.notes)
+    assert (deep.mode, deep.notes) == ("deep", [])
     assert sorted(contents(usual)) == sorted(contents(deep))
     assert deep.hits[0].score > usual.hits[0].score
     assert contents(deep)[0] == team.call(Recall(query=question, mode="deep")).facts[0].content
@@ -96,7 +96,7 @@ def test_deep_mode_reranks_twelve_hits_with_their_previous_turn(memory_factory, 
     usual, deep = (contents(memory.call(SearchFacts(query="boat 7", mode=m, top_k=20))) for m in ("hybrid", "deep"))
 
     assert [*reversed(usual[:12]), *usual[12:]] == deep
-    assert "boat 6 boat 7" == read[0]
+    assert read[0] == "boat 6 boat 7"
 
 
 @pytest.mark.parametrize(

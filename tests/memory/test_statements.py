@@ -30,13 +30,13 @@ def test_identical_statement_is_folded_but_one_different_word_is_not(memory: Mem
 
     briefing = memory.call(Recall(query="where do releases get signed"))
 
-    assert (3, 1) == (len(briefing.facts), briefing.folded)
+    assert (len(briefing.facts), briefing.folded) == (3, 1)
     assert "mobile" in briefing.text
     assert "desktop" in briefing.text
 
 
 def test_no_labelled_pair_that_differs_is_folded() -> None:
-    assert {"same"} == {PAIRS[place]["label"] for place in fold_pairs()}
+    assert {PAIRS[place]["label"] for place in fold_pairs()} == {"same"}
 
 
 @pytest.mark.parametrize(
@@ -75,7 +75,7 @@ def test_symbols_small_words_and_names_keep_statements_apart() -> None:
     """
     texts = [pair.split("|") for pair in pairs.strip().replace("\n", ";").split(";")]
 
-    assert [] == [one for one, other in texts if are_identical(one, other)]
+    assert [one for one, other in texts if are_identical(one, other)] == []
 
 
 def test_the_same_words_under_another_key_or_in_another_project_are_not_folded(memory: Memory) -> None:
@@ -84,7 +84,7 @@ def test_the_same_words_under_another_key_or_in_another_project_are_not_folded(m
     for project in ("shop", "blog"):
         memory.store("Tests run with make", project=project)
 
-    assert 4 == len(memory.call(Recall(all_projects=True)).facts)
+    assert len(memory.call(Recall(all_projects=True)).facts) == 4
 
 
 def test_lexical_audit_finds_half_the_labelled_pairs_with_few_errors(tmp_path: Path) -> None:
@@ -104,14 +104,14 @@ def test_conflicting_values_are_one_finding_but_a_list_is_not(memory: Memory) ->
         memory.store(f"The shop uses {tool}")
     memory.store("The API listens on port 443", project="other")
 
-    assert [("contradiction", rivals, True)] == list_findings(memory)
+    assert list_findings(memory) == [("contradiction", rivals, True)]
 
 
 def test_rival_tools_conflict_without_a_word_in_common(memory: Memory) -> None:
     for text in ("We use MySQL", "We use Redis", "The database is PostgreSQL"):
         memory.store(text)
 
-    assert [("contradiction", {"We use MySQL", "The database is PostgreSQL"}, True)] == list_findings(memory)
+    assert list_findings(memory) == [("contradiction", {"We use MySQL", "The database is PostgreSQL"}, True)]
 
 
 class TopicEmbedder:
@@ -157,4 +157,4 @@ def test_sentences_of_a_manual_about_different_things_are_no_conflict(memory: Me
         for value in values:
             memory.store(form.format(value))
 
-    assert [] == list_findings(memory)
+    assert list_findings(memory) == []

@@ -94,7 +94,7 @@ def test_phrase_is_removed_from_the_query_and_parsed_to_a_period():
 
 
 def test_names_verbs_code_and_deadlines_are_no_phrases():
-    assert [] == [query for query in NO_PHRASES if find_time_phrase(query, THURSDAY)]
+    assert [query for query in NO_PHRASES if find_time_phrase(query, THURSDAY)] == []
 
 
 def test_dated_fact_ranks_first_among_hundreds_on_its_subject(memory):
@@ -108,7 +108,7 @@ def test_dated_fact_ranks_first_among_hundreds_on_its_subject(memory):
     for mode in ("hybrid", "text"):
         found = search(memory, f"{question} last week?", mode=mode)
         assert right == found[0] == recall(memory, f"{question} last week?", mode=mode)[0]
-        assert 9 == sum("billing rule" in text for text in found)
+        assert sum("billing rule" in text for text in found) == 9
     assert right == search(memory, "billing on December 9", mode="semantic")[0]
 
 
@@ -116,9 +116,9 @@ def test_a_period_without_facts_hides_nothing(memory):
     store(memory, {"Billing runs nightly": "2026-01-05", "Lunch is at noon": "2026-12-16"})
     result = memory.call(SearchFacts(query="billing yesterday", mode="text"))
 
-    assert ["Billing runs nightly"] == contents(result)
-    assert ("yesterday", "2026-12-16") == (result.period.phrase, result.period.label)
-    assert ["billing"] == result.terms
+    assert contents(result) == ["Billing runs nightly"]
+    assert (result.period.phrase, result.period.label) == ("yesterday", "2026-12-16")
+    assert result.terms == ["billing"]
     assert "Preferring facts dated 2026-12-16." in memory.call(Recall(query="billing yesterday")).text
 
 
@@ -129,8 +129,8 @@ def test_a_phrase_alone_lists_its_period(memory, mode):
     result = memory.call(SearchFacts(query="what happened last week", mode=mode))
 
     assert result.close
-    assert ["Tests got slow", "Lunch moved", "Use Postgres"] == contents(result)[:3]
-    assert "Use Postgres" == recall(memory, "what did we decide last week?", mode=mode)[0]
+    assert contents(result)[:3] == ["Tests got slow", "Lunch moved", "Use Postgres"]
+    assert recall(memory, "what did we decide last week?", mode=mode)[0] == "Use Postgres"
 
 
 @pytest.mark.parametrize("mode", ["hybrid", "text"])
@@ -148,7 +148,7 @@ def test_a_fact_that_names_the_time_stays_first(memory, mode):
     store(memory, {"The review may slip": "2025-01-01"})
 
     assert naming == {query: search(memory, query, mode=mode)[0] for query in naming}
-    assert "One deploy broke" == search(memory, "what did we deploy on Monday", mode=mode)[0]
+    assert search(memory, "what did we deploy on Monday", mode=mode)[0] == "One deploy broke"
 
 
 def test_month_without_a_year_means_the_latest_with_matches(memory):
@@ -157,14 +157,14 @@ def test_month_without_a_year_means_the_latest_with_matches(memory):
     )
     result = memory.call(SearchFacts(query="billing in October"))
 
-    assert ("Billing b", "2025-10-01 to 2025-10-31") == (contents(result)[0], result.period.label)
+    assert (contents(result)[0], result.period.label) == ("Billing b", "2025-10-01 to 2025-10-31")
 
 
 def test_phrases_are_relative_to_as_of(memory):
     store(memory, {VAT: "2026-03-01", CARDS: "2026-03-09", MAILS: "2026-03-04"})
 
-    assert CARDS == search(memory, "billing yesterday", as_of="2026-03-10")[0]
-    assert MAILS == recall(memory, "billing last week", as_of="2026-03-10")[0]
+    assert search(memory, "billing yesterday", as_of="2026-03-10")[0] == CARDS
+    assert recall(memory, "billing last week", as_of="2026-03-10")[0] == MAILS
 
 
 def test_cached_result_expires_at_midnight_and_on_time_zone_change(memory):
@@ -176,19 +176,19 @@ def test_cached_result_expires_at_midnight_and_on_time_zone_change(memory):
 
     assert {VAT} == first() == first()
     with local_zone(TOKYO):
-        assert {CARDS} == first()
+        assert first() == {CARDS}
     memory.clock.advance(seconds=40)
-    assert {CARDS} == first()
+    assert first() == {CARDS}
     with local_zone(NEW_YORK):
-        assert {VAT} == first()
+        assert first() == {VAT}
 
 
 def test_new_fact_in_the_period_invalidates_a_cached_result(memory):
     store(memory, {"Tea": "2026-12-16"})
-    assert ["Tea"] == search(memory, "what happened yesterday", mode="text")
+    assert search(memory, "what happened yesterday", mode="text") == ["Tea"]
     store(memory, {"Coffee": "2026-12-16"})
 
-    assert ["Coffee", "Tea"] == search(memory, "what happened yesterday", mode="text")
+    assert search(memory, "what happened yesterday", mode="text") == ["Coffee", "Tea"]
 
 
 def test_period_also_applies_to_the_private_database(memory):
@@ -198,9 +198,9 @@ def test_period_also_applies_to_the_private_database(memory):
     memory.store("Billing had a long outage at night", private=True, valid_from="2026-10-10")
 
     for find in (search, recall):
-        assert "Billing now retries failed charges twice" == find(memory, "billing yesterday", mode="text")[0]
-        assert "Billing had a long outage at night" == find(memory, "billing in October", mode="text")[0]
-        assert "Billing now retries failed charges twice" == find(memory, "what happened yesterday", mode="text")[0]
+        assert find(memory, "billing yesterday", mode="text")[0] == "Billing now retries failed charges twice"
+        assert find(memory, "billing in October", mode="text")[0] == "Billing had a long outage at night"
+        assert find(memory, "what happened yesterday", mode="text")[0] == "Billing now retries failed charges twice"
 
 
 def test_a_month_before_the_year_one_is_no_phrase():

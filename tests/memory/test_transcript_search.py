@@ -49,7 +49,7 @@ def test_the_users_question_comes_before_long_advice(memory, user, assistant):
 def test_a_role_may_be_in_meta(memory):
     store_turns(memory, [(ADVICE, {"role": "assistant"}), (ASKED, {"role": "user"}), ("Done.", {"role": "assistant"})])
 
-    assert ASKED == search(memory, "which port is our staging database on")[0]
+    assert search(memory, "which port is our staging database on")[0] == ASKED
 
 
 def test_imported_messages_have_roles(memory, tmp_path):
@@ -59,7 +59,7 @@ def test_imported_messages_have_roles(memory, tmp_path):
     memory.call(ImportFiles(paths=[str(path)]))
     embed(memory)
 
-    assert f"human: {ASKED}" == search(memory, "which port is our staging database on")[0]
+    assert search(memory, "which port is our staging database on")[0] == f"human: {ASKED}"
 
 
 def test_a_chatgpt_export_is_searched_by_role_and_by_conversation(memory, tmp_path):
@@ -84,9 +84,9 @@ def test_a_chatgpt_export_is_searched_by_role_and_by_conversation(memory, tmp_pa
     memory.call(ImportFiles(paths=[str(path)]))
     embed(memory)
 
-    assert f"user: {ASKED}" == search(memory, "which port is our staging database on")[0]
+    assert search(memory, "which port is our staging database on")[0] == f"user: {ASKED}"
     assert search(memory, "what did ChatGPT say about the staging database port")[0].startswith("assistant: A staging")
-    assert f"assistant: {RYOKAN}" == search(memory, MESSAGE)[0]
+    assert search(memory, MESSAGE)[0] == f"assistant: {RYOKAN}"
 
 
 def test_matching_thread_outranks_a_superficially_similar_user_turn(memory):
@@ -94,7 +94,7 @@ def test_matching_thread_outranks_a_superficially_similar_user_turn(memory):
     store_turns(memory, ["user: Find somewhere quiet.", f"assistant: {RYOKAN}"], thread="trip")
     store_turns(memory, [f"user: {ASKED}", f"assistant: {ADVICE}"] * 3)
 
-    assert f"assistant: {RYOKAN}" == search(memory, MESSAGE)[0]
+    assert search(memory, MESSAGE)[0] == f"assistant: {RYOKAN}"
 
 
 def test_of_two_equal_turns_the_one_in_the_matching_thread_is_first(memory):
@@ -104,7 +104,7 @@ def test_of_two_equal_turns_the_one_in_the_matching_thread_is_first(memory):
 
     hits = memory.call(SearchFacts(query="my budget for the boat")).hits
 
-    assert ["boat", "car"] == [hit.fact.thread for hit in hits if "budget" in hit.fact.content]
+    assert [hit.fact.thread for hit in hits if "budget" in hit.fact.content] == ["boat", "car"]
 
 
 @pytest.mark.parametrize("question", ["my boat Heron", "boat Heron", "what did I say about the boat Heron"])
@@ -113,7 +113,7 @@ def test_a_fact_stays_ahead_of_turns_that_match_less(memory, question):
     store_turns(memory, ["user: the boat Heron needs paint", "assistant: the boat Heron is nice"] * 2)
     store_turns(memory, ["Ana: the boat Heron is in Oslo now", "Ben: good", "Ana: bye", "Ben: bye"], thread="people")
 
-    assert "The boat Heron" == search(memory, question)[0]
+    assert search(memory, question)[0] == "The boat Heron"
 
 
 def test_speaker_boosts_still_apply_alongside_a_transcript(memory):
@@ -121,7 +121,7 @@ def test_speaker_boosts_still_apply_alongside_a_transcript(memory):
     store_turns(memory, ["Ana: the boat is blue?", "Ben: well"], thread="one")
     store_turns(memory, ["Ana: the boat is blue.", "Ben: well"], thread="two")
 
-    assert "Ana: the boat is blue." == search(memory, "blue boat")[0]
+    assert search(memory, "blue boat")[0] == "Ana: the boat is blue."
 
 
 def test_usual_spellings_of_roles_are_known():

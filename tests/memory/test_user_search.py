@@ -108,10 +108,10 @@ def test_a_search_embeds_only_its_users_new_facts(memory: Memory) -> None:
 
     result = ask(memory, SearchFacts(query="the dog sleeps", mode="semantic"))
 
-    assert "user: the dog sleeps" == result.hits[0].fact.content
-    assert 0 == result.pending
+    assert result.hits[0].fact.content == "user: the dog sleeps"
+    assert result.pending == 0
     with closing(memory.sql()) as tx:
-        assert ANA == tx.execute("SELECT name FROM project WHERE id IN (SELECT project_id FROM vector)").get
+        assert tx.execute("SELECT name FROM project WHERE id IN (SELECT project_id FROM vector)").get == ANA
 
 
 def test_a_large_backlog_is_reported_as_pending(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -119,7 +119,7 @@ def test_a_large_backlog_is_reported_as_pending(memory: Memory, monkeypatch: pyt
 
     result = ask(memory, SearchFacts(query="dog"))
 
-    assert "user: the dog sleeps" == result.hits[0].fact.content
+    assert result.hits[0].fact.content == "user: the dog sleeps"
     assert len(TEXTS) == result.pending
 
 
@@ -144,15 +144,15 @@ def test_a_removed_item_is_not_found(memory: Memory, remove: Any) -> None:
 def test_special_letters_are_found_in_a_small_project(memory: Memory, fields: dict[str, Any], query: str) -> None:
     fact = memory.store(project=ANA, **fields)
 
-    assert [fact.id] == [hit.fact.id for hit in ask(memory, SearchFacts(query=query, mode="text")).hits]
+    assert [hit.fact.id for hit in ask(memory, SearchFacts(query=query, mode="text")).hits] == [fact.id]
 
 
 def test_a_project_with_most_facts_finds_only_its_own(memory: Memory) -> None:
     memory.call(StoreFacts(facts=[NewFact(content=f"Box {number}") for number in range(200)]))
     own = memory.store("A rather long remark that mentions tea only once")
 
-    assert [own.id] == [hit.fact.id for hit in memory.call(SearchFacts(query="tea", mode="text", top_k=1)).hits]
-    assert [] == memory.call(SearchFacts(query="p1 p2 p3 p4", mode="text")).hits
+    assert [hit.fact.id for hit in memory.call(SearchFacts(query="tea", mode="text", top_k=1)).hits] == [own.id]
+    assert memory.call(SearchFacts(query="p1 p2 p3 p4", mode="text")).hits == []
 
 
 def test_a_long_dialogue_is_searched_by_name_and_subject(memory: Memory) -> None:
@@ -163,7 +163,7 @@ def test_a_long_dialogue_is_searched_by_name_and_subject(memory: Memory) -> None
 
     assert turns[40] == ask(memory, SearchFacts(query="Does Ana play the cello?")).hits[0].fact.content
     assert turns[302] == ask(memory, SearchFacts(query="Does Ben play the cello?")).hits[0].fact.content
-    assert 150 == len(ask(memory, SearchFacts(query="Ana", top_k=150)).hits)
+    assert len(ask(memory, SearchFacts(query="Ana", top_k=150)).hits) == 150
 
 
 def test_a_prefix_of_many_projects_still_filters(memory: Memory) -> None:
@@ -173,5 +173,5 @@ def test_a_prefix_of_many_projects_still_filters(memory: Memory) -> None:
 
     hits = ask(memory, SearchFacts(query="oat tea", project_prefix="app/"), "work").hits
 
-    assert "black tea with oat milk" == hits[0].fact.content
+    assert hits[0].fact.content == "black tea with oat milk"
     assert all(hit.fact.project.startswith("app/") for hit in hits)

@@ -103,7 +103,7 @@ def test_only_the_latest_matches_are_read_above_the_limit(tx: Tx, monkeypatch: p
 def test_tokenizer_matches_the_full_text_indexes(tx: Tx) -> None:
     declared = "SELECT name FROM sqlite_schema WHERE instr(sql, ?) ORDER BY name"
 
-    assert ["revision_fts", "window_fts"] == tx.execute(declared, (f"tokenize = '{full_text.TOKENIZER}'",)).get
+    assert tx.execute(declared, (f"tokenize = '{full_text.TOKENIZER}'",)).get == ["revision_fts", "window_fts"]
 
 
 def test_a_project_is_counted_again_when_it_changes(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -116,7 +116,7 @@ def test_a_project_is_counted_again_when_it_changes(memory: Memory, monkeypatch:
         memory.call(ForgetFact(id=first.id))
         sizes.append(WordCounter(tx, full_text.FACTS, (1,)).rows)
 
-    assert [1, 2, 1] == sizes
+    assert sizes == [1, 2, 1]
 
 
 def search_limited(memory: Memory, query: str, **fields: Any) -> list[str]:
@@ -132,8 +132,8 @@ def test_the_best_of_many_matches_is_found_without_a_callback(memory: Memory, mo
     for first in (0, 600):
         memory.call(StoreFacts(facts=[NewFact(content=f"Note {first + n} on invoices") for n in range(600)]))
 
-    assert [best, "Note 0 on invoices"] == search_limited(memory, "invoices", top_k=2)
-    assert [tagged] == search_limited(memory, "invoices", tags=["late"])
+    assert search_limited(memory, "invoices", top_k=2) == [best, "Note 0 on invoices"]
+    assert search_limited(memory, "invoices", tags=["late"]) == [tagged]
 
 
 def test_stored_sessions_do_not_make_a_word_common(memory: Memory) -> None:
@@ -142,4 +142,4 @@ def test_stored_sessions_do_not_make_a_word_common(memory: Memory) -> None:
     for text in ("Redis holds the queue", "Redis holds the cache", "The deploy takes ten minutes"):
         memory.store(text)
 
-    assert "The deploy takes ten minutes" == search_limited(memory, "deploy redis")[0]
+    assert search_limited(memory, "deploy redis")[0] == "The deploy takes ten minutes"

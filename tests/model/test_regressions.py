@@ -248,7 +248,7 @@ def test_entry_shared_after_the_backup_stays_single_without_the_private_database
         world.memory.sync_hub()
         world.sources[source].publish()
 
-        assert before == list_facts(world.memory).keys()
+        assert list_facts(world.memory).keys() == before
 
 
 @pytest.mark.parametrize("change", ["add_entry()", "edit_entry()", "add_entry(); revise()"])
@@ -264,7 +264,7 @@ def test_note_read_again_before_its_share_returns_stays_single(change: str) -> N
         world.sources["memory"].publish()
         world.memory.sync_hub()
 
-        assert before == list_facts(world.memory).keys()
+        assert list_facts(world.memory).keys() == before
 
 
 def test_restore_keeps_a_forgotten_lesson_waiting_to_leave_its_episode() -> None:
@@ -298,4 +298,4 @@ def test_team_file_deleted_before_a_restore_can_come_back() -> None:
         team.write()
         team.publish()
 
-        assert before == list_facts(world.memory).keys()
+        assert list_facts(world.memory).keys() == before

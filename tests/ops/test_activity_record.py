@@ -43,7 +43,7 @@ def test_a_tool_call_joins_the_session_of_its_process() -> None:
 
     joined = join(first, second, make_event(2, "tool", source="A", processes=(10,)))
 
-    assert [["a", "A"], ["b"]] == joined
+    assert joined == [["a", "A"], ["b"]]
 
 
 def test_a_server_follows_its_client_into_the_next_session() -> None:
@@ -51,7 +51,7 @@ def test_a_server_follows_its_client_into_the_next_session() -> None:
     call = {"kind": "tool", "source": "A", "processes": (10,)}
     events = make_event(0, source="a", **hook), make_event(1, **call), make_event(2, source="b", **hook)
 
-    assert [["a", "A"], ["b", "A"]] == join(*events, make_event(3, **call))
+    assert join(*events, make_event(3, **call)) == [["a", "A"], ["b", "A"]]
 
 
 @pytest.mark.parametrize(
@@ -78,7 +78,7 @@ def test_old_events_are_deleted(memory: Memory) -> None:
     record.append(make_event(source="new"))
 
     assert b"old" not in b"".join(record.read_segments())
-    assert ["new"] == [event.source for event in record.read_events()]
+    assert [event.source for event in record.read_events()] == ["new"]
     assert has_complete_record(memory.app.context.settings, "codex@laptop")
 
 
@@ -103,7 +103,7 @@ def test_damaged_line_does_not_affect_other_events(memory: Memory) -> None:
     path.write_bytes(path.read_bytes() + b'\n\xff[1]\n{"at":"2026')
     record.append(make_event(source="after"))
 
-    assert ["before", "after"] == [event.source for event in record.read_events()]
+    assert [event.source for event in record.read_events()] == ["before", "after"]
 
 
 def append_many(folder: Path, source: str) -> None:
@@ -146,11 +146,11 @@ def test_an_api_key_sees_no_private_fact_and_no_other_project(memory: Memory) ->
         return [[[fact.id for fact in (*event.changed, *event.shown)] for event in one.events] for one in sessions]
 
     limited = {"key": "k", "reach": ProjectAccess(("work",))}
-    assert [[[other.id]], [[own.id, other.id, private.id], [private.id, own.id]]] == read()
-    assert [[[other.id]], [[own.id, other.id]]] == read(key="k", scope="read")
-    assert [[[own.id]]] == read(**limited)
+    assert read() == [[[other.id]], [[own.id, other.id, private.id], [private.id, own.id]]]
+    assert read(key="k", scope="read") == [[[other.id]], [[own.id, other.id]]]
+    assert read(**limited) == [[[own.id]]]
     activity = memory.call(ListActivity(), grant=Permissions(**limited))
-    assert (3, ["codex"]) == (activity.sessions[0].tokens, [client.name for client in activity.clients])
+    assert (activity.sessions[0].tokens, [client.name for client in activity.clients]) == (3, ["codex"])
 
 
 def test_revision_number_reused_after_a_restore_is_unknown(memory: Memory) -> None:
@@ -159,7 +159,7 @@ def test_revision_number_reused_after_a_restore_is_unknown(memory: Memory) -> No
 
     (told,) = memory.call(ListActivity(session="last")).sessions[0].events[0].shown
 
-    assert ("unknown", "") == (told.state, told.content)
+    assert (told.state, told.content) == ("unknown", "")
 
 
 def test_truncated_session_list_is_flagged(memory: Memory) -> None:
@@ -168,8 +168,8 @@ def test_truncated_session_list_is_flagged(memory: Memory) -> None:
 
     pages = [memory.call(ListActivity(limit=limit)) for limit in (2, 3)]
 
-    assert [(2, True), (3, False)] == [(len(page.sessions), page.more) for page in pages]
-    assert [] == memory.call(ListActivity(client="cursor")).sessions
+    assert [(len(page.sessions), page.more) for page in pages] == [(2, True), (3, False)]
+    assert memory.call(ListActivity(client="cursor")).sessions == []
 
 
 def test_client_tables_match_the_installer() -> None:
@@ -189,8 +189,8 @@ def test_api_key_cannot_see_projects_with_only_private_facts(memory: Memory) -> 
     key = Permissions(key="k", scope="admin")
     owners = memory.call(ListActivity()).sessions
 
-    assert ["empty", "diary", "work"] == [session.project for session in owners]
-    assert ["empty", "work"] == [session.project for session in memory.call(ListActivity(), grant=key).sessions]
-    assert ["codex"] == memory.call(ListActivity(client="claude"), grant=key).other_clients
+    assert [session.project for session in owners] == ["empty", "diary", "work"]
+    assert [session.project for session in memory.call(ListActivity(), grant=key).sessions] == ["empty", "work"]
+    assert memory.call(ListActivity(client="claude"), grant=key).other_clients == ["codex"]
     with pytest.raises(NotFound):
         memory.call(ListActivity(session=owners[1].id), grant=key)

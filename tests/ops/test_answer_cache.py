@@ -80,8 +80,8 @@ def test_write_invalidates_only_its_own_project(memory: Memory) -> None:
     memory.store("a red zeppelin", project="home")
     found = [contents(memory.call(question)) for question in questions]
 
-    assert [["a red boat"], 2] == [found[0], len(found[1])]
-    assert 1 == given(memory)
+    assert [found[0], len(found[1])] == [["a red boat"], 2]
+    assert given(memory) == 1
 
 
 def test_cached_result_expires(memory_factory: MemoryFactory, clock: Clock) -> None:
@@ -95,7 +95,7 @@ def test_cached_result_expires(memory_factory: MemoryFactory, clock: Clock) -> N
         memory.call(SearchFacts(query="red"))
         counts.append(given(memory))
 
-    assert [1, 1, 2] == counts
+    assert counts == [1, 1, 2]
 
 
 def test_cache_entry_count_is_limited(memory_factory: MemoryFactory) -> None:
@@ -105,7 +105,7 @@ def test_cache_entry_count_is_limited(memory_factory: MemoryFactory) -> None:
     for query in ("red", "boat", "red boat", "a boat"):
         memory.call(SearchFacts(query=query))
 
-    assert 3 == len(memory.app.context.answers)
+    assert len(memory.app.context.answers) == 3
 
 
 def test_cache_size_in_bytes_is_limited(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -117,7 +117,7 @@ def test_cache_size_in_bytes_is_limited(memory: Memory, monkeypatch: pytest.Monk
     memory.call(SearchFacts(query="red 29", mode="text"))
 
     assert 1 <= len(memory.app.context.answers) < 10
-    assert 1 == given(memory)
+    assert given(memory) == 1
 
 
 def test_forgetting_clears_the_cache_and_changes_its_key(memory: Memory, tmp_path: Path) -> None:
@@ -137,7 +137,7 @@ def test_forgetting_clears_the_cache_and_changes_its_key(memory: Memory, tmp_pat
         assert before is not None
         assert after is not None
         assert before[0] != after[0]
-        assert (0, 1) == (len(memory.app.context.answers), len(other.app.context.answers))
+        assert (len(memory.app.context.answers), len(other.app.context.answers)) == (0, 1)
 
 
 def test_late_near_duplicates_appear_in_the_next_result(memory: Memory) -> None:

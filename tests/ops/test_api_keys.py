@@ -40,8 +40,8 @@ def test_key_is_shown_once_and_only_its_digest_is_stored(memory: Memory) -> None
     assert key.secret.encode() not in b"".join(path.read_bytes() for path in memory.path.parent.glob("a.db*"))
     listed = memory.call(ListKeys()).keys
     assert not hasattr(listed[0], "secret")
-    assert ["read", "write"] == listed[0].scopes
-    assert ["billing*", "docs"] == listed[0].projects
+    assert listed[0].scopes == ["read", "write"]
+    assert listed[0].projects == ["billing*", "docs"]
 
 
 def test_key_grants_its_configured_permissions(memory: Memory) -> None:
@@ -101,8 +101,8 @@ def test_revoking_goes_by_name_or_id_and_frees_the_name(memory: Memory) -> None:
 
     assert first.id == revoked.id
     assert revoked.revoked_at is not None
-    assert [] == memory.call(ListKeys()).keys
-    assert {first.id, second.id} == {key.id for key in memory.call(ListKeys(revoked=True)).keys}
+    assert memory.call(ListKeys()).keys == []
+    assert {key.id for key in memory.call(ListKeys(revoked=True)).keys} == {first.id, second.id}
     with pytest.raises(NotFound):
         memory.call(RevokeKey(id="other"))
 
@@ -149,7 +149,7 @@ def test_invalid_key_options_are_refused(memory: Memory, wrong: dict[str, object
     with pytest.raises(Invalid):
         memory.call(CreateKey(**{"name": "ci", **wrong}))
 
-    assert [] == memory.call(ListKeys()).keys
+    assert memory.call(ListKeys()).keys == []
 
 
 def test_init_creates_only_the_first_key(memory: Memory) -> None:
@@ -158,7 +158,7 @@ def test_init_creates_only_the_first_key(memory: Memory) -> None:
 
     assert first.api_key is not None
     assert second.api_key is None
-    assert "admin" == admitted(memory, first.api_key).grant.scope
+    assert admitted(memory, first.api_key).grant.scope == "admin"
 
 
 def test_a_caller_may_do_what_its_scope_covers(memory: Memory) -> None:

@@ -71,9 +71,9 @@ def test_random_ids_pass_store_audit_and_import(
 
     imported = copy.call(r.ListFacts(all_projects=True, limit=200)).facts
     assert sorted(fact.content for fact in facts) == sorted(fact.content for fact in imported)
-    assert 0 == count_secrets(copy, all_projects=True)
+    assert count_secrets(copy, all_projects=True) == 0
     if file_format != "markdown":
-        assert 0 == count_secrets(copy, paths=[path])
+        assert count_secrets(copy, paths=[path]) == 0
 
 
 @pytest.mark.parametrize(
@@ -98,7 +98,7 @@ def test_credentials_are_refused_everywhere(memory: Memory, secret: str) -> None
         with pytest.raises(Sensitive):
             memory.store("Likes tea", **field)
     memory.store(secret, allow_secret=True, **APPLICATION_PLACES[0])
-    assert 1 == count_secrets(memory, all_projects=True)
+    assert count_secrets(memory, all_projects=True) == 1
 
 
 def test_ordinary_facts_refuse_random_strings(memory: Memory) -> None:
@@ -111,11 +111,11 @@ def test_ordinary_facts_refuse_random_strings(memory: Memory) -> None:
 def test_revise_and_rename_accept_random_ids(memory: Memory) -> None:
     fact = memory.store("Likes tea", type="store-item")
 
-    assert RANDOM == memory.call(r.ReviseFact(id=fact.id, content=RANDOM)).content
-    assert RANDOM == memory.call(r.RenameProject(old=fact.project, new=RANDOM)).name
+    assert memory.call(r.ReviseFact(id=fact.id, content=RANDOM)).content == RANDOM
+    assert memory.call(r.RenameProject(old=fact.project, new=RANDOM)).name == RANDOM
 
 
 def test_both_halves_of_an_aws_key_are_masked() -> None:
     text = "AKIA" + f"QWERTY234567ZXCV {RANDOM[:40]}"
 
-    assert "[AWS access key removed] [random string removed]" == redact(text, credentials.find_recognisable(text))
+    assert redact(text, credentials.find_recognisable(text)) == "[AWS access key removed] [random string removed]"

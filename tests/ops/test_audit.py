@@ -51,7 +51,7 @@ def test_suggested_command_keeps_the_first_duplicate(memory: Memory, one: str, o
     )  # fmt: skip
     (command,) = finding.settle
     memory.call(RetractFact(id=command.removeprefix("cortex retract ")))
-    assert [] == memory.call(AuditFacts()).findings
+    assert memory.call(AuditFacts()).findings == []
 
 
 def test_vouched_duplicate_is_preferred(memory: Memory) -> None:
@@ -61,7 +61,7 @@ def test_vouched_duplicate_is_preferred(memory: Memory) -> None:
 
     finding = only(memory.call(AuditFacts()))
 
-    assert [f"cortex retract {first.id[-8:]}"] == finding.settle
+    assert finding.settle == [f"cortex retract {first.id[-8:]}"]
 
 
 def test_unvouched_duplicate_is_retracted_first(memory: Memory) -> None:
@@ -73,8 +73,8 @@ def test_unvouched_duplicate_is_retracted_first(memory: Memory) -> None:
 
     finding = only(memory.call(AuditFacts()))
 
-    assert [own.id, planted.id] == [fact.id for fact in finding.facts]
-    assert f"cortex retract {planted.id[-8:]}" == finding.settle[0]
+    assert [fact.id for fact in finding.facts] == [own.id, planted.id]
+    assert finding.settle[0] == f"cortex retract {planted.id[-8:]}"
 
 
 @pytest.mark.parametrize(
@@ -88,7 +88,7 @@ def test_statements_that_deny_each_other_are_a_contradiction(memory: Memory, one
     memory.store(one)
     memory.store(other)
 
-    assert [("contradiction", [other, one], True)] == told(memory.call(AuditFacts()))
+    assert told(memory.call(AuditFacts())) == [("contradiction", [other, one], True)]
 
 
 @pytest.mark.parametrize(
@@ -105,7 +105,7 @@ def test_different_numbers_or_words_are_not_duplicates(memory: Memory, one: str,
     memory.store(one)
     memory.store(other)
 
-    assert [] == told(memory.call(AuditFacts()))
+    assert told(memory.call(AuditFacts())) == []
 
 
 def test_key_values_contradict_only_if_from_different_agents(memory: Memory) -> None:
@@ -115,13 +115,13 @@ def test_key_values_contradict_only_if_from_different_agents(memory: Memory) -> 
 
     found = told(memory.call(AuditFacts()))
 
-    assert [
+    assert found == [
         ("contradiction", ["port 8082", "port 8081"], True),
         ("contradiction", ["port 8082", "port 8080"], True),
-    ] == found
+    ]
     memory.clock.advance(hours=1)
     memory.call(StoreFacts(facts=[NewFact(content="port 8083", key="port")]), actor="ann")
-    assert [("contradiction", ["port 8083", "port 8082"], True)] == told(memory.call(AuditFacts()))
+    assert told(memory.call(AuditFacts())) == [("contradiction", ["port 8083", "port 8082"], True)]
 
 
 def test_value_superseded_by_another_author_is_ended_not_removed(memory: Memory) -> None:
@@ -133,10 +133,10 @@ def test_value_superseded_by_another_author_is_ended_not_removed(memory: Memory)
     end, _ = only(memory.call(AuditFacts())).settle
 
     verb, name, option, until = end.removeprefix("cortex ").split()
-    assert ("revise", "--valid-until") == (verb, option)
+    assert (verb, option) == ("revise", "--valid-until")
     memory.call(ReviseFact(id=name, valid_until=Instant(until)))
-    assert [] == memory.call(AuditFacts()).findings
-    assert ["port 80"] == [fact.content for fact in memory.call(ListFacts(as_of=Instant(before))).facts]
+    assert memory.call(AuditFacts()).findings == []
+    assert [fact.content for fact in memory.call(ListFacts(as_of=Instant(before))).facts] == ["port 80"]
 
 
 def test_ended_or_replaced_facts_are_not_findings(memory: Memory) -> None:
@@ -145,7 +145,7 @@ def test_ended_or_replaced_facts_are_not_findings(memory: Memory) -> None:
     memory.clock.advance(days=3)
     memory.store("port 443", key="port")
 
-    assert [] == told(memory.call(AuditFacts()))
+    assert told(memory.call(AuditFacts())) == []
 
 
 def test_long_unconfirmed_fact_is_stale(memory: Memory) -> None:
@@ -160,12 +160,13 @@ def test_long_unconfirmed_fact_is_stale(memory: Memory) -> None:
 
     report = memory.call(AuditFacts(kinds=["stale"]))
 
-    assert [] == told(young)
-    assert {"The office is in Berlin", "Founded in the year of the flood"} == {
-        fact.says for each in report.findings for fact in each.facts
+    assert told(young) == []
+    assert {fact.says for each in report.findings for fact in each.facts} == {
+        "The office is in Berlin",
+        "Founded in the year of the flood",
     }
     (finding,) = (each for each in report.findings if each.facts[0].id == old.id)
-    assert [f"cortex vote {old.id[-8:]} +1", f"cortex retract {old.id[-8:]}"] == finding.settle
+    assert finding.settle == [f"cortex vote {old.id[-8:]} +1", f"cortex retract {old.id[-8:]}"]
 
 
 @pytest.mark.parametrize(
@@ -209,7 +210,7 @@ def test_uninformative_fact_is_junk(memory: Memory, content: str, why: str) -> N
 def test_short_but_meaningful_fact_is_not_junk(memory: Memory, fields: dict[str, object]) -> None:
     memory.store(**fields)  # type: ignore[arg-type]
 
-    assert [] == told(memory.call(AuditFacts()))
+    assert told(memory.call(AuditFacts())) == []
 
 
 def test_secret_is_found_anywhere_and_never_shown(memory: Memory, tmp_path: Path) -> None:
@@ -219,10 +220,10 @@ def test_secret_is_found_anywhere_and_never_shown(memory: Memory, tmp_path: Path
 
     for report in (memory.call(AuditFacts(paths=[str(tmp_path / "notes.jsonl")])), memory.call(AuditFacts())):
         finding = only(report)
-        assert ("secret", 1) == (finding.kind, report.projects[0].secrets)
+        assert (finding.kind, report.projects[0].secrets) == ("secret", 1)
         assert finding.facts[0].says.startswith("CI pushes with [")
         assert token not in str(report)
-    assert [f"cortex forget {fact.id[-8:]}"] == finding.settle
+    assert finding.settle == [f"cortex forget {fact.id[-8:]}"]
 
 
 def test_secret_is_found_in_metadata_and_history(memory: Memory) -> None:
@@ -236,16 +237,16 @@ def test_secret_is_found_in_metadata_and_history(memory: Memory) -> None:
 
     report = memory.call(AuditFacts())
 
-    assert (2, 2, 3) == (report.looked_at, report.facts, report.projects[0].secrets)
-    assert {
+    assert (report.looked_at, report.facts, report.projects[0].secrets) == (2, 2, 3)
+    assert {(each.facts[0].id, each.why) for each in report.findings} == {
         (beside.id, "the meta holds what looks like a credential: GitHub token at character 11"),
         (revised.id, "in its history, the content holds what looks like a credential: GitHub token at character 23"),
         (retracted.id, "in its history, the source holds what looks like a credential: GitHub token at character 13"),
-    } == {(each.facts[0].id, each.why) for each in report.findings}
+    }
     assert token not in str(report)
     for each in report.findings:
         memory.call(ForgetFact(id=each.settle[0].removeprefix("cortex forget ")))
-    assert [] == memory.call(AuditFacts()).findings
+    assert memory.call(AuditFacts()).findings == []
 
 
 def test_audit_reports_its_range_and_continues_with_older_facts(
@@ -261,8 +262,8 @@ def test_audit_reports_its_range_and_continues_with_older_facts(
     screen = Screen(width=None, color=False, now=parse(memory.clock()))
     assert "checked 4 of 7 facts; nothing was changed" in renderers.render_result(first, screen)
     assert "checked 3 of 7 facts; nothing was changed" in renderers.render_result(second, screen)
-    assert (4, 7, 4, 3) == (first.looked_at, first.facts, first.projects[0].junk, len(first.findings))
-    assert (3, None) == (second.looked_at, second.next)
+    assert (first.looked_at, first.facts, first.projects[0].junk, len(first.findings)) == (4, 7, 4, 3)
+    assert (second.looked_at, second.next) == (3, None)
     assert {f"word{number}" for number in range(3)} == {each.facts[0].says for each in second.findings}
     with pytest.raises(NotFound):
         memory.call(AuditFacts(before="00000000"))
@@ -278,7 +279,7 @@ def test_near_duplicates_with_distinct_words_need_review(memory: Memory) -> None
 
     assert {f"cortex retract {fact.id[-8:]}" for fact in (ann, bob)} == set(reviews.settle)
     assert reviews.either
-    assert f"cortex retract {longer.id[-8:]}" == shops.settle[0]
+    assert shops.settle[0] == f"cortex retract {longer.id[-8:]}"
     assert shops.either
 
 
@@ -289,7 +290,7 @@ def test_imported_facts_are_fixed_in_their_document(memory: Memory, tmp_path: Pa
 
     (finding,) = memory.call(AuditFacts()).findings
 
-    assert ("duplicate", 1) == (finding.kind, len(finding.settle))
+    assert (finding.kind, len(finding.settle)) == ("duplicate", 1)
     assert finding.settle[0].startswith("$EDITOR ")
     assert finding.settle[0].endswith("my notes.md'")
 
@@ -298,7 +299,7 @@ def test_suggested_commands_never_contain_a_secret(memory: Memory) -> None:
     place = f"a-{'ghp_'}aB3dE5fG7hJ9kL1mN3pQ5rS7tU9vW1xY3zA5.md#x"
     fact = memory.store("CI pushes at night", key=place, source=place, allow_secret=True)
 
-    assert [f"cortex forget {fact.id[-8:]}"] == only(memory.call(AuditFacts())).settle
+    assert only(memory.call(AuditFacts())).settle == [f"cortex forget {fact.id[-8:]}"]
 
 
 def test_a_source_that_names_an_issue_is_no_document(memory: Memory) -> None:
@@ -317,9 +318,11 @@ def test_counts_are_reported_per_project(memory: Memory) -> None:
     here = memory.call(AuditFacts())
     everywhere = memory.call(AuditFacts(all_projects=True))
 
-    assert ["user", "work"] == [each.name for each in here.projects]
-    assert [("other", 2, 0, 1), ("user", 2, 0, 1), ("work", 2, 0, 1)] == [
-        (each.name, each.facts, each.duplicates, each.junk) for each in everywhere.projects
+    assert [each.name for each in here.projects] == ["user", "work"]
+    assert [(each.name, each.facts, each.duplicates, each.junk) for each in everywhere.projects] == [
+        ("other", 2, 0, 1),
+        ("user", 2, 0, 1),
+        ("work", 2, 0, 1),
     ]
 
 
@@ -343,15 +346,15 @@ def test_auditing_foreign_exports_stores_nothing(memory: Memory, tmp_path: Path)
 
     report = memory.call(AuditFacts(paths=[str(tmp_path / name) for name in names]))
 
-    assert [
+    assert told(report) == [
         ("duplicate", [memories[0]] * 2, False),
         ("junk", ["Hello"], False),
         ("contradiction", ["Ann: does not eat meat", "Ann: eats meat"], True),
-    ] == told(report)
+    ]
     assert list(names) == [each.name for each in report.projects]
-    assert ["line 1, results item 1", "line 1, results item 2"] == [fact.id for fact in report.findings[0].facts]
+    assert [fact.id for fact in report.findings[0].facts] == ["line 1, results item 1", "line 1, results item 2"]
     assert all(not each.settle for each in report.findings)
-    assert 0 == memory.call(ReadStatus()).facts
+    assert memory.call(ReadStatus()).facts == 0
 
 
 @pytest.mark.parametrize("wrong", [{"format": "jsonl"}, {"paths": ["x"], "all_projects": True}])
@@ -366,5 +369,5 @@ def test_a_secret_is_found_in_the_reason_of_a_vote(memory: Memory) -> None:
 
     finding = only(memory.call(AuditFacts()))
 
-    assert "the reason of a vote holds what looks like a credential: password at character 30" == finding.why
-    assert [f"cortex forget {fact.id[-8:]}"] == finding.settle
+    assert finding.why == "the reason of a vote holds what looks like a credential: password at character 30"
+    assert finding.settle == [f"cortex forget {fact.id[-8:]}"]

@@ -24,11 +24,11 @@ def test_edge_profile_changes_defaults_but_not_explicit_settings(tmp_path: Path)
     usual = loaded(tmp_path).settings
     small = loaded(tmp_path, edge_mode="on", readers="3")
 
-    assert (limits.READERS_MAX, limits.ANSWERS_MAX, 0) == (usual.readers, usual.query_cache_size, usual.max_memory_mb)
-    assert (3, 200, 256) == (
+    assert (usual.readers, usual.query_cache_size, usual.max_memory_mb) == (limits.READERS_MAX, limits.ANSWERS_MAX, 0)
+    assert (
         small.settings.readers, small.settings.query_cache_size, small.settings.max_memory_mb,
-    )  # fmt: skip
-    assert "edge.mode" == small.origins["query_cache_size"]
+    ) == (3, 200, 256)  # fmt: skip
+    assert small.origins["query_cache_size"] == "edge.mode"
 
 
 @pytest.mark.parametrize(("memory_mb", "fits"), [("128", False), ("256", True), ("0", True)])
@@ -50,10 +50,10 @@ def test_small_device_reports_full_text_only_search(memory_factory: MemoryFactor
     found = memory.call(SearchFacts(query="boat"))
     health = memory.call(ReadEdgeHealth())
 
-    assert ("text", 1) == (found.mode, len(found.hits))
-    assert (True, None, 128, 200) == (
+    assert (found.mode, len(found.hits)) == ("text", 1)
+    assert (
         health.edge_mode, health.model, health.memory_mb_max, health.answers_max,
-    )  # fmt: skip
+    ) == (True, None, 128, 200)  # fmt: skip
     assert health.model_lacking == "the local model needs 200 MB, but max_memory_mb is 128"
 
 
@@ -68,8 +68,8 @@ def test_health_lists_open_circuit_breakers(memory_factory: MemoryFactory) -> No
     memory.call(SearchFacts(query="boat"))
     (after,) = memory.call(ReadEdgeHealth()).breakers
 
-    assert [("embedder", "closed")] == [(one.name, one.state) for one in before.breakers]
-    assert ("embedder", "open") == (after.name, after.state)
+    assert [(one.name, one.state) for one in before.breakers] == [("embedder", "closed")]
+    assert (after.name, after.state) == ("embedder", "open")
     assert 0 < after.retry_ms <= 1_000
 
 
@@ -84,6 +84,6 @@ def test_cached_results_are_counted_and_cleared(memory_factory: MemoryFactory) -
     gone = memory.call(InvalidateCache())
 
     # What follows the commit may let one more be made.
-    assert 4 == counted.cache_hits + counted.cache_misses - before.cache_hits - before.cache_misses
+    assert counted.cache_hits + counted.cache_misses - before.cache_hits - before.cache_misses == 4
     assert counted.cache_hits - before.cache_hits >= 2
-    assert (1, None, 0) == (gone.answers, gone.shared, memory.call(ReadEdgeHealth()).answers)
+    assert (gone.answers, gone.shared, memory.call(ReadEdgeHealth()).answers) == (1, None, 0)

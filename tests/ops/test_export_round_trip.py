@@ -128,7 +128,7 @@ def test_a_restored_memory_is_the_same(
     assert ([], nested, parts) == (first.files[0].skips, len(first.files[0].notices), first.stored)
     assert (0, parts) == (again.stored, again.duplicates)
     assert all(expected[part] for part in ("relations", *WORDS))
-    assert expected == describe(other)
+    assert describe(other) == expected
     assert other.call(VerifyLedger()).ok
 
 
@@ -144,12 +144,12 @@ def test_newer_export_applies_changes_and_older_export_reverts_none(
     memory.call(ReviseFact(id=day.id, content="Friday"))
 
     restore(other, export(memory, "new.jsonl"))
-    assert (0, 0) == (restore(other, old).stored, restore(memory, old).stored)
-    assert ["Friday", "Port 1"] == believed(other)
+    assert (restore(other, old).stored, restore(memory, old).stored) == (0, 0)
+    assert believed(other) == ["Friday", "Port 1"]
 
     memory.call(RetractFact(id=port.id))
     restore(other, memory.path)
-    assert ["Friday"] == believed(other)
+    assert believed(other) == ["Friday"]
 
 
 def test_key_that_returns_to_a_value_within_one_batch_keeps_it(memory: Memory, memory_factory: MemoryFactory) -> None:
@@ -157,8 +157,8 @@ def test_key_that_returns_to_a_value_within_one_batch_keeps_it(memory: Memory, m
     other = memory_factory("other.db")
     path = export(memory, "all.jsonl")
 
-    assert [3, 0] == [restore(other, path).stored for _ in range(2)]
-    assert ["Monday"] == believed(other)
+    assert [restore(other, path).stored for _ in range(2)] == [3, 0]
+    assert believed(other) == ["Monday"]
 
 
 def test_a_fact_that_both_sides_changed_keeps_both_texts(memory: Memory, memory_factory: MemoryFactory) -> None:
@@ -169,8 +169,8 @@ def test_a_fact_that_both_sides_changed_keeps_both_texts(memory: Memory, memory_
     memory.clock.advance(days=1)
     memory.call(ReviseFact(id=fact.id, content="Friday"))
 
-    assert [1, 0] == [restore(other, memory.path).stored for _ in range(2)]
-    assert ["Friday", "Tuesday"] == believed(other)
+    assert [restore(other, memory.path).stored for _ in range(2)] == [1, 0]
+    assert believed(other) == ["Friday", "Tuesday"]
 
 
 def test_source_database_is_unchanged_and_forgotten_facts_are_skipped(
@@ -184,8 +184,8 @@ def test_source_database_is_unchanged_and_forgotten_facts_are_skipped(
 
     report = restore(other, memory.path)
 
-    assert (["full"], 1, 0) == (believed(other), report.skipped, report.exit_code)
-    assert before == memory.path.read_bytes()
+    assert (believed(other), report.skipped, report.exit_code) == (["full"], 1, 0)
+    assert memory.path.read_bytes() == before
 
 
 def test_text_stays_text_in_a_spreadsheet(memory: Memory) -> None:
@@ -212,7 +212,7 @@ def test_export_lines_have_current_facts_and_only_same_project_history(memory: M
     lines = map(json.loads, export(memory, "all.jsonl").read_text().splitlines())
 
     retired = {line["content"]: [one["content"] for one in line.get("retired", ())] for line in lines}
-    assert {"elsewhere": [], "Friday": ["wrong", "Monday"]} == retired
+    assert retired == {"elsewhere": [], "Friday": ["wrong", "Monday"]}
     assert '"retired"' not in export(memory, "shared.jsonl", believed_only=True).read_text()
 
 
@@ -228,7 +228,7 @@ def test_an_old_export_restores_forgotten_facts_only_on_request(
     for each in (memory, other):
         each.call(ForgetFact(id=short_id))
         report = restore(each, path)
-        assert ([], 1, 0) == (believed(each), report.skipped, report.exit_code)
+        assert (believed(each), report.skipped, report.exit_code) == ([], 1, 0)
 
         each.call(ImportFiles(paths=[str(path)], restore_forgotten=True))
-        assert (["private"], 1) == (believed(each), restore(each, path).duplicates)
+        assert (believed(each), restore(each, path).duplicates) == (["private"], 1)

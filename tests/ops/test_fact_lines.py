@@ -46,7 +46,7 @@ def test_ten_hits_take_at_most_2200_characters(memory: Memory, case: str) -> Non
 
     assert len(answer) <= 2_200
     shown = answer.count("\n- [")
-    assert f"{shown} of 10 hits fit" in answer if case == "everything" else 10 == shown
+    assert f"{shown} of 10 hits fit" in answer if case == "everything" else shown == 10
     assert shown == answer.count("Invoice")
     assert (shown if case in {"disputed", "everything"} else 0) == answer.count("objection by")
     assert "worker" not in strip_quoted(answer)
@@ -59,7 +59,7 @@ def test_top_hits_are_not_abridged(memory: Memory) -> None:
 
     answer = text.render(found, NOW)
 
-    assert [True] * 3 + [False] * 7 == [hit.fact.content in answer for hit in found.hits]
+    assert [hit.fact.content in answer for hit in found.hits] == [True] * 3 + [False] * 7
 
 
 def test_notes_are_part_of_the_text_and_of_the_budget(memory: Memory) -> None:

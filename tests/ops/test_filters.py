@@ -104,15 +104,15 @@ def test_filters_agree_with_a_plain_evaluator(memory: Memory) -> None:
             conditions.append((key, name, operand))
         expected = [n for n, meta in enumerate(metas) if all(evaluate(meta, *each) for each in conditions)]
 
-        assert expected == list_numbers(memory, {key: {name: value} for key, name, value in conditions}), conditions
+        assert list_numbers(memory, {key: {name: value} for key, name, value in conditions}) == expected, conditions
 
 
 def test_a_nested_object_tests_only_its_fields(memory: Memory) -> None:
     store_numbered(memory, [{"a": {"b": 1, "c": 2}}, {"a": {"b": 3}}, {"a": {}}])
 
-    assert [0] == list_numbers(memory, {"a": {"b": 1}})
-    assert [1] == list_numbers(memory, {"a": {"b": {"$gt": 1, "$in": (1, 3)}}})
-    assert [2] == list_numbers(memory, {"a": {}})
+    assert list_numbers(memory, {"a": {"b": 1}}) == [0]
+    assert list_numbers(memory, {"a": {"b": {"$gt": 1, "$in": (1, 3)}}}) == [1]
+    assert list_numbers(memory, {"a": {}}) == [2]
 
 
 def test_dates_and_uuids_are_values(memory: Memory) -> None:
@@ -121,11 +121,11 @@ def test_dates_and_uuids_are_values(memory: Memory) -> None:
     values = [noon, noon + timedelta(microseconds=1), earlier, date(2026, 1, 6), 7]
     store_numbered(memory, [{"at": value, "id": UUID(int=n)} for n, value in enumerate(values)])
 
-    assert [0] == list_numbers(memory, {"at": noon})
-    assert [1, 3] == list_numbers(memory, {"at": {"$gt": noon}})
-    assert [0, 2] == list_numbers(memory, {"at": {"$lte": noon.isoformat()}})
-    assert [3] == list_numbers(memory, {"at": {"$gte": date(2026, 1, 6)}})
-    assert [4] == list_numbers(memory, {"id": UUID(int=4)})
+    assert list_numbers(memory, {"at": noon}) == [0]
+    assert list_numbers(memory, {"at": {"$gt": noon}}) == [1, 3]
+    assert list_numbers(memory, {"at": {"$lte": noon.isoformat()}}) == [0, 2]
+    assert list_numbers(memory, {"at": {"$gte": date(2026, 1, 6)}}) == [3]
+    assert list_numbers(memory, {"id": UUID(int=4)}) == [4]
 
 
 @pytest.mark.parametrize(
@@ -164,7 +164,7 @@ def test_filters_apply_before_ranking(memory_factory: MemoryFactory, mode: Any) 
 
     for filters in ({"project_prefix": "a/2"}, {"project_prefix": "a/", "meta": meta}):
         hits = memory.call(r.SearchFacts(query="green tea", mode=mode, top_k=1, **filters)).hits
-        assert [weak.id] == [hit.fact.id for hit in hits]
+        assert [hit.fact.id for hit in hits] == [weak.id]
 
 
 def test_a_prefix_is_literal_and_stays_within_a_key(memory: Memory) -> None:
@@ -178,9 +178,9 @@ def test_a_prefix_is_literal_and_stays_within_a_key(memory: Memory) -> None:
             facts = memory.call(r.ListFacts(project_prefix=prefix), grant=grant).facts
             hits = memory.call(r.SearchFacts(query="tea", project_prefix=prefix, top_k=20), grant=grant).hits
             projects = memory.call(r.ListProjects(project_prefix=prefix), grant=grant).projects
-            assert expected == sorted(fact.project for fact in facts)
-            assert expected == sorted(hit.fact.project for hit in hits)
-            assert expected == [project.name for project in projects]
+            assert sorted(fact.project for fact in facts) == expected
+            assert sorted(hit.fact.project for hit in hits) == expected
+            assert [project.name for project in projects] == expected
 
 
 def test_cached_results_follow_new_projects_and_changed_meta(memory: Memory) -> None:
@@ -191,15 +191,15 @@ def test_cached_results_follow_new_projects_and_changed_meta(memory: Memory) -> 
     memory.hold_background()
     first = memory.store("Green tea", project="a/1", meta={"n": 1}).id
     memory.clock.advance(seconds=1)
-    assert {first} == search()
-    assert {first} == search()
-    assert 1 == memory.app.context.answers.given
+    assert search() == {first}
+    assert search() == {first}
+    assert memory.app.context.answers.given == 1
     assert set() == search(value=True)
     with memory.reopen() as other:
         second = other.store("Black tea", project="a/2", meta={"n": 1}).id
-    assert {first, second} == search()
+    assert search() == {first, second}
     memory.call(r.ReviseFact(id=first, meta={"n": 2}))
-    assert {second} == search()
+    assert search() == {second}
     memory.call(r.RenameProject(old="a/2", new="b/2"))
     assert set() == search()
 
@@ -208,7 +208,7 @@ def test_a_cursor_needs_the_same_filter(memory: Memory) -> None:
     store_numbered(memory, [{"odd": n % 2} for n in range(6)])
     cursor = memory.call(r.ListFacts(meta={"odd": 1}, limit=2)).next
 
-    assert ["1"] == [fact.content for fact in memory.call(r.ListFacts(meta={"odd": 1}, cursor=cursor)).facts]
+    assert [fact.content for fact in memory.call(r.ListFacts(meta={"odd": 1}, cursor=cursor)).facts] == ["1"]
     with pytest.raises(cortex.Invalid, match="another list"):
         memory.call(r.ListFacts(meta={"odd": 0}, cursor=cursor))
 
@@ -217,7 +217,7 @@ def test_a_user_project_is_searched_without_the_project_user(memory: Memory) -> 
     memory.store("I like tea", project="user")
     own = memory.store("Ana likes tea", project=make_user_project("ana"))
 
-    assert [own.id] == [hit.fact.id for hit in memory.call(r.SearchFacts(query="tea", project=own.project)).hits]
+    assert [hit.fact.id for hit in memory.call(r.SearchFacts(query="tea", project=own.project)).hits] == [own.id]
 
 
 @pytest.mark.parametrize("is_remote", [False, True])
@@ -232,15 +232,15 @@ def test_filters_apply_to_every_source(tmp_path: Path, shared_node: Node, is_rem
             for kind in ("preference", "decision", "episode"):
                 memory.store(f"{kind}: {text}", type=kind, project="filtered/a", meta={"n": 2}, private=private)
 
-        assert wanted == {fact.id for fact in memory.list_facts(**filters)}
+        assert {fact.id for fact in memory.list_facts(**filters)} == wanted
         for query in ("tea", "what did we do about tea in the last session"):
-            assert wanted == {hit.fact.id for hit in memory.search(query, **filters)}
+            assert {hit.fact.id for hit in memory.search(query, **filters)} == wanted
         for words in ("tea", None):
-            assert wanted == {fact.id for fact in memory.recall(words, **filters).facts}
-        assert ["filtered/a"] == [project.name for project in memory.projects(project_prefix="filtered/")]
-        assert 1 == memory.export_facts(str(tmp_path / "shared.jsonl"), **filters).facts
-        assert 2 == memory.export_facts(str(tmp_path / "all.jsonl"), all_projects=True, **filters).facts
-        assert 1 == memory.export_facts(str(tmp_path / "pages"), format="markdown", **filters).facts
+            assert {fact.id for fact in memory.recall(words, **filters).facts} == wanted
+        assert [project.name for project in memory.projects(project_prefix="filtered/")] == ["filtered/a"]
+        assert memory.export_facts(str(tmp_path / "shared.jsonl"), **filters).facts == 1
+        assert memory.export_facts(str(tmp_path / "all.jsonl"), all_projects=True, **filters).facts == 2
+        assert memory.export_facts(str(tmp_path / "pages"), format="markdown", **filters).facts == 1
 
 
 def test_a_query_string_takes_json(shared_node: Node) -> None:
@@ -251,16 +251,16 @@ def test_a_query_string_takes_json(shared_node: Node) -> None:
         hits = client.get("/v1/search", params=query | {"meta": '{"n": 2}'}).json()["hits"]
         refused = client.get("/v1/search", params=query | {"meta": "n"})
 
-    assert ["tea 2"] == [hit["fact"]["content"] for hit in hits]
-    assert 400 == refused.status_code
+    assert [hit["fact"]["content"] for hit in hits] == ["tea 2"]
+    assert refused.status_code == 400
     assert "meta is not JSON" in refused.text
 
 
 def test_an_older_server_gets_no_empty_filter_and_is_named_as_the_fault() -> None:
     refusal = {"kind": "invalid", "detail": "fact.list has no field 'meta'"}
 
-    assert {} == http.to_http(list_facts, r.ListFacts(meta={})).fields
-    assert "/v1/facts" == http.to_http(list_facts, r.ListFacts(meta={"n": 1})).path
+    assert http.to_http(list_facts, r.ListFacts(meta={})).fields == {}
+    assert http.to_http(list_facts, r.ListFacts(meta={"n": 1})).path == "/v1/facts"
     assert "hub runs an older Cortex" in http.decode_error(json.dumps(refusal).encode(), "hub").hint
 
 

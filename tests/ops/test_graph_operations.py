@@ -42,26 +42,26 @@ def test_entities_are_listed_with_the_most_mentioned_first(memory: Memory) -> No
     memory.store("then Redis came", tags=["infra"])
     memory.store("and Redis replaced Memcached")
 
-    assert [("Redis", "name", 2), ("infra", "tag", 1), ("Memcached", "name", 1)] == listed(memory)
-    assert [("infra", "tag", 1)] == listed(memory, kind="Tag")
-    assert [("Redis", "name", 2)] == listed(memory, query="rE")
-    assert [] == listed(memory, project="other")
+    assert listed(memory) == [("Redis", "name", 2), ("infra", "tag", 1), ("Memcached", "name", 1)]
+    assert listed(memory, kind="Tag") == [("infra", "tag", 1)]
+    assert listed(memory, query="rE") == [("Redis", "name", 2)]
+    assert listed(memory, project="other") == []
 
 
 def test_truncated_list_is_flagged(memory: Memory) -> None:
     memory.store("as agreed", tags=["a", "b", "c"])
 
-    assert (True, False) == (
+    assert (
         memory.call(ListEntities(limit=2)).more,
         memory.call(ListEntities(limit=3)).more,
-    )
+    ) == (True, False)
 
 
 def test_entities_of_facts_outside_the_time_view_are_hidden(memory: Memory) -> None:
     memory.store("then Redis came", valid_from="2026-06-01T00:00:00Z")
 
-    assert [] == listed(memory)
-    assert [("Redis", "name", 1)] == listed(memory, as_of="2026-07-01T00:00:00Z")
+    assert listed(memory) == []
+    assert listed(memory, as_of="2026-07-01T00:00:00Z") == [("Redis", "name", 1)]
     with pytest.raises(NotFound, match="mentions 'redis'"):
         memory.call(ShowGraph(entity="redis"))
 
@@ -74,8 +74,8 @@ def test_the_graph_of_an_entity_has_its_facts_and_edges(memory: Memory) -> None:
     assert ("Alice", "person", [fact.id], False, 0) == (
         found.entity, found.kind, found.evidence, found.more, found.pending
     )  # fmt: skip
-    assert [("Alice", "works_at", "Acme", [fact.id])] == [
-        (edge.subject, edge.predicate, edge.object, edge.evidence) for edge in found.edges
+    assert [(edge.subject, edge.predicate, edge.object, edge.evidence) for edge in found.edges] == [
+        ("Alice", "works_at", "Acme", [fact.id])
     ]
 
 
@@ -98,8 +98,8 @@ def test_unknown_entity_error_suggests_similar_names(memory: Memory) -> None:
     with pytest.raises(NotFound, match="cortex entities"):
         memory.call(ShowGraph(entity="entirely else"))
 
-    assert "similar names: 'Postgres'" == raised.value.hint
-    assert "similar names: 'Postgres'" == begun.value.hint
+    assert raised.value.hint == "similar names: 'Postgres'"
+    assert begun.value.hint == "similar names: 'Postgres'"
 
 
 def test_a_path_leads_over_facts(memory: Memory) -> None:
@@ -108,9 +108,11 @@ def test_a_path_leads_over_facts(memory: Memory) -> None:
 
     found = memory.call(FindPath(start="alice", end="redis"))
 
-    assert ["Alice", "Acme", "Redis"] == [node.name for node in found.nodes]
-    assert ["Alice → Acme → Redis", "  Alice  works at  Acme", "  Acme  uses  Redis"] == [
-        line.partition("  (")[0] for line in lines(found)
+    assert [node.name for node in found.nodes] == ["Alice", "Acme", "Redis"]
+    assert [line.partition("  (")[0] for line in lines(found)] == [
+        "Alice → Acme → Redis",
+        "  Alice  works at  Acme",
+        "  Acme  uses  Redis",
     ]
 
 
@@ -119,14 +121,14 @@ def test_a_stated_relation_is_a_fact_like_any_other(memory: Memory) -> None:
         RelateEntities(subject="ann", predicate="sings with", object="the choir", object_kind="Group", tags=["music"])
     )
 
-    assert ("ann sings with the choir", "relation") == (stated.content, stated.type)
-    assert [("ann", "sings_with", "the choir")] == edges(memory, "ann")
-    assert ("group",) == tuple(kind for name, kind, _ in listed(memory) if name == "the choir")
+    assert (stated.content, stated.type) == ("ann sings with the choir", "relation")
+    assert edges(memory, "ann") == [("ann", "sings_with", "the choir")]
+    assert tuple(kind for name, kind, _ in listed(memory) if name == "the choir") == ("group",)
     assert memory.call(VerifyLedger(text=True)).ok
     memory.call(ReviseFact(id=stated.id, meta={"relations": []}, content="ann left"))
-    assert [("ann", "sings_with", "the choir")] != edges(memory, "music")
+    assert edges(memory, "music") != [("ann", "sings_with", "the choir")]
     memory.call(ForgetFact(id=stated.id))
-    assert [] == listed(memory)
+    assert listed(memory) == []
 
 
 def edges(memory: Memory, entity: str) -> list[tuple[str, str, str]]:
@@ -173,13 +175,13 @@ def test_entities_stay_with_a_renamed_project(memory: Memory) -> None:
 
     memory.call(RenameProject(old="old", new="new"))
 
-    assert [("Redis", "name", 1)] == listed(memory, project="new")
+    assert listed(memory, project="new") == [("Redis", "name", 1)]
 
 
 def test_read_first_extracts_a_thousand_pending_facts(memory: Memory) -> None:
     memory.call(StoreFacts(facts=[NewFact(content=f"then Redis came {number}") for number in range(1_000)]))
 
-    assert [("Redis", "name", 1_000)] == listed(memory)
+    assert listed(memory) == [("Redis", "name", 1_000)]
 
 
 HOSTILE = "x\\](http://a) **b** `c` <script> | # y"
@@ -216,13 +218,13 @@ def test_hostile_names_stay_on_their_line_and_in_their_quotes(memory: Memory) ->
     ],
 )
 def test_terminal_output_has_the_expected_lines(response: Any, expected: list[str]) -> None:
-    assert expected == lines(response)
+    assert lines(response) == expected
 
 
 def test_empty_graph_is_not_an_error(memory: Memory) -> None:
     with pytest.raises(CortexError):
         memory.call(ShowGraph(entity="anything"))
-    assert [] == listed(memory)
+    assert listed(memory) == []
 
 
 def test_graph_from_older_extraction_rules_is_rebuilt_once(memory: Memory) -> None:
@@ -238,8 +240,8 @@ def test_graph_from_older_extraction_rules_is_rebuilt_once(memory: Memory) -> No
     with closing(memory.sql()) as outside:
         outside.execute("DELETE FROM link_progress WHERE name = 'entity_rules'")
 
-    assert ["Redis"] == rename_entity()
-    assert ["Add"] == rename_entity()
+    assert rename_entity() == ["Redis"]
+    assert rename_entity() == ["Add"]
 
 
 def test_extraction_that_overlaps_a_rebuild_loses_no_entities(memory: Memory) -> None:
@@ -254,4 +256,4 @@ def test_extraction_that_overlaps_a_rebuild_loses_no_entities(memory: Memory) ->
         derived_data.queue_outdated_graph(other_process)
         derived_data.store_extracted(other_process, row_ids, extracted)
 
-    assert ["Redis"] == [entity.name for entity in memory.call(ListEntities()).entities]
+    assert [entity.name for entity in memory.call(ListEntities()).entities] == ["Redis"]

@@ -67,8 +67,8 @@ def earlier_readers() -> Iterator[None]:
 def test_a_saved_article_loses_its_surroundings(memory: Memory, tmp_path: Path) -> None:
     report = import_text(memory, tmp_path / "p.html", build_page())
 
-    assert ["\n\n".join(["New boats:", *STORY])] == list_current(memory)
-    assert ["it is outside the article; --format html-full imports it"] == [one.reason for one in report.files[0].skips]
+    assert list_current(memory) == ["\n\n".join(["New boats:", *STORY])]
+    assert [one.reason for one in report.files[0].skips] == ["it is outside the article; --format html-full imports it"]
 
 
 @pytest.mark.parametrize(
@@ -98,7 +98,7 @@ def test_an_article_keeps_its_code(memory: Memory, tmp_path: Path) -> None:
 def test_a_page_without_an_article_is_read_in_full(memory: Memory, tmp_path: Path) -> None:
     report = import_text(memory, tmp_path / "p.html", f"<html>{NEWS}<h1>Boats</h1><p>Soon.</p></html>")
 
-    assert ["Boats: Soon."] == list_current(memory)
+    assert list_current(memory) == ["Boats: Soon."]
     assert "no article was found, so the whole page is imported" in report.files[0].notices
 
 
@@ -130,8 +130,8 @@ def test_a_secret_in_a_link_is_masked(memory: Memory, tmp_path: Path, name: str,
 def test_other_secrets_are_still_refused(memory: Memory, tmp_path: Path, secret: str) -> None:
     report = import_text(memory, tmp_path / "n.md", f"# News\n\n{LINK}\n\n{secret}\n")
 
-    assert 1 == report.lost
-    assert 0 == report.stored
+    assert report.lost == 1
+    assert report.stored == 0
 
 
 def test_masking_does_not_revive_a_forgotten_section(memory: Memory, tmp_path: Path) -> None:
@@ -142,14 +142,14 @@ def test_masking_does_not_revive_a_forgotten_section(memory: Memory, tmp_path: P
     import_text(memory, tmp_path / "n.md", text)
 
     assert LINK in fact.content
-    assert [] == list_current(memory)
+    assert list_current(memory) == []
 
 
 def test_an_embedded_file_is_not_a_fact(memory: Memory, tmp_path: Path) -> None:
     text = "![[A.base]]\n# Maps\n![[B.base#C]]\n![](c.png)\n# Plan\n![[Ferry]]\n# We chose this route\n![[d.png]]\n"
     report = import_text(memory, tmp_path / "n.md", text)
 
-    assert ["Plan: ![[Ferry]]", "We chose this route: ![[d.png]]"] == list_current(memory)
+    assert list_current(memory) == ["Plan: ![[Ferry]]", "We chose this route: ![[d.png]]"]
     assert report.complete
 
 
@@ -160,8 +160,8 @@ def test_a_long_page_is_split_between_its_top_blocks(memory: Memory, tmp_path: P
 
     assert max(map(len, before)) < 8_100
     assert all(text.startswith("Log:\n\n- Release") for text in before)
-    assert 140 == "".join(before).count("Detail")
-    assert 1 == len(set(list_current(memory)) - set(before))
+    assert "".join(before).count("Detail") == 140
+    assert len(set(list_current(memory)) - set(before)) == 1
 
 
 @pytest.mark.parametrize(
@@ -197,14 +197,14 @@ def test_a_license_is_imported_only_by_name(memory: Memory, tmp_path: Path) -> N
     (tmp_path / "notes" / "Licence.md").write_text("Mine expires in May.\n", encoding="utf-8")
     memory.call(ImportFiles(paths=[str(tmp_path / "notes")]))
 
-    assert ["Mine expires in May."] == list_current(memory)
-    assert ["Use it freely."] == list_current(memory, "named")
+    assert list_current(memory) == ["Mine expires in May."]
+    assert list_current(memory, "named") == ["Use it freely."]
 
 
 def test_outer_headings_are_not_entities(memory: Memory, tmp_path: Path) -> None:
     import_text(memory, tmp_path / "n.md", "# Acme Handbook\n## Platform Team\n### Ana Lee\nShe runs our PostgreSQL.\n")
 
-    assert {"Ana Lee", "PostgreSQL"} == {entity.name for entity in memory.call(ListEntities()).entities}
+    assert {entity.name for entity in memory.call(ListEntities()).entities} == {"Ana Lee", "PostgreSQL"}
 
 
 RECORD = (
@@ -314,7 +314,7 @@ def test_removing_one_part_changes_no_other(
     before = list_current(memory)
     import_text(memory, tmp_path / name, text, format=form)
 
-    assert before == list_current(memory)
+    assert list_current(memory) == before
 
 
 @pytest.mark.parametrize("kind", ["section", "logseq"])
@@ -349,7 +349,7 @@ def test_a_badly_closed_fence_does_not_reveal_private_text(
 def test_private_text_is_removed_before_a_section_is_split(memory: Memory, tmp_path: Path) -> None:
     import_text(memory, tmp_path / "n.md", f"# Log\n\nBoats.\n\n<private>\n\n{LONG_LIST * 2}\n</private>\n")
 
-    assert ["Log: Boats."] == list_current(memory)
+    assert list_current(memory) == ["Log: Boats."]
 
 
 @pytest.mark.parametrize(
@@ -368,5 +368,5 @@ def test_private_text_is_removed_before_a_section_is_split(memory: Memory, tmp_p
 def test_masking_leaves_no_part_of_a_longer_secret(memory: Memory, tmp_path: Path, text: str) -> None:
     report = import_text(memory, tmp_path / "n.md", f"# News\n\n{text}\n")
 
-    assert [] == list_current(memory)
-    assert 1 == report.lost
+    assert list_current(memory) == []
+    assert report.lost == 1

@@ -64,11 +64,11 @@ def test_each_file_of_a_vault_is_read_or_named_with_a_reason(memory: Memory, not
 
     report = take(memory, notes)
 
-    assert (0, ["No\u00a0break #1: yes", "y.draft: yes"]) == (report.exit_code, believed(memory))
+    assert (report.exit_code, believed(memory)) == (0, ["No\u00a0break #1: yes", "y.draft: yes"])
     passed = {".obsidian", ".gitignore", "Forms", "x.draft.md", "a.png", "node_modules", "loop", "app.json"}
     assert passed == {Path(each.path).name for each in report.passed_over}
-    assert 0 == take(memory, notes / "sub/y.draft.md").stored
-    assert 0 == take(memory, notes, end_missing=True).ended
+    assert take(memory, notes / "sub/y.draft.md").stored == 0
+    assert take(memory, notes, end_missing=True).ended == 0
 
 
 def test_every_link_of_a_long_index_is_a_relation(memory: Memory, notes: Path) -> None:
@@ -76,7 +76,7 @@ def test_every_link_of_a_long_index_is_a_relation(memory: Memory, notes: Path) -
 
     while memory.call(ListEntities(limit=1)).pending:
         pass
-    assert [(150,)] == list(memory.sql().execute("SELECT count(*) FROM relation WHERE predicate = 'links_to'"))
+    assert list(memory.sql().execute("SELECT count(*) FROM relation WHERE predicate = 'links_to'")) == [(150,)]
 
 
 def test_report_totals_add_up_and_losses_have_line_numbers(memory: Memory, notes: Path) -> None:
@@ -84,9 +84,9 @@ def test_report_totals_add_up_and_losses_have_line_numbers(memory: Memory, notes
     fill(notes, {"a.md": f"---\ntoken: {TOKEN}\n---\n# A\n## B\n{own}", "b.txt": "same\n\nsame\n"})
 
     for report in (take(memory, notes, dry_run=True), take(memory, notes)):
-        assert (30, 2, 1, 26, 1) == (report.parts, report.stored, report.duplicates, report.skipped, report.passages)
-        assert (1, 1, False) == (report.lost, report.exit_code, report.complete)
-        assert ["line 2 (before the first heading)"] == [skip.where for skip in report.files[0].skips if skip.loss]
+        assert (report.parts, report.stored, report.duplicates, report.skipped, report.passages) == (30, 2, 1, 26, 1)
+        assert (report.lost, report.exit_code, report.complete) == (1, 1, False)
+        assert [skip.where for skip in report.files[0].skips if skip.loss] == ["line 2 (before the first heading)"]
 
 
 def test_a_loss_before_an_interruption_is_still_reported(memory_factory: Callable[..., Memory], notes: Path) -> None:
@@ -99,13 +99,13 @@ def test_a_loss_before_an_interruption_is_still_reported(memory_factory: Callabl
         take(first, notes)
     (file,) = take(memory_factory(), notes).files
 
-    assert (200, 212, 210, 1, 1) == (file.resumed_at, file.parts, file.stored, file.lost, file.passages)
+    assert (file.resumed_at, file.parts, file.stored, file.lost, file.passages) == (200, 212, 210, 1, 1)
 
 
 def test_an_encoded_identifier_or_a_random_folder_name_is_no_secret(memory: Memory, notes: Path) -> None:
     fill(notes, {"dl.x7Kq2Zp9Lm4Vb8Nc3Rt6Yw1Hs5/a.md": "Its id is Z2lkOi8vc2hvcC9Qcm9kdWN0LzEwODgyODMwOQ=="})
 
-    assert 1 == take(memory, notes).stored
+    assert take(memory, notes).stored == 1
 
 
 def test_a_file_is_one_document_from_any_folder(memory: Memory, notes: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -114,7 +114,7 @@ def test_a_file_is_one_document_from_any_folder(memory: Memory, notes: Path, mon
         monkeypatch.chdir(folder)
         take(memory, Path(path))
 
-    assert ["Alarm: Friday"] == believed(memory)
+    assert believed(memory) == ["Alarm: Friday"]
 
 
 def test_facts_imported_by_an_earlier_version_are_not_duplicated(memory: Memory, notes: Path) -> None:
@@ -127,8 +127,8 @@ def test_facts_imported_by_an_earlier_version_are_not_duplicated(memory: Memory,
 
     report = take(memory, notes)
 
-    assert (0, 1, 3) == (report.stored, report.revised, report.ended)
-    assert [("Alarm: Friday", ["home"])] == [(fact.content, fact.tags) for fact in memory.call(ListFacts()).facts]
+    assert (report.stored, report.revised, report.ended) == (0, 1, 3)
+    assert [(fact.content, fact.tags) for fact in memory.call(ListFacts()).facts] == [("Alarm: Friday", ["home"])]
 
 
 def test_reimport_revises_changed_tags_and_skips_unchanged_files(memory: Memory, notes: Path) -> None:
@@ -139,7 +139,7 @@ def test_reimport_revises_changed_tags_and_skips_unchanged_files(memory: Memory,
     entries = memory.call(ReadStatus()).entries
     take(memory, notes)
 
-    assert (1, 1, ["new", "mine"]) == (report.parts, report.revised, memory.call(ListFacts()).facts[0].tags)
+    assert (report.parts, report.revised, memory.call(ListFacts()).facts[0].tags) == (1, 1, ["new", "mine"])
     assert entries == memory.call(ReadStatus()).entries
     assert memory.call(VerifyLedger()).ok
 
@@ -152,15 +152,15 @@ def test_replaced_text_ends_immediately_and_deleted_text_on_request(memory: Memo
     first = take(memory, notes)
     second = take(memory, notes, end_missing=True)
 
-    assert (2, 2, ["New: text"]) == (first.ended, second.ended, believed(memory))
+    assert (first.ended, second.ended, believed(memory)) == (2, 2, ["New: text"])
     assert "--end-missing" in first.files[0].notices[0]
-    assert [str(notes / "b.md")] == [each.path for each in first.passed_over]
+    assert [each.path for each in first.passed_over] == [str(notes / "b.md")]
 
 
 def test_a_file_past_the_limit_is_refused_and_the_others_are_read(memory: Memory, notes: Path) -> None:
     report = take(memory, fill(notes, {"a.md": "x" * (limits.IMPORT_MARKDOWN_BYTES_MAX + 1), "b.md": "fine"}))
 
-    assert (1, 1) == (report.stored, report.exit_code)
+    assert (report.stored, report.exit_code) == (1, 1)
     assert str(limits.IMPORT_MARKDOWN_BYTES_MAX) in str(report.files[0].error)
 
 
@@ -170,9 +170,9 @@ def test_an_archive_is_read_like_a_folder(memory: Memory, notes: Path) -> None:
 
     report = take(memory, path)
 
-    assert [f"{path}/part.zip/b.md", f"{path}/v/Ü.md"] == [file.path for file in report.files]
-    assert (0, ["two", "Ü: one"]) == (report.exit_code, believed(memory))
-    assert 2 == take(memory, path, end_missing=True).duplicates
+    assert [file.path for file in report.files] == [f"{path}/part.zip/b.md", f"{path}/v/Ü.md"]
+    assert (report.exit_code, believed(memory)) == (0, ["two", "Ü: one"])
+    assert take(memory, path, end_missing=True).duplicates == 2
 
 
 @pytest.mark.parametrize(
@@ -193,7 +193,7 @@ def test_a_bad_archive_names_its_cause(
 
     report = take(memory, fill(notes, {"e.zip": make()}) / "e.zip")
 
-    assert (0, 1) == (report.stored, report.exit_code)
+    assert (report.stored, report.exit_code) == (0, 1)
     assert cause in str(report)
 
 
@@ -202,7 +202,7 @@ def test_removed_section_is_not_replaced_by_one_containing_its_text(memory: Memo
 
     take(memory, fill(notes, {"a.md": "# Budget\n1800 euros\n# Later\n## Soon\nPaint"}))
 
-    assert ["Budget: 1800 euros", "Later > Soon: Paint", "Port: 80"] == believed(memory)
+    assert believed(memory) == ["Budget: 1800 euros", "Later > Soon: Paint", "Port: 80"]
 
 
 @pytest.mark.parametrize(
@@ -224,7 +224,7 @@ def test_superseded_decision_record_is_ended(memory: Memory, notes: Path, succes
     report = take(memory, fill(notes, {"adr/0009-new.md": successor}))
 
     assert (0, ends, ends) == (report.exit_code, report.ended, "Decision: MySQL" not in believed(memory))
-    assert 0 == take(memory, notes).stored
+    assert take(memory, notes).stored == 0
 
 
 def test_yaml_comments_and_archived_records_are_reported(memory: Memory, notes: Path) -> None:
@@ -232,7 +232,7 @@ def test_yaml_comments_and_archived_records_are_reported(memory: Memory, notes: 
 
     (file,) = take(memory, fill(notes, {"a.yaml": text}) / "a.yaml").files
 
-    assert ["# kept", "See PR", "a # ü"] == believed(memory)
+    assert believed(memory) == ["# kept", "See PR", "a # ü"]
     assert [(f"line {n}", n == 3) for n in (6, 1, 3, 4, 7)] == [(skip.where, skip.loss) for skip in file.skips]
 
 
@@ -269,4 +269,4 @@ def test_current_text_is_imported_and_the_rest_reported(
 ) -> None:
     report = take(memory, fill(notes, {"a.jsonl": "\n".join(map(json.dumps, lines))}), format=form)
 
-    assert (["user: use pnpm"], 1) == (believed(memory), report.skipped + len(report.files[0].notices))
+    assert (believed(memory), report.skipped + len(report.files[0].notices)) == (["user: use pnpm"], 1)

@@ -73,22 +73,22 @@ def test_a_graph_has_page_names_dates_and_referenced_blocks(memory: Memory, tmp_
     assert take(memory, path).complete
 
     facts = {fact.content: fact for fact in memory.call(ListFacts()).facts}
-    assert {
+    assert set(facts) == {
         "2024-01-15: Checked: It stands in the cellar",
         "Router: It stands in the cellar",
         "Shed: alias: Hut",
         "Shed > It is green",
         "home/Who? > Keys: Ana has one",
-    } == set(facts)
+    }
     assert facts["2024-01-15: Checked: It stands in the cellar"].valid_from.startswith("2024-01-15")
-    assert {"net", "home office"} == set(facts["Router: It stands in the cellar"].tags)
-    assert 0 == take(memory, path).stored
+    assert set(facts["Router: It stands in the cellar"].tags) == {"net", "home office"}
+    assert take(memory, path).stored == 0
 
 
 def test_a_reference_never_reads_a_page_outside_the_import(memory: Memory, tmp_path: Path) -> None:
     report = take(memory, fill(tmp_path / "g", GRAPH) / "journals/2024_01_15.md")
 
-    assert ["2024-01-15: Checked: (a block of another page)"] == list_current(memory)
+    assert list_current(memory) == ["2024-01-15: Checked: (a block of another page)"]
     assert "import the graph's folder" in report.files[0].notices[0]
 
 
@@ -103,7 +103,7 @@ def test_facts_from_a_graphs_backups_end(memory: Memory, tmp_path: Path) -> None
 
 def test_a_notion_row_and_its_page_are_one(memory: Memory, tmp_path: Path) -> None:
     assert take(memory, fill(tmp_path / "n", EXPORT)).complete
-    assert EXPORT_FACTS == list_current(memory)
+    assert list_current(memory) == EXPORT_FACTS
 
 
 def test_a_notion_table_with_a_title_row_is_refused(memory: Memory, tmp_path: Path) -> None:
@@ -120,7 +120,7 @@ def test_a_notion_row_finds_a_page_with_another_title_in_a_folder_without_id(mem
 
     take(memory, fill(tmp_path / "n", export))
 
-    assert ["@Today:\n\nDatabase: Days\nRan: Yes"] == list_current(memory)
+    assert list_current(memory) == ["@Today:\n\nDatabase: Days\nRan: Yes"]
 
 
 def test_a_later_notion_export_updates_the_earlier_one(memory: Memory, tmp_path: Path) -> None:
@@ -130,8 +130,8 @@ def test_a_later_notion_export_updates_the_earlier_one(memory: Memory, tmp_path:
         fill(tmp_path, {f"{digit}.zip": pack({f"{wrapper}-Part-1.zip": inner})})
         report = take(memory, tmp_path / f"{digit}.zip", name="notion.zip", end_missing=True)
 
-    assert (True, 1) == (report.complete, report.stored)
-    assert EXPORT_FACTS == list_current(memory)
+    assert (report.complete, report.stored) == (True, 1)
+    assert list_current(memory) == EXPORT_FACTS
 
 
 def test_notion_html_is_read_without_its_table_of_pages(memory: Memory, tmp_path: Path) -> None:
@@ -150,7 +150,7 @@ def test_notion_html_is_read_without_its_table_of_pages(memory: Memory, tmp_path
 
     take(memory, fill(tmp_path / "n", pages))
 
-    assert ["Tasks > Paint:\n\nTags: a, b\n\nGreen.", "Tasks: Ours."] == list_current(memory)
+    assert list_current(memory) == ["Tasks > Paint:\n\nTags: a, b\n\nGreen.", "Tasks: Ours."]
 
 
 @pytest.mark.parametrize(
@@ -170,7 +170,7 @@ def test_facts_from_another_reading_are_replaced(
 
     take(memory, path)
 
-    assert expected == list_current(memory)
+    assert list_current(memory) == expected
 
 
 def test_sections_that_join_a_decision_or_become_comments_end(memory: Memory, tmp_path: Path) -> None:
@@ -179,7 +179,7 @@ def test_sections_that_join_a_decision_or_become_comments_end(memory: Memory, tm
 
     take(memory, fill(tmp_path, {"a.md": text.format("<!--", "-->", "Decision")}) / "a.md", end_missing=True)
 
-    assert ["SQLite > Decision:\n\nOne file.\n\nContext: No server."] == list_current(memory)
+    assert list_current(memory) == ["SQLite > Decision:\n\nOne file.\n\nContext: No server."]
 
 
 def test_a_conflict_leaves_the_earlier_facts(memory: Memory, tmp_path: Path) -> None:
@@ -188,8 +188,8 @@ def test_a_conflict_leaves_the_earlier_facts(memory: Memory, tmp_path: Path) -> 
 
     report = take(memory, fill(tmp_path / "n", {"a.md": conflict}), end_missing=True)
 
-    assert (1, True) == (report.exit_code, "conflict markers" in str(report.files[0].error))
-    assert ["Node: 20", "Other: x"] == list_current(memory)
+    assert (report.exit_code, "conflict markers" in str(report.files[0].error)) == (1, True)
+    assert list_current(memory) == ["Node: 20", "Other: x"]
 
 
 @pytest.mark.parametrize("action", ["forget", "revise"])
@@ -210,7 +210,7 @@ def test_a_users_decision_holds_when_the_text_is_grouped_differently(
 
     take(memory, path)
 
-    assert ["Ask Ana."] * (action == "revise") + others == list_current(memory)
+    assert list_current(memory) == ["Ask Ana."] * (action == "revise") + others
 
 
 @pytest.mark.parametrize("end", ["\n", "  \n"])
@@ -222,9 +222,10 @@ def test_notion_column_order_and_trailing_spaces_change_nothing(
 
     take(memory, fill(tmp_path / "export", {name: text.replace("\n", end) for name, text in export.items()}))
 
-    assert ["Paint:\n\nDatabase: Tasks\nStatus: Done\n\nUse green.", "Tasks > Mow: Status: Open"] == list_current(
-        memory
-    )
+    assert list_current(memory) == [
+        "Paint:\n\nDatabase: Tasks\nStatus: Done\n\nUse green.",
+        "Tasks > Mow: Status: Open",
+    ]
 
 
 def test_a_source_folders_templates_and_built_pages_are_skipped(memory: Memory, tmp_path: Path) -> None:

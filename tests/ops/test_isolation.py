@@ -402,7 +402,7 @@ def test_semantic_search_leaks_nothing_from_other_projects(filled: Path, ids: Id
             for query in QUERIES:
                 found = pair.ask(SearchFacts(query=query, mode=mode, explain=True, **EVERY))
 
-                assert {"billing", "billing-eu"} == {hit["fact"]["project"] for hit in found[0]["hits"]}
+                assert {hit["fact"]["project"] for hit in found[0]["hits"]} == {"billing", "billing-eu"}
 
 
 WORDS = st.lists(
@@ -440,7 +440,7 @@ def test_scores_do_not_depend_on_the_number_of_accessible_projects(pair: Pair, m
     for memory in pair.both:
         memory.app.context.answers.clear()
 
-    assert before == pair.ask(request)
+    assert pair.ask(request) == before
 
 
 @pytest.mark.parametrize(
@@ -480,7 +480,7 @@ def test_cached_results_are_not_shared_across_permissions(pair: Pair) -> None:
     part = memory.call(request, **member())
     again = memory.call(request, project="billing")
 
-    assert {"billing", "billing-eu"} == {hit.fact.project for hit in part.hits}
+    assert {hit.fact.project for hit in part.hits} == {"billing", "billing-eu"}
     assert whole.hits == again.hits
     assert {hit.fact.project for hit in whole.hits} > {"billing", "secret"}
 
@@ -503,8 +503,8 @@ def test_first_vote_does_not_reveal_votes_in_other_projects(ids: Ids, tmp_path: 
                 pair.ask(request)
         counted = pair.ask(CastVote(id=seen(1), vote=1, vote_id=seen(0xF1)))[0]
 
-        assert ["this vote registered agent member"] == [
-            note.partition(" as untrusted")[0] for note in counted["notes"]
+        assert [note.partition(" as untrusted")[0] for note in counted["notes"]] == [
+            "this vote registered agent member"
         ]
 
 

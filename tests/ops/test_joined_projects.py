@@ -55,7 +55,7 @@ def test_joined_projects_are_one_with_all_their_facts(
     memory.call(RetractFact(id=gone.id))
     embed(memory)
 
-    assert 4 == join(memory)
+    assert join(memory) == 4
 
     boats = ["the green boat of old", "the red boat of new"]
     assert (
@@ -63,14 +63,14 @@ def test_joined_projects_are_one_with_all_their_facts(
         == found(memory, "boat", project="new")
         == sorted(contents(search_semantic(memory, "boat", project="new")))[1:]
     )
-    assert [] == found(memory, "boat", project="old")
-    assert [("new", 3)] == [(project.name, project.facts) for project in memory.call(ListProjects()).projects]
-    assert 2 == len(memory.call(ReadHistory(id=ids["old"])).revisions)
-    assert "new" == memory.call(ShowFact(id=gone.id)).project
+    assert found(memory, "boat", project="old") == []
+    assert [(project.name, project.facts) for project in memory.call(ListProjects()).projects] == [("new", 3)]
+    assert len(memory.call(ReadHistory(id=ids["old"])).revisions) == 2
+    assert memory.call(ShowFact(id=gone.id)).project == "new"
     assert is_whole(memory)
     exported = memory.call(ExportLedger(path=str(tmp_path / "bundle")))
     (tmp_path / "trust").write_text(f"{exported.trust}\n")
-    assert 0 == verify_path(tmp_path / "bundle", tmp_path / "trust").exit_code
+    assert verify_path(tmp_path / "bundle", tmp_path / "trust").exit_code == 0
 
 
 def test_projects_are_joined_only_on_request(memory: Memory) -> None:
@@ -83,8 +83,8 @@ def test_projects_are_joined_only_on_request(memory: Memory) -> None:
         join(memory, "old", "old")
 
     assert "--join" in refused.value.hint
-    assert 2 == len(memory.call(ListProjects()).projects)
-    assert 1 == join(memory, "old", "free")
+    assert len(memory.call(ListProjects()).projects) == 2
+    assert join(memory, "old", "free") == 1
 
 
 def test_later_value_wins_for_a_key_in_both_projects(memory: Memory) -> None:
@@ -96,9 +96,9 @@ def test_later_value_wins_for_a_key_in_both_projects(memory: Memory) -> None:
 
     join(memory)
 
-    assert ["port 443"] == found(memory, "port", project="new")
-    assert ["port 80"] == found(memory, "port", project="new", as_of="2026-03-02T12:00:00Z")
-    assert before == memory.call(ShowFact(id=later.id)).valid_from
+    assert found(memory, "port", project="new") == ["port 443"]
+    assert found(memory, "port", project="new", as_of="2026-03-02T12:00:00Z") == ["port 80"]
+    assert memory.call(ShowFact(id=later.id)).valid_from == before
     assert memory.store("port 443", project="new", key="port").duplicate
 
 
@@ -114,8 +114,8 @@ def test_turns_of_a_shared_thread_become_neighbours(
     join(memory)
 
     (hit, *_) = memory.call(SearchFacts(query="3", project="new", context=1)).hits
-    assert ["turn 2", "turn 4"] == [turn.content for turn in hit.context]
-    assert 0 == embed(memory).pending
+    assert [turn.content for turn in hit.context] == ["turn 2", "turn 4"]
+    assert embed(memory).pending == 0
     assert is_whole(memory)
 
 
@@ -126,8 +126,8 @@ def test_entities_and_near_duplicates_span_both_projects(memory: Memory) -> None
 
     join(memory)
 
-    assert [("Redis", 2)] == [(one.name, one.facts) for one in memory.call(ListEntities(project="new")).entities]
-    assert 1 == len(memory.store("then Redis came to the old harbour by night", project="new").similar_to)
+    assert [(one.name, one.facts) for one in memory.call(ListEntities(project="new")).entities] == [("Redis", 2)]
+    assert len(memory.store("then Redis came to the old harbour by night", project="new").similar_to) == 1
 
 
 def test_other_connections_see_the_join_without_stale_results(memory: Memory) -> None:
@@ -137,27 +137,27 @@ def test_other_connections_see_the_join_without_stale_results(memory: Memory) ->
     questions = [SearchFacts(query="boat", mode=mode, project=project)
                  for mode in ("text", "semantic") for project in ("old", "new")]  # fmt: skip
     with memory.reopen() as other:
-        assert [3, 3, 3, 3] == [len(other.call(question).hits) for question in questions]
+        assert [len(other.call(question).hits) for question in questions] == [3, 3, 3, 3]
 
         join(memory)
 
-        assert [0, 6, 0, 6] == [len(other.call(question).hits) for question in questions]
+        assert [len(other.call(question).hits) for question in questions] == [0, 6, 0, 6]
         # The number of the project that is gone is given again.
         memory.store("another boat", project="old")
         embed(memory)
-        assert [1, 6, 1, 6] == [len(other.call(question).hits) for question in questions]
+        assert [len(other.call(question).hits) for question in questions] == [1, 6, 1, 6]
 
 
 def test_cached_result_is_not_reused_for_a_new_project_of_that_name(memory: Memory) -> None:
     memory.store("a harbour", project="new")
     memory.store("a pier", project="new")
     memory.store("a boat", project="old")
-    assert ["a boat"] == found(memory, "boat", project="old")
+    assert found(memory, "boat", project="old") == ["a boat"]
 
     join(memory)
     memory.store("a car", project="old")
 
-    assert [] == found(memory, "boat", project="old")
+    assert found(memory, "boat", project="old") == []
 
 
 def test_joined_indexes_equal_a_rebuild(memory: Memory) -> None:
@@ -181,4 +181,4 @@ def test_two_large_projects_are_not_joined(memory: Memory, monkeypatch: pytest.M
     with pytest.raises(TooLarge, match="each has more than 2 revisions"):
         join(memory)
 
-    assert 3 == len(memory.call(ListFacts(project="old")).facts)
+    assert len(memory.call(ListFacts(project="old")).facts) == 3

@@ -44,8 +44,8 @@ def test_each_type_is_limited_to_its_budget_share(memory: Memory) -> None:
 
     used = count_tokens(briefing, lambda one: one.type)
     assert all(500 < used[kind] <= 600 for kind in ("error", "preference"))
-    assert 2 == sum(one.type == "knowledge" for one in briefing.facts)
-    assert 122 == len(briefing.facts) + briefing.omitted
+    assert sum(one.type == "knowledge" for one in briefing.facts) == 2
+    assert len(briefing.facts) + briefing.omitted == 122
     assert briefing.text.splitlines()[-1].startswith(f"{briefing.omitted} more facts not shown: ask cortex_recall")
     check(briefing)
 
@@ -57,7 +57,7 @@ def test_single_type_can_use_the_whole_budget(memory: Memory) -> None:
     briefing = recall(memory)
 
     assert briefing.tokens > 1_400
-    assert 302 == len(briefing.facts) + briefing.omitted
+    assert len(briefing.facts) + briefing.omitted == 302
 
 
 def test_documents_leave_room_for_each_other_and_for_single_facts(memory: Memory) -> None:
@@ -68,7 +68,7 @@ def test_documents_leave_room_for_each_other_and_for_single_facts(memory: Memory
     briefing = recall(memory)
 
     used = count_tokens(briefing, lambda one: (one.key or "").partition("#")[0])
-    assert "Invoices go out on the 3rd" == briefing.facts[0].content
+    assert briefing.facts[0].content == "Invoices go out on the 3rd"
     assert all(200 < used[name] <= 300 for name in ("small.md", "large.md"))
 
 
@@ -83,11 +83,11 @@ def test_a_pinned_fact_comes_first_and_never_fades(memory: Memory) -> None:
 def test_status_fades_and_is_still_found(memory: Memory) -> None:
     memory.store(STATUS)
 
-    assert ([], [STATUS]) == (contents(recall(memory)), contents(recall(memory, query="invoice export")))
+    assert (contents(recall(memory)), contents(recall(memory, query="invoice export"))) == ([], [STATUS])
     memory.clock.advance(days=2, seconds=1)
-    assert [] == contents(recall(memory, query="invoice export"))
-    assert [STATUS] == [hit.fact.content for hit in memory.call(SearchFacts(query="invoice export")).hits]
-    assert [STATUS] == [one.content for one in memory.call(ListFacts()).facts]
+    assert contents(recall(memory, query="invoice export")) == []
+    assert [hit.fact.content for hit in memory.call(SearchFacts(query="invoice export")).hits] == [STATUS]
+    assert [one.content for one in memory.call(ListFacts()).facts] == [STATUS]
 
 
 def test_a_task_without_a_key_fades_after_two_weeks(memory: Memory) -> None:
@@ -95,10 +95,10 @@ def test_a_task_without_a_key_fades_after_two_weeks(memory: Memory) -> None:
     memory.store("Migrate the queue", type="task", key="queue")
 
     memory.clock.advance(days=13)
-    assert 2 == len(recall(memory).facts)
+    assert len(recall(memory).facts) == 2
     memory.clock.advance(days=1, seconds=1)
-    assert ["Migrate the queue"] == contents(recall(memory))
-    assert 2 == len(recall(memory, as_of=START).facts)
+    assert contents(recall(memory)) == ["Migrate the queue"]
+    assert len(recall(memory, as_of=START).facts) == 2
 
 
 def test_age_and_order_go_by_the_date_of_the_fact(memory: Memory) -> None:
@@ -113,7 +113,7 @@ def test_episodes_follow_facts(memory: Memory, query: str | None) -> None:
     memory.store("The parser lives in a package of its own, next to the lexer")
     memory.store("Parser tokens", type="episode")
 
-    assert ["knowledge", "episode"] == [one.type for one in recall(memory, query=query).facts]
+    assert [one.type for one in recall(memory, query=query).facts] == ["knowledge", "episode"]
 
 
 def test_a_private_file_does_not_change_where_episodes_rank(memory: Memory) -> None:
@@ -123,8 +123,8 @@ def test_a_private_file_does_not_change_where_episodes_rank(memory: Memory) -> N
     for text in ("Parser errors go to Sentry", "Big files slow the parser down"):
         memory.store(text, private=True)
 
-    assert "episode" == recall(memory, query="what did we do in the last session?").facts[0].type
-    assert ["knowledge", "knowledge", "episode"] == [one.type for one in recall(memory, query="parser").facts]
+    assert recall(memory, query="what did we do in the last session?").facts[0].type == "episode"
+    assert [one.type for one in recall(memory, query="parser").facts] == ["knowledge", "knowledge", "episode"]
 
 
 @settings(max_examples=examples(60, 3_000))
@@ -166,7 +166,7 @@ def test_the_count_is_exact_with_pins_and_later_facts_that_rank_low(memory: Memo
     briefing = recall(memory, max_tokens=400)
 
     assert "The staging server now listens on port 9443" in contents(briefing)
-    assert 153 == len(briefing.facts) + briefing.omitted
+    assert len(briefing.facts) + briefing.omitted == 153
 
 
 def test_a_large_budget_counts_the_facts_that_it_did_not_read(memory: Memory) -> None:
@@ -175,7 +175,7 @@ def test_a_large_budget_counts_the_facts_that_it_did_not_read(memory: Memory) ->
 
     briefing = recall(memory, max_tokens=50_000)
 
-    assert (800, 20) == (len(briefing.facts), briefing.omitted)
+    assert (len(briefing.facts), briefing.omitted) == (800, 20)
 
 
 @pytest.mark.parametrize(
@@ -189,7 +189,7 @@ def test_old_task_reporting_a_change_follows_the_older_fact(memory: Memory, task
     memory.store(task, type="task")
     memory.clock.advance(days=20)
 
-    assert [older, *[task] * is_shown] == contents(recall(memory))
+    assert contents(recall(memory)) == [older, *[task] * is_shown]
 
 
 def test_a_full_briefing_skips_the_date_and_status_of_decision_records(memory: Memory) -> None:
@@ -198,4 +198,4 @@ def test_a_full_briefing_skips_the_date_and_status_of_decision_records(memory: M
         memory.store(text, key=f"0007.md#{part}", source=f"0007.md#{part}")
 
     assert "Queues" not in recall(memory).text
-    assert 2 == recall(memory, max_tokens=10_000).text.count("Queues")
+    assert recall(memory, max_tokens=10_000).text.count("Queues") == 2

@@ -22,7 +22,7 @@ def test_next_incremental_verification_checks_skipped_texts(memory: Memory) -> N
 
     assert memory.call(VerifyLedger(text=False, incremental=True)).ok
     report = memory.call(VerifyLedger(incremental=True))
-    assert ["FACT_CHANGED"] == [finding.code for finding in report.findings]
+    assert [finding.code for finding in report.findings] == ["FACT_CHANGED"]
     assert fact.id in report.findings[0].what
 
 
@@ -34,8 +34,8 @@ def test_incremental_verification_checks_only_new_entries(memory: Memory) -> Non
     memory.store("one more")
     partial = memory.call(VerifyLedger(incremental=True))
 
-    assert (6, 5) == (whole.entries, whole.revisions)
-    assert (1, 1) == (partial.entries, partial.revisions)
+    assert (whole.entries, whole.revisions) == (6, 5)
+    assert (partial.entries, partial.revisions) == (1, 1)
 
 
 def test_proof_verifies_externally_even_after_later_changes(memory: Memory, tmp_path: Path) -> None:
@@ -48,7 +48,7 @@ def test_proof_verifies_externally_even_after_later_changes(memory: Memory, tmp_
     memory.call(ReviseFact(id=fact.id, content="Invoices leave on the 5th"))
     memory.call(ForgetFact(id=fact.id))
 
-    assert "valid" == memory.call(VerifyExternal(path=str(proof), trust=str(trust))).status
+    assert memory.call(VerifyExternal(path=str(proof), trust=str(trust))).status == "valid"
 
 
 def test_a_proof_of_a_changed_text_is_refused(memory: Memory, tmp_path: Path) -> None:
@@ -63,7 +63,7 @@ def test_a_proof_of_a_changed_text_is_refused(memory: Memory, tmp_path: Path) ->
 
     report = memory.call(VerifyExternal(path=str(proof), trust=str(trust)))
 
-    assert ("tampered", ["FACT_CHANGED"]) == (report.status, [finding["code"] for finding in report.findings])
+    assert (report.status, [finding["code"] for finding in report.findings]) == ("tampered", ["FACT_CHANGED"])
 
 
 def test_earlier_revision_is_provable_and_a_missing_one_is_not(memory: Memory, tmp_path: Path) -> None:
@@ -73,7 +73,7 @@ def test_earlier_revision_is_provable_and_a_missing_one_is_not(memory: Memory, t
     first = memory.call(ProveFact(id=fact.id, revision=1))
 
     assert first.disclosure is not None
-    assert "one" == first.disclosure["fields"]["content"]
+    assert first.disclosure["fields"]["content"] == "one"
     assert memory.call(ProveFact(id=fact.id, text=False)).disclosure is None
     with pytest.raises(NotFound, match="revision 3"):
         memory.call(ProveFact(id=fact.id, revision=3))
@@ -89,7 +89,7 @@ def test_an_export_holds_no_text_and_never_replaces_a_file(memory: Memory, tmp_p
     assert b"particular" not in plain
     with pytest.raises(Conflict):
         memory.call(ExportLedger(path=str(tmp_path / "ledger.zip")))
-    assert "unchecked" == memory.call(VerifyExternal(path=str(tmp_path / "ledger.csv"))).status
+    assert memory.call(VerifyExternal(path=str(tmp_path / "ledger.csv"))).status == "unchecked"
 
 
 def test_ledger_entries_outlive_their_fact(memory: Memory) -> None:
@@ -98,7 +98,7 @@ def test_ledger_entries_outlive_their_fact(memory: Memory) -> None:
 
     entries = memory.call(ReadLedgerHistory(fact=fact.id[-8:])).entries
 
-    assert ["fact", "erase"] == [entry.kind for entry in entries]
+    assert [entry.kind for entry in entries] == ["fact", "erase"]
 
 
 def test_invalid_time_in_a_batch_is_reported_with_its_index(memory: Memory) -> None:

@@ -51,9 +51,9 @@ def test_log_that_extends_the_witnessed_checkpoint_is_valid(witnessed: Memory, p
 
     report = witnessed.call(VerifyLedger())
 
-    assert [f"witness file:{place}: has no checkpoint of this log"] == before.outside
-    assert [f"witness file:{place}: compared"] == report.outside
-    assert (True, 0, []) == (report.ok, report.exit_code, report.unchecked)
+    assert before.outside == [f"witness file:{place}: has no checkpoint of this log"]
+    assert report.outside == [f"witness file:{place}: compared"]
+    assert (report.ok, report.exit_code, report.unchecked) == (True, 0, [])
 
 
 @pytest.mark.parametrize("incremental", [False, True])
@@ -66,22 +66,22 @@ def test_log_shorter_than_witnessed_is_a_rollback_and_not_saved(
 
     report = witnessed.call(VerifyLedger(incremental=incremental))
 
-    assert (["ROLLBACK"], 1) == (codes(report), report.exit_code)
+    assert (codes(report), report.exit_code) == (["ROLLBACK"], 1)
     assert "has seen 1000 entries" in report.findings[0].what
-    assert ["ROLLBACK"] == codes(witnessed.call(AcceptLedger()))
+    assert codes(witnessed.call(AcceptLedger())) == ["ROLLBACK"]
 
 
 def test_another_root_is_a_rewritten_history(witnessed: Memory, place: Path) -> None:
     hold(witnessed, place, 1)
 
-    assert ["HISTORY_REWRITTEN"] == codes(witnessed.call(VerifyLedger()))
+    assert codes(witnessed.call(VerifyLedger())) == ["HISTORY_REWRITTEN"]
 
 
 def test_two_signed_roots_are_a_split_view(witnessed: Memory, place: Path) -> None:
     size = witnessed.call(MakeCheckpoint(witness=False)).size
     hold(witnessed, place, size)
 
-    assert ["SPLIT_VIEW"] == codes(witnessed.call(VerifyLedger()))
+    assert codes(witnessed.call(VerifyLedger())) == ["SPLIT_VIEW"]
 
 
 def test_invalid_witness_checkpoint_is_reported_as_unchecked(witnessed: Memory, place: Path) -> None:
@@ -89,7 +89,7 @@ def test_invalid_witness_checkpoint_is_reported_as_unchecked(witnessed: Memory, 
 
     report = witnessed.call(VerifyLedger())
 
-    assert (True, 3, 1) == (report.ok, report.exit_code, len(report.unchecked))
+    assert (report.ok, report.exit_code, len(report.unchecked)) == (True, 3, 1)
     assert "cannot be read" in report.unchecked[0]
     assert report.unchecked[0] in report.outside
 
@@ -112,7 +112,7 @@ def test_findings_take_precedence_over_unreadable_witnesses(witnessed: Memory, p
     with witnessed.sql() as connection:
         connection.execute("UPDATE revision SET content = 'edited'")
 
-    assert 1 == witnessed.call(VerifyLedger()).exit_code
+    assert witnessed.call(VerifyLedger()).exit_code == 1
 
 
 def test_missing_tree_nodes_do_not_break_the_comparison(witnessed: Memory, place: Path) -> None:
@@ -137,9 +137,9 @@ def test_each_log_of_the_file_is_compared(witnessed: Memory, place: Path) -> Non
     report = again.call(VerifyLedger())
     again.close()
 
-    assert ["ROLLBACK"] == codes(report)
+    assert codes(report) == ["ROLLBACK"]
     assert "continued under another origin" in report.findings[0].what
-    assert [f"witness file:{place}: compared with 1 of 2 logs; has no checkpoint of the others"] == report.outside
+    assert report.outside == [f"witness file:{place}: compared with 1 of 2 logs; has no checkpoint of the others"]
 
 
 @pytest.mark.skipif(shutil.which("git") is None, reason="needs git")
@@ -152,8 +152,8 @@ def test_a_git_witness_is_compared_as_well(memory_factory: MemoryFactory, tmp_pa
 
     report = memory.call(VerifyLedger())
 
-    assert [f"witness git:{repository}: compared"] == report.outside
-    assert 0 == report.exit_code
+    assert report.outside == [f"witness git:{repository}: compared"]
+    assert report.exit_code == 0
 
 
 def test_http_witness_is_skipped_with_a_note(memory_factory: MemoryFactory) -> None:
@@ -164,10 +164,10 @@ def test_http_witness_is_skipped_with_a_note(memory_factory: MemoryFactory) -> N
 
     report = memory.call(VerifyLedger())
 
-    assert [
+    assert report.outside == [
         "witness http://127.0.0.1:9: not contacted; run `cortex ledger checkpoint` to compare with it"
-    ] == report.outside
-    assert 0 == report.exit_code
+    ]
+    assert report.exit_code == 0
 
 
 def test_a_file_without_a_ledger_asks_no_witness(memory_factory: MemoryFactory, place: Path) -> None:
@@ -176,4 +176,4 @@ def test_a_file_without_a_ledger_asks_no_witness(memory_factory: MemoryFactory, 
 
     report = memory.call(VerifyLedger())
 
-    assert (True, 3, [], []) == (report.ok, report.exit_code, report.outside, report.unchecked)
+    assert (report.ok, report.exit_code, report.outside, report.unchecked) == (True, 3, [], [])

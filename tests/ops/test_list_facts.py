@@ -40,7 +40,7 @@ def test_the_last_changed_comes_first(memory: Memory) -> None:
     first, *_ = fill(memory, 3)
     memory.call(ReviseFact(id=first, content="fact 0, revised"))
 
-    assert ["fact 0, revised", "fact 2", "fact 1"] == contents(memory.call(ListFacts()))
+    assert contents(memory.call(ListFacts())) == ["fact 0, revised", "fact 2", "fact 1"]
 
 
 def test_filters_narrow_and_combine(memory: Memory) -> None:
@@ -52,16 +52,16 @@ def test_filters_narrow_and_combine(memory: Memory) -> None:
     def listed(**narrow: Any) -> list[str]:
         return sorted(contents(memory.call(ListFacts(**narrow))))
 
-    assert ["a", "b"] == listed(types=["decision"])
-    assert ["a", "b", "c"] == listed(types=["decision", "error"])
-    assert ["a", "c"] == listed(tags=["x", "y"])
-    assert ["c"] == listed(tags=["x", "y", "z"])
-    assert [] == listed(tags=["x", "nowhere"])
+    assert listed(types=["decision"]) == ["a", "b"]
+    assert listed(types=["decision", "error"]) == ["a", "b", "c"]
+    assert listed(tags=["x", "y"]) == ["a", "c"]
+    assert listed(tags=["x", "y", "z"]) == ["c"]
+    assert listed(tags=["x", "nowhere"]) == []
     assert ["a"] == listed(key="k") == listed(types=["decision"], tags=["y"], thread="t")
-    assert ["a", "c"] == listed(thread="t")
-    assert ["a", "b", "c", "d"] == listed(all_projects=True)
-    assert ["d"] == listed(project="other", tags=["x"])
-    assert [] == listed(project="never heard of")
+    assert listed(thread="t") == ["a", "c"]
+    assert listed(all_projects=True) == ["a", "b", "c", "d"]
+    assert listed(project="other", tags=["x"]) == ["d"]
+    assert listed(project="never heard of") == []
 
 
 @pytest.mark.parametrize("tag", ["a", '"a"', "a,b", "a%", "_", "[", "A", "ä"])
@@ -69,7 +69,7 @@ def test_tag_filter_matches_literally(memory: Memory, tag: str) -> None:
     memory.store("yes", tags=[tag])
     memory.store("no", tags=[f"{tag}x", "ab"])
 
-    assert ["yes"] == contents(memory.call(ListFacts(tags=[tag])))
+    assert contents(memory.call(ListFacts(tags=[tag]))) == ["yes"]
 
 
 def test_every_shows_the_past_and_the_future_too(memory: Memory) -> None:
@@ -80,8 +80,8 @@ def test_every_shows_the_past_and_the_future_too(memory: Memory) -> None:
     gone = memory.store("retracted")
     memory.call(RetractFact(id=gone.id))
 
-    assert ["present"] == contents(memory.call(ListFacts()))
-    assert ["future", "present", "superseded", "past"] == contents(memory.call(ListFacts(every=True)))
+    assert contents(memory.call(ListFacts())) == ["present"]
+    assert contents(memory.call(ListFacts(every=True))) == ["future", "present", "superseded", "past"]
 
 
 def test_pages_add_up_to_the_full_list(memory: Memory) -> None:
@@ -132,7 +132,7 @@ def test_pages_are_consistent_when_a_slow_writer_commits_late(memory: Memory) ->
         other.call(RetractFact(id=ids[0]))
         other.call(ReviseFact(id=ids[1], content="changed"))
 
-    assert ["fact 3", "fact 2", "fact 1", "fact 0"] == rest(memory, first.next, limit=2)
+    assert rest(memory, first.next, limit=2) == ["fact 3", "fact 2", "fact 1", "fact 0"]
 
 
 def test_fact_forgotten_between_pages_is_omitted(memory: Memory) -> None:
@@ -140,7 +140,7 @@ def test_fact_forgotten_between_pages_is_omitted(memory: Memory) -> None:
     first = memory.call(ListFacts(limit=2))
     memory.call(ForgetFact(id=ids[1]))
 
-    assert ["fact 3", "fact 2", "fact 0"] == rest(memory, first.next, limit=2)
+    assert rest(memory, first.next, limit=2) == ["fact 3", "fact 2", "fact 0"]
 
 
 def test_pages_of_a_past_view_are_stable(memory: Memory) -> None:
@@ -153,7 +153,7 @@ def test_pages_of_a_past_view_are_stable(memory: Memory) -> None:
     memory.clock.advance(days=1)
     memory.call(RetractFact(id=ids[1]))
 
-    assert ["fact 3", "fact 2", "fact 1", "fact 0"] == rest(memory, first.next, limit=2)
+    assert rest(memory, first.next, limit=2) == ["fact 3", "fact 2", "fact 1", "fact 0"]
 
 
 def test_pages_of_a_future_view_are_stable(memory: Memory) -> None:
@@ -163,7 +163,7 @@ def test_pages_of_a_future_view_are_stable(memory: Memory) -> None:
     memory.call(RetractFact(id=ids[0]))
     fill(memory, 1, type="error")
 
-    assert ["fact 3", "fact 2", "fact 1", "fact 0"] == rest(memory, first.next, limit=2)
+    assert rest(memory, first.next, limit=2) == ["fact 3", "fact 2", "fact 1", "fact 0"]
 
 
 @settings(max_examples=examples(6, 25))
@@ -230,7 +230,7 @@ def test_invalid_cursor_is_refused(memory: Memory, cursor: str) -> None:
 def test_page_size_is_validated(memory: Memory) -> None:
     fill(memory, 2)
 
-    assert 2 == len(memory.call(ListFacts(limit=limits.PAGE_MAX)).facts)
+    assert len(memory.call(ListFacts(limit=limits.PAGE_MAX)).facts) == 2
     for limit in (0, -1, limits.PAGE_MAX + 1):
         with pytest.raises(CortexError):
             memory.call(ListFacts(limit=limit))
@@ -249,9 +249,9 @@ def test_agent_filter_matches_any_machine_unless_one_is_specified(memory: Memory
     def list_authors(agent: str) -> list[str]:
         return [fact.actor for fact in memory.call(ListFacts(agent=agent, every=True)).facts]
 
-    assert ["codex@laptop2", "Codex@laptop", "codex"] == list_authors("CODEX")
-    assert ["Codex@laptop"] == list_authors("codex@laptop")
-    assert (["codex-mcp"], ["ana"], []) == (list_authors("codex-mcp"), list_authors("ana"), list_authors("cod%"))
+    assert list_authors("CODEX") == ["codex@laptop2", "Codex@laptop", "codex"]
+    assert list_authors("codex@laptop") == ["Codex@laptop"]
+    assert (list_authors("codex-mcp"), list_authors("ana"), list_authors("cod%")) == (["codex-mcp"], ["ana"], [])
 
 
 def test_stale_filter_agrees_with_audit(memory: Memory) -> None:

@@ -45,7 +45,7 @@ def test_reputation_history_ends_at_the_current_value(memory: Memory) -> None:
     now = memory.call(ShowAgent(name="eve"))
 
     assert (now.reputation, now.weight) == (told[-1].reputation, told[-1].weight)
-    assert (4, 2) == (sum(point.agreed for point in told), sum(point.disagreed for point in told))
+    assert (sum(point.agreed for point in told), sum(point.disagreed for point in told)) == (4, 2)
     assert all(before.at < after.at for before, after in pairwise(told))
 
 
@@ -67,8 +67,8 @@ def test_reputation_history_shows_revoked_trust(memory: Memory) -> None:
 
     levels = [point.level for point in memory.call(ReadAgentHistory(name="eve")).points]
 
-    assert {"standard"} == set(levels[:-1])
-    assert "untrusted" == levels[-1]
+    assert set(levels[:-1]) == {"standard"}
+    assert levels[-1] == "untrusted"
     with pytest.raises(NotFound):
         memory.call(ReadAgentHistory(name="nobody"))
 
@@ -81,14 +81,14 @@ def test_checkpoints_are_listed_the_newest_first(memory: Memory) -> None:
 
     found = memory.call(ListCheckpoints(limit=2))
 
-    assert [heads[2].note, heads[1].note] == [head.note for head in found.checkpoints]
+    assert [head.note for head in found.checkpoints] == [heads[2].note, heads[1].note]
     assert (heads[2].root, heads[2].size, 1) == (
         found.checkpoints[0].root,
         found.checkpoints[0].size,
         found.checkpoints[0].signatures,
     )
     assert found.more >= 1
-    assert [] == memory.call(ListCheckpoints(log="votes")).checkpoints
+    assert memory.call(ListCheckpoints(log="votes")).checkpoints == []
 
 
 def test_daily_counts_respect_project_access(memory: Memory) -> None:
@@ -100,8 +100,8 @@ def test_daily_counts_respect_project_access(memory: Memory) -> None:
         found = memory.call(CountDays(all_projects=True), **options)
         return {day.day: day.facts for day in found.days}
 
-    assert {"2025-01-02": 2, "2025-03-04": 1} == days()
-    assert {"2025-03-04": 1} == days(grant=Permissions(scope="read", reach=ProjectAccess(("l*",))))
+    assert days() == {"2025-01-02": 2, "2025-03-04": 1}
+    assert days(grant=Permissions(scope="read", reach=ProjectAccess(("l*",)))) == {"2025-03-04": 1}
 
 
 def test_many_days_are_estimated(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -109,7 +109,7 @@ def test_many_days_are_estimated(memory: Memory, monkeypatch: pytest.MonkeyPatch
     for number in range(60):
         memory.store(f"Number {number} is {number * number}")
 
-    assert 60 == sum(day.facts for day in memory.call(CountDays(all_projects=True)).days)
+    assert sum(day.facts for day in memory.call(CountDays(all_projects=True)).days) == 60
 
 
 @pytest.mark.parametrize(
@@ -131,4 +131,4 @@ def test_shown_fact_is_checked_against_the_ledger(memory: Memory, edit: str) -> 
     with memory.sql() as file:
         file.execute(f"UPDATE revision SET {edit} WHERE fact_id = ?", (sky.id,))
 
-    assert [False, True] == [memory.call(ShowFact(id=fact.id)).unchanged for fact in (sky, sea)]
+    assert [memory.call(ShowFact(id=fact.id)).unchanged for fact in (sky, sea)] == [False, True]

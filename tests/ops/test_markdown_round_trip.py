@@ -99,7 +99,7 @@ def test_all_facts_round_trip_and_one_edit_is_one_revision(shapes: list[tuple[st
             report = edit(each, folder, "statement 0", "edited", **allowed)
             (new,) = (fact for fact in all_facts(each) if fact not in unedited)
             (old,) = (fact for fact in unedited if fact.id == new.id)
-            assert (1, 0, 0, 2) == (report.revised, report.stored, report.skipped, new.revision)
+            assert (report.revised, report.stored, report.skipped, new.revision) == (1, 0, 0, 2)
             assert fields(old) | {"content": old.content.replace("statement 0", "edited")} == fields(new)
 
 
@@ -111,8 +111,8 @@ def folder(memory: Memory, tmp_path: Path) -> Path:
 
 def test_a_line_can_be_edited_again_and_back(memory: Memory, folder: Path) -> None:
     for old, new in (("Monday", "Tuesday"), ("Tuesday", "Friday"), ("Friday", "Monday")):
-        assert [1, 0] == [edit(memory, folder, old, new).revised for _ in range(2)]
-        assert [f"Invoices on {new}"] == believed(memory)
+        assert [edit(memory, folder, old, new).revised for _ in range(2)] == [1, 0]
+        assert believed(memory) == [f"Invoices on {new}"]
     assert memory.call(VerifyLedger()).ok
 
 
@@ -121,8 +121,8 @@ def test_changes_since_the_export_are_never_overwritten(memory: Memory, folder: 
 
     reports = [edit(memory, folder, *change) for change in (("", ""), ("dates", "money"), ("Monday", "Friday"))]
 
-    assert [(0, 0), (1, 0), (0, 1)] == [(report.revised, report.exit_code) for report in reports]
-    assert [("Invoices on Sunday", ["money"])] == [(fact.content, fact.tags) for fact in all_facts(memory)]
+    assert [(report.revised, report.exit_code) for report in reports] == [(0, 0), (1, 0), (0, 1)]
+    assert [(fact.content, fact.tags) for fact in all_facts(memory)] == [("Invoices on Sunday", ["money"])]
 
 
 @pytest.mark.parametrize("remove", [RetractFact, ForgetFact])
@@ -131,7 +131,7 @@ def test_an_old_export_revives_nothing(memory: Memory, folder: Path, remove: Cal
 
     report = edit(memory, folder)
 
-    assert (1, 0, []) == (report.skipped, report.exit_code, believed(memory))
+    assert (report.skipped, report.exit_code, believed(memory)) == (1, 0, [])
 
 
 def test_lines_can_be_added_copied_and_deleted(memory: Memory, folder: Path) -> None:
@@ -142,16 +142,16 @@ def test_lines_can_be_added_copied_and_deleted(memory: Memory, folder: Path) -> 
     kept = edit(memory, folder, f"{copy}\n{line}", "")
     ended = edit(memory, folder, end_missing=True)
 
-    assert (3, 0, 0, 2) == (added.stored, added.revised, kept.ended, ended.ended)
-    assert ["Cards\nonly", "Never on a holiday"] == believed(memory)
+    assert (added.stored, added.revised, kept.ended, ended.ended) == (3, 0, 0, 2)
+    assert believed(memory) == ["Cards\nonly", "Never on a holiday"]
 
 
 @pytest.mark.parametrize(
     "damage", [('"dates"]', '"dates"'), ("checksums", "x"), ("cortex export", ""), ("id:0", "id:")]
 )
 def test_a_damaged_comment_is_a_loss_and_changes_nothing(memory: Memory, folder: Path, damage: tuple[str, str]) -> None:
-    assert 1 == edit(memory, folder, *damage, end_missing=True).exit_code
-    assert ["Invoices on Monday"] == believed(memory)
+    assert edit(memory, folder, *damage, end_missing=True).exit_code == 1
+    assert believed(memory) == ["Invoices on Monday"]
 
 
 def test_a_new_line_may_have_the_former_text_of_an_edited_one(memory: Memory, folder: Path) -> None:

@@ -24,7 +24,7 @@ def test_pulled_model_is_installed_and_works(models: Path) -> None:
 
     status = argv.run(["--json", "model", "status"]).body
     assert (model_files.VERSION, str(FOLDER)) == (pulled["name"], pulled["origin"])
-    assert ("whole", True, None) == (status["state"], status["ready"], status["reason"])
+    assert (status["state"], status["ready"], status["reason"]) == ("whole", True, None)
     assert str(models / model_files.VERSION) == status["folder"] == pulled["folder"]
     assert not (models.parent / "home").exists()
 
@@ -33,20 +33,20 @@ def test_pulled_model_is_installed_and_works(models: Path) -> None:
 def test_second_pull_reuses_the_installed_model(models: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("CORTEX_EMBEDDER_FOLDER", str(MODELS))
 
-    assert "there already" == argv.run(["--json", "model", "pull"]).body["origin"]
+    assert argv.run(["--json", "model", "pull"]).body["origin"] == "there already"
 
 
 def test_status_without_a_model_suggests_pull(models: Path) -> None:
     status = argv.run(["--json", "model", "status"]).body
 
-    assert ("missing", 0, False) == (status["state"], status["bytes"], status["ready"])
+    assert (status["state"], status["bytes"], status["ready"]) == ("missing", 0, False)
     assert "get it with `cortex model pull`" in status["reason"]
 
 
 def test_a_file_that_is_no_model_is_refused(models: Path) -> None:
     (models.parent / "x.whl").write_bytes(b"PK nothing")
 
-    assert "corrupt" == argv.run(["--json", "model", "pull", "--from", str(models.parent / "x.whl")]).error_kind
+    assert argv.run(["--json", "model", "pull", "--from", str(models.parent / "x.whl")]).error_kind == "corrupt"
 
 
 def test_status_reports_the_configured_embedder(models: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -58,7 +58,7 @@ def test_status_reports_the_configured_embedder(models: Path, monkeypatch: pytes
 
     answer = argv.run(["--json", "model", "status"])
 
-    assert ("http", "small", False) == tuple(answer.body[name] for name in ("kind", "embedder", "ready"))
+    assert tuple(answer.body[name] for name in ("kind", "embedder", "ready")) == ("http", "small", False)
     assert "cannot connect to the embedder" in answer.body["reason"]
     assert "sk-secret" not in str(answer)
 
@@ -68,6 +68,6 @@ def test_config_show_hides_the_api_key(models: Path, monkeypatch: pytest.MonkeyP
 
     code, out, err = argv.drive(["config", "show"])
 
-    assert 0 == code
+    assert code == 0
     assert b"(set, not shown)" in out
     assert b"sk-secret" not in out + err

@@ -59,10 +59,10 @@ def test_single_objection_from_another_process_is_shown_with_the_fact(memory: Me
 
     assert all(f'"{CLAIM}" objection by bob: "{REASON}"' in answer for answer in read_answers(memory))
     assert Objection(agent="bob", reason=REASON) == memory.call(Recall()).facts[0].objection
-    assert ("none", 1.0) == (found.hits[0].fact.verdict, found.hits[0].fact.consensus_score)
+    assert (found.hits[0].fact.verdict, found.hits[0].fact.consensus_score) == ("none", 1.0)
     assert renderers.render_result(found, Screen(None, color=False, now=NOW))[0].endswith(f"objection by bob: {REASON}")
     assert (
-        f"          objection by bob: {REASON}" == renderers.render_result(found, Screen(80, color=False, now=NOW))[1]
+        renderers.render_result(found, Screen(80, color=False, now=NOW))[1] == f"          objection by bob: {REASON}"
     )
 
 
@@ -70,7 +70,7 @@ def test_downvote_without_a_reason_prompts_for_one(memory: Memory, fact: str) ->
     assert any("again with a reason" in note for note in dispute(memory, fact, None))
     assert read_objection(memory) is None
 
-    assert [] == dispute(memory, fact)
+    assert dispute(memory, fact) == []
     assert Objection(agent="bob", reason=REASON) == read_objection(memory)
 
 
@@ -157,4 +157,4 @@ def test_resolution_clears_an_audit_contradiction(memory: Memory, fact: str, key
 
     memory.call(ResolveFact(id=wrong.id, truth="false"))
 
-    assert [] == memory.call(AuditFacts()).findings
+    assert memory.call(AuditFacts()).findings == []

@@ -17,7 +17,7 @@ def test_blank_projects_do_not_create_a_key_for_all(memory: Memory, projects: li
     with pytest.raises(Invalid, match="names no project"):
         memory.call(CreateKey(name="ci", projects=projects))
 
-    assert [] == memory.call(ListKeys()).keys
+    assert memory.call(ListKeys()).keys == []
 
 
 def test_key_limit_counts_only_unrevoked_keys(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -28,7 +28,7 @@ def test_key_limit_counts_only_unrevoked_keys(memory: Memory, monkeypatch: pytes
         memory.call(CreateKey(name="new"))
     memory.call(RevokeKey(id="old"))
 
-    assert "new" == memory.call(CreateKey(name="new")).name
+    assert memory.call(CreateKey(name="new")).name == "new"
 
 
 def test_cached_key_is_refused_if_it_cannot_be_checked(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -58,4 +58,4 @@ def test_user_view_cannot_leave_its_project(memory: Memory) -> None:
 def test_prefix_only_narrows_access() -> None:
     access = ProjectAccess(("billing*", "docs"), prefix="b")
 
-    assert ["billing-eu"] == list(filter(access.includes, ["billing-eu", "docs", "bank"]))
+    assert list(filter(access.includes, ["billing-eu", "docs", "bank"])) == ["billing-eu"]

@@ -26,7 +26,7 @@ def test_a_pin_changes_nothing_else(memory: Memory) -> None:
     assert (True, False, [fact.content]) == (first.changed, again.changed, pinned(memory))
     assert structs.replace(before, pinned=True) == memory.call(ask.ShowFact(id=fact.id))
     assert memory.call(ask.VerifyLedger()).ok
-    assert (True, []) == (memory.call(ask.UnpinFact(id=fact.id)).changed, pinned(memory))
+    assert (memory.call(ask.UnpinFact(id=fact.id)).changed, pinned(memory)) == (True, [])
 
 
 def test_changes_in_one_transaction_count_in_their_order(memory: Memory) -> None:
@@ -35,7 +35,7 @@ def test_changes_in_one_transaction_count_in_their_order(memory: Memory) -> None
     results = memory.call_concurrently([ask.PinFact(id=fact_id) for _ in range(4)])
     memory.call_concurrently([ask.UnpinFact(id=fact_id) for _ in range(4)])
 
-    assert (1, []) == (sum(result.changed for result in results), pinned(memory))
+    assert (sum(result.changed for result in results), pinned(memory)) == (1, [])
 
 
 def test_a_pin_follows_revisions_keys_and_replacements(memory: Memory) -> None:
@@ -61,7 +61,7 @@ def test_meta_pins_nothing(memory: Memory) -> None:
         memory.store("Read me first", meta={"cortex.pinned": True})
     memory.call(ask.ReviseFact(id=memory.store("Read me first").id, meta={"cortex.pinned": True}))
 
-    assert [] == pinned(memory)
+    assert pinned(memory) == []
 
 
 def test_pin_does_not_vouch_and_unvouched_agents_cannot_pin(memory: Memory) -> None:
@@ -75,8 +75,8 @@ def test_pin_does_not_vouch_and_unvouched_agents_cannot_pin(memory: Memory) -> N
     memory.call(ask.TrustAgent(name="eve", level="untrusted"))
 
     assert "is not trusted" in memory.call(ask.PinFact(id=theirs.id)).notes[0]
-    assert [theirs.content] == pinned(memory)
-    assert [False] == [fact.vouched for fact in memory.call(ask.Recall()).facts if fact.id == theirs.id]
+    assert pinned(memory) == [theirs.content]
+    assert [fact.vouched for fact in memory.call(ask.Recall()).facts if fact.id == theirs.id] == [False]
 
 
 def test_a_retracted_fact_cannot_be_pinned(memory: Memory) -> None:

@@ -23,8 +23,8 @@ def test_projects_are_listed_by_name_with_current_fact_counts(memory: Memory) ->
 
     listed = memory.call(ListProjects())
 
-    assert [("a", 1), ("b", 1)] == [(project.name, project.facts) for project in listed.projects]
-    assert "work" == listed.current
+    assert [(project.name, project.facts) for project in listed.projects] == [("a", 1), ("b", 1)]
+    assert listed.current == "work"
 
 
 def test_a_renamed_project_takes_its_facts_along(memory: Memory) -> None:
@@ -33,13 +33,13 @@ def test_a_renamed_project_takes_its_facts_along(memory: Memory) -> None:
 
     renamed = memory.call(RenameProject(old="old", new="new"))
 
-    assert ("new", 1) == (renamed.name, renamed.facts)
-    assert "new" == memory.call(ShowFact(id=fact.id)).project
-    assert [fact.id] == [hit.fact.id for hit in memory.call(SearchFacts(query="invoice", project="new")).hits]
-    assert [] == memory.call(ListFacts(project="old")).facts
+    assert (renamed.name, renamed.facts) == ("new", 1)
+    assert memory.call(ShowFact(id=fact.id)).project == "new"
+    assert [hit.fact.id for hit in memory.call(SearchFacts(query="invoice", project="new")).hits] == [fact.id]
+    assert memory.call(ListFacts(project="old")).facts == []
     assert memory.store("an invoice", project="new", key="k").duplicate
     assert memory.call(VerifyLedger()).ok
-    assert ["old"] == [entry.project for entry in memory.call(ReadLedgerHistory(fact=fact.id)).entries]
+    assert [entry.project for entry in memory.call(ReadLedgerHistory(fact=fact.id)).entries] == ["old"]
 
 
 def test_revision_during_a_rename_uses_the_new_name(
@@ -55,7 +55,7 @@ def test_revision_during_a_rename_uses_the_new_name(
 
     monkeypatch.setattr(Context, "new_salt", renaming_meanwhile)
 
-    assert "new" == memory.call(ReviseFact(id=fact.id, content="two")).project
+    assert memory.call(ReviseFact(id=fact.id, content="two")).project == "new"
     assert memory.call(VerifyLedger()).ok
 
 
@@ -65,14 +65,14 @@ def test_a_name_that_became_free_can_be_used_again(memory: Memory) -> None:
     second = memory.store("second", project="a")
     memory.call(RenameProject(old="a", new="c"))
 
-    assert ("b", "c") == tuple(memory.call(ShowFact(id=fact.id)).project for fact in (first, second))
+    assert tuple(memory.call(ShowFact(id=fact.id)).project for fact in (first, second)) == ("b", "c")
     assert memory.call(VerifyLedger()).ok
 
 
 def test_a_project_that_has_only_forgotten_facts_can_be_renamed(memory: Memory) -> None:
     memory.call(ForgetFact(id=memory.store("x", project="a").id))
 
-    assert 0 == memory.call(RenameProject(old="a", new="b")).facts
+    assert memory.call(RenameProject(old="a", new="b")).facts == 0
     assert memory.call(VerifyLedger()).ok
 
 
@@ -96,7 +96,7 @@ def test_renaming_refuses_what_would_lose_or_mix_projects(memory: Memory) -> Non
         with pytest.raises(error):
             memory.call(RenameProject(old=old, new=new))
 
-    assert ["a", "b", "user"] == [project.name for project in memory.call(ListProjects()).projects]
+    assert [project.name for project in memory.call(ListProjects()).projects] == ["a", "b", "user"]
 
 
 def test_unicode_equivalent_names_are_one_project(memory: Memory) -> None:
@@ -104,4 +104,4 @@ def test_unicode_equivalent_names_are_one_project(memory: Memory) -> None:
     again = memory.store("one", project="cafe\u0301")
 
     assert again.duplicate
-    assert 1 == len(memory.call(ListProjects()).projects)
+    assert len(memory.call(ListProjects()).projects) == 1

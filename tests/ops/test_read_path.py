@@ -107,10 +107,10 @@ def test_a_client_merges_without_sending_private_text(
         client.store(ANSWER)
         client.store(mine, private=True, type="Memo", compare=False)
 
-        assert [[ANSWER]] * 3 == read_first_facts(client, "billing runs on PostgreSQL")
-        assert [[mine]] * 3 == read_first_facts(client, "billing sandbox login")
-        assert [mine] == [hit.fact.content for hit in client.search("billing", types=["memo"])]
-        assert {ANSWER, mine} == {fact.content for fact in client.recall().facts}
+        assert read_first_facts(client, "billing runs on PostgreSQL") == [[ANSWER]] * 3
+        assert read_first_facts(client, "billing sandbox login") == [[mine]] * 3
+        assert [hit.fact.content for hit in client.search("billing", types=["memo"])] == [mine]
+        assert {fact.content for fact in client.recall().facts} == {ANSWER, mine}
     assert not [request for request in sent if "quokka" in request or "Memo" in request]
 
 
@@ -118,7 +118,7 @@ def test_a_client_finds_private_facts_under_another_spelling(tmp_path: Path, own
     with open_memory(tmp_path, own_node) as client:
         client.store(ANSWER, private=True, project="till")
 
-        assert [ANSWER] == [hit.fact.content for hit in client.search("billing", project="Till")]
+        assert [hit.fact.content for hit in client.search("billing", project="Till")] == [ANSWER]
         assert ANSWER in client.recall(project="Till").text
 
 
@@ -163,7 +163,7 @@ def test_episodes_that_quote_the_question_follow_the_answer(tmp_path: Path, quot
 
         hits = memory.search(QUESTION, top_k=2)
 
-        assert ["knowledge", "episode"] == [hit.fact.type for hit in hits]
+        assert [hit.fact.type for hit in hits] == ["knowledge", "episode"]
 
 
 def test_an_episode_stays_first_if_no_fact_fits(tmp_path: Path) -> None:
@@ -189,4 +189,4 @@ def test_search_without_numpy_finds_the_same_cosines(memory_factory: Any) -> Non
 
     expected = [hit.score for hit in search_semantic(memory, "billing on PostgreSQL").hits[:2]]
     assert expected == pytest.approx([hit.cosine for hit in hits], abs=0.01)
-    assert [] == foreign
+    assert foreign == []

@@ -80,7 +80,7 @@ def test_guidance_precedes_events_and_newest_comes_first(memory: Memory) -> None
 
     kinds = [fact.type for fact in recall(memory).facts]
 
-    assert [
+    assert kinds == [
         "preference",
         "preference",
         "decision",
@@ -90,7 +90,7 @@ def test_guidance_precedes_events_and_newest_comes_first(memory: Memory) -> None
         "my-own",
         "knowledge",
         "episode",
-    ] == kinds
+    ]
     assert sorted(contents(recall(memory))[:2], reverse=True) == contents(recall(memory))[:2]
 
 
@@ -103,8 +103,9 @@ def test_last_session_is_shown_even_if_rules_fill_the_budget(memory: Memory, rul
 
     briefing = recall(memory, max_tokens=1_000)
 
-    assert [f"Rule {rules - 1}", "Session about the parser"] == [
-        briefing.facts[place].content.partition(":")[0] for place in (0, -1)
+    assert [briefing.facts[place].content.partition(":")[0] for place in (0, -1)] == [
+        f"Rule {rules - 1}",
+        "Session about the parser",
     ]
     check(briefing)
 
@@ -115,7 +116,7 @@ def test_many_recent_facts_do_not_hide_an_old_preference(memory: Memory) -> None
         memory.call(StoreFacts(facts=[NewFact(content=f"noise {start + n}") for n in range(1_000)]))
     memory.call(StoreFacts(facts=[NewFact(content=f"decided {n}", type="decision") for n in range(400)]))
 
-    assert "Answer in French" == recall(memory).facts[0].content
+    assert recall(memory).facts[0].content == "Answer in French"
 
 
 def test_query_ranks_the_best_match_first(memory: Memory) -> None:
@@ -124,10 +125,10 @@ def test_query_ranks_the_best_match_first(memory: Memory) -> None:
     memory.store("boiler: 22 kW")
 
     long = "the boiler in the cellar of the old house is checked by a man from the town"
-    assert ["Answer in French", "boiler: 22 kW", long] == contents(recall(memory, query="boiler"))
+    assert contents(recall(memory, query="boiler")) == ["Answer in French", "boiler: 22 kW", long]
     assert ["Answer in French"] == contents(recall(memory, query="zeppelin")) == contents(recall(memory, query="🚀"))
-    assert [] == recall(memory, query="zeppelin", types=["knowledge"]).facts
-    assert 3 == len(recall(memory, query="   ").facts)
+    assert recall(memory, query="zeppelin", types=["knowledge"]).facts == []
+    assert len(recall(memory, query="   ").facts) == 3
 
 
 def test_the_facts_of_the_user_are_recalled_in_every_project(memory: Memory) -> None:
@@ -135,8 +136,8 @@ def test_the_facts_of_the_user_are_recalled_in_every_project(memory: Memory) -> 
     memory.store("here")
     memory.store("elsewhere", project="elsewhere")
 
-    assert ["Speaks Dutch", "here"] == contents(recall(memory))
-    assert ["Speaks Dutch", "elsewhere"] == contents(recall(memory, project="elsewhere"))
+    assert contents(recall(memory)) == ["Speaks Dutch", "here"]
+    assert contents(recall(memory, project="elsewhere")) == ["Speaks Dutch", "elsewhere"]
 
 
 def test_filters_narrow_a_briefing(memory: Memory) -> None:
@@ -144,8 +145,8 @@ def test_filters_narrow_a_briefing(memory: Memory) -> None:
     memory.store("b", type="decision")
     memory.store("c", type="error", tags=["x"])
 
-    assert ["a"] == contents(recall(memory, types=["decision"], tags=["x"]))
-    assert ["a", "c"] == contents(recall(memory, tags=["x"]))
+    assert contents(recall(memory, types=["decision"], tags=["x"])) == ["a"]
+    assert contents(recall(memory, tags=["x"])) == ["a", "c"]
 
 
 @pytest.mark.parametrize("private", [False, True])
@@ -169,7 +170,7 @@ def test_the_same_text_twice_is_folded(memory: Memory) -> None:
 
     briefing = recall(memory)
 
-    assert (["deploy   on Fridays."], 2, 0) == (contents(briefing), briefing.folded, briefing.omitted)
+    assert (contents(briefing), briefing.folded, briefing.omitted) == (["deploy   on Fridays."], 2, 0)
 
 
 BACKUP = "The nightly backup of the staging database goes to the cold bucket in Frankfurt at two"
@@ -188,7 +189,7 @@ def test_an_identical_statement_is_folded_and_the_best_placed_kept(memory: Memor
 
     briefing = recall(memory)
 
-    assert ([BACKUP], 1, 0) == (contents(briefing), briefing.folded, briefing.omitted)
+    assert (contents(briefing), briefing.folded, briefing.omitted) == ([BACKUP], 1, 0)
     check(briefing)
 
 
@@ -225,7 +226,7 @@ def test_unspaced_or_long_text_folds_only_with_exact_copies(memory: Memory, cont
 
     briefing = recall(memory, max_tokens=limits.RECALL_TOKENS_MAX)
 
-    assert (2, 1) == (len(briefing.facts), briefing.folded)
+    assert (len(briefing.facts), briefing.folded) == (2, 1)
 
 
 NEARLY = st.lists(st.sampled_from(["alpha", "beta", "gamma", "delta", "not", "7", "Ann"]), min_size=1, max_size=12).map(
@@ -241,7 +242,7 @@ def test_folding_preserves_order_and_is_idempotent(texts: list[str]) -> None:
     kept = [one for one in facts if one.id not in repeats]
 
     assert facts[:1] == kept[:1]
-    assert {} == folding.find_repeats(kept)
+    assert folding.find_repeats(kept) == {}
 
 
 def test_contradicting_fact_is_marked(memory: Memory) -> None:
@@ -252,10 +253,10 @@ def test_contradicting_fact_is_marked(memory: Memory) -> None:
     briefing = recall(memory)
     everywhere = recall(memory, all_projects=True)
 
-    assert [[], [own.id]] == [fact.contradicts for fact in briefing.facts]
+    assert [fact.contradicts for fact in briefing.facts] == [[], [own.id]]
     assert f' key="indent" contradicts {own.id[-8:]}] "Indent the code of every' in briefing.text
-    assert 3 == len(everywhere.facts)
-    assert {general.id} == {fact.id for fact in everywhere.facts if own.id in fact.contradicts}
+    assert len(everywhere.facts) == 3
+    assert {fact.id for fact in everywhere.facts if own.id in fact.contradicts} == {general.id}
     check(briefing)
 
 
@@ -265,7 +266,7 @@ def test_near_duplicates_that_contradict_are_both_kept(memory: Memory) -> None:
 
     briefing = recall(memory)
 
-    assert (2, 0) == (len(briefing.facts), briefing.folded)
+    assert (len(briefing.facts), briefing.folded) == (2, 0)
     assert "contradicts" in briefing.text
 
 
@@ -300,21 +301,21 @@ def test_a_long_fact_is_abridged_and_the_rest_is_counted(memory: Memory) -> None
     check(briefing)
     assert briefing.facts[-1].abridged
     assert briefing.text.splitlines()[-2].endswith('…"')
-    assert 20 == len(briefing.facts) + briefing.omitted
+    assert len(briefing.facts) + briefing.omitted == 20
 
 
 def test_empty_briefing_explains_why(memory: Memory) -> None:
-    assert ("No facts recalled.", 0) == (recall(memory).text, recall(memory).omitted)
+    assert (recall(memory).text, recall(memory).omitted) == ("No facts recalled.", 0)
     memory.store("x " * 5_000, key="k" * 400)
     briefing = recall(memory, max_tokens=limits.RECALL_TOKENS_MIN)
-    assert ("No fact fits the token budget.", 1) == (briefing.text, briefing.omitted)
+    assert (briefing.text, briefing.omitted) == ("No fact fits the token budget.", 1)
 
 
 def test_non_current_facts_are_not_recalled(memory: Memory) -> None:
     fact = memory.store("wrong")
     memory.call(RetractFact(id=fact.id))
 
-    assert "No facts recalled." == recall(memory).text
+    assert recall(memory).text == "No facts recalled."
 
 
 HOSTILE = [
@@ -345,7 +346,7 @@ def test_a_hostile_text_stays_within_one_quoted_line(memory: Memory, content: st
     briefing = recall(memory)
 
     check(briefing)
-    assert 2 == len(briefing.facts)
+    assert len(briefing.facts) == 2
     assert content in contents(briefing)
 
 
@@ -392,8 +393,8 @@ def test_a_briefing_never_exceeds_its_budget(
 
 
 def test_the_budget_has_bounds(memory: Memory) -> None:
-    assert 1_500 == recall(memory).max_tokens
-    assert limits.RECALL_TOKENS_MAX == recall(memory, max_tokens=limits.RECALL_TOKENS_MAX).max_tokens
+    assert recall(memory).max_tokens == 1_500
+    assert recall(memory, max_tokens=limits.RECALL_TOKENS_MAX).max_tokens == limits.RECALL_TOKENS_MAX
     for bad in (0, limits.RECALL_TOKENS_MIN - 1, limits.RECALL_TOKENS_MAX + 1):
         with pytest.raises(CortexError):
             recall(memory, max_tokens=bad)
@@ -417,11 +418,11 @@ def test_preferences_get_a_budget_share_for_any_query(memory: Memory) -> None:
     contents = [fact.content for fact in briefing.facts]
     assert "Tests are written with pytest" in contents
     assert 2 < sum("preference" in content for content in contents) < 15
-    assert ["Never push to main on Fridays"] == [
+    assert [
         fact.content
         for fact in memory.call(Recall(query="zebra", max_tokens=2_000)).facts
         if fact.content.startswith("Never")
-    ]
+    ] == ["Never push to main on Fridays"]
 
 
 def test_only_the_start_of_a_huge_fact_is_processed(memory: Memory) -> None:
@@ -430,7 +431,7 @@ def test_only_the_start_of_a_huge_fact_is_processed(memory: Memory) -> None:
     briefing = memory.call(Recall(query="lorem", max_tokens=500))
     hits = memory.call(SearchFacts(query="lorem")).hits
 
-    assert [(fact.id, True)] == [(found.id, found.abridged) for found in briefing.facts]
+    assert [(found.id, found.abridged) for found in briefing.facts] == [(fact.id, True)]
     assert len(briefing.facts[0].content) <= limits.RECALL_FACT_CHARS
     assert hits[0].highlights
-    assert all("lorem" == hits[0].snippet[a:b] for a, b in hits[0].highlights)
+    assert all(hits[0].snippet[a:b] == "lorem" for a, b in hits[0].highlights)

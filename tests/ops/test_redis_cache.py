@@ -107,7 +107,7 @@ def test_change_invalidates_the_shared_result(two: tuple[Memory, Memory], server
 
     two[0].store("a red car")
 
-    assert {"a red boat", "a red car"} == set(contents(two[1].call(SearchFacts(query="red"))))
+    assert set(contents(two[1].call(SearchFacts(query="red")))) == {"a red boat", "a red car"}
 
 
 def test_redis_holds_no_plaintext_facts_or_queries(two: tuple[Memory, Memory], server: Server) -> None:
@@ -140,7 +140,7 @@ def test_foreign_redis_values_are_ignored(two: tuple[Memory, Memory], server: Se
         held = client.get(name)
         client.set(name, {"junk": b"x" * 100, "cut": held[:-1], "huge": held + b"\0" * (8 << 20)}[planted])
 
-    assert ["a red boat"] == contents(two[1].call(SearchFacts(query="red")))
+    assert contents(two[1].call(SearchFacts(query="red"))) == ["a red boat"]
 
 
 def test_forgetting_clears_redis_and_other_processes_caches(two: tuple[Memory, Memory], server: Server) -> None:
@@ -154,7 +154,7 @@ def test_forgetting_clears_redis_and_other_processes_caches(two: tuple[Memory, M
     receipt = two[0].call(ForgetFact(id=hit.fact.id))
 
     assert "Redis" not in receipt.note
-    assert [b"of somebody else"] == client.keys()
+    assert client.keys() == [b"of somebody else"]
     until(lambda: not len(two[1].app.context.answers))
 
 
@@ -164,7 +164,7 @@ def test_forgetting_reports_unreachable_redis(two: tuple[Memory, Memory], server
 
     receipt = two[0].call(ForgetFact(id=hit.fact.id))
 
-    assert "scrubbed" == receipt.state
+    assert receipt.state == "scrubbed"
     assert "Redis could not be reached" in receipt.note
 
 
@@ -184,8 +184,8 @@ def test_search_survives_a_redis_outage_and_reconnects(
     numbers = iter(range(20, 1_000_000))
     until(lambda: two[0].call(SearchFacts(query=f"red {next(numbers)}")) and server.client().dbsize())
 
-    assert [["a red boat"]] * 20 == found
-    assert "closed" != state
+    assert found == [["a red boat"]] * 20
+    assert state != "closed"
     assert failed - failures >= circuit_breaker.BREAKER_FAILURES
 
 
@@ -194,12 +194,12 @@ def test_hung_redis_delays_only_the_first_few_searches(two: tuple[Memory, Memory
     server.process.send_signal(signal.SIGSTOP)
     try:
         for number in range(circuit_breaker.BREAKER_FAILURES):
-            assert ["a red boat"] == contents(two[0].call(SearchFacts(query=f"red {number}")))
+            assert contents(two[0].call(SearchFacts(query=f"red {number}"))) == ["a red boat"]
 
         until(lambda: shared(two[0]).breaker.state == "open")
         before = metrics.CACHE_LOOKUPS.labels("shared", "miss").value
-        assert ["a red boat"] == contents(two[0].call(SearchFacts(query="red boat")))
-        assert before == metrics.CACHE_LOOKUPS.labels("shared", "miss").value
+        assert contents(two[0].call(SearchFacts(query="red boat"))) == ["a red boat"]
+        assert metrics.CACHE_LOOKUPS.labels("shared", "miss").value == before
     finally:
         server.process.send_signal(signal.SIGCONT)
 

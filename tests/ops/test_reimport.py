@@ -65,9 +65,9 @@ def test_a_changed_record_replaces_its_fact_and_the_past_stays(memory: Memory) -
 
     report = take(memory, "m.json", as_mem0("Moved away"))
 
-    assert ["Has a cat", "Moved away"] == list_texts(memory)
-    assert ["Has a cat", "Lives in Graz"] == list_texts(memory, as_of=before.valid_from)
-    assert ("m.json#1", 1) == (before.key, report.ended)
+    assert list_texts(memory) == ["Has a cat", "Moved away"]
+    assert list_texts(memory, as_of=before.valid_from) == ["Has a cat", "Lives in Graz"]
+    assert (before.key, report.ended) == ("m.json#1", 1)
     assert "no longer in the file: 1 fact" in report.files[0].notices[-1]
 
 
@@ -75,8 +75,8 @@ def test_ids_of_two_files_do_not_collide(memory: Memory) -> None:
     take(memory, "a.json", as_mem0("Lives in Graz"))
     take(memory, "C#-b.json", as_mem0("Has a cat"))
 
-    assert ["Has a cat", "Lives in Graz"] == list_texts(memory)
-    assert ["C#-b.json", "a.json"] == [document.name for document in memory.call(ListDocuments()).documents]
+    assert list_texts(memory) == ["Has a cat", "Lives in Graz"]
+    assert [document.name for document in memory.call(ListDocuments()).documents] == ["C#-b.json", "a.json"]
 
 
 @pytest.mark.parametrize(
@@ -99,7 +99,7 @@ def test_without_the_flag_only_an_edited_entry_ends(
     take(memory, name, before)
     take(memory, name, after)
 
-    assert expected == list_texts(memory)
+    assert list_texts(memory) == expected
 
 
 def test_other_columns_replace_the_rows(memory: Memory) -> None:
@@ -109,7 +109,7 @@ def test_other_columns_replace_the_rows(memory: Memory) -> None:
 
     take(memory, "n.csv", f"{table}No backup,Make one\n", columns=["content=Advice"])
 
-    assert ["Buy another", "Make one"] == list_texts(memory)
+    assert list_texts(memory) == ["Buy another", "Make one"]
 
 
 def test_a_truncated_file_ends_nothing(memory: Memory) -> None:
@@ -118,7 +118,7 @@ def test_a_truncated_file_ends_nothing(memory: Memory) -> None:
 
     report = take(memory, "n.json", whole[:-8], end_missing=True)
 
-    assert (1, ["One", "Two"]) == (report.exit_code, list_texts(memory))
+    assert (report.exit_code, list_texts(memory)) == (1, ["One", "Two"])
 
 
 def test_a_dry_run_counts_what_the_import_then_does(memory: Memory) -> None:
@@ -127,21 +127,21 @@ def test_a_dry_run_counts_what_the_import_then_does(memory: Memory) -> None:
 
     reports = [take(memory, "n.csv", edited, end_missing=True, dry_run=dry_run) for dry_run in (True, False)]
 
-    assert [(1, 1, 2)] * 2 == [(report.stored, report.revised, report.ended) for report in reports]
+    assert [(report.stored, report.revised, report.ended) for report in reports] == [(1, 1, 2)] * 2
 
 
 @pytest.mark.parametrize("header", ["id", "position"])
 def test_an_entry_of_two_files_is_one_fact_until_both_drop_it(memory: Memory, header: str) -> None:
     for name in ("a.csv", "b.csv"):
         take(memory, name, f"{header},text\n1,Shared")
-    assert ["Shared"] == list_texts(memory)
+    assert list_texts(memory) == ["Shared"]
 
     take(memory, "a.csv", f"{header},text\n1,Other", end_missing=True)
-    assert ["Other", "Shared"] == list_texts(memory)
-    assert 0 == take(memory, "b.csv", f"{header},text\n1,Shared").stored
+    assert list_texts(memory) == ["Other", "Shared"]
+    assert take(memory, "b.csv", f"{header},text\n1,Shared").stored == 0
 
     memory.call(EndDocuments(names=["b.csv"]))
-    assert ["Other"] == list_texts(memory)
+    assert list_texts(memory) == ["Other"]
 
 
 def test_a_fact_stored_by_hand_never_ends_with_a_file(memory: Memory) -> None:
@@ -150,7 +150,7 @@ def test_a_fact_stored_by_hand_never_ends_with_a_file(memory: Memory) -> None:
 
     take(memory, "n.txt", "", end_missing=True)
 
-    assert ["By hand"] == list_texts(memory)
+    assert list_texts(memory) == ["By hand"]
 
 
 @pytest.mark.parametrize("header", ["id", "position"])
@@ -166,11 +166,11 @@ def test_the_users_decisions_survive_edits(memory: Memory, header: str) -> None:
     for edited in (table.replace(",a", ",b").replace("two", "three"), table.replace(",a", ",c").replace("two", "six")):
         take(memory, "n.csv", edited, end_missing=True)
 
-    assert ["Pin me at six", "Revised", "Tag me"] == list_texts(memory)
-    assert (True, ["c", "mine"]) == (find(memory, "Pin").pinned, find(memory, "Tag").tags)
+    assert list_texts(memory) == ["Pin me at six", "Revised", "Tag me"]
+    assert (find(memory, "Pin").pinned, find(memory, "Tag").tags) == (True, ["c", "mine"])
     take(memory, "n.csv", "", end_missing=True)
     take(memory, "n.csv", table, end_missing=True)
-    assert ["Pin me at two", "Revised", "Tag me"] == list_texts(memory)
+    assert list_texts(memory) == ["Pin me at two", "Revised", "Tag me"]
 
 
 def test_facts_of_an_older_version_are_adopted(memory: Memory) -> None:
@@ -190,10 +190,10 @@ def test_facts_of_an_older_version_are_adopted(memory: Memory) -> None:
     take(memory, "n.jsonl", as_lines(*records))
 
     expected = ["Closed (status: closed)", "Missing", "New (status: closed)", "Scattered (project: apollo)"]
-    assert expected == list_texts(memory, all_projects=True)
+    assert list_texts(memory, all_projects=True) == expected
     assert (first.id, "n.jsonl#0") == (find(memory, "Closed").id, find(memory, "Closed").key)
     again = take(memory, "n.jsonl", as_lines(*records), end_missing=True)
-    assert (0, 0, 1) == (again.stored, again.revised, again.ended)
+    assert (again.stored, again.revised, again.ended) == (0, 0, 1)
 
 
 def test_an_id_hides_no_flaw_from_the_audit(memory: Memory) -> None:
@@ -206,7 +206,7 @@ def test_an_export_is_not_a_document(memory: Memory) -> None:
     fact = {"id": "0192f0c1-0000-7000-8000-000000000001", "content": "Moved", "valid_from": "2024-01-01T00:00:00Z"}
     take(memory, "facts.jsonl", as_lines(fact | {"recorded_at": "2024-01-01T00:00:00Z", "project": "work"}))
 
-    assert (["Moved"], []) == (list_texts(memory), memory.call(ListDocuments()).documents)
+    assert (list_texts(memory), memory.call(ListDocuments()).documents) == (["Moved"], [])
 
 
 def test_a_project_in_an_export_takes_the_existing_spelling(memory: Memory) -> None:
@@ -216,7 +216,7 @@ def test_a_project_in_an_export_takes_the_existing_spelling(memory: Memory) -> N
 
     report = take(memory, "n.jsonl", as_lines(*({"content": "New", "project": name} for name in names)))
 
-    assert ["Ana/Shop", "Ben/Shop", "ben/shop"] == report.files[0].projects
+    assert report.files[0].projects == ["Ana/Shop", "Ben/Shop", "ben/shop"]
 
 
 @pytest.mark.parametrize("identity", [{"id": 1}, {}])
@@ -236,10 +236,10 @@ def test_a_forgotten_record_stays_gone_when_its_details_change(
     memory.call(ForgetFact(id=find(memory, "Ana").id))
 
     take(memory, "n.jsonl", as_lines(issue | after))
-    assert [] == list_texts(memory)
+    assert list_texts(memory) == []
 
     take(memory, "n.jsonl", as_lines(issue | after), restore_forgotten=True)
-    assert 1 == len(list_texts(memory))
+    assert len(list_texts(memory)) == 1
 
 
 def test_forgetting_a_record_spares_those_of_other_ids_and_people(memory: Memory) -> None:
@@ -250,7 +250,7 @@ def test_forgetting_a_record_spares_those_of_other_ids_and_people(memory: Memory
     take(memory, "a.jsonl", as_lines(first | {"id": 2, "status": "done"}))
     take(memory, "b.jsonl", as_lines(first | {"user_id": "ben"}))
 
-    assert ["ana: Pay (status: done)", "ben: Pay (status: open)"] == list_texts(memory)
+    assert list_texts(memory) == ["ana: Pay (status: done)", "ben: Pay (status: open)"]
 
 
 @pytest.mark.parametrize(
@@ -277,10 +277,10 @@ def test_a_changed_record_is_replaced_when_a_second_person_uses_its_id(memory: M
 
     take(memory, "n.jsonl", build(ana="Likes tea"))
     take(memory, "n.jsonl", build(ana="Drinks coffee", ben="Has a cat"))
-    assert ["ana: Drinks coffee", "ben: Has a cat"] == list_texts(memory)
+    assert list_texts(memory) == ["ana: Drinks coffee", "ben: Has a cat"]
 
     take(memory, "n.jsonl", build(ana="Gave it up"))
-    assert ["ana: Gave it up", "ben: Has a cat"] == list_texts(memory)
+    assert list_texts(memory) == ["ana: Gave it up", "ben: Has a cat"]
 
 
 @pytest.mark.parametrize("query", [None, "Repaint the fence"])
@@ -316,7 +316,7 @@ def test_an_entry_that_loses_its_date_is_dated_by_the_import(
     assert (fact.recorded_at, True) == (fact.valid_from, fact.pinned)
     memory.clock.advance(minutes=60)
     again = take(memory, name, undated, end_missing=True)
-    assert (0, 0, 0) == (again.stored, again.revised, again.ended)
+    assert (again.stored, again.revised, again.ended) == (0, 0, 0)
 
 
 def test_a_date_that_the_user_set_stays(memory: Memory) -> None:

@@ -92,7 +92,7 @@ def check_edits(memory: Memory, folder: Path, variant: str, seed: int) -> None:
         assert fresh_dates == edited_dates, f"{history}\n{report}"
         versions.append(edit(chance, versions))
     again = take(memory, path, variant, project, end_missing=True)
-    assert (0, 0, 0) == (again.stored, again.revised, again.ended)
+    assert (again.stored, again.revised, again.ended) == (0, 0, 0)
 
 
 def test_every_format_has_a_writer() -> None:

@@ -48,11 +48,11 @@ def store_chain(memory: Memory) -> list[StoredFact]:
 def test_the_old_fact_ends_where_the_new_one_begins(memory: Memory) -> None:
     first, second, third = store_chain(memory)
 
-    assert [(second.id, third.valid_from)] == [(old.id, old.valid_until) for old in third.replaced]
-    assert ([SQLITE], [MYSQL]) == (listed(memory), listed(memory, as_of=START))
-    assert ([], [POSTGRES, SQLITE]) == chain(memory, first.id)
-    assert ([MYSQL], [SQLITE]) == chain(memory, second.id)
-    assert ([POSTGRES, MYSQL], []) == chain(memory, third.id)
+    assert [(old.id, old.valid_until) for old in third.replaced] == [(second.id, third.valid_from)]
+    assert (listed(memory), listed(memory, as_of=START)) == ([SQLITE], [MYSQL])
+    assert chain(memory, first.id) == ([], [POSTGRES, SQLITE])
+    assert chain(memory, second.id) == ([MYSQL], [SQLITE])
+    assert chain(memory, third.id) == ([POSTGRES, MYSQL], [])
     assert memory.call(ask.VerifyLedger()).ok
 
 
@@ -81,7 +81,7 @@ def test_a_model_may_give_one_id_as_text(memory: Memory) -> None:
 
     memory.call(decode_arguments(write.store, {"content": POSTGRES, "replaces": shorten_id(old.id)}, "cortex_store"))
 
-    assert [POSTGRES] == listed(memory)
+    assert listed(memory) == [POSTGRES]
 
 
 def test_author_and_verdict_survive_replacement_and_undo(memory: Memory) -> None:
@@ -91,14 +91,14 @@ def test_author_and_verdict_survive_replacement_and_undo(memory: Memory) -> None
     new = memory.call(ask.StoreFact(content=POSTGRES, replaces=[old.id]), actor="bob")
 
     [then] = memory.call(ask.ListFacts(as_of=START, verdicts=["verified"])).facts
-    assert ("ann", "verified") == (then.actor, then.verdict)
+    assert (then.actor, then.verdict) == ("ann", "verified")
     assert memory.call(ask.ShowFact(id=old.id)).resolution is not None
-    assert ["ann", "bob"] == [one.actor for one in memory.call(ask.ReadHistory(id=old.id)).revisions]
+    assert [one.actor for one in memory.call(ask.ReadHistory(id=old.id)).revisions] == ["ann", "bob"]
 
     back = memory.call(decode_arguments(write.revise, {"id": old.id, "clear": ["valid_until"]}, "cortex_revise"))
-    assert ("ann", "verified", {"page": 1}) == (back.actor, back.verdict, back.meta)
-    assert ([POSTGRES, MYSQL], ([], [])) == (listed(memory), chain(memory, new.id))
-    assert "none" == memory.call(ask.ReviseFact(id=old.id, content="We use MariaDB")).verdict
+    assert (back.actor, back.verdict, back.meta) == ("ann", "verified", {"page": 1})
+    assert (listed(memory), chain(memory, new.id)) == ([POSTGRES, MYSQL], ([], []))
+    assert memory.call(ask.ReviseFact(id=old.id, content="We use MariaDB")).verdict == "none"
 
 
 def test_extending_validity_beyond_the_voted_period_drops_the_verdict(memory: Memory) -> None:
@@ -106,7 +106,7 @@ def test_extending_validity_beyond_the_voted_period_drops_the_verdict(memory: Me
     memory.call(ask.ResolveFact(id=old.id, truth="true"))
     memory.store(POSTGRES, replaces=[old.id])
 
-    assert "none" == memory.call(ask.ReviseFact(id=old.id, clear=["valid_until"])).verdict
+    assert memory.call(ask.ReviseFact(id=old.id, clear=["valid_until"])).verdict == "none"
 
 
 def test_two_existing_facts_are_linked_without_revising_the_newer(memory: Memory) -> None:
@@ -119,7 +119,7 @@ def test_two_existing_facts_are_linked_without_revising_the_newer(memory: Memory
     memory.call(ask.ReviseFact(id=old.id, meta={"page": 2}))
 
     assert (1, new.valid_from) == (linked.revision, linked.replaced[0].valid_until)
-    assert ([MYSQL], []) == chain(memory, new.id)
+    assert chain(memory, new.id) == ([MYSQL], [])
     with pytest.raises(Conflict, match="has itself been replaced"):
         memory.call(ask.ReviseFact(id=old.id, replaces=[new.id]))
 
@@ -131,7 +131,7 @@ def test_duplicate_text_still_replaces_and_a_repeat_is_a_no_op(memory: Memory) -
     first, again = (memory.store(POSTGRES, replaces=[old.id, shorten_id(old.id)]) for _ in range(2))
 
     assert (known.id, True, first.replaced) == (again.id, first.duplicate, again.replaced)
-    assert ([POSTGRES], 2) == (listed(memory), memory.call(ask.ShowFact(id=old.id)).revision)
+    assert (listed(memory), memory.call(ask.ShowFact(id=old.id)).revision) == ([POSTGRES], 2)
 
 
 def test_nothing_is_stored_or_ended_if_one_id_is_wrong(memory: Memory) -> None:
@@ -158,7 +158,7 @@ def test_nothing_is_stored_or_ended_if_one_id_is_wrong(memory: Memory) -> None:
     with pytest.raises(NotFound, match="no such fact"):
         memory.call(request, grant=Permissions(reach=ProjectAccess(("work",))))
 
-    assert [SQLITE] == listed(memory)
+    assert listed(memory) == [SQLITE]
     assert memory.call(ask.VerifyLedger()).ok
 
 
@@ -168,7 +168,7 @@ def test_successor_in_an_inaccessible_project_is_hidden(memory: Memory) -> None:
 
     shown = memory.call(ask.ShowFact(id=old.id), grant=Permissions(reach=ProjectAccess(("work",))))
 
-    assert ([], ([], [POSTGRES])) == (shown.replaced_by, chain(memory, old.id))
+    assert (shown.replaced_by, chain(memory, old.id)) == ([], ([], [POSTGRES]))
 
 
 def test_one_of_two_concurrent_replacements_fails(memory: Memory) -> None:
@@ -178,8 +178,8 @@ def test_one_of_two_concurrent_replacements_fails(memory: Memory) -> None:
         [ask.StoreFact(content=content, replaces=[old.id]) for content in (POSTGRES, SQLITE)]
     )
 
-    assert {StoredFact, Conflict} == set(map(type, results))
-    assert 1 == len(listed(memory))
+    assert set(map(type, results)) == {StoredFact, Conflict}
+    assert len(listed(memory)) == 1
 
 
 @pytest.mark.parametrize(
@@ -193,7 +193,7 @@ def test_a_dated_replacement(memory: Memory, since: str, now: list[str]) -> None
 
     assert now == listed(memory)
     assert MYSQL in listed(memory, as_of=LAST_YEAR)
-    assert [POSTGRES] == listed(memory, as_of="2028-01-01T00:00:00Z")
+    assert listed(memory, as_of="2028-01-01T00:00:00Z") == [POSTGRES]
 
 
 def test_replacement_neither_revives_older_nor_hides_newer_key_values(memory: Memory) -> None:
@@ -203,10 +203,10 @@ def test_replacement_neither_revives_older_nor_hides_newer_key_values(memory: Me
         memory.store(POSTGRES, key="db", valid_from="2024-01-01T00:00:00Z", replaces=[old.id])
 
     tied = memory.store(POSTGRES, key="db", valid_from=LAST_YEAR, replaces=[old.id])
-    assert [POSTGRES] == listed(memory)
+    assert listed(memory) == [POSTGRES]
 
     memory.store(SQLITE, replaces=[tied.id])
-    assert [SQLITE] == listed(memory)
+    assert listed(memory) == [SQLITE]
 
 
 def test_retracting_or_forgetting_the_new_fact_leaves_the_old_one_ended(memory: Memory) -> None:
@@ -214,12 +214,12 @@ def test_retracting_or_forgetting_the_new_fact_leaves_the_old_one_ended(memory: 
 
     retracted = memory.call(ask.RetractFact(id=third.id))
     assert f"cortex revise {shorten_id(second.id)} --clear valid_until" in retracted.notes[0]
-    assert [] == listed(memory)
+    assert listed(memory) == []
 
     memory.store("We use files", replaces=[second.id])
-    assert ([], [POSTGRES, "We use files"]) == chain(memory, first.id)
+    assert chain(memory, first.id) == ([], [POSTGRES, "We use files"])
     memory.call(ask.ForgetFact(id=second.id))
-    assert (([], []), ["We use files"]) == (chain(memory, first.id), listed(memory))
+    assert (chain(memory, first.id), listed(memory)) == (([], []), ["We use files"])
 
 
 @pytest.mark.parametrize("others", [1, 30])
@@ -231,7 +231,7 @@ def test_a_batch_replaces_in_its_transaction(memory: Memory, others: int) -> Non
     ]
     with pytest.raises(Conflict, match=rf"facts\[{others + 1}\]"):
         memory.call(ask.StoreFacts(facts=[*facts, ask.NewFact(content=SQLITE, replaces=[old.id])]))
-    assert [MYSQL] == listed(memory)
+    assert listed(memory) == [MYSQL]
 
     batch = memory.call(ask.StoreFacts(facts=facts))
 
@@ -258,11 +258,11 @@ def test_an_export_keeps_the_chain_and_the_pin(memory_factory: MemoryFactory, tm
         [newest] = target.call(ask.ListFacts(project=project, pinned=True)).facts
         replaced = target.call(ask.ShowFact(id=newest.id)).replaced
 
-        assert (3, 0, 0) == (first.stored, again.stored, again.revised)
-        assert [(POSTGRES, project), (MYSQL, project)] == [(old.content, old.project) for old in replaced]
-        assert ["imported"] == list(newest.meta)
+        assert (first.stored, again.stored, again.revised) == (3, 0, 0)
+        assert [(old.content, old.project) for old in replaced] == [(POSTGRES, project), (MYSQL, project)]
+        assert list(newest.meta) == ["imported"]
         assert target.call(ask.VerifyLedger()).ok
-    assert 0 == memory.call(ask.ImportFiles(paths=[path])).revised
+    assert memory.call(ask.ImportFiles(paths=[path])).revised == 0
 
 
 def test_an_import_of_another_file_keeps_the_chain_and_the_pin(memory_factory: MemoryFactory) -> None:
@@ -273,7 +273,7 @@ def test_an_import_of_another_file_keeps_the_chain_and_the_pin(memory_factory: M
     other.call(ask.ImportFiles(paths=[str(memory.path)]))
 
     [newest] = other.call(ask.ListFacts(pinned=True)).facts
-    assert ([POSTGRES, MYSQL], []) == chain(other, newest.id)
+    assert chain(other, newest.id) == ([POSTGRES, MYSQL], [])
 
 
 def test_a_replaced_section_stays_ended_when_its_file_is_imported_again(memory: Memory, tmp_path: Path) -> None:
@@ -288,4 +288,4 @@ def test_a_replaced_section_stays_ended_when_its_file_is_imported_again(memory: 
 
     memory.call(request)
 
-    assert [POSTGRES] == listed(memory)
+    assert listed(memory) == [POSTGRES]

@@ -43,7 +43,7 @@ def test_caches_are_emptied_before_anything_is_refused(tmp_path: Path) -> None:
     room.check(heavy=True, growing=True)
     machine.now += resource_guard.ROOM_LOOK_SECONDS
 
-    assert 1 == machine.emptied
+    assert machine.emptied == 1
     with pytest.raises(Unavailable, match="200 MB") as refused:
         room.check(heavy=True, growing=True)
     assert refused.value.retry_after_ms == resource_guard.ROOM_RETRY_MS
@@ -73,7 +73,7 @@ def test_memory_is_checked_at_most_once_a_second(tmp_path: Path) -> None:
     for _ in range(1_000):
         room.check(heavy=False, growing=False)
 
-    assert 0 == machine.emptied
+    assert machine.emptied == 0
 
 
 def test_nearly_full_disk_refuses_stores_but_allows_forgetting(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -84,8 +84,8 @@ def test_nearly_full_disk_refuses_stores_but_allows_forgetting(memory: Memory, m
     with pytest.raises(Unavailable, match="free for the database"):
         memory.store("a blue car")
 
-    assert 1 == len(memory.call(SearchFacts(query="boat")).hits)
-    assert 1 == memory.call(ForgetFact(id=fact.id)).revisions
+    assert len(memory.call(SearchFacts(query="boat")).hits) == 1
+    assert memory.call(ForgetFact(id=fact.id)).revisions == 1
 
 
 def test_the_memory_of_this_process_is_known_on_linux() -> None:
@@ -106,4 +106,4 @@ def test_mapped_files_do_not_count_as_low_memory():
             stack.enter_context(mmap.mmap(library.fileno(), 0, access=mmap.ACCESS_READ)).find(os.urandom(16))
         guard.measure()
 
-    assert [] == sheds
+    assert sheds == []

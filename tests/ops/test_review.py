@@ -288,7 +288,7 @@ def test_undo_reads_two_snapshots_for_any_number_of_items(memory: Memory, monkey
 
     outcomes = memory.call(UndoReview()).outcomes
 
-    assert (3, 2) == (len(outcomes), len(reads))
+    assert (len(outcomes), len(reads)) == (3, 2)
     assert sum("Thanks, looks good" in outcome.summary for outcome in outcomes) == 1
 
 
@@ -576,6 +576,6 @@ def test_an_edit_with_a_secret_names_the_command_that_allows_it(memory: Memory) 
 
     (outcome,) = memory.call(DecideReview(items=[queue(memory)[0].id], action="edit", text=text)).outcomes
 
-    assert "sensitive" == outcome.error
+    assert outcome.error == "sensitive"
     assert outcome.summary.endswith(f"run `cortex revise {fact[-8:]} TEXT --allow-secret`")
     assert text == memory.call(ReviseFact(id=fact[-8:], content=text, allow_secret=True)).content

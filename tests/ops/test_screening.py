@@ -89,7 +89,7 @@ def test_secret_after_a_newline_in_meta_is_refused_and_audited(memory: Memory, b
     with pytest.raises(Sensitive, match="the meta appears to contain a secret: AWS access key"):
         memory.call(hidden)
     memory.call(replace(hidden, allow_secret=True))
-    assert ["secret"] == [finding.kind for finding in memory.call(AuditFacts()).findings]
+    assert [finding.kind for finding in memory.call(AuditFacts()).findings] == ["secret"]
 
 
 @pytest.mark.parametrize("long", [{"content": "a word " * 2_000}, {"content": "x", "meta": {"paths": ["a/b"] * 2_000}}])
@@ -125,17 +125,17 @@ def test_allow_secret_does_not_affect_duplicate_detection(memory: Memory) -> Non
     plain = memory.call(StoreFact(content="fine"))
     again = memory.call(StoreFact(content="fine", allow_secret=True))
 
-    assert TOLD == allowed.content
+    assert allowed.content == TOLD
     assert (plain.id, True) == (again.id, again.duplicate)
 
 
 def test_revision_scans_only_changed_fields(memory: Memory) -> None:
     fact = memory.call(StoreFact(content=TOLD, allow_secret=True))
 
-    assert ["staging"] == memory.call(ReviseFact(id=fact.id, tags=["staging"])).tags
+    assert memory.call(ReviseFact(id=fact.id, tags=["staging"])).tags == ["staging"]
     with pytest.raises(Sensitive):
         memory.call(ReviseFact(id=fact.id, content=f"{TOLD}!"))
-    assert 3 == memory.call(ReviseFact(id=fact.id, content=f"{TOLD}!", allow_secret=True)).revision
+    assert memory.call(ReviseFact(id=fact.id, content=f"{TOLD}!", allow_secret=True)).revision == 3
 
 
 @pytest.mark.parametrize(
@@ -158,7 +158,7 @@ def test_vote_with_a_secret_in_its_reason_is_refused_without_a_trace(
 
     assert SECRET not in held(memory)
     memory.call(CastVote(id=fact, vote=-1, reason=TOLD, allow_secret=True))
-    assert [TOLD] == [vote.reason for vote in memory.call(ReadVotes(id=fact)).votes]
+    assert [vote.reason for vote in memory.call(ReadVotes(id=fact)).votes] == [TOLD]
 
 
 def test_import_skips_secrets_and_reports_their_location(memory: Memory, tmp_path: Path) -> None:
@@ -168,11 +168,11 @@ def test_import_skips_secrets_and_reports_their_location(memory: Memory, tmp_pat
     report = memory.call(ImportFiles(paths=[str(lines)]))
 
     (skip,) = report.files[0].skips
-    assert (2, 1, 1) == (report.stored, report.skipped, report.personal)
-    assert "line 2" == skip.where
+    assert (report.stored, report.skipped, report.personal) == (2, 1, 1)
+    assert skip.where == "line 2"
     assert "password at character 28" in skip.reason
     assert SECRET not in skip.reason
-    assert 1 == memory.call(ImportFiles(paths=[str(lines)], allow_secret=True)).stored
+    assert memory.call(ImportFiles(paths=[str(lines)], allow_secret=True)).stored == 1
 
 
 @pytest.mark.parametrize("before", ["", "of the build " * 12], ids=["short", "long"])
@@ -194,24 +194,25 @@ def test_secret_in_a_heading_is_redacted_in_reports(memory: Memory, tmp_path: Pa
 def test_personal_data_is_flagged_with_its_position(memory: Memory) -> None:
     fact = memory.call(StoreFact(content="Invoices go to ana@acme.io", meta={"phone": "+34 612 345 678"}))
 
-    assert ["content: mail address at character 16", "meta: phone number at character 11"] == fact.personal
+    assert fact.personal == ["content: mail address at character 16", "meta: phone number at character 11"]
     lines = "Ana\n+34 612 345 678\nDE89 3704 0044 0532 0130 00"
-    assert ["meta: phone number at character 15", "meta: bank account at character 32"] == memory.call(
-        StoreFact(content="How to pay Ana", meta={"card": lines})
-    ).personal
-    assert [] == memory.call(StoreFact(content="Invoices go to Ana")).personal
-    assert ["source: mail address at character 1"] == memory.call(
-        StoreFact(content="VAT", source="ann@corp.de")
-    ).personal
+    assert memory.call(StoreFact(content="How to pay Ana", meta={"card": lines})).personal == [
+        "meta: phone number at character 15",
+        "meta: bank account at character 32",
+    ]
+    assert memory.call(StoreFact(content="Invoices go to Ana")).personal == []
+    assert memory.call(StoreFact(content="VAT", source="ann@corp.de")).personal == [
+        "source: mail address at character 1"
+    ]
 
 
 def test_revision_flags_personal_data_in_changed_fields(memory: Memory) -> None:
     fact = memory.call(StoreFact(content="Invoices go to ana@acme.io"))
 
-    assert [] == memory.call(ReviseFact(id=fact.id, tags=["billing"])).personal
+    assert memory.call(ReviseFact(id=fact.id, tags=["billing"])).personal == []
     for _ in range(2):  # the second changes nothing
         revised = memory.call(ReviseFact(id=fact.id, content="Invoices go to bob@acme.io"))
-        assert (3, ["content: mail address at character 16"]) == (revised.revision, revised.personal)
+        assert (revised.revision, revised.personal) == (3, ["content: mail address at character 16"])
 
 
 def test_personal_data_is_refused_if_configured(memory_factory: MemoryFactory) -> None:
@@ -221,7 +222,7 @@ def test_personal_data_is_refused_if_configured(memory_factory: MemoryFactory) -
         memory.call(StoreFact(content="Invoices go to ana@acme.io", allow_secret=True))
 
     assert "ana@" not in str(caught.value)
-    assert [] == memory.call(Recall()).facts
+    assert memory.call(Recall()).facts == []
 
 
 def test_secret_in_an_agent_name_is_refused(memory: Memory) -> None:

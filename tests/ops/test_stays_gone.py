@@ -93,10 +93,10 @@ def test_a_removal_survives_a_restore_and_an_import(memory, operation):
 
     restored = restore()
 
-    assert (1, 0, []) == (len(restored.carried_over), restored.exit_code, believed(memory))
-    assert (1, []) == (load(memory).skipped, believed(memory))
+    assert (len(restored.carried_over), restored.exit_code, believed(memory)) == (1, 0, [])
+    assert (load(memory).skipped, believed(memory)) == (1, [])
     restore(restore_forgotten=True)
-    assert [f"Port: {TEXT}"] == believed(memory)
+    assert believed(memory) == [f"Port: {TEXT}"]
 
 
 def test_forgotten_fact_stays_gone_across_successive_restores(memory):
@@ -108,11 +108,11 @@ def test_forgotten_fact_stays_gone_across_successive_restores(memory):
     memory.rename_project("here", "there")
 
     first = restore()
-    assert 1 == load(memory).skipped
+    assert load(memory).skipped == 1
     second = restore("newer.db")
 
-    assert ["forget", "forget"] == [change.kind for change in first.carried_over + second.carried_over]
-    assert ([], 1) == (believed(memory), load(memory).skipped)
+    assert [change.kind for change in first.carried_over + second.carried_over] == ["forget", "forget"]
+    assert (believed(memory), load(memory).skipped) == ([], 1)
 
 
 def test_an_api_key_keeps_its_expiry(memory):
@@ -132,9 +132,9 @@ def test_revoked_credentials_stay_revoked_and_newer_facts_are_counted(memory):
 
     restored = restore()
 
-    assert [("api_key", "leaver"), ("trust", "bob")] == [(each.kind, each.subject) for each in restored.carried_over]
-    assert ([], 1) == (restored.undone, restored.dropped.facts)
-    assert 2 == len(restore().carried_over)
+    assert [(each.kind, each.subject) for each in restored.carried_over] == [("api_key", "leaver"), ("trust", "bob")]
+    assert (restored.undone, restored.dropped.facts) == ([], 1)
+    assert len(restore().carried_over) == 2
 
 
 @pytest.mark.parametrize("name", FILES)
@@ -150,13 +150,13 @@ def test_removal_persists_until_the_imported_part_changes(memory, name, decision
     assert "here" in report.files[0].skips[0].reason
     load(memory, f"moved-{name}", FILES[name])
     assert not any("8080" in text for text in believed(memory))
-    assert 1 == load(memory, name, FILES[name].replace("8080", "7070")).stored
+    assert load(memory, name, FILES[name].replace("8080", "7070")).stored == 1
 
 
 def test_a_section_that_comes_back_is_imported_again(memory):
     load(memory)
     load(memory, text="# Other\nText.\n", end_missing=True)
-    assert 1 == load(memory).stored
+    assert load(memory).stored == 1
 
 
 def test_forgotten_part_leaves_no_plain_hash_and_can_be_reimported(memory):
@@ -166,7 +166,7 @@ def test_forgotten_part_leaves_no_plain_hash_and_can_be_reimported(memory):
 
     for text in (TEXT, FILES["s.txt"]):
         assert hashlib.sha256(text.encode()).digest()[:8] not in Path("b.db").read_bytes()
-    assert 1 == load(memory, "s.txt", restore_forgotten=True).stored
+    assert load(memory, "s.txt", restore_forgotten=True).stored == 1
 
 
 def test_a_markdown_export_escapes_html_and_headings(memory):
@@ -178,4 +178,4 @@ def test_a_markdown_export_escapes_html_and_headings(memory):
 
     assert not any(markup in written for markup in ("<script", "# Title", "> ## Q", "===", "```"))
     memory.import_files(["out"], project="other")
-    assert [text] == [fact.content for fact in memory.list_facts(project="other")]
+    assert [fact.content for fact in memory.list_facts(project="other")] == [text]

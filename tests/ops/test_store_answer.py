@@ -67,14 +67,14 @@ def test_semantic_comparison_needs_a_loaded_model_for_the_language(memory_factor
     index = memory.app.context.semantic_index
     memory.hold_background()
     first = memory.store("Logs are kept for 30 days")
-    assert ("words", False) == (first.compared_by, index.embedder.loaded)
+    assert (first.compared_by, index.embedder.loaded) == ("words", False)
     index.embedder.embed_texts(["load the model"])
 
     second = memory.store("Log retention is one year")
     foreign = [memory.store(later).compared_by for _, later in PAIRS[-4:]]
 
     assert ("meaning", [first.content]) == (second.compared_by, nearest(second))
-    assert ["words"] * 4 == foreign
+    assert foreign == ["words"] * 4
 
 
 @needs_model
@@ -125,8 +125,8 @@ def test_nearest_facts_are_limited_to_recallable_ones(memory: Memory) -> None:
 
     confined = memory.call(StoreFact(content=POSTGRES), grant=WORK_ONLY)
 
-    assert [] == confined.nearest
-    assert {POSTGRES, "We use MariaDB"} == set(nearest(memory.store("We use SQLite")))
+    assert confined.nearest == []
+    assert set(nearest(memory.store("We use SQLite"))) == {POSTGRES, "We use MariaDB"}
 
 
 @pytest.mark.parametrize("count", [1, 2])
@@ -135,7 +135,7 @@ def test_a_batch_is_not_compared(memory: Memory, count: int) -> None:
 
     batch = memory.call(StoreFacts(facts=[NewFact(content=f"{MYSQL}!"), NewFact(content=POSTGRES)][:count]))
 
-    assert [([], None)] * count == [(fact.nearest, fact.compared_by) for fact in batch.facts]
+    assert [(fact.nearest, fact.compared_by) for fact in batch.facts] == [([], None)] * count
 
 
 def test_bulk_load_skips_comparison_without_affecting_other_callers(memory: Memory) -> None:
@@ -146,9 +146,9 @@ def test_bulk_load_skips_comparison_without_affecting_other_callers(memory: Memo
     other = memory.call(StoreFact(content="three"), actor="other")
     memory.clock.advance(seconds=1)
 
-    assert ["words"] * BURST_STORES + [None] == run
+    assert run == ["words"] * BURST_STORES + [None]
     assert memory.store("five", compare=False).compared_by is None
-    assert {"words"} == {fact.compared_by for fact in (asked, agent, other, memory.store("four"))}
+    assert {fact.compared_by for fact in (asked, agent, other, memory.store("four"))} == {"words"}
 
 
 def test_a_failed_comparison_does_not_fail_the_store(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -157,7 +157,7 @@ def test_a_failed_comparison_does_not_fail_the_store(memory: Memory, monkeypatch
 
     monkeypatch.setattr(Database, "read", refuse)
 
-    assert ["Not compared with other facts (unavailable)."] == memory.store(MYSQL).notes
+    assert memory.store(MYSQL).notes == ["Not compared with other facts (unavailable)."]
 
 
 def test_an_agent_finds_a_personal_preference_in_the_next_repository(memory: Memory) -> None:
@@ -165,7 +165,7 @@ def test_an_agent_finds_a_personal_preference_in_the_next_repository(memory: Mem
 
     briefing = memory.call(Recall(query="fix the build"), project="next")
 
-    assert [PREFERENCE] == [fact.content for fact in briefing.facts]
+    assert [fact.content for fact in briefing.facts] == [PREFERENCE]
     assert "in user] Recognised as a personal preference" in text.render(stored, times.parse(memory.clock()))
 
 

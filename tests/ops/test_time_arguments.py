@@ -121,7 +121,7 @@ def test_since_and_until_filter_by_the_date_of_the_fact(memory):
 
     assert inside == sorted(fact.content for fact in memory.call(ListFacts(**between)).facts)
     assert inside == sorted(contents(memory.call(SearchFacts(query="note", top_k=3, **between))))
-    assert [inside[0]] == contents(memory.call(SearchFacts(query="note", since=DAYS[2], until=DAYS[2])))
+    assert contents(memory.call(SearchFacts(query="note", since=DAYS[2], until=DAYS[2]))) == [inside[0]]
     with pytest.raises(Invalid, match="is after until"):
         memory.call(SearchFacts(query="note", since="2026-02-05", until="2026-02-03"))
 
@@ -155,8 +155,8 @@ def test_rest_takes_dates_and_repeats_a_request_with_a_duration(memory):
     first, again = (web.ask("POST", "/v1/facts", json=body, headers=once) for _ in range(2))
 
     assert (201, first.json()) == (again.status_code, again.json())
-    assert 2 == len(web.ask("GET", f"/v1/facts?since={DAYS[7]}&until=2026-02").json()["facts"])
-    assert 1 == len(web.ask("POST", "/v1/search", json={"query": "note", "as_of": DAYS[1]}).json()["hits"])
+    assert len(web.ask("GET", f"/v1/facts?since={DAYS[7]}&until=2026-02").json()["facts"]) == 2
+    assert len(web.ask("POST", "/v1/search", json={"query": "note", "as_of": DAYS[1]}).json()["hits"]) == 1
 
 
 def test_the_command_line_and_mcp_take_dates_and_name_the_period(tmp_path):
@@ -174,5 +174,5 @@ def test_the_command_line_and_mcp_take_dates_and_name_the_period(tmp_path):
     assert "The freeze holds" in found
     assert "preferring facts dated 2025-02-01 to 2025-02-28" in found
     assert "No facts found" in missed
-    assert 0 == code
+    assert code == 0
     assert b"note: preferring facts dated 2025-02-03" in out

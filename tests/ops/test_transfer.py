@@ -103,11 +103,11 @@ def test_a_changed_section_supersedes_and_unchanged_ones_are_duplicates(memory: 
 
     report = imported(memory, path)
 
-    assert (1, 2) == (report.stored, report.duplicates)
+    assert (report.stored, report.duplicates) == (1, 2)
     shown = "\n".join(contents(memory))
     assert "Spaces." in shown
     assert "Tabs." not in shown
-    assert 3 == len(contents(memory))
+    assert len(contents(memory)) == 3
 
 
 def test_missing_sections_end_on_request_and_can_return(memory: Memory, tmp_path: Path) -> None:
@@ -124,12 +124,12 @@ def test_missing_sections_end_on_request_and_can_return(memory: Memory, tmp_path
     ended = imported(memory, path, end_missing=True)
     again = imported(memory, path, end_missing=True)
 
-    assert [0, 1, 1, 0] == [report.ended for report in (kept, rehearsed, ended, again)]
-    assert ["Rules: Be kind."] == contents(memory)
-    assert 2 == len(contents(memory, as_of=before))
+    assert [report.ended for report in (kept, rehearsed, ended, again)] == [0, 1, 1, 0]
+    assert contents(memory) == ["Rules: Be kind."]
+    assert len(contents(memory, as_of=before)) == 2
     memory.clock.advance(days=1)
     path.write_text(whole)
-    assert (1, 1) == (imported(memory, path).stored, file_of(memory, path).duplicates - 1)
+    assert (imported(memory, path).stored, file_of(memory, path).duplicates - 1) == (1, 1)
 
 
 def test_missing_file_ends_only_its_own_facts(memory: Memory, tmp_path: Path) -> None:
@@ -144,8 +144,8 @@ def test_missing_file_ends_only_its_own_facts(memory: Memory, tmp_path: Path) ->
     report = imported(memory, path, end_missing=True)
     again = imported(memory, path, end_missing=True)
 
-    assert (1, None) == (report.ended, report.files[0].error)
-    assert ["CLAUDE.md.old.md: Be kind."] == contents(memory)
+    assert (report.ended, report.files[0].error) == (1, None)
+    assert contents(memory) == ["CLAUDE.md.old.md: Be kind."]
     assert "CLAUDE.md' does not exist" in str(again.files[0].error)
 
 
@@ -163,10 +163,10 @@ def test_documents_are_listed_and_can_be_ended(memory: Memory, tmp_path: Path) -
     ended = memory.call(EndDocuments(names=[first, "none.md"]))
 
     assert names == (Path(first).name, Path(other).name)
-    assert [(first, 2), (other, 2)] == [(each.name, each.facts) for each in before.documents]
-    assert [2] == [each.facts for each in rehearsed.documents]
-    assert [(first, 2), ("none.md", 0)] == [(each.name, each.facts) for each in ended.documents]
-    assert [other] == [each.name for each in memory.call(ListDocuments()).documents]
+    assert [(each.name, each.facts) for each in before.documents] == [(first, 2), (other, 2)]
+    assert [each.facts for each in rehearsed.documents] == [2]
+    assert [(each.name, each.facts) for each in ended.documents] == [(first, 2), ("none.md", 0)]
+    assert [each.name for each in memory.call(ListDocuments()).documents] == [other]
 
 
 def test_many_documents_come_in_pages(memory: Memory, tmp_path: Path) -> None:
@@ -177,7 +177,7 @@ def test_many_documents_come_in_pages(memory: Memory, tmp_path: Path) -> None:
     first = memory.call(ListDocuments(limit=2))
     rest = memory.call(ListDocuments(limit=2, cursor=first.next))
 
-    assert ["a.md", "b.md", "c.md"] == [Path(each.name).name for each in (*first.documents, *rest.documents)]
+    assert [Path(each.name).name for each in (*first.documents, *rest.documents)] == ["a.md", "b.md", "c.md"]
     assert rest.next is None
 
 
@@ -192,8 +192,8 @@ def test_manual_fact_about_a_document_is_not_part_of_it(memory: Memory, tmp_path
     report = imported(memory, path, end_missing=True)
     ended = memory.call(EndDocuments(names=[document.name]))
 
-    assert (0, 1) == (report.ended, ended.documents[0].facts)
-    assert ["Ann looks after it"] == contents(memory)
+    assert (report.ended, ended.documents[0].facts) == (0, 1)
+    assert contents(memory) == ["Ann looks after it"]
 
 
 def test_dry_run_reports_the_outcome_and_changes_nothing(memory: Memory, tmp_path: Path) -> None:
@@ -206,9 +206,9 @@ def test_dry_run_reports_the_outcome_and_changes_nothing(memory: Memory, tmp_pat
 
     report = imported(memory, path, dry_run=True)
 
-    assert (True, 1, 1, 1) == (report.dry_run, report.stored, report.duplicates, report.skipped)
+    assert (report.dry_run, report.stored, report.duplicates, report.skipped) == (True, 1, 1, 1)
     assert entries == memory.call(ReadStatus()).entries
-    assert ["A: one", "B: two"] == contents(memory)
+    assert contents(memory) == ["A: one", "B: two"]
 
 
 @pytest.mark.parametrize("stop_at", [200, 400])
@@ -233,9 +233,9 @@ def test_interrupted_import_resumes(memory_factory: MemoryFactory, tmp_path: Pat
     assert (stop_at, 450, 0, 1) == (file.resumed_at, file.stored, file.duplicates, file.skipped)
     assert [f"line {number}" for number in range(450)] == contents(memory)
     imports = [row[0] for row in memory.sql().execute("SELECT count(*) FROM transactions WHERE kind = 'import'")]
-    assert [1] == imports
+    assert imports == [1]
     assert memory.call(VerifyLedger()).ok
-    assert (0, 450) == (file_of(memory, path).stored, file_of(memory, path).duplicates)
+    assert (file_of(memory, path).stored, file_of(memory, path).duplicates) == (0, 450)
 
 
 def test_a_changed_file_is_imported_from_its_beginning(memory_factory: MemoryFactory, tmp_path: Path) -> None:
@@ -252,7 +252,7 @@ def test_a_changed_file_is_imported_from_its_beginning(memory_factory: MemoryFac
 
     file = file_of(memory_factory(), path)
 
-    assert (0, 251, 200) == (file.resumed_at, file.stored, file.duplicates)
+    assert (file.resumed_at, file.stored, file.duplicates) == (0, 251, 200)
 
 
 def test_skipped_parts_are_reported_with_reasons(memory: Memory, tmp_path: Path) -> None:
@@ -267,10 +267,10 @@ def test_skipped_parts_are_reported_with_reasons(memory: Memory, tmp_path: Path)
 
     file = file_of(memory, path)
 
-    assert (2, 9, None) == (file.stored, file.skipped, file.error)
+    assert (file.stored, file.skipped, file.error) == (2, 9, None)
     assert [f"line {number}" for number in (2, 3, 4, 5, 6, 7, 8, 9, 11)] == [skip.where for skip in file.skips]
     assert all(skip.reason for skip in file.skips)
-    assert ["good", "also good"] == contents(memory)
+    assert contents(memory) == ["good", "also good"]
 
 
 def test_only_the_first_skips_are_shown_and_all_are_counted(memory: Memory, tmp_path: Path) -> None:
@@ -279,7 +279,7 @@ def test_only_the_first_skips_are_shown_and_all_are_counted(memory: Memory, tmp_
 
     file = file_of(memory, path, format="jsonl")
 
-    assert (1, 500, limits.IMPORT_SKIPS_SHOWN) == (file.stored, file.skipped, len(file.skips))
+    assert (file.stored, file.skipped, len(file.skips)) == (1, 500, limits.IMPORT_SKIPS_SHOWN)
 
 
 def test_one_broken_file_does_not_stop_the_others(memory: Memory, tmp_path: Path) -> None:
@@ -289,17 +289,17 @@ def test_one_broken_file_does_not_stop_the_others(memory: Memory, tmp_path: Path
 
     report = imported(memory, first, tmp_path / "picture.png", tmp_path / "nowhere.md", Path(os.devnull), last)
 
-    assert (4, 1) == (report.stored, report.exit_code)
-    assert [True, False, False, False, True] == [file.error is None for file in report.files]
+    assert (report.stored, report.exit_code) == (4, 1)
+    assert [file.error is None for file in report.files] == [True, False, False, False, True]
     assert "PNG" in (report.files[1].error or "")
-    assert 0 == imported(memory, first).exit_code
+    assert imported(memory, first).exit_code == 0
 
 
 def test_an_unknown_format_is_refused_before_anything_is_read(memory: Memory, tmp_path: Path) -> None:
     with pytest.raises(Invalid, match="docx"):
         imported(memory, lines(tmp_path / "a.jsonl", 2), format="docx")
 
-    assert [] == contents(memory)
+    assert contents(memory) == []
 
 
 @pytest.mark.parametrize("name", ["a\x00b", "x" * 300, "\udcff"])
@@ -321,7 +321,7 @@ def test_file_with_an_undecodable_name_is_imported(memory: Memory, tmp_path: Pat
 
     (file,) = memory.call(ImportFiles(paths=[os.fsdecode(path)])).files
 
-    assert (1, True) == (file.stored, file.path.isprintable())
+    assert (file.stored, file.path.isprintable()) == (1, True)
 
 
 def test_a_file_goes_to_the_project_that_is_named(memory: Memory, tmp_path: Path) -> None:
@@ -330,8 +330,8 @@ def test_a_file_goes_to_the_project_that_is_named(memory: Memory, tmp_path: Path
 
     report = imported(memory, path, project="other")
 
-    assert "other" == report.project
-    assert ["here", "there"] == sorted(contents(memory, project="other"))
+    assert report.project == "other"
+    assert sorted(contents(memory, project="other")) == ["here", "there"]
 
 
 def test_entries_use_their_own_project_by_default(memory: Memory, tmp_path: Path) -> None:
@@ -340,8 +340,8 @@ def test_entries_use_their_own_project_by_default(memory: Memory, tmp_path: Path
 
     report = imported(memory, path)
 
-    assert ["own", "work"] == report.files[0].projects
-    assert (["here"], ["there"]) == (contents(memory, project="work"), contents(memory, project="own"))
+    assert report.files[0].projects == ["own", "work"]
+    assert (contents(memory, project="work"), contents(memory, project="own")) == (["here"], ["there"])
 
 
 # Export
@@ -373,15 +373,15 @@ def facts_of(memory: Memory) -> list[dict[str, Any]]:
 def test_export_round_trips(memory: Memory, memory_factory: MemoryFactory, tmp_path: Path) -> None:
     stored(memory)
     out = tmp_path / "out.jsonl"
-    assert 6 == memory.call(ExportFacts(output=str(out), all_projects=True)).facts
+    assert memory.call(ExportFacts(output=str(out), all_projects=True)).facts == 6
     other = memory_factory("other.db")
 
     report = imported(other, out)
 
-    assert (6, 0, 0) == (report.stored, report.duplicates, report.skipped)
+    assert (report.stored, report.duplicates, report.skipped) == (6, 0, 0)
     assert facts_of(memory) == facts_of(other)
-    assert ["newer"] == contents(other, key="slot")
-    assert 6 == imported(other, out).duplicates
+    assert contents(other, key="slot") == ["newer"]
+    assert imported(other, out).duplicates == 6
 
 
 def test_export_takes_the_same_filters_as_list(memory: Memory, tmp_path: Path) -> None:
@@ -391,10 +391,10 @@ def test_export_takes_the_same_filters_as_list(memory: Memory, tmp_path: Path) -
         memory.call(ExportFacts(output=str(tmp_path / name), **narrow))
         return [json.loads(line)["content"] for line in (tmp_path / name).read_text().split("\n") if line]
 
-    assert ["plain", "all of it", "superseded", "newer", "future"] == exported("work")
-    assert ["all of it"] == exported("decisions", types=["decision"], tags=["a"])
-    assert 1 == len(exported("other", project="other"))
-    assert [] == exported("none", project="never heard of")
+    assert exported("work") == ["plain", "all of it", "superseded", "newer", "future"]
+    assert exported("decisions", types=["decision"], tags=["a"]) == ["all of it"]
+    assert len(exported("other", project="other")) == 1
+    assert exported("none", project="never heard of") == []
     with pytest.raises(Invalid):
         exported("both", project="other", all_projects=True)
 
@@ -409,16 +409,17 @@ def test_an_export_never_writes_over_a_file(memory: Memory, tmp_path: Path) -> N
         with pytest.raises(Conflict):
             memory.call(ExportFacts(output=str(tmp_path / name)))
 
-    assert "mine" == out.read_text()
-    assert ["link", "out.jsonl"] == sorted(
-        p.name for p in tmp_path.iterdir() if p.name.startswith(("link", "out", "."))
-    )
+    assert out.read_text() == "mine"
+    assert sorted(p.name for p in tmp_path.iterdir() if p.name.startswith(("link", "out", "."))) == [
+        "link",
+        "out.jsonl",
+    ]
 
 
 def test_an_export_is_read_by_its_owner_only(memory: Memory, tmp_path: Path) -> None:
     memory.call(ExportFacts(output=str(tmp_path / "out")))
 
-    assert os.name != "posix" or 0o600 == (tmp_path / "out").stat().st_mode & 0o777
+    assert os.name != "posix" or (tmp_path / "out").stat().st_mode & 0o777 == 0o600
 
 
 def test_export_without_an_output_is_refused(memory: Memory) -> None:
@@ -429,7 +430,7 @@ def test_export_without_an_output_is_refused(memory: Memory) -> None:
 def test_imported_facts_are_searched_like_others(memory: Memory, tmp_path: Path) -> None:
     imported(memory, lines(tmp_path / "many.jsonl", 250))
 
-    assert ["line 222"] == [hit.fact.content for hit in memory.call(SearchFacts(query="222")).hits]
+    assert [hit.fact.content for hit in memory.call(SearchFacts(query="222")).hits] == ["line 222"]
 
 
 def test_file_cannot_write_to_the_user_project_unless_requested(memory: Memory, tmp_path: Path) -> None:
@@ -439,8 +440,8 @@ def test_file_cannot_write_to_the_user_project_unless_requested(memory: Memory, 
     report = memory.call(ImportFiles(paths=[str(path)]))
     asked = memory.call(ImportFiles(paths=[str(path)], project="user"))
 
-    assert (1, 1, ["other"]) == (report.stored, report.skipped, report.files[0].projects)
-    assert (2, 0, ["user"]) == (asked.stored, asked.skipped, asked.files[0].projects)
+    assert (report.stored, report.skipped, report.files[0].projects) == (1, 1, ["other"])
+    assert (asked.stored, asked.skipped, asked.files[0].projects) == (2, 0, ["user"])
 
 
 def test_files_of_the_same_name_in_two_repositories_are_two_documents(memory: Memory, tmp_path: Path) -> None:
@@ -453,4 +454,4 @@ def test_files_of_the_same_name_in_two_repositories_are_two_documents(memory: Me
     memory.call(ImportFiles(paths=[str(tmp_path / "a" / "README.md"), str(tmp_path / "b" / "README.md")]))
 
     keys = [fact.key for fact in memory.call(ListFacts()).facts]
-    assert ["team/a:README.md#doc/deploy", "team/b:README.md#doc/deploy"] == sorted(keys)
+    assert sorted(keys) == ["team/a:README.md#doc/deploy", "team/b:README.md#doc/deploy"]

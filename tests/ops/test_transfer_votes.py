@@ -130,37 +130,37 @@ def test_imported_votes_are_server_signed_with_their_original_times(memory: Memo
     file = imported(memory, path)
 
     trust = trust_of(file)
-    assert (2, 0) == (file.stored, file.skipped)
-    assert (2, 3, 0, 0, 0, [], []) == (
+    assert (file.stored, file.skipped) == (2, 0)
+    assert (
         trust.agents, trust.votes, trust.agents_known, trust.votes_known, trust.skipped, trust.skips, trust.notes,
-    )  # fmt: skip
+    ) == (2, 3, 0, 0, 0, [], [])  # fmt: skip
     shown = {vote.agent: vote for vote in votes(memory, "the sky is blue").votes}
-    assert {"ann": 1, "bob": -1} == {agent: vote.vote for agent, vote in shown.items()}
-    assert {("server", "untrusted")} == {(vote.custody, vote.level) for vote in shown.values()}
-    assert "imported vote of 2025-11-02T10:00:00Z: I looked" == shown["ann"].reason
-    assert "imported vote of 2025-11-02T10:00:00Z" == shown["bob"].reason
-    assert {"ann": 1} == held(memory, "the sea is salt")
+    assert {agent: vote.vote for agent, vote in shown.items()} == {"ann": 1, "bob": -1}
+    assert {(vote.custody, vote.level) for vote in shown.values()} == {("server", "untrusted")}
+    assert shown["ann"].reason == "imported vote of 2025-11-02T10:00:00Z: I looked"
+    assert shown["bob"].reason == "imported vote of 2025-11-02T10:00:00Z"
+    assert held(memory, "the sea is salt") == {"ann": 1}
     assert memory.call(VerifyLedger()).ok
     assert memory.call(VerifyVotes()).ok
 
 
 def test_reimport_casts_no_vote_twice(memory: Memory, tmp_path: Path) -> None:
     path = earlier(tmp_path / "cortex.db", *VOTED)
-    assert (2, 3, 0, 0, 0) == came(memory, path)
+    assert came(memory, path) == (2, 3, 0, 0, 0)
     before = leaves(memory)
 
     again = came(memory, path)
     renamed = came(memory, path.rename(tmp_path / "other.db"))
 
     assert (0, 0, 2, 3, 0) == again == renamed
-    assert before == leaves(memory)
+    assert leaves(memory) == before
 
 
 def test_in_another_project_the_same_agents_vote_on_other_facts(memory: Memory, tmp_path: Path) -> None:
     path = earlier(tmp_path / "cortex.db", *VOTED)
     came(memory, path)
 
-    assert (0, 3, 2, 0, 0) == came(memory, path, project="other")
+    assert came(memory, path, project="other") == (0, 3, 2, 0, 0)
 
 
 def test_imported_vote_applies_to_the_newest_revision(memory: Memory, tmp_path: Path) -> None:
@@ -170,9 +170,9 @@ def test_imported_vote_applies_to_the_newest_revision(memory: Memory, tmp_path: 
 
     file = imported(memory, path)
 
-    assert (1, 1) == (file.stored, file.duplicates)
+    assert (file.stored, file.duplicates) == (1, 1)
     assert (first.id, 2) == (votes(memory, "the sky is blue").fact, votes(memory, "the sky is blue").revision)
-    assert {"ann": 1, "bob": -1} == held(memory, "the sky is blue")
+    assert held(memory, "the sky is blue") == {"ann": 1, "bob": -1}
 
 
 def test_last_vote_wins_when_source_facts_are_deduplicated(memory: Memory, tmp_path: Path) -> None:
@@ -185,9 +185,9 @@ def test_last_vote_wins_when_source_facts_are_deduplicated(memory: Memory, tmp_p
 
     trust = trust_of(imported(memory, path))
 
-    assert (1, 1) == (trust.votes, trust.skipped)
+    assert (trust.votes, trust.skipped) == (1, 1)
     assert "again later" in trust.skips[0].reason
-    assert {"ann": -1} == held(memory, "the sky is blue")
+    assert held(memory, "the sky is blue") == {"ann": -1}
 
 
 def test_import_never_votes_as_an_existing_agent(memory: Memory, tmp_path: Path) -> None:
@@ -202,11 +202,11 @@ def test_import_never_votes_as_an_existing_agent(memory: Memory, tmp_path: Path)
 
     trust = trust_of(imported(memory, path))
 
-    assert {"ann-3": 1, "bob-2": -1} == held(memory, "the sky is blue")
-    assert {"ann": 1} == held(memory, "mine")
-    assert 3 == len(trust.notes)
+    assert held(memory, "the sky is blue") == {"ann-3": 1, "bob-2": -1}
+    assert held(memory, "mine") == {"ann": 1}
+    assert len(trust.notes) == 3
     assert "the agent 'ann' was imported as 'ann-3'" in trust.notes[0]
-    assert (0, 0, 4, 3, 0) == came(memory, path)
+    assert came(memory, path) == (0, 0, 4, 3, 0)
 
 
 def test_import_never_votes_as_an_agent_with_an_api_key(memory: Memory, tmp_path: Path) -> None:
@@ -214,7 +214,7 @@ def test_import_never_votes_as_an_agent_with_an_api_key(memory: Memory, tmp_path
 
     imported(memory, earlier(tmp_path / "cortex.db", *VOTED))
 
-    assert {"ann": 1, "bob-2": -1} == held(memory, "the sky is blue")
+    assert held(memory, "the sky is blue") == {"ann": 1, "bob-2": -1}
 
 
 def test_invalid_agent_names_are_replaced(memory: Memory, tmp_path: Path) -> None:
@@ -228,9 +228,9 @@ def test_invalid_agent_names_are_replaced(memory: Memory, tmp_path: Path) -> Non
 
     trust = trust_of(imported(memory, path))
 
-    assert (8, 8, 0) == (trust.agents, trust.votes, trust.skipped)
-    assert {"agent-2", "agent-3", "CON", "Ann", "ann-2", "a-b", long, "..-..-x"} == set(held(memory, "the sky is blue"))
-    assert 5 == len(trust.notes)
+    assert (trust.agents, trust.votes, trust.skipped) == (8, 8, 0)
+    assert set(held(memory, "the sky is blue")) == {"agent-2", "agent-3", "CON", "Ann", "ann-2", "a-b", long, "..-..-x"}
+    assert len(trust.notes) == 5
 
 
 def test_same_names_in_two_files_become_distinct_agents(memory: Memory, tmp_path: Path) -> None:
@@ -240,8 +240,8 @@ def test_same_names_in_two_files_become_distinct_agents(memory: Memory, tmp_path
         imported(memory, earlier(tmp_path / "two.db", *VOTED, "INSERT INTO agents VALUES ('c', 'cid', 0)"))
     )
 
-    assert (3, 3) == (trust.agents, trust.votes)
-    assert {"ann": 1, "bob": -1, "ann-2": 1, "bob-2": -1} == held(memory, "the sky is blue")
+    assert (trust.agents, trust.votes) == (3, 3)
+    assert held(memory, "the sky is blue") == {"ann": 1, "bob": -1, "ann-2": 1, "bob-2": -1}
 
 
 def test_tampered_chain_is_reported_and_the_import_continues(memory: Memory, tmp_path: Path) -> None:
@@ -254,11 +254,11 @@ def test_tampered_chain_is_reported_and_the_import_continues(memory: Memory, tmp
 
     report = memory.call(ImportFiles(paths=[str(path)]))
 
-    assert [("transactions", 5, True)] == [(f.table, f.checked, f.ok) for f in trust_of(sound.files[0]).findings]
-    assert (0, 1) == (sound.exit_code, report.exit_code)
+    assert [(f.table, f.checked, f.ok) for f in trust_of(sound.files[0]).findings] == [("transactions", 5, True)]
+    assert (sound.exit_code, report.exit_code) == (0, 1)
     trust = trust_of(report.files[0])
-    assert [("transactions", False, "row 3")] == [(f.table, f.ok, f.first_bad) for f in trust.findings]
-    assert (None, 2, 3) == (report.files[0].error, trust.agents, trust.votes)
+    assert [(f.table, f.ok, f.first_bad) for f in trust.findings] == [("transactions", False, "row 3")]
+    assert (report.files[0].error, trust.agents, trust.votes) == (None, 2, 3)
     assert json.loads(json.dumps([f.what for f in trust.findings]))[0].startswith("row 3 failed the check")
 
 
@@ -274,12 +274,13 @@ def test_votes_on_unimported_facts_are_skipped_with_a_reason(memory: Memory, tmp
     file = imported(memory, path)
 
     trust = trust_of(file)
-    assert (2, 2) == (file.stored, file.skipped)
-    assert (1, 1, 4) == (trust.agents, trust.votes, trust.skipped)
-    assert ["consensus_votes, row 5", *(f"consensus_votes, ann on fact {number}" for number in (3, 4, 99))] == [
-        skip.where for skip in trust.skips
+    assert (file.stored, file.skipped) == (2, 2)
+    assert (trust.agents, trust.votes, trust.skipped) == (1, 1, 4)
+    assert [skip.where for skip in trust.skips] == [
+        "consensus_votes, row 5",
+        *(f"consensus_votes, ann on fact {number}" for number in (3, 4, 99)),
     ]
-    assert {"its fact was not imported"} == {skip.reason for skip in trust.skips[1:]}
+    assert {skip.reason for skip in trust.skips[1:]} == {"its fact was not imported"}
 
 
 def test_vote_with_a_secret_is_skipped_unless_allowed(memory: Memory, tmp_path: Path) -> None:
@@ -288,9 +289,9 @@ def test_vote_with_a_secret_is_skipped_unless_allowed(memory: Memory, tmp_path: 
 
     trust = trust_of(imported(memory, path))
 
-    assert 2 == trust.votes
-    assert ["the reason appears to contain a secret: password at character 30"] == [one.reason for one in trust.skips]
-    assert 1 == trust_of(imported(memory, path, allow_secret=True)).votes
+    assert trust.votes == 2
+    assert [one.reason for one in trust.skips] == ["the reason appears to contain a secret: password at character 30"]
+    assert trust_of(imported(memory, path, allow_secret=True)).votes == 1
 
 
 def test_skipped_last_vote_still_overrides_the_earlier_one(memory: Memory, tmp_path: Path) -> None:
@@ -318,7 +319,7 @@ def test_agent_name_containing_a_secret_is_replaced(memory: Memory, tmp_path: Pa
 
     imported(memory, path)
 
-    assert {"agent": 1} == held(memory, "the sky is blue")
+    assert held(memory, "the sky is blue") == {"agent": 1}
 
 
 def test_import_without_votes_creates_no_votes_log(memory: Memory, tmp_path: Path) -> None:
@@ -326,7 +327,7 @@ def test_import_without_votes_creates_no_votes_log(memory: Memory, tmp_path: Pat
 
     file = imported(memory, path)
 
-    assert (2, 0) == (file.stored, trust_of(file).agents)
+    assert (file.stored, trust_of(file).agents) == (2, 0)
     assert logs.read_state(memory.sql()) is None
     assert imported(memory, path).resumed_at == 0
 
@@ -345,7 +346,7 @@ def test_vote_errors_do_not_block_importing_facts(memory: Memory, tmp_path: Path
 
     report = memory.call(ImportFiles(paths=[str(path)]))
 
-    assert (2, 1) == (report.stored, report.exit_code)
+    assert (report.stored, report.exit_code) == (2, 1)
     assert "agents and votes" in (report.files[0].error or "")
 
 
@@ -390,17 +391,17 @@ memory.call(ImportFiles(paths=[sys.argv[3]]))
         timeout=60,
         check=False,
     )
-    assert -signal.SIGKILL == told.returncode, told.stderr.decode()
+    assert told.returncode == -signal.SIGKILL, told.stderr.decode()
     memory = memory_factory()
 
     trust = trust_of(imported(memory, path))
 
-    assert (3, 6) == (trust.agents + trust.agents_known, trust.votes + trust.votes_known)
+    assert (trust.agents + trust.agents_known, trust.votes + trust.votes_known) == (3, 6)
     kinds = [kind for kind, *_ in leaves(memory)]
-    assert (1, 3, 6) == tuple(kinds.count(kind) for kind in ("genesis", "agent", "vote"))
+    assert tuple(kinds.count(kind) for kind in ("genesis", "agent", "vote")) == (1, 3, 6)
     assert {"ann": 1, "bob": 1, "cid": 1} == held(memory, "the sky is blue") == held(memory, "the sea is salt")
-    assert 6 == len(memory.sql().execute("SELECT event_id FROM vote_reason").fetchall())
-    assert (0, 0, 3, 6, 0) == came(memory, path)
+    assert len(memory.sql().execute("SELECT event_id FROM vote_reason").fetchall()) == 6
+    assert came(memory, path) == (0, 0, 3, 6, 0)
     assert memory.call(VerifyVotes()).ok
 
 
@@ -409,8 +410,8 @@ def test_two_imports_of_a_file_at_once_count_nothing_twice(memory: Memory, tmp_p
 
     memory.call_concurrently([ImportFiles(paths=[str(path)]) for _ in range(4)])
 
-    assert (2, 3) == tuple([kind for kind, *_ in leaves(memory)].count(kind) for kind in ("agent", "vote"))
-    assert (0, 0, 2, 3, 0) == came(memory, path)
+    assert tuple([kind for kind, *_ in leaves(memory)].count(kind) for kind in ("agent", "vote")) == (2, 3)
+    assert came(memory, path) == (0, 0, 2, 3, 0)
 
 
 def interrupted(memory_factory: MemoryFactory, path: Path) -> None:
@@ -433,8 +434,8 @@ def test_a_fact_that_is_retracted_meanwhile_is_not_voted_on(memory_factory: Memo
 
     trust = trust_of(imported(memory, path))
 
-    assert (2, 1, 2) == (trust.agents, trust.votes, trust.skipped)
-    assert {"ann": 1} == held(memory, "the sea is salt")
+    assert (trust.agents, trust.votes, trust.skipped) == (2, 1, 2)
+    assert held(memory, "the sea is salt") == {"ann": 1}
 
 
 def test_a_fact_that_is_retracted_at_the_last_moment_is_a_skip(memory_factory: MemoryFactory, tmp_path: Path) -> None:
@@ -463,7 +464,7 @@ def test_a_fact_that_is_retracted_at_the_last_moment_is_a_skip(memory_factory: M
 
     trust = trust_of(imported(memory, path))
 
-    assert (2, 1, 2) == (trust.agents, trust.votes, trust.skipped)
+    assert (trust.agents, trust.votes, trust.skipped) == (2, 1, 2)
     assert all("retracted" in skip.reason for skip in trust.skips)
 
 
@@ -482,8 +483,8 @@ def test_an_agent_that_was_revoked_meanwhile_casts_nothing(memory: Memory, tmp_p
 
     trust = trust_of(imported(memory, path, project="other"))
 
-    assert (0, 1, 2, 2) == (trust.agents, trust.votes, trust.agents_known, trust.skipped)
-    assert {"the server no longer has a valid key for ann"} == {skip.reason for skip in trust.skips}
+    assert (trust.agents, trust.votes, trust.agents_known, trust.skipped) == (0, 1, 2, 2)
+    assert {skip.reason for skip in trust.skips} == {"the server no longer has a valid key for ann"}
 
 
 def test_id_derived_from_a_name_is_a_version_8_uuid() -> None:
@@ -491,5 +492,5 @@ def test_id_derived_from_a_name_is_a_version_8_uuid() -> None:
     other = uuid8("b")
 
     assert first == uuid8("a") != other
-    assert ("8", True) == (first[14], first[19] in "89ab")
+    assert (first[14], first[19] in "89ab") == ("8", True)
     assert hashlib.sha256(b"a").hexdigest()[:12] == first.replace("-", "")[:12]

@@ -101,7 +101,7 @@ def test_too_long_value_is_too_large_and_shows_its_length() -> None:
 
 
 def test_numeric_string_is_shown_verbatim() -> None:
-    assert "top_k cannot be '500'; use at most 200" == str(refusal({"top_k": "500"}, lax=True))
+    assert str(refusal({"top_k": "500"}, lax=True)) == "top_k cannot be '500'; use at most 200"
 
 
 def test_unknown_field_error_has_its_path_and_the_valid_fields() -> None:
@@ -110,15 +110,15 @@ def test_unknown_field_error_has_its_path_and_the_valid_fields() -> None:
     with pytest.raises(Invalid) as caught:
         decode(BY_NAME["fact.store_batch"], batch)
 
-    assert ("facts[1] has no field 'contnt'", "did you mean content?") == (caught.value.message, caught.value.hint)
-    assert "pieces[0] has no field 'zzz'; it takes content, size" == str(refusal({"pieces": [{"zzz": 1}]}))
+    assert (caught.value.message, caught.value.hint) == ("facts[1] has no field 'contnt'", "did you mean content?")
+    assert str(refusal({"pieces": [{"zzz": 1}]})) == "pieces[0] has no field 'zzz'; it takes content, size"
 
 
 @pytest.mark.parametrize("name", ["a` - at `$.b", "a` - at `$.pieces", "a` - at `$.meta.b`", "\x1b[2J"])
 def test_unknown_field_name_is_not_parsed_as_a_path(name: str) -> None:
     error = refusal({name: 1, "pieces": [{"content": "ab"}], "meta": {}})
 
-    assert f"test.everything has no field {name!r}" == error.message
+    assert error.message == f"test.everything has no field {name!r}"
 
 
 def test_lone_surrogate_is_refused_in_any_field() -> None:
@@ -129,8 +129,8 @@ def test_lone_surrogate_is_refused_in_any_field() -> None:
 def test_a_wrong_time_keeps_its_own_hint() -> None:
     error = refusal({"at": "soon"})
 
-    assert "at: invalid time 'soon'" == error.message
-    assert f"use {ACCEPTED_FORMS}" == error.hint
+    assert error.message == "at: invalid time 'soon'"
+    assert error.hint == f"use {ACCEPTED_FORMS}"
 
 
 def test_wrong_request_type_error_names_the_expected_input() -> None:

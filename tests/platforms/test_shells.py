@@ -51,15 +51,15 @@ def list_hook_commands(client: str, program: str) -> dict[str, str]:
 @pytest.mark.parametrize("client", ["copilot", "vscode", "gemini", "kiro"])
 def test_hooks_succeed_without_their_program(client: str) -> None:
     for line in list_hook_commands(client, "/deleted/cortex").values():
-        assert b"" == subprocess.check_output(["sh", "-c", line])
+        assert subprocess.check_output(["sh", "-c", line]) == b""
 
 
 @pytest.mark.parametrize("shell", SHELLS)
 def test_windows_hook_succeeds_without_its_program(shell: list[str]) -> None:
     line = list_hook_commands("copilot", "C:\\deleted\\cortex")["PreToolUse"]
 
-    assert 0 == subprocess.run([*shell, line], check=False).returncode
-    assert ["C:/deleted/cortex", "hook", "copilot", "PreToolUse", "--code"] == hooks_entry.split_words(line)
+    assert subprocess.run([*shell, line], check=False).returncode == 0
+    assert hooks_entry.split_words(line) == ["C:/deleted/cortex", "hook", "copilot", "PreToolUse", "--code"]
 
 
 @pytest.mark.parametrize(("variable", "code"), [("COPILOT_CLI", 0), ("CURSOR_VERSION", 1)])
@@ -84,4 +84,4 @@ def test_a_borrowed_windows_hook_exits_as_its_client_needs(
     line = list_hook_commands("claude-code", str(program).replace("/", "\\"))["PreToolUse"]
 
     assert code == subprocess.run([*shell, line], env=os.environ | {variable: "1"}, check=False).returncode
-    assert "--code" == hooks_entry.split_words(line)[-1]
+    assert hooks_entry.split_words(line)[-1] == "--code"

@@ -76,7 +76,7 @@ def test_an_announced_password_is_redacted(password, forms):
 def test_a_placeholder_passes(value):
     texts = [form.replace("@@", value) for form in QUOTED + UNQUOTED]
 
-    assert [] == [text for text in texts if credentials.find(text)]
+    assert [text for text in texts if credentials.find(text)] == []
 
 
 @pytest.mark.parametrize(

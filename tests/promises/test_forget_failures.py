@@ -37,9 +37,9 @@ def test_queued_copies_that_cannot_be_cleaned_are_named(home: Path) -> None:
 
     receipt = ask("forget", fact_id)
 
-    assert "erased" == receipt["state"]
-    assert [] == [path for path in before if path.name not in receipt["note"]]
-    assert before == read_files(truncated.parent)
+    assert receipt["state"] == "erased"
+    assert [path for path in before if path.name not in receipt["note"]] == []
+    assert read_files(truncated.parent) == before
 
 
 @pytest.mark.parametrize("separator", [" ", "\t", "\r\n", " C:\\new "])
@@ -50,7 +50,7 @@ def test_queued_copy_is_found_despite_json_escapes(home: Path, separator: str) -
 
     receipt = ask("forget", fact_id)
 
-    assert "erased" == receipt["state"]
+    assert receipt["state"] == "erased"
     assert path.name in receipt["note"]
 
 
@@ -65,7 +65,7 @@ def test_erasure_fails_until_a_damaged_private_database_is_restored(home: Path, 
     run(["restore", "plain", "--only", "private"])
     ask("forget", fact_id)
 
-    assert ["mine"] == list_texts()
+    assert list_texts() == ["mine"]
     assert b"quokka" not in (home / "cortex.db").read_bytes()
 
 
@@ -83,9 +83,9 @@ def test_unwritable_activity_record_is_reported(home: Path, monkeypatch: pytest.
             with pytest.raises(cortex.Unavailable, match="traces"):
                 ana.erase()
 
-        assert "erased" == receipt.state
+        assert receipt.state == "erased"
         assert "activity record" in receipt.note
-        assert "scrubbed" == ana.erase().state
+        assert ana.erase().state == "scrubbed"
 
 
 def test_project_in_only_one_database_can_be_deleted(home: Path) -> None:
@@ -95,13 +95,13 @@ def test_project_in_only_one_database_can_be_deleted(home: Path) -> None:
 
     assert "unknown project" in ask("project", "delete", "typo", "--yes", code=1)["error"]["message"]
     for project in ("ours", "mine"):
-        assert 1 == ask("project", "delete", project, "--yes")["facts"]
+        assert ask("project", "delete", project, "--yes")["facts"] == 1
 
-    assert ["kept"] == list_texts()
-    assert [] == [path for path, content in read_files(home).items() if b"quokka" in content]
+    assert list_texts() == ["kept"]
+    assert [path for path, content in read_files(home).items() if b"quokka" in content] == []
 
 
 def test_revision_guard_is_not_ignored_for_several_facts() -> None:
     ask("retract", store("one"), store("two"), "--if-revision", "7", code=2)
 
-    assert ["one", "two"] == list_texts()
+    assert list_texts() == ["one", "two"]

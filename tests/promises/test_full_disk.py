@@ -35,24 +35,24 @@ def run_hook(event, **fields):
 
 def test_searches_work_and_writes_resume(ballast):
     with cortex.open() as memory:
-        assert {SHARED, PRIVATE} == {hit.fact.content for hit in memory.search("orders")}
+        assert {hit.fact.content for hit in memory.search("orders")} == {SHARED, PRIVATE}
         with pytest.raises(cortex.CortexError, match="no space left"):
             memory.store("Orders need an address")
 
         ballast.unlink()
         memory.store("Orders need an address")
 
-        assert 3 == len(memory.search("orders"))
+        assert len(memory.search("orders")) == 3
 
 
 @pytest.mark.usefixtures("ballast")
 def test_backup_to_another_disk_is_complete_and_a_restore_changes_nothing(tmp_path):
-    assert 0 == run(["backup", str(tmp_path / "copy")]).exit_code
-    assert 3 == run(["restore", str(tmp_path / "copy")]).exit_code
+    assert run(["backup", str(tmp_path / "copy")]).exit_code == 0
+    assert run(["restore", str(tmp_path / "copy")]).exit_code == 3
 
     assert PRIVATE.encode() in (tmp_path / "copy").read_bytes()
     with cortex.open() as memory:
-        assert 2 == len(memory.search("orders"))
+        assert len(memory.search("orders")) == 2
 
 
 @pytest.mark.usefixtures("ballast")

@@ -91,9 +91,9 @@ def test_forget_erases_every_version(world: World, memory: Any, named: int, priv
 
     assert ("scrubbed", ids) == (receipt.state, receipt.erased)
     assert "notes.md" in receipt.note
-    assert [] == list_texts(memory)
+    assert list_texts(memory) == []
     assert memory.verify().ok
-    assert [] == find_traces(world)
+    assert find_traces(world) == []
 
 
 def test_bulk_forget_previews_and_erases_versions(world: World, memory: Any) -> None:
@@ -102,8 +102,8 @@ def test_bulk_forget_previews_and_erases_versions(world: World, memory: Any) -> 
 
     preview = memory.forget_tagged(["health"])
     assert set(ids) == {fact.id for fact in preview.newest}
-    assert 2 == memory.forget_tagged(["health"], yes=True, if_digest=preview.digest).facts
-    assert [] == find_traces(world)
+    assert memory.forget_tagged(["health"], yes=True, if_digest=preview.digest).facts == 2
+    assert find_traces(world) == []
 
 
 def test_decisions_about_an_earlier_id_reach_the_current_version(memory: Any) -> None:
@@ -115,7 +115,7 @@ def test_decisions_about_an_earlier_id_reach_the_current_version(memory: Any) ->
     with pytest.raises(RevisionConflict, match=second):
         memory.revise(first, content="The office is open", if_revision=1)
     assert second == memory.retract(first).id
-    assert [] == list_texts(memory)
+    assert list_texts(memory) == []
 
 
 def test_replacing_an_earlier_id_ends_the_current_version(memory: Any) -> None:
@@ -123,7 +123,7 @@ def test_replacing_an_earlier_id_ends_the_current_version(memory: Any) -> None:
 
     memory.store("The office is closed", replaces=[first])
 
-    assert ["The office is closed"] == list_texts(memory)
+    assert list_texts(memory) == ["The office is closed"]
 
 
 def test_a_history_moves_to_the_private_database(world: World, memory: Any) -> None:
@@ -133,7 +133,7 @@ def test_a_history_moves_to_the_private_database(world: World, memory: Any) -> N
 
     memory.forget(memory.list_facts(project="user")[0].id)
 
-    assert [] == find_traces(world)
+    assert find_traces(world) == []
 
 
 @pytest.mark.parametrize("many", [False, True])
@@ -146,7 +146,7 @@ def test_retract_revives_no_unlinked_version(memory: Any, many: bool) -> None:
     else:
         memory.retract(ids[2])
 
-    assert [] == list_texts(memory)
+    assert list_texts(memory) == []
 
 
 def test_unlinked_versions_are_erased_only_with_a_forgotten_line(world: World, memory: Any) -> None:
@@ -159,9 +159,9 @@ def test_unlinked_versions_are_erased_only_with_a_forgotten_line(world: World, m
     receipt = memory.forget(ids[3])
 
     assert (ids[1:], ids[:1]) == (receipt.erased, receipt.kept)
-    assert [] == list_texts(memory)
+    assert list_texts(memory) == []
     assert "opens at 7" in memory.show(ids[0]).content
-    assert [] == find_traces(world)
+    assert find_traces(world) == []
 
 
 def store_as_old_import(memory: Any, *texts: str, **options: Any) -> list[str]:
@@ -175,9 +175,9 @@ def test_a_shadowed_version_neither_revives_nor_hides(memory: Any, removal: str,
     ids = store_as_old_import(memory, "It opens at 6", "It opens at 7", ILL, "It opens at 9", valid_from=valid_from)
 
     getattr(memory, removal)(ids[2])
-    assert ["It opens at 9"] == list_texts(memory)
+    assert list_texts(memory) == ["It opens at 9"]
     getattr(memory, removal)(ids[3])
-    assert [] == list_texts(memory)
+    assert list_texts(memory) == []
 
 
 def test_a_key_a_replacement_and_similarity_join_nothing(memory: Any) -> None:
@@ -189,7 +189,7 @@ def test_a_key_a_replacement_and_similarity_join_nothing(memory: Any) -> None:
     receipt = memory.forget(latest.id)
 
     assert ("scrubbed", [latest.id]) == (receipt.state, receipt.erased)
-    assert {replaced.id, earlier.id, private.id} == set(receipt.copies)
+    assert set(receipt.copies) == {replaced.id, earlier.id, private.id}
     assert f"current again: {earlier.id[-8:]}" in receipt.note
 
 
@@ -199,8 +199,8 @@ def test_forget_erases_both_sides_of_an_undo(world: World, memory: Any, named: i
     with without_links() if not is_linked else nullcontext():
         ids = retract_and_undo(memory)
 
-    assert "scrubbed" == memory.forget(ids[named]).state
-    assert [] == find_traces(world)
+    assert memory.forget(ids[named]).state == "scrubbed"
+    assert find_traces(world) == []
 
 
 def test_a_correction_survives_an_undo_and_an_edit_elsewhere(memory: Any) -> None:
@@ -211,7 +211,7 @@ def test_a_correction_survives_an_undo_and_an_edit_elsewhere(memory: Any) -> Non
 
     import_office(memory, f"{opens_at(8)}\n\n## Lunch\n\nLunch is at noon")
 
-    assert ["Lunch: Lunch is at noon", "The office is closed at the moment"] == list_texts(memory)
+    assert list_texts(memory) == ["Lunch: Lunch is at noon", "The office is closed at the moment"]
 
 
 @pytest.mark.parametrize(
@@ -230,8 +230,8 @@ def test_forgotten_lines_are_held_back(world: World, memory: Any, body: str, opt
 
     import_office(memory, body, **options)
 
-    assert ["Office: The office opens at 10"] == [" ".join(text.split()) for text in list_texts(memory)]
-    assert [] == find_traces(world)
+    assert [" ".join(text.split()) for text in list_texts(memory)] == ["Office: The office opens at 10"]
+    assert find_traces(world) == []
 
 
 def test_private_lines_are_held_back_after_a_rename_until_restored(memory: Any) -> None:
@@ -283,7 +283,7 @@ def test_an_added_column_revives_no_forgotten_row(world: World, memory: Any, row
 
     (text,) = list_texts(memory)
     assert "Graz" in text
-    assert [] == find_traces(world)
+    assert find_traces(world) == []
 
 
 @pytest.mark.parametrize("named", ["first", "private", "shared"])
@@ -293,14 +293,14 @@ def test_a_shared_fact_continues_the_private_one(world: World, memory: Any, name
     import_office(memory, f"{opens_at(9)}\n\n## Lunch\n\nAt noon", private=True)
     assert ["Lunch: At noon", f"Office: {opens_at(9)}"] == list_texts(memory)
     assert shared == memory.pin(second).id
-    assert [] == memory.history(shared).versions
+    assert memory.history(shared).versions == []
     import_office(memory, opens_at(10), private=True)
     assert f"Office: {opens_at(10)}" in list_texts(memory)
 
-    assert [] == memory.forget({"first": first, "private": second, "shared": shared}[named]).copies
+    assert memory.forget({"first": first, "private": second, "shared": shared}[named]).copies == []
 
     import_office(memory, f"Zed has a cough. {opens_at(11)}", private=True)
-    assert [] == find_traces(world) + find_traces(world, b"cough")
+    assert find_traces(world) + find_traces(world, b"cough") == []
 
 
 def test_revising_a_former_private_id_publishes_nothing(memory: Any) -> None:
@@ -320,8 +320,8 @@ def test_an_export_keeps_the_history(world: World, memory: Any) -> None:
     with cortex.open(world.root / "other.db") as other:
         other.import_files(["all.jsonl"])
         other.import_files(["all.jsonl"])
-        assert 2 == len(other.forget(other.list_facts()[0].id).erased)
-        assert [] == other.list_facts(every=True)
+        assert len(other.forget(other.list_facts()[0].id).erased) == 2
+        assert other.list_facts(every=True) == []
 
 
 def test_a_device_with_a_write_key_forgets_a_history(memory: Any, hub: Site) -> None:
@@ -329,8 +329,8 @@ def test_a_device_with_a_write_key_forgets_a_history(memory: Any, hub: Site) -> 
     ids = import_office(memory, "Orlo has a cough.", opens_at(8), opens_at(9))
     memory.sync_hub()
 
-    assert [] == memory.forget(ids[2]).unconfirmed
-    assert [] == hub.call(ListFacts(all_projects=True, every=True)).facts
+    assert memory.forget(ids[2]).unconfirmed == []
+    assert hub.call(ListFacts(all_projects=True, every=True)).facts == []
 
 
 def test_an_erasure_from_the_hub_covers_a_concurrent_edit_and_later_ones(memory: Any, hub: Site) -> None:
@@ -342,9 +342,9 @@ def test_an_erasure_from_the_hub_covers_a_concurrent_edit_and_later_ones(memory:
     hub.call(ForgetFact(id=first))
     memory.sync_hub()
 
-    assert [] == list_texts(memory)
+    assert list_texts(memory) == []
     import_office(memory, opens_at(10))
-    assert ["Office: The office opens at 10"] == list_texts(memory)
+    assert list_texts(memory) == ["Office: The office opens at 10"]
 
 
 def test_a_client_holds_back_what_it_forgot_on_its_server(hub: Site) -> None:
@@ -356,7 +356,7 @@ def test_a_client_holds_back_what_it_forgot_on_its_server(hub: Site) -> None:
 
         assert (ids, [private]) == (receipt.erased, receipt.copies)
         import_office(client, opens_at(10), private=True)
-        assert ["Office: The office opens at 10", ILL] == list_texts(client)
+        assert list_texts(client) == ["Office: The office opens at 10", ILL]
 
 
 def test_a_limited_key_learns_of_no_other_project_or_path(hub: Site) -> None:
@@ -366,7 +366,7 @@ def test_a_limited_key_learns_of_no_other_project_or_path(hub: Site) -> None:
     with cortex.open(hub.url, key=hub.make_key(name="ana", scopes=["write"], projects=["shop"])) as client:
         receipt = client.forget(client.store(ILL).id)
 
-    assert ("erased", []) == (receipt.state, receipt.copies)
+    assert (receipt.state, receipt.copies) == ("erased", [])
     assert "schema-2" not in receipt.note
 
 
@@ -378,13 +378,13 @@ def test_forget_names_backups_and_holds_after_a_restore(world: World, memory: An
 
     receipt = memory.forget(*import_office(memory, opens_at(9)))
 
-    assert "erased" == receipt.state
+    assert receipt.state == "erased"
     assert str(backup) in receipt.note
     assert saved == backup.read_bytes()
     world.close_memory()
     world.run_command("restore", backup)
     ids = import_office(world.memory, opens_at(10))
-    assert ["Office: The office opens at 10"] == list_texts(world.memory)
+    assert list_texts(world.memory) == ["Office: The office opens at 10"]
     assert ".before-restore-" in world.memory.forget(*ids).note
 
 
@@ -395,10 +395,10 @@ def test_forget_cleans_the_save_queue(world: World, memory: Any) -> None:
         queued = save_queue.QueuedCandidate(text=text, type="decision", host="codex", at=fact.recorded_at, flags=flags)
         save_queue.enqueue_candidate(world.state_folder, queued)
 
-    assert "scrubbed" == memory.forget(fact.id).state
+    assert memory.forget(fact.id).state == "scrubbed"
 
     (left,) = save_queue.list_queued_paths(world.state_folder)
-    assert "The office opens at 9" == json.loads(left.read_bytes())["text"]
+    assert json.loads(left.read_bytes())["text"] == "The office opens at 9"
 
 
 def test_forget_cleans_every_file_that_the_registry_promises() -> None:
@@ -412,8 +412,8 @@ def test_a_new_section_does_not_continue_one_with_the_same_heading(memory: Any) 
     memory.pin(memory.list_facts()[0].id)
     import_text(memory, f"## Note\n\n{ILL}\n\n## Note\n\nAna owns billing now.\n")
 
-    assert ["Note: Ana owns billing now."] == [fact.content for fact in memory.list_facts(pinned=True)]
-    assert 1 == len(memory.forget(memory.search("Orlo")[0].fact.id).erased)
+    assert [fact.content for fact in memory.list_facts(pinned=True)] == ["Note: Ana owns billing now."]
+    assert len(memory.forget(memory.search("Orlo")[0].fact.id).erased) == 1
 
 
 @pytest.mark.parametrize(("name", "versions"), [("Bo", 1), ("Anna", 2)])
@@ -431,11 +431,11 @@ def test_other_sections_keep_a_common_line_when_added_or_moved(memory: Any, comm
     memory.forget(memory.search("Orlo")[0].fact.id)
 
     import_text(memory, f"{text}\n## Seed\n\nLoad the sample data next.\n\n{common}\n")
-    assert [True, True] == [common in one for one in list_texts(memory)]
+    assert [common in one for one in list_texts(memory)] == [True, True]
 
     Path("notes.md").rename("moved.md")
     memory.import_files(["notes.md", "moved.md"], end_missing=True)
-    assert [True, True] == [common in one for one in list_texts(memory)]
+    assert [common in one for one in list_texts(memory)] == [True, True]
 
 
 @pytest.mark.parametrize("removal", ["forget", "retract"])
@@ -446,7 +446,7 @@ def test_holding_back_leaves_no_empty_or_reformatted_code(memory: Any, removal: 
 
     import_office(memory, f"{old}\n\n{new}")
 
-    assert [f"Office:\n\n{new}"] == list_texts(memory)
+    assert list_texts(memory) == [f"Office:\n\n{new}"]
 
 
 def test_forget_names_the_heading_and_the_section_that_the_text_left(memory: Any) -> None:
@@ -464,7 +464,7 @@ def test_an_edit_after_a_share_is_marked_until_it_is_shared(memory: Any) -> None
     for body in (opens_at(10), opens_at(7), f"{opens_at(7)}\n\n## Lunch\n\nAt noon"):
         Path("notes.md").write_text(f"## Office\n\n{body}\n", "utf-8")
         (edit,) = (fact for fact in memory.list_facts() if fact.caveats)
-        assert [f"unshared edit of the shared fact {shared[-8:]}"] == edit.caveats
+        assert edit.caveats == [f"unshared edit of the shared fact {shared[-8:]}"]
 
     memory.share_private([edit.id])
 
@@ -486,14 +486,14 @@ def test_a_new_device_does_not_bring_forgotten_lines_back(world: World, memory: 
     memory.sync_hub()
 
     expected = ["Office: The office opens at 9"] if hour == 9 else []
-    assert expected == [fact.content for fact in hub.call(ListFacts(all_projects=True, every=True)).facts]
+    assert [fact.content for fact in hub.call(ListFacts(all_projects=True, every=True)).facts] == expected
     import_office(memory, opens_at(hour), end_missing=True)
-    assert expected == list_texts(memory)
+    assert list_texts(memory) == expected
     import_office(memory, opens_at(10))
     memory.sync_hub()
-    assert ["Office: The office opens at 10"] == list_texts(memory)
+    assert list_texts(memory) == ["Office: The office opens at 10"]
     assert memory.verify().ok
-    assert [] == find_traces(world)
+    assert find_traces(world) == []
 
 
 def test_the_hub_keeps_decisions_about_the_rest_of_an_import(world: World, memory: Any, hub: Site) -> None:
@@ -507,9 +507,9 @@ def test_the_hub_keeps_decisions_about_the_rest_of_an_import(world: World, memor
     import_office(memory, f"{opens_at(10)}. Bring a key.")
 
     (fact,) = memory.list_facts()
-    assert "Office: The office opens at 10. Bring a badge." == fact.content
+    assert fact.content == "Office: The office opens at 10. Bring a badge."
     assert fact.pinned
-    assert [] == find_traces(world)
+    assert find_traces(world) == []
 
 
 def test_the_hub_accepts_lines_that_are_restored_on_purpose(memory: Any, hub: Site) -> None:
@@ -532,7 +532,7 @@ def test_a_client_uploads_nothing_that_it_forgot_privately(hub: Site) -> None:
 
         assert "you forgot" in str(refused.error)
         assert independent.error is None
-        assert [f"Staff: {ILL} Bo is back."] == list_texts(client)
+        assert list_texts(client) == [f"Staff: {ILL} Bo is back."]
         assert import_office(client, opens_at(8), restore_forgotten=True)
 
 
@@ -543,7 +543,7 @@ def test_a_client_holds_back_a_shared_entry_that_a_colleague_forgot(hub: Site) -
 
         import_office(client, opens_at(9), private=True)
 
-        assert ["Office: The office opens at 9"] == list_texts(client)
+        assert list_texts(client) == ["Office: The office opens at 9"]
 
 
 @pytest.mark.parametrize("others", [0, 11])
@@ -570,7 +570,7 @@ def test_a_retraction_follows_an_edited_section_into_an_existing_file(memory: An
 
     memory.import_files(["a.md", "b.md"], end_missing=True)
 
-    assert ["Lunch: At noon", "Office: The office opens at 9", "Parking: Free", "Tea: At five"] == list_texts(memory)
+    assert list_texts(memory) == ["Lunch: At noon", "Office: The office opens at 9", "Parking: Free", "Tea: At five"]
 
 
 def test_one_chinese_word_holds_back_no_other_sentence(memory: Any) -> None:
@@ -578,7 +578,7 @@ def test_one_chinese_word_holds_back_no_other_sentence(memory: Any) -> None:
 
     import_text(memory, "## Tips\n\n需要计算器时请找安娜。听说奥洛生病了。\n")
 
-    assert ["Tips: 需要计算器时请找安娜。"] == list_texts(memory)
+    assert list_texts(memory) == ["Tips: 需要计算器时请找安娜。"]
 
 
 @pytest.mark.parametrize("is_old", [False, True])
@@ -597,8 +597,8 @@ def test_the_hub_removes_unlinked_versions(world: World, memory: Any, hub: Site,
     memory.sync_hub()
 
     assert ids[:1] == [fact.id for fact in hub.call(ListFacts(all_projects=True, every=True)).facts]
-    assert [] == list_texts(memory)
-    assert [] == find_traces(world)
+    assert list_texts(memory) == []
+    assert find_traces(world) == []
 
 
 def test_the_hub_resumes_an_interrupted_check_for_forgotten_lines(memory: Any, hub: Site) -> None:
@@ -612,7 +612,7 @@ def test_the_hub_resumes_an_interrupted_check_for_forgotten_lines(memory: Any, h
 
     memory.sync_hub()
 
-    assert ["Office: The office opens at 9"] == list_texts(memory)
+    assert list_texts(memory) == ["Office: The office opens at 9"]
 
 
 @pytest.mark.parametrize(("old", "new"), [(">", "<"), ("<", ">"), ("≤", ">="), ("==", "!=")])
@@ -621,7 +621,7 @@ def test_a_line_with_another_comparison_sign_is_not_held_back(memory: Any, old: 
 
     import_office(memory, f"Alert when the load is {old}100. Alert when the load is {new} 100.")
 
-    assert [f"Office: Alert when the load is {new} 100."] == list_texts(memory)
+    assert list_texts(memory) == [f"Office: Alert when the load is {new} 100."]
 
 
 @pytest.mark.parametrize("private", [False, True])
@@ -633,4 +633,4 @@ def test_a_retraction_follows_an_edited_section_into_another_followed_file(memor
     Path("a.md").write_text(f"## Parking\n\nFree\n\n## Office\n\n{opens_at(9)}\n", "utf-8")
     Path("b.md").write_text("## Lunch\n\nAt noon\n", "utf-8")
 
-    assert ["Lunch: At noon", "Office: The office opens at 9", "Parking: Free"] == list_texts(memory)
+    assert list_texts(memory) == ["Lunch: At noon", "Office: The office opens at 9", "Parking: Free"]

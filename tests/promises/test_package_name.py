@@ -17,7 +17,7 @@ BY_NAME = re.compile(r"(?:\binstall|upgrade|uvx|pipx run)(?: -\S+)* ['\"]?cortex
 def test_no_hint_installs_cortex_by_name():
     sources = (ROOT / "src").rglob("*.py")
 
-    assert [] == [path for path in sources if BY_NAME.search(path.read_text(encoding="utf-8"))]
+    assert [path for path in sources if BY_NAME.search(path.read_text(encoding="utf-8"))] == []
 
 
 def test_the_distribution_keeps_both_commands():

@@ -86,10 +86,10 @@ def audit_texts(open_memory: Opener, private: list[str], **options: Any) -> list
 
 def test_a_private_third_changes_no_audit_finding(open_memory: Opener) -> None:
     expected = audit_texts(open_memory, [])
-    assert {"secret", "junk", "duplicate", "contradiction", "update"} == {kind for kind, _, _ in expected}
+    assert {kind for kind, _, _ in expected} == {"secret", "junk", "duplicate", "contradiction", "update"}
     shuffled = random.Random(7).sample(TEXTS, len(TEXTS))
     for third in range(3):
-        assert expected == audit_texts(open_memory, shuffled[third::3])
+        assert audit_texts(open_memory, shuffled[third::3]) == expected
 
 
 @only_as_client
@@ -129,9 +129,9 @@ def test_graph_joins_private_and_shared_facts(open_memory: Opener, sent: list[An
             return [memory.entities(), relations, memory.path("billing.py", "ledger.py").nodes]
 
     expected = read_graph([])
-    assert ["billing.py", "quokka.py", "ledger.py"] == [node.name for node in expected[2]]
-    assert expected == read_graph(CHAIN[::2])
-    assert expected == read_graph(CHAIN[1:3])
+    assert [node.name for node in expected[2]] == ["billing.py", "quokka.py", "ledger.py"]
+    assert read_graph(CHAIN[::2]) == expected
+    assert read_graph(CHAIN[1:3]) == expected
     assert "quokka" not in str(sent)
 
 
@@ -143,22 +143,22 @@ def test_graph_says_if_the_server_has_too_many_facts(open_memory: Opener, monkey
             memory.store(text, private="quokka" in text)
         assert "private facts were left out" in memory.graph("billing.py").notes[0]
         assert "only the server's newest" in memory.graph("quokka.py").notes[0]
-        assert 1 == memory.graph("billing.py").exit_code
-        assert 1 == memory.call(graph.ListEntities()).exit_code
-        assert 1 == memory.path("billing.py", "Ana").exit_code
+        assert memory.graph("billing.py").exit_code == 1
+        assert memory.call(graph.ListEntities()).exit_code == 1
+        assert memory.path("billing.py", "Ana").exit_code == 1
 
 
 def test_old_private_fact_is_confirmed_without_a_vote(open_memory: Opener, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(audit_rules, "FLAW_OLD_DAYS", 0)
     with open_memory() as memory:
         fact = memory.store("The office is in Berlin", private=True)
-        assert f"cortex revise {fact.id[-8:]} --confirm" == memory.audit().findings[0].settle[0]
+        assert memory.audit().findings[0].settle[0] == f"cortex revise {fact.id[-8:]} --confirm"
 
         memory.revise(fact.id, confirm=True)
 
-        assert [] == memory.audit().findings
-        assert [] == memory.list_facts(stale=True)
-        assert 2 == memory.revise(fact.id, confirm=True).revision
+        assert memory.audit().findings == []
+        assert memory.list_facts(stale=True) == []
+        assert memory.revise(fact.id, confirm=True).revision == 2
 
 
 def test_stored_fact_resembles_facts_of_both_databases(open_memory: Opener, sent: list[Any]) -> None:
@@ -168,7 +168,7 @@ def test_stored_fact_resembles_facts_of_both_databases(open_memory: Opener, sent
         last = memory.store("The standup is held in the garden", compare=True)
         memory.audit()
     assert ([] if sent else [first.id]) == [fact.id for fact in private.nearest]
-    assert {first.id, private.id} == {fact.id for fact in last.nearest}
+    assert {fact.id for fact in last.nearest} == {first.id, private.id}
     assert "quokka" not in str(sent)
     assert private.id not in str(sent)
 
@@ -178,8 +178,8 @@ def test_private_store_sends_no_request(open_memory: Opener, sent: list[Any]) ->
     with open_memory() as memory:
         first = memory.store("The standup is held in the kitchen", private=True)
         second = memory.store("The standup is held in the garden", private=True, compare=True)
-    assert [] == sent
-    assert [first.id] == [fact.id for fact in second.nearest]
+    assert sent == []
+    assert [fact.id for fact in second.nearest] == [first.id]
 
 
 def test_api_key_gets_no_private_fact_of_the_servers_owner(node: Node) -> None:

@@ -69,7 +69,7 @@ def test_a_section_arrives_edited_before_it_leaves_its_file(memory: Any, how: st
         import_text(memory, LUNCH + office(hour), new)
         assert not find_ids(memory, "Orlo")
         import_text(memory, LUNCH, old, end_missing=True)
-        assert [f"Office: The office opens at {hour}"] == [one for one in list_texts(memory) if "Office" in one]
+        assert [one for one in list_texts(memory) if "Office" in one] == [f"Office: The office opens at {hour}"]
 
 
 @also_on_a_client
@@ -120,7 +120,7 @@ def test_a_retraction_leaves_common_sentences_and_unrelated_sections_alone(memor
 
     import_text(memory, f"## Tea\n\nAt five. {common}\n\n## Play\n\n{play}\n", "b.md")
 
-    assert [f"Lunch: At noon. {common}", f"Play: {play}", f"Tea: At five. {common}"] == list_texts(memory)
+    assert list_texts(memory) == [f"Lunch: At noon. {common}", f"Play: {play}", f"Tea: At five. {common}"]
 
 
 @also_on_a_client
@@ -150,7 +150,7 @@ def test_a_client_forgets_before_its_first_private_import(memory: Any, in_bulk: 
 
     import_office(memory, opens_at(9), private=True)
 
-    assert ["Office: The office opens at 9"] == list_texts(memory)
+    assert list_texts(memory) == ["Office: The office opens at 9"]
 
 
 @pytest.mark.parametrize("removal", ["forget", "retract"])
@@ -191,8 +191,8 @@ def test_an_upgrade_learns_from_an_unchanged_followed_file(memory: Any) -> None:
     with mock.patch.object(check, "STAMPS_VERSION", 0):
         memory.import_files(["a.md"], follow=True)
         forget_whole_entry(memory)
-    assert [] == list_texts(memory)
+    assert list_texts(memory) == []
 
     Path("a.md").write_text(office(9), "utf-8")
 
-    assert ["Office: The office opens at 9"] == list_texts(memory)
+    assert list_texts(memory) == ["Office: The office opens at 9"]

@@ -41,7 +41,7 @@ def test_replaced_fact_returns(old: tuple[str, ...], new: tuple[str, ...]) -> No
 
     ask("restore", "b")
 
-    assert [MINE, GRAZ] == list_texts()
+    assert list_texts() == [MINE, GRAZ]
 
 
 def test_key_gets_its_old_value() -> None:
@@ -51,7 +51,7 @@ def test_key_gets_its_old_value() -> None:
 
     ask("restore", "b")
 
-    assert [GRAZ] == list_texts()
+    assert list_texts() == [GRAZ]
 
 
 def test_replacement_by_a_fact_of_the_backup_stays() -> None:
@@ -62,7 +62,7 @@ def test_replacement_by_a_fact_of_the_backup_stays() -> None:
 
     ask("restore", "b")
 
-    assert [LINZ] == list_texts()
+    assert list_texts() == [LINZ]
 
 
 @pytest.mark.parametrize("only", ["shared", "private"])
@@ -75,7 +75,7 @@ def test_changes_across_databases_stay_whole_if_one_is_restored(only: str) -> No
 
     ask("restore", "b", "--only", only)
 
-    assert [MINE, LINZ] == list_texts()
+    assert list_texts() == [MINE, LINZ]
 
 
 @pytest.mark.parametrize("removal", [None, "retract", "forget"])
@@ -118,7 +118,7 @@ def test_share_and_undo_without_recorded_links_are_recognized(
 
     ask("restore", "b")
 
-    assert [MINE, GRAZ] == list_texts()
+    assert list_texts() == [MINE, GRAZ]
 
 
 def test_part_that_the_backup_lacks_is_untouched(home: Path) -> None:
@@ -130,7 +130,7 @@ def test_part_that_the_backup_lacks_is_untouched(home: Path) -> None:
     ask("restore", "b", "--only", "private", code=2)
     ask("restore", "b")
 
-    assert before == (home / "cortex.db.private").read_bytes()
+    assert (home / "cortex.db.private").read_bytes() == before
 
 
 @pytest.mark.parametrize("removal", [None, "retract", "forget"])
@@ -149,7 +149,7 @@ def test_followed_file_is_read_again(change: str, removal: str | None) -> None:
 
     ask("restore", "b")
 
-    assert before == list_texts()
+    assert list_texts() == before
 
 
 def test_file_that_is_no_longer_followed_returns_as_in_the_backup() -> None:
@@ -161,7 +161,7 @@ def test_file_that_is_no_longer_followed_returns_as_in_the_backup() -> None:
 
     ask("restore", "b")
 
-    assert ["Office: It is in Graz."] == list_texts()
+    assert list_texts() == ["Office: It is in Graz."]
 
 
 @pytest.mark.parametrize("options", [(), PRIVATE])
@@ -174,7 +174,7 @@ def test_followed_project_gets_its_old_name(options: tuple[str, ...]) -> None:
     ask("restore", "b")
 
     write_note("a.md", LINZ)
-    assert [LINZ] == list_texts()
+    assert list_texts() == [LINZ]
 
 
 @pytest.mark.parametrize("options", [(), ("--all",)])
@@ -189,7 +189,7 @@ def test_new_laptop_follows_files_and_names_the_missing_ones(home: Path, options
     notes = ask("restore", "b")["notes"]
 
     write_note("a.md", LINZ)
-    assert [MINE, LINZ] == list_texts()
+    assert list_texts() == [MINE, LINZ]
     assert any(note.startswith(f"cannot follow {Path('lost.md').absolute()}") for note in notes)
 
 
@@ -202,12 +202,12 @@ def test_forgotten_lines_stay_out_on_a_laptop_without_the_signing_key(home: Path
     old_home = home.rename(home.with_name("old"))
 
     assert any(note.startswith("not following") for note in ask("restore", "b")["notes"])
-    assert [GRAZ] == list_texts()
+    assert list_texts() == [GRAZ]
     shutil.copy(old_home / "cortex.db.key", home)
     ask("restore", "b")
 
     write_note("a.md", LINZ)
-    assert [LINZ] == list_texts()
+    assert list_texts() == [LINZ]
 
 
 @pytest.mark.parametrize("is_renamed", [False, True])
@@ -220,7 +220,7 @@ def test_saved_private_database_is_restored_as_private(home: Path, is_renamed: b
 
     ask("restore", shutil.move(saved, "copy") if is_renamed else saved)
 
-    assert [MINE, GRAZ, LINZ] == list_texts()
+    assert list_texts() == [MINE, GRAZ, LINZ]
     assert b"Linz" not in (home / "cortex.db").read_bytes()
 
 
@@ -250,7 +250,7 @@ def test_changes_that_the_hub_has_stay_whole(tmp_path: Path) -> None:
         ask("restore", "b")
 
         ask("hub", "sync")
-        assert [MINE, LINZ] == list_texts()
+        assert list_texts() == [MINE, LINZ]
 
 
 @pytest.mark.parametrize("meanwhile", ["restore", "revise", "forget"])
@@ -278,7 +278,7 @@ def test_share_is_completed_when_a_device_returns_it_to_the_restored_hub(tmp_pat
         assert device.sync().ok
 
         expected = {"restore": [MINE], "revise": [MINE, "No locker"], "forget": []}[meanwhile]
-        assert [*expected, LINZ] == list_on_hub()
+        assert list_on_hub() == [*expected, LINZ]
         assert hub.call(requests.VerifyLedger()).ok
 
 
@@ -289,11 +289,11 @@ def test_replacement_is_completed_when_a_device_returns_it_to_the_restored_hub(t
         hub.call(requests.ReviseFact(id=hub.store(LINZ).id, replaces=[old.id]))
         device.sync()
         restore(hub.settings, tmp_path / "b", ignore_progress)
-        assert [GRAZ] == [fact.content for fact in hub.call(requests.ListFacts()).facts]
+        assert [fact.content for fact in hub.call(requests.ListFacts()).facts] == [GRAZ]
 
         assert device.sync().ok
 
-        assert [LINZ] == [fact.content for fact in hub.call(requests.ListFacts()).facts]
+        assert [fact.content for fact in hub.call(requests.ListFacts()).facts] == [LINZ]
 
 
 def test_private_erasure_is_not_doubtful_if_the_shared_database_was_lost(home: Path) -> None:
@@ -302,8 +302,8 @@ def test_private_erasure_is_not_doubtful_if_the_shared_database_was_lost(home: P
     ask("forget", mine, "--yes")
     (home / "cortex.db").unlink()
 
-    assert [] == ask("restore", "b")["warnings"]
-    assert [] == list_texts()
+    assert ask("restore", "b")["warnings"] == []
+    assert list_texts() == []
 
 
 def test_shared_fact_is_not_doubled_if_the_private_database_was_lost(home: Path) -> None:
@@ -314,7 +314,7 @@ def test_shared_fact_is_not_doubled_if_the_private_database_was_lost(home: Path)
 
     ask("restore", "b", "--only", "private")
 
-    assert [MINE] == list_texts()
+    assert list_texts() == [MINE]
 
 
 @pytest.mark.parametrize(("only", "file"), [("shared", "cortex.db"), ("private", "cortex.db.private")])
@@ -329,14 +329,14 @@ def test_restore_of_one_database_warns_of_a_lost_other_half(home: Path, only: st
     assert "without --only" in ask("restore", "b", "--only", only, code=1)["warnings"][-1]
     ask("restore", "b")
 
-    assert [MINE, GRAZ] == list_texts()
+    assert list_texts() == [MINE, GRAZ]
 
 
 @pytest.mark.parametrize("is_used", [False, True])
 def test_restore_over_a_deleted_database_says_what_is_unknown(home: Path, is_used: bool) -> None:
     store(GRAZ)
     ask("backup", "b")
-    assert [] == ask("restore", "b")["notes"]
+    assert ask("restore", "b")["notes"] == []
     (home / "cortex.db").unlink()
     if is_used:
         store(LINZ)
@@ -358,7 +358,7 @@ def test_merged_repeats_leave_one_fact(in_backup: int, order: int) -> None:
 
     ask("restore", "b")
 
-    assert 1 == len(list_texts())
+    assert len(list_texts()) == 1
 
 
 @pytest.fixture
@@ -378,7 +378,7 @@ def test_client_backs_up_and_restores_its_private_facts(home: Path, target: str)
     ask("private", "share", shared)
 
     ask("restore", target)
-    assert [MINE, GRAZ] == list_texts()
+    assert list_texts() == [MINE, GRAZ]
     shutil.rmtree(home)
     ask("restore", target)
 
@@ -395,7 +395,7 @@ def test_backup_without_the_private_file_fails_and_prunes_nothing(home: Path) ->
     assert "missing" in ask("backup", "b", code=1)["private_error"]
     ask("restore", first, "--only", "private")
 
-    assert [MINE] == list_texts()
+    assert list_texts() == [MINE]
 
 
 def test_shared_entry_is_not_doubled_if_the_private_database_was_lost(home: Path) -> None:
@@ -408,7 +408,7 @@ def test_shared_entry_is_not_doubled_if_the_private_database_was_lost(home: Path
 
     ask("restore", "b", "--only", "private")
 
-    assert before == list_texts()
+    assert list_texts() == before
 
 
 def test_restored_device_imports_nothing_while_its_hub_is_down(tmp_path: Path) -> None:
@@ -421,7 +421,7 @@ def test_restored_device_imports_nothing_while_its_hub_is_down(tmp_path: Path) -
     Path("office.md").write_text(f"{LINZ}\n")
     ask("restore", "b")
 
-    assert before == list_texts()
+    assert list_texts() == before
     assert "may be outdated" in str(ask("search", "office")["notes"])
     with cortex.open() as memory, pytest.raises(cortex.Unavailable, match="has not synced"):
         memory.import_files(["office.md"])

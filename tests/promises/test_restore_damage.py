@@ -88,7 +88,7 @@ def check_restore(home: Path, database: str, table: str, backup: str, *, with_ga
     assert is_unknown == ("cannot tell" in json.dumps(answer.body)), table
     assert set(KEPT) <= set(list_texts()), table
     if table != "sqlite_schema":
-        assert KEPT == list_texts(), table
+        assert list_texts() == KEPT, table
     if not is_unknown:
         assert {"leaver", "bob"} <= {change["subject"] for change in answer.body["carried_over"]}, table
     ask("ledger", "verify")
@@ -129,7 +129,7 @@ def test_failed_restore_changes_nothing(home: Path, monkeypatch: pytest.MonkeyPa
     monkeypatch.setattr(files, "move_file", refuse_verified_state)
     ask("restore", "encrypted", code=3)
 
-    assert before == read_files(home)
+    assert read_files(home) == before
 
 
 def test_open_process_continues_after_a_damaged_table_is_restored(home: Path) -> None:
@@ -141,15 +141,15 @@ def test_open_process_continues_after_a_damaged_table_is_restored(home: Path) ->
         ask("restore", "plain")
 
         memory.store("kept later")
-        assert 3 == len(memory.search("kept"))
-    assert ["kept later", *KEPT] == list_texts()
+        assert len(memory.search("kept")) == 3
+    assert list_texts() == ["kept later", *KEPT]
 
 
 def kill_restore(step: int = -1, renaming: str = "?") -> bool:
     """Return False if the restore ended before the kill."""
     command = [sys.executable, "-c", KILLED_RESTORE, str(step), renaming]
     done = subprocess.run(command, capture_output=True, check=False, timeout=120)
-    assert b"" == done.stderr
+    assert done.stderr == b""
     return done.returncode not in (0, 1)
 
 
@@ -158,7 +158,7 @@ def test_kill_before_the_commit_changes_nothing(home: Path) -> None:
 
     assert kill_restore(0)
 
-    assert before == list_texts()
+    assert list_texts() == before
 
 
 @pytest.mark.parametrize("reader", ["open process", "hook"])
@@ -172,7 +172,7 @@ def test_kill_between_the_databases_is_finished_by_the_next_use(home: Path, read
             assert not (home / "cortex.db.restoring").exists()
         memory.store("late", private=True)
 
-        assert [*KEPT, "late"] == sorted(fact.content for fact in memory.list_facts())
+        assert sorted(fact.content for fact in memory.list_facts()) == [*KEPT, "late"]
 
 
 @pytest.mark.soak

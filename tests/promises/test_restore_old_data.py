@@ -49,7 +49,7 @@ def test_changes_by_an_earlier_release_stay_whole(tmp_path: Path, monkeypatch: p
         # Without the revisions, the ledger shows that a fact was revised, but not whether that ended it.
         ask("restore", backup, code=int(damaged == "cortex.db"))
 
-        assert ["Lunch is at noon", "My locker is number 12", "The office is in Graz"] == list_texts()
+        assert list_texts() == ["Lunch is at noon", "My locker is number 12", "The office is in Graz"]
         assert ask("ledger", "verify")["ok"]
         shutil.rmtree(home)
 

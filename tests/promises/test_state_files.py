@@ -51,16 +51,16 @@ def test_registry_describes_the_files_of_everyday_use(
     contents = read_files(home)
     rows = {path: state_files.find_state_file(loaded, path) for path in contents}
 
-    assert [] == [path for path, row in rows.items() if row is None]
+    assert [path for path, row in rows.items() if row is None] == []
     has_text = [
         path for path in contents if b"quokka" in contents[path] and "code" not in path.parts[len(home.parts) :]
     ]
-    assert [] == [path for path in has_text if rows[path].text == "none"]
+    assert [path for path in has_text if rows[path].text == "none"] == []
 
     shutil.rmtree(home)
     ask("restore", "last")
     backed_up = [path for path, row in rows.items() if row.backup != "none"]
-    assert [] == [path for path in backed_up if not (path.exists() or path.name.endswith((".lock", "-wal", "-shm")))]
+    assert [path for path in backed_up if not (path.exists() or path.name.endswith((".lock", "-wal", "-shm")))] == []
 
 
 def check_forgetting(code: int) -> dict[str, str]:

@@ -85,22 +85,22 @@ def package(*scripts):
 @pytest.mark.parametrize("private", [False, True])
 def test_every_read_marks_until_the_path_returns(shop, memory, private):
     fact = store(memory, private=private)
-    assert [] == search_marks(memory)
+    assert search_marks(memory) == []
 
     commit(shop, DELETION)
 
-    assert [MARK] == search_marks(memory)
+    assert search_marks(memory) == [MARK]
     assert MARK in memory.recall().text
     assert MARK in memory.recall("deploy").text
-    assert [MARK] == memory.show(fact.id).caveats
-    assert [fact.id] == [one.id for one in memory.list_facts(stale=True)]
+    assert memory.show(fact.id).caveats == [MARK]
+    assert [one.id for one in memory.list_facts(stale=True)] == [fact.id]
     assert MARK in list_stale(memory)[0].why
     assert MARK in str(memory.audit())
 
     commit(shop, SCRIPT, 2023)
 
-    assert [] == search_marks(memory)
-    assert [] == list_stale(memory)
+    assert search_marks(memory) == []
+    assert list_stale(memory) == []
 
 
 def test_command_line_names_what_is_gone(shop, memory):
@@ -168,7 +168,7 @@ def test_only_names_that_existed_and_are_gone_count(shop, memory):
         store(memory, text)
     commit(shop, after | dict.fromkeys(paths))
 
-    assert expected == {fact.content: "".join(fact.caveats).partition(": ")[2] or None for fact in memory.list_facts()}
+    assert {fact.content: "".join(fact.caveats).partition(": ")[2] or None for fact in memory.list_facts()} == expected
 
 
 def test_later_facts_episodes_and_other_projects_are_not_marked(shop, memory):
@@ -189,12 +189,12 @@ def test_other_branches_count_once_merged(shop, memory, monkeypatch, default):
     commit(shop, DELETION)
     monkeypatch.chdir(shop.add_worktree("other").root)
     with cortex.open() as in_worktree:
-        assert [] == search_marks(memory)
-        assert [] == search_marks(in_worktree)
+        assert search_marks(memory) == []
+        assert search_marks(in_worktree) == []
 
         shop.git("branch", "-f", default, "cleanup")
 
-        assert [MARK] == search_marks(in_worktree)
+        assert search_marks(in_worktree) == [MARK]
 
 
 @pytest.mark.parametrize("state", ["ahead", "behind", "diverged", "shallow"])
@@ -208,7 +208,7 @@ def test_local_and_remote_default_branch_both_count(shop, monkeypatch, state):
     with cortex.open() as memory:
         store(memory)
 
-        assert [MARK] == search_marks(memory)
+        assert search_marks(memory) == [MARK]
 
 
 def test_partial_clone_is_checked_without_fetching(shop, monkeypatch):
@@ -220,7 +220,7 @@ def test_partial_clone_is_checked_without_fetching(shop, monkeypatch):
     with cortex.open() as memory:
         store(memory)
 
-        assert [MARK] == search_marks(memory)
+        assert search_marks(memory) == [MARK]
     assert objects == mine.git("count-objects", "-v")
 
 
@@ -230,11 +230,11 @@ def test_git_dates_team_facts(shop, memory, monkeypatch):
     commit(shop, DELETION)
     clone(shop, monkeypatch).run_cli("share", "--follow")
     with cortex.open() as teammate:
-        assert [MARK] == search_marks(teammate)
+        assert search_marks(teammate) == [MARK]
 
         assert teammate.review_decide([list_stale(teammate)[0].id], "confirm").ok
 
-        assert [] == search_marks(teammate)
+        assert search_marks(teammate) == []
 
 
 def test_a_deletion_counts_from_the_pull(shop, monkeypatch):
@@ -244,7 +244,7 @@ def test_a_deletion_counts_from_the_pull(shop, monkeypatch):
         memory.store(DEPLOY)
         mine.git("pull", "-q")
 
-        assert [MARK] == search_marks(memory)
+        assert search_marks(memory) == [MARK]
 
 
 @pytest.mark.parametrize("follow", [False, True])
@@ -254,14 +254,14 @@ def test_git_dates_imported_sections(shop, memory, follow):
     shop.git("mv", "CLAUDE.md", "AGENTS.md")
     commit(shop, {})
     memory.import_files(["AGENTS.md"], follow=follow)
-    assert [MARK] == search_marks(memory)
+    assert search_marks(memory) == [MARK]
 
     assert memory.review_decide([list_stale(memory)[0].id], "confirm").ok
     commit(shop, {"AGENTS.md": f"{NOTES}- Tag the release\n"})
     memory.import_files(["AGENTS.md"])
 
     assert "Tag the release" in memory.recall().text
-    assert [] == search_marks(memory)
+    assert search_marks(memory) == []
 
 
 @pytest.mark.parametrize("remote", [False, True])
@@ -273,12 +273,12 @@ def test_review_keeps_corrects_and_retracts(shop, request, remote, private):
         commit(shop, DELETION)
         assert MARK in str(memory.audit())
         for action, text in (("confirm", None), ("edit", "Deploy with the pipeline"), ("retract", None)):
-            assert [MARK] == search_marks(memory)
+            assert search_marks(memory) == [MARK]
 
             [outcome] = memory.review_decide([list_stale(memory)[0].id], action, text=text).outcomes
 
             assert outcome.error is None
-            assert [] == list_stale(memory)
+            assert list_stale(memory) == []
             assert MARK not in memory.recall().text
             memory.review_undo(decisions=[outcome.undo])
 
@@ -289,7 +289,7 @@ def test_lines_older_than_the_examined_commits_count(shop, memory, monkeypatch):
         commit(shop, files)
     memory.import_files(["AGENTS.md"])
 
-    assert [MARK] == search_marks(memory)
+    assert search_marks(memory) == [MARK]
 
 
 def test_private_names_never_reach_the_server(shop, own_node):
@@ -347,7 +347,7 @@ def test_private_items_are_listed_with_an_older_server(shop, own_node, monkeypat
 
         queue = memory.review(kinds=["stale"])
 
-        assert [private.id] == [item.facts[0].fact.id for item in queue.items]
+        assert [item.facts[0].fact.id for item in queue.items] == [private.id]
         assert queue.incomplete
         assert memory.review_decide([queue.items[0].id], "confirm").ok
 
@@ -356,12 +356,12 @@ def test_confirming_covers_only_what_is_gone_by_then(shop, memory):
     fact = store(memory, f"{DEPLOY}, as README.md says")
     commit(shop, DELETION)
     memory.revise(fact.id, tags=["release"])
-    assert [MARK] == search_marks(memory)
+    assert search_marks(memory) == [MARK]
 
     memory.revise(fact.id, confirm=True)
     commit(shop, {"README.md": None})
 
-    assert ["gone from the repository: README.md"] == search_marks(memory)
+    assert search_marks(memory) == ["gone from the repository: README.md"]
 
 
 @pytest.mark.parametrize("event", ["SessionStart", "UserPromptSubmit"])
@@ -382,7 +382,7 @@ def test_hooks_leave_git_to_a_background_process(shop, memory, event):
 
         assert MARK in run_without_git("three")
         assert UNCHECKED not in run_without_git("four")
-        assert 1 == start.call_count
+        assert start.call_count == 1
 
 
 @pytest.mark.parametrize(("remote", "private"), [(False, False), (False, True), (True, False)])
@@ -429,7 +429,7 @@ def test_read_says_when_git_fails(shop, memory):
     with mock.patch.object(shutil, "which", return_value=None):
         assert "not checked against the repository" in memory.recall().text
 
-    assert [MARK] == search_marks(memory)
+    assert search_marks(memory) == [MARK]
 
 
 @pytest.mark.filterwarnings("ignore:subprocess .* is still running:ResourceWarning")
@@ -439,7 +439,7 @@ def test_first_briefing_after_a_pull_has_the_mark(shop, monkeypatch):
     local = clone(shop, monkeypatch)
     with cortex.open() as memory:
         store(memory)
-        assert [] == search_marks(memory)
+        assert search_marks(memory) == []
     commit(shop, DELETION)
     local.git("pull", "-q")
 
@@ -461,10 +461,10 @@ def test_client_lists_the_stale_facts_of_its_server(shop, own_node, monkeypatch,
         first = memory.call(ListFacts(stale=True, limit=2))
         rest = memory.call(ListFacts(stale=True, limit=3, cursor=first.next))
 
-        assert expected == [fact.id for fact in (*first.facts, *rest.facts)]
-        assert [MARK] == first.facts[0].caveats
+        assert [fact.id for fact in (*first.facts, *rest.facts)] == expected
+        assert first.facts[0].caveats == [MARK]
         assert rest.next is None
-        assert [] == memory.list_facts(stale=True, tags=["other"])
+        assert memory.list_facts(stale=True, tags=["other"]) == []
 
 
 def test_incomplete_check_fails_the_reports_of_stale_facts(shop, memory, monkeypatch):
@@ -474,10 +474,10 @@ def test_incomplete_check_fails_the_reports_of_stale_facts(shop, memory, monkeyp
 
     for result in (memory.audit(), memory.review(), memory.call(ListFacts(stale=True))):
         assert "not checked against the repository" in result.notes[0]
-        assert 1 == result.exit_code
-    assert 0 == memory.call(ListFacts()).exit_code
-    assert 0 == memory.audit(kinds=["secret"]).exit_code
-    assert 0 == memory.review(kinds=["junk"]).exit_code
+        assert result.exit_code == 1
+    assert memory.call(ListFacts()).exit_code == 0
+    assert memory.audit(kinds=["secret"]).exit_code == 0
+    assert memory.review(kinds=["junk"]).exit_code == 0
 
     memory.review_decide([memory.review().items[0].id], "keep")
 
@@ -492,4 +492,4 @@ def test_document_is_dated_despite_a_missing_unrelated_blob(shop, memory):
     (shop.root / ".git/objects" / blob[:2] / blob[2:]).rename(shop.root.parent / "blob")
     memory.import_files(["AGENTS.md"])
 
-    assert [MARK] == search_marks(memory)
+    assert search_marks(memory) == [MARK]

@@ -74,7 +74,7 @@ class Outcome:
         return "msgspec" not in self.modules
 
     def read_json(self) -> Any:
-        assert 0 == self.code, self
+        assert self.code == 0, self
         return json.loads(self.out)
 
 
@@ -164,7 +164,7 @@ class Machine:
 
     def start_resident(self) -> int:
         """Start the resident process by running a command, and wait until it is ready."""
-        assert 0 == self.run("projects").code
+        assert self.run("projects").code == 0
         return wait_until(self.find_pid)
 
     def find_pid(self) -> int | None:

@@ -120,7 +120,7 @@ def hide_timings(outcome: Outcome) -> Outcome:
 
 
 def assert_same(forwarded: Outcome, alone: Outcome) -> None:
-    assert (True, False) == (forwarded.was_forwarded, alone.was_forwarded)
+    assert (forwarded.was_forwarded, alone.was_forwarded) == (True, False)
     assert hide_timings(alone) == hide_timings(forwarded)
 
 
@@ -129,9 +129,9 @@ def test_only_commands_that_read_and_store_are_forwarded() -> None:
     operations = {" ".join(parse_usage(line.usage).words): each for each in OPERATIONS for line in each.cli}
 
     assert listed == {" ".join(line.words) for line in list_command_specs() if is_forwardable(list(line.words))}
-    assert ["store"] == [name for name in listed if operations[name].effect != "read"]
-    assert [] == [name for name in listed if operations[name].destructive or file_fields(operations[name].request)]
-    assert [] == [name for name in listed if not any(f"{line} ".startswith(f"{name} ") for line in EXAMPLES)]
+    assert [name for name in listed if operations[name].effect != "read"] == ["store"]
+    assert [name for name in listed if operations[name].destructive or file_fields(operations[name].request)] == []
+    assert [name for name in listed if not any(f"{line} ".startswith(f"{name} ") for line in EXAMPLES)] == []
 
 
 @pytest.mark.parametrize("line", EXAMPLES)
@@ -140,7 +140,7 @@ def test_forwarded_json_and_narrow_terminal_text_match_local(served: Machine, li
 
     forwarded = served.run(*words, "--json")
     assert_same(forwarded, served.run_alone(*words, "--json"))
-    assert 0 == forwarded.code
+    assert forwarded.code == 0
     assert_same(*(served.run_at_terminal(*words, columns=42, env={"CORTEX_RESIDENT": on}) for on in ("on", "off")))
 
 
@@ -229,7 +229,7 @@ def test_a_store_takes_standard_input_and_the_clients_name(machine: Machine) -> 
 
     stored = machine.run("store", "-", "--json", data=text.encode(), env={"LOGNAME": "ana"})
 
-    assert (True, "ana") == (stored.was_forwarded, stored.read_json()["actor"])
+    assert (stored.was_forwarded, stored.read_json()["actor"]) == (True, "ana")
     assert text in machine.list_contents()
 
 
@@ -238,13 +238,13 @@ def test_standard_input_is_not_lost_when_the_command_is_handed_back(machine: Mac
 
     stored = machine.run("--db", "new.db", "store", "-", "--json", data=b"From a pipe\n")
 
-    assert (False, "From a pipe") == (stored.was_forwarded, stored.read_json()["content"])
+    assert (stored.was_forwarded, stored.read_json()["content"]) == (False, "From a pipe")
 
 
 def test_destructive_command_still_prompts_on_a_terminal(served: Machine) -> None:
     outcome = served.run_at_terminal("forget", served.fact_id, typed=b"n\n")
 
-    assert (False, True) == (outcome.was_forwarded, b"[y/N]" in outcome.out)
+    assert (outcome.was_forwarded, b"[y/N]" in outcome.out) == (False, True)
     assert FACT in served.list_contents()
 
 
@@ -257,7 +257,7 @@ def test_a_read_that_needs_consent_asks_in_its_own_process(machine: Machine) -> 
 
     outcome = machine.run_at_terminal("list", typed=b"y\n", cwd=clone, env=env)
 
-    assert (False, 1) == (outcome.was_forwarded, outcome.out.count(b"[y/N]"))
+    assert (outcome.was_forwarded, outcome.out.count(b"[y/N]")) == (False, 1)
     assert b"A fact of the owner" in outcome.out
 
 
@@ -267,7 +267,7 @@ def test_a_value_from_a_file_is_read_by_the_client(machine: Machine) -> None:
 
     stored = machine.run("store", "With meta", "--meta", "@meta.json", "--json")
 
-    assert (False, {"from": "a file"}) == (stored.was_forwarded, stored.read_json()["meta"])
+    assert (stored.was_forwarded, stored.read_json()["meta"]) == (False, {"from": "a file"})
 
 
 def test_progress_is_drawn_on_the_clients_terminal(served: Machine, tmp_path: Path) -> None:
@@ -275,7 +275,7 @@ def test_progress_is_drawn_on_the_clients_terminal(served: Machine, tmp_path: Pa
 
     outcome = served.run_at_terminal("code", "callers", "f1", cwd=folder)
 
-    assert (0, False) == (outcome.code, "cortex.app" in outcome.modules)
+    assert (outcome.code, "cortex.app" in outcome.modules) == (0, False)
     assert re.search(rb"30/30.*No callers", re.sub(rb"\x1b\[[\d;?]*\w", b"", outcome.out), re.DOTALL)
 
 
@@ -311,7 +311,7 @@ def test_hooks_answer_the_same(served: Machine) -> None:
 def test_hook_uses_the_resident_process_of_its_home(served: Machine, tmp_path: Path) -> None:
     outcome = served.hook_in_time("SessionStart", f"--home={served.home}", env={"CORTEX_HOME": str(tmp_path)})
 
-    assert (True, True) == (outcome.was_forwarded, FACT.encode() in outcome.out)
+    assert (outcome.was_forwarded, FACT.encode() in outcome.out) == (True, True)
 
 
 def test_hook_finds_the_resident_process_through_cortex_data(served: Machine, tmp_path: Path) -> None:
@@ -346,10 +346,10 @@ def test_a_hook_whose_input_never_ends_times_out_once(machine: Machine, before: 
     machine.start_resident()
 
     with machine.start("hook", "claude-code", "SessionStart", env={"BEFORE": before}) as process:
-        assert 0 == process.wait(100)
+        assert process.wait(100) == 0
 
     lines = (machine.home / "hooks" / "trouble.log").read_text().splitlines()
-    assert ["claude-code SessionStart: timed out after 2 s"] == [line.partition(" ")[2] for line in lines]
+    assert [line.partition(" ")[2] for line in lines] == ["claude-code SessionStart: timed out after 2 s"]
 
 
 def test_a_forwarded_hook_saves_with_the_clients_environment(machine: Machine) -> None:
@@ -375,7 +375,7 @@ def test_prompt_hook_finds_a_just_stored_fact_semantically(tmp_path: Path) -> No
         alone = machine.hook("UserPromptSubmit", prompt=prompt, session_id="two", env={"CORTEX_RESIDENT": "off"})
 
     assert FACT in json.loads(forwarded)["hookSpecificOutput"]["additionalContext"]
-    assert b"" == alone.out
+    assert alone.out == b""
 
 
 def test_a_forwarded_hook_records_the_parent_of_its_client(machine: Machine) -> None:
@@ -395,10 +395,10 @@ def test_timed_out_hook_does_not_mark_facts_as_shown(machine: Machine) -> None:
 
     with state.open("wb") as held:
         fcntl.flock(held, fcntl.LOCK_EX)
-        assert b"" == machine.hook("SessionStart").out
+        assert machine.hook("SessionStart").out == b""
     wait_until(lambda: not has_open(pid, state))
 
-    assert b"" == state.read_bytes()
+    assert state.read_bytes() == b""
 
 
 def test_new_database_is_created_by_the_client(served: Machine) -> None:

@@ -64,15 +64,15 @@ def was_started(machine: Machine) -> bool:
 
 def test_concurrent_commands_share_one_process_until_stop(machine: Machine) -> None:
     with ThreadPoolExecutor(4) as threads:
-        assert [0] * 4 == [each.code for each in threads.map(lambda _: machine.run("list"), range(4))]
+        assert [each.code for each in threads.map(lambda _: machine.run("list"), range(4))] == [0] * 4
     pid = wait_until(machine.find_pid)
 
     starts = resident.locate_files(machine.home).log.read_text().count("started")
     assert (1, pid) == (starts, machine.run("status", "--json").read_json()["resident_pid"])
     assert f"resident process  {pid};".encode() in machine.run("status").out
-    assert {"resident": [pid], "code_worker": []} == machine.run("stop", "--json").read_json()
+    assert machine.run("stop", "--json").read_json() == {"resident": [pid], "code_worker": []}
     wait_until(lambda: is_gone(pid))
-    assert b"no background process was running\n" == machine.run("stop").out
+    assert machine.run("stop").out == b"no background process was running\n"
 
 
 def test_stop_and_uninstall_end_the_code_worker_too(machine: Machine) -> None:
@@ -82,17 +82,17 @@ def test_stop_and_uninstall_end_the_code_worker_too(machine: Machine) -> None:
 
         outcome = machine.run(command)
 
-        assert [b"resident process", b"code worker"] == [
+        assert [
             line.removeprefix(b"stopped the ").partition(b" (")[0]
             for line in (outcome.out + outcome.err).splitlines()
             if line.startswith(b"stopped")
-        ]
+        ] == [b"resident process", b"code worker"]
 
 
 def test_a_hook_starts_it_without_waiting(machine: Machine) -> None:
     outcome = machine.hook("SessionStart", env={"BEFORE": PATIENT_HOOKS})
 
-    assert (False, True) == (outcome.was_forwarded, FACT.encode() in outcome.out)
+    assert (outcome.was_forwarded, FACT.encode() in outcome.out) == (False, True)
     wait_until(machine.find_pid)
 
 
@@ -106,7 +106,7 @@ def test_a_hook_starts_it_without_waiting(machine: Machine) -> None:
     ids=["off", "CI", "edge mode"],
 )
 def test_it_is_neither_started_nor_used_when_disabled(machine: Machine, env: dict[str, str | None]) -> None:
-    assert (0, False) == (machine.run("list", env=env).code, was_started(machine))
+    assert (machine.run("list", env=env).code, was_started(machine)) == (0, False)
 
     machine.start_resident()
 
@@ -123,7 +123,7 @@ def test_the_config_file_turns_a_running_one_off(machine: Machine) -> None:
 
 def test_it_ends_when_idle(machine: Machine, capfd: pytest.CaptureFixture[str]) -> None:
     with run_scripted(machine, "1") as process:
-        assert 0 == process.wait(100)
+        assert process.wait(100) == 0
 
     assert b"cannot start" not in capfd.readouterr().err.encode()
     assert IDLE_SECONDS < 15 * 60
@@ -147,7 +147,7 @@ def test_the_next_command_replaces_a_process_that_was_killed(machine: Machine) -
 
 def test_limited_shell_starts_no_process_and_a_slow_one_is_replaced(machine: Machine) -> None:
     limited = "import resource; resource.setrlimit(resource.RLIMIT_FSIZE, (1 << 30, 1 << 30))"
-    assert (0, False) == (machine.run("list", env={"BEFORE": limited}).code, was_started(machine))
+    assert (machine.run("list", env={"BEFORE": limited}).code, was_started(machine)) == (0, False)
     machine.run("list", env={"BEFORE": "os.nice(1)"})
     wait_until(machine.find_pid)
 
@@ -160,17 +160,17 @@ def test_limited_shell_starts_no_process_and_a_slow_one_is_replaced(machine: Mac
 def test_a_store_survives_a_kill_exactly_once(machine: Machine, step: str) -> None:
     with run_scripted(machine, step) as process:
         outcome = machine.run("store", "-", data=b"Stored once")
-        assert -signal.SIGKILL == process.wait(100)
+        assert process.wait(100) == -signal.SIGKILL
 
-    assert (0, ["Stored once", FACT]) == (outcome.code, machine.list_contents())
+    assert (outcome.code, machine.list_contents()) == (0, ["Stored once", FACT])
 
 
 def test_a_store_that_cannot_be_repeated_says_so_after_a_kill(machine: Machine) -> None:
     with run_scripted(machine, "before answering"):
         outcome = machine.run("store", "Frozen for a week", "--valid-until", "2999-01-01", "--key", "freeze")
 
-    assert (3, True) == (outcome.code, b"may or may not be stored" in outcome.err)
-    assert ["Frozen for a week", FACT] == machine.list_contents()
+    assert (outcome.code, b"may or may not be stored" in outcome.err) == (3, True)
+    assert machine.list_contents() == ["Frozen for a week", FACT]
 
 
 def test_a_read_and_a_briefing_survive_a_kill(machine: Machine) -> None:
@@ -179,7 +179,7 @@ def test_a_read_and_a_briefing_survive_a_kill(machine: Machine) -> None:
         with run_scripted(machine, "before answering"):
             outcome = run()
 
-        assert (0, 1, b"") == (outcome.code, outcome.out.count(FACT.encode()), outcome.err)
+        assert (outcome.code, outcome.out.count(FACT.encode()), outcome.err) == (0, 1, b"")
 
 
 @pytest.mark.soak
@@ -193,11 +193,11 @@ def test_stores_survive_kills_at_random_moments(machine: Machine) -> None:
             outcomes = threads.map(lambda text: machine.run("store", text), batch)
             time.sleep(chance.uniform(0, 0.3))
             process.kill()
-            assert [0] * 4 == [outcome.code for outcome in outcomes]
+            assert [outcome.code for outcome in outcomes] == [0] * 4
         texts += batch
 
     assert sorted([FACT, *texts]) == sorted(machine.list_contents())
-    assert 0 == machine.run_alone("ledger", "verify").code
+    assert machine.run_alone("ledger", "verify").code == 0
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="looks into /proc")
@@ -220,7 +220,7 @@ def test_stop_waits_for_a_store_that_is_under_way(machine: Machine) -> None:
 def test_stop_ends_a_process_that_is_still_starting(machine: Machine) -> None:
     machine.run("list")
 
-    assert 1 == len(stop_background(settings.load(environ=machine.environ)).resident)
+    assert len(stop_background(settings.load(environ=machine.environ)).resident) == 1
 
 
 def test_a_process_that_has_not_locked_its_file_yet_counts_as_starting(machine: Machine) -> None:
@@ -254,14 +254,14 @@ def test_a_process_that_cannot_start_is_not_started_for_every_command(machine: M
     machine.environ["PYTHONPATH"] = str(installed.parent)
 
     for start in range(1, resident.STARTS_MAX + 1):
-        assert 0 == machine.run("list").code
+        assert machine.run("list").code == 0
         pids = wait_until(lambda start=start: re.findall(r"process (\d+): cannot start", log.read_text())[start - 1 :])
         wait_until(lambda pids=pids: is_gone(int(pids[0])))
 
     outcome = machine.run("list")
 
-    assert (0, b"") == (outcome.code, outcome.err)
-    assert [resident.STARTS_MAX] == [len(path.read_bytes().split()) for path in log.parent.glob("*.starting")]
+    assert (outcome.code, outcome.err) == (0, b"")
+    assert [len(path.read_bytes().split()) for path in log.parent.glob("*.starting")] == [resident.STARTS_MAX]
 
 
 def test_stop_kills_a_process_that_hangs(machine: Machine) -> None:
@@ -271,7 +271,7 @@ def test_stop_kills_a_process_that_hangs(machine: Machine) -> None:
         "stop", "--json", env={"BEFORE": "from cortex.base.system.daemon import launch; launch.GREETING_SECONDS = 0.1"}
     )
 
-    assert [pid] == outcome.read_json()["resident"]
+    assert outcome.read_json()["resident"] == [pid]
     wait_until(lambda: is_gone(pid))
 
 
@@ -283,8 +283,8 @@ def test_a_process_that_hangs_is_not_waited_for(machine: Machine) -> None:
     finally:
         os.kill(pid, signal.SIGCONT)
 
-    assert (0, False) == (outcome.code, outcome.was_forwarded)
-    assert ["Stored once", FACT] == machine.list_contents()
+    assert (outcome.code, outcome.was_forwarded) == (0, False)
+    assert machine.list_contents() == ["Stored once", FACT]
 
 
 def test_an_upgrade_never_gets_an_answer_from_old_code(machine: Machine, tmp_path: Path) -> None:
@@ -294,9 +294,9 @@ def test_an_upgrade_never_gets_an_answer_from_old_code(machine: Machine, tmp_pat
     version = installed / "base" / "version.py"
     version.write_text(version.read_text().replace(cortex.__version__, "99.0.0.1"))
 
-    assert "99.0.0.1" == machine.run("status", "--json").read_json()["version"]
+    assert machine.run("status", "--json").read_json()["version"] == "99.0.0.1"
     wait_until(lambda: machine.run("list").was_forwarded)
-    assert "99.0.0.1" == machine.run("status", "--json").read_json()["version"]
+    assert machine.run("status", "--json").read_json()["version"] == "99.0.0.1"
 
 
 def test_client_in_another_time_zone_runs_locally_at_first(machine: Machine) -> None:
@@ -305,7 +305,7 @@ def test_client_in_another_time_zone_runs_locally_at_first(machine: Machine) -> 
 
     outcome = machine.run("store", "Frozen", "--valid-until", "2999-01-02", "--json", env=env)
 
-    assert (False, "2999-01-02T11:00") == (outcome.was_forwarded, outcome.read_json()["valid_until"][:16])
+    assert (outcome.was_forwarded, outcome.read_json()["valid_until"][:16]) == (False, "2999-01-02T11:00")
     wait_until(lambda: machine.run("list", env=env).was_forwarded)
 
 
@@ -313,7 +313,7 @@ def test_forget_ends_the_process_that_has_seen_the_fact(machine: Machine) -> Non
     pid = machine.start_resident()
     (fact,) = machine.run("list", "--json").read_json()["facts"]
 
-    assert "scrubbed" == machine.run("forget", fact["id"], "--json").read_json()["state"]
+    assert machine.run("forget", fact["id"], "--json").read_json()["state"] == "scrubbed"
 
     assert machine.find_pid() is None
     wait_until(lambda: is_gone(pid))
@@ -325,7 +325,7 @@ def test_forget_reaches_it_from_a_sandbox_without_sockets(machine: Machine) -> N
     pid = machine.start_resident()
     (fact,) = machine.run("list", "--json").read_json()["facts"]
 
-    assert 0 == machine.run("forget", fact["id"], env={"BEFORE": NO_SOCKETS}).code
+    assert machine.run("forget", fact["id"], env={"BEFORE": NO_SOCKETS}).code == 0
 
     wait_until(lambda: is_gone(pid))
 
@@ -335,10 +335,10 @@ def test_a_restore_finds_the_database_closed(machine: Machine) -> None:
     machine.run("backup", "copy.db")
     assert machine.run("store", "After the backup").was_forwarded
 
-    assert 0 == machine.run("restore", "copy.db").code
+    assert machine.run("restore", "copy.db").code == 0
 
     listed = machine.run("list", "--json")
-    assert (True, [FACT]) == (listed.was_forwarded, [fact["content"] for fact in listed.read_json()["facts"]])
+    assert (listed.was_forwarded, [fact["content"] for fact in listed.read_json()["facts"]]) == (True, [FACT])
 
 
 @pytest.mark.parametrize(
@@ -351,8 +351,8 @@ def test_it_does_not_work_for_a_client_in_a_sandbox(machine: Machine, sandbox: s
 
     outcome = machine.run("store", "Stored once", env={"BEFORE": sandbox})
 
-    assert (0, b"", False) == (outcome.code, outcome.err, outcome.was_forwarded)
-    assert (True, ["Stored once", FACT]) == (outcome.out.startswith(b"stored"), machine.list_contents())
+    assert (outcome.code, outcome.err, outcome.was_forwarded) == (0, b"", False)
+    assert (outcome.out.startswith(b"stored"), machine.list_contents()) == (True, ["Stored once", FACT])
 
 
 def test_socket_is_private_and_environment_has_no_settings(machine: Machine) -> None:
@@ -361,7 +361,7 @@ def test_socket_is_private_and_environment_has_no_settings(machine: Machine) -> 
 
     address = Path(resident.locate_files(machine.home).address.read_text())
 
-    assert 0o700 == stat.S_IMODE(address.parent.stat().st_mode)
+    assert stat.S_IMODE(address.parent.stat().st_mode) == 0o700
     with suppress(FileNotFoundError):  # only Linux shows it
         assert b"CORTEX_" not in Path(f"/proc/{pid}/environ").read_bytes()
 
@@ -385,4 +385,4 @@ def test_other_user_is_refused_even_with_open_permissions(machine: Machine) -> N
     )
 
     os.close(handle)
-    assert (True, 0) == (own > 0, other)
+    assert (own > 0, other) == (True, 0)

@@ -61,8 +61,8 @@ def test_two_servers_share_one_model_and_outlive_its_process(machine: Machine) -
         os.kill(pid := wait_until(machine.find_pid), signal.SIGKILL)
         wait_until(lambda: is_gone(pid))
 
-        assert [FACT] == search(one, "payment requests")
-        assert (False, False) == (has_model(one), has_model(other))
+        assert search(one, "payment requests") == [FACT]
+        assert (has_model(one), has_model(other)) == (False, False)
 
 
 @pytest.mark.parametrize(
@@ -72,7 +72,7 @@ def test_a_server_loads_the_model_itself_if_it_must(machine: Machine, before: st
     machine.start_resident()
 
     with serve_mcp(machine, before, **env) as client:
-        assert ([FACT], True) == (search(client, "bills"), has_model(client))
+        assert (search(client, "bills"), has_model(client)) == ([FACT], True)
 
 
 def open_shared(machine: Machine, folder: Path, monkeypatch: pytest.MonkeyPatch) -> shared.SharedEmbedder:
@@ -89,7 +89,7 @@ def test_shared_vectors_equal_those_of_an_own_model(machine: Machine, monkeypatc
     embedder = open_shared(machine, local_model.FOLDER, monkeypatch)
 
     assert np.array_equal(own.embed(texts), embedder.embed(texts))
-    assert [True, False] == [embedder.knows_words(text) for text in ("plain words", "zxqv jjkq")]
+    assert [embedder.knows_words(text) for text in ("plain words", "zxqv jjkq")] == [True, False]
 
 
 def test_a_damaged_model_is_reported_as_without_the_process(
@@ -110,7 +110,7 @@ def test_a_deep_search_keeps_the_reranker_out_of_it(machine: Machine) -> None:
 
     outcome = machine.run("search", "bills", "--mode", "deep", "--json")
 
-    assert (False, "deep") == (outcome.was_forwarded, outcome.read_json()["mode"])
+    assert (outcome.was_forwarded, outcome.read_json()["mode"]) == (False, "deep")
 
 
 def test_a_background_embedder_does_not_start_it(machine: Machine) -> None:
@@ -118,4 +118,4 @@ def test_a_background_embedder_does_not_start_it(machine: Machine) -> None:
 
     embedder = shared.SharedEmbedder(chosen, local_model.FOLDER, model_files.ENGLISH, may_start=False)
 
-    assert (1, False) == (len(embedder.embed(["text"])), resident.locate_files(machine.home).log.exists())
+    assert (len(embedder.embed(["text"])), resident.locate_files(machine.home).log.exists()) == (1, False)

@@ -41,4 +41,4 @@ def test_full_budget_refuses_large_bodies_but_not_small_ones(memory: Memory, mon
         goes_on.set()
         return [*beside, (await first).status_code, await asked(b'{"query": "', b"a" * 1000, b'"}')]
 
-    assert [503, 200, 200, 200] == memory._runner.run(run())
+    assert memory._runner.run(run()) == [503, 200, 200, 200]

@@ -34,8 +34,8 @@ def test_frequent_queries_are_cached_at_startup(memory: Memory) -> None:
         ready = other._runner.run(cache_warmup.warm_cache(other.app))
         found = other.call(SearchFacts(query="red"))
 
-        assert (3, 1) == (ready, other.app.context.answers.given)
-        assert 1 == len(found.hits)
+        assert (ready, other.app.context.answers.given) == (3, 1)
+        assert len(found.hits) == 1
 
 
 def test_entries_from_another_version_are_skipped(memory: Memory) -> None:
@@ -49,7 +49,7 @@ def test_entries_from_another_version_are_skipped(memory: Memory) -> None:
         connection.execute("INSERT INTO asked_often (request) VALUES (?)", (text,))
     connection.close()
 
-    assert 1 == memory._runner.run(cache_warmup.warm_cache(memory.app))
+    assert memory._runner.run(cache_warmup.warm_cache(memory.app)) == 1
 
 
 def test_forget_permanently_deletes_saved_queries(memory: Memory) -> None:
@@ -58,10 +58,10 @@ def test_forget_permanently_deletes_saved_queries(memory: Memory) -> None:
         for each in (memory, other):
             asked(each, SearchFacts(query="the red boat of old"))
             each._runner.run(cache_warmup.save_top_questions(each.app))
-        assert 1 == len(kept(memory))
+        assert len(kept(memory)) == 1
 
         forget(memory, fact.id)
         left = kept(memory)
         other._runner.run(cache_warmup.save_top_questions(other.app))
 
-        assert [[], []] == [left, kept(memory)]
+        assert [left, kept(memory)] == [[], []]

@@ -104,7 +104,7 @@ def _impatient(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.usefixtures("_impatient")
 @pytest.mark.parametrize("sent", [b"", b"GET / HTTP/1.1\r\nhost: loc", HEAD + b"content-length: 9\r\n\r\n1234"])
 def test_unfinished_request_times_out(sent: bytes) -> None:
-    assert b"" == ended(sends(sent))
+    assert ended(sends(sent)) == b""
 
 
 @pytest.mark.usefixtures("_impatient")
@@ -116,7 +116,7 @@ def test_trickling_bytes_does_not_extend_the_timeout() -> None:
             await asyncio.sleep(0.05)
         raise AssertionError("the server went on reading")
 
-    assert b"" == ended(talk)
+    assert ended(talk) == b""
 
 
 @pytest.mark.usefixtures("_impatient")
@@ -139,7 +139,7 @@ def test_websocket_times_out_mid_message_but_not_when_idle() -> None:
             await asyncio.wait_for(streams[0].readexactly(3), 3 * limits.HTTP_CLIENT_SECONDS)
         streams[1].write(half)
 
-    assert b"\x8a\x00" == ended(talk, accepting)
+    assert ended(talk, accepting) == b"\x8a\x00"
 
 
 @pytest.mark.usefixtures("_impatient")
@@ -192,7 +192,7 @@ def test_ambiguous_content_length_is_refused(lines: bytes) -> None:
     got = ended(sends(HEAD, lines, b"\r\nabcd", GET))
 
     assert got.startswith(b"HTTP/1.1 400")
-    assert 1 == got.count(b"HTTP/1.1")
+    assert got.count(b"HTTP/1.1") == 1
 
 
 def test_connection_over_the_limit_is_refused_immediately() -> None:
@@ -213,7 +213,7 @@ def test_connection_over_the_limit_is_refused_immediately() -> None:
 
     first, second, third = asyncio.run(run())
 
-    assert [b"HTTP/1.1 200", b"HTTP/1.1 200"] == [first[:12], second[:12]]
+    assert [first[:12], second[:12]] == [b"HTTP/1.1 200", b"HTTP/1.1 200"]
     assert third.startswith(b"HTTP/1.1 503")
     assert b"retry-after: 1" in third
     assert before + 1 == refused.value
@@ -254,7 +254,7 @@ def test_pipelined_requests_are_answered_in_order() -> None:
 
     got = ended(sends(*bodies, GET.replace(b"\r\n\r\n", b"\r\nconnection: close\r\n\r\n")))
 
-    assert [b"1", b"2", b"3", b"0"] == [part[:1] for part in got.split(b"\r\n\r\n")[1:]]
+    assert [part[:1] for part in got.split(b"\r\n\r\n")[1:]] == [b"1", b"2", b"3", b"0"]
 
 
 def test_read_is_interrupted_when_the_client_disconnects(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:

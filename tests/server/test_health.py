@@ -18,8 +18,8 @@ def checks(answer: object) -> dict[str, str]:
 def test_health_needs_no_key_and_names_its_checks(node: InProcessNode) -> None:
     answer = node.get("/health", client=("203.0.113.5", 1))
 
-    assert (200, "ok") == (answer.status_code, answer.json()["status"])
-    assert ["database", "ledger", "embeddings", "connections", "cluster"] == list(checks(answer))
+    assert (answer.status_code, answer.json()["status"]) == (200, "ok")
+    assert list(checks(answer)) == ["database", "ledger", "embeddings", "connections", "cluster"]
     assert str(node.memory.path.parent) not in answer.text
 
 
@@ -45,7 +45,7 @@ def test_health_answers_while_every_reader_is_busy(node: InProcessNode) -> None:
     finally:
         ending.set()
 
-    assert (200, 0) == (answer.status_code, meanwhile)
+    assert (answer.status_code, meanwhile) == (200, 0)
 
 
 def test_missing_database_returns_503(node: InProcessNode) -> None:
@@ -55,8 +55,8 @@ def test_missing_database_returns_503(node: InProcessNode) -> None:
     alive = node.get("/health/live")
 
     kept.rename(node.memory.path)
-    assert (503, "failed") == (answer.status_code, checks(answer)["database"])
-    assert 200 == alive.status_code
+    assert (answer.status_code, checks(answer)["database"]) == (503, "failed")
+    assert alive.status_code == 200
 
 
 def test_failed_verification_degrades_health_but_not_requests(memory: Memory) -> None:
@@ -68,10 +68,10 @@ def test_failed_verification_degrades_health_but_not_requests(memory: Memory) ->
 
     health = memory.call(ReadHealth())
 
-    assert "ok" == before.status
+    assert before.status == "ok"
     assert health.ok
-    assert ("degraded", "degraded") == (health.status, health.checks[1].status)
+    assert (health.status, health.checks[1].status) == ("degraded", "degraded")
 
 
 def test_a_missing_model_is_no_failure(memory: Memory, tmp_path: Path) -> None:
-    assert "degraded" == memory.call(ReadHealth()).checks[2].status
+    assert memory.call(ReadHealth()).checks[2].status == "degraded"

@@ -42,10 +42,10 @@ def test_requests_are_counted_by_template_and_errors_by_kind(node: InProcessNode
 
     after = figures(node)
     requests = grown(before, after, "cortex_requests_total")
-    assert 1 == requests["cortex_requests_total[('method', 'GET'), ('route', '/v1/facts/{id}'), ('status', '404')]"]
-    assert 1 == requests["cortex_requests_total[('method', 'GET'), ('route', '/v1'), ('status', '401')]"]
-    assert 1 == grown(before, after, "cortex_errors_total")["cortex_errors_total[('kind', 'not_found')]"]
-    assert 1 == after["cortex_requests_in_flight[]"]
+    assert requests["cortex_requests_total[('method', 'GET'), ('route', '/v1/facts/{id}'), ('status', '404')]"] == 1
+    assert requests["cortex_requests_total[('method', 'GET'), ('route', '/v1'), ('status', '401')]"] == 1
+    assert grown(before, after, "cortex_errors_total")["cortex_errors_total[('kind', 'not_found')]"] == 1
+    assert after["cortex_requests_in_flight[]"] == 1
 
 
 def test_operations_are_counted_by_interface_and_result(node: InProcessNode) -> None:
@@ -65,9 +65,9 @@ def test_a_commit_is_counted_with_its_operations(node: InProcessNode) -> None:
     node.memory.store("one")
 
     after = figures(node)
-    assert 1 <= after["cortex_commit_operations_sum[]"] - before["cortex_commit_operations_sum[]"]
+    assert after["cortex_commit_operations_sum[]"] - before["cortex_commit_operations_sum[]"] >= 1
     assert after["cortex_commit_duration_seconds_count[]"] > before["cortex_commit_duration_seconds_count[]"]
-    assert 2 == after["cortex_ledger_entries[('log', 'transactions')]"]
+    assert after["cortex_ledger_entries[('log', 'transactions')]"] == 2
     assert after["process_resident_memory_bytes[]"] > 1 << 20
 
 
@@ -84,10 +84,10 @@ def test_remote_access_to_metrics_needs_a_key(node: InProcessNode, header: str) 
     key = node.key(name="prometheus", scopes=["read"])
     limited = node.key(name="billing", scopes=["admin"], projects=["billing"])
 
-    assert 401 == node.get("/metrics", client=ELSEWHERE).status_code
-    assert 401 == node.get("/metrics", headers={header: "203.0.113.5"}).status_code
-    assert 200 == node.get("/metrics", client=ELSEWHERE, headers=key).status_code
-    assert 403 == node.get("/metrics", client=ELSEWHERE, headers=limited).status_code
+    assert node.get("/metrics", client=ELSEWHERE).status_code == 401
+    assert node.get("/metrics", headers={header: "203.0.113.5"}).status_code == 401
+    assert node.get("/metrics", client=ELSEWHERE, headers=key).status_code == 200
+    assert node.get("/metrics", client=ELSEWHERE, headers=limited).status_code == 403
 
 
 def test_series_per_metric_are_limited(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -97,7 +97,7 @@ def test_series_per_metric_are_limited(monkeypatch: pytest.MonkeyPatch) -> None:
     for who in ("a", "b", "c", "d"):
         metric.labels(who).inc()
 
-    assert {("a",): 1, ("b",): 1, ("other",): 2} == {labels: series.value for labels, series in metric.series.items()}
+    assert {labels: series.value for labels, series in metric.series.items()} == {("a",): 1, ("b",): 1, ("other",): 2}
 
 
 def test_labels_contain_no_client_input(node: InProcessNode) -> None:

@@ -71,4 +71,4 @@ def test_a_single_node_has_no_series_that_would_raise_a_cluster_alert(shared_nod
     text = httpx2.get(f"{shared_node.url}/metrics", timeout=60).text
 
     assert "cortex_consensus_available" in text
-    assert [] == re.findall(r"^cortex_(?:cluster_\w+|consensus_available|consensus_clock_ok) .*", text, re.MULTILINE)
+    assert re.findall(r"^cortex_(?:cluster_\w+|consensus_available|consensus_clock_ok) .*", text, re.MULTILINE) == []

@@ -41,7 +41,7 @@ def test_request_id_does_not_modify_a_cached_response() -> None:
     first = ask("http", "/kept", START)
     second = ask("http", "/kept", START)
 
-    assert () == START["headers"]
+    assert START["headers"] == ()
     assert first[0]["headers"] != second[0]["headers"]
 
 
@@ -50,13 +50,13 @@ def test_aborted_response_is_an_error_but_a_disconnect_is_not() -> None:
         ask("http", "/broken", START, error=ValueError("broke"))
     ask("http", "/left", error=ClientDisconnect())
 
-    assert {("GET", "500"): 1} == counted("/broken")
-    assert {("GET", "499"): 1} == counted("/left")
+    assert counted("/broken") == {("GET", "500"): 1}
+    assert counted("/left") == {("GET", "499"): 1}
 
 
 def test_a_websocket_is_counted_and_has_no_duration() -> None:
     ask("websocket", "/socket", {"type": "websocket.accept"}, {"type": "websocket.send", "text": "hello"})
     ask("websocket", "/socket", {"type": "websocket.close"})
 
-    assert {("websocket", "101"): 1, ("websocket", "403"): 1} == counted("/socket")
+    assert counted("/socket") == {("websocket", "101"): 1, ("websocket", "403"): 1}
     assert not [labels for labels in metrics.REQUEST_SECONDS.series if labels[0] == "/socket"]

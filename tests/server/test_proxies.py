@@ -29,10 +29,10 @@ def enter(node: InProcessNode, through: tuple[str, int], asking: str, key: str =
 def test_wrong_keys_count_for_the_client_behind_the_proxy(node: InProcessNode) -> None:
     for number in range(sessions.LOGINS_FAILED_MAX):
         # What stands first came with the request: anybody can write it.
-        assert 401 == enter(node, PROXY, f"203.0.113.{number}, 198.51.100.7").status_code
+        assert enter(node, PROXY, f"203.0.113.{number}, 198.51.100.7").status_code == 401
 
-    assert 429 == enter(node, PROXY, "203.0.113.99, 198.51.100.7, 10.0.0.2").status_code
-    assert 401 == enter(node, PROXY, "198.51.100.8").status_code
+    assert enter(node, PROXY, "203.0.113.99, 198.51.100.7, 10.0.0.2").status_code == 429
+    assert enter(node, PROXY, "198.51.100.8").status_code == 401
 
 
 def test_forwarded_headers_from_an_untrusted_peer_are_ignored(node: InProcessNode) -> None:
@@ -40,7 +40,7 @@ def test_forwarded_headers_from_an_untrusted_peer_are_ignored(node: InProcessNod
         enter(node, STRANGER, f"198.51.100.{number}").status_code for number in range(sessions.LOGINS_FAILED_MAX + 1)
     ]
 
-    assert [401] * sessions.LOGINS_FAILED_MAX + [429] == answers
+    assert answers == [401] * sessions.LOGINS_FAILED_MAX + [429]
 
 
 def test_cookie_is_secure_if_the_proxy_received_https(node: InProcessNode) -> None:
@@ -60,4 +60,4 @@ def test_no_proxy_is_trusted_by_default(memory_factory: Callable[..., Memory]) -
         enter(node, PROXY, f"198.51.100.{number}").status_code for number in range(sessions.LOGINS_FAILED_MAX + 1)
     ]
 
-    assert 429 == answers[-1]
+    assert answers[-1] == 429

@@ -20,7 +20,7 @@ def test_a_request_has_one_line_with_its_route_and_never_its_path(node: InProces
     answer = node.get("/v1/search", params={"query": "where is the treasure"}, headers=key)
 
     (line,) = log.records
-    assert (200, "/v1/search", "GET", "info") == (line["status"], line["route"], line["method"], line["level"])
+    assert (line["status"], line["route"], line["method"], line["level"]) == (200, "/v1/search", "GET", "info")
     assert answer.headers["x-request-id"] == line["request"]
     assert len(answer.content) == line["bytes"]
     assert len(line["key"]) == 36
@@ -29,7 +29,7 @@ def test_a_request_has_one_line_with_its_route_and_never_its_path(node: InProces
 
 
 def test_client_may_set_the_request_id(node: InProcessNode) -> None:
-    assert "deploy-7/step:2" == node.get("/health", headers={"x-request-id": "deploy-7/step:2"}).headers["x-request-id"]
+    assert node.get("/health", headers={"x-request-id": "deploy-7/step:2"}).headers["x-request-id"] == "deploy-7/step:2"
 
 
 @pytest.mark.parametrize("hostile", ["", "two words", 'a"b', "x" * 129, "tab\there", "ü"])
@@ -69,7 +69,7 @@ def test_traceback_is_indented_and_has_the_request_id(node: InProcessNode, captu
     answer = node.get("/health")
 
     first, *below = log.lines
-    assert 500 == answer.status_code
+    assert answer.status_code == 500
     assert "error cortex.test \\u0007 it broke request=" in first
     assert "    ValueError: of" in below
     assert all(line.startswith("    ") for line in below[:-1])
@@ -92,9 +92,9 @@ def test_busy_server_logs_some_requests_and_counts_the_rest(node: InProcessNode,
     node.access.finish()
 
     lines = log.records
-    assert access_log.ACCESS_LINES_PER_SECOND + 2 == len(lines)
-    assert ("not_found", 404) == (lines[-2]["error"], lines[-2]["status"])
-    assert ("more requests", 3) == (lines[-1]["event"], lines[-1]["count"])
+    assert len(lines) == access_log.ACCESS_LINES_PER_SECOND + 2
+    assert (lines[-2]["error"], lines[-2]["status"]) == ("not_found", 404)
+    assert (lines[-1]["event"], lines[-1]["count"]) == ("more requests", 3)
     assert "request" not in lines[-1]
 
 
@@ -104,4 +104,4 @@ def test_error_level_logs_only_server_errors(node: InProcessNode, capture_log: L
     node.get("/health/none")
     logging.getLogger("uvicorn.error").warning("a query string")
 
-    assert [""] == log.lines
+    assert log.lines == [""]

@@ -52,10 +52,10 @@ def test_search_continues_the_callers_trace(traced: Traced) -> None:
     answer = traced.node.get("/v1/search", params={"query": "treasure"}, headers={**key, "traceparent": PARENT})
 
     spans = traced.spans()
-    assert 200 == answer.status_code
-    assert {TRACE} == {f"{span.context.trace_id:032x}" for span in spans.values()}
-    assert {"the caller's"} == traced.parents("GET /v1/search")
-    assert {"GET /v1/search"} == traced.parents("memory.search")
+    assert answer.status_code == 200
+    assert {f"{span.context.trace_id:032x}" for span in spans.values()} == {TRACE}
+    assert traced.parents("GET /v1/search") == {"the caller's"}
+    assert traced.parents("memory.search") == {"GET /v1/search"}
     assert {"memory.search"} == traced.parents("database.read") == traced.parents("embedder.embed")
     assert "treasure" not in "".join(span.to_json() for span in spans.values())
 
@@ -63,7 +63,7 @@ def test_search_continues_the_callers_trace(traced: Traced) -> None:
 def test_a_commit_belongs_to_every_write_in_it(traced: Traced) -> None:
     key = traced.node.key(name="writer", scopes=["write"])
 
-    assert 201 == traced.node.ask("POST", "/v1/facts", json={"content": "one"}, headers=key).status_code
+    assert traced.node.ask("POST", "/v1/facts", json={"content": "one"}, headers=key).status_code == 201
 
     spans = traced.spans()
     assert "database.write" in traced.parents("database.commit")
@@ -77,15 +77,15 @@ def test_span_records_only_the_error_kind(traced: Traced) -> None:
     traced.node.get("/v1/facts/ffffffff", headers=key)
 
     spans = traced.spans()
-    assert "not_found" == spans["fact.show"].attributes["error.type"]  # type: ignore[index]
-    assert () == spans["fact.show"].events
-    assert 404 == spans["GET /v1/facts/{id}"].attributes["http.response.status_code"]  # type: ignore[index]
+    assert spans["fact.show"].attributes["error.type"] == "not_found"  # type: ignore[index]
+    assert spans["fact.show"].events == ()
+    assert spans["GET /v1/facts/{id}"].attributes["http.response.status_code"] == 404  # type: ignore[index]
 
 
 def test_background_work_is_not_traced(traced: Traced) -> None:
     traced.node.memory.call(StoreFact(content="one"))
 
-    assert {} == traced.spans()
+    assert traced.spans() == {}
 
 
 def test_without_otel_variables_nothing_of_opentelemetry_is_imported() -> None:

@@ -16,14 +16,14 @@ def test_it_sets_the_home(tmp_path: Path, others: dict[str, str]) -> None:
 
     assert tmp_path / "data/cortex.db" == loaded.settings.db
     assert tmp_path / "data" == settings.home(environ)
-    assert () == loaded.warnings
+    assert loaded.warnings == ()
 
 
 def test_cortex_home_overrides_it_with_a_warning(tmp_path: Path) -> None:
     loaded = settings.resolve(environ={"CORTEX_HOME": "new", "CORTEX_DATA": "old"}, cwd=tmp_path)
 
     assert tmp_path / "new" == loaded.settings.home
-    assert (f"CORTEX_DATA is ignored: CORTEX_HOME is set to {tmp_path / 'new'}",) == loaded.warnings
+    assert loaded.warnings == (f"CORTEX_DATA is ignored: CORTEX_HOME is set to {tmp_path / 'new'}",)
 
 
 def test_cortex_db_still_selects_the_database(tmp_path: Path) -> None:
@@ -35,7 +35,7 @@ def test_an_unexpanded_placeholder_is_reported(tmp_path: Path, unset: str, used:
     loaded = settings.resolve(environ={unset: "${UNSET}", used: "data"}, cwd=tmp_path)
 
     assert used == loaded.origins["home"]
-    assert (f"{unset} is ignored: it contains a placeholder that was not expanded",) == loaded.warnings
+    assert loaded.warnings == (f"{unset} is ignored: it contains a placeholder that was not expanded",)
 
 
 @pytest.mark.parametrize("key", ["data", "home", "CORTEX_DATA"])

@@ -68,7 +68,7 @@ def test_an_empty_or_unfilled_variable_is_as_if_unset(tmp_path: Path, text: str)
 def test_only_path_settings_expand_variables(tmp_path: Path) -> None:
     loaded = resolve(tmp_path, CORTEX_KEY="${DATA}", CORTEX_ADMIN_PASSPHRASE="$DATA", CORTEX_READERS="${N:-3}").settings
 
-    assert (None, "$DATA", 3) == (loaded.key, loaded.admin_passphrase, loaded.readers)
+    assert (loaded.key, loaded.admin_passphrase, loaded.readers) == (None, "$DATA", 3)
 
 
 def test_file_at_the_unexpanded_path_gives_a_warning(tmp_path: Path) -> None:

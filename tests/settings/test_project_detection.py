@@ -55,13 +55,13 @@ def test_repository_is_named_by_its_origin_from_any_subfolder(tmp_path: Path) ->
     repo = repository(tmp_path / "x", "fork=https://host/me/fork.git", "origin=git@host:owner/repo.git")
     (repo / "deep" / "er").mkdir(parents=True)
 
-    assert ["owner/repo"] * 3 == [detect(place, tmp_path) for place in (repo, repo / "deep" / "er", repo / ".git")]
+    assert [detect(place, tmp_path) for place in (repo, repo / "deep" / "er", repo / ".git")] == ["owner/repo"] * 3
 
 
 def test_single_remote_is_used_regardless_of_its_name(tmp_path: Path) -> None:
     repo = repository(tmp_path / "x", "upstream=https://host/owner/repo")
 
-    assert "owner/repo" == detect(repo, tmp_path)
+    assert detect(repo, tmp_path) == "owner/repo"
 
 
 def test_two_remotes_without_an_origin_are_ignored(tmp_path: Path) -> None:
@@ -100,10 +100,10 @@ def test_earlier_names_are_known_after_a_remote_changes(tmp_path: Path) -> None:
     clone = tmp_path / "clone"
     git("remote", "set-url", "origin", "https://host/owner/new.git", cwd=clone)
 
-    assert "owner/new" == detect(clone, tmp_path)
+    assert detect(clone, tmp_path) == "owner/new"
     assert ["owner/old", folder_name(clone)] == project_detection.list_earlier_names(clone, home=tmp_path)
     assert [folder_name(original)] == project_detection.list_earlier_names(original, home=tmp_path)
-    assert [] == project_detection.list_earlier_names(tmp_path, home=tmp_path)
+    assert project_detection.list_earlier_names(tmp_path, home=tmp_path) == []
 
 
 def test_a_submodule_has_its_own_project(tmp_path: Path) -> None:
@@ -116,7 +116,7 @@ def test_a_submodule_has_its_own_project(tmp_path: Path) -> None:
 
     without = detect(repo / "vendored", tmp_path)
 
-    assert "team/library" == with_remote
+    assert with_remote == "team/library"
     assert folder_name(repo / ".git" / "modules" / "vendored") == without
 
 
@@ -145,7 +145,7 @@ def test_a_separate_git_directory_is_followed(tmp_path: Path) -> None:
     git("init", "-q", "--separate-git-dir", str(tmp_path / "store"), ".", cwd=tmp_path / "work")
     git("remote", "add", "origin", "../owner/repo.git", cwd=tmp_path / "work")
 
-    assert "owner/repo" == detect(tmp_path / "work", tmp_path)
+    assert detect(tmp_path / "work", tmp_path) == "owner/repo"
 
 
 def test_the_environment_of_git_is_not_consulted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -172,7 +172,7 @@ def test_home_and_root_folders_map_to_the_user_project(tmp_path: Path) -> None:
 
     found = [project_detection.detect(place, home=home) for place in (home, tmp_path / "link", Path(tmp_path.anchor))]
 
-    assert ["user"] * 3 == found
+    assert found == ["user"] * 3
 
 
 def test_repository_in_the_home_folder_does_not_cover_subfolders(tmp_path: Path) -> None:
@@ -273,7 +273,7 @@ def test_missing_common_directory_falls_back_to_the_repository(tmp_path: Path) -
     repo = with_config(tmp_path / "x", '[remote "origin"]\nurl = https://h/o/r')
     (repo / ".git" / "commondir").write_text("../nowhere")
 
-    assert "o/r" == detect(repo, tmp_path)
+    assert detect(repo, tmp_path) == "o/r"
 
 
 # Git's config, as it may be written.
@@ -295,7 +295,7 @@ def test_missing_common_directory_falls_back_to_the_repository(tmp_path: Path) -
     ],
 )
 def test_the_url_is_found_however_the_config_is_written(tmp_path: Path, config: str) -> None:
-    assert "o/r" == detect(with_config(tmp_path / "x", config), tmp_path)
+    assert detect(with_config(tmp_path / "x", config), tmp_path) == "o/r"
 
 
 # URLs.
@@ -374,7 +374,7 @@ def test_long_name_is_truncated_and_stays_distinct() -> None:
         project_detection.parse_remote_name(f"https://host/{'group/' * 40}{repo}", BASE) for repo in ("one", "two")
     ]
 
-    assert [limits.NAME_CHARS_MAX] * 2 == [len(name or "") for name in names]
+    assert [len(name or "") for name in names] == [limits.NAME_CHARS_MAX] * 2
     assert names[0] != names[1]
 
 
@@ -425,7 +425,7 @@ def test_valid_name_is_returned_unchanged(name: str) -> None:
 
 
 def test_name_is_normalized_to_nfc() -> None:
-    assert "\u00e9" == project_detection.check_name("e\u0301")
+    assert project_detection.check_name("e\u0301") == "\u00e9"
 
 
 @pytest.mark.parametrize(

@@ -107,9 +107,9 @@ def test_defaults_apply_without_files_variables_or_flags(person: Path, repo: Pat
         log_format="text",
         log_level="info",
     )
-    assert expected == loaded.settings
+    assert loaded.settings == expected
     assert {setting.name: "default" for setting in SETTINGS} == loaded.origins
-    assert () == loaded.warnings
+    assert loaded.warnings == ()
 
 
 def test_later_sources_take_precedence_and_origins_are_recorded(person: Path, repo: Path) -> None:
@@ -141,14 +141,14 @@ def test_higher_precedence_source_decides_between_db_and_url(person: Path, repo:
     near = load(person, repo, CORTEX_DB="a.db")
     nearer = load(person, repo, {"url": "http://other"}, CORTEX_DB="a.db")
 
-    assert ["https://node", None, "http://other"] == [loaded.settings.url for loaded in (far, near, nearer)]
-    assert "CORTEX_DB" == near.origins["url"]
+    assert [loaded.settings.url for loaded in (far, near, nearer)] == ["https://node", None, "http://other"]
+    assert near.origins["url"] == "CORTEX_DB"
 
 
 def test_flag_set_to_none_is_ignored(person: Path, repo: Path) -> None:
     loaded = load(person, repo, {"agent": None}, CORTEX_AGENT="ana")
 
-    assert "ana" == loaded.settings.agent
+    assert loaded.settings.agent == "ana"
 
 
 def test_load_returns_only_the_settings(person: Path, repo: Path) -> None:
@@ -312,9 +312,13 @@ def test_settings_can_be_set_in_the_config_file(person: Path, repo: Path) -> Non
     code = ("off", "off", 12, 53, 14, 15, 15, "on")
     models = (*embedder, "http://host/v1", "small", "sk-2", 16)
     expected = (*paths_and_names, *figures, *models, 999, "rrf", *votes, *node, *cluster, *surreal, *code, "on")
-    assert expected == msgspec.structs.astuple(loaded.settings)
-    assert {"home", "admin_passphrase", "backup_passphrase", "cluster_token", "cluster_secret"} == {
-        name for name, origin in loaded.origins.items() if origin == "default"
+    assert msgspec.structs.astuple(loaded.settings) == expected
+    assert {name for name, origin in loaded.origins.items() if origin == "default"} == {
+        "home",
+        "admin_passphrase",
+        "backup_passphrase",
+        "cluster_token",
+        "cluster_secret",
     }
 
 
@@ -374,8 +378,8 @@ def test_every_setting_has_an_environment_variable(person: Path, repo: Path) -> 
         loaded.settings.db,
         loaded.settings.node_key,
     )
-    assert ("trust", "all") == loaded.settings.mcp_tools
-    assert 7 == loaded.settings.batch_size
+    assert loaded.settings.mcp_tools == ("trust", "all")
+    assert loaded.settings.batch_size == 7
 
 
 # Paths.
@@ -385,7 +389,7 @@ def test_the_database_follows_the_home(person: Path, repo: Path, tmp_path: Path)
     loaded = load(person, repo, CORTEX_HOME=str(tmp_path / "elsewhere"))
 
     assert tmp_path / "elsewhere" / "cortex.db" == loaded.settings.db
-    assert "CORTEX_HOME" == loaded.origins["home"]
+    assert loaded.origins["home"] == "CORTEX_HOME"
 
 
 def test_the_config_file_is_read_from_the_home_that_a_flag_names(person: Path, repo: Path, tmp_path: Path) -> None:
@@ -393,7 +397,7 @@ def test_the_config_file_is_read_from_the_home_that_a_flag_names(person: Path, r
 
     loaded = load(person, repo, {"home": tmp_path}, CORTEX_HOME=str(person))
 
-    assert 3 == loaded.settings.readers
+    assert loaded.settings.readers == 3
 
 
 def test_relative_path_is_resolved_against_its_source(person: Path, repo: Path) -> None:
@@ -425,7 +429,7 @@ def test_an_unknown_key_names_file_line_and_nearest_name(person: Path, repo: Pat
     with pytest.raises(Invalid) as caught:
         load(person, repo)
 
-    assert f"{file}, line 3: unknown key 'reader'; did you mean 'readers'?" == str(caught.value)
+    assert str(caught.value) == f"{file}, line 3: unknown key 'reader'; did you mean 'readers'?"
 
 
 @pytest.mark.parametrize(
@@ -505,7 +509,7 @@ def test_url_in_a_path_setting_is_refused(person: Path, repo: Path, url: str | P
     with pytest.raises(Invalid, match="db: expected a path, but got a URL") as caught:
         load(person, repo, {"db": url})
 
-    assert "to use a server, set --url or CORTEX_URL" == caught.value.hint
+    assert caught.value.hint == "to use a server, set --url or CORTEX_URL"
     assert "secret" not in str(caught.value)
 
 
@@ -544,10 +548,10 @@ def test_invalid_value_is_refused_even_if_overridden(person: Path, repo: Path) -
 def test_unknown_variable_gives_a_warning_with_a_suggestion(person: Path, repo: Path) -> None:
     loaded = load(person, repo, CORTEX_BATHC_SIZE="secret", CORTEX_EDGE_SERVICE_HOST="10.0.0.1", CORTEXT="x")
 
-    assert (
+    assert loaded.warnings == (
         "the environment variable 'CORTEX_BATHC_SIZE' is not a setting; did you mean CORTEX_BATCH_SIZE?",
         "the environment variable 'CORTEX_EDGE_SERVICE_HOST' is not a setting",
-    ) == loaded.warnings
+    )
 
 
 def test_a_config_file_that_is_too_large_is_refused(person: Path, repo: Path) -> None:
@@ -583,7 +587,7 @@ def test_byte_order_mark_and_crlf_are_accepted(person: Path, repo: Path) -> None
 
     loaded = load(person, repo)
 
-    assert (2, "a") == (loaded.settings.readers, loaded.settings.agent)
+    assert (loaded.settings.readers, loaded.settings.agent) == (2, "a")
     assert loaded.origins["agent"].endswith("line 2")
 
 
@@ -603,7 +607,7 @@ def test_nearest_repository_config_is_used_from_subfolders(person: Path, repo: P
 
     found = [load(person, place).settings for place in (repo, repo / "a" / "b")]
 
-    assert [("outer", "dotted"), ("inner", "underscore")] == [(each.project, each.mcp_tool_names) for each in found]
+    assert [(each.project, each.mcp_tool_names) for each in found] == [("outer", "dotted"), ("inner", "underscore")]
 
 
 def test_the_search_ends_at_the_repositorys_root(person: Path, repo: Path) -> None:
@@ -618,7 +622,7 @@ def test_without_a_repository_only_the_folder_itself_counts(person: Path, tmp_pa
 
     found = [load(person, tmp_path / "plain" / part).settings.project for part in (".", "sub")]
 
-    assert ["plain", None] == found
+    assert found == ["plain", None]
 
 
 def test_repository_in_the_home_folder_does_not_cover_subfolders(person: Path) -> None:
@@ -637,7 +641,7 @@ def test_repository_cannot_set_machine_settings(person: Path, repo: Path, key: s
         load(person, repo)
 
     assert f"line 1: a repository cannot set '{key}'" in caught.value.message
-    assert f"put it in {person / '.cortex' / 'config.toml'}" == caught.value.hint
+    assert caught.value.hint == f"put it in {person / '.cortex' / 'config.toml'}"
 
 
 def test_a_repository_cannot_set_the_home(person: Path, repo: Path) -> None:
@@ -730,7 +734,7 @@ def test_api_key_is_hidden_in_errors_and_repr(person: Path, repo: Path) -> None:
 
     assert "sk-secret" not in str(caught.value)
     found = load(person, repo, CORTEX_EMBEDDER_KEY="sk-secret").settings
-    assert "sk-secret" == found.embedder_key
+    assert found.embedder_key == "sk-secret"
     assert "sk-secret" not in repr(found)
 
 
@@ -797,7 +801,7 @@ def test_empty_secret_is_reported_as_empty(person: Path, repo: Path) -> None:
 def test_webhook_is_hidden_in_repr(person: Path, repo: Path) -> None:
     found = load(person, repo, CORTEX_ALERT_WEBHOOK="https://host/s3cret").settings
 
-    assert "https://host/s3cret" == found.alert_webhook
+    assert found.alert_webhook == "https://host/s3cret"
     assert "s3cret" not in repr(found)
 
 
@@ -825,4 +829,4 @@ def test_any_file_gives_settings_or_an_error_that_names_it(tmp_path_factory: pyt
 
 
 def test_every_setting_is_described_in_sentences() -> None:
-    assert [] == [setting.name for setting in SETTINGS if not re.fullmatch(r"[A-Z].{,120}\.", setting.about)]
+    assert [setting.name for setting in SETTINGS if not re.fullmatch(r"[A-Z].{,120}\.", setting.about)] == []

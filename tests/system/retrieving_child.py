@@ -35,7 +35,7 @@ def other_process(path: Path, home: Path) -> Iterator[Callable[..., Any]]:
     finally:
         ours.close()
         outcome = child.wait()
-    assert (0, "") == outcome
+    assert outcome == (0, "")
 
 
 def _serve_commands(path: Path, home: Path, commands: Connection) -> None:

@@ -34,7 +34,7 @@ def no_proc(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
 def test_a_database_asks_for_full_syncs(tmp_path: Path) -> None:
     create_file(tmp_path / "a.db")
     with closing(connect(tmp_path / "a.db", busy_timeout_ms=0)) as db:
-        assert (1, 2) == (db.pragma("fullfsync"), db.pragma("synchronous"))
+        assert (db.pragma("fullfsync"), db.pragma("synchronous")) == (1, 2)
 
 
 @needs_posix
@@ -73,7 +73,7 @@ def test_a_hang_up_is_seen_by_a_poll_for_readiness(monkeypatch: pytest.MonkeyPat
     after = descriptors._wait_for_hang_up(own, event, 0)
     os.close(own)
 
-    assert (False, True) == (before, after)
+    assert (before, after) == (False, True)
 
 
 @pytest.mark.usefixtures("no_proc")
@@ -119,5 +119,5 @@ def test_versions_are_kept_without_inotify(repository: Repository, monkeypatch: 
                 watcher.poll()
     repository.write({"a": None, "x.log": None})
 
-    assert ["1", "22", "333"] == [repository.ask(ReadFile(path="a", version=number)).content for number in (1, 2, 3)]
-    assert ("ignored", []) == (repository.ask(ReadFile(path="x.log", version=1)).content, commands)
+    assert [repository.ask(ReadFile(path="a", version=number)).content for number in (1, 2, 3)] == ["1", "22", "333"]
+    assert (repository.ask(ReadFile(path="x.log", version=1)).content, commands) == ("ignored", [])

@@ -51,13 +51,13 @@ def test_an_open_reader_sees_what_another_process_wrote_and_embedded(memory: Mem
             before = search_semantic(memory, f"zeppelin{number}", top_k=200)
             other("store", f"zeppelin{number}")
             by_words = contents(memory.call(SearchFacts(query=f"zeppelin{number}", mode="text")))
-            assert 0 == other("embed")
+            assert other("embed") == 0
 
             by_meaning = contents(search_semantic(memory, f"zeppelin{number}", top_k=200))
 
             assert f"zeppelin{number}" not in contents(before)
             assert ([f"zeppelin{number}"], f"zeppelin{number}") == (by_words, by_meaning[0])
-            assert 2 + number == len(by_meaning)
+            assert len(by_meaning) == 2 + number
 
 
 def test_two_processes_see_each_others_revisions_retractions_and_forgetting(memory: Memory) -> None:
@@ -68,20 +68,20 @@ def test_two_processes_see_each_others_revisions_retractions_and_forgetting(memo
         assert 3 == len(other("semantic", query)) == len(contents(search_semantic(memory, query)))
 
         other("revise", ids[0], "the boat number0 sails")
-        assert 0 == other("embed")
-        assert {"the zeppelin number1 flies", "the zeppelin number2 flies"} == set(found(memory, query)["text"])
-        assert "the boat number0 sails" == contents(search_semantic(memory, "boat sails"))[0]
+        assert other("embed") == 0
+        assert set(found(memory, query)["text"]) == {"the zeppelin number1 flies", "the zeppelin number2 flies"}
+        assert contents(search_semantic(memory, "boat sails"))[0] == "the boat number0 sails"
         assert "the zeppelin number0 flies" not in contents(search_semantic(memory, query))
 
         other("retract", ids[1])
-        assert ["the zeppelin number2 flies"] == found(memory, query)["text"]
-        assert {"the zeppelin number2 flies", "the boat number0 sails"} == set(found(memory, query)["semantic"])
+        assert found(memory, query)["text"] == ["the zeppelin number2 flies"]
+        assert set(found(memory, query)["semantic"]) == {"the zeppelin number2 flies", "the boat number0 sails"}
 
-        assert "scrubbed" == other("forget", ids[2])
+        assert other("forget", ids[2]) == "scrubbed"
         assert {**everywhere("the boat number0 sails"), "text": []} == found(memory, query)
 
         memory.call(ForgetFact(id=ids[0]))
-        assert ([], []) == (other("text", "boat"), other("semantic", "boat"))
+        assert (other("text", "boat"), other("semantic", "boat")) == ([], [])
 
 
 def test_search_evicts_a_vector_removed_by_another_process(memory: Memory) -> None:
@@ -94,13 +94,13 @@ def test_search_evicts_a_vector_removed_by_another_process(memory: Memory) -> No
         memory, f"SELECT codes FROM vector WHERE revision_id = (SELECT id FROM revision WHERE fact_id = '{ids[7]}')"
     )
     bits = np.packbits(np.frombuffer(codes, dtype=np.int8) > 0).view(np.uint64)
-    assert 1 == (index._signs[1]._columns.T == bits).all(axis=1).sum()
+    assert (bits == index._signs[1]._columns.T).all(axis=1).sum() == 1
     with other_process(memory.path, memory.home) as other:
-        assert "scrubbed" == other("forget", ids[7])
+        assert other("forget", ids[7]) == "scrubbed"
 
         assert "word7" not in contents(search_semantic(memory, "word7", top_k=100))
 
-    assert 0 == (index._signs[1]._columns.T == bits).all(axis=1).sum()
+    assert (bits == index._signs[1]._columns.T).all(axis=1).sum() == 0
 
 
 def test_repeated_query_is_cached_until_a_write(memory: Memory) -> None:
@@ -112,16 +112,16 @@ def test_repeated_query_is_cached_until_a_write(memory: Memory) -> None:
         memory.call(asked)  # embedding ended meanwhile, at the latest
         assert memory.call(asked).hits[0] is memory.call(asked).hits[0]
         memory.call(asked).hits.clear()  # what a caller does with its list is its own affair
-        assert 1 == len(memory.call(asked).hits)
+        assert len(memory.call(asked).hits) == 1
 
         other("store", "a red boat with sails")
-        assert 2 == len(memory.call(asked).hits)
+        assert len(memory.call(asked).hits) == 2
         other("store", "an old red boat with sails")
-        assert 3 == len(memory.call(asked).hits)
-        assert 0 == other("embed")
-        assert {"text", "vector"} == {
+        assert len(memory.call(asked).hits) == 3
+        assert other("embed") == 0
+        assert {
             one.list for hit in memory.call(SearchFacts(query="red boat", explain=True)).hits for one in hit.explain
-        }
+        } == {"text", "vector"}
 
 
 def test_cached_result_expires_at_validity_boundaries(memory: Memory) -> None:
@@ -169,12 +169,12 @@ def test_cached_result_is_invalidated_when_its_facts_change(memory: Memory) -> N
     other_id = memory.store("a red car").id
     embed(memory)
     for _ in range(2):
-        assert ["a red boat", "a red car"] == found(memory, "red boat")["hybrid"]
+        assert found(memory, "red boat")["hybrid"] == ["a red boat", "a red car"]
 
     memory.call(ForgetFact(id=fact_id))
     assert {**everywhere("a red car")} == found(memory, "red boat")
     memory.call(ReviseFact(id=other_id, content="a red coach"))
-    assert ["a red coach"] == found(memory, "red boat")["text"]
+    assert found(memory, "red boat")["text"] == ["a red coach"]
     memory.call(RetractFact(id=other_id))
     assert everywhere() == found(memory, "red boat")
 
@@ -184,10 +184,10 @@ def test_cache_is_keyed_by_project_caller_and_query(memory: Memory) -> None:
     memory.store("a red car", project="home")
     embed(memory)
     for _ in range(2):
-        assert ["a red boat"] == contents(memory.call(SearchFacts(query="red")))
-        assert ["a red car"] == contents(memory.call(SearchFacts(query="red"), project="home"))
-        assert 1 == len(memory.call(SearchFacts(query="red", top_k=1, all_projects=True)).hits)
-        assert 2 == len(memory.call(SearchFacts(query="red", top_k=2, all_projects=True)).hits)
+        assert contents(memory.call(SearchFacts(query="red"))) == ["a red boat"]
+        assert contents(memory.call(SearchFacts(query="red"), project="home")) == ["a red car"]
+        assert len(memory.call(SearchFacts(query="red", top_k=1, all_projects=True)).hits) == 1
+        assert len(memory.call(SearchFacts(query="red", top_k=2, all_projects=True)).hits) == 2
 
 
 def _restore(memory: Memory, source: Path) -> None:
@@ -210,18 +210,18 @@ def test_running_process_searches_the_restored_database(
         other("semantic", asked)
         other("store", "a boat that came later")
         memory.call(StoreFacts(facts=[NewFact(content=f"new{n} boat") for n in range(12)]))
-        assert 0 == other("embed")
+        assert other("embed") == 0
         assert "a boat that came later" in contents(search_semantic(memory, "later boat"))
         assert "a boat that came later" in other("semantic", "later boat")
 
         _restore(memory, backup)
 
         memory.clock.set(times.now())
-        assert before == found(memory, asked)
-        assert [] == [text for text in contents(search_semantic(memory, "new3 boat", top_k=100)) if "old" not in text]
-        assert [] == [text for text in other("semantic", "later boat") if "old" not in text]
+        assert found(memory, asked) == before
+        assert [text for text in contents(search_semantic(memory, "new3 boat", top_k=100)) if "old" not in text] == []
+        assert [text for text in other("semantic", "later boat") if "old" not in text] == []
         # What is stored from now on takes the row numbers of what went.
         memory.call(StoreFacts(facts=[NewFact(content=f"newer{n} boat") for n in range(12)]))
-        assert 0 == embed(memory).pending
-        assert "newer5 boat" == contents(search_semantic(memory, "newer5 boat"))[0]
-        assert 24 == len(contents(search_semantic(memory, "boat", top_k=100)))
+        assert embed(memory).pending == 0
+        assert contents(search_semantic(memory, "newer5 boat"))[0] == "newer5 boat"
+        assert len(contents(search_semantic(memory, "boat", top_k=100))) == 24

@@ -83,7 +83,7 @@ def _verify(path: Path) -> None:
         report = asyncio.run(app.call(VerifyLedger()))
     finally:
         app.close()
-    assert ([], True) == (report.findings, report.ok)
+    assert (report.findings, report.ok) == ([], True)
     assert {"integrity", "text"} <= set(report.passes)
 
 
@@ -95,7 +95,7 @@ def _live_and_die(path: Path, life: int, chance: random.Random, promises: Promis
         promises.take(line)
         if writes is None and number == lines:
             child.kill()
-    assert (-9, "") == child.wait()
+    assert child.wait() == (-9, "")
 
 
 def _run_lives(folder: Path, seed: int, lives: int) -> None:
@@ -120,7 +120,7 @@ def _run_lives(folder: Path, seed: int, lives: int) -> None:
     report = asyncio.run(app.call(ImportFiles(paths=[str(lines)], format="jsonl")))
     app.close()
     assert None is report.files[0].error
-    assert (promises.kept, given) == _believed(path)
+    assert _believed(path) == (promises.kept, given)
     assert len(promises.kept) > lives
     _verify(path)
 
@@ -147,6 +147,6 @@ def test_kill_during_the_first_writes_loses_nothing_acknowledged(tmp_path: Path,
         child = Child(write_until_killed, path, 0, "first", writes)
         for line in child.output:
             promises.take(line)
-        assert (-9, "") == child.wait()
+        assert child.wait() == (-9, "")
         _verify(path)  # opens the file, and makes whole what was begun
         promises.settle(_believed(path)[0])

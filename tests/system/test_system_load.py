@@ -74,7 +74,7 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
     """A node with a few facts and room for few connections."""
     with run_server(tmp_path_factory.mktemp("load"), CORTEX_SERVE_CONNECTIONS=str(CONNECTIONS)) as found:
         facts = [{"content": f"Service {number} listens on port {number}."} for number in range(100)]
-        assert 200 == one(found, asked(found, "POST", "/v1/facts/batch", facts=facts)).status
+        assert one(found, asked(found, "POST", "/v1/facts/batch", facts=facts)).status == 200
         yield found
 
 
@@ -88,7 +88,7 @@ def test_no_failures_or_leaks_at_80_percent_load(node: Node, rounds: int) -> Non
     def leaves_nothing_open(rounds: int) -> bool:
         before = left_open(node)
         for _ in range(rounds):
-            assert 0 == loaded().failed
+            assert loaded().failed == 0
             time.sleep(0.2)  # idle for a fifth of the time
         # The server closes its clients' connections shortly after they leave.
         return any(closed(node, before) for _ in range(LOOKS_MAX) if one(node, asked(node, "GET", "/health")))
@@ -119,11 +119,11 @@ def test_overload_gives_retry_after_and_health_still_responds(node: Node, rounds
         http_load.drive(port(node), crowd(), 1)
     again = one(node, asked(node, "POST", "/v1/search", query="port 7"))
 
-    assert {200, 503} == set(statuses)
-    assert [] == without_time
+    assert set(statuses) == {200, 503}
+    assert without_time == []
     assert len(health) >= rounds
     assert all(b'"checks"' in reply.body for reply in health)
-    assert 200 == again.status
+    assert again.status == 200
 
 
 @pytest.mark.parametrize("count", [4_000, pytest.param(1_000_000, marks=[pytest.mark.soak, pytest.mark.timeout(7200)])])

@@ -102,7 +102,7 @@ def test_server_uses_the_configured_tls_certificate(tmp_path: Path) -> None:
             httpx2.get(url.replace("https", "http"))
 
     assert url.startswith("https://")
-    assert 200 == answer.status_code
+    assert answer.status_code == 200
 
 
 def test_certificate_errors_are_reported_before_listening(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -120,7 +120,7 @@ def test_certificate_errors_are_reported_before_listening(tmp_path: Path, monkey
         if key is None:
             monkeypatch.delenv("CORTEX_SERVE_TLS_KEY")
         code, out, complaint = drive(["serve", "--port", "0"])
-        assert (2, b"") == (code, out)
+        assert (code, out) == (2, b"")
         return complaint.decode()
 
     assert "does not belong to the certificate" in told(certificate, other)
@@ -153,7 +153,7 @@ def test_port_in_use_is_reported(tmp_path: Path) -> None:
         done = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=60, check=False)
 
     assert f"cannot listen on {address}: the port is already in use" in done.stderr
-    assert 3 == done.returncode
+    assert done.returncode == 3
 
 
 def test_signal_lets_the_running_request_finish(tmp_path: Path) -> None:
@@ -171,8 +171,8 @@ def test_signal_lets_the_running_request_finish(tmp_path: Path) -> None:
             answer = client.makefile("rb").read()
 
         assert answer.startswith(b"HTTP/1.1 201")
-        assert 0 == process.wait(30)
-    assert {"The last word"} == kept(tmp_path / "home")
+        assert process.wait(30) == 0
+    assert kept(tmp_path / "home") == {"The last word"}
 
 
 def test_second_signal_stops_the_server_immediately(tmp_path: Path) -> None:
@@ -191,7 +191,7 @@ def test_second_signal_stops_the_server_immediately(tmp_path: Path) -> None:
                 except subprocess.TimeoutExpired:
                     continue
 
-    assert -signal.SIGTERM == process.returncode
+    assert process.returncode == -signal.SIGTERM
 
 
 def store(url: str, secret: str, name: str, acknowledged: set[str], enough: threading.Event) -> None:
@@ -203,7 +203,7 @@ def store(url: str, secret: str, name: str, acknowledged: set[str], enough: thre
                 answer = http.post("/v1/facts", json={"content": content})
             except httpx2.HTTPError:
                 return
-            assert 201 == answer.status_code, answer.text
+            assert answer.status_code == 201, answer.text
             acknowledged.add(content)
             if number == 20:
                 enough.set()

@@ -41,14 +41,14 @@ def test_eight_processes_store_a_hundred_facts_each_on_one_new_file(tmp_path: Pa
     told = [child.wait() for child in _children(path, PROCESSES, store_one_by_one)]
 
     ids = [line for _, said in told for line in said.splitlines()]
-    assert [0] * PROCESSES == [code for code, _ in told], told
+    assert [code for code, _ in told] == [0] * PROCESSES, told
     assert PROCESSES * STORES == len(set(ids)) == len(ids)
     report = _verified(path)
-    assert ([], True) == (report.findings, report.ok)
+    assert (report.findings, report.ok) == ([], True)
     (log,) = report.logs
-    assert (PROCESSES * STORES + 1, PROCESSES * STORES) == (log.size, report.revisions)
+    assert (log.size, report.revisions) == (PROCESSES * STORES + 1, PROCESSES * STORES)
     app = application(path)
-    assert PROCESSES * STORES == asyncio.run(app.call(ReadStatus())).facts
+    assert asyncio.run(app.call(ReadStatus())).facts == PROCESSES * STORES
     app.close()
 
 
@@ -65,10 +65,10 @@ def test_two_hundred_tasks_store_at_once(tmp_path: Path) -> None:
         app.context.database.read(lambda tx: tx.execute("SELECT change_seq FROM file_state").fetchall())
     )
     app.close()
-    assert 200 == len(ids)
+    assert len(ids) == 200
     assert commits[0][0] < 200, "they share commits"
     report = _verified(path)
-    assert ([], 201) == (report.findings, report.entries)
+    assert (report.findings, report.entries) == ([], 201)
 
 
 def test_two_hundred_tasks_that_store_revise_search_and_show_agree(tmp_path: Path) -> None:
@@ -105,7 +105,7 @@ def test_concurrent_revisions_form_a_linear_history(tmp_path: Path) -> None:
 
     made, revision = asyncio.run(run())
     app.close()
-    assert (5, 6) == (made, revision)
+    assert (made, revision) == (5, 6)
     assert _verified(path).ok
 
 
@@ -128,7 +128,7 @@ def test_process_reads_earlier_writes_of_other_processes(tmp_path: Path, count: 
     app.close()
 
     assert [(0, "")] * count == ended
-    assert [True] * STORES == seen
+    assert seen == [True] * STORES
     assert _verified(path).ok
 
 
@@ -147,6 +147,6 @@ def test_batches_of_different_processes_do_not_interleave(tmp_path: Path) -> Non
     size = asyncio.run(app.context.database.read(chain.list_logs))[0].size
     asyncio.run(app.call(StoreFacts(facts=[NewFact(content="one more")])))
     app.close()
-    assert [(0, "")] * 3 == told
+    assert told == [(0, "")] * 3
     assert ({(5, 5)}, 60, 301) == ({row[1:] for row in rows}, len(rows), size)
     assert _verified(path).ok

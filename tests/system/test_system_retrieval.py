@@ -41,7 +41,7 @@ def _write_and_search(folder: Path, rounds: int) -> None:
     ]
 
     for code, said in [child.wait() for child in children]:
-        assert 0 == code, said
+        assert code == 0, said
         assert int(said) > 10 * rounds
 
 
@@ -64,7 +64,7 @@ def _live_and_die(path: Path, life: int, chance: random.Random) -> None:
     for number, _ in enumerate(child.output, start=1):
         if writes is None and number == lines:
             child.kill()
-    assert (-9, "") == child.wait()
+    assert child.wait() == (-9, "")
 
 
 def _check(path: Path) -> None:
@@ -72,15 +72,15 @@ def _check(path: Path) -> None:
     for table, kind in (("revision", 1), ("turn_window", 2)):
         made = f"SELECT revision_id FROM vector WHERE kind = {kind}"
         pending = f"SELECT revision_id FROM pending WHERE task = {kind}"
-        assert [] == _rows(path, f"SELECT id FROM {table} WHERE id NOT IN ({made}) AND id NOT IN ({pending})")
-        assert [] == _rows(path, f"SELECT id FROM {table} WHERE id IN ({made}) AND id IN ({pending})")
-        assert [] == _rows(path, f"{made} AND revision_id NOT IN (SELECT id FROM {table})")
-        assert [] == _rows(path, f"{pending} AND revision_id NOT IN (SELECT id FROM {table})")
+        assert _rows(path, f"SELECT id FROM {table} WHERE id NOT IN ({made}) AND id NOT IN ({pending})") == []
+        assert _rows(path, f"SELECT id FROM {table} WHERE id IN ({made}) AND id IN ({pending})") == []
+        assert _rows(path, f"{made} AND revision_id NOT IN (SELECT id FROM {table})") == []
+        assert _rows(path, f"{pending} AND revision_id NOT IN (SELECT id FROM {table})") == []
     twice = "SELECT 1 FROM vector GROUP BY revision_id, kind, part_start HAVING count(*) > 1"
-    assert [] == _rows(path, twice)
+    assert _rows(path, twice) == []
     assert len(_rows(path, "SELECT 1 FROM embedder")) <= 1
     ends = "SELECT max(v.part_end) FROM vector AS v JOIN revision AS r ON r.id = v.revision_id WHERE v.kind = 1 GROUP BY r.id HAVING max(v.part_end) < length(rtrim(r.content))"
-    assert [] == _rows(path, ends)
+    assert _rows(path, ends) == []
 
 
 def _finished(path: Path) -> None:
@@ -94,7 +94,7 @@ def _finished(path: Path) -> None:
         after = asyncio.run(app.call(SearchFacts(query="life turn 0 0 word", mode="semantic", top_k=100)))
     finally:
         app.close()
-    assert (0, []) == (done.pending, ill)
+    assert (done.pending, ill) == (0, [])
     assert [(hit.fact.id, hit.score) for hit in before.hits] == [(hit.fact.id, hit.score) for hit in after.hits]
     believed = _rows(path, "SELECT count(*) FROM revision WHERE retired_at IS NULL")[0][0]
     assert min(100, believed) == len(before.hits)

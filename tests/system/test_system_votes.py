@@ -37,7 +37,7 @@ def _killed(path: Path, facts: list[str], life: int, processes: int, lines: int)
     for child in children:
         code, rest = child.wait()
         told += [json.loads(line) for line in rest.split("\n")[:-1]]  # the last line may have been cut
-        assert -9 == code
+        assert code == -9
     return told
 
 

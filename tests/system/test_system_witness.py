@@ -49,7 +49,7 @@ class Place:
 
     def refused(self, *, name: str = "witness.example") -> str:
         code, said = self.started(name).wait()
-        assert 1 == code
+        assert code == 1
         return said
 
     def held(self) -> list[tuple[str, int]]:
@@ -116,16 +116,16 @@ def raw(target: WitnessTarget, sent: bytes) -> bytes:
 def test_a_log_that_grows_is_cosigned_and_stays_known_after_a_restart(place: Place) -> None:
     process, target = place.serving()
     times = [submitted(target, size) for size in (0, 1, 3, 3, 8)]
-    assert (0, "") == stopped(process)
+    assert stopped(process) == (0, "")
 
     process, again = place.serving()
     times.append(submitted(again, 12))
 
     assert target.vkey == again.vkey
     assert sorted(times) == times
-    assert [(ORIGIN, 12)] == place.held()
-    assert [0o600, 0o600] == [path.stat().st_mode & 0o777 for path in place.state.parent.glob("witness.db*")]
-    assert (0, "") == stopped(process, signal.SIGINT)
+    assert place.held() == [(ORIGIN, 12)]
+    assert [path.stat().st_mode & 0o777 for path in place.state.parent.glob("witness.db*")] == [0o600, 0o600]
+    assert stopped(process, signal.SIGINT) == (0, "")
 
 
 def test_public_key_is_served_to_anyone(place: Place) -> None:
@@ -136,7 +136,7 @@ def test_public_key_is_served_to_anyone(place: Place) -> None:
         answer = connection.getresponse()
         assert (200, f"{target.vkey}\n".encode()) == (answer.status, answer.read())
     connection.request("GET", "/else")
-    assert 404 == connection.getresponse().status
+    assert connection.getresponse().status == 404
     connection.close()
 
 
@@ -148,11 +148,11 @@ def test_split_view_and_rewritten_history_are_refused(place: Place) -> None:
         with pytest.raises(Conflict, match=code):
             submitted(target, size, FORK)
 
-    assert [(ORIGIN, 8)] == place.held()
+    assert place.held() == [(ORIGIN, 8)]
     submitted(target, 9)
     code, said = stopped(process)
-    assert 0 == code
-    assert 1 == said.count("SPLIT_VIEW")
+    assert code == 0
+    assert said.count("SPLIT_VIEW") == 1
     assert ascii(FORK.note(8)) in said
 
 
@@ -165,33 +165,33 @@ def test_refusals_use_the_protocols_status_codes(place: Place) -> None:
     impostor = GrowingLog(seed=b"\x09" * 32)
     empty = checkpoint.sign(checkpoint.Checkpoint(ORIGIN, 0, b"\x01" * 32), LOG.signer)
 
-    assert (404, text) == request(target, asking(0, 3, stranger))[:2]
-    assert (403, text) == request(target, asking(5, 8, impostor))[:2]
-    assert (400, text) == request(target, asking(9, 8))[:2]
-    assert (409, size, b"5\n") == request(target, asking(0, 8))
-    assert (409, size, b"5\n") == request(target, asking(4, 8))
-    assert (409, size, b"5\n") == request(target, asking(7, 8))
-    assert 422 == request(target, asking(5, 5, FORK))[0]
-    assert (409, size, b"5\n") == request(target, f"old 0\n\n{empty}".encode())
-    assert (422, text) == request(target, asking(5, 8, proof=[b"\0" * 32]))[:2]
-    assert (422, text) == request(target, asking(5, 8, proof=LOG.proof(4, 8)))[:2]
-    assert (422, text) == request(target, asking(5, 5, proof=[b"\0" * 32]))[:2]
-    assert (422, text) == request(target, asking(5, 8, FORK))[:2]
-    assert (404, text) == request(target, asking(5, 8), "/add-checkpoints")[:2]
-    assert [(ORIGIN, 5)] == place.held()
-    assert 200 == request(target, asking(5, 8))[0]
+    assert request(target, asking(0, 3, stranger))[:2] == (404, text)
+    assert request(target, asking(5, 8, impostor))[:2] == (403, text)
+    assert request(target, asking(9, 8))[:2] == (400, text)
+    assert request(target, asking(0, 8)) == (409, size, b"5\n")
+    assert request(target, asking(4, 8)) == (409, size, b"5\n")
+    assert request(target, asking(7, 8)) == (409, size, b"5\n")
+    assert request(target, asking(5, 5, FORK))[0] == 422
+    assert request(target, f"old 0\n\n{empty}".encode()) == (409, size, b"5\n")
+    assert request(target, asking(5, 8, proof=[b"\0" * 32]))[:2] == (422, text)
+    assert request(target, asking(5, 8, proof=LOG.proof(4, 8)))[:2] == (422, text)
+    assert request(target, asking(5, 5, proof=[b"\0" * 32]))[:2] == (422, text)
+    assert request(target, asking(5, 8, FORK))[:2] == (422, text)
+    assert request(target, asking(5, 8), "/add-checkpoints")[:2] == (404, text)
+    assert place.held() == [(ORIGIN, 5)]
+    assert request(target, asking(5, 8))[0] == 200
 
 
 def test_first_checkpoint_needs_no_proof_and_the_empty_root_is_fixed(place: Place) -> None:
     _, target = place.serving()
     empty = checkpoint.sign(checkpoint.Checkpoint(ORIGIN, 0, b"\x01" * 32), LOG.signer)
 
-    assert 422 == request(target, f"old 0\n\n{empty}".encode())[0]
-    assert 422 == request(target, asking(0, 3, proof=[b"\0" * 32]))[0]
-    assert (409, b"0\n") == request(target, asking(2, 3))[::2]
-    assert [] == place.held()
-    assert 200 == request(target, asking(0, 0))[0]
-    assert 200 == request(target, asking(0, 3))[0]
+    assert request(target, f"old 0\n\n{empty}".encode())[0] == 422
+    assert request(target, asking(0, 3, proof=[b"\0" * 32]))[0] == 422
+    assert request(target, asking(2, 3))[::2] == (409, b"0\n")
+    assert place.held() == []
+    assert request(target, asking(0, 0))[0] == 200
+    assert request(target, asking(0, 3))[0] == 200
 
 
 NOTE = LOG.note(8).encode()
@@ -209,7 +209,7 @@ NOTE = LOG.note(8).encode()
     ],
 )  # fmt: skip
 def test_a_junk_request_is_a_bad_request(junk_witness: WitnessTarget, body: bytes) -> None:
-    assert 400 == request(junk_witness, body)[0]
+    assert request(junk_witness, body)[0] == 400
 
 
 @pytest.mark.parametrize(
@@ -246,7 +246,7 @@ def junk_witness(tmp_path_factory: pytest.TempPathFactory) -> Iterator[WitnessTa
     process, target = place.serving()
     yield target
     submitted(target, 8)
-    assert (0, "") == stopped(process)
+    assert stopped(process) == (0, "")
     place.end()
 
 
@@ -260,7 +260,7 @@ def test_slow_and_idle_clients_are_dropped_while_others_are_served(place: Place)
     submitted(target, 5)
 
     for connection in slow:
-        assert b"" == connection.recv(1)
+        assert connection.recv(1) == b""
         connection.close()
 
 
@@ -305,11 +305,11 @@ def test_more_connections_than_the_limit_are_refused(place: Place) -> None:
     holding = [HTTPConnection(host, int(port), timeout=60) for _ in range(2)]
     for connection in holding:
         connection.request("GET", "/")
-        assert 200 == connection.getresponse().status
+        assert connection.getresponse().status == 200
 
     assert b"503" in raw(target, b"")
     # Idle connections do not keep it from stopping.
-    assert (0, "") == stopped(process)
+    assert stopped(process) == (0, "")
     for connection in holding:
         connection.close()
 
@@ -323,31 +323,31 @@ def test_an_incomplete_request_does_not_delay_the_stop(place: Place) -> None:
         assert b"100 Continue" in slow.recv(100)
 
         # uvicorn would log an error if it had to cancel the request.
-        assert (0, "") == stopped(process)
+        assert stopped(process) == (0, "")
 
 
 def test_the_trust_file_is_read_again_when_it_changes(place: Place) -> None:
     process, target = place.serving()
     other = GrowingLog("other")
     rotated = GrowingLog(seed=b"\x03" * 32)
-    assert 404 == request(target, asking(0, 1, other))[0]
+    assert request(target, asking(0, 1, other))[0] == 404
 
     place.logs.write_text(f"# both\nlog {LOG.signer.vkey}\nlog {rotated.signer.vkey}\nlog {other.signer.vkey}\n")
-    assert 200 == request(target, asking(0, 1, other))[0]
-    assert 200 == request(target, asking(0, 1))[0]
-    assert 200 == request(target, asking(1, 2, rotated))[0]
+    assert request(target, asking(0, 1, other))[0] == 200
+    assert request(target, asking(0, 1))[0] == 200
+    assert request(target, asking(1, 2, rotated))[0] == 200
 
     for broken in ("log junk\n", "log \udcff"):
         place.logs.write_bytes(broken.encode(errors="surrogateescape"))
-        assert [503, 503] == [request(target, asking(2, 3))[0] for _ in range(2)]
+        assert [request(target, asking(2, 3))[0] for _ in range(2)] == [503, 503]
     place.logs.unlink()
-    assert 503 == request(target, asking(2, 3))[0]
+    assert request(target, asking(2, 3))[0] == 503
 
     place.logs.write_text(f"log {rotated.signer.vkey}\n")
-    assert 403 == request(target, asking(2, 3))[0]
-    assert 200 == request(target, asking(2, 3, rotated))[0]
+    assert request(target, asking(2, 3))[0] == 403
+    assert request(target, asking(2, 3, rotated))[0] == 200
     code, said = stopped(process)
-    assert (0, 3) == (code, said.count("cannot use the trust file"))
+    assert (code, said.count("cannot use the trust file")) == (0, 3)
 
 
 def test_witness_without_its_state_or_key_does_not_start(place: Place) -> None:
@@ -412,7 +412,7 @@ def test_two_processes_on_one_state_cosign_one_history(place: Place) -> None:
     # Three of one log to one of the fork, so that both processes get both.
     done = _all_at_once(targets, sizes, [LOG, LOG, LOG, FORK, FORK])
 
-    assert 1 == len({forked for _, _, forked in done})
+    assert len({forked for _, _, forked in done}) == 1
     assert [(ORIGIN, max(size for size, _, _ in done))] == place.held()
     by_time = sorted(done, key=lambda each: each[1])
     for (size, at, _), (later, then, _) in pairwise(by_time):
@@ -438,7 +438,7 @@ def test_cosigned_state_survives_a_kill_under_load(place: Place) -> None:
                 killer.submit(told, step)
                 submitted(target, size)
                 largest = size
-        assert (-9, "") == process.wait()
+        assert process.wait() == (-9, "")
         ((_, held),) = place.held()
         assert largest <= held <= size
         largest = held
@@ -454,12 +454,12 @@ def test_locked_state_is_reported_and_nothing_is_cosigned(place: Place) -> None:
     connection = apsw.Connection(str(place.state))
     connection.execute("BEGIN EXCLUSIVE")
 
-    assert 503 == request(target, asking(0, 5))[0]
+    assert request(target, asking(0, 5))[0] == 503
 
     connection.execute("ROLLBACK")
     connection.close()
-    assert [] == place.held()
-    assert 200 == request(target, asking(0, 5))[0]
+    assert place.held() == []
+    assert request(target, asking(0, 5))[0] == 200
 
 
 def test_a_log_name_of_any_script_is_witnessed(place: Place) -> None:
@@ -469,7 +469,7 @@ def test_a_log_name_of_any_script_is_witnessed(place: Place) -> None:
 
     submitted(target, 3, log)
 
-    assert [(log.signer.name, 3)] == place.held()
+    assert place.held() == [(log.signer.name, 3)]
 
 
 def test_monitor_gets_the_last_checkpoint_with_extensions_and_signatures(place: Place) -> None:

@@ -166,7 +166,7 @@ def test_a_log_begun_after_a_restore_is_valid(tmp_path: Path, trust: Path) -> No
     made.rows[0]["parent"] = f"{ELSEWHERE.name} 40 {'ab' * 32}"
     path = made.link().seal(12).directory(tmp_path / "bundle")
 
-    assert 0 == verify.verify_path(path, trust).exit_code
+    assert verify.verify_path(path, trust).exit_code == 0
 
 
 def change(name: str, value: object, at: int = 6) -> Callable[[Log], object]:
@@ -226,7 +226,7 @@ def test_edited_row_is_found_without_saved_checkpoints(
     report = verify.verify_path(made.directory(tmp_path / "bundle"))
 
     assert expected <= codes(report)
-    assert 1 == report.exit_code
+    assert report.exit_code == 1
 
 
 def test_a_rewritten_and_relinked_log_does_not_fit_its_checkpoints(tmp_path: Path, trust: Path) -> None:
@@ -234,8 +234,8 @@ def test_a_rewritten_and_relinked_log_does_not_fit_its_checkpoints(tmp_path: Pat
     made.rows[6]["actor"] = "agent:eve"
     path = made.link(7).directory(tmp_path / "bundle")
 
-    assert {"HISTORY_REWRITTEN"} == codes(verify.verify_path(path))
-    assert ["8", "12"] == [found["id"] for found in verify.verify_path(path, trust).findings]
+    assert codes(verify.verify_path(path)) == {"HISTORY_REWRITTEN"}
+    assert [found["id"] for found in verify.verify_path(path, trust).findings] == ["8", "12"]
 
 
 def test_log_resealed_with_another_key_is_found_only_with_trust(tmp_path: Path, trust: Path) -> None:
@@ -243,8 +243,8 @@ def test_log_resealed_with_another_key_is_found_only_with_trust(tmp_path: Path, 
     made.rows[0]["subject"] = THIEF.vkey
     path = made.link().seal(5, 12, signer=THIEF).directory(tmp_path / "bundle")
 
-    assert 0 == verify.verify_path(path).exit_code
-    assert {"CHECKPOINT_SIG"} == codes(verify.verify_path(path, trust))
+    assert verify.verify_path(path).exit_code == 0
+    assert codes(verify.verify_path(path, trust)) == {"CHECKPOINT_SIG"}
 
 
 def test_log_resealed_with_its_own_key_is_found_by_a_saved_checkpoint(tmp_path: Path, trust: Path) -> None:
@@ -253,8 +253,8 @@ def test_log_resealed_with_its_own_key_is_found_by_a_saved_checkpoint(tmp_path: 
     made.rows[3]["actor"] = "agent:eve"
     path = made.link().seal(5, 12).directory(tmp_path / "bundle")
 
-    assert 0 == verify.verify_path(path, trust).exit_code
-    assert {"HISTORY_REWRITTEN"} == codes(verify.verify_path(path, trust, [tmp_path / "kept"]))
+    assert verify.verify_path(path, trust).exit_code == 0
+    assert codes(verify.verify_path(path, trust, [tmp_path / "kept"])) == {"HISTORY_REWRITTEN"}
 
 
 def test_saved_checkpoint_may_be_unsigned_but_not_badly_signed(tmp_path: Path, trust: Path) -> None:
@@ -263,8 +263,8 @@ def test_saved_checkpoint_may_be_unsigned_but_not_badly_signed(tmp_path: Path, t
     (tmp_path / "unsigned").write_text(checkpoint.sign(made.head(7), Signer("me", b"\x09" * 32)))
     (tmp_path / "bad").write_text(made.notes[0].replace("\n5\n", "\n4\n"))
 
-    assert 0 == verify.verify_path(path, trust, [tmp_path / "unsigned"]).exit_code
-    assert {"CHECKPOINT_SIG"} == codes(verify.verify_path(path, trust, [tmp_path / "bad"]))
+    assert verify.verify_path(path, trust, [tmp_path / "unsigned"]).exit_code == 0
+    assert codes(verify.verify_path(path, trust, [tmp_path / "bad"])) == {"CHECKPOINT_SIG"}
 
 
 def test_a_log_shortened_to_an_old_checkpoint_is_a_rollback(tmp_path: Path, trust: Path) -> None:
@@ -274,10 +274,10 @@ def test_a_log_shortened_to_an_old_checkpoint_is_a_rollback(tmp_path: Path, trus
     path = short.seal(5, 8).directory(tmp_path / "bundle")
     empty = Log([], []).directory(tmp_path / "empty")
 
-    assert 0 == verify.verify_path(path, trust).exit_code
-    assert {"ROLLBACK"} == codes(verify.verify_path(path, trust, [tmp_path / "kept"]))
+    assert verify.verify_path(path, trust).exit_code == 0
+    assert codes(verify.verify_path(path, trust, [tmp_path / "kept"])) == {"ROLLBACK"}
     assert "ROLLBACK" in codes(verify.verify_path(empty, trust, [tmp_path / "kept"]))
-    assert 3 == verify.verify_path(empty).exit_code
+    assert verify.verify_path(empty).exit_code == 3
 
 
 def test_two_signed_checkpoints_of_one_size_are_a_split_view(tmp_path: Path, trust: Path) -> None:
@@ -289,7 +289,7 @@ def test_two_signed_checkpoints_of_one_size_are_a_split_view(tmp_path: Path, tru
 
     report = verify.verify_path(path, trust, [tmp_path / "kept"])
 
-    assert {"HISTORY_REWRITTEN", "SPLIT_VIEW"} == codes(report)
+    assert codes(report) == {"HISTORY_REWRITTEN", "SPLIT_VIEW"}
 
 
 def test_unsigned_trailing_entries_are_a_finding_with_trust(tmp_path: Path, trust: Path) -> None:
@@ -300,11 +300,11 @@ def test_unsigned_trailing_entries_are_a_finding_with_trust(tmp_path: Path, trus
         bare = verify.verify_path(path)
         trusted = verify.verify_path(path, trust, [tmp_path / "kept"])
 
-        assert (0, True) == (bare.exit_code, "--  leaves under a checkpoint: 8 of 12" in bare.notes)
-        assert 1 == trusted.exit_code
-        assert [
+        assert (bare.exit_code, "--  leaves under a checkpoint: 8 of 12" in bare.notes) == (0, True)
+        assert trusted.exit_code == 1
+        assert trusted.findings == [
             {"code": "UNSIGNED", "id": "8", "what": "no checkpoint covers the last 4 of 12 leaves"}
-        ] == trusted.findings
+        ]
 
 
 def test_a_remembered_checkpoint_covers_entries_too(tmp_path: Path, trust: Path) -> None:
@@ -312,7 +312,7 @@ def test_a_remembered_checkpoint_covers_entries_too(tmp_path: Path, trust: Path)
     (tmp_path / "kept").write_text(made.notes[-1])
     path = made.seal(5).directory(tmp_path / "bundle")
 
-    assert 0 == verify.verify_path(path, trust, [tmp_path / "kept"]).exit_code
+    assert verify.verify_path(path, trust, [tmp_path / "kept"]).exit_code == 0
 
 
 @pytest.mark.parametrize(
@@ -343,7 +343,7 @@ def test_changed_checkpoints_are_found(
 def test_untrusted_origin_is_a_finding(tmp_path: Path, trust: Path) -> None:
     path = log(12, ELSEWHERE).directory(tmp_path / "bundle")
 
-    assert {"ORIGIN"} == codes(verify.verify_path(path, trust))
+    assert codes(verify.verify_path(path, trust)) == {"ORIGIN"}
 
 
 def test_rotated_key_is_accepted_if_both_keys_are_trusted(tmp_path: Path, trust: Path) -> None:
@@ -351,10 +351,10 @@ def test_rotated_key_is_accepted_if_both_keys_are_trusted(tmp_path: Path, trust:
     made.notes[-1] = checkpoint.sign(made.head(12), THIEF)
     path = made.directory(tmp_path / "bundle")
 
-    assert {"CHECKPOINT_SIG"} == codes(verify.verify_path(path, trust))
+    assert codes(verify.verify_path(path, trust)) == {"CHECKPOINT_SIG"}
     with trust.open("a") as file:
         file.write(f"log {THIEF.vkey} https://example.com/log\n")
-    assert 0 == verify.verify_path(path, trust).exit_code
+    assert verify.verify_path(path, trust).exit_code == 0
 
 
 @pytest.mark.parametrize("name", ["trust.txt", "Policy", "trusted-keys", "deep/TRUST"])
@@ -377,7 +377,7 @@ def test_json_bundle_containing_trust_is_refused(tmp_path: Path, name: str) -> N
     path = bundles(tmp_path, log())[2]
     path.write_text(json.dumps({**json.loads(path.read_text()), name: SIGNER.vkey}))
 
-    assert {"REFUSED"} == codes(verify.verify_path(path))
+    assert codes(verify.verify_path(path)) == {"REFUSED"}
 
 
 @pytest.mark.parametrize("member", ["format", "log", "leaves", "checkpoints", "content"])
@@ -405,8 +405,8 @@ def test_json_bundle_with_an_appended_archive_is_not_checked(tmp_path: Path, tru
 
     report = verify.verify_path(tmp_path / "both.json", trust)
 
-    assert 0 != report.exit_code
-    assert 0 == report.leaves
+    assert report.exit_code != 0
+    assert report.leaves == 0
 
 
 @pytest.mark.parametrize("hidden", [b"{}", b"PK\x03\x04{}", b"\n"])
@@ -420,8 +420,8 @@ def test_archive_with_leading_or_trailing_data_is_not_checked(tmp_path: Path, hi
         path.write_bytes(changed)
         report = verify.verify_path(path)
 
-        assert (False, 0) == (report.exit_code == 0, report.leaves)
-    assert {"REFUSED"} == codes(report)
+        assert (report.exit_code == 0, report.leaves) == (False, 0)
+    assert codes(report) == {"REFUSED"}
 
 
 def test_format_is_detected_by_content_not_name(tmp_path: Path) -> None:
@@ -430,9 +430,9 @@ def test_format_is_detected_by_content_not_name(tmp_path: Path) -> None:
     shutil.copy(document, tmp_path / "document.zip")
     (tmp_path / "spaced.json").write_text(" " + document.read_text())
 
-    assert 0 == verify.verify_path(tmp_path / "archive.json").exit_code
-    assert 0 == verify.verify_path(tmp_path / "document.zip").exit_code
-    assert 3 == verify.verify_path(tmp_path / "spaced.json").exit_code
+    assert verify.verify_path(tmp_path / "archive.json").exit_code == 0
+    assert verify.verify_path(tmp_path / "document.zip").exit_code == 0
+    assert verify.verify_path(tmp_path / "spaced.json").exit_code == 3
 
 
 def test_pipes_and_devices_are_never_read(tmp_path: Path, trust: Path) -> None:
@@ -460,7 +460,7 @@ def test_pipes_and_devices_are_never_read(tmp_path: Path, trust: Path) -> None:
 
     reports = [verify.verify_path(*case) for case in cases]
 
-    assert [(3, [])] * len(cases) == [(report.exit_code, report.findings) for report in reports]
+    assert [(report.exit_code, report.findings) for report in reports] == [(3, [])] * len(cases)
     assert all("not a regular file" in report.error for report in reports)
 
 
@@ -484,7 +484,7 @@ def test_read_errors_are_reported_in_plain_words(tmp_path: Path, trust: Path) ->
         *[verify.verify_path(tmp_path / name, trust).error for name in ("odd.json", "loop", "missing")],
     ]
 
-    assert f"{tmp_path / 'none'}: No such file or directory" == errors[0]
+    assert errors[0] == f"{tmp_path / 'none'}: No such file or directory"
     assert "over 67108864 bytes" in errors[2]
     assert "regular" not in errors[2]
     assert all(error and "Error" not in error and "Errno" not in error for error in errors)
@@ -500,10 +500,10 @@ def test_trust_and_checkpoints_from_inside_the_bundle_are_refused(tmp_path: Path
     (tmp_path / "outside").symlink_to(inside)
 
     for given_trust in (inside, linked, tmp_path / "outside", directory / ".." / "bundle" / "believed"):
-        assert {"REFUSED"} == codes(verify.verify_path(directory, given_trust))
-    assert {"REFUSED"} == codes(verify.verify_path(directory, trust, [inside]))
-    assert {"REFUSED"} == codes(verify.verify_path(archive, archive))
-    assert {"REFUSED"} == codes(verify.verify_path(document, document))
+        assert codes(verify.verify_path(directory, given_trust)) == {"REFUSED"}
+    assert codes(verify.verify_path(directory, trust, [inside])) == {"REFUSED"}
+    assert codes(verify.verify_path(archive, archive)) == {"REFUSED"}
+    assert codes(verify.verify_path(document, document)) == {"REFUSED"}
 
 
 @pytest.mark.parametrize(
@@ -529,7 +529,7 @@ def test_invalid_policy_aborts_verification(tmp_path: Path, policy: str) -> None
 
     report = verify.verify_path(path, tmp_path / "believed")
 
-    assert (3, []) == (report.exit_code, report.findings)
+    assert (report.exit_code, report.findings) == (3, [])
 
 
 def test_non_bundle_input_is_not_checked(tmp_path: Path, trust: Path) -> None:
@@ -548,7 +548,7 @@ def test_non_bundle_input_is_not_checked(tmp_path: Path, trust: Path) -> None:
     for name in names:
         report = verify.verify_path(tmp_path / name, trust)
 
-        assert (3, []) == (report.exit_code, report.findings)
+        assert (report.exit_code, report.findings) == (3, [])
         assert report.error
     assert "a .csv cannot be verified" in verify.verify_path(tmp_path / "export.csv").error
 
@@ -567,7 +567,7 @@ def test_archive_bombs_and_duplicate_members_are_not_checked(tmp_path: Path) -> 
         file.writestr("leaves.jsonl", b"")
         file.writestr("checkpoints.jsonl", b"")
 
-    assert [3, 3, 3] == [verify.verify_path(path).exit_code for path in (bomb, twice, odd)]
+    assert [verify.verify_path(path).exit_code for path in (bomb, twice, odd)] == [3, 3, 3]
 
 
 @pytest.mark.parametrize("tail", [b"x" * 200_000 + b"\n", b"x" * 200_000, b"\n", b"{}\n", b'{"actor"', b"\xff\n"])
@@ -576,7 +576,7 @@ def test_invalid_leaf_line_is_found_with_bounded_reads(tmp_path: Path, tail: byt
     with (path / "leaves.jsonl").open("ab") as file:
         file.write(tail)
 
-    assert {"LEAF_FORM"} == codes(verify.verify_path(path))
+    assert codes(verify.verify_path(path)) == {"LEAF_FORM"}
 
 
 def test_findings_stop_at_a_hundred(tmp_path: Path) -> None:
@@ -585,7 +585,7 @@ def test_findings_stop_at_a_hundred(tmp_path: Path) -> None:
 
     report = verify.verify_path(path)
 
-    assert (cache_freshness.FINDINGS_MAX, 1) == (len(report.findings), report.exit_code)
+    assert (len(report.findings), report.exit_code) == (cache_freshness.FINDINGS_MAX, 1)
     assert "stopped after 100 findings" in str(report)
 
 
@@ -629,14 +629,14 @@ def test_a_proof_is_valid_by_a_trusted_key_or_a_remembered_checkpoint(
     path = proof_file(tmp_path / "p.json", made, index, size, **({} if index else {"disclosure": None}))
     (tmp_path / "kept").write_text(checkpoint.sign(made.head(size), THIEF))
 
-    assert 0 == verify.verify_path(path, trust).exit_code
-    assert 0 == verify.verify_path(path, None, [tmp_path / "kept"]).exit_code
+    assert verify.verify_path(path, trust).exit_code == 0
+    assert verify.verify_path(path, None, [tmp_path / "kept"]).exit_code == 0
 
 
 def test_proof_without_a_trust_anchor_is_not_checked(tmp_path: Path) -> None:
     report = verify.verify_path(proof_file(tmp_path / "p.json", log(), 5, 12))
 
-    assert 3 == report.exit_code
+    assert report.exit_code == 3
     assert "cannot authenticate the checkpoint" in report.error
 
 
@@ -651,17 +651,17 @@ def test_a_tampered_proof_is_named(tmp_path: Path, trust: Path) -> None:
     def found(**changes: Any) -> set[str]:
         return codes(verify.verify_path(proof_file(tmp_path / "q.json", made, 5, 12, **changes), trust))
 
-    assert {"PROOF"} == found(leaf=line(other.rows[5]).decode())
-    assert {"PROOF"} == found(leaf=line(made.rows[4]).decode())
-    assert {"PROOF"} == found(proof=text.replace("index 5", "index 6"))
-    assert {"PROOF"} == found(proof=text[1:])
-    assert {"LEAF_FORM"} == found(leaf=line(made.rows[5]).decode() + " ")
-    assert {"LEAF_FORM"} == found(leaf="\ud800")
+    assert found(leaf=line(other.rows[5]).decode()) == {"PROOF"}
+    assert found(leaf=line(made.rows[4]).decode()) == {"PROOF"}
+    assert found(proof=text.replace("index 5", "index 6")) == {"PROOF"}
+    assert found(proof=text[1:]) == {"PROOF"}
+    assert found(leaf=line(made.rows[5]).decode() + " ") == {"LEAF_FORM"}
+    assert found(leaf="\ud800") == {"LEAF_FORM"}
     for name in FACT_FIELDS:
-        assert {"FACT_CHANGED"} == found(disclosure={"salt": SALT.hex(), "fields": {**fields, name: "other"}})
-    assert {"FACT_CHANGED"} == found(disclosure={"salt": "00", "fields": fields})
-    assert {"REFUSED"} == found(disclosure={"salt": SALT.hex(), "fields": {**fields, "author": "Ada"}})
-    assert 3 == verify.verify_path(proof_file(tmp_path / "q.json", made, 5, 12, disclosure={}), trust).exit_code
+        assert found(disclosure={"salt": SALT.hex(), "fields": {**fields, name: "other"}}) == {"FACT_CHANGED"}
+    assert found(disclosure={"salt": "00", "fields": fields}) == {"FACT_CHANGED"}
+    assert found(disclosure={"salt": SALT.hex(), "fields": {**fields, "author": "Ada"}}) == {"REFUSED"}
+    assert verify.verify_path(proof_file(tmp_path / "q.json", made, 5, 12, disclosure={}), trust).exit_code == 3
 
 
 @pytest.mark.parametrize("at", ["document", "disclosure", "fields"])
@@ -688,7 +688,7 @@ def test_the_disclosed_fields_are_printed_once_they_are_verified(
     verify.main([str(path), "--trust", str(trust), "--json"])
     shown = json.loads(capsys.readouterr().out)["disclosed"]
 
-    assert 0 == code
+    assert code == 0
     assert 'ok  disclosed content: "Ada likes tea"' in printed
     assert r'ok  disclosed tags: "[\"tea\"]"' in printed
     assert "ok  disclosed key: null" in printed
@@ -723,7 +723,7 @@ def test_unverified_text_is_not_printed(tmp_path: Path, trust: Path) -> None:
     forged = verify.verify_path(proof_file(tmp_path / "q.json", resealed, 5, 12), trust)
 
     for report in (bare, forged):
-        assert {} == report.disclosed
+        assert report.disclosed == {}
         assert "Ada likes tea" not in str(report)
 
 
@@ -735,12 +735,12 @@ def test_a_proof_of_another_log_key_or_history_is_named(tmp_path: Path, trust: P
     resealed.signer = THIEF
 
     path = proof_file(tmp_path / "p.json", log(), 5, 12)
-    assert {"HISTORY_REWRITTEN", "SPLIT_VIEW"} == codes(verify.verify_path(path, trust, [tmp_path / "kept"]))
-    assert {"HISTORY_REWRITTEN"} == codes(verify.verify_path(path, None, [tmp_path / "kept"]))
+    assert codes(verify.verify_path(path, trust, [tmp_path / "kept"])) == {"HISTORY_REWRITTEN", "SPLIT_VIEW"}
+    assert codes(verify.verify_path(path, None, [tmp_path / "kept"])) == {"HISTORY_REWRITTEN"}
     path = proof_file(tmp_path / "thief.json", resealed, 5, 12)
-    assert {"CHECKPOINT_SIG"} == codes(verify.verify_path(path, trust))
+    assert codes(verify.verify_path(path, trust)) == {"CHECKPOINT_SIG"}
     path = proof_file(tmp_path / "elsewhere.json", log(12, ELSEWHERE), 5, 12)
-    assert {"ORIGIN"} == codes(verify.verify_path(path, trust))
+    assert codes(verify.verify_path(path, trust)) == {"ORIGIN"}
 
 
 # RFC 8032, section 7.1: secret key, public key, message, and the two halves of the signature.
@@ -824,7 +824,7 @@ def test_signature_checks_agree_with_pynacl(seed: bytes, message: bytes, data: s
     except CryptoError:
         expected = False
 
-    assert expected == verify.verify_ed25519(bytes(public), message, bytes(signature))
+    assert verify.verify_ed25519(bytes(public), message, bytes(signature)) == expected
 
 
 @settings(max_examples=examples(60, 600), deadline=None)
@@ -939,11 +939,11 @@ def test_standalone_script_checks_a_bundle(tmp_path: Path, python: str) -> None:
     bad = run(str(tmp_path / "tampered"), "--json")
     none = run("nothing")
 
-    assert (0, "") == (good.returncode, good.stderr)
+    assert (good.returncode, good.stderr) == (0, "")
     assert good.stdout.endswith("valid, within the limits listed above\n")
-    assert 1 == bad.returncode
+    assert bad.returncode == 1
     assert {"code": "CHAIN_LINK", "id": "5"}.items() <= json.loads(bad.stdout)["findings"][0].items()
-    assert (3, True) == (none.returncode, none.stdout.startswith("not checked"))
+    assert (none.returncode, none.stdout.startswith("not checked")) == (3, True)
 
 
 def test_findings_are_printed_one_a_line(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -953,7 +953,7 @@ def test_findings_are_printed_one_a_line(tmp_path: Path, capsys: pytest.CaptureF
     code = verify.main([str(made.directory(tmp_path / "bundle"))])
 
     printed = capsys.readouterr().out.splitlines()
-    assert 1 == code
+    assert code == 1
     assert "FAIL GAP id=6 expected leaf 6, found leaf 7" in printed
     assert printed[-1].startswith("NOT VALID: ")
 

@@ -42,7 +42,7 @@ def test_checkpoint_newer_than_the_export_is_explained(tmp_path: Path, trust: Pa
     report = verify.verify_path(path, trust, [tmp_path / "kept"])
 
     told = "the saved checkpoint covers 7 leaves, but the export ends at 5: it is older, or truncated"
-    assert [("ROLLBACK", "7", told)] == [(one["code"], one["id"], one["what"]) for one in report.findings]
+    assert [(one["code"], one["id"], one["what"]) for one in report.findings] == [("ROLLBACK", "7", told)]
 
 
 def test_witness_file_is_accepted_as_checkpoints(tmp_path: Path, trust: Path) -> None:
@@ -53,8 +53,8 @@ def test_witness_file_is_accepted_as_checkpoints(tmp_path: Path, trust: Path) ->
 
     report = verify.verify_path(path, trust, [seen])
 
-    assert (0, True) == (report.exit_code, "ok  outside evidence: 2 checkpoints" in str(report))
-    assert ["ROLLBACK"] == [one["code"] for one in verify.verify_path(path, trust, [longer]).findings]
+    assert (report.exit_code, "ok  outside evidence: 2 checkpoints" in str(report)) == (0, True)
+    assert [one["code"] for one in verify.verify_path(path, trust, [longer]).findings] == ["ROLLBACK"]
 
 
 def test_another_history_in_the_file_of_a_witness_is_found(tmp_path: Path) -> None:
@@ -65,7 +65,7 @@ def test_another_history_in_the_file_of_a_witness_is_found(tmp_path: Path) -> No
 
     report = verify.verify_path(log.seal().directory(tmp_path / "bundle"), None, [seen])
 
-    assert {"HISTORY_REWRITTEN", "SPLIT_VIEW"} == {one["code"] for one in report.findings}
+    assert {one["code"] for one in report.findings} == {"HISTORY_REWRITTEN", "SPLIT_VIEW"}
 
 
 def test_witness_notes_of_other_logs_are_skipped_and_reported(tmp_path: Path, trust: Path) -> None:
@@ -77,11 +77,11 @@ def test_witness_notes_of_other_logs_are_skipped_and_reported(tmp_path: Path, tr
 
     report = verify.verify_path(path, None, [seen])
 
-    assert (0, []) == (report.exit_code, report.findings)
+    assert (report.exit_code, report.findings) == (0, [])
     assert "--  skipped the witnesses' 1 checkpoint of other logs" in report.notes
     assert "--  leaves under a checkpoint: 4 of 5" in report.notes
-    assert ["UNSIGNED"] == [one["code"] for one in verify.verify_path(path, trust, [seen]).findings]
-    assert ["ORIGIN"] == [one["code"] for one in verify.verify_path(path, None, [tmp_path / "single"]).findings]
+    assert [one["code"] for one in verify.verify_path(path, trust, [seen]).findings] == ["UNSIGNED"]
+    assert [one["code"] for one in verify.verify_path(path, None, [tmp_path / "single"]).findings] == ["ORIGIN"]
 
 
 def test_witness_file_can_anchor_a_proof(tmp_path: Path) -> None:
@@ -94,7 +94,7 @@ def test_witness_file_can_anchor_a_proof(tmp_path: Path) -> None:
     known = verify.verify_path(path, None, [witnessed(tmp_path / "seen", other.note(), log.note())])
     unknown = verify.verify_path(path, None, [witnessed(tmp_path / "others", other.note())])
 
-    assert (0, 3) == (known.exit_code, unknown.exit_code)
+    assert (known.exit_code, unknown.exit_code) == (0, 3)
     assert log.rows[3]["event"]["fact_digest"] == known.disclosed["fact_digest"]
 
 
@@ -117,7 +117,7 @@ def test_torn_last_line_of_a_witness_file_is_ignored(tmp_path: Path) -> None:
 
     report = verify.verify_path(log.seal().directory(tmp_path / "bundle"), None, [seen])
 
-    assert (0, True) == (report.exit_code, "ok  outside evidence: 1 checkpoint" in str(report))
+    assert (report.exit_code, "ok  outside evidence: 1 checkpoint" in str(report)) == (0, True)
 
 
 def test_receipts_with_reason_and_salt_are_accepted(tmp_path: Path) -> None:
@@ -130,4 +130,4 @@ def test_receipts_with_reason_and_salt_are_accepted(tmp_path: Path) -> None:
 
     report = verify.verify_path(path, receipts=[kept])
 
-    assert (0, True) == (report.exit_code, "0 checkpoints, 2 receipts" in str(report))
+    assert (report.exit_code, "0 checkpoints, 2 receipts" in str(report)) == (0, True)

@@ -116,7 +116,7 @@ def test_a_clean_log_is_valid_in_every_form(tmp_path: Path, made: Callable[[], V
         trusted = verify.verify_path(path, tmp_path / "trust", [tmp_path / "kept"])
 
         assert (0, [], "", len(log.rows)) == (bare.exit_code, bare.findings, bare.error, bare.leaves)
-        assert (0, [], "", ORIGIN) == (trusted.exit_code, trusted.findings, trusted.error, trusted.origin)
+        assert (trusted.exit_code, trusted.findings, trusted.error, trusted.origin) == (0, [], "", ORIGIN)
 
 
 def test_report_lists_performed_and_skipped_checks(tmp_path: Path, trust: Path) -> None:
@@ -138,7 +138,7 @@ def test_report_lists_performed_and_skipped_checks(tmp_path: Path, trust: Path) 
 
 
 def told(report: verify.Report, number: int = 1) -> tuple[int, str, int | None, int]:
-    assert ([], "") == (report.findings, report.error)
+    assert (report.findings, report.error) == ([], "")
     row = next(row for row in report.verdicts if (row["fact"], row["digest"]) == (fact(number), digest(number)))
     return row["sigma_e6"], row["by_votes"], row["tenths"], row["resolved"]
 
@@ -168,10 +168,10 @@ def test_new_agent_has_the_initial_weight_of_its_level(tmp_path: Path) -> None:
 
     report = check(tmp_path, log.seal(), verdicts=True)
 
-    assert (STANDARD + 2_197_224, "none", None, 0) == told(report)
+    assert told(report) == (STANDARD + 2_197_224, "none", None, 0)
     for at in (2, 4, 6):
         log.rows[at]["weight_e6"] += 1
-        assert {"WEIGHT_POLICY"} == codes(check(tmp_path, log.link().seal()))
+        assert codes(check(tmp_path, log.link().seal())) == {"WEIGHT_POLICY"}
         log.rows[at]["weight_e6"] -= 1
 
 
@@ -182,15 +182,15 @@ def test_voters_earn_evidence_after_a_fact_stays_verified_for_a_day(tmp_path: Pa
 
     report = check(tmp_path, log.seal(), verdicts=True)
 
-    assert (4 * STANDARD, "verified", None, 0) == told(report)
-    assert [(1_000_000, 0), (0, 1_000_000)] == [earned(report, name) for name in ("a0", "a5")]
+    assert told(report) == (4 * STANDARD, "verified", None, 0)
+    assert [earned(report, name) for name in ("a0", "a5")] == [(1_000_000, 0), (0, 1_000_000)]
 
 
 def test_nothing_is_earned_a_microsecond_too_early(tmp_path: Path) -> None:
     log = settled()
     log.wait(microseconds=-1).vote("a0", 2, 1, STANDARD)
 
-    assert [] == check(tmp_path, log.seal()).findings
+    assert check(tmp_path, log.seal()).findings == []
 
 
 def test_no_evidence_if_other_votes_equal_the_threshold(tmp_path: Path) -> None:
@@ -202,8 +202,8 @@ def test_no_evidence_if_other_votes_equal_the_threshold(tmp_path: Path) -> None:
 
     report = check(tmp_path, log.seal(), verdicts=True)
 
-    assert (3 * STANDARD, "verified", None, 0) == told(report)
-    assert (0, 0) == earned(report, "a0")
+    assert told(report) == (3 * STANDARD, "verified", None, 0)
+    assert earned(report, "a0") == (0, 0)
 
 
 def test_evidence_fades_by_half_in_180_days(tmp_path: Path) -> None:
@@ -212,7 +212,7 @@ def test_evidence_fades_by_half_in_180_days(tmp_path: Path) -> None:
     log.wait(days=180).policy()
     log.vote("a0", 2, 1, THREE_AND_A_HALF)  # (3 + 1/2) / 1
 
-    assert [] == check(tmp_path, log.seal()).findings
+    assert check(tmp_path, log.seal()).findings == []
 
 
 def test_the_author_earns_nothing(tmp_path: Path) -> None:
@@ -222,7 +222,7 @@ def test_the_author_earns_nothing(tmp_path: Path) -> None:
     log.wait(hours=24).vote("a0", 2, 1, STANDARD)
     log.vote("a1", 2, 1, FOUR)
 
-    assert [] == check(tmp_path, log.seal()).findings
+    assert check(tmp_path, log.seal()).findings == []
 
 
 def test_reversed_settlement_revokes_evidence_for_good(tmp_path: Path) -> None:
@@ -233,8 +233,8 @@ def test_reversed_settlement_revokes_evidence_for_good(tmp_path: Path) -> None:
 
     report = check(tmp_path, log.seal(), verdicts=True)
 
-    assert (-5 * FOUR - ONE_AND_A_HALF, "disputed", None, 0) == told(report)
-    assert [(0, 0), (0, 0)] == [earned(report, name) for name in ("a0", "a5")]
+    assert told(report) == (-5 * FOUR - ONE_AND_A_HALF, "disputed", None, 0)
+    assert [earned(report, name) for name in ("a0", "a5")] == [(0, 0), (0, 0)]
 
 
 def test_resolution_counts_triple_and_can_be_reversed_or_withdrawn(tmp_path: Path) -> None:
@@ -258,9 +258,9 @@ def test_resolution_counts_triple_and_can_be_reversed_or_withdrawn(tmp_path: Pat
 
     after = check(tmp_path, log.seal(), verdicts=True)
 
-    assert (STANDARD, "none", None, 1) == told(report)
-    assert [(3_000_000, 0), (0, 3_000_000)] == [earned(report, name) for name in ("a0", "a1")]
-    assert (STANDARD, "none", None, 0) == told(after)
+    assert told(report) == (STANDARD, "none", None, 1)
+    assert [earned(report, name) for name in ("a0", "a1")] == [(3_000_000, 0), (0, 3_000_000)]
+    assert told(after) == (STANDARD, "none", None, 0)
 
 
 def test_untrusted_weight_is_capped_at_a_quarter_of_vouched_weight(tmp_path: Path) -> None:
@@ -281,7 +281,7 @@ def test_untrusted_weight_is_capped_at_a_quarter_of_vouched_weight(tmp_path: Pat
 
     report = check(tmp_path, log.seal(), verdicts=True)
 
-    assert (STANDARD - 274_653, "none", None, 0) == told(report)
+    assert told(report) == (STANDARD - 274_653, "none", None, 0)
 
 
 def test_votes_of_a_demoted_agent_use_the_lower_weight(tmp_path: Path) -> None:
@@ -293,7 +293,7 @@ def test_votes_of_a_demoted_agent_use_the_lower_weight(tmp_path: Path) -> None:
         log.trust("a0", level)
         sums.append(told(check(tmp_path, log.seal(), verdicts=True))[0])
 
-    assert [STANDARD, STANDARD, 0, 0] == sums
+    assert sums == [STANDARD, STANDARD, 0, 0]
 
 
 def test_three_against_three_is_contested_and_quorum_needs_vouched_agents(tmp_path: Path) -> None:
@@ -305,8 +305,8 @@ def test_three_against_three_is_contested_and_quorum_needs_vouched_agents(tmp_pa
 
     report = check(tmp_path, log.seal(), verdicts=True)
 
-    assert (0, "contested", None, 0) == told(report, 1)
-    assert (4_394_448, "none", None, 0) == told(report, 2)
+    assert told(report, 1) == (0, "contested", None, 0)
+    assert told(report, 2) == (4_394_448, "none", None, 0)
 
 
 def test_the_linear_rule_counts_votes_and_settles_nothing(tmp_path: Path) -> None:
@@ -320,8 +320,8 @@ def test_the_linear_rule_counts_votes_and_settles_nothing(tmp_path: Path) -> Non
 
     after = check(tmp_path, log.seal(), verdicts=True)
 
-    assert (6 * STANDARD, "verified", 16, 0) == told(report)
-    assert (4 * STANDARD, "none", 14, 0) == told(after)
+    assert told(report) == (6 * STANDARD, "verified", 16, 0)
+    assert told(after) == (4 * STANDARD, "none", 14, 0)
 
 
 def test_policy_change_recomputes_verdicts_and_settlement_times(tmp_path: Path) -> None:
@@ -331,7 +331,7 @@ def test_policy_change_recomputes_verdicts_and_settlement_times(tmp_path: Path) 
     log.policy()
     log.wait(hours=24).vote("a0", 2, 1, FOUR)
 
-    assert [] == check(tmp_path, log.seal()).findings
+    assert check(tmp_path, log.seal()).findings == []
 
 
 # Attacks. Each log is relinked and resealed with the log's key, so that nothing but the rules can tell.
@@ -450,7 +450,7 @@ def test_an_attack_with_the_key_of_the_log_is_named(
     assert codes(report) <= expected | (
         {"CHECKPOINT_SIG", "EVENT_SIG", "KEY_NOT_VALID"} if "ORIGIN" in expected else set()
     )
-    assert 1 == report.exit_code
+    assert report.exit_code == 1
 
 
 def test_one_edit_is_one_finding(tmp_path: Path) -> None:
@@ -460,7 +460,7 @@ def test_one_edit_is_one_finding(tmp_path: Path) -> None:
 
         report = check(tmp_path, log.link().seal())
 
-        assert [("AGENT_SIG", str(at))] == [(found["code"], found["id"]) for found in report.findings]
+        assert [(found["code"], found["id"]) for found in report.findings] == [("AGENT_SIG", str(at))]
 
 
 def test_event_for_another_log_is_reported(tmp_path: Path) -> None:
@@ -496,7 +496,7 @@ def test_an_attack_without_keys_is_named(
     log = small()
     attack(log)
 
-    assert expected == codes(check(tmp_path, log))
+    assert codes(check(tmp_path, log)) == expected
 
 
 TRUSTED_FORMS: list[tuple[int, str, Any]] = [
@@ -641,12 +641,12 @@ def test_json_that_names_another_log_than_its_leaves_is_refused(tmp_path: Path) 
         path.write_text(small().document(log=name, leaves=[small().lines[0].decode()] if name == "votes" else ["{}"]))
         assert "REFUSED" not in codes(verify.verify_path(path))
     path.write_text(small().document(log="transactions"))
-    assert {"REFUSED"} == codes(verify.verify_path(path))
+    assert codes(verify.verify_path(path)) == {"REFUSED"}
     path.write_text(small().document(leaves=['{"actor":']))
-    assert {"REFUSED"} == codes(verify.verify_path(path))
+    assert codes(verify.verify_path(path)) == {"REFUSED"}
     for name in ("", None, [], "facts"):
         path.write_text(small().document(log=name))
-        assert 3 == verify.verify_path(path).exit_code
+        assert verify.verify_path(path).exit_code == 3
 
 
 def test_empty_first_line_is_a_finding(tmp_path: Path) -> None:
@@ -661,8 +661,8 @@ def test_untrusted_genesis_is_an_origin_finding(tmp_path: Path, trust: Path) -> 
     log.rows[0]["event"]["policy"]["quorum"] = 1
     resign(log.rows[0], "admin")
 
-    assert [] == check(tmp_path, log.link().seal()).findings
-    assert {"ORIGIN"} == codes(check(tmp_path, log, trust))
+    assert check(tmp_path, log.link().seal()).findings == []
+    assert codes(check(tmp_path, log, trust)) == {"ORIGIN"}
 
 
 def test_checkpoint_must_use_the_log_key_valid_at_its_size(tmp_path: Path) -> None:
@@ -671,12 +671,12 @@ def test_checkpoint_must_use_the_log_key_valid_at_its_size(tmp_path: Path) -> No
     (tmp_path / "trust").write_text(f"log {vkey(key_of('log two'))}\n")
 
     log.notes = [log.note(at, "log"), log.note(at + 1, "log two"), log.note()]
-    assert [] == check(tmp_path, log).findings
-    assert {"CHECKPOINT_SIG"} == codes(check(tmp_path, log, tmp_path / "trust"))
+    assert check(tmp_path, log).findings == []
+    assert codes(check(tmp_path, log, tmp_path / "trust")) == {"CHECKPOINT_SIG"}
     log.notes = [log.note(at, "log two"), log.note()]
-    assert {"CHECKPOINT_SIG"} == codes(check(tmp_path, log))
+    assert codes(check(tmp_path, log)) == {"CHECKPOINT_SIG"}
     log.notes = [log.note(at + 1, "log"), log.note()]
-    assert {"CHECKPOINT_SIG"} == codes(check(tmp_path, log))
+    assert codes(check(tmp_path, log)) == {"CHECKPOINT_SIG"}
 
 
 def test_saved_checkpoints_detect_rewrites_made_with_the_log_key(tmp_path: Path, trust: Path) -> None:
@@ -689,11 +689,11 @@ def test_saved_checkpoints_detect_rewrites_made_with_the_log_key(tmp_path: Path,
     rewritten.rows = rewritten.rows[:9]
     rewritten.wait(seconds=1).vote("a1", 5)
 
-    assert {"ROLLBACK"} == codes(check(tmp_path, short.seal(3, 8), trust, checkpoints=[kept]))
-    assert {"HISTORY_REWRITTEN", "SPLIT_VIEW"} == codes(check(tmp_path, rewritten.seal(), trust, checkpoints=[kept]))
-    assert [] == check(tmp_path, rewritten, trust).findings
-    assert {"UNSIGNED"} == codes(check(tmp_path, log.seal(7), trust))
-    assert {"ORIGIN"} == codes(check(tmp_path, VotesLog(origin=OTHER).genesis().seal(), trust))
+    assert codes(check(tmp_path, short.seal(3, 8), trust, checkpoints=[kept])) == {"ROLLBACK"}
+    assert codes(check(tmp_path, rewritten.seal(), trust, checkpoints=[kept])) == {"HISTORY_REWRITTEN", "SPLIT_VIEW"}
+    assert check(tmp_path, rewritten, trust).findings == []
+    assert codes(check(tmp_path, log.seal(7), trust)) == {"UNSIGNED"}
+    assert codes(check(tmp_path, VotesLog(origin=OTHER).genesis().seal(), trust)) == {"ORIGIN"}
 
 
 def believed(path: Path, *lines: str) -> Path:
@@ -743,8 +743,8 @@ def test_bad_cosignature_of_a_trusted_witness_fails_the_checkpoint(tmp_path: Pat
     thief.notes[-1] = cosign(thief.notes[-1], key_of("thief"), "w1.example")
 
     for quorum in ("quorum w1", "quorum none"):
-        assert {"CHECKPOINT_SIG"} == codes(check(tmp_path, log, believed(tmp_path / "t", LOG, W1, quorum)))
-    assert {"CHECKPOINT_SIG"} == codes(check(tmp_path, thief, believed(tmp_path / "t", LOG, W1, "quorum w1")))
+        assert codes(check(tmp_path, log, believed(tmp_path / "t", LOG, W1, quorum))) == {"CHECKPOINT_SIG"}
+    assert codes(check(tmp_path, thief, believed(tmp_path / "t", LOG, W1, "quorum w1"))) == {"CHECKPOINT_SIG"}
 
 
 def test_log_signatures_must_meet_the_threshold(tmp_path: Path) -> None:
@@ -754,16 +754,16 @@ def test_log_signatures_must_meet_the_threshold(tmp_path: Path) -> None:
     both = log.copy()
     both.notes[-1] += f"— {line}"
 
-    assert {"CHECKPOINT_SIG"} == codes(check(tmp_path, log, believed(tmp_path / "t", *keys, "threshold 2")))
-    assert [] == check(tmp_path, both, believed(tmp_path / "t", *keys, "threshold 2")).findings
-    assert {"CHECKPOINT_SIG"} == codes(check(tmp_path, both, believed(tmp_path / "t", *keys, "threshold 3")))
-    assert [] == check(tmp_path, log, believed(tmp_path / "t", *keys)).findings
+    assert codes(check(tmp_path, log, believed(tmp_path / "t", *keys, "threshold 2"))) == {"CHECKPOINT_SIG"}
+    assert check(tmp_path, both, believed(tmp_path / "t", *keys, "threshold 2")).findings == []
+    assert codes(check(tmp_path, both, believed(tmp_path / "t", *keys, "threshold 3"))) == {"CHECKPOINT_SIG"}
+    assert check(tmp_path, log, believed(tmp_path / "t", *keys)).findings == []
 
 
 def test_one_key_may_sign_two_logs(tmp_path: Path) -> None:
     elsewhere = vkey(key_of("log"), ORIGIN.replace("votes", "transactions"))
 
-    assert [] == check(tmp_path, small(), believed(tmp_path / "t", LOG, f"log {elsewhere}")).findings
+    assert check(tmp_path, small(), believed(tmp_path / "t", LOG, f"log {elsewhere}")).findings == []
 
 
 @pytest.mark.parametrize(
@@ -798,7 +798,7 @@ def test_one_key_may_sign_two_logs(tmp_path: Path) -> None:
 def test_invalid_trust_file_aborts_verification(tmp_path: Path, lines: list[str]) -> None:
     report = check(tmp_path, small(), believed(tmp_path / "t", LOG, *lines))
 
-    assert (3, []) == (report.exit_code, report.findings)
+    assert (report.exit_code, report.findings) == (3, [])
     assert str(tmp_path / "t") in report.error
 
 
@@ -825,7 +825,7 @@ def test_receipts_of_included_votes_verify(tmp_path: Path, trust: Path) -> None:
 
     report = check(tmp_path, log, trust, receipts=receipts(tmp_path / "kept", *lines))
 
-    assert ([], True) == (report.findings, "ok  outside evidence: 0 checkpoints, 3 receipts" in str(report))
+    assert (report.findings, "ok  outside evidence: 0 checkpoints, 3 receipts" in str(report)) == ([], True)
 
 
 @pytest.mark.parametrize("trusting", [True, False])
@@ -839,12 +839,12 @@ def test_a_dropped_vote_is_found_by_its_receipt(tmp_path: Path, trust: Path, tru
     short.rows.pop()
     short.seal()
 
-    assert {"RECEIPT_MISSING"} == codes(check(tmp_path, replaced(9), believe, receipts=proved))
-    assert {"PROMISE_BROKEN"} == codes(check(tmp_path, replaced(9), believe, receipts=promised))
-    assert {"RECEIPT_MISSING"} == codes(check(tmp_path, short, believe, receipts=proved))
+    assert codes(check(tmp_path, replaced(9), believe, receipts=proved)) == {"RECEIPT_MISSING"}
+    assert codes(check(tmp_path, replaced(9), believe, receipts=promised)) == {"PROMISE_BROKEN"}
+    assert codes(check(tmp_path, short, believe, receipts=proved)) == {"RECEIPT_MISSING"}
     beyond, nothing = (check(tmp_path, short, believe, receipts=kept) for kept in (promised, bare))
-    assert (0, True) == (beyond.exit_code, "--  1 promise beyond the end of the log" in beyond.notes)
-    assert (0, True) == (nothing.exit_code, "--  1 receipt that no key of this log signed" in nothing.notes)
+    assert (beyond.exit_code, "--  1 promise beyond the end of the log" in beyond.notes) == (0, True)
+    assert (nothing.exit_code, "--  1 receipt that no key of this log signed" in nothing.notes) == (0, True)
 
 
 def test_receipts_not_signed_by_the_log_are_ignored(tmp_path: Path) -> None:
@@ -860,7 +860,7 @@ def test_receipts_not_signed_by_the_log_are_ignored(tmp_path: Path) -> None:
 
     report = check(tmp_path, replaced(5), receipts=receipts(tmp_path / "kept", *lines))
 
-    assert ([], True) == (report.findings, "--  4 receipts that no key of this log signed" in report.notes)
+    assert (report.findings, "--  4 receipts that no key of this log signed" in report.notes) == ([], True)
 
 
 def test_later_receipt_lines_extend_or_replace_earlier_ones(tmp_path: Path) -> None:
@@ -872,8 +872,8 @@ def test_later_receipt_lines_extend_or_replace_earlier_ones(tmp_path: Path) -> N
     again_in = moved.receipt(10, promise=moved.promise(10))
 
     found = check(tmp_path, replaced(9), receipts=receipts(tmp_path / "kept", *apart)).findings
-    assert [("RECEIPT_MISSING", "9")] == [(one["code"], one["id"]) for one in found]
-    assert [] == check(tmp_path, moved, receipts=receipts(tmp_path / "kept", *apart, again_in)).findings
+    assert [(one["code"], one["id"]) for one in found] == [("RECEIPT_MISSING", "9")]
+    assert check(tmp_path, moved, receipts=receipts(tmp_path / "kept", *apart, again_in)).findings == []
 
 
 def test_receipts_of_another_log_are_only_noted(tmp_path: Path) -> None:
@@ -884,7 +884,7 @@ def test_receipts_of_another_log_are_only_noted(tmp_path: Path) -> None:
 
     report = check(tmp_path, small(), receipts=kept)
 
-    assert (0, True) == (report.exit_code, "--  1 receipt of another log" in report.notes)
+    assert (report.exit_code, "--  1 receipt of another log" in report.notes) == (0, True)
 
 
 def test_only_a_torn_last_receipt_is_tolerated(tmp_path: Path) -> None:
@@ -894,8 +894,8 @@ def test_only_a_torn_last_receipt_is_tolerated(tmp_path: Path) -> None:
 
     for torn in ("", whole[: len(whole) // 2], '{"ballot":"ä'.encode()[:-1].decode("latin-1"), "{", "\0\0"):
         report = check(tmp_path, replaced(9), receipts=receipts(kept, whole, torn))
-        assert {"RECEIPT_MISSING"} == codes(report)
-    assert {"RECEIPT_MISSING"} == codes(check(tmp_path, replaced(9), receipts=receipts(kept, whole[:-1])))
+        assert codes(report) == {"RECEIPT_MISSING"}
+    assert codes(check(tmp_path, replaced(9), receipts=receipts(kept, whole[:-1]))) == {"RECEIPT_MISSING"}
     for bad in (
         "{}\n",
         "\n",
@@ -906,7 +906,7 @@ def test_only_a_torn_last_receipt_is_tolerated(tmp_path: Path) -> None:
         report = check(tmp_path, replaced(9), receipts=receipts(kept, whole, bad, whole))
         assert (3, "line 2" in report.error) == (report.exit_code, True)
     kept.write_bytes(b"x" * (verify.RECEIPT_BYTES_MAX + 1))
-    assert 3 == check(tmp_path, log, receipts=[kept]).exit_code
+    assert check(tmp_path, log, receipts=[kept]).exit_code == 3
 
 
 def test_receipts_from_inside_the_bundle_are_refused(tmp_path: Path) -> None:
@@ -914,7 +914,7 @@ def test_receipts_from_inside_the_bundle_are_refused(tmp_path: Path) -> None:
     path = log.directory(tmp_path / "bundle")
     (path / "kept").write_text(log.receipt(9))
 
-    assert {"REFUSED"} == codes(verify.verify_path(path, receipts=[path / "kept"]))
+    assert codes(verify.verify_path(path, receipts=[path / "kept"])) == {"REFUSED"}
 
 
 # Proofs.
@@ -964,20 +964,20 @@ def test_a_tampered_proof_of_a_vote_is_named(tmp_path: Path, trust: Path) -> Non
         return codes(verify.verify_path(proof_file(tmp_path / "p.json", made, index, **changes), trust))
 
     for reason in ("It is right.", "It is wrong", ""):
-        assert {"REASON_CHANGED"} == found(disclosure={"salt": b"salt".hex(), "fields": {"reason": reason}})
-    assert {"REASON_CHANGED"} == found(disclosure={"salt": "00", "fields": {"reason": "It is wrong."}})
-    assert {"REASON_CHANGED"} == found(5, disclosure={"salt": "00", "fields": {"reason": "none"}})
-    assert {"REASON_CHANGED"} == found(1, disclosure={"salt": "00", "fields": {"reason": "none"}})
-    assert {"REFUSED"} == found(disclosure={"salt": "00", "fields": {"reason": "", "text": ""}})
-    assert {"PROOF"} == found(leaf=log.lines[5].decode())
-    assert {"LEAF_FORM"} == found(leaf=log.lines[5].decode() + " ")
+        assert found(disclosure={"salt": b"salt".hex(), "fields": {"reason": reason}}) == {"REASON_CHANGED"}
+    assert found(disclosure={"salt": "00", "fields": {"reason": "It is wrong."}}) == {"REASON_CHANGED"}
+    assert found(5, disclosure={"salt": "00", "fields": {"reason": "none"}}) == {"REASON_CHANGED"}
+    assert found(1, disclosure={"salt": "00", "fields": {"reason": "none"}}) == {"REASON_CHANGED"}
+    assert found(disclosure={"salt": "00", "fields": {"reason": "", "text": ""}}) == {"REFUSED"}
+    assert found(leaf=log.lines[5].decode()) == {"PROOF"}
+    assert found(leaf=log.lines[5].decode() + " ") == {"LEAF_FORM"}
     forged = log.copy()
     forged.rows[10]["event"]["vote"] = 1
-    assert {"AGENT_SIG"} == found(made=forged)
+    assert found(made=forged) == {"AGENT_SIG"}
     resign(forged.rows[1], "a0", "thief")
-    assert {"EVENT_SIG"} == found(1, made=forged.link())
+    assert found(1, made=forged.link()) == {"EVENT_SIG"}
     foreign(forged)
-    assert {"EVENT_SIG"} == found(11, made=forged)
+    assert found(11, made=forged) == {"EVENT_SIG"}
     report = verify.verify_path(proof_file(tmp_path / "p.json", forged, 10), trust, signatures=False)
     assert (0, "--  its signatures: not checked" in report.notes) == (report.exit_code, True)
 
@@ -987,10 +987,10 @@ def test_a_proof_needs_the_quorum_too(tmp_path: Path) -> None:
     trust = believed(tmp_path / "t", LOG, W1, "quorum w1")
     text = log.proof(5)
 
-    assert {"CHECKPOINT_SIG"} == codes(verify.verify_path(proof_file(tmp_path / "p.json", log, 5), trust))
+    assert codes(verify.verify_path(proof_file(tmp_path / "p.json", log, 5), trust)) == {"CHECKPOINT_SIG"}
     note = text[text.index(f"\n\n{ORIGIN}") + 2 :]
     whole = text.replace(note, cosign(note, key_of("w1"), "w1.example"))
-    assert 0 == verify.verify_path(proof_file(tmp_path / "p.json", log, 5, proof=whole), trust).exit_code
+    assert verify.verify_path(proof_file(tmp_path / "p.json", log, 5, proof=whole), trust).exit_code == 0
 
 
 # Many leaves, other processes, other Pythons, junk.
@@ -1007,17 +1007,17 @@ def long_log(votes: int) -> VotesLog:
 def test_worker_processes_give_the_same_findings(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(verify._Signatures, "ENOUGH", 100)
     log = long_log(200)
-    assert [] == check(tmp_path, log.seal(), jobs=2).findings
+    assert check(tmp_path, log.seal(), jobs=2).findings == []
     for at in (7, 190):
         log.rows[at]["sigs"] = ["11" * 64]
 
     report = check(tmp_path, log.link().seal(), jobs=2)
 
-    assert [("AGENT_SIG", "7"), ("AGENT_SIG", "190")] == [(found["code"], found["id"]) for found in report.findings]
+    assert [(found["code"], found["id"]) for found in report.findings] == [("AGENT_SIG", "7"), ("AGENT_SIG", "190")]
 
 
 def test_memory_use_depends_on_state_not_log_length(tmp_path: Path) -> None:
-    assert [] == check(tmp_path, small()).findings  # makes the tables that signatures are checked with
+    assert check(tmp_path, small()).findings == []  # makes the tables that signatures are checked with
     log = VotesLog().genesis()
     log.agent("a0")
     for _ in range(3_000):
@@ -1030,7 +1030,7 @@ def test_memory_use_depends_on_state_not_log_length(tmp_path: Path) -> None:
 
     peak = tracemalloc.get_traced_memory()[1]
     tracemalloc.stop()
-    assert (0, 3_002) == (report.exit_code, report.leaves)
+    assert (report.exit_code, report.leaves) == (0, 3_002)
     assert peak < 1 << 20
 
 
@@ -1049,7 +1049,7 @@ def test_both_ways_to_multiply_a_key_give_the_same_point(scalar: int, torsion: b
         verify._add_multiple((0, 1, 1, 0), TABLES.setdefault(torsion, verify._build_table(point, 5, 51)), scalar),
     ]
 
-    assert 1 == len({(x * pow(z, -1, PRIME) % PRIME, y * pow(z, -1, PRIME) % PRIME) for x, y, z, _ in made})
+    assert len({(x * pow(z, -1, PRIME) % PRIME, y * pow(z, -1, PRIME) % PRIME) for x, y, z, _ in made}) == 1
     assert all(x * y % PRIME == z * t % PRIME for x, y, z, t in made)
 
 
@@ -1100,7 +1100,7 @@ def test_standalone_script_checks_a_votes_log_with_workers(tmp_path: Path, pytho
     told = run(str(tmp_path / "small"), "--verdicts", "--json")
     plain = run(str(tmp_path / "small"), "--verdicts", "--no-signatures")
 
-    assert (0, "") == (good.returncode, good.stderr)
+    assert (good.returncode, good.stderr) == (0, "")
     assert "ok  209 signatures of events" in good.stdout
     assert [(fact(1), "verified")] == [(row["fact"], row["verdict"]) for row in json.loads(told.stdout)["verdicts"]]
     assert 'verdict {"fact": ' in plain.stdout

@@ -45,10 +45,10 @@ def test_a_key_without_a_passphrase_is_plain(admin: AdminKeyFile) -> None:
 
     made = admin.make()
 
-    assert ("absent", "plain") == (before, admin.state)
+    assert (before, admin.state) == ("absent", "plain")
     assert made == admin.open() == admin.make() == admin.open("whatever")
     assert f"cortex-admin-key/v1 {ORIGIN} plain {base64.b64encode(made.seed).decode()}\n" == admin.path.read_text()
-    assert os.name == "nt" or 0o600 == stat.S_IMODE(admin.path.stat().st_mode)
+    assert os.name == "nt" or stat.S_IMODE(admin.path.stat().st_mode) == 0o600
 
 
 def test_a_locked_key_opens_with_its_passphrase_only(admin: AdminKeyFile) -> None:
@@ -68,7 +68,7 @@ def test_a_locked_key_opens_with_its_passphrase_only(admin: AdminKeyFile) -> Non
 def test_kdf_cost_is_stored_in_the_file_and_used_to_open_it(admin: AdminKeyFile) -> None:
     made = AdminKeyFile(admin.path, ORIGIN, KdfCost(2, 16384)).make("secret")
 
-    assert f"cortex-admin-key/v1 {ORIGIN} locked 2 16384" == admin.path.read_text().rpartition(" ")[0]
+    assert admin.path.read_text().rpartition(" ")[0] == f"cortex-admin-key/v1 {ORIGIN} locked 2 16384"
     assert made == admin.open("secret")
 
 
@@ -100,7 +100,7 @@ def test_locking_and_unlocking_keep_the_key(admin: AdminKeyFile) -> None:
     assert (locked, "plain", made) == (unchanged, admin.state, admin.open())
     with pytest.raises(Conflict, match="is not locked"):
         admin.unlock("secret")
-    assert {admin.path.name, f"{admin.path.name}.lock"} == {path.name for path in admin.path.parent.iterdir()}
+    assert {path.name for path in admin.path.parent.iterdir()} == {admin.path.name, f"{admin.path.name}.lock"}
 
 
 def test_two_locked_files_of_one_key_differ(admin: AdminKeyFile) -> None:
@@ -124,7 +124,7 @@ def test_invalid_passphrase_is_refused_and_creates_no_key(admin: AdminKeyFile, p
     with pytest.raises(Invalid, match="passphrase"):
         admin.make(passphrase)
 
-    assert "absent" == admin.state
+    assert admin.state == "absent"
 
 
 def test_the_longest_passphrase_is_taken(admin: AdminKeyFile) -> None:
@@ -263,7 +263,7 @@ def test_concurrent_creation_yields_one_key(admin: AdminKeyFile) -> None:
     for thread in threads:
         thread.join()
 
-    assert (8, 1) == (len(made), len(set(made)))
+    assert (len(made), len(set(made))) == (8, 1)
 
 
 @pytest.mark.skipif(os.name == "nt", reason="needs a limit on file sizes")
@@ -275,4 +275,4 @@ def test_a_full_disk_leaves_the_key_as_it_was(admin: AdminKeyFile) -> None:
     ).stdout
 
     assert ("unavailable", "plain", made) == (told.split()[0], admin.state, admin.open())
-    assert {admin.path.name, f"{admin.path.name}.lock"} == {path.name for path in admin.path.parent.iterdir()}
+    assert {path.name for path in admin.path.parent.iterdir()} == {admin.path.name, f"{admin.path.name}.lock"}

@@ -50,7 +50,7 @@ def refused(memory: Memory, request: Request[Any], kind: type[CortexError], matc
     with pytest.raises(kind, match=match) as caught:
         memory.call(request)
     assert kind is type(caught.value)
-    assert before == size(memory)
+    assert size(memory) == before
 
 
 @pytest.fixture
@@ -68,7 +68,7 @@ def test_the_admin_key_is_shown_with_its_file_and_its_state(begun: Memory) -> No
 
     assert ("plain", True, False, found.admin) == (found.state, found.in_force, found.rotating, found.public)
     assert begun.home in Path(found.path).parents
-    assert os.name == "nt" or 0o600 == stat.S_IMODE(Path(found.path).stat().st_mode)
+    assert os.name == "nt" or stat.S_IMODE(Path(found.path).stat().st_mode) == 0o600
 
 
 def test_no_admin_key_without_a_log(memory: Memory) -> None:
@@ -83,12 +83,12 @@ def test_missing_admin_key_is_reported(begun: Memory, memory_factory: MemoryFact
     found = begun.call(ShowAdmin())
     there = memory_factory(admin_key=away).call(ShowAdmin())
 
-    assert ("absent", None, None) == (found.state, found.public, found.in_force)
+    assert (found.state, found.public, found.in_force) == ("absent", None, None)
     assert ("plain", True, str(away)) == (there.state, there.in_force, there.path)
     for request in (LockAdmin(), UnlockAdmin(), RotateAdmin()):
         refused(begun, request, Forbidden, "is not on this machine")
     refused(begun, SetPolicy(rule="linear"), Forbidden, "is not on this machine")
-    assert [] == list(file_of(begun).path.parent.iterdir())
+    assert list(file_of(begun).path.parent.iterdir()) == []
 
 
 def test_wrong_admin_key_is_reported_and_signs_nothing(begun: Memory) -> None:
@@ -98,7 +98,7 @@ def test_wrong_admin_key_is_reported_and_signs_nothing(begun: Memory) -> None:
 
     found = begun.call(ShowAdmin())
 
-    assert (False, True) == (found.in_force, found.public != found.admin)
+    assert (found.in_force, found.public != found.admin) == (False, True)
     refused(begun, RotateAdmin(), KeyNotValid, r"neither .* is this log's admin key")
     refused(begun, SetPolicy(rule="linear"), KeyNotValid, r"neither .* is this log's admin key")
     assert not private_files.locate_next_key(file.path).exists()
@@ -118,10 +118,10 @@ def test_a_key_is_locked_and_unlocked_by_the_passphrase_of_the_settings(
     trusted = with_secret.call(TrustAgent(name="bob", level="trusted"))
     unlocked = with_secret.call(UnlockAdmin())
 
-    assert ("locked", True) == (locked.state, locked.in_force)
-    assert ("locked", None, None) == (blind.state, blind.public, blind.in_force)
-    assert ("trusted", "plain") == (trusted.level, unlocked.state)
-    assert "untrusted" == begun.call(TrustAgent(name="bob", level="untrusted")).level
+    assert (locked.state, locked.in_force) == ("locked", True)
+    assert (blind.state, blind.public, blind.in_force) == ("locked", None, None)
+    assert (trusted.level, unlocked.state) == ("trusted", "plain")
+    assert begun.call(TrustAgent(name="bob", level="untrusted")).level == "untrusted"
 
 
 def test_without_a_passphrase_nothing_is_locked_or_unlocked(begun: Memory) -> None:
@@ -183,10 +183,10 @@ def test_only_the_new_key_signs_after_rotation(
     done = memory.call(RotateAdmin())
 
     assert before != done.admin == memory.call(ShowAgent(name="bob")).admin
-    assert "trusted" == memory.call(TrustAgent(name="bob", level="trusted")).level
+    assert memory.call(TrustAgent(name="bob", level="trusted")).level == "trusted"
     assert ("locked" if secret else "plain") == file.state
     old = AdminKeyFile(file.path.with_name(f"{file.path.name}.1"), file.origin).open(secret)
-    assert before == old.public.hex()
+    assert old.public.hex() == before
 
 
 def test_an_old_admin_key_is_refused(begun: Memory, memory_factory: MemoryFactory, tmp_path: Path) -> None:
@@ -218,7 +218,7 @@ def test_next_signing_operation_completes_an_interrupted_rotation(begun: Memory)
         begun.call(request)
 
         after = begun.call(ShowAdmin())
-        assert (False, True) == (shown.in_force, shown.rotating)
+        assert (shown.in_force, shown.rotating) == (False, True)
         assert (True, False, done.admin) == (after.in_force, after.rotating, after.admin)
         assert before + (not isinstance(request, RotateAdmin)) == size(begun)
 
@@ -255,8 +255,8 @@ def test_concurrent_rotations_are_serialized(memory: Memory) -> None:
     running = [run_command(memory, "admin", "rotate") for _ in range(3)]
     codes = wait_for_all(running)
 
-    assert [0, 0, 0] == codes
-    assert (5, True) == (size(memory), memory.call(ShowAdmin()).in_force)
+    assert codes == [0, 0, 0]
+    assert (size(memory), memory.call(ShowAdmin()).in_force) == (5, True)
 
 
 @pytest.mark.skipif(os.name == "nt", reason="no SIGKILL")
@@ -270,7 +270,7 @@ def test_next_command_works_after_a_rotation_is_killed(memory: Memory) -> None:
         killed = run_command(memory, "admin", "rotate", kill_at=kill_at, folder="/admin/").wait()[0]
         if killed == 0:
             break
-        assert -9 == killed
+        assert killed == -9
         assert levels[kill_at % 2] == memory.call(TrustAgent(name="bob", level=levels[kill_at % 2])).level
         # Each rotation keeps the key before and looks for a free name for it.
         for kept in folder.glob("*.key.[0-9]*"):
@@ -288,12 +288,12 @@ def test_the_rules_are_read_without_a_log_and_without_the_admin_key(memory: Memo
     file_of(memory).path.unlink()
     after = memory.call(SetPolicy())
 
-    assert (None, False, "weighted", 3) == (
+    assert (
         before.origin,
         before.changed,
         before.policy["rule"],
         before.policy["quorum"],
-    )
+    ) == (None, False, "weighted", 3)
     assert before.policy == after.policy
 
 
@@ -303,7 +303,7 @@ def test_policy_update_changes_only_the_specified_parameters(begun: Memory) -> N
 
     changed = {"rule": "linear", "quorum": 2}
     prior = {"standard": [4, 1], "trusted": [9, 2], "untrusted": [1, 1]}
-    assert (True, 2, True, 3) == (first.changed, first.entry, second.changed, second.entry)
+    assert (first.changed, first.entry, second.changed, second.entry) == (True, 2, True, 3)
     given = {name: value for name, value in second.policy.items() if name != "prior"}
     assert {**given, **changed} == given
     assert prior == {level: list(units) for level, units in second.policy["prior"].items()}
@@ -335,7 +335,7 @@ def test_unknown_or_out_of_range_parameter_is_refused(begun: Memory, parameters:
     with pytest.raises(Invalid):
         begun.call(SetPolicy(parameters=parameters))
 
-    assert before == size(begun)
+    assert size(begun) == before
 
 
 def test_new_policy_applies_to_verdicts_immediately(begun: Memory) -> None:
@@ -347,8 +347,8 @@ def test_new_policy_applies_to_verdicts_immediately(begun: Memory) -> None:
     begun.call(SetPolicy(rule="linear"))
     linear = begun.call(ReadVotes(id=fact.id))
 
-    assert ("verified", "none") == (weighted.verdict, linear.verdict)
-    assert 1.1 == linear.consensus_score
+    assert (weighted.verdict, linear.verdict) == ("verified", "none")
+    assert linear.consensus_score == 1.1
 
 
 # Where the settings say where the admin key is.
@@ -418,8 +418,8 @@ def test_concurrent_requests_create_one_log(memory_factory: MemoryFactory, tmp_p
 
     done = memory.call_concurrently([AddAgent(name=name) for name in "abcd"])
 
-    assert ["registered"] * 4 == [each.change for each in done]
-    assert [1] == [count for (count,) in memory.sql().execute("SELECT count(*) FROM vote_log")]
+    assert [each.change for each in done] == ["registered"] * 4
+    assert [count for (count,) in memory.sql().execute("SELECT count(*) FROM vote_log")] == [1]
 
 
 def test_only_the_request_that_created_the_log_shows_the_key_path(memory_factory: MemoryFactory) -> None:
@@ -435,14 +435,14 @@ def test_only_the_request_that_created_the_log_shows_the_key_path(memory_factory
         by_init.call(AddAgent(name="ann")).notes,
     ]
 
-    assert [True, False, True, False, False] == ["Created an admin key" in " ".join(told) for told in notes]
+    assert ["Created an admin key" in " ".join(told) for told in notes] == [True, False, True, False, False]
     assert str(file_of(by_agent).path) in notes[0][0]
 
 
 def test_one_concurrent_request_reports_creating_the_log(memory: Memory) -> None:
     done = memory.call_concurrently([AddAgent(name=name) for name in "abcd"])
 
-    assert 1 == sum("Created an admin key" in " ".join(each.notes) for each in done)
+    assert sum("Created an admin key" in " ".join(each.notes) for each in done) == 1
 
 
 def test_refused_request_that_created_the_log_shows_the_key_path(memory: Memory) -> None:
@@ -471,7 +471,7 @@ def test_clock_jump_blocks_votes_until_the_admin_confirms(begun: Memory) -> None
     cast = begun.call(vote)
 
     assert (before, begun.clock.at, 2) == (confirmed.before, confirmed.at, confirmed.entry)
-    assert 3 == cast.entry
+    assert cast.entry == 3
     refused(begun, ConfirmClock(), Conflict, "no gap to confirm")
 
 
@@ -490,15 +490,15 @@ def test_settlement_waits_for_clock_confirmation(begun: Memory) -> None:
     begun.call(CastVote(id=fact.id, vote=1, agent="bob"))
     after = begun.call(ReadVotes(id=fact.id)).due
 
-    assert (0.0, True, None) == (before, between is not None, after)
-    assert 0.0 < begun.call(ShowAgent(name="cem")).evidence_for
+    assert (before, between is not None, after) == (0.0, True, None)
+    assert begun.call(ShowAgent(name="cem")).evidence_for > 0.0
 
 
 def test_within_thirty_days_there_is_nothing_to_confirm(begun: Memory) -> None:
     begun.clock.advance(days=limits.CLOCK_JUMP_DAYS)
 
     refused(begun, ConfirmClock(), Conflict, "no gap to confirm")
-    assert "trusted" == begun.call(TrustAgent(name="bob", level="trusted")).level
+    assert begun.call(TrustAgent(name="bob", level="trusted")).level == "trusted"
 
 
 def test_clock_confirmation_can_be_previewed(begun: Memory) -> None:
@@ -510,7 +510,7 @@ def test_clock_confirmation_can_be_previewed(begun: Memory) -> None:
 
     assert (before, begun.clock.at, None, None) == (shown.before, shown.at, shown.entry, shown.hash)
     refused(begun, TrustAgent(name="bob", level="trusted"), ClockAhead, "more than 30 days after")
-    assert 2 == begun.call(ConfirmClock()).entry
+    assert begun.call(ConfirmClock()).entry == 2
 
 
 @pytest.mark.parametrize("at", [clock_check.CLOCK_END, "9999-12-31T23:59:59.5Z"])
@@ -524,7 +524,7 @@ def test_a_clock_centuries_ahead_is_never_confirmed_and_signs_nothing(begun: Mem
     refused(begun, CastVote(id=fact.id, vote=1, agent="bob"), ClockAhead, "on are rejected")
 
     begun.clock.set(now)
-    assert 2 == begun.call(CastVote(id=fact.id, vote=1, agent="bob")).entry
+    assert begun.call(CastVote(id=fact.id, vote=1, agent="bob")).entry == 2
 
 
 def test_clock_centuries_ahead_creates_no_log(memory: Memory) -> None:
@@ -546,4 +546,4 @@ def test_rotated_key_can_resolve_a_fact(begun: Memory) -> None:
     fact = begun.store("Invoices leave on the 3rd")
     begun.call(RotateAdmin())
 
-    assert "verified" == begun.call(ResolveFact(id=fact.id, truth="true")).verdict
+    assert begun.call(ResolveFact(id=fact.id, truth="true")).verdict == "verified"

@@ -136,7 +136,7 @@ def test_invalid_name_is_refused(tmp_path: Path, name: str) -> None:
     with pytest.raises(Invalid):
         agent_keys.make(tmp_path / "a.key", name, ORIGIN)
 
-    assert [] == list(tmp_path.iterdir())
+    assert list(tmp_path.iterdir()) == []
 
 
 @given(names, names)
@@ -161,8 +161,9 @@ def test_names_that_differ_by_case_have_keys_of_their_own(tmp_path: Path) -> Non
         for name in ("Bob", "bob")
     }
 
-    assert {"+bob.key", "bob.key"} == {
-        path.name for path in agent_keys.get_agent_path(tmp_path, ORIGIN, "x").parent.iterdir()
+    assert {path.name for path in agent_keys.get_agent_path(tmp_path, ORIGIN, "x").parent.iterdir()} == {
+        "+bob.key",
+        "bob.key",
     }
     for name, key in made.items():
         assert FoundKey(key, "agent") == agent_keys.find(tmp_path, ORIGIN, name)
@@ -173,7 +174,7 @@ def test_windows_device_names_are_escaped(tmp_path: Path) -> None:
         agent_keys.get_agent_path(tmp_path, ORIGIN, name).name for name in ("con", "con.x", "Con", "cons", "x.con")
     ]
 
-    assert ["con+.key", "con+.x.key", "+con.key", "cons.key", "x.con.key"] == found
+    assert found == ["con+.key", "con+.x.key", "+con.key", "cons.key", "x.con.key"]
 
 
 def test_a_key_is_made_once_and_read_again(key_path: Path) -> None:
@@ -184,7 +185,7 @@ def test_a_key_is_made_once_and_read_again(key_path: Path) -> None:
     assert made == agent_keys.load(key_path)
     assert f"cortex-agent-key/v1 bob {ORIGIN} {base64.b64encode(made.seed).decode()}\n" == content
     assert content == key_path.read_text()
-    assert [key_path] == list(key_path.parent.iterdir())
+    assert list(key_path.parent.iterdir()) == [key_path]
 
 
 @posix
@@ -195,10 +196,10 @@ def test_key_and_folders_are_private(tmp_path: Path, key_path: Path) -> None:
     finally:
         os.umask(before)
 
-    assert 0o600 == mode(key_path)
+    assert mode(key_path) == 0o600
     folder = key_path.parent
     while folder != tmp_path:
-        assert 0o700 == mode(folder), folder
+        assert mode(folder) == 0o700, folder
         folder = folder.parent
 
 
@@ -207,26 +208,26 @@ def test_signature_verifies_with_the_public_key(key_path: Path) -> None:
 
     signature = key.sign(b"message")
 
-    assert (32, 64) == (len(key.public), len(signature))
-    assert b"message" == VerifyKey(key.public).verify(b"message", signature)
+    assert (len(key.public), len(signature)) == (32, 64)
+    assert VerifyKey(key.public).verify(b"message", signature) == b"message"
 
 
 def test_a_known_seed_gives_the_public_key_and_signature_of_rfc_8032() -> None:
     key = AgentKey("a", bytes.fromhex("9d61b19deffd5a60ba844af492ec2cc44449c5697b326919703bac031cae7f60"))
 
-    assert "d75a980182b10ab7d54bfed3c964073a0ee172f3daa62325af021a68f707511a" == key.public.hex()
+    assert key.public.hex() == "d75a980182b10ab7d54bfed3c964073a0ee172f3daa62325af021a68f707511a"
     assert key.sign(b"").hex().startswith("e5564300c360ac729086e2cc806e828a84877f1eb8e5d974")
 
 
 def test_a_key_does_not_show_its_seed() -> None:
-    assert "AgentKey(name='bob')" == repr(AgentKey("bob", SEED))
+    assert repr(AgentKey("bob", SEED)) == "AgentKey(name='bob')"
 
 
 def test_concurrent_creation_yields_one_key(tmp_path: Path) -> None:
     rounds = 20
     processes = [start(MAKES_KEYS, ORIGIN) for _ in range(2)]
     try:
-        assert ["ready"] * 2 == [said(process) for process in processes]
+        assert [said(process) for process in processes] == ["ready"] * 2
         answers = []
         for number in range(rounds):
             for process in processes:
@@ -238,7 +239,7 @@ def test_concurrent_creation_yields_one_key(tmp_path: Path) -> None:
 
     assert all(one == other != "" for one, other in answers)
     assert rounds == len({one for one, _ in answers})
-    assert {"bob.key"} == {path.name for path in tmp_path.glob("*/*")}
+    assert {path.name for path in tmp_path.glob("*/*")} == {"bob.key"}
 
 
 def test_key_of_another_agent_or_log_is_refused_and_left_unchanged(key_path: Path) -> None:
@@ -284,7 +285,7 @@ def test_invalid_key_file_is_reported_and_left_unchanged(tmp_path: Path, content
             reading(path)
     with pytest.raises(Unavailable):
         agent_keys.make(path, "bob", ORIGIN)
-    assert [path] == list(tmp_path.iterdir())
+    assert list(tmp_path.iterdir()) == [path]
     assert content == path.read_text()
 
 
@@ -310,9 +311,9 @@ def test_key_with_loose_permissions_is_refused_with_a_fix(tmp_path: Path, permis
     with pytest.raises(Unavailable, match=f"{permissions:04o}") as caught:
         agent_keys.load(path)
 
-    assert f"run: chmod 600 '{path}'" == caught.value.hint
+    assert caught.value.hint == f"run: chmod 600 '{path}'"
     subprocess.run(caught.value.hint.removeprefix("run: "), shell=True, check=True)
-    assert "bob" == agent_keys.load(path).name
+    assert agent_keys.load(path).name == "bob"
 
 
 @posix
@@ -339,7 +340,7 @@ def test_a_dangling_link_is_not_written_through(tmp_path: Path) -> None:
     with pytest.raises(NotFound):
         agent_keys.make(path, "bob", ORIGIN)
 
-    assert [path] == list(tmp_path.iterdir())
+    assert list(tmp_path.iterdir()) == [path]
 
 
 def test_the_agents_own_key_is_found_before_the_servers(tmp_path: Path) -> None:
@@ -392,7 +393,7 @@ def test_prepared_key_is_reused_until_it_is_activated(key_path: Path) -> None:
     assert old == agent_keys.load(key_path)
     assert prepared == agent_keys.take_next(key_path)
     assert prepared == agent_keys.load(key_path, "bob", ORIGIN)
-    assert {"bob.key", "bob.key.lock"} == {path.name for path in key_path.parent.iterdir()}
+    assert {path.name for path in key_path.parent.iterdir()} == {"bob.key", "bob.key.lock"}
     with pytest.raises(NotFound, match=r"bob\.key\.next does not exist"):
         agent_keys.take_next(key_path)
     assert prepared != agent_keys.prepare_next(key_path)
@@ -408,7 +409,7 @@ def test_old_keys_are_kept_in_order_if_asked_for(key_path: Path) -> None:
     assert [keys[0], keys[2], keys[3]] == [*kept, agent_keys.load(key_path)]
     assert not key_path.with_name("bob.key.3").exists()
     if os.name == "posix":
-        assert {0o600} == {mode(path) for path in key_path.parent.iterdir()}
+        assert {mode(path) for path in key_path.parent.iterdir()} == {0o600}
 
 
 def test_interrupted_rotation_is_finished_by_the_next(key_path: Path) -> None:
@@ -432,7 +433,7 @@ def test_unrelated_file_at_an_old_key_path_is_not_overwritten(key_path: Path) ->
     agent_keys.take_next(key_path, keep_old=True)
 
     assert old == agent_keys.load(key_path.with_name("bob.key.4"))
-    assert "mine" == key_path.with_name("bob.key.2").read_text()
+    assert key_path.with_name("bob.key.2").read_text() == "mine"
 
 
 def test_number_of_old_keys_is_limited(key_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -464,7 +465,7 @@ def test_processes_that_rotate_at_once_lose_no_key(key_path: Path) -> None:
     first = agent_keys.make(key_path, "bob", ORIGIN)
     processes = [start(ROTATES_KEYS, key_path) for _ in range(2)]
     try:
-        assert ["ready"] * 2 == [said(process) for process in processes]
+        assert [said(process) for process in processes] == ["ready"] * 2
         for process in processes:
             tell(process, "go")
         made = [said(process).split() for process in processes]
@@ -473,7 +474,7 @@ def test_processes_that_rotate_at_once_lose_no_key(key_path: Path) -> None:
             process.communicate()
 
     kept = {agent_keys.load(path).public.hex() for path in key_path.parent.glob("bob.key.[0-9]*")}
-    assert [20, 20] == [len(keys) for keys in made]
+    assert [len(keys) for keys in made] == [20, 20]
     assert {first.public.hex(), *made[0], *made[1]} <= kept | {agent_keys.load(key_path).public.hex()}
 
 
@@ -489,7 +490,7 @@ def test_a_full_disk_leaves_no_key_and_no_change(key_path: Path) -> None:
     old = agent_keys.make(key_path, "bob", ORIGIN)
     prepared = run("prepare_next", key_path)
 
-    assert ("unavailable", []) == (made.split()[0], left)
-    assert "unavailable" == prepared.split()[0]
+    assert (made.split()[0], left) == ("unavailable", [])
+    assert prepared.split()[0] == "unavailable"
     assert old == agent_keys.load(key_path)
-    assert {"bob.key", "bob.key.lock"} == {path.name for path in key_path.parent.iterdir()}
+    assert {path.name for path in key_path.parent.iterdir()} == {"bob.key", "bob.key.lock"}

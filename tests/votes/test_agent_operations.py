@@ -73,7 +73,7 @@ def refused(memory: Memory, request: Request[Any], kind: type[CortexError], matc
     with pytest.raises(kind, match=match) as caught:
         memory.call(request)
     assert kind is type(caught.value)
-    assert before == size(memory)
+    assert size(memory) == before
 
 
 # Registering.
@@ -85,13 +85,13 @@ def test_new_agent_gets_its_own_key_and_trust_from_the_admin_key(memory: Memory)
     added = memory.call(AddAgent(name="bob"))
     cast = memory.call(CastVote(id=fact.id, vote=1, agent="bob"))
 
-    assert ("registered", "standard", "agent", ["*"], 1) == (
+    assert (
         added.change, added.level, added.custody, added.projects, added.entry
-    )  # fmt: skip
+    ) == ("registered", "standard", "agent", ["*"], 1)  # fmt: skip
     assert str(key_path(memory, "bob")) == added.key_path
-    assert os.name == "nt" or 0o600 == stat.S_IMODE(key_path(memory, "bob").stat().st_mode)
+    assert os.name == "nt" or stat.S_IMODE(key_path(memory, "bob").stat().st_mode) == 0o600
     assert agent_keys.load(key_path(memory, "bob")).public.hex() == added.public
-    assert ("agent", 1.098612) == (cast.custody, cast.weight)
+    assert (cast.custody, cast.weight) == ("agent", 1.098612)
 
 
 @pytest.mark.parametrize("level", ["untrusted", "standard", "trusted"])
@@ -105,7 +105,7 @@ def test_without_the_admin_key_an_agent_is_untrusted(memory: Memory) -> None:
 
     added = memory.call(AddAgent(name="bob"))
 
-    assert "untrusted" == added.level
+    assert added.level == "untrusted"
     (note,) = added.notes
     assert note.startswith("its votes have no weight, and recall lists its facts separately, until an admin vouches")
     assert note.endswith("`cortex agent trust bob standard`")
@@ -129,7 +129,7 @@ def test_a_locked_admin_key_gives_trust_with_its_passphrase_only(memory: Memory,
     standard = memory_factory(admin_passphrase="open sesame").call(AddAgent(name="cem"))
     wrong = memory_factory(admin_passphrase="open barley")
 
-    assert ("untrusted", "standard") == (untrusted.level, standard.level)
+    assert (untrusted.level, standard.level) == ("untrusted", "standard")
     refused(wrong, AddAgent(name="dov"), Forbidden, "wrong passphrase")
 
 
@@ -140,7 +140,7 @@ def test_outdated_admin_key_grants_no_trust(memory: Memory) -> None:
     path.unlink()
     AdminKeyFile(path, origin).make()
 
-    assert "untrusted" == memory.call(AddAgent(name="bob")).level
+    assert memory.call(AddAgent(name="bob")).level == "untrusted"
     refused(memory, AddAgent(name="cem", trust="trusted"), KeyNotValid, r"neither .* is this log's admin key")
 
 
@@ -164,7 +164,7 @@ def test_taken_name_in_any_letter_case_leaves_no_key(memory: Memory, tmp_path: P
         assert "add a key to it with `cortex agent key bob --out FILE`" in caught.value.hint
 
     assert kept == sorted(path.name for path in key_path(memory, "bob").parent.iterdir())
-    assert [] == [*tmp_path.glob("new.key*")]
+    assert [*tmp_path.glob("new.key*")] == []
 
 
 def test_agent_refused_by_the_log_leaves_no_key(memory: Memory, tmp_path: Path) -> None:
@@ -218,8 +218,8 @@ def test_key_is_written_to_the_requested_path_without_overwriting(memory: Memory
     refused(memory, AddAgent(name="bob", key_out=str(tmp_path / "ann.key")), Conflict, "holds the key of ann")
     cast = memory.call(CastVote(id=fact.id, vote=1, key=str(tmp_path / "ann.key")))
 
-    assert "a letter" == (tmp_path / "taken").read_text()
-    assert ("ann", "agent") == (cast.agent, cast.custody)
+    assert (tmp_path / "taken").read_text() == "a letter"
+    assert (cast.agent, cast.custody) == ("ann", "agent")
     assert not key_path(memory, "ann").exists()
 
 
@@ -248,7 +248,7 @@ def test_invalid_name_is_refused(memory: Memory, name: str) -> None:
     with pytest.raises(Invalid):
         memory.call(AddAgent(name=name))
 
-    assert 0 == size(memory)
+    assert size(memory) == 0
 
 
 @pytest.mark.parametrize(
@@ -258,7 +258,7 @@ def test_projects_beyond_the_limits_are_refused(memory: Memory, projects: list[s
     with pytest.raises((Invalid, TooLarge)):
         memory.call(AddAgent(name="bob", projects=projects))
 
-    assert 0 == size(memory)
+    assert size(memory) == 0
 
 
 @pytest.mark.parametrize("path", ["a\0b", "\ud800", "x" * 5000, ""])
@@ -276,7 +276,7 @@ def test_invalid_path_is_refused(memory: Memory, path: str) -> None:
         with pytest.raises((Invalid, TooLarge)):
             memory.call(request)
 
-    assert before == size(memory)
+    assert size(memory) == before
 
 
 def test_names_and_projects_at_the_limits_are_accepted(memory: Memory) -> None:
@@ -302,8 +302,8 @@ def test_one_concurrent_request_registers_a_name(memory: Memory) -> None:
 
     answers = memory.call_concurrently([AddAgent(name="bob"), AddAgent(name="bob")])
 
-    assert {"AgentChange", "Conflict"} == {type(answer).__name__ for answer in answers}
-    assert "standard" == memory.call(ShowAgent(name="bob")).level
+    assert {type(answer).__name__ for answer in answers} == {"AgentChange", "Conflict"}
+    assert memory.call(ShowAgent(name="bob")).level == "standard"
 
 
 def test_one_concurrent_process_registers_a_name(memory: Memory) -> None:
@@ -314,8 +314,8 @@ def test_one_concurrent_process_registers_a_name(memory: Memory) -> None:
     running = [run_command(memory, "agent", "add", "bob") for _ in range(3)]
     codes = sorted(wait_for_all(running))
 
-    assert [0, 1, 1] == codes
-    assert "agent" == memory.call(CastVote(id=fact.id, vote=1, agent="bob")).custody
+    assert codes == [0, 1, 1]
+    assert memory.call(CastVote(id=fact.id, vote=1, agent="bob")).custody == "agent"
 
 
 # Reading.
@@ -324,7 +324,7 @@ def test_one_concurrent_process_registers_a_name(memory: Memory) -> None:
 def test_no_agents_without_a_log(memory: Memory) -> None:
     found = memory.call(ListAgents())
 
-    assert (None, [], None) == (found.origin, found.agents, found.next)
+    assert (found.origin, found.agents, found.next) == (None, [], None)
     with pytest.raises(NotFound, match="unknown agent bob"):
         memory.call(ShowAgent(name="bob"))
 
@@ -338,12 +338,12 @@ def test_agents_are_listed_by_name_and_in_pages(memory: Memory) -> None:
     first = memory.call(ListAgents(limit=3))
     second = memory.call(ListAgents(limit=3, cursor=first.next))
 
-    assert ["ann", "bob", "cem"] == [agent.name for agent in first.agents]
-    assert ("cem", None) == (first.next, second.next)
+    assert [agent.name for agent in first.agents] == ["ann", "bob", "cem"]
+    assert (first.next, second.next) == ("cem", None)
     tester = second.agents[0]
-    assert ("tester", "untrusted", 1, 1, "server", 0.0) == (
+    assert (
         tester.name, tester.level, tester.votes, tester.keys, tester.custody, tester.weight
-    )  # fmt: skip
+    ) == ("tester", "untrusted", 1, 1, "server", 0.0)  # fmt: skip
 
 
 def test_agent_is_shown_with_its_keys_and_log(memory: Memory, tmp_path: Path) -> None:
@@ -354,12 +354,12 @@ def test_agent_is_shown_with_its_keys_and_log(memory: Memory, tmp_path: Path) ->
 
     found = memory.call(ShowAgent(name="bob"))
 
-    assert [
+    assert [(key.public, key.projects, key.since, key.until, key.ended) for key in found.keys] == [
         (added.public, ["*"], 1, 2, "rotated"),
         (rotated.public, ["*"], 2, None, None),
         (device.public, ["billing"], 3, 4, "revoked"),
-    ] == [(key.public, key.projects, key.since, key.until, key.ended) for key in found.keys]
-    assert ("standard", 0.75, "agent", 5) == (found.level, found.reputation, found.key_here, found.entries)
+    ]
+    assert (found.level, found.reputation, found.key_here, found.entries) == ("standard", 0.75, "agent", 5)
     assert (origin_of(memory), "weighted") == (found.log, found.policy["rule"])
     assert found.vkey.startswith(found.log)
     assert agent_keys.load(key_path(memory, "bob")).public.hex() == rotated.public
@@ -377,8 +377,8 @@ def test_linear_rule_weighs_a_tenth_except_for_revoked_agents(memory: Memory) ->
     shown = memory.call(ShowAgent(name="bob")).weight
     cast = memory.call(CastVote(id=fact.id, vote=1, agent="bob")).weight
 
-    assert {"ann": 0.1, "bob": 0.1, "eve": 0.0} == listed
-    assert (0.1, 0.1) == (shown, cast)
+    assert listed == {"ann": 0.1, "bob": 0.1, "eve": 0.0}
+    assert (shown, cast) == (0.1, 0.1)
 
 
 def test_votes_of_a_revoked_agent_are_not_counted(memory: Memory, tmp_path: Path) -> None:
@@ -394,14 +394,14 @@ def test_votes_of_a_revoked_agent_are_not_counted(memory: Memory, tmp_path: Path
     back = memory.call(ShowAgent(name="bob")).votes
     memory.call(CastVote(id=facts[0].id, vote=1, key=str(tmp_path / "new.key")))
 
-    assert (0, 0, 1) == (revoked, back, memory.call(ShowAgent(name="bob")).votes)
+    assert (revoked, back, memory.call(ShowAgent(name="bob")).votes) == (0, 0, 1)
 
 
 def test_reading_needs_no_admin_key(memory: Memory) -> None:
     memory.call(AddAgent(name="bob"))
     without_admin(memory)
 
-    assert ("bob", 1) == (memory.call(ShowAgent(name="bob")).name, len(memory.call(ListAgents()).agents))
+    assert (memory.call(ShowAgent(name="bob")).name, len(memory.call(ListAgents()).agents)) == ("bob", 1)
 
 
 # Trust.
@@ -417,8 +417,8 @@ def test_trust_is_raised_and_lowered_by_the_admin_key(memory: Memory) -> None:
     lowered = memory.call(TrustAgent(name="bob", level="untrusted"))
     after = memory.call(ReadVotes(id=fact.id))
 
-    assert ("trusted", "untrusted") == (raised.level, lowered.level)
-    assert (2.197224, 0.0) == (before, after.sigma)
+    assert (raised.level, lowered.level) == ("trusted", "untrusted")
+    assert (before, after.sigma) == (2.197224, 0.0)
     assert "lowered after this vote" in str(after.votes[0].why_zero)
 
 
@@ -450,8 +450,8 @@ def test_revoked_agent_cannot_vote_and_its_votes_have_no_weight(memory: Memory, 
 
     revoked = memory.call(RevokeAgent(name="bob"))
 
-    assert ("revoked", "revoked", []) == (revoked.change, revoked.level, revoked.notes)
-    assert 0.0 == memory.call(ReadVotes(id=fact.id)).sigma
+    assert (revoked.change, revoked.level, revoked.notes) == ("revoked", "revoked", [])
+    assert memory.call(ReadVotes(id=fact.id)).sigma == 0.0
     refused(memory, CastVote(id=fact.id, vote=1, agent="bob"), KeyNotValid, "was revoked")
     refused(memory, RevokeAgent(name="bob"), Conflict, "is already revoked")
     refused(memory, RotateAgentKey(name="bob"), KeyNotValid, "was revoked")
@@ -469,10 +469,10 @@ def test_a_revoked_agent_comes_back_with_a_new_key(memory: Memory, tmp_path: Pat
     memory.call(AddAgentKey(name="bob", out=str(tmp_path / "new.key")))
     cast = memory.call(CastVote(id=fact.id, vote=1, key=str(tmp_path / "new.key")))
 
-    assert [
+    assert back.notes == [
         "it has no valid key left; add one with `cortex agent key bob --out FILE`, using the admin key"
-    ] == back.notes
-    assert 1.098612 == cast.weight
+    ]
+    assert cast.weight == 1.098612
 
 
 # Keys.
@@ -492,7 +492,7 @@ def test_single_key_is_revoked_by_prefix(memory: Memory, tmp_path: Path) -> None
     refused(memory, RevokeAgent(name="bob", public=device.public), KeyNotValid, "was revoked")
     refused(memory, RevokeAgent(name="bob", public="0" * 64), KeyNotValid, "has no key")
     refused(memory, RevokeAgent(name="eve", public=device.public), NotFound, "unknown agent eve")
-    assert 1 == memory.call(CastVote(id=fact.id, vote=1, agent="bob")).vote
+    assert memory.call(CastVote(id=fact.id, vote=1, agent="bob")).vote == 1
 
 
 def test_revoking_the_last_key_adds_a_note(memory: Memory) -> None:
@@ -500,7 +500,7 @@ def test_revoking_the_last_key_adds_a_note(memory: Memory) -> None:
 
     revoked = memory.call(RevokeAgent(name="bob", public=added.public))
 
-    assert 1 == len(revoked.notes)
+    assert len(revoked.notes) == 1
     assert "no valid key left" in revoked.notes[0]
 
 
@@ -512,8 +512,8 @@ def test_a_device_key_is_signed_by_a_key_of_the_agent_without_the_admin(memory: 
     added = memory.call(AddAgentKey(name="bob", out=str(tmp_path / "device.key")))
     cast = memory.call(CastVote(id=fact.id, vote=1, key=str(tmp_path / "device.key")))
 
-    assert ("key added", "agent", ["*"]) == (added.change, added.custody, added.projects)
-    assert ("bob", 1.098612) == (cast.agent, cast.weight)
+    assert (added.change, added.custody, added.projects) == ("key added", "agent", ["*"])
+    assert (cast.agent, cast.weight) == ("bob", 1.098612)
 
 
 def test_admin_signs_a_new_key_if_no_agent_key_is_available(memory: Memory, tmp_path: Path) -> None:
@@ -523,11 +523,11 @@ def test_admin_signs_a_new_key_if_no_agent_key_is_available(memory: Memory, tmp_
     added = memory.call(AddAgentKey(name="bob", out=str(tmp_path / "device.key")))
     without_admin(memory)
 
-    assert ["*"] == added.projects
+    assert added.projects == ["*"]
     refused(memory, AddAgentKey(name="bob", out=str(tmp_path / "more.key")), Forbidden, "is not on this machine")
     assert not (tmp_path / "more.key").exists()
     more = memory.call(AddAgentKey(name="bob", out=str(tmp_path / "more.key"), key=str(tmp_path / "device.key")))
-    assert "key added" == more.change
+    assert more.change == "key added"
 
 
 def test_key_cannot_delegate_more_projects_than_it_has(memory: Memory, tmp_path: Path) -> None:
@@ -542,7 +542,7 @@ def test_key_cannot_delegate_more_projects_than_it_has(memory: Memory, tmp_path:
     narrower = memory.call(AddAgentKey(name="bob", out=str(tmp_path / "a.key"), projects=["billing", "bill*"]))
     same = memory.call(AddAgentKey(name="bob", out=str(tmp_path / "b.key")))
 
-    assert (["bill*", "billing"], ["bill*", "mail"]) == (narrower.projects, same.projects)
+    assert (narrower.projects, same.projects) == (["bill*", "billing"], ["bill*", "mail"])
 
 
 def test_leftover_device_key_is_reused_and_a_registered_one_refused(memory: Memory, tmp_path: Path) -> None:
@@ -591,12 +591,12 @@ def test_only_the_new_key_signs_after_rotation(memory: Memory, tmp_path: Path) -
 
     rotated = memory.call(RotateAgentKey(name="bob"))
 
-    assert ("key rotated", ["w*"], "agent") == (rotated.change, rotated.projects, rotated.custody)
+    assert (rotated.change, rotated.projects, rotated.custody) == ("key rotated", ["w*"], "agent")
     assert old != key_path(memory, "bob").read_text()
     assert not private_files.locate_next_key(key_path(memory, "bob")).exists()
     refused(memory, CastVote(id=fact.id, vote=1, key=str(tmp_path / "old.key")), KeyNotValid, "was rotated")
     refused(memory, RotateAgentKey(name="bob", key=str(tmp_path / "old.key")), KeyNotValid, "was rotated")
-    assert 1 == memory.call(CastVote(id=fact.id, vote=1, agent="bob")).vote
+    assert memory.call(CastVote(id=fact.id, vote=1, agent="bob")).vote == 1
 
 
 def test_server_held_key_is_rotated_in_place(memory: Memory) -> None:
@@ -605,9 +605,9 @@ def test_server_held_key_is_rotated_in_place(memory: Memory) -> None:
 
     rotated = memory.call(RotateAgentKey(name="tester"))
 
-    assert "server" == rotated.custody
+    assert rotated.custody == "server"
     assert str(agent_keys.get_custody_path(memory.home, origin_of(memory), "tester")) == rotated.key_path
-    assert "server" == memory.call(CastVote(id=fact.id, vote=-1)).custody
+    assert memory.call(CastVote(id=fact.id, vote=-1)).custody == "server"
 
 
 def test_external_key_is_rotated_in_place(memory: Memory, tmp_path: Path) -> None:
@@ -660,7 +660,7 @@ def test_device_key_can_be_added_after_an_unfinished_rotation(memory: Memory, tm
 
     added = memory.call(AddAgentKey(name="bob", out=str(tmp_path / "device.key")))
 
-    assert "key added" == added.change
+    assert added.change == "key added"
     assert not private_files.locate_next_key(path).exists()
 
 
@@ -682,10 +682,10 @@ def test_concurrent_rotations_are_serialized(memory: Memory) -> None:
     codes = wait_for_all(running)
     keys = memory.call(ShowAgent(name="bob")).keys
 
-    assert [0, 0, 0] == codes
-    assert [4, 3] == [len(keys), sum(key.ended == "rotated" for key in keys)]
+    assert codes == [0, 0, 0]
+    assert [len(keys), sum(key.ended == "rotated" for key in keys)] == [4, 3]
     with memory.reopen() as again:
-        assert 1 == again.call(CastVote(id=fact.id, vote=1, agent="bob")).vote
+        assert again.call(CastVote(id=fact.id, vote=1, agent="bob")).vote == 1
 
 
 @pytest.mark.skipif(os.name == "nt", reason="no SIGKILL")
@@ -702,7 +702,7 @@ def test_killed_command_is_finished_by_running_it_again(memory: Memory, words: t
         killed = run_command(memory, "agent", command, name, kill_at=kill_at, folder=f"{memory.home}/agents/").wait()[0]
         if killed == 0:
             break
-        assert -9 == killed
+        assert killed == -9
         with memory.reopen() as again:
             if command == "rotate" or name not in [agent.name for agent in again.call(ListAgents()).agents]:
                 again.call(AddAgent(name=name) if command == "add" else RotateAgentKey(name=name))
@@ -725,7 +725,7 @@ def test_unrelated_file_is_never_used_as_a_key(memory: Memory, tmp_path: Path, t
     with pytest.raises(CortexError):
         memory.call(AddAgent(name="bob", key_out=str(path)))
 
-    assert before == path.read_bytes()
+    assert path.read_bytes() == before
 
 
 def test_many_concurrent_rotations_in_one_process_all_succeed(memory: Memory) -> None:
@@ -733,5 +733,5 @@ def test_many_concurrent_rotations_in_one_process_all_succeed(memory: Memory) ->
 
     answers = memory.call_concurrently([RotateAgentKey(name="bob")] * 16)
 
-    assert {"AgentChange"} == {type(answer).__name__ for answer in answers}
-    assert 17 == len(memory.call(ShowAgent(name="bob")).keys)
+    assert {type(answer).__name__ for answer in answers} == {"AgentChange"}
+    assert len(memory.call(ShowAgent(name="bob")).keys) == 17

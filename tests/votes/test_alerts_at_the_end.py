@@ -40,8 +40,8 @@ def test_failing_webhook_is_retried_before_exit(memory: Memory, tmp_path: Path) 
             check=True,
         )
 
-    assert "False\n" == ended.stdout
-    assert ["votes", "votes"] == [body["log"] for _, _, body in got]
+    assert ended.stdout == "False\n"
+    assert [body["log"] for _, _, body in got] == ["votes", "votes"]
 
 
 def test_alerts_of_all_verifications_are_sent_before_close(memory_factory: MemoryFactory) -> None:
@@ -53,7 +53,7 @@ def test_alerts_of_all_verifications_are_sent_before_close(memory_factory: Memor
 
         memory.close()
 
-    assert 2 == len(got)
+    assert len(got) == 2
 
 
 def test_close_does_not_wait_for_a_silent_webhook(

@@ -106,13 +106,13 @@ def test_vote_retried_after_a_restore_leaves_two_distinct_ballots(begun: Memory)
         once_more = again.call(ResubmitVotes(receipts=[str(aside)]))
 
     assert ({"PROMISE_BROKEN"}, 1, 1) == (codes(missed), len(missed.findings), missed.exit_code)
-    assert (1, 0, [V], 0) == (done.present, done.taken, [left.vote_id for left in done.outdated], done.exit_code)
-    assert (True, True) == (accepted.ok, after.ok)
+    assert (done.present, done.taken, [left.vote_id for left in done.outdated], done.exit_code) == (1, 0, [V], 0)
+    assert (accepted.ok, after.ok) == (True, True)
     assert [[second.entry], [V]] == [
         [each.idx for each in receipt_file.read(place)],
         [*receipt_file.read_latest(aside)],
     ]
-    assert [V] == [left.vote_id for left in once_more.outdated]
+    assert [left.vote_id for left in once_more.outdated] == [V]
 
 
 def test_newest_lost_ballot_of_an_id_is_resubmitted(begun: Memory) -> None:
@@ -126,10 +126,10 @@ def test_newest_lost_ballot_of_an_id_is_resubmitted(begun: Memory) -> None:
         done = last.call(ResubmitVotes())
         reasons = [shown.reason for shown in last.call(ReadVotes(id=fact.id)).votes]
 
-        assert ["PROMISE_BROKEN"] * 2 == [finding.code for finding in missed.findings]
-        assert (1, 1, 0) == (done.taken, len(done.outdated), done.exit_code)
-        assert ["the second time"] == reasons
-        assert (True, True) == (last.call(AcceptVotes()).ok, last.call(VerifyVotes()).ok)
+        assert [finding.code for finding in missed.findings] == ["PROMISE_BROKEN"] * 2
+        assert (done.taken, len(done.outdated), done.exit_code) == (1, 1, 0)
+        assert reasons == ["the second time"]
+        assert (last.call(AcceptVotes()).ok, last.call(VerifyVotes()).ok) == (True, True)
 
 
 def test_a_ballot_whose_id_another_agent_has_taken_is_refused(begun: Memory) -> None:
@@ -141,11 +141,11 @@ def test_a_ballot_whose_id_another_agent_has_taken_is_refused(begun: Memory) -> 
 
         done = again.call(ResubmitVotes(receipts=[str(place_of(again))]))
 
-    assert ([], [("ann", "id_conflict")], 1) == (
+    assert (
         done.outdated,
         [(left.agent, left.kind) for left in done.refused],
         done.exit_code,
-    )
+    ) == ([], [("ann", "id_conflict")], 1)
 
 
 def test_receipt_of_another_ballot_does_not_count_as_present(tmp_path: Path) -> None:
@@ -156,7 +156,7 @@ def test_receipt_of_another_ballot_does_not_count_as_present(tmp_path: Path) -> 
 
     lacking = [reader.lacks_ballot(path, "a", 3, leaf) for leaf in (kept.leaf, other.leaf, None)]
 
-    assert [False, True, False] == lacking
+    assert lacking == [False, True, False]
 
 
 def test_only_one_of_two_ballots_with_one_id_is_set_aside(tmp_path: Path) -> None:
@@ -169,7 +169,7 @@ def test_only_one_of_two_ballots_with_one_id_is_set_aside(tmp_path: Path) -> Non
     count = receipt_file.put_aside(path, tmp_path / "aside", {first.key: first})
 
     assert (1, [second, one("b")]) == (count, list(receipt_file.read(path)))
-    assert [first] == list(receipt_file.read(tmp_path / "aside"))
+    assert list(receipt_file.read(tmp_path / "aside")) == [first]
 
 
 def test_all_lines_of_a_lost_ballot_are_set_aside(begun: Memory) -> None:
@@ -185,8 +185,8 @@ def test_all_lines_of_a_lost_ballot_are_set_aside(begun: Memory) -> None:
         accepted = again.call(AcceptVotes())
         aside = next(place.parent.glob("*.before-*"))
 
-    assert (True, []) == (accepted.ok, list(receipt_file.read(place)))
-    assert [first.id, second.id, first.id] == [found.id for found in receipt_file.read(aside)]
+    assert (accepted.ok, list(receipt_file.read(place))) == (True, [])
+    assert [found.id for found in receipt_file.read(aside)] == [first.id, second.id, first.id]
 
 
 # What a file can be made to say.
@@ -240,7 +240,7 @@ def test_no_receipt_line_cancels_another(
 
     assert "PROMISE_BROKEN" in codes(report)
     assert any(V in finding.what for finding in report.findings)
-    assert 1 == done.taken
+    assert done.taken == 1
 
 
 @pytest.mark.parametrize(
@@ -265,7 +265,7 @@ def test_invalid_line_does_not_hide_other_receipts(begun: Memory, spoilt: Callab
             again.call(VerifyVotes(receipts=[str(place)]))
 
     assert ({"PROMISE_BROKEN"}, 1) == (codes(report), report.exit_code)
-    assert ["receipts ann.receipts: cannot be read"] == [told.split(" (")[0] for told in report.unchecked]
+    assert [told.split(" (")[0] for told in report.unchecked] == ["receipts ann.receipts: cannot be read"]
 
 
 def test_overlong_line_is_not_read_as_a_receipt(tmp_path: Path) -> None:
@@ -280,7 +280,7 @@ def test_overlong_line_is_not_read_as_a_receipt(tmp_path: Path) -> None:
     found = [placed.receipt.id for part in iter(reading.read_chunk, []) for placed in part]
     reading.close()
 
-    assert (["b"], 1) == (found, len(reading.odd))
+    assert (found, len(reading.odd)) == (["b"], 1)
 
 
 def test_file_with_too_many_invalid_lines_is_reported_once(begun: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -291,7 +291,7 @@ def test_file_with_too_many_invalid_lines_is_reported_once(begun: Memory, monkey
 
         report = again.call(VerifyVotes())
 
-    assert (True, 3, 1) == (report.ok, report.exit_code, len(report.unchecked))
+    assert (report.ok, report.exit_code, len(report.unchecked)) == (True, 3, 1)
 
 
 def test_too_many_unmatched_receipts_are_reported(begun: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -308,8 +308,8 @@ def test_too_many_unmatched_receipts_are_reported(begun: Memory, monkeypatch: py
         with pytest.raises(TooLarge, match="RECEIPTS_MAX"):
             again.call(VerifyVotes(receipts=[str(place)]))
 
-    assert [{"PROMISE_BROKEN"}] == [codes(report) for report in at_the_limit]
-    assert [(True, 3)] == [(report.ok, report.exit_code) for report in beyond]
+    assert [codes(report) for report in at_the_limit] == [{"PROMISE_BROKEN"}]
+    assert [(report.ok, report.exit_code) for report in beyond] == [(True, 3)]
     assert "RECEIPTS_MAX" in beyond[0].unchecked[0]
 
 
@@ -340,7 +340,7 @@ def test_unexpected_error_in_one_receipt_becomes_a_finding(begun: Memory) -> Non
         side.collect_claims(tx, log, [strange, last], doubtful)
         side.compare_claims(tx, log, doubtful, list(doubtful.claims))
 
-    assert ["LEAF_FORM", "PROMISE_BROKEN"] == [finding.code for finding in findings.list]
+    assert [finding.code for finding in findings.list] == ["LEAF_FORM", "PROMISE_BROKEN"]
 
 
 # How far was compared.
@@ -361,7 +361,7 @@ def test_mark_stops_before_receipts_of_unverified_entries(begun: Memory) -> None
     later = begun.call(VerifyVotes())
     whole = begun._runner.run(receipts.compare(ctx, task, later, None, [], wanted=False))
 
-    assert (2, [], 2, []) == (held.checked.compared, held.findings.list, whole.checked.compared, whole.findings.list)
+    assert (held.checked.compared, held.findings.list, whole.checked.compared, whole.findings.list) == (2, [], 2, [])
     assert [[size], [place.stat().st_size]] == [[mark.offset for mark in each.marks or []] for each in (held, whole)]
 
 
@@ -375,9 +375,10 @@ def test_receipt_of_another_log_does_not_block_the_mark(begun: Memory) -> None:
 
     after = begun.call(VerifyVotes(incremental=True))
 
-    assert (True, True) == (before.ok, after.ok)
-    assert [True, False] == [
-        any("belong to other logs" in told for told in report.outside) for report in (before, after)
+    assert (before.ok, after.ok) == (True, True)
+    assert [any("belong to other logs" in told for told in report.outside) for report in (before, after)] == [
+        True,
+        False,
     ]
 
 
@@ -415,7 +416,7 @@ def test_single_ballot_lookup_matches_a_full_read(
     known = receipt_file.read_latest(path)
 
     assert known == {name: each for name in known for each in receipt_file.read_latest(path, name).values()}
-    assert {} == receipt_file.read_latest(path, "none")
+    assert receipt_file.read_latest(path, "none") == {}
 
 
 # What is forgotten.
@@ -440,7 +441,7 @@ def test_temporary_file_of_another_process_is_not_read_as_receipts(
 
     assert (whole, 2) == (during, len(told))
     assert all("locked" in each for each in told)
-    assert ([], ["0", "1", "2"]) == (after, [found.id for found in receipt_file.read(path)])
+    assert (after, [found.id for found in receipt_file.read(path)]) == ([], ["0", "1", "2"])
     assert b"because" not in path.read_bytes()
 
 
@@ -454,7 +455,7 @@ def test_forgetting_removes_leftovers_of_a_killed_process(tmp_path: Path, folder
 
     told = comparison.drop_reasons(tmp_path, ORIGIN, "f")
 
-    assert ([], False) == (told, left.exists())
+    assert (told, left.exists()) == ([], False)
     assert b"because" in (folder / "ann.receipts").read_bytes()
 
 
@@ -468,7 +469,7 @@ def test_dot_named_agent_has_receipts_and_other_hidden_files_are_left(tmp_path: 
 
     assert ([], sorted(kept + others)) == (told, sorted(path.name for path in folder.iterdir()))
     assert others == [name for name in others if b"because" in (folder / name).read_bytes()]
-    assert [] == [name for name in kept if b"because" in (folder / name).read_bytes()]
+    assert [name for name in kept if b"because" in (folder / name).read_bytes()] == []
 
 
 def test_concurrent_forgetting_loses_no_receipt(tmp_path: Path, folder: Path) -> None:
@@ -527,8 +528,8 @@ def test_vote_resubmitted_during_a_forget_keeps_no_reason(begun: Memory, tmp_pat
         done = again.call(ResubmitVotes(receipts=[str(elsewhere)]))
     threads[0].join()
 
-    assert (2, 4) == (done.taken, len(elsewhere.read_bytes().splitlines()))
-    assert (True, False) == tuple(text in elsewhere.read_text() for text in ("I was there", "I heard it"))
+    assert (done.taken, len(elsewhere.read_bytes().splitlines())) == (2, 4)
+    assert tuple(text in elsewhere.read_text() for text in ("I was there", "I heard it")) == (True, False)
 
 
 @pytest.mark.parametrize("lenient", [False, True])

@@ -94,7 +94,7 @@ def test_promise_needs_a_known_key() -> None:
     with pytest.raises(Corrupt):
         promise.verify(NOTE, [])
 
-    assert 7 == promise.verify(NOTE, [STRANGER.vkey, SIGNER.vkey]).idx
+    assert promise.verify(NOTE, [STRANGER.vkey, SIGNER.vkey]).idx == 7
 
 
 def test_promise_with_an_unexpected_origin_is_refused() -> None:
@@ -122,4 +122,4 @@ def test_unparsable_promise_is_not_signed(origin: str, idx: int, leaf_hash: byte
 
 
 def test_the_last_index_can_be_promised() -> None:
-    assert limits.SEQ_MAX == promise.parse(promise.sign(ORIGIN, limits.SEQ_MAX, HASH, SIGNER)).idx
+    assert promise.parse(promise.sign(ORIGIN, limits.SEQ_MAX, HASH, SIGNER)).idx == limits.SEQ_MAX

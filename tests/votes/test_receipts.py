@@ -81,7 +81,7 @@ def start(path: Path, who: str, count: int) -> "subprocess.Popen[str]":
         text=True,
     )
     assert process.stdout is not None
-    assert "ready\n" == process.stdout.readline()
+    assert process.stdout.readline() == "ready\n"
     return process
 
 
@@ -97,7 +97,7 @@ def path(tmp_path: Path) -> Path:
 
 
 def test_missing_file_has_no_receipts(path: Path) -> None:
-    assert ([], {}) == (list(receipt_file.read(path)), receipt_file.read_latest(path))
+    assert (list(receipt_file.read(path)), receipt_file.read_latest(path)) == ([], {})
     assert not path.parent.exists()
 
 
@@ -106,16 +106,16 @@ def test_a_receipt_is_one_line_of_json(path: Path) -> None:
 
     line = path.read_text()
 
-    assert 1 == line.count("\n")
-    assert ["ballot", "sig", "idx", "leaf", "promise", "proof"] == list(json.loads(line))
-    assert {
+    assert line.count("\n") == 1
+    assert list(json.loads(line)) == ["ballot", "sig", "idx", "leaf", "promise", "proof"]
+    assert json.loads(line) == {
         "ballot": {"id": "a", "vote": 1},
         "sig": "ab" * 64,
         "idx": 0,
         "leaf": '{"idx":0}',
         "promise": "a\nb\n",
         "proof": None,
-    } == json.loads(line)
+    }
 
 
 @settings(max_examples=40)
@@ -148,7 +148,7 @@ def test_truncated_last_line_is_ignored_and_replaced(
     receipt_file.append(path, torn)
 
     assert [first] == before
-    assert [first, torn] == list(receipt_file.read(path))
+    assert list(receipt_file.read(path)) == [first, torn]
 
 
 def test_complete_last_line_without_a_newline_is_preserved(path: Path) -> None:
@@ -159,7 +159,7 @@ def test_complete_last_line_without_a_newline_is_preserved(path: Path) -> None:
     before = ids(path)
     receipt_file.append(path, receipt("c"))
 
-    assert (["a", "b"], ["a", "b", "c"]) == (before, ids(path))
+    assert (before, ids(path)) == (["a", "b"], ["a", "b", "c"])
 
 
 @pytest.mark.skipif(os.name == "nt", reason="needs POSIX modes")
@@ -171,7 +171,7 @@ def test_receipts_and_folders_are_private(path: Path) -> None:
         os.umask(before)
 
     modes = [stat.S_IMODE(found.stat().st_mode) for found in (path, path.parent, path.parent.parent)]
-    assert [0o600, 0o700, 0o700] == modes
+    assert modes == [0o600, 0o700, 0o700]
 
 
 @pytest.mark.parametrize(
@@ -216,7 +216,7 @@ def test_only_crash_leftovers_are_truncated(path: Path, tail: bytes) -> None:
 
     if tail == b"{":
         receipt_file.append(path, receipt("b"))
-        assert ["a", "b"] == ids(path)
+        assert ids(path) == ["a", "b"]
         return
     for attempt in (lambda: receipt_file.append(path, receipt("b")), lambda: list(receipt_file.read(path))):
         with pytest.raises(Corrupt, match="that are not a receipt"):
@@ -231,7 +231,7 @@ def test_later_line_extends_a_ballots_receipt(path: Path) -> None:
     known = receipt_file.read_latest(path)
 
     assert {"a": receipt("a", promise="word", proof="newer"), "b": receipt("b")} == known
-    assert ["b", "a"] == list(known)
+    assert list(known) == ["b", "a"]
 
 
 def test_ballot_at_another_index_does_not_inherit_the_proof(path: Path) -> None:
@@ -239,7 +239,7 @@ def test_ballot_at_another_index_does_not_inherit_the_proof(path: Path) -> None:
     receipt_file.append(path, receipt("a", idx=5))
 
     assert {"a": receipt("a", idx=5)} == receipt_file.read_latest(path)
-    assert [7, 5] == [found.idx for found in receipt_file.read(path)]
+    assert [found.idx for found in receipt_file.read(path)] == [7, 5]
 
 
 def test_two_ballots_with_one_id_are_distinguished(path: Path) -> None:
@@ -264,7 +264,7 @@ def test_exceeding_the_receipt_limit_is_reported(path: Path, monkeypatch: pytest
     with pytest.raises(TooLarge, match="RECEIPTS_MAX"):
         receipt_file.read_latest(path)
 
-    assert 2 == full
+    assert full == 2
 
 
 @pytest.mark.parametrize(
@@ -316,7 +316,7 @@ def test_torn_line_of_maximum_length_is_detected(path: Path) -> None:
 
     receipt_file.append(path, receipt("b"))
 
-    assert ["a", "b"] == ids(path)
+    assert ids(path) == ["a", "b"]
 
 
 @pytest.mark.skipif(os.name == "nt", reason="needs a sparse file")
@@ -327,7 +327,7 @@ def test_file_at_its_size_limit_refuses_appends(path: Path) -> None:
     with pytest.raises(TooLarge, match="RECEIPTS_BYTES_MAX"):
         receipt_file.append(path, receipt("b"))
 
-    assert receipt_file.RECEIPTS_BYTES_MAX == path.stat().st_size
+    assert path.stat().st_size == receipt_file.RECEIPTS_BYTES_MAX
 
 
 @given(st.lists(st.tuples(st.sampled_from("abc"), st.integers(0, 2)), max_size=6))
@@ -346,7 +346,7 @@ def test_ballot_is_missing_exactly_if_no_line_records_it(
 def test_id_in_another_field_does_not_count_as_a_receipt(path: Path) -> None:
     receipt_file.append(path, AgentReceipt(ballot={"id": "a", "fact": "b"}, sig="ab" * 64, idx=0, leaf='{"id":"b"}'))
 
-    assert [False, True] == [reader.lacks_ballot(path, name, 0) for name in "ab"]
+    assert [reader.lacks_ballot(path, name, 0) for name in "ab"] == [False, True]
 
 
 def test_torn_receipt_counts_as_missing(path: Path) -> None:
@@ -354,7 +354,7 @@ def test_torn_receipt_counts_as_missing(path: Path) -> None:
     receipt_file.append(path, receipt("b"))
     path.write_bytes(path.read_bytes()[:-20])
 
-    assert [False, True] == [reader.lacks_ballot(path, name, 0) for name in "ab"]
+    assert [reader.lacks_ballot(path, name, 0) for name in "ab"] == [False, True]
 
 
 def read_on(path: Path, mark: ReceiptsMark | None = None) -> tuple[list[str], ReceiptsMark | None]:
@@ -369,7 +369,7 @@ def read_on(path: Path, mark: ReceiptsMark | None = None) -> tuple[list[str], Re
 
 
 def test_reading_resumes_from_the_previous_mark(path: Path) -> None:
-    assert ([], None) == read_on(path)
+    assert read_on(path) == ([], None)
     receipt_file.append(path, receipt("a"))
     first, mark = read_on(path)
     for name in "bc":
@@ -379,7 +379,7 @@ def test_reading_resumes_from_the_previous_mark(path: Path) -> None:
     path.write_bytes(path.read_bytes() + b'{"ballot":')
     third, last = read_on(path, later)
 
-    assert [["a"], ["b", "c"], []] == [first, second, third]
+    assert [first, second, third] == [["a"], ["b", "c"], []]
     assert later == last
 
 
@@ -414,8 +414,8 @@ def test_reading_yields_bounded_chunks(path: Path, monkeypatch: pytest.MonkeyPat
     by_bytes = [len(part) for part in iter(reading.read_chunk, [])]
     reading.close()
 
-    assert [3, 3, 1] == by_count
-    assert [2, 2, 2, 1] == by_bytes
+    assert by_count == [3, 3, 1]
+    assert by_bytes == [2, 2, 2, 1]
 
 
 def test_damage_after_the_mark_is_reported_with_its_position(path: Path) -> None:
@@ -451,7 +451,7 @@ def test_reader_sees_complete_receipts_while_others_append(path: Path) -> None:
 
     receipt_file.append(path, receipt("later"))
 
-    assert ("0", 299) == (first.id, len(list(reading)))
+    assert (first.id, len(list(reading))) == ("0", 299)
 
 
 def test_abandoned_reader_does_not_block_appends(path: Path) -> None:
@@ -463,7 +463,7 @@ def test_abandoned_reader_does_not_block_appends(path: Path) -> None:
 
     receipt_file.append(path, receipt("c"))
 
-    assert ["a", "b", "c"] == ids(path)
+    assert ids(path) == ["a", "b", "c"]
 
 
 def test_concurrent_threads_and_processes_lose_no_appends(path: Path) -> None:
@@ -487,7 +487,7 @@ def test_concurrent_threads_and_processes_lose_no_appends(path: Path) -> None:
 
     found = ids(path)
     assert {f"{who}-{number}" for who in "pqtu" for number in range(count)} == set(found)
-    assert 4 * count == len(found)
+    assert len(found) == 4 * count
     assert seen == sorted(seen)
     for who in "pqtu":
         own = [name for name in found if name.startswith(who)]
@@ -504,7 +504,7 @@ def test_set_aside_receipts_move_and_the_rest_stay(path: Path) -> None:
 
     count = receipt_file.put_aside(path, aside, {one.key: one for one in (receipt("b"), receipt("x"))})
 
-    assert (1, ["a", "c"]) == (count, ids(path))
+    assert (count, ids(path)) == (1, ["a", "c"])
     assert {"b": receipt("b", promise="p", proof="q")} == receipt_file.read_latest(aside)
     assert os.name == "nt" or {0o600} == {stat.S_IMODE(file.stat().st_mode) for file in (path, aside)}
 
@@ -526,7 +526,7 @@ def test_ballots_reason_is_taken_from_any_of_its_lines(path: Path) -> None:
 
     known = receipt_file.read_latest(path)["a"]
 
-    assert ("because", "73" * 16, 9) == (known.reason, known.salt, known.idx)
+    assert (known.reason, known.salt, known.idx) == ("because", "73" * 16, 9)
     assert receipt("a") == receipt("a").with_reason(None, b"")
 
 
@@ -539,7 +539,7 @@ def test_reasons_of_a_fact_are_dropped_even_through_a_symlink(path: Path) -> Non
 
     done = [receipt_file.drop_reasons(link, fact) for fact in ("a", "a", "none")]
 
-    assert [True, False, False] == done
+    assert done == [True, False, False]
     assert link.is_symlink()
     assert [votes[0], votes[1].with_reason("for b1", b"s" * 16), votes[2]] == list(receipt_file.read(path))
 
@@ -554,7 +554,7 @@ def test_setting_aside_loses_no_concurrent_appends(path: Path) -> None:
 
     for number in range(count):
         old = receipt(f"old-{number}")
-        assert 1 == receipt_file.put_aside(path, path.with_name(f"aside-{number}"), {old.key: old})
+        assert receipt_file.put_aside(path, path.with_name(f"aside-{number}"), {old.key: old}) == 1
 
     for process in processes:
         process.communicate()
@@ -596,6 +596,6 @@ def test_a_full_disk_leaves_the_receipts_as_they_were(path: Path, room: int) -> 
     ).stdout
 
     assert told.startswith("unavailable cannot write the receipt of late to")
-    assert before == path.read_bytes()
+    assert path.read_bytes() == before
     receipt_file.append(path, receipt("b"))
-    assert ["a", "b"] == ids(path)
+    assert ids(path) == ["a", "b"]

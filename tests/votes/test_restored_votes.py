@@ -77,7 +77,7 @@ def test_backup_from_before_a_rotation_uses_the_archived_admin_key(begun: Memory
     with begun.reopen() as again:
         shown = again.call(ShowAdmin())
         assert (old.admin, True) == (shown.admin, shown.in_force)
-        assert "trusted" == again.call(TrustAgent(name="ann", level="trusted")).level
+        assert again.call(TrustAgent(name="ann", level="trusted")).level == "trusted"
     kept = agent_keys.decode_seed(path.with_name(f"{path.name}.2").read_text().split()[-1])
     assert kept is not None
     assert new.admin == agent_keys.AgentKey("admin", kept).public.hex()
@@ -99,7 +99,7 @@ def test_restored_log_can_resume_later_with_the_archived_key(begun: Memory) -> N
     assert (False, f"{old.path}.1") == (before.in_force, before.kept)
     assert head.restored
     assert "from before a rotation" in (head.by or "")
-    assert (True, None) == (after.in_force, after.kept)
+    assert (after.in_force, after.kept) == (True, None)
 
 
 def test_restoring_a_post_rotation_database_uses_the_newer_key(begun: Memory) -> None:
@@ -169,8 +169,8 @@ def test_agent_rotated_since_the_backup_votes_with_its_old_key(begun: Memory) ->
         counted = again.call(CastVote(id=fact.id, vote=1, agent="ann"))
         shown = again.call(ShowAgent(name="ann"))
 
-    assert ("agent", 1) == (counted.custody, counted.vote)
-    assert [before] == [key.public for key in shown.keys]
+    assert (counted.custody, counted.vote) == ("agent", 1)
+    assert [key.public for key in shown.keys] == [before]
 
 
 def test_agent_rotated_since_the_backup_manages_keys_with_its_old_key(begun: Memory, tmp_path: Path) -> None:
@@ -184,7 +184,7 @@ def test_agent_rotated_since_the_backup_manages_keys_with_its_old_key(begun: Mem
         rotated = again.call(RotateAgentKey(name="ann"))
         keys = again.call(ShowAgent(name="ann")).keys
 
-    assert [("rotated", before)] == [(key.ended, key.public) for key in keys if key.ended]
+    assert [(key.ended, key.public) for key in keys if key.ended] == [("rotated", before)]
     assert rotated.public in {key.public for key in keys}
 
 
@@ -254,7 +254,7 @@ def test_log_waiting_for_its_admin_key_reports_the_restore_point(begun: Memory) 
     with begun.reopen() as again:
         found = again.call(VerifyVotes()).findings
 
-    assert ["PROMISE_BROKEN"] == [finding.code for finding in found]
+    assert [finding.code for finding in found] == ["PROMISE_BROKEN"]
     assert "restored from a backup at entry 3 and is waiting for `cortex vote-ledger init`" in found[0].what
 
 
@@ -271,7 +271,7 @@ def test_witness_rollback_finding_mentions_the_restore(memory_factory: MemoryFac
     with memory.reopen() as again:
         found = again.call(VerifyVotes()).findings
 
-    assert ["ROLLBACK"] == [finding.code for finding in found]
+    assert [finding.code for finding in found] == ["ROLLBACK"]
     assert "the log was restored from a backup at entry 1" in found[0].what
 
 
@@ -281,7 +281,7 @@ def test_silently_replaced_log_is_not_attributed_to_a_restore(begun: Memory) -> 
     with begun.reopen() as again:
         found = again.call(VerifyVotes()).findings
 
-    assert {"PROMISE_BROKEN"} == {finding.code for finding in found}
+    assert {finding.code for finding in found} == {"PROMISE_BROKEN"}
     assert not any("restored from a backup" in finding.what for finding in found)
 
 
@@ -296,7 +296,7 @@ def test_loss_before_the_restore_is_not_attributed_to_it(begun: Memory) -> None:
     with begun.reopen() as again:
         found = again.call(VerifyVotes()).findings
 
-    assert ["RECEIPT_MISSING"] == [finding.code for finding in found]
+    assert [finding.code for finding in found] == ["RECEIPT_MISSING"]
     assert "restored from a backup" not in found[0].what
 
 
@@ -311,9 +311,9 @@ def test_vote_is_resubmitted_with_its_reason(begun: Memory) -> None:
         votes = again.call(ReadVotes(id=fact)).votes
         report = again.call(VerifyVotes())
 
-    assert (1, 0) == (done.taken, done.without_reason)
-    assert ["I was there"] == [vote.reason for vote in votes]
-    assert (True, 1) == (report.ok, report.reasons)
+    assert (done.taken, done.without_reason) == (1, 0)
+    assert [vote.reason for vote in votes] == ["I was there"]
+    assert (report.ok, report.reasons) == (True, 1)
 
 
 @pytest.mark.parametrize("change", [{}, {"salt": "00" * 16}, {"reason": "I was not"}])
@@ -331,8 +331,8 @@ def test_reasons_missing_from_receipts_are_counted(begun: Memory, change: dict[s
         done = again.call(ResubmitVotes())
         votes = again.call(ReadVotes(id=fact)).votes
 
-    assert (1, 1, 0) == (done.taken, done.without_reason, done.exit_code)
-    assert [(-1, None)] == [(vote.vote, vote.reason) for vote in votes]
+    assert (done.taken, done.without_reason, done.exit_code) == (1, 1, 0)
+    assert [(vote.vote, vote.reason) for vote in votes] == [(-1, None)]
 
 
 def test_forgetting_removes_reasons_from_all_receipts(begun: Memory) -> None:
@@ -349,7 +349,7 @@ def test_forgetting_removes_reasons_from_all_receipts(begun: Memory) -> None:
 
     assert list(held) == list(receipt_file.read_latest(place))
     for path in (place, aside):
-        assert (False, True) == tuple(text in path.read_text() for text in ("I was there", "I heard it"))
+        assert tuple(text in path.read_text() for text in ("I was there", "I heard it")) == (False, True)
     assert begun.call(VerifyVotes()).ok
 
 
@@ -361,9 +361,9 @@ def test_unreadable_receipts_do_not_block_forgetting(begun: Memory) -> None:
 
     told = begun.call(ForgetFact(id=fact.id))
 
-    assert "scrubbed" == told.state
+    assert told.state == "scrubbed"
     assert "may still contain reasons" in told.note
-    assert 1 == told.exit_code
+    assert told.exit_code == 1
 
 
 # Accepting.
@@ -380,11 +380,11 @@ def test_accept_sets_aside_only_mismatched_receipts_and_suggests_resubmit(begun:
         aside = next(place.parent.glob("*.before-*"))
         done = again.call(ResubmitVotes(receipts=[str(aside)]))
 
-        assert (True, True) == (accepted.ok, after.ok)
+        assert (accepted.ok, after.ok) == (True, True)
         assert any(f"`cortex vote-ledger resubmit --receipts {aside}`" in told for told in accepted.outside)
         assert ([first], 1) == (list(receipt_file.read_latest(place)), done.taken)
         assert second in receipt_file.read_latest(aside)
-        assert ["I was there"] == [vote.reason for vote in again.call(ReadVotes(id=fact)).votes]
+        assert [vote.reason for vote in again.call(ReadVotes(id=fact)).votes] == ["I was there"]
 
 
 def test_invalid_log_sets_no_receipts_aside(begun: Memory) -> None:
@@ -464,11 +464,11 @@ def test_report_lists_agents_revoked_or_demoted_since_the_backup(begun: Memory) 
 
     told = undone(begun, backup)
 
-    assert ["cortex agent revoke bob", "cortex agent trust carl untrusted"] == commands(told)
-    assert [("trust", "bob"), ("trust", "carl")] == [(each.kind, each.subject) for each in told.undone]
-    assert "agent bob was revoked but is standard again" == told.undone[0].what
-    assert 1 == told.exit_code
-    assert (0, [], []) == (told.undone_more, told.untold, told.forgotten_ids)
+    assert commands(told) == ["cortex agent revoke bob", "cortex agent trust carl untrusted"]
+    assert [(each.kind, each.subject) for each in told.undone] == [("trust", "bob"), ("trust", "carl")]
+    assert told.undone[0].what == "agent bob was revoked but is standard again"
+    assert told.exit_code == 1
+    assert (told.undone_more, told.untold, told.forgotten_ids) == (0, [], [])
 
 
 def test_report_lists_keys_ended_since_the_backup(begun: Memory, tmp_path: Path) -> None:
@@ -482,9 +482,11 @@ def test_report_lists_keys_ended_since_the_backup(begun: Memory, tmp_path: Path)
 
     told = undone(begun, backup)
 
-    assert ["cortex admin rotate", f"cortex agent revoke bob --public {other[:16]}", "cortex agent rotate ann"] == (
-        commands(told)
-    )
+    assert commands(told) == [
+        "cortex admin rotate",
+        f"cortex agent revoke bob --public {other[:16]}",
+        "cortex agent rotate ann",
+    ]
 
 
 def test_revocations_are_carried_over_with_the_admin_key(begun: Memory) -> None:
@@ -495,9 +497,9 @@ def test_revocations_are_carried_over_with_the_admin_key(begun: Memory) -> None:
 
     told = restore_backup(begun, backup)
 
-    assert ([], 0) == (told.undone, told.exit_code)
+    assert (told.undone, told.exit_code) == ([], 0)
     with begun.reopen() as again:
-        assert ["revoked"] * 2 == [again.call(ShowAgent(name=name)).keys[0].ended for name in ("ann", "bob")]
+        assert [again.call(ShowAgent(name=name)).keys[0].ended for name in ("ann", "bob")] == ["revoked"] * 2
 
 
 def test_report_lists_keys_of_a_revoked_and_reinstated_agent(begun: Memory) -> None:
@@ -508,7 +510,7 @@ def test_report_lists_keys_of_a_revoked_and_reinstated_agent(begun: Memory) -> N
 
     told = undone(begun, backup)
 
-    assert [f"cortex agent revoke ann --public {old[:16]}"] == commands(told)
+    assert commands(told) == [f"cortex agent revoke ann --public {old[:16]}"]
 
 
 def test_report_lists_resolutions_and_policies_since_the_backup(begun: Memory) -> None:
@@ -522,11 +524,11 @@ def test_report_lists_resolutions_and_policies_since_the_backup(begun: Memory) -
 
     told = undone(begun, backup)
 
-    assert [
+    assert commands(told) == [
         f"cortex resolve {one.id} false --revision 1",
         None,
         "cortex vote-ledger policy linear --set prior.standard.for=4 --set quorum=5",
-    ] == commands(told)
+    ]
     assert "is no longer the latest revision" in told.undone[1].what
 
 
@@ -541,11 +543,11 @@ def test_report_lists_agents_registered_since_the_backup(begun: Memory, tmp_path
 
     told = undone(begun, backup)
 
-    assert [
+    assert commands(told) == [
         "cortex agent add bob --trust trusted --projects 'a b' --projects work",
         "cortex agent add carl --trust trusted",
         "cortex agent key ann --out FILE",
-    ] == commands(told)
+    ]
 
 
 def test_votes_of_a_reregistered_agent_are_resubmitted(begun: Memory) -> None:
@@ -556,10 +558,10 @@ def test_votes_of_a_reregistered_agent_are_resubmitted(begun: Memory) -> None:
 
     told = undone(begun, backup)
 
-    assert ["cortex agent add bob --trust standard"] == commands(told)
+    assert commands(told) == ["cortex agent add bob --trust standard"]
     with begun.reopen() as again:
         again.call(AddAgent(name="bob", trust="standard"))
-        assert (1, []) == ((done := again.call(ResubmitVotes())).taken, done.refused)
+        assert ((done := again.call(ResubmitVotes())).taken, done.refused) == (1, [])
 
 
 def test_server_signed_agent_is_reregistered_by_voting(begun: Memory) -> None:
@@ -571,11 +573,12 @@ def test_server_signed_agent_is_reregistered_by_voting(begun: Memory) -> None:
 
     told = undone(begun, backup)
 
-    assert [("yan", None), ("zoe", "cortex agent trust zoe trusted")] == [
-        (each.subject, each.command) for each in told.undone
+    assert [(each.subject, each.command) for each in told.undone] == [
+        ("yan", None),
+        ("zoe", "cortex agent trust zoe trusted"),
     ]
     with begun.reopen() as again:
-        assert "server" == again.call(CastVote(id=fact.id, vote=1, agent="zoe")).custody
+        assert again.call(CastVote(id=fact.id, vote=1, agent="zoe")).custody == "server"
 
 
 def test_redone_changes_are_not_reported_again(begun: Memory) -> None:
@@ -591,8 +594,8 @@ def test_redone_changes_are_not_reported_again(begun: Memory) -> None:
 
     second = undone(again, Path(first.before or ""))
 
-    assert ["cortex agent revoke bob", f"cortex resolve {fact.id} true --revision 1"] == commands(first)
-    assert ([], []) == (commands(second), second.untold)
+    assert commands(first) == ["cortex agent revoke bob", f"cortex resolve {fact.id} true --revision 1"]
+    assert (commands(second), second.untold) == ([], [])
 
 
 def test_newer_backup_undoes_nothing(begun: Memory) -> None:
@@ -605,8 +608,8 @@ def test_newer_backup_undoes_nothing(begun: Memory) -> None:
 
     second = undone(begun, newer)
 
-    assert (["cortex agent revoke bob"], []) == (commands(first), commands(second))
-    assert [] == second.untold
+    assert (commands(first), commands(second)) == (["cortex agent revoke bob"], [])
+    assert second.untold == []
 
 
 def test_report_lists_changes_since_the_logs_diverged(begun: Memory) -> None:
@@ -621,7 +624,7 @@ def test_report_lists_changes_since_the_logs_diverged(begun: Memory) -> None:
 
     told = undone(beside, newer)
 
-    assert ["cortex agent revoke ann"] == commands(told)
+    assert commands(told) == ["cortex agent revoke ann"]
 
 
 def test_events_without_a_valid_signature_are_skipped_and_counted(begun: Memory) -> None:
@@ -633,8 +636,8 @@ def test_events_without_a_valid_signature_are_skipped_and_counted(begun: Memory)
 
     told = undone(begun, backup)
 
-    assert ["cortex agent revoke bob"] == commands(told)
-    assert ["ignored 1 event in the replaced votes log without a signature from an authorized key"] == told.untold
+    assert commands(told) == ["cortex agent revoke bob"]
+    assert told.untold == ["ignored 1 event in the replaced votes log without a signature from an authorized key"]
 
 
 def test_restore_report_is_truncated_at_limit(begun: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -649,8 +652,8 @@ def test_restore_report_is_truncated_at_limit(begun: Memory, monkeypatch: pytest
 
     told = undone(begun, backup)
 
-    assert (["cortex agent revoke bob", "cortex agent revoke carl"], 1) == (commands(told), told.undone_more)
-    assert ["the replaced votes log is more than 3 events ahead of the backup: the rest were not read"] == told.untold
+    assert (commands(told), told.undone_more) == (["cortex agent revoke bob", "cortex agent revoke carl"], 1)
+    assert told.untold == ["the replaced votes log is more than 3 events ahead of the backup: the rest were not read"]
 
 
 def test_votes_log_of_another_origin_is_reported_without_details(begun: Memory, memory_factory: MemoryFactory) -> None:
@@ -663,8 +666,8 @@ def test_votes_log_of_another_origin_is_reported_without_details(begun: Memory, 
 
     told = undone(begun, backup)
 
-    assert [] == told.undone
-    assert 1 == len(told.untold)
+    assert told.undone == []
+    assert len(told.untold) == 1
     assert "has a different votes log" in told.untold[0]
 
 
@@ -676,9 +679,9 @@ def test_backup_without_a_votes_log_reports_its_loss(memory: Memory) -> None:
 
     told = undone(memory, backup)
 
-    assert [] == told.undone
-    assert ["the backup has no votes log; the replaced log, with 2 entries, is in"] == [
-        each.rsplit(" ", 1)[0] for each in told.untold
+    assert told.undone == []
+    assert [each.rsplit(" ", 1)[0] for each in told.untold] == [
+        "the backup has no votes log; the replaced log, with 2 entries, is in"
     ]
 
 
@@ -701,10 +704,10 @@ def test_tampered_votes_log_does_not_block_a_restore(begun: Memory, damage: str)
 
     told = undone(begun, backup)
 
-    assert [] == told.undone
+    assert told.undone == []
     assert (1, [fact.id]) == (told.forgotten, told.forgotten_ids)
     with begun.reopen() as again:
-        assert "one" == again.call(ShowFact(id=fact.id)).content
+        assert again.call(ShowFact(id=fact.id)).content == "one"
 
 
 def test_previously_allowed_secret_in_a_reason_is_resubmitted(begun: Memory) -> None:
@@ -716,7 +719,7 @@ def test_previously_allowed_secret_in_a_reason_is_resubmitted(begun: Memory) -> 
     with begun.reopen() as again:
         done = again.call(ResubmitVotes())
 
-        assert (1, []) == (done.taken, done.refused)
+        assert (done.taken, done.refused) == (1, [])
 
 
 def test_proof_from_before_a_restore_verifies_with_later_trust_lines(memory: Memory, tmp_path: Path) -> None:
@@ -731,4 +734,4 @@ def test_proof_from_before_a_restore_verifies_with_later_trust_lines(memory: Mem
         proof.write_bytes(msgspec.json.encode(again.call(ProveFact(id=fact))))
         trust.write_text("\n".join(again.call(InitNode()).trust))
 
-        assert "valid" == again.call(VerifyExternal(path=str(proof), trust=str(trust))).status
+        assert again.call(VerifyExternal(path=str(proof), trust=str(trust))).status == "valid"

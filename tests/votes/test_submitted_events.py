@@ -104,7 +104,7 @@ class Remote:
         with pytest.raises(kind, match=match) as caught:
             self.memory.call(request)
         assert kind is type(caught.value)
-        assert before == self.size()
+        assert self.size() == before
 
 
 @pytest.fixture
@@ -129,7 +129,7 @@ def test_agent_api_key_submits_only_that_agents_events(remote: Remote) -> None:
             remote.memory.call(request, **caller)
     taken = remote.memory.call(remote.agent(ANN), **caller)
 
-    assert 2 == taken.entry
+    assert taken.entry == 2
 
 
 def test_name_of_an_agent_with_api_keys_cannot_be_claimed(remote: Remote) -> None:
@@ -139,7 +139,7 @@ def test_name_of_an_agent_with_api_keys_cannot_be_claimed(remote: Remote) -> Non
     with pytest.raises(Forbidden, match="bound to another API key"):
         remote.memory.call(remote.agent(EVE), **stranger)
 
-    assert 2 == remote.memory.call(remote.agent(ANN), **admin).entry
+    assert remote.memory.call(remote.agent(ANN), **admin).entry == 2
 
 
 def test_repeated_event_is_idempotent_and_a_reused_id_is_refused(remote: Remote) -> None:
@@ -158,7 +158,7 @@ def test_admin_key_holder_vouches_remotely(remote: Remote) -> None:
     before = remote.memory.call(ShowAgent(name="ann")).level
     remote.submit(remote.by_admin("trust", agent="ann", trust="trusted"))
 
-    assert ("standard", "trusted") == (before, remote.memory.call(ShowAgent(name="ann")).level)
+    assert (before, remote.memory.call(ShowAgent(name="ann")).level) == ("standard", "trusted")
 
 
 def test_a_ballot_counts_for_an_agent_that_registered_itself(remote: Remote) -> None:
@@ -172,7 +172,7 @@ def test_a_ballot_counts_for_an_agent_that_registered_itself(remote: Remote) -> 
 
     cast = remote.memory.call(CastVote(id=fact.id, vote=1, ballot=ballot.event, sig=ballot.sigs[0]))
 
-    assert ("ann", "agent", 3) == (cast.agent, cast.custody, cast.entry)
+    assert (cast.agent, cast.custody, cast.entry) == ("ann", "agent", 3)
 
 
 def test_keys_are_added_rotated_and_revoked_from_another_machine(remote: Remote) -> None:
@@ -186,7 +186,7 @@ def test_keys_are_added_rotated_and_revoked_from_another_machine(remote: Remote)
     )  # fmt: skip
 
     ended = [key.ended for key in remote.memory.call(ShowAgent(name="ann")).keys]
-    assert ["revoked", "rotated", None] == ended
+    assert ended == ["revoked", "rotated", None]
     remote.refused(remote.key(ANN, SigningKey(b"m" * 32)), KeyNotValid, "was revoked")
 
 
@@ -194,7 +194,7 @@ def test_remote_policy_and_admin_key_changes_take_effect(remote: Remote) -> None
     remote.submit(remote.by_admin("policy", policy=policy.LINEAR))
     remote.submit(remote.request("admin", remote.admin, EVE, key=public(remote.admin), new=public(EVE)))
 
-    assert "linear" == remote.memory.call(SetPolicy()).policy["rule"]
+    assert remote.memory.call(SetPolicy()).policy["rule"] == "linear"
     assert public(EVE) == remote.memory.call(ShowAgent(name="bob")).admin
     remote.refused(remote.by_admin("policy", policy=policy.WEIGHTED), KeyNotValid, "not the admin key")
 
@@ -208,8 +208,8 @@ def test_remote_resolution_applies_and_stores_its_reason(remote: Remote) -> None
     remote.submit(request)
 
     found = remote.memory.call(ReadVotes(id=fact.id))
-    assert ("verified", True) == (found.verdict, found.resolved)
-    assert ["I looked"] == [row[0] for row in remote.memory.sql().execute("SELECT reason FROM vote_reason")]
+    assert (found.verdict, found.resolved) == ("verified", True)
+    assert [row[0] for row in remote.memory.sql().execute("SELECT reason FROM vote_reason")] == ["I looked"]
 
 
 def test_repeated_resolution_does_not_revive_a_forgotten_reason(remote: Remote) -> None:
@@ -224,7 +224,7 @@ def test_repeated_resolution_does_not_revive_a_forgotten_reason(remote: Remote) 
     again = remote.submit(request)
 
     assert again.repeated
-    assert [] == remote.memory.sql().execute("SELECT reason FROM vote_reason").fetchall()
+    assert remote.memory.sql().execute("SELECT reason FROM vote_reason").fetchall() == []
 
 
 def test_resolution_needs_the_newest_revision_of_an_existing_fact(remote: Remote) -> None:
@@ -271,7 +271,7 @@ def test_event_two_minutes_ahead_is_accepted(remote: Remote, memory: Memory) -> 
     ahead = memory.clock.advance(seconds=120)
     memory.clock.advance(seconds=-120)
 
-    assert 2 == remote.submit(remote.agent(ANN, at=ahead)).entry
+    assert remote.submit(remote.agent(ANN, at=ahead)).entry == 2
 
 
 def test_remote_policy_confirms_a_clock_jump_only_if_unchanged(remote: Remote) -> None:
@@ -281,7 +281,7 @@ def test_remote_policy_confirms_a_clock_jump_only_if_unchanged(remote: Remote) -
     remote.submit(remote.by_admin("policy", policy=policy.WEIGHTED))
     remote.submit(remote.by_admin("policy", policy=policy.LINEAR))
 
-    assert "linear" == remote.memory.call(SetPolicy()).policy["rule"]
+    assert remote.memory.call(SetPolicy()).policy["rule"] == "linear"
 
 
 def test_key_cannot_delegate_more_projects_than_it_has(remote: Remote) -> None:
@@ -394,7 +394,7 @@ def test_junk_is_refused_and_nothing_is_stored(remote: Remote, data: st.DataObje
         remote.memory.call(SubmitEvent(kind="agent", event=event, sigs=["0" * 128]))
 
     assert caught.value.kind in {"invalid", "bad_signature", "too_large"}
-    assert before == remote.size()
+    assert remote.size() == before
 
 
 def test_documented_example_gives_the_signed_bytes() -> None:
@@ -404,7 +404,7 @@ def test_documented_example_gives_the_signed_bytes() -> None:
 
     done = subprocess.run([sys.executable, "-c", example], capture_output=True, check=True, text=True)
 
-    assert "{" + printed == done.stdout
+    assert done.stdout == "{" + printed
     encoded, signature = done.stdout.splitlines()
     signed = Signed(decode("agent", encoded.encode()), (bytes.fromhex(signature),))
     verify(signed, encoded.encode())

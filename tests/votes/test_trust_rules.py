@@ -47,28 +47,29 @@ def test_initial_weight_of_each_level() -> None:
         for level in ("untrusted", "standard", "trusted", "revoked")
     ]
 
-    assert [0, STANDARD, TRUSTED, 0] == weights
+    assert weights == [0, STANDARD, TRUSTED, 0]
 
 
 def test_reputation_stays_between_floor_and_ceiling() -> None:
     best, worst = (vote_weights.compute_weight_e6(WEIGHTED, "standard", *told) for told in ((10**12, 0), (0, 10**12)))
 
-    assert [MOST, 0] == [best, worst]
-    assert [950_000, 50_000] == [
-        vote_weights.compute_reputation_e6(WEIGHTED, "trusted", *told) for told in ((10**12, 0), (0, 10**12))
+    assert [best, worst] == [MOST, 0]
+    assert [vote_weights.compute_reputation_e6(WEIGHTED, "trusted", *told) for told in ((10**12, 0), (0, 10**12))] == [
+        950_000,
+        50_000,
     ]
 
 
 def test_an_untrusted_agent_is_one_deviation_below_its_mean() -> None:
     # Beta(1 + 9, 1): mean 10/11, deviation sqrt(10 / (121 * 12)) = .0829883; r = .8261026; odds 4.750517; ln = 1.558253
-    assert 1_558_253 == vote_weights.compute_weight_e6(WEIGHTED, "untrusted", 9_000_000, 0)
+    assert vote_weights.compute_weight_e6(WEIGHTED, "untrusted", 9_000_000, 0) == 1_558_253
 
 
 def test_evidence_fades_by_half_in_a_hundred_and_eighty_days() -> None:
     left = [vote_weights.fade(1_000_000, days, 180) for days in (0, 1, 90, 180, 360, 100_000)]
 
     # Rounded toward zero: what is left never adds up to more than there was.
-    assert [1_000_000, 996_156, 707_106, 500_000, 250_000, 0] == left
+    assert left == [1_000_000, 996_156, 707_106, 500_000, 250_000, 0]
 
 
 def test_three_standard_agents_verify_and_two_do_not(log: VoteLog) -> None:
@@ -79,21 +80,21 @@ def test_three_standard_agents_verify_and_two_do_not(log: VoteLog) -> None:
         log.vote(name, 1)
         verdicts.append((row(log, "verdict"), row(log, "sigma_e6")))
 
-    assert [("none", STANDARD), ("none", 2 * STANDARD), ("verified", 3 * STANDARD)] == verdicts
+    assert verdicts == [("none", STANDARD), ("none", 2 * STANDARD), ("verified", 3 * STANDARD)]
 
 
 def test_two_agents_of_any_weight_are_not_enough(log: VoteLog) -> None:
     for name in log.agents(2, "trusted"):
         log.vote(name, 1)
 
-    assert ("none", 2 * TRUSTED) == row(log, "verdict, sigma_e6")
+    assert row(log, "verdict, sigma_e6") == ("none", 2 * TRUSTED)
 
 
 def test_three_on_each_side_are_contested(log: VoteLog) -> None:
     for number, name in enumerate(log.agents(6)):
         log.vote(name, 1, 1 if number % 2 else -1)
 
-    assert ("contested", 0) == row(log, "verdict, sigma_e6")
+    assert row(log, "verdict, sigma_e6") == ("contested", 0)
 
 
 def test_a_verdict_is_settled_after_a_day_and_not_before(log: VoteLog) -> None:
@@ -106,8 +107,8 @@ def test_a_verdict_is_settled_after_a_day_and_not_before(log: VoteLog) -> None:
     settle(log, hours=1)
     late = [evidence(log, name) for name in names]
 
-    assert ([(0, 0)] * 4, [(1_000_000, 0)] * 4) == (early, late)
-    assert (1, None) == row(log, "settled, due")
+    assert (early, late) == ([(0, 0)] * 4, [(1_000_000, 0)] * 4)
+    assert row(log, "settled, due") == (1, None)
 
 
 def test_each_voter_is_scored_against_the_other_voters(log: VoteLog) -> None:
@@ -118,7 +119,7 @@ def test_each_voter_is_scored_against_the_other_voters(log: VoteLog) -> None:
 
     settle(log)
 
-    assert [(0, 0)] * 3 == [evidence(log, name) for name in names]
+    assert [evidence(log, name) for name in names] == [(0, 0)] * 3
 
 
 def test_dissenter_loses_and_the_author_earns_nothing(log: VoteLog) -> None:
@@ -130,7 +131,7 @@ def test_dissenter_loses_and_the_author_earns_nothing(log: VoteLog) -> None:
     settle(log)
 
     told = [evidence(log, name) for name in names]
-    assert [(1_000_000, 0)] * 4 + [(0, 0), (0, 1_000_000)] == told
+    assert told == [(1_000_000, 0)] * 4 + [(0, 0), (0, 1_000_000)]
 
 
 def test_withdrawn_and_later_votes_earn_nothing(log: VoteLog) -> None:
@@ -143,7 +144,7 @@ def test_withdrawn_and_later_votes_earn_nothing(log: VoteLog) -> None:
     log.vote(names[6], 1)
     settle(log)
 
-    assert [(0, 0), (0, 0)] == [evidence(log, name) for name in names[5:]]
+    assert [evidence(log, name) for name in names[5:]] == [(0, 0), (0, 0)]
 
 
 def test_verdict_that_does_not_last_the_period_is_not_settled(log: VoteLog) -> None:
@@ -161,7 +162,7 @@ def test_verdict_that_does_not_last_the_period_is_not_settled(log: VoteLog) -> N
     before = row(log, "settled")
     settle(log, hours=1)
 
-    assert [0, 1] == [before, row(log, "settled")]
+    assert [before, row(log, "settled")] == [0, 1]
 
 
 def test_reversed_settlement_revokes_remaining_evidence(log: VoteLog) -> None:
@@ -176,16 +177,16 @@ def test_reversed_settlement_revokes_remaining_evidence(log: VoteLog) -> None:
     settle(log)
 
     # Twenty days later: 1.0 has faded to 0.925875 in both places, so that nothing is left of it.
-    assert ("disputed", -1) == row(log, "verdict, settled")
-    assert [[(1_000_000, 0)] * 4, [(0, 0)] * 4] == [given, [evidence(log, name) for name in names[:4]]]
-    assert [(0, 0)] * 8 == [evidence(log, name) for name in names[4:]]
+    assert row(log, "verdict, settled") == ("disputed", -1)
+    assert [given, [evidence(log, name) for name in names[:4]]] == [[(1_000_000, 0)] * 4, [(0, 0)] * 4]
+    assert [evidence(log, name) for name in names[4:]] == [(0, 0)] * 8
 
 
 def test_untrusted_agents_together_weigh_a_quarter_of_the_vouched(log: VoteLog) -> None:
     sums = Sums(vouched_sum=4_000_000, vouched_abs=4_000_000, others_sum=-3_000_000, others_abs=3_000_000)
 
-    assert 3_000_000 == tally.compute_sigma_e6(sums, WEIGHTED)
-    assert [-333_333, 333_333] == [tally.apply_cap(part, sums, WEIGHTED) for part in (-1_000_001, 1_000_001)]
+    assert tally.compute_sigma_e6(sums, WEIGHTED) == 3_000_000
+    assert [tally.apply_cap(part, sums, WEIGHTED) for part in (-1_000_001, 1_000_001)] == [-333_333, 333_333]
 
 
 def test_manual_resolution_is_immediate_and_counts_triple(log: VoteLog) -> None:
@@ -203,8 +204,8 @@ def test_manual_resolution_is_immediate_and_counts_triple(log: VoteLog) -> None:
     opened = [evidence(log, name) for name in names]
 
     assert [(3_000_000, 0), (0, 3_000_000)] == once == twice
-    assert [(0, 3_000_000), (3_000_000, 0)] == turned
-    assert [(0, 0), (0, 0)] == opened
+    assert turned == [(0, 3_000_000), (3_000_000, 0)]
+    assert opened == [(0, 0), (0, 0)]
 
 
 def test_resolution_overrides_a_settlement(log: VoteLog) -> None:
@@ -215,8 +216,8 @@ def test_resolution_overrides_a_settlement(log: VoteLog) -> None:
 
     log.by_admin(events.FactResolved, fact=fact_id(1), fact_digest=digest_of(1), reason_digest=None, truth=-1)
 
-    assert [(0, 3_000_000)] * 4 == [evidence(log, name) for name in names]
-    assert (-1, None) == row(log, "resolved, due")
+    assert [evidence(log, name) for name in names] == [(0, 3_000_000)] * 4
+    assert row(log, "resolved, due") == (-1, None)
 
 
 @pytest.mark.parametrize(
@@ -234,7 +235,7 @@ def test_votes_of_a_demoted_agent_weigh_less(log: VoteLog, before: str, after: s
 
     log.trust("ann", after)
 
-    assert (weight, vouched) == log.tx.execute("SELECT weight_e6, vouched FROM vote_current").fetchone()
+    assert log.tx.execute("SELECT weight_e6, vouched FROM vote_current").fetchone() == (weight, vouched)
     assert weight == row(log, "sigma_e6")
 
 
@@ -256,8 +257,8 @@ def test_a_later_promotion_leaves_earlier_votes_as_they_were(log: VoteLog) -> No
 
     log.trust("ann", "trusted")
 
-    assert (0, 0) == log.tx.execute("SELECT weight_e6, vouched FROM vote_current").fetchone()
-    assert TRUSTED == log.vote("ann", 1).weight_e6
+    assert log.tx.execute("SELECT weight_e6, vouched FROM vote_current").fetchone() == (0, 0)
+    assert log.vote("ann", 1).weight_e6 == TRUSTED
 
 
 def test_the_linear_rule_counts_tenths_and_settles_nothing(log: VoteLog) -> None:
@@ -268,8 +269,8 @@ def test_the_linear_rule_counts_tenths_and_settles_nothing(log: VoteLog) -> None
 
     settle(log)
 
-    assert (16, "verified", None) == row(log, "tenths, verdict, due")
-    assert 1.6 == tally.compute_consensus_score(row(log, "sigma_e6"), row(log, "tenths"))
+    assert row(log, "tenths, verdict, due") == (16, "verified", None)
+    assert tally.compute_consensus_score(row(log, "sigma_e6"), row(log, "tenths")) == 1.6
 
 
 def test_policy_change_recomputes_every_verdict(log: VoteLog) -> None:
@@ -280,8 +281,8 @@ def test_policy_change_recomputes_every_verdict(log: VoteLog) -> None:
     linear = row(log, "verdict, tenths, due")
     log.policy(WEIGHTED)
 
-    assert ("none", 13, None) == linear
-    assert ("verified", None, True) == (*row(log, "verdict, tenths"), row(log, "due") is not None)
+    assert linear == ("none", 13, None)
+    assert (*row(log, "verdict, tenths"), row(log, "due") is not None) == ("verified", None, True)
 
 
 def test_unchanged_policy_keeps_due_times(log: VoteLog) -> None:

@@ -76,7 +76,7 @@ def test_both_clamp_due_times_to_the_maximum_time(tmp_path: Path) -> None:
     log.vote(names[0], 2)
 
     after = log.value("SELECT settled FROM vote_tally WHERE fact = ?", (fact_id(1),))
-    assert (times.LAST, 1) == (before, after)
+    assert (before, after) == (times.LAST, 1)
     _same_in_both(log, tmp_path)
 
 
@@ -88,7 +88,7 @@ def _same_in_both(log: VoteLog, folder: Path) -> None:
     report = verify.verify_path(_exported(log, folder / "votes.json"), verdicts=True)
 
     names = ("fact", "digest", "sigma_e6", "by_votes", "tenths", "resolved")
-    assert [] == report.findings
-    assert expected == sorted(tuple(one[name] for name in names) for one in report.verdicts)
+    assert report.findings == []
+    assert sorted(tuple(one[name] for name in names) for one in report.verdicts) == expected
     columns = ("agent", "level", "for_e6", "against_e6", "day")
     assert sorted(agents) == sorted(tuple(one[name] for name in columns) for one in report.agents)

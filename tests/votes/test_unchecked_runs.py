@@ -57,7 +57,7 @@ def test_unreadable_receipts_are_recorded_with_the_run_and_shown(voted: Memory) 
 
     report = voted.call(VerifyVotes())
 
-    assert 3 == report.exit_code
+    assert report.exit_code == 3
     run = last(voted)
     assert (True, [], report.unchecked, None) == (run.ok, run.codes, run.unchecked, run.damaged)
     (line,) = [line for line in shown(voted) if line.startswith("votes log verified")]
@@ -74,11 +74,11 @@ def test_watch_warns_of_unreadable_receipts_and_retries(
 
     run_checks(voted, watch, 3)
 
-    assert [("votes", "UNCHECKED")] == list_alarms(caplog)
+    assert list_alarms(caplog) == [("votes", "UNCHECKED")]
     monkeypatch.setattr("cortex.ops.verification.schedule.time.monotonic", lambda: 1e12)
     run_checks(voted, watch, 1)
     watch.close()
-    assert [("votes", "UNCHECKED")] * 2 == list_alarms(caplog)
+    assert list_alarms(caplog) == [("votes", "UNCHECKED")] * 2
     assert last(voted).incremental
 
 
@@ -90,7 +90,7 @@ def test_retry_is_a_full_run_if_incremental_runs_are_off(memory_factory: MemoryF
     run_checks_once(memory)
 
     tries = [part for log, _, part in list_runs(memory) if log == "votes"]
-    assert [0, 0] == tries
+    assert tries == [0, 0]
 
 
 def test_retries_stop_once_receipts_are_readable(voted: Memory) -> None:
@@ -104,7 +104,7 @@ def test_retries_stop_once_receipts_are_readable(voted: Memory) -> None:
     after = last(voted)
     run_checks_once(voted)
 
-    assert ([], True) == (after.unchecked, after.incremental)
+    assert (after.unchecked, after.incremental) == ([], True)
     assert after == last(voted)
 
 
@@ -159,7 +159,7 @@ def test_run_of_an_unknown_log_is_damaged_and_does_not_count(voted: Memory) -> N
 def test_missing_runs_table_does_not_break_status(voted: Memory) -> None:
     edit(voted, "DROP TABLE vote_integrity_checks")
 
-    assert {True} == {run.damaged is not None for run in voted.call(ReadStatus()).verified}
+    assert {run.damaged is not None for run in voted.call(ReadStatus()).verified} == {True}
 
 
 # The doctor.
@@ -172,14 +172,14 @@ def test_invalid_last_time_breaks_neither_status_nor_doctor(voted: Memory) -> No
 
     assert found is not None
     assert not found.takes_votes
-    assert (False, False) == (check(voted, "votes").ok, check(voted, "clock").ok)
+    assert (check(voted, "votes").ok, check(voted, "clock").ok) == (False, False)
 
 
 def test_doctor_suggests_verify_if_nothing_was_verified(voted: Memory) -> None:
     votes = check(voted, "votes verified")
     ledger = check(voted, "ledger verified")
 
-    assert (True, True) == (votes.ok, "never" in votes.found)
+    assert (votes.ok, "never" in votes.found) == (True, True)
     assert "`cortex vote-ledger verify`" in votes.found
     assert "`cortex ledger verify`" in ledger.found
 
@@ -190,7 +190,7 @@ def test_doctor_reports_a_run_with_findings(voted: Memory) -> None:
 
     votes = check(voted, "votes verified")
 
-    assert (False, True, True) == (votes.ok, "STATE_POLICY" in votes.found, START in votes.found)
+    assert (votes.ok, "STATE_POLICY" in votes.found, START in votes.found) == (False, True, True)
     assert "cortex vote-ledger verify" in votes.hint
     assert check(voted, "ledger verified").ok
 
@@ -201,7 +201,7 @@ def test_doctor_reports_unreadable_receipts(voted: Memory) -> None:
 
     votes = check(voted, "votes verified")
 
-    assert (False, True) == (votes.ok, "ann.receipts" in votes.found)
+    assert (votes.ok, "ann.receipts" in votes.found) == (False, True)
 
 
 def test_doctor_accepts_a_clean_run(voted: Memory) -> None:
@@ -209,7 +209,7 @@ def test_doctor_accepts_a_clean_run(voted: Memory) -> None:
 
     votes = check(voted, "votes verified")
 
-    assert (True, True) == (votes.ok, START in votes.found)
+    assert (votes.ok, START in votes.found) == (True, True)
 
 
 def test_unencodable_text_is_still_recorded(voted: Memory) -> None:

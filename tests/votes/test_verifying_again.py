@@ -40,7 +40,7 @@ def voted(memory):
 def test_only_new_signatures_are_checked_and_every_entry_is_read(log):
     report = log.verify(reuse=True)
 
-    assert (True, 7, 1, 0) == (report.ok, report.reused, report.signatures, report.checked_from)
+    assert (report.ok, report.reused, report.signatures, report.checked_from) == (True, 7, 1, 0)
 
 
 @pytest.mark.parametrize(
@@ -68,11 +68,11 @@ def test_a_new_forged_vote_is_found(log):
 def test_each_pass_is_timed_and_full_reuses_nothing(voted):
     first, again, full = (voted.call(VerifyVotes(full=full)) for full in (False, False, True))
 
-    assert ["integrity", "schema", "structure", "signatures", "policy", "text", "outside"] == list(again.pass_ms)
+    assert list(again.pass_ms) == ["integrity", "schema", "structure", "signatures", "policy", "text", "outside"]
     assert (0, first.size, 0) == (first.reused, again.reused, full.reused)
     assert (0, first.signatures) == (again.signatures, full.signatures)
     runs = voted.sql().execute("SELECT DISTINCT status, details FROM vote_integrity_checks")
-    assert [("ok", "[]")] == runs.fetchall()
+    assert runs.fetchall() == [("ok", "[]")]
 
 
 def test_a_batch_is_signed_as_soon_as_it_is_complete(voted):
@@ -84,7 +84,7 @@ def test_a_batch_is_signed_as_soon_as_it_is_complete(voted):
 def test_a_timestamp_reaches_the_batches_that_its_checkpoint_covers(log):
     log.tx.execute("UPDATE vote_checkpoints SET external_proof = x'01'")
 
-    assert [b"\1", None] == log.tx.execute("SELECT external_proof FROM vote_merkle_roots ORDER BY id").get
+    assert log.tx.execute("SELECT external_proof FROM vote_merkle_roots ORDER BY id").get == [b"\1", None]
 
 
 @pytest.mark.parametrize(

@@ -27,8 +27,8 @@ def test_healthy_votes_log_passes(memory: Memory) -> None:
     votes = check(memory, "votes")
     admin = check(memory, "admin key")
 
-    assert (True, "3 entries, 1 vote") == (votes.ok, votes.found)
-    assert (True, True) == (admin.ok, "has no passphrase" in admin.found)
+    assert (votes.ok, votes.found) == (True, "3 entries, 1 vote")
+    assert (admin.ok, "has no passphrase" in admin.found) == (True, True)
 
 
 def test_month_without_votes_suggests_confirm_clock(memory: Memory) -> None:
@@ -36,7 +36,7 @@ def test_month_without_votes_suggests_confirm_clock(memory: Memory) -> None:
 
     found = check(memory, "votes")
 
-    assert (False, True) == (found.ok, "confirm-clock" in found.hint)
+    assert (found.ok, "confirm-clock" in found.hint) == (False, True)
 
 
 def test_different_signing_key_is_reported_with_a_fix(memory: Memory) -> None:
@@ -47,7 +47,7 @@ def test_different_signing_key_is_reported_with_a_fix(memory: Memory) -> None:
 
     found = check(again, "votes")
 
-    assert (False, True) == (found.ok, "cortex vote-ledger init" in found.hint)
+    assert (found.ok, "cortex vote-ledger init" in found.hint) == (False, True)
     again.close()
 
 
@@ -59,7 +59,7 @@ def test_outdated_admin_key_is_reported(memory: Memory) -> None:
 
     found = check(memory, "admin key")
 
-    assert (False, True) == (found.ok, "not the log's admin key" in found.found)
+    assert (found.ok, "not the log's admin key" in found.found) == (False, True)
 
 
 def test_an_admin_key_on_another_machine_is_no_fault(memory: Memory) -> None:

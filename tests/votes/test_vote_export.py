@@ -73,8 +73,8 @@ def test_a_table_has_a_row_for_each_entry_and_no_formulas(voted: Memory, tmp_pat
 
     with (tmp_path / "votes.csv").open(newline="") as file:
         rows = list(csv.DictReader(file))
-    assert ["genesis", "agent", "vote", "agent", "vote", "vote"] == [row["kind"] for row in rows]
-    assert ["1", "-1", "0"] == [row["vote"] for row in rows if row["kind"] == "vote"]
+    assert [row["kind"] for row in rows] == ["genesis", "agent", "vote", "agent", "vote", "vote"]
+    assert [row["vote"] for row in rows if row["kind"] == "vote"] == ["1", "-1", "0"]
     assert [(str(at), str(at + 1)) for at in range(6)] == [(row["idx"], row["id"]) for row in rows]
     assert not any(value.startswith(("=", "+", "@")) for row in rows for value in row.values())
 
@@ -88,8 +88,8 @@ def test_each_export_is_recorded_with_its_hash(voted: Memory, tmp_path: Path) ->
     parts = [(tmp_path / "folder" / name).read_bytes() for name in ("leaves.jsonl", "checkpoints.jsonl")]
     assert [whole, hashlib.sha256(b"".join(parts)).hexdigest()] == [each.digest for each in made]
     assert [each.digest for each in reversed(made)] == [each.digest for each in listed.exports]
-    assert {("tester", 6, made[0].root)} == {(each.actor, each.entries, each.root) for each in listed.exports}
-    assert 1 == voted.call(ListVoteExports(limit=1)).more
+    assert {(each.actor, each.entries, each.root) for each in listed.exports} == {("tester", 6, made[0].root)}
+    assert voted.call(ListVoteExports(limit=1)).more == 1
 
 
 def test_export_to_an_existing_file_is_refused_and_not_recorded(voted: Memory, tmp_path: Path) -> None:
@@ -98,8 +98,8 @@ def test_export_to_an_existing_file_is_refused_and_not_recorded(voted: Memory, t
     with pytest.raises(Conflict):
         exported(voted, tmp_path / "votes.zip")
 
-    assert "mine" == (tmp_path / "votes.zip").read_text()
-    assert [] == voted.call(ListVoteExports()).exports
+    assert (tmp_path / "votes.zip").read_text() == "mine"
+    assert voted.call(ListVoteExports()).exports == []
 
 
 def test_interrupted_export_is_listed_as_unfinished(voted: Memory, tmp_path: Path) -> None:
@@ -114,8 +114,9 @@ def test_interrupted_export_is_listed_as_unfinished(voted: Memory, tmp_path: Pat
 
     assert (tmp_path / "other.zip").exists()
     listed = voted.call(ListVoteExports()).exports
-    assert [(str(tmp_path / "other.zip"), True), (str(tmp_path / "votes.zip"), False)] == [
-        (each.path, each.digest is None) for each in listed
+    assert [(each.path, each.digest is None) for each in listed] == [
+        (str(tmp_path / "other.zip"), True),
+        (str(tmp_path / "votes.zip"), False),
     ]
 
 
@@ -123,7 +124,7 @@ def test_an_export_that_could_not_be_written_is_not_listed(voted: Memory, tmp_pa
     with pytest.raises(Unavailable):
         exported(voted, tmp_path / "nowhere" / "votes.zip")
 
-    assert [] == voted.call(ListVoteExports()).exports
+    assert voted.call(ListVoteExports()).exports == []
 
 
 def test_unknown_export_format_is_refused(voted: Memory, tmp_path: Path) -> None:
@@ -145,14 +146,14 @@ def test_the_same_state_gives_the_same_document(voted: Memory, tmp_path: Path) -
 
     assert first.digest == second.digest
     document = json.loads((tmp_path / "one.json").read_text())
-    assert ("cortex-ledger/v1", "votes", 6) == (document["format"], document["log"], len(document["leaves"]))
+    assert (document["format"], document["log"], len(document["leaves"])) == ("cortex-ledger/v1", "votes", 6)
 
 
 def test_an_archive_holds_the_leaves_and_checkpoints_alone(voted: Memory, tmp_path: Path) -> None:
     exported(voted, tmp_path / "votes.zip")
 
     with zipfile.ZipFile(tmp_path / "votes.zip") as archive:
-        assert {"README.md", "leaves.jsonl", "checkpoints.jsonl"} == set(archive.namelist())
+        assert set(archive.namelist()) == {"README.md", "leaves.jsonl", "checkpoints.jsonl"}
         assert "for a votes log also `genesis <hash>`" in " ".join(archive.read("README.md").decode().split())
 
 
@@ -167,7 +168,7 @@ def test_a_proof_of_a_vote_is_found_valid_by_the_offline_verifier(voted: Memory,
         for number in range(2)
     ]
 
-    assert ["valid", "valid"] == [report.status for report in reports]
+    assert [report.status for report in reports] == ["valid", "valid"]
 
 
 def test_fact_proof_and_vote_proof_share_disclosed_fields(voted: Memory, tmp_path: Path) -> None:
@@ -189,4 +190,4 @@ def test_a_proof_with_another_reason_is_refused(voted: Memory, tmp_path: Path) -
 
     report = voted.call(VerifyExternal(path=str(tmp_path / "proof.json")))
 
-    assert {"REASON_CHANGED"} == {finding["code"] for finding in report.findings}
+    assert {finding["code"] for finding in report.findings} == {"REASON_CHANGED"}

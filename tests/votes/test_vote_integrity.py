@@ -73,17 +73,17 @@ def test_untouched_log_of_any_size_has_no_findings(tmp_path: Path, votes: int) -
 
     report = log.verify()
 
-    assert [] == report.findings
+    assert report.findings == []
     assert (votes, votes // 1_000, 1) == (report.votes, report.merkle_roots, report.checkpoints)
-    assert 0 == report.exit_code
+    assert report.exit_code == 0
 
 
 def test_log_with_every_event_kind_has_no_findings(log: VoteLog) -> None:
     report = log.verify()
 
-    assert [] == report.findings
-    assert ["schema", "structure", "integrity", "checkpoints", "signatures", "policy"] == report.passes
-    assert "this node's key" == report.checkpoint_key
+    assert report.findings == []
+    assert report.passes == ["schema", "structure", "integrity", "checkpoints", "signatures", "policy"]
+    assert report.checkpoint_key == "this node's key"
 
 
 @pytest.mark.parametrize(("table", "column"), columns(), ids=str)
@@ -147,7 +147,7 @@ def test_wrong_weight_mirror_is_one_finding_at_its_entry(log: VoteLog) -> None:
 
     report = log.verify()
 
-    assert [("WEIGHT_MIRROR", 39)] == [(finding.code, finding.entry) for finding in report.findings]
+    assert [(finding.code, finding.entry) for finding in report.findings] == [("WEIGHT_MIRROR", 39)]
 
 
 def test_a_missing_leaf_is_a_gap_and_two_swapped_ones_break_the_chain(built: VoteLog, tmp_path: Path) -> None:
@@ -225,7 +225,7 @@ def test_a_log_without_its_state_row_is_found(log: VoteLog) -> None:
 
     report = log.verify()
 
-    assert {"TREE_STATE"} == codes(report)
+    assert codes(report) == {"TREE_STATE"}
     assert None is report.origin
 
 
@@ -234,7 +234,7 @@ def test_missing_log_is_reported_as_not_checked(tmp_path: Path) -> None:
     for table in TABLES:
         log.edit(f"DELETE FROM {table}")
 
-    assert 3 == log.verify().exit_code
+    assert log.verify().exit_code == 3
 
 
 def test_checkpoints_count_by_the_key_in_force_at_their_size(log: VoteLog) -> None:
@@ -245,7 +245,7 @@ def test_checkpoints_count_by_the_key_in_force_at_their_size(log: VoteLog) -> No
 
     log.edit("UPDATE vote_checkpoints SET note = ? WHERE tree_size = ?", (note, size))
 
-    assert {"CHECKPOINT_SIG"} == plainly(log)
+    assert plainly(log) == {"CHECKPOINT_SIG"}
 
 
 def test_resealed_log_is_rewritten_history_given_saved_state(built: VoteLog, tmp_path: Path) -> None:
@@ -261,7 +261,7 @@ def test_resealed_log_is_rewritten_history_given_saved_state(built: VoteLog, tmp
     forged.path.replace(log.path)
     log.tx = apsw.Connection(str(log.path))
 
-    assert {"HISTORY_REWRITTEN"} == codes(log.verify())
+    assert codes(log.verify()) == {"HISTORY_REWRITTEN"}
     assert log.verify(accept=True).ok
     assert log.verify().ok
 
@@ -280,11 +280,11 @@ def test_shorter_missing_or_replaced_log_is_a_rollback(built: VoteLog, tmp_path:
     for file, expected in ((older.path, {"ROLLBACK"}), (other.path, {"ROLLBACK"})):
         file.replace(log.path)
         log.tx = apsw.Connection(str(log.path))
-        assert expected == codes(log.verify())
-        assert expected == codes(log.verify(incremental=True))
+        assert codes(log.verify()) == expected
+        assert codes(log.verify(incremental=True)) == expected
     for table in TABLES:
         log.edit(f"DELETE FROM {table}")
-    assert {"ROLLBACK"} == codes(log.verify())
+    assert codes(log.verify()) == {"ROLLBACK"}
 
 
 def test_incremental_run_reads_new_entries_and_agrees_with_a_full_run(log: VoteLog) -> None:
@@ -310,7 +310,7 @@ def test_incremental_run_checks_only_new_entries(log: VoteLog) -> None:
     assert set() == plainly(log, incremental=True)
     newest = log.vote("t0", 2).idx
     log.edit("UPDATE vote_ledger SET vote = -vote WHERE id = ?", (newest + 1,))
-    assert {"LEAF_HASH", "TREE_STATE"} == plainly(log, incremental=True)
+    assert plainly(log, incremental=True) == {"LEAF_HASH", "TREE_STATE"}
 
 
 def test_saved_state_is_per_log_and_loads_without_votes(log: VoteLog) -> None:
@@ -360,4 +360,4 @@ def test_verification_streams_and_reports_progress(log: VoteLog) -> None:
         progress=lambda done, total, _: seen.append((done, total)),
     )
 
-    assert (state.size, state.size) == seen[-1]
+    assert seen[-1] == (state.size, state.size)

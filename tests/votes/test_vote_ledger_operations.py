@@ -57,7 +57,7 @@ def held(memory: Memory, name: str = "ann") -> dict[str, receipt_file.AgentRecei
 def test_init_creates_the_admin_key_and_a_checkpoint(memory: Memory) -> None:
     head = memory.call(InitVoteLog())
 
-    assert (1, False) == (head.size, head.restored)
+    assert (head.size, head.restored) == (1, False)
     assert agent_keys.get_admin_path(memory.home, head.origin).exists()
     assert head.size == checkpoint.verify(head.note, [head.vkey], origin=head.origin).size
 
@@ -84,7 +84,7 @@ def test_unchanged_log_reuses_its_checkpoint(memory: Memory) -> None:
     second = memory.call(MakeVoteCheckpoint())
 
     assert first == second
-    assert 3 == first.size
+    assert first.size == 3
 
 
 def test_truncated_log_is_not_signed(memory: Memory, tmp_path: Path) -> None:
@@ -104,7 +104,7 @@ def test_truncated_log_is_not_signed(memory: Memory, tmp_path: Path) -> None:
     for refused in (MakeVoteCheckpoint(), CastVote(id=fact.id, vote=-1)):
         with pytest.raises(Corrupt, match="has only 3 entries, but its last checkpoint covers 5"):
             memory.call(refused)
-    assert 5 == memory.call(ExportVotes(path=str(tmp_path / "bundle"))).entries
+    assert memory.call(ExportVotes(path=str(tmp_path / "bundle"))).entries == 5
 
 
 def test_truncated_and_regrown_log_is_not_signed(memory: Memory, tmp_path: Path) -> None:
@@ -167,7 +167,7 @@ def test_admin_key_authorizes_a_new_node_key(memory: Memory, tmp_path: Path) -> 
         assert head.restored
         assert before.vkey != head.vkey
         assert before.size + 1 == head.size
-        assert 4 == other.call(MakeVoteCheckpoint()).size
+        assert other.call(MakeVoteCheckpoint()).size == 4
 
 
 def test_new_node_key_is_refused_without_the_admin_key(memory: Memory, tmp_path: Path) -> None:
@@ -189,9 +189,9 @@ def test_a_file_witness_keeps_each_checkpoint(memory_factory: MemoryFactory, tmp
 
     head = memory.call(MakeVoteCheckpoint())
 
-    assert [("kept", None)] == [(each.outcome, each.told) for each in head.witnesses]
+    assert [(each.outcome, each.told) for each in head.witnesses] == [("kept", None)]
     assert head.note == json.loads((tmp_path / "witness").read_text())["note"]
-    assert 0 == head.exit_code
+    assert head.exit_code == 0
 
 
 def test_witness_with_a_larger_log_is_a_rollback(memory_factory: MemoryFactory, tmp_path: Path) -> None:
@@ -206,8 +206,8 @@ def test_witness_with_a_larger_log_is_a_rollback(memory_factory: MemoryFactory, 
     with memory.reopen() as again:
         head = again.call(MakeVoteCheckpoint())
 
-    assert ["ROLLBACK"] == [each.code for each in head.witnesses]
-    assert 1 == head.exit_code
+    assert [each.code for each in head.witnesses] == ["ROLLBACK"]
+    assert head.exit_code == 1
 
 
 def test_unavailable_witness_is_reported_and_the_checkpoint_is_created(memory_factory: MemoryFactory) -> None:
@@ -217,8 +217,8 @@ def test_unavailable_witness_is_reported_and_the_checkpoint_is_created(memory_fa
 
     head = memory.call(MakeVoteCheckpoint())
 
-    assert ["failed"] == [each.outcome for each in head.witnesses]
-    assert (1, 3) == (head.size, head.exit_code)
+    assert [each.outcome for each in head.witnesses] == ["failed"]
+    assert (head.size, head.exit_code) == (1, 3)
 
 
 def test_witnessing_without_configured_witnesses_is_refused(memory: Memory) -> None:
@@ -250,15 +250,15 @@ def test_clean_log_verifies_fully_then_incrementally(memory: Memory) -> None:
 
     partial = memory.call(VerifyVotes(incremental=True))
 
-    assert (True, 0, 3) == (whole.ok, whole.checked_from, whole.size)
-    assert (True, 3, 4) == (partial.ok, partial.checked_from, partial.size)
-    assert {"schema", "structure", "integrity", "checkpoints", "signatures", "policy", "text"} == set(whole.passes)
+    assert (whole.ok, whole.checked_from, whole.size) == (True, 0, 3)
+    assert (partial.ok, partial.checked_from, partial.size) == (True, 3, 4)
+    assert set(whole.passes) == {"schema", "structure", "integrity", "checkpoints", "signatures", "policy", "text"}
 
 
 def test_without_a_log_nothing_is_checked(memory: Memory) -> None:
     report = memory.call(VerifyVotes())
 
-    assert (True, 3) == (report.ok, report.exit_code)
+    assert (report.ok, report.exit_code) == (True, 3)
 
 
 def test_report_reflects_skipped_passes(memory: Memory) -> None:
@@ -266,7 +266,7 @@ def test_report_reflects_skipped_passes(memory: Memory) -> None:
 
     report = memory.call(VerifyVotes(signatures=False, policy=False, text=False))
 
-    assert ["schema", "structure", "integrity", "checkpoints"] == report.passes
+    assert report.passes == ["schema", "structure", "integrity", "checkpoints"]
 
 
 def test_each_run_is_recorded(memory: Memory) -> None:
@@ -279,7 +279,7 @@ def test_each_run_is_recorded(memory: Memory) -> None:
     with memory.sql() as connection:
         rows = connection.execute("SELECT log, ok, incremental, size FROM vote_integrity_checks ORDER BY id").fetchall()
 
-    assert [("votes", 1, 0, 1), ("votes", 1, 1, 1), ("transactions", 1, 0, 2)] == rows
+    assert rows == [("votes", 1, 0, 1), ("votes", 1, 1, 1), ("transactions", 1, 0, 2)]
 
 
 def test_unrecordable_run_is_still_reported(memory: Memory) -> None:
@@ -289,7 +289,7 @@ def test_unrecordable_run_is_still_reported(memory: Memory) -> None:
 
     report = memory.call(VerifyVotes())
 
-    assert {"SCHEMA"} == codes(report)
+    assert codes(report) == {"SCHEMA"}
     assert "cannot record the run" in (report.not_remembered or "")
 
 
@@ -299,7 +299,7 @@ def test_junk_in_the_runs_table_does_not_break_status(memory: Memory) -> None:
     with memory.sql() as connection:
         connection.execute("UPDATE vote_integrity_checks SET findings = 'junk', finished_at = 'junk'")
 
-    assert [("votes", "junk", [])] == [(run.log, run.at, run.codes) for run in memory.call(ReadStatus()).verified]
+    assert [(run.log, run.at, run.codes) for run in memory.call(ReadStatus()).verified] == [("votes", "junk", [])]
 
 
 def test_receipts_reveal_a_removed_vote(memory: Memory, tmp_path: Path) -> None:
@@ -314,9 +314,9 @@ def test_receipts_reveal_a_removed_vote(memory: Memory, tmp_path: Path) -> None:
         again.call(CastVote(id=fact.id, vote=-1, agent="bob"))
         replaced = again.call(VerifyVotes())
 
-    assert {"PROMISE_BROKEN"} == codes(promised)
-    assert {"PROMISE_BROKEN"} == codes(replaced)
-    assert 1 == replaced.exit_code
+    assert codes(promised) == {"PROMISE_BROKEN"}
+    assert codes(replaced) == {"PROMISE_BROKEN"}
+    assert replaced.exit_code == 1
 
 
 def test_removed_proved_vote_is_receipt_missing(memory: Memory, tmp_path: Path) -> None:
@@ -330,7 +330,7 @@ def test_removed_proved_vote_is_receipt_missing(memory: Memory, tmp_path: Path) 
     with memory.reopen() as again:
         report = again.call(VerifyVotes())
 
-    assert {"RECEIPT_MISSING"} == codes(report)
+    assert codes(report) == {"RECEIPT_MISSING"}
 
 
 def test_foreign_receipts_beyond_the_log_are_not_a_finding(memory: Memory, tmp_path: Path) -> None:
@@ -359,7 +359,7 @@ def test_accept_sets_aside_receipts_that_do_not_match(memory: Memory, tmp_path: 
     older(memory, tmp_path / "backup.db")
 
     with memory.reopen() as again:
-        assert {"ROLLBACK", "PROMISE_BROKEN"} == codes(again.call(VerifyVotes()))
+        assert codes(again.call(VerifyVotes())) == {"ROLLBACK", "PROMISE_BROKEN"}
         accepted = again.call(AcceptVotes())
         after = again.call(VerifyVotes())
 
@@ -384,8 +384,8 @@ def test_witness_reveals_a_rewritten_log(memory_factory: MemoryFactory, tmp_path
             again.call(CastVote(id=fact.id, vote=-1, agent=f"a{number}"))
         rewritten = again.call(VerifyVotes())
 
-    assert {"ROLLBACK"} == codes(rolled_back)
-    assert {"HISTORY_REWRITTEN"} == codes(rewritten)
+    assert codes(rolled_back) == {"ROLLBACK"}
+    assert codes(rewritten) == {"HISTORY_REWRITTEN"}
 
 
 def test_two_histories_of_one_size_are_a_split_view(memory_factory: MemoryFactory, tmp_path: Path) -> None:
@@ -403,8 +403,8 @@ def test_two_histories_of_one_size_are_a_split_view(memory_factory: MemoryFactor
         signed = again.call(MakeVoteCheckpoint())
         report = again.call(VerifyVotes())
 
-    assert ["SPLIT_VIEW"] == [each.code for each in signed.witnesses]
-    assert {"SPLIT_VIEW"} == codes(report)
+    assert [each.code for each in signed.witnesses] == ["SPLIT_VIEW"]
+    assert codes(report) == {"SPLIT_VIEW"}
 
 
 def test_damaged_receipts_are_reported_and_refused_if_explicitly_passed(memory: Memory) -> None:
@@ -417,8 +417,8 @@ def test_damaged_receipts_are_reported_and_refused_if_explicitly_passed(memory: 
 
     report = memory.call(VerifyVotes())
 
-    assert (True, 3) == (report.ok, report.exit_code)
-    assert ["receipts ann.receipts: cannot be read"] == [told.split(" (")[0] for told in report.unchecked]
+    assert (report.ok, report.exit_code) == (True, 3)
+    assert [told.split(" (")[0] for told in report.unchecked] == ["receipts ann.receipts: cannot be read"]
     assert set(report.unchecked) <= set(report.outside)
     with pytest.raises(Corrupt):
         memory.call(VerifyVotes(receipts=[str(place)]))
@@ -439,8 +439,8 @@ def test_unreadable_witness_is_unchecked_but_findings_take_precedence(
         connection.execute("UPDATE vote_tally SET sigma_e6 = 1")
     found = memory.call(VerifyVotes())
 
-    assert (True, 3, 1) == (unread.ok, unread.exit_code, len(unread.unchecked))
-    assert (False, 1, 1) == (found.ok, found.exit_code, len(found.unchecked))
+    assert (unread.ok, unread.exit_code, len(unread.unchecked)) == (True, 3, 1)
+    assert (found.ok, found.exit_code, len(found.unchecked)) == (False, 1, 1)
 
 
 @pytest.mark.skipif(os.name == "nt" or os.geteuid() == 0, reason="needs a folder that may not be read")
@@ -455,7 +455,7 @@ def test_unreadable_receipts_folder_leaves_the_log_unchecked(memory: Memory) -> 
     report = memory.call(VerifyVotes())
     folder.chmod(0o700)
 
-    assert 3 == report.exit_code
+    assert report.exit_code == 3
 
 
 # What is remembered of it.
@@ -474,9 +474,9 @@ def test_state_contradicted_by_receipts_is_not_saved(memory: Memory, tmp_path: P
         found = again.call(VerifyVotes())
         kept = remembered.load(memory.home, memory.path).votes
 
-    assert {"PROMISE_BROKEN"} == codes(found)
+    assert codes(found) == {"PROMISE_BROKEN"}
     assert kept is not None
-    assert 1 == kept.size
+    assert kept.size == 1
 
 
 def test_incremental_run_compares_only_new_receipts(memory: Memory) -> None:
@@ -491,7 +491,7 @@ def test_incremental_run_compares_only_new_receipts(memory: Memory) -> None:
     nothing = memory.call(VerifyVotes(incremental=True))
     again = memory.call(VerifyVotes())
 
-    assert [2, 1, 0, 3] == [compared(report) for report in (whole, partial, nothing, again)]
+    assert [compared(report) for report in (whole, partial, nothing, again)] == [2, 1, 0, 3]
 
 
 def compared(report: VotesReport) -> int:
@@ -516,7 +516,7 @@ def test_receipt_file_changed_before_the_mark_is_reread(memory: Memory) -> None:
     place.unlink()
     gone = memory.call(VerifyVotes(incremental=True))
 
-    assert [2, 4] == [compared(shorter), compared(other)]
+    assert [compared(shorter), compared(other)] == [2, 4]
     assert "receipts: none" in gone.outside
 
 
@@ -532,7 +532,7 @@ def test_unmatched_receipts_are_reported_by_every_later_run(memory: Memory) -> N
 
     found = [memory.call(VerifyVotes(incremental=True)) for _ in range(2)]
 
-    assert [{"RECEIPT_MISSING"}] * 2 == [codes(report) for report in found]
+    assert [codes(report) for report in found] == [{"RECEIPT_MISSING"}] * 2
     assert all(vote_id in report.findings[0].what for report in found)
 
 
@@ -549,9 +549,9 @@ def test_receipts_of_future_entries_are_rechecked_by_every_run(memory: Memory) -
     memory.call(CastVote(id=fact.id, vote=-1, agent="bob"))
     after = memory.call(VerifyVotes(incremental=True))
 
-    assert [True, True] == [report.ok for report in before]
+    assert [report.ok for report in before] == [True, True]
     assert all(any("for future entries" in told for told in report.outside) for report in before)
-    assert {"RECEIPT_MISSING"} == codes(after)
+    assert codes(after) == {"RECEIPT_MISSING"}
 
 
 def test_resubmitted_ballot_is_not_a_finding_in_incremental_runs(
@@ -572,7 +572,7 @@ def test_resubmitted_ballot_is_not_a_finding_in_incremental_runs(
 
     report = memory.call(VerifyVotes())
 
-    assert (True, 4) == (report.ok, compared(report))
+    assert (report.ok, compared(report)) == (True, 4)
 
 
 # Showing to others.
@@ -588,10 +588,10 @@ def test_fact_history_pages_through_all_events_in_order(memory: Memory) -> None:
     first = memory.call(ReadVoteHistory(fact=fact.id, limit=3))
     second = memory.call(ReadVoteHistory(fact=fact.id, limit=3, cursor=first.next))
 
-    assert [1, -1, 0] == [entry.vote for entry in first.entries]
-    assert ["because 0", "because 1", "because 2"] == [entry.reason for entry in first.entries]
-    assert ["server"] * 3 == [entry.custody for entry in first.entries]
-    assert [("resolve", 1)] == [(entry.kind, entry.truth) for entry in second.entries]
+    assert [entry.vote for entry in first.entries] == [1, -1, 0]
+    assert [entry.reason for entry in first.entries] == ["because 0", "because 1", "because 2"]
+    assert [entry.custody for entry in first.entries] == ["server"] * 3
+    assert [(entry.kind, entry.truth) for entry in second.entries] == [("resolve", 1)]
     assert second.next is None
 
 
@@ -614,10 +614,10 @@ def test_proving_by_id_or_number_completes_the_receipt(memory: Memory, tmp_path:
     again = memory.call(ProveVote(vote=str(counted.entry), text=False))
 
     assert proved.leaf == again.leaf
-    assert {"reason": "seen it"} == (proved.disclosure or {})["fields"]
+    assert (proved.disclosure or {})["fields"] == {"reason": "seen it"}
     assert again.disclosure is None
     assert proved.proof == held(memory)[counted.vote_id].proof
-    assert {"format", "leaf", "proof", "disclosure"} == set(json.loads((tmp_path / "proof.json").read_text()))
+    assert set(json.loads((tmp_path / "proof.json").read_text())) == {"format", "leaf", "proof", "disclosure"}
 
 
 def test_proving_recreates_an_unsaved_receipt_if_the_agent_key_is_local(memory: Memory) -> None:
@@ -634,7 +634,7 @@ def test_proving_recreates_an_unsaved_receipt_if_the_agent_key_is_local(memory: 
     made = held(memory)[counted.vote_id]
     assert (proved[0].proof, proved[0].leaf, "seen it") == (made.proof, made.leaf, made.reason)
     assert memory.call(VerifyVotes()).ok
-    assert {} == held(memory, "bob")
+    assert held(memory, "bob") == {}
 
 
 def test_repeating_a_vote_recreates_an_unsaved_receipt(memory: Memory) -> None:
@@ -651,10 +651,10 @@ def test_repeating_a_vote_recreates_an_unsaved_receipt(memory: Memory) -> None:
     bob = memory.call(CastVote(id=fact.id, vote=1, agent="bob", vote_id=uuid7(8_000_000)))
     memory.call(CastVote(id=fact.id, vote=1, agent="bob", vote_id=bob.vote_id))
 
-    assert [(first.entry, True, [])] * 2 == [(one.entry, one.repeated, one.notes) for one in again]
-    assert before == held(memory)
-    assert 1 == len(place.read_bytes().splitlines())
-    assert {} == held(memory, "bob")
+    assert [(one.entry, one.repeated, one.notes) for one in again] == [(first.entry, True, [])] * 2
+    assert held(memory) == before
+    assert len(place.read_bytes().splitlines()) == 1
+    assert held(memory, "bob") == {}
 
 
 def test_proving_a_non_vote_is_refused(memory: Memory) -> None:
@@ -699,8 +699,8 @@ def test_restored_log_resumes_immediately_with_the_admin_key(memory: Memory, tmp
     assert told.votes_note is not None
     assert "was resumed" in told.votes_note
     with memory.reopen() as again:
-        assert 4 == again.call(MakeVoteCheckpoint()).size
-        assert 4 == again.call(CastVote(id=fact.id, vote=1, agent="tester")).entry
+        assert again.call(MakeVoteCheckpoint()).size == 4
+        assert again.call(CastVote(id=fact.id, vote=1, agent="tester")).entry == 4
 
 
 def test_restored_log_refuses_votes_until_the_admin_key_is_available(memory: Memory, tmp_path: Path) -> None:
@@ -720,7 +720,7 @@ def test_restored_log_refuses_votes_until_the_admin_key_is_available(memory: Mem
             again.call(CastVote(id=fact.id, vote=1))
         (tmp_path / "admin").rename(admin)
         assert again.call(InitVoteLog()).restored
-        assert 3 == again.call(CastVote(id=fact.id, vote=1)).entry
+        assert again.call(CastVote(id=fact.id, vote=1)).entry == 3
 
 
 def test_votes_missing_from_a_backup_are_resubmitted_from_receipts(memory: Memory, tmp_path: Path) -> None:
@@ -737,9 +737,9 @@ def test_votes_missing_from_a_backup_are_resubmitted_from_receipts(memory: Memor
         done = again.call(ResubmitVotes())
         twice = again.call(ResubmitVotes())
 
-        assert (1, 1, [], []) == (done.present, done.taken, done.outdated, done.refused)
-        assert (2, 0) == (twice.present, twice.taken)
-        assert [-1] == [vote.vote for vote in again.call(ReadVotes(id=two.id)).votes]
+        assert (done.present, done.taken, done.outdated, done.refused) == (1, 1, [], [])
+        assert (twice.present, twice.taken) == (2, 0)
+        assert [vote.vote for vote in again.call(ReadVotes(id=two.id)).votes] == [-1]
         assert second.entry != held(again)[second.vote_id].idx
 
 
@@ -761,7 +761,7 @@ def test_interrupted_resubmit_is_finished_by_the_next(memory: Memory, tmp_path: 
         assert not again.call(VerifyVotes()).ok
         done = again.call(ResubmitVotes())
 
-        assert (2, 0) == (done.present, done.taken)
+        assert (done.present, done.taken) == (2, 0)
         assert counted.entry != held(again)[counted.vote_id].idx
         assert again.call(VerifyVotes()).ok
 
@@ -779,9 +779,9 @@ def test_agent_missing_from_the_backup_must_be_registered_first(memory: Memory, 
         again.call(AddAgent(name="ann"))
         done = again.call(ResubmitVotes())
 
-    assert ["not_found"] == [left.kind for left in refused]
+    assert [left.kind for left in refused] == ["not_found"]
     assert "cortex agent add" in refused[0].told
-    assert 1 == done.taken
+    assert done.taken == 1
 
 
 def test_outdated_ballots_are_reported_separately(memory: Memory, tmp_path: Path) -> None:
@@ -802,11 +802,11 @@ def test_outdated_ballots_are_reported_separately(memory: Memory, tmp_path: Path
 
         report = again.call(VerifyVotes())
 
-    assert (1, 0) == (done.present, done.taken)
-    assert ["revision_conflict"] == [left.kind for left in done.outdated]
-    assert ["not_found"] == [left.kind for left in done.refused]
-    assert 1 == done.exit_code
-    assert {"PROMISE_BROKEN"} == codes(report)
+    assert (done.present, done.taken) == (1, 0)
+    assert [left.kind for left in done.outdated] == ["revision_conflict"]
+    assert [left.kind for left in done.refused] == ["not_found"]
+    assert done.exit_code == 1
+    assert codes(report) == {"PROMISE_BROKEN"}
 
 
 def test_missing_receipt_file_resubmits_nothing(memory: Memory, tmp_path: Path) -> None:
@@ -814,4 +814,4 @@ def test_missing_receipt_file_resubmits_nothing(memory: Memory, tmp_path: Path) 
 
     done = memory.call(ResubmitVotes(receipts=[str(tmp_path / "none")]))
 
-    assert (0, 0) == (done.present, done.taken)
+    assert (done.present, done.taken) == (0, 0)

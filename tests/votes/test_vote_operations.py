@@ -138,7 +138,7 @@ def refused(memory: Memory, request: CastVote) -> str:
     before = held(memory)
     with pytest.raises(CortexError) as caught:
         memory.call(request)
-    assert before == held(memory)
+    assert held(memory) == before
     assert caught.value.hint
     return caught.value.kind
 
@@ -149,15 +149,15 @@ def test_three_vouched_agents_verify_a_fact(memory: Memory) -> None:
 
     answers = [memory.call(CastVote(id=fact.id, vote=1, agent=name)) for name in ("ann", "bob", "cas")]
 
-    assert ["none", "none", "verified"] == [answer.verdict for answer in answers]
-    assert [1.098612] * 3 == [answer.weight for answer in answers]
-    assert 3.295836 == answers[-1].sigma
-    assert ("verified", 1.928571) == (memory.call(ShowFact(id=fact.id)).verdict, round(answers[-1].consensus_score, 6))
-    assert [] == answers[-1].missing
-    assert [
+    assert [answer.verdict for answer in answers] == ["none", "none", "verified"]
+    assert [answer.weight for answer in answers] == [1.098612] * 3
+    assert answers[-1].sigma == 3.295836
+    assert (memory.call(ShowFact(id=fact.id)).verdict, round(answers[-1].consensus_score, 6)) == ("verified", 1.928571)
+    assert answers[-1].missing == []
+    assert (answers[0].missing) == [
         "2 more vouched agents of positive weight (3 needed)",
         "1.846 more weight on one side (2.944 needed)",
-    ] == (answers[0].missing)
+    ]
 
 
 def test_verdict_is_shown_wherever_the_fact_appears(memory: Memory) -> None:
@@ -170,10 +170,10 @@ def test_verdict_is_shown_wherever_the_fact_appears(memory: Memory) -> None:
     briefing = memory.call(Recall(query="invoices"))
     shown = memory.call(ShowFact(id=fact.id))
 
-    assert ("disputed", 0.071429) == (hit.verdict, hit.consensus_score)
+    assert (hit.verdict, hit.consensus_score) == ("disputed", 0.071429)
     assert " disputed]" in briefing.text
-    assert "disputed" == briefing.facts[0].verdict
-    assert ["ann saw another date", "bob saw another date", "cas saw another date"] == [v.reason for v in shown.votes]
+    assert briefing.facts[0].verdict == "disputed"
+    assert [v.reason for v in shown.votes] == ["ann saw another date", "bob saw another date", "cas saw another date"]
 
 
 def test_resolution_overrides_votes(memory: Memory) -> None:
@@ -185,8 +185,8 @@ def test_resolution_overrides_votes(memory: Memory) -> None:
     settled = memory.call(ResolveFact(id=fact.id, truth="false", reason="the contract says the 5th"))
     opened = memory.call(ResolveFact(id=fact.id, truth="open"))
 
-    assert ("disputed", True, 0.0, 3) == (settled.verdict, settled.resolved, settled.consensus_score, settled.judged)
-    assert ("verified", False, 0) == (opened.verdict, opened.resolved, opened.judged)
+    assert (settled.verdict, settled.resolved, settled.consensus_score, settled.judged) == ("disputed", True, 0.0, 3)
+    assert (opened.verdict, opened.resolved, opened.judged) == ("verified", False, 0)
 
 
 def test_votes_of_unknown_agents_have_no_weight_and_explain_why(memory: Memory) -> None:
@@ -195,7 +195,7 @@ def test_votes_of_unknown_agents_have_no_weight_and_explain_why(memory: Memory) 
     answer = memory.call(CastVote(id=fact.id, vote=1, agent="stranger"))
     shown = memory.call(ReadVotes(id=fact.id)).votes[0]
 
-    assert (0.0, 0.0, "untrusted", "server") == (answer.weight, answer.contribution, answer.level, answer.custody)
+    assert (answer.weight, answer.contribution, answer.level, answer.custody) == (0.0, 0.0, "untrusted", "server")
     assert answer.why_zero is not None
     assert "the agent is untrusted" in answer.why_zero
     assert (answer.why_zero, answer.vote_id, "server") == (shown.why_zero, shown.vote_id, shown.custody)
@@ -211,9 +211,9 @@ def test_hundred_concurrent_votes_score_eleven_under_the_linear_rule(memory: Mem
 
     answers = memory.call_concurrently([CastVote(id=fact.id, vote=1, agent=f"agent-{number}") for number in range(100)])
 
-    assert [11.0, 100] == [max(answer.consensus_score for answer in answers), len({a.entry for a in answers})]
-    assert 11.0 == memory.call(ReadVotes(id=fact.id)).consensus_score
-    assert "verified" == memory.call(ReadVotes(id=fact.id)).verdict
+    assert [max(answer.consensus_score for answer in answers), len({a.entry for a in answers})] == [11.0, 100]
+    assert memory.call(ReadVotes(id=fact.id)).consensus_score == 11.0
+    assert memory.call(ReadVotes(id=fact.id)).verdict == "verified"
 
 
 def test_a_vote_replaces_the_one_before_and_the_ledger_keeps_both(memory: Memory) -> None:
@@ -226,7 +226,7 @@ def test_a_vote_replaces_the_one_before_and_the_ledger_keeps_both(memory: Memory
     withdrawn = memory.call(CastVote(id=fact.id, vote=0, agent="ann"))
 
     assert (size + 3, 0.0, "the vote was withdrawn") == (state(memory).size, withdrawn.sigma, withdrawn.why_zero)
-    assert [0] == [vote.vote for vote in memory.call(ReadVotes(id=fact.id)).votes]
+    assert [vote.vote for vote in memory.call(ReadVotes(id=fact.id)).votes] == [0]
 
 
 def test_repeated_vote_id_is_idempotent(memory: Memory) -> None:
@@ -263,7 +263,7 @@ def test_the_same_vote_id_with_other_content_is_a_conflict(memory: Memory, chang
 
     kind = refused(memory, CastVote(**(request | {k: other.id if k == "id" else v for k, v in change.items()})))  # type: ignore[arg-type]
 
-    assert "id_conflict" == kind
+    assert kind == "id_conflict"
 
 
 def test_two_requests_with_one_vote_id_at_once_are_one_vote(memory: Memory) -> None:
@@ -275,7 +275,7 @@ def test_two_requests_with_one_vote_id_at_once_are_one_vote(memory: Memory) -> N
     answers = memory.call_concurrently([CastVote(id=fact.id, vote=1, agent="ann", vote_id=vote_id) for _ in range(8)])
 
     assert (size + 1, 1) == (state(memory).size, len({answer.entry for answer in answers}))
-    assert [False] + [True] * 7 == sorted(answer.repeated for answer in answers)
+    assert sorted(answer.repeated for answer in answers) == [False] + [True] * 7
 
 
 def test_unvotable_facts_have_distinct_error_kinds(memory: Memory) -> None:
@@ -291,7 +291,7 @@ def test_unvotable_facts_have_distinct_error_kinds(memory: Memory) -> None:
         refused(memory, CastVote(id=kept.id, vote=1, agent="ann", revision=2)),
     ]
 
-    assert ["forgotten", "retracted", "not_found", "revision_conflict"] == kinds
+    assert kinds == ["forgotten", "retracted", "not_found", "revision_conflict"]
 
 
 def test_a_signed_ballot_is_counted_with_a_promise(memory: Memory) -> None:
@@ -300,7 +300,7 @@ def test_a_signed_ballot_is_counted_with_a_promise(memory: Memory) -> None:
 
     answer = memory.call(remote.vote(fact))
 
-    assert (1.098612, "agent", False) == (answer.weight, answer.custody, answer.repeated)
+    assert (answer.weight, answer.custody, answer.repeated) == (1.098612, "agent", False)
     assert answer.promise is not None
     assert answer.promise.startswith(f"cortex-promise/v1\n{answer.origin}\n{answer.entry}\n")
 
@@ -339,7 +339,7 @@ def test_invalid_ballots_have_distinct_error_kinds(memory: Memory) -> None:
         "a vote of two": refused(memory, CastVote(id=fact.id, vote=1, ballot=good.ballot | {"vote": 2}, sig=good.sig)),
     }  # fmt: skip
 
-    assert {
+    assert kinds == {
         "another log": "wrong_log",
         "a clock ahead": "clock_ahead",
         "another author": "invalid",
@@ -351,7 +351,7 @@ def test_invalid_ballots_have_distinct_error_kinds(memory: Memory) -> None:
         "an id that was taken": "id_conflict",
         "a member too many": "invalid",
         "a vote of two": "invalid",
-    } == kinds
+    }
 
 
 def test_clock_two_minutes_ahead_is_accepted(memory: Memory) -> None:
@@ -367,7 +367,7 @@ def test_an_outdated_ballot_is_a_revision_conflict(memory: Memory) -> None:
     request = Remote(memory, "ann").vote(fact)
     memory.call(ReviseFact(id=fact.id, content="Invoices are sent on the 4th"))
 
-    assert "revision_conflict" == refused(memory, request)
+    assert refused(memory, request) == "revision_conflict"
 
 
 def test_revoked_and_rotated_keys_sign_nothing_any_more(memory: Memory) -> None:
@@ -400,8 +400,8 @@ def test_revoked_and_rotated_keys_sign_nothing_any_more(memory: Memory) -> None:
     bob.key = new
     bob.signer = fresh
 
-    assert ["key_not_valid", "key_not_valid"] == kinds
-    assert 1.098612 == memory.call(bob.vote(fact)).weight
+    assert kinds == ["key_not_valid", "key_not_valid"]
+    assert memory.call(bob.vote(fact)).weight == 1.098612
 
 
 def test_month_long_clock_jump_needs_admin_confirmation(memory: Memory) -> None:
@@ -415,8 +415,8 @@ def test_month_long_clock_jump_needs_admin_confirmation(memory: Memory) -> None:
     key = read_admin_key(context, log)
     order(memory, sign(PolicySet(memory.clock(), context.new_id(), key.public, log.origin, policy.WEIGHTED, 1), key))
 
-    assert "clock_ahead" == kind
-    assert 1.098612 == memory.call(CastVote(id=fact.id, vote=1, agent="ann")).weight
+    assert kind == "clock_ahead"
+    assert memory.call(CastVote(id=fact.id, vote=1, agent="ann")).weight == 1.098612
 
 
 def test_batch_is_atomic(memory: Memory) -> None:
@@ -429,8 +429,8 @@ def test_batch_is_atomic(memory: Memory) -> None:
         memory.call(CastVotes(votes=[NewVote(id=fact.id, vote=1, agent="ann") for fact in facts]))
     counted = memory.call(CastVotes(votes=[NewVote(id=fact.id, vote=1, agent="ann") for fact in (facts[0], facts[2])]))
 
-    assert "retracted" == caught.value.kind
-    assert [before[0], before[0] + 1] == [vote.entry for vote in counted.votes]
+    assert caught.value.kind == "retracted"
+    assert [vote.entry for vote in counted.votes] == [before[0], before[0] + 1]
 
 
 def test_reasons_are_forgotten_with_the_fact(memory: Memory) -> None:
@@ -439,8 +439,8 @@ def test_reasons_are_forgotten_with_the_fact(memory: Memory) -> None:
 
     receipt = memory.call(ForgetFact(id=fact.id))
 
-    assert [("scrubbed", 0)] == [(receipt.state, receipt.residue)]
-    assert (0,) == memory.sql().execute("SELECT count(*) FROM vote_reason").fetchone()
+    assert [(receipt.state, receipt.residue)] == [("scrubbed", 0)]
+    assert memory.sql().execute("SELECT count(*) FROM vote_reason").fetchone() == (0,)
     assert b"ledger of accounts" not in memory.path.read_bytes()
 
 
@@ -457,8 +457,8 @@ def test_a_reason_is_bound_by_a_salted_digest(memory: Memory) -> None:
     )
     memory.call(CastVote(id=fact.id, vote=1, ballot=request.ballot, sig=request.sig, reason="seen it", salt=salt.hex()))
 
-    assert "invalid" == wrong
-    assert ["seen it"] == [vote.reason for vote in memory.call(ReadVotes(id=fact.id)).votes]
+    assert wrong == "invalid"
+    assert [vote.reason for vote in memory.call(ReadVotes(id=fact.id)).votes] == ["seen it"]
 
 
 def test_vote_on_ones_own_fact_notes_that_it_earns_nothing(memory: Memory) -> None:
@@ -467,7 +467,7 @@ def test_vote_on_ones_own_fact_notes_that_it_earns_nothing(memory: Memory) -> No
 
     answer = memory.call(CastVote(id=fact.id, vote=1, agent="tester"))
 
-    assert ["an author earns no reputation by voting on its own fact"] == answer.notes
+    assert answer.notes == ["an author earns no reputation by voting on its own fact"]
 
 
 def test_cannot_vote_as_an_agent_whose_key_is_elsewhere(memory: Memory) -> None:
@@ -489,7 +489,7 @@ def test_an_agents_own_key_leaves_it_a_receipt(memory: Memory, tmp_path: Path) -
     answer = memory.call(CastVote(id=fact.id, vote=1, agent="ann", key=str(file)))
     kept = list(receipt_file.read(get_receipts_path(memory.home, log.origin, "ann")))
 
-    assert [(answer.vote_id, answer.entry, answer.promise)] == [(one.id, one.idx, one.promise) for one in kept]
+    assert [(one.id, one.idx, one.promise) for one in kept] == [(answer.vote_id, answer.entry, answer.promise)]
     event = events.decode("vote", json.dumps(kept[0].ballot, separators=(",", ":"), sort_keys=True).encode())
     assert isinstance(event, Ballot)
     events.verify(events.Signed(event, (bytes.fromhex(kept[0].sig),)))
@@ -514,7 +514,7 @@ def test_duplicate_id_in_a_batch_is_refused(memory: Memory) -> None:
     with pytest.raises(CortexError, match="duplicate vote_id in the batch"):
         memory.call(CastVotes(votes=[NewVote(id=fact.id, vote=1, vote_id=uuid7(5, b"1" * 10)) for _ in range(2)]))
 
-    assert before == held(memory)
+    assert held(memory) == before
 
 
 def test_older_ballot_does_not_replace_a_newer_one(memory: Memory) -> None:
@@ -524,8 +524,8 @@ def test_older_ballot_does_not_replace_a_newer_one(memory: Memory) -> None:
     memory.clock.advance(minutes=1)
     memory.call(remote.vote(fact, -1))
 
-    assert "conflict" == refused(memory, withheld)
-    assert [-1] == [vote.vote for vote in memory.call(ReadVotes(id=fact.id)).votes]
+    assert refused(memory, withheld) == "conflict"
+    assert [vote.vote for vote in memory.call(ReadVotes(id=fact.id)).votes] == [-1]
 
 
 def test_batch_detects_id_conflicts_like_a_single_vote(memory: Memory) -> None:
@@ -576,9 +576,9 @@ def test_general_api_key_cannot_use_an_agents_own_key(memory: Memory) -> None:
     ):
         with pytest.raises(Forbidden, match="cannot vote as agent auditor: it has its own key") as caught:
             memory.call(request, **caller)
-        assert "use an API key of that agent: `cortex key create --name auditor --agent auditor`" == caught.value.hint
+        assert caught.value.hint == "use an API key of that agent: `cortex key create --name auditor --agent auditor`"
 
-    assert before == held(memory)
+    assert held(memory) == before
 
 
 def test_agent_api_key_votes_only_as_that_agent(memory: Memory) -> None:
@@ -595,10 +595,10 @@ def test_agent_api_key_votes_only_as_that_agent(memory: Memory) -> None:
     ):
         with pytest.raises(Forbidden, match="cannot act as 'eve': this API key is bound to the agent 'auditor'"):
             memory.call(request, **caller)
-    assert before == held(memory)
+    assert held(memory) == before
     counted = memory.call(CastVote(id=fact.id, vote=1), **caller)
 
-    assert ("auditor", "agent") == (counted.agent, counted.custody)
+    assert (counted.agent, counted.custody) == ("auditor", "agent")
 
 
 def test_a_revoked_agent_gets_no_key_until_it_has_a_level_again(memory: Memory, tmp_path: Path) -> None:
@@ -610,7 +610,7 @@ def test_a_revoked_agent_gets_no_key_until_it_has_a_level_again(memory: Memory, 
     memory.call(TrustAgent(name="ann", level="untrusted"))
     memory.call(AddAgentKey(name="ann", out=str(tmp_path / "more.key")))
 
-    assert "conflict" == caught.value.kind
+    assert caught.value.kind == "conflict"
 
 
 def test_names_that_differ_by_case_alone_are_one_name(memory: Memory) -> None:
@@ -628,7 +628,7 @@ def test_name_in_another_letter_case_suggests_the_registered_agent(memory: Memor
     with pytest.raises(CortexError, match="unknown agent Reviewer; the existing agent is spelled reviewer") as caught:
         memory.call(CastVote(id=fact.id, vote=1, agent="Reviewer"))
 
-    assert ("not_found", "vote with `--agent reviewer`") == (caught.value.kind, caught.value.hint)
+    assert (caught.value.kind, caught.value.hint) == ("not_found", "vote with `--agent reviewer`")
     assert keys == sorted(memory.home.rglob("*.key"))
 
 
@@ -639,7 +639,7 @@ def test_repeated_resolution_does_not_rescore_voters(memory: Memory) -> None:
 
     judged = [memory.call(ResolveFact(id=fact.id, truth=truth)).judged for truth in ("true", "true", "false")]
 
-    assert [1, 0, 1] == judged
+    assert judged == [1, 0, 1]
 
 
 def test_policy_change_does_not_confirm_the_clock(memory: Memory) -> None:
@@ -649,4 +649,4 @@ def test_policy_change_does_not_confirm_the_clock(memory: Memory) -> None:
     with pytest.raises(CortexError, match="confirm-clock") as caught:
         memory.call(SetPolicy(rule="linear"))
 
-    assert "clock_ahead" == caught.value.kind
+    assert caught.value.kind == "clock_ahead"

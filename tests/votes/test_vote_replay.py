@@ -131,7 +131,7 @@ def test_weight_that_violates_the_rules_is_found(log: VoteLog) -> None:
     relink(log, 39)
 
     # A leaf by the admin key says which root the log was restored to.
-    assert [("WEIGHT_POLICY", 39), ("HISTORY_REWRITTEN", 82)] == found(log)
+    assert found(log) == [("WEIGHT_POLICY", 39), ("HISTORY_REWRITTEN", 82)]
 
 
 def test_a_forged_weight_that_was_counted_is_found_in_the_tables_too(log: VoteLog) -> None:
@@ -139,7 +139,7 @@ def test_a_forged_weight_that_was_counted_is_found_in_the_tables_too(log: VoteLo
     relink(log, 39)
     log.tx.execute("UPDATE vote_current SET weight_e6 = 3000000 WHERE leaf = (SELECT max(leaf) FROM vote_current)")
 
-    assert {"WEIGHT_POLICY", "HISTORY_REWRITTEN", "STATE_POLICY"} == {code for code, _ in found(log)}
+    assert {code for code, _ in found(log)} == {"WEIGHT_POLICY", "HISTORY_REWRITTEN", "STATE_POLICY"}
 
 
 @pytest.mark.parametrize(
@@ -162,7 +162,7 @@ def test_a_forged_weight_that_was_counted_is_found_in_the_tables_too(log: VoteLo
 def test_table_that_disagrees_with_the_votes_is_found(log: VoteLog, sql: str) -> None:
     log.tx.execute(sql)
 
-    assert {"STATE_POLICY"} == {code for code, _ in found(log)}
+    assert {code for code, _ in found(log)} == {"STATE_POLICY"}
 
 
 def test_a_finding_names_table_and_row(log: VoteLog) -> None:
@@ -190,23 +190,23 @@ def test_missing_and_extra_rows_are_reported(log: VoteLog) -> None:
 
     found = [finding.what for finding in log.verify().findings]
 
-    assert [
+    assert found == [
         "vote_agent a0 is missing, but replaying the votes gives a row",
         "vote_agent zoe is present, but replaying the votes gives no row",
-    ] == found
+    ]
 
 
 def test_unauthorized_event_does_not_affect_the_tables(log: VoteLog) -> None:
     idx = forge(log, log.ballot("t0", 1, agent="a1"))
 
-    assert [("KEY_NOT_VALID", idx)] == found(log)
+    assert found(log) == [("KEY_NOT_VALID", idx)]
 
 
 def test_reused_old_key_is_found_without_the_signature_pass(log: VoteLog) -> None:
     log.tx.execute("UPDATE vote_key SET until_idx = NULL, ended = NULL WHERE ended = 'revoked' AND agent = 'a2'")
     idx = log.vote("a2", 3).idx
 
-    assert {("KEY_NOT_VALID", idx), ("STATE_POLICY", None)} == set(found(log, signatures=False))
+    assert set(found(log, signatures=False)) == {("KEY_NOT_VALID", idx), ("STATE_POLICY", None)}
 
 
 def test_wrong_restore_root_and_time_jump_are_found(log: VoteLog) -> None:
@@ -215,11 +215,11 @@ def test_wrong_restore_root_and_time_jump_are_found(log: VoteLog) -> None:
     )
     idx = forge(log, log.signed(event, log.admin))
 
-    assert [("HISTORY_REWRITTEN", idx)] == found(log)
+    assert found(log) == [("HISTORY_REWRITTEN", idx)]
     log.wait(days=50)
     log.tx.execute("UPDATE vote_log SET ts = ?", (log.at,))
     late = forge(log, log.ballot("t0", 1))
-    assert {("HISTORY_REWRITTEN", idx), ("TIME_ORDER", late)} == set(found(log))
+    assert set(found(log)) == {("HISTORY_REWRITTEN", idx), ("TIME_ORDER", late)}
 
 
 @pytest.mark.parametrize("change", ["vote = 9", "fact_id = 'x'", "at = 'yesterday'", "agent_id = 'a b'"])
@@ -254,12 +254,12 @@ def test_incremental_run_resumes_the_copy_and_compares_touched_rows(log: VoteLog
 
     report = log.verify(incremental=True)
 
-    assert [] == report.findings
+    assert report.findings == []
     assert size == (report.checked_from,)
     assert [file.suffix for file in sorted(copy_of(log).parent.iterdir())] == [".json", ".votes"]
     log.vote("a0", 6, -1)
     log.tx.execute("UPDATE vote_tally SET sigma_e6 = sigma_e6 + 1 WHERE fact = ?", (fact_id(6),))
-    assert {"STATE_POLICY"} == codes(log.verify(incremental=True))
+    assert codes(log.verify(incremental=True)) == {"STATE_POLICY"}
     log.tx.execute("UPDATE vote_tally SET sigma_e6 = sigma_e6 - 1 WHERE fact = ?", (fact_id(6),))
     assert log.verify(incremental=True).ok
 
@@ -295,10 +295,10 @@ def test_unusable_copy_is_replaced_without_a_finding(log: VoteLog, tmp_path: Pat
             assert ahead.verify().ok
             copy_of(ahead).replace(file)
 
-    assert [] == log.verify(incremental=True).findings
+    assert log.verify(incremental=True).findings == []
     log.vote("a0", 4, -1)
     report = log.verify(incremental=True)
-    assert ([], None) == (report.findings, report.not_remembered)
+    assert (report.findings, report.not_remembered) == ([], None)
 
 
 def test_copy_in_use_by_another_verification_is_left_alone(log: VoteLog) -> None:
@@ -309,7 +309,7 @@ def test_copy_in_use_by_another_verification_is_left_alone(log: VoteLog) -> None
 
     report = log.verify(incremental=True)
 
-    assert [] == report.findings
+    assert report.findings == []
     assert "must start from the beginning" in (report.not_remembered or "")
     other.execute("ROLLBACK")
     other.close()
@@ -331,7 +331,7 @@ def test_unsavable_copy_leaves_no_files_and_verification_completes(log: VoteLog)
 
     report = log.verify()
 
-    assert [] == report.findings
+    assert report.findings == []
     assert "must start from the beginning" in (report.not_remembered or "")
     assert [verified_state.get_state_path(log.home, log.path), copy_of(log)] == sorted(copy_of(log).parent.iterdir())
 
@@ -370,6 +370,6 @@ def test_full_disk_does_not_block_replay(log: VoteLog) -> None:
 
         replay.check(tx, log.origin, findings, copy, size=size, void=set(), progress=ignore_progress)
 
-        assert [] == findings.list
+        assert findings.list == []
         assert None is copy.keep()
     assert not copy_of(log).exists()

@@ -51,4 +51,4 @@ def test_replay_matches_the_golden_hash(tmp_path: Path) -> None:
     again = replay.dump(replay.replay(replay.read_events(log.tx, log.origin)))
 
     assert held == again
-    assert EXPECTED == hashlib.sha256(held).hexdigest()
+    assert hashlib.sha256(held).hexdigest() == EXPECTED

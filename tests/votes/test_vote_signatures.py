@@ -50,7 +50,7 @@ def test_an_edited_signature_is_found_at_its_vote_and_at_its_event(log: VoteLog)
 
     assert {("EVENT_SIG", 2), ("AGENT_SIG", 19), ("AGENT_SIG", 20), ("AGENT_SIG", 21)} < set(found)
     # The agent of entry 2 was never registered then, and none of its votes count.
-    assert {"EVENT_SIG", "AGENT_SIG", "KEY_NOT_VALID"} == {code for code, _ in found}
+    assert {code for code, _ in found} == {"EVENT_SIG", "AGENT_SIG", "KEY_NOT_VALID"}
 
 
 def test_vote_forged_with_an_unregistered_key_is_found(log: VoteLog) -> None:
@@ -62,7 +62,7 @@ def test_vote_forged_with_an_unregistered_key_is_found(log: VoteLog) -> None:
     other = events.Ballot(**{**_members(ballot), "id": _members(log.ballot("t0", 1).event)["id"], "key": public(own)})
     two = forge(log, Signed(other, (own.sign(events.build_message(other)).signature,)))
 
-    assert [("AGENT_SIG", one), ("KEY_NOT_VALID", two)] == signed_by(log)
+    assert signed_by(log) == [("AGENT_SIG", one), ("KEY_NOT_VALID", two)]
 
 
 def _members(event: Any) -> dict[str, Any]:
@@ -74,18 +74,18 @@ def test_a_vote_of_another_agent_with_ones_own_key_is_not_valid(log: VoteLog) ->
 
     idx = forge(log, ballot)
 
-    assert [("KEY_NOT_VALID", idx)] == signed_by(log)
+    assert signed_by(log) == [("KEY_NOT_VALID", idx)]
 
 
 @pytest.mark.parametrize(("name", "number"), [("a1", 0), ("a2", 0), ("u1", 0)], ids=["rotated", "revoked", "all"])
 def test_ended_key_is_valid_only_for_earlier_entries(log: VoteLog, name: str, number: int) -> None:
-    assert [] == signed_by(log)
+    assert signed_by(log) == []
     log.keys[name] = derive_key(name, number)
 
     idx = forge(log, log.ballot(name, 3))
 
-    assert [("KEY_NOT_VALID", idx)] == signed_by(log)
-    assert [("KEY_NOT_VALID", idx)] == signed_by(log, incremental=True)
+    assert signed_by(log) == [("KEY_NOT_VALID", idx)]
+    assert signed_by(log, incremental=True) == [("KEY_NOT_VALID", idx)]
 
 
 @pytest.mark.parametrize(
@@ -137,7 +137,7 @@ def test_unauthorized_event_is_not_valid(log: VoteLog, kind: str) -> None:
     found = {(code, entry) for code, entry in signed_by(log)}
     expected = ("LEAF_FORM", idx) if kind == "genesis" else ("KEY_NOT_VALID", idx)
     # The state row names the admin key and the policy of the last such event.
-    assert {expected} == {one for one in found if one[0] != "TREE_STATE"}
+    assert {one for one in found if one[0] != "TREE_STATE"} == {expected}
 
 
 def test_key_swapped_in_its_registration_event_fails_the_signature(log: VoteLog) -> None:
@@ -145,12 +145,12 @@ def test_key_swapped_in_its_registration_event_fails_the_signature(log: VoteLog)
     log.edit("UPDATE vote_ledger SET event = replace(event, ?, ?) WHERE id = 2", (public(derive_key("a0")), swapped))
     relink(log, 1)
 
-    assert ("EVENT_SIG", 1) == signed_by(log)[0]
+    assert signed_by(log)[0] == ("EVENT_SIG", 1)
 
 
 @pytest.mark.parametrize("incremental", [False, True])
 def test_replayed_vote_or_event_is_found(log: VoteLog, incremental: bool) -> None:
-    assert [] == signed_by(log)
+    assert signed_by(log) == []
     kept = [(signed.event.id, signed) for signed, _ in replay.read_events(log.tx, log.origin)]
     text = log.value("SELECT sql FROM sqlite_schema WHERE name = 'vote_ledger_event'")
     log.tx.execute("DROP INDEX vote_ledger_event")
@@ -160,8 +160,8 @@ def test_replayed_vote_or_event_is_found(log: VoteLog, incremental: bool) -> Non
     log.tx.execute(text.replace("UNIQUE ", ""))
 
     report = log.verify(incremental=incremental, policy=False)
-    assert {"SCHEMA", "EVENT_TWICE"} == codes(report)
-    assert [idx] == [finding.entry for finding in report.findings if finding.code == "EVENT_TWICE"]
+    assert codes(report) == {"SCHEMA", "EVENT_TWICE"}
+    assert [finding.entry for finding in report.findings if finding.code == "EVENT_TWICE"] == [idx]
 
 
 def test_keys_from_the_copy_match_the_leaves_at_every_size(log: VoteLog) -> None:
@@ -186,8 +186,8 @@ def test_keys_from_an_older_copy_are_updated_from_the_leaves(built: VoteLog, tmp
 
     report = log.verify(incremental=True)
 
-    assert [] == report.findings
-    assert 1 == report.signatures
+    assert report.findings == []
+    assert report.signatures == 1
 
 
 def test_row_without_a_valid_event_is_skipped(log: VoteLog) -> None:

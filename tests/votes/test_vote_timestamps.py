@@ -36,8 +36,8 @@ def test_timestamp_is_stored_and_stays_valid_after_cosigning(
 
     assert first is not None
     assert first == again
-    assert 1 == len(seen)
-    assert "CN=stämper" == first.by
+    assert len(seen) == 1
+    assert first.by == "CN=stämper"
 
 
 @needs_program("openssl")
@@ -49,5 +49,5 @@ def test_timestamp_without_roots_is_stored_but_unchecked(authority: Authority, m
         stamp = memory.call(MakeCheckpoint(timestamp=True)).timestamp
 
     assert stamp is not None
-    assert (None, None) == (stamp.at, stamp.by)
+    assert (stamp.at, stamp.by) == (None, None)
     assert "not checked" in (stamp.told or "")

@@ -62,8 +62,8 @@ def test_votes_on_unchanged_facts_have_no_findings(memory: Memory) -> None:
 
     report = told(memory)
 
-    assert [] == report.findings
-    assert (3, 3) == (report.texts, report.reasons)
+    assert report.findings == []
+    assert (report.texts, report.reasons) == (3, 3)
     assert "text" in report.passes
 
 
@@ -79,9 +79,9 @@ def test_revise_retract_forget_and_rename_give_no_findings(memory: Memory) -> No
 
     report = told(memory)
 
-    assert [] == report.findings
-    assert (3, 2) == (report.texts, report.reasons)
-    assert [] == found(memory, incremental=True)
+    assert report.findings == []
+    assert (report.texts, report.reasons) == (3, 2)
+    assert found(memory, incremental=True) == []
 
 
 def test_each_existing_text_is_counted_once(memory: Memory) -> None:
@@ -95,7 +95,7 @@ def test_each_existing_text_is_counted_once(memory: Memory) -> None:
 
     report = told(memory)
 
-    assert (1, []) == (report.texts, report.findings)
+    assert (report.texts, report.findings) == (1, [])
 
 
 @pytest.mark.parametrize(
@@ -109,7 +109,7 @@ def test_a_text_or_field_that_was_edited_in_the_file_is_found(memory: Memory, ch
 
     edit(memory, f"UPDATE revision SET {change}")
 
-    assert ["FACT_CHANGED"] == found(memory)
+    assert found(memory) == ["FACT_CHANGED"]
 
 
 def test_an_old_revision_counts_too(memory: Memory) -> None:
@@ -119,7 +119,7 @@ def test_an_old_revision_counts_too(memory: Memory) -> None:
 
     edit(memory, "UPDATE revision SET content = 'edited' WHERE number = 1")
 
-    assert ["FACT_CHANGED"] == found(memory)
+    assert found(memory) == ["FACT_CHANGED"]
 
 
 def test_fact_deleted_without_forgetting_is_found(memory: Memory) -> None:
@@ -130,7 +130,7 @@ def test_fact_deleted_without_forgetting_is_found(memory: Memory) -> None:
 
     edit(memory, "DELETE FROM revision WHERE fact_id = ?", fact.id)
 
-    assert ["FACT_MISSING"] == found(memory)
+    assert found(memory) == ["FACT_MISSING"]
 
 
 def test_votes_on_unrecorded_facts_or_texts_are_found(memory: Memory) -> None:
@@ -142,7 +142,7 @@ def test_votes_on_unrecorded_facts_or_texts_are_found(memory: Memory) -> None:
     edit(memory, "UPDATE transactions SET subject = 'x' WHERE subject = ?", fact.id)
     edit(memory, "UPDATE transactions SET digest = zeroblob(32) WHERE subject = ?", other.id)
 
-    assert ["FACT_CHANGED", "FACT_MISSING"] == sorted(found(memory))
+    assert sorted(found(memory)) == ["FACT_CHANGED", "FACT_MISSING"]
 
 
 def test_author_that_differs_from_the_ledger_is_found(memory: Memory) -> None:
@@ -150,7 +150,7 @@ def test_author_that_differs_from_the_ledger_is_found(memory: Memory) -> None:
 
     edit(memory, "UPDATE transactions SET actor = 'somebody else' WHERE kind = 'fact'")
 
-    assert ["FACT_CHANGED"] == found(memory)
+    assert found(memory) == ["FACT_CHANGED"]
 
 
 @pytest.mark.parametrize("change", ["reason = 'edited'", "salt = x'00'", "fact = 'x'"])
@@ -159,7 +159,7 @@ def test_a_reason_that_was_edited_is_found(memory: Memory, change: str) -> None:
 
     edit(memory, f"UPDATE vote_reason SET {change}")
 
-    assert ["REASON_CHANGED"] == found(memory)
+    assert found(memory) == ["REASON_CHANGED"]
 
 
 def test_the_reason_of_a_resolution_is_checked_as_well(memory: Memory) -> None:
@@ -167,9 +167,9 @@ def test_the_reason_of_a_resolution_is_checked_as_well(memory: Memory) -> None:
     vote(memory, fact)
     memory.call(ResolveFact(id=fact.id, truth="true", reason="asked the author"))
 
-    assert 1 == told(memory).reasons
+    assert told(memory).reasons == 1
     edit(memory, "UPDATE vote_reason SET reason = 'edited'")
-    assert ["REASON_CHANGED"] == found(memory)
+    assert found(memory) == ["REASON_CHANGED"]
 
 
 def test_orphaned_reason_and_reason_of_a_forgotten_fact_are_found(memory: Memory) -> None:
@@ -184,7 +184,7 @@ def test_orphaned_reason_and_reason_of_a_forgotten_fact_are_found(memory: Memory
         edit(memory, "INSERT INTO vote_reason VALUES (?, ?, ?, ?)", event_id, fact, salt, reason)
 
     report = told(memory)
-    assert ["REASON_CHANGED"] * 3 == [finding.code for finding in report.findings]
+    assert [finding.code for finding in report.findings] == ["REASON_CHANGED"] * 3
     assert "was forgotten" in report.findings[0].what
 
 
@@ -193,7 +193,7 @@ def test_missing_reason_is_not_a_finding(memory: Memory) -> None:
 
     edit(memory, "DELETE FROM vote_reason")
 
-    assert [] == found(memory)
+    assert found(memory) == []
 
 
 def test_the_digest_of_a_reason_is_its_hmac_under_the_prefix(memory: Memory) -> None:
@@ -218,15 +218,15 @@ def test_incremental_run_checks_only_texts_not_yet_checked(
     assert told(memory).ok
     vote(memory, two)
 
-    assert (0, True) == (told(memory, incremental=True, text=False).texts, told(memory, incremental=True).ok)
+    assert (told(memory, incremental=True, text=False).texts, told(memory, incremental=True).ok) == (0, True)
     vote(memory, one, "b")
     report = told(memory, incremental=True)
 
-    assert (1, []) == (report.texts, report.findings)
+    assert (report.texts, report.findings) == (1, [])
     edit(memory, "UPDATE revision SET content = 'edited'")
     vote(memory, two, "b")
-    assert ["FACT_CHANGED"] == found(memory, incremental=True)
-    assert ["FACT_CHANGED"] * 2 == found(memory)
+    assert found(memory, incremental=True) == ["FACT_CHANGED"]
+    assert found(memory) == ["FACT_CHANGED"] * 2
 
 
 # The operation around the passes.
@@ -244,7 +244,7 @@ def test_each_run_is_recorded_with_its_findings(memory: Memory) -> None:
         " FROM vote_integrity_checks ORDER BY id"
     )  # fmt: skip
 
-    assert [("votes", 1, 0, 3, 1, 1, 0), ("votes", 1, 1, 3, 1, 1, 0), ("votes", 0, 0, 3, 1, 1, 1)] == list(rows)
+    assert list(rows) == [("votes", 1, 0, 3, 1, 1, 0), ("votes", 1, 1, 3, 1, 1, 0), ("votes", 0, 0, 3, 1, 1, 1)]
 
 
 def test_worker_process_gives_the_same_report(memory: Memory) -> None:
@@ -260,7 +260,7 @@ def test_worker_process_gives_the_same_report(memory: Memory) -> None:
     ).report
 
     assert (here.root, here.passes, here.findings) == (there.root, there.passes, there.findings)
-    assert {"entries", "signatures", "rules", "voted facts"} == {what for _, _, what in seen}
+    assert {what for _, _, what in seen} == {"entries", "signatures", "rules", "voted facts"}
 
 
 def test_database_without_votes_is_reported_as_not_checked(memory: Memory) -> None:
@@ -268,7 +268,7 @@ def test_database_without_votes_is_reported_as_not_checked(memory: Memory) -> No
 
     report = told(memory)
 
-    assert (True, 3, None) == (report.ok, report.exit_code, report.origin)
+    assert (report.ok, report.exit_code, report.origin) == (True, 3, None)
 
 
 def test_the_record_of_runs_keeps_the_newest(tmp_path: Path) -> None:
@@ -286,7 +286,7 @@ def test_the_record_of_runs_keeps_the_newest(tmp_path: Path) -> None:
     record_run(tx, run)
 
     ids = [number for (number,) in tx.execute("SELECT id FROM vote_integrity_checks ORDER BY id")]
-    assert [run_history.INTEGRITY_CHECKS_MAX + 4, run_history.INTEGRITY_CHECKS_MAX + 5] == ids
+    assert ids == [run_history.INTEGRITY_CHECKS_MAX + 4, run_history.INTEGRITY_CHECKS_MAX + 5]
 
 
 def test_run_with_the_maximum_id_does_not_stay_the_newest(tmp_path: Path) -> None:
@@ -300,5 +300,5 @@ def test_run_with_the_maximum_id_does_not_stay_the_newest(tmp_path: Path) -> Non
 
     record_run(tx, run)
 
-    assert [(1,), (2,)] == tx.execute("SELECT id FROM vote_integrity_checks ORDER BY id").fetchall()
-    assert ["b"] == [last.at for last in run_history.list_last_runs(tx)]
+    assert tx.execute("SELECT id FROM vote_integrity_checks ORDER BY id").fetchall() == [(1,), (2,)]
+    assert [last.at for last in run_history.list_last_runs(tx)] == ["b"]

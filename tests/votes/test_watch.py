@@ -60,7 +60,7 @@ def test_a_run_of_another_process_counts(voted: Memory) -> None:
     with voted.reopen() as other:
         run_checks_once(other)
 
-    assert 2 == len(list_runs(voted))
+    assert len(list_runs(voted)) == 2
 
 
 def test_manual_run_counts(voted: Memory) -> None:
@@ -68,7 +68,7 @@ def test_manual_run_counts(voted: Memory) -> None:
 
     run_checks_once(voted)
 
-    assert [("votes", 1, 0), ("transactions", 1, 0)] == list_runs(voted)
+    assert list_runs(voted) == [("votes", 1, 0), ("transactions", 1, 0)]
 
 
 @pytest.mark.parametrize("left_out", ["signatures", "policy", "text"])
@@ -89,7 +89,7 @@ def test_changed_schema_is_not_reverified_on_every_poll(voted: Memory) -> None:
     run_checks_once(voted)
     run_checks_once(voted)
 
-    assert [("transactions", 0, 0), ("votes", 0, 0)] == list_runs(voted)
+    assert list_runs(voted) == [("transactions", 0, 0), ("votes", 0, 0)]
 
 
 def test_run_with_junk_passes_does_not_count(voted: Memory) -> None:
@@ -99,7 +99,7 @@ def test_run_with_junk_passes_does_not_count(voted: Memory) -> None:
 
     run_checks_once(voted)
 
-    assert 4 == len(list_runs(voted))
+    assert len(list_runs(voted)) == 4
 
 
 def test_watch_can_be_disabled(memory_factory: MemoryFactory) -> None:
@@ -108,7 +108,7 @@ def test_watch_can_be_disabled(memory_factory: MemoryFactory) -> None:
 
     run_checks_once(memory)
 
-    assert [] == list_runs(memory)
+    assert list_runs(memory) == []
 
 
 def test_clock_set_back_does_not_delay_verification(voted: Memory) -> None:
@@ -118,7 +118,7 @@ def test_clock_set_back_does_not_delay_verification(voted: Memory) -> None:
     run_checks_once(voted)
     run_checks_once(voted)
 
-    assert 4 == len(list_runs(voted))
+    assert len(list_runs(voted)) == 4
 
 
 def test_only_one_process_verifies_at_a_time(voted: Memory) -> None:
@@ -132,7 +132,7 @@ def test_only_one_process_verifies_at_a_time(voted: Memory) -> None:
         [sys.executable, "-c", code, str(place / "claim")], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
     ) as other:
         assert other.stdout is not None
-        assert "True\n" == other.stdout.readline()
+        assert other.stdout.readline() == "True\n"
 
         with claim(place / "claim") as during:
             pass
@@ -140,13 +140,13 @@ def test_only_one_process_verifies_at_a_time(voted: Memory) -> None:
     with claim(place / "claim") as after:
         pass
 
-    assert (False, True) == (during, after)
+    assert (during, after) == (False, True)
 
 
 def test_an_empty_file_has_nothing_to_verify(memory: Memory) -> None:
     run_checks_once(memory)
 
-    assert [] == list_runs(memory)
+    assert list_runs(memory) == []
 
 
 # What is found.
@@ -175,7 +175,7 @@ def test_runs_and_times_are_exported_as_metrics(voted: Memory) -> None:
     run_checks_once(voted)
 
     assert before + 1 == figure(metrics.VERIFICATION_RUNS, "votes", "valid")
-    assert 1_772_442_000.0 == figure(metrics.LAST_VERIFICATION, "votes")
+    assert figure(metrics.LAST_VERIFICATION, "votes") == 1_772_442_000.0
 
 
 def test_completely_removed_log_is_a_rollback(voted: Memory) -> None:
@@ -201,9 +201,9 @@ def test_a_finding_is_sent_to_the_webhook_without_contents(memory_factory: Memor
         alerts.flush(10)
 
     ((path, kind, body),) = got
-    assert ("/hook?key=s3cret", "application/json") == (path, kind)
-    assert {"LEAF_HASH": 2, "GAP": 1} == body["findings"]
-    assert {"event", "log", "origin", "at", "findings"} == set(body)
+    assert (path, kind) == ("/hook?key=s3cret", "application/json")
+    assert body["findings"] == {"LEAF_HASH": 2, "GAP": 1}
+    assert set(body) == {"event", "log", "origin", "at", "findings"}
 
 
 def test_temporarily_failing_webhook_is_retried(memory_factory: MemoryFactory, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -214,7 +214,7 @@ def test_temporarily_failing_webhook_is_retried(memory_factory: MemoryFactory, m
         alerts.report_findings("verification", "votes", None, ["GAP"])
         alerts.flush(10)
 
-    assert 2 == len(got)
+    assert len(got) == 2
 
 
 def test_refusing_webhook_is_not_retried_and_its_url_is_not_logged(
@@ -226,7 +226,7 @@ def test_refusing_webhook_is_not_retried_and_its_url_is_not_logged(
         alerts.report_findings("verification", "votes", None, ["GAP"])
         alerts.flush(10)
 
-    assert 1 == len(got)
+    assert len(got) == 1
     assert "the webhook returned HTTP 404" in caplog.text
     assert "s3cret" not in caplog.text
 
@@ -240,11 +240,11 @@ def test_reporting_does_not_wait_for_the_webhook(memory_factory: MemoryFactory) 
         alerts.report_findings("verification", "votes", None, ["GAP"])
 
         assert asked.wait(60)
-        assert [] == got
+        assert got == []
         answer.set()
         alerts.flush(60)
 
-    assert 1 == len(got)  # a caller that had waited would have timed out and tried again
+    assert len(got) == 1  # a caller that had waited would have timed out and tried again
 
 
 def test_an_unreachable_webhook_is_logged_once(
@@ -257,7 +257,7 @@ def test_an_unreachable_webhook_is_logged_once(
     alerts.report_findings("verification", "votes", None, ["GAP"])
     alerts.flush(60)
 
-    assert 1 == caplog.text.count("(unreachable)")
+    assert caplog.text.count("(unreachable)") == 1
 
 
 def test_alerts_beyond_the_queue_limit_are_dropped_and_logged(
@@ -276,7 +276,7 @@ def test_alerts_beyond_the_queue_limit_are_dropped_and_logged(
         answer.set()
         alerts.flush(10)
 
-    assert 2 == len(got)
+    assert len(got) == 2
     assert "the webhook queue is full" in caplog.text
 
 
@@ -300,8 +300,8 @@ def test_witness_receives_each_checkpoint_of_both_logs_once(
         run_checks_once(watched)
 
         assert first == notes(watched)
-        assert [2, 2] == [note.count("\n— ") for note in first]
-        assert "cosigned" == watched.call(MakeVoteCheckpoint(witness=True)).witnesses[0].outcome
+        assert [note.count("\n— ") for note in first] == [2, 2]
+        assert watched.call(MakeVoteCheckpoint(witness=True)).witnesses[0].outcome == "cosigned"
 
 
 def notes(memory: Memory) -> list[str]:
@@ -366,4 +366,4 @@ def test_process_can_exit_during_a_verification(tmp_path: Path) -> None:
         check=True,
     )
 
-    assert "ended\n" == ended.stdout
+    assert ended.stdout == "ended\n"

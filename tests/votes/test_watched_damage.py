@@ -42,7 +42,7 @@ def test_runs_with_invalid_text_do_not_count(voted: Memory, column: str) -> None
 
     run_checks_once(voted)
 
-    assert BOTH == list_runs(voted)[2:]
+    assert list_runs(voted)[2:] == BOTH
 
 
 @pytest.mark.parametrize("nested", ["[" * 200_000, "[" * 50_000 + "]" * 50_000])
@@ -53,7 +53,7 @@ def test_too_deeply_nested_runs_do_not_count(voted: Memory, nested: str) -> None
 
     run_checks_once(voted)
 
-    assert BOTH == list_runs(voted)[2:]
+    assert list_runs(voted)[2:] == BOTH
 
 
 @pytest.mark.parametrize(
@@ -96,7 +96,7 @@ def test_missing_runs_table_is_reported_once(voted: Memory, caplog: pytest.LogCa
     run_checks(voted, watch, 3)
     watch.close()
 
-    assert [("transactions", "SCHEMA"), ("votes", "SCHEMA")] == sorted(set(list_alarms(caplog)))
+    assert sorted(set(list_alarms(caplog))) == [("transactions", "SCHEMA"), ("votes", "SCHEMA")]
     assert len(set(list_alarms(caplog))) == len(list_alarms(caplog))
 
 
@@ -129,9 +129,9 @@ def test_unreadable_saved_state_is_recorded_and_reported_once_per_pause(
     run_checks(voted, watch, 3)
     watch.close()
 
-    assert [("transactions", "UNFINISHED"), ("votes", "UNFINISHED")] == list_alarms(caplog)
-    assert [("transactions", 0, 0), ("votes", 0, 0)] == list_runs(voted)[2:]
-    assert [["UNFINISHED"]] * 2 == [run.codes for run in voted.call(ReadStatus()).verified]
+    assert list_alarms(caplog) == [("transactions", "UNFINISHED"), ("votes", "UNFINISHED")]
+    assert list_runs(voted)[2:] == [("transactions", 0, 0), ("votes", 0, 0)]
+    assert [run.codes for run in voted.call(ReadStatus()).verified] == [["UNFINISHED"]] * 2
 
 
 def test_retry_delay_of_a_worker_is_propagated(voted: Memory) -> None:
@@ -140,7 +140,7 @@ def test_retry_delay_of_a_worker_is_propagated(voted: Memory) -> None:
     again = runner.decode_error(runner.encode_error(passing))
 
     assert isinstance(again, Unavailable)
-    assert 1_000 == again.retry_after_ms
+    assert again.retry_after_ms == 1_000
 
 
 def test_witnesses_are_contacted_even_if_verification_fails(
@@ -176,7 +176,7 @@ def test_claimed_manual_run_with_findings_does_not_delay_the_watch(voted: Memory
 
     run_checks_once(voted)
 
-    assert BOTH == list_runs(voted)[2:]
+    assert list_runs(voted)[2:] == BOTH
 
 
 def test_second_watching_process_does_not_repeat_an_alert(voted: Memory) -> None:
@@ -186,7 +186,7 @@ def test_second_watching_process_does_not_repeat_an_alert(voted: Memory) -> None
     with voted.reopen() as other:
         run_checks_once(other)
 
-    assert [("transactions", 1, 0), ("votes", 0, 0)] == list_runs(voted)
+    assert list_runs(voted) == [("transactions", 1, 0), ("votes", 0, 0)]
 
 
 def test_manual_run_with_findings_is_not_repeated_immediately(voted: Memory) -> None:
@@ -195,7 +195,7 @@ def test_manual_run_with_findings_is_not_repeated_immediately(voted: Memory) -> 
 
     run_checks_once(voted)
 
-    assert [("votes", 0, 0), ("transactions", 1, 0)] == list_runs(voted)
+    assert list_runs(voted) == [("votes", 0, 0), ("transactions", 1, 0)]
 
 
 @pytest.mark.parametrize(
@@ -213,7 +213,7 @@ def test_trigger_that_deletes_runs_does_not_cause_repeated_alerts(
     run_checks_once(voted)
     run_checks_once(voted)
 
-    assert [("transactions", "SCHEMA"), ("votes", "SCHEMA")] == list_alarms(caplog)
+    assert list_alarms(caplog) == [("transactions", "SCHEMA"), ("votes", "SCHEMA")]
 
 
 def test_old_alert_does_not_validate_a_forged_run(voted: Memory) -> None:
@@ -227,7 +227,7 @@ def test_old_alert_does_not_validate_a_forged_run(voted: Memory) -> None:
 
     run_checks_once(voted)
 
-    assert ("votes", 0, 0) == list_runs(voted)[-1]
+    assert list_runs(voted)[-1] == ("votes", 0, 0)
 
 
 def test_witness_note_beyond_the_log_raises_a_rollback_alert(

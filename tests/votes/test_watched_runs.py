@@ -42,7 +42,7 @@ def test_run_without_a_mark_outside_the_database_is_ignored(voted: Memory, incre
 
     run_checks_once(voted)
 
-    assert [("transactions", 1, 0), ("votes", 1, 0)] == list_runs(voted)[2:]
+    assert list_runs(voted)[2:] == [("transactions", 1, 0), ("votes", 1, 0)]
 
 
 def test_incremental_mark_cannot_forge_a_full_run(voted: Memory) -> None:
@@ -59,7 +59,7 @@ def test_incremental_mark_cannot_forge_a_full_run(voted: Memory) -> None:
     assert outside.update(home, database, change) is None
     run_checks_once(voted)
 
-    assert [("transactions", 1, 0)] == list_runs(voted)[4:]
+    assert list_runs(voted)[4:] == [("transactions", 1, 0)]
 
 
 def test_unfinished_verification_is_recorded_and_reported(voted: Memory) -> None:
@@ -74,8 +74,8 @@ def test_unfinished_verification_is_recorded_and_reported(voted: Memory) -> None
 
     assert before + 1 == figure("votes")
     link.unlink()
-    assert [("transactions", 0, 0), ("votes", 0, 0)] == list_runs(voted)[2:]
-    assert [["UNFINISHED"], ["UNFINISHED"]] == [run.codes for run in voted.call(ReadStatus()).verified]
+    assert list_runs(voted)[2:] == [("transactions", 0, 0), ("votes", 0, 0)]
+    assert [run.codes for run in voted.call(ReadStatus()).verified] == [["UNFINISHED"], ["UNFINISHED"]]
 
 
 def figure(log: str) -> float:

@@ -56,7 +56,7 @@ made = Maker(1)
     ],
 )
 def test_a_credential_is_found_with_its_kind(kind: str, text: str) -> None:
-    assert [kind] == [found.kind for found in credentials.find(text)]
+    assert [found.kind for found in credentials.find(text)] == [kind]
 
 
 @pytest.mark.parametrize(
@@ -91,27 +91,27 @@ def test_a_credential_is_found_with_its_kind(kind: str, text: str) -> None:
     ],
 )
 def test_hashes_paths_code_and_talk_of_passwords_pass(text: str) -> None:
-    assert () == credentials.find(text)
+    assert credentials.find(text) == ()
 
 
 @pytest.mark.parametrize("service", SERVICES)
 def test_nearly_all_credentials_of_each_kind_are_found(service: str) -> None:
     left = missed(service)
 
-    assert 5 >= len(left), left
+    assert len(left) <= 5, left
 
 
 def test_commit_messages_cause_few_false_positives() -> None:
     alarms = [text for text in messages(1_000) if credentials.find(text)]
 
-    assert 10 >= len(alarms), alarms
+    assert len(alarms) <= 10, alarms
 
 
 def test_standard_library_causes_few_false_positives() -> None:
     taken = {path: credentials.find(text) for path, text in sources("*.py")}
 
     assert len(taken) > 100
-    assert 0.01 >= sum(map(bool, taken.values())) / len(taken), taken
+    assert sum(map(bool, taken.values())) / len(taken) <= 0.01, taken
 
 
 def test_matches_have_positions_and_can_be_redacted() -> None:
@@ -119,8 +119,8 @@ def test_matches_have_positions_and_can_be_redacted() -> None:
 
     (found,) = credentials.find(text)
 
-    assert "line 2, character 17" == describe_place(text, found)
-    assert "first line\nthe password is [password removed], ask Ana" == redact(text, (found,))
+    assert describe_place(text, found) == "line 2, character 17"
+    assert redact(text, (found,)) == "first line\nthe password is [password removed], ask Ana"
 
 
 @pytest.mark.timeout(60)
@@ -151,4 +151,4 @@ def test_scan_time_is_linear(part: str) -> None:
 def test_redacted_text_contains_no_credentials(service: str) -> None:
     texts = [redact(text, credentials.find(text)) for text in leaks(service)]
 
-    assert [] == [text for text in texts if credentials.find(text)]
+    assert [text for text in texts if credentials.find(text)] == []

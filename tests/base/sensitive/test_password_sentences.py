@@ -19,12 +19,12 @@ def list_leaks(forms: list[str], password: str) -> list[str]:
 
 @pytest.mark.parametrize("password", PASSWORDS)
 def test_password_in_a_sentence_is_redacted_in_every_language(password: str) -> None:
-    assert [] == list_leaks(SENTENCES, password)
+    assert list_leaks(SENTENCES, password) == []
 
 
 @pytest.mark.parametrize("password", ["swordfish", "84629173", "xK9#mQ2$vL", "Tr0ub4dor&3"])
 def test_password_in_a_connection_string_is_redacted(password: str) -> None:
-    assert [] == list_leaks(CONNECTION_STRINGS, password)
+    assert list_leaks(CONNECTION_STRINGS, password) == []
 
 
 @pytest.mark.parametrize(
@@ -50,11 +50,11 @@ def test_password_in_a_connection_string_is_redacted(password: str) -> None:
     ],
 )
 def test_any_password_is_found_in_unambiguous_context(form: str, password: str) -> None:
-    assert [] == list_leaks([form], password)
+    assert list_leaks([form], password) == []
 
 
 def test_talk_of_passwords_passes() -> None:
-    assert [] == [text for text in TALK if credentials.find(text)]
+    assert [text for text in TALK if credentials.find(text)] == []
 
 
 def test_identifiers_in_base64_pass() -> None:
@@ -73,7 +73,7 @@ def test_identifiers_in_base64_pass() -> None:
     forms = ["The id is {}", "GET /v1/orders/{}/items", "order_{}", "next_page_token={}"]
     texts = [form.format(each) for form in forms for each in [*encoded, "PRRC_kwDOAb3xZs5Qm7Tz9Kd2"]]
 
-    assert [] == [text for text in texts if credentials.find(text)]
+    assert [text for text in texts if credentials.find(text)] == []
 
 
 def test_base64_and_labels_hide_no_credential() -> None:
@@ -81,8 +81,8 @@ def test_base64_and_labels_hide_no_credential() -> None:
     random = Maker(3).of(LETTERS, 40)
     texts = [f"Authorization: Basic {login}", f"password: {login}", f"session id: {random}", f"page_token={random}"]
 
-    assert [] == [text for text in texts if not credentials.find(text)]
-    assert () == credentials.find(f"request id: {random}")
+    assert [text for text in texts if not credentials.find(text)] == []
+    assert credentials.find(f"request id: {random}") == ()
 
 
 # Where the time grew with the square of the length, each would take minutes.

@@ -18,7 +18,7 @@ from cortex.base.sensitive import personal
     ],
 )
 def test_personal_data_is_found_with_its_kind(text: str, expected: dict[str, str]) -> None:
-    assert expected == {found.kind: text[found.start : found.end] for found in personal.find(text)}
+    assert {found.kind: text[found.start : found.end] for found in personal.find(text)} == expected
 
 
 @pytest.mark.parametrize(
@@ -33,7 +33,7 @@ def test_personal_data_is_found_with_its_kind(text: str, expected: dict[str, str
     ],
 )
 def test_wrong_check_digits_times_addresses_and_versions_pass(text: str) -> None:
-    assert () == personal.find(text)
+    assert personal.find(text) == ()
 
 
 @pytest.mark.timeout(60)

@@ -109,7 +109,7 @@ def test_votes_count_once_despite_lost_late_or_duplicate_writes(cluster: Members
         answers = cluster.gather([(node, vote) for vote in votes for node in nodes])
         assert 3 == len({answer.entry for answer in answers}) == sum(not answer.repeated for answer in answers)
 
-    assert 18 == cluster.count_agreed_votes()
+    assert cluster.count_agreed_votes() == 18
 
 
 def test_each_kind_of_change_works_through_alternating_members(cluster: Members) -> None:
@@ -126,12 +126,12 @@ def test_each_kind_of_change_works_through_alternating_members(cluster: Members)
     for node, change in zip(itertools.cycle(nodes), changes):
         node.call(change)
 
-    assert ["trusted"] * 3 == [node.vote("early").level for node in nodes]
-    assert 6 == cluster.count_agreed_votes()
+    assert [node.vote("early").level for node in nodes] == ["trusted"] * 3
+    assert cluster.count_agreed_votes() == 6
     nodes[0].call(r.CastVote(id=nodes[0].call(r.StoreFact(content="Only the first node has this")).id, vote=1))
-    assert 7 == cluster.count_agreed_votes()
+    assert cluster.count_agreed_votes() == 7
     verified = [node.call(r.VerifyVotes()) for node in nodes]
-    assert [([], 0), ([], 1), ([], 1)] == [(report.findings, report.texts_absent) for report in verified]
+    assert [(report.findings, report.texts_absent) for report in verified] == [([], 0), ([], 1), ([], 1)]
 
 
 def test_remote_agent_gets_the_same_promise_from_every_member(cluster: Members) -> None:
@@ -141,7 +141,7 @@ def test_remote_agent_gets_the_same_promise_from_every_member(cluster: Members) 
 
     first = n2.vote("bob")
 
-    assert ("agent", "standard") == (first.custody, first.level)
+    assert (first.custody, first.level) == ("agent", "standard")
     assert first.promise is not None
     assert first.promise == n3.vote("bob", vote_id=first.vote_id).promise
 
@@ -152,8 +152,8 @@ def test_vote_retried_at_other_members_counts_once(cluster: Members) -> None:
 
     answers = [cluster.run(IdempotentRequests().call(ctx, ballots.cast, vote, "route", "name")) for ctx in contexts]
 
-    assert [False, True, True] == [answer.repeated for answer in answers]
-    assert 1 == cluster.count_agreed_votes()
+    assert [answer.repeated for answer in answers] == [False, True, True]
+    assert cluster.count_agreed_votes() == 1
 
 
 def test_a_refused_batch_leaves_nothing_on_any_member(cluster: Members) -> None:
@@ -167,8 +167,8 @@ def test_a_refused_batch_leaves_nothing_on_any_member(cluster: Members) -> None:
     with pytest.raises(IdConflict):
         n3.vote("other", vote_id=first.vote_id)
 
-    assert 1 == cluster.count_agreed_votes()
-    assert [("ana",)] == n2.sql("SELECT name FROM vote_agent")
+    assert cluster.count_agreed_votes() == 1
+    assert n2.sql("SELECT name FROM vote_agent") == [("ana",)]
 
 
 def test_concurrent_key_creation_has_one_winner_and_all_revoke_it(cluster: Members) -> None:
@@ -177,9 +177,9 @@ def test_concurrent_key_creation_has_one_winner_and_all_revoke_it(cluster: Membe
     answers = cluster.gather([(node, r.CreateKey(name="ci")) for node in nodes])
     revoked = nodes[2].call_directly(r.RevokeKey(id="ci"))
 
-    assert ["Conflict", "Conflict", "NewApiKey"] == sorted(type(answer).__name__ for answer in answers)
-    assert {"n1": True, "n2": True, "n3": True} == revoked.confirmed
-    assert [[]] * 3 == [node.call(r.ListKeys()).keys for node in nodes]
+    assert sorted(type(answer).__name__ for answer in answers) == ["Conflict", "Conflict", "NewApiKey"]
+    assert revoked.confirmed == {"n1": True, "n2": True, "n3": True}
+    assert [node.call(r.ListKeys()).keys for node in nodes] == [[]] * 3
 
 
 def test_keys_created_before_cluster_formation_reach_every_member(cluster: Members) -> None:
@@ -195,7 +195,7 @@ def test_keys_created_before_cluster_formation_reach_every_member(cluster: Membe
 
     cluster.wait_until(lambda: all(len(node.call(r.ListKeys()).keys) == 3 for node in (n1, n2, n3)))
     n3.call(r.RevokeKey(id="me"))
-    assert ["third"] == [key.name for key in n1.call(r.ListKeys()).keys]
+    assert [key.name for key in n1.call(r.ListKeys()).keys] == ["third"]
 
 
 def test_second_process_uses_the_local_node_or_is_refused(cluster: Members) -> None:
@@ -204,9 +204,9 @@ def test_second_process_uses_the_local_node_or_is_refused(cluster: Members) -> N
 
     n2.call_directly(vote)
 
-    assert 1 == len(n1.call_directly(r.ReadVotes(id=cluster.fact, consistency="linearizable")).votes)
-    assert [("It is grey",)] == n2.sql("SELECT reason FROM vote_reason")
-    assert 1 == cluster.count_agreed_votes()
+    assert len(n1.call_directly(r.ReadVotes(id=cluster.fact, consistency="linearizable")).votes) == 1
+    assert n2.sql("SELECT reason FROM vote_reason") == [("It is grey",)]
+    assert cluster.count_agreed_votes() == 1
     with pytest.raises(Invalid, match=cluster.fact):
         n2.call_directly(r.ForgetFact(id=cluster.fact[-8:]))
     with pytest.raises(Conflict, match="in use by a running cluster member"):
@@ -231,8 +231,8 @@ def test_linearizable_search_catches_up_before_using_the_cache(memory: Memory) -
         await authenticator.close()
         return statuses
 
-    assert [200] * 10 == asyncio.run(search_often())
-    assert 10 == catch_up.await_count
+    assert asyncio.run(search_often()) == [200] * 10
+    assert catch_up.await_count == 10
 
 
 def test_partitioned_member_reports_unknown_outcome_and_still_reads(cluster: Members) -> None:
@@ -256,7 +256,7 @@ def test_partitioned_member_reports_unknown_outcome_and_still_reads(cluster: Mem
 
     with pytest.raises(Unavailable, match="cannot reach a majority"):
         cluster.run(n2.journal.catch_up(0.01))
-    assert [-1] == [vote.vote for vote in n2.call(r.ReadVotes(id=cluster.fact)).votes]
+    assert [vote.vote for vote in n2.call(r.ReadVotes(id=cluster.fact)).votes] == [-1]
 
 
 def test_returning_member_catches_up_after_membership_changes(
@@ -276,7 +276,7 @@ def test_returning_member_catches_up_after_membership_changes(
 
     n3.start()
 
-    assert (12, 0) == (cluster.count_agreed_votes(), cluster.snapshots)
+    assert (cluster.count_agreed_votes(), cluster.snapshots) == (12, 0)
 
 
 def test_restored_member_catches_up_by_snapshot_after_a_trim(cluster: Members, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -297,9 +297,9 @@ def test_restored_member_catches_up_by_snapshot_after_a_trim(cluster: Members, m
     n3.start()
     n3.vote("after")
 
-    assert (3, 1) == (cluster.count_agreed_votes(), cluster.snapshots)
+    assert (cluster.count_agreed_votes(), cluster.snapshots) == (3, 1)
     assert own.content == n3.call(r.ShowFact(id=own.id)).content
-    assert [] == n3.call(r.VerifyVotes()).findings
+    assert n3.call(r.VerifyVotes()).findings == []
 
 
 def test_etcd_data_loss_halts_all_until_the_longest_log_restarts(cluster: Members) -> None:
@@ -324,7 +324,7 @@ def test_etcd_data_loss_halts_all_until_the_longest_log_restarts(cluster: Member
     cluster.join(n3)
     cluster.start()
     n1.vote()
-    assert 2 == cluster.count_agreed_votes()
+    assert cluster.count_agreed_votes() == 2
 
 
 def test_etcd_rollback_halts_even_members_that_cannot_detect_it(cluster: Members) -> None:
@@ -362,7 +362,7 @@ def test_member_with_clock_skew_refuses_votes_but_replicates(cluster: Members) -
             n3.vote()
     n1.vote()
 
-    assert 1 == cluster.count_agreed_votes()
+    assert cluster.count_agreed_votes() == 1
 
 
 def test_database_with_own_votes_must_discard_them_to_join(cluster: Members) -> None:
@@ -376,7 +376,7 @@ def test_database_with_own_votes_must_discard_them_to_join(cluster: Members) -> 
     cluster.join(other, discard=True)
 
     assert cluster.first.sql("SELECT * FROM vote_ledger") == other.sql("SELECT * FROM vote_ledger")
-    assert [] == other.call(r.VerifyVotes()).findings
+    assert other.call(r.VerifyVotes()).findings == []
 
 
 def test_trimming_waits_for_a_majority_and_briefly_for_absentees() -> None:
@@ -390,7 +390,7 @@ def test_trimming_waits_for_a_majority_and_briefly_for_absentees() -> None:
 
     marks = [reports.find_trim_marks(dict(zip("abc", case, strict=False)), "abc", now) for case in cases]
 
-    assert [{"a": 2}, {"a": 9}, {"a": 9}, {"a": 2}, {}] == marks
+    assert marks == [{"a": 2}, {"a": 9}, {"a": 9}, {"a": 2}, {}]
 
 
 def test_client_reports_etcd_errors_and_refuses_invalid_endpoints(cluster: Members) -> None:
@@ -412,5 +412,5 @@ def test_a_person_is_trusted_once_and_known_to_every_member(cluster: Members) ->
     model = replace(own, caller=replace(own.caller, face="mcp"))
     vote = cluster.run(nodes[1].app.call(r.CastVote(id=cluster.fact, vote=-1), context=model))
 
-    assert ("me-agent", 4) == (vote.agent, cluster.count_agreed_votes())
-    assert [("trusted",)] == nodes[2].sql("SELECT event ->> '$.trust' FROM vote_ledger WHERE kind = 'trust'")
+    assert (vote.agent, cluster.count_agreed_votes()) == ("me-agent", 4)
+    assert nodes[2].sql("SELECT event ->> '$.trust' FROM vote_ledger WHERE kind = 'trust'") == [("trusted",)]

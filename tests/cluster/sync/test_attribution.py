@@ -58,7 +58,7 @@ def test_history_names_the_key_next_to_the_claimed_name(hub: Site) -> None:
     history = hub.call(ReadHistory(id=fact_id))
 
     changes = [(one.kind, one.revision, one.actor, one.api_key and one.api_key.name) for one in history.changes]
-    assert [("fact", 1, "alice", "first"), ("revise", 2, "hub", None), ("retract", None, "alice", "second")] == changes
+    assert changes == [("fact", 1, "alice", "first"), ("revise", 2, "hub", None), ("retract", None, "alice", "second")]
     assert (
         "alice, with API key second"
         in list(facts.render_history(history, Screen(None, color=False, now=datetime.now(UTC))))[-1]
@@ -70,10 +70,10 @@ def test_an_erasure_keeps_its_key(hub: Site) -> None:
 
     send(hub, hub.make_key(name="mallory"), "POST", f"/v1/facts/{fact_id}/forget")
 
-    assert [("fact", "hub", None), ("erase", "alice", "with API key mallory")] == authors(hub, fact_id)
+    assert authors(hub, fact_id) == [("fact", "hub", None), ("erase", "alice", "with API key mallory")]
     with pytest.raises(NotFound, match="by alice, with API key mallory"):
         hub.call(ReadHistory(id=fact_id))
-    assert [] == findings(hub)
+    assert findings(hub) == []
 
 
 def test_the_hub_records_the_devices_key_and_passes_it_on(sites: Sites, hub: Site, laptop: Site) -> None:
@@ -85,8 +85,8 @@ def test_the_hub_records_the_devices_key_and_passes_it_on(sites: Sites, hub: Sit
     phone.sync()
 
     expected = [("fact", "alice", "synced with API key laptop"), ("erase", "laptop", "synced with API key laptop")]
-    assert [expected] * 2 == [authors(site, fact_id) for site in (hub, phone)]
-    assert [[]] * 3 == [findings(site) for site in (hub, laptop, phone)]
+    assert [authors(site, fact_id) for site in (hub, phone)] == [expected] * 2
+    assert [findings(site) for site in (hub, laptop, phone)] == [[]] * 3
 
 
 @pytest.mark.parametrize(
@@ -107,24 +107,24 @@ def test_the_hub_records_the_devices_key_and_passes_it_on(sites: Sites, hub: Sit
 )
 def test_an_edit_is_found_also_after_later_writes(hub: Site, key: str, sql: str) -> None:
     edit(hub, sql)
-    assert ["KEY_RECORD"] == findings(hub)
+    assert findings(hub) == ["KEY_RECORD"]
 
     send(hub, key, "POST", "/v1/facts", content="later")
 
-    assert ["KEY_RECORD"] == findings(hub)
+    assert findings(hub) == ["KEY_RECORD"]
 
 
 @pytest.mark.parametrize("incremental", [False, True])
 def test_removing_records_and_head_is_found_against_the_last_verification(
     hub: Site, key: str, incremental: bool
 ) -> None:
-    assert [] == findings(hub)
+    assert findings(hub) == []
     send(hub, key, "POST", "/v1/facts", content="later")
-    assert [] == findings(hub, incremental=incremental)
+    assert findings(hub, incremental=incremental) == []
 
     edit(hub, "DELETE FROM attribution; UPDATE file_state SET attribution_head = NULL")
 
-    assert ["KEY_RECORD"] == findings(hub, incremental=incremental)
+    assert findings(hub, incremental=incremental) == ["KEY_RECORD"]
 
 
 def test_a_device_cannot_sign_the_hubs_records(hub: Site, laptop: Site) -> None:
@@ -135,7 +135,7 @@ def test_a_device_cannot_sign_the_hubs_records(hub: Site, laptop: Site) -> None:
 
     edit(hub, "UPDATE file_state SET attribution_head = ?", checkpoint.sign_text(text, signer))
 
-    assert ["KEY_RECORD"] == findings(hub)
+    assert findings(hub) == ["KEY_RECORD"]
 
 
 def test_a_copy_without_the_signing_key_continues_the_records(
@@ -147,5 +147,5 @@ def test_a_copy_without_the_signing_key_continues_the_records(
 
     fact_id = send(copy, key, "POST", "/v1/facts", content="on the copy")["id"]
 
-    assert [("fact", "alice", "with API key ci")] == authors(copy, fact_id)
-    assert [] == findings(copy)
+    assert authors(copy, fact_id) == [("fact", "alice", "with API key ci")]
+    assert findings(copy) == []

@@ -31,10 +31,10 @@ def test_a_peer_has_each_acknowledged_change(sites, silent_peer, monkeypatch):
     first = connect(sites("first"), silent_peer, Peer("second", second.url, key=second.make_key(scopes=["admin"])))
 
     fact = first.store("The pump runs at dawn")
-    assert ["The pump runs at dawn"] == second.texts()
+    assert second.texts() == ["The pump runs at dawn"]
 
     first.call(RetractFact(id=fact.id))
-    assert [] == second.texts()
+    assert second.texts() == []
 
 
 def test_only_the_first_write_waits_for_a_silent_peer(sites, silent_peer, monkeypatch, caplog):
@@ -46,8 +46,8 @@ def test_only_the_first_write_waits_for_a_silent_peer(sites, silent_peer, monkey
     first.store("one")
     first.store("two")
 
-    assert ["one", "two"] == first.texts()
-    assert 1 == caplog.text.count("write_not_copied")
+    assert first.texts() == ["one", "two"]
+    assert caplog.text.count("write_not_copied") == 1
 
 
 def test_each_period_without_copies_is_logged_once(sites, monkeypatch, caplog):
@@ -69,4 +69,4 @@ def test_each_period_without_copies_is_logged_once(sites, monkeypatch, caplog):
         first.store(f"fact {number}")
         warnings.append(caplog.text.count("write_not_copied"))
 
-    assert [0, 1, 1, 1, 2] == warnings
+    assert warnings == [0, 1, 1, 1, 2]

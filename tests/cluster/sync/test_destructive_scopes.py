@@ -50,9 +50,9 @@ NEEDED = dict.fromkeys(WRITE.split(), "write") | dict.fromkeys([*ADMIN.split(), 
 def test_every_change_is_classified() -> None:
     changes = [operation for operation in OPERATIONS if operation.effect == "write"]
 
-    assert NEEDED == {operation.name: operation.scope for operation in changes}
+    assert {operation.name: operation.scope for operation in changes} == NEEDED
     # An undo removes nothing. It needs `admin` because only a person decides.
-    assert {*BULK, "review.undo"} == {one.name for one in changes if one.order == "gossip" and one.scope == "admin"}
+    assert {one.name for one in changes if one.order == "gossip" and one.scope == "admin"} == {*BULK, "review.undo"}
 
 
 def test_shared_scope_check_follows_the_table() -> None:
@@ -69,7 +69,7 @@ def test_every_route_refuses_a_key_of_the_next_lower_scope(memory: Memory) -> No
         for route in BY_NAME[name].http:
             method, path = route.split()
             reply = web.ask(method, re.sub(r"{\w+}", "abcd", path), key=lower[needed])
-            assert (403, True) == (reply.status_code, f"needs the scope {needed!r}" in reply.text), route
+            assert (reply.status_code, f"needs the scope {needed!r}" in reply.text) == (403, True), route
 
 
 def fill(hub: Site, laptop: Site) -> list[str]:
@@ -102,11 +102,11 @@ def test_the_hub_refuses_a_device_that_does_not_check(
 
     with pytest.raises(Forbidden, match="at once needs 'admin'"):
         laptop.sync()
-    assert 3 == len(hub.texts())
+    assert len(hub.texts()) == 3
 
     laptop.call(SetHub(url=hub.url, key=hub.make_key(scopes=["admin"])))
     laptop.sync()
-    assert [] == hub.texts()
+    assert hub.texts() == []
 
 
 def test_a_preview_names_the_hub(sites: Sites, hub: Site, laptop: Site) -> None:
@@ -127,4 +127,4 @@ def test_removals_from_before_a_device_had_a_hub_are_accepted(sites: Sites, hub:
 
     laptop.join(hub).sync()
 
-    assert ["fact 4"] == hub.texts()
+    assert hub.texts() == ["fact 4"]

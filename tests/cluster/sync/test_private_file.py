@@ -87,10 +87,10 @@ def test_hub_set_moves_facts_with_their_history(sites: Sites, hub: Site) -> None
 
     laptop.join(hub).sync()
 
-    assert [SHARED] == hub.texts()
+    assert hub.texts() == [SHARED]
     assert b"quokka" not in raw(hub) + raw(laptop)
-    assert before == [laptop.call(ask.ReadHistory(id=one.id[-8:])) for one in (fact, gone)]
-    assert {MINE, SHARED} == search(laptop)
+    assert [laptop.call(ask.ReadHistory(id=one.id[-8:])) for one in (fact, gone)] == before
+    assert search(laptop) == {MINE, SHARED}
     assert laptop.call(ask.VerifyLedger()).ok
     assert hub.call(ask.VerifyLedger()).ok
     assert laptop.call(ask.Diagnose()).ok
@@ -109,7 +109,7 @@ def test_an_interrupted_move_sets_no_hub_and_is_finished_later(
 
     laptop.join(hub).sync()
 
-    assert [MINE] == [fact.content for fact in laptop.call(ask.ListFacts(project="user")).facts]
+    assert [fact.content for fact in laptop.call(ask.ListFacts(project="user")).facts] == [MINE]
     assert b"quokka" not in raw(hub)
 
 
@@ -119,15 +119,15 @@ def test_running_server_notices_hub_and_hides_others_private_facts(sites: Sites,
     server.store(SHARED)
     laptop = sites("laptop").join(hub)
 
-    assert "user" == server.store(MINE).project
+    assert server.store(MINE).project == "user"
     laptop.sync()
 
-    assert ["I prefer green tea", SHARED] == hub.texts()
-    assert {MINE, SHARED} == search(server)
-    assert {MINE, SHARED} == {fact.content for fact in server.call(ask.Recall()).facts}
+    assert hub.texts() == ["I prefer green tea", SHARED]
+    assert search(server) == {MINE, SHARED}
+    assert {fact.content for fact in server.call(ask.Recall()).facts} == {MINE, SHARED}
     event = events.read("codex", "SessionStart", json.dumps({"cwd": str(laptop.folder)}).encode(), {})
     found = recall._select(laptop.settings, event, recall.HookQuery(project="work"))
-    assert [MINE, SHARED] == [fact.content for fact in found.facts]
+    assert [fact.content for fact in found.facts] == [MINE, SHARED]
 
 
 def test_an_existing_device_keeps_sharing_until_it_is_changed(sites: Sites, hub: Site) -> None:
@@ -141,11 +141,11 @@ def test_an_existing_device_keeps_sharing_until_it_is_changed(sites: Sites, hub:
     result = laptop.call(ask.EnablePrivate())
     laptop.sync()
 
-    assert (1, 1) == (result.moved, result.copied)
-    assert ["I prefer green tea"] == hub.texts()
-    assert {MINE, "I prefer green tea"} == search(laptop)
+    assert (result.moved, result.copied) == (1, 1)
+    assert hub.texts() == ["I prefer green tea"]
+    assert search(laptop) == {MINE, "I prefer green tea"}
     laptop.call(ask.ForgetFact(id=sent.id))
-    assert [] == hub.texts()
+    assert hub.texts() == []
 
 
 def test_forget_by_tag_erases_only_own_copies_on_the_hub(sites: Sites, hub: Site) -> None:
@@ -156,7 +156,7 @@ def test_forget_by_tag_erases_only_own_copies_on_the_hub(sites: Sites, hub: Site
     laptop.sync()
     laptop.call(ask.EnablePrivate())
 
-    assert 1 == laptop.call(ask.ForgetFacts(tags=["t"], project="user", yes=True)).facts
+    assert laptop.call(ask.ForgetFacts(tags=["t"], project="user", yes=True)).facts == 1
 
     assert ["I prefer green tea"] == hub.texts() == laptop.texts()
     assert set() == search(laptop)
@@ -170,7 +170,7 @@ def test_forgetting_by_type_erases_no_other_copies_on_the_hub(sites: Sites, hub:
     laptop.sync()
     laptop.call(ask.EnablePrivate())
 
-    assert 1 == laptop.call(ask.ForgetFacts(types=["task"], project="user", yes=True)).facts
+    assert laptop.call(ask.ForgetFacts(types=["task"], project="user", yes=True)).facts == 1
 
     assert [MINE] == hub.texts() == laptop.texts()
 
@@ -179,7 +179,7 @@ def test_api_keys_never_reach_the_private_file(laptop: Site, hub: Site, tmp_path
     fact = laptop.store(MINE, project="user")
     key = laptop.make_key(scopes=["admin"])
     with cortex.open(laptop.serve().url, key=key, project="work") as visitor:
-        assert [] == visitor.search("tea", all_projects=True)
+        assert visitor.search("tea", all_projects=True) == []
         with pytest.raises(NotFound):
             visitor.show(fact.id)
         visitor.backup(str(tmp_path / "copy.db"))
@@ -196,7 +196,7 @@ def test_a_private_fact_about_a_shared_project(sites: Sites, hub: Site, tmp_path
     laptop = sites("laptop").join(hub, scopes=["admin"])
     stored = [laptop.store(f"Note {n} on tea", private=n % 2 == 0, tags=["t"]) for n in range(5)]
     laptop.sync()
-    assert ["Note 1 on tea", "Note 3 on tea"] == hub.texts()
+    assert hub.texts() == ["Note 1 on tea", "Note 3 on tea"]
     with pytest.raises(Invalid, match=r"cannot vote on fact .*: it is private"):
         laptop.call(ask.CastVote(id=stored[0].id, vote=1))
 
@@ -208,17 +208,17 @@ def test_a_private_fact_about_a_shared_project(sites: Sites, hub: Site, tmp_path
         cursor = page.next
     assert ([fact.id for fact in reversed(stored)], None) == (listed, cursor)
     for form in ("jsonl", "csv", "markdown"):
-        assert 5 == laptop.call(ask.ExportFacts(output=str(tmp_path / form), format=form, all_projects=True)).facts
-    assert 6 == len((tmp_path / "csv").read_text().splitlines())
-    assert 3 == laptop.call(ask.ReadStatus()).private_facts
-    assert 5 == laptop.call(ask.RenameProject(old="work", new="job")).facts
+        assert laptop.call(ask.ExportFacts(output=str(tmp_path / form), format=form, all_projects=True)).facts == 5
+    assert len((tmp_path / "csv").read_text().splitlines()) == 6
+    assert laptop.call(ask.ReadStatus()).private_facts == 3
+    assert laptop.call(ask.RenameProject(old="work", new="job")).facts == 5
 
     preview = laptop.call(ask.ForgetFacts(ids=[stored[0].id, stored[1].id]))
     with pytest.raises(Conflict):
         laptop.call(ask.ForgetFacts(ids=[stored[0].id], yes=True, if_digest=preview.digest))
-    assert 2 == laptop.call(ask.ForgetFacts(ids=[stored[0].id, stored[1].id], yes=True, if_digest=preview.digest)).facts
+    assert laptop.call(ask.ForgetFacts(ids=[stored[0].id, stored[1].id], yes=True, if_digest=preview.digest)).facts == 2
     assert b"Note 0" not in laptop.settings.private_db.read_bytes()
-    assert 3 == len(laptop.call(ask.ListFacts(project="job")).facts)
+    assert len(laptop.call(ask.ListFacts(project="job")).facts) == 3
 
 
 @pytest.mark.parametrize("form", ["jsonl", "csv", "markdown"])
@@ -233,12 +233,12 @@ def test_private_facts_stay_private_through_an_export(sites: Sites, hub: Site, t
     laptop.store(SHARED)
     laptop.sync()
     target = str(tmp_path / f"all.{form}")
-    assert 3 == laptop.call(ask.ExportFacts(output=target, format=form, all_projects=True)).facts
+    assert laptop.call(ask.ExportFacts(output=target, format=form, all_projects=True)).facts == 3
 
     first, again = (other.call(ask.ImportFiles(paths=[target], all_projects=True)) for _ in range(2))
 
-    assert (3, 0, 0, 3) == (first.stored, first.exit_code, again.stored, again.duplicates)
-    assert {MINE, SHARED, note} == search(other)
+    assert (first.stored, first.exit_code, again.stored, again.duplicates) == (3, 0, 0, 3)
+    assert search(other) == {MINE, SHARED, note}
     assert not any(word in raw(other) for word in (b"wombat", b"quokka"))
     assert b"cortex_private" not in other.settings.private_db.read_bytes()
     with cortex.open(hub.url, key=hub.make_key(), project="work") as client, pytest.raises(Invalid, match="private"):
@@ -249,9 +249,9 @@ def test_imported_user_facts_never_enter_the_shared_file(laptop: Site, tmp_path:
     lines = [{"content": MINE, "project": "user"}, {"content": SHARED, "project": "work"}]
     (tmp_path / "all.jsonl").write_text("\n".join(map(json.dumps, lines)))
 
-    assert 2 == laptop.call(ask.ImportFiles(paths=[str(tmp_path / "all.jsonl")], all_projects=True)).stored
+    assert laptop.call(ask.ImportFiles(paths=[str(tmp_path / "all.jsonl")], all_projects=True)).stored == 2
 
-    assert {MINE, SHARED} == search(laptop)
+    assert search(laptop) == {MINE, SHARED}
     assert b"quokka" not in raw(laptop)
 
 
@@ -263,7 +263,7 @@ def test_a_write_key_suffices_to_move_and_forget_many_private_facts(sites: Sites
 
     assert laptop.call(ask.ReadHubStatus()).in_step
     assert b"quokka" not in raw(hub)
-    assert 300 == laptop.call(ask.ForgetFacts(tags=["t"], all_projects=True, yes=True)).facts
+    assert laptop.call(ask.ForgetFacts(tags=["t"], all_projects=True, yes=True)).facts == 300
 
 
 @pytest.mark.parametrize("encrypted", [False, True])
@@ -279,7 +279,7 @@ def test_a_backup_holds_both_files(sites: Sites, laptop: Site, tmp_path: Path, e
         laptop.call(ask.Backup(target=str(target)))
         restore(other.settings, target, ignore_progress)
 
-    assert {MINE, SHARED} == search(other)
+    assert search(other) == {MINE, SHARED}
     assert b"quokka" not in raw(other)
 
 
@@ -298,9 +298,9 @@ def test_a_damaged_private_file_is_left_out_of_a_backup(sites: Sites, tmp_path: 
         result = laptop.call(ask.Backup(target=str(target)))
         restore(other.settings, target, ignore_progress)
 
-    assert 1 == result.exit_code
+    assert result.exit_code == 1
     assert "memory.db.private" in str(result.private_error)
-    assert [SHARED] == other.texts()
+    assert other.texts() == [SHARED]
 
 
 def test_a_restore_keeps_user_private_and_forgotten_facts_gone(sites: Sites, hub: Site, tmp_path: Path) -> None:
@@ -313,7 +313,7 @@ def test_a_restore_keeps_user_private_and_forgotten_facts_gone(sites: Sites, hub
     laptop = sites("laptop")
     laptop.store(MINE, project="user")
 
-    assert {MINE} == search(laptop)
+    assert search(laptop) == {MINE}
     assert b"quokka" not in raw(laptop)
 
 
@@ -326,7 +326,7 @@ def test_a_backup_of_a_node_holds_the_private_file_of_the_client(sites: Sites, h
 
     restore(other.settings, tmp_path / "backup", ignore_progress)
 
-    assert {MINE, SHARED} == search(other)
+    assert search(other) == {MINE, SHARED}
 
 
 def test_a_client_of_a_node(hub: Site, tmp_path: Path) -> None:
@@ -339,7 +339,7 @@ def test_a_client_of_a_node(hub: Site, tmp_path: Path) -> None:
     imported = subprocess.run(
         [*command, "import", "all.jsonl", "--all-projects"], env=environ, cwd=tmp_path, check=False
     )
-    assert 2 == imported.returncode
+    assert imported.returncode == 2
 
     hello = {"protocolVersion": "2025-06-18", "capabilities": {}, "clientInfo": {"name": "t", "version": "1"}}
     calls = [
@@ -357,5 +357,5 @@ def test_a_client_of_a_node(hub: Site, tmp_path: Path) -> None:
             server.stdin.flush()
             answer = server.stdout.readline().decode()
 
-    assert (True, True, False) == (MINE in answer, SHARED in answer, "green" in answer)
+    assert (MINE in answer, SHARED in answer, "green" in answer) == (True, True, False)
     assert b"quokka" not in raw(hub)

@@ -23,12 +23,12 @@ def test_sharing_moves_the_current_text_only(sites: Sites, hub: Site) -> None:
     laptop.call(ask.ReviseFact(id=fact.id, content=NOTE))
     laptop.call(ask.PinFact(id=fact.id))
     laptop.sync()
-    assert [] == hub.texts()
+    assert hub.texts() == []
 
     (shared,) = laptop.call(ask.SharePrivate(ids=[fact.id[-8:], fact.id])).facts
     laptop.sync()
 
-    assert [NOTE] == hub.texts()
+    assert hub.texts() == [NOTE]
     (shown,) = laptop.call(ask.ListFacts()).facts
     assert (shared.id, ["ci"], None, True) == (shown.id, shown.tags, shown.meta, shown.pinned)
     assert fact.valid_from == shown.valid_from
@@ -47,11 +47,11 @@ def test_nothing_is_shared_if_one_fact_cannot_be(sites: Sites, hub: Site) -> Non
         with pytest.raises(error):
             laptop.call(ask.SharePrivate(ids=[fact.id, other.id]))
 
-    assert ["Lunch is at noon"] == laptop.texts()
+    assert laptop.texts() == ["Lunch is at noon"]
 
 
 def test_sharing_has_no_tool_and_no_route() -> None:
-    assert (None, ()) == (BY_NAME["private.share"].mcp, BY_NAME["private.share"].http)
+    assert (BY_NAME["private.share"].mcp, BY_NAME["private.share"].http) == (None, ())
 
 
 def test_private_file_does_not_affect_user_facts_or_stores(sites: Sites) -> None:
@@ -61,7 +61,7 @@ def test_private_file_does_not_affect_user_facts_or_stores(sites: Sites) -> None
     laptop.store("I prefer tea", project="user")
     laptop.store("The port is 80", key="port")
 
-    assert {"I prefer tea", "The port is 80"} == set(laptop.texts())
+    assert set(laptop.texts()) == {"I prefer tea", "The port is 80"}
     assert laptop.call(ask.Diagnose()).ok
     assert local_node.prepare_forwarded_request(laptop.settings, ask.StoreFact(content="Lunch is at noon")) is not None
 
@@ -74,7 +74,7 @@ def test_hook_reads_past_a_private_file_that_is_being_created(sites: Sites) -> N
 
     found = recall._select(laptop.settings, event, recall.HookQuery(project="work"))
 
-    assert ["Lunch is at noon"] == [fact.content for fact in found.facts]
+    assert [fact.content for fact in found.facts] == ["Lunch is at noon"]
 
 
 def test_mcp_recall_leaves_out_the_clients_own_notes(sites: Sites) -> None:
@@ -85,7 +85,7 @@ def test_mcp_recall_leaves_out_the_clients_own_notes(sites: Sites) -> None:
         context = replace(laptop.app.context, caller=replace(laptop.app.context.caller, actor=actor))
         return [fact.content for fact in asyncio.run(laptop.app.call(ask.Recall(**fields), context=context)).facts]
 
-    assert [NOTE] == recall_as("claude-code@laptop")
-    assert [] == recall_as("codex@laptop")
-    assert [] == recall_as("codex-mcp-client", query="quokka tests")
-    assert [NOTE] == recall_as("codex@laptop", tags=["memory:codex"])
+    assert recall_as("claude-code@laptop") == [NOTE]
+    assert recall_as("codex@laptop") == []
+    assert recall_as("codex-mcp-client", query="quokka tests") == []
+    assert recall_as("codex@laptop", tags=["memory:codex"]) == [NOTE]

@@ -26,7 +26,7 @@ def test_a_device_with_a_write_key_replaces_and_pins(laptop: Site, hub: Site) ->
     new = laptop.store("We moved to PostgreSQL", replaces=olds)
     laptop.sync()
     assert [new.content] == listed(hub) == listed(hub, pinned=True)
-    assert ([], [new.content]) == chain(hub, olds[1])
+    assert chain(hub, olds[1]) == ([], [new.content])
 
     search = ask.SearchFacts(query="PostgreSQL")
     assert hub.call(search).hits[0].fact.pinned
@@ -56,8 +56,8 @@ def test_a_chain_crosses_the_two_files(sites: Sites) -> None:
     site.call(ask.ReviseFact(id=fourth.id, replaces=[third.id]))
 
     assert [fourth.content] == listed(site) == listed(site, pinned=True)
-    assert ([], [second.content, third.content, fourth.content]) == chain(site, first.id)
-    assert ([third.content, second.content, first.content], []) == chain(site, fourth.id)
+    assert chain(site, first.id) == ([], [second.content, third.content, fourth.content])
+    assert chain(site, fourth.id) == ([third.content, second.content, first.content], [])
     shared = b"".join(path.read_bytes() for path in (site.db, Path(f"{site.db}-wal")) if path.exists())
     assert not any(word.encode() in shared for word in ("quokka", second.id[-12:], third.id[-12:]))
 

@@ -32,7 +32,7 @@ def test_restore_counts_unsynced_facts(laptop):
 
     dropped = restore(laptop).dropped
 
-    assert (3, 2) == (dropped.facts, dropped.unsynced_facts)
+    assert (dropped.facts, dropped.unsynced_facts) == (3, 2)
 
 
 @pytest.mark.parametrize("stored", ["before the backup", "after it"])
@@ -48,12 +48,12 @@ def test_an_erasure_that_was_never_synced_survives_a_restore(hub, laptop, restor
     for fact in facts:
         site.call(ForgetFact(id=fact.id))
 
-    assert 2 == len(restore(site).carried_over)
+    assert len(restore(site).carried_over) == 2
     assert laptop.sync().ok
-    assert ([], []) == (hub.texts(), laptop.texts())
+    assert (hub.texts(), laptop.texts()) == ([], [])
     back_up_again = site.folder / "after.db"
     site.call(Backup(target=str(back_up_again)))
-    assert 0 == maintenance.restore(site.settings, back_up_again, ignore_progress).exit_code  # verifies the ledger
+    assert maintenance.restore(site.settings, back_up_again, ignore_progress).exit_code == 0  # verifies the ledger
 
 
 def test_a_revoked_api_key_stays_revoked_on_a_device(laptop):
@@ -61,8 +61,8 @@ def test_a_revoked_api_key_stays_revoked_on_a_device(laptop):
     back_up(laptop)
     laptop.call(RevokeKey(id="leaver"))
 
-    assert ["leaver"] == [change.subject for change in restore(laptop).carried_over]
-    assert ([], True) == (laptop.column("SELECT name FROM api_key WHERE revoked_at IS NULL"), laptop.sync().ok)
+    assert [change.subject for change in restore(laptop).carried_over] == ["leaver"]
+    assert (laptop.column("SELECT name FROM api_key WHERE revoked_at IS NULL"), laptop.sync().ok) == ([], True)
 
 
 def test_import_does_not_undo_an_erasure_from_the_hub(hub, laptop):
@@ -73,7 +73,7 @@ def test_import_does_not_undo_an_erasure_from_the_hub(hub, laptop):
     laptop.sync()
 
     for site in (laptop, hub):
-        assert (1, []) == (site.call(ImportFiles(paths=[str(path)])).skipped, site.texts())
+        assert (site.call(ImportFiles(paths=[str(path)])).skipped, site.texts()) == (1, [])
 
 
 @pytest.mark.parametrize("is_unset", [True, False])
@@ -86,7 +86,7 @@ def test_encrypted_backup_restores_a_lost_hub_but_not_an_unset_one(laptop, is_un
 
     restored = maintenance.restore_all(laptop.settings, backup.path, PASSPHRASE, ignore_progress)
 
-    assert ["hub"] * is_unset == [change.kind for change in restored.carried_over]
+    assert [change.kind for change in restored.carried_over] == ["hub"] * is_unset
     assert is_unset != laptop.settings.hub_file.exists()
 
 
@@ -100,6 +100,6 @@ def test_facts_made_private_after_a_backup_are_restored_as_private(sites, hub):
     restored = restore(laptop)
 
     listed = laptop.call(ask.ListFacts(all_projects=True)).facts
-    assert {"A private note", kept.content} == {fact.content for fact in listed}
-    assert ([], 0) == (laptop.texts(), restored.exit_code)
-    assert (0, 0) == (restored.private.dropped.facts, restored.private.dropped.revisions)
+    assert {fact.content for fact in listed} == {"A private note", kept.content}
+    assert (laptop.texts(), restored.exit_code) == ([], 0)
+    assert (restored.private.dropped.facts, restored.private.dropped.revisions) == (0, 0)

@@ -39,7 +39,7 @@ def decide(site: Site, kind: str, action: str) -> None:
 def dismiss_all(site: Site) -> None:
     for kind, action in DISMISSALS.items():
         decide(site, kind, action)
-    assert ([], []) == (kinds(site), later(site))
+    assert (kinds(site), later(site)) == ([], [])
 
 
 def fill(site: Site, **fields: object) -> list[str]:
@@ -70,17 +70,17 @@ def test_a_decision_and_its_undo_reach_the_other_device(sites: Sites, hub: Site)
     laptop.store(NEW)
     laptop.sync()
     desktop.sync()
-    assert ("update", [NEW]) == (kinds(desktop)[0], later(desktop))
+    assert (kinds(desktop)[0], later(desktop)) == ("update", [NEW])
 
     decide(laptop, "update", "both")
     laptop.sync()
     desktop.sync()
-    assert (["new", "new"], []) == (kinds(desktop), later(desktop))
+    assert (kinds(desktop), later(desktop)) == (["new", "new"], [])
 
     assert desktop.call(ask.UndoReview()).ok
     desktop.sync()
     laptop.sync()
-    assert ("update", [NEW]) == (kinds(laptop)[0], later(laptop))
+    assert (kinds(laptop)[0], later(laptop)) == ("update", [NEW])
 
 
 def test_a_backup_has_the_decisions(sites: Sites, tmp_path: Path) -> None:
@@ -107,9 +107,9 @@ def test_decisions_survive_two_exports(sites: Sites, form: str) -> None:
         entries = site.column("SELECT count(*) FROM transactions")
         load(site, path)
 
-        assert (5, [], []) == (len(site.texts()), kinds(site), later(site))
+        assert (len(site.texts()), kinds(site), later(site)) == (5, [], [])
         assert entries == site.column("SELECT count(*) FROM transactions")
-        assert all(["imported"] == list(fact.meta) for fact in site.call(ask.ListFacts()).facts)
+        assert all(list(fact.meta) == ["imported"] for fact in site.call(ask.ListFacts()).facts)
         assert site.call(ask.VerifyLedger()).ok
 
 
@@ -125,7 +125,7 @@ def test_a_dismissed_link_crosses_projects_and_files(sites: Sites, form: str, fi
 
     load(other, export(site, form, all_projects=True), all_projects=True)
 
-    assert (2, [], []) == (len(other.call(ask.SearchFacts(query="backup")).hits), kinds(other), later(other))
+    assert (len(other.call(ask.SearchFacts(query="backup")).hits), kinds(other), later(other)) == (2, [], [])
 
 
 def test_dismissed_link_transfers_to_the_surviving_duplicate(sites: Sites) -> None:
@@ -152,7 +152,7 @@ def test_an_old_export_does_not_repeat_an_undone_decision(sites: Sites) -> None:
 
     load(site, path)
 
-    assert ("update", [NEW]) == (kinds(site)[0], later(site))
+    assert (kinds(site)[0], later(site)) == ("update", [NEW])
 
 
 def test_a_fact_that_changed_since_its_review_arrives_unreviewed(sites: Sites) -> None:
@@ -166,7 +166,7 @@ def test_a_fact_that_changed_since_its_review_arrives_unreviewed(sites: Sites) -
 
     load(other, str(page))
 
-    assert ["junk", "junk"] == kinds(other)
+    assert kinds(other) == ["junk", "junk"]
 
 
 def test_a_write_key_imports_no_decisions(sites: Sites) -> None:
@@ -179,7 +179,7 @@ def test_a_write_key_imports_no_decisions(sites: Sites) -> None:
     report = asyncio.run(other.app.call(ask.ImportFiles(paths=[export(site)]), context=as_key))
 
     assert any("review decisions were not imported" in notice for notice in report.files[0].notices)
-    assert (["update", "duplicates", "junk"], [NEW]) == (kinds(other), later(other))
+    assert (kinds(other), later(other)) == (["update", "duplicates", "junk"], [NEW])
 
 
 @pytest.mark.parametrize("form", ["jsonl", "file"])
@@ -196,7 +196,7 @@ def test_meta_cannot_forge_review_decisions(sites: Sites, form: str) -> None:
     load(other, export(site, form))
     load(other, str(foreign))
 
-    assert ["junk", "junk"] == kinds(other)
+    assert kinds(other) == ["junk", "junk"]
 
 
 def test_malformed_decisions_are_reported_and_facts_still_import(sites: Sites) -> None:
@@ -210,7 +210,7 @@ def test_malformed_decisions_are_reported_and_facts_still_import(sites: Sites) -
     [report] = other.call(ask.ImportFiles(paths=[str(path)])).files
 
     assert any("cannot be read" in notice for notice in report.notices)
-    assert ["junk"] == kinds(other)
+    assert kinds(other) == ["junk"]
 
 
 def test_decisions_do_not_push_meta_over_its_limit(sites: Sites) -> None:
@@ -221,7 +221,7 @@ def test_decisions_do_not_push_meta_over_its_limit(sites: Sites) -> None:
 
     load(other, export(site))
 
-    assert [PLAIN] == other.texts()
+    assert other.texts() == [PLAIN]
 
 
 def test_decisions_move_into_the_private_file(sites: Sites, hub: Site) -> None:
@@ -230,7 +230,7 @@ def test_decisions_move_into_the_private_file(sites: Sites, hub: Site) -> None:
 
     site.join(hub)
 
-    assert ([], [], []) == (site.texts(), kinds(site), later(site))
+    assert (site.texts(), kinds(site), later(site)) == ([], [], [])
 
 
 @pytest.mark.parametrize("projects", [("user", "work"), ("work", "user")])
@@ -243,7 +243,7 @@ def test_a_link_stays_dismissed_when_one_fact_becomes_private(sites: Sites, proj
 
     site.call(ask.EnablePrivate())
 
-    assert (1, [], []) == (len(site.texts()), kinds(site), later(site))
+    assert (len(site.texts()), kinds(site), later(site)) == (1, [], [])
 
 
 def test_decisions_follow_a_shared_fact(sites: Sites) -> None:
@@ -251,5 +251,5 @@ def test_decisions_follow_a_shared_fact(sites: Sites) -> None:
     for fact_id in fill(site, private=True):
         site.call(ask.SharePrivate(ids=[fact_id]))
 
-        assert ([], []) == (kinds(site), later(site))
-    assert 5 == len(site.texts())
+        assert (kinds(site), later(site)) == ([], [])
+    assert len(site.texts()) == 5

@@ -84,7 +84,7 @@ def test_skipping_preserves_every_value_of_a_fact_key(hub: Site, laptop: Site) -
     laptop.sync()
 
     assert texts == hub.texts()
-    assert ["port 3"] == [fact.content for fact in hub.call(r.ListFacts()).facts]
+    assert [fact.content for fact in hub.call(r.ListFacts()).facts] == ["port 3"]
 
 
 def test_a_skipped_erasure_does_not_follow_a_move(sites: Sites, hub: Site, laptop: Site) -> None:
@@ -105,4 +105,4 @@ def test_a_skipped_erasure_does_not_follow_a_move(sites: Sites, hub: Site, lapto
     laptop.sync()
 
     assert sorted(ids) == hub.column("SELECT id FROM fact WHERE erased_at IS NOT NULL ORDER BY id")
-    assert ["moved"] == [fact.content for fact in hub.call(r.ListFacts(project="play")).facts]
+    assert [fact.content for fact in hub.call(r.ListFacts(project="play")).facts] == ["moved"]

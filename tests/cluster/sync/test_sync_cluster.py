@@ -31,7 +31,7 @@ def test_device_syncs_with_any_member(sites: Sites, tmp_path: Path) -> None:
             fact = laptop.store(f"through {node.name}")
             laptop.call(CastVote(id=fact.id, vote=-1, reason="no"))
             wait_for(is_in_step)
-            assert "no" == laptop.call(ShowFact(id=fact.id)).objection.reason
+            assert laptop.call(ShowFact(id=fact.id)).objection.reason == "no"
 
         def count_objections() -> int:
             pages = [node.call("GET", "/v1/facts?project=work") for node in cluster.nodes]

@@ -61,7 +61,7 @@ def test_facts_travel_both_ways_and_on_to_other_devices(sites: Sites, hub: Site,
     assert ["from the hub", "from the laptop"] == hub.texts() == laptop.texts() == phone.texts()
     assert (False, synced.sent, synced.received) == (before.in_step, before.to_send, before.to_receive)
     assert phone.call(ReadHubStatus()).in_step
-    assert ["laptop", "phone"] == hub.call(ReadHubStatus()).devices
+    assert hub.call(ReadHubStatus()).devices == ["laptop", "phone"]
     assert all(site.call(VerifyLedger()).ok for site in (hub, laptop, phone))
 
 
@@ -78,11 +78,11 @@ def test_offline_device_works_and_reports_pending_changes(
             laptop.sync()
 
     status = laptop.call(ReadHubStatus())
-    assert (False, False, 1) == (status.reachable, status.in_step, status.to_send)
+    assert (status.reachable, status.in_step, status.to_send) == (False, False, 1)
     assert status.synced_at is not None
-    assert 1 == laptop.call(ReadStatus()).hub.to_send
-    assert [True] == [check.ok for check in laptop.call(Diagnose()).checks if check.name == "hub"]
-    assert 2 == len(laptop.column("SELECT id FROM sync_log"))
+    assert laptop.call(ReadStatus()).hub.to_send == 1
+    assert [check.ok for check in laptop.call(Diagnose()).checks if check.name == "hub"] == [True]
+    assert len(laptop.column("SELECT id FROM sync_log")) == 2
 
 
 def test_hub_api_key_is_private_and_deleted_by_unset(sites: Sites, hub: Site) -> None:
@@ -93,12 +93,12 @@ def test_hub_api_key_is_private_and_deleted_by_unset(sites: Sites, hub: Site) ->
         laptop.call(SetHub(url=hub.url, key="ctx_wrong"))
     with pytest.raises(Invalid, match="cannot be its own hub"):
         hub.call(SetHub(url=hub.url, key=key))
-    assert [str(laptop.settings.hub_file)] == files_with(key, laptop.folder)
-    assert 0o600 == laptop.settings.hub_file.stat().st_mode & 0o777
+    assert files_with(key, laptop.folder) == [str(laptop.settings.hub_file)]
+    assert laptop.settings.hub_file.stat().st_mode & 0o777 == 0o600
 
     laptop.call(UnsetHub())
 
-    assert [] == files_with(key, laptop.folder)
+    assert files_with(key, laptop.folder) == []
     with pytest.raises(NotFound, match="no hub"):
         laptop.sync()
 
@@ -116,7 +116,7 @@ def test_hub_with_a_private_ca_requires_that_ca(sites: Sites, tmp_path: Path) ->
     laptop.call(SetHub(url=hub.url, key=hub.make_key(), ca=str(tmp_path / "c")))
     laptop.sync()
 
-    assert ["over TLS"] == laptop.texts()
+    assert laptop.texts() == ["over TLS"]
 
 
 def test_long_running_process_syncs_and_embeds_automatically(sites: Sites, hub: Site) -> None:
@@ -171,7 +171,7 @@ def sync_until_killed(folder: Path) -> None:
 def test_killed_sync_resumes(hub: Site, laptop: Site) -> None:
     for batch in range(3):
         hub.call(StoreFacts(facts=[NewFact(content=f"fact {batch} {number}") for number in range(40)]))
-    assert (-signal.SIGKILL, "receiving 121") == Child(sync_until_killed, laptop.folder).wait()
+    assert Child(sync_until_killed, laptop.folder).wait() == (-signal.SIGKILL, "receiving 121")
     arrived = len(laptop.texts())
 
     synced = laptop.sync()
@@ -193,11 +193,11 @@ def test_forgotten_text_is_erased_everywhere(sites: Sites, hub: Site, laptop: Si
     hub.online = True
 
     receipt = laptop.call(ForgetFact(id=fact.id))
-    assert (["hub"], [], []) == (receipt.confirmed, receipt.unconfirmed, files_with("zanzib", hub.folder))
+    assert (receipt.confirmed, receipt.unconfirmed, files_with("zanzib", hub.folder)) == (["hub"], [], [])
     assert phone.sync().ok
 
-    assert [] == files_with("zanzib", tmp_path)
-    assert [] == phone.call(SearchFacts(query="account")).hits
+    assert files_with("zanzib", tmp_path) == []
+    assert phone.call(SearchFacts(query="account")).hits == []
 
 
 def test_an_erasure_from_the_hub_reaches_the_activity_record(hub: Site, laptop: Site) -> None:
@@ -206,12 +206,12 @@ def test_an_erasure_from_the_hub_reaches_the_activity_record(hub: Site, laptop: 
     record = ActivityRecord.locate(laptop.app.context.settings)
     shown = (make_fact_ref(fact),)
     record.append(RecordedEvent(at=times.now(), kind="prompt", client="codex", agent="a", project="p", shown=shown))
-    assert 1 == len(record.read_events())
+    assert len(record.read_events()) == 1
 
     hub.call(ForgetFact(id=fact.id))
     laptop.sync()
 
-    assert [] == record.read_segments()
+    assert record.read_segments() == []
 
 
 def test_forget_lists_unconfirmed_devices(hub: Site, laptop: Site) -> None:
@@ -220,8 +220,8 @@ def test_forget_lists_unconfirmed_devices(hub: Site, laptop: Site) -> None:
     laptop.sync()
     hub.online = False
 
-    assert ["hub"] == laptop.call(ForgetFact(id=one.id)).unconfirmed
-    assert ["laptop"] == hub.call(ForgetFact(id=other.id)).unconfirmed
+    assert laptop.call(ForgetFact(id=one.id)).unconfirmed == ["hub"]
+    assert hub.call(ForgetFact(id=other.id)).unconfirmed == ["laptop"]
 
 
 def test_interrupted_scrub_is_finished_by_the_next_process(sites: Sites, hub: Site, laptop: Site) -> None:
@@ -240,7 +240,7 @@ def test_interrupted_scrub_is_finished_by_the_next_process(sites: Sites, hub: Si
 
     sites("laptop").sync()
 
-    assert ([], 0) == (files_with("zanzib", laptop.folder), laptop.call(ReadStatus()).unscrubbed)
+    assert (files_with("zanzib", laptop.folder), laptop.call(ReadStatus()).unscrubbed) == ([], 0)
 
 
 @pytest.mark.parametrize("how", ["copied", "put back"])
@@ -279,7 +279,7 @@ def test_restored_hub_recovers_everything_from_one_device(sites: Sites, hub: Sit
 
     assert laptop.join(restored, name="new").sync().ok
 
-    assert ["a", "b", "c"] == restored.texts()
+    assert restored.texts() == ["a", "b", "c"]
 
 
 def test_a_fork_is_reported_once_and_rejoin_heals_it(sites: Sites, caplog: pytest.LogCaptureFixture) -> None:
@@ -295,9 +295,9 @@ def test_a_fork_is_reported_once_and_rejoin_heals_it(sites: Sites, caplog: pytes
 
     results = [laptop.sync(), laptop.sync()]
 
-    assert [(False, 1)] * 2 == [(result.ok, len(result.forked)) for result in results]
-    assert 2 == caplog.text.count("SPLIT_VIEW"), "once on each side"
-    assert ["common", "later", "one history"] == hub.texts()
+    assert [(result.ok, len(result.forked)) for result in results] == [(False, 1)] * 2
+    assert caplog.text.count("SPLIT_VIEW") == 2, "once on each side"
+    assert hub.texts() == ["common", "later", "one history"]
     laptop.call(RejoinCluster())
     assert laptop.sync().ok
     assert laptop.call(ReadHubStatus()).in_step
@@ -308,9 +308,9 @@ def test_clock_far_ahead_is_accepted_and_reported(hub: Site, laptop: Site, caplo
     ahead = replace(hub.app.context, clock=lambda: times.add_seconds(times.now(), seconds=86_400))
     asyncio.run(hub.app.call(StoreFact(content="from tomorrow"), context=ahead))
 
-    assert 1 == len(laptop.sync().clock_ahead)
+    assert len(laptop.sync().clock_ahead) == 1
 
-    assert ["from tomorrow"] == laptop.texts()
+    assert laptop.texts() == ["from tomorrow"]
     assert "CLOCK_AHEAD" in caplog.text
 
 

@@ -32,8 +32,8 @@ def test_sync_requires_write_access_to_all_projects(sites: Sites, hub: Site) -> 
     hub.store("a fact")
     keys = ["ctx_none", hub.make_key(name="r", scopes=["read"]), hub.make_key(name="p", projects=["work"])]
 
-    assert [401, 403, 403] == [post(hub, key, HELLO)[0] for key in keys]
-    assert "a fact" == post(hub, hub.make_key(), HELLO)[1]["logs"][0]["texts"]["1"][0]
+    assert [post(hub, key, HELLO)[0] for key in keys] == [401, 403, 403]
+    assert post(hub, hub.make_key(), HELLO)[1]["logs"][0]["texts"]["1"][0] == "a fact"
     with pytest.raises(Forbidden, match="all projects"):
         sites("laptop").join(hub, projects=["work"])
 
@@ -65,7 +65,7 @@ def test_key_cannot_sync_entries_of_another_agent(sites: Sites, hub: Site, bound
     laptop.sync()
     with pytest.raises(Forbidden, match="cannot write as 'other'"):
         sites("laptop", agent="other").store("not mine")
-    assert ["mine"] == laptop.texts()
+    assert laptop.texts() == ["mine"]
     laptop.call(UnsetHub())
     sites("laptop", agent="other").store("not mine")
     laptop.join(hub, name="second", agent="laptop" if bound == "laptop" else None)
@@ -74,12 +74,12 @@ def test_key_cannot_sync_entries_of_another_agent(sites: Sites, hub: Site, bound
     with pytest.raises(Forbidden, match="other"):
         laptop.sync()
 
-    assert ["from the hub", "mine"] == hub.texts()
+    assert hub.texts() == ["from the hub", "mine"]
     assert "from the hub" in laptop.texts()
     assert "on this device only" in laptop.store("held back").notes[0]
     laptop.join(hub, name="admin", scopes=["admin"]).sync()
     assert hub.texts() == laptop.texts()
-    assert [] == laptop.store("flows again").notes
+    assert laptop.store("flows again").notes == []
 
 
 def test_store_reports_a_revoked_key(hub: Site, laptop: Site) -> None:
@@ -104,8 +104,8 @@ def test_another_key_extends_a_log_only_with_the_signature_of_its_origin(hub: Si
         with pytest.raises(Forbidden, match="not signed"):
             laptop.sync()
 
-    assert [] == hub.texts()
-    assert 1 == laptop.sync().sent
+    assert hub.texts() == []
+    assert laptop.sync().sent == 1
 
 
 def test_without_admin_a_device_renames_only_its_own_projects(hub: Site, laptop: Site) -> None:
@@ -122,7 +122,7 @@ def test_without_admin_a_device_renames_only_its_own_projects(hub: Site, laptop:
     with pytest.raises(Forbidden, match="needs 'admin'"):
         laptop.sync()
 
-    assert ["final", "work"] == [project.name for project in hub.call(ListProjects()).projects]
+    assert [project.name for project in hub.call(ListProjects()).projects] == ["final", "work"]
 
 
 def test_a_hub_that_refuses_personal_data_refuses_it_from_devices(sites: Sites) -> None:
@@ -131,14 +131,14 @@ def test_a_hub_that_refuses_personal_data_refuses_it_from_devices(sites: Sites) 
     fact = laptop.store("Her IBAN is DE89 3704 0044 0532 0130 00")
     with pytest.raises(Forbidden, match="its hub refuses"):
         laptop.join(hub).store("His IBAN is DE89 3704 0044 0532 0130 00")
-    assert [fact.content] == laptop.texts()
+    assert laptop.texts() == [fact.content]
     laptop.store("harmless")
 
     with pytest.raises(Forbidden, match=fact.id):
         laptop.sync()
     laptop.call(ForgetFact(id=fact.id))
 
-    assert ["harmless"] == hub.texts()
+    assert hub.texts() == ["harmless"]
 
 
 def test_replacement_key_retains_the_projects_of_its_device(hub: Site, laptop: Site) -> None:
@@ -149,7 +149,7 @@ def test_replacement_key_retains_the_projects_of_its_device(hub: Site, laptop: S
 
     laptop.sync()
 
-    assert ["final"] == [project.name for project in hub.call(ListProjects()).projects]
+    assert [project.name for project in hub.call(ListProjects()).projects] == ["final"]
 
 
 def test_response_matches_the_openapi_document(hub: Site) -> None:

@@ -37,11 +37,11 @@ def test_an_old_device_exchanges_facts_votes_and_erasures(hub: Site, tmp_path: P
     old("hub", "sync")
 
     assert ["from the device", "kept"] == hub.texts() == sorted(fact["content"] for fact in old("list")["facts"])
-    assert 1 == len(hub.call(r.ReadVotes(id=kept.id)).votes)
+    assert len(hub.call(r.ReadVotes(id=kept.id)).votes) == 1
     hub.call(r.PinFact(id=kept.id))
     hub.store("newer", replaces=[kept.id])
     old("hub", "sync")
-    assert ["from the device", "newer"] == sorted(fact["content"] for fact in old("list")["facts"])
+    assert sorted(fact["content"] for fact in old("list")["facts"]) == ["from the device", "newer"]
     assert old("ledger", "verify")["ok"]
     [device] = hub.call(r.ReadHubStatus()).device_states
-    assert ("old", 0, 0) == (device.name, device.to_send, device.to_receive)
+    assert (device.name, device.to_send, device.to_receive) == ("old", 0, 0)

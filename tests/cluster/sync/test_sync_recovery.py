@@ -27,17 +27,17 @@ def test_a_hub_lists_and_admits_a_refused_entry(sites: Sites, hub: Site) -> None
     with pytest.raises(Forbidden, match="hub admit laptop"):
         laptop.join(hub, agent="ana").sync()
     [device] = sites("hub").call(r.ReadHubStatus()).device_states
-    assert ("laptop", 1, True) == (device.name, len(device.refusals), device.to_send > 0)
-    assert ["devices"] == failed_checks(hub)
+    assert (device.name, len(device.refusals), device.to_send > 0) == ("laptop", 1, True)
+    assert failed_checks(hub) == ["devices"]
 
-    assert 1 == hub.call(r.AdmitEntries(device="laptop")).admitted
+    assert hub.call(r.AdmitEntries(device="laptop")).admitted == 1
     laptop.sync()
 
-    assert ["under another name"] == hub.texts()
+    assert hub.texts() == ["under another name"]
     [device] = hub.call(r.ReadHubStatus()).device_states
-    assert ([], 0, 0) == (device.refusals, device.to_send, device.to_receive)
+    assert (device.refusals, device.to_send, device.to_receive) == ([], 0, 0)
     laptop.sync()
-    assert [device] == hub.call(r.ReadHubStatus()).device_states
+    assert hub.call(r.ReadHubStatus()).device_states == [device]
 
 
 def test_a_file_without_a_hub_recovers_from_a_clock_ahead(sites: Sites) -> None:
@@ -47,13 +47,13 @@ def test_a_file_without_a_hub_recovers_from_a_clock_ahead(sites: Sites) -> None:
     assert "ahead of the clock" in site.store("third").notes[0]
     assert site.call(r.VerifyLedger()).ok
 
-    assert 2 == site.call(r.RepairClock()).facts
+    assert site.call(r.RepairClock()).facts == 2
 
     assert site.store("fourth").recorded_at <= times.now()
     assert max(site.column("SELECT max(valid_from, recorded_at) FROM revision WHERE retired_at IS NULL")) <= times.now()
     site.call(r.RenameProject(old="work", new="play"))
     assert site.call(r.VerifyLedger()).ok
-    assert [] == failed_checks(site)
+    assert failed_checks(site) == []
 
 
 def test_after_the_repair_a_later_edit_on_the_hub_wins(hub: Site, laptop: Site) -> None:
@@ -72,9 +72,9 @@ def test_after_the_repair_a_later_edit_on_the_hub_wins(hub: Site, laptop: Site) 
 
     assert ["draft", "newer edit"] == hub.texts() == laptop.texts()
     for site in (hub, laptop):
-        assert ["final", "work"] == [project.name for project in site.call(r.ListProjects()).projects]
+        assert [project.name for project in site.call(r.ListProjects()).projects] == ["final", "work"]
         assert site.call(r.VerifyLedger()).ok
-        assert [] == failed_checks(site)
+        assert failed_checks(site) == []
 
 
 def test_a_hub_skips_refused_entries(sites: Sites, hub: Site, laptop: Site) -> None:
@@ -88,7 +88,7 @@ def test_a_hub_skips_refused_entries(sites: Sites, hub: Site, laptop: Site) -> N
     ana.store("wanted")
     assert "refuses this device's sync" in ana.call(r.ForgetFact(id=ana.store("regretted").id)).note
 
-    assert 2 == hub.call(r.AdmitEntries(device="bound", skip=True)).skipped
+    assert hub.call(r.AdmitEntries(device="bound", skip=True)).skipped == 2
     ana.sync()
     ana.sync()
 
@@ -128,13 +128,14 @@ def test_clock_repair_redates_an_unsent_rename(sites: Sites, hub: Site, has_hub:
         site.sync()
 
     for one in (site, hub) if has_hub else (site,):
-        assert [("draft", 2)] == [(project.name, project.facts) for project in one.call(r.ListProjects()).projects]
-        assert ["first, revised", "second"] == sorted(
-            fact.content for fact in one.call(r.ListFacts(project="draft")).facts
-        )
+        assert [(project.name, project.facts) for project in one.call(r.ListProjects()).projects] == [("draft", 2)]
+        assert sorted(fact.content for fact in one.call(r.ListFacts(project="draft")).facts) == [
+            "first, revised",
+            "second",
+        ]
         assert max(one.column("SELECT ts FROM transactions")) <= times.now()
         assert one.call(r.VerifyLedger()).ok
-        assert [] == failed_checks(one)
+        assert failed_checks(one) == []
 
 
 def test_a_hub_skips_retractions_erasures_and_renames(sites: Sites, hub: Site) -> None:
@@ -150,13 +151,13 @@ def test_a_hub_skips_retractions_erasures_and_renames(sites: Sites, hub: Site) -
     with pytest.raises(Forbidden):
         laptop.join(hub, agent="ana").sync()
 
-    assert 4 == hub.call(r.AdmitEntries(device="laptop", skip=True)).skipped  # the erasure comes with a mark
+    assert hub.call(r.AdmitEntries(device="laptop", skip=True)).skipped == 4  # the erasure comes with a mark
     laptop.sync()
     laptop.sync()
 
     for site in (hub, laptop):
-        assert ["erased there", "retracted there"] == site.texts()
-        assert [("work", 2)] == [(project.name, project.facts) for project in site.call(r.ListProjects()).projects]
+        assert site.texts() == ["erased there", "retracted there"]
+        assert [(project.name, project.facts) for project in site.call(r.ListProjects()).projects] == [("work", 2)]
         assert site.call(r.VerifyLedger()).ok
 
 
@@ -170,7 +171,7 @@ def test_after_the_repair_the_conflict_shows_the_edit_that_lost(hub: Site, lapto
 
     for site in (hub, laptop):
         [conflict] = site.call(r.ListConflicts()).conflicts
-        assert ("newer edit", "older edit") == (conflict.kept.content, conflict.other.content)
+        assert (conflict.kept.content, conflict.other.content) == ("newer edit", "older edit")
 
 
 def test_show_names_the_api_key_and_doctor_its_expiry(sites: Sites, hub: Site) -> None:
@@ -180,5 +181,5 @@ def test_show_names_the_api_key_and_doctor_its_expiry(sites: Sites, hub: Site) -
 
     [change] = hub.call(r.ShowFact(id=fact.id, history=True)).changes
     assert change.api_key is not None
-    assert "laptop" == change.api_key.name
-    assert ["hub"] == failed_checks(laptop)
+    assert change.api_key.name == "laptop"
+    assert failed_checks(laptop) == ["hub"]

@@ -66,11 +66,11 @@ def test_ballots_signed_offline_count_once_and_in_order(hub: Site, laptop: Site,
         laptop.sync()
     hub.dropped_path = ""
 
-    assert 2 == laptop.sync().votes_sent
+    assert laptop.sync().votes_sent == 2
 
     assert laptop.call(again).repeated
     assert [vote.vote_id for vote in votes] == hub.column(VOTES)
-    assert [(1, "agent")] == [(vote.vote, vote.custody) for vote in hub.call(ReadVotes(id=fact.id)).votes]
+    assert [(vote.vote, vote.custody) for vote in hub.call(ReadVotes(id=fact.id)).votes] == [(1, "agent")]
 
 
 def test_private_database_error_also_reports_refused_votes(
@@ -102,7 +102,7 @@ def test_vote_on_changed_text_is_reported_without_blocking_others(hub: Site, lap
     synced = laptop.sync()
 
     assert (False, [good.vote_id]) == (synced.ok, hub.column(VOTES))
-    assert [stale.vote_id] == [vote.vote_id for vote in laptop.call(ReadHubStatus()).votes_refused]
+    assert [vote.vote_id for vote in laptop.call(ReadHubStatus()).votes_refused] == [stale.vote_id]
     assert laptop.sync().ok
 
 
@@ -120,7 +120,7 @@ def test_a_device_reads_facts_as_its_hub_does(hub: Site, laptop: Site, monkeypat
         return {hit.fact.id: hit.fact for hit in hits}, site.call(Recall()).facts
 
     laptop.sync()
-    assert "verified" == laptop.call(ShowFact(id=true.id)).verdict
+    assert laptop.call(ShowFact(id=true.id)).verdict == "verified"
     for change in (ResolveFact(id=false.id, truth=False), RevokeAgent(name="hub")):
         hub.call(change)
         assert read(hub) != read(laptop)
@@ -155,7 +155,7 @@ def test_a_vote_cast_during_a_round_waits_for_its_fact(hub: Site, laptop: Site) 
         assert laptop.sync().ok
 
     assert laptop.sync().ok
-    assert 2 == len(hub.column(VOTES))
+    assert len(hub.column(VOTES)) == 2
 
 
 def test_an_objection_that_arrives_before_its_fact_is_fetched_again(hub: Site, laptop: Site) -> None:
@@ -172,7 +172,7 @@ def test_an_objection_that_arrives_before_its_fact_is_fetched_again(hub: Site, l
         laptop.sync()
     laptop.sync()
 
-    assert "outdated" == laptop.call(ShowFact(id=late[0])).objection.reason
+    assert laptop.call(ShowFact(id=late[0])).objection.reason == "outdated"
 
 
 def test_hub_error_is_attributed_to_the_hub(hub: Site, laptop: Site) -> None:

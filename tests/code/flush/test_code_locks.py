@@ -47,7 +47,7 @@ def test_lock_excludes_ancestors_and_descendants_in_every_worktree(shop: Reposit
         with pytest.raises(error):
             take(other, target)
 
-    assert ["src/pay.py:Cart", "src/pay.py:charge", "src/pay", "new.py"] == list_targets(shop)
+    assert list_targets(shop) == ["src/pay.py:Cart", "src/pay.py:charge", "src/pay", "new.py"]
 
 
 def test_shared_locks_admit_each_other_and_no_writer(shop: Repository) -> None:
@@ -94,7 +94,7 @@ def test_a_flush_passes_only_the_locks_of_its_own_tree(shop: Repository) -> None
 
     assert shop.ask(RunFlush(tree="draft")).flushed
     shop.ask(DropTree(name="draft"))
-    assert [] == list_targets(shop)
+    assert list_targets(shop) == []
 
 
 def test_lease_duration_ignores_wall_clock_changes(shop: Repository, set_clock: SetClock) -> None:
@@ -111,7 +111,7 @@ def test_lease_duration_ignores_wall_clock_changes(shop: Repository, set_clock: 
         (("boot", 219, 0), False),
     ):
         set_clock(*reading)
-        assert ["src"] * is_held == list_targets(shop)
+        assert list_targets(shop) == ["src"] * is_held
     with pytest.raises(LockConflict, match="expired"):
         take(shop, "src", token=token)
     assert token < take(shop, "src", "bob")
@@ -151,8 +151,8 @@ def test_an_agent_that_edits_with_its_own_tools_is_shown_the_lock(shop: Reposito
 
     assert warning == other.write({"notes.txt": "two"}).ask(DescribeEdit(paths=["notes.txt"]), actor="ada").lines
     assert warning == other.write({"notes.txt": "by a shell"}).ask(DescribeEdit(paths=[]), actor="ada").lines
-    assert [] == other.write({"old.txt": "two"}).ask(DescribeEdit(paths=["old.txt"])).lines
-    assert [] == shop.write({"notes.txt": "two"}).ask(DescribeEdit(paths=["notes.txt"]), actor="ada").lines
+    assert other.write({"old.txt": "two"}).ask(DescribeEdit(paths=["old.txt"])).lines == []
+    assert shop.write({"notes.txt": "two"}).ask(DescribeEdit(paths=["notes.txt"]), actor="ada").lines == []
 
 
 @pytest.mark.parametrize(("before", "after"), [("src", "lib"), ("src/pay.py:charge", "lib/pay.py:charge")])
@@ -160,8 +160,8 @@ def test_a_lock_follows_a_rename_once_that_is_in_the_main_checkout(shop: Reposit
     shop.ask(
         MoveFiles(tree="draft", path="src", to="lib", lock_tokens=(take(shop, before, tree="draft"),)), actor="ada"
     )
-    assert [before] == list_targets(shop)
+    assert list_targets(shop) == [before]
 
     shop.ask(RunFlush(tree="draft"), actor="ada")
 
-    assert [after] == list_targets(shop)
+    assert list_targets(shop) == [after]

@@ -31,7 +31,7 @@ def test_a_flush_writes_what_the_preview_showed_and_keeps_other_edits(shop: Repo
     assert (preview, before) == (shop.ask(RunFlush(tree="draft", dry_run=True)), read_files(shop.root))
     shop.ask(RunFlush(tree="draft", expected_plan=preview.plan))
 
-    assert ["changed", "deleted", "added"] == [file.change for file in preview.files]
+    assert [file.change for file in preview.files] == ["changed", "deleted", "added"]
     assert {path: text for path, text in (before | EDITS).items() if text} == read_files(shop.root)
     with pytest.raises(SyncConflict, match="since the preview"):
         shop.ask(RunFlush(tree="draft", expected_plan=preview.plan))
@@ -45,7 +45,7 @@ def test_a_migration_whose_number_the_target_took_conflicts(shop: Repository) ->
     with pytest.raises(SyncConflict):
         shop.ask(FLUSH)
     shop.ask(ResolveFlush(tree="draft", use="tree"))
-    assert ["migrations/0002_email.py"] == [file.path for file in shop.ask(FLUSH).files]
+    assert [file.path for file in shop.ask(FLUSH).files] == ["migrations/0002_email.py"]
 
 
 def test_next_flush_is_relative_to_the_previous_one(shop: Repository) -> None:
@@ -56,8 +56,8 @@ def test_next_flush_is_relative_to_the_previous_one(shop: Repository) -> None:
 
     shop.ask(FLUSH)
 
-    assert FILES | {"old.txt": "mine\n"} == read_files(shop.root)
-    assert [] == shop.ask(FLUSH).files
+    assert read_files(shop.root) == FILES | {"old.txt": "mine\n"}
+    assert shop.ask(FLUSH).files == []
 
 
 def test_changes_on_disk_block_the_flush_until_resolved(shop: Repository) -> None:
@@ -70,9 +70,9 @@ def test_changes_on_disk_block_the_flush_until_resolved(shop: Repository) -> Non
     with pytest.raises(MergeFailed, match=r"notes\.txt:1"):
         shop.ask(ResolveFlush(tree="draft", path="notes.txt"))
     shop.ask(ResolveFlush(tree="draft", path="src"))
-    assert 2 == len(shop.ask(ResolveFlush(tree="draft", path="old.txt", use="target")).conflicts)
+    assert len(shop.ask(ResolveFlush(tree="draft", path="old.txt", use="target")).conflicts) == 2
     shop.ask(ResolveFlush(tree="draft", use="tree"))
-    assert before == read_files(shop.root)
+    assert read_files(shop.root) == before
     with pytest.raises(SyncConflict):  # a resolution holds only for the version that it saw
         shop.write({"notes.txt": "again\n"}).ask(FLUSH)
     shop.write({"notes.txt": "disk\n"}).ask(FLUSH)
@@ -108,10 +108,10 @@ def test_a_branch_gets_commits_by_the_agents_and_the_worktree_stays(shop: Reposi
     shop.ask(COMMIT)
 
     log = shop.git("log", "--format=%an: %B", "main..topic")
-    assert "eve: Flush draft\n\nada: Tidy\n\nCo-authored-by: bob <bob@cortex.invalid>" == log
-    assert "three\nnew\nb" == shop.git("show", "topic:notes.txt", "topic:old.txt/new.txt", 'topic:b "é".txt')
+    assert log == "eve: Flush draft\n\nada: Tidy\n\nCo-authored-by: bob <bob@cortex.invalid>"
+    assert shop.git("show", "topic:notes.txt", "topic:old.txt/new.txt", 'topic:b "é".txt') == "three\nnew\nb"
     assert (FILES, index) == (read_files(shop.root), (shop.root / ".git/index").read_bytes())
-    assert "" == shop.git("fsck", "--strict")
+    assert shop.git("fsck", "--strict") == ""
 
 
 def test_a_branch_that_is_in_use_or_moved_is_left_alone(shop: Repository, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -126,7 +126,7 @@ def test_a_branch_that_is_in_use_or_moved_is_left_alone(shop: Repository, monkey
     with pytest.raises(SyncConflict, match="moved"):
         shop.ask(COMMIT)
 
-    assert "" == shop.git("log", "main..topic")
+    assert shop.git("log", "main..topic") == ""
 
 
 def test_commit_matches_git_add_in_a_sparse_converted_checkout(repository: Repository) -> None:
@@ -141,8 +141,8 @@ def test_commit_matches_git_add_in_a_sparse_converted_checkout(repository: Repos
         report = repository.ask(COMMIT)
 
     repository.write({"a.txt": "second\r\n"}).commit()
-    assert (["a.txt"], ["link", "run"]) == ([file.path for file in report.files], report.left_out)
-    assert "link\nrun" == repository.git("diff", "--name-only", "main", "topic")
+    assert ([file.path for file in report.files], report.left_out) == (["a.txt"], ["link", "run"])
+    assert repository.git("diff", "--name-only", "main", "topic") == "link\nrun"
     repository.git("config", "filter.vault.clean", "cat")
     edit(repository, {"x.bin": "plain"})
     with pytest.raises(Invalid, match="filter vault"):

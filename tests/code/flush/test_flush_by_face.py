@@ -40,7 +40,7 @@ def test_a_model_resolves_a_conflict_and_flushes(tmp_path: Path) -> None:
         client.text("cortex_flush_resolve", {"tree": "draft", "use": "tree"})
         client.text("cortex_flush_run", {"tree": "draft"})
 
-    assert "new" == (root / "a.txt").read_text()
+    assert (root / "a.txt").read_text() == "new"
 
 
 def test_a_model_learns_which_lines_cortex_merged(tmp_path: Path) -> None:
@@ -55,4 +55,4 @@ def test_a_model_learns_which_lines_cortex_merged(tmp_path: Path) -> None:
         client.text("cortex_flush_run", {"tree": "draft"})
 
     assert "a.py:2-3: Cortex resolved a conflict that git could not; no check has run" in text
-    assert "import os\nimport re\nimport sys\n" == (root / "a.py").read_text()
+    assert (root / "a.py").read_text() == "import os\nimport re\nimport sys\n"

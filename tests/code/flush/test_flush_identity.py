@@ -18,10 +18,10 @@ def test_a_branch_gets_the_users_identity_and_no_unrelated_files(repository: Rep
 
     report = repository.ask(RunFlush(tree="draft", branch="topic", message="Add"))
 
-    assert ["a.txt", "todo.txt"] == report.left_out
-    assert "b.txt\nc.txt" == repository.git("diff", "--name-only", "main", "topic")
+    assert report.left_out == ["a.txt", "todo.txt"]
+    assert repository.git("diff", "--name-only", "main", "topic") == "b.txt\nc.txt"
     expected = "Ada ada@example.org Add\n\nCo-authored-by: codex <codex@cortex.invalid>"
-    assert expected == repository.git("log", "-1", "--format=%an %ae %B", "topic")
+    assert repository.git("log", "-1", "--format=%an %ae %B", "topic") == expected
 
 
 def test_an_edited_file_keeps_its_uncommitted_work_and_its_mode(repository: Repository) -> None:
@@ -29,7 +29,7 @@ def test_an_edited_file_keeps_its_uncommitted_work_and_its_mode(repository: Repo
     task = Repository(Path(str(repository.ask(StartSession(name="task")).session.folder)), repository.home)
     (task.write({"run": "mine\ntheirs\n"}).root / "link").symlink_to("run")
 
-    assert ["run"] == repository.ask(RunFlush(tree="task", branch="topic")).uncommitted
+    assert repository.ask(RunFlush(tree="task", branch="topic")).uncommitted == ["run"]
     assert task.commit().git("ls-tree", "HEAD") == repository.git("ls-tree", "topic")
 
 
@@ -39,5 +39,5 @@ def test_a_branch_has_a_sessions_merged_work_and_the_commits_that_it_followed(re
     repository.ask(WriteFile(tree="task", path="b.txt", content="b"))
     repository.ask(MergeSession(session="task", keep_open=True))
 
-    assert ["todo.txt"] == repository.ask(RunFlush(tree="task", branch="topic")).left_out
-    assert "b.txt" == repository.git("diff", "--name-only", "main", "topic")
+    assert repository.ask(RunFlush(tree="task", branch="topic")).left_out == ["todo.txt"]
+    assert repository.git("diff", "--name-only", "main", "topic") == "b.txt"

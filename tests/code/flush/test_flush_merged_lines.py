@@ -29,10 +29,10 @@ def test_flush_reports_the_check_of_merged_lines(resolved: Repository, command: 
 
 def test_merged_lines_follow_edits_until_they_are_flushed(resolved: Repository) -> None:
     edit(resolved, {"a.py": "import abc\nimport os\nimport re\nimport sys\n" + REST})
-    assert [AutoResolution("a.py", (LineSpan(3, 2),))] == resolved.ask(RunFlush(tree="draft")).auto_resolved
+    assert resolved.ask(RunFlush(tree="draft")).auto_resolved == [AutoResolution("a.py", (LineSpan(3, 2),))]
 
     edit(resolved, {"a.py": "import re\n"})
-    assert [] == resolved.ask(PreviewFlush(tree="draft")).auto_resolved
+    assert resolved.ask(PreviewFlush(tree="draft")).auto_resolved == []
 
 
 @pytest.mark.parametrize(("use", "files"), [("merge", 1), ("tree", 1), ("target", 0)])
@@ -40,4 +40,4 @@ def test_merged_lines_survive_a_second_resolution(resolved: Repository, use: str
     resolved.write({"a.py": "import os\nimport sys\n" + REST + "z = 3\n"})
     resolved.ask(ResolveFlush(tree="draft", use=use))
 
-    assert [AutoResolution("a.py", (LineSpan(2, 2),))] * files == resolved.ask(RunFlush(tree="draft")).auto_resolved
+    assert resolved.ask(RunFlush(tree="draft")).auto_resolved == [AutoResolution("a.py", (LineSpan(2, 2),))] * files

@@ -31,10 +31,10 @@ def test_a_session_flushes_its_own_work_within_its_globs(shop: Repository) -> No
         folder.write({"stray.py": None}).ask(RunFlush())
     folder.ask(ResolveFlush(use="target"))
     report = folder.ask(RunFlush())
-    assert ["old.txt"] == shop.ask(RunFlush(tree="task", branch="topic")).left_out
+    assert shop.ask(RunFlush(tree="task", branch="topic")).left_out == ["old.txt"]
 
-    assert (["notes.txt"], [".env"]) == ([file.path for file in report.files], report.secrets)
-    assert ("ada", "") == (shop.git("log", "-1", "--format=%an", "topic"), shop.git("diff", "topic", "notes.txt"))
+    assert ([file.path for file in report.files], report.secrets) == (["notes.txt"], [".env"])
+    assert (shop.git("log", "-1", "--format=%an", "topic"), shop.git("diff", "topic", "notes.txt")) == ("ada", "")
 
 
 @pytest.mark.parametrize("virtual", [True, False])
@@ -46,7 +46,7 @@ def test_an_abandoned_session_loses_its_locks_and_not_its_work(shop: Repository,
     shop.ask(AbandonSession(session="task"))
     shop.ask(RunFlush(tree="task", branch="rescued"))
 
-    assert ([], "two") == (shop.ask(ListLocks()).locks, shop.git("show", "rescued:notes.txt"))
+    assert (shop.ask(ListLocks()).locks, shop.git("show", "rescued:notes.txt")) == ([], "two")
     for job in (TakeLock(target="src", tree="task"), RunFlush(tree="task")):
         with pytest.raises((Conflict, NotFound)):
             shop.ask(job)
@@ -58,7 +58,7 @@ def test_a_moved_secrets_file_arrives(shop: Repository) -> None:
 
     folder.write({".env": None, "src/.env": "KEY=1\n"}).ask(RunFlush())
 
-    assert [shop.root / "src/.env"] == list(shop.root.rglob(".env"))
+    assert list(shop.root.rglob(".env")) == [shop.root / "src/.env"]
 
 
 def test_an_unfinished_merge_of_git_is_not_flushed(shop: Repository) -> None:
@@ -94,7 +94,7 @@ def test_a_flush_spares_a_target_that_went_back_to_a_flushed_version(shop: Repos
     edit(shop, {"notes.txt": "three\n"}, tree="task" if by_merge else None)
     shop.ask(MergeSession(session="task", keep_open=True) if by_merge else UpdateSession(session="task"))
 
-    assert [] == shop.write({"notes.txt": "two\n"}).ask(RunFlush(tree="task")).files
+    assert shop.write({"notes.txt": "two\n"}).ask(RunFlush(tree="task")).files == []
 
 
 def test_a_flush_checks_the_reads_of_a_serializable_session(shop: Repository) -> None:
@@ -123,7 +123,7 @@ def test_resolving_a_flush_needs_the_token_of_a_lock_in_the_same_tree(shop: Repo
     with pytest.raises(LockConflict):
         shop.ask(ResolveFlush(tree="draft", use="target"), actor="bob")
 
-    assert [] == shop.ask(ResolveFlush(tree="draft", use="target", lock_tokens=[token]), actor="ada").conflicts
+    assert shop.ask(ResolveFlush(tree="draft", use="target", lock_tokens=[token]), actor="ada").conflicts == []
 
 
 @pytest.mark.parametrize("virtual", [True, False])
@@ -135,4 +135,4 @@ def test_renamed_secrets_file_is_not_committed(shop: Repository, virtual: bool) 
 
     shop.ask(RunFlush(tree="task", branch="topic"))
 
-    assert "notes.txt" == shop.git("diff", "--name-only", "HEAD", "topic")
+    assert shop.git("diff", "--name-only", "HEAD", "topic") == "notes.txt"

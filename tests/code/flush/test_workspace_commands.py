@@ -27,9 +27,9 @@ def test_command_runs_on_a_copy_and_its_result_is_stored(shop: Repository) -> No
     shop.home.close()
 
     text, folder = virtual.output.splitlines()
-    assert ("two", False, "failed", 3) == (text, Path(folder).exists(), virtual.outcome, virtual.exit_code)
-    assert f"one\n{shop.root}\n" == real.output
-    assert [real, virtual] == shop.ask(ListCommandRuns()).runs
+    assert (text, Path(folder).exists(), virtual.outcome, virtual.exit_code) == ("two", False, "failed", 3)
+    assert real.output == f"one\n{shop.root}\n"
+    assert shop.ask(ListCommandRuns()).runs == [real, virtual]
     with pytest.raises(NotFound):
         shop.ask(RunCommand(name="test"))
 
@@ -48,7 +48,7 @@ def test_flush_requires_checks_to_pass_on_the_merged_result(shop: Repository) ->
     edit(shop, {"notes.txt": "two\n"})
     shop.ask(SetCommand(name="test", command="grep two notes.txt && grep mine old.txt"))
 
-    assert (False, "one\n") == (shop.ask(CHECKED_FLUSH).ok, (shop.root / "notes.txt").read_text())
+    assert (shop.ask(CHECKED_FLUSH).ok, (shop.root / "notes.txt").read_text()) == (False, "one\n")
     assert shop.write({"old.txt": "mine\n"}).ask(CHECKED_FLUSH).flushed
 
 
@@ -71,7 +71,7 @@ def test_time_and_output_are_limited(tmp_path: Path, monkeypatch: pytest.MonkeyP
     slow = shell.run_shell("sleep 60", tmp_path, os.environ, 0.01, int)
     endless = shell.run_shell("echo start; yes", tmp_path, os.environ, 60, int)
 
-    assert ("timeout", "too_much_output") == (slow.outcome, endless.outcome)
+    assert (slow.outcome, endless.outcome) == ("timeout", "too_much_output")
     assert endless.output.startswith("start\n")
     assert len(endless.output) < shell.KEPT_START_BYTES + shell.KEPT_END_BYTES + 50
 
@@ -89,7 +89,7 @@ def test_a_command_ends_when_cortex_is_killed(tmp_path: Path) -> None:
 
     os.set_blocking(reader, True)
     with os.fdopen(reader) as pipe:
-        assert "" == pipe.read()
+        assert pipe.read() == ""
 
 
 def test_command_line_in_place_of_a_name_gets_a_usable_hint(shop: Repository) -> None:

@@ -77,7 +77,7 @@ def test_files_links_modes_and_folders_change_together(place: Observer) -> None:
 
     found = describe_folder(place.root)
     assert {path for path, mode in CHANGES.items() if mode} | {"to_folder", "new", "new/deep"} == found.keys()
-    assert [(0o100600, b"new"), (0o100700, b"new")] == [found["edited"], found["script"]]
+    assert [found["edited"], found["script"]] == [(0o100600, b"new"), (0o100700, b"new")]
     assert Path("new") == found["to_link"][1]
 
 
@@ -150,7 +150,7 @@ def test_unrecoverable_old_version_is_reported(place: Observer) -> None:
     (place.root / "edited").write_text("restored")
     recover(place)
 
-    assert ["restored", "old"] == [(place.root / path).read_text() for path in ("edited", "to_folder")]
+    assert [(place.root / path).read_text() for path in ("edited", "to_folder")] == ["restored", "old"]
 
 
 def test_an_old_journal_that_comes_back_changes_nothing(place: Observer) -> None:
@@ -183,7 +183,7 @@ def test_an_edit_during_the_write_wins(
         write(place, meanwhile=edit if moment == "before the check" else int)
 
     found = describe_folder(place.root)
-    assert b"mine" == found[path][1]
+    assert found[path][1] == b"mine"
     assert (before | {path: found[path]}, 0) == (found, recover(place))
 
 

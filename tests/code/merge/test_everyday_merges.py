@@ -20,7 +20,7 @@ def test_independent_additions_merge_in_both_orders_and_only_once(name: str, cas
 
     assert merged == merge_file(base, ours, theirs, name).content
     assert count_tokens(merged) == count_tokens(merge_file(base, theirs, ours, name).content or b"")
-    assert [merged, merged] == [merge_file(base, merged, side, name).content for side in (ours, theirs)]
+    assert [merge_file(base, merged, side, name).content for side in (ours, theirs)] == [merged, merged]
 
 
 @pytest.mark.parametrize(("name", "case"), CLASHING, ids=[name for name, _ in CLASHING])
@@ -36,8 +36,8 @@ def test_harmless_additions_stay_merged_beside_a_conflict() -> None:
 
     merge = merge_file(base, ours, theirs, "a.md")
 
-    assert ["b\n"] == [conflict.ours for conflict in merge.conflicts]
-    assert b"# A\n\nc\n\n# B\n\n- x\n- y\n- z\n" == resolve_all(merge, "theirs").content
+    assert [conflict.ours for conflict in merge.conflicts] == ["b\n"]
+    assert resolve_all(merge, "theirs").content == b"# A\n\nc\n\n# B\n\n- x\n- y\n- z\n"
 
 
 @pytest.mark.parametrize(("path", "line"), [("a.md", "- {}\n"), (".env", "{}=1\n"), ("requirements.txt", "{}\n")])

@@ -37,7 +37,7 @@ def test_a_statement_stays_in_its_function(path: str, line_end: str) -> None:
     for sides in ((ours, theirs), (theirs, ours)):
         merge = merge_file(base, *sides, path)
         assert merged == merge.content
-        assert [] == list_spans(merge)
+        assert list_spans(merge) == []
 
 
 def test_a_statement_stays_in_its_function_if_git_stops_elsewhere() -> None:
@@ -46,21 +46,21 @@ def test_a_statement_stays_in_its_function_if_git_stops_elsewhere() -> None:
     merge = merge_case(case)
 
     assert expand(case)[3] == merge.content
-    assert [(2, 2)] == list_spans(merge)
+    assert list_spans(merge) == [(2, 2)]
 
 
 @pytest.mark.parametrize("path", TWIN_ENDINGS)
 def test_without_git_an_ambiguous_insertion_conflicts(path: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATH", "")
 
-    assert ["order"] == [conflict.kind for conflict in merge_case(TWIN_ENDINGS[path], path).conflicts]
+    assert [conflict.kind for conflict in merge_case(TWIN_ENDINGS[path], path).conflicts] == ["order"]
 
 
 def test_without_git_other_edits_merge_and_are_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATH", "")
 
-    assert b"a = 2\n\nb = 2\n" == merge_case("a = «1¦2¦1»\n\nb = «1¦1¦2»\n").content
-    assert [(2, 2)] == list_spans(merge_case(IMPORTS))
+    assert merge_case("a = «1¦2¦1»\n\nb = «1¦1¦2»\n").content == b"a = 2\n\nb = 2\n"
+    assert list_spans(merge_case(IMPORTS)) == [(2, 2)]
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="needs a shell script")
@@ -83,7 +83,7 @@ def test_the_callers_repository_and_settings_play_no_part(tmp_path: Path, monkey
     monkeypatch.setenv("GIT_INDEX_FILE", str(tmp_path / "index"))
 
     assert merge_case("«a¦b¦c»\n", "a.unknown").conflicts
-    assert b"b\n\nb\n" == merge_case("«a¦b¦a»\n\n«a¦a¦b»\n", "a.unknown").content
+    assert merge_case("«a¦b¦a»\n\n«a¦a¦b»\n", "a.unknown").content == b"b\n\nb\n"
     assert not (tmp_path / "index").exists()
 
 
@@ -104,14 +104,14 @@ def test_only_the_resolved_lines_are_reported(case: str, spans: list[tuple[int, 
 def test_reported_lines_follow_the_resolution_of_a_conflict_above_them() -> None:
     merge = merge_case("x = «1¦2¦3»\n\n\n\n" + IMPORTS)
 
-    assert [(10, 2)] == list_spans(merge)
-    assert [(7, 2)] == list_spans(resolve_with_text(merge, 1, "x = 2\nx += 1\n"))
+    assert list_spans(merge) == [(10, 2)]
+    assert list_spans(resolve_with_text(merge, 1, "x = 2\nx += 1\n")) == [(7, 2)]
 
 
 def test_a_refused_duplicate_leaves_the_other_edits_merged() -> None:
     merge = merge_case("«¦import x\n¦»import a\nimport b\n«¦¦import x\nimport y\n»")
 
-    assert {"duplicate"} == {conflict.kind for conflict in merge.conflicts}
+    assert {conflict.kind for conflict in merge.conflicts} == {"duplicate"}
     assert b"import y" in (resolve_all(merge, "ours").content or b"")
 
 

@@ -22,8 +22,8 @@ def merge_case(case: str, path: str = "a.py", **options: object) -> FileMerge:
 def test_conflict_has_symbol_texts_and_lines_of_each_version() -> None:
     first, second = merge_case(TWO_CONFLICTS).conflicts
 
-    assert ("X", "X = 1\n", "X = 2\n", "X = 3\n") == (first.unit, first.base, first.ours, first.theirs)
-    assert ("A.f", "both_changed") == (second.unit, second.kind)
+    assert (first.unit, first.base, first.ours, first.theirs) == ("X", "X = 1\n", "X = 2\n", "X = 3\n")
+    assert (second.unit, second.kind) == ("A.f", "both_changed")
     assert [LineSpan(n, 1) for n in (6, 8, 7)] == [second.base_lines, second.ours_lines, second.theirs_lines]
 
 
@@ -44,12 +44,12 @@ def test_conflicts_are_resolved_one_by_one_also_after_being_stored() -> None:
 def test_gate_also_checks_clean_parts_of_a_conflicted_file() -> None:
     merge = merge_case("import a\n«¦from x import log\n¦from y import log\n»\nX = «1¦2¦3»\n\nY = «1¦1¦2»\n")
 
-    assert ["duplicate", "both_changed"] == [conflict.kind for conflict in merge.conflicts]
-    assert b"import a\nfrom x import log\n\nX = 2\n\nY = 2\n" == resolve_all(merge, "ours").content
+    assert [conflict.kind for conflict in merge.conflicts] == ["duplicate", "both_changed"]
+    assert resolve_all(merge, "ours").content == b"import a\nfrom x import log\n\nX = 2\n\nY = 2\n"
 
 
 def test_a_file_that_both_sides_added_is_merged_by_its_declarations() -> None:
-    assert b"import a\nx = 1\ny = 2\n" == merge_file(b"", b"import a\nx = 1\n", b"import a\ny = 2\n", "a.py").content
+    assert merge_file(b"", b"import a\nx = 1\n", b"import a\ny = 2\n", "a.py").content == b"import a\nx = 1\ny = 2\n"
 
 
 @pytest.mark.parametrize(
@@ -81,7 +81,7 @@ def test_merged_changes_linked_by_a_call_get_a_warning(path: str, case: str, exp
     merge = merge_case(case, path)
 
     assert expand(case)[3] == merge.content
-    assert expected == [(warning.unit, warning.other_unit) for warning in merge.warnings]
+    assert [(warning.unit, warning.other_unit) for warning in merge.warnings] == expected
 
 
 def test_a_function_that_moved_within_its_package_may_get_new_calls() -> None:
@@ -104,15 +104,15 @@ def test_a_format_stays_and_a_conversion_by_one_side_is_merged(encoding: str, li
 
 def test_mixed_line_ends_and_unknown_bytes_stay() -> None:
     assert (
-        b"\x81\r\n\x80\nc\r\n"
-        == merge_file(b"a\r\n\x80\nb\r\n", b"\x81\r\n\x80\nb\r\n", b"a\r\n\x80\nc\r\n", "a").content
+        merge_file(b"a\r\n\x80\nb\r\n", b"\x81\r\n\x80\nb\r\n", b"a\r\n\x80\nc\r\n", "a").content
+        == b"\x81\r\n\x80\nc\r\n"
     )
 
 
 def test_markers_use_the_files_line_endings_and_their_own_lines() -> None:
     marked = render_markers(merge_case("a\r\n«b¦same\r\nc¦same\r\nd»", "a.txt"), MarkerStyle(size=1))
 
-    assert b"a\r\nsame\r\n< ours\r\nc\r\n=\r\nd\r\n> theirs\r\n" == marked
+    assert marked == b"a\r\nsame\r\n< ours\r\nc\r\n=\r\nd\r\n> theirs\r\n"
 
 
 @pytest.mark.parametrize("problem", ["binary", "encodings", "size"])
@@ -123,7 +123,7 @@ def test_binary_file_conflicts_as_a_whole(problem: str) -> None:
 
     merge = merge_file(b"a\n\nb\n", ours, theirs, "a.py")
 
-    assert ["binary"] == [conflict.kind for conflict in merge.conflicts]
+    assert [conflict.kind for conflict in merge.conflicts] == ["binary"]
     assert (ours, theirs) == (render_markers(merge, MarkerStyle()), resolve_all(merge, "theirs").content)
 
 
@@ -147,7 +147,7 @@ def test_a_merge_that_has_to_be_killed_ends_in_a_conflict() -> None:
 
     merge = merge_in_child(MergeOrder("a.py", base, ours, theirs, seconds_max=0.0001))
 
-    assert ["limit", "limit"] == [conflict.kind for conflict in merge.conflicts]
+    assert [conflict.kind for conflict in merge.conflicts] == ["limit", "limit"]
 
 
 def test_already_merged_side_is_recognised_despite_adjacent_edits() -> None:
@@ -156,10 +156,10 @@ def test_already_merged_side_is_recognised_despite_adjacent_edits() -> None:
         case.replace("\n\n", '\n\n«import "time"¦import (\n\t"time"\n)¦import "time"»\n\n')
     )
 
-    assert [merged, merged] == [merge_file(base, side, ours, "a.go").content for side in (theirs, merged)]
+    assert [merge_file(base, side, ours, "a.go").content for side in (theirs, merged)] == [merged, merged]
 
 
 def test_an_import_is_not_lost_if_each_side_removes_another_copy_of_it() -> None:
     merge = merge_case("«import os\n¦¦import os\n»import a\n«import os\n¦import os\n¦»")
 
-    assert {"reference"} == {conflict.kind for conflict in merge.conflicts}
+    assert {conflict.kind for conflict in merge.conflicts} == {"reference"}

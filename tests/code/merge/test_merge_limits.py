@@ -46,7 +46,7 @@ def test_encodings_are_never_mixed() -> None:
 
     merge = merge_file(base.encode("latin-1"), f"top\n{base}".encode(), extended.encode("latin-1"), "a.txt")
 
-    assert {"broken"} == {conflict.kind for conflict in merge.conflicts}
+    assert {conflict.kind for conflict in merge.conflicts} == {"broken"}
     assert extended in (resolve_all(merge, "theirs").content or b"").decode()
 
 

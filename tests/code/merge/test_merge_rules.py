@@ -17,7 +17,7 @@ def test_independent_changes_merge_in_both_orders_and_only_once(name: str) -> No
 
     assert merged == merge_file(base, ours, theirs, name).content
     assert count_tokens(merged) == count_tokens(merge_file(base, theirs, ours, name).content or b"")
-    assert [merged, merged] == [merge_file(base, merged, side, name).content for side in (ours, theirs)]
+    assert [merge_file(base, merged, side, name).content for side in (ours, theirs)] == [merged, merged]
 
 
 @pytest.mark.parametrize("name", PROPOSING)
@@ -33,7 +33,7 @@ def test_changes_that_do_not_fit_conflict_in_both_orders(name: str) -> None:
     base, ours, theirs, _ = expand(CONFLICTING[name])
 
     for sides in ((ours, theirs), (theirs, ours)):
-        assert {None} == {conflict.proposal for conflict in merge_file(base, *sides, name).conflicts}
+        assert {conflict.proposal for conflict in merge_file(base, *sides, name).conflicts} == {None}
 
 
 # The head, one member, the separator and the tail of a file.
@@ -106,4 +106,4 @@ def test_new_key_never_moves_into_the_other_sides_new_table_or_document(path: st
 
     contents = [merge_file(base, *sides, path).content for sides in ((ours, theirs), (theirs, ours))]
 
-    assert [None, None] == contents
+    assert contents == [None, None]

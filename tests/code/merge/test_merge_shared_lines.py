@@ -15,7 +15,7 @@ def test_a_line_is_not_taken_for_its_twin_in_a_new_function(path: str, end: str)
     base, ours, theirs = (f"{start}{added}{end}".encode() for added in ("", function, line))
 
     for sides in ((ours, theirs), (theirs, ours)):
-        assert (start + line + function + end,) == merge_file(base, *sides, path).parts
+        assert merge_file(base, *sides, path).parts == (start + line + function + end,)
 
 
 @pytest.mark.parametrize("spacer", ["\f", "\u00a0"])
@@ -23,4 +23,4 @@ def test_an_invisible_line_stays_at_the_end_of_its_section(spacer: str) -> None:
     text = f"# News\n\n## Added\n\n- One\n%s\n{spacer}\n\n## Fixed\n\n- Two\n"
     versions = ((text % added).encode() for added in ("", "- Cards\n", "- Refunds\n"))
 
-    assert (text % "- Cards\n- Refunds\n",) == merge_file(*versions, "NEWS.md").parts
+    assert merge_file(*versions, "NEWS.md").parts == (text % "- Cards\n- Refunds\n",)

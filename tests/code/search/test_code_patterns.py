@@ -72,11 +72,11 @@ CASES = [
 def test_a_pattern_matches_the_marked_code(language: str, pattern: str, marked: str) -> None:
     expected = [part.partition("»")[0] for part in marked.split("«")[1:]]
 
-    assert expected == find(language, pattern, marked.replace("«", "").replace("»", ""))
+    assert find(language, pattern, marked.replace("«", "").replace("»", "")) == expected
 
 
 def test_matches_may_be_nested() -> None:
-    assert ["f(f(1))", "f(1)"] == find("python", "f($X)", "f(f(1))")
+    assert find("python", "f($X)", "f(f(1))") == ["f(f(1))", "f(1)"]
 
 
 @pytest.mark.parametrize("pattern", ["$X", "$$$", "f($X", "get_$X()", "f($$$args)", ";"])
@@ -86,7 +86,7 @@ def test_a_malformed_pattern_is_refused(pattern: str) -> None:
 
 
 def test_a_query_without_captures_gives_whole_nodes() -> None:
-    assert ["lambda: 1"] == find("python", "(lambda)", "f(lambda: 1)", "tree-sitter")
+    assert find("python", "(lambda)", "f(lambda: 1)", "tree-sitter") == ["lambda: 1"]
 
 
 @pytest.mark.parametrize("query", ["(nothing) @a", "(call", '((call) @a (#match? @a "("))', "((call) @a (#odd? @a))"])

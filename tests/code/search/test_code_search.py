@@ -117,8 +117,8 @@ def test_words_match_split_stemmed_and_abbreviated_identifiers(shop: Repository)
         "billing.charge()": "charge",
     }
 
-    assert expected == {query: find(shop, query)[0] for query in expected}
-    assert [[]] * 5 == [find(shop, junk) for junk in ("zebra", '"', "\0", "NEAR(* ^", "é" * 4096)]
+    assert {query: find(shop, query)[0] for query in expected} == expected
+    assert [find(shop, junk) for junk in ("zebra", '"', "\0", "NEAR(* ^", "é" * 4096)] == [[]] * 5
 
 
 @pytest.mark.usefixtures("embedder")
@@ -151,15 +151,15 @@ def test_a_named_function_ranks_above_fields_and_tests(shop: Repository) -> None
     )
 
     for query in ("cropImage", "crop an image"):
-        assert "crop.ts" == shop.ask(SearchCode(query=query)).results[0].path
-    assert ["state.ts"] == [hit.path for hit in shop.ask(SearchCode(query="cropImage", kind="field", limit=1)).results]
+        assert shop.ask(SearchCode(query=query)).results[0].path == "crop.ts"
+    assert [hit.path for hit in shop.ask(SearchCode(query="cropImage", kind="field", limit=1)).results] == ["state.ts"]
 
 
 def test_filters_apply_before_the_limit(shop: Repository) -> None:
     assert ["test_thumbnail"] == find(shop, "shrink", path="tests", limit=1) == find(shop, "shrink", path="test_*.py")
-    assert ["shrink"] == find(shop, "shrink", path="shop/**/*.py")
-    assert ["Refunds"] == find(shop, "charge office", language="md", limit=1)
-    assert ["parseHTTPHeaders"] == find(shop, "Invoice", kind="function,method", limit=1)
+    assert find(shop, "shrink", path="shop/**/*.py") == ["shrink"]
+    assert find(shop, "charge office", language="md", limit=1) == ["Refunds"]
+    assert find(shop, "Invoice", kind="function,method", limit=1) == ["parseHTTPHeaders"]
     for fields, error in ({"language": "cobol"}, Invalid), ({"path": "../x"}, Invalid), ({"path": "sho"}, NotFound):
         with pytest.raises(error):
             find(shop, "charge", **fields)
@@ -168,7 +168,7 @@ def test_filters_apply_before_the_limit(shop: Repository) -> None:
 def test_search_without_a_model_is_full_text_with_a_note(shop: Repository) -> None:
     hits = shop.ask(SearchSemantic(query="take money"))
 
-    assert ("words", None, "charge") == (hits.mode, hits.vectors, hits.results[0].name)
+    assert (hits.mode, hits.vectors, hits.results[0].name) == ("words", None, "charge")
     assert "cortex model pull" in hits.notes[0]
     with pytest.raises(Unavailable, match="model"):
         find(shop, "take money", mode="meaning")
@@ -179,15 +179,15 @@ def test_failing_embedder_falls_back_to_full_text(shop: Repository, embedder: Re
 
     hits = shop.ask(SearchCode(query="take money"))
 
-    assert ("charge", ["Searched by text only: the embedder is down."]) == (hits.results[0].name, hits.notes)
+    assert (hits.results[0].name, hits.notes) == ("charge", ["Searched by text only: the embedder is down."])
 
 
 @pytest.mark.usefixtures("embedder")
 def test_a_search_follows_edits_down_to_an_empty_tree(shop: Repository) -> None:
-    assert "shrink" == find(shop, "scale image down", mode="meaning")[0]
+    assert find(shop, "scale image down", mode="meaning")[0] == "shrink"
 
     shop.write({"new.py": "def greet_visitor(): pass\n"})
-    assert ["greet_visitor"] == [hit.name for hit in shop.ask(SearchSemantic(query="greet visitor", limit=1)).results]
+    assert [hit.name for hit in shop.ask(SearchSemantic(query="greet visitor", limit=1)).results] == ["greet_visitor"]
 
     shop.write(dict.fromkeys([*SHOP, "new.py"]))
     assert [] == find(shop, "greet visitor") == find(shop, "f($X)")
@@ -201,9 +201,9 @@ def test_other_trees_change_neither_results_nor_scores(shop: Repository) -> None
 
     there = other.ask(question)
 
-    assert "take_money" == there.results[0].name
+    assert there.results[0].name == "take_money"
     assert "charge" not in [hit.name for hit in there.results]
-    assert before == shop.ask(question)
+    assert shop.ask(question) == before
     shop.home.close()
     assert there == other.ask(question)
 
@@ -218,9 +218,9 @@ def test_text_is_embedded_once_and_deleted_with_its_last_blob(shop: Repository, 
         db.set_busy_timeout(60_000)
         db.pragma("foreign_keys", "on")
         delete_blobs(db, db.execute("SELECT id FROM blob WHERE id < (SELECT max(id) FROM blob)").get)
-        assert 2 == db.execute("SELECT count(*) FROM text_vector").get
-        assert 0 == db.execute("SELECT count(*) FROM word_instance WHERE term LIKE 'charg%'").get
-    assert "charge" == find(shop, "take money", mode="meaning")[0]
+        assert db.execute("SELECT count(*) FROM text_vector").get == 2
+        assert db.execute("SELECT count(*) FROM word_instance WHERE term LIKE 'charg%'").get == 0
+    assert find(shop, "take money", mode="meaning")[0] == "charge"
 
 
 def test_a_search_embeds_its_matches_and_new_files_first(shop: Repository, embedder: RecordingEmbedder) -> None:
@@ -234,7 +234,7 @@ def test_a_search_embeds_its_matches_and_new_files_first(shop: Repository, embed
     assert first.notes[0].endswith("of 392 symbols. The rest need `cortex code embed`.")
     assert {"charge. Take money from a customer.", "greet. def greet pass"} <= set(embedded_early)
     assert len(embedded_early) < len(embedder.texts)
-    assert [] == waited.notes
+    assert waited.notes == []
 
 
 def test_long_running_process_embeds_in_the_background(shop: Repository, embedder: RecordingEmbedder) -> None:
@@ -255,9 +255,9 @@ def test_command_finishes_embedding_in_a_detached_process(tmp_path: Path) -> Non
         first = json.loads(shop.run_cli("code", "search", "take money", "--json").stdout)
         wait_for_vectors(shop, VectorSpace(model_files.VERSION, model_files.DIMENSION))
 
-        assert "charge" == first["results"][0]["name"]
+        assert first["results"][0]["name"] == "charge"
         assert first["vectors"]["embedded"] < first["vectors"]["total"]
-        assert "shrink" == find(shop, "make photos smaller")[0]
+        assert find(shop, "make photos smaller")[0] == "shrink"
 
 
 def test_copies_are_found_similar_without_a_model(shop: Repository) -> None:
@@ -265,7 +265,7 @@ def test_copies_are_found_similar_without_a_model(shop: Repository) -> None:
 
     hits = shop.ask(FindSimilarCode(name="shop/billing.py:charge", limit=2)).results
 
-    assert ["copy.py:charge", "shop/pictures.py:deliver"] == [hit.address for hit in hits]
+    assert [hit.address for hit in hits] == ["copy.py:charge", "shop/pictures.py:deliver"]
     assert 1 == hits[0].score > hits[1].score > 0.6
     with pytest.raises(Invalid, match="2 symbols"):
         shop.ask(FindSimilarCode(name="charge"))
@@ -273,22 +273,22 @@ def test_copies_are_found_similar_without_a_model(shop: Repository) -> None:
 
 @pytest.mark.usefixtures("embedder")
 def test_similar_symbols_are_a_search_mode(shop: Repository) -> None:
-    assert "deliver" == find(shop, "charge", mode="similar")[0]
+    assert find(shop, "charge", mode="similar")[0] == "deliver"
 
 
 def test_match_has_its_symbol_lines_and_captures(shop: Repository) -> None:
     hits = shop.ask(SearchCode(query="raise $ERROR($$$ARGS)", limit=1))
 
     (hit,) = hits.results
-    assert ("shop/billing.py:charge", 9, "raise Declined(card)") == (hit.address, hit.line, hit.code)
-    assert ({"ERROR": "Declined", "ARGS": "card"}, True) == (hit.captures, hits.more)
+    assert (hit.address, hit.line, hit.code) == ("shop/billing.py:charge", 9, "raise Declined(card)")
+    assert (hit.captures, hits.more) == ({"ERROR": "Declined", "ARGS": "card"}, True)
 
 
 def test_the_prefilter_keeps_every_alternative_of_a_query(shop: Repository) -> None:
     van, gateway = (f'((identifier) @name (#eq? @name "{name}"))' for name in ("van", "gateway"))
 
-    assert ["deliver"] == find(shop, van)
-    assert ["charge", "deliver"] == find(shop, van + gateway)
+    assert find(shop, van) == ["deliver"]
+    assert find(shop, van + gateway) == ["charge", "deliver"]
     with pytest.raises(Invalid, match="python: "):
         find(shop, "(nothing) @name")
 
@@ -298,7 +298,7 @@ def test_an_endless_match_stops_at_the_deadline(shop: Repository) -> None:
 
     hits = shop.ask(SearchCode(query='((identifier) @name (#match? @name "^(a+)+$"))', deadline_ms=400))
 
-    assert (True, []) == (hits.partial, hits.results)
+    assert (hits.partial, hits.results) == (True, [])
 
 
 @pytest.mark.parametrize(("change", "embedded_again"), [("", 0), (", text_version = 'old'", SHOP_TEXTS)])

@@ -57,10 +57,10 @@ def test_commits_arrive_with_messages_and_authors(shop: Repository) -> None:
     task.write({"left.txt": "left\n", "a.txt": None})
     commit(shop, "Meanwhile", {"billing.py": BILLING + "\n\ndef fee():\n    pass\n"}, author="Cy <cy@example.org>")
     report = merge(shop, commit=True, message="Tidy up")
-    assert ["Cy: Meanwhile", "Ada: Add a", "Bo: Mark a release", "Ada: Edit", "Owner: Tidy up"] == list_log(shop)
+    assert list_log(shop) == ["Cy: Meanwhile", "Ada: Add a", "Bo: Mark a release", "Ada: Edit", "Owner: Tidy up"]
     assert dates == shop.git("log", "-3", "--format=%aI %B", "HEAD~")
     assert (True, "main", shop.git("rev-parse", "HEAD")) == (report.committed, report.branch, report.commits[-1].id)
-    assert ([], ["main"], [], False) == (read_status(shop), list_branches(shop), list_debris(shop), task.root.exists())
+    assert (read_status(shop), list_branches(shop), list_debris(shop), task.root.exists()) == ([], ["main"], [], False)
     assert "def fee" in read(shop, "billing.py")
     assert "def tax" in read(shop, "billing.py")
     assert shop.git("diff-index", "HEAD") == ""
@@ -78,16 +78,16 @@ def test_folder_in_use_loses_its_branch_and_is_cleaned_later(shop: Repository) -
     commit(task, "Add a", {"a.txt": "a\n"})
     commit(shop, "Add b", {"b.txt": "b\n"})
     task.ask(MergeSession(commit=True))
-    assert (["main"], True) == (list_branches(shop), task.root.exists())
-    assert [str(task.root)] == shop.ask(CleanSessions()).removed
+    assert (list_branches(shop), task.root.exists()) == (["main"], True)
+    assert shop.ask(CleanSessions()).removed == [str(task.root)]
 
 
 def test_sessions_without_commits(shop: Repository) -> None:
     start(shop, "idle")
-    assert [] == merge(shop, "idle", commit=True).commits
+    assert merge(shop, "idle", commit=True).commits == []
     start_virtual(shop, "draft", {"a.txt": "a\n"})
     merge(shop, "draft", commit=True, message="Add a")
-    assert (["Owner: Add a"], [], ["main"]) == (list_log(shop), read_status(shop), list_branches(shop))
+    assert (list_log(shop), read_status(shop), list_branches(shop)) == (["Owner: Add a"], [], ["main"])
 
 
 def test_copied_and_staged_work_stays_uncommitted(shop: Repository) -> None:
@@ -99,8 +99,8 @@ def test_copied_and_staged_work_stays_uncommitted(shop: Repository) -> None:
     commit(task, "Second", edit_notes(n0="mine, staged", n3="mine", n6="six", n9="nine"))
     merge(shop, commit=True)
     assert "mine" not in shop.git("log", "-p")
-    assert (["six"], ["nine"]) == (show_added(shop, "HEAD~"), show_added(shop, "HEAD"))
-    assert ["MM notes.txt", " M pay.py", "?? draft.txt"] == read_status(shop)
+    assert (show_added(shop, "HEAD~"), show_added(shop, "HEAD")) == (["six"], ["nine"])
+    assert read_status(shop) == ["MM notes.txt", " M pay.py", "?? draft.txt"]
     assert edit_notes(n0="mine, staged", n6="six", n9="nine")["notes.txt"] == shop.git("show", ":notes.txt") + "\n"
     assert edit_notes(n0="mine, staged", n3="mine", n6="six", n9="nine")["notes.txt"] == read(shop, "notes.txt")
 
@@ -111,10 +111,10 @@ def test_work_that_builds_on_uncommitted_lines_waits_for_them(shop: Repository) 
     commit(task, "Second", {"draft.txt": NOTES + "one\ntwo\n"})
     with pytest.raises(Conflict, match=r"draft\.txt overlap uncommitted work"):
         merge(shop, commit=True)
-    assert (["?? draft.txt"], NOTES, []) == (read_status(shop), read(shop, "draft.txt"), list_debris(shop))
+    assert (read_status(shop), read(shop, "draft.txt"), list_debris(shop)) == (["?? draft.txt"], NOTES, [])
     shop.commit("Draft")
     merge(shop, commit=True)
-    assert (["one"], ["two"]) == (show_added(shop, "HEAD~"), show_added(shop, "HEAD"))
+    assert (show_added(shop, "HEAD~"), show_added(shop, "HEAD")) == (["one"], ["two"])
 
 
 def test_resolution_lands_in_the_commit_that_conflicted(shop: Repository) -> None:
@@ -124,11 +124,11 @@ def test_resolution_lands_in_the_commit_that_conflicted(shop: Repository) -> Non
     commit(task, "Third", edit_notes(n1="one", n5="session", n9="nine"))
     commit(shop, "Meanwhile", edit_notes(n5="target"))
     report = merge(shop, commit=True)
-    assert (False, 1) == (report.merged, len(list_log(shop)))
+    assert (report.merged, len(list_log(shop))) == (False, 1)
     shop.ask(ResolveConflict(session="task", conflict=report.conflicts[0].id, text="both"))
     merge(shop, commit=True, expected_result=shop.ask(PreviewMerge(session="task")).result_revision)
-    assert [["one"], ["both"], ["nine"]] == [show_added(shop, f"HEAD~{back}") for back in (2, 1, 0)]
-    assert [] == read_status(shop)
+    assert [show_added(shop, f"HEAD~{back}") for back in (2, 1, 0)] == [["one"], ["both"], ["nine"]]
+    assert read_status(shop) == []
 
 
 def test_edits_follow_a_file_that_the_target_renamed(shop: Repository) -> None:
@@ -138,8 +138,8 @@ def test_edits_follow_a_file_that_the_target_renamed(shop: Repository) -> None:
     commit(shop, "Rename", {"notes.txt": None, "moved.txt": NOTES})
     shop.write({"moved.txt": NOTES + "mine\n"})
     merge(shop, commit=True)
-    assert (["one"], ["five"]) == (show_added(shop, "HEAD~"), show_added(shop, "HEAD"))
-    assert [" M moved.txt"] == read_status(shop)
+    assert (show_added(shop, "HEAD~"), show_added(shop, "HEAD")) == (["one"], ["five"])
+    assert read_status(shop) == [" M moved.txt"]
 
 
 def test_picked_and_merged_commits_arrive_once(shop: Repository) -> None:
@@ -155,8 +155,8 @@ def test_picked_and_merged_commits_arrive_once(shop: Repository) -> None:
     shop.git("cherry-pick", picked)
     commit(shop, "Later", {"picked.txt": "2\n"})
     merge(shop, commit=True, strategy="ours")
-    assert ["Meanwhile", "Picked", "Later", "First", "Side"] == [line[5:] for line in list_log(shop)]
-    assert ([], "2\n") == (read_status(shop), read(shop, "picked.txt"))
+    assert [line[5:] for line in list_log(shop)] == ["Meanwhile", "Picked", "Later", "First", "Side"]
+    assert (read_status(shop), read(shop, "picked.txt")) == ([], "2\n")
 
 
 def test_target_fast_forwards_to_pulled_commits(shop: Repository) -> None:
@@ -168,7 +168,7 @@ def test_target_fast_forwards_to_pulled_commits(shop: Repository) -> None:
     commit(task, "Extend", {"team.txt": NOTES + "more\n"})
     assert merge(shop, commit=True).merged
     assert (["Tim: Team", "Ada: Extend"], pulled) == (list_log(shop), shop.git("rev-parse", "HEAD~"))
-    assert ([], "Already up to date.") == (read_status(shop), shop.git("pull"))
+    assert (read_status(shop), shop.git("pull")) == ([], "Already up to date.")
 
 
 def test_open_session_brings_only_new_commits_next_time(shop: Repository) -> None:
@@ -178,13 +178,16 @@ def test_open_session_brings_only_new_commits_next_time(shop: Repository) -> Non
     commit(shop, "Meanwhile", {"b.txt": "b\n"})
     add_hook(shop, "commit-msg", 'echo "Ticket: 7" >> "$1"')
     merge(shop, commit=True, keep_open=True, message="Rest")
-    assert [] == shop.ask(ListSessions()).done
+    assert shop.ask(ListSessions()).done == []
     commit(task, "Second", {**edit_notes(n1="uno"), "left.txt": "2\n"})
     merge(shop, commit=True)
-    assert ["Ada: Meanwhile", "Ada: First", "Owner: Rest", "Ada: Second"] == [
-        one.removesuffix(" Ticket: 7") for one in list_log(shop)
+    assert [one.removesuffix(" Ticket: 7") for one in list_log(shop)] == [
+        "Ada: Meanwhile",
+        "Ada: First",
+        "Owner: Rest",
+        "Ada: Second",
     ]
-    assert (["2", "uno"], [], ["main"]) == (show_added(shop, "HEAD"), read_status(shop), list_branches(shop))
+    assert (show_added(shop, "HEAD"), read_status(shop), list_branches(shop)) == (["2", "uno"], [], ["main"])
 
 
 def test_secrets_and_files_outside_the_globs_are_in_no_commit(shop: Repository) -> None:
@@ -192,9 +195,9 @@ def test_secrets_and_files_outside_the_globs_are_in_no_commit(shop: Repository) 
     task.git("add", "-f", ".env")
     commit(task, "First", {"a.txt": "a\n", "hidden.py": "hidden = 1\n", ".env.local": "KEY=hidden\n"})
     commit(task, "Second", {"a.txt": "b\n", ".env.local": None})
-    assert [("hidden.py", "out_of_scope")] == list_conflicts(merge(shop, commit=True))
+    assert list_conflicts(merge(shop, commit=True)) == [("hidden.py", "out_of_scope")]
     merge(shop, commit=True, strategy="ours")
-    assert ["Ada: First", "Ada: Second"] == list_log(shop)
+    assert list_log(shop) == ["Ada: First", "Ada: Second"]
     assert "hidden" not in shop.git("log", "-p")
 
 
@@ -203,7 +206,7 @@ def test_file_that_the_target_has_but_ignores_is_committed(shop: Repository) -> 
     task.write({"seed.db": "seed\n"}).git("add", "-f", "seed.db")
     commit(task, "Track the seed", {})
     merge(shop, commit=True)
-    assert (["seed"], []) == (show_added(shop, "HEAD"), read_status(shop))
+    assert (show_added(shop, "HEAD"), read_status(shop)) == (["seed"], [])
 
 
 def test_executable_bit_arrives_on_a_disk_without_modes(shop: Repository) -> None:
@@ -212,7 +215,7 @@ def test_executable_bit_arrives_on_a_disk_without_modes(shop: Repository) -> Non
     task.git("update-index", "--chmod=+x", "billing.py")
     commit(task, "Make it executable", {})
     merge(shop, commit=True)
-    assert ("100755", []) == (shop.git("ls-tree", "HEAD", "billing.py")[:6], read_status(shop))
+    assert (shop.git("ls-tree", "HEAD", "billing.py")[:6], read_status(shop)) == ("100755", [])
 
 
 def test_refusing_hook_changes_nothing(shop: Repository) -> None:
@@ -225,7 +228,7 @@ def test_refusing_hook_changes_nothing(shop: Repository) -> None:
     add_hook(shop, "post-commit", "touch announced")
     objects = shop.git("count-objects")
     done = shop.run_cli("session", "merge", "task", "--commit")
-    assert (1, True) == (done.returncode, "no b on main" in done.stdout)
+    assert (done.returncode, "no b on main" in done.stdout) == (1, True)
     assert ([], [], [], objects) == (list_log(shop), read_status(shop), list_debris(shop), shop.git("count-objects"))
     assert shop.ask(ShowSession(session="task")).session.state == "active"
 
@@ -249,11 +252,11 @@ def test_ignored_hooks_rewrite_files_and_messages_before_the_check(shop: Reposit
     (shop.root / "announced.db").unlink(missing_ok=True)
     shop.ask(SetCommand(name="test", command="grep -q A a.txt"))
     assert merge(shop, commit=True, check_with="test").merged
-    assert ("A\n", [], "Add a\n\nTicket: 7") == (
+    assert (
         read(shop, "a.txt"),
         read_status(shop),
         shop.git("log", "-1", "--format=%B"),
-    )
+    ) == ("A\n", [], "Add a\n\nTicket: 7")
     assert shop.git("rev-parse", "HEAD") == read(shop, "announced.db").strip()
 
 
@@ -262,7 +265,7 @@ def test_branch_that_moves_meanwhile_keeps_both(shop: Repository) -> None:
     move = f'env -i PATH="$PATH" git -C {shop.root} commit -q --no-verify --allow-empty -m Meanwhile'
     add_hook(shop, "pre-commit", f"mkdir {shop.root}/once.db 2>/dev/null && {move}; true")
     merge(shop, commit=True)
-    assert (["Owner: Meanwhile", "Ada: Add a"], []) == (list_log(shop), read_status(shop))
+    assert (list_log(shop), read_status(shop)) == (["Owner: Meanwhile", "Ada: Add a"], [])
 
 
 @pytest.mark.parametrize("lock", ["index.lock", "refs/heads/main.lock"])
@@ -281,7 +284,7 @@ def test_commits_are_signed_or_not_made(shop: Repository, tmp_path: Path) -> Non
     for name, value in {"commit.gpgsign": "true", "gpg.format": "ssh", "user.signingkey": str(key)}.items():
         shop.git("config", name, value)
     commit(start(shop), "Add a", {"a.txt": "a\n"})
-    assert (False, []) == (merge(shop, commit=True).ok, list_log(shop))
+    assert (merge(shop, commit=True).ok, list_log(shop)) == (False, [])
     subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", str(key)], check=True)
     merge(shop, commit=True)
     assert "BEGIN SSH SIGNATURE" in shop.git("cat-file", "commit", "HEAD")
@@ -299,16 +302,16 @@ def test_detached_and_unborn_targets(shop: Repository, tmp_path: Path) -> None:
     commit(start(shop), "Add a", {"a.txt": "a\n"})
     commit(shop, "Meanwhile", {"b.txt": "b\n"})
     assert merge(shop, commit=True).branch is None
-    assert (2, [], [], ["main"]) == (
+    assert (
         len(list_log(shop)),
         list_log(shop, "main"),
         read_status(shop),
         list_branches(shop),
-    )
+    ) == (2, [], [], ["main"])
     new = name_user(Repository(tmp_path / "new", shop.home)).write({"mine.txt": "mine\n"})
     start_virtual(new, "first", {"a.txt": "a\n"})
     merge(new, "first", commit=True)
-    assert ("a.txt", ["?? mine.txt"]) == (new.git("ls-tree", "--name-only", "main"), read_status(new))
+    assert (new.git("ls-tree", "--name-only", "main"), read_status(new)) == ("a.txt", ["?? mine.txt"])
 
 
 def test_filtered_and_converted_files_are_stored_as_git_would(shop: Repository) -> None:
@@ -325,7 +328,7 @@ def test_filtered_and_converted_files_are_stored_as_git_would(shop: Repository) 
     commit(shop, "Meanwhile", {"a.enc": NOTES + "end\n", "a.bat": windows + "end\r\n"})
     shop.write({"a.enc": NOTES + "end\nmine\n"})
     merge(shop, commit=True)
-    assert (["note four", "abgr sbhe"], [" M a.enc"]) == (show_added(shop, "HEAD"), read_status(shop))
+    assert (show_added(shop, "HEAD"), read_status(shop)) == (["note four", "abgr sbhe"], [" M a.enc"])
     assert "zvar" not in shop.git("show", "HEAD:a.enc")
     assert b"\r" not in shop.git("cat-file", "-p", "HEAD:a.bat").encode()
 
@@ -336,11 +339,11 @@ def test_sparse_checkout_keeps_its_hidden_files(shop: Repository) -> None:
     add_hook(shop, "pre-commit", "test -e in/a.txt")
     commit(start(shop), "Edit", {"in/a.txt": "aa\n"})
     merge(shop, commit=True)
-    assert ("in/a.txt", [], False) == (
+    assert (
         shop.git("diff", "--name-only", "HEAD~"),
         read_status(shop),
         (shop.root / "out").exists(),
-    )
+    ) == ("in/a.txt", [], False)
 
 
 @pytest.mark.parametrize("name", ["feature/notes", "cortex-task"])
@@ -352,8 +355,8 @@ def test_session_ends_as_a_clean_branch(shop: Repository, name: str) -> None:
     shop.write({**edit_notes(n5="mine"), "draft.txt": "mine\n"})
     shop.ask(SetCommand(name="test", command="grep -q session notes.txt && test ! -e draft.txt"))
     report = merge(shop, branch=name, check_with="test")
-    assert (["Ada: Meanwhile", "Ada: Edit"], ["session"]) == (list_log(shop, name), show_added(shop, name))
-    assert (["Ada: Meanwhile"], [" M notes.txt", "?? draft.txt"]) == (list_log(shop), read_status(shop))
+    assert (list_log(shop, name), show_added(shop, name)) == (["Ada: Meanwhile", "Ada: Edit"], ["session"])
+    assert (list_log(shop), read_status(shop)) == (["Ada: Meanwhile"], [" M notes.txt", "?? draft.txt"])
     assert ([name, "main"], False) == (list_branches(shop), task.root.exists())
     assert f"To push it: git push -u origin {name}" in report.notes
 
@@ -364,7 +367,7 @@ def test_existing_branch_is_never_replaced(shop: Repository) -> None:
     for name, error in (("taken", Conflict), ("main", Conflict), ("a..b", Invalid), ("taken/a", Unavailable)):
         with pytest.raises(error):
             merge(shop, branch=name)
-    assert (["cortex-task", "main", "taken"], []) == (list_branches(shop), list_debris(shop))
+    assert (list_branches(shop), list_debris(shop)) == (["cortex-task", "main", "taken"], [])
 
 
 def test_setting_makes_commits_the_default(shop: Repository, tmp_path: Path) -> None:
@@ -374,20 +377,20 @@ def test_setting_makes_commits_the_default(shop: Repository, tmp_path: Path) -> 
         commit(start(shop, "two"), "Add b", {"b.txt": "b\n"})
         assert merge(shop, "one").committed
         done = shop.run_cli("session", "merge", "two", "--no-commit")
-        assert (["Ada: Add a"], ["?? b.txt"]) == (list_log(shop), read_status(shop))
+        assert (list_log(shop), read_status(shop)) == (["Ada: Add a"], ["?? b.txt"])
         assert "stay on the branch cortex-two, since the merge brought only files" in done.stdout
         shop.commit("Add b")
         shop.ask(CleanSessions())
-        assert ["main"] == list_branches(shop)
+        assert list_branches(shop) == ["main"]
 
 
 def test_session_that_was_squashed_elsewhere_is_cleaned_up(shop: Repository) -> None:
     commit(start(shop), "Add a", {"a.txt": "a\n"})
     shop.git("merge", "-q", "--squash", "cortex-task")
     shop.commit("Squashed")
-    assert ["task"] == shop.ask(ListSessions()).done
+    assert shop.ask(ListSessions()).done == ["task"]
     shop.ask(CleanSessions())
-    assert (0, ["main"]) == (shop.ask(ListSessions()).total, list_branches(shop))
+    assert (shop.ask(ListSessions()).total, list_branches(shop)) == (0, ["main"])
 
 
 @pytest.mark.soak

@@ -51,7 +51,7 @@ def test_a_conflict_of_git_stops_the_merge_even_once_it_is_staged(shop: Reposito
     task.git("add", "-A")
     with suppress(errors.Conflict):
         assert ("notes.txt", "markers") in list_conflicts(merge(shop, strategy="force"))
-    assert "ours\n" == read(shop, "notes.txt")
+    assert read(shop, "notes.txt") == "ours\n"
 
 
 @pytest.mark.parametrize(
@@ -66,7 +66,7 @@ def test_committed_markers_are_a_conflict_until_they_are_accepted(shop: Reposito
     (conflict,) = merge(shop, strategy="theirs").conflicts
     shop.ask(requests.ResolveConflict(session="task", conflict=conflict.id, take="accept"))
 
-    assert ("markers", True) == (conflict.kind, merge(shop).merged)
+    assert (conflict.kind, merge(shop).merged) == ("markers", True)
 
 
 def test_files_that_had_markers_before_still_merge(shop: Repository) -> None:
@@ -93,7 +93,7 @@ def test_a_conflict_in_a_secrets_file_quotes_nothing(shop: Repository) -> None:
 
     report = merge(shop.write({"prod.tfvars": 'password = "third"\n'}))
 
-    assert (False, False) == (report.merged, "password" in str(report))
+    assert (report.merged, "password" in str(report)) == (False, False)
 
 
 def test_uncommitted_secrets_count_only_for_the_side_that_changed_them(shop: Repository) -> None:
@@ -102,8 +102,8 @@ def test_uncommitted_secrets_count_only_for_the_side_that_changed_them(shop: Rep
     task.write({"b.tfvars": "edited", "billing.py": f"{BILLING}\nFEE = 1\n"})
     shop.write({"a.tfvars": VARIABLES, "own.pem": "new", "cart.py": "TOTAL = 1\n"})
 
-    assert ["b.tfvars", "billing.py"] == [file.path for file in merge(shop).files]
-    assert [VARIABLES, "edited", "new"] == [read(shop, path) for path in ("a.tfvars", "b.tfvars", "own.pem")]
+    assert [file.path for file in merge(shop).files] == ["b.tfvars", "billing.py"]
+    assert [read(shop, path) for path in ("a.tfvars", "b.tfvars", "own.pem")] == [VARIABLES, "edited", "new"]
     assert not has_kept(shop, "dirty")
 
 
@@ -112,21 +112,21 @@ def test_an_untracked_secrets_file_is_deleted_on_neither_side(shop: Repository) 
     task.write({"a.pem": None, "account.json": None})
     shop.write({"b.pem": None}).ask(requests.UpdateSession(session="task"))
 
-    assert [("a.pem", "secret"), ("account.json", "secret")] == list_conflicts(merge(shop, strategy="force"))
-    assert "b" == read(task, "b.pem")
+    assert list_conflicts(merge(shop, strategy="force")) == [("a.pem", "secret"), ("account.json", "secret")]
+    assert read(task, "b.pem") == "b"
 
 
 def test_flush_includes_tracked_secrets_and_fails_on_omitted_files(shop: Repository) -> None:
     task = start(shop.write({"prod.tfvars": VARIABLES}).commit().write({"own.pem": "k", "account.json": KEY_FILE}))
     task.write({"prod.tfvars": "edited"})
-    assert 0 == shop.ask(requests.RunFlush(tree="task", branch="out")).exit_code
-    assert "prod.tfvars" == shop.git("diff", "--name-only", "main", "out")
+    assert shop.ask(requests.RunFlush(tree="task", branch="out")).exit_code == 0
+    assert shop.git("diff", "--name-only", "main", "out") == "prod.tfvars"
 
     task.write({"new.pem": "k"}).git("rm", "-q", "--cached", "notes.txt")
     report = shop.ask(requests.RunFlush(tree="task"))
 
-    assert (1, ["new.pem"], ["notes.txt"]) == (report.exit_code, report.secrets, report.untracked)
-    assert "edited" == read(shop, "prod.tfvars")
+    assert (report.exit_code, report.secrets, report.untracked) == (1, ["new.pem"], ["notes.txt"])
+    assert read(shop, "prod.tfvars") == "edited"
 
 
 @pytest.mark.parametrize("job", [requests.MergeSession(session="task"), requests.RunFlush(tree="task")])
@@ -140,7 +140,7 @@ def test_files_that_the_session_tracks_despite_ignore_rules_arrive_tracked(
 
     assert shop.ask(job).ok
     assert {".env", "conf/.env.test", "seed.db"} <= set(shop.git("ls-files").split())
-    assert ("KEY=test", False) == (read(shop, "conf/.env.test"), (shop.root / ".env.test").exists())
+    assert (read(shop, "conf/.env.test"), (shop.root / ".env.test").exists()) == ("KEY=test", False)
 
 
 def test_a_file_that_could_not_be_staged_fails_the_merge(shop: Repository) -> None:
@@ -148,16 +148,16 @@ def test_a_file_that_could_not_be_staged_fails_the_merge(shop: Repository) -> No
 
     report = merge(shop.write({".git/index.lock": ""}))
 
-    assert (True, False, True) == (report.merged, report.ok, "git add --force" in report.notes[0])
+    assert (report.merged, report.ok, "git add --force" in report.notes[0]) == (True, False, True)
 
 
 @pytest.mark.parametrize("rules", ["", "notes.txt\n"])
 def test_untracking_a_file_is_a_conflict_until_the_target_does_the_same(shop: Repository, rules: str) -> None:
     start(shop).write({".gitignore": rules}).git("rm", "-q", "--cached", "notes.txt")
 
-    assert [("notes.txt", "untracked")] == list_conflicts(merge(shop))
+    assert list_conflicts(merge(shop)) == [("notes.txt", "untracked")]
     shop.git("rm", "-q", "--cached", "notes.txt")
-    assert (True, NOTES) == (merge(shop).merged, read(shop, "notes.txt"))
+    assert (merge(shop).merged, read(shop, "notes.txt")) == (True, NOTES)
 
 
 @pytest.mark.parametrize("folder", [None, "inner/task"])
@@ -170,14 +170,14 @@ def test_a_session_is_found_again_after_the_repository_was_renamed(shop: Reposit
     task.write({"a.txt": "current"})
     renamed = Repository(shop.root.rename(shop.root.with_name("renamed")), shop.home)
 
-    assert (True, "current") == (merge(renamed).merged, read(renamed, "a.txt"))
+    assert (merge(renamed).merged, read(renamed, "a.txt")) == (True, "current")
 
 
 def test_a_session_is_found_again_after_its_folder_was_renamed(shop: Repository) -> None:
     task = start(shop).write({"a.txt": "current"})
     task.root.rename(task.root.with_name("renamed"))
 
-    assert (True, "current") == (merge(shop).merged, read(shop, "a.txt"))
+    assert (merge(shop).merged, read(shop, "a.txt")) == (True, "current")
 
 
 def test_a_folder_that_git_has_forgotten_is_not_merged_from_memory(shop: Repository) -> None:
@@ -197,8 +197,8 @@ def test_commits_made_unseen_in_a_removed_folder_are_merged(shop: Repository, wa
     task.write({"a.txt": "current", "b.txt": "b", "notes.txt": None}).commit()
     shop.git("worktree", "remove", str(task.root)) if by_git else shutil.rmtree(task.root)
 
-    assert ["a.txt", "b.txt", "notes.txt"] == [file.path for file in merge(shop).files]
-    assert "current" == read(shop, "a.txt")
+    assert [file.path for file in merge(shop).files] == ["a.txt", "b.txt", "notes.txt"]
+    assert read(shop, "a.txt") == "current"
 
 
 def test_a_change_that_later_commits_lack_needs_a_decision(shop: Repository) -> None:
@@ -207,9 +207,9 @@ def test_a_change_that_later_commits_lack_needs_a_decision(shop: Repository) -> 
     task.write({"scratch.txt": None, "a.txt": "a"}).commit()
     shop.git("worktree", "remove", str(task.root))
 
-    assert ["scratch.txt"] == [one.path for one in shop.ask(requests.PreviewFlush(tree="task")).conflicts]
-    assert [("scratch.txt", "unconfirmed")] == list_conflicts(merge(shop))
-    assert ["a.txt"] == [file.path for file in merge(shop, strategy="ours").files]
+    assert [one.path for one in shop.ask(requests.PreviewFlush(tree="task")).conflicts] == ["scratch.txt"]
+    assert list_conflicts(merge(shop)) == [("scratch.txt", "unconfirmed")]
+    assert [file.path for file in merge(shop, strategy="ours").files] == ["a.txt"]
 
 
 def test_only_commits_are_trusted_after_an_unobserved_folder_removal(shop: Repository) -> None:
@@ -221,7 +221,7 @@ def test_only_commits_are_trusted_after_an_unobserved_folder_removal(shop: Repos
     for folder in (task, empty):
         shutil.rmtree(folder.write({"b.txt": "current"}).root)
 
-    assert [("b.txt", "unconfirmed")] == list_conflicts(merge(shop))
+    assert list_conflicts(merge(shop)) == [("b.txt", "unconfirmed")]
     with pytest.raises(errors.Conflict, match="not watching"):
         merge(shop, "empty")
 
@@ -232,7 +232,7 @@ def test_an_edit_after_the_last_commit_outlives_the_removal(shop: Repository) ->
     task.commit().write({"a.txt": "later"}).ask(requests.DiffSession())
     shop.git("worktree", "remove", "--force", str(task.root))
 
-    assert (True, "later") == (merge(shop).merged, read(shop, "a.txt"))
+    assert (merge(shop).merged, read(shop, "a.txt")) == (True, "later")
 
 
 @pytest.mark.parametrize("has_open_file", [False, True])
@@ -245,5 +245,5 @@ def test_a_folder_stays_while_another_process_works_in_it(shop: Repository, has_
         report = merge(shop)
         process.communicate(b"\n")
 
-    assert (True, True) == (report.merged, f"process {process.pid} " in report.notes[0])
-    assert [str(task.root)] == shop.ask(requests.CleanSessions()).removed
+    assert (report.merged, f"process {process.pid} " in report.notes[0]) == (True, True)
+    assert shop.ask(requests.CleanSessions()).removed == [str(task.root)]

@@ -34,7 +34,7 @@ def test_a_new_handler_conflicts_with_the_removal_of_its_function(shop: Reposito
     start(shop.write(FILES)).write({"Pay.vue": PAY.replace('"pay"', '"old"')})
     shop.write({"Pay.vue": PAY.replace("function old() {}\n", "")})
 
-    assert [("Pay.vue", "reference")] == list_conflicts(merge(shop))
+    assert list_conflicts(merge(shop)) == [("Pay.vue", "reference")]
 
 
 def test_a_new_call_conflicts_with_a_signature_that_it_does_not_fit(shop: Repository) -> None:
@@ -47,4 +47,4 @@ def test_a_new_call_conflicts_with_a_signature_that_it_does_not_fit(shop: Reposi
     )
     shop.write({"money.ts": "export function price(net: number, tax: number) {}\n"})
 
-    assert [("Pay.vue", "reference"), ("Sum.vue", "reference")] == sorted(list_conflicts(merge(shop)))
+    assert sorted(list_conflicts(merge(shop))) == [("Pay.vue", "reference"), ("Sum.vue", "reference")]

@@ -80,7 +80,7 @@ def check_broken_and_fixed_code(shop: Repository, place: str, kind: str, command
 
     report = merge(shop, check_with="test")
 
-    assert (False, True) == (report.merged, "AssertionError: broken" in str(report.check))
+    assert (report.merged, "AssertionError: broken" in str(report.check)) == (False, True)
     assert kind != "path file" or not shop.ask(requests.RunFlush(tree="task", checks=("test",))).flushed
     task.write({"src/pay.py": "OK = 1\n"})
     assert merge(shop, check_with="test").merged
@@ -98,7 +98,7 @@ def test_a_python_that_cannot_be_copied_runs_the_merged_code_or_nothing(shop: Re
     for call, output in (("PYTHONPATH=. python", "broken"), ("python -X dev -I", "ignore PYTHONPATH")):
         task.write({"run.sh": f"{call} -c 'import pay'\n"})
         report = merge(shop, check_with="test")
-        assert (False, True) == (report.merged, output in str(report.check))
+        assert (report.merged, output in str(report.check)) == (False, True)
 
     shop.ask(requests.SetCommand(name="test", command="poetry run python -I -m pytest", search_path=os.defpath))
     with pytest.raises(errors.Unavailable, match="ignore PYTHONPATH"):
@@ -137,10 +137,10 @@ def test_installs_in_a_session_and_its_commands_leave_the_original_alone(
 
     details = shop.ask(requests.StartSession(name="task"))
 
-    assert "The command setup succeeded." == details.notes[-1]
+    assert details.notes[-1] == "The command setup succeeded."
     assert not can_clone or str(shop.root) not in Path(str(details.session.folder), ".venv/bin/verify").read_text()
     assert merge(shop, check_with="test").merged
-    assert before == describe_folder(shop.root)
+    assert describe_folder(shop.root) == before
 
 
 def test_installed_packages_go_with_the_folder_unless_they_were_edited(shop: Repository) -> None:
@@ -149,7 +149,7 @@ def test_installed_packages_go_with_the_folder_unless_they_were_edited(shop: Rep
 
     assert "node_modules/left/index.js" in merge(shop).notes[0]
     os.utime(task.root / "node_modules/left/index.js", (0, 0))
-    assert [str(task.root)] == shop.ask(requests.CleanSessions()).removed
+    assert shop.ask(requests.CleanSessions()).removed == [str(task.root)]
 
 
 @pytest.mark.system("package managers", found=bool(shutil.which("npm")))
@@ -166,7 +166,7 @@ def test_npm_install_leaves_the_original_scoped_package_alone(shop: Repository, 
     run_npm(task.root, "install")
 
     assert (task.root / "node_modules/@scope/left/package.json").is_file()
-    assert before == describe_folder(shop.root / "node_modules")
+    assert describe_folder(shop.root / "node_modules") == before
 
 
 @pytest.mark.system("package managers", found=bool(shutil.which("npm")))
@@ -182,4 +182,4 @@ def test_a_check_runs_the_merged_package_of_an_npm_workspace(shop: Repository) -
 
     assert not merge(shop, check_with="test").merged
     task.write({"pay/index.js": "// fine"})
-    assert (True, "// fine") == (merge(shop, check_with="test").merged, read(shop, "pay/index.js"))
+    assert (merge(shop, check_with="test").merged, read(shop, "pay/index.js")) == (True, "// fine")

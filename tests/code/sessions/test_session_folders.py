@@ -19,15 +19,15 @@ def test_dirty_checkout_is_copied_and_merged_without_touching_git(shop: Reposito
     index = (shop.root / ".git/index").read_bytes()
     task = start(shop)
     assert describe_folder(shop.root) == describe_folder(task.root)
-    assert [] == task.ask(jobs.ShowSessionStatus()).files
+    assert task.ask(jobs.ShowSessionStatus()).files == []
     task.write({"notes.txt": f"mine\n{NOTES}theirs\n"})
 
     report = merge(shop)
 
-    assert (["notes.txt"], "merged") == ([file.path for file in report.files], report.session.state)
-    assert [f"Removed {task.root}."] == report.notes
+    assert ([file.path for file in report.files], report.session.state) == (["notes.txt"], "merged")
+    assert report.notes == [f"Removed {task.root}."]
     assert (f"mine\n{NOTES}theirs\n", index) == (read(shop, "notes.txt"), (shop.root / ".git/index").read_bytes())
-    assert (False, "* main") == (task.root.exists(), shop.git("branch"))
+    assert (task.root.exists(), shop.git("branch")) == (False, "* main")
     assert "+theirs" in str(shop.ask(jobs.DiffSession(session="task")).files[0].patch)
     assert describe_folder(shop.root) == describe_folder(start(shop).root)
 
@@ -36,10 +36,10 @@ def test_untracked_secrets_are_neither_merged_nor_stored_nor_deleted(shop: Repos
     task = start(shop.write({".env": "KEY=1"})).write({".env": "KEY=2", "prod.env": "KEY=3", "a.txt": "a"})
     assert "KEY" not in str(task.ask(jobs.DiffSession()))
 
-    assert [("prod.env", "secret")] == list_conflicts(merge(shop))
+    assert list_conflicts(merge(shop)) == [("prod.env", "secret")]
     report = merge(shop, strategy="ours")
 
-    assert (["a.txt"], "KEY=1", "KEY=2") == ([one.path for one in report.files], read(shop, ".env"), read(task, ".env"))
+    assert ([one.path for one in report.files], read(shop, ".env"), read(task, ".env")) == (["a.txt"], "KEY=1", "KEY=2")
     with pytest.raises(errors.NotFound):
         read(shop, "prod.env", "sessions/1/last")
 
@@ -54,21 +54,21 @@ def test_environment_is_linked_unless_it_loads_the_original_code(shop: Repositor
     unsafe = start(shop, "other", link_environments=True)
 
     assert "Linked to the original" in safe.ask(jobs.ShowSessionStatus()).notes[0]
-    assert (True, "1", "") == (
+    assert (
         (safe.root / packages).is_dir(),
         read(safe, "node_modules/left/index.js"),
         safe.git("status", "-s"),
-    )
+    ) == (True, "1", "")
     assert not any((unsafe.root / name).is_symlink() for name in (".venv/lib", "node_modules/left"))
     shop.ask(jobs.AbandonSession(session="task"))
-    assert (False, "1") == (safe.root.exists(), read(shop, "node_modules/left/index.js"))
+    assert (safe.root.exists(), read(shop, "node_modules/left/index.js")) == (False, "1")
 
 
 def test_the_project_sets_a_folder_up_and_tears_it_down(shop: Repository) -> None:
     shop.ask(SetCommand(name="setup", command="echo $SESSION_NAME $SESSION_ID > ports.db"))
     shop.ask(SetCommand(name="teardown", command="rm ports.db"))
     task = start(shop, folder="inner")
-    assert "task 1\n" == read(task, "ports.db")
+    assert read(task, "ports.db") == "task 1\n"
 
     shop.ask(jobs.AbandonSession(session="task"))
 
@@ -80,7 +80,7 @@ def test_a_folder_stays_while_it_has_the_only_copy_of_anything(shop: Repository)
     task.git("checkout", "-q", "--detach")
     task.commit().write({"a.txt": "staged"}).git("add", "a.txt")
     task.write({"a.txt": "last", "data.db": "rows", "big.bin": bytes(CONTENT_BYTES_MAX + 1)})
-    assert [("big.bin", "unreadable")] == list_conflicts(merge(shop))
+    assert list_conflicts(merge(shop)) == [("big.bin", "unreadable")]
 
     assert "you are working in it" in task.ask(jobs.AbandonSession(session="task")).notes[0]
     assert "on no branch" in shop.ask(jobs.CleanSessions()).notes[0]
@@ -89,8 +89,8 @@ def test_a_folder_stays_while_it_has_the_only_copy_of_anything(shop: Repository)
     task.write({"late.txt": "late"}).git("add", "a.txt")
     assert "big.bin, data.db, late.txt" in shop.ask(jobs.CleanSessions()).notes[0]
     task.write({"big.bin": None, "data.db": None, "late.txt": None})
-    assert [str(task.root)] == shop.ask(jobs.CleanSessions()).removed
-    assert ("committed", "last") == (shop.git("show", "cortex-task:a.txt"), read(shop, "a.txt", "sessions/1/last"))
+    assert shop.ask(jobs.CleanSessions()).removed == [str(task.root)]
+    assert (shop.git("show", "cortex-task:a.txt"), read(shop, "a.txt", "sessions/1/last")) == ("committed", "last")
 
 
 @pytest.mark.parametrize("command", [("rebase", "-q"), ("merge", "-q", "--no-edit")])
@@ -104,7 +104,7 @@ def test_commits_that_a_session_took_from_its_target_are_not_its_changes(
 
     report = merge(shop)
 
-    assert (True, ["cart.py"]) == (report.merged, [file.path for file in report.files])
+    assert (report.merged, [file.path for file in report.files]) == (True, ["cart.py"])
 
 
 def test_a_stash_in_the_session_does_not_undo_the_users_uncommitted_work(shop: Repository) -> None:
@@ -112,7 +112,7 @@ def test_a_stash_in_the_session_does_not_undo_the_users_uncommitted_work(shop: R
     task.git("stash", "-q", "-u")
     task.write({"notes.txt": f"{NOTES}theirs\n"})
 
-    assert [("draft.txt", "discarded"), ("notes.txt", "discarded")] == list_conflicts(merge(shop))
+    assert list_conflicts(merge(shop)) == [("draft.txt", "discarded"), ("notes.txt", "discarded")]
     assert merge(shop, strategy="ours").merged
     assert (f"mine\n{NOTES}theirs\n", "draft") == (read(shop, "notes.txt"), read(shop, "draft.txt"))
 
@@ -120,15 +120,15 @@ def test_a_stash_in_the_session_does_not_undo_the_users_uncommitted_work(shop: R
 def test_converted_line_ends_are_no_changes(shop: Repository) -> None:
     task = start(shop.write({".gitattributes": "*.txt text eol=crlf\n"}).commit()).write({"cart.py": CART})
 
-    assert (["cart.py"], False) == ([file.path for file in merge(shop).files], task.root.exists())
+    assert ([file.path for file in merge(shop).files], task.root.exists()) == (["cart.py"], False)
 
 
 def test_client_worktree_is_adopted_and_never_removed(shop: Repository) -> None:
     host = shop.add_worktree("fix", shop.root / ".claude/worktrees/fix").write({"a.txt": "a"}).commit()
     host.write({"b.txt": "b"}).ask(jobs.StartSession(adopt=True, name="task"))
-    assert "b" == read(shop, "b.txt", "task")
+    assert read(shop, "b.txt", "task") == "b"
 
-    assert (["a.txt", "b.txt"], "b") == ([file.path for file in merge(shop).files], read(host, "b.txt"))
+    assert ([file.path for file in merge(shop).files], read(host, "b.txt")) == (["a.txt", "b.txt"], "b")
 
 
 def test_a_session_outlives_the_move_and_the_removal_of_its_folder(shop: Repository, tmp_path: Path) -> None:
@@ -136,7 +136,7 @@ def test_a_session_outlives_the_move_and_the_removal_of_its_folder(shop: Reposit
     shop.ask(jobs.DiffSession())
     shop.git("worktree", "remove", "--force", str(tmp_path / "moved"))
 
-    assert (True, "a") == (merge(shop).merged, read(shop, "a.txt"))
+    assert (merge(shop).merged, read(shop, "a.txt")) == (True, "a")
 
 
 def test_a_removal_that_was_seen_halfway_deletes_nothing_in_the_target(shop: Repository) -> None:
@@ -149,7 +149,7 @@ def test_a_removal_that_was_seen_halfway_deletes_nothing_in_the_target(shop: Rep
 
     changes = [(".gitignore", "deleted"), ("billing.py", "modified"), ("cart.py", "added")]
     assert changes == [(file.path, file.change) for file in report.files]
-    assert ("RATE = 3\n", NOTES) == (read(shop, "billing.py"), read(shop, "notes.txt"))
+    assert (read(shop, "billing.py"), read(shop, "notes.txt")) == ("RATE = 3\n", NOTES)
     assert "billing.py, cart.py, notes.txt" in report.notes[1]
 
 
@@ -159,7 +159,7 @@ def test_a_committed_deletion_outlives_the_removal_of_the_folder(shop: Repositor
     task.write({"notes.txt": None}).commit().ask(jobs.DiffSession())
     shop.git("worktree", "remove", str(task.root))
 
-    assert [("notes.txt", "deleted")] == [(file.path, file.change) for file in merge(shop).files]
+    assert [(file.path, file.change) for file in merge(shop).files] == [("notes.txt", "deleted")]
 
 
 def test_locks_of_a_removed_folder_allow_its_merge_and_then_end(shop: Repository) -> None:
@@ -170,7 +170,7 @@ def test_locks_of_a_removed_folder_allow_its_merge_and_then_end(shop: Repository
     shop.git("worktree", "remove", "--force", str(task.root))
 
     assert merge(shop).merged
-    assert ["billing.py"] == [lock.target for lock in shop.ask(ListLocks()).locks]
+    assert [lock.target for lock in shop.ask(ListLocks()).locks] == ["billing.py"]
 
 
 def test_a_target_on_another_branch_has_to_be_named(shop: Repository) -> None:
@@ -194,5 +194,5 @@ def test_a_target_that_was_a_session_and_has_ended_has_to_be_replaced(shop: Repo
 def test_a_merge_never_replaces_an_ignored_file(shop: Repository) -> None:
     start_virtual(shop.write({"data.db": "rows"}), "task", {"data.db": "other", "a.txt": "a"})
 
-    assert [("data.db", "ignored")] == list_conflicts(merge(shop, strategy="force"))
-    assert ("rows", False) == (read(shop, "data.db"), (shop.root / "a.txt").exists())
+    assert list_conflicts(merge(shop, strategy="force")) == [("data.db", "ignored")]
+    assert (read(shop, "data.db"), (shop.root / "a.txt").exists()) == ("rows", False)

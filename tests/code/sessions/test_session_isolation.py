@@ -24,25 +24,25 @@ def test_only_read_committed_sees_the_targets_changes_without_an_update(shop: Re
 
     merge(shop)
 
-    assert "checkout" == shop.ask(ShowCode(tree="live", name="checkout")).units[0].name
+    assert shop.ask(ShowCode(tree="live", name="checkout")).units[0].name == "checkout"
     with pytest.raises(errors.VersionConflict):
         shop.ask(WriteFile(tree="live", path="notes.txt", content=f"{NOTES}end\n"))
-    assert [NOTES, "new", "new"] == [
+    assert [
         read(shop, "notes.txt", "still"),
         read(shop, "notes.txt", "live"),
         read(folder, "notes.txt"),
-    ]
-    assert ["a.txt"] == [file.path for file in merge(shop.write({"notes.txt": "newer"}), "live").files]
+    ] == [NOTES, "new", "new"]
+    assert [file.path for file in merge(shop.write({"notes.txt": "newer"}), "live").files] == ["a.txt"]
 
 
 def test_an_update_hides_no_conflict_from_the_merge(shop: Repository) -> None:
     start_virtual(shop, "task", {"cart.py": CART, "notes.txt": "theirs\n"})
     shop.write({"billing.py": BILLING.replace("charge", "bill"), "notes.txt": "ours\n"})
 
-    assert "Nothing was updated." == shop.ask(jobs.UpdateSession()).notes[0]
+    assert shop.ask(jobs.UpdateSession()).notes[0] == "Nothing was updated."
     shop.ask(WriteFile(tree="task", path="cart.py", content=CART.replace("charge", "bill")))
-    assert ["Updated 1 file.", "Not updated: notes.txt."] == shop.ask(jobs.UpdateSession()).notes
-    assert [("notes.txt", "both_changed")] == list_conflicts(merge(shop))
+    assert shop.ask(jobs.UpdateSession()).notes == ["Updated 1 file.", "Not updated: notes.txt."]
+    assert list_conflicts(merge(shop)) == [("notes.txt", "both_changed")]
 
 
 def test_serializable_merges_only_if_what_it_read_is_current(shop: Repository) -> None:
@@ -50,10 +50,10 @@ def test_serializable_merges_only_if_what_it_read_is_current(shop: Repository) -
     read(shop, "notes.txt", "task")
     shop.write({"notes.txt": "new", "unread.txt": "new"})
 
-    assert [("notes.txt", "stale_read")] == list_conflicts(merge(shop))
+    assert list_conflicts(merge(shop)) == [("notes.txt", "stale_read")]
     shop.ask(jobs.UpdateSession())
     assert not merge(shop).ok
-    assert ("new", True) == (read(shop, "notes.txt", "task"), merge(shop).merged)
+    assert (read(shop, "notes.txt", "task"), merge(shop).merged) == ("new", True)
 
 
 def test_globs_hold_for_reads_writes_and_the_merge(shop: Repository) -> None:
@@ -64,8 +64,8 @@ def test_globs_hold_for_reads_writes_and_the_merge(shop: Repository) -> None:
         with pytest.raises(errors.OutOfScope):
             task.ask(refused)
     task.write({"notes.txt": "by another tool"})
-    assert [("notes.txt", "out_of_scope")] == list_conflicts(merge(shop, strategy="force"))
-    assert ["docs/a.md"] == [file.path for file in merge(shop, strategy="ours").files]
+    assert list_conflicts(merge(shop, strategy="force")) == [("notes.txt", "out_of_scope")]
+    assert [file.path for file in merge(shop, strategy="ours").files] == ["docs/a.md"]
 
 
 def test_an_expired_session_keeps_its_work_and_can_be_extended(
@@ -79,8 +79,8 @@ def test_an_expired_session_keeps_its_work_and_can_be_extended(
         with pytest.raises(errors.SessionExpired):
             shop.ask(refused)
     shop.ask(jobs.ExtendSession(session="task"))
-    assert ["Abandoned idle."] == shop.ask(jobs.CleanSessions(expired=True)).notes
-    assert (True, "b") == (merge(shop).merged, read(shop, "b.txt", "idle"))
+    assert shop.ask(jobs.CleanSessions(expired=True)).notes == ["Abandoned idle."]
+    assert (merge(shop).merged, read(shop, "b.txt", "idle")) == (True, "b")
     with pytest.raises(errors.Conflict, match="was merged"):
         shop.ask(WriteFile(tree="task", path="a.txt", content=""))
 
@@ -110,7 +110,7 @@ def test_a_refused_start_leaves_nothing_behind(shop: Repository, options: dict[s
 
     with pytest.raises((errors.Invalid, errors.Conflict)):
         shop.ask(jobs.StartSession(**options))
-    assert (1, "* main") == (shop.ask(jobs.ListSessions()).total, shop.git("branch"))
+    assert (shop.ask(jobs.ListSessions()).total, shop.git("branch")) == (1, "* main")
 
 
 def test_both_sessions_are_warned_of_a_new_call_to_a_changed_symbol(shop: Repository) -> None:
@@ -122,7 +122,7 @@ def test_both_sessions_are_warned_of_a_new_call_to_a_changed_symbol(shop: Reposi
 
     hook = cards.ask(DescribeEdit(paths=["billing.py"])).lines
 
-    assert ["Meanwhile session cart (tester) added checkout (cart.py), which uses your charge."] == hook
+    assert hook == ["Meanwhile session cart (tester) added checkout (cart.py), which uses your charge."]
     for job in (jobs.ShowSessionStatus(session="cart"), jobs.PreviewMerge(session="cart")):
         found = [(one.tree, one.relation, one.our_unit, one.their_unit) for one in shop.ask(job).collisions]
-        assert [("cards", "calls", "cart.py:checkout", "billing.py:charge")] == found
+        assert found == [("cards", "calls", "cart.py:checkout", "billing.py:charge")]

@@ -24,15 +24,15 @@ def test_a_branch_that_landed_upstream_is_done(shop: Repository, command: str) -
     mate.git(*command.split(), "cortex-task")
     publish(mate, {})
     publish(mate, {"cart.py": "rewritten = True\n", "a.txt": "b"})
-    assert [] == list_done(shop)
+    assert list_done(shop) == []
     start(shop, "pulled").git("pull", "-q", "--ff-only", "origin", "main")
-    assert ["task"] == list_done(shop)
+    assert list_done(shop) == ["task"]
     task.write({"later.txt": "later"})
-    assert ([], ["later.txt"]) == (list_done(shop), list_changed(shop))
+    assert (list_done(shop), list_changed(shop)) == ([], ["later.txt"])
     task.write({"later.txt": None})
 
-    assert [str(task.root)] == shop.ask(jobs.CleanSessions()).removed
-    assert "" == shop.git("branch", "--list", "cortex-task")
+    assert shop.ask(jobs.CleanSessions()).removed == [str(task.root)]
+    assert shop.git("branch", "--list", "cortex-task") == ""
 
 
 def test_a_partial_or_similar_change_in_the_target_is_not_the_sessions(shop: Repository) -> None:
@@ -41,7 +41,7 @@ def test_a_partial_or_similar_change_in_the_target_is_not_the_sessions(shop: Rep
     start(shop, "undone").write({"b.txt": "b"}).commit().write({"b.txt": None}).commit()
     shop.write({"cart.py": CART, "billing.py": BILLING.replace("    return -", "    log()\n    return -")}).commit()
 
-    assert ([], []) == (list_done(shop), shop.ask(jobs.CleanSessions()).removed)
+    assert (list_done(shop), shop.ask(jobs.CleanSessions()).removed) == ([], [])
 
 
 def test_a_change_that_is_made_again_after_a_revert_is_new_work(shop: Repository) -> None:
@@ -50,7 +50,7 @@ def test_a_change_that_is_made_again_after_a_revert_is_new_work(shop: Repository
     task.write({"cart.py": CART}).git("add", "-A")
     task.git("commit", "-qm", "Again", "--date=2090-01-01T00:00:00Z")
 
-    assert (True, CART) == (merge(shop).merged, read(shop, "cart.py"))
+    assert (merge(shop).merged, read(shop, "cart.py")) == (True, CART)
 
 
 def test_an_update_after_a_squash_keeps_only_later_commits(shop: Repository) -> None:
@@ -61,7 +61,7 @@ def test_an_update_after_a_squash_keeps_only_later_commits(shop: Repository) -> 
 
     shop.ask(jobs.UpdateSession(session="task"))
 
-    assert ("Later\nThree\nSquash\nChange", "") == (task.git("log", "--format=%s"), task.git("status", "--short"))
+    assert (task.git("log", "--format=%s"), task.git("status", "--short")) == ("Later\nThree\nSquash\nChange", "")
 
 
 def test_a_squash_next_to_other_additions_is_recognised(shop: Repository) -> None:
@@ -70,4 +70,4 @@ def test_a_squash_next_to_other_additions_is_recognised(shop: Repository) -> Non
     start(shop, "part").write({"billing.py": f"{BILLING}    return 1\n"}).commit()
     shop.write({"billing.py": BILLING + tip}).commit("Tip").write({"billing.py": BILLING + tip + tax}).commit("Squash")
 
-    assert ["task"] == list_done(shop)
+    assert list_done(shop) == ["task"]

@@ -18,8 +18,8 @@ def test_a_changed_submodule_is_a_conflict_until_the_target_has_its_commit(shop:
     set_submodule(start(shop).write({"cart.py": CART}), "2")
 
     assert "library" in shop.ask(ShowSessionStatus(session="task")).notes[-1]
-    assert ["library"] == shop.ask(PreviewFlush(tree="task")).submodules
-    assert [("library", "submodule")] == list_conflicts(merge(shop))
+    assert shop.ask(PreviewFlush(tree="task")).submodules == ["library"]
+    assert list_conflicts(merge(shop)) == [("library", "submodule")]
     set_submodule(shop, "2")
     assert merge(shop).merged
 
@@ -33,9 +33,9 @@ def test_clean_deletes_old_sessions_but_unmerged_work_needs_force(shop: Reposito
     shop.ask(AbandonSession(session="abandoned"))
     jobs = [CleanSessions(older_than_days=days, force=force) for days, force in ((1, True), (0, False), (0, True))]
 
-    assert [0, 1, 2] == [shop.ask(job).deleted_sessions for job in jobs]
+    assert [shop.ask(job).deleted_sessions for job in jobs] == [0, 1, 2]
 
-    assert ["open"] == [session.name for session in shop.ask(ListSessions(state="all")).sessions]
+    assert [session.name for session in shop.ask(ListSessions(state="all")).sessions] == ["open"]
     for tree in (snapshot, "abandoned"):
         with pytest.raises(NotFound):
             read(shop, "cart.py", tree)
@@ -46,4 +46,4 @@ def test_new_session_avoids_the_name_of_a_packed_branch(shop: Repository) -> Non
     names = [*(f"cortex-s{number}" for number in range(2_000)), "cortex-task"]
     (shop.root / ".git/packed-refs").write_text("".join(f"{head} refs/heads/{name}\n" for name in names))
 
-    assert "cortex-task-2" == shop.ask(StartSession(name="task")).session.branch
+    assert shop.ask(StartSession(name="task")).session.branch == "cortex-task-2"

@@ -23,9 +23,9 @@ def test_tracked_secrets_file_merges_but_is_never_quoted(shop: Repository) -> No
     refused = merge(shop.write({".env": SECRETS.replace("quokka1", "quokka4")}))
     merged = merge(shop.write({".env": SECRETS.replace("quokka2", "quokka4")}))
 
-    assert [(".env", "unreadable")] == list_conflicts(refused)
+    assert list_conflicts(refused) == [(".env", "unreadable")]
     assert "quokka" not in repr([refused, merged])
-    assert "FIRST=quokka3\nA=1\nB=1\nC=1\nLAST=quokka4\n" == read(shop, ".env")
+    assert read(shop, ".env") == "FIRST=quokka3\nA=1\nB=1\nC=1\nLAST=quokka4\n"
 
 
 def test_ignored_file_of_the_target_is_not_overwritten(shop: Repository) -> None:
@@ -33,8 +33,8 @@ def test_ignored_file_of_the_target_is_not_overwritten(shop: Repository) -> None
 
     report = merge(shop.write({"local.db": "only copy"}))
 
-    assert ["local.db"] == [conflict.path for conflict in report.conflicts]
-    assert "only copy" == read(shop, "local.db")
+    assert [conflict.path for conflict in report.conflicts] == ["local.db"]
+    assert read(shop, "local.db") == "only copy"
 
 
 def test_edit_is_not_written_through_a_new_link(shop: Repository, tmp_path: Path) -> None:
@@ -44,10 +44,10 @@ def test_edit_is_not_written_through_a_new_link(shop: Repository, tmp_path: Path
     shop.write({"notes.txt": None})
     (shop.root / "notes.txt").symlink_to(outside)
 
-    assert [("notes.txt", "link")] == list_conflicts(merge(shop))
+    assert list_conflicts(merge(shop)) == [("notes.txt", "link")]
     assert merge(shop, strategy="theirs").merged
-    assert "edited\n" == read(shop, "notes.txt")
-    assert NOTES == outside.read_text()
+    assert read(shop, "notes.txt") == "edited\n"
+    assert outside.read_text() == NOTES
 
 
 def test_killed_merger_gives_a_conflict_that_is_not_cached(shop: Repository, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -62,10 +62,10 @@ def test_killed_merger_gives_a_conflict_that_is_not_cached(shop: Repository, mon
     shop.write({"notes.txt": f"top\n{NOTES}"})
     with monkeypatch.context() as patch:
         patch.setattr(LimitedProcess, "ask", kill_merger)
-        assert [("notes.txt", "limit")] == list_conflicts(merge(shop))
+        assert list_conflicts(merge(shop)) == [("notes.txt", "limit")]
 
     assert merge(shop).merged
-    assert f"top\n{NOTES}end\n" == read(shop, "notes.txt")
+    assert read(shop, "notes.txt") == f"top\n{NOTES}end\n"
 
 
 @pytest.mark.parametrize(("take", "text"), [("proposal", None), ("text", "thé\n")])
@@ -91,7 +91,7 @@ def test_edit_after_the_preview_is_not_merged_unseen(shop: Repository) -> None:
     with pytest.raises(errors.VersionConflict, match="previewed"):
         merge(shop, expected_result=preview.result_revision)
 
-    assert NOTES == read(shop, "notes.txt")
+    assert read(shop, "notes.txt") == NOTES
 
 
 def test_target_that_changes_during_every_check_is_not_merged(shop: Repository, tmp_path: Path) -> None:
@@ -104,7 +104,7 @@ def test_target_that_changes_during_every_check_is_not_merged(shop: Repository, 
     with pytest.raises(errors.VersionConflict, match="during each of 4 checks"):
         merge(shop, check_with="test")
 
-    assert NOTES == read(shop, "notes.txt")
+    assert read(shop, "notes.txt") == NOTES
 
 
 def test_session_is_not_merged_into_itself_or_another_branch(shop: Repository) -> None:
@@ -116,5 +116,5 @@ def test_session_is_not_merged_into_itself_or_another_branch(shop: Repository) -
     with pytest.raises(errors.Conflict, match="no longer on main"):
         merge(shop)
 
-    assert NOTES == read(shop, "notes.txt")
-    assert "edited\n" == read(shop, "notes.txt", "task")
+    assert read(shop, "notes.txt") == NOTES
+    assert read(shop, "notes.txt", "task") == "edited\n"

@@ -36,7 +36,7 @@ def test_edits_follow_renames_and_keep_modes_line_ends_and_encodings(shop: Repos
         read(shop, "docs/n.txt"),
         list_files(shop)["new.txt"],
     )
-    assert ("b\n", True) == (read(shop, "run.sh"), os.access(shop.root / "run.sh", os.X_OK))
+    assert (read(shop, "run.sh"), os.access(shop.root / "run.sh", os.X_OK)) == ("b\n", True)
     assert not list_files(shop).keys() & {"notes.txt", "old.txt"}
 
 
@@ -58,8 +58,8 @@ def test_each_conflict_of_trees_is_named_and_goes_to_the_winner(shop: Repository
 
     kinds = " ".join(sorted(conflict.kind for conflict in merge(shop).conflicts))
 
-    assert "binary both_renamed deleted_and_changed deleted_and_renamed file_and_folder folder_moved same_path" == kinds
-    assert before == list_files(shop)
+    assert kinds == "binary both_renamed deleted_and_changed deleted_and_renamed file_and_folder folder_moved same_path"
+    assert list_files(shop) == before
     assert (True, expected) == (merge(shop, strategy=winner).merged, list_files(shop))
 
 
@@ -95,7 +95,7 @@ def test_new_use_of_removed_code_conflicts_across_files(shop: Repository, swappe
 def test_a_resolution_holds_until_its_lines_change_and_is_checked(shop: Repository) -> None:
     start_virtual(shop, "task", {"billing.py": BILLING.replace("+ 1", "+ 3")})
     (first,) = merge(shop.write({"billing.py": BILLING.replace("+ 1", "+ 4")})).conflicts
-    assert ("charge", ["1\n", "4\n", "3\n"]) == (first.unit, [text[-2:] for text in first.texts.values()])
+    assert (first.unit, [text[-2:] for text in first.texts.values()]) == ("charge", ["1\n", "4\n", "3\n"])
     assert shop.ask(jobs.ResolveConflict(conflict=first.id, take="theirs")).ok
 
     again = merge(shop.write({"billing.py": BILLING.replace("+ 1", "+ 5")}))
@@ -106,7 +106,7 @@ def test_a_resolution_holds_until_its_lines_change_and_is_checked(shop: Reposito
     resolve = partial(jobs.ResolveConflict, conflict=again.conflicts[0].id)
     with pytest.raises(errors.Invalid, match="markers"):
         shop.ask(resolve(text="<<<<<<< ours\n"))
-    assert [("billing.py", "broken")] == list_conflicts(shop.ask(resolve(text="    return (amount +")))
+    assert list_conflicts(shop.ask(resolve(text="    return (amount +"))) == [("billing.py", "broken")]
     shop.ask(resolve(text="    return amount + 8"))
     assert merge(shop.write({"billing.py": "import os\n" + read(shop, "billing.py")})).merged
     assert "import os\n" + BILLING.replace("+ 1", "+ 8") == read(shop, "billing.py")
@@ -116,10 +116,10 @@ def test_manual_proposes_a_clean_merge_and_force_overwrites_with_a_record(shop: 
     start_virtual(shop, "task", {"notes.txt": f"{NOTES}end\n"})
     shop.write({"notes.txt": f"top\n{NOTES}"})
 
-    assert [f"top\n{NOTES}end\n"] == [conflict.proposal for conflict in merge(shop, strategy="manual").conflicts]
+    assert [conflict.proposal for conflict in merge(shop, strategy="manual").conflicts] == [f"top\n{NOTES}end\n"]
     assert (True, f"{NOTES}end\n") == (merge(shop, strategy="force").merged, read(shop, "notes.txt"))
     (record,) = shop.ask(jobs.ShowSession(session="task")).merges
-    assert ("force", "tester", ["notes.txt"]) == (record.strategy, record.author, record.overwritten)
+    assert (record.strategy, record.author, record.overwritten) == ("force", "tester", ["notes.txt"])
 
 
 def test_a_merge_can_insist_on_the_previewed_revision(shop: Repository) -> None:
@@ -138,7 +138,7 @@ def test_only_the_exact_checked_result_is_merged(shop: Repository) -> None:
 
     failed = merge(shop, check_with="test")
 
-    assert (False, False, False) == (failed.ok, failed.merged, (shop.root / "a.txt").exists())
+    assert (failed.ok, failed.merged, (shop.root / "a.txt").exists()) == (False, False, False)
     assert not merge(shop, check_with="build", preview=True).merged
     assert merge(shop, check_with="build").merged
 
@@ -151,7 +151,7 @@ def test_a_lock_blocks_the_merges_of_others_until_its_session_ends(shop: Reposit
     assert not shop.ask(jobs.PreviewMerge(session="task")).ok
     with pytest.raises(errors.LockConflict):
         merge(shop, strategy="force")
-    assert (True, True) == (merge(shop, "holder").merged, merge(shop).merged)
+    assert (merge(shop, "holder").merged, merge(shop).merged) == (True, True)
 
 
 def test_two_processes_that_merge_at_once_both_arrive(shop: Repository) -> None:

@@ -58,9 +58,9 @@ def test_clean_skips_the_sessions_of_other_keys(served: Repository, monkeypatch:
     served.ask(clean(expired=True), **OWNER)
     deletion = served.ask(clean(older_than_days=0, force=True), **OTHER)
 
-    assert [(["task"], 1)] * 2 == [(one.refused, one.exit_code) for one in (expiry, deletion)]
-    assert "work" == read(served, "a.txt", "task")
-    assert 1 == served.ask(clean(older_than_days=0, force=True), **OWNER).deleted_sessions
+    assert [(one.refused, one.exit_code) for one in (expiry, deletion)] == [(["task"], 1)] * 2
+    assert read(served, "a.txt", "task") == "work"
+    assert served.ask(clean(older_than_days=0, force=True), **OWNER).deleted_sessions == 1
 
 
 def test_other_key_may_merge_or_delete_a_session_but_not_discard_work(served: Repository) -> None:
@@ -71,7 +71,7 @@ def test_other_key_may_merge_or_delete_a_session_but_not_discard_work(served: Re
     served.write({"a.txt": None})
 
     assert served.ask(requests.MergeSession(session="task"), **OTHER).merged
-    assert 1 == served.ask(requests.CleanSessions(older_than_days=0), **OTHER).deleted_sessions
+    assert served.ask(requests.CleanSessions(older_than_days=0), **OTHER).deleted_sessions == 1
 
 
 def test_stored_texts_may_not_hold_a_secret(served: Repository) -> None:
@@ -97,5 +97,5 @@ def test_stored_texts_may_not_hold_a_secret(served: Repository) -> None:
 def test_a_secret_that_was_allowed_in_a_command_is_masked_for_other_keys(served: Repository) -> None:
     served.ask(requests.SetCommand(name="test", command=PASSWORD, allow_secret=True))
 
-    assert PASSWORD == served.ask(requests.ListCommands()).commands[0].command
+    assert served.ask(requests.ListCommands()).commands[0].command == PASSWORD
     assert "Xk29" not in str(served.ask(requests.ListCommands(), **OTHER))

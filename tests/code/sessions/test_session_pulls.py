@@ -24,9 +24,9 @@ def test_pulled_commits_are_not_the_sessions(shop: Repository, how: str, target:
     if target in {"level", "ahead"}:
         shop.git("pull", "-q", "--ff-only")
 
-    assert (["cart.py"], []) == (list_changed(shop), list_warnings(shop))
+    assert (list_changed(shop), list_warnings(shop)) == (["cart.py"], [])
     assert merge(shop).merged
-    assert "?? cart.py" == shop.git("status", "--short")
+    assert shop.git("status", "--short") == "?? cart.py"
 
 
 def test_a_pulled_branch_is_foreign_and_pushed_commits_stay_own(shop: Repository) -> None:
@@ -35,13 +35,13 @@ def test_a_pulled_branch_is_foreign_and_pushed_commits_stay_own(shop: Repository
     publish(mate, {"mate.txt": "mate"}, "feature")
     task.git("pull", "-q", "--rebase", "origin", "feature")
     task.git("push", "-q", "origin", "HEAD", "HEAD:review")
-    assert ["cart.py"] == list_changed(shop)
+    assert list_changed(shop) == ["cart.py"]
 
     mate.git("pull", "-q", "origin", "review")
     publish(mate, {"stacked.txt": "stacked"}, "stacked")
     shop.git("fetch", "-q")
 
-    assert ["cart.py"] == list_changed(shop)
+    assert list_changed(shop) == ["cart.py"]
 
 
 @pytest.mark.parametrize(
@@ -55,7 +55,7 @@ def test_work_that_depends_on_pulled_commits_asks_for_a_pull(shop: Repository, w
     task.write(work)
 
     report = merge(shop)
-    assert (False, True) == (report.merged, "depends on pulled commits" in " ".join(report.notes))
+    assert (report.merged, "depends on pulled commits" in " ".join(report.notes)) == (False, True)
     if "tax.py" in work:
         with pytest.raises(Conflict, match="pulled commits"):
             merge(shop, strategy="force")
@@ -70,10 +70,10 @@ def test_pulls_of_other_worktrees_warn_nobody(shop: Repository) -> None:
     publish(mate, {"billing.py": DEARER})
     for worktree in (plain, shop):
         worktree.git("pull", "-q", "--ff-only", "origin", "main")
-    assert [] == list_warnings(shop)
+    assert list_warnings(shop) == []
 
     shop.write({"billing.py": DEARER.replace("+ 2", "+ 3")}).commit().git("push", "-q")
-    assert 1 == len(list_warnings(shop))
+    assert len(list_warnings(shop)) == 1
 
 
 def test_a_serializable_session_may_pull(shop: Repository) -> None:
@@ -83,7 +83,7 @@ def test_a_serializable_session_may_pull(shop: Repository) -> None:
     task.git("pull", "-q", "--ff-only", "origin", "main")
     task.write({"cart.py": CART})
 
-    assert [] == list_conflicts(merge(shop))
+    assert list_conflicts(merge(shop)) == []
 
 
 @pytest.mark.parametrize("pulled", [False, True])
@@ -92,18 +92,18 @@ def test_only_the_work_after_a_squash_counts(shop: Repository, *, pulled: bool) 
     task = start(shop).write({"billing.py": DEARER}).commit().write({"notes.txt": f"first\n{NOTES}"}).commit()
     task.git("push", "-q", "origin", "HEAD")
     start(shop, "other").write({"cart.py": CART})
-    assert 1 == len(list_warnings(shop, "other"))
+    assert len(list_warnings(shop, "other")) == 1
     publish(mate, {"notes.txt": f"{NOTES}last\n"})
     mate.git("fetch", "-q")
     mate.git("merge", "-q", "--squash", "origin/cortex-task")
     publish(mate, {})
     publish(mate, {"billing.py": DEARER.replace("+ 2", "+ 3")})
     shop.git("pull" if pulled else "fetch", "-q")
-    assert ([], []) == (list_changed(shop), list_warnings(shop, "other"))
+    assert (list_changed(shop), list_warnings(shop, "other")) == ([], [])
 
     task.write({"later.txt": "later"}).commit().write({"edit.txt": "edit"})
 
-    assert ["edit.txt", "later.txt"] == [file.path for file in merge(shop).files]
+    assert [file.path for file in merge(shop).files] == ["edit.txt", "later.txt"]
 
 
 def test_a_rebase_with_an_encrypting_filter_is_no_conflict(shop: Repository) -> None:
@@ -113,7 +113,7 @@ def test_a_rebase_with_an_encrypting_filter_is_no_conflict(shop: Repository) -> 
     task = start(shop).write({"cart.py": CART}).commit()
     shop.write({"vault.txt": f"first\n{NOTES}"}).commit()
     task.git("rebase", "-q", "main")
-    assert ["cart.py"] == list_changed(shop)
+    assert list_changed(shop) == ["cart.py"]
     task.write({"vault.txt": f"first\n{NOTES}last\n"})
 
     assert (True, f"first\n{NOTES}last\n") == (merge(shop).merged, read(shop, "vault.txt"))

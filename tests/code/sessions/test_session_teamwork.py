@@ -39,10 +39,10 @@ def test_a_discarded_draft_is_never_committed(shop: Repository, has_moved: bool,
         commit(shop, "Meanwhile", {"a.txt": "a\n"})
 
     update(shop)
-    assert ([], ["notes.txt"]) == (read_status(task), list_changed(shop))
+    assert (read_status(task), list_changed(shop)) == ([], ["notes.txt"])
     merge(shop, commit=True)
 
-    assert (["Ada: One", "Ada: Two"], []) == (list_log(shop)[-2:], read_status(shop))
+    assert (list_log(shop)[-2:], read_status(shop)) == (["Ada: One", "Ada: Two"], [])
     assert ("password" in shop.git("log", "-p"), f"{NOTES}one\ntwo\n") == (False, read(shop, "notes.txt"))
 
 
@@ -53,8 +53,8 @@ def test_an_update_follows_a_draft_that_was_finished(shop: Repository) -> None:
 
     assert "diary.txt" in update(shop)
 
-    assert (["Ada: Finished", "Ada: Own"], []) == (list_log(task), read_status(task))
-    assert "billing.py" == task.git("show", "--name-only", "--format=")
+    assert (list_log(task), read_status(task)) == (["Ada: Finished", "Ada: Own"], [])
+    assert task.git("show", "--name-only", "--format=") == "billing.py"
 
 
 def test_an_edit_of_a_discarded_draft_stays_a_conflict(shop: Repository) -> None:
@@ -64,7 +64,7 @@ def test_an_edit_of_a_discarded_draft_stays_a_conflict(shop: Repository) -> None
 
     update(shop)
 
-    assert (False, NOTES) == (merge(shop, commit=True).merged, read(shop, "notes.txt"))
+    assert (merge(shop, commit=True).merged, read(shop, "notes.txt")) == (False, NOTES)
 
 
 def test_an_update_keeps_commits_whose_files_were_merged(shop: Repository) -> None:
@@ -75,7 +75,7 @@ def test_an_update_keeps_commits_whose_files_were_merged(shop: Repository) -> No
 
     update(shop)
 
-    assert ["Ada: Own"] == list_log(task)
+    assert list_log(task) == ["Ada: Own"]
 
 
 def test_an_update_keeps_commits_whose_files_were_flushed(shop: Repository) -> None:
@@ -88,7 +88,7 @@ def test_an_update_keeps_commits_whose_files_were_flushed(shop: Repository) -> N
 
     update(shop)
 
-    assert ["Ada: Own"] == list_log(task)
+    assert list_log(task) == ["Ada: Own"]
 
 
 def test_an_update_follows_a_draft_beside_an_unrelated_history(shop: Repository) -> None:
@@ -99,7 +99,7 @@ def test_an_update_follows_a_draft_beside_an_unrelated_history(shop: Repository)
 
     update(shop)
 
-    assert NOTES == read(task, "notes.txt")
+    assert read(task, "notes.txt") == NOTES
 
 
 def test_twin_commits_of_two_agents_both_arrive(shop: Repository) -> None:
@@ -108,7 +108,7 @@ def test_twin_commits_of_two_agents_both_arrive(shop: Repository) -> None:
     for name in ("ann", "bob"):
         merge(shop, name, commit=True)
 
-    assert ["Tester: Notes"] * 2 == list_log(shop)
+    assert list_log(shop) == ["Tester: Notes"] * 2
 
 
 def test_the_printed_push_works_for_a_branch_that_was_pushed(shop: Repository) -> None:
@@ -122,7 +122,7 @@ def test_the_printed_push_works_for_a_branch_that_was_pushed(shop: Repository) -
     (note,) = (note for note in merge(shop, branch="cortex-task").notes if "git push" in note)
 
     shop.git(*note.partition(": git ")[2].split(), "-q")
-    assert ["Tester: Teammate's change", "Ada: Own"] == list_log(shop, "origin/cortex-task")
+    assert list_log(shop, "origin/cortex-task") == ["Tester: Teammate's change", "Ada: Own"]
 
 
 def test_a_branch_names_what_stands_in_the_way_of_a_pull_request(shop: Repository) -> None:
@@ -161,7 +161,7 @@ def test_an_update_signs_in_the_environment_of_its_caller(tmp_path: Path) -> Non
             update(shop)
         home.environ["KEY"] = "unlocked"
 
-        assert 0 == shop.run_cli("session", "update", "task").returncode
+        assert shop.run_cli("session", "update", "task").returncode == 0
 
         assert "gpgsig unlocked" in task.git("cat-file", "commit", "HEAD")
 
@@ -187,18 +187,18 @@ def kill_updates(folder: Path, kills: Iterable[tuple[str, int]]) -> int:
         killed += 1
         if step % 2:
             run_job(shop, job)
-            assert ["?? open.txt"] == read_status(task), step
+            assert read_status(task) == ["?? open.txt"], step
         run_job(shop, jobs.MergeSession(session="task", commit=True, message="Open"))
 
-        assert (["Ada: Meanwhile", "Ada: One", "Ada: Two", "Owner: Open"], []) == (list_log(shop), read_status(shop))
+        assert (list_log(shop), read_status(shop)) == (["Ada: Meanwhile", "Ada: One", "Ada: Two", "Owner: Open"], [])
         assert ("password" in shop.git("log", "-p"), f"{NOTES}one\ntwo\n") == (False, read(shop, "notes.txt")), step
-        assert [".gitignore", "a.txt", "notes.txt", "open.txt"] == shop.git("ls-files").split(), step
+        assert shop.git("ls-files").split() == [".gitignore", "a.txt", "notes.txt", "open.txt"], step
     return killed
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="needs fork")
 def test_a_killed_update_loses_and_leaks_nothing(tmp_path: Path) -> None:
-    assert 3 == kill_updates(tmp_path, [("remove_copies", 1), ("_move_head", 0), ("prune_folders", 0)])
+    assert kill_updates(tmp_path, [("remove_copies", 1), ("_move_head", 0), ("prune_folders", 0)]) == 3
 
 
 @pytest.mark.soak

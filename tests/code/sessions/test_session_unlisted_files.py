@@ -10,8 +10,8 @@ def test_an_ignored_file_in_the_way_is_a_conflict(shop: Repository) -> None:
     start(shop).write({".gitignore": "", "same.db": "same", "other.db": "theirs"})
     shop.write({"same.db": "same", "other.db": "ours"})
 
-    assert [("other.db", "ignored")] == list_conflicts(merge(shop))
-    assert (True, "ours") == (merge(shop, strategy="ours").merged, read(shop, "other.db"))
+    assert list_conflicts(merge(shop)) == [("other.db", "ignored")]
+    assert (merge(shop, strategy="ours").merged, read(shop, "other.db")) == (True, "ours")
 
 
 def test_files_outside_the_sparse_checkout_merge_with_their_commit(shop: Repository) -> None:
@@ -24,8 +24,8 @@ def test_files_outside_the_sparse_checkout_merge_with_their_commit(shop: Reposit
     shop.git("merge", "-q", "other")
     task.write({"far/edited.txt": f"{NOTES}theirs\n", "far/new.txt": "new"})
 
-    assert ["far/edited.txt", "far/new.txt"] == [file.path for file in merge(shop).files]
-    assert f"ours\n{NOTES}theirs\n" == read(shop, "far/edited.txt")
+    assert [file.path for file in merge(shop).files] == ["far/edited.txt", "far/new.txt"]
+    assert read(shop, "far/edited.txt") == f"ours\n{NOTES}theirs\n"
 
 
 def test_an_update_leaves_a_sparse_session_clean(shop: Repository) -> None:
@@ -38,4 +38,4 @@ def test_an_update_leaves_a_sparse_session_clean(shop: Repository) -> None:
 
     shop.ask(jobs.UpdateSession(session="task"))
 
-    assert ("", "c", False) == (task.git("status", "--short"), read(task, "near/c.txt"), (task.root / "far").exists())
+    assert (task.git("status", "--short"), read(task, "near/c.txt"), (task.root / "far").exists()) == ("", "c", False)

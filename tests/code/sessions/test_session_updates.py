@@ -37,8 +37,8 @@ def test_a_clean_session_never_gets_uncommitted_work(shop: Repository) -> None:
         shop.git("commit", "-qm", name)
         update(shop)
         shop.ask(jobs.UpdateSession(session="light"))
-    assert ("", "KEY=1", "two.txt") == (task.git("status", "--short"), read(task, ".env"), read(task, "two.txt"))
-    assert (NOTES, "two.txt") == (read(shop, "notes.txt", "light"), read(shop, "two.txt", "light"))
+    assert (task.git("status", "--short"), read(task, ".env"), read(task, "two.txt")) == ("", "KEY=1", "two.txt")
+    assert (read(shop, "notes.txt", "light"), read(shop, "two.txt", "light")) == (NOTES, "two.txt")
 
     task.write({"notes.txt": f"{NOTES}theirs\n"})
 
@@ -52,9 +52,9 @@ def test_an_update_rebases_with_the_syntax_aware_merge(shop: Repository) -> None
 
     assert "Rebased 1 commit" in update(shop)
 
-    assert ("", "Ada") == (task.git("status", "--short"), task.git("log", "-1", "--format=%an"))
+    assert (task.git("status", "--short"), task.git("log", "-1", "--format=%an")) == ("", "Ada")
     task.git("rebase", "-q", "main")
-    assert (["Tax", "Tip", "Change"], ["billing.py"]) == (list_subjects(task), list_changed(shop))
+    assert (list_subjects(task), list_changed(shop)) == (["Tax", "Tip", "Change"], ["billing.py"])
 
 
 def test_an_update_keeps_uncommitted_and_staged_edits(shop: Repository) -> None:
@@ -68,7 +68,7 @@ def test_an_update_keeps_uncommitted_and_staged_edits(shop: Repository) -> None:
         task.git("rev-parse", "HEAD"),
         task.git("status", "--short"),
     )
-    assert f"ours\n{NOTES}theirs\n" == read(task, "notes.txt")
+    assert read(task, "notes.txt") == f"ours\n{NOTES}theirs\n"
 
 
 def test_an_update_rewrites_no_pushed_or_pulled_commit(shop: Repository) -> None:
@@ -82,8 +82,8 @@ def test_an_update_rewrites_no_pushed_or_pulled_commit(shop: Repository) -> None
     assert "Merged main" in update(shop)
 
     task.git("push", "-q", "origin", "HEAD")
-    assert ("", "mate", ["cart.py"]) == (task.git("status", "--short"), read(task, "mate.txt"), list_changed(shop))
-    assert ["cart.py"] == [file.path for file in merge(shop).files]
+    assert (task.git("status", "--short"), read(task, "mate.txt"), list_changed(shop)) == ("", "mate", ["cart.py"])
+    assert [file.path for file in merge(shop).files] == ["cart.py"]
 
 
 def test_an_update_follows_an_amended_target(shop: Repository) -> None:
@@ -92,7 +92,7 @@ def test_an_update_follows_an_amended_target(shop: Repository) -> None:
 
     update(shop)
 
-    assert (["Cart", "A", "Change"], "") == (list_subjects(task), task.git("status", "--short"))
+    assert (list_subjects(task), task.git("status", "--short")) == (["Cart", "A", "Change"], "")
 
 
 def test_conflicting_commits_leave_the_session_untouched(shop: Repository) -> None:
@@ -102,7 +102,7 @@ def test_conflicting_commits_leave_the_session_untouched(shop: Repository) -> No
     with pytest.raises(Conflict, match=r"conflict with the target's in notes\.txt"):
         update(shop)
 
-    assert (["Theirs", "Change"], "") == (list_subjects(task), task.git("status", "--short"))
+    assert (list_subjects(task), task.git("status", "--short")) == (["Theirs", "Change"], "")
 
 
 def test_a_remote_caller_runs_no_hook_and_no_signing_program(shop: Repository) -> None:
@@ -121,7 +121,7 @@ def test_a_remote_caller_runs_no_hook_and_no_signing_program(shop: Repository) -
     shop.git("config", "commit.gpgSign", "false")
     update(shop, **REMOTE_WRITER)
 
-    assert (False, "a") == (trace.exists(), read(task, "a.txt"))
+    assert (trace.exists(), read(task, "a.txt")) == (False, "a")
 
 
 def test_ignored_hooks_run_in_a_session(shop: Repository) -> None:
@@ -131,8 +131,8 @@ def test_ignored_hooks_run_in_a_session(shop: Repository) -> None:
 
     task = start(shop, clean=True).write({"cart.py": CART}).commit()
 
-    assert ("Checked", ["cart.py"]) == (list_subjects(task)[0], list_changed(shop))
-    assert (True, False) == (merge(shop).merged, task.root.exists())
+    assert (list_subjects(task)[0], list_changed(shop)) == ("Checked", ["cart.py"])
+    assert (merge(shop).merged, task.root.exists()) == (True, False)
 
 
 def test_a_following_session_gets_commits_as_commits(shop: Repository) -> None:
@@ -142,7 +142,7 @@ def test_a_following_session_gets_commits_as_commits(shop: Repository) -> None:
 
     merge(shop, "other")
 
-    assert (["Cart", "A", "Change"], "?? b.txt") == (list_subjects(task), task.git("status", "--short"))
+    assert (list_subjects(task), task.git("status", "--short")) == (["Cart", "A", "Change"], "?? b.txt")
 
 
 def test_an_update_that_could_not_move_the_branch_is_finished_by_the_next(shop: Repository) -> None:
@@ -150,9 +150,9 @@ def test_an_update_that_could_not_move_the_branch_is_finished_by_the_next(shop: 
     shop.write({"a.txt": "a"}).commit("A").write({".git/refs/heads/cortex-task.lock": ""})
     with pytest.raises(Unavailable):
         update(shop)
-    assert ["cart.py"] == list_changed(shop)
+    assert list_changed(shop) == ["cart.py"]
     shop.write({".git/refs/heads/cortex-task.lock": None})
 
     update(shop)
 
-    assert (["Cart", "A", "Change"], "") == (list_subjects(task), task.git("status", "--short"))
+    assert (list_subjects(task), task.git("status", "--short")) == (["Cart", "A", "Change"], "")

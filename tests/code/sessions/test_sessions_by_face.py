@@ -59,7 +59,7 @@ class ScriptedAgent:
             ("calls", "their_unit", self.called & other.changed),
             ("called_by", "our_unit", self.changed & other.called),
         ):
-            assert expected == {one[side] for one in found if one["relation"] == relation}
+            assert {one[side] for one in found if one["relation"] == relation} == expected
 
     def merge(self) -> set[str]:
         """Returns the units that conflicted."""
@@ -68,7 +68,7 @@ class ScriptedAgent:
             words = dict.fromkeys(word for side in ("ours", "theirs") for word in conflict[side].split('"')[1].split())
             self.act("resolve", conflict=conflict["id"], text=f'    return "{" ".join(words)} "')
         report = self.act("merge", check_with="test")["merge"]
-        assert (True, True, False) == (report["merged"], report["check"]["passed"], self.folder.exists())
+        assert (report["merged"], report["check"]["passed"], self.folder.exists()) == (True, True, False)
         return {f"{conflict['path']}:{conflict['unit']}" for conflict in conflicts}
 
 
@@ -112,10 +112,10 @@ def test_a_session_over_the_network_is_virtual_and_leaves_an_episode(shop: Repos
         with cortex.open(node.url, key=key, project="shop") as agent:
             with pytest.raises(cortex.Forbidden):
                 agent.session_start(folder=str(tmp_path / "anywhere"))
-            assert "virtual" == agent.session_start("task", purpose="Add the cart").session.kind
+            assert agent.session_start("task", purpose="Add the cart").session.kind == "virtual"
             agent.call(WriteFile(tree="task", path="cart.py", content=CART))
 
             assert agent.session_merge(lessons=["Charge last"]).merged
 
             (episode,) = agent.call(ListEpisodes()).episodes
-    assert (CART, "success", ["cart.py:checkout"]) == (read(shop, "cart.py"), episode.outcome, episode.units)
+    assert (read(shop, "cart.py"), episode.outcome, episode.units) == (CART, "success", ["cart.py:checkout"])

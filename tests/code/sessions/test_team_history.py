@@ -57,7 +57,7 @@ def test_three_agents_and_a_teammate_leave_a_clean_history(shop: Repository) -> 
 
     def finish(name: str) -> None:
         done = shop.run_cli("session", "merge", name, "--commit")
-        assert (0, []) == (done.returncode, read_status(shop)), done.stdout + done.stderr
+        assert (done.returncode, read_status(shop)) == (0, []), done.stdout + done.stderr
 
     ann, bob, cat = agents = [start(shop, name) for name in ("ann", "bob", "cat")]
     for agent in agents:
@@ -79,14 +79,14 @@ def test_three_agents_and_a_teammate_leave_a_clean_history(shop: Repository) -> 
     shop.git("push", "-q")
 
     assert sorted(expected) == sorted(list_log(shop))
-    assert ([], ["main"], [], 1) == (
+    assert (
         read_status(shop),
         list_branches(shop),
         list_debris(shop),
         len(shop.git("worktree", "list").splitlines()),
-    )
+    ) == ([], ["main"], [], 1)
     code = "".join(map(Path.read_text, shop.root.glob("*.py")))
-    assert [1] * len(expected) == [code.count(f"def {line.split()[1]}(") for line in expected]
+    assert [code.count(f"def {line.split()[1]}(") for line in expected] == [1] * len(expected)
 
 
 def test_two_merges_at_once_both_arrive(shop: Repository) -> None:
@@ -94,8 +94,8 @@ def test_two_merges_at_once_both_arrive(shop: Repository) -> None:
         commit(start(shop, name), name, {"billing.py": BILLING + define(name)})
     with ThreadPoolExecutor() as pool:
         runs = list(pool.map(lambda name: shop.run_cli("session", "merge", name, "--commit"), ("ann", "bob")))
-    assert [0, 0] == [run.returncode for run in runs]
-    assert (["Ada: ann", "Ada: bob"], [], ["main"]) == (sorted(list_log(shop)), read_status(shop), list_branches(shop))
+    assert [run.returncode for run in runs] == [0, 0]
+    assert (sorted(list_log(shop)), read_status(shop), list_branches(shop)) == (["Ada: ann", "Ada: bob"], [], ["main"])
 
 
 def kill_with_children(pid: int, number: int, kill: Callable[[int, int], None] = os.kill) -> None:
@@ -138,7 +138,7 @@ def kill_merges(folder: Path, kills: Iterable[tuple[str, int]], branch: str | No
             run_job(shop, job)
         assert (after, False) == (list_log(shop, branch or "main"), task.root.exists()), step
         assert (sorted({"main", branch or "main"}), ["M  notes.txt"]) == (list_branches(shop), read_status(shop)), step
-        assert "mine\n" + NOTES + "more\n" * (not branch) == read(shop, "notes.txt")
+        assert read(shop, "notes.txt") == "mine\n" + NOTES + "more\n" * (not branch)
         outcomes.add(is_open)
     return outcomes
 
@@ -146,7 +146,7 @@ def kill_merges(folder: Path, kills: Iterable[tuple[str, int]], branch: str | No
 @pytest.mark.skipif(sys.platform == "win32", reason="needs fork")
 def test_killed_merge_leaves_the_branch_as_before_or_after(tmp_path: Path) -> None:
     kills = [("_run_commit", 1), ("_apply_step", 5), ("prune_folders", 0), ("complete", 2), ("release_folder", 0)]
-    assert {True, False} == kill_merges(tmp_path, kills, None, with_git=False)
+    assert kill_merges(tmp_path, kills, None, with_git=False) == {True, False}
 
 
 @pytest.mark.soak
@@ -155,7 +155,7 @@ def test_killed_merge_leaves_the_branch_as_before_or_after(tmp_path: Path) -> No
 @pytest.mark.parametrize(("branch", "with_git"), [(None, False), (None, True), ("new", True), ("cortex-task", False)])
 def test_merge_survives_a_kill_at_any_step(tmp_path: Path, branch: str | None, with_git: bool) -> None:
     kills = (("create_commits", step) for step in itertools.count(0, 3))
-    assert {True, False} == kill_merges(tmp_path, kills, branch, with_git=with_git)
+    assert kill_merges(tmp_path, kills, branch, with_git=with_git) == {True, False}
 
 
 def test_write_key_cannot_run_hooks(shop: Repository, tmp_path: Path) -> None:
@@ -173,9 +173,9 @@ def test_write_key_cannot_run_hooks(shop: Repository, tmp_path: Path) -> None:
             for options in ({}, {"commit": True}, {"branch": "new"}, {"preview": True}):
                 with pytest.raises(cortex.Forbidden):
                     agent.session_merge("one", **options)
-            assert (True, False) == (agent.session_merge("one", commit=False).merged, (tmp_path / "ran").exists())
+            assert (agent.session_merge("one", commit=False).merged, (tmp_path / "ran").exists()) == (True, False)
         assert admin.session_merge("two").committed
-    assert (["Owner: Add two"], ["?? one.py"], True) == (list_log(shop), read_status(shop), (tmp_path / "ran").exists())
+    assert (list_log(shop), read_status(shop), (tmp_path / "ran").exists()) == (["Owner: Add two"], ["?? one.py"], True)
 
 
 def test_hooks_get_the_environment_of_the_agent_not_of_the_worker(tmp_path: Path) -> None:
@@ -187,18 +187,18 @@ def test_hooks_get_the_environment_of_the_agent_not_of_the_worker(tmp_path: Path
         variables = {"CORTEX_EMBEDDER_KIND": "none", "CORTEX_MCP_TOOLS": "code", "SIGNER": "agent"}
         with connect_client(folder, CLAUDE_PROJECT_DIR=str(shop.root), **variables) as client:
             report = client.call("cortex_session", {"action": "merge", "session": "task", "commit": True})["merge"]
-        assert ("warnings", ["Ada: Add a"]) == (next(iter(report)), list_log(shop))
+        assert (next(iter(report)), list_log(shop)) == ("warnings", ["Ada: Add a"])
 
 
 def test_warnings_are_printed_before_anything_is_written(shop: Repository, tmp_path: Path) -> None:
     start(shop).write({"notes.txt": NOTES + "more\n"})
     shop.write({"notes.txt": "mine\n" + NOTES})
     stopped = merge(shop, stop_at_warnings=True)
-    assert (False, False, 1) == (stopped.ok, stopped.merged, len(stopped.warnings))
+    assert (stopped.ok, stopped.merged, len(stopped.warnings)) == (False, False, 1)
     output = tmp_path / "output"
     shop.ask(SetCommand(name="look", command=f"cp {output} {output}.before"))  # a check runs before the write
     with output.open("wb") as file:
         words = [sys.executable, "-P", "-m", "cortex", "session", "merge", "task", "--check", "look"]
         subprocess.run(words, cwd=shop.root, env=shop.home.environ, stdout=file, check=True)
-    assert f"Warning: {stopped.warnings[0]}\n" == output.with_suffix(".before").read_text()
-    assert (1, True) == (output.read_text().count("Warning"), "Merged" in output.read_text())
+    assert output.with_suffix(".before").read_text() == f"Warning: {stopped.warnings[0]}\n"
+    assert (output.read_text().count("Warning"), "Merged" in output.read_text()) == (1, True)

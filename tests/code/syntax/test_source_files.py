@@ -30,7 +30,7 @@ def test_every_encoding_and_line_end_gives_the_same_text(encoding: str) -> None:
     for line_end in ("\n", "\r\n", "\r"):
         data = TEXT.replace("\n", line_end).encode(encoding)
 
-        assert TEXT == decoding.decode_source(data)
+        assert decoding.decode_source(data) == TEXT
         assert not decoding.is_binary(data)
 
 
@@ -54,7 +54,7 @@ def test_an_image_is_binary() -> None:
 def test_every_language_has_a_grammar() -> None:
     languages = [name for name in detection.LANGUAGES if name not in detection.COMPONENT_LANGUAGES]
 
-    assert [] == [name for name in languages if parsing.parse_source(b"\n", name).root_node.has_error]
+    assert [name for name in languages if parsing.parse_source(b"\n", name).root_node.has_error] == []
 
 
 def test_characters_of_several_bytes_are_read_across_chunks() -> None:

@@ -87,7 +87,7 @@ def test_only_changed_files_of_a_new_worktree_are_read(repository, scan, setting
     repository.write(FILES | {"new\nline\t": "odd", "日本 語": "wide"}).commit()
     task = check_out(repository, "-c", setting).write({"a.txt": "edited", "new.txt": "new"})
 
-    assert {"a.txt", "new.txt"} == scan(task)
+    assert scan(task) == {"a.txt", "new.txt"}
 
 
 def test_a_sha256_index_is_used(repository, scan):
@@ -105,25 +105,25 @@ def test_converted_files_are_read(repository, scan, attributes):
         repository.git("config", f"filter.{name}.smudge", smudge)
     task = check_out(repository.write(FILES | {".gitattributes": f"a.txt {attributes}\n"}).commit())
 
-    assert {"a.txt"} == scan(task)
+    assert scan(task) == {"a.txt"}
 
 
 def test_an_encoding_that_keeps_the_size_is_read(repository, scan):
     repository.write({".gitattributes": "a.txt working-tree-encoding=IBM037\n", "a.txt": "text".encode("cp037")})
 
-    assert {"a.txt"} == scan(check_out(repository.commit()))
+    assert scan(check_out(repository.commit())) == {"a.txt"}
 
 
 def test_line_ends_converted_under_a_past_setting_are_read(repository, scan):
     task = check_out(repository.write({"a.txt": "a\n", "b.bin": "\0\n"}).commit(), "-c", "core.autocrlf=true")
 
-    assert {"a.txt"} == scan(task)
+    assert scan(task) == {"a.txt"}
 
 
 def test_line_ends_converted_when_added_are_read(repository, scan):
     repository.write({".gitattributes": "* text=auto\n", "a.txt": "a\r\n", "b.txt": "b\n"}).commit()
 
-    assert {"a.txt"} == scan(age_files(repository))
+    assert scan(age_files(repository)) == {"a.txt"}
 
 
 def test_an_edit_right_after_checkout_is_seen_whatever_git_compares(repository, scan):
@@ -133,7 +133,7 @@ def test_an_edit_right_after_checkout_is_seen_whatever_git_compares(repository, 
 
     edit_keeping_size_and_mtime(task.root / "a.txt")
 
-    assert {"a.txt"} == scan(age_files(task))
+    assert scan(age_files(task)) == {"a.txt"}
 
 
 def test_racily_clean_files_are_read(repository, scan):
@@ -152,7 +152,7 @@ def test_files_that_git_overlooks_are_read(repository, scan, flag):
 
     edit_keeping_size_and_mtime(task.root / "a.txt")
 
-    assert {"a.txt", "plain.txt"} == scan(age_files(task))
+    assert scan(age_files(task)) == {"a.txt", "plain.txt"}
 
 
 def test_a_sparse_index_is_used(repository, scan):
@@ -171,7 +171,7 @@ def test_staged_and_conflicting_files_are_read(repository, scan):
     task.write({"src/b.py": define("two"), "empty": "", "later": "text"}).git("add", "src/b.py", "empty")
     task.git("add", "--intent-to-add", "later")
 
-    assert {"a.txt", "src/b.py", "empty", "later"} == scan(age_files(task))
+    assert scan(age_files(task)) == {"a.txt", "src/b.py", "empty", "later"}
 
 
 @pytest.mark.parametrize("symlinks", ["true", "false"])
@@ -181,7 +181,7 @@ def test_links_and_modes_come_from_the_disk(repository, scan, symlinks):
     (task.root / "a.txt").chmod(0o755)
     task.git("-c", "core.filemode=false", "-c", f"core.symlinks={symlinks}", "status")
 
-    assert {"a.txt", "link"} == scan(age_files(task))
+    assert scan(age_files(task)) == {"a.txt", "link"}
 
 
 def test_a_submodule_has_its_own_index(repository, scan):
@@ -192,7 +192,7 @@ def test_a_submodule_has_its_own_index(repository, scan):
     task.git(*submodule, "update", "--init")
     age_files(Repository(task.root / "vendor", task.home)).write({"a.txt": "edited"})
 
-    assert {"vendor/a.txt"} == scan(task)
+    assert scan(task) == {"vendor/a.txt"}
 
 
 def test_oversized_file_keeps_its_placeholder_id(repository, monkeypatch):
@@ -237,7 +237,7 @@ def test_the_watcher_reads_only_changed_files(repository, read):
             while not store.db.execute("SELECT 1 FROM version").get and time.monotonic() < deadline:
                 watcher.poll()
 
-    assert {str(task.root / "a.txt")} == {path for path in read if path.startswith(str(task.root))}
+    assert {path for path in read if path.startswith(str(task.root))} == {str(task.root / "a.txt")}
 
 
 def test_clean_files_of_a_deleted_branch_are_restorable_except_secrets(repository, tmp_path):
@@ -251,7 +251,7 @@ def test_clean_files_of_a_deleted_branch_are_restorable_except_secrets(repositor
     for path in ("a.txt", "plain.txt"):
         repository.ask(jobs.RestoreFiles(source=str(task.root), path=path, folder=str(tmp_path / path)))
 
-    assert "only on the branch" == (tmp_path / "a.txt/a.txt").read_text()
-    assert "plain\n" == (tmp_path / "plain.txt/plain.txt").read_text()
+    assert (tmp_path / "a.txt/a.txt").read_text() == "only on the branch"
+    assert (tmp_path / "plain.txt/plain.txt").read_text() == "plain\n"
     with closing(work_file.open_work_file(next(repository.home.settings.code_folder.glob("*/work.db")))) as db:
         assert not work_file.has_content(db, blobs.hash_blob(b"TOKEN=hunter2", "sha1"))

@@ -45,8 +45,8 @@ def test_a_second_worktree_parses_only_what_differs(repository: Repository) -> N
 
     second = repository.add_worktree("fix").write({"m1.py": define("edited")}).ask(IndexCode())
 
-    assert (30, 1) == (first.parsed, second.parsed)
-    assert (30, 60, {"python": 30}, "fix") == (second.units, second.lines, second.languages, second.tree.branch)
+    assert (first.parsed, second.parsed) == (30, 1)
+    assert (second.units, second.lines, second.languages, second.tree.branch) == (30, 60, {"python": 30}, "fix")
 
 
 def test_indexing_resumes_after_a_kill(repository: Repository) -> None:
@@ -57,7 +57,7 @@ def test_indexing_resumes_after_a_kill(repository: Repository) -> None:
 
     status = repository.ask(IndexCode())
 
-    assert (20, 30) == (status.parsed, status.units)
+    assert (status.parsed, status.units) == (20, 30)
 
 
 def test_files_of_all_sizes_are_parsed_in_one_run(repository: Repository) -> None:
@@ -66,7 +66,7 @@ def test_files_of_all_sizes_are_parsed_in_one_run(repository: Repository) -> Non
 
     status = repository.ask(IndexCode())
 
-    assert (32, 32) == (status.parsed, status.units)
+    assert (status.parsed, status.units) == (32, 32)
 
 
 def test_two_processes_parse_each_file_once(repository: Repository) -> None:
@@ -76,7 +76,7 @@ def test_two_processes_parse_each_file_once(repository: Repository) -> None:
         runs = list(threads.map(lambda _: repository.run_cli("code", "index", "--json"), range(2)))
 
     statuses = [json.loads(run.stdout) for run in runs]
-    assert ([30, 30], 31) == ([status["units"] for status in statuses], sum(status["parsed"] for status in statuses))
+    assert ([status["units"] for status in statuses], sum(status["parsed"] for status in statuses)) == ([30, 30], 31)
 
 
 def test_past_its_deadline_a_view_is_partial_and_finished_later(repository: Repository, observer: Observer) -> None:
@@ -89,7 +89,7 @@ def test_past_its_deadline_a_view_is_partial_and_finished_later(repository: Repo
     while workspace.work():
         pass
 
-    assert (0, ["one"]) == (view.info.pending, list(view.list_unit_names()))
+    assert (view.info.pending, list(view.list_unit_names())) == (0, ["one"])
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux enforces both limits")
@@ -105,7 +105,7 @@ def test_a_file_that_breaks_the_parser_is_quarantined_once(
 
     status = repository.ask(ShowIndexStatus())
 
-    assert (["dense.py"], 0, 1) == (status.tree.quarantined, status.tree.pending, status.units)
+    assert (status.tree.quarantined, status.tree.pending, status.units) == (["dense.py"], 0, 1)
     assert "quarantined: dense.py" in status.tree.describe()
 
 
@@ -114,7 +114,7 @@ def test_quarantined_files_are_parsed_again_on_request(repository: Repository, m
         patch.setattr(ParserPool, "derive", lambda *_: indexer.skip_blob("python", 1, "quarantined"))
         repository.write({"a.py": define("one")}).ask(IndexCode())
 
-    assert [0, 1] == [repository.ask(IndexCode(retry=retry)).units for retry in (False, True)]
+    assert [repository.ask(IndexCode(retry=retry)).units for retry in (False, True)] == [0, 1]
 
 
 @pytest.mark.parametrize("damage", ["junk", "truncated", "overwritten"])
@@ -127,7 +127,7 @@ def test_a_damaged_index_file_is_rebuilt(repository: Repository, damage: str) ->
 
     status = repository.ask(IndexCode())
 
-    assert (1, 1) == (status.parsed, status.units)
+    assert (status.parsed, status.units) == (1, 1)
 
 
 @pytest.mark.parametrize(
@@ -139,7 +139,7 @@ def test_index_corrupted_while_open_is_rebuilt(repository: Repository, observer:
 
     with closing(apsw.Connection(str(observer.workspace.index.path))) as db:
         db.execute(sql)
-        assert 1 == len(observer.ask(lambda view: view.find_units_by_name("one")))
+        assert len(observer.ask(lambda view: view.find_units_by_name("one"))) == 1
 
 
 def test_an_index_that_is_deleted_while_open_is_rebuilt(repository: Repository) -> None:
@@ -147,7 +147,7 @@ def test_an_index_that_is_deleted_while_open_is_rebuilt(repository: Repository) 
 
     find_index(repository).unlink()
 
-    assert [1, 0, 1] == [repository.ask(IndexCode(rebuild=rebuild)).parsed for rebuild in (False, False, True)]
+    assert [repository.ask(IndexCode(rebuild=rebuild)).parsed for rebuild in (False, False, True)] == [1, 0, 1]
 
 
 def test_verify_finds_damage_that_queries_have_not_hit(repository: Repository) -> None:
@@ -156,7 +156,7 @@ def test_verify_finds_damage_that_queries_have_not_hit(repository: Repository) -
     with closing(apsw.Connection(str(find_index(repository)))) as db:
         db.execute("UPDATE parsed SET form = x'00'")
 
-    assert [1, 0] == [len(repository.ask(VerifyWorkspace()).repairs) for _ in range(2)]
+    assert [len(repository.ask(VerifyWorkspace()).repairs) for _ in range(2)] == [1, 0]
 
 
 def test_the_size_cap_of_each_question_counts(repository: Repository, observer: Observer) -> None:
@@ -164,7 +164,7 @@ def test_the_size_cap_of_each_question_counts(repository: Repository, observer: 
 
     for file_kb, expected in [(1, ["at"]), (2, ["at", "over"]), (1, ["at"])]:
         observer.settings = replace(observer.settings, file_kb=file_kb)
-        assert expected == observer.names()
+        assert observer.names() == expected
 
 
 def test_only_blobs_that_no_tree_uses_are_collected(repository: Repository, observer: Observer) -> None:
@@ -181,8 +181,8 @@ def test_only_blobs_that_no_tree_uses_are_collected(repository: Repository, obse
         list(background.collect_garbage(workspace.index, workspace.trees, int(time.time()) + later))
         counts.append(workspace.index.db.execute("SELECT count(*) FROM parsed").get)
 
-    assert [3, 2] == counts
-    assert (["committed", "stays"], 0) == (observer.names("stays"), workspace.indexer.parsed_count)
+    assert counts == [3, 2]
+    assert (observer.names("stays"), workspace.indexer.parsed_count) == (["committed", "stays"], 0)
 
 
 def test_only_a_few_trees_stay_open(
@@ -213,7 +213,7 @@ def test_recent_callers_are_recomputed_in_the_background_after_an_edit(
         pass
 
     ready = observer.ask(lambda view: view.resolver.callers(one, deadline=0))
-    assert (False, ["b.py"]) == (ready.partial, [edge.source.path for edge in ready.edges])
+    assert (ready.partial, [edge.source.path for edge in ready.edges]) == (False, ["b.py"])
 
 
 def test_a_new_view_takes_nothing_outdated_from_its_sibling(repository: Repository, observer: Observer) -> None:
@@ -229,7 +229,7 @@ def test_a_new_view_takes_nothing_outdated_from_its_sibling(repository: Reposito
         lambda view: (list(view.list_unit_names()), list(view.syntax_errors), view.language("tool")), "fix"
     )
 
-    assert (["new", "same"], ["broken.py"], "shell") == found
+    assert found == (["new", "same"], ["broken.py"], "shell")
 
 
 def test_the_tree_in_use_keeps_its_answers_when_memory_is_short(repository: Repository, observer: Observer) -> None:
@@ -243,7 +243,7 @@ def test_the_tree_in_use_keeps_its_answers_when_memory_is_short(repository: Repo
 
     assert first == find_callers(deadline=0)  # only a cached result needs no time
     repository.write({"a.py": define("one") + "one()\n"})
-    assert (1_000, 1) == (len(first), len(find_callers()))
+    assert (len(first), len(find_callers())) == (1_000, 1)
 
 
 def test_constructor_references_include_possible_super_calls(repository: Repository, observer: Observer) -> None:
@@ -259,4 +259,4 @@ def test_constructor_references_include_possible_super_calls(repository: Reposit
 
     edges = observer.ask(lambda view: view.resolver.references(UnitId("base.py", 2)).edges)
 
-    assert {"child.py": "certain", "mixin.py": "possible"} == {edge.source.path: edge.certainty for edge in edges}
+    assert {edge.source.path: edge.certainty for edge in edges} == {"child.py": "certain", "mixin.py": "possible"}

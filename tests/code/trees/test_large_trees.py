@@ -111,8 +111,8 @@ def test_worktrees_that_share_a_listing_keep_their_own_edits(repository):
     before = list_callers(repository)
     task.write({"use_0.py": None, "use_1.py": "", "copy.py": CALLERS["use_2.py"]})
 
-    assert ["copy.py", "use_2.py", "use_3.py"] == list_callers(task)
-    assert ["copy.py", "use_3.py"] == list_callers(task.write({"use_2.py": None}))
+    assert list_callers(task) == ["copy.py", "use_2.py", "use_3.py"]
+    assert list_callers(task.write({"use_2.py": None})) == ["copy.py", "use_3.py"]
     assert [f"use_{n}.py" for n in range(4)] == before == list_callers(repository)
 
 
@@ -161,7 +161,7 @@ def test_resolver_cache_shrinks_if_a_large_tree_leaves_no_room(source_files, roo
 
     callers = resolver.callers(UnitId("pay.py", 1))
 
-    assert 80 == len(callers.edges)
+    assert len(callers.edges) == 80
     assert shrinks == (len(cache.forms) < len(CALLERS))
 
 

@@ -21,25 +21,25 @@ linux_only = pytest.mark.skipif(sys.platform != "linux", reason="needs the file 
 
 def test_every_source_of_ignore_rules_is_followed_as_it_changes(repository: Repository, observer: Observer) -> None:
     repository.write({".gitignore": "build/\n*.log\n", "a.txt": "", "build/b.txt": "", "logs/c.log": ""})
-    assert [".gitignore", "a.txt"] == observer.files()
+    assert observer.files() == [".gitignore", "a.txt"]
 
     repository.write({"logs/d.txt": "", "build/e.txt": ""}).git("add", "-f", "build/b.txt")
-    assert [".gitignore", "a.txt", "build/b.txt", "logs/d.txt"] == observer.files()
+    assert observer.files() == [".gitignore", "a.txt", "build/b.txt", "logs/d.txt"]
 
     repository.write({".git/info/exclude": "a.txt\n"}).git("rm", "-q", "--cached", "build/b.txt")
-    assert [".gitignore", "logs/d.txt"] == observer.files()
+    assert observer.files() == [".gitignore", "logs/d.txt"]
 
     repository.write({".gitignore": None, "logs/.gitignore": "*\n!*.log\n"})
-    assert ["build/b.txt", "build/e.txt", "logs/c.log"] == observer.files()
+    assert observer.files() == ["build/b.txt", "build/e.txt", "logs/c.log"]
 
 
 def test_installed_packages_are_left_out_unless_tracked(repository: Repository, observer: Observer) -> None:
     repository.write({"test/node_modules/a.txt": ""}).commit().write({"node_modules/b.txt": "", "env/c.txt": ""})
-    assert ["env/c.txt", "test/node_modules/a.txt"] == observer.files()
+    assert observer.files() == ["env/c.txt", "test/node_modules/a.txt"]
 
     repository.write({"env/pyvenv.cfg": ""})
 
-    assert ["test/node_modules/a.txt"] == observer.files()
+    assert observer.files() == ["test/node_modules/a.txt"]
 
 
 def test_a_nested_worktree_is_a_sibling(repository: Repository, observer: Observer) -> None:
@@ -49,18 +49,18 @@ def test_a_nested_worktree_is_a_sibling(repository: Repository, observer: Observ
     nested = repository.add_worktree("fix", repository.root / ".claude/worktrees/one")
     nested.write({"a.py": define("theirs")}).commit().write({"b.txt": ""})
 
-    assert (["a.py"], ["ours"], ["theirs"]) == (observer.files(), observer.names(), observer.names("fix"))
+    assert (observer.files(), observer.names(), observer.names("fix")) == (["a.py"], ["ours"], ["theirs"])
     workspace = observer.workspace
     (sibling,) = workspace.siblings(workspace.tree())
     changes = workspace.changes(sibling, workspace.merge_base(workspace.tree(), sibling))
-    assert ["a.py", "b.txt"] == [change.path for change in changes]
+    assert [change.path for change in changes] == ["a.py", "b.txt"]
 
 
 def test_a_revision_is_read_from_git(repository: Repository, observer: Observer) -> None:
     repository.write({"a.py": define("first")}).commit().write({"a.py": define("second")}).commit()
     repository.write({"a.py": define("third")})
 
-    assert [["first"], ["second"], ["third"]] == [observer.names(tree) for tree in ("HEAD~1", "HEAD", "main")]
+    assert [observer.names(tree) for tree in ("HEAD~1", "HEAD", "main")] == [["first"], ["second"], ["third"]]
     for unknown in ("nothing", "--all", "HEAD\nHEAD", "HEAD:a.py", "main@{upstream}", "../.."):
         with pytest.raises(NotFound):
             observer.names(unknown)
@@ -79,7 +79,7 @@ def test_a_packed_branch_is_looked_up_once(
         asked.clear()
 
         assert repository.git("rev-parse", "HEAD") == observer.ask(lambda view: view.info.commit)
-        assert [] == asked
+        assert asked == []
 
 
 def test_blob_ids_are_those_of_a_sha256_repository(repository: Repository, observer: Observer) -> None:
@@ -88,7 +88,7 @@ def test_blob_ids_are_those_of_a_sha256_repository(repository: Repository, obser
     repository.write({"a.py": define("one")}).commit()
 
     assert repository.git("rev-parse", "HEAD:a.py") == observer.ask(lambda view: view.files["a.py"].blob)
-    assert ([], ["one"]) == (observer.changed(), observer.names("HEAD"))
+    assert (observer.changed(), observer.names("HEAD")) == ([], ["one"])
 
 
 def test_a_merge_in_progress_is_named(repository: Repository, observer: Observer) -> None:
@@ -109,7 +109,7 @@ def test_files_outside_a_sparse_checkout_are_not_deleted(repository: Repository,
 
     repository.git("sparse-checkout", "set", "--sparse-index", "in")
 
-    assert (["in/a.txt"], [], []) == (observer.files(), observer.changed(), observer.seen)
+    assert (observer.files(), observer.changed(), observer.seen) == (["in/a.txt"], [], [])
     assert "1 file outside the sparse checkout" in observer.describe()
 
 
@@ -120,7 +120,7 @@ def test_edits_that_git_is_configured_to_overlook_are_seen(repository: Repositor
 
     repository.write({"a.py": define("one"), "b.py": define("two")})
 
-    assert ["one", "two"] == observer.names()
+    assert observer.names() == ["one", "two"]
 
 
 def test_a_submodule_is_source_where_it_is_checked_out(repository: Repository, observer: Observer) -> None:
@@ -130,13 +130,13 @@ def test_a_submodule_is_source_where_it_is_checked_out(repository: Repository, o
     repository.git(*submodule, "add", str(library.root), "vendor")
     repository.commit().git(*submodule, "deinit", "vendor")
     other = repository.add_worktree("other")
-    assert ([], []) == (observer.names("other"), observer.changed("other"))
+    assert (observer.names("other"), observer.changed("other")) == ([], [])
 
     other.git(*submodule, "update", "--init")
     other.write({"vendor/new.py": define("added"), "vendor/a.log": ""})
 
-    assert (["added", "shared"], ["vendor/new.py"]) == (observer.names("other"), observer.changed("other"))
-    assert ([], ["shared"]) == (observer.changed(), observer.names("HEAD"))
+    assert (observer.names("other"), observer.changed("other")) == (["added", "shared"], ["vendor/new.py"])
+    assert (observer.changed(), observer.names("HEAD")) == ([], ["shared"])
     assert "1 submodule not checked out" in observer.describe()
 
 
@@ -151,8 +151,8 @@ def test_converted_files_are_unchanged_and_no_filter_runs(repository: Repository
 
     repository.write({"b.txt": "edited\r\n", "lfs.bin": "data"})
 
-    assert (["b.txt"], {"lfs.py": "lfs_pointer"}) == (observer.changed(), observer.skipped())
-    assert b"a\r\n" == observer.ask(lambda view: view.read("a.txt"))
+    assert (observer.changed(), observer.skipped()) == (["b.txt"], {"lfs.py": "lfs_pointer"})
+    assert observer.ask(lambda view: view.read("a.txt")) == b"a\r\n"
     assert "ran" not in observer.files()
     assert git_index == (repository.root / ".git/index").read_bytes()
 
@@ -167,8 +167,8 @@ def test_links_are_followed_only_inside_the_tree(repository: Repository, observe
 
     view = observer.ask(lambda view: view)
 
-    assert (["src/a.py"], b"../outside.py") == (list(view.sources), view.read("out.py"))
-    assert {"src/a.py"} == set(map(view.locate, ["alias/a.py", "full.py", "/src/a.py", f"{repository.root}/src/a.py"]))
+    assert (list(view.sources), view.read("out.py")) == (["src/a.py"], b"../outside.py")
+    assert set(map(view.locate, ["alias/a.py", "full.py", "/src/a.py", f"{repository.root}/src/a.py"])) == {"src/a.py"}
     for path in ("out.py", "up/outside.py", "loop", "../outside.py", "/../outside.py", f"{repository.root}/../x"):
         with pytest.raises(Invalid):
             view.locate(path)
@@ -195,11 +195,11 @@ def test_an_unreadable_file_is_named_and_not_taken_for_deleted(
     repository.write({"a.py": define("one")}).commit()
     with monkeypatch.context() as patch:
         patch.setattr(blobs, "read_content", refuse)
-        assert ({"a.py": "unreadable"}, [], []) == (observer.skipped(), observer.changed(), observer.seen)
+        assert (observer.skipped(), observer.changed(), observer.seen) == ({"a.py": "unreadable"}, [], [])
 
     (repository.root / "a.py").chmod(0o644)
 
-    assert ["one"] == observer.names()
+    assert observer.names() == ["one"]
 
 
 def test_files_that_are_not_parsed_are_tracked_and_named(repository: Repository, observer: Observer) -> None:
@@ -207,13 +207,13 @@ def test_files_that_are_not_parsed_are_tracked_and_named(repository: Repository,
     repository.write({"a.png": b"\0", "LICENSE": "text", "tool": "#!/usr/bin/env python3\n" + define("main")})
     os.truncate(repository.root / "huge.py", blobs.CONTENT_BYTES_MAX + 1)
 
-    assert {
+    assert observer.skipped() == {
         "big.py": "too_large",
         "huge.py": "too_large",
         "a.js": "minified",
         "video.ts": "binary",
-    } == observer.skipped()
-    assert (7, ["main"]) == (len(observer.files()), observer.names())
+    }
+    assert (len(observer.files()), observer.names()) == (7, ["main"])
     assert "not indexed: big.py, huge.py" in observer.describe()
     with pytest.raises(TooLarge):
         observer.ask(lambda view: view.read("huge.py"))
@@ -226,7 +226,7 @@ def test_the_git_variables_of_the_caller_do_not_count(
     for name in ("GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE"):
         monkeypatch.setenv(name, str(tmp_path / "elsewhere"))
 
-    assert ["a.txt"] == observer.files()
+    assert observer.files() == ["a.txt"]
 
 
 def test_without_git_a_repository_is_read_as_a_folder(
@@ -237,7 +237,7 @@ def test_without_git_a_repository_is_read_as_a_folder(
 
     with monkeypatch.context() as patch:
         patch.setenv("PATH", str(tmp_path / "nothing"))
-        assert (["one"], ["one", "two"]) == (observer.names(), observer.names("fix"))
+        assert (observer.names(), observer.names("fix")) == (["one"], ["one", "two"])
         assert "git is not installed" in observer.describe()
 
     assert "(main at" in observer.describe()
@@ -248,4 +248,4 @@ def test_a_script_without_a_suffix_has_edges(repository: Repository, observer: O
 
     edges = observer.ask(lambda view: view.resolver.callers(UnitId("lib.py", 1)).edges)
 
-    assert [("tool", "certain")] == [(edge.source.path, edge.certainty) for edge in edges]
+    assert [(edge.source.path, edge.certainty) for edge in edges] == [("tool", "certain")]

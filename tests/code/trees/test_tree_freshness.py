@@ -30,7 +30,7 @@ def test_an_edit_with_the_same_size_and_mtime_is_seen(repository: Repository, ob
     path.write_text(define("new"))
     os.utime(path, ns=(before.st_atime_ns, before.st_mtime_ns))
 
-    assert ["new"] == observer.names()
+    assert observer.names() == ["new"]
 
 
 def test_an_edit_through_a_hard_link_is_seen(repository: Repository, observer: Observer, tmp_path: Path) -> None:
@@ -39,7 +39,7 @@ def test_an_edit_through_a_hard_link_is_seen(repository: Repository, observer: O
 
     (tmp_path / "twin").write_text(define("new"))
 
-    assert ["new"] == observer.names()
+    assert observer.names() == ["new"]
 
 
 def test_a_watched_tree_looks_only_at_what_changed(
@@ -66,7 +66,7 @@ def test_a_flood_of_events_leads_to_a_scan(repository: Repository, observer: Obs
         os.utime(file)
     repository.write({"late.py": define("late")})
 
-    assert ["late"] == observer.names()
+    assert observer.names() == ["late"]
 
 
 def test_a_network_file_system_is_scanned(
@@ -77,7 +77,7 @@ def test_a_network_file_system_is_scanned(
 
     repository.write({"a.txt": ""})
 
-    assert ["a.txt"] == observer.files()
+    assert observer.files() == ["a.txt"]
 
 
 def test_a_file_that_changes_during_a_question_is_read_again(repository: Repository, observer: Observer) -> None:
@@ -99,7 +99,7 @@ def test_a_listener_gets_each_change_once_across_restarts(repository: Repository
         observer.files()
         observer.restart()
 
-    assert [b"2\r\n", b"\0\xff", None] == [change.content for change in observer.seen]
+    assert [change.content for change in observer.seen] == [b"2\r\n", b"\0\xff", None]
     assert repository.git("rev-parse", "HEAD:a.bin") == observer.seen[0].old.blob
     assert [change.new for change in observer.seen[:-1]] == [change.old for change in observer.seen[1:]]
 
@@ -114,7 +114,7 @@ def test_a_change_is_announced_again_after_a_listener_failed(repository: Reposit
     observer.workspace.listeners = [observer.listen]
     observer.files()
 
-    assert [b"1"] == [change.content for change in observer.seen]
+    assert [change.content for change in observer.seen] == [b"1"]
 
 
 def test_undoing_a_change_seen_by_another_process_is_announced(repository: Repository, observer: Observer) -> None:
@@ -126,7 +126,7 @@ def test_undoing_a_change_seen_by_another_process_is_announced(repository: Repos
     repository.write({"a.bin": b"1"})
     observer.files()
 
-    assert [b"2", b"1"] == [change.content for change in other.seen + observer.seen]
+    assert [change.content for change in other.seen + observer.seen] == [b"2", b"1"]
 
 
 def write_module(chance: random.Random) -> str:
@@ -192,6 +192,6 @@ def test_random_edits_give_the_answers_of_a_rebuild(
 
         with Observer(repository.root, tmp_path / f"rebuilt-{step}") as rebuilt:
             expected = rebuilt.ask(lambda view: ask_everything(view, chance))
-        assert expected == observer.ask(lambda view: ask_everything(view, chance)), f"step {step}"
+        assert observer.ask(lambda view: ask_everything(view, chance)) == expected, f"step {step}"
         listed = repository.git("ls-files", "--cached", "--others", "--exclude-standard").split()
         assert sorted(path for path in listed if (repository.root / path).exists()) == observer.files()

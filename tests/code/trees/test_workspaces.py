@@ -38,15 +38,15 @@ def find_work_file(repository: Repository) -> Path:
 def test_worktrees_are_found_as_they_come_move_and_go(repository: Repository) -> None:
     repository.write({"src/a.txt": ""}).commit()
     moved, dragged, removed = (repository.add_worktree(name) for name in ("moved", "dragged", "removed"))
-    assert "removed" == removed.ask(IndexCode(), folder=removed.root / "src").tree.name
+    assert removed.ask(IndexCode(), folder=removed.root / "src").tree.name == "removed"
 
     repository.git("worktree", "move", "moved", f"{moved.root}2")
     repository.ask(IndexCode(), folder=dragged.root.rename(f"{dragged.root}2"))
     shutil.rmtree(removed.root)
 
-    assert ["shop", "moved2", "dragged2"] == [tree.name for tree in repository.ask(ShowWorkspace()).worktrees]
-    assert "moved" == repository.ask(IndexCode(tree="../moved2")).tree.branch
-    assert ["shop"] == list_names(repository)
+    assert [tree.name for tree in repository.ask(ShowWorkspace()).worktrees] == ["shop", "moved2", "dragged2"]
+    assert repository.ask(IndexCode(tree="../moved2")).tree.branch == "moved"
+    assert list_names(repository) == ["shop"]
 
 
 def test_only_the_worktrees_that_changed_are_read_again(
@@ -66,7 +66,7 @@ def test_only_the_worktrees_that_changed_are_read_again(
     after = trees.list_worktrees(())
 
     assert OpenTrees(repository.root, tmp_path / "code", lambda _blob: None, watch=False).list_worktrees(()) == after
-    assert ["same"] == [one.name for one in after if any(one is earlier for earlier in before)]
+    assert [one.name for one in after if any(one is earlier for earlier in before)] == ["same"]
 
 
 def test_a_bare_repository_and_its_worktrees_are_one_workspace(repository: Repository, tmp_path: Path) -> None:
@@ -75,8 +75,8 @@ def test_a_bare_repository_and_its_worktrees_are_one_workspace(repository: Repos
 
     statuses = [tree.ask(IndexCode()) for tree in (bare.add_worktree("fix"), bare)]
 
-    assert [("worktree", 1, 1), ("commit", 1, 0)] == [(one.tree.kind, one.units, one.parsed) for one in statuses]
-    assert ["store"] == list_names(repository)
+    assert [(one.tree.kind, one.units, one.parsed) for one in statuses] == [("worktree", 1, 1), ("commit", 1, 0)]
+    assert list_names(repository) == ["store"]
 
 
 def test_a_renamed_repository_keeps_its_workspace(repository: Repository) -> None:
@@ -86,21 +86,21 @@ def test_a_renamed_repository_keeps_its_workspace(repository: Repository) -> Non
 
     status = repository.ask(IndexCode(), folder=repository.root.rename(repository.root.with_name("renamed")))
 
-    assert ("shop", 0, 1) == (status.tree.workspace, status.parsed, status.units)
-    assert "shop-2" == Repository(repository.root, repository.home).ask(IndexCode()).tree.workspace
+    assert (status.tree.workspace, status.parsed, status.units) == ("shop", 0, 1)
+    assert Repository(repository.root, repository.home).ask(IndexCode()).tree.workspace == "shop-2"
 
 
 def test_a_root_may_appear_later_and_become_a_repository(repository: Repository, tmp_path: Path) -> None:
     root = tmp_path / "later/on"
     created = repository.ask(CreateWorkspace(name="new", root_path=str(root), workspace_type="rust_cargo"))
-    assert ("rust_cargo", False) == (created.workspace_type, root.exists())
-    assert ["the folder does not exist"] == repository.ask(IndexCode(workspace="new")).tree.notes
+    assert (created.workspace_type, root.exists()) == ("rust_cargo", False)
+    assert repository.ask(IndexCode(workspace="new")).tree.notes == ["the folder does not exist"]
 
     Repository(root, repository.home, git=False).write({"src/a.py": define("one")})
     plain = repository.ask(IndexCode(), folder=root / "src").tree
     versioned = Repository(root, repository.home).commit().ask(IndexCode()).tree
 
-    assert [("new", "folder"), ("new", "worktree")] == [(tree.workspace, tree.kind) for tree in (plain, versioned)]
+    assert [(tree.workspace, tree.kind) for tree in (plain, versioned)] == [("new", "folder"), ("new", "worktree")]
 
 
 def test_the_home_folder_is_indexed_only_on_request(repository: Repository, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -111,10 +111,10 @@ def test_the_home_folder_is_indexed_only_on_request(repository: Repository, monk
     for folder in (home.root, home.root.parent):
         with pytest.raises(Invalid, match="too broad"):
             home.ask(IndexCode(), folder=folder)
-    assert "notes" == home.ask(IndexCode(), folder=home.root / "notes").tree.workspace
+    assert home.ask(IndexCode(), folder=home.root / "notes").tree.workspace == "notes"
 
     home.ask(CreateWorkspace(name="dotfiles", root_path="~"))
-    assert 1 == home.ask(IndexCode()).tree.files
+    assert home.ask(IndexCode()).tree.files == 1
 
 
 def test_creating_names_an_adopted_workspace_and_refuses_clashes(repository: Repository) -> None:
@@ -122,7 +122,7 @@ def test_creating_names_an_adopted_workspace_and_refuses_clashes(repository: Rep
 
     created = [repository.ask(CreateWorkspace(name="store")) for _ in range(2)]
 
-    assert {(adopted.id, "store", "go_modules")} == {(one.id, one.name, one.workspace_type) for one in created}
+    assert {(one.id, one.name, one.workspace_type) for one in created} == {(adopted.id, "store", "go_modules")}
     for name, root, error in [
         ("store", "../b", Conflict),
         ("b", ".", Conflict),
@@ -140,8 +140,8 @@ def test_a_key_sees_only_registered_trees_of_its_projects(repository: Repository
         {"folder": None, "grant": Permissions(reach=ProjectAccess((project,)))} for project in ("shop", "blog")
     )
 
-    assert (["shop"], []) == (list_names(repository, **member), list_names(repository, **stranger))
-    assert "shop" == repository.ask(ShowIndexStatus(), **member).tree.workspace
+    assert (list_names(repository, **member), list_names(repository, **stranger)) == (["shop"], [])
+    assert repository.ask(ShowIndexStatus(), **member).tree.workspace == "shop"
     for request in (ShowIndexStatus(), ShowWorkspace(workspace="shop"), DeleteWorkspace(workspace="shop")):
         with pytest.raises(NotFound):
             repository.ask(request, **stranger)
@@ -163,7 +163,7 @@ def test_kept_content_is_verified_and_not_deleted_by_accident(repository: Reposi
         repository.ask(DeleteWorkspace(workspace="shop"))
     repository.ask(DeleteWorkspace(workspace="shop", force=True))
 
-    assert ([], False, True) == (list_names(repository), path.parent.exists(), repository.root.exists())
+    assert (list_names(repository), path.parent.exists(), repository.root.exists()) == ([], False, True)
 
 
 def test_workspace_db_is_migrated_and_a_newer_one_refused(
@@ -176,7 +176,7 @@ def test_workspace_db_is_migrated_and_a_newer_one_refused(
     with monkeypatch.context() as patch:
         patch.setattr(work_file, "load_migrations", lambda: migrations)
         with closing(work_file.open_work_file(path)) as db:
-            assert "shop" == db.execute("SELECT name FROM later").get
+            assert db.execute("SELECT name FROM later").get == "shop"
 
     with pytest.raises(Unavailable, match="newer Cortex"):
         repository.ask(IndexCode())
@@ -190,5 +190,5 @@ def test_damaged_workspace_db_is_never_replaced(repository: Repository, tmp_path
     with pytest.raises(CortexError, match="away to start over"):
         repository.ask(IndexCode())
 
-    assert "other" == Repository(tmp_path / "other", repository.home).ask(IndexCode()).tree.workspace
-    assert (1, b"junk" * 999) == (len(repository.ask(ListWorkspaces()).unreadable), path.read_bytes())
+    assert Repository(tmp_path / "other", repository.home).ask(IndexCode()).tree.workspace == "other"
+    assert (len(repository.ask(ListWorkspaces()).unreadable), path.read_bytes()) == (1, b"junk" * 999)

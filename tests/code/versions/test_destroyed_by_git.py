@@ -55,7 +55,7 @@ def test_a_draft_that_was_finished_and_committed_is_not_lost(shop):
 
     restored = shop.ask(jobs.RestoreFiles(path="."))
 
-    assert ([], False) == (restored.files, restored.ok)
+    assert (restored.files, restored.ok) == ([], False)
 
 
 def test_a_file_with_new_edits_is_named_and_left_alone(shop):
@@ -65,7 +65,7 @@ def test_a_file_with_new_edits_is_named_and_left_alone(shop):
 
     restored = shop.write({"a": "newer"}).ask(jobs.RestoreFiles(path="."))
 
-    assert (["b"], ["a"], False) == ([file.path for file in restored.files], list(restored.skipped), restored.ok)
+    assert ([file.path for file in restored.files], list(restored.skipped), restored.ok) == (["b"], ["a"], False)
 
 
 @pytest.fixture
@@ -95,9 +95,9 @@ def test_pre_shell_hook_saves_work_without_a_permission_decision(shop, host, run
     shop.git("reset", "-q", "--hard")
     shop.git("clean", "-fdq")
 
-    assert (0, "", []) == (code, capfd.readouterr().out, error_log.read_lines(shop.home.settings.home))
+    assert (code, capfd.readouterr().out, error_log.read_lines(shop.home.settings.home)) == (0, "", [])
     assert shop.ask(jobs.RestoreFiles(path=".")).ok
-    assert WORK | {"c": "c2"} == read_files(shop)
+    assert read_files(shop) == WORK | {"c": "c2"}
 
 
 def test_cursor_gets_no_decision_from_the_hook_of_claude_code(shop, run_hook, capfd):
@@ -106,8 +106,8 @@ def test_cursor_gets_no_decision_from_the_hook_of_claude_code(shop, run_hook, ca
     code = run_hook(tool="Shell", cursor_version="3")
     shop.git("reset", "-q", "--hard")
 
-    assert (1, "") == (code, capfd.readouterr().out)
-    assert ["a", "b"] == [file.path for file in shop.ask(jobs.RestoreFiles(path=".")).files]
+    assert (code, capfd.readouterr().out) == (1, "")
+    assert [file.path for file in shop.ask(jobs.RestoreFiles(path=".")).files] == ["a", "b"]
 
 
 def test_a_restore_reports_a_hook_that_ran_out_of_time(shop, run_hook, monkeypatch):
@@ -123,7 +123,7 @@ def test_a_restore_reports_a_hook_that_ran_out_of_time(shop, run_hook, monkeypat
     run_hook()
     restored = shop.ask(jobs.RestoreFiles(path="."))
 
-    assert (0, False, "kept") == (code, restored.ok, read_files(shop)["a"])
+    assert (code, restored.ok, read_files(shop)["a"]) == (0, False, "kept")
     assert "A hook did not finish" in restored.notes[0]
 
 
@@ -138,7 +138,7 @@ def test_a_restore_after_a_pull_leaves_the_pulled_files(shop, tmp_path, pull):
         clone.ask(LOOK)
 
     assert clone.ask(jobs.RestoreFiles(path=".")).ok
-    assert WORK | {"d": "d3"} == read_files(clone)
+    assert read_files(clone) == WORK | {"d": "d3"}
 
 
 def test_a_restore_tells_edits_from_line_ends_that_git_converted(repository):
@@ -148,7 +148,7 @@ def test_a_restore_tells_edits_from_line_ends_that_git_converted(repository):
     repository.git("reset", "-q", "--hard", "HEAD~1")
 
     assert repository.ask(jobs.RestoreFiles(path=".")).ok
-    assert [b"edit\r\n", b"b1\r\n"] == [(repository.root / name).read_bytes() for name in "ab"]
+    assert [(repository.root / name).read_bytes() for name in "ab"] == [b"edit\r\n", b"b1\r\n"]
 
 
 def test_restore_reports_when_watching_stopped(tmp_path):
@@ -160,5 +160,5 @@ def test_restore_reports_when_watching_stopped(tmp_path):
 
         done = shop.run_cli("vfs", "restore", ".")
 
-    assert 1 == done.returncode
+    assert done.returncode == 1
     assert "No watcher was running since 2" in done.stdout

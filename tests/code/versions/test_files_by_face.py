@@ -71,7 +71,7 @@ def test_python_writes_and_restores(repository, tmp_path, monkeypatch):
         memory.vfs_write("a", "second", expected_version=1)
         memory.vfs_restore("a")
 
-        assert "first" == memory.vfs_read("a").content
+        assert memory.vfs_read("a").content == "first"
 
 
 def test_key_cannot_read_secrets_and_project_deletion_notes_versions(repository, tmp_path):
@@ -92,9 +92,9 @@ def test_key_cannot_read_secrets_and_project_deletion_notes_versions(repository,
             ):
                 with pytest.raises(Forbidden):
                     ask()
-            assert "plain" == agent.vfs_read("a").content
+            assert agent.vfs_read("a").content == "plain"
             assert "hunter" not in repr(agent.vfs_diff())
-        assert 0 == admin.code_index().units
+        assert admin.code_index().units == 0
         assert "hunter" in admin.vfs_read("credentials.json").content
         admin.store("Prices are in cents")
         for yes in (False, True):
@@ -131,8 +131,8 @@ def test_unlisted_tools_respect_key_scope_and_projects_after_a_rename(repository
         assert "not_found" in writer(path="no")
         other(path="after")
 
-    assert [] == list(tmp_path.rglob("no"))
-    assert "?? after\n?? before" == repository.git("status", "--porcelain")
+    assert list(tmp_path.rglob("no")) == []
+    assert repository.git("status", "--porcelain") == "?? after\n?? before"
 
 
 def test_creating_a_file_does_not_reach_the_users_settings(repository, tmp_path, monkeypatch):
@@ -147,4 +147,4 @@ def test_creating_a_file_does_not_reach_the_users_settings(repository, tmp_path,
             repository.ask(CreateFile(workspace=name, path=path, content="x"))
 
     task.ask(CreateFile(path=".gitignore", content="x"))
-    assert "x" == (task.root / ".gitignore").read_text()
+    assert (task.root / ".gitignore").read_text() == "x"

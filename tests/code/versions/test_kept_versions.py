@@ -32,7 +32,7 @@ def test_point_in_time_restore_is_exact_and_undoable(repository):
 
     for at, expected in moments:
         repository.ask(jobs.RestoreFiles(at=at))
-        assert expected == describe_folder(root)
+        assert describe_folder(root) == expected
 
 
 def test_restore_saves_unrecorded_content_first(repository):
@@ -40,8 +40,8 @@ def test_restore_saves_unrecorded_content_first(repository):
 
     (file,) = repository.write({"a": "unseen"}).ask(jobs.RestoreFiles(path="a")).files
 
-    assert "first" == (repository.root / "a").read_text()
-    assert "unseen" == repository.ask(jobs.ReadFile(path="a", version=file.replaced_version)).content
+    assert (repository.root / "a").read_text() == "first"
+    assert repository.ask(jobs.ReadFile(path="a", version=file.replaced_version)).content == "unseen"
 
 
 def test_recording_leaves_no_descriptor_open(repository):
@@ -59,13 +59,13 @@ def test_work_outlives_its_worktree_and_its_collected_branch(repository, tmp_pat
         repository.git(*command.split())
     repository.write({"shared": "newer"}).ask(IndexCode(rebuild=True))
 
-    assert [str(task.root)] == repository.ask(jobs.RestoreFiles()).history.removed_worktrees
-    assert "uncommitted" == repository.ask(jobs.ReadFile(path=str(task.root / "draft"))).content
+    assert repository.ask(jobs.RestoreFiles()).history.removed_worktrees == [str(task.root)]
+    assert repository.ask(jobs.ReadFile(path=str(task.root / "draft"))).content == "uncommitted"
     repository.ask(jobs.RestoreFiles(source="task", folder="../rescued"))
     restored = repository.ask(jobs.RestoreFiles(source="task"))
 
-    assert expected == describe_folder(tmp_path / "rescued")
-    assert ["done", "draft"] == [file.path for file in restored.files]
+    assert describe_folder(tmp_path / "rescued") == expected
+    assert [file.path for file in restored.files] == ["done", "draft"]
 
 
 def test_hook_attributes_already_recorded_changes(repository):
@@ -76,7 +76,7 @@ def test_hook_attributes_already_recorded_changes(repository):
     repository.ask(DescribeEdit(paths=[str(repository.root / "edited")]), actor="claude")
 
     authors = {each.path: each.author for each in repository.ask(LOOK).versions}
-    assert {"before": None, "edited": "claude", "generated": "codex"} == authors
+    assert authors == {"before": None, "edited": "claude", "generated": "codex"}
 
 
 def test_secrets_files_are_named_but_neither_kept_nor_deleted(repository):
@@ -86,7 +86,7 @@ def test_secrets_files_are_named_but_neither_kept_nor_deleted(repository):
     restored = repository.ask(jobs.RestoreFiles(source="empty"))
 
     assert {".env", "deploy"} == restored.skipped.keys() == repository.ask(jobs.ShowVersionsStatus()).left_out.keys()
-    assert 1 == repository.ask(VerifyWorkspace()).kept_contents
+    assert repository.ask(VerifyWorkspace()).kept_contents == 1
 
 
 def test_the_budget_drops_large_old_versions_and_spares_snapshots(tmp_path):
@@ -101,8 +101,8 @@ def test_the_budget_drops_large_old_versions_and_spares_snapshots(tmp_path):
 
         assert status.used_bytes <= 1_000_000
         assert status.pruned_contents >= 9
-        assert "1" == folder.ask(jobs.ReadFile(path="note", version=2)).content
-        assert 200_000 == folder.ask(jobs.ReadFile(path="data", tree="first")).size
+        assert folder.ask(jobs.ReadFile(path="note", version=2)).content == "1"
+        assert folder.ask(jobs.ReadFile(path="data", tree="first")).size == 200_000
         with pytest.raises(errors.NotFound, match="versions_mb"):
             folder.ask(jobs.RestoreFiles(path="data", version=2))
 
@@ -119,12 +119,12 @@ def test_forget_erases_raw_bytes_and_spares_other_versions(repository):
     def find_traces():
         return [any(trace in file.read_bytes() for file in code.glob("*/*")) for trace in traces]
 
-    assert [True, True] == find_traces()
+    assert find_traces() == [True, True]
     repository.write({"a.py": None}).ask(jobs.ForgetVersions(containing="zqxjleak"))
 
-    assert [False, False] == find_traces()
+    assert find_traces() == [False, False]
     assert rest == repository.ask(jobs.ReadFile(path="a.py", version=2)).content
-    assert 0 == repository.ask(IndexCode(tree="leaked")).units
+    assert repository.ask(IndexCode(tree="leaked")).units == 0
     with pytest.raises(errors.Forgotten):
         repository.ask(jobs.ReadFile(path="a.py", version=1))
 
@@ -165,7 +165,7 @@ def test_a_kill_loses_nothing_kept_and_leaves_no_half_written_file(tmp_path, rou
             assert all((folder.root / name).read_text() in {before[name], changes.get(name)} for name in names)
             seen = [each for each in run_job(folder, LOOK).versions if each.cause == "seen"]
             assert {name: (folder.root / name).read_text() for name in names} in (before, before | changes)
-            assert {"d", *names} == describe_folder(folder.root).keys()
+            assert describe_folder(folder.root).keys() == {"d", *names}
             kept.update({(each.path, each.version): before[each.path] for each in seen[: len(names)]})
 
         assert len(names) * (len(acts) + rounds) == len(kept)

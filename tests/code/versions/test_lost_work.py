@@ -35,7 +35,7 @@ def test_restore_recovers_reset_work_and_preserves_commits(task):
 
     task.ask(jobs.RestoreFiles(path="."))
 
-    assert {"a": "edited", "b": "committed", "new": "added"} == read_files(task)
+    assert read_files(task) == {"a": "edited", "b": "committed", "new": "added"}
 
 
 def test_work_is_recovered_from_a_wiped_and_removed_worktree(repository, task):
@@ -45,7 +45,7 @@ def test_work_is_recovered_from_a_wiped_and_removed_worktree(repository, task):
     (removed,) = task.ask(jobs.RestoreFiles()).history.removed_worktrees
     task.ask(jobs.RestoreFiles(source=removed))
 
-    assert {"a": "edited", "b": "old", "new": "added"} == read_files(repository)
+    assert read_files(repository) == {"a": "edited", "b": "old", "new": "added"}
 
 
 def test_a_removal_that_was_seen_halfway_loses_no_file(repository, task):
@@ -55,7 +55,7 @@ def test_a_removal_that_was_seen_halfway_loses_no_file(repository, task):
 
     repository.ask(jobs.RestoreFiles(source="task"))
 
-    assert {"a": "edited", "b": "edited", "new": "added"} == read_files(repository)
+    assert read_files(repository) == {"a": "edited", "b": "edited", "new": "added"}
 
 
 def test_write_from_a_removed_worktree_never_hits_another_workspace(repository, task, tmp_path):
@@ -74,7 +74,7 @@ def test_snapshot_restore_leaves_ignored_files_alone(task):
 
     task.write({"new": "added"}).ask(jobs.RestoreFiles(source="before"))
 
-    assert {"a": "old", "b": "old", "output": "ignored"} == read_files(task)
+    assert read_files(task) == {"a": "old", "b": "old", "output": "ignored"}
 
 
 def test_changes_merged_from_main_do_not_replace_newer_files(repository, task):
@@ -85,7 +85,7 @@ def test_changes_merged_from_main_do_not_replace_newer_files(repository, task):
 
     repository.write({"b": "newest"}).commit().ask(jobs.RestoreFiles(source="task"))
 
-    assert {"a": "edited", "b": "newest"} == read_files(repository)
+    assert read_files(repository) == {"a": "edited", "b": "newest"}
 
 
 def test_watched_commits_to_main_are_restorable_after_git_loses_them(repository, task):

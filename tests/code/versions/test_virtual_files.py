@@ -25,7 +25,7 @@ def test_a_write_is_refused_unless_the_file_is_as_expected(ask):
     created = ask(jobs.CreateFile, path="/new/b.rs", content="fn one() {}")
     updated = ask(jobs.UpdateFile, path="new/b.rs", content="fn two() {}", expected_version=1)
 
-    assert (1, 2, "rust", "tester") == (created.version, updated.version, updated.language, updated.author)
+    assert (created.version, updated.version, updated.language, updated.author) == (1, 2, "rust", "tester")
     assert "two" in {unit.name for unit in ask(ListUnits, path="new/b.rs").units}
     for error, job, fields in (
         (errors.VersionConflict, jobs.CreateFile, {"path": "src/a.py"}),
@@ -47,8 +47,8 @@ def test_an_edit_keeps_line_ends_and_needs_a_unique_text(ask):
     ask(jobs.EditFile, path="dos.txt", old_text="one\ntwo", new_text="1\n2")
     ask(jobs.EditFile, path="dos.txt", start_line=3, new_text="3")
 
-    assert "1\r\n2\r\n3\r\n" == ask(jobs.ReadFile, path="dos.txt").content
-    assert "2\r\n" == ask(jobs.ReadFile, path="dos.txt", start_line=2, end_line=2).content
+    assert ask(jobs.ReadFile, path="dos.txt").content == "1\r\n2\r\n3\r\n"
+    assert ask(jobs.ReadFile, path="dos.txt", start_line=2, end_line=2).content == "2\r\n"
     assert "-two\r\n+3\r\n" in ask(jobs.DiffFiles, path="dos.txt").files[0].diff
 
 
@@ -59,7 +59,7 @@ def test_folders_are_moved_copied_deleted_and_brought_back(ask):
     ask(jobs.MoveFiles, path="src", to="lib")
     ask(jobs.CopyFiles, path="lib", to="deep/")
     ask(jobs.DeleteFiles, path="deep", recursive=True)
-    assert ["lib", "dos.txt"] == [item.path for item in ask(jobs.ListFiles).items]
+    assert [item.path for item in ask(jobs.ListFiles).items] == ["lib", "dos.txt"]
     ask(jobs.RestoreFiles, path="deep")
 
     assert binary == ask(jobs.ReadFile, path="deep/lib/b.bin").content
@@ -72,8 +72,8 @@ def test_a_fork_and_its_origin_do_not_see_each_other(repository):
     repository.write({"a": None}).ask(jobs.WriteFile(tree="draft", path="b", content="virtual"))
     repository.home.close()
 
-    assert [".env"] == fork.left_out
-    assert "dirty" == repository.ask(jobs.ReadFile(tree="draft", path="a")).content
+    assert fork.left_out == [".env"]
+    assert repository.ask(jobs.ReadFile(tree="draft", path="a")).content == "dirty"
     assert not (repository.root / "b").exists()
     with pytest.raises(errors.Conflict, match="1 changed file"):
         repository.ask(jobs.DropTree(name="draft"))
@@ -88,7 +88,7 @@ def test_a_source_is_read_only_and_outlives_its_folder(repository, tmp_path):
 
     repository.ask(jobs.CopyFiles(source="library", path="/", to="vendor"))
 
-    assert "def helper(): pass" == (repository.root / "vendor/a.py").read_text()
+    assert (repository.root / "vendor/a.py").read_text() == "def helper(): pass"
     assert "helper" in {unit.name for unit in repository.ask(ListUnits(tree="library", path="a.py")).units}
     with pytest.raises(errors.Forbidden, match="read-only"):
         repository.ask(jobs.DeleteFiles(tree="library", path="a.py"))
@@ -105,14 +105,14 @@ def test_no_link_leads_out_of_the_tree_or_into_git(repository, tmp_path):
 
     repository.ask(jobs.DeleteFiles(path="listed"))
 
-    assert "mine" == (outside / "config").read_text()
+    assert (outside / "config").read_text() == "mine"
 
 
 def test_a_file_over_the_cap_is_read_by_ranges(repository):
     repository.write({"big": b"x" * CONTENT_BYTES_MAX + b"\nend"})
 
-    assert "end" == repository.ask(jobs.ReadFile(path="big", start_line=2)).content
-    assert 7 == repository.ask(jobs.ReadFile(path="big", offset=5, length=2)).next_offset
+    assert repository.ask(jobs.ReadFile(path="big", start_line=2)).content == "end"
+    assert repository.ask(jobs.ReadFile(path="big", offset=5, length=2)).next_offset == 7
     with pytest.raises(errors.TooLarge):
         repository.ask(jobs.ReadFile(path="big"))
 
@@ -129,12 +129,12 @@ def test_git_can_apply_a_diff(repository, tmp_path):
     (tmp_path / "patch").write_text("".join(file.diff for file in repository.ask(jobs.DiffFiles()).files))
     repository.git("apply", "--reverse", str(tmp_path / "patch"))
 
-    assert "" == repository.git("status", "--porcelain")
+    assert repository.git("status", "--porcelain") == ""
 
 
 def test_fork_omits_a_secrets_file_even_if_its_content_is_stored(repository):
     repository.write({".env": "A=1", ".env.example": "A=1"}).ask(jobs.ForkTree(name="draft"))
 
-    assert "A=1" == repository.ask(jobs.ReadFile(path=".env.example", tree="draft")).content
+    assert repository.ask(jobs.ReadFile(path=".env.example", tree="draft")).content == "A=1"
     with pytest.raises(errors.NotFound):
         repository.ask(jobs.ReadFile(path=".env", tree="draft"))

@@ -89,7 +89,7 @@ def test_a_new_worker_watches_again_and_waits_for_no_job(watched):
     with hold_lock(find_folder(watched) / "scan.lock"):
         numbers = [wait_until_kept(watched.write({"a": content}), content) for content in (b"\0one", b"\0two")]
 
-    assert b"\0one" == base64.b64decode(watched.ask(jobs.ReadFile(path="a", version=numbers[0])).content)
+    assert base64.b64decode(watched.ask(jobs.ReadFile(path="a", version=numbers[0])).content) == b"\0one"
 
 
 def test_worktrees_beyond_the_open_ones_are_scanned_in_turn(repository, monkeypatch):
@@ -148,7 +148,7 @@ def test_edits_during_the_first_scan_of_a_new_worktree_are_kept(repository, poll
         while drafts and time.monotonic() < deadline:
             polled.poll()
 
-    assert ["first", "second"] == [task.ask(jobs.ReadFile(path="draft", version=number)).content for number in (1, 2)]
+    assert [task.ask(jobs.ReadFile(path="draft", version=number)).content for number in (1, 2)] == ["first", "second"]
 
 
 def test_a_first_scan_waits_for_a_job_while_edits_are_kept(repository, polled, monkeypatch):
@@ -169,7 +169,7 @@ def test_a_first_scan_waits_for_a_job_while_edits_are_kept(repository, polled, m
     polled.poll()
 
     assert task.root in scanned
-    assert "first" == task.ask(jobs.ReadFile(path="draft", version=1)).content
+    assert task.ask(jobs.ReadFile(path="draft", version=1)).content == "first"
 
 
 def test_write_in_an_idle_worktree_is_recorded_immediately(repository, polled, monkeypatch):
@@ -189,4 +189,4 @@ def test_write_in_an_idle_worktree_is_recorded_immediately(repository, polled, m
             tree.write({"src/deep/draft": draft})
             polled.poll()
 
-    assert {"first"} == {tree.ask(jobs.ReadFile(path="src/deep/draft", version=1)).content for tree in trees}
+    assert {tree.ask(jobs.ReadFile(path="src/deep/draft", version=1)).content for tree in trees} == {"first"}

@@ -54,8 +54,9 @@ def test_timed_out_waiter_does_not_hold_a_slot() -> None:
         assert all(await asyncio.gather(*holding))
         # Room for as many as before.
         together = threading.Barrier(bounded_call.APART_MAX)
-        assert bounded_call.APART_MAX == len(
-            await asyncio.gather(*(call_with_timeout(together.wait, 60) for _ in range(bounded_call.APART_MAX)))
+        assert (
+            len(await asyncio.gather(*(call_with_timeout(together.wait, 60) for _ in range(bounded_call.APART_MAX))))
+            == bounded_call.APART_MAX
         )
 
     asyncio.run(crowded())
@@ -73,4 +74,4 @@ def test_forked_child_does_not_wait_for_parent_threads() -> None:
 
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, timeout=60, check=True)
 
-    assert "7" == done.stdout.strip()
+    assert done.stdout.strip() == "7"

@@ -115,10 +115,10 @@ def test_embedding_failure_falls_back_to_full_text_with_a_note(
     embedder.fault = None
     mended = memory.call(SearchFacts(query="red boat"))
 
-    assert ("text", ["a red boat"], 1) == (result.mode, contents(result), len(result.notes))
+    assert (result.mode, contents(result), len(result.notes)) == ("text", ["a red boat"], 1)
     assert "used full-text search only" in result.notes[0]
     assert (contents(by_words), []) == (["a red boat"], by_words.notes)
-    assert ("hybrid", ["a red boat", "a blue car"], []) == (mended.mode, contents(mended), mended.notes)
+    assert (mended.mode, contents(mended), mended.notes) == ("hybrid", ["a red boat", "a blue car"], [])
 
 
 @pytest.mark.parametrize("fault", FAULTS.values(), ids=FAULTS)
@@ -140,10 +140,10 @@ def test_failed_facts_stay_pending_and_are_embedded_later(
     embedder.fault = None
     after = embed(memory)
 
-    assert (40, 80) == (stored.stored, len(waiting))
+    assert (stored.stored, len(waiting)) == (40, 80)
     assert vectors == kept, "what was embedded before is untouched"
-    assert (6 + 80, 0) == (after.vectors, after.pending)
-    assert "a car 7" == contents(search_semantic(memory, "a car 7"))[0]
+    assert (after.vectors, after.pending) == (6 + 80, 0)
+    assert contents(search_semantic(memory, "a car 7"))[0] == "a car 7"
 
 
 def test_vectors_of_different_dimensions_are_never_mixed(memory_factory: MemoryFactory) -> None:
@@ -160,8 +160,8 @@ def test_vectors_of_different_dimensions_are_never_mixed(memory_factory: MemoryF
         embed(memory)
 
     assert len(rows(memory, "SELECT DISTINCT length(codes) FROM vector")) <= 1
-    assert 10 == len(rows(memory, "SELECT 1 FROM pending WHERE task = 1 UNION ALL SELECT 1 FROM vector"))
-    assert ["a boat 3"] == contents(memory.call(SearchFacts(query="3")))[:1]
+    assert len(rows(memory, "SELECT 1 FROM pending WHERE task = 1 UNION ALL SELECT 1 FROM vector")) == 10
+    assert contents(memory.call(SearchFacts(query="3")))[:1] == ["a boat 3"]
 
 
 def test_store_does_not_wait_for_a_hung_embedder(memory_factory: MemoryFactory) -> None:
@@ -177,9 +177,9 @@ def test_store_does_not_wait_for_a_hung_embedder(memory_factory: MemoryFactory) 
     by_words = contents(memory.call(SearchFacts(query="green car", mode="text")))
     embedder.release()
 
-    assert {"a blue car", "a green river"} == set(by_words)
+    assert set(by_words) == {"a blue car", "a green river"}
     until(lambda: embedded(memory))
-    assert {"a red boat", "a blue car", "a green river"} == set(contents(search_semantic(memory, "a green car")))
+    assert set(contents(search_semantic(memory, "a green car"))) == {"a red boat", "a blue car", "a green river"}
 
 
 def test_search_times_out_on_a_hung_embedder(memory_factory: MemoryFactory) -> None:
@@ -199,7 +199,7 @@ def test_search_times_out_on_a_hung_embedder(memory_factory: MemoryFactory) -> N
     embedder.release()
 
     assert in_time
-    assert ("text", ["a red boat"], 1) == (result.mode, contents(result), len(result.notes))
+    assert (result.mode, contents(result), len(result.notes)) == ("text", ["a red boat"], 1)
 
 
 def test_facts_are_embedded_in_the_background(memory_factory: MemoryFactory) -> None:
@@ -209,8 +209,8 @@ def test_facts_are_embedded_in_the_background(memory_factory: MemoryFactory) -> 
 
     until(lambda: embedded(memory))
     result = search_semantic(memory, "a boat 77")
-    assert (0, "a boat 77") == (result.pending, contents(result)[0])
-    assert [(1, 150), (2, 150)] == rows(memory, "SELECT kind, count(*) FROM vector GROUP BY kind")
+    assert (result.pending, contents(result)[0]) == (0, "a boat 77")
+    assert rows(memory, "SELECT kind, count(*) FROM vector GROUP BY kind") == [(1, 150), (2, 150)]
 
 
 def test_search_reports_the_number_of_pending_facts(memory_factory: MemoryFactory) -> None:
@@ -227,9 +227,9 @@ def test_search_reports_the_number_of_pending_facts(memory_factory: MemoryFactor
     result = memory.call(SearchFacts(query="boats"))  # the query is remembered
     embedder.release()
 
-    assert (2, ["a red boat", "a blue boat"]) == (result.pending, sorted(contents(result), reverse=True))
+    assert (result.pending, sorted(contents(result), reverse=True)) == (2, ["a red boat", "a blue boat"])
     until(lambda: embedded(memory))
-    assert 0 == memory.call(SearchFacts(query="boats")).pending
+    assert memory.call(SearchFacts(query="boats")).pending == 0
 
 
 def test_pending_fact_is_found_by_full_text_among_embedded_facts(memory_factory: MemoryFactory) -> None:
@@ -245,7 +245,7 @@ def test_pending_fact_is_found_by_full_text_among_embedded_facts(memory_factory:
     result = memory.call(SearchFacts(query="zeppelin"))  # the query is remembered
     embedder.release()
 
-    assert (1, "hybrid") == (result.pending, result.mode)
+    assert (result.pending, result.mode) == (1, "hybrid")
     assert "a zeppelin was seen" in contents(result)
 
 
@@ -265,7 +265,7 @@ def test_missing_embedder_falls_back_to_full_text_with_one_note(memory_factory: 
 
     notes = [memory.call(SearchFacts(query=query)).notes for query in ("boat", "boat", "red")]
 
-    assert [1, 0, 0] == list(map(len, notes))
+    assert list(map(len, notes)) == [1, 0, 0]
     with pytest.raises(Unavailable):
         search_semantic(memory, "boat")
     with pytest.raises(Unavailable):
@@ -287,15 +287,15 @@ def test_vectors_of_another_embedder_are_unused_until_reindex(memory_factory: Me
     after = rows(memory, "SELECT * FROM vector ORDER BY id")
     made = embed(memory)
 
-    assert ("text", [True]) == (
+    assert (
         other.mode,
         ["full-text search only" in note and "one/64" in note for note in other.notes],
-    )
+    ) == ("text", [True])
     assert before == after
-    assert ("two/64", 41, 0) == (made.embedder, made.vectors, made.pending)
-    assert [("two/64",)] == rows(memory, "SELECT name FROM embedder")
+    assert (made.embedder, made.vectors, made.pending) == ("two/64", 41, 0)
+    assert rows(memory, "SELECT name FROM embedder") == [("two/64",)]
     mended = memory.call(SearchFacts(query="a boat 3"))
-    assert ([], "a boat 3") == (mended.notes, contents(mended)[0])
+    assert (mended.notes, contents(mended)[0]) == ([], "a boat 3")
 
 
 def test_reindex_adopts_a_new_vector_dimension(memory_factory: MemoryFactory) -> None:
@@ -313,9 +313,9 @@ def test_reindex_adopts_a_new_vector_dimension(memory_factory: MemoryFactory) ->
 
     made = embed(memory)
 
-    assert (20, 0) == (made.vectors, made.pending)
-    assert [(128,)] == rows(memory, "SELECT DISTINCT length(codes) FROM vector")
-    assert "a boat 3" == contents(search_semantic(memory, "boat 3"))[0]
+    assert (made.vectors, made.pending) == (20, 0)
+    assert rows(memory, "SELECT DISTINCT length(codes) FROM vector") == [(128,)]
+    assert contents(search_semantic(memory, "boat 3"))[0] == "a boat 3"
 
 
 def deriving() -> list[str]:
@@ -337,12 +337,12 @@ def test_close_during_embedding_is_quick_and_leaves_the_rest_pending(memory_fact
         first.call(StoreFacts(facts=[NewFact(content=f"a boat {n}") for n in range(1_000)]))
         assert entered.wait(WAIT_SECONDS)
 
-    assert [] == deriving()
+    assert deriving() == []
     memory = memory_factory("memory.db", embedder=WordEmbedder(64))
     pending, made = rows(memory, "SELECT (SELECT count(*) FROM pending WHERE task = 1), (SELECT count(*) FROM vector)")[
         0
     ]
-    assert (1_000, True) == (pending + made, pending > 0)
+    assert (pending + made, pending > 0) == (1_000, True)
 
 
 def test_hung_embedder_delays_close_only_briefly(memory_factory: MemoryFactory) -> None:
@@ -360,7 +360,7 @@ def test_hung_embedder_delays_close_only_briefly(memory_factory: MemoryFactory) 
 
     assert waiting
     again = memory_factory("memory.db", embedder=WordEmbedder(64))
-    assert [(1,)] == rows(again, "SELECT count(*) FROM vector") or embedded(again)
+    assert rows(again, "SELECT count(*) FROM vector") == [(1,)] or embedded(again)
 
 
 NEVER = """
@@ -390,7 +390,7 @@ def test_process_exits_despite_a_hung_embedder(tmp_path: Path) -> None:
         env={"PATH": os.environ.get("PATH", ""), "PYTHONDONTWRITEBYTECODE": "1"},
     )
 
-    assert ("closed\n", "", 0) == (done.stdout, done.stderr, done.returncode)
+    assert (done.stdout, done.stderr, done.returncode) == ("closed\n", "", 0)
 
 
 def test_rejected_text_does_not_block_other_texts(memory_factory: MemoryFactory) -> None:
@@ -411,9 +411,9 @@ def test_rejected_text_does_not_block_other_texts(memory_factory: MemoryFactory)
     made = embed(memory)
     found = memory.call(SearchFacts(query="boat 77"))
 
-    assert (100, 1) == (made.vectors, made.pending)
-    assert ("hybrid", "a boat 77") == (found.mode, contents(found)[0])
-    assert ["a poison pill"] == contents(memory.call(SearchFacts(query="pill")))[:1]
+    assert (made.vectors, made.pending) == (100, 1)
+    assert (found.mode, contents(found)[0]) == ("hybrid", "a boat 77")
+    assert contents(memory.call(SearchFacts(query="pill")))[:1] == ["a poison pill"]
     assert "cannot embed" in str(memory.app.context.semantic_index.trouble)
 
 
@@ -424,7 +424,7 @@ def test_concurrent_searches_all_succeed(memory_factory: MemoryFactory) -> None:
 
     found = memory.call_concurrently([SearchFacts(query=f"boat {n}", mode="semantic") for n in range(60)])
 
-    assert [["a red boat"]] * 60 == [contents(one) for one in found]
+    assert [contents(one) for one in found] == [["a red boat"]] * 60
 
 
 def test_failed_embedder_is_retried_in_the_background(

@@ -23,10 +23,10 @@ def test_batches_grow_while_they_are_fast(memory_factory, monkeypatch):
     monkeypatch.setattr(backlog, "_RANDOM_START_RATE", 0)
     monkeypatch.setattr(backlog, "store_vectors", lambda *given: sizes.append(store(*given)))
 
-    assert 0 == memory.call(EmbedFacts()).pending
+    assert memory.call(EmbedFacts()).pending == 0
 
-    assert [32, 64, 128, 256, 512, 8] == sizes
-    assert (1_000,) == memory.sql().execute("SELECT count(DISTINCT revision_id) FROM vector").fetchone()
+    assert sizes == [32, 64, 128, 256, 512, 8]
+    assert memory.sql().execute("SELECT count(DISTINCT revision_id) FROM vector").fetchone() == (1_000,)
 
 
 def test_pending_count_is_reported_as_a_lower_bound(memory_factory, monkeypatch):

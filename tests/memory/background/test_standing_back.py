@@ -42,18 +42,18 @@ def test_batches_shrink_under_load_on_few_cores(monkeypatch: pytest.MonkeyPatch)
     monkeypatch.setattr(machine, "count_cores", lambda: 1)
     many = itertools.count(step=background_worker.WORKER_CROWD + 1)
 
-    assert [False, True, True] == rounds(lambda: next(many))
+    assert rounds(lambda: next(many)) == [False, True, True]
 
 
 def test_no_throttling_when_idle_or_with_spare_cores(monkeypatch: pytest.MonkeyPatch) -> None:
     many = itertools.count(step=background_worker.WORKER_CROWD + 1)
     monkeypatch.setattr(machine, "count_cores", lambda: 16)
 
-    assert [False, False, False] == rounds(lambda: next(many))
+    assert rounds(lambda: next(many)) == [False, False, False]
 
     monkeypatch.setattr(machine, "count_cores", lambda: 1)
 
-    assert [False, False, False] == rounds(lambda: 0)
+    assert rounds(lambda: 0) == [False, False, False]
 
 
 class Counted(WordEmbedder):
@@ -87,4 +87,4 @@ def test_local_model_uses_small_batches_when_sharing_a_core(
 
     memory._runner.run(memory.app.context.semantic_index._run_round())
 
-    assert {most} == set(counted.given)
+    assert set(counted.given) == {most}

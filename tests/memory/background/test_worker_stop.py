@@ -21,4 +21,4 @@ def test_stop_waits_for_a_thread_that_is_starting() -> None:
     with ThreadPoolExecutor() as pool, mock.patch.object(threading.Thread, "start", stop_then_start):
         worker.wake()
 
-    assert [None] == [stop.exception() for stop in stops]
+    assert [stop.exception() for stop in stops] == [None]

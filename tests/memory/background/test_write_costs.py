@@ -76,8 +76,8 @@ def test_entities_and_vectors_share_a_commit(statements: list[str], memory_facto
     add_turns(memory, ANNA, 2)
     statements.clear()
 
-    assert 0 == memory.run(memory.app.context.semantic_index.embed_pending())
-    assert 1 == statements.count("COMMIT")
+    assert memory.run(memory.app.context.semantic_index.embed_pending()) == 0
+    assert statements.count("COMMIT") == 1
 
 
 @pytest.mark.parametrize("fields", [{"project": ANNA}, {"project": "langgraph/anna", "type": ITEM_TYPE}])
@@ -91,7 +91,7 @@ def test_a_users_store_does_not_search_the_shared_index(
     memory.store("Likes black tea now", tags=["food"], **fields)
     memory.run(memory.app.context.semantic_index.link_backlog())
 
-    assert ["INSERT"] == [sql.split()[0] for sql in statements if "revision_fts" in sql]
+    assert [sql.split()[0] for sql in statements if "revision_fts" in sql] == ["INSERT"]
 
 
 def test_adding_turns_rewrites_only_the_previous_window(statements: list[str], memory_factory: MemoryFactory) -> None:
@@ -101,9 +101,9 @@ def test_adding_turns_rewrites_only_the_previous_window(statements: list[str], m
 
     add_turns(memory, ANNA, 6)
 
-    assert 1 == sum(sql.startswith("DELETE FROM turn_window") for sql in statements)
+    assert sum(sql.startswith("DELETE FROM turn_window") for sql in statements) == 1
     with closing(memory.sql()) as tx:
-        assert 8 == tx.execute("SELECT count(*) FROM turn_window").get
+        assert tx.execute("SELECT count(*) FROM turn_window").get == 8
 
 
 def test_continuing_a_dialogue_rewrites_one_small_segment(
@@ -122,8 +122,8 @@ def test_continuing_a_dialogue_rewrites_one_small_segment(
         after = tx.execute("SELECT first_id, last_id, packed FROM vector_segment").fetchall()
         stored = tx.execute("SELECT id FROM vector ORDER BY id").get
     records = np.frombuffer(b"".join(row[2] for row in after), vector_segments.make_record_dtype(64))
-    assert [(1, 16), (17, 32), (33, 40)] == [row[:2] for row in after]
-    assert 1 == len(set(after) - set(before))
+    assert [row[:2] for row in after] == [(1, 16), (17, 32), (33, 40)]
+    assert len(set(after) - set(before)) == 1
     assert stored == records["id"].tolist()
 
 
@@ -138,10 +138,10 @@ def test_a_search_does_only_its_users_pending_work(memory_factory: MemoryFactory
 
     at_once = reader.call(request, project=ANNA)
 
-    assert 0 == at_once.pending
+    assert at_once.pending == 0
     assert not any("coffee" in text for text in embedder.texts)
     with closing(reader.sql()) as tx:
-        assert 1 == tx.execute("SELECT count(*) FROM link_queue").get
+        assert tx.execute("SELECT count(*) FROM link_queue").get == 1
     reader.run(reader.app.context.semantic_index.embed_pending())
     assert "tea 7" in contents(at_once)
     assert contents(at_once) == contents(reader.call(request, project=ANNA))
@@ -158,7 +158,7 @@ def test_processes_take_turns_until_one_is_stuck(
     other = memory_factory(embedder=embedder)
     try:
         other.run(other.app.context.semantic_index._round_in_background())
-        assert [] == embedder.texts
+        assert embedder.texts == []
 
         monkeypatch.setattr(embed_lock, "EMBED_LOCK_WAIT_SECONDS", 0)
         assert embedder.called.wait(WAIT_SECONDS)

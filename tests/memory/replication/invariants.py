@@ -58,7 +58,7 @@ def _expect_revisions(entries: list[Any], renames: list[Any]) -> list[Any]:
 def check_texts(node: Replica) -> None:
     findings = Findings()
     fact_texts.check(node.tx, findings, since={}, progress=ignore_progress)
-    assert [] == findings.list, "false alarm"
+    assert findings.list == [], "false alarm"
 
 
 def check_cache_expiry(node: Replica, *, good_clocks: bool) -> None:
@@ -124,9 +124,12 @@ def check_derived(node: Replica) -> None:
     process_backlog(node)
     for index in ("revision_fts", "window_fts"):
         node.rows(f"INSERT INTO {index} ({index}, rank) VALUES ('integrity-check', 1)")
-    assert [] == node.rows(
-        "SELECT v.id FROM vector AS v JOIN revision AS r ON r.id = v.revision_id"
-        " WHERE (v.project_id, v.retired) <> (r.project_id, r.retired_at IS NOT NULL)"
+    assert (
+        node.rows(
+            "SELECT v.id FROM vector AS v JOIN revision AS r ON r.id = v.revision_id"
+            " WHERE (v.project_id, v.retired) <> (r.project_id, r.retired_at IS NOT NULL)"
+        )
+        == []
     ), "vectors are out of date"
     before = [sorted(node.rows(query)) for query in _DERIVED]
     with node.tx:

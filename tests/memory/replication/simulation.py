@@ -85,7 +85,7 @@ class World:
             self.check_second_page(node)
         invariants.check_rule(one)
         if self.counts["rejoined"] or self.random.random() < 0.2:
-            assert [] == one.verify(), "false alarm"
+            assert one.verify() == [], "false alarm"
         else:
             invariants.check_texts(one)
         invariants.check_derived(one)
@@ -190,7 +190,7 @@ class World:
         # A deadline of zero leaves no time for a second slice, which simulates an interrupted round.
         result = node.take(ranges, seconds=self.random.choice((0, YEAR, YEAR, YEAR)))
         after = set(node.rows(query))
-        assert ([], {}) == (result.forks, result.refused), "an honest range was not taken"
+        assert (result.forks, result.refused) == ([], {}), "an honest range was not taken"
         unchanged = {row[:3] for row in before} & {row[:3] for row in after}
         assert not any(row[:3] in unchanged for row in before ^ after), "a project changed, its version did not"
         if {row[3] for row in before} - {row[3] for row in after}:

@@ -43,13 +43,13 @@ def test_check_finds_forks_and_wrong_rows_and_a_copy_can_rejoin(
         assert copy.verify().ok
         copy.call(r.SetHub(url=hub.url, key=hub.key))
         report = copy.check_cluster()
-        assert (1, "forked") == (report.exit_code, report.peers[0].state)
+        assert (report.exit_code, report.peers[0].state) == (1, "forked")
 
         [log] = copy.rejoin_cluster().logs
 
-        assert (301, 1) == (log.common, log.stored_again)
+        assert (log.common, log.stored_again) == (301, 1)
         assert copy.check_cluster().ok
-        assert (302, []) == (copy.call(r.ReadStatus()).facts, copy.verify().findings)
+        assert (copy.call(r.ReadStatus()).facts, copy.verify().findings) == (302, [])
         with closing(apsw.Connection(str(copied))) as tx:
             tx.set_busy_timeout(30_000)
             tx.execute("UPDATE revision SET retired_at = recorded_at WHERE fact_id = ?", (fact_id,))

@@ -92,7 +92,7 @@ def test_a_bad_range_leaves_nothing_and_does_not_stop_other_origins(trio: Trio, 
 
     assert cause in result.refused[bad.origin]
     assert heads.read_heads(ben.tx) == heads.read_heads(cai.tx)
-    assert [("from ben",)] == cai.rows("SELECT content FROM revision")
+    assert cai.rows("SELECT content FROM revision") == [("from ben",)]
 
 
 def test_too_many_entries_and_malformed_heads_are_refused(trio: Trio) -> None:
@@ -111,7 +111,7 @@ def test_messages_respect_limits_but_never_split_a_batch(trio: Trio) -> None:
         ana.store_many(count)
 
     assert 3_000 < len(msgspec.json.encode(ana.offer(ben, bytes_max=6_000))) <= 6_000
-    assert [9, 30, 4] == [ben.take(ana.offer(ben, entries_max=10)).entries for _ in range(3)]
+    assert [ben.take(ana.offer(ben, entries_max=10)).entries for _ in range(3)] == [9, 30, 4]
 
 
 def test_the_file_verifies_after_every_slice(trio: Trio) -> None:
@@ -125,9 +125,9 @@ def test_the_file_verifies_after_every_slice(trio: Trio) -> None:
         result = ben.write(intake.take_slice, rest, seconds=0)
         rest = result.rest
         sizes.append(result.entries)
-        assert [] == ben.verify()
+        assert ben.verify() == []
 
-    assert [101, 100, 100] == sizes
+    assert sizes == [101, 100, 100]
     assert ana.rows("SELECT * FROM sync_merkle") == ben.rows("SELECT * FROM sync_merkle") != []
 
 
@@ -178,11 +178,11 @@ def test_revision_is_current_again_when_a_future_dated_parent_arrives(trio: Trio
     parent, child = ben.offer(cai)
     cai.take([child])
     invariants.process_backlog(cai)
-    assert "rival" == lookup.get_current(cai.tx, fact_id).content
+    assert lookup.get_current(cai.tx, fact_id).content == "rival"
 
     cai.take([parent])
 
-    assert "Redis is the child" == lookup.get_current(cai.tx, fact_id).content
+    assert lookup.get_current(cai.tx, fact_id).content == "Redis is the child"
     invariants.check_derived(cai)
 
 
@@ -212,7 +212,7 @@ def test_older_copy_recovers_its_own_signed_entries(trio: Trio) -> None:
     sync(ana, ben)
 
     assert compute_digests(ben.tx) == compute_digests(ana.tx)
-    assert ([False, True], []) == ([log.active for log in chain.list_logs(ana.tx)], ana.verify())
+    assert ([log.active for log in chain.list_logs(ana.tx)], ana.verify()) == ([False, True], [])
 
 
 def test_fork_is_refused_and_rejoining_loses_nothing(trio: Trio) -> None:
@@ -225,10 +225,10 @@ def test_fork_is_refused_and_rejoining_loses_nothing(trio: Trio) -> None:
     copy.store_many(100)
 
     assert [origin] == copy.take(late).forks == heads.compare_heads(copy.tx, heads.read_heads(ana.tx)).forks
-    assert 100 == copy.write(rejoin.rejoin_log, origin, 201)
+    assert copy.write(rejoin.rejoin_log, origin, 201) == 100
     sync(ana, copy)
 
-    assert [(301,)] == ana.rows("SELECT count(*) FROM revision")
+    assert ana.rows("SELECT count(*) FROM revision") == [(301,)]
     assert compute_digests(ana.tx) == compute_digests(copy.tx)
     assert [] == ana.verify() == copy.verify()
 
@@ -243,9 +243,9 @@ def test_remote_rename_moves_no_rows_and_join_moves_the_smaller_project(trio: Tr
     for old, new, moved in (("large", "big", 0), ("big", "small", 60)):
         ana.rename(old, new)
         ben.pull(ana)
-        assert [(moved,)] == ben.rows("SELECT count(*) FROM pending")
+        assert ben.rows("SELECT count(*) FROM pending") == [(moved,)]
 
-    assert ([("small",)], []) == (ben.rows("SELECT name FROM project"), ben.verify())
+    assert (ben.rows("SELECT name FROM project"), ben.verify()) == ([("small",)], [])
     invariants.check_derived(ben)
 
 

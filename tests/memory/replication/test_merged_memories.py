@@ -69,7 +69,7 @@ def test_conflict_resolved_on_one_node_is_resolved_on_both(
     ana, ben = pair
     fact_id = collide(pair, by_ana, by_ben)
     [conflict] = ana.call(r.ListConflicts()).conflicts
-    assert [conflict] == ben.call(r.ListConflicts()).conflicts
+    assert ben.call(r.ListConflicts()).conflicts == [conflict]
     sides = {side.actor: None if side.retracted else side.content for side in (conflict.kept, conflict.other)}
     assert {"ana": by_ana[-1], "ben": by_ben[-1]} == sides
 
@@ -78,7 +78,7 @@ def test_conflict_resolved_on_one_node_is_resolved_on_both(
 
     for memory in pair:
         assert believed == [fact.content for fact in memory.call(r.ListFacts()).facts]
-        assert 0 == memory.call(r.ListConflicts()).open
+        assert memory.call(r.ListConflicts()).open == 0
         assert memory.call(r.ListConflicts(settled=True)).conflicts[0].settled_at
         assert memory.call(r.ShowFact(id=fact_id)).unchanged
     with pytest.raises(NotFound):
@@ -90,7 +90,7 @@ def test_changes_that_agree_are_no_conflict(pair: Pair) -> None:
     collide(pair, [None], [None])
     collide(pair, [], ["only ben", None])
 
-    assert [] == pair[0].call(r.ListConflicts(settled=True)).conflicts
+    assert pair[0].call(r.ListConflicts(settled=True)).conflicts == []
 
 
 def test_conflicts_are_paged_access_filtered_and_erased_with_their_fact(pair: Pair) -> None:
@@ -102,15 +102,15 @@ def test_conflicts_are_paged_access_filtered_and_erased_with_their_fact(pair: Pa
     grant = ana.app.context.caller.grant
     outsider = replace(grant, reach=type(grant.reach)(("elsewhere",)))
 
-    assert [newer, older] == [conflict.fact_id for conflict in first.conflicts + second.conflicts]
-    assert 0 == ana.call(r.ListConflicts(), grant=outsider).open
+    assert [conflict.fact_id for conflict in first.conflicts + second.conflicts] == [newer, older]
+    assert ana.call(r.ListConflicts(), grant=outsider).open == 0
     with pytest.raises(NotFound):
         ana.call(r.SettleConflict(id=older, keep="kept"), grant=outsider)
     with pytest.raises(RevisionConflict):
         ana.call(r.SettleConflict(id=older, keep="kept", kept="stale"))
     ben.call(r.ForgetFact(id=older))
     sync(ana, ben)
-    assert [1, 1] == [memory.call(r.ListConflicts()).open for memory in pair]
+    assert [memory.call(r.ListConflicts()).open for memory in pair] == [1, 1]
 
 
 @pytest.mark.parametrize("sorted_rows", [0, 500])
@@ -150,13 +150,13 @@ def test_other_process_sees_merged_entries_despite_its_caches(memory_factory: Me
         hits = reader.call(r.SearchFacts(query="kayak", project=project, mode="semantic")).hits
         return [hit.fact.content for hit in hits if "kayak" in hit.fact.content]
 
-    assert ["red kayak"] == search("work")
+    assert search("work") == ["red kayak"]
     ana.call(r.ReviseFact(id=fact_id, content="blue kayak"))
-    assert (["blue kayak"], []) == (search("work"), search("new"))
+    assert (search("work"), search("new")) == (["blue kayak"], [])
     ana.call(r.RenameProject(old="work", new="new", join=True))
-    assert ([], ["blue kayak"]) == (search("work"), search("new"))
+    assert (search("work"), search("new")) == ([], ["blue kayak"])
     ana.call(r.ForgetFact(id=fact_id))
-    assert [] == search("new")
+    assert search("new") == []
 
 
 @pytest.mark.parametrize(("ahead", "visible"), [(400, 1), (86_400, 0)])
@@ -171,11 +171,11 @@ def test_fast_peer_clock_does_not_disable_the_query_cache(memory: Memory, ahead:
     first = memory.call(question)
     second = memory.call(question)
 
-    assert 1 + visible == len(first.hits)
+    assert len(first.hits) == 1 + visible
     assert first.hits[0] is second.hits[0]
     assert [bool(visible)] == [check.ok for check in memory.call(r.Diagnose()).checks if check.name == "origins"]
     memory.clock.advance(seconds=ahead)
-    assert 2 == len(memory.call(question).hits)
+    assert len(memory.call(question).hits) == 2
 
 
 @pytest.mark.usefixtures("libsodium")
@@ -193,15 +193,15 @@ def test_a_merged_file_proves_exports_and_restores(pair: Pair, tmp_path: Path) -
     ana.call(r.Backup(target=str(tmp_path / "backup.db")))
 
     for path in (proof.path, foreign.path):
-        assert 0 == ana.call(r.VerifyExternal(path=str(path), trust=str(tmp_path / "trust"))).exit_code
-    assert [theirs.origin] == ana.call(r.ExportLedger(path=str(tmp_path / "own.zip"))).others
+        assert ana.call(r.VerifyExternal(path=str(path), trust=str(tmp_path / "trust"))).exit_code == 0
+    assert ana.call(r.ExportLedger(path=str(tmp_path / "own.zip"))).others == [theirs.origin]
     assert ana.call(r.VerifyLedger(incremental=True)).ok
     ana.store("after the backup")
     sync(ana, ben)
-    assert 1 == maintenance.restore(ana.app.context.settings, tmp_path / "backup.db", ignore_progress).facts
+    assert maintenance.restore(ana.app.context.settings, tmp_path / "backup.db", ignore_progress).facts == 1
     sync(ana, ben)
-    assert 2 == ana.call(r.ReadStatus()).facts
-    assert [[], []] == [memory.call(r.VerifyLedger()).findings for memory in pair]
+    assert ana.call(r.ReadStatus()).facts == 2
+    assert [memory.call(r.VerifyLedger()).findings for memory in pair] == [[], []]
 
 
 def store_with_key(memory: Memory, content: str) -> Any:
@@ -223,7 +223,7 @@ def test_a_store_repeated_on_other_members_is_one_fact(pair: Pair, memory_factor
     with pytest.raises(KeyReused):
         store_with_key(cai, "something else")
     assert fact_id == store_with_key(cai, "once").id
-    assert (1, 0) == (cai.call(r.ReadStatus()).facts, cai.call(r.ListConflicts()).open)
+    assert (cai.call(r.ReadStatus()).facts, cai.call(r.ListConflicts()).open) == (1, 0)
     cai.clock.advance(days=2)
     assert fact_id != store_with_key(cai, "the key has expired").id == store_with_key(ana, "the key has expired").id
 
@@ -250,6 +250,6 @@ def test_reasons_must_match_the_log_and_an_unforgotten_fact(memory: Memory) -> N
         missing = reasons.MissingReasons()
 
         assert 2 == len(missing.take_next_ids(tx)) == len(missing.take_next_ids(tx))
-        assert 0 == reasons.take_reasons(tx, {name: WireReason("forged", one.salt) for name, one in held.items()})
-        assert (2, []) == (reasons.take_reasons(tx, held), missing.take_next_ids(tx))
+        assert reasons.take_reasons(tx, {name: WireReason("forged", one.salt) for name, one in held.items()}) == 0
+        assert (reasons.take_reasons(tx, held), missing.take_next_ids(tx)) == (2, [])
     assert memory.call(r.VerifyVotes()).ok

@@ -24,7 +24,7 @@ def chosen(tmp_path: Path, **flags: Any) -> Settings:
 def test_missing_local_model_suggests_pull(tmp_path: Path) -> None:
     given = chosen(tmp_path)
 
-    assert model_files.VERSION == choose.get_embedder_name(given)
+    assert choose.get_embedder_name(given) == model_files.VERSION
     assert "cortex model pull" in (choose.explain_unavailable(given) or "")
     with pytest.raises(NotFound, match="does not exist"):
         choose.open_embedder(given)
@@ -36,7 +36,7 @@ def test_installed_local_model_is_opened(tmp_path: Path) -> None:
 
     assert choose.explain_unavailable(given) is None
     assert choose.try_embedder(given) is None
-    assert model_files.VERSION == choose.open_embedder(given).name
+    assert choose.open_embedder(given).name == model_files.VERSION
 
 
 def test_truncated_model_is_not_ready(tmp_path: Path) -> None:
@@ -53,7 +53,7 @@ def test_truncated_model_is_not_ready(tmp_path: Path) -> None:
 def test_http_embedder_requires_a_url_and_a_model(tmp_path: Path, flags: dict[str, Any], missing: str) -> None:
     given = chosen(tmp_path, kind="http", **flags)
 
-    assert f"embedder.kind is http, but {missing} is not set" == choose.explain_unavailable(given)
+    assert choose.explain_unavailable(given) == f"embedder.kind is http, but {missing} is not set"
     with pytest.raises(Unavailable):
         choose.open_embedder(given)
 
@@ -84,4 +84,4 @@ def test_choosing_imports_nothing_heavy() -> None:
 
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
 
-    assert "[]\n" == done.stdout
+    assert done.stdout == "[]\n"

@@ -55,16 +55,16 @@ def left(target: Path) -> list[str]:
 def test_model_is_installed_from_a_source(target: Path) -> None:
     origin = download.pull(target, source=has(FOLDER))
 
-    assert "a good one" == origin
-    assert "whole" == model_files.read_state(target)
-    assert [model_files.VERSION, *(f"{model_files.VERSION}/{name}" for name in NAMES)] == left(target)
+    assert origin == "a good one"
+    assert model_files.read_state(target) == "whole"
+    assert left(target) == [model_files.VERSION, *(f"{model_files.VERSION}/{name}" for name in NAMES)]
 
 
 @needs_model
 def test_installed_model_is_not_downloaded_again(target: Path) -> None:
     shutil.copytree(FOLDER, target)
 
-    assert "there already" == download.pull(target, source=BROKEN)
+    assert download.pull(target, source=BROKEN) == "there already"
 
 
 @needs_model
@@ -75,16 +75,16 @@ def test_damaged_file_is_repaired(target: Path, name: str) -> None:
 
     download.pull(target, source=has(FOLDER))
 
-    assert "whole" == model_files.read_state(target)
+    assert model_files.read_state(target) == "whole"
 
 
 def test_source_without_the_model_reports_the_cause(target: Path) -> None:
     with pytest.raises(Unavailable) as caught:
         download.pull(target, source=BROKEN)
 
-    assert "cannot download the model: a broken one: nothing here" == caught.value.message
+    assert caught.value.message == "cannot download the model: a broken one: nothing here"
     assert "--from FILE" in caught.value.hint
-    assert [] == left(target)
+    assert left(target) == []
 
 
 def test_unrunnable_downloader_is_reported(target: Path) -> None:
@@ -100,7 +100,7 @@ def test_file_with_the_wrong_hash_is_refused_and_removed(target: Path) -> None:
     with pytest.raises(Corrupt, match=r"model\.safetensors has 1 bytes instead of 90868376"):
         download.pull(target, source=runs(code))
 
-    assert [] == left(target)
+    assert left(target) == []
 
 
 @needs_model
@@ -114,7 +114,7 @@ def test_weights_of_the_right_size_and_another_content_are_refused(target: Path,
     with pytest.raises(Corrupt, match="was altered"):
         download.pull(target, given=copy)
 
-    assert [] == left(target)
+    assert left(target) == []
 
 
 def test_empty_download_is_unavailable(target: Path) -> None:
@@ -131,7 +131,7 @@ def test_timeout_kills_the_download(target: Path, tmp_path: Path) -> None:
     for told in tmp_path.glob("pid"):  # on a slow machine it may have ended before it said its number
         with pytest.raises(ProcessLookupError):
             os.kill(int(told.read_text()), 0)
-    assert [] == left(target)
+    assert left(target) == []
 
 
 def test_pull_can_be_cancelled(target: Path) -> None:
@@ -140,7 +140,7 @@ def test_pull_can_be_cancelled(target: Path) -> None:
     with pytest.raises(Unavailable, match="cancelled"):
         download.pull(target, source=ENDLESS, stop=stop, progress=lambda *told: stop.set())
 
-    assert [] == left(target)
+    assert left(target) == []
 
 
 def test_endless_download_is_aborted(target: Path) -> None:
@@ -183,8 +183,8 @@ def test_concurrent_pulls_both_succeed(target: Path) -> None:
         thread.join()
 
     assert {"a good one", "there already"} >= set(map(str, found))
-    assert "whole" == model_files.read_state(target)
-    assert [model_files.VERSION, *(f"{model_files.VERSION}/{name}" for name in NAMES)] == left(target)
+    assert model_files.read_state(target) == "whole"
+    assert left(target) == [model_files.VERSION, *(f"{model_files.VERSION}/{name}" for name in NAMES)]
 
 
 @pytest.mark.skipif(os.name != "posix", reason="kills a process")
@@ -202,13 +202,13 @@ def test_killed_pull_leaves_no_partial_model_and_the_next_cleans_up(target: Path
     child.wait()
     child.stdout.close()
 
-    assert "missing" == model_files.read_state(target)
+    assert model_files.read_state(target) == "missing"
     (work,) = target.parent.glob(".pull-*")
     long_ago = time.time() - download.MODEL_LEFTOVER_SECONDS - 60
     os.utime(work, (long_ago, long_ago))
     with pytest.raises(Unavailable):
         download.pull(target, source=BROKEN)
-    assert [] == left(target)
+    assert left(target) == []
 
 
 @needs_model
@@ -228,7 +228,7 @@ def test_full_disk_is_reported_and_leaves_no_files(target: Path) -> None:
 
     assert done.stdout.startswith("unavailable cannot write the model to ")
     assert "free some disk space" in done.stdout
-    assert [] == left(target)
+    assert left(target) == []
 
 
 @pytest.mark.skipif(os.name != "posix" or os.geteuid() == 0, reason="root may write everywhere")
@@ -255,7 +255,7 @@ def test_converted_model_is_accepted_as_a_source(target: Path, form: str) -> Non
     given = FOLDER if form == "folder" else FOLDER / model_files.ENGLISH.weights.name
 
     assert str(given) == download.pull(target, given=given)
-    assert "whole" == model_files.read_state(target)
+    assert model_files.read_state(target) == "whole"
 
 
 def test_missing_source_file_is_reported(target: Path, tmp_path: Path) -> None:
@@ -285,7 +285,7 @@ def test_wrong_source_file_is_refused_and_left_in_place(target: Path, tmp_path: 
         download.pull(target, given=tmp_path / "notes.md")
 
     assert (tmp_path / "notes.md").exists()
-    assert [] == left(target)
+    assert left(target) == []
 
 
 # Hugging Face's own client, with a server on this machine in the place of Hugging Face.
@@ -346,7 +346,7 @@ def test_wrong_file_from_the_hub_is_refused(target: Path, hub: dict[str, bytes])
     with pytest.raises(Corrupt, match=r"model\.safetensors has 7 bytes instead of 90868376"):
         download.pull(target)
 
-    assert [] == left(target)
+    assert left(target) == []
 
 
 @pytest.mark.parametrize("accepted", [None, "Bearer hf_mine"], ids=["an expired login", "a mirror that demands one"])
@@ -364,7 +364,7 @@ def test_credentials_are_sent_only_when_required(
     with pytest.raises(Corrupt, match="has 7 bytes"):  # so both files came
         download.pull(target)
 
-    assert {None, accepted} == set(logins["sent"])
+    assert set(logins["sent"]) == {None, accepted}
 
 
 def test_file_missing_from_the_hub_is_reported(target: Path, hub: dict[str, bytes]) -> None:
@@ -374,7 +374,7 @@ def test_file_missing_from_the_hub_is_reported(target: Path, hub: dict[str, byte
         download.pull(target)
 
     assert "--from FILE" in caught.value.hint
-    assert [] == left(target)
+    assert left(target) == []
 
 
 def test_network_failure_reports_the_cause(target: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -89,9 +89,9 @@ def opened(server: Server, timeout_ms: int = 5_000) -> EndpointEmbedder:
 def test_request_uses_the_openai_format_and_preserves_order(server: Server) -> None:
     found = opened(server).embed(["a", "bbb", "é"])
 
-    assert [1.0, 3.0, 1.0] == found[:, 0].tolist()
-    assert [{"model": "small-model", "input": ["a", "bbb", "é"], "encoding_format": "float"}] == server.asked
-    assert f"Bearer {KEY}" == server.headers[0]["Authorization"]
+    assert found[:, 0].tolist() == [1.0, 3.0, 1.0]
+    assert server.asked == [{"model": "small-model", "input": ["a", "bbb", "é"], "encoding_format": "float"}]
+    assert server.headers[0]["Authorization"] == f"Bearer {KEY}"
 
 
 def test_without_a_key_no_authorization_is_sent(server: Server) -> None:
@@ -104,15 +104,15 @@ def test_many_texts_go_in_several_requests(server: Server) -> None:
     found = opened(server).embed(["x" * n for n in range(2 * limits.EMBED_BATCH + 1)])
 
     assert list(range(2 * limits.EMBED_BATCH + 1)) == found[:, 0].tolist()
-    assert 3 == len(server.asked)
+    assert len(server.asked) == 3
 
 
 def test_empty_and_invalid_texts_are_still_sent(server: Server) -> None:
-    assert (2, 8) == opened(server).embed(["", "\ud800"]).shape
+    assert opened(server).embed(["", "\ud800"]).shape == (2, 8)
 
 
 def test_the_model_is_the_embedders_name(server: Server) -> None:
-    assert "small-model" == opened(server).name
+    assert opened(server).name == "small-model"
 
 
 REFUSALS = {
@@ -146,7 +146,7 @@ def test_a_redirect_is_not_followed(server: Server, status: int) -> None:
     with pytest.raises(Unavailable, match="redirects"):
         opened(server).embed(["a"])
 
-    assert 1 == len(server.asked)
+    assert len(server.asked) == 1
 
 
 @pytest.mark.parametrize(("indexes", "order"), [([2, None, 1], [1, 2, 0]), ([None] * 3, [0, 1, 2]), ([None], [0])])
@@ -165,7 +165,7 @@ def test_a_short_pause_is_waited_out(server: Server, status: int) -> None:
     server.extra = {"Retry-After": "0.1"}
     server.reply = lambda body: times.append(time.monotonic()) or (vectors(body) if times[1:] else (status, b""))
 
-    assert (1, 8) == opened(server, 60_000).embed(["a"]).shape
+    assert opened(server, 60_000).embed(["a"]).shape == (1, 8)
     assert times[1] - times[0] >= 0.1
 
 
@@ -183,7 +183,7 @@ def test_no_request_is_sent_during_a_long_pause(server: Server, value: str, seco
         with pytest.raises(Unavailable, match="asks for a pause") as caught:
             embedder.embed(["a"])
 
-    assert 1 == len(server.asked)
+    assert len(server.asked) == 1
     assert 1000 * seconds == pytest.approx(caught.value.retry_after_ms, abs=300_000)
 
 
@@ -208,7 +208,7 @@ def test_embedding_resumes_after_a_pause(server: Server, memory_factory: Callabl
 
     embedded = memory.call(EmbedFacts())
 
-    assert (70, 0) == (embedded.vectors, embedded.pending)
+    assert (embedded.vectors, embedded.pending) == (70, 0)
 
 
 def test_long_pause_aborts_embed_and_search_falls_back_to_full_text(
@@ -223,8 +223,8 @@ def test_long_pause_aborts_embed_and_search_falls_back_to_full_text(
     with pytest.raises(Unavailable, match="again later"):
         memory.call(EmbedFacts())
 
-    assert 1 == len(memory.call(SearchFacts(query="boat")).hits)
-    assert 1 == len(server.asked)
+    assert len(memory.call(SearchFacts(query="boat")).hits) == 1
+    assert len(server.asked) == 1
 
 
 def rows(*found: Any) -> bytes:
@@ -275,7 +275,7 @@ def test_silent_server_times_out(server: Server) -> None:
     with pytest.raises(Unavailable, match="did not respond within 200 ms"):
         opened(server, 200).embed(["a"])
 
-    assert [] == waited
+    assert waited == []
 
 
 def test_slow_response_times_out(server: Server) -> None:

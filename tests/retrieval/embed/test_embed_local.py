@@ -60,7 +60,7 @@ def test_vector_is_the_same_alone_and_in_a_batch(local: Embedder) -> None:
 def test_odd_texts_have_a_vector_too(local: Embedder, text: str) -> None:
     found = embed_texts(local, [text])
 
-    assert (1, model_files.DIMENSION) == found.shape
+    assert found.shape == (1, model_files.DIMENSION)
 
 
 @needs_model
@@ -68,7 +68,7 @@ def test_loaded_model_reports_which_texts_it_can_read() -> None:
     handle = EmbedderHandle(settings.load(flags={"embedder_folder": MODELS}))
     readable = [*TEXTS, "is it up", "kubernetes rollout", "how do I run pytest"]
     unreadable = ["xyzzy plugh", "asdfghjkl", "Кошка спит", "发票每月三号寄出", "ปุ่มสีอะไร", "?!", ""]
-    assert (True, False) == (handle.knows_words("xyzzy plugh"), handle.loaded)
+    assert (handle.knows_words("xyzzy plugh"), handle.loaded) == (True, False)
 
     handle.embed_texts(["one"])
 
@@ -78,7 +78,7 @@ def test_loaded_model_reports_which_texts_it_can_read() -> None:
 
 @needs_model
 def test_empty_input_gives_no_vectors(local: Embedder) -> None:
-    assert (0, model_files.DIMENSION) == local.embed([]).shape
+    assert local.embed([]).shape == (0, model_files.DIMENSION)
 
 
 @needs_model
@@ -95,7 +95,7 @@ def test_vectors_are_the_same_across_threads(local: Embedder) -> None:
     for thread in threads:
         thread.join()
 
-    assert [True] * 40 == found
+    assert found == [True] * 40
 
 
 @needs_model
@@ -118,7 +118,7 @@ def test_incomplete_model_is_refused_with_a_hint(tmp_path: Path, name: str, harm
         LocalEmbedder(tmp_path / "model")
 
     assert (NotFound if harm == "gone" else Corrupt) is type(caught.value)
-    assert "get it with `cortex model pull`" == caught.value.hint
+    assert caught.value.hint == "get it with `cortex model pull`"
 
 
 @pytest.mark.parametrize("model", model_files.MODELS.values(), ids=model_files.MODELS)
@@ -126,7 +126,7 @@ def test_graph_matches_its_pin_and_references_every_tensor(model: model_files.Lo
     model_files.check_file(model_files.locate_graph(model), model.graph)
     graph = model_files.locate_graph(model).read_bytes()
 
-    assert [] == [tensor.name for tensor in compute_layout(model) if tensor.name.encode() not in graph]
+    assert [tensor.name for tensor in compute_layout(model) if tensor.name.encode() not in graph] == []
     assert model.weights.name.encode() in graph
 
 
@@ -145,8 +145,8 @@ def test_loading_the_model_leaves_no_file_and_opens_no_connection(tmp_path: Path
 
     done = subprocess.run([sys.executable, "-c", script, str(FOLDER)], env=kept | home, timeout=60, check=False)
 
-    assert 0 == done.returncode
-    assert [] == [path for path in tmp_path.rglob("*") if path.is_file()]
+    assert done.returncode == 0
+    assert [path for path in tmp_path.rglob("*") if path.is_file()] == []
 
 
 @needs_model
@@ -156,6 +156,6 @@ def test_unrelated_query_finds_nothing(local: Embedder, memory_factory: Callable
         memory.store(text)
     memory.call(EmbedFacts())
 
-    assert [] == memory.call(SearchFacts(query="How do penguins breed?")).hits
+    assert memory.call(SearchFacts(query="How do penguins breed?")).hits == []
     assert len(TEXTS) == len(memory.call(SearchFacts(query="How do penguins breed?", mode="semantic")).hits)
     assert TEXTS[1] == memory.call(SearchFacts(query="When do customers pay?")).hits[0].fact.content

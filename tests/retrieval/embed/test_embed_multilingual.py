@@ -30,8 +30,8 @@ def test_cosines_match_full_precision_and_odd_texts_are_embedded() -> None:
 
     found = embed_texts(embedder, [*TEXTS, "", "\0\ud800 <s>", "明" * 100_000])
 
-    assert COSINES == pytest.approx((found @ found.T)[np.triu_indices(len(TEXTS), 1)].tolist(), abs=0.03)
-    assert TEXTS == list(filter(embedder.knows_words, [*TEXTS, "xyzzy plugh"]))
+    assert pytest.approx((found @ found.T)[np.triu_indices(len(TEXTS), 1)].tolist(), abs=0.03) == COSINES
+    assert list(filter(embedder.knows_words, [*TEXTS, "xyzzy plugh"])) == TEXTS
 
 
 @pytest.mark.soak
@@ -47,7 +47,7 @@ def test_tokens_are_those_of_the_published_tokenizer() -> None:
 
     tokenize = local.open_tokenizer(MULTILINGUAL_FOLDER, MULTILINGUAL)
 
-    assert [] == [text for text in texts if published.encode(text).ids != tokenize(text)]
+    assert [text for text in texts if published.encode(text).ids != tokenize(text)] == []
 
 
 @needs_model
@@ -83,4 +83,4 @@ def test_a_model_that_is_missing_or_too_big_is_explained(edge: str, reason: str)
 def test_a_local_embedder_is_found_by_the_name_of_its_vectors() -> None:
     names = ["all-MiniLM-L6-v2-int8-1", MULTILINGUAL.version, RERANKER.version, "mine", None]
 
-    assert [ENGLISH, MULTILINGUAL, None, None, None] == [model_files.find_embedder(name) for name in names]
+    assert [model_files.find_embedder(name) for name in names] == [ENGLISH, MULTILINGUAL, None, None, None]

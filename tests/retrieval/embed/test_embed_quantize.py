@@ -110,7 +110,7 @@ def test_sums_of_two_quantized_products_fit_in_16_bits(source: Path, tmp_path: P
     quantize.convert(source, tmp_path / "weights")
 
     codes = [found for name, found in tensors(tmp_path / "weights").items() if name[0].isdigit() and "codes" in name]
-    assert 64 == max(int(np.abs(found.astype(np.int16)).max()) for found in codes)
+    assert max(int(np.abs(found.astype(np.int16)).max()) for found in codes) == 64
 
 
 WORD = "embeddings.word_embeddings.weight"

@@ -34,8 +34,8 @@ def reranker() -> Reranker:
 
 @needs_reranker
 def test_logits_match_the_full_precision_model(reranker: Reranker) -> None:
-    assert LOGITS == pytest.approx(reranker.score(QUESTION, TEXTS), abs=0.4)
-    assert [] == reranker.score(QUESTION, [])
+    assert pytest.approx(reranker.score(QUESTION, TEXTS), abs=0.4) == LOGITS
+    assert reranker.score(QUESTION, []) == []
 
 
 @needs_reranker
@@ -60,7 +60,7 @@ def test_a_long_question_leaves_room_for_the_text(reranker: Reranker) -> None:
 
 
 def test_long_pairs_share_the_tokens_that_short_ones_leave() -> None:
-    assert [128, 98, 64] == [limit_pair_tokens([200] * long + [30] * (12 - long)) for long in (1, 6, 12)]
+    assert [limit_pair_tokens([200] * long + [30] * (12 - long)) for long in (1, 6, 12)] == [128, 98, 64]
 
 
 def test_a_missing_reranker_names_the_command_that_fetches_it(tmp_path: Path) -> None:

@@ -25,11 +25,11 @@ def test_score_is_the_normalized_sum_of_reciprocal_ranks() -> None:
     fused = fuse(given_, "rrf")
 
     # (1/6 + 1/7) / (2/6), twice; then the third places: 1/8 / (2/6).
-    assert [(7, 13 / 14), (8, 13 / 14), (6, 3 / 8), (9, 3 / 8)] == [(one.id, pytest.approx(one.score)) for one in fused]
-    assert {
+    assert [(one.id, pytest.approx(one.score)) for one in fused] == [(7, 13 / 14), (8, 13 / 14), (6, 3 / 8), (9, 3 / 8)]
+    assert find_positions(given_, [7, 6]) == {
         7: [ListPosition("text", 1, 3.5), ListPosition("vector", 2, 0.8)],
         6: [ListPosition("vector", 3, 0.1)],
-    } == find_positions(given_, [7, 6])
+    }
 
 
 def test_scores_are_normalized_per_list_and_weighted() -> None:
@@ -38,8 +38,8 @@ def test_scores_are_normalized_per_list_and_weighted() -> None:
 
     scores = {one.id: one.score for one in fuse({"text": words, "vector": meaning})}
 
-    assert {1: 0.35, 11: 0.65} == {row_id: pytest.approx(scores[row_id]) for row_id in (1, 11)}
-    assert 0.35 * 0.9 + 0.65 * 0.1 == pytest.approx(scores[2])
+    assert {row_id: pytest.approx(scores[row_id]) for row_id in (1, 11)} == {1: 0.35, 11: 0.65}
+    assert pytest.approx(scores[2]) == 0.35 * 0.9 + 0.65 * 0.1
 
 
 def test_last_hit_of_a_short_vector_list_scores_above_zero() -> None:
@@ -49,20 +49,20 @@ def test_last_hit_of_a_short_vector_list_scores_above_zero() -> None:
 
 
 def test_top_hit_of_only_one_list_gets_that_lists_weight() -> None:
-    assert [0.5] == [one.score for one in fuse({"text": [(1, 9.0)], "vector": []}, "rrf")]
-    assert [0.35] == [one.score for one in fuse({"text": [(1, 9.0)], "vector": []})]
+    assert [one.score for one in fuse({"text": [(1, 9.0)], "vector": []}, "rrf")] == [0.5]
+    assert [one.score for one in fuse({"text": [(1, 9.0)], "vector": []})] == [0.35]
 
 
 def test_empty_lists_give_no_results() -> None:
-    assert [] == fuse({})
-    assert [] == fuse({"text": []})
-    assert [] == fuse({"text": [], "vector": []})
+    assert fuse({}) == []
+    assert fuse({"text": []}) == []
+    assert fuse({"text": [], "vector": []}) == []
 
 
 def test_a_list_alone_keeps_its_order_and_scores() -> None:
     fused = fuse({"vector": [(3, 0.5), (1, 0.5), (2, 0.25)]})
 
-    assert [(3, 0.5), (1, 0.5), (2, 0.25)] == [(one.id, one.score) for one in fused]
+    assert [(one.id, one.score) for one in fused] == [(3, 0.5), (1, 0.5), (2, 0.25)]
 
 
 @given(several)
@@ -106,7 +106,7 @@ def test_ties_are_broken_by_lower_id(places: list[int]) -> None:
     fused = fuse({"text": holding(0, 1), "text-window": holding(1, 2), "vector": holding(2, 0)})
 
     tied = [(one.id, one.score) for one in fused if one.id in {1, 2}]
-    assert [1, 2] == [row_id for row_id, _ in tied]
+    assert [row_id for row_id, _ in tied] == [1, 2]
     assert tied[0][1] == tied[1][1]
 
 
@@ -114,7 +114,7 @@ def test_ties_are_broken_by_lower_id(places: list[int]) -> None:
 def test_top_hit_of_all_lists_scores_one(names: list[ListName], found: list[int]) -> None:
     fused = fuse({name: [(row_id, 0.5) for row_id in found] for name in names}, "rrf")
 
-    assert pytest.approx(1.0) == fused[0].score
+    assert fused[0].score == pytest.approx(1.0)
     assert found == [one.id for one in fused]
 
 
@@ -131,5 +131,5 @@ def test_full_text_leads_for_turns_if_the_model_cannot_read_the_query() -> None:
     lists = {"text": [(1, 5.0)], "text-window": [(1, 5.0)], "vector": [(2, 0.9)], "vector-window": [(2, 0.9)]}
     shares = {1: 0.5, 2: 0.5}
 
-    assert [2, 1] == [one.id for one in fuse(lists, window_shares=shares)]
-    assert [1, 2] == [one.id for one in fuse(lists, window_shares=shares, weights=WORDS_FIRST)]
+    assert [one.id for one in fuse(lists, window_shares=shares)] == [2, 1]
+    assert [one.id for one in fuse(lists, window_shares=shares, weights=WORDS_FIRST)] == [1, 2]

@@ -45,7 +45,7 @@ def memory(memory_factory: MemoryFactory) -> Memory:
         memory.call(ReviseFact(id=ids[number], content=f"the red boat number {number} revised"))
     memory.call(RetractFact(id=ids[9]))
     memory.call(ForgetFact(id=ids[21]))
-    assert 0 == embed(memory).pending
+    assert embed(memory).pending == 0
     return memory
 
 
@@ -205,7 +205,7 @@ def test_damaged_segment_is_reported(memory: Memory) -> None:
         search_semantic(other, "boat")
         told = [check for check in other.call(Diagnose()).checks if check.name == "vectors"]
 
-    assert [False] == [check.ok for check in told]
+    assert [check.ok for check in told] == [False]
 
 
 def test_forgetting_from_a_damaged_segment_changes_no_other_result(memory: Memory) -> None:
@@ -222,19 +222,19 @@ def test_forgetting_from_a_damaged_segment_changes_no_other_result(memory: Memor
     again, afterwards = started(other)
     again.close()
 
-    assert "scrubbed" == receipt.state
+    assert receipt.state == "scrubbed"
     assert found == afterwards
     assert are_whole(other)
     with again.reopen() as last:
-        assert [] == [
+        assert [
             content for content in contents(search_semantic(last, "zeppelin", top_k=3)) if "zeppelin" in content
-        ]
+        ] == []
 
 
 def test_rebuilt_indexes_give_the_same_results(memory: Memory) -> None:
     right = answers(memory)
 
-    assert 0 == memory.call(Reindex()).pending
+    assert memory.call(Reindex()).pending == 0
     here = answers(memory)
     embed(memory)
     other, elsewhere = started(memory)
@@ -248,7 +248,7 @@ def test_rebuilt_vectors_give_the_same_results(memory: Memory) -> None:
     right = [[hit[0] for hit in found] if isinstance(found[0], tuple) else found for found in answers(memory)]
     highest = rows(memory, "SELECT max(id) FROM vector")[0][0]
 
-    assert 0 == embed(memory, anew=True).pending
+    assert embed(memory, anew=True).pending == 0
 
     assert right == [[hit[0] for hit in found] if isinstance(found[0], tuple) else found for found in answers(memory)]
     assert highest < rows(memory, "SELECT min(id) FROM vector")[0][0], "a number is never given twice"
@@ -264,7 +264,7 @@ def test_no_commit_if_nothing_is_left_to_pack(memory: Memory) -> None:
     embed(memory)
 
     # Each run gives notice of its embedder.
-    assert [(seq[0][0] + 2,)] == rows(memory, "SELECT change_seq FROM file_state")
+    assert rows(memory, "SELECT change_seq FROM file_state") == [(seq[0][0] + 2,)]
 
 
 def test_index_far_behind_the_cleanup_is_reloaded(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -281,12 +281,12 @@ def test_index_far_behind_the_cleanup_is_reloaded(memory: Memory, monkeypatch: p
         memory.call(RetractFact(id=fact_id))
     memory.call(StoreFacts(facts=[NewFact(content=f"a lake {n}") for n in range(2 * SIZE)]))
     embed(memory)
-    assert 2 == rows(memory, "SELECT count(*) FROM vector_change")[0][0]
+    assert rows(memory, "SELECT count(*) FROM vector_change")[0][0] == 2
 
     found = answers(other)
 
     assert answers(memory) == found
-    assert [] == [
+    assert [
         content for content in contents(search_semantic(other, "zeppelin", top_k=50)) if "zeppelin" in content
-    ]
+    ] == []
     other.close()

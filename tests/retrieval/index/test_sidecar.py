@@ -161,7 +161,7 @@ def test_results_are_the_same_with_and_without_a_graph(
 
     without = memory_factory(embedder=WordEmbedder(64), vectors_sidecar_from=0)
 
-    assert (380, None) == (covered(memory), used(without))
+    assert (covered(memory), used(without)) == (380, None)
     assert answers(without) == answers(memory)
 
 
@@ -185,7 +185,7 @@ def test_recall_stays_high_with_few_graph_candidates(
         for query in (f"{WORDS[n % 8]} {WORDS[n % 5]} number{n * 31}" for n in range(40))
     )
 
-    assert 3_000 == covered(memory)
+    assert covered(memory) == 3_000
     assert right >= 0.9 * 400
 
 
@@ -198,7 +198,7 @@ def test_no_graph_below_the_threshold_or_when_disabled(memory_factory: MemoryFac
     fill(never, FROM + 1)
     embed(never)
 
-    assert ([], None, True) == (beside(never), used(never), check(never).ok)
+    assert (beside(never), used(never), check(never).ok) == ([], None, True)
     assert "vectors.sidecar_from is 0" in check(never).found
 
 
@@ -213,8 +213,8 @@ def test_without_usearch_vectors_are_searched_by_their_bits(
 
     hits = search_semantic(memory, "red boat").hits
 
-    assert (10, []) == (len(hits), beside(memory))
-    assert (True, True) == (check(memory).ok, ".[scale]" in check(memory).found)
+    assert (len(hits), beside(memory)) == (10, [])
+    assert (check(memory).ok, ".[scale]" in check(memory).found) == (True, True)
 
 
 def test_a_process_that_only_stores_and_searches_imports_no_usearch(tmp_path: Path) -> None:
@@ -230,7 +230,7 @@ def test_a_process_that_only_stores_and_searches_imports_no_usearch(tmp_path: Pa
 
     done = subprocess.run([sys.executable, "-c", script], env=environment, capture_output=True, text=True, check=True)
 
-    assert "[]\n" == done.stdout
+    assert done.stdout == "[]\n"
 
 
 def test_local_model_loads_after_building_a_graph(tmp_path: Path) -> None:
@@ -248,7 +248,7 @@ def test_local_model_loads_after_building_a_graph(tmp_path: Path) -> None:
 
     done = subprocess.run([sys.executable, "-c", script], check=False, env=environment, capture_output=True, text=True)
 
-    assert (0, "") == (done.returncode, done.stderr)
+    assert (done.returncode, done.stderr) == (0, "")
 
 
 @posix
@@ -269,12 +269,12 @@ def test_new_vectors_are_found_at_once_and_added_at_a_quarter_growth(memory: Mem
     fill(memory, 90, start=300)
     memory.store("a purple submarine")
     embed(memory)
-    assert (300, "a purple submarine") == (covered(memory), contents(search_semantic(memory, "purple submarine"))[0])
+    assert (covered(memory), contents(search_semantic(memory, "purple submarine"))[0]) == (300, "a purple submarine")
 
     fill(memory, 20, start=400)
     embed(memory)
 
-    assert (411, "a purple submarine") == (covered(memory), contents(search_semantic(memory, "purple submarine"))[0])
+    assert (covered(memory), contents(search_semantic(memory, "purple submarine"))[0]) == (411, "a purple submarine")
 
 
 def test_retracted_fact_still_in_the_graph_is_not_found(memory: Memory) -> None:
@@ -284,7 +284,7 @@ def test_retracted_fact_still_in_the_graph_is_not_found(memory: Memory) -> None:
 
     memory.call(RetractFact(id=nearest))
 
-    assert 300 == covered(memory)
+    assert covered(memory) == 300
     assert nearest in ids
     assert nearest not in {hit.fact.id for hit in search_semantic(memory, "red red red number0").hits}
 
@@ -298,7 +298,7 @@ def test_selective_filter_finds_all_matches(memory: Memory) -> None:
     at_home = search_semantic(memory, "red boat", project="home", top_k=100)
     far = search_semantic(memory, "red boat", project="far", top_k=200)
 
-    assert 680 == covered(memory)
+    assert covered(memory) == 680
     assert (30, {"home"}) == (len(at_home.hits), {hit.fact.project for hit in at_home.hits})
     assert (200, {"far"}) == (len(far.hits), {hit.fact.project for hit in far.hits})
 
@@ -310,8 +310,8 @@ def test_windows_over_dialogues_have_a_graph_of_their_own(memory: Memory) -> Non
 
     hits = search_semantic(memory, "turn41", explain=True).hits
 
-    assert ["memory.db.hnsw-1", "memory.db.hnsw-2"] == beside(memory)
-    assert (300, 300) == (covered(memory), covered(memory, WINDOW))
+    assert beside(memory) == ["memory.db.hnsw-1", "memory.db.hnsw-2"]
+    assert (covered(memory), covered(memory, WINDOW)) == (300, 300)
     assert "turn41" in hits[0].fact.content
 
 
@@ -320,18 +320,18 @@ def test_forgetting_removes_the_graph_in_every_process_until_rebuilt(memory: Mem
     secret = memory.store("a purple submarine").id
     embed(memory)
     other = resting(memory.reopen())
-    assert (301, 301) == (covered(memory), covered(other))
+    assert (covered(memory), covered(other)) == (301, 301)
     signs = signs_of(memory, secret)
     assert signs in graph(memory).read_bytes()
 
     receipt = memory.call(ForgetFact(id=secret))
 
-    assert "scrubbed" == receipt.state
-    assert ([], None, None) == (beside(memory), used(memory), used(other))
+    assert receipt.state == "scrubbed"
+    assert (beside(memory), used(memory), used(other)) == ([], None, None)
     assert "a purple submarine" not in contents(search_semantic(other, "purple submarine"))
     embed(memory)
-    assert (300, 300) == (covered(memory), covered(other))
-    assert [] == [path.name for path in memory.path.parent.iterdir() if path.is_file() and signs in path.read_bytes()]
+    assert (covered(memory), covered(other)) == (300, 300)
+    assert [path.name for path in memory.path.parent.iterdir() if path.is_file() and signs in path.read_bytes()] == []
     other.close()
 
 
@@ -352,15 +352,15 @@ def test_graph_being_built_during_a_forget_is_discarded(memory: Memory) -> None:
     memory.call(Reindex())
     half = built(memory)
     complete = built(memory)
-    assert (True, False) == (half.holds_claim, complete.holds_claim)
+    assert (half.holds_claim, complete.holds_claim) == (True, False)
     assert half.save()
 
     memory.call(ForgetFact(id=ids[0]))
 
-    assert (False, False, False) == (half.holds_claim, half.save(), published(memory, half))
+    assert (half.holds_claim, half.save(), published(memory, half)) == (False, False, False)
     half.end()
     complete.end()
-    assert [] == beside(memory)
+    assert beside(memory) == []
 
 
 def test_graph_saved_before_a_forget_is_not_published_after_it(memory: Memory) -> None:
@@ -378,7 +378,7 @@ def test_graph_saved_before_a_forget_is_not_published_after_it(memory: Memory) -
 
     assert not published(memory, build)
     assert published(memory, again)
-    assert 299 == covered(memory)
+    assert covered(memory) == 299
 
 
 def test_one_process_builds_the_graph_and_a_dead_builder_is_replaced(memory: Memory) -> None:
@@ -391,8 +391,8 @@ def test_one_process_builds_the_graph_and_a_dead_builder_is_replaced(memory: Mem
     os.utime(memory.path.with_name(beside(memory)[0]), (1, 1))
     third = built(memory)
 
-    assert (False, False, True) == (first.holds_claim, second.holds_claim, third.holds_claim)
-    assert (False, False, True) == (first.save(), second.save(), third.save())
+    assert (first.holds_claim, second.holds_claim, third.holds_claim) == (False, False, True)
+    assert (first.save(), second.save(), third.save()) == (False, False, True)
     first.end()
     assert published(memory, third)
     assert [graph(memory).name] == beside(memory)
@@ -405,7 +405,7 @@ def test_cancelled_build_leaves_no_files(memory: Memory) -> None:
 
     made = memory._runner.run(memory.app.context.semantic_index._graph_builder.run(lambda: True, ignore_progress))
 
-    assert (0, []) == (made, beside(memory))
+    assert (made, beside(memory)) == (0, [])
 
 
 def cut(path: Path) -> None:
@@ -454,10 +454,10 @@ def test_modified_graph_is_reported_never_opened_and_rebuilt(
     again = resting(memory_factory(embedder=WordEmbedder(64), vectors_sidecar_from=FROM))
     told = check(again)
 
-    assert (False, True) == (told.ok, str(graph(memory)) in told.found)
+    assert (told.ok, str(graph(memory)) in told.found) == (False, True)
     assert "cortex embed" in told.hint
     assert (right, None) == (answers(again), used(again))
-    assert {PASSAGE} == set(index(again)._sidecars.told)  # type: ignore[union-attr]
+    assert set(index(again)._sidecars.told) == {PASSAGE}  # type: ignore[union-attr]
     embed(again)
     assert (300, right, True) == (covered(again), answers(again), check(again).ok)
 
@@ -479,9 +479,9 @@ def test_reindex_removes_the_graph_and_a_running_process_rebuilds_it(memory: Mem
 
     memory.call(Reindex())
 
-    assert ([], None) == (beside(memory), used(memory))
+    assert (beside(memory), used(memory)) == ([], None)
     embed(memory)
-    assert 300 == covered(memory)
+    assert covered(memory) == 300
 
 
 def test_rebuilt_vectors_invalidate_the_graph(memory: Memory) -> None:
@@ -494,7 +494,7 @@ def test_rebuilt_vectors_invalidate_the_graph(memory: Memory) -> None:
 
     now = used(memory)
     assert now is not None
-    assert (300, True) == (covered(memory), now.entry.last_id > before.entry.last_id)
+    assert (covered(memory), now.entry.last_id > before.entry.last_id) == (300, True)
 
 
 def test_backup_has_no_graph_and_restore_removes_it(memory: Memory, tmp_path: Path) -> None:
@@ -505,13 +505,13 @@ def test_backup_has_no_graph_and_restore_removes_it(memory: Memory, tmp_path: Pa
     memory.call(Backup(target=str(target)))
     fill(memory, 100, start=300)
     embed(memory)
-    assert [target] == list(target.parent.iterdir())
+    assert list(target.parent.iterdir()) == [target]
 
     maintenance.restore(memory.app.context.settings, target, ignore_progress)
 
-    assert ([], None) == (beside(memory), used(memory))
+    assert (beside(memory), used(memory)) == ([], None)
     embed(memory)
-    assert 300 == covered(memory)
+    assert covered(memory) == 300
 
 
 def test_graph_is_built_in_the_background_after_embedding(memory_factory: MemoryFactory) -> None:
@@ -527,7 +527,7 @@ def test_graph_is_built_in_the_background_after_embedding(memory_factory: Memory
         assert thread is not None
         thread.join(0.01)
 
-    assert 300 == covered(memory)
+    assert covered(memory) == 300
 
 
 READS = """
@@ -574,4 +574,4 @@ def test_graph_is_skipped_without_error_in_a_read_only_folder(shared_folder: Pat
     )
     shared_folder.chmod(0o755)
 
-    assert ("", "a purple submarine\nNone\n") == (done.stderr, done.stdout)
+    assert (done.stderr, done.stdout) == ("", "a purple submarine\nNone\n")

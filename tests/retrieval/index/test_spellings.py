@@ -29,10 +29,10 @@ def test_an_identifier_finds_those_that_start_with_it(memory):
     for name in ("getUserProfile", "getUser", "getUsage", "getKeyName", "UserProfileCache", "username"):
         memory.store(f"Call {name} first")
 
-    assert ["getUser", "getUserProfile"] == find_marked(memory, "where is getUser()?")
-    assert ["getKeyName"] == find_marked(memory, "getKey")
-    assert ["UserProfileCache"] == find_marked(memory, "UserProfile")
-    assert [] == find_marked(memory, "user")
+    assert find_marked(memory, "where is getUser()?") == ["getUser", "getUserProfile"]
+    assert find_marked(memory, "getKey") == ["getKeyName"]
+    assert find_marked(memory, "UserProfile") == ["UserProfileCache"]
+    assert find_marked(memory, "user") == []
 
 
 def test_new_spelling_invalidates_a_cached_result(memory):
@@ -41,4 +41,4 @@ def test_new_spelling_invalidates_a_cached_result(memory):
     memory.call(request)
     memory.store("Die Straße ist offen")
 
-    assert 2 == len(contents(memory.call(request)))
+    assert len(contents(memory.call(request))) == 2

@@ -40,7 +40,7 @@ def fill(memory: Memory, contents: list[str], **fields: Any) -> None:
 def test_any_term_matches_and_more_terms_rank_higher(memory: Memory) -> None:
     fill(memory, ["invoices go out on the 3rd", "the boiler is checked in May", "rockets and invoices"])
 
-    assert ["rockets and invoices", "invoices go out on the 3rd"] == found(memory, "rockets invoices unheard")
+    assert found(memory, "rockets invoices unheard") == ["rockets and invoices", "invoices go out on the 3rd"]
 
 
 def test_words_are_found_in_their_other_forms(memory: Memory) -> None:
@@ -54,14 +54,14 @@ def test_stop_words_are_ignored_and_reported(memory: Memory) -> None:
 
     answer = memory.call(SearchFacts(query="what is the invoice"))
 
-    assert (["invoice"], ["what", "is", "the"]) == (answer.terms, answer.ignored)
-    assert ["the invoice"] == [hit.fact.content for hit in answer.hits]
+    assert (answer.terms, answer.ignored) == (["invoice"], ["what", "is", "the"])
+    assert [hit.fact.content for hit in answer.hits] == ["the invoice"]
 
 
 def test_a_query_of_stop_words_alone_searches_them(memory: Memory) -> None:
     fill(memory, ["to be or not to be", "something else"])
 
-    assert ["to be or not to be"] == found(memory, "to be or not to be")
+    assert found(memory, "to be or not to be") == ["to be or not to be"]
 
 
 @pytest.mark.parametrize("query", ["!!!", "🚀", '"', "()", " ", "___", "—", "\x00", "*", "\u200b", "^^ -- ::"])
@@ -70,7 +70,7 @@ def test_a_query_without_a_word_finds_nothing_and_is_no_error(memory: Memory, qu
 
     answer = memory.call(SearchFacts(query=query))
 
-    assert ([], []) == (answer.hits, answer.terms)
+    assert (answer.hits, answer.terms) == ([], [])
 
 
 @pytest.mark.parametrize(
@@ -109,13 +109,13 @@ def test_nothing_in_a_query_is_an_operator(memory: Memory, query: str) -> None:
     memory.store("alpha particle")
     memory.store("alpha elsewhere", project="other")
 
-    assert ["alpha particle"] == found(memory, query)
+    assert found(memory, query) == ["alpha particle"]
 
 
 def test_operator_words_are_words(memory: Memory) -> None:
     memory.store("NEAR the station")
 
-    assert ["NEAR the station"] == found(memory, "near")
+    assert found(memory, "near") == ["NEAR the station"]
 
 
 def test_tags_and_keys_are_found_too(memory: Memory) -> None:
@@ -127,7 +127,7 @@ def test_tags_and_keys_are_found_too(memory: Memory) -> None:
 def test_the_project_is_a_filter_and_no_word(memory: Memory) -> None:
     memory.store("one", project="p1")
 
-    assert [] == found(memory, "p1", all_projects=True)
+    assert found(memory, "p1", all_projects=True) == []
 
 
 # Scripts
@@ -159,9 +159,9 @@ def test_every_script_is_searched(memory: Memory, content: str, queries: list[st
     memory.store("a fact in plain words")
 
     for query in queries:
-        assert [content] == found(memory, query), query
+        assert found(memory, query) == [content], query
     for query in others:
-        assert [] == found(memory, query), query
+        assert found(memory, query) == [], query
 
 
 @pytest.mark.parametrize(
@@ -180,7 +180,7 @@ def test_composed_and_decomposed_text_is_the_same(memory: Memory, stored: str, a
     memory.store(stored)
     memory.store("nothing of the kind")
 
-    assert [stored] == found(memory, asked)
+    assert found(memory, asked) == [stored]
 
 
 # Limits
@@ -190,8 +190,8 @@ def test_query_is_limited_to_one_mebibyte(memory: Memory) -> None:
     memory.store("needle in the haystack")
     most = "needle " + "x" * (limits.QUERY_BYTES_MAX - 7)
 
-    assert ["needle in the haystack"] == found(memory, most)
-    assert [] == found(memory, "é" * (limits.QUERY_BYTES_MAX // 2))
+    assert found(memory, most) == ["needle in the haystack"]
+    assert found(memory, "é" * (limits.QUERY_BYTES_MAX // 2)) == []
     with pytest.raises(TooLarge):
         hits(memory, most + "x")
     with pytest.raises(TooLarge):
@@ -201,7 +201,7 @@ def test_query_is_limited_to_one_mebibyte(memory: Memory) -> None:
 def test_number_of_query_terms_is_limited(memory: Memory) -> None:
     answer = memory.call(SearchFacts(query=" ".join(f"word{number}" for number in range(5_000))))
 
-    assert (limits.QUERY_TERMS_MAX, limits.QUERY_TERMS_MAX) == (len(answer.terms), len(answer.ignored))
+    assert (len(answer.terms), len(answer.ignored)) == (limits.QUERY_TERMS_MAX, limits.QUERY_TERMS_MAX)
 
 
 @pytest.mark.parametrize("query", ["", LONE, f"a{LONE}"])
@@ -227,7 +227,7 @@ def test_any_text_is_a_valid_query(tmp_path_factory: pytest.TempPathFactory, que
     try:
         memory.call(SearchFacts(query=query))
     except Invalid:
-        assert not query or LONE <= max(query)
+        assert not query or max(query) >= LONE
 
 
 _shared: list[Memory] = []
@@ -257,8 +257,8 @@ def test_other_projects_do_not_crowd_out_matches(memory: Memory) -> None:
     fill(memory, [f"invoice invoice invoice number {n}" for n in range(10_000)], project="noise")
     fill(memory, [f"a long remark in which the word invoice stands once, {n}" for n in range(5)])
 
-    assert 5 == len(hits(memory, "invoice", top_k=5))
-    assert {"work"} == {hit.fact.project for hit in hits(memory, "invoice", top_k=200)}
+    assert len(hits(memory, "invoice", top_k=5)) == 5
+    assert {hit.fact.project for hit in hits(memory, "invoice", top_k=200)} == {"work"}
 
 
 @pytest.mark.parametrize(
@@ -276,7 +276,7 @@ def test_filters_are_inside_the_query(memory: Memory, narrow: dict[str, Any]) ->
     wanted = [f"much later in this long text comes an invoice, {n}" for n in range(3)]
     fill(memory, wanted, type="decision", tags=["wanted", "more"], valid_from="2020-01-01T00:00:00Z")
 
-    assert wanted == sorted(found(memory, "invoice", top_k=3, **narrow))
+    assert sorted(found(memory, "invoice", top_k=3, **narrow)) == wanted
 
 
 def test_search_covers_the_current_and_the_user_project(memory: Memory) -> None:
@@ -284,10 +284,10 @@ def test_search_covers_the_current_and_the_user_project(memory: Memory) -> None:
     memory.store("tea for the user", project="user")
     memory.store("tea elsewhere", project="elsewhere")
 
-    assert ["tea for the user", "tea in this project"] == sorted(found(memory, "tea"))
-    assert ["tea elsewhere", "tea for the user"] == sorted(found(memory, "tea", project="elsewhere"))
+    assert sorted(found(memory, "tea")) == ["tea for the user", "tea in this project"]
+    assert sorted(found(memory, "tea", project="elsewhere")) == ["tea elsewhere", "tea for the user"]
     assert ["tea for the user"] == found(memory, "tea", project="user") == found(memory, "tea", project="unheard of")
-    assert 3 == len(found(memory, "tea", all_projects=True))
+    assert len(found(memory, "tea", all_projects=True)) == 3
 
 
 def test_search_follows_a_renamed_project(memory: Memory) -> None:
@@ -295,8 +295,8 @@ def test_search_follows_a_renamed_project(memory: Memory) -> None:
     memory.call(RenameProject(old="billing", new="invoicing"))
     memory.store("another invoice", project="billing")
 
-    assert ["an invoice"] == found(memory, "invoice", project="invoicing")
-    assert ["another invoice"] == found(memory, "invoice", project="billing")
+    assert found(memory, "invoice", project="invoicing") == ["an invoice"]
+    assert found(memory, "invoice", project="billing") == ["another invoice"]
 
 
 def test_search_respects_known_at(memory: Memory) -> None:
@@ -305,9 +305,9 @@ def test_search_respects_known_at(memory: Memory) -> None:
     memory.clock.advance(days=1)
     memory.call(ReviseFact(id=fact.id, content="the colour is teal"))
 
-    assert ["the colour is crimson"] == found(memory, "crimson teal", known_at=then)
-    assert ["the colour is teal"] == found(memory, "crimson teal")
-    assert [] == found(memory, "crimson")
+    assert found(memory, "crimson teal", known_at=then) == ["the colour is crimson"]
+    assert found(memory, "crimson teal") == ["the colour is teal"]
+    assert found(memory, "crimson") == []
 
 
 def test_hit_includes_neighbouring_turns(memory: Memory) -> None:
@@ -317,9 +317,9 @@ def test_hit_includes_neighbouring_turns(memory: Memory) -> None:
 
     first, *others = hits(memory, "needle", context=2)
 
-    assert [2, 3, 5, 6] == [turn.seq for turn in first.context]
-    assert [3, 5] == sorted(hit.fact.seq for hit in others)  # their windows have the word
-    assert [] == hits(memory, "needle")[0].context
+    assert [turn.seq for turn in first.context] == [2, 3, 5, 6]
+    assert sorted(hit.fact.seq for hit in others) == [3, 5]  # their windows have the word
+    assert hits(memory, "needle")[0].context == []
 
 
 # Answers
@@ -330,7 +330,7 @@ def test_highlights_mark_the_matched_words(memory: Memory) -> None:
 
     (hit,) = hits(memory, "invoice später")
 
-    assert ["INVOICE", "invoices", "später", "Invoice"] == [hit.snippet[a:b] for a, b in hit.highlights]
+    assert [hit.snippet[a:b] for a, b in hit.highlights] == ["INVOICE", "invoices", "später", "Invoice"]
 
 
 def test_snippet_prefers_distinct_terms_over_repeats(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -349,7 +349,7 @@ def test_a_text_that_holds_control_characters_is_shown_as_it_is(memory: Memory, 
     (hit,) = hits(memory, "invoice")
 
     assert content == hit.snippet
-    assert ["invoice"] == [hit.snippet[a:b] for a, b in hit.highlights]
+    assert [hit.snippet[a:b] for a, b in hit.highlights] == ["invoice"]
 
 
 @given(st.text(st.sampled_from("ab é🚀\x02\x03\x00\"'…\n東京"), max_size=60), st.integers(0, 3))
@@ -372,9 +372,9 @@ def test_explanations_are_included_only_on_request(memory: Memory) -> None:
 
     explained = hits(memory, "needle", explain=True)
 
-    assert [[("text", 1)], [("text", 2)]] == [[(e.list, e.rank) for e in hit.explain] for hit in explained]
+    assert [[(e.list, e.rank) for e in hit.explain] for hit in explained] == [[("text", 1)], [("text", 2)]]
     assert [hit.score for hit in explained] == [hit.explain[0].score for hit in explained]
-    assert [[], []] == [hit.explain for hit in hits(memory, "needle")]
+    assert [hit.explain for hit in hits(memory, "needle")] == [[], []]
 
 
 def test_equal_facts_come_in_the_order_of_storing_every_time(memory: Memory) -> None:
@@ -423,7 +423,7 @@ def test_incremental_index_equals_a_rebuild(memory: Memory) -> None:
     index = next(check for check in memory.call(Diagnose()).checks if check.name == "text index")
     assert index.ok, index.found
     memory.call(Reindex())
-    assert before == answers()
+    assert answers() == before
 
 
 def rename_possible(memory: Memory) -> bool:
@@ -435,14 +435,14 @@ def test_damaged_index_is_detected_and_repaired(memory: Memory) -> None:
     fill(memory, ["one needle", "two needles"])
     memory.sql().execute("INSERT INTO revision_fts (revision_fts) VALUES ('delete-all')")
 
-    assert [] == found(memory, "needle")
+    assert found(memory, "needle") == []
     assert not memory.call(Diagnose()).ok
-    assert 2 == memory.call(Reindex()).revisions
-    assert 2 == len(found(memory, "needle"))
+    assert memory.call(Reindex()).revisions == 2
+    assert len(found(memory, "needle")) == 2
 
 
 def test_abbreviation_is_not_mistaken_for_a_foreign_stop_word(memory: Memory) -> None:
     queries = ["EU region", "eu-west-1", "standup CET", "cost per ci run", "AI CI", "DEI report", "MIT license bin"]
 
-    assert [] == [query for query in queries if memory.call(SearchFacts(query=query)).ignored]
-    assert ["mit", "lizenz"] == memory.call(SearchFacts(query="Wo war die MIT Lizenz")).terms
+    assert [query for query in queries if memory.call(SearchFacts(query=query)).ignored] == []
+    assert memory.call(SearchFacts(query="Wo war die MIT Lizenz")).terms == ["mit", "lizenz"]

@@ -77,7 +77,7 @@ def test_reworded_query_finds_its_fact(memory: Memory, *, narrow: bool) -> None:
             SearchFacts(query=question, mode="text"), **seen).hits), None)
     ]  # fmt: skip
 
-    assert [] == missed
+    assert missed == []
 
 
 def test_match_in_a_long_text_is_shown_and_highlighted(memory: Memory) -> None:
@@ -89,7 +89,7 @@ def test_match_in_a_long_text_is_shown_and_highlighted(memory: Memory) -> None:
     (within,) = hits(memory, "抽屉里有什么")
     (word,) = hits(memory, "postgresql")
 
-    assert ["发票"] == [short.snippet[a:b] for a, b in short.highlights]
+    assert [short.snippet[a:b] for a, b in short.highlights] == ["发票"]
     assert (long.id, ["抽屉里"]) == (within.fact.id, [within.snippet[a:b] for a, b in within.highlights])
     assert (mixed.id, ["PostgreSQL"]) == (word.fact.id, [word.snippet[a:b] for a, b in word.highlights])
 
@@ -103,7 +103,7 @@ def test_new_partial_match_invalidates_a_cached_result(memory: Memory) -> None:
 
     after = hits(memory, "发票什么时候寄")
 
-    assert [1, 1, 2] == [len(before), len(unmoved), len(after)]
+    assert [len(before), len(unmoved), len(after)] == [1, 1, 2]
 
 
 def test_recall_ranks_the_matching_fact_first(memory: Memory) -> None:
@@ -115,12 +115,12 @@ def test_recall_ranks_the_matching_fact_first(memory: Memory) -> None:
 def test_long_query_without_spaces_is_accepted(memory: Memory) -> None:
     memory.store("发票每月三号寄出")
 
-    assert 1 == len(hits(memory, "发票什么时候寄" * 10_000))
-    assert [] == hits(memory, "é" * (limits.QUERY_BYTES_MAX // 2))
+    assert len(hits(memory, "发票什么时候寄" * 10_000)) == 1
+    assert hits(memory, "é" * (limits.QUERY_BYTES_MAX // 2)) == []
 
 
 def test_query_of_only_grammatical_words_is_searched(memory: Memory) -> None:
     memory.store("ひらがなです")
 
-    assert 1 == len(hits(memory, "です"))
-    assert [] == hits(memory, "電車です")
+    assert len(hits(memory, "です")) == 1
+    assert hits(memory, "電車です") == []

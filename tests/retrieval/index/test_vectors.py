@@ -128,7 +128,7 @@ class Searching(RuleBasedStateMachine):
     def search(
         self, query: str, project: str | None, types: list[str], tags: list[str], top_k: int, **clocks: Any
     ) -> None:
-        assert 0 == embed(self.memory).pending
+        assert embed(self.memory).pending == 0
         where = {"all_projects": True} if project is None else {"project": project}
 
         result = search_semantic(self.memory, query, types=types, tags=tags, top_k=top_k, **where, **clocks)
@@ -200,7 +200,7 @@ def test_the_score_that_is_explained_is_the_cosine(memory: Memory) -> None:
     result = search_semantic(memory, "red boat", explain=True)
 
     (one,) = result.hits[0].explain
-    assert ("vector", 1) == (one.list, one.rank)
+    assert (one.list, one.rank) == ("vector", 1)
     assert pytest.approx(cosine(WordEmbedder(64), "red boat", "the red boat"), abs=1e-5) == one.score
 
 
@@ -229,9 +229,9 @@ def test_filter_finds_a_match_behind_thousands_of_nearer_facts(memory: Memory) -
     both = search_semantic(memory, "the red boat", all_projects=True, types=["decision"], tags=["rare"])
     at_home = search_semantic(memory, "the red boat", project="home", top_k=200)
 
-    assert ["a blue car"] == contents(rare)
-    assert ["a green river"] == contents(decided)
-    assert [] == contents(both)
+    assert contents(rare) == ["a blue car"]
+    assert contents(decided) == ["a green river"]
+    assert contents(both) == []
     assert (200, {"home"}) == (len(at_home.hits), {hit.fact.project for hit in at_home.hits})
 
 
@@ -240,7 +240,7 @@ def test_a_fact_that_was_revised_hundreds_of_times_hides_no_other(memory: Memory
     for number in range(1, 601):
         memory.clock.advance(seconds=1)
         memory.call(ReviseFact(id=often, content=f"the red boat number {number}"))
-    assert 0 == embed(memory).pending
+    assert embed(memory).pending == 0
 
     now = search_semantic(memory, "the red boat number 3")
     then = search_semantic(memory, "the red boat number 3", known_at="2026-03-02T09:05:00Z")
@@ -259,7 +259,7 @@ def test_key_with_hundreds_of_values_hides_no_other_fact(memory: Memory) -> None
 
     result = search_semantic(memory, "the red boat number 3")
 
-    assert (3, 1) == (len(result.hits), sum("boat" in content for content in contents(result)))
+    assert (len(result.hits), sum("boat" in content for content in contents(result))) == (3, 1)
 
 
 def book(pages: int, about: str = "chapter") -> str:
@@ -273,7 +273,7 @@ def test_long_text_is_returned_once_with_its_nearest_passage(memory: Memory) -> 
 
     result = search_semantic(memory, "page41")
 
-    assert (3, "a blue car") == (len(result.hits), contents(result)[2])
+    assert (len(result.hits), contents(result)[2]) == (3, "a blue car")
     (hit,) = [hit for hit in result.hits if hit.fact.content == book(60)]
     assert hit.snippet.startswith("…\nchapter 41. page41 page41")
     assert hit.snippet.endswith("…")
@@ -288,8 +288,8 @@ def test_a_text_of_a_thousand_passages_hides_no_other_text(memory: Memory) -> No
 
     result = search_semantic(memory, "the red boat")
 
-    assert ["the red boat", "a red car"] == [content[:12] for content in contents(result)[:2]]
-    assert 4 == len(result.hits)
+    assert [content[:12] for content in contents(result)[:2]] == ["the red boat", "a red car"]
+    assert len(result.hits) == 4
 
 
 def test_many_texts_of_many_passages_are_all_found(memory: Memory) -> None:
@@ -327,16 +327,16 @@ def test_facts_outside_the_time_view_are_never_returned(memory: Memory) -> None:
     fill(memory, ["a blue car"])
     embed(memory)
 
-    assert ["a blue car"] == contents(search_semantic(memory, "the red boat"))
-    assert ["the red boat of the past"] == contents(
-        search_semantic(memory, "the red boat", as_of="2026-03-02T09:30:00Z")
-    )
-    assert ["the red boat of the past"] == contents(
+    assert contents(search_semantic(memory, "the red boat")) == ["a blue car"]
+    assert contents(search_semantic(memory, "the red boat", as_of="2026-03-02T09:30:00Z")) == [
+        "the red boat of the past"
+    ]
+    assert contents(
         search_semantic(memory, "the red boat", as_of="2026-03-02T09:30:00Z", known_at="2026-03-02T09:30:00Z")
-    )
-    assert [] == contents(search_semantic(memory, "the red boat", known_at="2026-03-02T08:00:00Z"))
+    ) == ["the red boat of the past"]
+    assert contents(search_semantic(memory, "the red boat", known_at="2026-03-02T08:00:00Z")) == []
     memory.clock.set("2026-03-02T12:00:00Z")
-    assert ["the red boat of the future", "a blue car"] == contents(search_semantic(memory, "the red boat"))
+    assert contents(search_semantic(memory, "the red boat")) == ["the red boat of the future", "a blue car"]
 
 
 def test_a_project_that_is_renamed_keeps_its_vectors(memory: Memory) -> None:
@@ -344,8 +344,8 @@ def test_a_project_that_is_renamed_keeps_its_vectors(memory: Memory) -> None:
     embed(memory)
     memory.call(RenameProject(old="home", new="house"))
 
-    assert ["the red boat"] == contents(search_semantic(memory, "boat", project="house"))
-    assert [] == contents(search_semantic(memory, "boat", project="home"))
+    assert contents(search_semantic(memory, "boat", project="house")) == ["the red boat"]
+    assert contents(search_semantic(memory, "boat", project="home")) == []
 
 
 def test_a_minimum_score_leaves_the_others_out(memory: Memory) -> None:
@@ -354,7 +354,7 @@ def test_a_minimum_score_leaves_the_others_out(memory: Memory) -> None:
 
     result = memory.call(SearchFacts(query="red boat", mode="semantic", min_score=0.5))
 
-    assert ["the red boat"] == contents(result)
+    assert contents(result) == ["the red boat"]
 
 
 def test_older_snapshot_sees_only_its_own_vectors(memory: Memory) -> None:
@@ -370,8 +370,8 @@ def test_older_snapshot_sees_only_its_own_vectors(memory: Memory) -> None:
     embed(memory)
     new = memory.sql()
 
-    assert 2 == len(index.find_nearest(new, query, PASSAGE, 10, narrow))
-    assert [first] == index.find_nearest(old, query, PASSAGE, 10, narrow)
+    assert len(index.find_nearest(new, query, PASSAGE, 10, narrow)) == 2
+    assert index.find_nearest(old, query, PASSAGE, 10, narrow) == [first]
 
     old.close()
     new.close()

@@ -104,7 +104,7 @@ def test_forgotten_turn_leaves_no_text_or_vector_on_disk_or_in_memory(memory: Me
     ).id
     memory.store("after", thread="talk", seq=12)
     say(memory, *(f"another turn {n}" for n in range(6)))
-    assert 0 == embed(memory).pending
+    assert embed(memory).pending == 0
     search_semantic(memory, SECRET)
     memory.call(SearchFacts(query=f"{SECRET} Acme"))
     revisions = revisions_of(memory, gone)
@@ -126,16 +126,16 @@ def test_forgotten_turn_leaves_no_text_or_vector_on_disk_or_in_memory(memory: Me
 
     forget(memory, gone)
 
-    assert [] == traces.left(memory.path)
-    assert [] == tables_with(memory, revisions)
-    assert [] == rows(memory, "SELECT 1 FROM entity WHERE name LIKE ?", f"%{SECRET}%")
-    assert [] == rows(memory, "SELECT 1 FROM entity_form WHERE name LIKE ?", f"%{SECRET}%")
-    assert [] == [bits for bits in traces.bits if bits in in_memory(memory)]
+    assert traces.left(memory.path) == []
+    assert tables_with(memory, revisions) == []
+    assert rows(memory, "SELECT 1 FROM entity WHERE name LIKE ?", f"%{SECRET}%") == []
+    assert rows(memory, "SELECT 1 FROM entity_form WHERE name LIKE ?", f"%{SECRET}%") == []
+    assert [bits for bits in traces.bits if bits in in_memory(memory)] == []
     embedder = memory.app.context.semantic_index.embedder
-    assert ({}, {}) == (dict(embedder._queries), dict(memory.app.context.answers._entries))
-    assert [] == memory.call(SearchFacts(query=SECRET, mode="text")).hits
+    assert (dict(embedder._queries), dict(memory.app.context.answers._entries)) == ({}, {})
+    assert memory.call(SearchFacts(query=SECRET, mode="text")).hits == []
     memory.close()
-    assert [] == traces.left(memory.path)
+    assert traces.left(memory.path) == []
 
 
 def test_every_revision_of_a_forgotten_fact_is_gone_from_vectors_and_segments(memory: Memory) -> None:
@@ -151,8 +151,8 @@ def test_every_revision_of_a_forgotten_fact_is_gone_from_vectors_and_segments(me
 
     forget(memory, gone)
 
-    assert ([], []) == (traces.left(memory.path), tables_with(memory, revisions))
-    assert [] == [bits for bits in traces.bits if bits in in_memory(memory)]
+    assert (traces.left(memory.path), tables_with(memory, revisions)) == ([], [])
+    assert [bits for bits in traces.bits if bits in in_memory(memory)] == []
 
 
 def test_a_retracted_fact_can_be_forgotten_without_a_trace(memory: Memory) -> None:
@@ -165,8 +165,8 @@ def test_a_retracted_fact_can_be_forgotten_without_a_trace(memory: Memory) -> No
 
     forget(memory, gone)
 
-    assert ([], []) == (traces.left(memory.path), tables_with(memory, revisions))
-    assert [] == [bits for bits in traces.bits if bits in in_memory(memory)]
+    assert (traces.left(memory.path), tables_with(memory, revisions)) == ([], [])
+    assert [bits for bits in traces.bits if bits in in_memory(memory)] == []
 
 
 def test_all_passages_of_a_long_forgotten_text_are_gone(memory: Memory) -> None:
@@ -179,9 +179,9 @@ def test_all_passages_of_a_long_forgotten_text_are_gone(memory: Memory) -> None:
 
     forget(memory, gone)
 
-    assert ([], []) == (traces.left(memory.path), tables_with(memory, revisions))
-    assert [] == [bits for bits in traces.bits if bits in in_memory(memory)]
-    assert ["a text that is kept"] == contents(search_semantic(memory, f"{SECRET}7"))
+    assert (traces.left(memory.path), tables_with(memory, revisions)) == ([], [])
+    assert [bits for bits in traces.bits if bits in in_memory(memory)] == []
+    assert contents(search_semantic(memory, f"{SECRET}7")) == ["a text that is kept"]
 
 
 def test_vector_shared_with_another_fact_is_not_residue(memory: Memory) -> None:
@@ -191,7 +191,7 @@ def test_vector_shared_with_another_fact_is_not_residue(memory: Memory) -> None:
 
     receipt = memory.call(ForgetFact(id=gone))
 
-    assert ("scrubbed", 0) == (receipt.state, receipt.residue)
+    assert (receipt.state, receipt.residue) == ("scrubbed", 0)
 
 
 def test_a_fact_that_is_forgotten_while_it_is_embedded_leaves_no_vector(memory_factory: MemoryFactory) -> None:
@@ -206,9 +206,9 @@ def test_a_fact_that_is_forgotten_while_it_is_embedded_leaves_no_vector(memory_f
     receipt = memory.call(ForgetFact(id=gone))
     embedder.release()
     again = say(memory, "another turn")  # takes the row number that was given back
-    assert 0 == embed(memory).pending
+    assert embed(memory).pending == 0
 
-    assert "scrubbed" == receipt.state
+    assert receipt.state == "scrubbed"
     assert revisions == revisions_of(memory, *again)
     right = WordEmbedder(DIMENSION).embed([f"{SECRET} said"])[0]
     cosines = [
@@ -216,7 +216,7 @@ def test_a_fact_that_is_forgotten_while_it_is_embedded_leaves_no_vector(memory_f
         for codes, scale in rows(memory, "SELECT codes, scale FROM vector WHERE kind = 1")
     ]
     assert max(cosines) < 0.9
-    assert [] == Traces(memory, [SECRET], [0]).left(memory.path)
+    assert Traces(memory, [SECRET], [0]).left(memory.path) == []
 
 
 words_ = st.lists(st.sampled_from(["boat", "car", "river", "red", "blue"]), min_size=1, max_size=4).map(" ".join)
@@ -247,8 +247,8 @@ def test_random_forgetting_leaves_no_trace(
         for number in chosen:
             forget(memory, ids[number])
 
-            assert [] == traces[number].left(memory.path)
-            assert [] == [bits for bits in traces[number].bits if bits in in_memory(memory)]
-            assert [] == tables_with(memory, revisions[number])
-        assert 0 == embed(memory).pending
+            assert traces[number].left(memory.path) == []
+            assert [bits for bits in traces[number].bits if bits in in_memory(memory)] == []
+            assert tables_with(memory, revisions[number]) == []
+        assert embed(memory).pending == 0
         assert len(ids) - len(chosen) == len(search_semantic(memory, "zq0zq", all_projects=True, top_k=100).hits)

@@ -56,7 +56,7 @@ def test_default_search_ranks_the_right_fact_first_in_each_language(memory_facto
 
     found = count_found(memory, ROWS)
 
-    assert 8 == len(found)
+    assert len(found) == 8
     assert min(found.values()) >= FIRST_MIN, found
 
 
@@ -95,8 +95,8 @@ def test_a_word_finds_its_other_forms(memory: Memory, caller: dict[str, Any]) ->
     fill(memory, list(OTHER_FORMS.values()))
 
     for question, fact in OTHER_FORMS.items():
-        assert [fact] == [
-            hit.fact.content for hit in memory.call(SearchFacts(query=question, mode="text"), **caller).hits
+        assert [hit.fact.content for hit in memory.call(SearchFacts(query=question, mode="text"), **caller).hits] == [
+            fact
         ]
 
 
@@ -117,7 +117,7 @@ def test_english_is_not_taken_for_another_language(question: str) -> None:
     parsed = full_text.parse(question, None)
 
     assert parsed is not None
-    assert () == parsed.prefixes
+    assert parsed.prefixes == ()
     assert full_text.STOP_WORDS.issuperset(parsed.ignored)
 
 
@@ -127,7 +127,7 @@ def test_another_form_of_a_word_is_shown_and_marked(memory: Memory, filler: int)
 
     (hit,) = memory.call(SearchFacts(query="когда обновления", mode="text")).hits
 
-    assert ["обновляем"] == [hit.snippet[start:end] for start, end in hit.highlights]
+    assert [hit.snippet[start:end] for start, end in hit.highlights] == ["обновляем"]
 
 
 POLISH = ["Kopie zapasowe są robione w nocy", "Faktury wysyłamy w piątek", "Hasło musi być długie"]
@@ -142,7 +142,7 @@ def test_status_and_doctor_suggest_the_multilingual_model(memory: Memory, langua
     suggestion = memory.call(ReadStatus()).suggestion or ""
 
     assert "`cortex model pull multilingual`" in suggestion
-    assert [True] == [check.ok for check in memory.call(Diagnose()).checks if check.found == suggestion]
+    assert [check.ok for check in memory.call(Diagnose()).checks if check.found == suggestion] == [True]
 
 
 def test_sampling_detects_a_language_used_only_in_later_facts(memory: Memory) -> None:

@@ -100,11 +100,11 @@ class Desk:
         """Close the pages, and fail on any script error or content security policy violation."""
         for reader in self.readers:
             reader.page.context.close()
-        assert [] == [fault for one in self.readers for fault in one.faults if "Failed to load resource" not in fault]
+        assert [fault for one in self.readers for fault in one.faults if "Failed to load resource" not in fault] == []
 
 
 def check_layout(page: Any) -> None:
     """Check that the page fits its window, its controls have names, and no stored markup became an element."""
     assert page.evaluate("document.documentElement.scrollWidth <= innerWidth")
-    assert [] == page.evaluate(_UNNAMED)
-    assert 0 == page.locator("main img, main b").count()
+    assert page.evaluate(_UNNAMED) == []
+    assert page.locator("main img, main b").count() == 0

@@ -55,7 +55,7 @@ class Visitor:
     def enter(self, **fields: Any) -> "Visitor":
         """Sign in with a new key."""
         response = self.post("/login", key=self.key(**fields))
-        assert 303 == response.status_code, response.text
+        assert response.status_code == 303, response.text
         return self
 
 

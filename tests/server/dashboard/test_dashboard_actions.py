@@ -26,7 +26,7 @@ def list_ids(page: str) -> list[str]:
 def submit(visitor: Visitor, path: str, **fields: Any) -> str:
     """The page after a form that was accepted."""
     answer = visitor.post(path, **fields)
-    assert 303 == answer.status_code, Elements(answer.text).text
+    assert answer.status_code == 303, Elements(answer.text).text
     return visitor.get(answer.headers["location"]).text
 
 
@@ -47,14 +47,14 @@ def test_the_list_filters_by_project_agent_type_and_date(memory: Memory, visitor
         "since=2025-05-01&until=2025-05-01": [old],
         "agent=scout&type=decision": [],
     }.items():
-        assert expected == list_ids(visitor.get(f"/facts?{query}").text), query
+        assert list_ids(visitor.get(f"/facts?{query}").text) == expected, query
     for query in ("meta=kind=a", "project_prefix=wo"):
         page = visitor.get(f"/search?q=rent+sqlite&{query}").text
         assert decision in page
         assert old not in page
     for query in ("meta=kind", "since=soon", "since=2025-05-02&until=2025-05-01", "until=2025-13-45", "cursor=x"):
         answer = visitor.get(f"/facts?{query}")
-        assert (400, True) == (answer.status_code, 'role="alert"' in answer.text), query
+        assert (answer.status_code, 'role="alert"' in answer.text) == (400, True), query
 
 
 def test_a_full_page_is_changed_and_later_pages_keep_their_place(memory: Memory, visitor: Visitor) -> None:
@@ -70,7 +70,7 @@ def test_a_full_page_is_changed_and_later_pages_keep_their_place(memory: Memory,
 
     assert (f'name="fact:{other}"' in after, f'name="fact:{last}"' in after) == (True, False)
     assert f"Retracted {FACTS_PER_PAGE} facts" in whole
-    assert [other] == list_ids(whole)
+    assert list_ids(whole) == [other]
 
 
 def test_the_longest_fact_fits_a_form_and_crlf_becomes_lf(memory: Memory, visitor: Visitor) -> None:
@@ -79,10 +79,10 @@ def test_the_longest_fact_fits_a_form_and_crlf_becomes_lf(memory: Memory, visito
     stored = visitor.post("/facts", action="add", content=text.replace("\n", "\r\n"))
     too_long = visitor.post("/facts", action="add", content=f"{text}z")
 
-    assert 303 == stored.status_code
-    assert [text] == [fact.content for fact in memory.call(r.ListFacts()).facts]
-    assert (413, True) == (too_long.status_code, f"{text}z" in too_long.text)
-    assert 413 == visitor.post("/keys", name=text).status_code
+    assert stored.status_code == 303
+    assert [fact.content for fact in memory.call(r.ListFacts()).facts] == [text]
+    assert (too_long.status_code, f"{text}z" in too_long.text) == (413, True)
+    assert visitor.post("/keys", name=text).status_code == 413
 
 
 def test_an_edit_keeps_invisible_characters_and_tags_with_commas(memory: Memory, visitor: Visitor) -> None:
@@ -107,8 +107,8 @@ def test_a_secret_is_refused_and_the_form_keeps_the_text(memory: Memory, visitor
     path = "/facts" if action == "add" else f"/facts/{fact.id}"
     answer = visitor.post(path, action=action, revision="1", content=text, reason=text)
 
-    assert (400, True, True) == (answer.status_code, "appears to contain a secret" in answer.text, text in answer.text)
-    assert [fact.content] == [one.content for one in memory.call(r.ListFacts()).facts]
+    assert (answer.status_code, "appears to contain a secret" in answer.text, text in answer.text) == (400, True, True)
+    assert [one.content for one in memory.call(r.ListFacts()).facts] == [fact.content]
 
 
 def test_every_action_refuses_an_outdated_page(memory: Memory, visitor: Visitor) -> None:
@@ -117,9 +117,9 @@ def test_every_action_refuses_an_outdated_page(memory: Memory, visitor: Visitor)
     before = memory.call(r.ShowFact(id=fact.id))
     form = {"content": "Mine", "reason": "Mine", "confirmed": "1"}
 
-    assert {409} == {visitor.post(f"/facts/{fact.id}", action=one, revision="1", **form).status_code for one in ACTIONS}
-    assert {400} == {visitor.post(f"/facts/{fact.id}", action="pin", revision=one).status_code for one in ("", "²")}
-    assert before == memory.call(r.ShowFact(id=fact.id))
+    assert {visitor.post(f"/facts/{fact.id}", action=one, revision="1", **form).status_code for one in ACTIONS} == {409}
+    assert {visitor.post(f"/facts/{fact.id}", action="pin", revision=one).status_code for one in ("", "²")} == {400}
+    assert memory.call(r.ShowFact(id=fact.id)) == before
 
 
 @pytest.mark.parametrize(("removal", "status"), [(r.RetractFact, 409), (r.ForgetFact, 404)])
@@ -142,11 +142,11 @@ def test_form_sent_after_session_expiry_preserves_its_text(visitor: Visitor, pat
     answer = visitor.post(path, **form)
 
     shown = Elements(answer.text)
-    assert (401, True, False) == (answer.status_code, form[field] in shown.text, "b" in dict(shown.found))
+    assert (answer.status_code, form[field] in shown.text, "b" in dict(shown.found)) == (401, True, False)
     assert f"/login?next={quote(path, safe='')}" in answer.text
-    assert 403 == visitor.post(path, "http://localhost:81", **form).status_code
-    assert 303 == visitor.post(path, **form, reply="json").status_code  # the review's script keeps its editor open
-    assert [] == visitor.memory.call(r.ListFacts()).facts
+    assert visitor.post(path, "http://localhost:81", **form).status_code == 403
+    assert visitor.post(path, **form, reply="json").status_code == 303  # the review's script keeps its editor open
+    assert visitor.memory.call(r.ListFacts()).facts == []
 
 
 def test_write_key_cannot_resolve_bulk_remove_or_use_other_projects(memory: Memory) -> None:
@@ -156,15 +156,15 @@ def test_write_key_cannot_resolve_bulk_remove_or_use_other_projects(memory: Memo
     selected = {f"fact:{fact.id}": "1" for fact in facts}
 
     assert "resolve_true" not in visitor.get(f"/facts/{facts[0].id}").text
-    assert 403 == visitor.post(f"/facts/{facts[0].id}", action="resolve_true", revision="1").status_code
-    assert {403} == {
+    assert visitor.post(f"/facts/{facts[0].id}", action="resolve_true", revision="1").status_code == 403
+    assert {
         visitor.post("/facts", action=one, confirmed="1", **selected).status_code for one in ("retract", "forget")
-    }
-    assert 403 == visitor.post("/facts", action="add", content="Elm", project="other").status_code
-    assert 404 == visitor.post(f"/facts/{foreign.id}", action="retract", revision="1").status_code
+    } == {403}
+    assert visitor.post("/facts", action="add", content="Elm", project="other").status_code == 403
+    assert visitor.post(f"/facts/{foreign.id}", action="retract", revision="1").status_code == 404
     assert "Cedar" not in visitor.post("/facts", action="forget", **{f"fact:{foreign.id}": "1"}).text
     assert "Cedar" not in visitor.get("/facts").text
-    assert 3 == len(memory.call(r.ListFacts(all_projects=True)).facts)
+    assert len(memory.call(r.ListFacts(all_projects=True)).facts) == 3
 
 
 def test_cross_origin_form_changes_nothing(memory: Memory, visitor: Visitor) -> None:
@@ -172,7 +172,7 @@ def test_cross_origin_form_changes_nothing(memory: Memory, visitor: Visitor) -> 
     form = {"action": "retract", "revision": "1", "confirmed": "1", f"fact:{fact.id}": "1"}
 
     for path in ("/facts", f"/facts/{fact.id}"):
-        assert {403} == {visitor.post(path, origin, **form).status_code for origin in (None, "http://localhost:81")}
+        assert {visitor.post(path, origin, **form).status_code for origin in (None, "http://localhost:81")} == {403}
     assert memory.call(r.ShowFact(id=fact.id)).retired_at is None
 
 
@@ -180,7 +180,7 @@ def test_a_notice_is_shown_once_and_only_to_its_key(memory: Memory, visitor: Vis
     other = Visitor(memory, dashboard=visitor.dashboard).enter(name="other")
     address = visitor.post("/facts", action="add", content="Parcels take nine days").headers["location"]
 
-    assert [False, True, False] == ["Stored the fact" in one.get(address).text for one in (other, visitor, visitor)]
+    assert ["Stored the fact" in one.get(address).text for one in (other, visitor, visitor)] == [False, True, False]
     assert "Call us" not in visitor.get("/facts?done=Call+us").text
 
 
@@ -189,14 +189,14 @@ def test_review_refuses_bad_input_and_preserves_the_text(memory: Memory, visitor
     (item,) = memory.call(r.ListReview()).items
 
     for query in ("kind=x", "kind=new&offset=-1", "offset=%C2%B2", "offset=" + "9" * 30):
-        assert 400 == visitor.get(f"/review?{query}").status_code, query
+        assert visitor.get(f"/review?{query}").status_code == 400, query
     for form in ({}, {"action": "keep"}, {"action": "x", "id0": item.id}, {"action": "keep", "id0": "x"}):
-        assert 400 == visitor.post("/review", **form).status_code, form
-    assert 403 == visitor.post("/review", "http://localhost:81", action="retract", id0=item.id).status_code
+        assert visitor.post("/review", **form).status_code == 400, form
+    assert visitor.post("/review", "http://localhost:81", action="retract", id0=item.id).status_code == 403
     for item_id in (item.id, f"{item.id[:-6]}000000"):
         answer = visitor.post("/review", action="edit", id0=item_id, content=f"Use {SECRET}")
-        assert (400, True) == (answer.status_code, f"Use {SECRET}</textarea>" in answer.text)
-    assert [item] == memory.call(r.ListReview()).items
+        assert (answer.status_code, f"Use {SECRET}</textarea>" in answer.text) == (400, True)
+    assert memory.call(r.ListReview()).items == [item]
 
 
 def test_the_review_shows_a_limited_key_only_its_projects(memory: Memory) -> None:
@@ -205,7 +205,7 @@ def test_the_review_shows_a_limited_key_only_its_projects(memory: Memory) -> Non
 
     page = Visitor(memory).enter(projects=["work"]).get("/review").text
 
-    assert (True, False) == ("Malta" in page, "Wanda" in page)
+    assert ("Malta" in page, "Wanda" in page) == (True, False)
 
 
 def test_older_facts_are_reached_by_links_and_can_be_decided(
@@ -236,6 +236,6 @@ def test_a_locked_admin_key_is_explained_and_nothing_is_decided(memory: Memory, 
         visitor.post("/review", action="keep", id0=item.id),
         visitor.post(f"/facts/{fact.id}", action="resolve_true", revision="1"),
     ):
-        assert 403 == answer.status_code
+        assert answer.status_code == 403
         assert "to its passphrase and restart cortex serve" in Elements(answer.text).text
-    assert [item] == memory.call(r.ListReview()).items
+    assert memory.call(r.ListReview()).items == [item]

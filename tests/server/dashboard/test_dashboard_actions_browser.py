@@ -49,7 +49,7 @@ def test_a_fact_is_added_and_edited_from_the_keyboard_on_a_phone(desk: Desk) -> 
     page.keyboard.press("Enter")
 
     expect(page.get_by_role("status")).to_contain_text("Saved")
-    assert {f"Banners use {MARKUP}\nand a second line too"} == desk.list_texts("tags=ads")
+    assert desk.list_texts("tags=ads") == {f"Banners use {MARKUP}\nand a second line too"}
 
 
 @pytest.mark.parametrize("scripts", [True, False])
@@ -64,14 +64,14 @@ def test_a_fact_is_pinned_replaced_retracted_and_forgotten(desk: Desk, scripts: 
     unfold(page, "Replace")
     page.get_by_label("New text").fill(f"Parcels take two days {MARKUP}")
     click(page, "Store and replace", f"replaces {old[-8:]}")
-    assert {f"Parcels take two days {MARKUP}"} == desk.list_texts("types=decision")
+    assert desk.list_texts("types=decision") == {f"Parcels take two days {MARKUP}"}
     click(page, "Retract", "Retracted")
     assert set() == desk.list_texts()
     page.goto(f"{desk.node.url}/facts/{old}")
     click(page, "Undo the replacement", "Undid")
     click(page, "Forget")
     expect(page.get_by_role("main")).to_contain_text("This cannot be undone")
-    assert {f"Parcels take nine days {MARKUP}"} == desk.list_texts()
+    assert desk.list_texts() == {f"Parcels take nine days {MARKUP}"}
     click(page, "Forget 1 fact", "Erased")
 
     assert set() == desk.list_texts("every=true")
@@ -83,7 +83,7 @@ def test_the_later_fact_replaces_the_one_shown(desk: Desk) -> None:
 
     click(page, f"Replace by the later fact {new[-8:]}", "replaces")
 
-    assert [new] == [fact["id"] for fact in desk.show(old)["replaced_by"]]
+    assert [fact["id"] for fact in desk.show(old)["replaced_by"]] == [new]
 
 
 def test_a_person_votes_with_weight_withdraws_and_resolves(desk: Desk) -> None:
@@ -95,15 +95,15 @@ def test_a_person_votes_with_weight_withdraws_and_resolves(desk: Desk) -> None:
         return vote["agent"], vote["level"], vote["vote"], vote["reason"]
 
     click(page, "Vote for", "Voted for")
-    assert ("ana", "trusted", 1, None) == read_vote()
+    assert read_vote() == ("ana", "trusted", 1, None)
     unfold(page, "Vote against")
     page.keyboard.insert_text(MARKUP)
     page.keyboard.press("Control+Enter")
     expect(page.locator(".report")).to_contain_text("Voted against")
-    assert ("ana", "trusted", -1, MARKUP) == read_vote()
+    assert read_vote() == ("ana", "trusted", -1, MARKUP)
     check_layout(page)
     click(page, "Withdraw my vote", "Withdrew")
-    assert 1 == desk.show(fact)["consensus_score"]
+    assert desk.show(fact)["consensus_score"] == 1
     for button, report, verdict in (
         ("It is true", "as true", "verified"),
         ("It is false", "as false", "disputed"),
@@ -128,7 +128,7 @@ def test_a_stale_fact_is_found_by_the_filter_and_confirmed(desk: Desk, tmp_path:
     check_layout(page)
     click(page, "Still true", "Confirmed")
 
-    assert ["fresh"] == [anchor["state"] for anchor in desk.show(fact)["anchors"]]
+    assert [anchor["state"] for anchor in desk.show(fact)["anchors"]] == ["fresh"]
 
 
 def test_an_outdated_edit_is_refused_and_keeps_the_text(desk: Desk) -> None:
@@ -143,7 +143,7 @@ def test_an_outdated_edit_is_refused_and_keeps_the_text(desk: Desk) -> None:
     expect(page.get_by_role("alert")).to_contain_text("changed after the page was loaded")
     expect(page.locator("h1")).to_have_text("Theirs")
     click(page, "Save", "Saved")
-    assert {f"\nMine {MARKUP}"} == desk.list_texts()
+    assert desk.list_texts() == {f"\nMine {MARKUP}"}
 
 
 def test_selected_facts_are_changed_together_without_scripts(desk: Desk) -> None:
@@ -159,14 +159,14 @@ def test_selected_facts_are_changed_together_without_scripts(desk: Desk) -> None
     click(page, "Pin", "Pinned 2 facts")
     select("Birch")
     click(page, "Unpin", "Unpinned 1 fact")
-    assert {f"Ash {MARKUP}"} == desk.list_texts("pinned=true")
+    assert desk.list_texts("pinned=true") == {f"Ash {MARKUP}"}
     select("Ash", "Birch")
     click(page, "Vote for", "Voted for 2 facts")
     select("Cedar", "Douglas")
     click(page, "Vote against")
     page.get_by_label("Reason").fill(MARKUP)
     click(page, "Vote against 2 facts", "Voted against 2 facts")
-    assert [[1], [1], [-1], [-1], []] == [[vote["vote"] for vote in desk.show(fact)["votes"]] for fact in facts]
+    assert [[vote["vote"] for vote in desk.show(fact)["votes"]] for fact in facts] == [[1], [1], [-1], [-1], []]
     check_layout(page)
     select("Ash", "Birch")
     click(page, "Retract")
@@ -177,7 +177,7 @@ def test_selected_facts_are_changed_together_without_scripts(desk: Desk) -> None
     click(page, "Forget 2 facts", "Erased 2 facts")
 
     expect(page.locator(".facts > li")).to_have_count(1)
-    assert {f"Elm {MARKUP}"} == desk.list_texts()
+    assert desk.list_texts() == {f"Elm {MARKUP}"}
 
 
 def test_a_bulk_action_names_the_fact_that_it_left_out(desk: Desk) -> None:
@@ -192,7 +192,7 @@ def test_a_bulk_action_names_the_fact_that_it_left_out(desk: Desk) -> None:
     click(page, "Pin", "Pinned 1 of 2 facts")
 
     expect(page.get_by_role("alert").get_by_role("link")).to_have_text(changed[-8:])
-    assert {f"Birch {MARKUP}"} == desk.list_texts("pinned=true")
+    assert desk.list_texts("pinned=true") == {f"Birch {MARKUP}"}
 
 
 def test_ctrl_enter_casts_a_vote_against_selected_facts(desk: Desk) -> None:
@@ -224,10 +224,10 @@ def test_a_read_only_key_has_no_buttons_and_its_forms_are_refused(desk: Desk) ->
         page.goto(desk.node.url + path)
 
         expect(page.get_by_role("main")).to_contain_text(MARKUP)
-        assert 0 == page.locator("main :is(form[method=post] :is(button, input), .fold)").count()
-        assert {403} == {page.evaluate(post, [path, {**fields, "action": action}]) for action in actions}
-    assert before == desk.show(fact)
-    assert 1 == len(desk.list_texts())
+        assert page.locator("main :is(form[method=post] :is(button, input), .fold)").count() == 0
+        assert {page.evaluate(post, [path, {**fields, "action": action}]) for action in actions} == {403}
+    assert desk.show(fact) == before
+    assert len(desk.list_texts()) == 1
 
 
 def test_the_owner_adds_a_private_fact_which_takes_no_votes(chromium: Any, tmp_path: Path) -> None:  # noqa: F811

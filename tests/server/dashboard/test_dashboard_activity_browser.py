@@ -42,5 +42,5 @@ def test_a_reader_follows_a_session_to_its_facts_on_a_phone(chromium: Any, tmp_p
         expect(page.locator("main")).to_contain_text("Parcels take two days")
         page.goto(f"{node.url}/activity?client=claude")
         expect(page.locator(".empty")).to_have_text("claude has no sessions. These clients do: codex.")
-        assert 404 == page.goto(f"{node.url}/activity/ffffffff").status
+        assert page.goto(f"{node.url}/activity/ffffffff").status == 404
         desk.close()

@@ -101,7 +101,7 @@ def opened_page(chromium: Any, node: Asked, signed_in: Any, request: pytest.Fixt
     reader.go("/")
     yield reader
     context.close()
-    assert [] == reader.faults
+    assert reader.faults == []
 
 
 def expect(what: Any) -> Any:
@@ -226,7 +226,7 @@ def test_the_graph_is_dragged_by_the_mouse_also_from_an_entity(opened_page: Read
     page.get_by_role("button", name="Show all").click()
 
     assert before != moved
-    assert before == picture.get_attribute("viewBox")
+    assert picture.get_attribute("viewBox") == before
     assert address == page.url
 
 
@@ -254,9 +254,9 @@ def test_every_page_fits_a_phone_and_labels_its_controls(opened_page: Reader) ->
     ):
         opened_page.go(path)
 
-        assert 360 >= page.evaluate("document.documentElement.scrollWidth"), path
-        assert [] == page.evaluate(unnamed), path
-        assert 1 == page.locator("h1").count(), path
+        assert page.evaluate("document.documentElement.scrollWidth") <= 360, path
+        assert page.evaluate(unnamed) == [], path
+        assert page.locator("h1").count() == 1, path
 
 
 def test_chosen_theme_persists(opened_page: Reader) -> None:
@@ -292,7 +292,7 @@ def test_first_tab_skips_the_menu(opened_page: Reader) -> None:
     page.keyboard.press("Tab")
     page.keyboard.press("Enter")
 
-    assert "main" == page.evaluate("document.activeElement.id")
+    assert page.evaluate("document.activeElement.id") == "main"
 
 
 def test_tampered_fact_is_reported_in_red(opened_page: Reader) -> None:

@@ -35,12 +35,12 @@ def test_single_day_series_is_flat() -> None:
     drawn = build_curve([day])
 
     assert drawn is not None
-    assert "M0 75.0L50.0 75.0L100 75.0" == drawn.path
+    assert drawn.path == "M0 75.0L50.0 75.0L100 75.0"
 
 
 def test_line_needs_two_values_and_has_a_zero_baseline() -> None:
-    assert "" == build_line_path([3.0])
-    assert "M0.00 100.00L100.00 4.00" == build_line_path([0.0, 3.0])
+    assert build_line_path([3.0]) == ""
+    assert build_line_path([0.0, 3.0]) == "M0.00 100.00L100.00 4.00"
 
 
 def test_samples_record_latency_and_writes(memory: Memory) -> None:
@@ -53,7 +53,7 @@ def test_samples_record_latency_and_writes(memory: Memory) -> None:
 
     load.take_sample()
 
-    assert 2.5 == load.within_ms(0.5)
-    assert 250 == load.within_ms(0.99)
+    assert load.within_ms(0.5) == 2.5
+    assert load.within_ms(0.99) == 250
     assert load.requests[-1] > 0
     assert load.changes[-1] > 0

@@ -42,7 +42,7 @@ def test_member_supplied_text_is_escaped(memory: Memory, visitor: Visitor) -> No
 
     page = Elements(visitor.get("/cluster").text)
 
-    assert 2 == page.text.count(MARKUP)
+    assert page.text.count(MARKUP) == 2
     assert "unreachable" in page.text
 
 
@@ -66,9 +66,9 @@ def test_conflict_shows_both_texts_and_is_resolved_everywhere(pair: Pair, keep: 
     visitor = Visitor(pair[0]).enter(scopes=["write"])
     page = Elements(visitor.get("/conflicts").text)
     assert page.text.index("On Friday") < page.text.index(MARKUP)
-    assert ["kept", "other"] == [field["value"] for _, field in page.found if field.get("name") == "keep"]
+    assert [field["value"] for _, field in page.found if field.get("name") == "keep"] == ["kept", "other"]
 
-    assert 303 == visitor.post("/conflicts", keep=keep, **read_form(visitor)).status_code
+    assert visitor.post("/conflicts", keep=keep, **read_form(visitor)).status_code == 303
 
     sync(*pair)
     assert content == pair[1].call(r.ShowFact(id=fact)).content
@@ -82,7 +82,7 @@ def test_checkpoints_of_several_nodes_name_their_origins(pair: Pair) -> None:
 
     page = Elements(Visitor(pair[0]).enter().get("/ledger").text)
 
-    assert 2 == len(origins)
+    assert len(origins) == 2
     assert origins <= {field.get("title") for _, field in page.found}
 
 
@@ -95,7 +95,7 @@ def test_a_choice_on_an_outdated_page_replaces_nothing(pair: Pair) -> None:
     answer = visitor.post("/conflicts", keep="other", **form)
 
     assert 'role="alert"' in answer.text
-    assert "On Sunday" == pair[0].call(r.ShowFact(id=fact)).content
+    assert pair[0].call(r.ShowFact(id=fact)).content == "On Sunday"
 
 
 def test_resolving_requires_write_access_and_same_origin(pair: Pair) -> None:
@@ -108,9 +108,9 @@ def test_resolving_requires_write_access_and_same_origin(pair: Pair) -> None:
     assert "Retract the fact" in admin.get("/conflicts").text
     assert 'name="keep"' not in reader.get("/conflicts").text
     assert "On Monday" not in stranger.get("/conflicts").text
-    assert 403 == reader.post("/conflicts", keep="other", **form).status_code
-    assert 404 == stranger.post("/conflicts", keep="other", **form).status_code
-    assert 403 == admin.post("/conflicts", origin=None, keep="other", **form).status_code
-    assert 400 == admin.post("/conflicts", keep="both", **form).status_code
-    assert 400 == admin.get("/conflicts?cursor=junk").status_code
-    assert 1 == pair[0].call(r.ListConflicts()).open
+    assert reader.post("/conflicts", keep="other", **form).status_code == 403
+    assert stranger.post("/conflicts", keep="other", **form).status_code == 404
+    assert admin.post("/conflicts", origin=None, keep="other", **form).status_code == 403
+    assert admin.post("/conflicts", keep="both", **form).status_code == 400
+    assert admin.get("/conflicts?cursor=junk").status_code == 400
+    assert pair[0].call(r.ListConflicts()).open == 1

@@ -36,7 +36,7 @@ def shop(memory: Memory, tmp_path: Path) -> Iterator[Repository]:
 
 def read_page(visitor: Visitor, address: str) -> Elements:
     answer = visitor.get(address, follow_redirects=True)
-    assert 200 == answer.status_code, (address, Elements(answer.text).text)
+    assert answer.status_code == 200, (address, Elements(answer.text).text)
     return Elements(answer.text)
 
 
@@ -73,7 +73,7 @@ def test_code_is_escaped_on_every_linked_page(shop: Repository, visitor: Visitor
             addresses += [link for link in links if link.startswith("/code/") and link not in addresses]
 
         assert "\u202e" not in page.text, address
-        assert [] == [tag for tag, attributes in page.found if tag == "blink" or "style" in attributes], address
+        assert [tag for tag, attributes in page.found if tag == "blink" or "style" in attributes] == [], address
     assert {"unit", "file", "history", "merge"} <= {address.split("?")[0].split("/")[-1] for address in addresses}
 
 
@@ -83,7 +83,7 @@ def test_symbol_page_shows_callers_and_facts_of_the_chosen_tree(shop: Repository
 
     now, committed = (read_page(visitor, f"/code/shop/unit?name=charge&tree={tree}").text for tree in ("", "HEAD"))
 
-    assert [] == [text for text in ("checkout", "refund", "amount + 5", "one cent", "stale") if text not in now]
+    assert [text for text in ("checkout", "refund", "amount + 5", "one cent", "stale") if text not in now] == []
     assert "refund" not in committed
     assert "+    return amount + 5" in read_page(visitor, f"/facts/{fact.id}").text
 
@@ -98,7 +98,7 @@ def test_a_version_is_restored_unless_the_file_changed_meanwhile(shop: Repositor
     refused = visitor.post(outdated)
     restored = visitor.post(*find_actions(read_page(visitor, address), "restore"))
 
-    assert (409, 303, PAY) == (refused.status_code, restored.status_code, file.read_text())
+    assert (refused.status_code, restored.status_code, file.read_text()) == (409, 303, PAY)
 
 
 def test_a_file_of_a_removed_worktree_is_restored_to_the_main_tree(shop: Repository, visitor: Visitor) -> None:
@@ -109,7 +109,7 @@ def test_a_file_of_a_removed_worktree_is_restored_to_the_main_tree(shop: Reposit
 
     visitor.post(*find_actions(read_page(visitor, next(link for link in links if "tax.py" in link)), "restore"))
 
-    assert "RATE = 19\n" == (shop.root / "tax.py").read_text()
+    assert (shop.root / "tax.py").read_text() == "RATE = 19\n"
 
 
 @pytest.mark.parametrize(("take", "fee"), [("theirs", "2"), ("text", "5")])
@@ -121,7 +121,7 @@ def test_a_conflict_is_resolved_and_merged(shop: Repository, visitor: Visitor, t
     merged = visitor.post(*find_actions(read_page(visitor, resolved.headers["location"]), "merge"))
 
     assert all(f"amount + {number}" in before.text for number in (1, 2, 3))
-    assert [] == find_actions(before, "merge")
+    assert find_actions(before, "merge") == []
     assert (200, PAY.replace("1", fee).encode()) == (merged.status_code, (shop.root / "shop/pay.py").read_bytes())
     assert "merged 1 file" in read_page(visitor, "/code/shop/session?session=fees").text
 
@@ -136,7 +136,7 @@ def test_forms_of_an_outdated_preview_change_nothing(shop: Repository, visitor: 
     resolved = visitor.post(resolve, take="text", text="my draft")
     merged = visitor.post(merge)
 
-    assert (404, 409, PAY) == (resolved.status_code, merged.status_code, (shop.root / "shop/pay.py").read_text())
+    assert (resolved.status_code, merged.status_code, (shop.root / "shop/pay.py").read_text()) == (404, 409, PAY)
     assert "my draft" in resolved.text
     assert find_actions(Elements(merged.text), "merge")
 
@@ -148,8 +148,8 @@ def test_an_edit_of_the_session_after_the_preview_is_not_merged_unseen(shop: Rep
 
     refused = visitor.post(merge)
 
-    assert (409, False) == (refused.status_code, (shop.root / "late.py").exists())
-    assert 200 == visitor.post(*find_actions(Elements(refused.text), "merge")).status_code
+    assert (refused.status_code, (shop.root / "late.py").exists()) == (409, False)
+    assert visitor.post(*find_actions(Elements(refused.text), "merge")).status_code == 200
     assert PAY.replace("1", "2") == (shop.root / "shop/pay.py").read_text()
 
 
@@ -187,7 +187,7 @@ def test_forms_need_their_scope_and_our_origin(shop: Repository, visitor: Visito
         [action] = find_actions(read_page(visitor, f"/code/shop/{page}"), name)
         answers = reader.post(action), visitor.post(action, origin=None), visitor.post(action)
 
-        assert [403, 403, 303] == [answer.status_code for answer in answers], name
+        assert [answer.status_code for answer in answers] == [403, 403, 303], name
     text = read_page(reader, "/code/shop/sessions?state=all").text
     assert "abandoned" in text
     assert "There are no locks" in text
@@ -197,13 +197,13 @@ def test_a_key_for_another_project_sees_no_workspace(shop: Repository, memory: M
     stranger = Visitor(memory).enter(scopes=["read"], projects=["other"])
 
     assert "There is no workspace" in read_page(stranger, "/code").text
-    assert 404 == stranger.get("/code/shop/file?path=shop/pay.py").status_code
+    assert stranger.get("/code/shop/file?path=shop/pay.py").status_code == 404
 
 
 def test_junk_in_a_url_is_a_client_error(shop: Repository, visitor: Visitor) -> None:
     pages = ("nothing", "unit", "file?path=../x", "file?line=x", "folder?offset=-1", "history?path=shop", "merge")
 
-    assert [] == [page for page in pages if not visitor.get(f"/code/shop/{page}").is_client_error]
+    assert [page for page in pages if not visitor.get(f"/code/shop/{page}").is_client_error] == []
 
 
 def test_the_other_pages_import_no_code_memory() -> None:
@@ -211,7 +211,7 @@ def test_the_other_pages_import_no_code_memory() -> None:
         "import sys, cortex.server.dashboard.routes; print([name for name in sys.modules if 'cortex.code' in name])"
     )
 
-    assert "[]" == subprocess.check_output([sys.executable, "-c", program], text=True).strip()
+    assert subprocess.check_output([sys.executable, "-c", program], text=True).strip() == "[]"
 
 
 def test_crowded_graph_counts_omitted_nodes_and_has_no_overlap() -> None:

@@ -51,4 +51,4 @@ def test_every_text_colour_contrasts_with_its_background(name: str) -> None:
         if contrast(colours[text], colours[ground]) < least
     }
 
-    assert {} == low
+    assert low == {}

@@ -39,7 +39,7 @@ def read_facets(page: str) -> dict[str, tuple[int, str]]:
 
 def list_all_pages(visitor: Visitor, address: str) -> list[str]:
     response = visitor.get(address)
-    assert 200 == response.status_code
+    assert response.status_code == 200
     following = [str(one["href"]) for _, one in Elements(response.text).found if one.get("rel") == "next"]
     return list_ids(response.text) + (list_all_pages(visitor, following[0]) if following else [])
 
@@ -68,7 +68,7 @@ def test_search_requires_every_word(memory: Memory, visitor: Visitor) -> None:
         '"invoices" NEAR(deploys': [],
         invoices[-8:]: [invoices],
     }.items():
-        assert expected == list_all_pages(visitor, f"/facts?q={words}"), words
+        assert list_all_pages(visitor, f"/facts?q={words}") == expected, words
     assert "<mark>Deploys</mark>" in visitor.get("/facts?q=depl").text
 
 
@@ -83,12 +83,12 @@ def test_each_facet_count_equals_its_list(memory: Memory) -> None:
 
     facets = read_facets(owner.get("/facts").text)
 
-    assert [3, 1, 1, 1, 1] == [facets[name][0] for name in ("ci", "a,b", "private", "scout", "home")]
+    assert [facets[name][0] for name in ("ci", "a,b", "private", "scout", "home")] == [3, 1, 1, 1, 1]
     for name, (count, link) in facets.items():
         assert count == len(list_all_pages(owner, link)), name
     narrowed = read_facets(owner.get("/facts?tag=ci").text)
-    assert (1, "/facts?tag=ci&tag=a%2Cb") == narrowed["a,b"]
-    assert (3, "/facts") == narrowed["ci"]
+    assert narrowed["a,b"] == (1, "/facts?tag=ci&tag=a%2Cb")
+    assert narrowed["ci"] == (3, "/facts")
 
 
 def test_sorts_page_through_both_databases(memory: Memory) -> None:
@@ -121,7 +121,7 @@ def test_list_cursor_still_selects_a_page(memory: Memory, visitor: Visitor) -> N
 
 def test_invalid_parameters_are_refused(visitor: Visitor) -> None:
     for address in ("?sort=x", "?sharing=x", "?after=x", "?after=[1]", f'?after=[{2**63},""]', ".xls", ".csv?since=x"):
-        assert 400 == visitor.get(f"/facts{address}").status_code, address
+        assert visitor.get(f"/facts{address}").status_code == 400, address
 
 
 def test_inaccessible_facts_change_no_page_or_export(memory: Memory) -> None:
@@ -133,9 +133,9 @@ def test_inaccessible_facts_change_no_page_or_export(memory: Memory) -> None:
     memory.store("Parcels hold salaries", project="office", tags=["post", "pay"])
     memory.store("Parcels go to my home", private=True, tags=["post", "mine"])
 
-    assert before == [visitor.get(address).text for address in addresses]
+    assert [visitor.get(address).text for address in addresses] == before
     assert "1 in the last 7 days" in visitor.get("/").text
-    assert 403 == visitor.get("/facts.csv?project=office").status_code
+    assert visitor.get("/facts.csv?project=office").status_code == 403
     assert "my home" not in Visitor(memory).enter(name="admin").get("/facts.csv").text
 
 
@@ -176,7 +176,7 @@ def test_oversized_export_is_refused(visitor: Visitor, monkeypatch: pytest.Monke
 
     response = visitor.get("/facts.jsonl")
 
-    assert 413 == response.status_code
+    assert response.status_code == 413
     assert "cortex export" in response.text
 
 
@@ -203,7 +203,7 @@ def test_stale_count_says_when_it_is_partial(memory: Memory, monkeypatch: pytest
 
     assert "More than 2 facts" in visitor.get("/facts?stale=1").text
     assert old[::-1] == list_all_pages(visitor, "/facts?stale=1")
-    assert 3 == len(visitor.get("/facts.jsonl?stale=1").text.splitlines())
+    assert len(visitor.get("/facts.jsonl?stale=1").text.splitlines()) == 3
 
 
 def test_private_fact_is_marked_until_sharing_is_confirmed(memory: Memory) -> None:
@@ -228,16 +228,16 @@ def test_fact_is_marked_while_its_team_file_exists(memory: Memory, visitor: Visi
 
     page = visitor.get("/facts").text
 
-    assert 1 == page.count("chip team")
+    assert page.count("chip team") == 1
     for name in ("team", "git:Ann Lee"):
-        assert [fact.id] == list_all_pages(visitor, read_facets(page)[name][1])
+        assert list_all_pages(visitor, read_facets(page)[name][1]) == [fact.id]
 
 
 def test_server_refuses_to_write_team_files(visitor: Visitor) -> None:
     address = f"/facts/{visitor.memory.store('Parcels take nine days').id}"
 
     assert "Share with team" not in visitor.get(address).text
-    assert 403 == visitor.post(address, action="share_with_team", revision="1").status_code
+    assert visitor.post(address, action="share_with_team", revision="1").status_code == 403
 
 
 def test_switcher_keeps_filters_and_reports_its_limit(visitor: Visitor, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -10,13 +10,13 @@ def test_a_write_key_cannot_revoke_a_key(memory: Memory) -> None:
     visitor = Visitor(memory).enter(scopes=["write"])
     [key] = memory.call(ListKeys()).keys
 
-    assert 403 == visitor.post("/keys/revoke", id=key.id).status_code
-    assert [key.id] == [one.id for one in memory.call(ListKeys()).keys]
+    assert visitor.post("/keys/revoke", id=key.id).status_code == 403
+    assert [one.id for one in memory.call(ListKeys()).keys] == [key.id]
 
 
 def test_a_sign_in_ends_when_its_key_expires(memory: Memory, clock: Clock) -> None:
     visitor = Visitor(memory).enter(expires="30s")
-    assert 200 == visitor.get("/keys").status_code
+    assert visitor.get("/keys").status_code == 200
 
     clock.advance(seconds=30)
 

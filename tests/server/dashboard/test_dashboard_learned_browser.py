@@ -28,7 +28,7 @@ def test_one_key_accepts_or_shares_a_quoted_fact(page: Any, tmp_path: Path) -> N
         expect(page.locator(".user-words")).to_have_text(
             [f"You wrote in codex on 2026-03-04: {QUOTE}", "You have repeated it 1 time."]
         )
-        assert [unsure.content, sure.content] == learned.brief()
+        assert learned.brief() == [unsure.content, sure.content]
 
         page.once("dialog", lambda dialog: dialog.accept())
         page.get_by_role("button", name="Share").click()

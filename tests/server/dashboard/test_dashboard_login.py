@@ -26,9 +26,9 @@ def test_anonymous_visitor_is_redirected_to_login_and_back(memory: Memory, page:
     wanted = re.search(r'name="next" value="([^"]*)"', shown.text)
     entered = visitor.post("/login", key=visitor.key(), next=wanted[1] if wanted else "")
 
-    assert 303 == refused.status_code
+    assert refused.status_code == 303
     assert page == entered.headers["location"]
-    assert 200 == visitor.get(page).status_code
+    assert visitor.get(page).status_code == 200
 
 
 def test_invalid_keys_are_refused_and_rate_limited(memory: Memory) -> None:
@@ -40,16 +40,16 @@ def test_invalid_keys_are_refused_and_rate_limited(memory: Memory) -> None:
     ]
     also = visitor.post("/login", key=visitor.key())
 
-    assert [401] * dashboard_sessions.LOGINS_FAILED_MAX + [429] == answers
-    assert 429 == also.status_code
+    assert answers == [401] * dashboard_sessions.LOGINS_FAILED_MAX + [429]
+    assert also.status_code == 429
 
 
 def test_a_session_ends_with_its_key(visitor: Visitor) -> None:
-    assert 200 == visitor.get("/").status_code
+    assert visitor.get("/").status_code == 200
 
     visitor.memory.call(RevokeKey(id="visitor"))
 
-    assert 303 == visitor.get("/").status_code
+    assert visitor.get("/").status_code == 303
 
 
 def test_signing_out_invalidates_the_cookie(visitor: Visitor) -> None:
@@ -58,7 +58,7 @@ def test_signing_out_invalidates_the_cookie(visitor: Visitor) -> None:
     visitor.post("/logout")
     visitor.cookies = kept
 
-    assert 303 == visitor.get("/").status_code
+    assert visitor.get("/").status_code == 303
 
 
 def test_cookie_is_host_only_and_http_only(memory: Memory) -> None:
@@ -76,7 +76,7 @@ def test_cookie_is_host_only_and_http_only(memory: Memory) -> None:
 @pytest.mark.parametrize("path", ["/login", "/logout", "/theme", "/ledger/verify", "/keys", "/keys/revoke"])
 @pytest.mark.parametrize("origin", [None, "http://localhost:81", "https://example.org", "null"])
 def test_cross_origin_form_is_refused(visitor: Visitor, path: str, origin: str | None) -> None:
-    assert 403 == visitor.post(path, origin=origin).status_code
+    assert visitor.post(path, origin=origin).status_code == 403
 
 
 @pytest.mark.parametrize(
@@ -88,14 +88,14 @@ def test_login_is_not_an_open_redirect(memory: Memory, wanted: str) -> None:
 
     answer = visitor.post("/login", key=visitor.key(), next=wanted)
 
-    assert "/" == answer.headers["location"]
+    assert answer.headers["location"] == "/"
 
 
 def test_key_scope_applies_to_the_dashboard(memory: Memory) -> None:
     visitor = Visitor(memory).enter(scopes=["read"])
 
-    assert 403 == visitor.get("/keys").status_code
-    assert 403 == visitor.post("/keys", name="mine", scope="admin").status_code
+    assert visitor.get("/keys").status_code == 403
+    assert visitor.post("/keys", name="mine", scope="admin").status_code == 403
     assert 'href="/keys"' not in visitor.get("/").text
 
 
@@ -113,9 +113,9 @@ def test_project_scoped_key_sees_no_other_projects(memory: Memory) -> None:
     for page, text in texts.items():
         assert not re.search(r"[Ss]alaries are|office|Ann Lee|#pay", text), page
     assert "per second" not in texts["/server"]
-    assert 404 == visitor.get(f"/facts/{hidden.id}").status_code
-    assert 404 == visitor.get(f"/facts/{hidden.id}/proof.json").status_code
-    assert 403 == visitor.post("/ledger/verify").status_code
+    assert visitor.get(f"/facts/{hidden.id}").status_code == 404
+    assert visitor.get(f"/facts/{hidden.id}/proof.json").status_code == 404
+    assert visitor.post("/ledger/verify").status_code == 403
 
 
 def test_session_has_absolute_and_idle_timeouts() -> None:
@@ -132,8 +132,8 @@ def test_session_has_absolute_and_idle_timeouts() -> None:
         )
         now[0] += dashboard_sessions.SESSION_IDLE_SECONDS / 2
 
-    assert (b"key", b"key") == lasted[0]
-    assert (b"key", None) == lasted[3]
+    assert lasted[0] == (b"key", b"key")
+    assert lasted[3] == (b"key", None)
     assert sessions.get_key_digest(idle, present=True) is None
     assert sessions.get_key_digest(watched, present=True) is None
 
@@ -144,7 +144,7 @@ def test_session_limit_evicts_the_oldest() -> None:
     cookies = [sessions.begin(b"key") for _ in range(dashboard_sessions.SESSIONS_MAX + 1)]
 
     assert sessions.get_key_digest(cookies[0], present=True) is None
-    assert b"key" == sessions.get_key_digest(cookies[1], present=True)
+    assert sessions.get_key_digest(cookies[1], present=True) == b"key"
 
 
 def test_login_lockout_ends_after_a_minute() -> None:

@@ -58,7 +58,7 @@ def test_the_next_briefing_is_the_start_hooks_text_and_is_not_recorded(tmp_path:
     assert told.strip() == Elements(re.findall(r"<pre.*?</pre>", page, re.DOTALL)[0]).text.strip()
     assert "ana-dev" in told
     assert "not shown" in told
-    assert ([], []) == (activity.sessions, activity.clients)
+    assert (activity.sessions, activity.clients) == ([], [])
 
 
 def test_clients_are_listed_with_their_last_use(tmp_path: Path) -> None:
@@ -66,7 +66,7 @@ def test_clients_are_listed_with_their_last_use(tmp_path: Path) -> None:
     home.store("Invoices go out on the 3rd")
     with home.start("install", "--client", "cursor") as install:
         install.communicate(timeout=60)
-    assert 0 == install.returncode
+    assert install.returncode == 0
     home.answer("codex", "SessionStart", source="startup")
 
     with (

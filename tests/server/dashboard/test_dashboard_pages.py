@@ -185,7 +185,7 @@ def test_manually_edited_database_still_renders(memory: Memory) -> None:
     for page in ("/", "/search", "/search?q=sky", "/ledger", *(f"/facts/{fact.id}" for fact in facts)):
         answer = visitor.get(page)
 
-        assert 200 == answer.status_code, (page, answer.text)
+        assert answer.status_code == 200, (page, answer.text)
         assert "<b>" not in answer.text, page
 
 
@@ -195,7 +195,7 @@ def test_every_response_has_security_headers(visitor: Visitor) -> None:
 
         assert headers["content-security-policy"].startswith("default-src 'none'; script-src 'self'; style-src 'self'")
         assert "unsafe" not in headers["content-security-policy"]
-        assert "nosniff" == headers["x-content-type-options"]
+        assert headers["x-content-type-options"] == "nosniff"
 
 
 def test_empty_pages_suggest_a_command(visitor: Visitor) -> None:
@@ -218,12 +218,12 @@ def test_search_supports_valid_time_and_recorded_time(memory: Memory) -> None:
     def found(query: str) -> list[str]:
         return re.findall(r"\b\d(?:rd|th)\b", Elements(visitor.get(f"/search?q=invoices&{query}").text).text)
 
-    assert ["5th"] == found("")
-    assert ["3rd"] == found("as_of=2026-03-20")
-    assert ["3rd"] == found("as_of=2026-03-20+08%3A00&known_at=2026-03-21")
-    assert ["3rd"] == found("known_at=2026-03-20T08:00:00Z")
-    assert 200 == visitor.get("/search?as_of=yesterday").status_code
-    assert 400 == visitor.get("/search?as_of=soon").status_code
+    assert found("") == ["5th"]
+    assert found("as_of=2026-03-20") == ["3rd"]
+    assert found("as_of=2026-03-20+08%3A00&known_at=2026-03-21") == ["3rd"]
+    assert found("known_at=2026-03-20T08:00:00Z") == ["3rd"]
+    assert visitor.get("/search?as_of=yesterday").status_code == 200
+    assert visitor.get("/search?as_of=soon").status_code == 400
 
 
 def test_fact_page_shows_votes_and_missing_support(memory: Memory) -> None:
@@ -253,7 +253,7 @@ def test_downloaded_proofs_verify_independently(memory: Memory, tmp_path: Path) 
         (tmp_path / "proof.json").write_bytes(proved.content)
         report = memory.call(VerifyExternal(path=str(tmp_path / "proof.json"), trust=str(trust)))
 
-        assert "valid" == report.status, report
+        assert report.status == "valid", report
         assert proved.headers["content-disposition"].startswith(f'attachment; filename="{name}')
 
 
@@ -276,12 +276,12 @@ def test_a_key_is_shown_once(visitor: Visitor) -> None:
     assert secret is not None
     assert secret[0] not in visitor.get("/keys").text
     assert "shop*" in visitor.get("/keys").text
-    assert 303 == Visitor(visitor.memory).post("/login", key=secret[0]).status_code
+    assert Visitor(visitor.memory).post("/login", key=secret[0]).status_code == 303
 
 
 @pytest.mark.parametrize("field", [{"name": ""}, {"per_minute": "many"}, {"agent": "no agent"}, {"scope": "root"}])
 def test_invalid_key_request_shows_a_form_error(visitor: Visitor, field: dict[str, str]) -> None:
     answer = visitor.post("/keys", **{"name": "shop", **field})
 
-    assert 400 == answer.status_code
+    assert answer.status_code == 400
     assert 'role="alert"' in answer.text

@@ -88,10 +88,10 @@ def test_each_typed_ahead_key_decides_one_item(desk: Desk) -> None:
     wait_until_idle(page)
 
     expect(page.locator("#queue")).to_contain_text("1 item still needs review")
-    assert [TEXTS[3]] == list_waiting(desk)
+    assert list_waiting(desk) == [TEXTS[3]]
     assert {*TEXTS, f"{TEXTS[4]} rude"} - {TEXTS[2], TEXTS[4], TEXTS[10]} == desk.list_texts()
-    assert {TEXTS[1], TEXTS[11]} == desk.list_texts("pinned=true")
-    assert [("ana", 1)] == [(vote["agent"], vote["vote"]) for vote in desk.show(facts[0])["votes"]]
+    assert desk.list_texts("pinned=true") == {TEXTS[1], TEXTS[11]}
+    assert [(vote["agent"], vote["vote"]) for vote in desk.show(facts[0])["votes"]] == [("ana", 1)]
 
 
 def test_digits_select_shift_decides_the_rest_and_undo_keeps_the_numbers(desk: Desk) -> None:
@@ -100,9 +100,9 @@ def test_digits_select_shift_decides_the_rest_and_undo_keeps_the_numbers(desk: D
     check_layout(page)
 
     press(page, "3", "r", "0", "ArrowUp", "r", "3", "k")
-    assert "ooDooooodo" == read_states(page)
+    assert read_states(page) == "ooDooooodo"
     press(page, "u", "u")
-    assert "ooOooooooo" == read_states(page)
+    assert read_states(page) == "ooOooooooo"
     assert set(TEXTS[:11]) == desk.list_texts()
     press(page, "r", "Shift+P")
     expect(page.locator(".item")).to_have_count(1)
@@ -133,7 +133,7 @@ def test_bulk_key_affects_only_visible_items(desk: Desk) -> None:
 
     expect(page.get_by_role("status")).to_contain_text(f"{shown} items: retract.")
     assert set(TEXTS[shown:10]) == desk.list_texts()
-    assert "d" * shown + "O" == read_states(page)[: shown + 1]
+    assert read_states(page)[: shown + 1] == "d" * shown + "O"
     expect(button).to_contain_text(f"All {10 - shown}: retract")
 
 
@@ -161,7 +161,7 @@ def test_keys_do_not_fire_in_a_field_and_a_refused_edit_keeps_its_text(desk: Des
         page.locator("#switcher summary").press(key)
     page.locator(".item").first.focus()
     press(page, "e", "r", "u", "2", "Shift+S", "Escape")
-    assert "Oo" == read_states(page)
+    assert read_states(page) == "Oo"
     press(page, "e")
     desk.node.ask("PATCH", f"/v1/facts/{fact}", content="Parcels to Malta take two days")
     press(page, "Control+Enter")
@@ -187,19 +187,19 @@ def store_item(desk: Desk, kind: str, folder: Path) -> tuple[str, str]:
         desk.act_as("critic").ask("PATCH", f"/v1/facts/{fact}", content="Refunds take a day")
     if kind == "duplicates":
         desk.store(f"refunds take a week {MARKUP}")
-        wait_for(lambda: 1 == len(list_waiting(desk)))
+        wait_for(lambda: len(list_waiting(desk)) == 1)
     return fact, text
 
 
 @pytest.mark.parametrize(
     ("kind", "key", "button", "has_effect"),
     [
-        ("disputed", "t", "False", lambda desk, fact: "disputed" == desk.show(fact)["verdict"]),
+        ("disputed", "t", "False", lambda desk, fact: desk.show(fact)["verdict"] == "disputed"),
         ("update", "b", "New replaces old", lambda desk, fact: desk.show(fact)["replaced_by"]),
         ("stale", "t", "Retract", lambda desk, _: not desk.list_texts()),
         ("changed", "k", "Revert", lambda desk, fact: "week" in desk.show(fact)["content"]),
         ("unconfirmed", "a", "Discard", lambda desk, _: not desk.list_texts()),
-        ("duplicates", "k", "Keep one", lambda desk, _: 1 == len(desk.list_texts())),
+        ("duplicates", "k", "Keep one", lambda desk, _: len(desk.list_texts()) == 1),
     ],
 )
 def test_a_kind_shows_its_evidence_and_takes_its_actions(
@@ -212,12 +212,12 @@ def test_a_kind_shows_its_evidence_and_takes_its_actions(
     check_layout(page)
 
     press(page, key)
-    assert (0, False) == (item.count(), bool(has_effect(desk, fact)))
+    assert (item.count(), bool(has_effect(desk, fact))) == (0, False)
     press(page, "u")
     item.get_by_role("button", name=button, exact=True).dblclick()
     wait_until_idle(page)
 
-    assert (0, True) == (item.count(), bool(has_effect(desk, fact)))
+    assert (item.count(), bool(has_effect(desk, fact))) == (0, True)
 
 
 def test_a_write_key_proposes_and_enter_accepts(desk: Desk) -> None:
@@ -226,7 +226,7 @@ def test_a_write_key_proposes_and_enter_accepts(desk: Desk) -> None:
 
     expect(agent.get_by_role("main")).to_contain_text("your decisions are only proposals")
     press(agent, "r")
-    assert ("pO", 2) == (read_states(agent), len(desk.list_texts()))
+    assert (read_states(agent), len(desk.list_texts())) == ("pO", 2)
     person = open_queue(desk)
     expect(person.locator(".proposal")).to_contain_text("writer proposes: retract")
     press(person, "Enter", "Enter")
@@ -242,8 +242,8 @@ def test_a_read_only_key_can_only_look(desk: Desk) -> None:
 
     press(page, "r", "Shift+R", "u", "2")
 
-    assert ("oO", 0) == (read_states(page), page.locator("#queue :is(button, summary)").count())
-    assert {403} == {page.evaluate(post, {"action": action, "id0": item}) for action in ("retract", "undo")}
+    assert (read_states(page), page.locator("#queue :is(button, summary)").count()) == ("oO", 0)
+    assert {page.evaluate(post, {"action": action, "id0": item}) for action in ("retract", "undo")} == {403}
     assert TEXTS[:2] == list_waiting(desk)
 
 
@@ -263,4 +263,4 @@ def test_the_queue_works_without_scripts(desk: Desk) -> None:
 
     expect(page.locator(".report")).to_contain_text("3 items: keep.")
     expect(page.get_by_role("main")).to_contain_text("Nothing needs review")
-    assert {*TEXTS[:3], f"Staging is public\n{MARKUP}"} == desk.list_texts()
+    assert desk.list_texts() == {*TEXTS[:3], f"Staging is public\n{MARKUP}"}

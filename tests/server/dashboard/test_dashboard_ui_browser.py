@@ -83,7 +83,7 @@ def test_a_link_clicked_in_another_page_signs_in_once(
 
     expect(page.locator("#recent")).to_contain_text("My account is <img src=x onerror=alert(1)>")
     assert (f"{dashboard.url}/", "", "") == (page.url, *page.evaluate("[document.referrer, document.cookie]"))
-    assert 200 == page.reload().status
+    assert page.reload().status == 200
     other = chromium.new_page()
     other.goto(dashboard.link)
     expect(other.get_by_role("main")).to_contain_text("Run cortex ui in a terminal")
@@ -97,18 +97,18 @@ def test_another_page_can_neither_read_nor_act(
     page.goto(other_url)
 
     read = "(url) => fetch(url, {credentials: 'include'}).then((answer) => answer.text(), () => 'refused')"
-    assert "refused" == page.evaluate(read, dashboard.url)
+    assert page.evaluate(read, dashboard.url) == "refused"
     for method, path in (("post", "/keys"), ("post", "/logout"), ("get", "/search")):
         page.goto(other_url)
         page.set_content(f'<form method={method} action="{dashboard.url}{path}"><input name=name value=mine></form>')
         page.get_by_role("textbox").press("Enter")
         expect(page.get_by_role("alert")).to_contain_text("another web page")
-    assert 421 == page.goto(f"http://rebound.test:{dashboard.port}/").status
+    assert page.goto(f"http://rebound.test:{dashboard.port}/").status == 421
 
     page.goto(dashboard.url)
     expect(page.locator("h1")).to_have_text("Overview")
     with open_memory(tmp_path) as memory:
-        assert [] == memory.call(ListKeys()).keys
+        assert memory.call(ListKeys()).keys == []
 
 
 def test_without_a_user_check_no_other_port_gets_the_cookie(page: Any, other_url: str, tmp_path: Path) -> None:
@@ -129,7 +129,7 @@ def test_two_dashboards_run_at_once_and_one_says_that_it_stopped(
         page.goto(second.link)
         expect(page.get_by_role("alert")).to_have_count(0)
         second.process.terminate()
-        assert 0 == second.wait()[0]
+        assert second.wait()[0] == 0
 
     page.evaluate("window.dispatchEvent(new Event('focus'))")
 
@@ -169,4 +169,4 @@ def test_the_whole_menu_is_visible_on_a_phone_and_works_by_keyboard(page: Any, d
     expect(page.locator("h1")).to_have_text("Server")
     page.get_by_role("button", name="Sign out").press("Enter")
     expect(page.get_by_role("status")).to_contain_text("dashboard has stopped")
-    assert 0 == dashboard.wait()[0]
+    assert dashboard.wait()[0] == 0

@@ -47,15 +47,15 @@ def test_it_opens_the_browser_in_an_empty_home_and_leaves_no_key(tmp_path: Path,
         assert "cortex install" in browser.get(link).text
         with cortex.open(home / "cortex.db", home=home, project="shop", embedder_kind="none") as memory:
             memory.store("Parcels to Malta take nine days")
-            assert [] == memory.call(ListKeys(revoked=True)).keys
+            assert memory.call(ListKeys(revoked=True)).keys == []
 
         assert "Parcels to Malta" in browser.get("/").text
-        assert 401 == httpx2.get(link).status_code
-        assert {404} == {browser.get(path).status_code for path in ("/v1/facts", "/mcp", "/metrics", "/health")}
+        assert httpx2.get(link).status_code == 401
+        assert {browser.get(path).status_code for path in ("/v1/facts", "/mcp", "/metrics", "/health")} == {404}
         dashboard.process.send_signal(signal.SIGINT)
         code, errors = dashboard.wait()
 
-    assert 0 == code
+    assert code == 0
     assert link.partition("=")[2] not in errors
     left = {path.name for path in home.rglob("*") if path.is_file()}
     assert {"cortex.db", "cortex.db.key", "cortex.db.folders", "cortex.db.folders.lock"} >= left
@@ -65,10 +65,10 @@ def test_without_a_browser_it_prints_the_link_and_signing_out_stops_it(tmp_path:
     with start_dashboard(tmp_path, BROWSER="") as dashboard, httpx2.Client(base_url=dashboard.url) as browser:
         browser.get(dashboard.link)
 
-        assert 200 == browser.post("/logout", headers={"origin": dashboard.url}).status_code
+        assert browser.post("/logout", headers={"origin": dashboard.url}).status_code == 200
         code, errors = dashboard.wait()
 
-    assert 0 == code
+    assert code == 0
     assert "Could not open a browser" in errors
     assert "you signed out" in errors
 
@@ -79,21 +79,21 @@ def test_it_stops_when_idle(tmp_path: Path) -> None:
         httpx2.get(json.loads(dashboard.link)["url"])
         code, errors = dashboard.wait()
 
-    assert 0 == code
+    assert code == 0
     assert "it was not used" in errors
     assert "browser" not in errors
 
 
 def test_without_a_user_check_the_link_is_not_passed_to_a_program(tmp_path: Path, browser_program: Path) -> None:
     with start_dashboard(tmp_path, before=WITHOUT_USER_CHECK, BROWSER=str(browser_program)) as dashboard:
-        assert 421 == httpx2.get(f"http://127.0.0.1:{dashboard.port}/").status_code
+        assert httpx2.get(f"http://127.0.0.1:{dashboard.port}/").status_code == 421
         # Nobody else can take the port on ::1, where browsers look first. Without IPv6 this fails too.
         with pytest.raises(OSError, match="Errno"):
             socket.create_server(("::1", dashboard.port), family=socket.AF_INET6)
         dashboard.process.terminate()
         code, errors = dashboard.wait()
 
-    assert 0 == code
+    assert code == 0
     assert ".localhost:" in dashboard.link
     assert "Paste the link" in errors
 
@@ -119,11 +119,11 @@ def test_another_user_gets_in_with_neither_the_link_nor_the_cookie(tmp_path: Pat
     if os.geteuid() != 0:
         skip_for_privilege("only root can act as another user")
     with start_dashboard(tmp_path, "--no-open") as dashboard:
-        assert 403 == get_as_nobody(dashboard, dashboard.link.removeprefix(dashboard.url))
+        assert get_as_nobody(dashboard, dashboard.link.removeprefix(dashboard.url)) == 403
         cookie = httpx2.get(dashboard.link).headers["set-cookie"].partition(";")[0]
 
-        assert 200 == httpx2.get(dashboard.url, headers={"cookie": cookie}).status_code
-        assert 403 == get_as_nobody(dashboard, "/", cookie)
+        assert httpx2.get(dashboard.url, headers={"cookie": cookie}).status_code == 200
+        assert get_as_nobody(dashboard, "/", cookie) == 403
 
 
 @pytest.mark.parametrize("source", ["proc", pytest.param("lsof", marks=needs_program("lsof"))])

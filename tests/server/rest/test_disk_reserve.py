@@ -17,6 +17,6 @@ def test_revoking_frees_the_reserve_and_fills_it_again(web: Web, monkeypatch: py
 
     assert web.ask("DELETE", "/v1/keys/leaver").is_success
 
-    assert 401 == web.ask("GET", "/v1/facts", key=secret).status_code
+    assert web.ask("GET", "/v1/facts", key=secret).status_code == 401
     assert before != reserve.read_bytes()
     assert disk_reserve.RESERVE_BYTES == len(before) == reserve.stat().st_size

@@ -14,13 +14,13 @@ def test_an_expired_key_is_refused_also_for_a_cached_response(web: Web, memory: 
     secret = web.key(name="ci", scopes=["write"], expires="30s").secret
     memory.store("a heron")
     memory.hold_background()
-    assert {200} == {web.ask("GET", "/v1/search?query=heron&mode=text", key=secret).status_code for _ in range(6)}
+    assert {web.ask("GET", "/v1/search?query=heron&mode=text", key=secret).status_code for _ in range(6)} == {200}
 
     clock.advance(seconds=30)
 
     for method, path in [("GET", "/v1/search?query=heron&mode=text"), ("POST", "/v1/sync")]:
         reply = web.ask(method, path, key=secret)
-        assert (401, True) == (reply.status_code, "expired at" in reply.text)
+        assert (reply.status_code, "expired at" in reply.text) == (401, True)
 
 
 def test_open_connections_and_sessions_lose_an_expired_key(web: Web, memory: Memory, clock: Clock) -> None:
@@ -48,12 +48,12 @@ def test_the_name_of_an_expired_key_is_free(web: Web, memory: Memory, clock: Clo
     with pytest.raises(Conflict):
         web.key(name="ci")
     clock.advance(hours=1)
-    assert [True] == [key.expired for key in memory.call(ListKeys()).keys if key.name == "ci"]
+    assert [key.expired for key in memory.call(ListKeys()).keys if key.name == "ci"] == [True]
 
     web.key(name="ci", expires="2999-01-31")
 
     listed = [key.expires_at for key in memory.call(ListKeys()).keys if key.name == "ci"]
-    assert ["2999-01-31T00:00:00.000000Z"] == listed
+    assert listed == ["2999-01-31T00:00:00.000000Z"]
 
 
 def test_doctor_warns_two_weeks_ahead(web: Web, memory: Memory, clock: Clock) -> None:
@@ -64,4 +64,4 @@ def test_doctor_warns_two_weeks_ahead(web: Web, memory: Memory, clock: Clock) ->
         [check] = [check for check in memory.call(Diagnose()).checks if check.name == "API keys"]
         seen.append((check.ok, "'ci' expires" in check.found, "'ci' expired" in check.found))
 
-    assert [(True, False, False), (False, True, False), (True, False, True)] == seen
+    assert seen == [(True, False, False), (False, True, False), (True, False, True)]

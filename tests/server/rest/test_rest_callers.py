@@ -20,17 +20,17 @@ def test_agent_with_its_own_keys_cannot_be_impersonated(web: Web) -> None:
     team = web.key(name="team", scopes=["write"]).secret
     named = web.key(name="ann", scopes=["write"]).secret
 
-    assert "ann" == stored(web, own)["actor"]
-    assert "cannot act as 'bob': this API key is bound to the agent 'ann'" == stored(web, own, **AS_BOB)["detail"]
-    assert "bob" == stored(web, team, **AS_BOB)["actor"]
+    assert stored(web, own)["actor"] == "ann"
+    assert stored(web, own, **AS_BOB)["detail"] == "cannot act as 'bob': this API key is bound to the agent 'ann'"
+    assert stored(web, team, **AS_BOB)["actor"] == "bob"
     for key, headers in ((team, AS_ANN), (named, {})):
-        assert "cannot act as agent ann: that name is bound to another API key" == stored(web, key, **headers)["detail"]
+        assert stored(web, key, **headers)["detail"] == "cannot act as agent ann: that name is bound to another API key"
     fact = web.ask("GET", "/v1/facts", key=team, params={"project": "billing"}).json()["facts"][0]["id"]
     vote = web.ask("POST", f"/v1/facts/{fact}/votes", key=team, json={"vote": 1, "agent": "ann"})
-    assert (403, True) == (
+    assert (
         vote.status_code,
         vote.json()["detail"].startswith("cannot act as agent ann: that name is bound"),
-    )
+    ) == (403, True)
 
 
 @pytest.mark.parametrize("project", ["board", "nowhere"])
@@ -45,7 +45,7 @@ def test_inaccessible_project_is_forbidden_even_if_missing(web: Web, project: st
     ]
 
     told = f"this API key has no access to the project {project!r}"
-    assert [(403, told, "the key has access to billing*")] * 3 == [
-        (answer.status_code, answer.json()["detail"], answer.json()["hint"]) for answer in answers
-    ]
-    assert {"projects": [], "current": None} == web.ask("GET", "/v1/projects", key=key).json()
+    assert [(answer.status_code, answer.json()["detail"], answer.json()["hint"]) for answer in answers] == [
+        (403, told, "the key has access to billing*")
+    ] * 3
+    assert web.ask("GET", "/v1/projects", key=key).json() == {"projects": [], "current": None}

@@ -72,7 +72,7 @@ def answer_as_described(
         elif case.path == "/v1/locks" and isinstance(case.body, dict) and case.body.get("wait_seconds"):
             case.body["wait_seconds"] = 0.1  # a taken lock would be waited for longer than the client waits
         answer = case.call(base_url=node.url, headers={"Authorization": f"Bearer {node.key}"})
-        assert 500 != answer.status_code, answer.text
+        assert answer.status_code != 500, answer.text
         case.validate_response(answer, checks=CHECKS)
 
     asked()

@@ -23,7 +23,7 @@ def test_a_server_takes_a_vote_by_the_engines_number(tmp_path: Path) -> None:
 
         response = httpx2.post(f"{node.url}/facts/{number}/vote", json={"value": -1}, headers=headers, timeout=60)
 
-        assert -1 == response.raise_for_status().json()["vote"]
+        assert response.raise_for_status().json()["vote"] == -1
 
 
 @pytest.mark.parametrize(
@@ -51,12 +51,12 @@ def test_a_retry_on_the_other_path_counts_once(web: Web, path: str) -> None:
     again = web.ask("POST", f"/v1{path}", json={"vote": 1}, headers=headers)
 
     assert first.json()["vote_id"] == again.json()["vote_id"]
-    assert 1 == web.ask("GET", "/v1/status").json()["votes_log"]["votes"]
+    assert web.ask("GET", "/v1/status").json()["votes_log"]["votes"] == 1
 
 
 @pytest.mark.parametrize("body", [{"value": 1, "vote": 1}, {"value": 1, "vote": None}, {"value": None, "vote": 1}])
 def test_both_names_are_accepted_if_they_agree(web: Web, path: str, body: dict[str, Any]) -> None:
-    assert 1 == web.ask("POST", path, json=body).json()["vote"]
+    assert web.ask("POST", path, json=body).json()["vote"] == 1
 
 
 @pytest.mark.parametrize("body", [{"value": 1, "vote": 0}, {"value": 0, "vote": -1}, {"value": 2}, {"value": None}])
@@ -68,4 +68,4 @@ def test_a_conflicting_or_invalid_value_is_refused(web: Web, path: str, body: di
 def test_a_batch_accepts_value(web: Web) -> None:
     votes = [{"id": web.memory.store("Invoices leave on the 3rd").id, "value": -1}]
 
-    assert -1 == web.ask("POST", "/v1/votes/batch", json={"votes": votes}).json()["votes"][0]["vote"]
+    assert web.ask("POST", "/v1/votes/batch", json={"votes": votes}).json()["votes"][0]["vote"] == -1

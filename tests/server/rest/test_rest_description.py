@@ -81,11 +81,11 @@ def test_the_page_has_every_route_and_loads_nothing() -> None:
     assert "default-src 'none'" in answer.headers["content-security-policy"]
     for route in ROUTES:
         assert f"<code>{route.path}</code>" in answer.text
-    assert [] == re.findall(r"<script|<link|<img|src=|url\(|@import|https?://(?!127\.0\.0\.1)", answer.text)
+    assert re.findall(r"<script|<link|<img|src=|url\(|@import|https?://(?!127\.0\.0\.1)", answer.text) == []
     assert answer.text.count("<details") == answer.text.count("</details>") == len(ROUTES)
 
 
 def test_other_paths_and_methods_are_not_found() -> None:
     assert json.loads(json.dumps(DOCUMENT)) == fetched("/openapi.json").json()  # defaults may be tuples
-    assert 404 == fetched("/docs/more").status_code
-    assert 404 == fetched("/docs", "POST").status_code
+    assert fetched("/docs/more").status_code == 404
+    assert fetched("/docs", "POST").status_code == 404

@@ -64,7 +64,7 @@ def test_request_path_never_refers_to_the_servers_disk(
     answer = ask(web, operation, {field.name: given, **({"id": fact.id} if field.use == "made" else {})})
 
     assert [secret] == [*place.iterdir()]
-    assert [] == [*temporary.iterdir()]
+    assert [*temporary.iterdir()] == []
     if field.use != "made":
         assert answer.status_code in {400, 403}
         verb = "refers to a private key" if field.use == "private" else "names"
@@ -92,10 +92,10 @@ def test_files_are_imported_from_a_multipart_form(web: Web, temporary: Path) -> 
 
     answer = web.ask("POST", "/v1/import", files=files, data={"project": "billing"}).json()
 
-    assert ["notes.md", "größe.md"] == [file["path"] for file in answer["files"]]
-    assert ("billing", 2) == (answer["project"], answer["stored"])
-    assert {"notes.md#billing", "größe.md#size"} == {fact["source"] for fact in _facts(web, "billing")}
-    assert [] == [*temporary.iterdir()]
+    assert [file["path"] for file in answer["files"]] == ["notes.md", "größe.md"]
+    assert (answer["project"], answer["stored"]) == ("billing", 2)
+    assert {fact["source"] for fact in _facts(web, "billing")} == {"notes.md#billing", "größe.md#size"}
+    assert [*temporary.iterdir()] == []
 
 
 def _facts(web: Web, project: str) -> list[dict[str, Any]]:
@@ -109,7 +109,7 @@ def test_file_name_is_echoed_but_never_used_as_a_path(web: Web, name: str, tmp_p
 
     answer = web.ask("POST", "/v1/import", files=[("paths", (name, NOTES))], data={"format": "markdown"}).json()
 
-    assert 1 == answer["stored"]
+    assert answer["stored"] == 1
     assert name == answer["files"][0]["path"]
     assert before == {*tmp_path.rglob("*.md"), *tmp_path.parent.glob("*.md")}
 
@@ -117,7 +117,7 @@ def test_file_name_is_echoed_but_never_used_as_a_path(web: Web, name: str, tmp_p
 def test_messages_use_the_clients_file_name(web: Web, temporary: Path) -> None:
     answer = web.ask("POST", "/v1/import", files=[("paths", ("empty.jsonl", b"{"))]).json()
 
-    assert "empty.jsonl" == answer["files"][0]["path"]
+    assert answer["files"][0]["path"] == "empty.jsonl"
     assert str(temporary) not in json.dumps(answer)
 
 
@@ -128,14 +128,14 @@ def test_a_single_file_comes_back_as_it_is_and_several_as_parts(web: Web, tempor
     several = web.ask("POST", "/v1/ledger/export", json={"path": "ledger"})
     lines = web.ask("POST", "/v1/export", json={"all_projects": True})
 
-    assert "attachment; filename*=UTF-8''ledger.zip" == one.headers["content-disposition"]
+    assert one.headers["content-disposition"] == "attachment; filename*=UTF-8''ledger.zip"
     assert one.content.startswith(b"PK")
     told = message_from_bytes(b"content-type: " + several.headers["content-type"].encode() + b"\n\n" + several.content)
     names = [part.get_param("name", header="content-disposition") for part in told.walk()][1:]
-    assert ["answer", "path/README.md", "path/checkpoints.jsonl", "path/leaves.jsonl"] == names
-    assert "application/jsonl" == lines.headers["content-type"]
-    assert "Invoices leave on the 3rd" == json.loads(lines.text)["content"]
-    assert [] == [*temporary.iterdir()]
+    assert names == ["answer", "path/README.md", "path/checkpoints.jsonl", "path/leaves.jsonl"]
+    assert lines.headers["content-type"] == "application/jsonl"
+    assert json.loads(lines.text)["content"] == "Invoices leave on the 3rd"
+    assert [*temporary.iterdir()] == []
 
 
 def test_files_are_bounded_in_number_and_size(web: Web, monkeypatch: pytest.MonkeyPatch, temporary: Path) -> None:
@@ -146,8 +146,8 @@ def test_files_are_bounded_in_number_and_size(web: Web, monkeypatch: pytest.Monk
     monkeypatch.setattr(file_requests, "HTTP_CARRYING_MAX", 0)
     busy = web.ask("POST", "/v1/import", files=[("paths", ("a.md", NOTES))])
 
-    assert [413, 413, 503] == [answer.status_code for answer in (many, large, busy)]
-    assert [] == [*temporary.iterdir()]
+    assert [answer.status_code for answer in (many, large, busy)] == [413, 413, 503]
+    assert [*temporary.iterdir()] == []
 
 
 def test_one_key_cannot_use_all_file_transfer_slots(web: Web, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -176,8 +176,8 @@ def test_one_key_cannot_use_all_file_transfer_slots(web: Web, monkeypatch: pytes
 
     (refused, beside), after = web.memory._runner.run(run())
 
-    assert (429, "1") == (refused.status_code, refused.headers["retry-after"])
-    assert [200, 200, 200, 200] == [answer.status_code for answer in (beside, *after)]
+    assert (refused.status_code, refused.headers["retry-after"]) == (429, "1")
+    assert [answer.status_code for answer in (beside, *after)] == [200, 200, 200, 200]
 
 
 @pytest.mark.parametrize("part", [("request", None), ("format", None), ("paths", "")])
@@ -191,13 +191,13 @@ def test_in_memory_part_of_a_body_is_bounded(
 
     answer = web.ask("POST", "/v1/import", content=body, headers={"content-type": "multipart/form-data; boundary=x"})
 
-    assert (413, "too_large") == (answer.status_code, answer.json()["kind"])
+    assert (answer.status_code, answer.json()["kind"]) == (413, "too_large")
 
 
 def test_file_operation_refuses_other_content_types(web: Web) -> None:
     answer = web.ask("POST", "/v1/export", content=b"{}", headers={"content-type": "text/plain"})
 
-    assert 415 == answer.status_code
+    assert answer.status_code == 415
 
 
 def test_downloads_have_no_store_and_nosniff_headers(web: Web) -> None:
@@ -209,9 +209,9 @@ def test_downloads_have_no_store_and_nosniff_headers(web: Web) -> None:
         web.ask("POST", "/v1/ledger/export", json={"path": "ledger"}),
     ]
 
-    assert {("no-store", "nosniff")} == {
+    assert {
         (answer.headers.get("cache-control"), answer.headers.get("x-content-type-options")) for answer in answers
-    }
+    } == {("no-store", "nosniff")}
 
 
 def test_a_key_without_the_scope_sends_no_files(web: Web) -> None:
@@ -219,7 +219,7 @@ def test_a_key_without_the_scope_sends_no_files(web: Web) -> None:
 
     answer = web.ask("POST", "/v1/import", key=reader, files=[("paths", ("a.md", NOTES))])
 
-    assert 403 == answer.status_code
+    assert answer.status_code == 403
 
 
 @pytest.mark.parametrize(
@@ -248,7 +248,7 @@ def test_a_key_without_the_scope_sends_no_files(web: Web) -> None:
 def test_malformed_multipart_body_is_refused(web: Web, content_type: str, body: bytes, told: str) -> None:
     answer = web.ask("POST", "/v1/import", content=body, headers={"content-type": content_type})
 
-    assert 400 == answer.status_code
+    assert answer.status_code == 400
     assert told in answer.json()["detail"]
 
 
@@ -271,8 +271,8 @@ def test_aborted_upload_leaves_no_files(web: Web, temporary: Path) -> None:
 
     web.memory._runner.run(web.site({**scope, "headers": headers, "extensions": {}}, receive, send))
 
-    assert 503 == sent[0]["status"]
-    assert [] == [*temporary.iterdir()]
+    assert sent[0]["status"] == 503
+    assert [*temporary.iterdir()] == []
 
 
 def test_no_tool_takes_a_path() -> None:
@@ -292,7 +292,7 @@ def test_broken_upload_is_a_client_error(web: Web) -> None:
 
     answer = web.ask("POST", "/v1/vote-ledger/verify", files={"receipts": ("mine.receipts", b"{" * 30)})
 
-    assert (422, "corrupt") == (answer.status_code, answer.json()["kind"])
+    assert (answer.status_code, answer.json()["kind"]) == (422, "corrupt")
     assert "mine.receipts" in answer.json()["detail"]
 
 

@@ -14,7 +14,7 @@ from web import Web
 def test_own_host_names_and_ip_addresses_are_accepted(memory_factory: MemoryFactory, host: str) -> None:
     web = Web(memory_factory(serve_names="memory.example,node"))
 
-    assert 200 == web.ask("GET", "/v1/projects", headers={"host": host}).status_code
+    assert web.ask("GET", "/v1/projects", headers={"host": host}).status_code == 200
 
 
 @pytest.mark.parametrize(
@@ -23,7 +23,7 @@ def test_own_host_names_and_ip_addresses_are_accepted(memory_factory: MemoryFact
 def test_unknown_host_is_refused(web: Web, host: str) -> None:
     answer = web.ask("GET", "/v1/projects", headers={"host": host.encode()})
 
-    assert 421 == answer.status_code
+    assert answer.status_code == 421
 
 
 def test_duplicate_critical_header_is_refused(web: Web) -> None:
@@ -31,14 +31,14 @@ def test_duplicate_critical_header_is_refused(web: Web) -> None:
 
     answer = web.ask("GET", "/v1/projects", key=None, headers=twice)
 
-    assert (400, "duplicate authorization header") == (answer.status_code, answer.json()["detail"])
+    assert (answer.status_code, answer.json()["detail"]) == (400, "duplicate authorization header")
 
 
 def test_too_many_headers_and_long_urls_are_refused(web: Web) -> None:
     many = {f"x-{number}": "1" for number in range(limits.HTTP_HEADERS_MAX + 1)}
 
-    assert 431 == web.ask("GET", "/v1/projects", headers=many).status_code
-    assert 414 == web.ask("GET", f"/v1/search?query={'a' * host_check.HTTP_URL_CHARS_MAX}").status_code
+    assert web.ask("GET", "/v1/projects", headers=many).status_code == 431
+    assert web.ask("GET", f"/v1/search?query={'a' * host_check.HTTP_URL_CHARS_MAX}").status_code == 414
 
 
 def test_cross_origin_requests_need_an_allowed_origin(memory_factory: MemoryFactory) -> None:
@@ -51,8 +51,8 @@ def test_cross_origin_requests_need_an_allowed_origin(memory_factory: MemoryFact
     before = web.ask("OPTIONS", "/v1/facts", key=None, headers={"origin": "https://desk.example", **asked})
     strange_before = web.ask("OPTIONS", "/v1/facts", key=None, headers={"origin": "https://evil.example", **asked})
 
-    assert (403, False) == (strange.status_code, "access-control-allow-origin" in strange.headers)
-    assert (200, False) == (own.status_code, "access-control-allow-origin" in own.headers)
-    assert (200, "https://desk.example") == (listed.status_code, listed.headers["access-control-allow-origin"])
-    assert (204, "authorization") == (before.status_code, before.headers["access-control-allow-headers"])
-    assert 403 == strange_before.status_code
+    assert (strange.status_code, "access-control-allow-origin" in strange.headers) == (403, False)
+    assert (own.status_code, "access-control-allow-origin" in own.headers) == (200, False)
+    assert (listed.status_code, listed.headers["access-control-allow-origin"]) == (200, "https://desk.example")
+    assert (before.status_code, before.headers["access-control-allow-headers"]) == (204, "authorization")
+    assert strange_before.status_code == 403

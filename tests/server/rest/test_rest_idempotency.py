@@ -42,7 +42,7 @@ def test_a_request_sent_again_gets_the_same_answer(web: Web, path: str, body: di
     assert first.is_success
     assert (first.status_code, first.json()) == (again.status_code, again.json())
     assert first.headers.get("location") == again.headers.get("location")
-    assert before == web.memory.sql().execute("SELECT sum(size) FROM ledger_log").fetchone()
+    assert web.memory.sql().execute("SELECT sum(size) FROM ledger_log").fetchone() == before
 
 
 def test_idempotency_key_needs_no_extra_commit(web: Web) -> None:
@@ -59,7 +59,7 @@ def test_idempotency_key_needs_no_extra_commit(web: Web) -> None:
     web.memory.store("Something was there")
 
     # That a key is in use is written down beside one of them.
-    assert 1 == min(commits(name) for name in ("one", "two", "three"))
+    assert min(commits(name) for name in ("one", "two", "three")) == 1
 
 
 def test_a_fact_that_was_retracted_meanwhile_is_not_stored_again(web: Web) -> None:
@@ -69,7 +69,7 @@ def test_a_fact_that_was_retracted_meanwhile_is_not_stored_again(web: Web) -> No
     again = web.ask("POST", "/v1/facts", json=FACT, headers=ONCE)
 
     assert (201, place) == (again.status_code, again.headers["location"])
-    assert 0 == count(web)
+    assert count(web) == 0
 
 
 def test_idempotency_key_cannot_be_reused_for_another_request(web: Web) -> None:
@@ -77,8 +77,8 @@ def test_idempotency_key_cannot_be_reused_for_another_request(web: Web) -> None:
 
     other = web.ask("POST", "/v1/facts", json={"content": "Another"}, headers=ONCE)
 
-    assert (409, "key_reused") == (other.status_code, other.json()["kind"])
-    assert 1 == count(web)
+    assert (other.status_code, other.json()["kind"]) == (409, "key_reused")
+    assert count(web) == 1
 
 
 def test_idempotency_keys_are_separate_per_api_key(web: Web) -> None:
@@ -87,7 +87,7 @@ def test_idempotency_keys_are_separate_per_api_key(web: Web) -> None:
 
     answer = web.ask("POST", "/v1/facts", json={"content": "Another"}, headers=ONCE, key=other)
 
-    assert (201, "Another") == (answer.status_code, answer.json()["content"])
+    assert (answer.status_code, answer.json()["content"]) == (201, "Another")
 
 
 def test_concurrent_duplicates_are_applied_once(memory_factory: MemoryFactory) -> None:
@@ -107,8 +107,8 @@ def test_concurrent_duplicates_are_applied_once(memory_factory: MemoryFactory) -
 
     # Another process may ask while the answer is not kept yet: it is told that the change was made.
     assert {200} <= {answer.status_code for answer in answers} <= {200, 409}
-    assert 1 == len({answer.content for answer in answers if answer.status_code == 200})
-    assert 1 == count(one)
+    assert len({answer.content for answer in answers if answer.status_code == 200}) == 1
+    assert count(one) == 1
 
 
 def test_refused_request_can_be_retried(web: Web) -> None:
@@ -119,9 +119,9 @@ def test_refused_request_can_be_retried(web: Web) -> None:
     web.ask("DELETE", f"/v1/facts/{fact}")
     late = web.ask("POST", f"/v1/facts/{fact}/votes", json=vote, headers=ONCE)
 
-    assert 400 == refused.status_code
+    assert refused.status_code == 400
     assert not late.is_success
-    assert 0 == web.memory.sql().execute("SELECT count(*) FROM repeat").fetchone()[0]
+    assert web.memory.sql().execute("SELECT count(*) FROM repeat").fetchone()[0] == 0
 
 
 def test_key_that_lost_its_scope_gets_no_replay(web: Web) -> None:
@@ -131,14 +131,14 @@ def test_key_that_lost_its_scope_gets_no_replay(web: Web) -> None:
 
     again = web.ask("POST", "/v1/facts", json=FACT, headers=ONCE, key=writer.secret)
 
-    assert 403 == again.status_code
+    assert again.status_code == 403
 
 
 def test_request_returning_a_secret_runs_once_without_storing_it(web: Web) -> None:
     made = web.ask("POST", "/v1/keys", json={"name": "new"}, headers=ONCE)
     again = web.ask("POST", "/v1/keys", json={"name": "new"}, headers=ONCE)
 
-    assert (201, 409) == (made.status_code, again.status_code)
+    assert (made.status_code, again.status_code) == (201, 409)
     assert made.json()["secret"].encode() not in web.memory.path.read_bytes() + wal(web)
 
 
@@ -149,8 +149,8 @@ def test_forgotten_text_is_neither_replayed_nor_stored(web: Web) -> None:
     receipt = web.ask("POST", f"{made.headers['location']}/forget", json={})
     again = web.ask("POST", "/v1/facts", json={"content": secret}, headers=ONCE)
 
-    assert "scrubbed" == receipt.json()["state"]
-    assert 409 == again.status_code
+    assert receipt.json()["state"] == "scrubbed"
+    assert again.status_code == 409
     assert b"Privet" not in again.content
     assert b"Privet" not in web.memory.path.read_bytes() + wal(web)
 
@@ -164,7 +164,7 @@ def test_forgotten_text_cannot_be_guessed_from_stored_digests(web: Web) -> None:
     web.ask("POST", "/v1/facts", json={"content": "The PIN is 4711"}, headers={"idempotency-key": "two"})
 
     guessed = web.memory.sql().execute("SELECT request FROM repeat ORDER BY id DESC LIMIT 1").fetchone()
-    assert 1 == len(kept)
+    assert len(kept) == 1
     assert guessed not in kept
 
 
@@ -177,8 +177,8 @@ def test_idempotency_key_expires_after_a_day(web: Web, monkeypatch: pytest.Monke
     for number in range(6):
         web.ask("POST", "/v1/facts", json=FACT, headers={"idempotency-key": f"n{number}"})
 
-    assert 201 == other.status_code
-    assert 4 >= web.memory.sql().execute("SELECT count(*) FROM repeat").fetchone()[0]
+    assert other.status_code == 201
+    assert web.memory.sql().execute("SELECT count(*) FROM repeat").fetchone()[0] <= 4
 
 
 def wal(web: Web) -> bytes:
@@ -198,12 +198,12 @@ def test_store_that_fails_after_its_commit_is_not_applied_again(
     with monkeypatch.context() as patch:
         patch.setattr("cortex.ops.facts.write.anchoring.describe_stored", refuse)
         patch.setattr("cortex.ops.facts.write.attach_to_all", refuse)
-        assert 503 == web.ask("POST", path, json=body, headers=ONCE).status_code
+        assert web.ask("POST", path, json=body, headers=ONCE).status_code == 503
     before = web.memory.sql().execute("SELECT count(*) FROM revision").fetchone()
 
     again = web.ask("POST", path, json=body, headers=ONCE)
 
-    assert before == web.memory.sql().execute("SELECT count(*) FROM revision").fetchone()
+    assert web.memory.sql().execute("SELECT count(*) FROM revision").fetchone() == before
     assert status == again.status_code
 
 
@@ -212,9 +212,9 @@ def test_vote_that_fails_after_its_commit_is_not_cast_again(web: Web, monkeypatc
     web.ask("POST", path, json={"vote": 1, "agent": "ana"})
     with monkeypatch.context() as patch:
         patch.setattr("cortex.ops.votes.ballots._add_registration_notes", refuse)
-        assert 503 == web.ask("POST", path, json={"vote": 1, "agent": "ben"}, headers=ONCE).status_code
+        assert web.ask("POST", path, json={"vote": 1, "agent": "ben"}, headers=ONCE).status_code == 503
 
     again = web.ask("POST", path, json={"vote": 1, "agent": "ben"}, headers=ONCE)
 
     assert again.is_success
-    assert (2,) == web.memory.sql().execute("SELECT count(*) FROM vote_ledger WHERE kind = 'vote'").fetchone()
+    assert web.memory.sql().execute("SELECT count(*) FROM vote_ledger WHERE kind = 'vote'").fetchone() == (2,)

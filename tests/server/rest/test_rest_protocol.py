@@ -13,22 +13,22 @@ from web import Web
 def test_unsupported_method_lists_the_allowed_ones(web: Web) -> None:
     answer = web.ask("PUT", "/v1/facts")
 
-    assert 405 == answer.status_code
-    assert {"GET", "HEAD", "POST", "OPTIONS"} == set(answer.headers["allow"].split(", "))
+    assert answer.status_code == 405
+    assert set(answer.headers["allow"].split(", ")) == {"GET", "HEAD", "POST", "OPTIONS"}
 
 
 def test_unknown_path_gets_a_problem_response(web: Web) -> None:
     answer = web.ask("GET", "/v1/nothing")
 
-    assert (404, "not_found") == (answer.status_code, answer.json()["kind"])
-    assert "application/problem+json" == answer.headers["content-type"]
+    assert (answer.status_code, answer.json()["kind"]) == (404, "not_found")
+    assert answer.headers["content-type"] == "application/problem+json"
 
 
 def test_options_needs_no_key_and_lists_the_methods(web: Web) -> None:
     answer = web.ask("OPTIONS", "/v1/facts/0123", key=None)
 
-    assert (204, b"") == (answer.status_code, answer.content)
-    assert {"GET", "HEAD", "PATCH", "DELETE", "OPTIONS"} == set(answer.headers["allow"].split(", "))
+    assert (answer.status_code, answer.content) == (204, b"")
+    assert set(answer.headers["allow"].split(", ")) == {"GET", "HEAD", "PATCH", "DELETE", "OPTIONS"}
 
 
 def test_head_answers_as_get_without_a_body(web: Web) -> None:
@@ -39,7 +39,7 @@ def test_head_answers_as_get_without_a_body(web: Web) -> None:
     headed = web.ask("HEAD", "/v1/facts", headers=same)
 
     assert got.headers == headed.headers
-    assert b"" == headed.content
+    assert headed.content == b""
 
 
 @pytest.mark.parametrize(
@@ -48,8 +48,8 @@ def test_head_answers_as_get_without_a_body(web: Web) -> None:
 def test_non_json_content_type_is_refused(web: Web, kind: str) -> None:
     answer = web.ask("POST", "/v1/facts", content=b'{"content": "a"}', headers={"content-type": kind})
 
-    assert 415 == answer.status_code
-    assert "application/json" == answer.headers["accept"]
+    assert answer.status_code == 415
+    assert answer.headers["accept"] == "application/json"
 
 
 def test_a_compressed_body_is_refused_before_it_is_read(web: Web) -> None:
@@ -57,8 +57,8 @@ def test_a_compressed_body_is_refused_before_it_is_read(web: Web) -> None:
 
     answer = web.ask("POST", "/v1/facts", content=bomb, headers={"content-encoding": "gzip"})
 
-    assert 415 == answer.status_code
-    assert "identity" == answer.headers["accept-encoding"]
+    assert answer.status_code == 415
+    assert answer.headers["accept-encoding"] == "identity"
 
 
 @pytest.mark.parametrize("said", [True, False])
@@ -71,7 +71,7 @@ def test_a_body_beyond_the_limit_is_refused(web: Web, said: bool) -> None:
 
     answer = web.ask("POST", "/v1/facts", content=body if said else parts())
 
-    assert (413, "too_large") == (answer.status_code, answer.json()["kind"])
+    assert (answer.status_code, answer.json()["kind"]) == (413, "too_large")
 
 
 def test_matching_etag_returns_not_modified(web: Web) -> None:
@@ -83,7 +83,7 @@ def test_matching_etag_returns_not_modified(web: Web) -> None:
     changed = web.ask("GET", "/v1/facts", headers={"if-none-match": tag})
 
     assert (304, b"", tag) == (known.status_code, known.content, known.headers["etag"])
-    assert 200 == changed.status_code
+    assert changed.status_code == 200
 
 
 def test_etag_does_not_bypass_authentication(web: Web) -> None:
@@ -92,7 +92,7 @@ def test_etag_does_not_bypass_authentication(web: Web) -> None:
 
     refused = web.ask("GET", "/v1/facts", key="ctx_wrong", headers={"if-none-match": tag})
 
-    assert 401 == refused.status_code
+    assert refused.status_code == 401
     assert "etag" not in refused.headers
 
 
@@ -106,10 +106,10 @@ def test_if_match_requires_the_current_revision(web: Web) -> None:
     strange = web.ask("DELETE", place, headers={"if-match": '"unknown"'})
     gone = web.ask("DELETE", place, headers={"if-match": changed.headers["etag"]})
 
-    assert 200 == changed.status_code
-    assert (412, "revision_conflict") == (late.status_code, late.json()["kind"])
-    assert 412 == strange.status_code
-    assert (200, 2) == (gone.status_code, gone.json()["revision"])
+    assert changed.status_code == 200
+    assert (late.status_code, late.json()["kind"]) == (412, "revision_conflict")
+    assert strange.status_code == 412
+    assert (gone.status_code, gone.json()["revision"]) == (200, 2)
 
 
 def test_created_response_has_a_location(web: Web) -> None:
@@ -117,7 +117,7 @@ def test_created_response_has_a_location(web: Web) -> None:
     again = web.ask("POST", "/v1/facts", json={"content": "Invoices leave on the 3rd"})
 
     assert (201, f"/v1/facts/{made.json()['id']}") == (made.status_code, made.headers["location"])
-    assert (200, True) == (again.status_code, again.json()["duplicate"])
+    assert (again.status_code, again.json()["duplicate"]) == (200, True)
 
 
 def test_pages_link_to_the_next_until_the_last(web: Web) -> None:
@@ -139,7 +139,7 @@ def test_body_cannot_override_a_path_field(web: Web) -> None:
 
     answer = web.ask("PATCH", made, json={"id": "0123", "content": "No"})
 
-    assert (400, "id is specified twice") == (answer.status_code, answer.json()["detail"])
+    assert (answer.status_code, answer.json()["detail"]) == (400, "id is specified twice")
 
 
 def test_timeout_interrupts_the_read_and_is_reported(
@@ -152,8 +152,8 @@ def test_timeout_interrupts_the_read_and_is_reported(
 
     answer = web.ask("GET", "/v1/projects")
 
-    assert (503, "unavailable") == (answer.status_code, answer.json()["kind"])
-    assert "1" == answer.headers["retry-after"]
+    assert (answer.status_code, answer.json()["kind"]) == (503, "unavailable")
+    assert answer.headers["retry-after"] == "1"
     # Closing waits for reads that are under way: this one was interrupted.
     web.memory.close()
 
@@ -163,6 +163,6 @@ def test_rate_limited_response_has_retry_after(web: Web) -> None:
 
     answers = [web.ask("GET", "/v1/projects", key=key) for _ in range(3)]
 
-    assert [200, 200, 429] == [answer.status_code for answer in answers]
+    assert [answer.status_code for answer in answers] == [200, 200, 429]
     assert 1 <= int(answers[-1].headers["retry-after"]) <= 30
-    assert "rate_limited" == answers[-1].json()["kind"]
+    assert answers[-1].json()["kind"] == "rate_limited"

@@ -11,7 +11,7 @@ def test_query_string_supports_lists_numbers_and_booleans(web: Web) -> None:
 
     found = web.ask("GET", "/v1/search?query=late&tags=billing&tags=late&top_k=2&explain=true").json()
 
-    assert 2 == len(found["hits"])
+    assert len(found["hits"]) == 2
     assert found["hits"][0]["explain"]
 
 
@@ -21,7 +21,7 @@ def test_query_string_and_body_are_equivalent(web: Web) -> None:
     by_query = web.ask("GET", "/v1/search", params={"query": "Grüße", "tags": "Büro", "mode": "text"})
     by_body = web.ask("POST", "/v1/search", json={"query": "Grüße", "tags": ["Büro"], "mode": "text"})
 
-    assert 1 == len(by_query.json()["hits"])
+    assert len(by_query.json()["hits"]) == 1
     assert by_query.json() == by_body.json()
 
 
@@ -37,7 +37,7 @@ def test_query_string_and_body_are_equivalent(web: Web) -> None:
 def test_invalid_query_gets_a_readable_error(web: Web, path: str, told: str) -> None:
     answer = web.ask("GET", path)
 
-    assert 400 == answer.status_code
+    assert answer.status_code == 400
     assert told == answer.json()["detail"]
 
 
@@ -56,7 +56,7 @@ def test_invalid_query_gets_a_readable_error(web: Web, path: str, told: str) -> 
 def test_invalid_body_gets_a_readable_error(web: Web, body: bytes, told: str) -> None:
     answer = web.ask("POST", "/v1/facts", content=body)
 
-    assert 400 == answer.status_code
+    assert answer.status_code == 400
     assert told in answer.json()["detail"]
 
 
@@ -67,7 +67,7 @@ def test_fact_type_is_the_type_of_a_fact_and_filters_by_it(web: Web) -> None:
     asked = {"query": "invoices", "fact_type": "decision", "use_cache": False}
 
     for found in (web.ask("GET", "/v1/search", params=asked), web.ask("POST", "/v1/search", json=asked)):
-        assert ["decision"] * 2 == [hit["fact"]["type"] for hit in found.json()["hits"]]
+        assert [hit["fact"]["type"] for hit in found.json()["hits"]] == ["decision"] * 2
 
 
 def test_a_store_with_batch_stores_the_list_in_its_content_once(web: Web) -> None:
@@ -75,7 +75,7 @@ def test_a_store_with_batch_stores_the_list_in_its_content_once(web: Web) -> Non
 
     first, again = (web.ask("POST", "/v1/facts", json=sent, headers={"idempotency-key": "k"}).json() for _ in range(2))
 
-    assert [("One", "shared"), ("Two", "own")] == [(fact["content"], fact["project"]) for fact in first["facts"]]
+    assert [(fact["content"], fact["project"]) for fact in first["facts"]] == [("One", "shared"), ("Two", "own")]
     assert first == again
 
 

@@ -40,7 +40,7 @@ def contents(client: httpx2.Client, query: str, **headers: str) -> list[str]:
         client.get("/v1/search", params=asked, headers=headers),
         client.post("/v1/search", json=asked, headers=headers),
     )
-    assert [200, 200] == [found.status_code for found in answers]
+    assert [found.status_code for found in answers] == [200, 200]
     one, other = ([hit["fact"]["content"] for hit in found.json()["hits"]] for found in answers)
     assert one == other
     return one
@@ -62,11 +62,11 @@ def test_each_change_is_in_the_next_answer(client: httpx2.Client) -> None:
 def test_forgotten_fact_is_in_no_response(client: httpx2.Client) -> None:
     fact = store(client, "a kingfisher by the weir")
     for _ in range(4):
-        assert ["a kingfisher by the weir"] == contents(client, "kingfisher")
+        assert contents(client, "kingfisher") == ["a kingfisher by the weir"]
 
-    assert 200 == client.post(f"/v1/facts/{fact}/forget").status_code
+    assert client.post(f"/v1/facts/{fact}/forget").status_code == 200
 
-    assert [] == contents(client, "kingfisher")
+    assert contents(client, "kingfisher") == []
 
 
 def test_key_revoked_by_another_process_gets_no_cached_response(shared_node: Node, client: httpx2.Client) -> None:
@@ -74,14 +74,14 @@ def test_key_revoked_by_another_process_gets_no_cached_response(shared_node: Nod
     guest = {"authorization": f"Bearer {made['secret']}"}
     store(client, "a wren in the ivy")
     for _ in range(4):
-        assert 1 == len(contents(client, "wren", **guest))
+        assert len(contents(client, "wren", **guest)) == 1
 
     with apsw.Connection(str(shared_node.db)) as other:
         other.set_busy_timeout(limits.BUSY_TIMEOUT_MS)
         other.execute("UPDATE api_key SET revoked_at = '2026-01-01T00:00:00.000000Z' WHERE id = ?", (made["id"],))
 
     refused = client.get("/v1/search", params={"query": "wren", "project": "p", "mode": "text"}, headers=guest)
-    assert 401 == refused.status_code
+    assert refused.status_code == 401
 
 
 def test_cache_key_covers_the_whole_chunked_body(client: httpx2.Client) -> None:
@@ -89,13 +89,13 @@ def test_cache_key_covers_the_whole_chunked_body(client: httpx2.Client) -> None:
     asked = json.dumps({"query": "grebe", "project": "p", "mode": "text"}).encode()
     headers = {"content-type": "application/json"}
     for _ in range(4):
-        assert 1 == len(client.post("/v1/search", content=asked, headers=headers).json()["hits"])
+        assert len(client.post("/v1/search", content=asked, headers=headers).json()["hits"]) == 1
 
     in_parts = client.post("/v1/search", content=iter([asked, b" and more"]), headers=headers)
     compressed = client.post("/v1/search", content=asked, headers={**headers, "content-encoding": "gzip"})
     as_text = client.post("/v1/search", content=asked, headers={"content-type": "text/plain"})
 
-    assert [400, 415, 415] == [refused.status_code for refused in (in_parts, compressed, as_text)]
+    assert [refused.status_code for refused in (in_parts, compressed, as_text)] == [400, 415, 415]
 
 
 def test_cache_is_separate_per_key_project_and_agent(client: httpx2.Client) -> None:
@@ -107,7 +107,7 @@ def test_cache_is_separate_per_key_project_and_agent(client: httpx2.Client) -> N
         found = client.get("/v1/search", params=params, headers={"cortex-project": "p"}).json()
         missing = client.get("/v1/search", params=params, headers={"cortex-project": "other"}).json()
         limited = client.get("/v1/search", params=params, headers={"authorization": f"Bearer {made['secret']}"}).json()
-        assert [1, 0, 0] == [len(answer["hits"]) for answer in (found, missing, limited)]
+        assert [len(answer["hits"]) for answer in (found, missing, limited)] == [1, 0, 0]
 
 
 def test_conditional_request_always_gets_304(client: httpx2.Client) -> None:
@@ -117,7 +117,7 @@ def test_conditional_request_always_gets_304(client: httpx2.Client) -> None:
 
     statuses = [client.get("/v1/search", params=params, headers={"if-none-match": tag}).status_code for _ in range(4)]
 
-    assert [304] * 4 == statuses
+    assert statuses == [304] * 4
 
 
 def test_cached_responses_count_against_the_rate_limit(client: httpx2.Client) -> None:
@@ -127,7 +127,7 @@ def test_cached_responses_count_against_the_rate_limit(client: httpx2.Client) ->
     headers = {"authorization": f"Bearer {made['secret']}"}
     statuses = [client.get("/v1/search", params=params, headers=headers).status_code for _ in range(7)]
 
-    assert 429 == statuses[-1]
+    assert statuses[-1] == 429
 
 
 def test_query_size_counts_against_the_cache_limit(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -159,12 +159,12 @@ def test_owner_finds_the_first_private_fact(tmp_path: Path) -> None:
         assert address is not None
         owner.headers["authorization"] = f"Bearer {address.secret}"
         for _ in range(4):
-            assert [] == contents(owner, "quokka")
+            assert contents(owner, "quokka") == []
 
         with cortex.open(node.db, home=node.db.parent, project="p", embedder_kind="none") as memory:
             memory.store("a quokka in the garden", private=True)
 
-        assert ["a quokka in the garden"] == contents(owner, "quokka")
+        assert contents(owner, "quokka") == ["a quokka in the garden"]
 
 
 def test_search_response_outlives_only_unrelated_commits(tmp_path: Path) -> None:
@@ -195,7 +195,7 @@ def test_key_that_loses_a_project_gets_no_cached_response(shared_node: Node, cli
     guest = {"authorization": f"Bearer {made['secret']}"}
     store(client, "an avocet on the mud")
     for _ in range(4):
-        assert 1 == len(contents(client, "avocet", **guest))
+        assert len(contents(client, "avocet", **guest)) == 1
 
     with apsw.Connection(str(shared_node.db)) as other:
         other.set_busy_timeout(limits.BUSY_TIMEOUT_MS)

@@ -26,7 +26,7 @@ def test_no_route_answers_without_a_valid_key(web: Web) -> None:
         for key in (None, "ctx_wrong", revoked.secret, revoked.secret[:-1], f"{web.secret} x"):
             answer = web.ask(route.method, path_of(route), key=key, json=None if route.method == "GET" else {})
 
-            assert (401, "unauthenticated") == (answer.status_code, answer.json()["kind"]), (route.path, key)
+            assert (answer.status_code, answer.json()["kind"]) == (401, "unauthenticated"), (route.path, key)
             assert answer.headers["www-authenticate"].startswith("Bearer")
 
 
@@ -38,7 +38,7 @@ def test_no_route_does_more_than_the_keys_scope(web: Web, scope: str) -> None:
     for route in beyond:
         answer = web.ask(route.method, path_of(route), key=key, json=None if route.method == "GET" else {})
 
-        assert (403, "forbidden") == (answer.status_code, answer.json()["kind"]), route.path
+        assert (answer.status_code, answer.json()["kind"]) == (403, "forbidden"), route.path
     assert beyond
 
 
@@ -50,7 +50,7 @@ def test_a_key_is_looked_up_by_its_digest_alone(web: Web, monkeypatch: pytest.Mo
 
     web.ask("GET", "/v1/projects", key="ctx_guess")
 
-    assert [32] == [len(hashed) for hashed in looked_up]
+    assert [len(hashed) for hashed in looked_up] == [32]
     assert b"ctx_guess" not in b"".join(looked_up)
 
 
@@ -62,7 +62,7 @@ def test_client_input_cannot_forge_log_lines(web: Web, caplog: pytest.LogCapture
         web.ask("FORGED", "/v1/facts")
         web.ask("GET", f"/v1/facts/{forged}")
 
-    assert 3 <= len(caplog.records)
+    assert len(caplog.records) >= 3
     assert "forged" not in caplog.text.lower()
 
 
@@ -82,4 +82,4 @@ def test_inaccessible_and_missing_facts_look_the_same(web: Web) -> None:
         for path in [f"/v1/facts/{found}{tail}"]
     ]
 
-    assert 1 == len(set(answers))
+    assert len(set(answers)) == 1
