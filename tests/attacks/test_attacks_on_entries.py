@@ -93,7 +93,8 @@ def test_an_edited_entry_is_found(
     outside = attacked.verify_bundle(attacked.export(), saved=saved)
     assert SHOWN[level][remembered] | change.text == codes(told)
     assert SHOWN[level][2 + remembered] | change.bundle == codes(outside)
-    assert (not codes(told), bool(codes(told))) == (told.ok, bool(told.exit_code))
+    assert (not codes(told)) == told.ok
+    assert bool(codes(told)) == bool(told.exit_code)
 
 
 def test_rewrite_with_the_key_is_undetectable_without_saved_state(facts_ledger: Path, tmp_path: Path) -> None:
@@ -105,7 +106,9 @@ def test_rewrite_with_the_key_is_undetectable_without_saved_state(facts_ledger: 
 
     told = attacked.verify()
 
-    assert (True, ["none"], set()) == (told.ok, [log.memory for log in told.logs], codes(told))
+    assert told.ok is True
+    assert [log.memory for log in told.logs] == ["none"]
+    assert codes(told) == set()
     report = attacked.verify_bundle(attacked.export())
     assert "--  outside evidence: 0 checkpoints" in report.notes
     assert report.exit_code == 0

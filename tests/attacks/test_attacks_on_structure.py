@@ -245,7 +245,8 @@ def test_reason_shared_with_another_vote_is_not_residue(memory: Memory) -> None:
 
     receipt = memory.call(ForgetFact(id=one.id))
 
-    assert (receipt.state, receipt.residue) == ("scrubbed", 0)
+    assert receipt.state == "scrubbed"
+    assert receipt.residue == 0
 
 
 def test_missing_reason_is_counted_but_is_not_a_finding(memory: Memory, voted: StoredFact) -> None:
@@ -255,5 +256,9 @@ def test_missing_reason_is_counted_but_is_not_a_finding(memory: Memory, voted: S
 
     after = memory.call(VerifyVotes())
 
-    assert (before.ok, before.reasons, before.reasons_given) == (True, 1, 1)
-    assert (after.ok, after.reasons, after.reasons_given) == (True, 0, 1)
+    assert before.ok is True
+    assert before.reasons == 1
+    assert before.reasons_given == 1
+    assert after.ok is True
+    assert after.reasons == 0
+    assert after.reasons_given == 1

@@ -114,7 +114,8 @@ def test_emptied_tables_are_found_only_with_saved_state(facts_ledger: Path, tmp_
 
     told = attacked.verify()
 
-    assert ({"ROLLBACK"}, []) == (codes(told), told.logs)
+    assert codes(told) == {"ROLLBACK"}
+    assert told.logs == []
     assert codes(attacked.verify_bundle(attacked.export(), saved=saved)) == {"ORIGIN"}
     assert attacked.verify(accept=True).ok
     assert attacked.verify().ok
@@ -155,10 +156,8 @@ def test_truncation_to_a_checkpoint_is_found_only_with_saved_state(facts_ledger:
 
     assert codes(attacked.verify()) == {"ROLLBACK"}
     bundle = attacked.export()
-    assert ({"ROLLBACK"}, set()) == (
-        codes(attacked.verify_bundle(bundle, saved=saved)),
-        codes(attacked.verify_bundle(bundle)),
-    )
+    assert codes(attacked.verify_bundle(bundle, saved=saved)) == {"ROLLBACK"}
+    assert codes(attacked.verify_bundle(bundle)) == set()
 
 
 def test_two_forks_of_equal_size_are_a_split_view(facts_ledger: Path, tmp_path: Path) -> None:
@@ -206,7 +205,8 @@ def test_log_rewritten_with_another_key_is_not_trusted(facts_ledger: Path, tmp_p
     assert codes(verify_path(bundle, trust)) == {"CHECKPOINT_SIG"}
     # Whoever trusts nothing is told that the origin was not checked, and nothing more.
     report = verify_path(bundle)
-    assert (set(), "--  origin not checked (no --trust)") == (codes(report), report.notes[-1])
+    assert codes(report) == set()
+    assert report.notes[-1] == "--  origin not checked (no --trust)"
 
 
 # Facts
@@ -283,7 +283,8 @@ def test_an_edited_fact_is_found(facts_ledger: Path, tmp_path: Path, name: str, 
     attacked.sql.execute(sql)
 
     told = attacked.verify()
-    assert (expected, False) == (codes(told), told.ok)
+    assert codes(told) == expected
+    assert told.ok is False
     # The text is not part of the log: without the text pass nothing is said of it.
     assert attacked.verify(text=False).ok
     assert set() == codes(attacked.verify_bundle(attacked.export()))
@@ -299,7 +300,9 @@ def test_log_table_replaced_by_a_view_is_found(facts_ledger: Path, tmp_path: Pat
 
     told = attacked.verify()
 
-    assert (codes(told), told.passes, told.ok) == (SCHEMA, ["schema"], False)
+    assert codes(told) == SCHEMA
+    assert told.passes == ["schema"]
+    assert told.ok is False
 
 
 SCHEMAS = [

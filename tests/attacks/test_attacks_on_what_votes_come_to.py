@@ -137,7 +137,9 @@ def test_target_ledger_has_every_event_kind(votes_ledger: BuiltLedger, tmp_path:
         report = memory.call(VerifyVotes())
 
     assert {"genesis", "agent", "key", "trust", "admin", "policy", "resolve", "vote"} == kinds
-    assert (report.ok, report.checkpoints, report.merkle_roots) == (True, 4, 0)
+    assert report.ok is True
+    assert report.checkpoints == 4
+    assert report.merkle_roots == 0
 
 
 @pytest.mark.usefixtures("libsodium")
@@ -151,7 +153,8 @@ def test_matrix_is_deterministic_and_covers_every_saved_state(tmp_path: Path) ->
         (row.level, row.memory) for row in one[:4]
     ]
     assert one[0].owner == ["AGENT_SIG", "HISTORY_REWRITTEN", "LEAF_HASH", "STATE_POLICY", "TREE_STATE"]
-    assert (one[0].outsider, one[1].outsider) == (["AGENT_SIG", "CHAIN_LINK", "HISTORY_REWRITTEN"], None)
+    assert one[0].outsider == ["AGENT_SIG", "CHAIN_LINK", "HISTORY_REWRITTEN"]
+    assert one[1].outsider is None
 
 
 def test_undetected_attacks_are_allowed_server_actions() -> None:

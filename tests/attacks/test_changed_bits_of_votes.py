@@ -136,7 +136,8 @@ def found(at: Attacker, place: tuple[str, str], row: int, bit: int, *, thorough:
 def test_a_changed_bit_is_found(small: Attacker, place: tuple[str, str], row: int, bit: int) -> None:
     report = found(small, place, row, bit, thorough=True)
 
-    assert (report.ok, report.exit_code) == (False, 1)
+    assert report.ok is False
+    assert report.exit_code == 1
 
 
 @settings(max_examples=examples(10, 200), suppress_health_check=[HealthCheck.filter_too_much])
@@ -144,7 +145,8 @@ def test_a_changed_bit_is_found(small: Attacker, place: tuple[str, str], row: in
 def test_changed_bit_in_tree_or_batches_is_found(large: Attacker, place: tuple[str, str], row: int, bit: int) -> None:
     report = found(large, place, row, bit, thorough=False)
 
-    assert (report.ok, report.exit_code) == (False, 1)
+    assert report.ok is False
+    assert report.exit_code == 1
 
 
 def test_unchanged_ledger_has_no_findings(small: Attacker, large: Attacker) -> None:

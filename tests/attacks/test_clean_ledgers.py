@@ -37,7 +37,9 @@ def grow(memory: Memory, entries: int) -> None:
 def clean(memory: Memory, **request: bool) -> Verification:
     """A verification without a finding."""
     told = memory.call(VerifyLedger(**request))
-    assert (set(), True, 0) == (codes(told), told.ok, told.more_findings), told.findings
+    assert codes(told) == set(), told.findings
+    assert told.ok is True, told.findings
+    assert told.more_findings == 0, told.findings
     return told
 
 
@@ -46,11 +48,14 @@ def check_bundle(memory: Memory, bundle: Path) -> None:
     trust = bundle.with_suffix(".trust")
     trust.write_text(f"{exported.trust}\n")
     report = verify_path(bundle, trust)
-    assert (set(), 0, exported.entries) == (codes(report), report.exit_code, report.leaves), str(report)
+    assert codes(report) == set(), str(report)
+    assert report.exit_code == 0, str(report)
+    assert report.leaves == exported.entries, str(report)
 
 
 def test_a_file_without_a_ledger_is_clean(memory: Memory) -> None:
-    assert (clean(memory).entries, clean(memory).logs) == (0, [])
+    assert clean(memory).entries == 0
+    assert clean(memory).logs == []
 
 
 SIZES = [*range(2, 18), 255, 256, 257, 999, 1000, 1001, 2100]
@@ -64,7 +69,8 @@ def test_a_ledger_of_any_size_is_clean(memory: Memory, tmp_path: Path, size: int
 
     told = clean(memory)
 
-    assert (size, size - 1) == (told.entries, told.revisions)
+    assert size == told.entries
+    assert size - 1 == told.revisions
     assert clean(memory).logs[0].memory.startswith(f"{size:,} entries")
     check_bundle(memory, tmp_path / "bundle")
 
@@ -82,7 +88,8 @@ def test_every_kind_of_change_leaves_a_clean_ledger(facts_ledger: Path, tmp_path
     with attacked.open() as memory:
         told = clean(memory)
 
-        assert (told.entries, told.erased) == (286, 1)
+        assert told.entries == 286
+        assert told.erased == 1
         assert told.passes == ["schema", "structure", "integrity", "checkpoints", "text"]
         assert told.logs[0].signatures == "this node's key"
         for name in ("bundle", "bundle.zip", "bundle.json"):
@@ -269,5 +276,7 @@ def test_incremental_verification_skips_verified_entries(memory: Memory) -> None
 
     partial = clean(memory, incremental=True)
 
-    assert (partial.entries, partial.logs[0].checked_from, partial.logs[0].size) == (10, 40, 50)
+    assert partial.entries == 10
+    assert partial.logs[0].checked_from == 40
+    assert partial.logs[0].size == 50
     assert partial.logs[0].root == clean(memory).logs[0].root

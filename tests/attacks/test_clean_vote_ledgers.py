@@ -66,7 +66,10 @@ def grow(memory: Memory, votes: int) -> None:
 def clean(memory: Memory, **request: Any) -> VotesReport:
     """A verification without a finding, which says so."""
     told = memory.call(VerifyVotes(**request))
-    assert (told.findings, told.ok, told.more_findings, told.exit_code) == ([], True, 0, 0)
+    assert told.findings == []
+    assert told.ok is True
+    assert told.more_findings == 0
+    assert told.exit_code == 0
     return told
 
 
@@ -76,7 +79,9 @@ def checked(memory: Memory, target: Path, *, trusting: bool = True, **options: A
     trust = target.with_name("trust.txt")
     trust.write_text("\n".join(exported.trust) + "\n")
     report = verify.verify_path(target, trust if trusting else None, **options)
-    assert ([], 0, exported.entries) == (report.findings, report.exit_code, report.leaves), str(report)
+    assert report.findings == [], str(report)
+    assert report.exit_code == 0, str(report)
+    assert report.leaves == exported.entries, str(report)
     return report
 
 
@@ -100,7 +105,8 @@ def test_a_ledger_of_any_size_is_clean(memory: Memory, tmp_path: Path, votes: in
 
     told = clean(memory)
 
-    assert (votes, votes // 1_000) == (told.votes, told.merkle_roots)
+    assert votes == told.votes
+    assert votes // 1_000 == told.merkle_roots
     assert clean(memory, incremental=True).checked_from == told.size
     told_alike(memory, checked(memory, tmp_path / "bundle", verdicts=True))
 
@@ -112,7 +118,8 @@ def test_growing_ledger_verifies_incrementally(memory: Memory) -> None:
 
         told = clean(memory, incremental=True)
 
-        assert (votes, before) == (told.votes, told.checked_from)
+        assert told.votes == votes
+        assert told.checked_from == before
         before = told.size
     assert told.root == clean(memory).root
 
@@ -165,7 +172,8 @@ def test_cosigned_checkpoints_satisfy_a_trust_policy(
 
     report = verify.verify_path(tmp_path / "bundle", trust)
 
-    assert (report.findings, report.exit_code) == ([], 0)
+    assert report.findings == []
+    assert report.exit_code == 0
 
 
 CHANGES = st.lists(
@@ -202,7 +210,8 @@ def test_random_changes_verify_both_incrementally_and_fully(
 
         partial = clean(memory, incremental=True)
         whole = clean(memory)
-        assert (partial.size, partial.root) == (whole.size, whole.root)
+        assert partial.size == whole.size
+        assert partial.root == whole.root
         assert memory.call(VerifyLedger()).ok
         told_alike(memory, checked(memory, folder / "bundle", verdicts=True))
 
@@ -335,7 +344,8 @@ def test_ledger_continued_with_another_node_key_verifies(
     assert copy.call(InitVoteLog()).restored
     grow(copy, 40)
 
-    assert (clean(copy).votes, clean(copy).checkpoint_key) == (40, "this node's key")
+    assert clean(copy).votes == 40
+    assert clean(copy).checkpoint_key == "this node's key"
     checked(copy, tmp_path / "bundle")
 
 
@@ -350,4 +360,5 @@ def test_verification_is_clean_while_other_processes_vote(memory: Memory) -> Non
         clean(memory, incremental=True)
 
     assert [writer.wait() for writer in writers] == [(0, ""), (0, "")]
-    assert (clean(memory).votes, clean(memory).outside) == (60, ["receipts: 60 compared"])
+    assert clean(memory).votes == 60
+    assert clean(memory).outside == ["receipts: 60 compared"]

@@ -198,7 +198,8 @@ def test_migrating_an_older_file_keeps_a_copy_of_it(home: Path) -> None:
 
     done = maintenance.migrate_file(configured(home / "a.db"))
 
-    assert (1, len(migrate.load_migrations())) == (done.schema_before, done.schema)
+    assert done.schema_before == 1
+    assert done.schema == len(migrate.load_migrations())
     assert done.backup is not None
     assert Path(done.backup).exists()
     assert contents(home / "a.db") == []
@@ -364,7 +365,8 @@ def test_restore_lists_facts_forgotten_since_the_backup(home: Path) -> None:
 
     restored = maintenance.restore(configured(home / "a.db"), home / "b.bak", ignore_progress, restore_forgotten=True)
 
-    assert (1, [late]) == (restored.forgotten, restored.forgotten_ids)
+    assert restored.forgotten == 1
+    assert restored.forgotten_ids == [late]
     assert restored.untold == []
     with cortex.open(home / "a.db") as memory:
         assert sorted(fact.id for fact in memory.list_facts()) == [kept, late]
@@ -379,9 +381,11 @@ def test_restore_report_is_empty_if_nothing_was_undone(home: Path) -> None:
     new = maintenance.restore(configured(home / "new.db"), home / "b.bak", ignore_progress)
 
     for restored in (over, new):
-        assert (
-            restored.forgotten, restored.forgotten_ids, restored.undone, restored.undone_more, restored.untold,
-        ) == (0, [], [], 0, [])  # fmt: skip
+        assert restored.forgotten == 0
+        assert restored.forgotten_ids == []
+        assert restored.undone == []
+        assert restored.undone_more == 0
+        assert (restored.untold == [])  # fmt: skip
 
 
 @pytest.mark.parametrize("bound", [2, 3])
@@ -395,7 +399,8 @@ def test_forgotten_fact_list_is_truncated_at_limit(home: Path, monkeypatch: pyte
 
     restored = maintenance.restore(configured(home / "a.db"), home / "b.bak", ignore_progress, restore_forgotten=True)
 
-    assert (3, ids[:bound]) == (restored.forgotten, restored.forgotten_ids)
+    assert restored.forgotten == 3
+    assert restored.forgotten_ids == ids[:bound]
 
 
 def test_restore_reports_that_a_damaged_database_was_not_compared(home: Path) -> None:
@@ -405,7 +410,8 @@ def test_restore_reports_that_a_damaged_database_was_not_compared(home: Path) ->
 
     restored = maintenance.restore(configured(home / "a.db"), home / "b.bak", ignore_progress)
 
-    assert (restored.forgotten, restored.forgotten_ids) == (None, [])
+    assert restored.forgotten is None
+    assert restored.forgotten_ids == []
     assert len(restored.untold) == 1
     assert "damaged" in restored.untold[0]
 
@@ -416,7 +422,8 @@ def test_replaced_database_with_an_older_schema_is_compared(home: Path) -> None:
 
     restored = maintenance.restore(configured(home / "old.db"), home / "b.bak", ignore_progress)
 
-    assert (restored.forgotten, restored.untold) == (0, [])
+    assert restored.forgotten == 0
+    assert restored.untold == []
 
 
 def test_database_with_uri_characters_in_its_name_is_compared(home: Path) -> None:
@@ -464,9 +471,12 @@ def test_command_lists_undone_changes_in_json(home: Path) -> None:
 
     told = json.loads(told_by_the_command(home, "--json", "--restore-forgotten"))
 
-    assert (1, 1, [fact]) == (told["facts"], told["forgotten"], told["forgotten_ids"])
+    assert told["facts"] == 1
+    assert told["forgotten"] == 1
+    assert told["forgotten_ids"] == [fact]
     assert [each["subject"] for each in told["carried_over"]] == ["bob"]
-    assert (told["undone_more"], told["untold"]) == (0, [])
+    assert told["undone_more"] == 0
+    assert told["untold"] == []
 
 
 def test_command_omits_empty_sections(home: Path) -> None:

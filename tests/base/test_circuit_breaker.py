@@ -35,7 +35,8 @@ def test_only_consecutive_failures_open_the_breaker() -> None:
     breaker.record_failure()
 
     assert before == ("closed", True)
-    assert (breaker.state, breaker.allow_request()) == ("open", False)
+    assert breaker.state == "open"
+    assert not breaker.allow_request()
 
 
 def test_successful_trial_after_the_pause_closes_the_breaker() -> None:
@@ -75,7 +76,8 @@ def test_trial_without_an_outcome_times_out() -> None:
     early = breaker.allow_request()
     clock.now += circuit_breaker.BREAKER_TRIAL_SECONDS
 
-    assert (early, breaker.allow_request()) == (False, True)
+    assert early is False
+    assert breaker.allow_request()
 
 
 @given(st.lists(st.sampled_from(["allow_request", "record_success", "record_failure", "wait"]), max_size=60))

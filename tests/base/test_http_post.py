@@ -89,7 +89,8 @@ def test_response_size_is_limited() -> None:
         fits = post(url)
         large = post(url, max_bytes=99)
 
-    assert (HttpReply(200, b"x" * 100), HttpFailure("large")) == (fits, large)
+    assert HttpReply(200, b"x" * 100) == fits
+    assert HttpFailure("large") == large
 
 
 def test_local_requests_bypass_the_proxy(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -206,10 +207,8 @@ def test_missing_or_non_http_server_is_unreachable() -> None:
 
     gone = post(url)
 
-    assert (
-        junk.kind if isinstance(junk, HttpFailure) else "",
-        gone.kind if isinstance(gone, HttpFailure) else "",
-    ) == ("unreachable", "unreachable")
+    assert (junk.kind if isinstance(junk, HttpFailure) else "") == "unreachable"
+    assert (gone.kind if isinstance(gone, HttpFailure) else "") == "unreachable"
     assert all(isinstance(one, HttpFailure) and one.why and "/place" not in one.why for one in (junk, gone))
 
 

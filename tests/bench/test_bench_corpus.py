@@ -41,7 +41,8 @@ def test_facts_have_8_to_30_words_and_cover_every_project() -> None:
 
     sizes = {len(words_of(text.content)) for text in facts}
 
-    assert (min(sizes), max(sizes)) == (8, 30)
+    assert min(sizes) == 8
+    assert max(sizes) == 30
     assert {corpus.make_project_name(number) for number in range(corpus.PROJECTS)} == {text.project for text in facts}
 
 
@@ -61,7 +62,8 @@ def test_queries_have_3_to_8_words_and_are_deterministic() -> None:
     queries = corpus.generate_queries(300, known)
 
     sizes = {len(query.split()) for query in queries}
-    assert (min(sizes), max(sizes)) == (3, 8)
+    assert min(sizes) == 3
+    assert max(sizes) == 8
     assert queries == corpus.generate_queries(300, known)
 
 

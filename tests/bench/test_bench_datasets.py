@@ -141,7 +141,8 @@ def test_test_split_is_preferred(tmp_path: Path) -> None:
     both = datasets.read(beir(tmp_path / "both", splits))
     one = datasets.read(beir(tmp_path / "one", {"dev.tsv": splits["dev.tsv"]}))
 
-    assert ([q.id for q in both.questions], [q.id for q in one.questions]) == (["q2"], ["q1"])
+    assert [q.id for q in both.questions] == ["q2"]
+    assert [q.id for q in one.questions] == ["q1"]
 
 
 def test_question_in_the_corpus_is_not_its_own_hit(tmp_path: Path) -> None:
@@ -286,7 +287,8 @@ def test_bundled_dialogues_reference_existing_turns() -> None:
     found = next(iter(suite.read_bundled_sets()))
 
     assert found.left_out == {"questions of category 5": 3}
-    assert (len({document.part for document in found.documents}), len(found.questions)) == (13, 290)
+    assert len({document.part for document in found.documents}) == 13
+    assert len(found.questions) == 290
 
 
 def test_function_text_does_not_contain_its_question() -> None:

@@ -31,7 +31,10 @@ def test_measurement_reports_whether_its_target_is_met(
 def test_measurement_has_median_minimum_and_maximum() -> None:
     figure = figures.make_figure("a", "ms", [3.0, 1.0, 100.0])
 
-    assert (figure.value, figure.low, figure.high, figure.samples) == (3.0, 1.0, 100.0, 3)
+    assert figure.value == 3.0
+    assert figure.low == 1.0
+    assert figure.high == 100.0
+    assert figure.samples == 3
 
 
 def test_values_are_rounded_to_four_significant_digits() -> None:

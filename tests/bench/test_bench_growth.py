@@ -13,5 +13,6 @@ def test_the_sizes_are_compared_on_copies(tmp_path: Path) -> None:
 
     *_, ratio = store.compare_sizes(Task(probe="store growth", folder=str(tmp_path), quick=True))
 
-    assert (ratio.name, ratio.target.value) == ("add a batch of 100 to 60 against 20 facts", 1.15)
+    assert ratio.name == "add a batch of 100 to 60 against 20 facts"
+    assert ratio.target.value == 1.15
     assert {path: path.read_bytes() for path in tmp_path.rglob("*.db")} == before

@@ -62,7 +62,8 @@ def test_a_quick_run_measures_everything(ran: Benchmark) -> None:
 def test_acknowledged_votes_are_recorded_exactly_once(ran: Benchmark) -> None:
     kept = next(figure for figure in ran.figures if figure.name.endswith("there once"))
 
-    assert (kept.value, kept.verdict) == (160, "met")
+    assert kept.value == 160
+    assert kept.verdict == "met"
 
 
 def test_text_output_covers_the_json_result(ran: Benchmark) -> None:

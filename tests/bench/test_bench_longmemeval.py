@@ -57,8 +57,10 @@ def test_each_question_searches_its_own_haystack_by_session(tmp_path: Path, monk
 
     rows = [json.loads(line) for line in results.read_text().splitlines()]
     assert [row["found_sessions"] for row in rows] == [["chatter", "answer_1"], ["kiel", "oslo"]]
-    assert (result.questions, result.left_out) == (2, {"abstention questions": 1})
-    assert (result.text.recall_10.mean, result.sessions["text"]["recall_all@5"].mean) == (0.0, 1.0)
+    assert result.questions == 2
+    assert result.left_out == {"abstention questions": 1}
+    assert result.text.recall_10.mean == 0.0
+    assert result.sessions["text"]["recall_all@5"].mean == 1.0
     assert "by session only" in result.notes[-1]
     assert "recall_any@5" in "\n".join(table.lines(result))
 
@@ -73,8 +75,11 @@ def test_turns_keep_their_role_session_and_date(tmp_path: Path, layout: str) -> 
     (question,) = haystack.questions
     last = haystack.documents[-1]
     assert longmemeval.has_format(path)
-    assert (last.id, last.text, last.session) == ("answer_1_2", "assistant: A fine name.", "answer_1")
-    assert (question.relevant, question.sessions) == ({"answer_1_1": 1.0}, ["answer_1"])
+    assert last.id == "answer_1_2"
+    assert last.text == "assistant: A fine name."
+    assert last.session == "answer_1"
+    assert question.relevant == {"answer_1_1": 1.0}
+    assert question.sessions == ["answer_1"]
     assert haystack.documents[0].date < last.date < question.asked_at
 
 
@@ -114,5 +119,9 @@ def test_session_measures_follow_longmemeval() -> None:
 
     judged = scores.judge_sessions(question, scores.Answered([], 0.0, list("abcdefghij")))
 
-    assert (judged.any_5, judged.all_5, judged.any_10, judged.all_10) == (1.0, 0.0, 1.0, 1.0)
-    assert (0.5, pytest.approx((1 + 1 / 3) / 2)) == (judged.ndcg_5, judged.ndcg_10)
+    assert judged.any_5 == 1.0
+    assert judged.all_5 == 0.0
+    assert judged.any_10 == 1.0
+    assert judged.all_10 == 1.0
+    assert judged.ndcg_5 == 0.5
+    assert judged.ndcg_10 == pytest.approx((1 + 1 / 3) / 2)

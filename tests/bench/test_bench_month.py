@@ -91,7 +91,8 @@ def test_question_is_judged_by_labels_and_markers(
 ) -> None:
     judged = judge(show(*at_start), show(*at_prompt))
 
-    assert (result, alone) == (judged.result, judged.outdated_alone)
+    assert result == judged.result
+    assert alone == judged.outdated_alone
 
 
 def test_fact_abridged_before_its_answer_is_not_right() -> None:
@@ -213,7 +214,9 @@ def test_failed_tool_call_is_reported(tmp_path: Path, monkeypatch: pytest.Monkey
     code, result = run_command(tmp_path, story, "--quick", "--agent=noisy")
 
     (run,) = result.runs
-    assert (code, run.sessions, run.embedder) == (1, 1, None)
+    assert code == 1
+    assert run.sessions == 1
+    assert run.embedder is None
     assert [problem.partition(":")[0] for problem in run.problems] == ["cortex_store failed on 2025-09-21"]
 
 
@@ -225,7 +228,8 @@ def test_days_pass_for_every_process(tmp_path: Path, monkeypatch: pytest.MonkeyP
     suite.play_story(PlayOrder(story=story, agent="noisy", may_fork=may_fork), tmp_path / "month")
     score, (question,) = suite.ask_questions(tmp_path / "month")
 
-    assert (score.problems, score.right) == ([], 1)
+    assert score.problems == []
+    assert score.right == 1
     database = tmp_path / "month" / "home" / ".cortex" / "cortex.db"
     command = [sys.executable, "-m", "cortex", "list", "--json", "--all-projects", f"--db={database}"]
     facts = json.loads(subprocess.run(command, capture_output=True, check=True).stdout)["facts"]

@@ -64,9 +64,13 @@ def run(*arguments: str, cwd: Path, **environment: str) -> Any:
 def test_only_full_text_is_measured_without_an_embedder(data: Path, tmp_path: Path) -> None:
     found = run("--data", "dialogue.json", "--results", "results.jsonl", cwd=tmp_path, CORTEX_EMBEDDER_KIND="none")
 
-    assert (found["semantic"], found["hybrid"], found["embedder"]) == (None, None, None)
+    assert found["semantic"] is None
+    assert found["hybrid"] is None
+    assert found["embedder"] is None
     assert "embedding is turned off" in found["notes"][0]
-    assert (found["facts"], found["questions"], found["left_out"]) == (5, 2, {"questions of category 5": 1})
+    assert found["facts"] == 5
+    assert found["questions"] == 2
+    assert found["left_out"] == {"questions of category 5": 1}
     assert set(found["text"]) == {*MEASURES, "latency_ms"}
     assert all({"mean", "low", "high"} == set(found["text"][name]) for name in MEASURES)
     assert set(found["text"]["latency_ms"]) == {"p50", "p95"}

@@ -59,7 +59,8 @@ def test_mean_is_deterministic_and_within_its_interval() -> None:
     assert first == again
     assert first.recall_5.mean == 0.75
     assert 0.55 < first.recall_5.low < 0.75 < first.recall_5.high < 0.9
-    assert (first.latency_ms.p50, first.latency_ms.p95) == (19.0, 37.0)
+    assert first.latency_ms.p50 == 19.0
+    assert first.latency_ms.p95 == 37.0
 
 
 def test_identical_scores_have_no_spread() -> None:

@@ -130,7 +130,9 @@ def test_a_quick_run_measures_everything(ran: Ran) -> None:
 def test_concurrent_processes_lose_no_writes(ran: Ran) -> None:
     kept = next(figure for figure in ran.result.figures if figure.name.endswith("kept"))
 
-    assert (kept.value, kept.verdict, kept.note) == (80, "met", "")
+    assert kept.value == 80
+    assert kept.verdict == "met"
+    assert kept.note == ""
 
 
 def test_result_describes_the_machine(ran: Ran) -> None:

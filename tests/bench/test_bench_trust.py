@@ -145,7 +145,8 @@ def test_unanimous_facts_are_decided_and_unvoted_ones_stay_open() -> None:
 
     assert voted.decided >= FEW - 3
     assert voted.wrong <= 1
-    assert (open_.decided, open_.wrong) == (0, 0)
+    assert open_.decided == 0
+    assert open_.wrong == 0
 
 
 @needs_matplotlib
@@ -160,7 +161,8 @@ def test_plot_is_reproducible(tmp_path: Path, form: str, begins: bytes) -> None:
     drawn = []
     for _ in range(2):
         answer = measure(Task(probe="plot trust", folder=str(tmp_path), quick=True, mode=form))
-        assert (answer.failed, answer.figures) == ("", [])
+        assert answer.failed == ""
+        assert answer.figures == []
         drawn.append(plots.locate_plot_file(tmp_path).read_bytes())
 
     assert drawn[0].startswith(begins)

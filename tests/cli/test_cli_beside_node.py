@@ -66,14 +66,16 @@ def test_server_embeds_and_results_match_direct_access(monkeypatch: pytest.Monke
     assert cortex("import", "notes.md")["pending"] == 0
     stored = cortex("store", "Invoices are sent on the 3rd, and reminders two weeks later")
     with_node = ask()
-    assert ({"node"}, 2) == (set(ASKED_BY), len(with_node[0]))
+    assert set(ASKED_BY) == {"node"}
+    assert len(with_node[0]) == 2
 
     monkeypatch.setattr(node_file, "find_node", lambda _: None)
 
     assert with_node == ask()
     assert "command" in ASKED_BY
     alone = cortex("store", "Backups run at night")
-    assert (alone["actor"], alone["project"]) == (stored["actor"], stored["project"])
+    assert alone["actor"] == stored["actor"]
+    assert alone["project"] == stored["project"]
 
 
 def test_personal_preference_is_recognised_through_the_server() -> None:

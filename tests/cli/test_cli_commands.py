@@ -24,7 +24,8 @@ def test_the_help_of_a_command_names_every_field(operation: Any, line: Any) -> N
     code, out, err = drive([*words, "--help"])
 
     text = out.decode()
-    assert (code, err) == (0, b"")
+    assert code == 0
+    assert err == b""
     assert text.startswith(f"Usage: cortex {' '.join(words)}")
     for name in command.fields:
         places = [place.shown for place in command.usage.positionals if place.field == name]
@@ -70,7 +71,8 @@ def test_config_show_says_where_each_value_comes_from(monkeypatch: pytest.Monkey
 
     shown = {setting["name"]: setting for setting in body["settings"]}
     assert [setting.key for setting in SETTINGS] == [*shown]
-    assert (shown["readers"]["value"], shown["readers"]["origin"]) == (7, "CORTEX_READERS")
+    assert shown["readers"]["value"] == 7
+    assert shown["readers"]["origin"] == "CORTEX_READERS"
     assert shown["db"]["origin"] == "flag --db"
     assert len(SETTINGS) == len(out.splitlines())
 
@@ -79,7 +81,8 @@ def test_config_show_says_where_each_value_comes_from(monkeypatch: pytest.Monkey
 def test_completion_prints_a_script(shell: str) -> None:
     code, out, err = drive(["completion", shell])
 
-    assert (code, err) == (0, b"")
+    assert code == 0
+    assert err == b""
     assert b"_CORTEX_COMPLETE" in out
 
 

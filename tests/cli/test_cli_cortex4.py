@@ -68,7 +68,8 @@ def test_commands_and_hooks_suggest_migration_without_writing(old_file: Path, pr
 
     for line in ("status", "init", "store text", "search text", "doctor", "health", "backup b", "vote-ledger verify"):
         code, out, err = drive(line.split())
-        assert (code != 0, b"cortex migrate" in out + err) == (True, True), line
+        assert code != 0, line
+        assert b"cortex migrate" in out + err, line
 
     assert b"cortex migrate" in process("hook", "claude-code", "SessionStart", input=b'{"session_id": "s"}').stdout
     assert old_file.read_bytes() == before
@@ -79,8 +80,10 @@ def test_migration_preserves_facts_numbers_votes_and_a_backup(old_file: Path) ->
 
     migrated = run(["--json", "migrate"])
 
-    assert (migrated.exit_code, migrated.body["only_in_backup"]) == (0, ["api_keys"])
-    assert (count_old_facts(migrated.body["backup"]), Path(f"{old_file}.v4.bak").read_text()) == (4, "mine")
+    assert migrated.exit_code == 0
+    assert migrated.body["only_in_backup"] == ["api_keys"]
+    assert count_old_facts(migrated.body["backup"]) == 4
+    assert Path(f"{old_file}.v4.bak").read_text() == "mine"
     for number, word in (("1", b"Invoices"), ("2", b"Invoices"), ("#7", b"nuts"), ("1234", b"MySQL")):
         assert word in drive(["show", number])[1]
     assert b"ana" in drive(["votes", "1"])[1]
@@ -106,7 +109,9 @@ def test_database_open_in_cortex4_is_not_migrated(old_file: Path, monkeypatch: p
 
         code, _, err = drive(["migrate"])
 
-    assert (code, b"stop the old CORTEX" in err, count_old_facts(old_file)) == (3, True, 5)
+    assert code == 3
+    assert b"stop the old CORTEX" in err
+    assert count_old_facts(old_file) == 5
 
 
 def test_interrupted_migration_can_be_rerun(old_file: Path) -> None:

@@ -100,7 +100,8 @@ def test_discovery_previews_without_creating_anything(written: Path, home: Path)
     plan = run(["import", "--discover", "--json"])
     code, out, err = drive(["import", "--discover"])
 
-    assert (plan.exit_code, plan.body["imported"]) == (1, False)
+    assert plan.exit_code == 1
+    assert plan.body["imported"] is False
     assert not (home / ".cortex").exists()
     assert {len(TAKEN["ann/shop"]) + 1} == {len(plan.body["files"])}
     passed = {str(Path(each["path"])): each["reason"] for each in plan.body["passed_over"]}
@@ -136,7 +137,8 @@ def test_terminal_prompts_for_confirmation(
 def test_dry_run_does_not_prompt(written: Path) -> None:
     code, out, err = drive(["import", "--discover", "--dry-run"])
 
-    assert (code, err) == (0, b"")
+    assert code == 0
+    assert err == b""
     assert "    - Rules > Style: Use tabs." in out.decode().splitlines()
     assert b"14 facts to import from 13 files" in out
 
@@ -145,8 +147,10 @@ def test_each_file_is_imported_once_under_its_own_name(written: Path) -> None:
     first = run(["import", "--discover", "--yes", "--json"])
     again = run(["import", "--discover", "--json"])
 
-    assert (first.exit_code, first.body["imported"]) == (0, True)
-    assert (again.exit_code, sum(each["file"]["stored"] for each in again.body["files"])) == (0, 0)
+    assert first.exit_code == 0
+    assert first.body["imported"] is True
+    assert again.exit_code == 0
+    assert sum(each["file"]["stored"] for each in again.body["files"]) == 0
     facts = listed()
     names = {
         project: {re.sub("projects/[^/]+", "projects/SLUG", key.partition("#")[0]) for key in keys}
@@ -323,7 +327,8 @@ def test_user_rules_are_separate_per_user_on_a_server(
 
 @pytest.mark.parametrize("line", [["import", "--discover", "x.md"], ["import", "-", "--watch"], ["import", "--watch"]])
 def test_discover_cannot_be_combined_with_paths(line: list[str]) -> None:
-    assert (run([*line, "--json"]).exit_code, run([*line, "--json"]).error_kind) == (2, "invalid")
+    assert run([*line, "--json"]).exit_code == 2
+    assert run([*line, "--json"]).error_kind == "invalid"
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="signals to one process of a console")

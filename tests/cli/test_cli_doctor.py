@@ -183,7 +183,9 @@ def test_database_error_is_reported_along_with_client_checks(home: Path, option:
     answer = run(["doctor", "--json", option])
 
     memory, *_, server = answer.body["checks"]
-    assert (answer.exit_code, memory["name"], memory["ok"]) == (1, "memory", False)
+    assert answer.exit_code == 1
+    assert memory["name"] == "memory"
+    assert memory["ok"] is False
     assert option.rpartition("/")[2].removeprefix("--db=") in memory["found"]
     assert "responds" in server["found"]
     assert not Path("mistyped.db").exists()

@@ -32,10 +32,8 @@ def test_every_error_has_an_exit_code(kind: type[CortexError]) -> None:
 
 
 def test_error_subclass_inherits_the_exit_code() -> None:
-    assert (
-        exit_codes.describe_error(errors.RevisionConflict("x")).exit_code,
-        exit_codes.describe_error(errors.RevisionConflict("x")).kind,
-    ) == (1, "revision_conflict")
+    assert exit_codes.describe_error(errors.RevisionConflict("x")).exit_code == 1
+    assert exit_codes.describe_error(errors.RevisionConflict("x")).kind == "revision_conflict"
 
 
 @pytest.mark.parametrize(
@@ -66,7 +64,9 @@ def test_text_and_json_errors_have_the_same_code_and_kind(argv: list[str], code:
 
     assert told[:2] == (code, b"")
     assert told[2].startswith(f"error ({kind}): ".encode())
-    assert (code, kind, "") == (answer.exit_code, answer.error_kind, answer.stderr)
+    assert answer.exit_code == code
+    assert answer.error_kind == kind
+    assert answer.stderr == ""
 
 
 def test_a_refused_revision_is_a_conflict() -> None:
@@ -74,7 +74,8 @@ def test_a_refused_revision_is_a_conflict() -> None:
 
     answer = run(["revise", stored["id"], "--content", "y", "--if-revision", "7", "--json"])
 
-    assert (answer.exit_code, answer.error_kind) == (1, "revision_conflict")
+    assert answer.exit_code == 1
+    assert answer.error_kind == "revision_conflict"
 
 
 def test_extra_argument_is_quoted_as_typed() -> None:
@@ -101,7 +102,8 @@ def test_reading_a_missing_database_fails_without_creating_it(argv: list[str], h
         "message": f"database {place} does not exist",
         "hint": "create it with `cortex init`",
     }
-    assert (3, {"error": expected}) == (answer.exit_code, answer.body)
+    assert answer.exit_code == 3
+    assert answer.body == {"error": expected}
     assert list(home.iterdir()) == [home / "work"]
 
 
@@ -111,7 +113,8 @@ def test_writing_creates_the_database(argv: list[str], home: Path) -> None:
 
     answer = run([*argv, "--db", str(place), "--json"])
 
-    assert (answer.exit_code, place.exists()) == (0, True)
+    assert answer.exit_code == 0
+    assert place.exists()
 
 
 class Nothing(Request[LedgerHistory], frozen=True, kw_only=True):
@@ -129,7 +132,8 @@ def test_operation_that_needs_no_database_runs_without_one(
 ) -> None:
     code = run_operation(nothing, {}, Globals(json=True))
 
-    assert (code, capsysbinary.readouterr().out) == (0, b'{"fact":"cli here","entries":[]}\n')
+    assert code == 0
+    assert capsysbinary.readouterr().out == b'{"fact":"cli here","entries":[]}\n'
     assert list(home.iterdir()) == [home / "work"]
 
 
@@ -139,7 +143,8 @@ def test_export_is_verified_without_a_database(home: Path) -> None:
 
     answer = run(["ledger", "verify-external", "ledger.zip", "--db", "nowhere.db", "--json"])
 
-    assert (answer.error_kind, (answer.body or {}).get("status")) == (None, "valid")
+    assert answer.error_kind is None
+    assert (answer.body or {}).get("status") == "valid"
     assert not (home / "work" / "nowhere.db").exists()
 
 
@@ -147,7 +152,8 @@ def test_export_is_verified_without_a_database(home: Path) -> None:
 def test_url_as_database_path_is_refused(place: str, home: Path) -> None:
     answer = run(["store", "x", "--db", place, "--json"])
 
-    assert (answer.exit_code, answer.error_kind) == (2, "invalid")
+    assert answer.exit_code == 2
+    assert answer.error_kind == "invalid"
     assert "flag --db: db: expected a path, but got a URL" in answer.body["error"]["message"]
     assert "secret" not in str(answer.body)
     assert list(home.rglob("*")) == [home / "work"]
@@ -177,7 +183,8 @@ def test_unknown_variables_are_a_warning_on_standard_error(monkeypatch: pytest.M
 
     code, out, err = drive(["projects", "--json"])
 
-    assert (code, out[:1]) == (0, b"{")
+    assert code == 0
+    assert out[:1] == b"{"
     assert err.count(b"\n") == 1
     assert err.startswith(b"warning: ")
 
@@ -190,7 +197,8 @@ def test_internal_error_is_one_line(monkeypatch: pytest.MonkeyPatch) -> None:
 
     code, out, err = drive(["store", "x"])
 
-    assert (code, out) == (3, b"")
+    assert code == 3
+    assert out == b""
     assert err.splitlines(keepends=True)[-2] == b"error (internal): ZeroDivisionError: on purpose\n"
     assert (b"Traceback" in err) == sys.flags.dev_mode
 
@@ -260,7 +268,8 @@ def test_no_arguments_print_the_help(capsys: pytest.CaptureFixture[str]) -> None
 def test_local_only_command_refuses_a_url(line: str, home: Path) -> None:
     answer = run(["--url", "http://127.0.0.1:1", *line.split(), "--json"])
 
-    assert (answer.exit_code, answer.error_kind) == (2, "invalid")
+    assert answer.exit_code == 2
+    assert answer.error_kind == "invalid"
     assert answer.body["error"]["message"] == "this command does not support --url"
     assert list(home.rglob("*")) == [home / "work"]
 

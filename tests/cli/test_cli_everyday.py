@@ -106,10 +106,13 @@ def test_successor_inherits_type_tags_and_pin(private: str, has_key: bool) -> No
 
     new = ask(line)
 
-    assert (new["type"], new["tags"], new["pinned"]) == ("decision", ["ci"], True)
+    assert new["type"] == "decision"
+    assert new["tags"] == ["ci"]
+    assert new["pinned"] is True
     assert ask(line)["duplicate"]
     own = ask(f"store 'We never deploy' --replaces {new['id']} --type knowledge --tag cd")
-    assert (own["type"], own["tags"]) == ("knowledge", ["cd"])
+    assert own["type"] == "knowledge"
+    assert own["tags"] == ["cd"]
 
 
 @anywhere

@@ -150,7 +150,8 @@ def test_only_the_default_branch_counts(shop: Path, command: tuple[str, ...]) ->
     assert search() == ["Use Node 20."]
     assert not any(each["paused"] for each in ask("document", "list")["followed"])
     git(shop, "switch", "main")
-    assert (["Use Node 20."], before) == (search(), ask("list")["facts"])
+    assert search() == ["Use Node 20."]
+    assert ask("list")["facts"] == before
 
 
 def test_unfinished_merge_changes_nothing(shop: Path) -> None:
@@ -243,7 +244,8 @@ def test_failing_file_keeps_its_facts_and_is_reported(notes: Path, monkeypatch: 
     (notes / "a.md").write_bytes(b"\0\1\2" * 100)
     assert search() == ["Use Node 20."]
     write(notes / "a.md", "Use Node 22.\n")
-    assert (search(), list_problems()) == (["Use Node 22."], [])
+    assert search() == ["Use Node 22."]
+    assert list_problems() == []
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="symbolic links need a privilege")
@@ -283,14 +285,16 @@ def test_document_end_stops_following(notes: Path) -> None:
     assert search() == ["Node b.", "Node c changed."]
     ask("document", "end", str(notes))
     write(notes / "d.md", "Node d.\n")
-    assert (search(), ask("document", "list")["followed"]) == (["Node b."], [])
+    assert search() == ["Node b."]
+    assert ask("document", "list")["followed"] == []
     assert run(["document", "end", str(notes), "--keep-facts", "--json"]).error_kind == "not_found"
 
 
 def test_changed_file_that_is_not_followed_is_pointed_out(shop: Path) -> None:
     ask("import", "AGENTS.md")
     os.utime(shop / "AGENTS.md", (2**32, 2**32))
-    assert (ask("audit")["changed_files"], list_checks("imported files")) == ([], [])
+    assert ask("audit")["changed_files"] == []
+    assert list_checks("imported files") == []
     os.utime(write(shop / "AGENTS.md", "Use Node 22.\n"), (2**32, 2**32))
     assert ask("audit")["changed_files"] == [str(shop / "AGENTS.md")]
     assert b"import --follow" in drive(["audit"])[1]
@@ -394,14 +398,17 @@ def test_older_checkout_does_not_revert_a_team_server(shop: Path, home: Path, mo
         become("bob")
         assert search() == ["Pin Node.", "Use Node 22."]
         assert run(["import", "--discover", "--yes", "--json"]).exit_code == 1
-        assert (search(), len(list_problems())) == (["Pin Node.", "Use Node 22."], 1)
+        assert search() == ["Pin Node.", "Use Node 22."]
+        assert len(list_problems()) == 1
         commit(shop, "Use Node 20.\n")
         git(home / "bob", "pull")
-        assert (search(), list_problems()) == (["Pin Node.", "Use Node 20."], [])
+        assert search() == ["Pin Node.", "Use Node 20."]
+        assert list_problems() == []
 
         monkeypatch.setenv("CORTEX_KEY", ask("key", "create", "--name", "reader")["secret"])
         write(home / "bob/AGENTS.md", "Use Node 24.\n")
-        assert (search(), list_problems()) == (["Pin Node.", "Use Node 20."], [])
+        assert search() == ["Pin Node.", "Use Node 20."]
+        assert list_problems() == []
 
 
 def test_file_named_by_an_at_line_is_followed(shop: Path) -> None:
@@ -422,7 +429,8 @@ def test_conflict_markers_keep_the_facts(notes: Path) -> None:
 def test_repository_inside_a_followed_folder_is_left_out(notes: Path) -> None:
     git(notes, "init", "clone")
     write(notes / "clone/b.md", "Node from a stranger.\n")
-    assert (search(), list_problems()) == (["Use Node 20."], [])
+    assert search() == ["Use Node 20."]
+    assert list_problems() == []
 
 
 def test_discovery_takes_no_pins_from_a_repository(shop: Path, home: Path) -> None:

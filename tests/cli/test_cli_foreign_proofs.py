@@ -35,7 +35,8 @@ def test_offline_verifier_counts_only_supported_signatures(home: Path) -> None:
 
     for needed, code in (("any", 0), ("all", 3)):
         report = check(note + ml_dsa_line, needed)
-        assert (code, True) == (report.exit_code, "ML-DSA-44" in str(report))
+        assert report.exit_code == code
+        assert "ML-DSA-44" in str(report)
     assert check(note, "all").exit_code == 1
     assert check(note.replace("an extension", "another"), "any").exit_code == 1
 

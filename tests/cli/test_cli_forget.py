@@ -30,7 +30,8 @@ def test_terminal_shows_the_text_and_requires_confirmation(line: str) -> None:
 
     for answer in (b"\n", b"", b"\xff\n"):
         code, shown, asked = drive(words, answer)
-        assert (code, len(contents())) == (1, 1)
+        assert code == 1
+        assert len(contents()) == 1
         assert b"The door \\x1b[2J is blue" in shown
         assert b"[y/N]" in asked
 
@@ -45,7 +46,8 @@ def test_retracted_fact_is_previewed_unless_yes_or_json() -> None:
 
     code, shown, _ = drive(["forget", retracted], b"y\n")
 
-    assert (code, b"No longer so" in shown) == (0, True)
+    assert code == 0
+    assert b"No longer so" in shown
     assert [drive(["forget", store("A note"), option])[0] for option in ("--yes", "--json")] == [0, 0]
 
 
@@ -58,7 +60,9 @@ def test_bulk_forget_requires_yes_and_matches_all_tags() -> None:
 
     preview = run(words)
 
-    assert (preview.exit_code, preview.body["state"], preview.body["facts"]) == (1, "preview", 1)
+    assert preview.exit_code == 1
+    assert preview.body["state"] == "preview"
+    assert preview.body["facts"] == 1
     assert run([*words, "--yes"]).body["facts"] == 1
     assert contents() == {"one", "elsewhere", "tagged no more"}
     assert run([*words, "--yes", "--all-projects"]).body["facts"] == 1
@@ -91,7 +95,8 @@ def test_a_deleted_project_leaves_no_text_and_both_ledgers_valid(home: Path, mon
 
     deleted = run(["--json", "project", "delete", "shoq", "--yes"]).body
 
-    assert (deleted["state"], deleted["facts"]) == ("scrubbed", 20)
+    assert deleted["state"] == "scrubbed"
+    assert deleted["facts"] == 20
     assert [path for path in home.rglob("*") if path.is_file() and b"anzibar" in path.read_bytes()] == []
     assert [project["name"] for project in run(["--json", "projects"]).body["projects"]] == ["here"]
     assert run(["--json", "project", "delete", "shoq"]).error_kind == "not_found"
@@ -111,8 +116,11 @@ def test_several_facts_are_previewed_and_need_confirmation(line: str) -> None:
 
     code, shown, _ = drive(words, b"n\n")
 
-    assert (code, shown.count(b"Note"), len(contents())) == (1, 2, 3)
-    assert (0, {"Stays"}) == (drive(words, b"y\n")[0], contents())
+    assert code == 1
+    assert shown.count(b"Note") == 2
+    assert len(contents()) == 3
+    assert drive(words, b"y\n")[0] == 0
+    assert contents() == {"Stays"}
     assert line.startswith("retract") == (b"Note A" in drive(["history", ids["A"]])[1])
 
 
@@ -138,7 +146,8 @@ def test_filters_combine_in_both_files(command: str, monkeypatch: pytest.MonkeyP
     store("later", *may[:3], "2024-06-01")
     words = ["--json", command, "--type", "task", "--agent", "Codex", "--since", "2024-05-01", "--until", "2024-05-31"]
 
-    assert ((preview := run(words)).exit_code, preview.body["facts"]) == (1, 2)
+    assert (preview := run(words)).exit_code == 1
+    assert preview.body["facts"] == 2
     assert run([*words, "--tag", "absent", "--yes"]).body["facts"] == 0
     assert run([*words, "--yes"]).body["facts"] == 2
     assert contents() == {"other agent", "other type", "earlier", "later"}

@@ -19,7 +19,8 @@ EXAMPLES = [(command, example) for command in help_texts.EXAMPLES for example in
 
 def read_help(*words: str) -> str:
     code, out, err = drive(["help", *words])
-    assert (code, err) == (0, b"")
+    assert code == 0
+    assert err == b""
     return out.decode()
 
 

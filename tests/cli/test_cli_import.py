@@ -56,5 +56,7 @@ def test_tampered_legacy_ledger_is_reported_with_exit_code_1(old: Path) -> None:
     assert "  ledger transactions: WRONG, 2 rows checked: row 2 failed the check" in out.decode()
     assert "  WARNING: the source database's ledger" in out.decode()
     (file,) = again.body["files"]
-    assert (again.exit_code, file["duplicates"], file["trust"]["votes_known"]) == (1, 1, 1)
+    assert again.exit_code == 1
+    assert file["duplicates"] == 1
+    assert file["trust"]["votes_known"] == 1
     assert [finding["first_bad"] for finding in file["trust"]["findings"]] == ["row 2"]

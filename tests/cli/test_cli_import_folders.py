@@ -36,7 +36,9 @@ def test_piped_export_needs_all_projects_for_a_full_restore() -> None:
     refused, out, _ = drive(["import", "--db", "new.db", "-"], lines)
     restored = drive(["import", "--db", "new.db", "-", "--all-projects"], lines)[0]
 
-    assert (refused, restored, believed("--db", "new.db")) == (1, 0, ["No nuts"])
+    assert refused == 1
+    assert restored == 0
+    assert believed("--db", "new.db") == ["No nuts"]
     assert b"skipped line 1: the entry is for the project 'user': import it with --all-projects" in out
 
 
@@ -55,7 +57,8 @@ def test_large_folder_shows_a_plan_and_prompts_only_on_a_terminal(vault: Path, m
 
     code, out, err = drive(["import", "vault"])
 
-    assert (declined, code) == (1, 0)
+    assert declined == 1
+    assert code == 0
     assert b"plan: read 3 files" in err
     assert b"here: 3 stored" in out
 
@@ -83,8 +86,11 @@ def test_server_imports_folders_edits_and_uploaded_archives(
 
         assert believed() == ["A: two", "B: one", "zipped"]
     assert [file["path"] for file in first["files"]] == ["vault/A.md", "vault/B.md", "vault/C.md"]
-    assert (edited["revised"], edited["stored"]) == (1, 0)
-    assert (uploaded["files"][0]["path"], uploaded["lost"], uploaded["complete"]) == ("e.zip/a.jsonl", 1, False)
+    assert edited["revised"] == 1
+    assert edited["stored"] == 0
+    assert uploaded["files"][0]["path"] == "e.zip/a.jsonl"
+    assert uploaded["lost"] == 1
+    assert uploaded["complete"] is False
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="signals to one process of a console")

@@ -46,7 +46,9 @@ def test_uninstall_removes_everything_installed(home: Path, client: str, scope: 
     again = run(["install", "--client", client, "--scope", scope, *extras, "--json"])
     removed = run(["uninstall", "--client", client, "--scope", scope, "--json"])
 
-    assert (installed.exit_code, again.exit_code, removed.exit_code) == (0, 0, 0)
+    assert installed.exit_code == 0
+    assert again.exit_code == 0
+    assert removed.exit_code == 0
     assert {str(home / name) for name in there} == {file["path"] for file in installed.body["files"]}
     assert {file["done"] for file in again.body["files"]} == {"as it should be"}
     assert tree(home) == before
@@ -140,7 +142,8 @@ def test_reinstall_preserves_user_settings_of_the_server(home: Path) -> None:
 
     assert sys.executable == entry["command"]
     assert entry["args"] == ["-P", "-m", "cortex", "mcp", "start", "--tools", "all"]
-    assert (entry["env"]["A"], entry["timeout"]) == ("b", 9)
+    assert entry["env"]["A"] == "b"
+    assert entry["timeout"] == 9
     assert entry["env"]["CORTEX_AGENT"].startswith("cursor@")
 
 
@@ -206,7 +209,8 @@ def test_pathological_project_files_are_read_quickly(
     installed = run(["install", "--client", client, "--scope", "project", "--hooks", "--json"])
     run(["uninstall", "--client", client, "--scope", "project"])
 
-    assert (expected, content) == (min(installed.exit_code, 1), file.read_text())
+    assert min(installed.exit_code, 1) == expected
+    assert file.read_text() == content
 
 
 def test_a_file_that_is_read_only_is_left_alone(home: Path) -> None:
@@ -216,7 +220,8 @@ def test_a_file_that_is_read_only_is_left_alone(home: Path) -> None:
 
     answer = run(["install", "--client", "claude-code", "--json"])
 
-    assert (answer.error_kind, file.read_bytes()) == ("unavailable", b"{}")
+    assert answer.error_kind == "unavailable"
+    assert file.read_bytes() == b"{}"
 
 
 @pytest.mark.skipif(os.name == "nt", reason="needs POSIX")
@@ -230,7 +235,8 @@ def test_symlink_and_file_permissions_are_preserved(home: Path) -> None:
     run(["install", "--client", "claude-code"])
 
     assert (home / ".claude.json").is_symlink()
-    assert (kept.stat().st_mode & 0o777, b"cortex" in kept.read_bytes()) == (0o640, True)
+    assert kept.stat().st_mode & 0o777 == 0o640
+    assert b"cortex" in kept.read_bytes()
 
 
 @pytest.mark.skipif(os.name == "nt", reason="needs POSIX")
@@ -242,7 +248,8 @@ def test_symlinks_in_a_clone_cannot_modify_user_files(home: Path) -> None:
 
     removed = run(["uninstall", "--client", "codex", "--scope", "project", "--json"])
 
-    assert (removed.exit_code, removed.body["files"]) == (0, [])
+    assert removed.exit_code == 0
+    assert removed.body["files"] == []
     assert {name: content for name, content in tree(home).items() if not name.startswith("work")} == before
 
 
@@ -275,7 +282,8 @@ def test_bare_uninstall_undoes_every_install(home: Path, monkeypatch: pytest.Mon
     done = drive(["uninstall"])
     again = drive(["uninstall"])
 
-    assert (0, there) == (rehearsed[0], after)
+    assert rehearsed[0] == 0
+    assert after == there
     assert f"would remove  {home}/other/.vscode/mcp.json\n".encode() in rehearsed[1]
     assert before | {".claude.json": b"{}"} == tree(home)
     assert done[1].endswith(b"Removed Cortex from Claude Code, VS Code, Codex\n")

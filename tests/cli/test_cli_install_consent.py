@@ -59,7 +59,9 @@ def test_yes_makes_the_tools_visible_and_grants_nothing(home: Path, monkeypatch:
 
     code, out, _ = drive(["install", "--client", "claude-code", "--yes", "--hooks"])
 
-    assert (code, allowed_in_claude(home), follows(home)) == (0, [], False)
+    assert code == 0
+    assert allowed_in_claude(home) == []
+    assert follows(home) is False
     assert json.loads((home / ".claude.json").read_text())["mcpServers"]["cortex"]["alwaysLoad"] is True
     assert b"--allow-tools" in out
     assert b"--follow-memory" in out
@@ -75,8 +77,10 @@ def test_each_consent_has_its_own_question(
 
     code, _, explained = drive(["install", "--client", "claude-code"])
 
-    assert (code, answers) == (0, {})
-    assert (EVERYDAY if allow else [], follow) == (allowed_in_claude(home), follows(home))
+    assert code == 0
+    assert answers == {}
+    assert (EVERYDAY if allow else []) == allowed_in_claude(home)
+    assert follow == follows(home)
     assert "SessionStart" in (home / SETTINGS).read_text()
     assert b"cortex_store" in explained
     assert b"~/.codex/memories" in explained
@@ -91,10 +95,12 @@ def test_a_reinstall_keeps_consent_until_it_is_withdrawn(home: Path) -> None:
     assert agreed == tree(home)
 
     install("claude-code", "--no-follow-memory")
-    assert (allowed_in_claude(home), follows(home)) == (EVERYDAY, False)
+    assert allowed_in_claude(home) == EVERYDAY
+    assert follows(home) is False
 
     install("claude-code", "--follow-memory", "--no-allow-tools")
-    assert (allowed_in_claude(home), follows(home)) == ([], True)
+    assert allowed_in_claude(home) == []
+    assert follows(home) is True
 
     install("claude-code", "--no-keep")
     assert run(["install", "--client", "claude-code", "--follow-memory", "--json"]).error_kind == "invalid"
@@ -203,7 +209,8 @@ def test_the_users_own_restrictions_win(home: Path, client: str, name: str, cont
 
     assert EVERYDAY[:-1] == result["allowed_tools"]
     assert f"a rule in {home / name}" in topics(result)["tools allowed"]
-    assert (report.ok, "cortex_vote" in report.findings[-1]) == (True, True)
+    assert report.ok is True
+    assert "cortex_vote" in report.findings[-1]
 
 
 def test_project_consent_avoids_shared_files_or_warns(home: Path) -> None:
@@ -283,11 +290,13 @@ def test_doctor_suggests_the_command_that_enables_tools(home: Path) -> None:
     del document["mcpServers"]["cortex"]["alwaysLoad"]
     write(home / ".claude.json", document)
     code, hint = diagnose()
-    assert (code, hint.startswith("`cortex install --client claude-code` makes them visible")) == (1, True)
+    assert code == 1
+    assert hint.startswith("`cortex install --client claude-code` makes them visible")
 
     install("claude-code")
     code, hint = diagnose()
-    assert (code, hint.startswith("`cortex install --client claude-code --allow-tools`")) == (0, True)
+    assert code == 0
+    assert hint.startswith("`cortex install --client claude-code --allow-tools`")
 
     install("claude-code", "--allow-tools")
     assert diagnose() == (0, "")
@@ -305,4 +314,5 @@ def test_uninstall_removes_permissions_whose_record_was_deleted(home: Path) -> N
     shutil.rmtree(home / ".cortex/hosts")
 
     assert run(["uninstall", "--json"]).exit_code == 0
-    assert (allowed_in_claude(home), (home / POLICY).exists()) == (["cortex_retract"], False)
+    assert allowed_in_claude(home) == ["cortex_retract"]
+    assert not (home / POLICY).exists()

@@ -152,7 +152,8 @@ def test_opencode_gets_rules_until_they_are_turned_off(home: Path) -> None:
 
     assert [str(rules)] == listed
     assert "code_search" in text
-    assert ([*json.loads(config.read_text())], rules.exists()) == (["mcp"], False)
+    assert [*json.loads(config.read_text())] == ["mcp"]
+    assert not rules.exists()
 
 
 def test_zed_gets_rules_in_the_file_that_it_reads(home: Path) -> None:
@@ -185,7 +186,8 @@ def test_shared_rules_stay_until_their_last_client_is_gone(home: Path, *, has_ol
     cortex("uninstall", "--client", "codex")
 
     assert skill_for_amp
-    assert (only_codex, {}) == (left, tree(home))
+    assert left == only_codex
+    assert tree(home) == {}
 
 
 def test_doctor_notices_a_file_that_hides_ours(home: Path) -> None:
@@ -234,7 +236,9 @@ def test_own_permission_rules_win(home: Path, client: str, name: str, own: str, 
     withdrawn = cortex("install", "--client", client, "--no-allow-tools")["allowed_tools"]
     cortex("uninstall")
 
-    assert (expected, expected, []) == (allowed, read_back, withdrawn)
+    assert allowed == expected
+    assert read_back == expected
+    assert withdrawn == []
     assert own == file.read_text()
 
 
@@ -266,7 +270,8 @@ def test_copilot_permissions_are_per_folder(home: Path, monkeypatch: pytest.Monk
 
     cortex("uninstall")
 
-    assert ([], {str(home / "work"), str(home / "other")}) == (elsewhere, set(locations))
+    assert elsewhere == []
+    assert set(locations) == {str(home / "work"), str(home / "other")}
     assert json.loads(file.read_text()) == {"locations": own}
 
 
@@ -287,7 +292,9 @@ def test_entry_from_clines_command_line_is_updated(home: Path) -> None:
     cortex("install", "--client", "cline")
     entry = json.loads(file.read_text())["mcpServers"]["cortex"]
 
-    assert (sys.executable, "--edge-mode", None) == (entry["command"], entry["args"][-1], entry.get("transport"))
+    assert entry["command"] == sys.executable
+    assert entry["args"][-1] == "--edge-mode"
+    assert entry.get("transport") is None
 
 
 @pytest.mark.parametrize("client", ["kiro", "antigravity"])

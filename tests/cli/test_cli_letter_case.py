@@ -67,7 +67,8 @@ def test_clones_with_differently_cased_remotes_share_a_project(
 
     assert "Node 22" in briefing
     assert stored["project"] == "Ana/Shop"
-    assert ([each["name"] for each in projects["projects"]], projects["current"]) == (["Ana/Shop"], "Ana/Shop")
+    assert [each["name"] for each in projects["projects"]] == ["Ana/Shop"]
+    assert projects["current"] == "Ana/Shop"
 
 
 def test_a_repository_cannot_open_a_project_by_another_spelling(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -103,7 +104,10 @@ def test_new_labels_take_the_existing_spelling(memory: Memory, first: str, secon
 
     fact = memory.store("It is 6543", project=second, key=second, tags=[second, first], type=second)
 
-    assert (first, first, [first], first) == (fact.project, fact.key, fact.tags, fact.type)
+    assert fact.project == first
+    assert fact.key == first
+    assert fact.tags == [first]
+    assert fact.type == first
     for filters in ({}, {"key": second}, {"tags": [second]}, {"types": [second]}):
         assert list_texts(memory, project=second, **filters) == ["It is 6543"]
 
@@ -147,7 +151,8 @@ def test_existing_projects_stay_apart_and_are_pointed_out(memory: Memory) -> Non
     assert memory.store("y1", project="ana/shop").project == "ana/shop"
     assert list_texts(memory, project="Ana/Shop") == ["Ships by rail"]
     result = memory.call(SearchFacts(query="rail", project="ana/shop", mode="text"))
-    assert (result.hits, "'Ana/Shop' is a separate project" in result.notes[-1]) == ([], True)
+    assert result.hits == []
+    assert "'Ana/Shop' is a separate project" in result.notes[-1]
     (check,) = (check for check in memory.call(Diagnose()).checks if check.name == "letter case")
     assert "cortex project rename ana/shop Ana/Shop --join" in check.hint
     assert memory.call(RenameProject(old="ana/shop", new="Ana/Shop", join=True)).facts == 3
@@ -183,7 +188,8 @@ def test_an_api_key_gains_no_access(memory: Memory) -> None:
     with pytest.raises(Forbidden):
         memory.call(ListFacts(project="ana/shop"), grant=upper)
     result = memory.call(SearchFacts(query="rail", project="ana/shop", mode="text"), grant=lower)
-    assert (result.hits, result.notes) == ([], [])
+    assert result.hits == []
+    assert result.notes == []
     assert memory.call(StoreFact(content="x1", project="ana/shop"), grant=lower).project == "ana/shop"
 
 

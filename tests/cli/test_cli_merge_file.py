@@ -81,7 +81,9 @@ def test_json_has_the_conflicts_and_a_side_resolves_them() -> None:
     resolved = run(["merge-file", "-p", "--json", "--theirs", *FILES])
 
     assert [(c["unit"], c["base"], c["ours"], c["theirs"]) for c in refused.body["conflicts"]] == [("x", *VALUES)]
-    assert (resolved.exit_code, resolved.body["clean"], resolved.body["text"]) == (0, True, "x = 3\n")
+    assert resolved.exit_code == 0
+    assert resolved.body["clean"] is True
+    assert resolved.body["text"] == "x = 3\n"
 
 
 def test_the_exit_code_counts_up_to_127_conflicts() -> None:
@@ -268,7 +270,8 @@ def test_uninstall_leaves_no_trace(
 
     removed = run(["uninstall", "--json", *flags])
 
-    assert (removed.body["clients"], len(removed.body["files"])) == (["git"], 2)
+    assert removed.body["clients"] == ["git"]
+    assert len(removed.body["files"]) == 2
     assert read_files() == before
     assert not (home / ".cortex").exists()
 

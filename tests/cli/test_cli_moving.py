@@ -68,7 +68,8 @@ def test_one_encrypted_file_carries_keys_and_settings_to_other_paths(
     assert b"Invoices" not in Path("move").read_bytes()
     assert key in [Path(path).read_bytes() for path in restored["files_before"]]
     assert b"first-try" in Path(restored["before"]).read_bytes()
-    assert (before, "of the hub") == (read_files(old), (new / "cortex.db.hub" / "ca.pem").read_text())
+    assert read_files(old) == before
+    assert (new / "cortex.db.hub" / "ca.pem").read_text() == "of the hub"
     shutil.rmtree(old)
     assert run(["--json", "vote", fact, "-1"]).body["agent"] == "bo"
     succeed(f"vote {fact} -1 --agent ana", f"resolve {fact} false", "ledger verify", "vote-ledger verify")

@@ -40,7 +40,9 @@ def test_lists_equal_values_and_option_like_values_are_not_repeats() -> None:
 
     fact = answer.body
     assert answer.stderr == ""
-    assert ("a", {"x", "--type"}, "--type") == (fact["project"], set(fact["tags"]), fact["content"])
+    assert fact["project"] == "a"
+    assert set(fact["tags"]) == {"x", "--type"}
+    assert fact["content"] == "--type"
 
 
 @pytest.mark.parametrize("ledger", ["ledger", "vote-ledger"])
@@ -57,7 +59,9 @@ def test_an_export_takes_its_path_as_an_option(ledger: str) -> None:
 def test_missing_api_key_error_names_the_variable(shared_node: Node, line: str) -> None:
     code, _, error = drive([*line.split(), "--url", shared_node.url])
 
-    assert (code, b"CORTEX_KEY" in error, b"Authorization" in error) == (1, True, False)
+    assert code == 1
+    assert b"CORTEX_KEY" in error
+    assert b"Authorization" not in error
 
 
 def test_recall_takes_its_query_as_argument_or_option() -> None:

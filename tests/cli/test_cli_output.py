@@ -208,7 +208,8 @@ def test_store_reports_whether_the_fact_existed() -> None:
     first = drive(["store", "x"])[1].decode()
     second = drive(["store", "x"])[1].decode()
 
-    assert (first.startswith("stored  "), second.startswith("already stored  ")) == (True, True)
+    assert first.startswith("stored  ")
+    assert second.startswith("already stored  ")
 
 
 def test_page_shows_the_next_cursor() -> None:
@@ -219,7 +220,8 @@ def test_page_shows_the_next_cursor() -> None:
     cursor = out.decode().splitlines()[-1].removeprefix("more: --cursor ")
     _, rest, _ = drive(["list", "--limit", "2", "--cursor", cursor])
 
-    assert (len(out.decode().splitlines()), len(rest.decode().splitlines())) == (3, 1)
+    assert len(out.decode().splitlines()) == 3
+    assert len(rest.decode().splitlines()) == 1
     assert "fact 0" in rest.decode()
 
 
@@ -228,7 +230,8 @@ def test_search_without_results_succeeds() -> None:
 
     code, out, _ = drive(["search", "the rockets"])
 
-    assert (code, out) == (0, b"no results for rockets (ignored: the)\n")
+    assert code == 0
+    assert out == b"no results for rockets (ignored: the)\n"
 
 
 def test_empty_result_names_the_searched_project() -> None:

@@ -50,7 +50,8 @@ def test_terminal_prompts_for_the_passphrase(monkeypatch: pytest.MonkeyPatch) ->
 
     assert refused == 1
     assert b"CORTEX_ADMIN_PASSPHRASE" in why
-    assert (code, "trusted" in told) == (0, True)
+    assert code == 0
+    assert "trusted" in told
     assert SECRET not in told
     assert wrong == 1
     assert b"eve" not in drive(["agent", "list"])[1]

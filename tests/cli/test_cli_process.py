@@ -29,9 +29,11 @@ def test_store_search_and_exit_code(process: Process) -> None:
     found = process("search", "invoices", "--project", "billing")
     missing = process("show", "ffffffff")
 
-    assert (stored.returncode, stored.stderr) == (0, b"billing is a new project\n")
+    assert stored.returncode == 0
+    assert stored.stderr == b"billing is a new project\n"
     assert b"billing  knowledge  Invoices are sent on the 3rd  (" in found.stdout
-    assert (missing.returncode, missing.stdout) == (1, b"")
+    assert missing.returncode == 1
+    assert missing.stdout == b""
 
 
 def test_standard_input_of_a_process(process: Process) -> None:
@@ -59,7 +61,9 @@ def test_ctrl_c_is_quiet(tmp_path: Path) -> None:
         waiting.send_signal(signal.SIGINT)
         out, err = waiting.communicate(timeout=60)
 
-    assert (waiting.returncode, out, err) == (130, b"", b"")
+    assert waiting.returncode == 130
+    assert out == b""
+    assert err == b""
 
 
 @posix
@@ -72,7 +76,8 @@ def test_broken_pipe_exits_quietly(process: Process, line: str) -> None:
     done = process(*line.split(), stdout=writing)
 
     os.close(writing)
-    assert (done.returncode, done.stderr) == (141, b"")
+    assert done.returncode == 141
+    assert done.stderr == b""
 
 
 @pytest.mark.skipif(not Path("/dev/full").exists(), reason="needs /dev/full")
@@ -82,10 +87,10 @@ def test_write_error_on_stdout_is_reported(process: Process, flags: list[str]) -
     with Path("/dev/full").open("wb") as full:
         done = process("list", *flags, stdout=full)
 
+    assert done.returncode == 3
     assert (
-        done.returncode,
-        done.stderr.splitlines()[0],
-    ) == (3, b"error (unavailable): cannot write to standard output: No space left on device")
+        done.stderr.splitlines()[0] == b"error (unavailable): cannot write to standard output: No space left on device"
+    )
 
 
 @posix
@@ -157,6 +162,7 @@ def test_verification_findings_go_to_stdout_only(process: Process, tmp_path: Pat
 
     done = process("ledger", "verify")
 
-    assert (done.returncode, done.stderr) == (1, b"")
+    assert done.returncode == 1
+    assert done.stderr == b""
     assert b"FAIL FACT_CHANGED" in done.stdout
     assert b"NOT valid: 1 finding (2 entries, 1 text, " in done.stdout

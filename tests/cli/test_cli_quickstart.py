@@ -37,7 +37,8 @@ def test_story_without_an_embedder(monkeypatch: pytest.MonkeyPatch) -> None:
     code, out, err = argv.drive(["quickstart"])
 
     stored, updated, answer, _, tampered = re.split(r"\n\d\. ", out.decode())[1:]
-    assert (code, err) == (0, b"")
+    assert code == 0
+    assert err == b""
     assert "Tuesdays" in stored
     assert "Thursdays" in updated
     assert "Thursdays" in answer
@@ -52,7 +53,9 @@ def test_document_is_imported_and_searched(notes: str, monkeypatch: pytest.Monke
 
     result = argv.run(["--json", "quickstart", notes]).body
 
-    assert (notes, None, ["FACT_CHANGED"]) == (result["document"], result["embedder"], result["tampering_found"])
+    assert result["document"] == notes
+    assert result["embedder"] is None
+    assert result["tampering_found"] == ["FACT_CHANGED"]
     assert "the team is complete" in result["found"]
     assert result["verified"]
 

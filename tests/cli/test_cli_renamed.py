@@ -105,7 +105,8 @@ def test_memory_stays_with_a_clone_that_keeps_the_old_remote(home: Path) -> None
     git(second, SET + "ana/fork")
 
     hits, note = search(second)
-    assert (hits, "in the project 'acme/base'" in note) == ([], True)
+    assert hits == []
+    assert "in the project 'acme/base'" in note
     assert search(first) == (["acme/base"], "")
 
 
@@ -135,7 +136,8 @@ def test_uncertain_folder_match_gets_a_note(home: Path, monkeypatch: pytest.Monk
 
     hits, note = search(shop)
 
-    assert (hits, "in the project 'shop-" in note) == ([], True)
+    assert hits == []
+    assert "in the project 'shop-" in note
 
 
 def test_a_hook_finds_the_memory_or_says_where_it_is(home: Path, process: Process) -> None:
@@ -201,7 +203,8 @@ def test_rename_never_changes_the_project_access_of_an_api_key(home: Path) -> No
 
         hits, note = search(folder)
 
-        assert (hits, f"in the project '{name}-" in note) == ([], True)
+        assert hits == []
+        assert f"in the project '{name}-" in note
 
 
 def test_running_program_follows_a_project_rename(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -139,7 +139,8 @@ def test_hook_does_not_count_the_persons_own_changes(process) -> None:
         run("revise", item["facts"][0]["fact"]["id"], "--valid-until", times.now())
     event = {"session_id": "one", "cwd": str(Path.cwd()), "source": "startup", "transcript_path": "none.jsonl"}
     started = process("hook", "claude-code", "SessionStart", input=json.dumps(event).encode())
-    assert (list_items(), b"review" in started.stdout) == ([], False)
+    assert list_items() == []
+    assert b"review" not in started.stdout
 
 
 def test_bulk_key_affects_only_visible_items() -> None:
@@ -212,11 +213,13 @@ def test_stale_fact_comes_with_its_diff(repository: Repository, monkeypatch: pyt
         memory.store("Payments are retried", at=["billing.py:charge"])
         repository.write({"billing.py": source.replace("3", "5")})
         [item] = memory.review().items
-        assert (item.kind, "retries=5" in item.facts[0].fact.anchors[0].diff) == ("stale", True)
+        assert item.kind == "stale"
+        assert "retries=5" in item.facts[0].fact.anchors[0].diff
         repository.write({"billing.py": source.replace("3", "7")})
         assert not memory.review_decide([item.id], "confirm").ok
         assert memory.review_decide([memory.review().items[0].id], "confirm").ok
-        assert (memory.review().items, memory.list_facts()[0].consensus_score > 1) == ([], True)
+        assert memory.review().items == []
+        assert memory.list_facts()[0].consensus_score > 1
         assert memory.review_undo().ok
         assert [item.kind for item in memory.review().items] == ["stale"]
 

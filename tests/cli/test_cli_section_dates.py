@@ -329,7 +329,9 @@ def test_upgrade_applies_a_changed_reader(ana: Teammate, former: dict[str, str])
             ana.run("pin", find(ana, "deploy")["id"])
         patch.setattr(markdown._Note, "_build_item", lambda *parts: structs.replace(build(*parts), meta=scope))
         fact = find(ana, "deploy")
-    assert (fact["content"], fact["type"], fact["pinned"]) == (TUESDAY, "knowledge", True)
+    assert fact["content"] == TUESDAY
+    assert fact["type"] == "knowledge"
+    assert fact["pinned"] is True
     assert fact["valid_from"].startswith(OLD[0])
     assert fact["meta"]["cortex.scope"] == scope["cortex.scope"]
 

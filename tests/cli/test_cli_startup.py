@@ -132,7 +132,8 @@ def test_precomputed_help_matches_click(
 
     printed, imported = run_command(*arguments)
 
-    assert (0, printed) == (main(arguments), capsys.readouterr().out)
+    assert main(arguments) == 0
+    assert capsys.readouterr().out == printed
     assert columns in {"60", "79"} or imported <= {*PACKAGE_MODULES, "cortex.__main__", "gc"}
 
 

@@ -17,7 +17,8 @@ _ID = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 def said(*line: str) -> list[str]:
     """The lines that a command prints."""
     code, out, err = argv.drive([*line])
-    assert (code, err) == (0, b""), err.decode()
+    assert code == 0, err.decode()
+    assert err == b"", err.decode()
     return out.decode().splitlines()
 
 
@@ -196,8 +197,10 @@ def test_keys_and_levels_are_changed(tmp_path: Path) -> None:
 
     assert rotated[0] == "key rotated  bob  standard"
     assert device[2:3] == [f"private key in {tmp_path}/device.key"]
-    assert ("key revoked  bob  standard", device[1]) == (ended[0], ended[1])
-    assert (trusted[0], revoked[0]) == ("trust set  bob  trusted", "revoked  bob")
+    assert ended[0] == "key revoked  bob  standard"
+    assert ended[1] == device[1]
+    assert trusted[0] == "trust set  bob  trusted"
+    assert revoked[0] == "revoked  bob"
     assert [line.split()[6] for line in shown[-3:]] == ["(rotated)", "(revoked)", "(revoked)"]
 
 
@@ -222,7 +225,8 @@ def test_the_admin_key_is_shown_rotated_and_locked(monkeypatch: pytest.MonkeyPat
     assert shown[2].endswith(".key (plain, the current key)")
     assert re.fullmatch(r"admin key [0-9a-f]{64}", rotated[0])
     assert shown[1].split()[2] != rotated[0].split()[2]
-    assert (refused[0], "set CORTEX_ADMIN_PASSPHRASE" in refused[1]) == (1, True)
+    assert refused[0] == 1
+    assert "set CORTEX_ADMIN_PASSPHRASE" in refused[1]
 
 
 def test_mismatched_admin_key_file_is_reported() -> None:
@@ -249,10 +253,8 @@ def test_policy_is_shown_and_set() -> None:
     assert {"quorum           4", "rule             linear", "prior.standard   5 for, 1 against"} <= set(after)
     assert re.fullmatch(r"entry 2  [0-9a-f]{16}…", after[-2])
     assert after[-1] == "note: the linear rule counts all registered agents equally, including untrusted ones"
-    assert (
-        (wrong := error("vote-ledger", "policy", "--set", "quorums=4"))[0],
-        "unknown policy parameter" in wrong[1],
-    ) == (2, True)
+    assert (wrong := error("vote-ledger", "policy", "--set", "quorums=4"))[0] == 2
+    assert "unknown policy parameter" in wrong[1]
 
 
 def test_correct_clock_needs_no_confirmation() -> None:
@@ -260,7 +262,8 @@ def test_correct_clock_needs_no_confirmation() -> None:
 
     code, err = error("vote-ledger", "confirm-clock")
 
-    assert (code, "no gap to confirm" in err) == (1, True)
+    assert code == 1
+    assert "no gap to confirm" in err
 
 
 def test_under_the_linear_rule_the_sum_of_weights_is_not_shown(fact: str) -> None:
@@ -275,7 +278,9 @@ def test_json_response_is_complete(fact: str) -> None:
     found = told("vote", fact, "1")
 
     assert _ID.fullmatch(found["vote_id"])
-    assert (found["custody"], found["level"], found["entry"]) == ("server", "untrusted", 2)
+    assert found["custody"] == "server"
+    assert found["level"] == "untrusted"
+    assert found["entry"] == 2
 
 
 def test_first_vote_reports_the_new_admin_key_and_agent(fact: str, home: Path) -> None:
@@ -385,7 +390,8 @@ def test_out_of_range_parameter_error_shows_the_range() -> None:
 def test_missing_argument_is_named_by_its_option() -> None:
     code, err = error("agent", "key", "bob")
 
-    assert (code, err) == (2, "error (invalid): --out is missing\n  see `cortex agent key --help`\n")
+    assert code == 2
+    assert err == "error (invalid): --out is missing\n  see `cortex agent key --help`\n"
 
 
 def test_status_shows_the_votes_log_and_both_verifications(fact: str) -> None:

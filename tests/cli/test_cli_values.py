@@ -150,15 +150,15 @@ def test_after_two_dashes_everything_is_a_value() -> None:
 def test_unknown_option_suggests_the_closest() -> None:
     code, _, err = drive(["store", "--tgs", "a", "text"])
 
-    assert (
-        code,
-        err,
-    ) == (2, b"error (invalid): no such option: --tgs\n  did you mean --tag?; see `cortex store --help`\n")
+    assert code == 2
+    assert err == b"error (invalid): no such option: --tgs\n  did you mean --tag?; see `cortex store --help`\n"
 
 
 def test_one_value_is_the_content_and_two_are_project_and_content() -> None:
-    assert (one("text").project, one("text").content) == (None, "text")
-    assert (one("p", "text").project, one("p", "text").content) == ("p", "text")
+    assert one("text").project is None
+    assert one("text").content == "text"
+    assert one("p", "text").project == "p"
+    assert one("p", "text").content == "text"
 
 
 def test_project_option_is_accepted_anywhere_but_only_once() -> None:
@@ -175,8 +175,10 @@ def test_too_few_and_too_many_values_are_refused() -> None:
 
 
 def test_optional_positionals_are_filled_left_to_right() -> None:
-    assert (one("x", "+1", line=2).vote, one("x", "+1", line=2).count) == (1, None)
-    assert (one("x", "-1", "-7", line=2).vote, one("x", "-1", "-7", line=2).count) == (-1, -7)
+    assert one("x", "+1", line=2).vote == 1
+    assert one("x", "+1", line=2).count is None
+    assert one("x", "-1", "-7", line=2).vote == -1
+    assert one("x", "-1", "-7", line=2).count == -7
 
 
 def test_pairs_are_text_and_json_keeps_its_types() -> None:
@@ -186,7 +188,8 @@ def test_pairs_are_text_and_json_keeps_its_types() -> None:
 
 
 def test_flags_have_a_negative() -> None:
-    assert (one("t", "--loud", "--no-quiet").loud, one("t", "--loud", "--no-quiet").quiet) == (True, False)
+    assert one("t", "--loud", "--no-quiet").loud is True
+    assert one("t", "--loud", "--no-quiet").quiet is False
 
 
 @pytest.mark.parametrize(
@@ -244,7 +247,8 @@ def test_batch_is_read_from_stdin() -> None:
 def test_standard_input_that_is_not_utf_8_is_refused() -> None:
     answer = run(["store", "-", "--json"], b"ab\xff")
 
-    assert (answer.exit_code, answer.body["error"]["message"]) == (2, "standard input is not valid UTF-8 (at byte 2)")
+    assert answer.exit_code == 2
+    assert answer.body["error"]["message"] == "standard input is not valid UTF-8 (at byte 2)"
 
 
 def test_standard_input_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -252,7 +256,8 @@ def test_standard_input_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
 
     answer = run(["store", "-", "--json"], b"x" * 11)
 
-    assert (answer.exit_code, answer.error_kind) == (2, "too_large")
+    assert answer.exit_code == 2
+    assert answer.error_kind == "too_large"
 
 
 def test_standard_input_is_read_once() -> None:
@@ -279,7 +284,8 @@ def test_request_is_executed_through_the_command_line(request_: Any) -> None:
 
     answer = call(found, request_)
 
-    assert (answer.exit_code, answer.stderr) == (0, "")
+    assert answer.exit_code == 0
+    assert answer.stderr == ""
     stored = answer.body.get("facts", [answer.body])
     assert [fact.content for fact in getattr(request_, "facts", [request_])] == [fact["content"] for fact in stored]
 
@@ -324,4 +330,5 @@ def test_field_cannot_be_both_positional_and_option() -> None:
     both = run(["--json", "revise", fact, "one", "--content", "another"])
 
     assert [place.body["revision"], option.body["revision"]] == [2, 3]
-    assert (both.error_kind, both.body["error"]["message"]) == ("invalid", "content was passed twice")
+    assert both.error_kind == "invalid"
+    assert both.body["error"]["message"] == "content was passed twice"

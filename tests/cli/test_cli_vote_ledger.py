@@ -219,7 +219,8 @@ def test_proof_written_to_a_file_is_not_printed(db: Path, tmp_path: Path, monkey
     facts = said(db, "ledger", "prove", fact, "--output", "fact.json")
 
     for name, (code, out, _) in (("vote.json", votes), ("fact.json", facts)):
-        assert (code, len(out.splitlines())) == (0, 1)
+        assert code == 0
+        assert len(out.splitlines()) == 1
         assert out.startswith(f"wrote the proof to {tmp_path / name}; ")
         assert json.loads((tmp_path / name).read_bytes()).keys() == {"format", "leaf", "proof", "disclosure"}
 

@@ -19,10 +19,12 @@ def levels() -> dict[str, str]:
 def test_install_raises_client_trust_unless_it_was_lowered(scope: str) -> None:
     install = [*INSTALL, "--scope", scope]
     run(["vote", run(["store", "Backups run at night", "--json"]).body["id"], "+1", "--agent", CODEX, "--json"])
-    assert (run([*install, "--dry-run"]).body["trust"], levels()) == (None, {CODEX: "untrusted"})
+    assert run([*install, "--dry-run"]).body["trust"] is None
+    assert levels() == {CODEX: "untrusted"}
     assert run(install).body["trust"] == "standard"
     run(["agent", "trust", CODEX, "untrusted", "--json"])
-    assert (run(install).body["trust"], levels()) == ("untrusted", {CODEX: "untrusted"})
+    assert run(install).body["trust"] == "untrusted"
+    assert levels() == {CODEX: "untrusted"}
 
 
 def test_review_vouches_for_a_client_installed_without_the_admin_key(home: Path) -> None:
@@ -32,7 +34,9 @@ def test_review_vouches_for_a_client_installed_without_the_admin_key(home: Path)
     away = keys.rename(home / "away")
     assert run(INSTALL).body["trust"] == "untrusted"
     code, out, err = drive(INSTALL[:-1])
-    assert (code, b"its votes do not count" in out, b"could not vouch" in err) == (0, True, True)
+    assert code == 0
+    assert b"its votes do not count" in out
+    assert b"could not vouch" in err
 
     away.rename(keys)
     run(["store", "The office is closed on Fridays", "--json"])

@@ -104,7 +104,9 @@ def test_history_and_stats_include_ended_facts(engine: CortexEngine, monkeypatch
     assert [(one.id, one.is_active()) for one in engine.history("shop")] == [(new, True), (old, False), (wrong, False)]
     assert [fact.id for fact in engine.history("shop", as_of="2024-06-01")] == [old]
     assert engine.history("unknown") == []
-    assert (stats["total_facts"], stats["active_facts"], stats["deprecated_facts"]) == (4, 2, 2)
+    assert stats["total_facts"] == 4
+    assert stats["active_facts"] == 2
+    assert stats["deprecated_facts"] == 2
     assert stats["projects"] == ["garden", "shop"]
     assert stats["types"] == {"decision": 1, "knowledge": 1}
     assert run(["status", "--json"]).body["entries"] == stats["transactions"]

@@ -48,7 +48,8 @@ def test_sync_and_async_apis_accept_progress_agent_and_settings(folder: Path) ->
         memory.import_files(["notes.md"])
         second = memory.list_facts()[0].actor
 
-    assert (first, second) == ("ana", "ana")
+    assert first == "ana"
+    assert second == "ana"
     assert 0 < seen < len(told)
 
 

@@ -46,7 +46,8 @@ def run_program(name: str, path: str) -> list[str]:
     program = Path(__file__).with_name("lifetime_programs.py")
     command = [sys.executable, "-W", "ignore::DeprecationWarning", str(program), name, path]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
-    assert (done.returncode, done.stderr) == (0, "")
+    assert done.returncode == 0
+    assert done.stderr == ""
     return done.stdout.splitlines()
 
 

@@ -108,7 +108,9 @@ def test_remote_memory_works_like_a_local_one(node: Node) -> None:
 
     fact, hits, shown = asyncio.run(use())
 
-    assert (fact.project, fact.actor, fact.tags) == ("zürich/ä", "ana", ["dates"])
+    assert fact.project == "zürich/ä"
+    assert fact.actor == "ana"
+    assert fact.tags == ["dates"]
     assert [hit.fact.id for hit in hits] == [fact.id]
     assert fact.content == shown.content
 
@@ -281,7 +283,8 @@ def test_files_are_read_and_written_on_the_client(node: Node, home: Path) -> Non
 
     assert [(file.path, file.stored) for file in imported.files] == [("notes.md", 1), ("missing.md", 0)]
     assert "file 'missing.md' does not exist" in imported.files[1].error
-    assert (1, str(home / "facts.jsonl")) == (exported.facts, exported.path)
+    assert exported.facts == 1
+    assert exported.path == str(home / "facts.jsonl")
     assert 'notes.md#zahlung"' in (home / "facts.jsonl").read_text()
     assert sorted(found.name for found in Path(folder.path).iterdir()) == [
         "README.md",
@@ -302,7 +305,9 @@ def test_facts_of_a_deleted_file_are_ended_on_the_server(node: Node, home: Path)
         report = memory.import_files(["notes.md"], end_missing=True)
         left = memory.list_facts()
 
-    assert (report.ended, report.files[0].error, report.files[0].path) == (1, None, "notes.md")
+    assert report.ended == 1
+    assert report.files[0].error is None
+    assert report.files[0].path == "notes.md"
     assert left == []
 
 
@@ -355,7 +360,8 @@ def test_unhealthy_server_is_reported_like_a_local_database(home: Path) -> None:
     with answering((503, {}, body)) as (url, _):
         health = call(settings(home, url=url), ReadHealth())
 
-    assert (health.ok, health.checks[0].found) == (False, "cannot be read")
+    assert health.ok is False
+    assert health.checks[0].found == "cannot be read"
 
 
 def test_agent_private_key_never_leaves_the_client(node: Node, home: Path) -> None:
@@ -372,10 +378,13 @@ def test_agent_private_key_never_leaves_the_client(node: Node, home: Path) -> No
         report = memory.verify_votes()
 
     key = Path(added.key_path)
-    assert (added.change, added.level, added.custody) == ("registered", "standard", "agent")
+    assert added.change == "registered"
+    assert added.level == "standard"
+    assert added.custody == "agent"
     assert key.is_relative_to(home)
     assert list(node.db.parent.rglob("reviewer*")) == []
-    assert (vote.repeated, again.repeated) == (False, True)
+    assert vote.repeated is False
+    assert again.repeated is True
     assert vote.entry == again.entry
     assert {each.custody for each in (vote, other, batch[0])} == {"agent"}
     assert batch[1].custody == "server"
@@ -396,7 +405,8 @@ def test_project_scoped_agent_votes_with_its_own_signing_key(node: Node) -> None
     with cortex.open(node.url, key=key.secret, agent="examiner") as memory:
         vote = memory.vote(fact.id, 1, reason="looked at it")
 
-    assert (vote.agent, vote.custody) == ("examiner", "agent")
+    assert vote.agent == "examiner"
+    assert vote.custody == "agent"
 
 
 def test_rejected_signing_key_leaves_no_file(node: Node, home: Path) -> None:

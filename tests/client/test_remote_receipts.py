@@ -53,10 +53,14 @@ def test_votes_missing_from_a_backup_are_resubmitted_remotely(memory: Memory, tm
         second = run(again, resubmit(here, ResubmitVotes(receipts=receipts)))
         votes = again.call(ReadVotes(id=kept.id)).votes
 
-    assert (1, 1, [changed.id]) == (first.present, first.taken, [left.fact for left in first.outdated])
-    assert (second.present, second.taken) == (2, 0)
+    assert first.present == 1
+    assert first.taken == 1
+    assert [left.fact for left in first.outdated] == [changed.id]
+    assert second.present == 2
+    assert second.taken == 0
     assert [(vote.vote, vote.reason) for vote in votes] == [(1, "I was there")]
     held = read_latest(Path(receipts[0]))[votes[0].vote_id]
-    assert (votes[0].entry, "I was there") == (held.idx, held.reason)
+    assert held.idx == votes[0].entry
+    assert held.reason == "I was there"
     assert held.promise
     assert held.proof

@@ -136,7 +136,8 @@ def test_documented_commands_form_a_cluster_in_a_deep_folder(
         url = f"https://127.0.0.1:{issuer.port}/v1/cluster/snapshot"
         return httpx2.post(url, verify=tls, trust_env=False, timeout=60).status_code
 
-    assert (ask_node1(anonymous), ask_node1(former)) == (401, 200)
+    assert ask_node1(anonymous) == 401
+    assert ask_node1(former) == 200
     assert run("--db n3.db cluster leave")["members"] == ["node1", "node2"]
     wait_for("node3 to be shut out", lambda: ask_node1(former) == 403)
     assert run(f"--url {url3} cluster status")["state"] == "single"

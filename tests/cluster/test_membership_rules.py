@@ -177,7 +177,9 @@ def test_the_log_of_etcd_is_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyPa
 
     code = asyncio.run(process.EtcdProcess(EtcdProgram(program, "3.6.9"), tmp_path).run([]))
 
-    assert (code, Path("etcd.log.1").read_text(), Path("etcd.log").read_text()) == (7, "a long first line\n", "end\n")
+    assert code == 7
+    assert Path("etcd.log.1").read_text() == "a long first line\n"
+    assert Path("etcd.log").read_text() == "end\n"
 
 
 def test_a_single_node_imports_nothing_of_the_cluster() -> None:

@@ -26,7 +26,10 @@ def test_every_process_on_the_file_refuses_until_it_leaves(memory: Memory) -> No
 
     assert web.ask("GET", "/v1/facts").status_code == 503
     status = web.ask("GET", "/v1/cluster/status").json()
-    assert (status["state"], status["cluster"], status["node"], status["members"]) == ("removed", None, None, [])
+    assert status["state"] == "removed"
+    assert status["cluster"] is None
+    assert status["node"] is None
+    assert status["members"] == []
     assert memory.call(ReadHealth()).status == "failed"
     with pytest.raises(Unavailable, match="removed"):
         memory.store("reaches nobody")

@@ -121,7 +121,8 @@ def test_a_reformatted_unit_and_its_file_stay_fresh(repository: Repository, memo
         repository.write({"billing.py": text})
         assert states == read_states(memory, fact.id)
     repository.write({"billing.py": FORMATTED})
-    assert ([], fact.revision) == (memory.audit().findings, memory.revise(fact.id, confirm=True).revision)
+    assert memory.audit().findings == []
+    assert memory.revise(fact.id, confirm=True).revision == fact.revision
 
 
 def test_reformatting_is_recognized_without_the_cited_text(

@@ -256,10 +256,13 @@ def test_only_a_statement_about_the_text_confirms(shop: Repository, memory: Sync
     shop.write({"billing.py": CHANGED})
 
     again = memory.store("Payments are retried", at=["billing.py:charge"])
-    assert (again.duplicate, again.anchors[0].state, len(again.notes)) == (True, "stale", 1)
+    assert again.duplicate is True
+    assert again.anchors[0].state == "stale"
+    assert len(again.notes) == 1
     assert memory.revise(fact, tags=["money"], clear=["meta"]).anchors[0].state == "stale"
     revised = memory.revise(fact, content="Payments are retried five times")
-    assert (revised.anchors[0].state, list(revised.meta or ())) == ("fresh", ["cortex.anchors"])
+    assert revised.anchors[0].state == "fresh"
+    assert list(revised.meta or ()) == ["cortex.anchors"]
     assert revised.revision == memory.revise(fact, confirm=True).revision
     assert memory.revise(fact, clear=["anchors"]).anchors == []
 
@@ -270,7 +273,8 @@ def test_command_suggested_by_audit_resolves_the_finding(shop: Repository, memor
 
     assert shop.run_cli(*shlex.split(finding.settle[0])[1:]).returncode == 0
 
-    assert (fact, []) == (finding.facts[0].id, memory.audit().findings)
+    assert finding.facts[0].id == fact
+    assert memory.audit().findings == []
 
 
 def test_list_finds_facts_whose_code_changed(shop: Repository, memory: SyncCortex, fact: str) -> None:
@@ -282,7 +286,8 @@ def test_list_finds_facts_whose_code_changed(shop: Repository, memory: SyncCorte
 
     first = memory.call(ListFacts(stale=True, limit=1))
     second = memory.call(ListFacts(stale=True, limit=1, cursor=first.next))
-    assert ([private, fact], None) == ([one.id for one in first.facts + second.facts], second.next)
+    assert [one.id for one in first.facts + second.facts] == [private, fact]
+    assert second.next is None
     shop.write({"billing.py": "def ((("})
     assert "1 fact could not be checked" in shop.run_cli("list", "--stale").stdout
 
@@ -345,7 +350,9 @@ def test_malformed_records_are_plain_meta(memory: SyncCortex) -> None:
 
     stored = memory.store("Odd", meta=meta)
 
-    assert (meta, [], 1) == (stored.meta, stored.anchors, len(memory.recall().facts))
+    assert stored.meta == meta
+    assert stored.anchors == []
+    assert len(memory.recall().facts) == 1
 
 
 def test_hooks_report_a_stale_fact_once(shop: Repository, fact: str, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -373,7 +380,8 @@ def test_a_model_anchors_and_confirms_with_the_default_tools(shop: Repository, t
 
         assert "stale at billing.py:charge" in client.text("cortex_search", {"query": "payments"})
         shown = client.text("cortex_show", {"id": fact})
-        assert ("retries=5" in shown, "body_hash" in shown) == (True, False)
+        assert "retries=5" in shown
+        assert "body_hash" not in shown
         assert "fresh at" in client.text("cortex_revise", {"id": fact, "confirm": True})
 
 

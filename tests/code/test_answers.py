@@ -102,7 +102,8 @@ def text(answer) -> str:
 def test_symbol_is_found_by_each_form_of_its_name(shop: Repository, name: str, meant: list[str]) -> None:
     units = shop.ask(ask.ShowCode(name=name)).units
 
-    assert (meant, {"shop/billing.py"}) == (names(units), {unit.path for unit in units})
+    assert names(units) == meant
+    assert {unit.path for unit in units} == {"shop/billing.py"}
 
 
 def test_paths_count_from_the_current_folder_and_stay_in_the_tree(shop: Repository) -> None:
@@ -191,7 +192,9 @@ def test_an_answer_past_its_deadline_is_partial_and_claims_nothing(shop: Reposit
 def test_a_limit_cuts_the_list_but_not_the_counts(shop: Repository) -> None:
     answer = shop.ask(ask.FindCallers(name="checkout", limit=1))
 
-    assert (len(answer.callers), answer.omitted, answer.edges.certain) == (1, 1, 2)
+    assert len(answer.callers) == 1
+    assert answer.omitted == 1
+    assert answer.edges.certain == 2
 
 
 def test_response_shortened_for_a_model_stays_accurate(shop: Repository) -> None:
@@ -200,15 +203,19 @@ def test_response_shortened_for_a_model_stays_accurate(shop: Repository) -> None
     impact = shorten_answer(whole, lambda part: len(part.affected) < 2)
     graph = shorten_answer(shop.ask(ask.DrawCodeGraph(format="dot")), lambda part: len(part.links) < 3)
 
-    assert (2, 2, whole.commands) == (len(impact.tests), impact.omitted, impact.commands)
-    assert (graph.text.count("->"), graph.text[-1]) == (2, "}")
+    assert len(impact.tests) == 2
+    assert impact.omitted == 2
+    assert impact.commands == whole.commands
+    assert graph.text.count("->") == 2
+    assert graph.text[-1] == "}"
 
 
 def test_callees_and_references(shop: Repository) -> None:
     callees = shop.ask(ask.FindCallers(name="billing.charge", mode="callees"))
     references = shop.ask(ask.FindReferences(name="billing.charge")).references
 
-    assert (names(callees.callees), [one.name for one in callees.outside]) == (["add_tax"], ["json.dumps"])
+    assert names(callees.callees) == ["add_tax"]
+    assert [one.name for one in callees.outside] == ["json.dumps"]
     assert [(one.relation, one.at_lines) for one in references] == [("call", [5]), ("import", [1])]
 
 
@@ -249,7 +256,8 @@ def test_cycles_at_load_time_come_first(shop: Repository) -> None:
 def test_a_very_long_cycle_needs_no_recursion() -> None:
     ring = {node: [(node + 1) % 5_000, -1] for node in range(5_000)}
 
-    assert ([set(ring)], list(ring)) == (find_components(ring), find_shortest_loop(ring, 0))
+    assert find_components(ring) == [set(ring)]
+    assert find_shortest_loop(ring, 0) == list(ring)
 
 
 def test_unused_omits_possibly_used_code(shop: Repository) -> None:

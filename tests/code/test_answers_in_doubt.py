@@ -126,7 +126,9 @@ def test_impact_finds_the_tests_behind_symbols_over_its_limit(tmp_path: Path) ->
         short, whole = (wide.ask(ask.AssessImpact(name="core", limit=limit)) for limit in (100, 500))
         tests = wide.ask(ask.FindTests(name="core"))
 
-    assert (310, 410, whole.tests) == (short.omitted, short.affected_total, short.tests)
+    assert short.omitted == 310
+    assert short.affected_total == 410
+    assert short.tests == whole.tests
     assert ["test_far"] == [test.name for test in whole.tests or ()] == [test.name for test in tests.tests or ()]
 
 
@@ -147,7 +149,9 @@ def test_mentions_are_searched_once_and_again_after_a_change(
         return " ".join(repository.ask(ask.FindCallers(name="banner")).notes)
 
     repository.write({"other.py": "def banner(): pass"})
-    assert (list_notes(), list_notes(), len(searched)) == ("", "", 1)
+    assert list_notes() == ""
+    assert list_notes() == ""
+    assert len(searched) == 1
     repository.write({"page.erb": "<%= banner %>"})
     assert "page.erb:1" in list_notes()
     repository.write({"page.erb": None})

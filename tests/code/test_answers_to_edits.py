@@ -71,7 +71,8 @@ def test_the_impact_of_uncommitted_changes_finds_users_of_removed_code(shop: Rep
 
     assert [(unit.name, unit.change) for unit in impact.changes] == [("bill", "added"), ("charge", "removed")]
     assert [unit.name for unit in impact.affected] == ["checkout"]
-    assert (impact.risk.level, impact.risk.reasons[0]) == ("high", "removed code is still used in 1 place")
+    assert impact.risk.level == "high"
+    assert impact.risk.reasons[0] == "removed code is still used in 1 place"
 
 
 def test_a_changed_constant_or_import_reaches_the_code_that_reads_it(shop: Repository) -> None:

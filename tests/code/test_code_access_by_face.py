@@ -56,7 +56,8 @@ def test_a_command_needs_no_init_and_leaves_a_worker_until_it_is_stopped(tmp_pat
         indexed = repository.run_cli("code", "index")
         stopped = repository.run_cli("code", "stop", "--json")
 
-        assert (indexed.returncode, len(json.loads(stopped.stdout)["pids"])) == (0, 1)
+        assert indexed.returncode == 0
+        assert len(json.loads(stopped.stdout)["pids"]) == 1
         assert not home.settings.db.exists()
 
 
@@ -102,7 +103,8 @@ def test_mcp_client_queries_its_current_folder(repository: Repository, tmp_path:
 
     assert instructions[: tools.MCP_TEXT_CHARS_MAX] == f"{initialize.INSTRUCTIONS}\n{initialize.CODE_INSTRUCTIONS}"
     assert listed & {"cortex_store", "cortex_code_callers", "cortex_votes"} == {"cortex_store", "cortex_code_callers"}
-    assert ("first" in here, "second" in there) == (True, True)
+    assert "first" in here
+    assert "second" in there
 
 
 def test_legacy_tools_work_unlisted_in_a_new_workspace(repository: Repository, tmp_path: Path) -> None:

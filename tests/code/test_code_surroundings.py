@@ -40,7 +40,8 @@ def test_committed_files_that_look_like_a_repository_are_only_files(repository: 
 
     status = repository.ask(IndexCode(), folder=repository.root / "fixture")
 
-    assert (str(repository.root), 0) == (status.tree.root, status.units)
+    assert status.tree.root == str(repository.root)
+    assert status.units == 0
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="uses a shell script")
@@ -83,5 +84,6 @@ def test_codex_and_cursor_worktrees_are_distinguished(repository: Repository, tm
     shown = repository.ask(ask.ShowCode(name="charge", tree="3c4d/shop"), folder=tmp_path / place)
     notes = repository.ask(ask.DescribeEdit(paths=["billing.py"]), folder=tmp_path / place)
 
-    assert (shown.tree.workspace, shown.units[0].source) == ("shop", "def charge(amount): return 1")
+    assert shown.tree.workspace == "shop"
+    assert shown.units[0].source == "def charge(amount): return 1"
     assert "worktree 1a2b/shop, 3c4d/shop " in notes.lines[0]

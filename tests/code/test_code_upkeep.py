@@ -52,7 +52,8 @@ def call(repository, request):
 def test_status_lists_workspaces_before_any_fact_is_stored(repository, work_path):
     (workspace,) = json.loads(repository.run_cli("status", "--json").stdout)["workspaces"]
 
-    assert ("shop", str(repository.root)) == (workspace["name"], workspace["root"])
+    assert workspace["name"] == "shop"
+    assert workspace["root"] == str(repository.root)
     assert workspace["index_bytes"] > 0
 
 
@@ -63,7 +64,9 @@ def test_restore_replaces_open_workspace_db_and_preserves_newer_data(repository,
 
     restored = maintenance.restore(repository.home.settings, tmp_path / "copy.db", ignore_progress)
 
-    assert (restored.workspaces, holds(work_path, b"first"), holds(work_path, b"second")) == (1, True, False)
+    assert restored.workspaces == 1
+    assert holds(work_path, b"first") is True
+    assert holds(work_path, b"second") is False
     assert holds(tmp_path / restored.files_before[0], b"second")
     assert repository.ask(IndexCode()).source_files == 1
 
@@ -83,7 +86,8 @@ def test_damaged_workspace_db_is_reported_and_fixed_by_restore(repository, work_
     work_path.write_bytes(b"junk" * 4096)
     assert [check.name for check in call(repository, Diagnose()).checks if not check.ok] == ["code memory"]
     second = call(repository, Backup(target=str(tmp_path / "second.db")))
-    assert (second.exit_code, "work.db" in second.workspace_errors[0]) == (1, True)
+    assert second.exit_code == 1
+    assert "work.db" in second.workspace_errors[0]
 
     maintenance.restore(repository.home.settings, tmp_path / "copy.db", ignore_progress)
 
@@ -98,12 +102,14 @@ def test_damaged_workspace_is_restored_alone_from_its_latest_backup(repository, 
     sound = maintenance.back_up_all(settings, target, "a long passphrase", ignore_progress)
     work_path.write_bytes(b"junk" * 4096)
     partial = maintenance.back_up_all(settings, target, "a long passphrase", ignore_progress)
-    assert (partial.exit_code, partial.deleted) == (1, [])
+    assert partial.exit_code == 1
+    assert partial.deleted == []
     assert f"--workspace {work_path.parent.name}" in repr(call(repository, Diagnose()))
 
     restored = restore_workspace(settings, target, "shop", "a long passphrase", ignore_progress)
 
-    assert (sound.path, True) == (restored.source, holds(work_path, b"first"))
+    assert restored.source == sound.path
+    assert holds(work_path, b"first") is True
     assert list(settings.home.glob("*.before-restore-*")) == []
 
 
@@ -148,7 +154,8 @@ def test_restore_continues_if_a_workspace_db_cannot_be_installed(repository, wor
 
     restored = maintenance.restore(repository.home.settings, tmp_path / "copy.db", ignore_progress)
 
-    assert (restored.exit_code, restored.workspaces) == (1, 0)
+    assert restored.exit_code == 1
+    assert restored.workspaces == 0
     assert work_path.parent.name in restored.workspace_errors[0]
     assert repository.run_cli("ledger", "verify").returncode == 0
 

@@ -76,7 +76,9 @@ def test_concurrent_clients_share_one_private_isolated_worker(
     worker = answers[0]
     socket = Path(WorkerFiles(home.settings.code_folder).address.read_text())
     assert {answer.pid for answer in answers} == {worker.pid}
-    assert ("/", "", worker.pid) == (worker.folder, worker.environ["GIT_DIR"], os.getsid(worker.pid))
+    assert worker.folder == "/"
+    assert worker.environ["GIT_DIR"] == ""
+    assert os.getsid(worker.pid) == worker.pid
     assert set() == {"cortex.ops", "cortex.memory", "onnxruntime", "click"} & set(worker.modules)
     assert stat.S_IMODE(socket.parent.stat().st_mode) == 0o700
     assert launch.stop_workers(home.settings.code_folder) == [worker.pid]
@@ -204,7 +206,8 @@ def test_background_work_yields_to_a_job(home: CodeHome, monkeypatch: pytest.Mon
         jobs.run(Inspect(), CALLER, settings, ignore_progress, lambda: False)
         wait_until(lambda: "tick" in events)
 
-    assert (events.count("close a"), events[-1]) == (1, "close a")
+    assert events.count("close a") == 1
+    assert events[-1] == "close a"
 
 
 def test_the_least_recently_used_residents_are_closed_and_trimmed_first() -> None:
@@ -218,4 +221,5 @@ def test_the_least_recently_used_residents_are_closed_and_trimmed_first() -> Non
             pool.fill(slot, lambda number=number: Recorder(number, events))
     has_room = limit.make_room(pool)
 
-    assert (events, has_room) == (["close 0", "trim 1", "trim 2"], False)
+    assert events == ["close 0", "trim 1", "trim 2"]
+    assert has_room is False

@@ -122,7 +122,8 @@ def test_positions_are_right_with_any_encoding(language: str, text: str) -> None
         parsed = lower_file(data, language, "Shop")
         unit = next(unit for unit in parsed.units if unit.name == "pay")
 
-        assert (unit.line, normalize_source(data)[unit.start_byte : unit.end_byte]) == (3, b"function pay() {}")
+        assert unit.line == 3
+        assert normalize_source(data)[unit.start_byte : unit.end_byte] == b"function pay() {}"
         assert parsed.error_lines == []
 
 
@@ -157,4 +158,5 @@ def test_changes_to_script_and_template_merge() -> None:
 
     merge = merge_file(BUTTON.encode(), ours.encode(), theirs.encode(), "PayButton.vue")
 
-    assert ((ours.replace("price(1)", "price(2)"),), ()) == (merge.parts, merge.warnings)
+    assert merge.parts == (ours.replace("price(1)", "price(2)"),)
+    assert merge.warnings == ()

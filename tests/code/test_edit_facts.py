@@ -108,7 +108,8 @@ def test_the_facts_after_an_edit_are_in_the_activity_record(agent: Agent, memory
 
     (event,) = memory.activity("last").sessions[0].events
 
-    assert (event.kind, [fact.content for fact in event.shown]) == ("edit", ["Taxes need care"])
+    assert event.kind == "edit"
+    assert [fact.content for fact in event.shown] == ["Taxes need care"]
 
 
 @pytest.mark.slow
@@ -154,4 +155,5 @@ def test_faded_facts_stay_out_and_a_later_fact_follows(
     assert [(one.id, one.later) for one in memory.code_show("add_tax").facts] == [(older.id, [later]), (later, [])]
     assert "Rewrite it" not in memory.recall().text
     listed = memory.code_facts("add_tax")
-    assert (2, [later]) == (listed.total, [one.id for one in listed.later[older.id]])
+    assert listed.total == 2
+    assert [one.id for one in listed.later[older.id]] == [later]

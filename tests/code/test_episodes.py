@@ -65,7 +65,9 @@ def test_saved_session_lists_the_symbols_of_its_commits(
     episode = session_episode.describe_episode(repository.home.settings, "codex", repository.root, log, summary)
 
     assert episode
-    assert (episode.task, episode.outcome, episode.units) == ("Count to three", "unknown", ["a.py:two"])
+    assert episode.task == "Count to three"
+    assert episode.outcome == "unknown"
+    assert episode.units == ["a.py:two"]
 
 
 def test_similar_episodes_become_one_pattern(memory: SyncCortex) -> None:
@@ -75,7 +77,9 @@ def test_similar_episodes_become_one_pattern(memory: SyncCortex) -> None:
 
     [pattern] = memory.draw_patterns()
 
-    assert (evidence, 0.667, ["db.py:migrate"]) == (pattern.evidence, pattern.success_rate, pattern.units)
+    assert pattern.evidence == evidence
+    assert pattern.success_rate == 0.667
+    assert pattern.units == ["db.py:migrate"]
     assert memory.show(pattern.id).revision == 2
     assert "succeeded in 2 of 3" in memory.recall().text
     memory.retract(evidence[0])
@@ -111,7 +115,8 @@ def test_pattern_based_only_on_commits_is_not_shown_by_hooks(memory: SyncCortex)
     pattern = memory.store(old.format_content(), type="pattern", meta={"pattern": to_builtins(old)}).id
 
     assert {episode.outcome for episode in memory.list_episodes()} == {"unknown"}
-    assert (memory.list_patterns(), "pattern" in list_hook_types(memory)) == ([], False)
+    assert memory.list_patterns() == []
+    assert "pattern" not in list_hook_types(memory)
     assert pattern in [hit.fact.id for hit in memory.search("users table")]
     assert memory.draw_patterns() == []
 
@@ -151,7 +156,8 @@ def test_an_unused_pattern_fades_and_returns_with_use(memory: SyncCortex) -> Non
     for _ in range(3):
         record(memory, "Renew the certificate", at=[], valid_from="2001-01-01T00:00:00Z")
     recent, faded = memory.list_patterns()
-    assert (faded.success_rate, faded.rank) == (1.0, 0.08)
+    assert faded.success_rate == 1.0
+    assert faded.rank == 0.08
 
     record(memory, "Repair TLS", at=[], patterns=[faded.id])
 
@@ -208,7 +214,8 @@ def test_saved_session_records_test_outcome_and_lessons(
     episode = session_episode.describe_episode(CodeHome(tmp_path).settings, "codex", tmp_path, log, summary)
 
     assert episode
-    assert (outcome, ["The cause was a lock.", "Lesson: stop the queue first."]) == (episode.outcome, episode.lessons)
+    assert episode.outcome == outcome
+    assert episode.lessons == ["The cause was a lock.", "Lesson: stop the queue first."]
     assert "zebra" not in repr(episode)
 
 

@@ -85,14 +85,16 @@ def clone(repository: Repository, tmp_path: Path) -> Repository:
 
 def test_a_missing_blob_is_named_with_a_command_that_fetches_it(clone: Repository) -> None:
     text = " ".join(format_answer(clone.ask(FindCallers(name="charge", tree="HEAD~"))))
-    assert ("content of cart.py is not on this machine" in text, "deadline" in text) == (True, False)
+    assert "content of cart.py is not on this machine" in text
+    assert "deadline" not in text
     with pytest.raises(NotFound, match="not on this machine"):
         clone.ask(ReadFile(path="cart.py", tree="HEAD~"))
 
     clone.git(*re.findall("`git (fetch.*?)`", text)[0].split(), "-q")
 
     answer = clone.ask(FindCallers(name="charge", tree="HEAD~"))
-    assert (answer.partial, "checkout" in " ".join(format_answer(answer))) == (False, True)
+    assert answer.partial is False
+    assert "checkout" in " ".join(format_answer(answer))
 
 
 def test_impact_does_not_take_a_missing_blob_for_a_new_file(clone: Repository) -> None:

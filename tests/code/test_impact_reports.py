@@ -51,14 +51,17 @@ def test_impact_names_the_same_tests_as_tests(shop: Repository, name: str) -> No
     tests = shop.ask(FindTests(name=name))
 
     assert tests.tests
-    assert (tests.tests, tests.commands) == (impact.tests, impact.commands)
+    assert tests.tests == impact.tests
+    assert tests.commands == impact.commands
     assert impact == shop.ask(FindCallers(name=name, mode="impact"))
 
 
 def test_a_limit_drops_names_before_it_drops_test_files(shop: Repository) -> None:
     report = shop.ask(FindTests(name="core", limit=12))
 
-    assert (len(report.tests), report.omitted, len({test.path for test in report.tests})) == (12, 68, 8)
+    assert len(report.tests) == 12
+    assert report.omitted == 68
+    assert len({test.path for test in report.tests}) == 8
     assert format_answer(report)[1].startswith("Tests to run (12 of 80, ")
 
 
@@ -74,7 +77,8 @@ def test_text_starts_with_the_tests_and_says_what_it_left_out(shop: Repository) 
     lines = format_answer(impact)
     text = "\n".join(lines)
 
-    assert (len(impact.affected), len(impact.tests)) == (100, 80)
+    assert len(impact.affected) == 100
+    assert len(impact.tests) == 80
     assert token_count.count(text) <= 1_500
     assert lines[1].startswith("Tests to run")
     assert impact.commands == list_commands(text)

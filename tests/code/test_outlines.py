@@ -58,7 +58,8 @@ def test_symbols_of_a_truncated_file_stay_in_bounds(language: str) -> None:
 def test_comments_document_functions_and_tables() -> None:
     function = lower_file(b"#!/bin/sh\n# Starts it.\nup() { if a; then b || c; fi; }", "shell").units[1]
 
-    assert (function.docstring, function.complexity) == ("Starts it.", 3)
+    assert function.docstring == "Starts it."
+    assert function.complexity == 3
     assert lower_file(SQL.encode(), "sql").units[1].docstring == "Who buys."
 
 
@@ -77,4 +78,5 @@ def test_key_limit_retains_the_outermost_keys() -> None:
 
     units = lower_file(json.dumps(data, indent=1).encode(), "json").units
 
-    assert (units[0].docstring, units[-1].qualified_name) == ("Outlined in part: 100 of 102 units.", "last")
+    assert units[0].docstring == "Outlined in part: 100 of 102 units."
+    assert units[-1].qualified_name == "last"

@@ -190,17 +190,18 @@ def test_symbol_describes_its_definition() -> None:
 
     unit = lower_file(source, "python").units[2]
 
-    assert (
-        unit.kind,
-        unit.qualified_name,
-        unit.parent,
-        unit.line,
-        unit.name_line,
-        unit.end_line,
-    ) == ("method", "Cart.total", 1, 2, 3, 5)
+    assert unit.kind == "method"
+    assert unit.qualified_name == "Cart.total"
+    assert unit.parent == 1
+    assert unit.line == 2
+    assert unit.name_line == 3
+    assert unit.end_line == 5
     assert unit.signature == "def total(self, tax: float = 0.2) -> int"
     assert unit.parameters == (UnitParameter("self"), UnitParameter("tax", "float", "0.2"))
-    assert (unit.return_type, unit.docstring, unit.decorators, unit.complexity) == ("int", "Add up.", ("cached(3)",), 3)
+    assert unit.return_type == "int"
+    assert unit.docstring == "Add up."
+    assert unit.decorators == ("cached(3)",)
+    assert unit.complexity == 3
 
 
 def test_body_hash_changes_only_with_the_meaning() -> None:

@@ -44,7 +44,10 @@ def test_a_method_has_its_signature_comment_parameters_and_complexity(language: 
 
     unit = read_units(template % signature, language)["Cart.total"]
 
-    assert ("method", signature, "Adds up.", 3) == (unit.kind, unit.signature, unit.docstring, unit.complexity)
+    assert unit.kind == "method"
+    assert unit.signature == signature
+    assert unit.docstring == "Adds up."
+    assert unit.complexity == 3
     assert [parameter.name.lstrip("$") for parameter in unit.parameters] == ["a", "b"]
 
 

@@ -36,8 +36,12 @@ def test_function_has_signature_comment_annotation_and_complexity(language: str)
 
     unit = lower_file(text.encode(), language).units[-1]
 
-    assert (signature, "Sum", "Adds up.", 3) == (unit.signature, unit.return_type, unit.docstring, unit.complexity)
-    assert ([one.name for one in unit.parameters], unit.parameters[1].type) == (["a", "b"], "B")
+    assert unit.signature == signature
+    assert unit.return_type == "Sum"
+    assert unit.docstring == "Adds up."
+    assert unit.complexity == 3
+    assert [one.name for one in unit.parameters] == ["a", "b"]
+    assert unit.parameters[1].type == "B"
     assert [one.strip("[]") for one in unit.decorators] == ['Timed("x")']
     assert text[unit.start_byte :].startswith(annotation)
 

@@ -73,10 +73,12 @@ def test_every_change_after_a_jump_keeps_the_ledgers_time_in_order(path: Path, j
         shown = asyncio.run(change(app))
 
     report = verify_database(path)
-    assert (shown.revision, shown.content) == (2, "revised")
+    assert shown.revision == 2
+    assert shown.content == "revised"
     assert contents(path) == ["revised", "back again"]
     assert sorted(_times(path)) == _times(path)
-    assert (report.findings, report.ok) == ([], True)
+    assert report.findings == []
+    assert report.ok is True
 
 
 @pytest.mark.parametrize("jump", BACK.values(), ids=BACK.keys())

@@ -62,7 +62,8 @@ def test_index_that_differs_from_facts_suggests_reindex(path: Path) -> None:
 
     found = _check(path, "text index")
 
-    assert (found.ok, found.hint) == (False, "cortex reindex")
+    assert found.ok is False
+    assert found.hint == "cortex reindex"
 
 
 @pytest.mark.skipif(os.name == "nt", reason="needs POSIX")
@@ -96,7 +97,9 @@ def test_ledger_continued_without_its_key_is_reported(path: Path) -> None:
     found = _check(path, "origins")
 
     told = "the ledger has 3 origins: a new log was started 2 times because the previous signing key was missing"
-    assert (3, True, told) == (origins, found.ok, found.found)
+    assert origins == 3
+    assert found.ok is True
+    assert found.found == told
 
 
 def test_single_origin_is_reported_as_normal(path: Path) -> None:

@@ -61,7 +61,8 @@ class _Told:
         assert len(set(found)) == len(found)
         assert sorted(set(self.acknowledged) - set(found)) == [], "acknowledged, but gone"
         assert sorted(set(found) - set(self.acknowledged) - set(self.unknown)) == [], "refused, but there"
-        assert (report.findings, report.ok) == ([], True)
+        assert report.findings == []
+        assert report.ok is True
 
 
 async def _round(app: App, number: int, told: _Told) -> None:
@@ -262,7 +263,8 @@ def test_os_file_size_limit_is_handled(path: Path) -> None:
 
     stored = [line.removeprefix("stored ") for line in lines if line.startswith("stored ")]
     refused = [line.removeprefix("unavailable ") for line in lines if line.startswith("unavailable ")]
-    assert (process.returncode, len(refused)) == (0, 19)
+    assert process.returncode == 0
+    assert len(refused) == 19
     assert contents(path) == ["the first", *stored]
     assert verify_database(path).ok
 

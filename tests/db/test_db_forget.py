@@ -58,7 +58,9 @@ def test_all_text_fields_are_erased_at_every_length(path: Path, size: int) -> No
 
         receipt = asyncio.run(app.call(ForgetFact(id=fact_id)))
 
-        assert (receipt.state, receipt.residue, receipt.revisions) == ("scrubbed", 0, 1)
+        assert receipt.state == "scrubbed"
+        assert receipt.residue == 0
+        assert receipt.revisions == 1
         assert _left(path, *secrets) == []
     assert _left(path, *secrets) == []
     assert len(contents(path)) == 10
@@ -90,7 +92,8 @@ def test_every_revision_of_a_forgotten_fact_is_gone(path: Path) -> None:
 
         receipt = asyncio.run(app.call(ForgetFact(id=fact_id)))
 
-        assert (receipt.state, receipt.revisions) == ("scrubbed", 12)
+        assert receipt.state == "scrubbed"
+        assert receipt.revisions == 12
         assert _left(path, *words) == []
     assert verify_database(path).ok
 
@@ -157,7 +160,8 @@ def test_text_shared_with_another_fact_is_not_residue(path: Path) -> None:
 
         receipt = asyncio.run(app.call(ForgetFact(id=first)))
 
-        assert (receipt.state, receipt.residue) == ("scrubbed", 0)
+        assert receipt.state == "scrubbed"
+        assert receipt.residue == 0
         assert _left(path, SECRET) == [SECRET]
         asyncio.run(app.call(ForgetFact(id=second)))
         assert _left(path, SECRET) == []
@@ -170,7 +174,8 @@ def test_a_duplicate_of_a_forgotten_fact_is_a_new_fact(path: Path) -> None:
 
         again = asyncio.run(app.call(StoreFact(content=SECRET)))
 
-    assert (again.duplicate, contents(path)) == (False, [SECRET])
+    assert again.duplicate is False
+    assert contents(path) == [SECRET]
     assert fact_id != again.id
 
 
@@ -208,7 +213,9 @@ def test_residue_in_a_free_page_is_reported_until_doctor_rebuilds(path: Path) ->
         before = asyncio.run(app.call(ReadStatus())).unscrubbed
         report = asyncio.run(app.call(Diagnose()))
 
-        assert (receipt.state, receipt.residue, other.state) == ("erased", 1, "scrubbed")
+        assert receipt.state == "erased"
+        assert receipt.residue == 1
+        assert other.state == "scrubbed"
         assert "`cortex doctor` rewrites the database" in receipt.note
         assert before == 1
         assert [check.found for check in report.checks if check.name == "forgetting" and check.ok] == [
@@ -238,7 +245,8 @@ def test_text_contained_in_another_fact_is_not_residue(path: Path, other: NewFac
 
         receipt = asyncio.run(app.call(ForgetFact(id=fact_id)))
 
-        assert (receipt.state, receipt.residue) == ("scrubbed", 0)
+        assert receipt.state == "scrubbed"
+        assert receipt.residue == 0
         assert _left(path, SECRET) == [SECRET]
 
 
@@ -257,7 +265,8 @@ def test_the_doctor_finishes_any_number_of_forgotten_facts(path: Path) -> None:
         before = asyncio.run(app.call(ReadStatus())).unscrubbed
         asyncio.run(app.call(Diagnose()))
 
-        assert (before, asyncio.run(app.call(ReadStatus())).unscrubbed) == (1_500, 0)
+        assert before == 1_500
+        assert asyncio.run(app.call(ReadStatus())).unscrubbed == 0
 
 
 def test_forgotten_word_is_not_left_as_an_index_page_separator(path: Path) -> None:

@@ -53,7 +53,8 @@ def test_first_write_creates_a_private_key_file(path: Path) -> None:
         before = key.exists()
         asyncio.run(app.call(StoreFact(content="a fact")))
 
-    assert (before, key.exists()) == (False, True)
+    assert before is False
+    assert key.exists()
     assert stat.S_IMODE(key.stat().st_mode) == 0o600 or os.name == "nt"
     assert set(path.parent.iterdir()) == {path, key}
 
@@ -86,7 +87,10 @@ def test_copy_without_its_key_starts_a_linked_origin(path: Path) -> None:
     (old,) = _logs(path)
     left, new = _logs(copy)
     report = verify_database(copy)
-    assert (old.origin, old.size, old.root, False) == (left.origin, left.size, left.root, left.active)
+    assert left.origin == old.origin
+    assert left.size == old.size
+    assert left.root == old.root
+    assert left.active is False
     assert new.active
     assert new.origin != old.origin
     assert old.origin.split("/")[:3] == new.origin.split("/")[:3], "the node keeps its name"
@@ -99,7 +103,9 @@ def test_copy_without_its_key_starts_a_linked_origin(path: Path) -> None:
             )
         )
     assert [("origin", f"{old.origin} {old.size} {old.root.hex()}")] == first
-    assert (report.ok, len(report.logs), contents(copy)) == (True, 2, ["before the copy", "after the copy"])
+    assert report.ok is True
+    assert len(report.logs) == 2
+    assert contents(copy) == ["before the copy", "after the copy"]
     assert verify_database(path).ok
 
 
@@ -114,7 +120,8 @@ def test_copy_with_its_key_keeps_its_origin(path: Path) -> None:
         asyncio.run(app.call(StoreFact(content="two")))
 
     (log,) = _logs(copy)
-    assert (log.size, verify_database(copy).ok) == (3, True)
+    assert log.size == 3
+    assert verify_database(copy).ok is True
 
 
 def test_a_lost_key_begins_a_new_origin_and_everything_still_verifies(path: Path) -> None:
@@ -124,8 +131,10 @@ def test_a_lost_key_begins_a_new_origin_and_everything_still_verifies(path: Path
         path.with_name("memory.db.key").unlink()
 
     report = verify_database(path)
-    assert ([log.size for log in report.logs], [log.active for log in report.logs]) == ([2, 2, 2], [False, False, True])
-    assert (report.findings, report.ok) == ([], True)
+    assert [log.size for log in report.logs] == [2, 2, 2]
+    assert [log.active for log in report.logs] == [False, False, True]
+    assert report.findings == []
+    assert report.ok is True
 
 
 @pytest.mark.parametrize(
@@ -151,7 +160,8 @@ def test_damaged_key_blocks_writes_and_is_left_unchanged(path: Path, content: by
     assert kinds(results)[0] == "unavailable"
     assert f"{key} is not a valid node key" in str(results[0])
     assert "restore the correct file" in str(results[0])
-    assert ([], content) == (contents(path), key.read_bytes())
+    assert contents(path) == []
+    assert key.read_bytes() == content
 
 
 def test_a_key_that_is_put_back_is_used_again(path: Path) -> None:
@@ -169,7 +179,8 @@ def test_a_key_that_is_put_back_is_used_again(path: Path) -> None:
         asyncio.run(app.call(StoreFact(content="three")))
 
     assert len(_logs(path)) == 1
-    assert (contents(path), verify_database(path).ok) == (["one", "three"], True)
+    assert contents(path) == ["one", "three"]
+    assert verify_database(path).ok is True
 
 
 @pytest.mark.skipif(os.name == "nt" or os.geteuid() != 0, reason="needs a second user")

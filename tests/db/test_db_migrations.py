@@ -64,9 +64,12 @@ def test_older_database_is_backed_up_and_migrated(path: Path) -> None:
         differences = asyncio.run(database.read(lambda tx: schema_check.find_differences(tx, (*SHIPPED, NEXT))))
 
     kept = path.with_name(f"memory.db.schema-{len(SHIPPED)}.bak")
-    assert (found, differences) == (["billing"], [])
+    assert found == ["billing"]
+    assert differences == []
     assert set(path.parent.iterdir()) == {path, kept}
-    assert (len(SHIPPED) + 1, len(SHIPPED), 0o600) == (_version(path), _version(kept), kept.stat().st_mode & 0o777)
+    assert _version(path) == len(SHIPPED) + 1
+    assert _version(kept) == len(SHIPPED)
+    assert kept.stat().st_mode & 0o777 == 0o600
     with open_database(kept) as database:
         assert asyncio.run(database.read(names)) == ["billing"]
 

@@ -140,5 +140,7 @@ def test_migrated_fact_can_be_forgotten_without_a_trace(memory: Memory) -> None:
     receipt = memory.call(ForgetFact(id=fact_id))
 
     raw = b"".join(Path(f"{memory.path}{ending}").read_bytes() for ending in ("", "-wal"))
-    assert (receipt.state, receipt.residue, b"zeppelin number 4" in raw) == ("erased", 0, False)
+    assert receipt.state == "erased"
+    assert receipt.residue == 0
+    assert b"zeppelin number 4" not in raw
     assert ".schema-" in receipt.note

@@ -304,7 +304,8 @@ def test_locked_database_is_unavailable_until_unlocked(path: Path) -> None:
         free = asyncio.run(run())
         other.close()
 
-    assert (locked, free) == (["unavailable"] * 10, ["str"] * 10)
+    assert locked == ["unavailable"] * 10
+    assert free == ["str"] * 10
 
 
 def test_queued_writes_share_one_lock_timeout(path: Path) -> None:

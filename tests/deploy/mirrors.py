@@ -51,7 +51,8 @@ class Mirror:
         status = self.run("status")
         self.run("rebuild")
         assert self.dump() == followed
-        assert (True, len(followed)) == (status["up_to_date"], sum(status["records"].values()))
+        assert status["up_to_date"] is True
+        assert sum(status["records"].values()) == len(followed)
 
     def _drive(self, words: tuple[str, ...]) -> tuple[int, Any]:
         with patch.dict(os.environ, self.variables):

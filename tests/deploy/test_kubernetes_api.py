@@ -111,4 +111,5 @@ def test_all_pods_are_admitted_and_their_role_creates_the_secret_once(kubectl: K
     follow_docs("Kubernetes", slice(1))
     wait_for_pods("node", "node", "node", "restore", "edge")
     assert create_secret_as(kubectl, "cortex", tmp_path) == 0
-    assert (64, secret) == (len(secret), read_secret())
+    assert len(secret) == 64
+    assert read_secret() == secret

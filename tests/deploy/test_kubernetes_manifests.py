@@ -45,7 +45,8 @@ def test_no_secret_is_committed_and_pods_get_no_token_or_service_links(folder: s
     spec = read_pod_template(folder)["spec"]
 
     assert find_objects(folder, "Secret") == []
-    assert (spec["automountServiceAccountToken"], spec["enableServiceLinks"]) == (False, False)
+    assert spec["automountServiceAccountToken"] is False
+    assert spec["enableServiceLinks"] is False
 
 
 def test_the_monitor_selects_the_port_of_the_clients_service() -> None:

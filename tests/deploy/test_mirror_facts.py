@@ -35,7 +35,8 @@ def test_facts_arrive_with_entities_and_relations(memory: Memory, mirror: Mirror
 
     mirror.run("sync")
 
-    assert (before["up_to_date"], before["lag"]["facts"]) == (False, 1)
+    assert before["up_to_date"] is False
+    assert before["lag"]["facts"] == 1
     assert sorted(mirror.query("SELECT VALUE ->mentions->entity.name FROM fact")[0]) == ["Alice", "Apollo"]
     assert mirror.query("entity:['work', 'alice']->(relates_to WHERE predicate = 'leads')->entity.name") == ["Apollo"]
     assert mirror.run("sync") == {"written": 0, "deleted": 0, "notes": []}
@@ -56,7 +57,9 @@ def test_revisions_ends_votes_and_retractions_arrive(memory: Memory, mirror: Mir
     lag = mirror.run("status")["lag"]
     synced = mirror.run("sync")
 
-    assert (lag["facts"], synced["written"], synced["deleted"]) == (6, 5, 1)
+    assert lag["facts"] == 6
+    assert synced["written"] == 5
+    assert synced["deleted"] == 1
     assert mirror.list_contents() == ["ended", "new", "port 1", "port 2", "same", "voted"]
     assert set(mirror.query("SELECT VALUE content FROM fact WHERE ends_at = <datetime>$t", t=now)) == {
         "ended",
@@ -100,7 +103,9 @@ def test_a_long_fact_has_a_vector_for_each_passage(memory_factory: MemoryFactory
     mirror.run("sync")
 
     [[first, *_, last]] = mirror.query("SELECT VALUE passages FROM fact")
-    assert (0, len(text), 64) == (first["start"], last["end"], len(last["embedding"]))
+    assert first["start"] == 0
+    assert last["end"] == len(text)
+    assert len(last["embedding"]) == 64
 
 
 def test_changes_from_another_node_arrive(tmp_path: Path, memory: Memory, mirror: Mirror) -> None:

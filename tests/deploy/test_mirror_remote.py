@@ -97,7 +97,8 @@ def test_a_silent_server_times_out_and_shows_in_the_status(memory: Memory, serve
 
     assert error["kind"] == "unavailable"
     assert error["message"] in status["last_error"]
-    assert (status["up_to_date"], status["lag"]["facts"]) == (False, 1)
+    assert status["up_to_date"] is False
+    assert status["lag"]["facts"] == 1
 
 
 def test_a_query_of_the_user_is_not_repeated(memory: Memory, server: SurrealServer) -> None:

@@ -118,7 +118,8 @@ def test_one_command_restores_facts_votes_and_keys_on_a_new_machine(target, fact
 
     assert succeed(f"restore {target.rstrip('/')}")["facts"] == 2
 
-    assert (votes["votes"], keys) == (succeed(f"votes {fact}")["votes"], succeed("key list"))
+    assert votes["votes"] == succeed(f"votes {fact}")["votes"]
+    assert keys == succeed("key list")
     for line in (f"vote {fact} -1 --agent ana", f"resolve {fact} false", "ledger verify", "vote-ledger verify"):
         succeed(line)
     assert succeed(f"backup {target} --keep 2")["deleted"] == [Path(first).name]
@@ -173,7 +174,8 @@ def test_the_newest_export_is_imported(target, form, monkeypatch):
 
     report = succeed(f"import {target}")
 
-    assert (report["stored"], succeed(f"import {path}")["stored"]) == (2, 0)
+    assert report["stored"] == 2
+    assert succeed(f"import {path}")["stored"] == 0
     assert report["files"][0]["path"].startswith(path)
     assert b".cortex.db." not in drive(["export"])[1], "no fact names the temporary folder"
     assert "is an export" in fail(f"restore {path}")
@@ -279,7 +281,8 @@ def test_a_connection_lost_between_parts_loses_nothing(prefix, seaweed, monkeypa
     with cut_connections_after(3 << 20, seaweed.port):
         assert "cannot read" in fail(f"restore {prefix}")
 
-    assert ([good], []) == (list_paths(prefix), [*Path("new").iterdir()])
+    assert list_paths(prefix) == [good]
+    assert [*Path("new").iterdir()] == []
     assert succeed(f"restore {prefix}")["facts"] == 1
 
 
@@ -326,9 +329,11 @@ def test_killed_backup_leaves_no_plain_text_and_is_cleaned_up(folder):
 
     (unfinished,) = Path(folder).iterdir()
     assert b"Invoices" not in unfinished.read_bytes()
-    assert (list_paths(folder), succeed("status")["backup"]["error"]) == ([], "it was interrupted")
+    assert list_paths(folder) == []
+    assert succeed("status")["backup"]["error"] == "it was interrupted"
     succeed(f"backup {folder}")
-    assert (unfinished.exists(), succeed("status")["backup"]["error"]) == (False, None)
+    assert not unfinished.exists()
+    assert succeed("status")["backup"]["error"] is None
 
 
 def test_two_backups_at_once_take_turns(folder, monkeypatch):

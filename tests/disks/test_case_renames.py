@@ -56,7 +56,9 @@ def test_a_rename_merges_with_edits_of_the_target(shop: Repository, way: str, co
     assert shop.ask(PreviewMerge(session="task")).ok
     assert merge(shop, commit=commit).merged
 
-    assert (describe(shop), read(shop, "Lib/build.log"), task.root.exists()) == ((AFTER, [1, 3]), "ignored", False)
+    assert describe(shop) == (AFTER, [1, 3])
+    assert read(shop, "Lib/build.log") == "ignored"
+    assert not task.root.exists()
     assert commit == (read_status(shop) == [])
 
 
@@ -67,7 +69,8 @@ def test_edits_merge_into_a_target_that_renamed(shop: Repository, way: str) -> N
 
     assert merge(shop).merged
 
-    assert (list_disk(shop), list_edits(shop, "lib/cart.py")) == (AFTER, [1])
+    assert list_disk(shop) == AFTER
+    assert list_edits(shop, "lib/cart.py") == [1]
     assert (BEFORE if way == "mv" else AFTER) == list_index(shop)
 
 
@@ -79,7 +82,8 @@ def test_an_update_brings_a_rename(shop: Repository, way: str) -> None:
     shop.ask(UpdateSession(session="task"))
 
     assert describe(task) == (AFTER, [1, 3])
-    assert (merge(shop).merged, describe(shop)) == (True, (AFTER, [1, 3]))
+    assert merge(shop).merged is True
+    assert describe(shop) == (AFTER, [1, 3])
 
 
 @pytest.mark.parametrize("way", ["mv", "commit"])
@@ -90,14 +94,16 @@ def test_an_update_keeps_a_rename(shop: Repository, way: str) -> None:
     shop.ask(UpdateSession(session="task"))
 
     assert describe(task) == (AFTER, [3])
-    assert (merge(shop, commit=True).merged, describe(shop)) == (True, (AFTER, [3]))
+    assert merge(shop, commit=True).merged is True
+    assert describe(shop) == (AFTER, [3])
 
 
 def test_a_session_starts_with_a_staged_rename(shop: Repository) -> None:
     task = edit_both(start(rename(shop)), 1)
 
     assert describe(task) == (AFTER, [1])
-    assert (merge(shop).merged, describe(shop)) == (True, (AFTER, [1]))
+    assert merge(shop).merged is True
+    assert describe(shop) == (AFTER, [1])
 
 
 def test_a_folder_name_that_a_checkout_left_is_no_rename(shop: Repository) -> None:
@@ -106,7 +112,8 @@ def test_a_folder_name_that_a_checkout_left_is_no_rename(shop: Repository) -> No
     task.git("merge", "-q", "--ff-only", "main")
     assert "lib/cart.py" in list_disk(task)
 
-    assert (merge(shop).merged, describe(shop)) == (True, (AFTER, []))
+    assert merge(shop).merged is True
+    assert describe(shop) == (AFTER, [])
 
 
 def test_hooks_and_a_new_branch_get_the_rename(shop: Repository) -> None:
@@ -128,7 +135,8 @@ def test_a_merged_rename_can_be_undone(shop: Repository) -> None:
         shop.ask(RestoreFiles(path="pay.py", version=1))
     assert shop.ask(RestoreFiles(path=".", at=before)).ok
 
-    assert (describe(shop), read_status(shop)) == ((BEFORE, []), [])
+    assert describe(shop) == (BEFORE, [])
+    assert read_status(shop) == []
 
 
 def test_a_rename_in_a_virtual_session_merges(shop: Repository) -> None:
@@ -152,7 +160,8 @@ def test_a_rename_is_flushed(shop: Repository, folding_disk: Path) -> None:
     shop.ask(RunFlush(tree="draft"))
     shop.ask(RunFlush(tree="draft", to=str(export.root)))
 
-    assert (describe(shop), list_disk(export)) == ((AFTER, []), AFTER)
+    assert describe(shop) == (AFTER, [])
+    assert list_disk(export) == AFTER
     assert shop.ask(PreviewFlush(tree="draft")).files == []
 
 
@@ -179,9 +188,13 @@ def test_two_spellings_of_a_new_name_conflict(shop: Repository, one: str, other:
 
     report = merge(shop)
 
-    assert (report.merged, len(report.conflicts), read(shop, one), read(task, other)) == (False, 1, "ours", "theirs")
+    assert report.merged is False
+    assert len(report.conflicts) == 1
+    assert read(shop, one) == "ours"
+    assert read(task, other) == "theirs"
     shop.ask(ResolveConflict(session="task", conflict=report.conflicts[0].id, take=choice))
-    assert (True, choice) == (merge(shop).merged, read(shop, one if choice == "ours" else other))
+    assert merge(shop).merged is True
+    assert read(shop, one if choice == "ours" else other) == choice
 
 
 def test_a_forced_merge_reports_the_spelling_that_it_replaces(shop: Repository) -> None:
@@ -190,14 +203,16 @@ def test_a_forced_merge_reports_the_spelling_that_it_replaces(shop: Repository) 
 
     report = merge(shop, strategy="force")
 
-    assert (read(shop, "notes.txt"), any("Notes.txt" in note for note in report.notes)) == ("theirs", True)
+    assert read(shop, "notes.txt") == "theirs"
+    assert any("Notes.txt" in note for note in report.notes)
 
 
 def test_an_ignored_file_of_another_spelling_is_a_conflict(shop: Repository) -> None:
     start(shop).write({"local.py": "theirs"})
     shop.write({".git/info/exclude": "", "Local.py": "mine", ".gitignore": "Local.py\n"})
 
-    assert (list_conflicts(merge(shop)), read(shop, "Local.py")) == ([("local.py", "ignored")], "mine")
+    assert list_conflicts(merge(shop)) == [("local.py", "ignored")]
+    assert read(shop, "Local.py") == "mine"
 
 
 def test_a_locked_index_stops_a_rename_before_it_begins(shop: Repository) -> None:
@@ -221,4 +236,5 @@ def test_a_killed_rename_loses_nothing(shop: Repository, step: int, loses_stagin
     shop.ask(ShowFileHistory())
 
     assert describe(shop) == (BEFORE, [])
-    assert (merge(shop).merged, describe(shop)) == (True, (AFTER, [1]))
+    assert merge(shop).merged is True
+    assert describe(shop) == (AFTER, [1])

@@ -48,7 +48,8 @@ def test_the_disk_ignores_but_keeps_spelling(shop: Repository) -> None:
     shop.write({"PAY.py": "new", DECOMPOSED: "new"})
 
     assert sorted(path for path in FILES if path.endswith(".py")) == list_disk(shop)
-    assert ((shop.root / "pay.py").read_text(), shop.git("config", "core.ignorecase")) == ("new", "true")
+    assert (shop.root / "pay.py").read_text() == "new"
+    assert shop.git("config", "core.ignorecase") == "true"
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="other systems need no mount")
@@ -112,7 +113,8 @@ def test_a_file_that_git_has_under_two_spellings_is_not_deleted(shop: Repository
 
     edit_line(start(shop), "pay.py", 1)
 
-    assert (True, {"PAY.py", "pay.py"}) == (merge(shop).merged, list_impact(shop))
+    assert merge(shop).merged is True
+    assert list_impact(shop) == {"PAY.py", "pay.py"}
 
 
 def test_another_spelling_reads_and_writes_the_same_file(shop: Repository) -> None:
@@ -120,7 +122,8 @@ def test_another_spelling_reads_and_writes_the_same_file(shop: Repository) -> No
     for tree in (None, "draft"):
         written = shop.ask(WriteFile(tree=tree, path="LIB/Cart.py", content="x = 1\n"))
 
-        assert (written.path, written.version) == ("lib/cart.py", 2)
+        assert written.path == "lib/cart.py"
+        assert written.version == 2
         assert FILES[COMPOSED] == shop.ask(ReadFile(tree=tree, path=DECOMPOSED)).content
         with pytest.raises(Conflict):
             shop.ask(MoveFiles(tree=tree, path="lib/cart.py", to="PAY.py"))
@@ -139,7 +142,8 @@ def test_a_folder_has_one_workspace_under_every_spelling(shop: Repository) -> No
 
         read = folder.ask(ReadFile(path=name), folder=other / inner.upper())
 
-        assert (path, str(root)) == (read.path, read.tree.root)
+        assert path == read.path
+        assert str(root) == read.tree.root
         assert path == folder.ask(ReadFile(path=str(other / path.upper()))).path
         root.rename(other)
         assert str(other) == folder.ask(ReadFile(path=path)).tree.root
@@ -149,7 +153,8 @@ def test_a_folder_has_one_workspace_under_every_spelling(shop: Repository) -> No
 def test_a_folder_is_one_project_under_every_spelling(shop: Repository, folding_disk: Path) -> None:
     projects = {detect(folding_disk / name, home=folding_disk / "home") for name in ("shop", "SHOP", "Shop/LIB")}
 
-    assert (len(projects), detect(folding_disk / "HOME", home=folding_disk / "home")) == (1, USER)
+    assert len(projects) == 1
+    assert detect(folding_disk / "HOME", home=folding_disk / "home") == USER
 
 
 def test_a_hook_in_another_spelling_uses_the_same_workspace(shop: Repository, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -27,7 +27,8 @@ def test_failed_requests_count_in_the_share_and_the_waits() -> None:
         for figure in availability.summarize_requests(requests, faults)
     }
 
-    assert (figures["succeeded"].value, figures["succeeded"].verdict) == (99, "missed")
+    assert figures["succeeded"].value == 99
+    assert figures["succeeded"].verdict == "missed"
     assert "no response" in figures["failed"].note
     assert figures["longest wait, node killed"].value == 0.5
     assert figures["longest wait, node paused"].value == 30

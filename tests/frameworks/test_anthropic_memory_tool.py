@@ -148,7 +148,8 @@ def test_secrets_and_huge_files_are_refused(local: SyncCortex) -> None:
                 tool.call(command | {"file_text": text, "insert_text": text})
             assert "allow_secret" not in str(caught.value)
 
-    assert (view(tool, "/memories"), view(tool, A)) == (["/memories", A], ["tea"])
+    assert view(tool, "/memories") == ["/memories", A]
+    assert view(tool, A) == ["tea"]
     create(CortexMemoryTool(local, user="ana", allow_secret=True), B, SECRET)
     assert view(tool, B) == [SECRET]
 
@@ -181,7 +182,8 @@ def test_concurrent_creates_and_edits_lose_nothing(local: SyncCortex) -> None:
         list(pool.map(insert, range(20)))
 
     title, *lines = view(CortexMemoryTool(local, user="ana"), A)
-    assert ([title], list(range(20))) == ([f"title {number}" for number in winners], sorted(map(int, lines)))
+    assert [f"title {number}" for number in winners] == [title]
+    assert sorted(map(int, lines)) == list(range(20))
 
 
 def test_erase_removes_earlier_versions_of_a_renamed_file(local: SyncCortex, tmp_path: Path) -> None:

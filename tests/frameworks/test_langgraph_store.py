@@ -232,7 +232,8 @@ def test_delete_retracts_or_erases_every_value(local: SyncCortex, tmp_path: Path
 
     store.delete(ANA, "k")
 
-    assert (store.get(ANA, "k"), store.list_namespaces()) == (None, [])
+    assert store.get(ANA, "k") is None
+    assert store.list_namespaces() == []
     assert [is_on_disk(tmp_path, word) for word in ("quokka", "wombat", "numbat")] == [not erase] * 3
     store.put(ANA, "k", {"text": "quokka"})
     assert [item.value for item in store.search(ANA)] == [{"text": "quokka"}]
@@ -254,7 +255,8 @@ def test_a_correction_in_cortex_reaches_the_graph(local: SyncCortex) -> None:
     for text, value in [('{"text": "pasta"}', {"text": "pasta"}), ("Likes soup", {"content": "Likes soup"})]:
         local.revise(fact.id, content=text)
         item = store.search(ANA)[0]
-        assert (value, created) == (item.value, item.created_at)
+        assert value == item.value
+        assert created == item.created_at
         assert created < item.updated_at
 
 
@@ -269,7 +271,8 @@ def test_items_expire_unless_they_are_read(local: SyncCortex, monkeypatch: pytes
     def read_expiry() -> Any:
         return local.list_facts(project="langgraph/users/ana", key="k")[0].valid_until
 
-    assert ([item.key for item in first], store.list_namespaces()) == (["k"], [ANA])
+    assert [item.key for item in first] == ["k"]
+    assert store.list_namespaces() == [ANA]
     expiry = read_expiry()
     later = datetime.now(UTC) + timedelta(minutes=30)
     monkeypatch.setattr(adapter, "_read_clock", lambda: later)
@@ -279,7 +282,8 @@ def test_items_expire_unless_they_are_read(local: SyncCortex, monkeypatch: pytes
     assert later + timedelta(hours=1) == datetime.fromisoformat(read_expiry())
     assert first == store.search(())
     store.batch([PutOp(ANA, "k", {}), PutOp(ANA, "gone", {})])
-    assert (read_expiry(), [item.key for item in store.search(ANA)]) == (None, ["k", "gone"])
+    assert read_expiry() is None
+    assert [item.key for item in store.search(ANA)] == ["k", "gone"]
     with pytest.raises(cortex.Invalid, match="invalid ttl"):
         store.put(ANA, "k", {}, ttl=-1)
 
@@ -315,7 +319,8 @@ def test_two_processes_write_the_same_keys(local: SyncCortex, tmp_path: Path) ->
         with ThreadPoolExecutor(4) as pool:
             list(pool.map(lambda n: store.put(("a",), str(n // 4), {"by": "parent", "n": n}), range(80)))
 
-    assert (0, list(range(20))) == (child.returncode, sorted(int(item.key) for item in store.search((), limit=100)))
+    assert child.returncode == 0
+    assert sorted(int(item.key) for item in store.search((), limit=100)) == list(range(20))
     store.batch(PutOp(("a",), str(n), None) for n in range(20))
     assert store.search(()) == []
 

@@ -42,7 +42,8 @@ def record(tmp_path: Path, status: str) -> Path:
 def test_inactive_decision_is_skipped(tmp_path: Path, status: str, written: str) -> None:
     found = skip(record(tmp_path, written), "markdown")
 
-    assert (f"its decision is {status}", False) == (found.reason, found.loss)
+    assert found.reason == f"its decision is {status}"
+    assert found.loss is False
 
 
 @pytest.mark.parametrize("written", IN_FORCE)
@@ -81,7 +82,8 @@ def test_note_listing_decisions_is_not_a_decision_record(tmp_path: Path, heading
 
     first, rejected, last = (entry for entry in read(path, "markdown") if isinstance(entry, Item | Skip))
 
-    assert (Item, Item) == (type(first), type(last))
+    assert Item is type(first)
+    assert Item is type(last)
     assert isinstance(rejected, Skip)
     assert rejected.where.endswith("### Mongo)")
 

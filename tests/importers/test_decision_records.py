@@ -41,7 +41,8 @@ def test_a_record_is_one_dated_fact(tmp_path: Path, name: str) -> None:
     (item,) = facts(tmp_path, RECORDS[name], name)
 
     assert item.content == "Use SQLite > Decision:\n\nKeep one file.\n\nContext: We have no server."
-    assert (item.type, str(item.valid_from)[:10]) == ("decision", "2021-03-04")
+    assert item.type == "decision"
+    assert str(item.valid_from)[:10] == "2021-03-04"
     assert item.meta["front_matter"]["status"] == "Accepted"
 
 
@@ -59,10 +60,8 @@ def test_other_sections_share_the_date_and_other_details_stay(tmp_path: Path) ->
     decision, consequences = facts(tmp_path, text)
 
     assert decision.content.endswith("We have no server.\n\n* Deciders: Ana\n\nAmends ADR-1")
-    assert ("Use SQLite > Consequences: No replicas.", decision.valid_from) == (
-        consequences.content,
-        consequences.valid_from,
-    )
+    assert consequences.content == "Use SQLite > Consequences: No replicas."
+    assert consequences.valid_from == decision.valid_from
 
 
 @pytest.mark.parametrize(
@@ -95,5 +94,6 @@ def test_each_entry_of_a_log_has_its_own_date(tmp_path: Path) -> None:
 def test_an_unclear_or_future_date_leaves_the_fact_undated(tmp_path: Path, date: str, notice: str) -> None:
     (item,) = facts(tmp_path, f"# Use SQLite\n\nDate: {date}{BODY}")
 
-    assert (None, date) == (item.valid_from, item.meta["front_matter"]["date"])
+    assert item.valid_from is None
+    assert item.meta["front_matter"]["date"] == date
     assert notice in notices(tmp_path / "a.md", "markdown")

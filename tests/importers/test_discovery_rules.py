@@ -34,7 +34,8 @@ def test_rule_files_of_other_clients_are_found(root: Path) -> None:
     found, _ = discover(root, {name: f"Rule {name}" for name in (*rules, *others)})
 
     assert {Path(name).name for name in rules} == set(found)
-    assert (found["0001-f.adoc"].format, found["g.md"].project) == ("asciidoc", "user")
+    assert found["0001-f.adoc"].format == "asciidoc"
+    assert found["g.md"].project == "user"
 
 
 def test_imports_are_followed_from_file_to_file(root: Path) -> None:
@@ -49,7 +50,8 @@ def test_imports_are_followed_from_file_to_file(root: Path) -> None:
     found, skipped = discover(root, files)
 
     assert set(found) == {"rules.md", "my style.txt", "README.md"}
-    assert (root / "CLAUDE.md", "markdown") == (found["rules.md"].imported_by, found["README.md"].format)
+    assert found["rules.md"].imported_by == root / "CLAUDE.md"
+    assert found["README.md"].format == "markdown"
     assert discovery.preview_facts(found["README.md"]) == ["Shop: Sells."]
     assert set(skipped) == {"CLAUDE.md"}
 
@@ -82,7 +84,8 @@ def test_the_preview_masks_secrets(root: Path) -> None:
     found, _ = discover(root, {"AGENTS.md": f"# Push\nUse {token}\n\x1b[2J"})
 
     (line,) = discovery.preview_facts(found["AGENTS.md"])
-    assert (line.startswith("Push: Use") and line.isprintable(), token in line) == (True, False)
+    assert (line.startswith("Push: Use") and line.isprintable()) is True
+    assert token not in line
 
 
 def test_older_and_user_level_rule_files_are_found(root: Path, monkeypatch: pytest.MonkeyPatch) -> None:

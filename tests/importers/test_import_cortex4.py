@@ -102,7 +102,8 @@ def test_the_columns_of_a_later_version_are_understood(path: Path) -> None:
         Skip("row 4, fact 4", "its content is encrypted; export it with the program that holds the key"),
     ]
     kept, by_hand = (entry for entry in found if isinstance(entry, Item))
-    assert (kept.confidence, kept.valid_from) == ("inferred", "2026-01-01T00:00:00.000000Z")
+    assert kept.confidence == "inferred"
+    assert kept.valid_from == "2026-01-01T00:00:00.000000Z"
     assert (kept.meta or {})["a"] == 1
     assert by_hand.tags == ("a", "b")
     assert (by_hand.meta or {})["cortex4"]["metadata"] == "v6_aesgcm:x"

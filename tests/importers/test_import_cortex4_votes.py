@@ -319,7 +319,9 @@ def test_views_and_unexpected_tables_are_reported_but_not_read(path: Path) -> No
         Skip("table consensus_votes_v2", "it has no column agent_id, fact_id"),
         Skip("table consensus_votes", "it is not an ordinary table"),
     ]
-    assert (found.agents, found.votes, found.chains) == ([], [], [])
+    assert found.agents == []
+    assert found.votes == []
+    assert found.chains == []
 
 
 def test_rows_over_a_limit_are_skipped_and_reported(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -335,10 +337,8 @@ def test_rows_over_a_limit_are_skipped_and_reported(path: Path, monkeypatch: pyt
         "INSERT INTO consensus_votes (fact_id, agent, vote) VALUES (1, 'a', 1), (1, 'c', 1), (2, 'd', 1), (3, 'b', 1), (4, 'a', 1)",
     )
 
-    assert (
-        [agent.name for agent in found.agents],
-        [(vote.fact, vote.agent) for vote in found.votes],
-    ) == (["a", "b"], [(1, "a"), (3, "b")])
+    assert [agent.name for agent in found.agents] == ["a", "b"]
+    assert [(vote.fact, vote.agent) for vote in found.votes] == [(1, "a"), (3, "b")]
     assert found.skips == [
         Skip("table agents", "only its first 2 rows were read"),
         Skip("consensus_votes, row 2", "its agent exceeds the limit of 2 agents"),
@@ -374,9 +374,14 @@ def test_intact_transaction_chain_of_each_version_verifies(path: Path, form: str
 
     chain, roots = cortex4_votes.read(path).chains
 
-    assert (chain.table, chain.checked, chain.ok, chain.first_bad) == ("transactions", 7, True, None)
+    assert chain.table == "transactions"
+    assert chain.checked == 7
+    assert chain.ok is True
+    assert chain.first_bad is None
     assert chain.what.startswith("every row matches its hash")
-    assert (roots.checked, roots.ok, roots.what) == (2, True, "every root matches its rows")
+    assert roots.checked == 2
+    assert roots.ok is True
+    assert roots.what == "every root matches its rows"
 
 
 def test_chain_with_mixed_hash_formats_verifies(path: Path) -> None:
@@ -390,7 +395,8 @@ def test_chain_with_mixed_hash_formats_verifies(path: Path) -> None:
 
     found = finding(path, "transactions")
 
-    assert (found.checked, found.ok) == (9, True)
+    assert found.checked == 9
+    assert found.ok is True
     assert found.what.endswith("(format 1, with colons, 2, with NUL, 3, with the tenant)")
 
 
@@ -414,7 +420,8 @@ def test_tampered_chain_reports_the_first_bad_row(path: Path, change: str, first
 
     found = finding(path, "transactions")
 
-    assert (False, first_bad) == (found.ok, found.first_bad)
+    assert found.ok is False
+    assert found.first_bad == first_bad
     assert found.what.startswith(f"{first_bad} failed the check: {why}")
 
 
@@ -433,7 +440,9 @@ def test_intact_vote_chain_of_each_version_verifies(path: Path, form: str, first
 
     chain, roots = cortex4_votes.read(path).chains
 
-    assert (len(leaves), True, True) == (chain.checked, chain.ok, roots.ok)
+    assert chain.checked == len(leaves)
+    assert chain.ok is True
+    assert roots.ok is True
 
 
 @pytest.mark.parametrize("form", ["colons", "number", "text", "bound"])
@@ -446,7 +455,9 @@ def test_an_edited_vote_is_found_in_each_version(path: Path, form: str, column: 
 
     found = finding(path, "vote_ledger")
 
-    assert (found.checked, found.ok, found.first_bad) == (4, False, "row 2")
+    assert found.checked == 4
+    assert found.ok is False
+    assert found.first_bad == "row 2"
 
 
 @pytest.mark.parametrize(
@@ -508,7 +519,9 @@ def test_chain_in_an_unknown_format_is_not_checked(path: Path, statements: list[
 
     found = finding(path, table)
 
-    assert (found.checked, found.ok, found.first_bad) == (0, False, None)
+    assert found.checked == 0
+    assert found.ok is False
+    assert found.first_bad is None
     assert found.what.startswith(f"not checked: {why}")
 
 

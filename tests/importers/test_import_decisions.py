@@ -45,4 +45,5 @@ def test_reimport_preserves_user_decisions(name, tmp_path, monkeypatch):
             report = memory.import_files(paths, project=decision)
 
             assert list(memory.list_facts(project=decision)) == before, decision
-            assert (report.skipped, report.exit_code) == (1, 0), decision
+            assert report.skipped == 1, decision
+            assert report.exit_code == 0, decision

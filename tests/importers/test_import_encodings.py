@@ -64,7 +64,9 @@ def test_ambiguous_encoding_is_reported_and_the_option_decides(tmp_path: Path) -
 def test_a_file_in_two_encodings_is_not_garbled(tmp_path: Path) -> None:
     good, bad = read(write(tmp_path, "Jörg\n\n".encode() + "Größe prüfen".encode("cp1252")), "text")
 
-    assert (good.content, bad.where, bad.loss) == ("Jörg", "line 3", True)
+    assert good.content == "Jörg"
+    assert bad.where == "line 3"
+    assert bad.loss is True
 
 
 @pytest.mark.parametrize(

@@ -96,7 +96,9 @@ def test_unknown_key_goes_into_meta_and_is_reported(tmp_path: Path, extra: dict[
 
     (found,) = items(path, detect(path))
 
-    assert ("x", ("a", "b"), extra) == (found.content, found.tags, found.meta)
+    assert found.content == "x"
+    assert found.tags == ("a", "b")
+    assert found.meta == extra
     assert repr(next(iter(extra))) in notices(path, "jsonl")
 
 
@@ -246,5 +248,6 @@ def test_truncated_array_is_read_up_to_the_cut(tmp_path: Path) -> None:
 
     first, found = read(path, "jsonl")
 
-    assert (first.content, found.where) == ("a", "line 1")
+    assert first.content == "a"
+    assert found.where == "line 1"
     assert "truncated" in found.reason

@@ -146,10 +146,8 @@ def test_front_matter_goes_into_meta_without_shifting_line_numbers(tmp_path: Pat
     assert Skip("line 2", "a comment in the front matter", loss=False) == comment
     assert described.content == "for *.ts, *.tsx > A:\n\nHow we write: TypeScript\ntwo lines"
     assert isinstance(item, Item)
-    assert (
-        item.content,
-        {k: item.meta[k] for k in ("path", "line")},
-    ) == ("for *.ts, *.tsx > A: text", {"path": ["A"], "line": 16})
+    assert item.content == "for *.ts, *.tsx > A: text"
+    assert {k: item.meta[k] for k in ("path", "line")} == {"path": ["A"], "line": 16}
     assert item.meta["front_matter"] == {
         "description": "How we write: TypeScript",
         "globs": "*.ts, *.tsx",
@@ -184,7 +182,8 @@ def test_invalid_front_matter_does_not_block_sections(tmp_path: Path, line: byte
 
     item, skipped = read(path, "markdown")
 
-    assert (skipped.where, skipped.loss) == ("line 2 (before the first heading)", True)
+    assert skipped.where == "line 2 (before the first heading)"
+    assert skipped.loss is True
     assert isinstance(item, Item)
     assert item.meta == {"path": [], "line": 4}
 
@@ -216,7 +215,8 @@ def test_decision_sections_are_typed_and_selectable(tmp_path: Path) -> None:
         "notes/given#tool/design-decisions",
         "notes/given#tool/design-decisions/why",
     ]
-    assert (others.where, others.loss) == ("the other sections", False)
+    assert others.where == "the other sections"
+    assert others.loss is False
     assert {item.type for item in found} == {"decision"}
     assert found == [item for item in items(path, "markdown") if item.type == "decision"]
 
@@ -274,7 +274,8 @@ def test_nul_byte_order_mark_and_every_line_end_are_handled(tmp_path: Path) -> N
     a, b, c = read(path, "markdown")
 
     assert [entry.content for entry in (a, b) if isinstance(entry, Item)] == ["A:\n\none\ntwo", "B: three"]
-    assert (c.where, c.reason) == ("line 8 (# C)", "the content holds a NUL character")
+    assert c.where == "line 8 (# C)"
+    assert c.reason == "the content holds a NUL character"
 
 
 def test_a_file_over_the_limit_for_markdown_is_refused(tmp_path: Path) -> None:

@@ -44,7 +44,8 @@ def test_markup_gives_the_facts_and_keys_of_markdown(tmp_path: Path, form: str, 
 
     (item,) = facts(tmp_path, name.format(suffix.upper() if name[0] == "N" else suffix), text)
 
-    assert (f"Backups > Schedule: {TEXT}", "notes/given#backups/schedule") == (item.content, item.key)
+    assert item.content == f"Backups > Schedule: {TEXT}"
+    assert item.key == "notes/given#backups/schedule"
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-16-be", "utf-32", "cp1252"])
@@ -98,13 +99,17 @@ def test_org_states_tags_and_dates_keep_their_meaning(tmp_path: Path) -> None:
     todo, done = facts(tmp_path, "n.org", ORG)
 
     assert todo.content == "Home > Garden > ORDERED [#A] Buy seeds: DEADLINE: 2999-03-01 Fri"
-    assert (todo.type, todo.tags, todo.valid_from) == ("task", ("house", "outside", "shop"), None)
+    assert todo.type == "task"
+    assert todo.tags == ("house", "outside", "shop")
+    assert todo.valid_from is None
     assert todo.key == "notes/given#garden/buy-seeds"
     assert done.content == (
         "Home > Garden > DONE Fix the gate:\n\nCLOSED: 2024-02-03 Sat 10:00\n"
         "Used `M8` bolts from [the shop](https://example.org).\n```sh\n* not a heading\n# kept\n```"
     )
-    assert (done.type, str(done.valid_from)[:10], done.meta["line"]) == ("knowledge", "2024-02-03", 13)
+    assert done.type == "knowledge"
+    assert str(done.valid_from)[:10] == "2024-02-03"
+    assert done.meta["line"] == 13
 
 
 @pytest.mark.parametrize(
@@ -176,7 +181,8 @@ def test_an_unclosed_comment_is_a_loss(tmp_path: Path, name: str, opener: str) -
 
     skip, item = read(path, detect(path))
 
-    assert (skip.loss and "not closed" in skip.reason, item.content) == (True, "Mine.")
+    assert (skip.loss and "not closed" in skip.reason) is True
+    assert item.content == "Mine."
 
 
 @pytest.mark.parametrize(

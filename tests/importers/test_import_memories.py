@@ -50,7 +50,8 @@ def test_only_current_memories_are_read_from_a_database(tmp_path: Path, form: st
     expected = ("Graz", CREATED, () if form == "mem0" else ("home",))
     assert [(one.content, one.valid_from, one.tags) for one in found if isinstance(one, Item)] == [expected]
     assert not any(isinstance(one, Skip) and one.loss for one in found)
-    assert (form, before) == (detect(path), path.read_bytes())
+    assert detect(path) == form
+    assert path.read_bytes() == before
 
 
 def test_the_database_of_a_known_program_is_named(tmp_path: Path) -> None:
@@ -86,7 +87,9 @@ def test_mcp_memory_service_keeps_tags_type_and_date(tmp_path: Path) -> None:
 
     (found,) = items(path, detect(path))
 
-    assert (found.tags, found.type, found.valid_from) == (("ops",), "decision", CREATED)
+    assert found.tags == ("ops",)
+    assert found.type == "decision"
+    assert found.valid_from == CREATED
 
 
 def test_claude_mem_gives_observations_summaries_and_prompts(tmp_path: Path) -> None:
@@ -103,4 +106,5 @@ def test_claude_mem_gives_observations_summaries_and_prompts(tmp_path: Path) -> 
         "Request: Fix it\nNext steps: Release",
         "user: Why?",
     ]
-    assert (found[0].type, found[2].thread) == ("error", "claude-mem:s")
+    assert found[0].type == "error"
+    assert found[2].thread == "claude-mem:s"

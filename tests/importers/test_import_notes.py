@@ -57,7 +57,8 @@ def test_note_text_becomes_facts(tmp_path: Path, text: str, facts: list[str]) ->
 def test_title_and_tags_count_in_any_front_matter(tmp_path: Path, front: str) -> None:
     (item,) = items(write(tmp_path, f"{front}\nDescale it.\n"), "markdown")
 
-    assert (item.content, item.tags) == ("Coffee: Descale it.", ("kitchen", "care"))
+    assert item.content == "Coffee: Descale it."
+    assert item.tags == ("kitchen", "care")
 
 
 @pytest.mark.parametrize("globs", ['["*.{ts,tsx}", "a,b"]', "[*.{ts,tsx}, 'a,b']"])
@@ -86,7 +87,9 @@ def test_basic_memory_observations_and_relations_are_imported(tmp_path: Path) ->
     rest, observation = found = items(write(tmp_path, text), "markdown")
 
     assert observation.content == "Shop: [decision] Cards only #pay"
-    assert (observation.type, observation.tags, rest.tags) == ("decision", ("decision", "pay"), ())
+    assert observation.type == "decision"
+    assert observation.tags == ("decision", "pay")
+    assert rest.tags == ()
     assert relations(found) == ["Shop / needs / Bank"]
 
 

@@ -133,7 +133,8 @@ def test_equal_texts_of_two_people_stay_apart(tmp_path: Path, column: str, text_
 
     (first_key, first), (second_key, second) = summarize(tmp_path, "n.json", records)
 
-    assert ("ana" in first, "ben" in second) == (True, True)
+    assert "ana" in first
+    assert "ben" in second
     assert first_key is None or first_key != second_key
 
 
@@ -174,7 +175,8 @@ def test_different_records_with_one_id_are_all_read(tmp_path: Path, name: str, c
 def test_equal_texts_of_two_projects_or_customers_stay_apart(tmp_path: Path, column: str) -> None:
     (_, first), (_, second) = summarize(tmp_path, "n.csv", f"{column},Text\nApollo,Pay\nZeus,Pay\n")
 
-    assert ("Apollo" in first, "Zeus" in second) == (True, True)
+    assert "Apollo" in first
+    assert "Zeus" in second
 
 
 def test_a_record_in_the_trash_is_skipped(tmp_path: Path) -> None:

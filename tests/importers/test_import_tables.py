@@ -66,7 +66,9 @@ def test_other_columns_and_unreadable_dates_are_kept_and_named(tmp_path: Path) -
 
     (found,) = items(path, "csv")
 
-    assert (found.content, found.type, found.tags) == ("NAS (owner: Ann): In the cellar", "decision", ("a", "b"))
+    assert found.content == "NAS (owner: Ann): In the cellar"
+    assert found.type == "decision"
+    assert found.tags == ("a", "b")
     assert found.meta == {"Owner": "Ann", "Date": "last week", "Key": "-"}
     assert "'Key'" in notices(path, "csv")
     assert "'last week' is not a date" in notices(path, "csv")

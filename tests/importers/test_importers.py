@@ -119,7 +119,8 @@ def test_a_json_value_over_the_limit_is_named(tmp_path: Path, monkeypatch: pytes
 
     first, rest = read(write(tmp_path, json.dumps(["a", "b" * 101])), "jsonl")
 
-    assert (first.content, rest.loss) == ("a", True)
+    assert first.content == "a"
+    assert rest.loss is True
     assert "more than 100 characters" in rest.reason
 
 

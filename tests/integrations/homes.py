@@ -44,7 +44,8 @@ class Home:
         """Run Cortex and return its output. It must exit with 0 and write nothing to standard error."""
         process = self.start(*words, **environ)
         out, err = process.communicate(stdin, _TIMEOUT_SECONDS)
-        assert (process.returncode, err) == (0, b""), err
+        assert process.returncode == 0, err
+        assert err == b"", err
         return out.decode()
 
     def hook(self, host: str, event: str, **payload: Any) -> str:

@@ -182,7 +182,8 @@ def test_forget_reports_an_unwritable_record_and_doctor_finishes(home: Home) -> 
         home.answer("claude-code", "SessionStart")
         with mock.patch.object(ActivityRecord, "remove_facts", side_effect=PermissionError):
             receipt = memory.call(ForgetFact(id=fact.id))
-        assert (receipt.state, "activity record" in receipt.note) == ("erased", True)
+        assert receipt.state == "erased"
+        assert "activity record" in receipt.note
         assert memory.activity().sessions == []
 
         memory.doctor()
@@ -201,10 +202,8 @@ def test_no_keep_clears_the_record_and_reaches_the_server(home: Home) -> None:
     assert INVOICES in home.answer("claude-code", "SessionStart", "--no-keep", session_id="3")
 
     assert [session.client for session in list_sessions(home)] == ["codex"]
-    assert (
-        has_complete_record(load(home), AGENT),
-        has_complete_record(load(home), get_agent_name("codex")),
-    ) == (False, True)
+    assert not has_complete_record(load(home), AGENT)
+    assert has_complete_record(load(home), get_agent_name("codex"))
     assert "claude-code: installed, last used" in home.run("status").splitlines()[0]
 
     assert run(home, "install", "--client", "claude-code", "--hooks").returncode == 0
@@ -242,7 +241,8 @@ def test_earlier_no_keep_reaches_the_server_through_its_hook(home: Home) -> None
     with connect(home) as server:
         server.text("cortex_search", {"query": "invoices"})
 
-    assert (list_sessions(home), read_record(home)) == ([], "")
+    assert list_sessions(home) == []
+    assert read_record(home) == ""
 
 
 def test_named_agent_inherits_the_facts_shown_to_its_client(home: Home) -> None:
@@ -266,11 +266,9 @@ def test_unwritable_record_causes_no_failure(home: Home) -> None:
     with connect(home) as server:
         assert INVOICES in server.text("cortex_search", {"query": "invoices"})
 
-    assert ("", False, {"x"}) == (
-        home.read_error_log(),
-        has_complete_record(load(home), AGENT),
-        list_shown(load(home), AGENT, ["x"]),
-    )
+    assert home.read_error_log() == ""
+    assert not has_complete_record(load(home), AGENT)
+    assert list_shown(load(home), AGENT, ["x"]) == {"x"}
     assert "facts" in home.run("status")
 
 
@@ -312,7 +310,8 @@ def test_a_client_of_a_node_sees_its_hooks_and_the_nodes_tool_calls(home: Home, 
         (session,) = memory.activity(full=True).sessions
         assert outline(session) == [("briefing", [INVOICES], []), ("cortex_search", [INVOICES], [])]
         assert memory.activity(session.id).sessions == [session]
-        assert ({fact.id}, False) == (list_shown(on_node, agent, [fact.id]), has_complete_record(on_node, agent))
+        assert list_shown(on_node, agent, [fact.id]) == {fact.id}
+        assert not has_complete_record(on_node, agent)
 
         home.answer("claude-code", "SessionStart", "--no-keep", session_id="2")
         with connect(home, CORTEX_AGENT=agent) as server:

@@ -71,12 +71,15 @@ def test_candidate_is_silent_and_shows_only_when_asked_for(home: Home) -> None:
     home.end_session(*turn(f"Fix the build. {CANDIDATE}", "The build passes.", "Edit"))
 
     (fact,) = list_candidates(home)
-    assert (fact.content, fact.type, fact.project) == (CANDIDATE, "preference", "here")
+    assert fact.content == CANDIDATE
+    assert fact.type == "preference"
+    assert fact.project == "here"
     assert "Pnpm" not in home.answer("codex", "SessionStart", session_id="2")
     assert "Pnpm" not in prompt(home, "How do I install with Pnpm", session="3")["model"]
     with home.open() as memory:
         assert "Pnpm" not in str([memory.list_facts(), memory.search("install with Pnpm today"), memory.recall()])
-        assert (memory.status().private_facts, [project.facts for project in memory.projects()]) == (0, [1])
+        assert memory.status().private_facts == 0
+        assert [project.facts for project in memory.projects()] == [1]
         with pytest.raises(Conflict, match="candidate"):
             memory.share_private([fact.id])
     with home.open(home.cortex_home / "cortex.db.private") as private:

@@ -46,7 +46,9 @@ def test_copilot_transcript_has_only_the_users_prompts(home: Home) -> None:
     log = transcripts.read(path)
 
     assert str(path) == event.transcript
-    assert (log.prompts, [*log.files], log.turns[-1].answer) == (["Fix it"], ["a"], "Fixed.")
+    assert log.prompts == ["Fix it"]
+    assert [*log.files] == ["a"]
+    assert log.turns[-1].answer == "Fixed."
 
 
 def test_two_byte_order_marks_and_half_an_emoji_are_accepted() -> None:

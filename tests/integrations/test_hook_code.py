@@ -56,7 +56,9 @@ def test_a_session_gets_the_map_once_for_each_context(hook: Hook) -> None:
 
     assert "charge" in first
     assert token_count.count(first) <= 600
-    assert ("", first, "") == (resumed, compacted, hook("codex", "UserPromptSubmit", prompt="Go on"))
+    assert resumed == ""
+    assert compacted == first
+    assert hook("codex", "UserPromptSubmit", prompt="Go on") == ""
 
 
 def test_a_map_that_was_not_ready_comes_with_the_next_prompt(
@@ -111,7 +113,8 @@ def test_edit_impact_is_reported_once(
     assert "checkout" in (
         reply["additional_context"] if host == "cursor" else reply["hookSpecificOutput"]["additionalContext"]
     )
-    assert (unchanged, second) == ("", "")
+    assert unchanged == ""
+    assert second == ""
 
 
 def test_an_edit_in_another_worktree_is_answered_for_that_one(hook: Hook, shop: Repository) -> None:

@@ -133,7 +133,9 @@ def test_session_is_saved_as_one_episode(home: Home, host: str, event: str, line
         "Outcome: “Blank lines count now.”",
     ]
     assert episode.meta == {"asked": ["Count blank lines too"], "turn_prompts": ["Count blank lines too"]}
-    assert ("inferred", "here", host) == (episode.confidence, episode.project, episode.source)
+    assert episode.confidence == "inferred"
+    assert episode.project == "here"
+    assert episode.source == host
     assert episode.actor.startswith(host)
 
 
@@ -227,7 +229,8 @@ def test_continued_session_revises_its_episode(home: Home) -> None:
     home.hook("claude-code", "SessionEnd", session_id="1", transcript_path=wrote(home, "Count", "And tabs"))
     (after,) = home.episodes()
 
-    assert (before.id, 2) == (after.id, after.revision)
+    assert after.id == before.id
+    assert after.revision == 2
     assert "1.py" in after.content
     assert after.meta == {"asked": ["Count", "And tabs"]}
 

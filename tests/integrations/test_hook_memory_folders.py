@@ -73,7 +73,9 @@ def test_note_is_stored_revised_ended_and_restored(home: Home, notes: Path) -> N
     (notes / "MEMORY.md").write_text("# Index\n- [Tests](tests.md) — real database\n")
     assert follow(home) == [FACT]
     (first,) = home.private_facts()
-    assert (first.type, first.tags, first.project) == ("preference", ["memory:claude-code"], "here")
+    assert first.type == "preference"
+    assert first.tags == ["memory:claude-code"]
+    assert first.project == "here"
 
     write_note(path, "Integration tests use SQLite.")
     assert follow(home, "codex") == ["Integration tests use SQLite."]

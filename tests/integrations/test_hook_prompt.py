@@ -46,7 +46,8 @@ def test_each_client_gets_the_fact_in_its_own_form(home: Home) -> None:
     gemini = json.loads(fire(home, "BeforeAgent", "gemini", session_id="2"))["hookSpecificOutput"]
     cursor = json.loads(fire(home, "beforeSubmitPrompt", "cursor", session_id="3"))
 
-    assert (claude["hookEventName"], gemini["hookEventName"]) == ("UserPromptSubmit", "BeforeAgent")
+    assert claude["hookEventName"] == "UserPromptSubmit"
+    assert gemini["hookEventName"] == "BeforeAgent"
     assert cursor["continue"]
     for text in (claude["additionalContext"], gemini["additionalContext"], cursor["additional_context"]):
         assert FACT in text
@@ -69,7 +70,8 @@ def test_fact_is_shown_again_only_if_changed_and_never_if_false(home: Home) -> N
         assert "nginx.conf says 443" in fire(home, "SessionStart", session_id="2")
 
         memory.resolve(fact.id, "false")
-        assert (fire(home, session_id="3"), fire(home, "SessionStart", session_id="4")) == ("", "")
+        assert fire(home, session_id="3") == ""
+        assert fire(home, "SessionStart", session_id="4") == ""
 
 
 @pytest.mark.parametrize(
@@ -144,7 +146,8 @@ def test_clients_own_files_are_shown_only_to_other_clients(home: Home, name: str
     write(home, name, "# Servers\n- Be brief\n- The **staging** server listens\n  on port `8443`.\n")
     home.store(FACT)
 
-    assert (fire(home, host=reader), fire(home, "SessionStart", reader)) == ("", "")
+    assert fire(home, host=reader) == ""
+    assert fire(home, "SessionStart", reader) == ""
     assert FACT in fire(home, host=other)
 
 
@@ -154,7 +157,8 @@ def test_edited_import_is_still_omitted_for_the_client_that_reads_it(home: Home)
     write(home, "AGENTS.md", "# Servers\nStaging is gone. See @CLAUDE.md\n")
 
     write(home, "CLAUDE.md", "@AGENTS.md")
-    assert (fire(home, host="claude-code"), fire(home, "SessionStart", "claude-code")) == ("", "")
+    assert fire(home, host="claude-code") == ""
+    assert fire(home, "SessionStart", "claude-code") == ""
     write(home, "CLAUDE.md", f"It is not true that {FACT}")
     assert FACT in fire(home, host="claude-code")
 

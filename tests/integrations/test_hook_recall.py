@@ -184,7 +184,8 @@ def test_hook_times_out_if_stdin_stays_open(home: Home, before: tuple[str, ...])
 
     code = process.wait(60)
 
-    assert (code, process.communicate()) == (0, (b"", b""))
+    assert code == 0
+    assert process.communicate() == (b"", b"")
     assert "timed out" in home.read_error_log()
 
 
@@ -208,5 +209,6 @@ def test_exited_client_is_not_an_error(home: Home) -> None:
 
     _, complaint = process.communicate(json.dumps({"cwd": str(home.work), "session_id": "1"}).encode(), 60)
 
-    assert (process.returncode, complaint) == (0, b"")
+    assert process.returncode == 0
+    assert complaint == b""
     assert isinstance(process, subprocess.Popen)

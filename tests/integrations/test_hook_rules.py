@@ -128,7 +128,10 @@ def test_rule_is_stored_privately_and_can_be_undone(home: Home) -> None:
     prompt(home, RULE, session="2")
 
     (fact,) = home.private_facts()
-    assert (fact.content, fact.type, fact.confidence, fact.project) == (RULE, "preference", "stated", "here")
+    assert fact.content == RULE
+    assert fact.type == "preference"
+    assert fact.confidence == "stated"
+    assert fact.project == "here"
     assert RULE in reply["user"]
     assert "Do not store" in reply["model"]
     assert prompt_rules.NUDGE not in reply["model"]

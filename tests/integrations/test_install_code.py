@@ -44,7 +44,8 @@ def test_client_has_code_tools_and_hooks_until_uninstalled(host: ClientProgram, 
     text = b"".join(installed.values()).decode()
     assert '"memory,code"' in text
     assert host.edit_hook is None or f"hook {host.name} {host.edit_hook.event} --no-keep --code" in text
-    assert (installed, before) == (again, read_files(tmp_path))
+    assert again == installed
+    assert read_files(tmp_path) == before
 
 
 @pytest.mark.parametrize(

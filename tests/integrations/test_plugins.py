@@ -80,7 +80,8 @@ def test_the_plugin_briefs_and_stores(home: Path, client: str) -> None:
     model = talk(home, client)
 
     assert [(each["name"], each["installed"]) for each in run(["--json", "status"]).body["clients"]] == [(client, True)]
-    assert (model.first_request.count(FACT), len(model.tools)) == (1, 7)
+    assert model.first_request.count(FACT) == 1
+    assert len(model.tools) == 7
     assert learn_text.DESCRIPTION not in model.first_request
     stored = {fact["content"]: fact for fact in list_facts()}
     assert stored["Orders ship on Friday"]["actor"].startswith(f"{client}@")
@@ -105,7 +106,8 @@ def test_the_plugin_adds_nothing_to_an_installation(home: Path, client: str) -> 
 
     model = talk(home, client)
 
-    assert (model.first_request.count(FACT), len(model.tools)) == (0, 7)
+    assert model.first_request.count(FACT) == 0
+    assert len(model.tools) == 7
     in_agents_md = client == "codex"
     assert model.first_request.count(INSTRUCTIONS.partition("\n")[0]) == 1 + in_agents_md
     assert [fact["content"] for fact in list_facts()] == [FACT]
@@ -125,7 +127,8 @@ def test_plugin_hooks_run_only_without_installed_hooks(home: Path, client: str, 
     while_installed = brief("first")
     cortex("uninstall", "--client", client)
 
-    assert (while_installed, brief("second")) == (False, True)
+    assert while_installed is False
+    assert brief("second") is True
 
 
 def test_the_generated_files_are_current() -> None:

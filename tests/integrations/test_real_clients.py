@@ -301,7 +301,8 @@ def test_model_request_is_within_the_token_budgets(home: Path, run: Callable[...
     hits, briefing, short = model.results
     tools = json.dumps(model.tools, separators=(",", ":"))
     print(f"characters: tools {len(tools)}, ten hits {len(hits)}; tokens:", *map(token_count.count, (briefing, short)))
-    assert (len(model.tools), hits.count("Invoices of branch")) == (7, 10)
+    assert len(model.tools) == 7
+    assert hits.count("Invoices of branch") == 10
     assert len(tools) <= 6_000
     assert len(hits) <= 2_200
     assert 1_200 < token_count.count(briefing) <= 1_500
@@ -331,7 +332,8 @@ def test_work_that_a_shell_command_destroys_is_restored(
     destroyed = (shop.root / "pay.py").read_text()
     cortex("vfs", "restore", ".")
 
-    assert (destroyed, (shop.root / "pay.py").read_text()) == ("old", "edited"), model.results
+    assert destroyed == "old", model.results
+    assert (shop.root / "pay.py").read_text() == "edited", model.results
     # Other hooks may have seen the file too, so check that this one ran to its end.
     assert list(home.glob(".cortex/code/*/hook-kept"))
 

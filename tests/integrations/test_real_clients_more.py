@@ -119,7 +119,8 @@ def test_copilot_hooks_brief_and_save_the_session(home: Path, scope: str) -> Non
 
     (episode,) = run_cli(["list", "--type", "episode", "--json"]).body["facts"]
     assert model.first_request.count("Refunds take a week") == 1
-    assert ("pay.py" in episode["content"], episode["actor"].partition("@")[0]) == (True, "copilot")
+    assert "pay.py" in episode["content"]
+    assert episode["actor"].partition("@")[0] == "copilot"
 
 
 def install_broken_hooks(client: str, scope: str) -> None:

@@ -39,8 +39,10 @@ def test_independent_store_and_keep_verify_a_fact_but_an_echo_does_not(tmp_path:
             codex.stop_server()
     finally:
         claude.stop_server()
-    assert (ECHOED in codex.briefing, CONFIRMED in codex.briefing) == (True, False)
-    assert (echo.startswith("Already known; nothing changed."), "confirms" in echo) == (True, False)
+    assert ECHOED in codex.briefing
+    assert CONFIRMED not in codex.briefing
+    assert echo.startswith("Already known; nothing changed.")
+    assert "confirms" not in echo
     assert confirmation.startswith("Already known. [")
     assert "Your store confirms it independently" in confirmation
 
@@ -49,7 +51,8 @@ def test_independent_store_and_keep_verify_a_fact_but_an_echo_does_not(tmp_path:
     assert any("you are now trusted" in note for note in decided["notes"])
 
     tallies = {text: json.loads(run("votes", item["facts"][0]["fact"]["id"], "--json")) for text, item in items.items()}
-    assert (tallies[ECHOED]["verdict"], [vote["agent"] for vote in tallies[ECHOED]["votes"]]) == ("none", ["ana"])
+    assert tallies[ECHOED]["verdict"] == "none"
+    assert [vote["agent"] for vote in tallies[ECHOED]["votes"]] == ["ana"]
     assert tallies[CONFIRMED]["verdict"] == "verified"
     assert {vote["agent"]: vote["level"] for vote in tallies[CONFIRMED]["votes"]} == {
         "ana": "trusted",

@@ -62,7 +62,8 @@ def test_edit_changes_only_its_value(others: Json, old: Json, new: Json, flow: b
 
     assert yaml.safe_load(dump({"b": [1], "cortex": new, "d": 2})) == yaml.safe_load(changed)
     assert yaml.safe_load(dump({"b": [1], "d": 2})) == yaml.safe_load(remove(changed, text))
-    assert (changed.startswith("# head\n"), changed.endswith("# tail")) == (True, True)
+    assert changed.startswith("# head\n")
+    assert changed.endswith("# tail")
 
 
 @pytest.mark.parametrize("text", ["a: []\n", "a:\n- x # mine\nb: 1\n", "a:\n    - x\n", "a: [x, y] # mine\n"])

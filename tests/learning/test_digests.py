@@ -90,7 +90,8 @@ def test_session_has_prompts_and_answers(client: str) -> None:
 
     [session] = read().sessions
 
-    assert (client, "one") == (session.client, session.id)
+    assert session.client == client
+    assert session.id == "one"
     assert [(turn.prompt, turn.answer) for turn in session.turns] == [("use pnpm", "I switched."), ("違う", "Done.")]
     assert read_prompts(skip={session.turns[0].id}) == ["違う"]
     assert read_prompts(since=session.turns[1].at) == ["違う"]

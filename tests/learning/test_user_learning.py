@@ -64,7 +64,9 @@ def test_second_run_sends_nothing(ann):
 
     report = ann.learn(model)
 
-    assert (report.messages, report.messages_left, report.problems) == (1, 0, [])
+    assert report.messages == 1
+    assert report.messages_left == 0
+    assert report.problems == []
     assert [fact.source for fact in report.learned] == [message.id]
     assert VIENNA["text"] in ann.recall("Vienna", meta={"app": "shop"}).text
     assert ann.learn(model).tokens == 0
@@ -142,7 +144,9 @@ def test_failed_call_loses_nothing(ann, model):
 
     failed = ann.learn(model)
 
-    assert (failed.messages, failed.messages_left, len(failed.problems)) == (0, 1, 1)
+    assert failed.messages == 0
+    assert failed.messages_left == 1
+    assert len(failed.problems) == 1
     assert len(ann.learn(Replying(VIENNA)).learned) == 1
 
 
@@ -151,7 +155,8 @@ def test_concurrent_runs_store_one_reply(ann):
 
     report = ann.learn(Replying(VIENNA | {"text": "Vienna is home."}, meanwhile=lambda: ann.learn(Replying(VIENNA))))
 
-    assert (report.learned, report.problems) == ([], [])
+    assert report.learned == []
+    assert report.problems == []
     assert list_learned(ann) == [VIENNA["text"]]
 
 

@@ -46,7 +46,8 @@ def test_published_checkpoint_is_parsed() -> None:
 
     head, signatures = checkpoint.parse(note)
 
-    assert (head.origin, head.size) == ("example.com/behind-the-sofa", 20852163)
+    assert head.origin == "example.com/behind-the-sofa"
+    assert head.size == 20852163
     assert head.root.hex() == "0ac5186a91863e8e1d90c808014aa89bf5da8e3ee1d9f07630f0378f68f1ab62"
     assert [line.name for line in signatures] == ["example.com/behind-the-sofa"]
     assert note.startswith(checkpoint.format_body(head))

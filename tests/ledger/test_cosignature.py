@@ -31,7 +31,8 @@ COSIGNED = NOTE + LINE
 def test_published_note_has_a_signature_and_a_cosignature() -> None:
     _, (log, witness) = checkpoint.parse(f"{BODY}\n{LOG_LINE}{WITNESS_LINE}")
 
-    assert (len(log.signature), len(witness.signature)) == (64, 72)
+    assert len(log.signature) == 64
+    assert len(witness.signature) == 72
     assert witness.key_id.hex() == "8d66cf3f"
     assert int.from_bytes(witness.signature[:8], "big") == AT
     assert cosignature.add_lines(f"{BODY}\n{LOG_LINE}", [WITNESS_LINE]) == f"{BODY}\n{LOG_LINE}{WITNESS_LINE}"

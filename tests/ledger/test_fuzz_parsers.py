@@ -255,7 +255,8 @@ def test_mutated_proof_never_verifies_for_another_index(text: str) -> None:
     except Corrupt:
         return
 
-    assert (2, head(LEAVES)) == (index, found)
+    assert index == 2
+    assert found == head(LEAVES)
 
 
 def both_of_leaf(line: bytes) -> tuple[bool, bool]:

@@ -356,7 +356,9 @@ def test_published_notes_verify_with_their_published_keys_by_both() -> None:
     raw = base64.b64decode(SIGNED)
 
     assert checkpoint.verify_text(f"{TEXT}\n— PeterNeumann {SIGNED}\n", [VKEY]) == TEXT
-    assert ("PeterNeumann", "c74f20a3", key_id) == (name, key_id.hex(), raw[:4])
+    assert name == "PeterNeumann"
+    assert key_id.hex() == "c74f20a3"
+    assert raw[:4] == key_id
     assert verify.verify_ed25519(public, TEXT.encode(), raw[4:])
     assert Key(name, public) == checkpoint.parse_vkey(VKEY)
 
@@ -402,7 +404,9 @@ def test_specification_proof_format_is_parsed() -> None:
 
     read = proof.parse(text)
 
-    assert (73894, [base64.b64decode(line) for line in lines], note) == (read.index, list(read.hashes), read.note)
+    assert read.index == 73894
+    assert list(read.hashes) == [base64.b64decode(line) for line in lines]
+    assert read.note == note
     assert text == proof.encode(read)
     with pytest.raises(Corrupt, match="too short"):
         proof.verify(text, b"\0" * 32, [signer.vkey])

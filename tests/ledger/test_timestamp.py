@@ -149,7 +149,8 @@ def test_timestamp_has_time_and_signer(authority: Authority) -> None:
     stamped = timestamp.check(token, NOTE, authority.root())
     assert seen == [("/tsr?x=1", "application/timestamp-query")]
     assert stamped.by == "CN=stämper"
-    assert (len(stamped.at), stamped.at[-1]) == (27, "Z")
+    assert len(stamped.at) == 27
+    assert stamped.at[-1] == "Z"
 
 
 def test_openssl_verifies_the_stored_token(authority: Authority) -> None:
@@ -365,7 +366,8 @@ def test_missing_extra_gives_an_install_hint() -> None:
 
     done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=False)
 
-    assert (f"{timestamp.INSTALL_HINT}\n" * 2, "") == (done.stdout, done.stderr)
+    assert done.stdout == f"{timestamp.INSTALL_HINT}\n" * 2
+    assert done.stderr == ""
 
 
 def test_token_granted_with_modifications_is_stored_and_verified(authority: Authority) -> None:
@@ -375,7 +377,8 @@ def test_token_granted_with_modifications_is_stored_and_verified(authority: Auth
     with serving(lambda question: answering(authority.answer(question).replace(granted, changed, 1))(b"")) as (url, _):
         token = timestamp.request_timestamp(url, NOTE)
 
-    assert (changed, "CN=stämper") == (token[4:9], timestamp.check(token, NOTE, authority.root()).by)
+    assert token[4:9] == changed
+    assert timestamp.check(token, NOTE, authority.root()).by == "CN=stämper"
     for bad, root in ((token, "other"), (b"\x30\x05" + changed, "root")):
         with pytest.raises(Corrupt):
             timestamp.check(bad, NOTE, authority.root(root))

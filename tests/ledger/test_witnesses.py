@@ -367,7 +367,9 @@ def test_client_learns_the_witness_size_then_sends_a_proof() -> None:
     proof = "".join(f"{checkpoint.encode_base64(found)}\n" for found in LOG.proof(5, 9))
     assert [("/w/add-checkpoint", f"old 0\n\n{LOG.note(9)}".encode())] == asked[:1]
     assert [("/w/add-checkpoint", f"old 5\n{proof}\n{LOG.note(9)}".encode())] == asked[1:]
-    assert (target, 9, (line(LOG.note(9)).decode(),)) == (given.target, given.size, given.lines)
+    assert given.target == target
+    assert given.size == 9
+    assert given.lines == (line(LOG.note(9)).decode(),)
     assert None is client.read_last_note(target, ORIGIN)
 
 

@@ -137,7 +137,9 @@ def test_lists_and_objects_may_come_as_text(program: Client, text: str, tags: li
     [batched] = program.call("cortex_store_batch", {"facts": json.dumps([fact | {"project": "other"}])})["facts"]
 
     for stored in (alone, batched):
-        assert (fact["content"], tags, {"n": 1}) == (stored["content"], stored["tags"], stored["meta"])
+        assert stored["content"] == fact["content"]
+        assert stored["tags"] == tags
+        assert stored["meta"] == {"n": 1}
 
 
 @pytest.mark.parametrize("empty", [None, ""])

@@ -41,13 +41,16 @@ def test_open_connections_end_when_their_key_expires(shared_node: Node) -> None:
             http.stream("GET", address(node, "sse")) as events,
             websockets.connect(address(node, "websocket"), subprotocols=["mcp"], additional_headers=given) as socket,  # type: ignore[list-item]
         ):
-            assert (stream.status_code, events.status_code) == (200, 200)
+            assert stream.status_code == 200
+            assert events.status_code == 200
 
             expire_key(node, "expiring")
 
             await asyncio.gather(stream.aread(), events.aread(), socket.wait_closed())
             refused = await http.post(address(node, "http"), headers=within, json={})
-            assert (socket.close_code, refused.status_code, "expired at" in refused.text) == (1008, 401, True)
+            assert socket.close_code == 1008
+            assert refused.status_code == 401
+            assert "expired at" in refused.text
 
     asyncio.run(run())
 
@@ -65,7 +68,8 @@ def test_every_tool_refuses_a_key_of_the_next_lower_scope(shared_node: Node, nee
             for name in names:
                 if name in UNLISTED:
                     result = await client.call_tool(name, UNLISTED[name])
-                    assert (result.is_error, f"needs the scope '{needed}'" in result.model_dump_json()) == (True, True)
+                    assert result.is_error is True
+                    assert f"needs the scope '{needed}'" in result.model_dump_json()
                 else:
                     with pytest.raises(Exception, match="Unknown tool"):
                         await client.call_tool(name, {})

@@ -94,5 +94,6 @@ def test_full_budget_refuses_large_messages_but_not_small_ones(node: Node) -> No
 
     (refused, small), held = asyncio.run(run())
 
-    assert (refused.status_code, refused.headers["retry-after"]) == (503, "1")
+    assert refused.status_code == 503
+    assert refused.headers["retry-after"] == "1"
     assert [answer.status_code for answer in (small, *held)] == [200, 200, 200]

@@ -210,7 +210,8 @@ def test_new_agent_key_reserves_its_name_even_on_open_connections(node: Node, tr
 
             after = await client.call_tool("cortex_store", {"content": f"Said as {name} by somebody else"})
 
-            assert (before.is_error, after.is_error) == (False, True)
+            assert before.is_error is False
+            assert after.is_error is True
             assert "that name is bound to another API key" in str(after.content)
 
     asyncio.run(run())
@@ -246,7 +247,8 @@ def test_a_session_belongs_to_the_key_that_began_it(node: Node, http: httpx2.Cli
 def test_request_without_a_key_gets_a_hint(node: Node, path: str) -> None:
     answer = httpx2.request("GET" if path == "sse" else "POST", f"{node.url}/{path}", timeout=60)
 
-    assert (answer.status_code, answer.headers["www-authenticate"]) == (401, 'Bearer realm="cortex"')
+    assert answer.status_code == 401
+    assert answer.headers["www-authenticate"] == 'Bearer realm="cortex"'
     assert "cortex key create" in answer.json()["error"]["message"]
 
 
@@ -374,7 +376,8 @@ def test_changes_are_notified_without_a_session(node: Node, http: httpx2.Client)
         http.delete(f"{node.url}/v1/facts/{stored['id']}").raise_for_status()
         changed = next(heard)
 
-    assert ("notifications/resources/updated", uri) == (changed["method"], changed["params"]["uri"])
+    assert changed["method"] == "notifications/resources/updated"
+    assert changed["params"]["uri"] == uri
 
 
 def test_request_without_a_session_is_stateless(node: Node, http: httpx2.Client) -> None:

@@ -122,5 +122,6 @@ def test_patterns_are_those_of_ecmascript() -> None:
     assert found
     for pattern in found:
         assert foreign.search(pattern) is None, pattern
-        assert (pattern[0], pattern[-1]) == ("^", "$")
+        assert pattern[0] == "^"
+        assert pattern[-1] == "$"
         re.compile(pattern)

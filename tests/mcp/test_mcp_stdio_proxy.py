@@ -58,7 +58,8 @@ def test_proxy_is_small_and_does_not_open_the_database(tmp_path: Path) -> None:
         stored = client.call("cortex_store", {"content": "Stored through the node"})
 
         assert "cortex_verify_votes" in tools
-        assert (stored["project"], stored["actor"]) == ("of-the-client", "line-client")
+        assert stored["project"] == "of-the-client"
+        assert stored["actor"] == "line-client"
         assert memory_kb(client) < MEMORY_KB
         assert not loaded(client)
         assert client.close() == 0
@@ -164,7 +165,8 @@ def test_server_address_file_is_private_and_removed_on_exit(tmp_path: Path) -> N
     told = tmp_path / "memory.db.node"
 
     with node_file.publish(database, there) as first, node_file.publish(database, there) as second:
-        assert (first, second) == (True, False)
+        assert first is True
+        assert second is False
         assert there == node_file.find_node(database)
         assert told.stat().st_mode & 0o777 == 0o600
         told.chmod(0o644)

@@ -173,7 +173,8 @@ def test_newest_version_requests_roots_through_a_result(
             again = call | {"requestState": asked["requestState"]}
             stored = ask("tools/call", again | {"inputResponses": {key: {"roots": [{"uri": folder.as_uri()}]}}})
 
-            assert (asked["resultType"], request["method"]) == ("input_required", "roots/list")
+            assert asked["resultType"] == "input_required"
+            assert request["method"] == "roots/list"
             assert detect_project(folder) == stored["result"]["structuredContent"]["project"]
 
         unrooted = ask("tools/call", again)["result"]["structuredContent"]

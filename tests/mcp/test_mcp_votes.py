@@ -27,7 +27,9 @@ def test_a_model_votes_as_the_configured_agent(tmp_path: Path) -> None:
         counted = client.call("cortex_vote", {"id": fact["id"], "vote": -1, "reason": "the contract says the 5th"})
         shown = client.call("cortex_show", {"id": fact["id"]})
 
-    assert (counted["agent"], counted["custody"], counted["vote"]) == ("auditor", "server", -1)
+    assert counted["agent"] == "auditor"
+    assert counted["custody"] == "server"
+    assert counted["vote"] == -1
     assert [(vote["agent"], vote["reason"]) for vote in shown["votes"]] == [("auditor", "the contract says the 5th")]
     assert "the agent is untrusted" in shown["votes"][0]["why_zero"]
 

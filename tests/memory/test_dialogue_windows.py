@@ -213,7 +213,8 @@ def test_a_fact_outside_of_any_dialogue_can_come_first(memory: Memory) -> None:
 
     result = memory.call(SearchFacts(query="when do the invoices go out on the 3rd"))
 
-    assert (result.hits[0].fact.content, result.hits[0].score) == ("the invoices go out on the 3rd", 1.0)
+    assert result.hits[0].fact.content == "the invoices go out on the 3rd"
+    assert result.hits[0].score == 1.0
 
 
 def test_standalone_fact_gets_no_window_score(memory: Memory) -> None:

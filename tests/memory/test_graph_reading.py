@@ -87,7 +87,8 @@ def test_strongest_neighbours_are_shown_and_truncation_is_flagged(memory: Memory
 
     found = around(memory, "a", limit=3)
 
-    assert (hops(found), found.more) == ({"a": 0, "d": 1, "c": 1}, True)
+    assert hops(found) == {"a": 0, "d": 1, "c": 1}
+    assert found.more is True
     assert [edge.weight for edge in found.edges] == [3, 2]
     assert not around(memory, "a", limit=4).more
 
@@ -97,7 +98,8 @@ def test_evidence_lists_the_latest_facts(memory: Memory) -> None:
 
     (edge,) = around(memory, "a").edges
 
-    assert (ids[: -limits.GRAPH_EVIDENCE_MAX - 1 : -1], 5) == (edge.evidence, edge.weight)
+    assert edge.evidence == ids[: -limits.GRAPH_EVIDENCE_MAX - 1 : -1]
+    assert edge.weight == 5
 
 
 def test_entities_far_apart_in_a_long_fact_are_not_mentioned_together(memory: Memory) -> None:
@@ -173,7 +175,8 @@ def test_path_search_over_its_budget_is_marked_incomplete(memory: Memory, monkey
 
     found = path(memory, "a", "d")
 
-    assert (found.nodes, found.complete) == ([], False)
+    assert found.nodes == []
+    assert found.complete is False
 
 
 names = st.sampled_from("abcdefgh")

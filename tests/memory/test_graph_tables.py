@@ -147,7 +147,9 @@ def test_entity_uses_the_commonest_spelling_and_most_specific_kind(memory: Memor
 
     (found,) = memory.call(ListEntities()).entities
 
-    assert (found.name, found.kind, found.facts) == ("Redis", "symbol", 4)
+    assert found.name == "Redis"
+    assert found.kind == "symbol"
+    assert found.facts == 4
 
 
 def test_a_kind_that_a_caller_states_is_shown(memory: Memory) -> None:

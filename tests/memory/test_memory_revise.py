@@ -54,7 +54,9 @@ def test_revision_changes_only_the_specified_fields(memory: Memory, name: str) -
     revised = memory.call(ReviseFact(**{"id": fact.id, name: OTHER[name]}))
 
     assert {**FULL, name: OTHER[name]} == fields(revised) == fields(memory.call(ShowFact(id=fact.id)))
-    assert (fact.id, 2, fact.project) == (revised.id, revised.revision, revised.project)
+    assert revised.id == fact.id
+    assert revised.revision == 2
+    assert revised.project == fact.project
 
 
 @pytest.mark.parametrize("name", ["tags", "key", "source", "meta", "thread", "seq", "valid_until"])
@@ -94,7 +96,8 @@ def test_a_revision_that_changes_nothing_makes_no_revision(memory: Memory) -> No
 
     same = memory.call(ReviseFact(id=fact.id, **FULL))
 
-    assert (1, before) == (same.revision, memory.call(ReadStatus()).entries)
+    assert same.revision == 1
+    assert memory.call(ReadStatus()).entries == before
 
 
 def test_every_revision_stays_readable(memory: Memory) -> None:
@@ -119,7 +122,8 @@ def test_a_revision_is_found_by_its_new_words_only(memory: Memory) -> None:
     def hits(query: str) -> list[int]:
         return [hit.fact.revision for hit in memory.call(SearchFacts(query=query)).hits]
 
-    assert (hits("juniper"), hits("rosemary")) == ([], [2])
+    assert hits("juniper") == []
+    assert hits("rosemary") == [2]
     assert [fact.revision for fact in memory.call(ListFacts()).facts] == [2]
 
 
@@ -150,7 +154,9 @@ def test_concurrent_revisions_of_different_fields_lose_nothing(memory: Memory) -
 
     shown = memory.call(ShowFact(id=fact.id))
     assert {fact.revision for fact in done} == {2, 3, 4}
-    assert (shown.content, shown.key, shown.tags) == ("two", "k", ["t"])
+    assert shown.content == "two"
+    assert shown.key == "k"
+    assert shown.tags == ["t"]
 
 
 def test_one_concurrent_conditional_revision_wins(memory: Memory) -> None:
@@ -172,7 +178,9 @@ def test_two_processes_revise_one_fact_and_both_are_kept(memory: Memory) -> None
         memory.call(ReviseFact(id=fact.id, content="two"))
 
         shown = other.call(ShowFact(id=fact.id))
-        assert (shown.content, shown.key, shown.revision) == ("two", "k", 3)
+        assert shown.content == "two"
+        assert shown.key == "k"
+        assert shown.revision == 3
 
 
 def test_a_retracted_fact_keeps_its_history_and_cannot_be_changed(memory: Memory) -> None:
@@ -207,7 +215,8 @@ def test_forgetting_erases_every_revision(memory: Memory) -> None:
 
     receipt = memory.call(ForgetFact(id=fact.id))
 
-    assert (receipt.revisions, receipt.state) == (2, "scrubbed")
+    assert receipt.revisions == 2
+    assert receipt.state == "scrubbed"
     assert memory.call(SearchFacts(query="secret vault", known_at=memory.clock())).hits == []
     assert [entry.kind for entry in memory.call(ReadLedgerHistory(fact=fact.id)).entries] == ["fact", "revise", "erase"]
     assert memory.call(VerifyLedger()).ok
@@ -275,7 +284,8 @@ def test_history_of_an_emptied_key_is_empty(memory: Memory) -> None:
 
     found = memory.call(ReadHistory(id=fact.id))
 
-    assert (len(found.revisions), found.slot) == (1, [])
+    assert len(found.revisions) == 1
+    assert found.slot == []
 
 
 def test_no_op_revision_still_checks_if_revision(memory: Memory) -> None:

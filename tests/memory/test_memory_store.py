@@ -39,14 +39,20 @@ def test_stored_fact_round_trips(memory: Memory) -> None:
 
     shown = memory.call(ShowFact(id=stored.id))
     assert given == {name: getattr(shown, name) for name in given}
-    assert (memory.clock(), None, 1, "tester") == (shown.recorded_at, shown.retired_at, shown.revision, shown.actor)
+    assert shown.recorded_at == memory.clock()
+    assert shown.retired_at is None
+    assert shown.revision == 1
+    assert shown.actor == "tester"
     assert stored.duplicate is False
 
 
 def test_omitted_fields_get_defaults(memory: Memory) -> None:
     fact = memory.store("The build runs on Tuesdays")
 
-    assert (fact.project, fact.type, fact.tags, fact.confidence) == ("work", "knowledge", [], "stated")
+    assert fact.project == "work"
+    assert fact.type == "knowledge"
+    assert fact.tags == []
+    assert fact.confidence == "stated"
     assert [fact.key, fact.source, fact.meta, fact.thread, fact.seq, fact.valid_until] == [None] * 6
     assert fact.recorded_at == fact.valid_from
 
@@ -148,7 +154,9 @@ def test_duplicate_returns_the_existing_fact(memory: Memory) -> None:
 
     again = memory.store("one", key="k", thread="t", seq=1, type="decision")
 
-    assert (fact.id, True, fact.recorded_at) == (again.id, again.duplicate, again.recorded_at)
+    assert again.id == fact.id
+    assert again.duplicate is True
+    assert again.recorded_at == fact.recorded_at
     assert memory.call(ReadStatus()).revisions == 1
 
 
@@ -182,7 +190,8 @@ def test_different_identity_field_makes_a_new_fact(memory: Memory, changed: dict
 
     second = memory.call(StoreFact(**{"content": "one", **changed}))
 
-    assert (second.duplicate, first.id != second.id) == (False, True)
+    assert second.duplicate is False
+    assert first.id != second.id
 
 
 @pytest.mark.parametrize("changed", [{"tags": ["t"]}, {"meta": {"a": 1}}, {"source": "s"}, {"confidence": "inferred"}])
@@ -191,7 +200,8 @@ def test_tags_and_remarks_alone_do_not_make_a_fact_new(memory: Memory, changed: 
 
     second = memory.call(StoreFact(content="one", **changed))
 
-    assert (first.id, True) == (second.id, second.duplicate)
+    assert second.id == first.id
+    assert second.duplicate is True
 
 
 def test_dated_fact_is_a_duplicate_only_with_an_equal_interval(memory: Memory) -> None:
@@ -202,8 +212,10 @@ def test_dated_fact_is_a_duplicate_only_with_an_equal_interval(memory: Memory) -
     later = memory.store("one", valid_from="2026-01-02T00:00:00Z", valid_until="2026-02-01T00:00:00Z")
     shorter = memory.store("one", valid_from="2026-01-01T00:00:00Z", valid_until="2026-01-31T00:00:00Z")
 
-    assert (first.id, True) == (same.id, same.duplicate)
-    assert (later.duplicate, shorter.duplicate) == (False, False)
+    assert same.id == first.id
+    assert same.duplicate is True
+    assert later.duplicate is False
+    assert shorter.duplicate is False
 
 
 def test_undated_fact_duplicates_a_currently_valid_dated_fact(memory: Memory) -> None:
@@ -211,14 +223,16 @@ def test_undated_fact_duplicates_a_currently_valid_dated_fact(memory: Memory) ->
 
     again = memory.store("one")
 
-    assert (dated.id, True) == (again.id, again.duplicate)
+    assert again.id == dated.id
+    assert again.duplicate is True
 
 
 def test_a_fact_that_has_ended_or_not_begun_is_no_duplicate(memory: Memory) -> None:
     memory.store("one", valid_from="2026-01-01T00:00:00Z", valid_until="2026-02-01T00:00:00Z")
     memory.store("two", valid_from="2026-04-01T00:00:00Z")
 
-    assert (memory.store("one").duplicate, memory.store("two").duplicate) == (False, False)
+    assert memory.store("one").duplicate is False
+    assert memory.store("two").duplicate is False
 
 
 def test_a_retracted_fact_is_no_duplicate(memory: Memory) -> None:
@@ -227,7 +241,8 @@ def test_a_retracted_fact_is_no_duplicate(memory: Memory) -> None:
 
     second = memory.store("one")
 
-    assert (second.duplicate, first.id != second.id) == (False, True)
+    assert second.duplicate is False
+    assert first.id != second.id
 
 
 def test_a_forgotten_fact_can_be_stored_again(memory: Memory) -> None:
@@ -249,7 +264,8 @@ def test_a_duplicate_of_another_process_is_seen(memory: Memory) -> None:
 
         again = memory.store("one")
 
-        assert (first.id, True) == (again.id, again.duplicate)
+        assert again.id == first.id
+        assert again.duplicate is True
 
 
 # Batches
@@ -262,7 +278,8 @@ def test_a_batch_is_stored_in_the_order_given_and_counts_its_duplicates(memory: 
 
     assert [fact.content for fact in done.facts] == ["a", "b", "c", "a"]
     assert [fact.duplicate for fact in done.facts] == [False, True, False, True]
-    assert (done.stored, done.duplicates) == (2, 2)
+    assert done.stored == 2
+    assert done.duplicates == 2
 
 
 @pytest.mark.parametrize(
@@ -416,7 +433,9 @@ def test_forgetting_leaves_nothing_in_the_raw_files(memory: Memory) -> None:
 
     receipt = memory.call(ForgetFact(id=fact.id))
 
-    assert (receipt.state, receipt.residue, receipt.revisions) == ("scrubbed", 0, 1)
+    assert receipt.state == "scrubbed"
+    assert receipt.residue == 0
+    assert receipt.revisions == 1
     memory.close()
     raw = b"".join(file.read_bytes() for file in memory.path.parent.glob("memory.db*") if file.is_file())
     assert b"aardvark" not in raw

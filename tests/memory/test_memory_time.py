@@ -98,7 +98,8 @@ def test_keys_are_independent_across_projects(memory: Memory) -> None:
     memory.store("here", key="k")
     memory.store("there", key="k", project="other")
 
-    assert (seen(memory), seen(memory, project="other")) == (["here"], ["there"])
+    assert seen(memory) == ["here"]
+    assert seen(memory, project="other") == ["there"]
 
 
 def test_facts_without_key_do_not_supersede_each_other(memory: Memory) -> None:
@@ -133,7 +134,8 @@ def test_responses_name_the_current_value_of_the_key(memory: Memory) -> None:
     for _ in range(2):  # the second changes nothing
         assert new.id == memory.call(ReviseFact(id=old.id, content="Deploys were on Mondays")).slot_now
     ended = memory.call(RetractFact(id=new.id))
-    assert (new.id, old.id) == (ended.slot_before, ended.slot_now)
+    assert new.id == ended.slot_before
+    assert old.id == ended.slot_now
     assert memory.call(RetractFact(id=old.id)).slot_now is None
     assert memory.store("Ann deploys").slot_now is None
 

@@ -145,7 +145,8 @@ def test_similar_wording_with_another_meaning_is_flagged_not_merged(memory: Memo
 
     second = memory.store(other)
 
-    assert (False, [first.id]) == (second.duplicate, second.similar_to)
+    assert second.duplicate is False
+    assert second.similar_to == [first.id]
 
 
 @pytest.mark.parametrize(
@@ -181,7 +182,8 @@ def test_a_stored_duplicate_is_not_similar_to_itself(memory: Memory) -> None:
 
     again = memory.store(BACKUP)
 
-    assert (again.duplicate, again.similar_to) == (True, [])
+    assert again.duplicate is True
+    assert again.similar_to == []
 
 
 def test_near_duplicates_are_found_across_types_within_a_project(memory: Memory) -> None:

@@ -33,7 +33,8 @@ def team(tmp_path_factory):
 def test_nonsense_finds_nothing(team, question):
     found = team.call(SearchFacts(query=question))
 
-    assert (found.hits, found.close) == ([], False)
+    assert found.hits == []
+    assert found.close is False
     assert "nothing close" in team.call(Recall(query=question)).text
     assert team.call(SearchFacts(query=question, mode="semantic")).hits
 
@@ -64,7 +65,8 @@ def test_one_word_in_common_is_shown_with_a_warning(team):
 def test_paraphrases_and_bare_identifiers_are_close(team, question, word):
     found = team.call(SearchFacts(query=question))
 
-    assert (found.close, found.notes) == (True, [])
+    assert found.close is True
+    assert found.notes == []
     assert word in contents(found)[0]
 
 
@@ -74,7 +76,8 @@ def test_deep_mode_reranks_the_top_hits(team):
     question = "which port does the staging database listen on"
     usual, deep = (team.call(SearchFacts(query=question, mode=mode)) for mode in ("hybrid", "deep"))
 
-    assert (deep.mode, deep.notes) == ("deep", [])
+    assert deep.mode == "deep"
+    assert deep.notes == []
     assert sorted(contents(usual)) == sorted(contents(deep))
     assert deep.hits[0].score > usual.hits[0].score
     assert contents(deep)[0] == team.call(Recall(query=question, mode="deep")).facts[0].content
@@ -108,7 +111,8 @@ def test_deep_mode_always_reports_the_missing_model(memory_factory, embedder, mo
 
     for _ in range(2):
         found = memory.call(SearchFacts(query="invoices", mode="deep"))
-        assert (mode, [INVOICES]) == (found.mode, contents(found))
+        assert found.mode == mode
+        assert contents(found) == [INVOICES]
         assert f"`cortex model {command}`" in found.notes[0]
         assert f"`cortex model {command}`" in memory.call(Recall(query="invoices", mode="deep")).text
 

@@ -30,7 +30,8 @@ def test_identical_statement_is_folded_but_one_different_word_is_not(memory: Mem
 
     briefing = memory.call(Recall(query="where do releases get signed"))
 
-    assert (len(briefing.facts), briefing.folded) == (3, 1)
+    assert len(briefing.facts) == 3
+    assert briefing.folded == 1
     assert "mobile" in briefing.text
     assert "desktop" in briefing.text
 
@@ -133,7 +134,8 @@ def test_stored_vectors_find_paraphrases_without_a_loaded_model(memory_factory: 
 
     memory_factory(embedder=TopicEmbedder()).call(EmbedFacts())
 
-    assert ([], [("duplicate", texts, True)]) == (by_words, list_findings(plain))
+    assert by_words == []
+    assert list_findings(plain) == [("duplicate", texts, True)]
 
 
 def test_long_texts_that_only_begin_alike_are_not_folded(memory: Memory) -> None:
@@ -142,7 +144,8 @@ def test_long_texts_that_only_begin_alike_are_not_folded(memory: Memory) -> None
 
     text = memory.call(Recall(query="zebra")).text
 
-    assert ("nine" in text, "Kim" in text) == (True, True)
+    assert "nine" in text
+    assert "Kim" in text
 
 
 def test_sentences_of_a_manual_about_different_things_are_no_conflict(memory: Memory) -> None:

@@ -90,7 +90,9 @@ def test_phrase_is_removed_from_the_query_and_parsed_to_a_period():
         for text in phrases.split(" | "):
             phrase = find_time_phrase(f"what broke {text} in billing", THURSDAY)
             assert phrase is not None, text
-            assert (text, "what broke in billing", label) == (phrase.text, phrase.rest, describe_period(phrase).label)
+            assert phrase.text == text
+            assert phrase.rest == "what broke in billing"
+            assert describe_period(phrase).label == label
 
 
 def test_names_verbs_code_and_deadlines_are_no_phrases():
@@ -117,7 +119,8 @@ def test_a_period_without_facts_hides_nothing(memory):
     result = memory.call(SearchFacts(query="billing yesterday", mode="text"))
 
     assert contents(result) == ["Billing runs nightly"]
-    assert (result.period.phrase, result.period.label) == ("yesterday", "2026-12-16")
+    assert result.period.phrase == "yesterday"
+    assert result.period.label == "2026-12-16"
     assert result.terms == ["billing"]
     assert "Preferring facts dated 2026-12-16." in memory.call(Recall(query="billing yesterday")).text
 
@@ -157,7 +160,8 @@ def test_month_without_a_year_means_the_latest_with_matches(memory):
     )
     result = memory.call(SearchFacts(query="billing in October"))
 
-    assert (contents(result)[0], result.period.label) == ("Billing b", "2025-10-01 to 2025-10-31")
+    assert contents(result)[0] == "Billing b"
+    assert result.period.label == "2025-10-01 to 2025-10-31"
 
 
 def test_phrases_are_relative_to_as_of(memory):

@@ -96,7 +96,9 @@ def test_storing_a_duplicate_vouches_for_the_fact(memory: Memory, stranger: str)
 
     own, again = (memory.call(said, actor="ann") for _ in range(2))
 
-    assert (False, True, own.id) == (own.duplicate, again.duplicate, again.id)
+    assert own.duplicate is False
+    assert again.duplicate is True
+    assert again.id == own.id
     assert apart(memory.call(Recall())) == []
 
 
@@ -132,7 +134,9 @@ def test_demoted_or_revoked_agent_is_set_apart_in_any_letter_case(memory: Memory
     lowered = apart(memory.call(Recall()))
     memory.call(RevokeAgent(name="Helper"))
 
-    assert (before, lowered, apart(memory.call(Recall()))) == ([], ["one"], ["one"])
+    assert before == []
+    assert lowered == ["one"]
+    assert apart(memory.call(Recall())) == ["one"]
 
 
 def test_unregistered_or_auto_registered_agent_is_not_set_apart(memory: Memory) -> None:

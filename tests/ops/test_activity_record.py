@@ -150,7 +150,8 @@ def test_an_api_key_sees_no_private_fact_and_no_other_project(memory: Memory) ->
     assert read(key="k", scope="read") == [[[other.id]], [[own.id, other.id]]]
     assert read(**limited) == [[[own.id]]]
     activity = memory.call(ListActivity(), grant=Permissions(**limited))
-    assert (activity.sessions[0].tokens, [client.name for client in activity.clients]) == (3, ["codex"])
+    assert activity.sessions[0].tokens == 3
+    assert [client.name for client in activity.clients] == ["codex"]
 
 
 def test_revision_number_reused_after_a_restore_is_unknown(memory: Memory) -> None:
@@ -159,7 +160,8 @@ def test_revision_number_reused_after_a_restore_is_unknown(memory: Memory) -> No
 
     (told,) = memory.call(ListActivity(session="last")).sessions[0].events[0].shown
 
-    assert (told.state, told.content) == ("unknown", "")
+    assert told.state == "unknown"
+    assert told.content == ""
 
 
 def test_truncated_session_list_is_flagged(memory: Memory) -> None:

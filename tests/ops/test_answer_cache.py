@@ -137,7 +137,8 @@ def test_forgetting_clears_the_cache_and_changes_its_key(memory: Memory, tmp_pat
         assert before is not None
         assert after is not None
         assert before[0] != after[0]
-        assert (len(memory.app.context.answers), len(other.app.context.answers)) == (0, 1)
+        assert len(memory.app.context.answers) == 0
+        assert len(other.app.context.answers) == 1
 
 
 def test_late_near_duplicates_appear_in_the_next_result(memory: Memory) -> None:
@@ -149,4 +150,5 @@ def test_late_near_duplicates_appear_in_the_next_result(memory: Memory) -> None:
     asyncio.run(memory.app.context.semantic_index.extract())
     after = memory.call(SearchFacts(query="boat")).hits[0].similar_to
 
-    assert ([], [stored.facts[1].id]) == (before, after)
+    assert before == []
+    assert after == [stored.facts[1].id]

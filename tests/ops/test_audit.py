@@ -46,9 +46,9 @@ def test_suggested_command_keeps_the_first_duplicate(memory: Memory, one: str, o
 
     finding = only(memory.call(AuditFacts()))
 
-    assert ("duplicate", [first.id, second.id], False) == (
-        finding.kind, [fact.id for fact in finding.facts], finding.either,
-    )  # fmt: skip
+    assert finding.kind == "duplicate"
+    assert [fact.id for fact in finding.facts] == [first.id, second.id]
+    assert (finding.either is False)  # fmt: skip
     (command,) = finding.settle
     memory.call(RetractFact(id=command.removeprefix("cortex retract ")))
     assert memory.call(AuditFacts()).findings == []
@@ -133,7 +133,8 @@ def test_value_superseded_by_another_author_is_ended_not_removed(memory: Memory)
     end, _ = only(memory.call(AuditFacts())).settle
 
     verb, name, option, until = end.removeprefix("cortex ").split()
-    assert (verb, option) == ("revise", "--valid-until")
+    assert verb == "revise"
+    assert option == "--valid-until"
     memory.call(ReviseFact(id=name, valid_until=Instant(until)))
     assert memory.call(AuditFacts()).findings == []
     assert [fact.content for fact in memory.call(ListFacts(as_of=Instant(before))).facts] == ["port 80"]
@@ -186,7 +187,8 @@ def test_uninformative_fact_is_junk(memory: Memory, content: str, why: str) -> N
     memory.store(content)
     memory.store("Invoices leave on the 3rd", key="day")
 
-    assert ("junk", why) == (only(memory.call(AuditFacts())).kind, only(memory.call(AuditFacts())).why)
+    assert only(memory.call(AuditFacts())).kind == "junk"
+    assert only(memory.call(AuditFacts())).why == why
 
 
 @pytest.mark.parametrize(
@@ -220,7 +222,8 @@ def test_secret_is_found_anywhere_and_never_shown(memory: Memory, tmp_path: Path
 
     for report in (memory.call(AuditFacts(paths=[str(tmp_path / "notes.jsonl")])), memory.call(AuditFacts())):
         finding = only(report)
-        assert (finding.kind, report.projects[0].secrets) == ("secret", 1)
+        assert finding.kind == "secret"
+        assert report.projects[0].secrets == 1
         assert finding.facts[0].says.startswith("CI pushes with [")
         assert token not in str(report)
     assert finding.settle == [f"cortex forget {fact.id[-8:]}"]
@@ -237,7 +240,9 @@ def test_secret_is_found_in_metadata_and_history(memory: Memory) -> None:
 
     report = memory.call(AuditFacts())
 
-    assert (report.looked_at, report.facts, report.projects[0].secrets) == (2, 2, 3)
+    assert report.looked_at == 2
+    assert report.facts == 2
+    assert report.projects[0].secrets == 3
     assert {(each.facts[0].id, each.why) for each in report.findings} == {
         (beside.id, "the meta holds what looks like a credential: GitHub token at character 11"),
         (revised.id, "in its history, the content holds what looks like a credential: GitHub token at character 23"),
@@ -262,8 +267,12 @@ def test_audit_reports_its_range_and_continues_with_older_facts(
     screen = Screen(width=None, color=False, now=parse(memory.clock()))
     assert "checked 4 of 7 facts; nothing was changed" in renderers.render_result(first, screen)
     assert "checked 3 of 7 facts; nothing was changed" in renderers.render_result(second, screen)
-    assert (first.looked_at, first.facts, first.projects[0].junk, len(first.findings)) == (4, 7, 4, 3)
-    assert (second.looked_at, second.next) == (3, None)
+    assert first.looked_at == 4
+    assert first.facts == 7
+    assert first.projects[0].junk == 4
+    assert len(first.findings) == 3
+    assert second.looked_at == 3
+    assert second.next is None
     assert {f"word{number}" for number in range(3)} == {each.facts[0].says for each in second.findings}
     with pytest.raises(NotFound):
         memory.call(AuditFacts(before="00000000"))
@@ -290,7 +299,8 @@ def test_imported_facts_are_fixed_in_their_document(memory: Memory, tmp_path: Pa
 
     (finding,) = memory.call(AuditFacts()).findings
 
-    assert (finding.kind, len(finding.settle)) == ("duplicate", 1)
+    assert finding.kind == "duplicate"
+    assert len(finding.settle) == 1
     assert finding.settle[0].startswith("$EDITOR ")
     assert finding.settle[0].endswith("my notes.md'")
 
@@ -307,7 +317,8 @@ def test_a_source_that_names_an_issue_is_no_document(memory: Memory) -> None:
 
     (finding,) = memory.call(AuditFacts()).findings
 
-    assert ("junk", [f"cortex retract {fact.id[-8:]}"]) == (finding.kind, finding.settle)
+    assert finding.kind == "junk"
+    assert finding.settle == [f"cortex retract {fact.id[-8:]}"]
 
 
 def test_counts_are_reported_per_project(memory: Memory) -> None:

@@ -24,10 +24,12 @@ def test_edge_profile_changes_defaults_but_not_explicit_settings(tmp_path: Path)
     usual = loaded(tmp_path).settings
     small = loaded(tmp_path, edge_mode="on", readers="3")
 
-    assert (usual.readers, usual.query_cache_size, usual.max_memory_mb) == (limits.READERS_MAX, limits.ANSWERS_MAX, 0)
-    assert (
-        small.settings.readers, small.settings.query_cache_size, small.settings.max_memory_mb,
-    ) == (3, 200, 256)  # fmt: skip
+    assert usual.readers == limits.READERS_MAX
+    assert usual.query_cache_size == limits.ANSWERS_MAX
+    assert usual.max_memory_mb == 0
+    assert small.settings.readers == 3
+    assert small.settings.query_cache_size == 200
+    assert (small.settings.max_memory_mb == 256)  # fmt: skip
     assert small.origins["query_cache_size"] == "edge.mode"
 
 
@@ -50,10 +52,12 @@ def test_small_device_reports_full_text_only_search(memory_factory: MemoryFactor
     found = memory.call(SearchFacts(query="boat"))
     health = memory.call(ReadEdgeHealth())
 
-    assert (found.mode, len(found.hits)) == ("text", 1)
-    assert (
-        health.edge_mode, health.model, health.memory_mb_max, health.answers_max,
-    ) == (True, None, 128, 200)  # fmt: skip
+    assert found.mode == "text"
+    assert len(found.hits) == 1
+    assert health.edge_mode is True
+    assert health.model is None
+    assert health.memory_mb_max == 128
+    assert (health.answers_max == 200)  # fmt: skip
     assert health.model_lacking == "the local model needs 200 MB, but max_memory_mb is 128"
 
 
@@ -69,7 +73,8 @@ def test_health_lists_open_circuit_breakers(memory_factory: MemoryFactory) -> No
     (after,) = memory.call(ReadEdgeHealth()).breakers
 
     assert [(one.name, one.state) for one in before.breakers] == [("embedder", "closed")]
-    assert (after.name, after.state) == ("embedder", "open")
+    assert after.name == "embedder"
+    assert after.state == "open"
     assert 0 < after.retry_ms <= 1_000
 
 
@@ -86,4 +91,6 @@ def test_cached_results_are_counted_and_cleared(memory_factory: MemoryFactory) -
     # What follows the commit may let one more be made.
     assert counted.cache_hits + counted.cache_misses - before.cache_hits - before.cache_misses == 4
     assert counted.cache_hits - before.cache_hits >= 2
-    assert (gone.answers, gone.shared, memory.call(ReadEdgeHealth()).answers) == (1, None, 0)
+    assert gone.answers == 1
+    assert gone.shared is None
+    assert memory.call(ReadEdgeHealth()).answers == 0

@@ -125,8 +125,11 @@ def test_a_restored_memory_is_the_same(
     expected = describe(memory)
     nested = name == "all.jsonl" and not history
     parts = path.read_bytes().count(b"\n") if nested else count
-    assert ([], nested, parts) == (first.files[0].skips, len(first.files[0].notices), first.stored)
-    assert (0, parts) == (again.stored, again.duplicates)
+    assert first.files[0].skips == []
+    assert len(first.files[0].notices) == nested
+    assert first.stored == parts
+    assert again.stored == 0
+    assert again.duplicates == parts
     assert all(expected[part] for part in ("relations", *WORDS))
     assert describe(other) == expected
     assert other.call(VerifyLedger()).ok
@@ -144,7 +147,8 @@ def test_newer_export_applies_changes_and_older_export_reverts_none(
     memory.call(ReviseFact(id=day.id, content="Friday"))
 
     restore(other, export(memory, "new.jsonl"))
-    assert (restore(other, old).stored, restore(memory, old).stored) == (0, 0)
+    assert restore(other, old).stored == 0
+    assert restore(memory, old).stored == 0
     assert believed(other) == ["Friday", "Port 1"]
 
     memory.call(RetractFact(id=port.id))
@@ -184,7 +188,9 @@ def test_source_database_is_unchanged_and_forgotten_facts_are_skipped(
 
     report = restore(other, memory.path)
 
-    assert (believed(other), report.skipped, report.exit_code) == (["full"], 1, 0)
+    assert believed(other) == ["full"]
+    assert report.skipped == 1
+    assert report.exit_code == 0
     assert memory.path.read_bytes() == before
 
 
@@ -228,7 +234,10 @@ def test_an_old_export_restores_forgotten_facts_only_on_request(
     for each in (memory, other):
         each.call(ForgetFact(id=short_id))
         report = restore(each, path)
-        assert (believed(each), report.skipped, report.exit_code) == ([], 1, 0)
+        assert believed(each) == []
+        assert report.skipped == 1
+        assert report.exit_code == 0
 
         each.call(ImportFiles(paths=[str(path)], restore_forgotten=True))
-        assert (believed(each), restore(each, path).duplicates) == (["private"], 1)
+        assert believed(each) == ["private"]
+        assert restore(each, path).duplicates == 1

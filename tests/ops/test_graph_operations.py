@@ -51,10 +51,8 @@ def test_entities_are_listed_with_the_most_mentioned_first(memory: Memory) -> No
 def test_truncated_list_is_flagged(memory: Memory) -> None:
     memory.store("as agreed", tags=["a", "b", "c"])
 
-    assert (
-        memory.call(ListEntities(limit=2)).more,
-        memory.call(ListEntities(limit=3)).more,
-    ) == (True, False)
+    assert memory.call(ListEntities(limit=2)).more is True
+    assert memory.call(ListEntities(limit=3)).more is False
 
 
 def test_entities_of_facts_outside_the_time_view_are_hidden(memory: Memory) -> None:
@@ -71,9 +69,11 @@ def test_the_graph_of_an_entity_has_its_facts_and_edges(memory: Memory) -> None:
 
     found = memory.call(ShowGraph(entity="ALICE"))
 
-    assert ("Alice", "person", [fact.id], False, 0) == (
-        found.entity, found.kind, found.evidence, found.more, found.pending
-    )  # fmt: skip
+    assert found.entity == "Alice"
+    assert found.kind == "person"
+    assert found.evidence == [fact.id]
+    assert found.more is False
+    assert (found.pending == 0)  # fmt: skip
     assert [(edge.subject, edge.predicate, edge.object, edge.evidence) for edge in found.edges] == [
         ("Alice", "works_at", "Acme", [fact.id])
     ]
@@ -121,7 +121,8 @@ def test_a_stated_relation_is_a_fact_like_any_other(memory: Memory) -> None:
         RelateEntities(subject="ann", predicate="sings with", object="the choir", object_kind="Group", tags=["music"])
     )
 
-    assert (stated.content, stated.type) == ("ann sings with the choir", "relation")
+    assert stated.content == "ann sings with the choir"
+    assert stated.type == "relation"
     assert edges(memory, "ann") == [("ann", "sings_with", "the choir")]
     assert tuple(kind for name, kind, _ in listed(memory) if name == "the choir") == ("group",)
     assert memory.call(VerifyLedger(text=True)).ok
@@ -141,7 +142,8 @@ def test_duplicate_relation_is_stored_once(memory: Memory) -> None:
 
     again = memory.call(RelateEntities(subject="ann", predicate="owns", object="redis"))
 
-    assert (first.id, True) == (again.id, again.duplicate)
+    assert again.id == first.id
+    assert again.duplicate is True
 
 
 def test_ambiguous_relation_is_refused(memory: Memory) -> None:

@@ -64,7 +64,8 @@ def test_each_file_of_a_vault_is_read_or_named_with_a_reason(memory: Memory, not
 
     report = take(memory, notes)
 
-    assert (report.exit_code, believed(memory)) == (0, ["No\u00a0break #1: yes", "y.draft: yes"])
+    assert report.exit_code == 0
+    assert believed(memory) == ["No\u00a0break #1: yes", "y.draft: yes"]
     passed = {".obsidian", ".gitignore", "Forms", "x.draft.md", "a.png", "node_modules", "loop", "app.json"}
     assert passed == {Path(each.path).name for each in report.passed_over}
     assert take(memory, notes / "sub/y.draft.md").stored == 0
@@ -84,8 +85,14 @@ def test_report_totals_add_up_and_losses_have_line_numbers(memory: Memory, notes
     fill(notes, {"a.md": f"---\ntoken: {TOKEN}\n---\n# A\n## B\n{own}", "b.txt": "same\n\nsame\n"})
 
     for report in (take(memory, notes, dry_run=True), take(memory, notes)):
-        assert (report.parts, report.stored, report.duplicates, report.skipped, report.passages) == (30, 2, 1, 26, 1)
-        assert (report.lost, report.exit_code, report.complete) == (1, 1, False)
+        assert report.parts == 30
+        assert report.stored == 2
+        assert report.duplicates == 1
+        assert report.skipped == 26
+        assert report.passages == 1
+        assert report.lost == 1
+        assert report.exit_code == 1
+        assert report.complete is False
         assert [skip.where for skip in report.files[0].skips if skip.loss] == ["line 2 (before the first heading)"]
 
 
@@ -99,7 +106,11 @@ def test_a_loss_before_an_interruption_is_still_reported(memory_factory: Callabl
         take(first, notes)
     (file,) = take(memory_factory(), notes).files
 
-    assert (file.resumed_at, file.parts, file.stored, file.lost, file.passages) == (200, 212, 210, 1, 1)
+    assert file.resumed_at == 200
+    assert file.parts == 212
+    assert file.stored == 210
+    assert file.lost == 1
+    assert file.passages == 1
 
 
 def test_an_encoded_identifier_or_a_random_folder_name_is_no_secret(memory: Memory, notes: Path) -> None:
@@ -127,7 +138,9 @@ def test_facts_imported_by_an_earlier_version_are_not_duplicated(memory: Memory,
 
     report = take(memory, notes)
 
-    assert (report.stored, report.revised, report.ended) == (0, 1, 3)
+    assert report.stored == 0
+    assert report.revised == 1
+    assert report.ended == 3
     assert [(fact.content, fact.tags) for fact in memory.call(ListFacts()).facts] == [("Alarm: Friday", ["home"])]
 
 
@@ -139,7 +152,9 @@ def test_reimport_revises_changed_tags_and_skips_unchanged_files(memory: Memory,
     entries = memory.call(ReadStatus()).entries
     take(memory, notes)
 
-    assert (report.parts, report.revised, memory.call(ListFacts()).facts[0].tags) == (1, 1, ["new", "mine"])
+    assert report.parts == 1
+    assert report.revised == 1
+    assert memory.call(ListFacts()).facts[0].tags == ["new", "mine"]
     assert entries == memory.call(ReadStatus()).entries
     assert memory.call(VerifyLedger()).ok
 
@@ -152,7 +167,9 @@ def test_replaced_text_ends_immediately_and_deleted_text_on_request(memory: Memo
     first = take(memory, notes)
     second = take(memory, notes, end_missing=True)
 
-    assert (first.ended, second.ended, believed(memory)) == (2, 2, ["New: text"])
+    assert first.ended == 2
+    assert second.ended == 2
+    assert believed(memory) == ["New: text"]
     assert "--end-missing" in first.files[0].notices[0]
     assert [each.path for each in first.passed_over] == [str(notes / "b.md")]
 
@@ -160,7 +177,8 @@ def test_replaced_text_ends_immediately_and_deleted_text_on_request(memory: Memo
 def test_a_file_past_the_limit_is_refused_and_the_others_are_read(memory: Memory, notes: Path) -> None:
     report = take(memory, fill(notes, {"a.md": "x" * (limits.IMPORT_MARKDOWN_BYTES_MAX + 1), "b.md": "fine"}))
 
-    assert (report.stored, report.exit_code) == (1, 1)
+    assert report.stored == 1
+    assert report.exit_code == 1
     assert str(limits.IMPORT_MARKDOWN_BYTES_MAX) in str(report.files[0].error)
 
 
@@ -171,7 +189,8 @@ def test_an_archive_is_read_like_a_folder(memory: Memory, notes: Path) -> None:
     report = take(memory, path)
 
     assert [file.path for file in report.files] == [f"{path}/part.zip/b.md", f"{path}/v/Ü.md"]
-    assert (report.exit_code, believed(memory)) == (0, ["two", "Ü: one"])
+    assert report.exit_code == 0
+    assert believed(memory) == ["two", "Ü: one"]
     assert take(memory, path, end_missing=True).duplicates == 2
 
 
@@ -193,7 +212,8 @@ def test_a_bad_archive_names_its_cause(
 
     report = take(memory, fill(notes, {"e.zip": make()}) / "e.zip")
 
-    assert (report.stored, report.exit_code) == (0, 1)
+    assert report.stored == 0
+    assert report.exit_code == 1
     assert cause in str(report)
 
 
@@ -223,7 +243,9 @@ def test_superseded_decision_record_is_ended(memory: Memory, notes: Path, succes
 
     report = take(memory, fill(notes, {"adr/0009-new.md": successor}))
 
-    assert (0, ends, ends) == (report.exit_code, report.ended, "Decision: MySQL" not in believed(memory))
+    assert report.exit_code == 0
+    assert report.ended == ends
+    assert ("Decision: MySQL" not in believed(memory)) == ends
     assert take(memory, notes).stored == 0
 
 
@@ -269,4 +291,5 @@ def test_current_text_is_imported_and_the_rest_reported(
 ) -> None:
     report = take(memory, fill(notes, {"a.jsonl": "\n".join(map(json.dumps, lines))}), format=form)
 
-    assert (believed(memory), report.skipped + len(report.files[0].notices)) == (["user: use pnpm"], 1)
+    assert believed(memory) == ["user: use pnpm"]
+    assert report.skipped + len(report.files[0].notices) == 1

@@ -130,7 +130,8 @@ def test_a_later_notion_export_updates_the_earlier_one(memory: Memory, tmp_path:
         fill(tmp_path, {f"{digit}.zip": pack({f"{wrapper}-Part-1.zip": inner})})
         report = take(memory, tmp_path / f"{digit}.zip", name="notion.zip", end_missing=True)
 
-    assert (report.complete, report.stored) == (True, 1)
+    assert report.complete is True
+    assert report.stored == 1
     assert list_current(memory) == EXPORT_FACTS
 
 
@@ -188,7 +189,8 @@ def test_a_conflict_leaves_the_earlier_facts(memory: Memory, tmp_path: Path) -> 
 
     report = take(memory, fill(tmp_path / "n", {"a.md": conflict}), end_missing=True)
 
-    assert (report.exit_code, "conflict markers" in str(report.files[0].error)) == (1, True)
+    assert report.exit_code == 1
+    assert "conflict markers" in str(report.files[0].error)
     assert list_current(memory) == ["Node: 20", "Other: x"]
 
 

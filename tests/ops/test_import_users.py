@@ -53,7 +53,9 @@ def texts(memory, user, **filters):
 def test_each_user_finds_their_memories(memory, write):
     report = memory.import_files(write(*map(row, USERS)), user_prefix="users")
 
-    assert (report.parts, report.stored, report.files[0].notices) == (len(USERS), len(USERS), [])
+    assert report.parts == len(USERS)
+    assert report.stored == len(USERS)
+    assert report.files[0].notices == []
     for user in USERS:
         assert texts(memory, user, meta={"kind": "health", "mem0.run_id": "r1"}) == [PEANUTS]
     assert memory.list_facts() == []
@@ -92,7 +94,9 @@ def test_rows_without_user_are_reported(memory, write):
 
     report = memory.import_files(paths, user_prefix="users")
 
-    assert (report.stored, report.lost, report.complete) == (2, 2, False)
+    assert report.stored == 2
+    assert report.lost == 2
+    assert report.complete is False
     assert report.files[0].notices == ["without a user, so in the project 'app': 1 record"]
     assert [fact.content for fact in memory.list_facts()] == ["Be brief"]
 
@@ -103,7 +107,9 @@ def test_reimport_applies_changes(memory, write):
 
     report = memory.import_files(paths, user_prefix="users")
 
-    assert (report.duplicates, report.stored, report.revised) == (1, 1, 1)
+    assert report.duplicates == 1
+    assert report.stored == 1
+    assert report.revised == 1
     assert [texts(memory, user) for user in ("ann", "bob", "cy")] == [[PEANUTS], ["Eats nuts"], []]
     assert texts(memory, "di", meta={"kind": "food"}) == [PEANUTS]
 
@@ -171,7 +177,8 @@ def test_limited_key_imports_only_its_users(shared_node, tmp_path, write):
         with cortex.open(url=shared_node.url, key=key, home=tmp_path, project="app") as limited:
             report = limited.import_files(write(row("ann"), row("bob")), user_prefix="shop")
 
-        assert (report.stored, report.lost) == (1, 1)
+        assert report.stored == 1
+        assert report.lost == 1
         assert [fact.project for fact in admin.list_facts(project_prefix="shop/")] == [ann.project]
 
 

@@ -524,4 +524,5 @@ def test_entries_skipped_by_a_limited_import_can_be_imported_later(pair: Pair) -
     memory.app.context = own
     file = memory.call(ImportFiles(paths=[str(path)]), project="billing").files[0]
 
-    assert (0, len(entries)) == (file.resumed_at, file.stored)
+    assert file.resumed_at == 0
+    assert file.stored == len(entries)

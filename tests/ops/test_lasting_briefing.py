@@ -83,7 +83,8 @@ def test_a_pinned_fact_comes_first_and_never_fades(memory: Memory) -> None:
 def test_status_fades_and_is_still_found(memory: Memory) -> None:
     memory.store(STATUS)
 
-    assert (contents(recall(memory)), contents(recall(memory, query="invoice export"))) == ([], [STATUS])
+    assert contents(recall(memory)) == []
+    assert contents(recall(memory, query="invoice export")) == [STATUS]
     memory.clock.advance(days=2, seconds=1)
     assert contents(recall(memory, query="invoice export")) == []
     assert [hit.fact.content for hit in memory.call(SearchFacts(query="invoice export")).hits] == [STATUS]
@@ -175,7 +176,8 @@ def test_a_large_budget_counts_the_facts_that_it_did_not_read(memory: Memory) ->
 
     briefing = recall(memory, max_tokens=50_000)
 
-    assert (len(briefing.facts), briefing.omitted) == (800, 20)
+    assert len(briefing.facts) == 800
+    assert briefing.omitted == 20
 
 
 @pytest.mark.parametrize(

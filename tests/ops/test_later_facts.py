@@ -206,7 +206,8 @@ def test_status_and_repeats_are_recognised(memory: Memory) -> None:
     store_all(memory, *passing, *lasting, OLD, f"Note: {OLD}")
     marked, wordings = read_traits(memory)
     assert marked == set(passing)
-    assert (wordings[OLD].latest.content, wordings[OLD].total) == (f"Note: {OLD}", 2)
+    assert wordings[OLD].latest.content == f"Note: {OLD}"
+    assert wordings[OLD].total == 2
 
 
 def test_episodes_get_no_links(memory: Memory) -> None:

@@ -34,8 +34,10 @@ def test_incremental_verification_checks_only_new_entries(memory: Memory) -> Non
     memory.store("one more")
     partial = memory.call(VerifyLedger(incremental=True))
 
-    assert (whole.entries, whole.revisions) == (6, 5)
-    assert (partial.entries, partial.revisions) == (1, 1)
+    assert whole.entries == 6
+    assert whole.revisions == 5
+    assert partial.entries == 1
+    assert partial.revisions == 1
 
 
 def test_proof_verifies_externally_even_after_later_changes(memory: Memory, tmp_path: Path) -> None:
@@ -63,7 +65,8 @@ def test_a_proof_of_a_changed_text_is_refused(memory: Memory, tmp_path: Path) ->
 
     report = memory.call(VerifyExternal(path=str(proof), trust=str(trust)))
 
-    assert (report.status, [finding["code"] for finding in report.findings]) == ("tampered", ["FACT_CHANGED"])
+    assert report.status == "tampered"
+    assert [finding["code"] for finding in report.findings] == ["FACT_CHANGED"]
 
 
 def test_earlier_revision_is_provable_and_a_missing_one_is_not(memory: Memory, tmp_path: Path) -> None:

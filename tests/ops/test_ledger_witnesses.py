@@ -53,7 +53,9 @@ def test_log_that_extends_the_witnessed_checkpoint_is_valid(witnessed: Memory, p
 
     assert before.outside == [f"witness file:{place}: has no checkpoint of this log"]
     assert report.outside == [f"witness file:{place}: compared"]
-    assert (report.ok, report.exit_code, report.unchecked) == (True, 0, [])
+    assert report.ok is True
+    assert report.exit_code == 0
+    assert report.unchecked == []
 
 
 @pytest.mark.parametrize("incremental", [False, True])
@@ -66,7 +68,8 @@ def test_log_shorter_than_witnessed_is_a_rollback_and_not_saved(
 
     report = witnessed.call(VerifyLedger(incremental=incremental))
 
-    assert (codes(report), report.exit_code) == (["ROLLBACK"], 1)
+    assert codes(report) == ["ROLLBACK"]
+    assert report.exit_code == 1
     assert "has seen 1000 entries" in report.findings[0].what
     assert codes(witnessed.call(AcceptLedger())) == ["ROLLBACK"]
 
@@ -89,7 +92,9 @@ def test_invalid_witness_checkpoint_is_reported_as_unchecked(witnessed: Memory, 
 
     report = witnessed.call(VerifyLedger())
 
-    assert (report.ok, report.exit_code, len(report.unchecked)) == (True, 3, 1)
+    assert report.ok is True
+    assert report.exit_code == 3
+    assert len(report.unchecked) == 1
     assert "cannot be read" in report.unchecked[0]
     assert report.unchecked[0] in report.outside
 
@@ -176,4 +181,7 @@ def test_a_file_without_a_ledger_asks_no_witness(memory_factory: MemoryFactory, 
 
     report = memory.call(VerifyLedger())
 
-    assert (report.ok, report.exit_code, report.outside, report.unchecked) == (True, 3, [], [])
+    assert report.ok is True
+    assert report.exit_code == 3
+    assert report.outside == []
+    assert report.unchecked == []

@@ -251,7 +251,9 @@ def test_agent_filter_matches_any_machine_unless_one_is_specified(memory: Memory
 
     assert list_authors("CODEX") == ["codex@laptop2", "Codex@laptop", "codex"]
     assert list_authors("codex@laptop") == ["Codex@laptop"]
-    assert (list_authors("codex-mcp"), list_authors("ana"), list_authors("cod%")) == (["codex-mcp"], ["ana"], [])
+    assert list_authors("codex-mcp") == ["codex-mcp"]
+    assert list_authors("ana") == ["ana"]
+    assert list_authors("cod%") == []
 
 
 def test_stale_filter_agrees_with_audit(memory: Memory) -> None:
@@ -265,7 +267,8 @@ def test_stale_filter_agrees_with_audit(memory: Memory) -> None:
     first = memory.call(ListFacts(stale=True, limit=2))
     second = memory.call(ListFacts(stale=True, limit=2, cursor=first.next))
 
-    assert (sorted(old), None) == (sorted(fact.id for fact in first.facts + second.facts), second.next)
+    assert sorted(fact.id for fact in first.facts + second.facts) == sorted(old)
+    assert second.next is None
     assert set(old) == {one.facts[0].id for one in memory.call(AuditFacts(kinds=["stale"])).findings}
     with pytest.raises(Invalid, match="another list"):
         memory.call(ListFacts(cursor=first.next))

@@ -44,8 +44,10 @@ def test_reputation_history_ends_at_the_current_value(memory: Memory) -> None:
     told = voted(memory).points
     now = memory.call(ShowAgent(name="eve"))
 
-    assert (now.reputation, now.weight) == (told[-1].reputation, told[-1].weight)
-    assert (sum(point.agreed for point in told), sum(point.disagreed for point in told)) == (4, 2)
+    assert now.reputation == told[-1].reputation
+    assert now.weight == told[-1].weight
+    assert sum(point.agreed for point in told) == 4
+    assert sum(point.disagreed for point in told) == 2
     assert all(before.at < after.at for before, after in pairwise(told))
 
 
@@ -82,11 +84,9 @@ def test_checkpoints_are_listed_the_newest_first(memory: Memory) -> None:
     found = memory.call(ListCheckpoints(limit=2))
 
     assert [head.note for head in found.checkpoints] == [heads[2].note, heads[1].note]
-    assert (heads[2].root, heads[2].size, 1) == (
-        found.checkpoints[0].root,
-        found.checkpoints[0].size,
-        found.checkpoints[0].signatures,
-    )
+    assert found.checkpoints[0].root == heads[2].root
+    assert found.checkpoints[0].size == heads[2].size
+    assert found.checkpoints[0].signatures == 1
     assert found.more >= 1
     assert memory.call(ListCheckpoints(log="votes")).checkpoints == []
 

@@ -99,7 +99,10 @@ def test_all_facts_round_trip_and_one_edit_is_one_revision(shapes: list[tuple[st
             report = edit(each, folder, "statement 0", "edited", **allowed)
             (new,) = (fact for fact in all_facts(each) if fact not in unedited)
             (old,) = (fact for fact in unedited if fact.id == new.id)
-            assert (report.revised, report.stored, report.skipped, new.revision) == (1, 0, 0, 2)
+            assert report.revised == 1
+            assert report.stored == 0
+            assert report.skipped == 0
+            assert new.revision == 2
             assert fields(old) | {"content": old.content.replace("statement 0", "edited")} == fields(new)
 
 
@@ -131,7 +134,9 @@ def test_an_old_export_revives_nothing(memory: Memory, folder: Path, remove: Cal
 
     report = edit(memory, folder)
 
-    assert (report.skipped, report.exit_code, believed(memory)) == (1, 0, [])
+    assert report.skipped == 1
+    assert report.exit_code == 0
+    assert believed(memory) == []
 
 
 def test_lines_can_be_added_copied_and_deleted(memory: Memory, folder: Path) -> None:
@@ -142,7 +147,10 @@ def test_lines_can_be_added_copied_and_deleted(memory: Memory, folder: Path) -> 
     kept = edit(memory, folder, f"{copy}\n{line}", "")
     ended = edit(memory, folder, end_missing=True)
 
-    assert (added.stored, added.revised, kept.ended, ended.ended) == (3, 0, 0, 2)
+    assert added.stored == 3
+    assert added.revised == 0
+    assert kept.ended == 0
+    assert ended.ended == 2
     assert believed(memory) == ["Cards\nonly", "Never on a holiday"]
 
 

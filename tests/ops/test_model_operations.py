@@ -23,8 +23,11 @@ def test_pulled_model_is_installed_and_works(models: Path) -> None:
     pulled = argv.run(["--json", "model", "pull", "--from", str(FOLDER)]).body
 
     status = argv.run(["--json", "model", "status"]).body
-    assert (model_files.VERSION, str(FOLDER)) == (pulled["name"], pulled["origin"])
-    assert (status["state"], status["ready"], status["reason"]) == ("whole", True, None)
+    assert pulled["name"] == model_files.VERSION
+    assert pulled["origin"] == str(FOLDER)
+    assert status["state"] == "whole"
+    assert status["ready"] is True
+    assert status["reason"] is None
     assert str(models / model_files.VERSION) == status["folder"] == pulled["folder"]
     assert not (models.parent / "home").exists()
 
@@ -39,7 +42,9 @@ def test_second_pull_reuses_the_installed_model(models: Path, monkeypatch: pytes
 def test_status_without_a_model_suggests_pull(models: Path) -> None:
     status = argv.run(["--json", "model", "status"]).body
 
-    assert (status["state"], status["bytes"], status["ready"]) == ("missing", 0, False)
+    assert status["state"] == "missing"
+    assert status["bytes"] == 0
+    assert status["ready"] is False
     assert "get it with `cortex model pull`" in status["reason"]
 
 

@@ -59,7 +59,8 @@ def test_single_objection_from_another_process_is_shown_with_the_fact(memory: Me
 
     assert all(f'"{CLAIM}" objection by bob: "{REASON}"' in answer for answer in read_answers(memory))
     assert Objection(agent="bob", reason=REASON) == memory.call(Recall()).facts[0].objection
-    assert (found.hits[0].fact.verdict, found.hits[0].fact.consensus_score) == ("none", 1.0)
+    assert found.hits[0].fact.verdict == "none"
+    assert found.hits[0].fact.consensus_score == 1.0
     assert renderers.render_result(found, Screen(None, color=False, now=NOW))[0].endswith(f"objection by bob: {REASON}")
     assert (
         renderers.render_result(found, Screen(80, color=False, now=NOW))[1] == f"          objection by bob: {REASON}"

@@ -23,10 +23,13 @@ def test_a_pin_changes_nothing_else(memory: Memory) -> None:
 
     first, again = (memory.call(ask.PinFact(id=fact.id[-8:])) for _ in range(2))
 
-    assert (True, False, [fact.content]) == (first.changed, again.changed, pinned(memory))
+    assert first.changed is True
+    assert again.changed is False
+    assert pinned(memory) == [fact.content]
     assert structs.replace(before, pinned=True) == memory.call(ask.ShowFact(id=fact.id))
     assert memory.call(ask.VerifyLedger()).ok
-    assert (memory.call(ask.UnpinFact(id=fact.id)).changed, pinned(memory)) == (True, [])
+    assert memory.call(ask.UnpinFact(id=fact.id)).changed is True
+    assert pinned(memory) == []
 
 
 def test_changes_in_one_transaction_count_in_their_order(memory: Memory) -> None:
@@ -35,7 +38,8 @@ def test_changes_in_one_transaction_count_in_their_order(memory: Memory) -> None
     results = memory.call_concurrently([ask.PinFact(id=fact_id) for _ in range(4)])
     memory.call_concurrently([ask.UnpinFact(id=fact_id) for _ in range(4)])
 
-    assert (sum(result.changed for result in results), pinned(memory)) == (1, [])
+    assert sum(result.changed for result in results) == 1
+    assert pinned(memory) == []
 
 
 def test_a_pin_follows_revisions_keys_and_replacements(memory: Memory) -> None:
@@ -46,7 +50,9 @@ def test_a_pin_follows_revisions_keys_and_replacements(memory: Memory) -> None:
     keyed = memory.store("Deploy on Wednesdays", key="day")
     last = memory.store("Deploy on any day", replaces=[keyed.id])
 
-    assert (True, True, [last.content]) == (keyed.pinned, last.pinned, pinned(memory))
+    assert keyed.pinned is True
+    assert last.pinned is True
+    assert pinned(memory) == [last.content]
 
 
 def test_an_unpinned_value_passes_on_no_pin(memory: Memory) -> None:

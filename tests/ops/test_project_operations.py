@@ -33,7 +33,8 @@ def test_a_renamed_project_takes_its_facts_along(memory: Memory) -> None:
 
     renamed = memory.call(RenameProject(old="old", new="new"))
 
-    assert (renamed.name, renamed.facts) == ("new", 1)
+    assert renamed.name == "new"
+    assert renamed.facts == 1
     assert memory.call(ShowFact(id=fact.id)).project == "new"
     assert [hit.fact.id for hit in memory.call(SearchFacts(query="invoice", project="new")).hits] == [fact.id]
     assert memory.call(ListFacts(project="old")).facts == []

@@ -170,7 +170,9 @@ def test_the_same_text_twice_is_folded(memory: Memory) -> None:
 
     briefing = recall(memory)
 
-    assert (contents(briefing), briefing.folded, briefing.omitted) == (["deploy   on Fridays."], 2, 0)
+    assert contents(briefing) == ["deploy   on Fridays."]
+    assert briefing.folded == 2
+    assert briefing.omitted == 0
 
 
 BACKUP = "The nightly backup of the staging database goes to the cold bucket in Frankfurt at two"
@@ -189,7 +191,9 @@ def test_an_identical_statement_is_folded_and_the_best_placed_kept(memory: Memor
 
     briefing = recall(memory)
 
-    assert (contents(briefing), briefing.folded, briefing.omitted) == ([BACKUP], 1, 0)
+    assert contents(briefing) == [BACKUP]
+    assert briefing.folded == 1
+    assert briefing.omitted == 0
     check(briefing)
 
 
@@ -213,7 +217,8 @@ def test_different_number_negation_name_or_order_is_not_folded(memory: Memory, o
 
     briefing = recall(memory)
 
-    assert ([other, BACKUP], 0) == (contents(briefing), briefing.folded)
+    assert contents(briefing) == [other, BACKUP]
+    assert briefing.folded == 0
 
 
 @pytest.mark.parametrize(
@@ -226,7 +231,8 @@ def test_unspaced_or_long_text_folds_only_with_exact_copies(memory: Memory, cont
 
     briefing = recall(memory, max_tokens=limits.RECALL_TOKENS_MAX)
 
-    assert (len(briefing.facts), briefing.folded) == (2, 1)
+    assert len(briefing.facts) == 2
+    assert briefing.folded == 1
 
 
 NEARLY = st.lists(st.sampled_from(["alpha", "beta", "gamma", "delta", "not", "7", "Ann"]), min_size=1, max_size=12).map(
@@ -266,7 +272,8 @@ def test_near_duplicates_that_contradict_are_both_kept(memory: Memory) -> None:
 
     briefing = recall(memory)
 
-    assert (len(briefing.facts), briefing.folded) == (2, 0)
+    assert len(briefing.facts) == 2
+    assert briefing.folded == 0
     assert "contradicts" in briefing.text
 
 
@@ -305,10 +312,12 @@ def test_a_long_fact_is_abridged_and_the_rest_is_counted(memory: Memory) -> None
 
 
 def test_empty_briefing_explains_why(memory: Memory) -> None:
-    assert (recall(memory).text, recall(memory).omitted) == ("No facts recalled.", 0)
+    assert recall(memory).text == "No facts recalled."
+    assert recall(memory).omitted == 0
     memory.store("x " * 5_000, key="k" * 400)
     briefing = recall(memory, max_tokens=limits.RECALL_TOKENS_MIN)
-    assert (briefing.text, briefing.omitted) == ("No fact fits the token budget.", 1)
+    assert briefing.text == "No fact fits the token budget."
+    assert briefing.omitted == 1
 
 
 def test_non_current_facts_are_not_recalled(memory: Memory) -> None:

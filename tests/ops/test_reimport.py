@@ -67,7 +67,8 @@ def test_a_changed_record_replaces_its_fact_and_the_past_stays(memory: Memory) -
 
     assert list_texts(memory) == ["Has a cat", "Moved away"]
     assert list_texts(memory, as_of=before.valid_from) == ["Has a cat", "Lives in Graz"]
-    assert (before.key, report.ended) == ("m.json#1", 1)
+    assert before.key == "m.json#1"
+    assert report.ended == 1
     assert "no longer in the file: 1 fact" in report.files[0].notices[-1]
 
 
@@ -118,7 +119,8 @@ def test_a_truncated_file_ends_nothing(memory: Memory) -> None:
 
     report = take(memory, "n.json", whole[:-8], end_missing=True)
 
-    assert (report.exit_code, list_texts(memory)) == (1, ["One", "Two"])
+    assert report.exit_code == 1
+    assert list_texts(memory) == ["One", "Two"]
 
 
 def test_a_dry_run_counts_what_the_import_then_does(memory: Memory) -> None:
@@ -167,7 +169,8 @@ def test_the_users_decisions_survive_edits(memory: Memory, header: str) -> None:
         take(memory, "n.csv", edited, end_missing=True)
 
     assert list_texts(memory) == ["Pin me at six", "Revised", "Tag me"]
-    assert (find(memory, "Pin").pinned, find(memory, "Tag").tags) == (True, ["c", "mine"])
+    assert find(memory, "Pin").pinned is True
+    assert find(memory, "Tag").tags == ["c", "mine"]
     take(memory, "n.csv", "", end_missing=True)
     take(memory, "n.csv", table, end_missing=True)
     assert list_texts(memory) == ["Pin me at two", "Revised", "Tag me"]
@@ -191,9 +194,12 @@ def test_facts_of_an_older_version_are_adopted(memory: Memory) -> None:
 
     expected = ["Closed (status: closed)", "Missing", "New (status: closed)", "Scattered (project: apollo)"]
     assert list_texts(memory, all_projects=True) == expected
-    assert (first.id, "n.jsonl#0") == (find(memory, "Closed").id, find(memory, "Closed").key)
+    assert find(memory, "Closed").id == first.id
+    assert find(memory, "Closed").key == "n.jsonl#0"
     again = take(memory, "n.jsonl", as_lines(*records), end_missing=True)
-    assert (again.stored, again.revised, again.ended) == (0, 0, 1)
+    assert again.stored == 0
+    assert again.revised == 0
+    assert again.ended == 1
 
 
 def test_an_id_hides_no_flaw_from_the_audit(memory: Memory) -> None:
@@ -206,7 +212,8 @@ def test_an_export_is_not_a_document(memory: Memory) -> None:
     fact = {"id": "0192f0c1-0000-7000-8000-000000000001", "content": "Moved", "valid_from": "2024-01-01T00:00:00Z"}
     take(memory, "facts.jsonl", as_lines(fact | {"recorded_at": "2024-01-01T00:00:00Z", "project": "work"}))
 
-    assert (list_texts(memory), memory.call(ListDocuments()).documents) == (["Moved"], [])
+    assert list_texts(memory) == ["Moved"]
+    assert memory.call(ListDocuments()).documents == []
 
 
 def test_a_project_in_an_export_takes_the_existing_spelling(memory: Memory) -> None:
@@ -313,10 +320,13 @@ def test_an_entry_that_loses_its_date_is_dated_by_the_import(
     take(memory, name, undated)
 
     fact = find(memory, "2222")
-    assert (fact.recorded_at, True) == (fact.valid_from, fact.pinned)
+    assert fact.valid_from == fact.recorded_at
+    assert fact.pinned is True
     memory.clock.advance(minutes=60)
     again = take(memory, name, undated, end_missing=True)
-    assert (again.stored, again.revised, again.ended) == (0, 0, 0)
+    assert again.stored == 0
+    assert again.revised == 0
+    assert again.ended == 0
 
 
 def test_a_date_that_the_user_set_stays(memory: Memory) -> None:

@@ -92,7 +92,9 @@ def check_edits(memory: Memory, folder: Path, variant: str, seed: int) -> None:
         assert fresh_dates == edited_dates, f"{history}\n{report}"
         versions.append(edit(chance, versions))
     again = take(memory, path, variant, project, end_missing=True)
-    assert (again.stored, again.revised, again.ended) == (0, 0, 0)
+    assert again.stored == 0
+    assert again.revised == 0
+    assert again.ended == 0
 
 
 def test_every_format_has_a_writer() -> None:
@@ -130,11 +132,15 @@ def test_a_new_line_may_have_the_former_text_of_an_edited_one(
         path.write_text("\n".join(map(json.dumps, lines)))
         report = take(memory, path, "jsonl", "shop", end_missing=True)
 
-    assert (report.stored, report.revised, report.duplicates) == (1, 1, 0)
+    assert report.stored == 1
+    assert report.revised == 1
+    assert report.duplicates == 0
     ids = {fact.content: fact.id for fact in memory.call(ListFacts(project="shop")).facts}
     assert ids.keys() == {"Runs at two", "Runs at three"}
     again = take(memory, path, "jsonl", "shop", end_missing=True)
-    assert (again.stored, again.revised, again.ended) == (0, 0, 0)
+    assert again.stored == 0
+    assert again.revised == 0
+    assert again.ended == 0
 
     memory.call(remove(id=ids["Runs at two"]))
     take(memory, path, "jsonl", "shop", end_missing=True)
@@ -152,4 +158,6 @@ def test_a_forgotten_id_is_not_stored_with_the_former_text_of_an_edited_line(mem
     write(tmp_path / name, [note._replace(text="Runs at three"), note._replace(id=2)])
     report = take(memory, tmp_path / name, "jsonl", "shop", end_missing=False)
 
-    assert (report.stored, report.revised, report.skipped) == (0, 1, 1)
+    assert report.stored == 0
+    assert report.revised == 1
+    assert report.skipped == 1

@@ -33,7 +33,8 @@ def listed(memory: Memory, **fields: Any) -> list[str]:
 def chain(memory: Memory, fact_id: str) -> tuple[list[str], list[str]]:
     shown = memory.call(ask.ShowFact(id=fact_id))
     history = memory.call(ask.ReadHistory(id=fact_id))
-    assert (shown.replaced, shown.replaced_by) == (history.replaced, history.replaced_by)
+    assert shown.replaced == history.replaced
+    assert shown.replaced_by == history.replaced_by
     return [one.content for one in shown.replaced], [one.content for one in shown.replaced_by]
 
 
@@ -49,7 +50,8 @@ def test_the_old_fact_ends_where_the_new_one_begins(memory: Memory) -> None:
     first, second, third = store_chain(memory)
 
     assert [(old.id, old.valid_until) for old in third.replaced] == [(second.id, third.valid_from)]
-    assert (listed(memory), listed(memory, as_of=START)) == ([SQLITE], [MYSQL])
+    assert listed(memory) == [SQLITE]
+    assert listed(memory, as_of=START) == [MYSQL]
     assert chain(memory, first.id) == ([], [POSTGRES, SQLITE])
     assert chain(memory, second.id) == ([MYSQL], [SQLITE])
     assert chain(memory, third.id) == ([POSTGRES, MYSQL], [])
@@ -91,13 +93,17 @@ def test_author_and_verdict_survive_replacement_and_undo(memory: Memory) -> None
     new = memory.call(ask.StoreFact(content=POSTGRES, replaces=[old.id]), actor="bob")
 
     [then] = memory.call(ask.ListFacts(as_of=START, verdicts=["verified"])).facts
-    assert (then.actor, then.verdict) == ("ann", "verified")
+    assert then.actor == "ann"
+    assert then.verdict == "verified"
     assert memory.call(ask.ShowFact(id=old.id)).resolution is not None
     assert [one.actor for one in memory.call(ask.ReadHistory(id=old.id)).revisions] == ["ann", "bob"]
 
     back = memory.call(decode_arguments(write.revise, {"id": old.id, "clear": ["valid_until"]}, "cortex_revise"))
-    assert (back.actor, back.verdict, back.meta) == ("ann", "verified", {"page": 1})
-    assert (listed(memory), chain(memory, new.id)) == ([POSTGRES, MYSQL], ([], []))
+    assert back.actor == "ann"
+    assert back.verdict == "verified"
+    assert back.meta == {"page": 1}
+    assert listed(memory) == [POSTGRES, MYSQL]
+    assert chain(memory, new.id) == ([], [])
     assert memory.call(ask.ReviseFact(id=old.id, content="We use MariaDB")).verdict == "none"
 
 
@@ -118,7 +124,8 @@ def test_two_existing_facts_are_linked_without_revising_the_newer(memory: Memory
     linked = memory.call(ask.ReviseFact(id=new.id, replaces=[old.id]))
     memory.call(ask.ReviseFact(id=old.id, meta={"page": 2}))
 
-    assert (1, new.valid_from) == (linked.revision, linked.replaced[0].valid_until)
+    assert linked.revision == 1
+    assert linked.replaced[0].valid_until == new.valid_from
     assert chain(memory, new.id) == ([MYSQL], [])
     with pytest.raises(Conflict, match="has itself been replaced"):
         memory.call(ask.ReviseFact(id=old.id, replaces=[new.id]))
@@ -130,8 +137,11 @@ def test_duplicate_text_still_replaces_and_a_repeat_is_a_no_op(memory: Memory) -
 
     first, again = (memory.store(POSTGRES, replaces=[old.id, shorten_id(old.id)]) for _ in range(2))
 
-    assert (known.id, True, first.replaced) == (again.id, first.duplicate, again.replaced)
-    assert (listed(memory), memory.call(ask.ShowFact(id=old.id)).revision) == ([POSTGRES], 2)
+    assert again.id == known.id
+    assert first.duplicate is True
+    assert again.replaced == first.replaced
+    assert listed(memory) == [POSTGRES]
+    assert memory.call(ask.ShowFact(id=old.id)).revision == 2
 
 
 def test_nothing_is_stored_or_ended_if_one_id_is_wrong(memory: Memory) -> None:
@@ -168,7 +178,8 @@ def test_successor_in_an_inaccessible_project_is_hidden(memory: Memory) -> None:
 
     shown = memory.call(ask.ShowFact(id=old.id), grant=Permissions(reach=ProjectAccess(("work",))))
 
-    assert (shown.replaced_by, chain(memory, old.id)) == ([], ([], [POSTGRES]))
+    assert shown.replaced_by == []
+    assert chain(memory, old.id) == ([], [POSTGRES])
 
 
 def test_one_of_two_concurrent_replacements_fails(memory: Memory) -> None:
@@ -219,7 +230,8 @@ def test_retracting_or_forgetting_the_new_fact_leaves_the_old_one_ended(memory: 
     memory.store("We use files", replaces=[second.id])
     assert chain(memory, first.id) == ([], [POSTGRES, "We use files"])
     memory.call(ask.ForgetFact(id=second.id))
-    assert (chain(memory, first.id), listed(memory)) == (([], []), ["We use files"])
+    assert chain(memory, first.id) == ([], [])
+    assert listed(memory) == ["We use files"]
 
 
 @pytest.mark.parametrize("others", [1, 30])
@@ -235,7 +247,8 @@ def test_a_batch_replaces_in_its_transaction(memory: Memory, others: int) -> Non
 
     batch = memory.call(ask.StoreFacts(facts=facts))
 
-    assert ([old.id], False) == ([one.id for one in batch.facts[-1].replaced], MYSQL in listed(memory))
+    assert [one.id for one in batch.facts[-1].replaced] == [old.id]
+    assert MYSQL not in listed(memory)
 
 
 def test_one_request_cannot_end_facts_in_bulk(memory: Memory) -> None:
@@ -258,7 +271,9 @@ def test_an_export_keeps_the_chain_and_the_pin(memory_factory: MemoryFactory, tm
         [newest] = target.call(ask.ListFacts(project=project, pinned=True)).facts
         replaced = target.call(ask.ShowFact(id=newest.id)).replaced
 
-        assert (first.stored, again.stored, again.revised) == (3, 0, 0)
+        assert first.stored == 3
+        assert again.stored == 0
+        assert again.revised == 0
         assert [(old.content, old.project) for old in replaced] == [(POSTGRES, project), (MYSQL, project)]
         assert list(newest.meta) == ["imported"]
         assert target.call(ask.VerifyLedger()).ok

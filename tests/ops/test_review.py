@@ -192,8 +192,10 @@ def test_second_update_of_a_fact_that_was_just_replaced_changes_nothing(memory: 
     memory.clock.advance(minutes=1)
     link(memory, (old, plain))
     result = memory.call(DecideReview(items=[second.id], action=action))
-    assert (result.ok, "already replaced" in result.outcomes[0].summary) == (True, True)
-    assert (current(memory), queue(memory, "update")) == ({MIDDLE, PLAIN}, [])
+    assert result.ok is True
+    assert "already replaced" in result.outcomes[0].summary
+    assert current(memory) == {MIDDLE, PLAIN}
+    assert queue(memory, "update") == []
 
 
 def test_bulk_replace_leaves_guesses_and_says_why(memory: Memory) -> None:
@@ -238,7 +240,9 @@ def test_keep_is_a_trusted_vote_and_undo_withdraws_it(memory: Memory) -> None:
     fact = store(memory, PLAIN)
     assert any("trusted" in note for note in decide(memory, "new", "keep").notes)
     [vote] = memory.call(ReadVotes(id=fact)).votes
-    assert (vote.agent, vote.vote, vote.weight > 2) == ("tester", 1, True)
+    assert vote.agent == "tester"
+    assert vote.vote == 1
+    assert vote.weight > 2
     assert queue(memory) == []
     undo(memory)
     assert votes(memory, fact) == {}
@@ -251,13 +255,12 @@ def test_keep_is_a_trusted_vote_and_undo_withdraws_it(memory: Memory) -> None:
 def test_edit_and_pin_and_their_undo(memory: Memory) -> None:
     fact = store(memory, PLAIN)
     decide(memory, "new", "edit", "Invoices are numbered per year")
-    assert (current(memory), votes(memory, fact), queue(memory)) == (
-        {"Invoices are numbered per year"},
-        {"tester": 1},
-        [],
-    )
+    assert current(memory) == {"Invoices are numbered per year"}
+    assert votes(memory, fact) == {"tester": 1}
+    assert queue(memory) == []
     undo(memory)
-    assert (current(memory), memory.call(ShowFact(id=fact)).actor) == ({PLAIN}, "codex")
+    assert current(memory) == {PLAIN}
+    assert memory.call(ShowFact(id=fact)).actor == "codex"
     decide(memory, "new", "pin")
     assert memory.call(ShowFact(id=fact)).pinned
     undo(memory)
@@ -288,7 +291,8 @@ def test_undo_reads_two_snapshots_for_any_number_of_items(memory: Memory, monkey
 
     outcomes = memory.call(UndoReview()).outcomes
 
-    assert (len(outcomes), len(reads)) == (3, 2)
+    assert len(outcomes) == 3
+    assert len(reads) == 2
     assert sum("Thanks, looks good" in outcome.summary for outcome in outcomes) == 1
 
 
@@ -315,10 +319,13 @@ def test_duplicates_keep_the_wording_with_votes(memory: Memory) -> None:
     memory.call(CastVote(id=first, vote=1, agent="auditor"))
     store(memory, f"Note: {PLAIN}")
     decide(memory, "duplicates", "keep")
-    assert (len(current(memory)), queue(memory)) == (2, [])
+    assert len(current(memory)) == 2
+    assert queue(memory) == []
     undo(memory)
     decide(memory, "duplicates", "merge")
-    assert (current(memory), votes(memory, first), queue(memory)) == ({PLAIN}, {"auditor": 1, "tester": 1}, [])
+    assert current(memory) == {PLAIN}
+    assert votes(memory, first) == {"auditor": 1, "tester": 1}
+    assert queue(memory) == []
 
 
 @pytest.mark.parametrize(("action", "verdict"), [("true", "verified"), ("false", "disputed")])
@@ -327,7 +334,9 @@ def test_dispute_is_resolved(memory: Memory, action: str, verdict: str) -> None:
     memory.call(CastVote(id=fact, vote=-1, reason="per year", agent="auditor"))
     decide(memory, "disputed", action)
     shown = memory.call(ShowFact(id=fact))
-    assert (shown.verdict, shown.resolved, queue(memory)) == (verdict, True, [])
+    assert shown.verdict == verdict
+    assert shown.resolved is True
+    assert queue(memory) == []
     undo(memory)
     assert [item.kind for item in queue(memory)] == ["disputed"]
 
@@ -338,13 +347,13 @@ def test_agent_changes_are_queued_and_can_be_reverted(memory: Memory) -> None:
     for text in ("Invoices have no numbers", "Invoices are never numbered"):
         memory.call(ReviseFact(id=fact, content=text), actor="gemini")
     [item] = queue(memory)
-    assert (item.kind, item.why, texts(item)) == (
-        "changed",
-        "gemini changed it.",
-        ["Invoices are never numbered", PLAIN],
-    )
+    assert item.kind == "changed"
+    assert item.why == "gemini changed it."
+    assert texts(item) == ["Invoices are never numbered", PLAIN]
     decide(memory, "changed", "revert")
-    assert (current(memory), votes(memory, fact), queue(memory)) == ({PLAIN}, {"tester": 1}, [])
+    assert current(memory) == {PLAIN}
+    assert votes(memory, fact) == {"tester": 1}
+    assert queue(memory) == []
     store(memory, "Receipts replace all billing documents", replaces=[fact])
     [item] = queue(memory, "changed")
     assert [shown.role for shown in item.facts] == ["ended", "replaced by"]
@@ -364,7 +373,8 @@ def test_candidate_is_recalled_only_once_accepted(memory: Memory) -> None:
     assert rule not in memory.call(Recall()).text
     decide(memory, "unconfirmed", "accept")
     assert rule in memory.call(Recall()).text
-    assert (memory.call(ShowFact(id=fact)).tags, queue(memory)) == ([captured.RULE_TAG], [])
+    assert memory.call(ShowFact(id=fact)).tags == [captured.RULE_TAG]
+    assert queue(memory) == []
     undo(memory)
     assert rule not in memory.call(Recall()).text
     decide(memory, "unconfirmed", "discard")
@@ -392,9 +402,12 @@ def test_agents_only_propose(memory: Memory, caller: dict) -> None:
     assert not listed.may_decide
     for request in (DecideReview, ProposeReview):
         result = memory.call(request(items=[listed.items[0].id], action="retract"), actor="helper", **caller)
-        assert (result.ok, result.proposed, current(memory)) == (True, True, {STATUS})
+        assert result.ok is True
+        assert result.proposed is True
+        assert current(memory) == {STATUS}
     [item] = queue(memory)
-    assert (item.proposal.agent, item.proposal.action) == ("helper", "retract")
+    assert item.proposal.agent == "helper"
+    assert item.proposal.action == "retract"
     decide(memory, "junk", "retract")
     with pytest.raises(Forbidden):
         memory.call(UndoReview(), actor="helper", **caller)
@@ -417,10 +430,12 @@ def test_outdated_item_fails_and_the_others_are_decided(memory: Memory) -> None:
     items = [item.id for item in queue(memory)]
     memory.call(ReviseFact(id=changed, content="Invoices are numbered per year"))
     result = memory.call(DecideReview(items=items, action="retract"))
-    assert (result.ok, [outcome.error for outcome in result.outcomes]) == (False, [None, "conflict"])
+    assert result.ok is False
+    assert [outcome.error for outcome in result.outcomes] == [None, "conflict"]
     assert current(memory) == {"Invoices are numbered per year"}
     [wrong] = memory.call(DecideReview(items=[queue(memory)[0].id], action="merge")).outcomes
-    assert (wrong.error, "keep or edit" in wrong.summary) == ("invalid", True)
+    assert wrong.error == "invalid"
+    assert "keep or edit" in wrong.summary
     with pytest.raises(Invalid, match="not the id of a review item"):
         memory.call(DecideReview(items=[changed], action="keep"))
 
@@ -458,7 +473,8 @@ def test_older_facts_are_paged_with_a_cursor(memory: Memory, monkeypatch: pytest
         listed = memory.call(ListReview(before=before))
         seen = [*seen, *(texts(item)[0] for item in listed.items)]
         before = listed.older
-    assert (sorted(seen), before) == (stored, None)
+    assert sorted(seen) == stored
+    assert before is None
 
 
 @pytest.mark.parametrize(("pause_days", "is_cast"), [(20, True), (40, False)])
@@ -468,7 +484,8 @@ def test_vote_after_an_idle_month_needs_clock_evidence(memory: Memory, pause_day
         memory.clock.advance(days=pause_days)
         fact = store(memory, text)
     result = memory.call(DecideReview(items=[queue(memory)[0].id], action="keep"))
-    assert (result.ok, bool(votes(memory, fact))) == (is_cast, is_cast)
+    assert result.ok == is_cast
+    assert bool(votes(memory, fact)) == is_cast
     assert is_cast or "confirm-clock" in result.notes[0]
 
 
@@ -481,7 +498,9 @@ def test_wording_in_another_project_does_not_block_a_decision(memory: Memory, ki
         store(memory, MIDDLE, project="user")
     decide(memory, kind, action)
     shown = memory.call(ShowFact(id=elsewhere))
-    assert (f"Note: {OLD}" in current(memory), shown.valid_until, shown.retired_at) == (False, None, None)
+    assert f"Note: {OLD}" not in current(memory)
+    assert shown.valid_until is None
+    assert shown.retired_at is None
 
 
 def test_value_of_a_key_is_never_retracted_as_a_duplicate(memory: Memory) -> None:
@@ -491,7 +510,8 @@ def test_value_of_a_key_is_never_retracted_as_a_duplicate(memory: Memory) -> Non
     memory.call(PinFact(id=store(memory, f"Note: {PLAIN}")))
     store(memory, f"{PLAIN}.")
     decide(memory, "duplicates", "merge")
-    assert (current(memory), queue(memory, "duplicates")) == ({PLAIN, f"Note: {PLAIN}"}, [])
+    assert current(memory) == {PLAIN, f"Note: {PLAIN}"}
+    assert queue(memory, "duplicates") == []
 
 
 def test_keeping_more_wordings_than_fit_an_item_terminates(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -543,7 +563,9 @@ def test_undo_keeps_a_later_vote_and_a_later_resolution(memory: Memory) -> None:
     memory.call(ResolveFact(id=fact, truth=False))
     assert [memory.call(UndoReview()).outcomes[0].error for _ in range(2)] == ["conflict", "conflict"]
     shown = memory.call(ShowFact(id=fact))
-    assert (shown.resolved, shown.verdict, votes(memory, fact)) == (True, "disputed", {"tester": -1})
+    assert shown.resolved is True
+    assert shown.verdict == "disputed"
+    assert votes(memory, fact) == {"tester": -1}
 
 
 def test_interrupted_decision_and_undo_lose_no_fact(memory: Memory) -> None:
@@ -567,7 +589,8 @@ def test_interrupted_decision_and_undo_lose_no_fact(memory: Memory) -> None:
 
     asyncio.run(interrupt(DecideReview(items=[item.id for item in queue(memory)], action="retract")))
     asyncio.run(interrupt(UndoReview()))
-    assert (current(memory), memory.call(ListReview()).latest_decision) == (junk, None)
+    assert current(memory) == junk
+    assert memory.call(ListReview()).latest_decision is None
 
 
 def test_an_edit_with_a_secret_names_the_command_that_allows_it(memory: Memory) -> None:

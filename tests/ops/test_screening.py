@@ -126,7 +126,8 @@ def test_allow_secret_does_not_affect_duplicate_detection(memory: Memory) -> Non
     again = memory.call(StoreFact(content="fine", allow_secret=True))
 
     assert allowed.content == TOLD
-    assert (plain.id, True) == (again.id, again.duplicate)
+    assert again.id == plain.id
+    assert again.duplicate is True
 
 
 def test_revision_scans_only_changed_fields(memory: Memory) -> None:
@@ -168,7 +169,9 @@ def test_import_skips_secrets_and_reports_their_location(memory: Memory, tmp_pat
     report = memory.call(ImportFiles(paths=[str(lines)]))
 
     (skip,) = report.files[0].skips
-    assert (report.stored, report.skipped, report.personal) == (2, 1, 1)
+    assert report.stored == 2
+    assert report.skipped == 1
+    assert report.personal == 1
     assert skip.where == "line 2"
     assert "password at character 28" in skip.reason
     assert SECRET not in skip.reason
@@ -212,7 +215,8 @@ def test_revision_flags_personal_data_in_changed_fields(memory: Memory) -> None:
     assert memory.call(ReviseFact(id=fact.id, tags=["billing"])).personal == []
     for _ in range(2):  # the second changes nothing
         revised = memory.call(ReviseFact(id=fact.id, content="Invoices go to bob@acme.io"))
-        assert (revised.revision, revised.personal) == (3, ["content: mail address at character 16"])
+        assert revised.revision == 3
+        assert revised.personal == ["content: mail address at character 16"]
 
 
 def test_personal_data_is_refused_if_configured(memory_factory: MemoryFactory) -> None:

@@ -93,8 +93,11 @@ def test_a_removal_survives_a_restore_and_an_import(memory, operation):
 
     restored = restore()
 
-    assert (len(restored.carried_over), restored.exit_code, believed(memory)) == (1, 0, [])
-    assert (load(memory).skipped, believed(memory)) == (1, [])
+    assert len(restored.carried_over) == 1
+    assert restored.exit_code == 0
+    assert believed(memory) == []
+    assert load(memory).skipped == 1
+    assert believed(memory) == []
     restore(restore_forgotten=True)
     assert believed(memory) == [f"Port: {TEXT}"]
 
@@ -112,7 +115,8 @@ def test_forgotten_fact_stays_gone_across_successive_restores(memory):
     second = restore("newer.db")
 
     assert [change.kind for change in first.carried_over + second.carried_over] == ["forget", "forget"]
-    assert (believed(memory), load(memory).skipped) == ([], 1)
+    assert believed(memory) == []
+    assert load(memory).skipped == 1
 
 
 def test_an_api_key_keeps_its_expiry(memory):
@@ -133,7 +137,8 @@ def test_revoked_credentials_stay_revoked_and_newer_facts_are_counted(memory):
     restored = restore()
 
     assert [(each.kind, each.subject) for each in restored.carried_over] == [("api_key", "leaver"), ("trust", "bob")]
-    assert (restored.undone, restored.dropped.facts) == ([], 1)
+    assert restored.undone == []
+    assert restored.dropped.facts == 1
     assert len(restore().carried_over) == 2
 
 
@@ -146,7 +151,8 @@ def test_removal_persists_until_the_imported_part_changes(memory, name, decision
 
     report = load(memory, name)
 
-    assert (before, 0) == (believed(memory), report.exit_code)
+    assert believed(memory) == before
+    assert report.exit_code == 0
     assert "here" in report.files[0].skips[0].reason
     load(memory, f"moved-{name}", FILES[name])
     assert not any("8080" in text for text in believed(memory))

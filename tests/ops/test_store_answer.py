@@ -67,13 +67,15 @@ def test_semantic_comparison_needs_a_loaded_model_for_the_language(memory_factor
     index = memory.app.context.semantic_index
     memory.hold_background()
     first = memory.store("Logs are kept for 30 days")
-    assert (first.compared_by, index.embedder.loaded) == ("words", False)
+    assert first.compared_by == "words"
+    assert index.embedder.loaded is False
     index.embedder.embed_texts(["load the model"])
 
     second = memory.store("Log retention is one year")
     foreign = [memory.store(later).compared_by for _, later in PAIRS[-4:]]
 
-    assert ("meaning", [first.content]) == (second.compared_by, nearest(second))
+    assert second.compared_by == "meaning"
+    assert nearest(second) == [first.content]
     assert foreign == ["words"] * 4
 
 
@@ -86,7 +88,8 @@ def test_first_store_of_an_mcp_server_compares_semantically(memory_factory: Memo
 
     new = memory.call(StoreFact(content="Log retention is one year"), face="mcp")
 
-    assert ("meaning", old.content) == (new.compared_by, nearest(new)[0])
+    assert new.compared_by == "meaning"
+    assert nearest(new)[0] == old.content
 
 
 def test_distinct_facts_rarely_match_in_eight_languages(memory: Memory) -> None:

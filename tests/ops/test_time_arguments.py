@@ -154,7 +154,8 @@ def test_rest_takes_dates_and_repeats_a_request_with_a_duration(memory):
 
     first, again = (web.ask("POST", "/v1/facts", json=body, headers=once) for _ in range(2))
 
-    assert (201, first.json()) == (again.status_code, again.json())
+    assert again.status_code == 201
+    assert first.json() == again.json()
     assert len(web.ask("GET", f"/v1/facts?since={DAYS[7]}&until=2026-02").json()["facts"]) == 2
     assert len(web.ask("POST", "/v1/search", json={"query": "note", "as_of": DAYS[1]}).json()["hits"]) == 1
 

@@ -87,9 +87,11 @@ def test_reimport_of_each_format_counts_duplicates(memory: Memory, tmp_path: Pat
     first = file_of(memory, path, **given)
     again = file_of(memory, path, **given)
 
-    assert (form, None) == (first.format, first.error)
+    assert first.format == form
+    assert first.error is None
     assert first.stored > 0
-    assert (0, first.stored) == (again.stored, again.duplicates)
+    assert again.stored == 0
+    assert again.duplicates == first.stored
     assert first.stored == memory.call(ReadStatus()).facts
     assert memory.call(VerifyLedger()).ok
 
@@ -103,7 +105,8 @@ def test_a_changed_section_supersedes_and_unchanged_ones_are_duplicates(memory: 
 
     report = imported(memory, path)
 
-    assert (report.stored, report.duplicates) == (1, 2)
+    assert report.stored == 1
+    assert report.duplicates == 2
     shown = "\n".join(contents(memory))
     assert "Spaces." in shown
     assert "Tabs." not in shown
@@ -129,7 +132,8 @@ def test_missing_sections_end_on_request_and_can_return(memory: Memory, tmp_path
     assert len(contents(memory, as_of=before)) == 2
     memory.clock.advance(days=1)
     path.write_text(whole)
-    assert (imported(memory, path).stored, file_of(memory, path).duplicates - 1) == (1, 1)
+    assert imported(memory, path).stored == 1
+    assert file_of(memory, path).duplicates - 1 == 1
 
 
 def test_missing_file_ends_only_its_own_facts(memory: Memory, tmp_path: Path) -> None:
@@ -144,7 +148,8 @@ def test_missing_file_ends_only_its_own_facts(memory: Memory, tmp_path: Path) ->
     report = imported(memory, path, end_missing=True)
     again = imported(memory, path, end_missing=True)
 
-    assert (report.ended, report.files[0].error) == (1, None)
+    assert report.ended == 1
+    assert report.files[0].error is None
     assert contents(memory) == ["CLAUDE.md.old.md: Be kind."]
     assert "CLAUDE.md' does not exist" in str(again.files[0].error)
 
@@ -192,7 +197,8 @@ def test_manual_fact_about_a_document_is_not_part_of_it(memory: Memory, tmp_path
     report = imported(memory, path, end_missing=True)
     ended = memory.call(EndDocuments(names=[document.name]))
 
-    assert (report.ended, ended.documents[0].facts) == (0, 1)
+    assert report.ended == 0
+    assert ended.documents[0].facts == 1
     assert contents(memory) == ["Ann looks after it"]
 
 
@@ -206,7 +212,10 @@ def test_dry_run_reports_the_outcome_and_changes_nothing(memory: Memory, tmp_pat
 
     report = imported(memory, path, dry_run=True)
 
-    assert (report.dry_run, report.stored, report.duplicates, report.skipped) == (True, 1, 1, 1)
+    assert report.dry_run is True
+    assert report.stored == 1
+    assert report.duplicates == 1
+    assert report.skipped == 1
     assert entries == memory.call(ReadStatus()).entries
     assert contents(memory) == ["A: one", "B: two"]
 
@@ -230,12 +239,16 @@ def test_interrupted_import_resumes(memory_factory: MemoryFactory, tmp_path: Pat
     memory = memory_factory()
     file = file_of(memory, path)
 
-    assert (stop_at, 450, 0, 1) == (file.resumed_at, file.stored, file.duplicates, file.skipped)
+    assert file.resumed_at == stop_at
+    assert file.stored == 450
+    assert file.duplicates == 0
+    assert file.skipped == 1
     assert [f"line {number}" for number in range(450)] == contents(memory)
     imports = [row[0] for row in memory.sql().execute("SELECT count(*) FROM transactions WHERE kind = 'import'")]
     assert imports == [1]
     assert memory.call(VerifyLedger()).ok
-    assert (file_of(memory, path).stored, file_of(memory, path).duplicates) == (0, 450)
+    assert file_of(memory, path).stored == 0
+    assert file_of(memory, path).duplicates == 450
 
 
 def test_a_changed_file_is_imported_from_its_beginning(memory_factory: MemoryFactory, tmp_path: Path) -> None:
@@ -252,7 +265,9 @@ def test_a_changed_file_is_imported_from_its_beginning(memory_factory: MemoryFac
 
     file = file_of(memory_factory(), path)
 
-    assert (file.resumed_at, file.stored, file.duplicates) == (0, 251, 200)
+    assert file.resumed_at == 0
+    assert file.stored == 251
+    assert file.duplicates == 200
 
 
 def test_skipped_parts_are_reported_with_reasons(memory: Memory, tmp_path: Path) -> None:
@@ -267,7 +282,9 @@ def test_skipped_parts_are_reported_with_reasons(memory: Memory, tmp_path: Path)
 
     file = file_of(memory, path)
 
-    assert (file.stored, file.skipped, file.error) == (2, 9, None)
+    assert file.stored == 2
+    assert file.skipped == 9
+    assert file.error is None
     assert [f"line {number}" for number in (2, 3, 4, 5, 6, 7, 8, 9, 11)] == [skip.where for skip in file.skips]
     assert all(skip.reason for skip in file.skips)
     assert contents(memory) == ["good", "also good"]
@@ -279,7 +296,9 @@ def test_only_the_first_skips_are_shown_and_all_are_counted(memory: Memory, tmp_
 
     file = file_of(memory, path, format="jsonl")
 
-    assert (file.stored, file.skipped, len(file.skips)) == (1, 500, limits.IMPORT_SKIPS_SHOWN)
+    assert file.stored == 1
+    assert file.skipped == 500
+    assert len(file.skips) == limits.IMPORT_SKIPS_SHOWN
 
 
 def test_one_broken_file_does_not_stop_the_others(memory: Memory, tmp_path: Path) -> None:
@@ -289,7 +308,8 @@ def test_one_broken_file_does_not_stop_the_others(memory: Memory, tmp_path: Path
 
     report = imported(memory, first, tmp_path / "picture.png", tmp_path / "nowhere.md", Path(os.devnull), last)
 
-    assert (report.stored, report.exit_code) == (4, 1)
+    assert report.stored == 4
+    assert report.exit_code == 1
     assert [file.error is None for file in report.files] == [True, False, False, False, True]
     assert "PNG" in (report.files[1].error or "")
     assert imported(memory, first).exit_code == 0
@@ -321,7 +341,8 @@ def test_file_with_an_undecodable_name_is_imported(memory: Memory, tmp_path: Pat
 
     (file,) = memory.call(ImportFiles(paths=[os.fsdecode(path)])).files
 
-    assert (file.stored, file.path.isprintable()) == (1, True)
+    assert file.stored == 1
+    assert file.path.isprintable() is True
 
 
 def test_a_file_goes_to_the_project_that_is_named(memory: Memory, tmp_path: Path) -> None:
@@ -341,7 +362,8 @@ def test_entries_use_their_own_project_by_default(memory: Memory, tmp_path: Path
     report = imported(memory, path)
 
     assert report.files[0].projects == ["own", "work"]
-    assert (contents(memory, project="work"), contents(memory, project="own")) == (["here"], ["there"])
+    assert contents(memory, project="work") == ["here"]
+    assert contents(memory, project="own") == ["there"]
 
 
 # Export
@@ -378,7 +400,9 @@ def test_export_round_trips(memory: Memory, memory_factory: MemoryFactory, tmp_p
 
     report = imported(other, out)
 
-    assert (report.stored, report.duplicates, report.skipped) == (6, 0, 0)
+    assert report.stored == 6
+    assert report.duplicates == 0
+    assert report.skipped == 0
     assert facts_of(memory) == facts_of(other)
     assert contents(other, key="slot") == ["newer"]
     assert imported(other, out).duplicates == 6
@@ -440,8 +464,12 @@ def test_file_cannot_write_to_the_user_project_unless_requested(memory: Memory, 
     report = memory.call(ImportFiles(paths=[str(path)]))
     asked = memory.call(ImportFiles(paths=[str(path)], project="user"))
 
-    assert (report.stored, report.skipped, report.files[0].projects) == (1, 1, ["other"])
-    assert (asked.stored, asked.skipped, asked.files[0].projects) == (2, 0, ["user"])
+    assert report.stored == 1
+    assert report.skipped == 1
+    assert report.files[0].projects == ["other"]
+    assert asked.stored == 2
+    assert asked.skipped == 0
+    assert asked.files[0].projects == ["user"]
 
 
 def test_files_of_the_same_name_in_two_repositories_are_two_documents(memory: Memory, tmp_path: Path) -> None:

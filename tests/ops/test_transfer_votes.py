@@ -130,10 +130,15 @@ def test_imported_votes_are_server_signed_with_their_original_times(memory: Memo
     file = imported(memory, path)
 
     trust = trust_of(file)
-    assert (file.stored, file.skipped) == (2, 0)
-    assert (
-        trust.agents, trust.votes, trust.agents_known, trust.votes_known, trust.skipped, trust.skips, trust.notes,
-    ) == (2, 3, 0, 0, 0, [], [])  # fmt: skip
+    assert file.stored == 2
+    assert file.skipped == 0
+    assert trust.agents == 2
+    assert trust.votes == 3
+    assert trust.agents_known == 0
+    assert trust.votes_known == 0
+    assert trust.skipped == 0
+    assert trust.skips == []
+    assert (trust.notes == [])  # fmt: skip
     shown = {vote.agent: vote for vote in votes(memory, "the sky is blue").votes}
     assert {agent: vote.vote for agent, vote in shown.items()} == {"ann": 1, "bob": -1}
     assert {(vote.custody, vote.level) for vote in shown.values()} == {("server", "untrusted")}
@@ -170,8 +175,10 @@ def test_imported_vote_applies_to_the_newest_revision(memory: Memory, tmp_path: 
 
     file = imported(memory, path)
 
-    assert (file.stored, file.duplicates) == (1, 1)
-    assert (first.id, 2) == (votes(memory, "the sky is blue").fact, votes(memory, "the sky is blue").revision)
+    assert file.stored == 1
+    assert file.duplicates == 1
+    assert votes(memory, "the sky is blue").fact == first.id
+    assert votes(memory, "the sky is blue").revision == 2
     assert held(memory, "the sky is blue") == {"ann": 1, "bob": -1}
 
 
@@ -185,7 +192,8 @@ def test_last_vote_wins_when_source_facts_are_deduplicated(memory: Memory, tmp_p
 
     trust = trust_of(imported(memory, path))
 
-    assert (trust.votes, trust.skipped) == (1, 1)
+    assert trust.votes == 1
+    assert trust.skipped == 1
     assert "again later" in trust.skips[0].reason
     assert held(memory, "the sky is blue") == {"ann": -1}
 
@@ -228,7 +236,9 @@ def test_invalid_agent_names_are_replaced(memory: Memory, tmp_path: Path) -> Non
 
     trust = trust_of(imported(memory, path))
 
-    assert (trust.agents, trust.votes, trust.skipped) == (8, 8, 0)
+    assert trust.agents == 8
+    assert trust.votes == 8
+    assert trust.skipped == 0
     assert set(held(memory, "the sky is blue")) == {"agent-2", "agent-3", "CON", "Ann", "ann-2", "a-b", long, "..-..-x"}
     assert len(trust.notes) == 5
 
@@ -240,7 +250,8 @@ def test_same_names_in_two_files_become_distinct_agents(memory: Memory, tmp_path
         imported(memory, earlier(tmp_path / "two.db", *VOTED, "INSERT INTO agents VALUES ('c', 'cid', 0)"))
     )
 
-    assert (trust.agents, trust.votes) == (3, 3)
+    assert trust.agents == 3
+    assert trust.votes == 3
     assert held(memory, "the sky is blue") == {"ann": 1, "bob": -1, "ann-2": 1, "bob-2": -1}
 
 
@@ -255,10 +266,13 @@ def test_tampered_chain_is_reported_and_the_import_continues(memory: Memory, tmp
     report = memory.call(ImportFiles(paths=[str(path)]))
 
     assert [(f.table, f.checked, f.ok) for f in trust_of(sound.files[0]).findings] == [("transactions", 5, True)]
-    assert (sound.exit_code, report.exit_code) == (0, 1)
+    assert sound.exit_code == 0
+    assert report.exit_code == 1
     trust = trust_of(report.files[0])
     assert [(f.table, f.ok, f.first_bad) for f in trust.findings] == [("transactions", False, "row 3")]
-    assert (report.files[0].error, trust.agents, trust.votes) == (None, 2, 3)
+    assert report.files[0].error is None
+    assert trust.agents == 2
+    assert trust.votes == 3
     assert json.loads(json.dumps([f.what for f in trust.findings]))[0].startswith("row 3 failed the check")
 
 
@@ -274,8 +288,11 @@ def test_votes_on_unimported_facts_are_skipped_with_a_reason(memory: Memory, tmp
     file = imported(memory, path)
 
     trust = trust_of(file)
-    assert (file.stored, file.skipped) == (2, 2)
-    assert (trust.agents, trust.votes, trust.skipped) == (1, 1, 4)
+    assert file.stored == 2
+    assert file.skipped == 2
+    assert trust.agents == 1
+    assert trust.votes == 1
+    assert trust.skipped == 4
     assert [skip.where for skip in trust.skips] == [
         "consensus_votes, row 5",
         *(f"consensus_votes, ann on fact {number}" for number in (3, 4, 99)),
@@ -327,7 +344,8 @@ def test_import_without_votes_creates_no_votes_log(memory: Memory, tmp_path: Pat
 
     file = imported(memory, path)
 
-    assert (file.stored, trust_of(file).agents) == (2, 0)
+    assert file.stored == 2
+    assert trust_of(file).agents == 0
     assert logs.read_state(memory.sql()) is None
     assert imported(memory, path).resumed_at == 0
 
@@ -346,7 +364,8 @@ def test_vote_errors_do_not_block_importing_facts(memory: Memory, tmp_path: Path
 
     report = memory.call(ImportFiles(paths=[str(path)]))
 
-    assert (report.stored, report.exit_code) == (2, 1)
+    assert report.stored == 2
+    assert report.exit_code == 1
     assert "agents and votes" in (report.files[0].error or "")
 
 
@@ -396,7 +415,8 @@ memory.call(ImportFiles(paths=[sys.argv[3]]))
 
     trust = trust_of(imported(memory, path))
 
-    assert (trust.agents + trust.agents_known, trust.votes + trust.votes_known) == (3, 6)
+    assert trust.agents + trust.agents_known == 3
+    assert trust.votes + trust.votes_known == 6
     kinds = [kind for kind, *_ in leaves(memory)]
     assert tuple(kinds.count(kind) for kind in ("genesis", "agent", "vote")) == (1, 3, 6)
     assert {"ann": 1, "bob": 1, "cid": 1} == held(memory, "the sky is blue") == held(memory, "the sea is salt")
@@ -434,7 +454,9 @@ def test_a_fact_that_is_retracted_meanwhile_is_not_voted_on(memory_factory: Memo
 
     trust = trust_of(imported(memory, path))
 
-    assert (trust.agents, trust.votes, trust.skipped) == (2, 1, 2)
+    assert trust.agents == 2
+    assert trust.votes == 1
+    assert trust.skipped == 2
     assert held(memory, "the sea is salt") == {"ann": 1}
 
 
@@ -464,7 +486,9 @@ def test_a_fact_that_is_retracted_at_the_last_moment_is_a_skip(memory_factory: M
 
     trust = trust_of(imported(memory, path))
 
-    assert (trust.agents, trust.votes, trust.skipped) == (2, 1, 2)
+    assert trust.agents == 2
+    assert trust.votes == 1
+    assert trust.skipped == 2
     assert all("retracted" in skip.reason for skip in trust.skips)
 
 
@@ -483,7 +507,10 @@ def test_an_agent_that_was_revoked_meanwhile_casts_nothing(memory: Memory, tmp_p
 
     trust = trust_of(imported(memory, path, project="other"))
 
-    assert (trust.agents, trust.votes, trust.agents_known, trust.skipped) == (0, 1, 2, 2)
+    assert trust.agents == 0
+    assert trust.votes == 1
+    assert trust.agents_known == 2
+    assert trust.skipped == 2
     assert {skip.reason for skip in trust.skips} == {"the server no longer has a valid key for ann"}
 
 
@@ -492,5 +519,6 @@ def test_id_derived_from_a_name_is_a_version_8_uuid() -> None:
     other = uuid8("b")
 
     assert first == uuid8("a") != other
-    assert (first[14], first[19] in "89ab") == ("8", True)
+    assert first[14] == "8"
+    assert first[19] in "89ab"
     assert hashlib.sha256(b"a").hexdigest()[:12] == first.replace("-", "")[:12]

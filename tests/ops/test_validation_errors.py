@@ -89,15 +89,19 @@ def refusal(data: object, *, lax: bool = False) -> CortexError:
 def test_error_names_the_value_and_the_expected_form(data: object, message: str, hint: str) -> None:
     error = refusal(data)
 
-    assert (Invalid, message, hint) == (type(error), error.message, error.hint)
+    assert Invalid is type(error)
+    assert message == error.message
+    assert hint == error.hint
 
 
 def test_too_long_value_is_too_large_and_shows_its_length() -> None:
     error = refusal({"label": "long"})
     nested = refusal({"pieces": [{"content": "a" * 5}]})
 
-    assert (TooLarge, "label has 4 characters; use at most 3 characters") == (type(error), str(error))
-    assert (TooLarge, "pieces[0].content has 5 characters; use at most 4 characters") == (type(nested), str(nested))
+    assert type(error) is TooLarge
+    assert str(error) == "label has 4 characters; use at most 3 characters"
+    assert type(nested) is TooLarge
+    assert str(nested) == "pieces[0].content has 5 characters; use at most 4 characters"
 
 
 def test_numeric_string_is_shown_verbatim() -> None:
@@ -110,7 +114,8 @@ def test_unknown_field_error_has_its_path_and_the_valid_fields() -> None:
     with pytest.raises(Invalid) as caught:
         decode(BY_NAME["fact.store_batch"], batch)
 
-    assert (caught.value.message, caught.value.hint) == ("facts[1] has no field 'contnt'", "did you mean content?")
+    assert caught.value.message == "facts[1] has no field 'contnt'"
+    assert caught.value.hint == "did you mean content?"
     assert str(refusal({"pieces": [{"zzz": 1}]})) == "pieces[0] has no field 'zzz'; it takes content, size"
 
 

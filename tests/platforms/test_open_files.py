@@ -26,7 +26,8 @@ def test_lock_keeps_the_position_and_lets_others_read(tmp_path: Path) -> None:
         file.write(b"one")
         with file_lock.hold_lock(file.fileno(), path), file_lock.try_lock(other.fileno()) as is_acquired:
             assert not is_acquired
-            assert (file.tell(), other.read()) == (3, b"one")
+            assert file.tell() == 3
+            assert other.read() == b"one"
         assert file.tell() == 3
 
 

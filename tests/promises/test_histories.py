@@ -89,7 +89,8 @@ def test_forget_erases_every_version(world: World, memory: Any, named: int, priv
 
     receipt = memory.forget(ids[named])
 
-    assert ("scrubbed", ids) == (receipt.state, receipt.erased)
+    assert receipt.state == "scrubbed"
+    assert receipt.erased == ids
     assert "notes.md" in receipt.note
     assert list_texts(memory) == []
     assert memory.verify().ok
@@ -158,7 +159,8 @@ def test_unlinked_versions_are_erased_only_with_a_forgotten_line(world: World, m
 
     receipt = memory.forget(ids[3])
 
-    assert (ids[1:], ids[:1]) == (receipt.erased, receipt.kept)
+    assert ids[1:] == receipt.erased
+    assert ids[:1] == receipt.kept
     assert list_texts(memory) == []
     assert "opens at 7" in memory.show(ids[0]).content
     assert find_traces(world) == []
@@ -188,7 +190,8 @@ def test_a_key_a_replacement_and_similarity_join_nothing(memory: Any) -> None:
 
     receipt = memory.forget(latest.id)
 
-    assert ("scrubbed", [latest.id]) == (receipt.state, receipt.erased)
+    assert receipt.state == "scrubbed"
+    assert receipt.erased == [latest.id]
     assert set(receipt.copies) == {replaced.id, earlier.id, private.id}
     assert f"current again: {earlier.id[-8:]}" in receipt.note
 
@@ -354,7 +357,8 @@ def test_a_client_holds_back_what_it_forgot_on_its_server(hub: Site) -> None:
 
         receipt = client.forget(ids[0])
 
-        assert (ids, [private]) == (receipt.erased, receipt.copies)
+        assert receipt.erased == ids
+        assert receipt.copies == [private]
         import_office(client, opens_at(10), private=True)
         assert list_texts(client) == ["Office: The office opens at 10", ILL]
 
@@ -366,7 +370,8 @@ def test_a_limited_key_learns_of_no_other_project_or_path(hub: Site) -> None:
     with cortex.open(hub.url, key=hub.make_key(name="ana", scopes=["write"], projects=["shop"])) as client:
         receipt = client.forget(client.store(ILL).id)
 
-    assert (receipt.state, receipt.copies) == ("erased", [])
+    assert receipt.state == "erased"
+    assert receipt.copies == []
     assert "schema-2" not in receipt.note
 
 
@@ -455,7 +460,8 @@ def test_forget_names_the_heading_and_the_section_that_the_text_left(memory: Any
 
     receipt = memory.forget(memory.search("Orlo")[0].fact.id)
 
-    assert ("erased", [first]) == (receipt.state, receipt.copies)
+    assert receipt.state == "erased"
+    assert receipt.copies == [first]
     assert "A heading is imported again" in receipt.note
 
 

@@ -120,7 +120,8 @@ def hide_timings(outcome: Outcome) -> Outcome:
 
 
 def assert_same(forwarded: Outcome, alone: Outcome) -> None:
-    assert (forwarded.was_forwarded, alone.was_forwarded) == (True, False)
+    assert forwarded.was_forwarded is True
+    assert alone.was_forwarded is False
     assert hide_timings(alone) == hide_timings(forwarded)
 
 
@@ -204,7 +205,9 @@ def test_an_output_that_cannot_be_written_fails_the_same(served: Machine) -> Non
         for stdout, code in ((full, 3), (pipe, 141)):
             forwarded = served.run("list", stdout=stdout)
             alone = served.run_alone("list", stdout=stdout)
-            assert (code, alone, False) == (forwarded.code, forwarded, "cortex.app" in forwarded.modules)
+            assert forwarded.code == code
+            assert forwarded == alone
+            assert "cortex.app" not in forwarded.modules
 
 
 def test_the_thin_client_imports_five_of_our_modules_and_nothing_slow(served: Machine) -> None:
@@ -229,7 +232,8 @@ def test_a_store_takes_standard_input_and_the_clients_name(machine: Machine) -> 
 
     stored = machine.run("store", "-", "--json", data=text.encode(), env={"LOGNAME": "ana"})
 
-    assert (stored.was_forwarded, stored.read_json()["actor"]) == (True, "ana")
+    assert stored.was_forwarded is True
+    assert stored.read_json()["actor"] == "ana"
     assert text in machine.list_contents()
 
 
@@ -238,13 +242,15 @@ def test_standard_input_is_not_lost_when_the_command_is_handed_back(machine: Mac
 
     stored = machine.run("--db", "new.db", "store", "-", "--json", data=b"From a pipe\n")
 
-    assert (stored.was_forwarded, stored.read_json()["content"]) == (False, "From a pipe")
+    assert stored.was_forwarded is False
+    assert stored.read_json()["content"] == "From a pipe"
 
 
 def test_destructive_command_still_prompts_on_a_terminal(served: Machine) -> None:
     outcome = served.run_at_terminal("forget", served.fact_id, typed=b"n\n")
 
-    assert (outcome.was_forwarded, b"[y/N]" in outcome.out) == (False, True)
+    assert outcome.was_forwarded is False
+    assert b"[y/N]" in outcome.out
     assert FACT in served.list_contents()
 
 
@@ -257,7 +263,8 @@ def test_a_read_that_needs_consent_asks_in_its_own_process(machine: Machine) -> 
 
     outcome = machine.run_at_terminal("list", typed=b"y\n", cwd=clone, env=env)
 
-    assert (outcome.was_forwarded, outcome.out.count(b"[y/N]")) == (False, 1)
+    assert outcome.was_forwarded is False
+    assert outcome.out.count(b"[y/N]") == 1
     assert b"A fact of the owner" in outcome.out
 
 
@@ -267,7 +274,8 @@ def test_a_value_from_a_file_is_read_by_the_client(machine: Machine) -> None:
 
     stored = machine.run("store", "With meta", "--meta", "@meta.json", "--json")
 
-    assert (stored.was_forwarded, stored.read_json()["meta"]) == (False, {"from": "a file"})
+    assert stored.was_forwarded is False
+    assert stored.read_json()["meta"] == {"from": "a file"}
 
 
 def test_progress_is_drawn_on_the_clients_terminal(served: Machine, tmp_path: Path) -> None:
@@ -275,7 +283,8 @@ def test_progress_is_drawn_on_the_clients_terminal(served: Machine, tmp_path: Pa
 
     outcome = served.run_at_terminal("code", "callers", "f1", cwd=folder)
 
-    assert (outcome.code, "cortex.app" in outcome.modules) == (0, False)
+    assert outcome.code == 0
+    assert "cortex.app" not in outcome.modules
     assert re.search(rb"30/30.*No callers", re.sub(rb"\x1b\[[\d;?]*\w", b"", outcome.out), re.DOTALL)
 
 
@@ -311,7 +320,8 @@ def test_hooks_answer_the_same(served: Machine) -> None:
 def test_hook_uses_the_resident_process_of_its_home(served: Machine, tmp_path: Path) -> None:
     outcome = served.hook_in_time("SessionStart", f"--home={served.home}", env={"CORTEX_HOME": str(tmp_path)})
 
-    assert (outcome.was_forwarded, FACT.encode() in outcome.out) == (True, True)
+    assert outcome.was_forwarded is True
+    assert FACT.encode() in outcome.out
 
 
 def test_hook_finds_the_resident_process_through_cortex_data(served: Machine, tmp_path: Path) -> None:

@@ -68,7 +68,8 @@ def test_concurrent_commands_share_one_process_until_stop(machine: Machine) -> N
     pid = wait_until(machine.find_pid)
 
     starts = resident.locate_files(machine.home).log.read_text().count("started")
-    assert (1, pid) == (starts, machine.run("status", "--json").read_json()["resident_pid"])
+    assert starts == 1
+    assert machine.run("status", "--json").read_json()["resident_pid"] == pid
     assert f"resident process  {pid};".encode() in machine.run("status").out
     assert machine.run("stop", "--json").read_json() == {"resident": [pid], "code_worker": []}
     wait_until(lambda: is_gone(pid))
@@ -92,7 +93,8 @@ def test_stop_and_uninstall_end_the_code_worker_too(machine: Machine) -> None:
 def test_a_hook_starts_it_without_waiting(machine: Machine) -> None:
     outcome = machine.hook("SessionStart", env={"BEFORE": PATIENT_HOOKS})
 
-    assert (outcome.was_forwarded, FACT.encode() in outcome.out) == (False, True)
+    assert outcome.was_forwarded is False
+    assert FACT.encode() in outcome.out
     wait_until(machine.find_pid)
 
 
@@ -106,7 +108,8 @@ def test_a_hook_starts_it_without_waiting(machine: Machine) -> None:
     ids=["off", "CI", "edge mode"],
 )
 def test_it_is_neither_started_nor_used_when_disabled(machine: Machine, env: dict[str, str | None]) -> None:
-    assert (machine.run("list", env=env).code, was_started(machine)) == (0, False)
+    assert machine.run("list", env=env).code == 0
+    assert was_started(machine) is False
 
     machine.start_resident()
 
@@ -147,7 +150,8 @@ def test_the_next_command_replaces_a_process_that_was_killed(machine: Machine) -
 
 def test_limited_shell_starts_no_process_and_a_slow_one_is_replaced(machine: Machine) -> None:
     limited = "import resource; resource.setrlimit(resource.RLIMIT_FSIZE, (1 << 30, 1 << 30))"
-    assert (machine.run("list", env={"BEFORE": limited}).code, was_started(machine)) == (0, False)
+    assert machine.run("list", env={"BEFORE": limited}).code == 0
+    assert was_started(machine) is False
     machine.run("list", env={"BEFORE": "os.nice(1)"})
     wait_until(machine.find_pid)
 
@@ -162,14 +166,16 @@ def test_a_store_survives_a_kill_exactly_once(machine: Machine, step: str) -> No
         outcome = machine.run("store", "-", data=b"Stored once")
         assert process.wait(100) == -signal.SIGKILL
 
-    assert (outcome.code, machine.list_contents()) == (0, ["Stored once", FACT])
+    assert outcome.code == 0
+    assert machine.list_contents() == ["Stored once", FACT]
 
 
 def test_a_store_that_cannot_be_repeated_says_so_after_a_kill(machine: Machine) -> None:
     with run_scripted(machine, "before answering"):
         outcome = machine.run("store", "Frozen for a week", "--valid-until", "2999-01-01", "--key", "freeze")
 
-    assert (outcome.code, b"may or may not be stored" in outcome.err) == (3, True)
+    assert outcome.code == 3
+    assert b"may or may not be stored" in outcome.err
     assert machine.list_contents() == ["Frozen for a week", FACT]
 
 
@@ -179,7 +185,9 @@ def test_a_read_and_a_briefing_survive_a_kill(machine: Machine) -> None:
         with run_scripted(machine, "before answering"):
             outcome = run()
 
-        assert (outcome.code, outcome.out.count(FACT.encode()), outcome.err) == (0, 1, b"")
+        assert outcome.code == 0
+        assert outcome.out.count(FACT.encode()) == 1
+        assert outcome.err == b""
 
 
 @pytest.mark.soak
@@ -214,7 +222,9 @@ def test_stop_waits_for_a_store_that_is_under_way(machine: Machine) -> None:
             writer.execute("COMMIT")
             outcome = store.finish()
 
-    assert (0, True, [pid]) == (outcome.code, outcome.was_forwarded, stopping.result())
+    assert outcome.code == 0
+    assert outcome.was_forwarded is True
+    assert stopping.result() == [pid]
 
 
 def test_stop_ends_a_process_that_is_still_starting(machine: Machine) -> None:
@@ -231,7 +241,8 @@ def test_a_process_that_has_not_locked_its_file_yet_counts_as_starting(machine: 
 
     machine.run("list", env={"BEFORE": f"{NO_SPAWN}; resident.STARTING_SECONDS = 200"})
 
-    assert (1, started) == (len(started.split()), files.starting_lock.read_bytes())
+    assert len(started.split()) == 1
+    assert files.starting_lock.read_bytes() == started
     files.starting_lock.unlink()  # so that the teardown does not wait for a start
 
 
@@ -260,7 +271,8 @@ def test_a_process_that_cannot_start_is_not_started_for_every_command(machine: M
 
     outcome = machine.run("list")
 
-    assert (outcome.code, outcome.err) == (0, b"")
+    assert outcome.code == 0
+    assert outcome.err == b""
     assert [len(path.read_bytes().split()) for path in log.parent.glob("*.starting")] == [resident.STARTS_MAX]
 
 
@@ -283,7 +295,8 @@ def test_a_process_that_hangs_is_not_waited_for(machine: Machine) -> None:
     finally:
         os.kill(pid, signal.SIGCONT)
 
-    assert (outcome.code, outcome.was_forwarded) == (0, False)
+    assert outcome.code == 0
+    assert outcome.was_forwarded is False
     assert machine.list_contents() == ["Stored once", FACT]
 
 
@@ -305,7 +318,8 @@ def test_client_in_another_time_zone_runs_locally_at_first(machine: Machine) -> 
 
     outcome = machine.run("store", "Frozen", "--valid-until", "2999-01-02", "--json", env=env)
 
-    assert (outcome.was_forwarded, outcome.read_json()["valid_until"][:16]) == (False, "2999-01-02T11:00")
+    assert outcome.was_forwarded is False
+    assert outcome.read_json()["valid_until"][:16] == "2999-01-02T11:00"
     wait_until(lambda: machine.run("list", env=env).was_forwarded)
 
 
@@ -338,7 +352,8 @@ def test_a_restore_finds_the_database_closed(machine: Machine) -> None:
     assert machine.run("restore", "copy.db").code == 0
 
     listed = machine.run("list", "--json")
-    assert (listed.was_forwarded, [fact["content"] for fact in listed.read_json()["facts"]]) == (True, [FACT])
+    assert listed.was_forwarded is True
+    assert [fact["content"] for fact in listed.read_json()["facts"]] == [FACT]
 
 
 @pytest.mark.parametrize(
@@ -351,8 +366,11 @@ def test_it_does_not_work_for_a_client_in_a_sandbox(machine: Machine, sandbox: s
 
     outcome = machine.run("store", "Stored once", env={"BEFORE": sandbox})
 
-    assert (outcome.code, outcome.err, outcome.was_forwarded) == (0, b"", False)
-    assert (outcome.out.startswith(b"stored"), machine.list_contents()) == (True, ["Stored once", FACT])
+    assert outcome.code == 0
+    assert outcome.err == b""
+    assert outcome.was_forwarded is False
+    assert outcome.out.startswith(b"stored")
+    assert machine.list_contents() == ["Stored once", FACT]
 
 
 def test_socket_is_private_and_environment_has_no_settings(machine: Machine) -> None:
@@ -385,4 +403,5 @@ def test_other_user_is_refused_even_with_open_permissions(machine: Machine) -> N
     )
 
     os.close(handle)
-    assert (own > 0, other) == (True, 0)
+    assert own > 0
+    assert other == 0

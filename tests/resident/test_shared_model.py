@@ -62,7 +62,8 @@ def test_two_servers_share_one_model_and_outlive_its_process(machine: Machine) -
         wait_until(lambda: is_gone(pid))
 
         assert search(one, "payment requests") == [FACT]
-        assert (has_model(one), has_model(other)) == (False, False)
+        assert not has_model(one)
+        assert not has_model(other)
 
 
 @pytest.mark.parametrize(
@@ -72,7 +73,8 @@ def test_a_server_loads_the_model_itself_if_it_must(machine: Machine, before: st
     machine.start_resident()
 
     with serve_mcp(machine, before, **env) as client:
-        assert (search(client, "bills"), has_model(client)) == ([FACT], True)
+        assert search(client, "bills") == [FACT]
+        assert has_model(client)
 
 
 def open_shared(machine: Machine, folder: Path, monkeypatch: pytest.MonkeyPatch) -> shared.SharedEmbedder:
@@ -110,7 +112,8 @@ def test_a_deep_search_keeps_the_reranker_out_of_it(machine: Machine) -> None:
 
     outcome = machine.run("search", "bills", "--mode", "deep", "--json")
 
-    assert (outcome.was_forwarded, outcome.read_json()["mode"]) == (False, "deep")
+    assert outcome.was_forwarded is False
+    assert outcome.read_json()["mode"] == "deep"
 
 
 def test_a_background_embedder_does_not_start_it(machine: Machine) -> None:
@@ -118,4 +121,5 @@ def test_a_background_embedder_does_not_start_it(machine: Machine) -> None:
 
     embedder = shared.SharedEmbedder(chosen, local_model.FOLDER, model_files.ENGLISH, may_start=False)
 
-    assert (len(embedder.embed(["text"])), resident.locate_files(machine.home).log.exists()) == (1, False)
+    assert len(embedder.embed(["text"])) == 1
+    assert not resident.locate_files(machine.home).log.exists()

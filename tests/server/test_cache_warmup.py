@@ -34,7 +34,8 @@ def test_frequent_queries_are_cached_at_startup(memory: Memory) -> None:
         ready = other._runner.run(cache_warmup.warm_cache(other.app))
         found = other.call(SearchFacts(query="red"))
 
-        assert (ready, other.app.context.answers.given) == (3, 1)
+        assert ready == 3
+        assert other.app.context.answers.given == 1
         assert len(found.hits) == 1
 
 

@@ -18,7 +18,8 @@ def checks(answer: object) -> dict[str, str]:
 def test_health_needs_no_key_and_names_its_checks(node: InProcessNode) -> None:
     answer = node.get("/health", client=("203.0.113.5", 1))
 
-    assert (answer.status_code, answer.json()["status"]) == (200, "ok")
+    assert answer.status_code == 200
+    assert answer.json()["status"] == "ok"
     assert list(checks(answer)) == ["database", "ledger", "embeddings", "connections", "cluster"]
     assert str(node.memory.path.parent) not in answer.text
 
@@ -45,7 +46,8 @@ def test_health_answers_while_every_reader_is_busy(node: InProcessNode) -> None:
     finally:
         ending.set()
 
-    assert (answer.status_code, meanwhile) == (200, 0)
+    assert answer.status_code == 200
+    assert meanwhile == 0
 
 
 def test_missing_database_returns_503(node: InProcessNode) -> None:
@@ -55,7 +57,8 @@ def test_missing_database_returns_503(node: InProcessNode) -> None:
     alive = node.get("/health/live")
 
     kept.rename(node.memory.path)
-    assert (answer.status_code, checks(answer)["database"]) == (503, "failed")
+    assert answer.status_code == 503
+    assert checks(answer)["database"] == "failed"
     assert alive.status_code == 200
 
 
@@ -70,7 +73,8 @@ def test_failed_verification_degrades_health_but_not_requests(memory: Memory) ->
 
     assert before.status == "ok"
     assert health.ok
-    assert (health.status, health.checks[1].status) == ("degraded", "degraded")
+    assert health.status == "degraded"
+    assert health.checks[1].status == "degraded"
 
 
 def test_a_missing_model_is_no_failure(memory: Memory, tmp_path: Path) -> None:

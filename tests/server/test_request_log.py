@@ -20,7 +20,10 @@ def test_a_request_has_one_line_with_its_route_and_never_its_path(node: InProces
     answer = node.get("/v1/search", params={"query": "where is the treasure"}, headers=key)
 
     (line,) = log.records
-    assert (line["status"], line["route"], line["method"], line["level"]) == (200, "/v1/search", "GET", "info")
+    assert line["status"] == 200
+    assert line["route"] == "/v1/search"
+    assert line["method"] == "GET"
+    assert line["level"] == "info"
     assert answer.headers["x-request-id"] == line["request"]
     assert len(answer.content) == line["bytes"]
     assert len(line["key"]) == 36
@@ -93,8 +96,10 @@ def test_busy_server_logs_some_requests_and_counts_the_rest(node: InProcessNode,
 
     lines = log.records
     assert len(lines) == access_log.ACCESS_LINES_PER_SECOND + 2
-    assert (lines[-2]["error"], lines[-2]["status"]) == ("not_found", 404)
-    assert (lines[-1]["event"], lines[-1]["count"]) == ("more requests", 3)
+    assert lines[-2]["error"] == "not_found"
+    assert lines[-2]["status"] == 404
+    assert lines[-1]["event"] == "more requests"
+    assert lines[-1]["count"] == 3
     assert "request" not in lines[-1]
 
 

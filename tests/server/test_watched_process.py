@@ -51,9 +51,12 @@ def test_server_logs_json_and_exports_traces_as_configured(tmp_path: Path) -> No
             node.terminate()
             _, log = node.communicate(timeout=60)
 
-    assert (answer.status_code, node.returncode) == (200, 0)
+    assert answer.status_code == 200
+    assert node.returncode == 0
     (line,) = [json.loads(line) for line in log.splitlines()]
-    assert (line["request"], line["route"], line["status"]) == ("from-a-test", "/health", 200)
+    assert line["request"] == "from-a-test"
+    assert line["route"] == "/health"
+    assert line["status"] == 200
     assert received[0].startswith(b"/v1/traces")
     assert b"GET /health" in received[0]
     assert bytes.fromhex(line["trace"]) in received[0]

@@ -40,7 +40,8 @@ def test_flags_the_config_file_and_witnesses_expand_them_too(tmp_path: Path) -> 
 
     loaded = settings.load(flags={"db": "%DATA%/m.db"}, environ=environ, cwd=tmp_path)
 
-    assert (tmp_path / "m.db", (f"file:{tmp_path / 'seen'}",)) == (loaded.db, loaded.witnesses)
+    assert loaded.db == tmp_path / "m.db"
+    assert loaded.witnesses == (f"file:{tmp_path / 'seen'}",)
     assert tmp_path == settings.home(environ)
 
 
@@ -68,7 +69,9 @@ def test_an_empty_or_unfilled_variable_is_as_if_unset(tmp_path: Path, text: str)
 def test_only_path_settings_expand_variables(tmp_path: Path) -> None:
     loaded = resolve(tmp_path, CORTEX_KEY="${DATA}", CORTEX_ADMIN_PASSPHRASE="$DATA", CORTEX_READERS="${N:-3}").settings
 
-    assert (loaded.key, loaded.admin_passphrase, loaded.readers) == (None, "$DATA", 3)
+    assert loaded.key is None
+    assert loaded.admin_passphrase == "$DATA"
+    assert loaded.readers == 3
 
 
 def test_file_at_the_unexpanded_path_gives_a_warning(tmp_path: Path) -> None:

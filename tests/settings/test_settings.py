@@ -373,11 +373,9 @@ def test_every_setting_has_an_environment_variable(person: Path, repo: Path) -> 
     loaded = load(person, repo, **variables)
 
     assert {setting.name: setting.environment for setting in SETTINGS} == loaded.origins
-    assert (repo / "h", person / "a.db", person / "k") == (
-        loaded.settings.home,
-        loaded.settings.db,
-        loaded.settings.node_key,
-    )
+    assert repo / "h" == loaded.settings.home
+    assert person / "a.db" == loaded.settings.db
+    assert person / "k" == loaded.settings.node_key
     assert loaded.settings.mcp_tools == ("trust", "all")
     assert loaded.settings.batch_size == 7
 
@@ -587,7 +585,8 @@ def test_byte_order_mark_and_crlf_are_accepted(person: Path, repo: Path) -> None
 
     loaded = load(person, repo)
 
-    assert (loaded.settings.readers, loaded.settings.agent) == (2, "a")
+    assert loaded.settings.readers == 2
+    assert loaded.settings.agent == "a"
     assert loaded.origins["agent"].endswith("line 2")
 
 

@@ -34,7 +34,8 @@ def no_proc(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
 def test_a_database_asks_for_full_syncs(tmp_path: Path) -> None:
     create_file(tmp_path / "a.db")
     with closing(connect(tmp_path / "a.db", busy_timeout_ms=0)) as db:
-        assert (db.pragma("fullfsync"), db.pragma("synchronous")) == (1, 2)
+        assert db.pragma("fullfsync") == 1
+        assert db.pragma("synchronous") == 2
 
 
 @needs_posix
@@ -73,7 +74,8 @@ def test_a_hang_up_is_seen_by_a_poll_for_readiness(monkeypatch: pytest.MonkeyPat
     after = descriptors._wait_for_hang_up(own, event, 0)
     os.close(own)
 
-    assert (before, after) == (False, True)
+    assert before is False
+    assert after is True
 
 
 @pytest.mark.usefixtures("no_proc")
@@ -120,4 +122,5 @@ def test_versions_are_kept_without_inotify(repository: Repository, monkeypatch: 
     repository.write({"a": None, "x.log": None})
 
     assert [repository.ask(ReadFile(path="a", version=number)).content for number in (1, 2, 3)] == ["1", "22", "333"]
-    assert (repository.ask(ReadFile(path="x.log", version=1)).content, commands) == ("ignored", [])
+    assert repository.ask(ReadFile(path="x.log", version=1)).content == "ignored"
+    assert commands == []

@@ -56,7 +56,8 @@ def test_an_open_reader_sees_what_another_process_wrote_and_embedded(memory: Mem
             by_meaning = contents(search_semantic(memory, f"zeppelin{number}", top_k=200))
 
             assert f"zeppelin{number}" not in contents(before)
-            assert ([f"zeppelin{number}"], f"zeppelin{number}") == (by_words, by_meaning[0])
+            assert by_words == [f"zeppelin{number}"]
+            assert by_meaning[0] == f"zeppelin{number}"
             assert len(by_meaning) == 2 + number
 
 
@@ -81,7 +82,8 @@ def test_two_processes_see_each_others_revisions_retractions_and_forgetting(memo
         assert {**everywhere("the boat number0 sails"), "text": []} == found(memory, query)
 
         memory.call(ForgetFact(id=ids[0]))
-        assert (other("text", "boat"), other("semantic", "boat")) == ([], [])
+        assert other("text", "boat") == []
+        assert other("semantic", "boat") == []
 
 
 def test_search_evicts_a_vector_removed_by_another_process(memory: Memory) -> None:

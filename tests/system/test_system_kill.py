@@ -83,7 +83,8 @@ def _verify(path: Path) -> None:
         report = asyncio.run(app.call(VerifyLedger()))
     finally:
         app.close()
-    assert (report.findings, report.ok) == ([], True)
+    assert report.findings == []
+    assert report.ok is True
     assert {"integrity", "text"} <= set(report.passes)
 
 

@@ -137,7 +137,8 @@ def test_memory_does_not_grow_with_the_number_of_requests(node: Node, count: int
     done = answered(count)
     after = clock.read_resident_mib(node.process)
 
-    assert (count, 0) == (len(done.times), done.failed)
+    assert len(done.times) == count
+    assert done.failed == 0
     assert before is not None
     assert after is not None
     assert after - before < GROWTH_MIB_MAX

@@ -120,7 +120,8 @@ def test_certificate_errors_are_reported_before_listening(tmp_path: Path, monkey
         if key is None:
             monkeypatch.delenv("CORTEX_SERVE_TLS_KEY")
         code, out, complaint = drive(["serve", "--port", "0"])
-        assert (code, out) == (2, b"")
+        assert code == 2
+        assert out == b""
         return complaint.decode()
 
     assert "does not belong to the certificate" in told(certificate, other)

@@ -44,9 +44,11 @@ def test_eight_processes_store_a_hundred_facts_each_on_one_new_file(tmp_path: Pa
     assert [code for code, _ in told] == [0] * PROCESSES, told
     assert PROCESSES * STORES == len(set(ids)) == len(ids)
     report = _verified(path)
-    assert (report.findings, report.ok) == ([], True)
+    assert report.findings == []
+    assert report.ok is True
     (log,) = report.logs
-    assert (log.size, report.revisions) == (PROCESSES * STORES + 1, PROCESSES * STORES)
+    assert log.size == PROCESSES * STORES + 1
+    assert report.revisions == PROCESSES * STORES
     app = application(path)
     assert asyncio.run(app.call(ReadStatus())).facts == PROCESSES * STORES
     app.close()
@@ -68,7 +70,8 @@ def test_two_hundred_tasks_store_at_once(tmp_path: Path) -> None:
     assert len(ids) == 200
     assert commits[0][0] < 200, "they share commits"
     report = _verified(path)
-    assert (report.findings, report.entries) == ([], 201)
+    assert report.findings == []
+    assert report.entries == 201
 
 
 def test_two_hundred_tasks_that_store_revise_search_and_show_agree(tmp_path: Path) -> None:
@@ -105,7 +108,8 @@ def test_concurrent_revisions_form_a_linear_history(tmp_path: Path) -> None:
 
     made, revision = asyncio.run(run())
     app.close()
-    assert (made, revision) == (5, 6)
+    assert made == 5
+    assert revision == 6
     assert _verified(path).ok
 
 
@@ -148,5 +152,7 @@ def test_batches_of_different_processes_do_not_interleave(tmp_path: Path) -> Non
     asyncio.run(app.call(StoreFacts(facts=[NewFact(content="one more")])))
     app.close()
     assert told == [(0, "")] * 3
-    assert ({(5, 5)}, 60, 301) == ({row[1:] for row in rows}, len(rows), size)
+    assert {row[1:] for row in rows} == {(5, 5)}
+    assert len(rows) == 60
+    assert size == 301
     assert _verified(path).ok

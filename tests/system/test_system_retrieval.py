@@ -94,7 +94,8 @@ def _finished(path: Path) -> None:
         after = asyncio.run(app.call(SearchFacts(query="life turn 0 0 word", mode="semantic", top_k=100)))
     finally:
         app.close()
-    assert (done.pending, ill) == (0, [])
+    assert done.pending == 0
+    assert ill == []
     assert [(hit.fact.id, hit.score) for hit in before.hits] == [(hit.fact.id, hit.score) for hit in after.hits]
     believed = _rows(path, "SELECT count(*) FROM revision WHERE retired_at IS NULL")[0][0]
     assert min(100, believed) == len(before.hits)

@@ -63,7 +63,9 @@ def _live(tmp_path: Path, lives: int, processes: int, lines: int) -> None:
         report = asyncio.run(app.call(VerifyVotes()))
     finally:
         app.close()
-    assert ([], True, len(rows)) == (report.findings, report.ok, report.votes)
+    assert report.findings == []
+    assert report.ok is True
+    assert report.votes == len(rows)
 
 
 def test_acknowledged_votes_survive_killed_processes(tmp_path: Path) -> None:

@@ -134,7 +134,8 @@ def test_public_key_is_served_to_anyone(place: Place) -> None:
     for path in ("/", "/vkey"):
         connection.request("GET", path)
         answer = connection.getresponse()
-        assert (200, f"{target.vkey}\n".encode()) == (answer.status, answer.read())
+        assert answer.status == 200
+        assert answer.read() == f"{target.vkey}\n".encode()
     connection.request("GET", "/else")
     assert connection.getresponse().status == 404
     connection.close()
@@ -347,7 +348,8 @@ def test_the_trust_file_is_read_again_when_it_changes(place: Place) -> None:
     assert request(target, asking(2, 3))[0] == 403
     assert request(target, asking(2, 3, rotated))[0] == 200
     code, said = stopped(process)
-    assert (code, said.count("cannot use the trust file")) == (0, 3)
+    assert code == 0
+    assert said.count("cannot use the trust file") == 3
 
 
 def test_witness_without_its_state_or_key_does_not_start(place: Place) -> None:

@@ -139,8 +139,14 @@ def test_clean_ledger_is_valid_in_every_format_with_and_without_trust(tmp_path: 
         bare = verify.verify_path(path)
         trusted = verify.verify_path(path, trust, [kept])
 
-        assert (0, [], "", size) == (bare.exit_code, bare.findings, bare.error, bare.leaves)
-        assert (0, [], "", size) == (trusted.exit_code, trusted.findings, trusted.error, trusted.leaves)
+        assert bare.exit_code == 0
+        assert bare.findings == []
+        assert bare.error == ""
+        assert bare.leaves == size
+        assert trusted.exit_code == 0
+        assert trusted.findings == []
+        assert trusted.error == ""
+        assert trusted.leaves == size
         assert SIGNER.name == trusted.origin
 
 
@@ -300,7 +306,8 @@ def test_unsigned_trailing_entries_are_a_finding_with_trust(tmp_path: Path, trus
         bare = verify.verify_path(path)
         trusted = verify.verify_path(path, trust, [tmp_path / "kept"])
 
-        assert (bare.exit_code, "--  leaves under a checkpoint: 8 of 12" in bare.notes) == (0, True)
+        assert bare.exit_code == 0
+        assert "--  leaves under a checkpoint: 8 of 12" in bare.notes
         assert trusted.exit_code == 1
         assert trusted.findings == [
             {"code": "UNSIGNED", "id": "8", "what": "no checkpoint covers the last 4 of 12 leaves"}
@@ -369,7 +376,8 @@ def test_bundle_containing_a_trust_file_is_refused(tmp_path: Path, name: str) ->
     for path in (directory, tmp_path / "b.zip"):
         report = verify.verify_path(path)
 
-        assert ({"REFUSED"}, 1) == (codes(report), report.exit_code)
+        assert codes(report) == {"REFUSED"}
+        assert report.exit_code == 1
 
 
 @pytest.mark.parametrize("name", ["trust", "policy", "keys"])
@@ -385,7 +393,8 @@ def test_json_bundle_with_duplicate_or_extra_members_is_refused(tmp_path: Path, 
     path = bundles(tmp_path, log())[2]
     path.write_text(json.dumps({member: "shown"})[:-1] + "," + path.read_text()[1:])
 
-    assert ({"REFUSED"}, 1) == (codes(report := verify.verify_path(path)), report.exit_code)
+    assert codes(report := verify.verify_path(path)) == {"REFUSED"}
+    assert report.exit_code == 1
 
 
 @pytest.mark.parametrize("member", ["note", "text"])
@@ -420,7 +429,8 @@ def test_archive_with_leading_or_trailing_data_is_not_checked(tmp_path: Path, hi
         path.write_bytes(changed)
         report = verify.verify_path(path)
 
-        assert (report.exit_code == 0, report.leaves) == (False, 0)
+        assert report.exit_code != 0
+        assert report.leaves == 0
     assert codes(report) == {"REFUSED"}
 
 
@@ -529,7 +539,8 @@ def test_invalid_policy_aborts_verification(tmp_path: Path, policy: str) -> None
 
     report = verify.verify_path(path, tmp_path / "believed")
 
-    assert (report.exit_code, report.findings) == (3, [])
+    assert report.exit_code == 3
+    assert report.findings == []
 
 
 def test_non_bundle_input_is_not_checked(tmp_path: Path, trust: Path) -> None:
@@ -548,7 +559,8 @@ def test_non_bundle_input_is_not_checked(tmp_path: Path, trust: Path) -> None:
     for name in names:
         report = verify.verify_path(tmp_path / name, trust)
 
-        assert (report.exit_code, report.findings) == (3, [])
+        assert report.exit_code == 3
+        assert report.findings == []
         assert report.error
     assert "a .csv cannot be verified" in verify.verify_path(tmp_path / "export.csv").error
 
@@ -585,7 +597,8 @@ def test_findings_stop_at_a_hundred(tmp_path: Path) -> None:
 
     report = verify.verify_path(path)
 
-    assert (len(report.findings), report.exit_code) == (cache_freshness.FINDINGS_MAX, 1)
+    assert len(report.findings) == cache_freshness.FINDINGS_MAX
+    assert report.exit_code == 1
     assert "stopped after 100 findings" in str(report)
 
 
@@ -599,7 +612,8 @@ def test_the_memory_needed_does_not_grow_with_the_log(tmp_path: Path) -> None:
 
         peaks.append(tracemalloc.get_traced_memory()[1])
         tracemalloc.stop()
-        assert (0, size) == (report.exit_code, report.leaves)
+        assert report.exit_code == 0
+        assert report.leaves == size
     # The first run makes the tables that signatures are checked with.
     assert peaks[0] < 2 << 20
     assert peaks[2] < peaks[1] + (64 << 10)
@@ -674,7 +688,9 @@ def test_proof_with_duplicate_or_extra_members_is_refused(tmp_path: Path, trust:
 
     report = verify.verify_path(path, trust)
 
-    assert ({"REFUSED"}, 1, {}) == (codes(report), report.exit_code, report.disclosed)
+    assert codes(report) == {"REFUSED"}
+    assert report.exit_code == 1
+    assert report.disclosed == {}
     assert "closed for ever" not in str(report)
 
 
@@ -708,7 +724,8 @@ def test_a_disclosed_text_is_printed_in_ascii_and_within_bounds(tmp_path: Path, 
     report = verify.verify_path(proof_file(tmp_path / "p.json", made, 5, 12, disclosure=disclosure), trust)
 
     line = next(note for note in report.notes if "disclosed content" in note)
-    assert (0, text) == (report.exit_code, report.disclosed["content"])
+    assert report.exit_code == 0
+    assert report.disclosed["content"] == text
     assert r'ok  disclosed content: "\u001b[2J\u007f\u202e\n\u00e9' in line
     assert line.isascii()
     assert line.isprintable()
@@ -939,11 +956,13 @@ def test_standalone_script_checks_a_bundle(tmp_path: Path, python: str) -> None:
     bad = run(str(tmp_path / "tampered"), "--json")
     none = run("nothing")
 
-    assert (good.returncode, good.stderr) == (0, "")
+    assert good.returncode == 0
+    assert good.stderr == ""
     assert good.stdout.endswith("valid, within the limits listed above\n")
     assert bad.returncode == 1
     assert {"code": "CHAIN_LINK", "id": "5"}.items() <= json.loads(bad.stdout)["findings"][0].items()
-    assert (none.returncode, none.stdout.startswith("not checked")) == (3, True)
+    assert none.returncode == 3
+    assert none.stdout.startswith("not checked")
 
 
 def test_findings_are_printed_one_a_line(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

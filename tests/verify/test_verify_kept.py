@@ -53,7 +53,8 @@ def test_witness_file_is_accepted_as_checkpoints(tmp_path: Path, trust: Path) ->
 
     report = verify.verify_path(path, trust, [seen])
 
-    assert (report.exit_code, "ok  outside evidence: 2 checkpoints" in str(report)) == (0, True)
+    assert report.exit_code == 0
+    assert "ok  outside evidence: 2 checkpoints" in str(report)
     assert [one["code"] for one in verify.verify_path(path, trust, [longer]).findings] == ["ROLLBACK"]
 
 
@@ -77,7 +78,8 @@ def test_witness_notes_of_other_logs_are_skipped_and_reported(tmp_path: Path, tr
 
     report = verify.verify_path(path, None, [seen])
 
-    assert (report.exit_code, report.findings) == (0, [])
+    assert report.exit_code == 0
+    assert report.findings == []
     assert "--  skipped the witnesses' 1 checkpoint of other logs" in report.notes
     assert "--  leaves under a checkpoint: 4 of 5" in report.notes
     assert [one["code"] for one in verify.verify_path(path, trust, [seen]).findings] == ["UNSIGNED"]
@@ -94,7 +96,8 @@ def test_witness_file_can_anchor_a_proof(tmp_path: Path) -> None:
     known = verify.verify_path(path, None, [witnessed(tmp_path / "seen", other.note(), log.note())])
     unknown = verify.verify_path(path, None, [witnessed(tmp_path / "others", other.note())])
 
-    assert (known.exit_code, unknown.exit_code) == (0, 3)
+    assert known.exit_code == 0
+    assert unknown.exit_code == 3
     assert log.rows[3]["event"]["fact_digest"] == known.disclosed["fact_digest"]
 
 
@@ -117,7 +120,8 @@ def test_torn_last_line_of_a_witness_file_is_ignored(tmp_path: Path) -> None:
 
     report = verify.verify_path(log.seal().directory(tmp_path / "bundle"), None, [seen])
 
-    assert (report.exit_code, "ok  outside evidence: 1 checkpoint" in str(report)) == (0, True)
+    assert report.exit_code == 0
+    assert "ok  outside evidence: 1 checkpoint" in str(report)
 
 
 def test_receipts_with_reason_and_salt_are_accepted(tmp_path: Path) -> None:
@@ -130,4 +134,5 @@ def test_receipts_with_reason_and_salt_are_accepted(tmp_path: Path) -> None:
 
     report = verify.verify_path(path, receipts=[kept])
 
-    assert (report.exit_code, "0 checkpoints, 2 receipts" in str(report)) == (0, True)
+    assert report.exit_code == 0
+    assert "0 checkpoints, 2 receipts" in str(report)

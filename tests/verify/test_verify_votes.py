@@ -115,8 +115,14 @@ def test_a_clean_log_is_valid_in_every_form(tmp_path: Path, made: Callable[[], V
         bare = verify.verify_path(path)
         trusted = verify.verify_path(path, tmp_path / "trust", [tmp_path / "kept"])
 
-        assert (0, [], "", len(log.rows)) == (bare.exit_code, bare.findings, bare.error, bare.leaves)
-        assert (trusted.exit_code, trusted.findings, trusted.error, trusted.origin) == (0, [], "", ORIGIN)
+        assert bare.exit_code == 0
+        assert bare.findings == []
+        assert bare.error == ""
+        assert bare.leaves == len(log.rows)
+        assert trusted.exit_code == 0
+        assert trusted.findings == []
+        assert trusted.error == ""
+        assert trusted.origin == ORIGIN
 
 
 def test_report_lists_performed_and_skipped_checks(tmp_path: Path, trust: Path) -> None:
@@ -138,7 +144,8 @@ def test_report_lists_performed_and_skipped_checks(tmp_path: Path, trust: Path) 
 
 
 def told(report: verify.Report, number: int = 1) -> tuple[int, str, int | None, int]:
-    assert (report.findings, report.error) == ([], "")
+    assert report.findings == []
+    assert report.error == ""
     row = next(row for row in report.verdicts if (row["fact"], row["digest"]) == (fact(number), digest(number)))
     return row["sigma_e6"], row["by_votes"], row["tenths"], row["resolved"]
 
@@ -798,7 +805,8 @@ def test_one_key_may_sign_two_logs(tmp_path: Path) -> None:
 def test_invalid_trust_file_aborts_verification(tmp_path: Path, lines: list[str]) -> None:
     report = check(tmp_path, small(), believed(tmp_path / "t", LOG, *lines))
 
-    assert (report.exit_code, report.findings) == (3, [])
+    assert report.exit_code == 3
+    assert report.findings == []
     assert str(tmp_path / "t") in report.error
 
 
@@ -825,7 +833,8 @@ def test_receipts_of_included_votes_verify(tmp_path: Path, trust: Path) -> None:
 
     report = check(tmp_path, log, trust, receipts=receipts(tmp_path / "kept", *lines))
 
-    assert (report.findings, "ok  outside evidence: 0 checkpoints, 3 receipts" in str(report)) == ([], True)
+    assert report.findings == []
+    assert "ok  outside evidence: 0 checkpoints, 3 receipts" in str(report)
 
 
 @pytest.mark.parametrize("trusting", [True, False])
@@ -843,8 +852,10 @@ def test_a_dropped_vote_is_found_by_its_receipt(tmp_path: Path, trust: Path, tru
     assert codes(check(tmp_path, replaced(9), believe, receipts=promised)) == {"PROMISE_BROKEN"}
     assert codes(check(tmp_path, short, believe, receipts=proved)) == {"RECEIPT_MISSING"}
     beyond, nothing = (check(tmp_path, short, believe, receipts=kept) for kept in (promised, bare))
-    assert (beyond.exit_code, "--  1 promise beyond the end of the log" in beyond.notes) == (0, True)
-    assert (nothing.exit_code, "--  1 receipt that no key of this log signed" in nothing.notes) == (0, True)
+    assert beyond.exit_code == 0
+    assert "--  1 promise beyond the end of the log" in beyond.notes
+    assert nothing.exit_code == 0
+    assert "--  1 receipt that no key of this log signed" in nothing.notes
 
 
 def test_receipts_not_signed_by_the_log_are_ignored(tmp_path: Path) -> None:
@@ -860,7 +871,8 @@ def test_receipts_not_signed_by_the_log_are_ignored(tmp_path: Path) -> None:
 
     report = check(tmp_path, replaced(5), receipts=receipts(tmp_path / "kept", *lines))
 
-    assert (report.findings, "--  4 receipts that no key of this log signed" in report.notes) == ([], True)
+    assert report.findings == []
+    assert "--  4 receipts that no key of this log signed" in report.notes
 
 
 def test_later_receipt_lines_extend_or_replace_earlier_ones(tmp_path: Path) -> None:
@@ -884,7 +896,8 @@ def test_receipts_of_another_log_are_only_noted(tmp_path: Path) -> None:
 
     report = check(tmp_path, small(), receipts=kept)
 
-    assert (report.exit_code, "--  1 receipt of another log" in report.notes) == (0, True)
+    assert report.exit_code == 0
+    assert "--  1 receipt of another log" in report.notes
 
 
 def test_only_a_torn_last_receipt_is_tolerated(tmp_path: Path) -> None:
@@ -904,7 +917,8 @@ def test_only_a_torn_last_receipt_is_tolerated(tmp_path: Path) -> None:
         whole.replace('"vote": 1', '"vote": -1'),
     ):
         report = check(tmp_path, replaced(9), receipts=receipts(kept, whole, bad, whole))
-        assert (3, "line 2" in report.error) == (report.exit_code, True)
+        assert report.exit_code == 3
+        assert "line 2" in report.error
     kept.write_bytes(b"x" * (verify.RECEIPT_BYTES_MAX + 1))
     assert check(tmp_path, log, receipts=[kept]).exit_code == 3
 
@@ -941,8 +955,10 @@ def test_a_proof_of_a_vote_shows_what_was_voted(tmp_path: Path, trust: Path) -> 
 
     shown = {"agent": "a0", "vote": -1, "fact": fact(3), "at": log.ts, "weight_e6": STANDARD, "kind": "vote"}
     shown |= {"fact_digest": digest(3), "author": "someone"}
-    assert (0, {**shown, "reason": "It is wrong."}) == (report.exit_code, report.disclosed)
-    assert (0, shown) == (plain.exit_code, plain.disclosed)
+    assert report.exit_code == 0
+    assert report.disclosed == {**shown, "reason": "It is wrong."}
+    assert plain.exit_code == 0
+    assert plain.disclosed == shown
     assert "--  a proof alone does not show whether the event's keys were allowed to sign" in report.notes
     assert "ok  its signatures: good" in report.notes
 
@@ -954,7 +970,8 @@ def test_a_proof_of_an_event_of_any_kind_is_valid(tmp_path: Path) -> None:
     for at, row in enumerate(log.rows):
         report = verify.verify_path(proof_file(tmp_path / "p.json", log, at), trust)
 
-        assert (0, row["kind"]) == (report.exit_code, report.disclosed["kind"])
+        assert report.exit_code == 0
+        assert report.disclosed["kind"] == row["kind"]
 
 
 def test_a_tampered_proof_of_a_vote_is_named(tmp_path: Path, trust: Path) -> None:
@@ -979,7 +996,8 @@ def test_a_tampered_proof_of_a_vote_is_named(tmp_path: Path, trust: Path) -> Non
     foreign(forged)
     assert found(11, made=forged) == {"EVENT_SIG"}
     report = verify.verify_path(proof_file(tmp_path / "p.json", forged, 10), trust, signatures=False)
-    assert (0, "--  its signatures: not checked" in report.notes) == (report.exit_code, True)
+    assert report.exit_code == 0
+    assert "--  its signatures: not checked" in report.notes
 
 
 def test_a_proof_needs_the_quorum_too(tmp_path: Path) -> None:
@@ -1030,7 +1048,8 @@ def test_memory_use_depends_on_state_not_log_length(tmp_path: Path) -> None:
 
     peak = tracemalloc.get_traced_memory()[1]
     tracemalloc.stop()
-    assert (report.exit_code, report.leaves) == (0, 3_002)
+    assert report.exit_code == 0
+    assert report.leaves == 3_002
     assert peak < 1 << 20
 
 
@@ -1100,7 +1119,8 @@ def test_standalone_script_checks_a_votes_log_with_workers(tmp_path: Path, pytho
     told = run(str(tmp_path / "small"), "--verdicts", "--json")
     plain = run(str(tmp_path / "small"), "--verdicts", "--no-signatures")
 
-    assert (good.returncode, good.stderr) == (0, "")
+    assert good.returncode == 0
+    assert good.stderr == ""
     assert "ok  209 signatures of events" in good.stdout
     assert [(fact(1), "verified")] == [(row["fact"], row["verdict"]) for row in json.loads(told.stdout)["verdicts"]]
     assert 'verdict {"fact": ' in plain.stdout

@@ -45,7 +45,8 @@ def test_a_key_without_a_passphrase_is_plain(admin: AdminKeyFile) -> None:
 
     made = admin.make()
 
-    assert (before, admin.state) == ("absent", "plain")
+    assert before == "absent"
+    assert admin.state == "plain"
     assert made == admin.open() == admin.make() == admin.open("whatever")
     assert f"cortex-admin-key/v1 {ORIGIN} plain {base64.b64encode(made.seed).decode()}\n" == admin.path.read_text()
     assert os.name == "nt" or stat.S_IMODE(admin.path.stat().st_mode) == 0o600
@@ -54,7 +55,8 @@ def test_a_key_without_a_passphrase_is_plain(admin: AdminKeyFile) -> None:
 def test_a_locked_key_opens_with_its_passphrase_only(admin: AdminKeyFile) -> None:
     made = admin.make("correct horse")
 
-    assert ("locked", made) == (admin.state, admin.open("correct horse"))
+    assert admin.state == "locked"
+    assert admin.open("correct horse") == made
     with pytest.raises(Forbidden, match="is locked"):
         admin.open()
     for wrong in ("Correct horse", "correct horse ", "x"):
@@ -82,7 +84,8 @@ def test_plain_key_is_not_mistaken_for_a_locked_one(admin: AdminKeyFile) -> None
     with pytest.raises(Conflict, match="already exists, without a passphrase"):
         admin.make("secret")
 
-    assert ("plain", made) == (admin.state, admin.open())
+    assert admin.state == "plain"
+    assert admin.open() == made
 
 
 def test_locking_and_unlocking_keep_the_key(admin: AdminKeyFile) -> None:
@@ -97,7 +100,9 @@ def test_locking_and_unlocking_keep_the_key(admin: AdminKeyFile) -> None:
 
     admin.unlock("secret")
 
-    assert (locked, "plain", made) == (unchanged, admin.state, admin.open())
+    assert unchanged == locked
+    assert admin.state == "plain"
+    assert admin.open() == made
     with pytest.raises(Conflict, match="is not locked"):
         admin.unlock("secret")
     assert {path.name for path in admin.path.parent.iterdir()} == {admin.path.name, f"{admin.path.name}.lock"}
@@ -224,10 +229,13 @@ def test_rotation_keeps_the_form_and_resumes_after_a_crash(admin: AdminKeyFile, 
 
     admin.take_next(keep_old=True)
 
-    assert (old, prepared) == (before, again)
-    assert (state, prepared) == (admin.state, admin.open(passphrase))
+    assert old == before
+    assert prepared == again
+    assert state == admin.state
+    assert prepared == admin.open(passphrase)
     kept = AdminKeyFile(admin.path.with_name(f"{admin.path.name}.1"), ORIGIN)
-    assert (state, old) == (kept.state, kept.open(passphrase))
+    assert state == kept.state
+    assert old == kept.open(passphrase)
     with pytest.raises(NotFound, match="next does not exist"):
         admin.take_next()
 
@@ -263,7 +271,8 @@ def test_concurrent_creation_yields_one_key(admin: AdminKeyFile) -> None:
     for thread in threads:
         thread.join()
 
-    assert (len(made), len(set(made))) == (8, 1)
+    assert len(made) == 8
+    assert len(set(made)) == 1
 
 
 @pytest.mark.skipif(os.name == "nt", reason="needs a limit on file sizes")
@@ -274,5 +283,7 @@ def test_a_full_disk_leaves_the_key_as_it_was(admin: AdminKeyFile) -> None:
         [sys.executable, "-c", FULL_DISK, str(admin.path), ORIGIN], capture_output=True, text=True, check=True
     ).stdout
 
-    assert ("unavailable", "plain", made) == (told.split()[0], admin.state, admin.open())
+    assert told.split()[0] == "unavailable"
+    assert admin.state == "plain"
+    assert admin.open() == made
     assert {path.name for path in admin.path.parent.iterdir()} == {admin.path.name, f"{admin.path.name}.lock"}

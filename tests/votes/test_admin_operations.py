@@ -66,7 +66,10 @@ def begun(memory: Memory) -> Memory:
 def test_the_admin_key_is_shown_with_its_file_and_its_state(begun: Memory) -> None:
     found = begun.call(ShowAdmin())
 
-    assert ("plain", True, False, found.admin) == (found.state, found.in_force, found.rotating, found.public)
+    assert found.state == "plain"
+    assert found.in_force is True
+    assert found.rotating is False
+    assert found.public == found.admin
     assert begun.home in Path(found.path).parents
     assert os.name == "nt" or stat.S_IMODE(Path(found.path).stat().st_mode) == 0o600
 
@@ -83,8 +86,12 @@ def test_missing_admin_key_is_reported(begun: Memory, memory_factory: MemoryFact
     found = begun.call(ShowAdmin())
     there = memory_factory(admin_key=away).call(ShowAdmin())
 
-    assert (found.state, found.public, found.in_force) == ("absent", None, None)
-    assert ("plain", True, str(away)) == (there.state, there.in_force, there.path)
+    assert found.state == "absent"
+    assert found.public is None
+    assert found.in_force is None
+    assert there.state == "plain"
+    assert there.in_force is True
+    assert there.path == str(away)
     for request in (LockAdmin(), UnlockAdmin(), RotateAdmin()):
         refused(begun, request, Forbidden, "is not on this machine")
     refused(begun, SetPolicy(rule="linear"), Forbidden, "is not on this machine")
@@ -98,7 +105,8 @@ def test_wrong_admin_key_is_reported_and_signs_nothing(begun: Memory) -> None:
 
     found = begun.call(ShowAdmin())
 
-    assert (found.in_force, found.public != found.admin) == (False, True)
+    assert found.in_force is False
+    assert found.public != found.admin
     refused(begun, RotateAdmin(), KeyNotValid, r"neither .* is this log's admin key")
     refused(begun, SetPolicy(rule="linear"), KeyNotValid, r"neither .* is this log's admin key")
     assert not private_files.locate_next_key(file.path).exists()
@@ -118,9 +126,13 @@ def test_a_key_is_locked_and_unlocked_by_the_passphrase_of_the_settings(
     trusted = with_secret.call(TrustAgent(name="bob", level="trusted"))
     unlocked = with_secret.call(UnlockAdmin())
 
-    assert (locked.state, locked.in_force) == ("locked", True)
-    assert (blind.state, blind.public, blind.in_force) == ("locked", None, None)
-    assert (trusted.level, unlocked.state) == ("trusted", "plain")
+    assert locked.state == "locked"
+    assert locked.in_force is True
+    assert blind.state == "locked"
+    assert blind.public is None
+    assert blind.in_force is None
+    assert trusted.level == "trusted"
+    assert unlocked.state == "plain"
     assert begun.call(TrustAgent(name="bob", level="untrusted")).level == "untrusted"
 
 
@@ -135,7 +147,8 @@ def test_without_a_passphrase_nothing_is_locked_or_unlocked(begun: Memory) -> No
     with pytest.raises(Forbidden) as closed:
         begun.call(UnlockAdmin())
 
-    assert (before, locked) == (after, file_of(begun).path.read_bytes())
+    assert after == before
+    assert file_of(begun).path.read_bytes() == locked
     for caught in (plain, closed):
         assert "CORTEX_ADMIN_PASSPHRASE" in caught.value.hint
 
@@ -218,8 +231,11 @@ def test_next_signing_operation_completes_an_interrupted_rotation(begun: Memory)
         begun.call(request)
 
         after = begun.call(ShowAdmin())
-        assert (shown.in_force, shown.rotating) == (False, True)
-        assert (True, False, done.admin) == (after.in_force, after.rotating, after.admin)
+        assert shown.in_force is False
+        assert shown.rotating is True
+        assert after.in_force is True
+        assert after.rotating is False
+        assert after.admin == done.admin
         assert before + (not isinstance(request, RotateAdmin)) == size(begun)
 
 
@@ -229,7 +245,8 @@ def test_prepared_but_unlogged_key_is_reused(begun: Memory) -> None:
     before = begun.call(TrustAgent(name="bob", level="trusted"))
     done = begun.call(RotateAdmin())
 
-    assert ("trusted", prepared.public.hex()) == (before.level, done.admin)
+    assert before.level == "trusted"
+    assert done.admin == prepared.public.hex()
 
 
 def test_locking_cannot_change_during_a_rotation(begun: Memory, memory_factory: MemoryFactory) -> None:
@@ -256,7 +273,8 @@ def test_concurrent_rotations_are_serialized(memory: Memory) -> None:
     codes = wait_for_all(running)
 
     assert codes == [0, 0, 0]
-    assert (size(memory), memory.call(ShowAdmin()).in_force) == (5, True)
+    assert size(memory) == 5
+    assert memory.call(ShowAdmin()).in_force is True
 
 
 @pytest.mark.skipif(os.name == "nt", reason="no SIGKILL")
@@ -288,12 +306,10 @@ def test_the_rules_are_read_without_a_log_and_without_the_admin_key(memory: Memo
     file_of(memory).path.unlink()
     after = memory.call(SetPolicy())
 
-    assert (
-        before.origin,
-        before.changed,
-        before.policy["rule"],
-        before.policy["quorum"],
-    ) == (None, False, "weighted", 3)
+    assert before.origin is None
+    assert before.changed is False
+    assert before.policy["rule"] == "weighted"
+    assert before.policy["quorum"] == 3
     assert before.policy == after.policy
 
 
@@ -303,7 +319,10 @@ def test_policy_update_changes_only_the_specified_parameters(begun: Memory) -> N
 
     changed = {"rule": "linear", "quorum": 2}
     prior = {"standard": [4, 1], "trusted": [9, 2], "untrusted": [1, 1]}
-    assert (first.changed, first.entry, second.changed, second.entry) == (True, 2, True, 3)
+    assert first.changed is True
+    assert first.entry == 2
+    assert second.changed is True
+    assert second.entry == 3
     given = {name: value for name, value in second.policy.items() if name != "prior"}
     assert {**given, **changed} == given
     assert prior == {level: list(units) for level, units in second.policy["prior"].items()}
@@ -316,7 +335,9 @@ def test_unchanged_policy_adds_no_event_and_needs_no_key(begun: Memory) -> None:
 
     told = begun.call(SetPolicy(rule="weighted", parameters={"quorum": 3}))
 
-    assert (False, None, before) == (told.changed, told.entry, size(begun))
+    assert told.changed is False
+    assert told.entry is None
+    assert size(begun) == before
 
 
 @pytest.mark.parametrize(
@@ -347,7 +368,8 @@ def test_new_policy_applies_to_verdicts_immediately(begun: Memory) -> None:
     begun.call(SetPolicy(rule="linear"))
     linear = begun.call(ReadVotes(id=fact.id))
 
-    assert (weighted.verdict, linear.verdict) == ("verified", "none")
+    assert weighted.verdict == "verified"
+    assert linear.verdict == "none"
     assert linear.consensus_score == 1.1
 
 
@@ -376,7 +398,8 @@ def test_new_log_reuses_the_key_left_by_a_killed_process(memory_factory: MemoryF
     memory.call(AddAgent(name="ann"))
 
     origin = memory.call(InitVoteLog()).origin
-    assert (left.origin, key.public.hex()) == (origin, memory.call(ShowAgent(name="ann")).admin)
+    assert left.origin == origin
+    assert key.public.hex() == memory.call(ShowAgent(name="ann")).admin
 
 
 def test_admin_key_of_another_log_cannot_create_a_log(memory_factory: MemoryFactory, tmp_path: Path) -> None:
@@ -388,7 +411,8 @@ def test_admin_key_of_another_log_cannot_create_a_log(memory_factory: MemoryFact
         for request in (InitNode(), InitVoteLog(), AddAgent(name="ann")):
             refused(second, request, Conflict, "admin key of another log")
 
-        assert ("", held) == (node_of(second), place.read_bytes())
+        assert node_of(second) == ""
+        assert place.read_bytes() == held
         second.store("one")
         refused(second, InitVoteLog(), Conflict, "set it to a new file for each database")
 
@@ -470,7 +494,9 @@ def test_clock_jump_blocks_votes_until_the_admin_confirms(begun: Memory) -> None
     confirmed = begun.call(ConfirmClock())
     cast = begun.call(vote)
 
-    assert (before, begun.clock.at, 2) == (confirmed.before, confirmed.at, confirmed.entry)
+    assert confirmed.before == before
+    assert confirmed.at == begun.clock.at
+    assert confirmed.entry == 2
     assert cast.entry == 3
     refused(begun, ConfirmClock(), Conflict, "no gap to confirm")
 
@@ -490,7 +516,9 @@ def test_settlement_waits_for_clock_confirmation(begun: Memory) -> None:
     begun.call(CastVote(id=fact.id, vote=1, agent="bob"))
     after = begun.call(ReadVotes(id=fact.id)).due
 
-    assert (before, between is not None, after) == (0.0, True, None)
+    assert before == 0.0
+    assert between is not None
+    assert after is None
     assert begun.call(ShowAgent(name="cem")).evidence_for > 0.0
 
 
@@ -508,7 +536,10 @@ def test_clock_confirmation_can_be_previewed(begun: Memory) -> None:
 
     shown = begun.call(ConfirmClock(preview=True))
 
-    assert (before, begun.clock.at, None, None) == (shown.before, shown.at, shown.entry, shown.hash)
+    assert shown.before == before
+    assert shown.at == begun.clock.at
+    assert shown.entry is None
+    assert shown.hash is None
     refused(begun, TrustAgent(name="bob", level="trusted"), ClockAhead, "more than 30 days after")
     assert begun.call(ConfirmClock()).entry == 2
 

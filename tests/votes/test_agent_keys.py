@@ -208,7 +208,8 @@ def test_signature_verifies_with_the_public_key(key_path: Path) -> None:
 
     signature = key.sign(b"message")
 
-    assert (len(key.public), len(signature)) == (32, 64)
+    assert len(key.public) == 32
+    assert len(signature) == 64
     assert VerifyKey(key.public).verify(b"message", signature) == b"message"
 
 
@@ -349,7 +350,8 @@ def test_the_agents_own_key_is_found_before_the_servers(tmp_path: Path) -> None:
     served = agent_keys.find(tmp_path, ORIGIN, "bob")
     own = agent_keys.make(agent_keys.get_agent_path(tmp_path, ORIGIN, "bob"), "bob", ORIGIN)
 
-    assert (None, FoundKey(custody, "server")) == (before, served)
+    assert before is None
+    assert FoundKey(custody, "server") == served
     assert FoundKey(own, "agent") == agent_keys.find(tmp_path, ORIGIN, "bob")
     assert None is agent_keys.find(tmp_path, OTHER, "bob")
     assert None is agent_keys.find(tmp_path, ORIGIN, "Bob")
@@ -419,7 +421,8 @@ def test_interrupted_rotation_is_finished_by_the_next(key_path: Path) -> None:
 
     agent_keys.take_next(key_path, keep_old=True)
 
-    assert (prepared, old) == (agent_keys.load(key_path), AgentKey("bob", old.seed))
+    assert prepared == agent_keys.load(key_path)
+    assert old == AgentKey("bob", old.seed)
     assert not key_path.with_name("bob.key.2").exists()
 
 
@@ -446,7 +449,8 @@ def test_number_of_old_keys_is_limited(key_path: Path, monkeypatch: pytest.Monke
     with pytest.raises(Unavailable, match=r"too many old keys .*\(the limit is 1\)"):
         agent_keys.take_next(key_path, keep_old=True)
 
-    assert (second, first) == (agent_keys.load(key_path), agent_keys.load(key_path.with_name("bob.key.1")))
+    assert second == agent_keys.load(key_path)
+    assert first == agent_keys.load(key_path.with_name("bob.key.1"))
 
 
 @posix
@@ -490,7 +494,8 @@ def test_a_full_disk_leaves_no_key_and_no_change(key_path: Path) -> None:
     old = agent_keys.make(key_path, "bob", ORIGIN)
     prepared = run("prepare_next", key_path)
 
-    assert (made.split()[0], left) == ("unavailable", [])
+    assert made.split()[0] == "unavailable"
+    assert left == []
     assert prepared.split()[0] == "unavailable"
     assert old == agent_keys.load(key_path)
     assert {path.name for path in key_path.parent.iterdir()} == {"bob.key", "bob.key.lock"}

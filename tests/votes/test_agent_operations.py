@@ -85,13 +85,16 @@ def test_new_agent_gets_its_own_key_and_trust_from_the_admin_key(memory: Memory)
     added = memory.call(AddAgent(name="bob"))
     cast = memory.call(CastVote(id=fact.id, vote=1, agent="bob"))
 
-    assert (
-        added.change, added.level, added.custody, added.projects, added.entry
-    ) == ("registered", "standard", "agent", ["*"], 1)  # fmt: skip
+    assert added.change == "registered"
+    assert added.level == "standard"
+    assert added.custody == "agent"
+    assert added.projects == ["*"]
+    assert (added.entry == 1)  # fmt: skip
     assert str(key_path(memory, "bob")) == added.key_path
     assert os.name == "nt" or stat.S_IMODE(key_path(memory, "bob").stat().st_mode) == 0o600
     assert agent_keys.load(key_path(memory, "bob")).public.hex() == added.public
-    assert (cast.custody, cast.weight) == ("agent", 1.098612)
+    assert cast.custody == "agent"
+    assert cast.weight == 1.098612
 
 
 @pytest.mark.parametrize("level", ["untrusted", "standard", "trusted"])
@@ -129,7 +132,8 @@ def test_a_locked_admin_key_gives_trust_with_its_passphrase_only(memory: Memory,
     standard = memory_factory(admin_passphrase="open sesame").call(AddAgent(name="cem"))
     wrong = memory_factory(admin_passphrase="open barley")
 
-    assert (untrusted.level, standard.level) == ("untrusted", "standard")
+    assert untrusted.level == "untrusted"
+    assert standard.level == "standard"
     refused(wrong, AddAgent(name="dov"), Forbidden, "wrong passphrase")
 
 
@@ -219,7 +223,8 @@ def test_key_is_written_to_the_requested_path_without_overwriting(memory: Memory
     cast = memory.call(CastVote(id=fact.id, vote=1, key=str(tmp_path / "ann.key")))
 
     assert (tmp_path / "taken").read_text() == "a letter"
-    assert (cast.agent, cast.custody) == ("ann", "agent")
+    assert cast.agent == "ann"
+    assert cast.custody == "agent"
     assert not key_path(memory, "ann").exists()
 
 
@@ -324,7 +329,9 @@ def test_one_concurrent_process_registers_a_name(memory: Memory) -> None:
 def test_no_agents_without_a_log(memory: Memory) -> None:
     found = memory.call(ListAgents())
 
-    assert (found.origin, found.agents, found.next) == (None, [], None)
+    assert found.origin is None
+    assert found.agents == []
+    assert found.next is None
     with pytest.raises(NotFound, match="unknown agent bob"):
         memory.call(ShowAgent(name="bob"))
 
@@ -339,11 +346,15 @@ def test_agents_are_listed_by_name_and_in_pages(memory: Memory) -> None:
     second = memory.call(ListAgents(limit=3, cursor=first.next))
 
     assert [agent.name for agent in first.agents] == ["ann", "bob", "cem"]
-    assert (first.next, second.next) == ("cem", None)
+    assert first.next == "cem"
+    assert second.next is None
     tester = second.agents[0]
-    assert (
-        tester.name, tester.level, tester.votes, tester.keys, tester.custody, tester.weight
-    ) == ("tester", "untrusted", 1, 1, "server", 0.0)  # fmt: skip
+    assert tester.name == "tester"
+    assert tester.level == "untrusted"
+    assert tester.votes == 1
+    assert tester.keys == 1
+    assert tester.custody == "server"
+    assert (tester.weight == 0.0)  # fmt: skip
 
 
 def test_agent_is_shown_with_its_keys_and_log(memory: Memory, tmp_path: Path) -> None:
@@ -359,8 +370,12 @@ def test_agent_is_shown_with_its_keys_and_log(memory: Memory, tmp_path: Path) ->
         (rotated.public, ["*"], 2, None, None),
         (device.public, ["billing"], 3, 4, "revoked"),
     ]
-    assert (found.level, found.reputation, found.key_here, found.entries) == ("standard", 0.75, "agent", 5)
-    assert (origin_of(memory), "weighted") == (found.log, found.policy["rule"])
+    assert found.level == "standard"
+    assert found.reputation == 0.75
+    assert found.key_here == "agent"
+    assert found.entries == 5
+    assert found.log == origin_of(memory)
+    assert found.policy["rule"] == "weighted"
     assert found.vkey.startswith(found.log)
     assert agent_keys.load(key_path(memory, "bob")).public.hex() == rotated.public
 
@@ -378,7 +393,8 @@ def test_linear_rule_weighs_a_tenth_except_for_revoked_agents(memory: Memory) ->
     cast = memory.call(CastVote(id=fact.id, vote=1, agent="bob")).weight
 
     assert listed == {"ann": 0.1, "bob": 0.1, "eve": 0.0}
-    assert (shown, cast) == (0.1, 0.1)
+    assert shown == 0.1
+    assert cast == 0.1
 
 
 def test_votes_of_a_revoked_agent_are_not_counted(memory: Memory, tmp_path: Path) -> None:
@@ -394,14 +410,17 @@ def test_votes_of_a_revoked_agent_are_not_counted(memory: Memory, tmp_path: Path
     back = memory.call(ShowAgent(name="bob")).votes
     memory.call(CastVote(id=facts[0].id, vote=1, key=str(tmp_path / "new.key")))
 
-    assert (revoked, back, memory.call(ShowAgent(name="bob")).votes) == (0, 0, 1)
+    assert revoked == 0
+    assert back == 0
+    assert memory.call(ShowAgent(name="bob")).votes == 1
 
 
 def test_reading_needs_no_admin_key(memory: Memory) -> None:
     memory.call(AddAgent(name="bob"))
     without_admin(memory)
 
-    assert (memory.call(ShowAgent(name="bob")).name, len(memory.call(ListAgents()).agents)) == ("bob", 1)
+    assert memory.call(ShowAgent(name="bob")).name == "bob"
+    assert len(memory.call(ListAgents()).agents) == 1
 
 
 # Trust.
@@ -417,8 +436,10 @@ def test_trust_is_raised_and_lowered_by_the_admin_key(memory: Memory) -> None:
     lowered = memory.call(TrustAgent(name="bob", level="untrusted"))
     after = memory.call(ReadVotes(id=fact.id))
 
-    assert (raised.level, lowered.level) == ("trusted", "untrusted")
-    assert (before, after.sigma) == (2.197224, 0.0)
+    assert raised.level == "trusted"
+    assert lowered.level == "untrusted"
+    assert before == 2.197224
+    assert after.sigma == 0.0
     assert "lowered after this vote" in str(after.votes[0].why_zero)
 
 
@@ -450,7 +471,9 @@ def test_revoked_agent_cannot_vote_and_its_votes_have_no_weight(memory: Memory, 
 
     revoked = memory.call(RevokeAgent(name="bob"))
 
-    assert (revoked.change, revoked.level, revoked.notes) == ("revoked", "revoked", [])
+    assert revoked.change == "revoked"
+    assert revoked.level == "revoked"
+    assert revoked.notes == []
     assert memory.call(ReadVotes(id=fact.id)).sigma == 0.0
     refused(memory, CastVote(id=fact.id, vote=1, agent="bob"), KeyNotValid, "was revoked")
     refused(memory, RevokeAgent(name="bob"), Conflict, "is already revoked")
@@ -485,7 +508,9 @@ def test_single_key_is_revoked_by_prefix(memory: Memory, tmp_path: Path) -> None
 
     revoked = memory.call(RevokeAgent(name="bob", public=str(device.public)[:12]))
 
-    assert ("key revoked", device.public, "standard") == (revoked.change, revoked.public, revoked.level)
+    assert revoked.change == "key revoked"
+    assert revoked.public == device.public
+    assert revoked.level == "standard"
     refused(
         memory, CastVote(id=fact.id, vote=1, key=str(tmp_path / "device.key")), KeyNotValid, "of agent bob was revoked"
     )
@@ -512,8 +537,11 @@ def test_a_device_key_is_signed_by_a_key_of_the_agent_without_the_admin(memory: 
     added = memory.call(AddAgentKey(name="bob", out=str(tmp_path / "device.key")))
     cast = memory.call(CastVote(id=fact.id, vote=1, key=str(tmp_path / "device.key")))
 
-    assert (added.change, added.custody, added.projects) == ("key added", "agent", ["*"])
-    assert (cast.agent, cast.weight) == ("bob", 1.098612)
+    assert added.change == "key added"
+    assert added.custody == "agent"
+    assert added.projects == ["*"]
+    assert cast.agent == "bob"
+    assert cast.weight == 1.098612
 
 
 def test_admin_signs_a_new_key_if_no_agent_key_is_available(memory: Memory, tmp_path: Path) -> None:
@@ -542,7 +570,8 @@ def test_key_cannot_delegate_more_projects_than_it_has(memory: Memory, tmp_path:
     narrower = memory.call(AddAgentKey(name="bob", out=str(tmp_path / "a.key"), projects=["billing", "bill*"]))
     same = memory.call(AddAgentKey(name="bob", out=str(tmp_path / "b.key")))
 
-    assert (narrower.projects, same.projects) == (["bill*", "billing"], ["bill*", "mail"])
+    assert narrower.projects == ["bill*", "billing"]
+    assert same.projects == ["bill*", "mail"]
 
 
 def test_leftover_device_key_is_reused_and_a_registered_one_refused(memory: Memory, tmp_path: Path) -> None:
@@ -591,7 +620,9 @@ def test_only_the_new_key_signs_after_rotation(memory: Memory, tmp_path: Path) -
 
     rotated = memory.call(RotateAgentKey(name="bob"))
 
-    assert (rotated.change, rotated.projects, rotated.custody) == ("key rotated", ["w*"], "agent")
+    assert rotated.change == "key rotated"
+    assert rotated.projects == ["w*"]
+    assert rotated.custody == "agent"
     assert old != key_path(memory, "bob").read_text()
     assert not private_files.locate_next_key(key_path(memory, "bob")).exists()
     refused(memory, CastVote(id=fact.id, vote=1, key=str(tmp_path / "old.key")), KeyNotValid, "was rotated")
@@ -618,7 +649,8 @@ def test_external_key_is_rotated_in_place(memory: Memory, tmp_path: Path) -> Non
     refused(memory, RotateAgentKey(name="ann"), NotFound, "no key of agent ann is on this machine")
     rotated = memory.call(RotateAgentKey(name="ann", key=str(path)))
 
-    assert (str(path), True) == (rotated.key_path, before != path.read_text())
+    assert rotated.key_path == str(path)
+    assert before != path.read_text()
 
 
 def test_rotation_logged_but_not_saved_is_completed(memory: Memory) -> None:
@@ -637,8 +669,11 @@ def test_rotation_logged_but_not_saved_is_completed(memory: Memory) -> None:
         finished = again.call(RotateAgentKey(name="bob"))
         cast = again.call(CastVote(id=fact.id, vote=1, agent="bob"))
 
-    assert (done.public, done.entry, done.hash) == (finished.public, finished.entry, finished.hash)
-    assert (before, before) == (cast.entry, size(memory) - 1)
+    assert done.public == finished.public
+    assert done.entry == finished.entry
+    assert done.hash == finished.hash
+    assert cast.entry == before
+    assert size(memory) - 1 == before
 
 
 def test_prepared_but_unlogged_key_is_reused(memory: Memory) -> None:

@@ -74,7 +74,8 @@ def keep(memory: Memory, fact_id: str) -> list[str]:
 def test_duplicate_is_a_vote_of_both_agents(memory: Memory) -> None:
     first = store(memory, CLAUDE)
     again = store(memory, CODEX)
-    assert (first.notes, again.notes) == ([], ["Your store confirms it independently: +1."])
+    assert first.notes == []
+    assert again.notes == ["Your store confirms it independently: +1."]
     assert again.consensus_score > 1.5
     assert {vote.agent: vote.reason for vote in memory.call(ReadVotes(id=first.id)).votes} == {
         CODEX: "automatic: stored the same fact without having been shown it",
@@ -91,7 +92,8 @@ def test_votes_for_all_wordings_go_to_the_first(memory: Memory) -> None:
     second = store(memory, CODEX, REWORDED, type="decision")
     assert second.notes == [f"Your store confirms [{first.id[-8:]}] independently: +1."]
     assert store(memory, GEMINI, REWORDED, type="decision").duplicate
-    assert (votes(memory, first.id), votes(memory, second.id)) == ({CLAUDE: 1, CODEX: 1, GEMINI: 1}, {})
+    assert votes(memory, first.id) == {CLAUDE: 1, CODEX: 1, GEMINI: 1}
+    assert votes(memory, second.id) == {}
 
 
 @needs_model
@@ -224,7 +226,8 @@ def test_imported_and_false_facts_get_no_vote(memory: Memory, tmp_path: Path) ->
     memory.call(ResolveFact(id=false.id, truth="false"))
     store(memory, CODEX)
     assert imported.duplicate
-    assert (votes(memory, imported.id), votes(memory, false.id)) == ({}, {})
+    assert votes(memory, imported.id) == {}
+    assert votes(memory, false.id) == {}
 
 
 @pytest.mark.parametrize(("size", "expected"), [(2, {CLAUDE: 1, CODEX: 1}), (21, {})])
@@ -240,7 +243,8 @@ def test_failed_vote_does_not_fail_the_store(memory: Memory) -> None:
     memory.call(RevokeAgent(name=CODEX))
     second = store(memory, CODEX, REWORDED)
     assert second.notes == ["It repeats a known fact, but the confirming vote failed (key_not_valid)."]
-    assert (second.duplicate, votes(memory, first.id)) == (False, {})
+    assert second.duplicate is False
+    assert votes(memory, first.id) == {}
 
 
 def test_review_vouches_for_clients_and_repeats_their_votes(memory_factory: MemoryFactory) -> None:
@@ -270,7 +274,8 @@ def test_verified_fact_leads_its_type_however_old(memory: Memory) -> None:
     memory.clock.advance(days=1)
     echo = memory.store(REWORDED)
     shown = [fact.id for fact in memory.call(Recall(max_tokens=500)).facts]
-    assert (shown[0], echo.id in shown) == (first.id, False)
+    assert shown[0] == first.id
+    assert echo.id not in shown
     assert first.id not in [fact.id for fact in memory.call(Recall(project="other")).facts]
     memory.call(ReviseFact(id=first.id, content="Invoices are sent weekly"))
     memory.clock.advance(days=1)

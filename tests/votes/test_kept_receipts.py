@@ -105,9 +105,15 @@ def test_vote_retried_after_a_restore_leaves_two_distinct_ballots(begun: Memory)
         aside = next(place.parent.glob("*.before-*"))
         once_more = again.call(ResubmitVotes(receipts=[str(aside)]))
 
-    assert ({"PROMISE_BROKEN"}, 1, 1) == (codes(missed), len(missed.findings), missed.exit_code)
-    assert (done.present, done.taken, [left.vote_id for left in done.outdated], done.exit_code) == (1, 0, [V], 0)
-    assert (accepted.ok, after.ok) == (True, True)
+    assert codes(missed) == {"PROMISE_BROKEN"}
+    assert len(missed.findings) == 1
+    assert missed.exit_code == 1
+    assert done.present == 1
+    assert done.taken == 0
+    assert [left.vote_id for left in done.outdated] == [V]
+    assert done.exit_code == 0
+    assert accepted.ok is True
+    assert after.ok is True
     assert [[second.entry], [V]] == [
         [each.idx for each in receipt_file.read(place)],
         [*receipt_file.read_latest(aside)],
@@ -127,9 +133,12 @@ def test_newest_lost_ballot_of_an_id_is_resubmitted(begun: Memory) -> None:
         reasons = [shown.reason for shown in last.call(ReadVotes(id=fact.id)).votes]
 
         assert [finding.code for finding in missed.findings] == ["PROMISE_BROKEN"] * 2
-        assert (done.taken, len(done.outdated), done.exit_code) == (1, 1, 0)
+        assert done.taken == 1
+        assert len(done.outdated) == 1
+        assert done.exit_code == 0
         assert reasons == ["the second time"]
-        assert (last.call(AcceptVotes()).ok, last.call(VerifyVotes()).ok) == (True, True)
+        assert last.call(AcceptVotes()).ok is True
+        assert last.call(VerifyVotes()).ok is True
 
 
 def test_a_ballot_whose_id_another_agent_has_taken_is_refused(begun: Memory) -> None:
@@ -141,11 +150,9 @@ def test_a_ballot_whose_id_another_agent_has_taken_is_refused(begun: Memory) -> 
 
         done = again.call(ResubmitVotes(receipts=[str(place_of(again))]))
 
-    assert (
-        done.outdated,
-        [(left.agent, left.kind) for left in done.refused],
-        done.exit_code,
-    ) == ([], [("ann", "id_conflict")], 1)
+    assert done.outdated == []
+    assert [(left.agent, left.kind) for left in done.refused] == [("ann", "id_conflict")]
+    assert done.exit_code == 1
 
 
 def test_receipt_of_another_ballot_does_not_count_as_present(tmp_path: Path) -> None:
@@ -168,7 +175,8 @@ def test_only_one_of_two_ballots_with_one_id_is_set_aside(tmp_path: Path) -> Non
 
     count = receipt_file.put_aside(path, tmp_path / "aside", {first.key: first})
 
-    assert (1, [second, one("b")]) == (count, list(receipt_file.read(path)))
+    assert count == 1
+    assert [second, one("b")] == list(receipt_file.read(path))
     assert list(receipt_file.read(tmp_path / "aside")) == [first]
 
 
@@ -185,7 +193,8 @@ def test_all_lines_of_a_lost_ballot_are_set_aside(begun: Memory) -> None:
         accepted = again.call(AcceptVotes())
         aside = next(place.parent.glob("*.before-*"))
 
-    assert (accepted.ok, list(receipt_file.read(place))) == (True, [])
+    assert accepted.ok is True
+    assert list(receipt_file.read(place)) == []
     assert [found.id for found in receipt_file.read(aside)] == [first.id, second.id, first.id]
 
 
@@ -264,7 +273,8 @@ def test_invalid_line_does_not_hide_other_receipts(begun: Memory, spoilt: Callab
         with pytest.raises(Corrupt):
             again.call(VerifyVotes(receipts=[str(place)]))
 
-    assert ({"PROMISE_BROKEN"}, 1) == (codes(report), report.exit_code)
+    assert codes(report) == {"PROMISE_BROKEN"}
+    assert report.exit_code == 1
     assert [told.split(" (")[0] for told in report.unchecked] == ["receipts ann.receipts: cannot be read"]
 
 
@@ -280,7 +290,8 @@ def test_overlong_line_is_not_read_as_a_receipt(tmp_path: Path) -> None:
     found = [placed.receipt.id for part in iter(reading.read_chunk, []) for placed in part]
     reading.close()
 
-    assert (found, len(reading.odd)) == (["b"], 1)
+    assert found == ["b"]
+    assert len(reading.odd) == 1
 
 
 def test_file_with_too_many_invalid_lines_is_reported_once(begun: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -291,7 +302,9 @@ def test_file_with_too_many_invalid_lines_is_reported_once(begun: Memory, monkey
 
         report = again.call(VerifyVotes())
 
-    assert (report.ok, report.exit_code, len(report.unchecked)) == (True, 3, 1)
+    assert report.ok is True
+    assert report.exit_code == 3
+    assert len(report.unchecked) == 1
 
 
 def test_too_many_unmatched_receipts_are_reported(begun: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -361,7 +374,10 @@ def test_mark_stops_before_receipts_of_unverified_entries(begun: Memory) -> None
     later = begun.call(VerifyVotes())
     whole = begun._runner.run(receipts.compare(ctx, task, later, None, [], wanted=False))
 
-    assert (held.checked.compared, held.findings.list, whole.checked.compared, whole.findings.list) == (2, [], 2, [])
+    assert held.checked.compared == 2
+    assert held.findings.list == []
+    assert whole.checked.compared == 2
+    assert whole.findings.list == []
     assert [[size], [place.stat().st_size]] == [[mark.offset for mark in each.marks or []] for each in (held, whole)]
 
 
@@ -375,7 +391,8 @@ def test_receipt_of_another_log_does_not_block_the_mark(begun: Memory) -> None:
 
     after = begun.call(VerifyVotes(incremental=True))
 
-    assert (before.ok, after.ok) == (True, True)
+    assert before.ok is True
+    assert after.ok is True
     assert [any("belong to other logs" in told for told in report.outside) for report in (before, after)] == [
         True,
         False,
@@ -401,7 +418,8 @@ def test_receipt_is_reread_at_its_offset_after_a_mark_and_an_append(tmp_path: Pa
     again = [placed for part in iter(reading.read_chunk, []) for placed in part]
     reading.close()
 
-    assert (places[1], ["b", "c"]) == (reading.start, [placed.receipt.id for placed in seen])
+    assert reading.start == places[1]
+    assert [placed.receipt.id for placed in seen] == ["b", "c"]
     assert seen == again
 
 
@@ -439,9 +457,11 @@ def test_temporary_file_of_another_process_is_not_read_as_receipts(
         during = begun.read_bytes()
     after = comparison.drop_reasons(tmp_path, ORIGIN, "f")
 
-    assert (whole, 2) == (during, len(told))
+    assert during == whole
+    assert len(told) == 2
     assert all("locked" in each for each in told)
-    assert (after, [found.id for found in receipt_file.read(path)]) == ([], ["0", "1", "2"])
+    assert after == []
+    assert [found.id for found in receipt_file.read(path)] == ["0", "1", "2"]
     assert b"because" not in path.read_bytes()
 
 
@@ -455,7 +475,8 @@ def test_forgetting_removes_leftovers_of_a_killed_process(tmp_path: Path, folder
 
     told = comparison.drop_reasons(tmp_path, ORIGIN, "f")
 
-    assert (told, left.exists()) == ([], False)
+    assert told == []
+    assert not left.exists()
     assert b"because" in (folder / "ann.receipts").read_bytes()
 
 
@@ -467,7 +488,8 @@ def test_dot_named_agent_has_receipts_and_other_hidden_files_are_left(tmp_path: 
 
     told = comparison.drop_reasons(tmp_path, ORIGIN, "f")
 
-    assert ([], sorted(kept + others)) == (told, sorted(path.name for path in folder.iterdir()))
+    assert told == []
+    assert sorted(path.name for path in folder.iterdir()) == sorted(kept + others)
     assert others == [name for name in others if b"because" in (folder / name).read_bytes()]
     assert [name for name in kept if b"because" in (folder / name).read_bytes()] == []
 
@@ -492,7 +514,8 @@ def test_concurrent_forgetting_loses_no_receipt(tmp_path: Path, folder: Path) ->
         thread.join()
 
     found = list(receipt_file.read(path))
-    assert ([], [path]) == (told, list(folder.iterdir()))
+    assert told == []
+    assert list(folder.iterdir()) == [path]
     assert [f"{number}" for number in range(400)] == [each.id for each in found]
     assert not any(each.has_reason_for(fact) for each in found for fact in facts)
 
@@ -528,7 +551,8 @@ def test_vote_resubmitted_during_a_forget_keeps_no_reason(begun: Memory, tmp_pat
         done = again.call(ResubmitVotes(receipts=[str(elsewhere)]))
     threads[0].join()
 
-    assert (done.taken, len(elsewhere.read_bytes().splitlines())) == (2, 4)
+    assert done.taken == 2
+    assert len(elsewhere.read_bytes().splitlines()) == 4
     assert tuple(text in elsewhere.read_text() for text in ("I was there", "I heard it")) == (True, False)
 
 

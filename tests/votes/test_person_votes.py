@@ -93,7 +93,9 @@ def test_first_review_creates_the_log_and_trusts_the_person(memory: Memory) -> N
 @pytest.mark.parametrize("caller", [{"at_terminal": True}, {"face": "dashboard", "grant": ADMIN_KEY}])
 def test_manual_vote_trusts_the_person(memory: Memory, caller: dict[str, Any]) -> None:
     vote = memory.call(CastVote(id=memory.store("Backups run at night").id, vote=1), **caller)
-    assert (vote.agent, vote.level, round(vote.weight, 3)) == ("tester", "trusted", 2.197)
+    assert vote.agent == "tester"
+    assert vote.level == "trusted"
+    assert round(vote.weight, 3) == 2.197
     assert any("you are now trusted" in note for note in vote.notes)
 
 
@@ -114,7 +116,8 @@ def test_scripts_other_agents_and_refused_votes_trust_nobody(memory: Memory) -> 
 def test_person_keeps_a_key_of_their_own(memory: Memory) -> None:
     memory.call(AddAgent(name="tester"))
     vote = memory.call(CastVote(id=memory.store("Backups run at night").id, vote=1), at_terminal=True)
-    assert (vote.level, vote.custody) == ("trusted", "agent")
+    assert vote.level == "trusted"
+    assert vote.custody == "agent"
 
 
 @pytest.mark.parametrize("was_person", [False, True])
@@ -171,7 +174,8 @@ def test_agent_using_the_persons_name_votes_under_another_name(
     memory.call(AddAgent(name="tester"))
     keep(memory, {fact: 1})
     vote = memory.call(CastVote(id=fact, vote=-1, reason="They run at noon", agent=named), **caller)
-    assert (vote.agent, vote.weight) == ("tester-agent", 0)
+    assert vote.agent == "tester-agent"
+    assert vote.weight == 0
     assert any("tester is a person" in note for note in vote.notes)
     assert {one.agent: one.vote for one in memory.call(ReadVotes(id=fact)).votes} == {"tester": 1, "tester-agent": -1}
 
@@ -179,7 +183,8 @@ def test_agent_using_the_persons_name_votes_under_another_name(
 def test_trusted_agent_is_no_person(memory: Memory) -> None:
     memory.call(AddAgent(name="auditor", trust="trusted"))
     vote = memory.call(CastVote(id=memory.store("Backups run at night").id, vote=1), face="mcp", actor="auditor")
-    assert (vote.agent, vote.level) == ("auditor", "trusted")
+    assert vote.agent == "auditor"
+    assert vote.level == "trusted"
 
 
 def test_vote_with_the_id_of_the_mark_does_not_block_it(memory: Memory) -> None:

@@ -97,7 +97,8 @@ def path(tmp_path: Path) -> Path:
 
 
 def test_missing_file_has_no_receipts(path: Path) -> None:
-    assert (list(receipt_file.read(path)), receipt_file.read_latest(path)) == ([], {})
+    assert list(receipt_file.read(path)) == []
+    assert receipt_file.read_latest(path) == {}
     assert not path.parent.exists()
 
 
@@ -159,7 +160,8 @@ def test_complete_last_line_without_a_newline_is_preserved(path: Path) -> None:
     before = ids(path)
     receipt_file.append(path, receipt("c"))
 
-    assert (before, ids(path)) == (["a", "b"], ["a", "b", "c"])
+    assert before == ["a", "b"]
+    assert ids(path) == ["a", "b", "c"]
 
 
 @pytest.mark.skipif(os.name == "nt", reason="needs POSIX modes")
@@ -451,7 +453,8 @@ def test_reader_sees_complete_receipts_while_others_append(path: Path) -> None:
 
     receipt_file.append(path, receipt("later"))
 
-    assert (first.id, len(list(reading))) == ("0", 299)
+    assert first.id == "0"
+    assert len(list(reading)) == 299
 
 
 def test_abandoned_reader_does_not_block_appends(path: Path) -> None:
@@ -504,7 +507,8 @@ def test_set_aside_receipts_move_and_the_rest_stay(path: Path) -> None:
 
     count = receipt_file.put_aside(path, aside, {one.key: one for one in (receipt("b"), receipt("x"))})
 
-    assert (count, ids(path)) == (1, ["a", "c"])
+    assert count == 1
+    assert ids(path) == ["a", "c"]
     assert {"b": receipt("b", promise="p", proof="q")} == receipt_file.read_latest(aside)
     assert os.name == "nt" or {0o600} == {stat.S_IMODE(file.stat().st_mode) for file in (path, aside)}
 
@@ -516,7 +520,9 @@ def test_concurrently_resubmitted_ballot_is_not_set_aside(path: Path) -> None:
 
     count = receipt_file.put_aside(path, path.with_name("aside"), {receipt("a").key: receipt("a", idx=3)})
 
-    assert (0, before, False) == (count, path.read_bytes(), path.with_name("aside").exists())
+    assert count == 0
+    assert path.read_bytes() == before
+    assert not path.with_name("aside").exists()
 
 
 def test_ballots_reason_is_taken_from_any_of_its_lines(path: Path) -> None:
@@ -526,7 +532,9 @@ def test_ballots_reason_is_taken_from_any_of_its_lines(path: Path) -> None:
 
     known = receipt_file.read_latest(path)["a"]
 
-    assert (known.reason, known.salt, known.idx) == ("because", "73" * 16, 9)
+    assert known.reason == "because"
+    assert known.salt == "73" * 16
+    assert known.idx == 9
     assert receipt("a") == receipt("a").with_reason(None, b"")
 
 

@@ -76,7 +76,8 @@ def test_backup_from_before_a_rotation_uses_the_archived_admin_key(begun: Memory
     assert f"from before a rotation ({path.name}.1), which is now back in {path}" in told
     with begun.reopen() as again:
         shown = again.call(ShowAdmin())
-        assert (old.admin, True) == (shown.admin, shown.in_force)
+        assert shown.admin == old.admin
+        assert shown.in_force is True
         assert again.call(TrustAgent(name="ann", level="trusted")).level == "trusted"
     kept = agent_keys.decode_seed(path.with_name(f"{path.name}.2").read_text().split()[-1])
     assert kept is not None
@@ -96,10 +97,12 @@ def test_restored_log_can_resume_later_with_the_archived_key(begun: Memory) -> N
         head = again.call(InitVoteLog())
         after = again.call(ShowAdmin())
 
-    assert (False, f"{old.path}.1") == (before.in_force, before.kept)
+    assert before.in_force is False
+    assert before.kept == f"{old.path}.1"
     assert head.restored
     assert "from before a rotation" in (head.by or "")
-    assert (after.in_force, after.kept) == (True, None)
+    assert after.in_force is True
+    assert after.kept is None
 
 
 def test_restoring_a_post_rotation_database_uses_the_newer_key(begun: Memory) -> None:
@@ -115,7 +118,8 @@ def test_restoring_a_post_rotation_database_uses_the_newer_key(begun: Memory) ->
     assert "was resumed" in told
     with begun.reopen() as again:
         shown = again.call(ShowAdmin())
-        assert (new.admin, True) == (shown.admin, shown.in_force)
+        assert shown.admin == new.admin
+        assert shown.in_force is True
     assert {f"{Path(old.path).name}.{number}" for number in (1, 2)} <= {
         path.name for path in Path(old.path).parent.iterdir()
     }
@@ -137,7 +141,10 @@ def test_archived_locked_key_needs_its_passphrase(
         head = again.call(InitVoteLog())
         shown = again.call(ShowAdmin())
 
-    assert (True, "locked", True, old.admin) == (head.restored, shown.state, shown.in_force, shown.admin)
+    assert head.restored is True
+    assert shown.state == "locked"
+    assert shown.in_force is True
+    assert shown.admin == old.admin
 
 
 def test_hint_without_an_archived_key_also_fits_an_older_log(begun: Memory) -> None:
@@ -169,7 +176,8 @@ def test_agent_rotated_since_the_backup_votes_with_its_old_key(begun: Memory) ->
         counted = again.call(CastVote(id=fact.id, vote=1, agent="ann"))
         shown = again.call(ShowAgent(name="ann"))
 
-    assert (counted.custody, counted.vote) == ("agent", 1)
+    assert counted.custody == "agent"
+    assert counted.vote == 1
     assert [key.public for key in shown.keys] == [before]
 
 
@@ -236,7 +244,8 @@ def test_findings_after_a_restore_name_the_cause_and_the_fix(begun: Memory) -> N
     with begun.reopen() as again:
         report = again.call(VerifyVotes())
 
-    assert ({"PROMISE_BROKEN"}, 1) == (codes(report), report.exit_code)
+    assert codes(report) == {"PROMISE_BROKEN"}
+    assert report.exit_code == 1
     assert "the log was restored from a backup at entry 3" in report.findings[0].what
     assert "`cortex vote-ledger resubmit`" in report.findings[0].what
 
@@ -311,9 +320,11 @@ def test_vote_is_resubmitted_with_its_reason(begun: Memory) -> None:
         votes = again.call(ReadVotes(id=fact)).votes
         report = again.call(VerifyVotes())
 
-    assert (done.taken, done.without_reason) == (1, 0)
+    assert done.taken == 1
+    assert done.without_reason == 0
     assert [vote.reason for vote in votes] == ["I was there"]
-    assert (report.ok, report.reasons) == (True, 1)
+    assert report.ok is True
+    assert report.reasons == 1
 
 
 @pytest.mark.parametrize("change", [{}, {"salt": "00" * 16}, {"reason": "I was not"}])
@@ -331,7 +342,9 @@ def test_reasons_missing_from_receipts_are_counted(begun: Memory, change: dict[s
         done = again.call(ResubmitVotes())
         votes = again.call(ReadVotes(id=fact)).votes
 
-    assert (done.taken, done.without_reason, done.exit_code) == (1, 1, 0)
+    assert done.taken == 1
+    assert done.without_reason == 1
+    assert done.exit_code == 0
     assert [(vote.vote, vote.reason) for vote in votes] == [(-1, None)]
 
 
@@ -380,9 +393,11 @@ def test_accept_sets_aside_only_mismatched_receipts_and_suggests_resubmit(begun:
         aside = next(place.parent.glob("*.before-*"))
         done = again.call(ResubmitVotes(receipts=[str(aside)]))
 
-        assert (accepted.ok, after.ok) == (True, True)
+        assert accepted.ok is True
+        assert after.ok is True
         assert any(f"`cortex vote-ledger resubmit --receipts {aside}`" in told for told in accepted.outside)
-        assert ([first], 1) == (list(receipt_file.read_latest(place)), done.taken)
+        assert list(receipt_file.read_latest(place)) == [first]
+        assert done.taken == 1
         assert second in receipt_file.read_latest(aside)
         assert [vote.reason for vote in again.call(ReadVotes(id=fact)).votes] == ["I was there"]
 
@@ -396,9 +411,11 @@ def test_invalid_log_sets_no_receipts_aside(begun: Memory) -> None:
 
         report = again.call(AcceptVotes())
 
-    assert ({"STATE_POLICY", "PROMISE_BROKEN"}, 1) == (codes(report), report.exit_code)
+    assert codes(report) == {"STATE_POLICY", "PROMISE_BROKEN"}
+    assert report.exit_code == 1
     assert any("none were set aside" in told for told in report.outside)
-    assert (before, []) == (place.read_bytes(), list(place.parent.glob("*.before-*")))
+    assert place.read_bytes() == before
+    assert list(place.parent.glob("*.before-*")) == []
 
 
 def test_witness_conflict_sets_no_receipts_aside(memory_factory: MemoryFactory, tmp_path: Path) -> None:
@@ -417,7 +434,8 @@ def test_witness_conflict_sets_no_receipts_aside(memory_factory: MemoryFactory, 
         report = again.call(AcceptVotes())
         aside = list(place_of(again).parent.glob("*.before-*"))
 
-    assert ({"ROLLBACK", "PROMISE_BROKEN"}, []) == (codes(report), aside)
+    assert codes(report) == {"ROLLBACK", "PROMISE_BROKEN"}
+    assert aside == []
 
 
 # What is undone.
@@ -468,7 +486,9 @@ def test_report_lists_agents_revoked_or_demoted_since_the_backup(begun: Memory) 
     assert [(each.kind, each.subject) for each in told.undone] == [("trust", "bob"), ("trust", "carl")]
     assert told.undone[0].what == "agent bob was revoked but is standard again"
     assert told.exit_code == 1
-    assert (told.undone_more, told.untold, told.forgotten_ids) == (0, [], [])
+    assert told.undone_more == 0
+    assert told.untold == []
+    assert told.forgotten_ids == []
 
 
 def test_report_lists_keys_ended_since_the_backup(begun: Memory, tmp_path: Path) -> None:
@@ -497,7 +517,8 @@ def test_revocations_are_carried_over_with_the_admin_key(begun: Memory) -> None:
 
     told = restore_backup(begun, backup)
 
-    assert (told.undone, told.exit_code) == ([], 0)
+    assert told.undone == []
+    assert told.exit_code == 0
     with begun.reopen() as again:
         assert [again.call(ShowAgent(name=name)).keys[0].ended for name in ("ann", "bob")] == ["revoked"] * 2
 
@@ -561,7 +582,8 @@ def test_votes_of_a_reregistered_agent_are_resubmitted(begun: Memory) -> None:
     assert commands(told) == ["cortex agent add bob --trust standard"]
     with begun.reopen() as again:
         again.call(AddAgent(name="bob", trust="standard"))
-        assert ((done := again.call(ResubmitVotes())).taken, done.refused) == (1, [])
+        assert (done := again.call(ResubmitVotes())).taken == 1
+        assert done.refused == []
 
 
 def test_server_signed_agent_is_reregistered_by_voting(begun: Memory) -> None:
@@ -595,7 +617,8 @@ def test_redone_changes_are_not_reported_again(begun: Memory) -> None:
     second = undone(again, Path(first.before or ""))
 
     assert commands(first) == ["cortex agent revoke bob", f"cortex resolve {fact.id} true --revision 1"]
-    assert (commands(second), second.untold) == ([], [])
+    assert commands(second) == []
+    assert second.untold == []
 
 
 def test_newer_backup_undoes_nothing(begun: Memory) -> None:
@@ -608,7 +631,8 @@ def test_newer_backup_undoes_nothing(begun: Memory) -> None:
 
     second = undone(begun, newer)
 
-    assert (commands(first), commands(second)) == (["cortex agent revoke bob"], [])
+    assert commands(first) == ["cortex agent revoke bob"]
+    assert commands(second) == []
     assert second.untold == []
 
 
@@ -652,7 +676,8 @@ def test_restore_report_is_truncated_at_limit(begun: Memory, monkeypatch: pytest
 
     told = undone(begun, backup)
 
-    assert (commands(told), told.undone_more) == (["cortex agent revoke bob", "cortex agent revoke carl"], 1)
+    assert commands(told) == ["cortex agent revoke bob", "cortex agent revoke carl"]
+    assert told.undone_more == 1
     assert told.untold == ["the replaced votes log is more than 3 events ahead of the backup: the rest were not read"]
 
 
@@ -705,7 +730,8 @@ def test_tampered_votes_log_does_not_block_a_restore(begun: Memory, damage: str)
     told = undone(begun, backup)
 
     assert told.undone == []
-    assert (1, [fact.id]) == (told.forgotten, told.forgotten_ids)
+    assert told.forgotten == 1
+    assert told.forgotten_ids == [fact.id]
     with begun.reopen() as again:
         assert again.call(ShowFact(id=fact.id)).content == "one"
 
@@ -719,7 +745,8 @@ def test_previously_allowed_secret_in_a_reason_is_resubmitted(begun: Memory) -> 
     with begun.reopen() as again:
         done = again.call(ResubmitVotes())
 
-        assert (done.taken, done.refused) == (1, [])
+        assert done.taken == 1
+        assert done.refused == []
 
 
 def test_proof_from_before_a_restore_verifies_with_later_trust_lines(memory: Memory, tmp_path: Path) -> None:

@@ -115,9 +115,14 @@ def remote(memory: Memory) -> Remote:
 def test_an_agent_registers_itself_from_another_machine(remote: Remote) -> None:
     taken = remote.submit(remote.agent(ANN))
 
-    assert ("agent", 2, remote.log, False) == (taken.kind, taken.entry, taken.origin, taken.repeated)
+    assert taken.kind == "agent"
+    assert taken.entry == 2
+    assert taken.origin == remote.log
+    assert taken.repeated is False
     shown = remote.memory.call(ShowAgent(name="ann"))
-    assert ("untrusted", public(ANN), None) == (shown.level, shown.keys[0].public, shown.key_here)
+    assert shown.level == "untrusted"
+    assert shown.keys[0].public == public(ANN)
+    assert shown.key_here is None
 
 
 def test_agent_api_key_submits_only_that_agents_events(remote: Remote) -> None:
@@ -148,7 +153,10 @@ def test_repeated_event_is_idempotent_and_a_reused_id_is_refused(remote: Remote)
 
     again = remote.submit(request)
 
-    assert (first.entry, first.hash, first.at, True) == (again.entry, again.hash, again.at, again.repeated)
+    assert again.entry == first.entry
+    assert again.hash == first.hash
+    assert again.at == first.at
+    assert again.repeated is True
     other = remote.agent(EVE, agent="eve", id=request.event["id"])
     remote.refused(other, IdConflict, "is already used by another event")
 
@@ -158,7 +166,8 @@ def test_admin_key_holder_vouches_remotely(remote: Remote) -> None:
     before = remote.memory.call(ShowAgent(name="ann")).level
     remote.submit(remote.by_admin("trust", agent="ann", trust="trusted"))
 
-    assert (before, remote.memory.call(ShowAgent(name="ann")).level) == ("standard", "trusted")
+    assert before == "standard"
+    assert remote.memory.call(ShowAgent(name="ann")).level == "trusted"
 
 
 def test_a_ballot_counts_for_an_agent_that_registered_itself(remote: Remote) -> None:
@@ -172,7 +181,9 @@ def test_a_ballot_counts_for_an_agent_that_registered_itself(remote: Remote) -> 
 
     cast = remote.memory.call(CastVote(id=fact.id, vote=1, ballot=ballot.event, sig=ballot.sigs[0]))
 
-    assert (cast.agent, cast.custody, cast.entry) == ("ann", "agent", 3)
+    assert cast.agent == "ann"
+    assert cast.custody == "agent"
+    assert cast.entry == 3
 
 
 def test_keys_are_added_rotated_and_revoked_from_another_machine(remote: Remote) -> None:
@@ -208,7 +219,8 @@ def test_remote_resolution_applies_and_stores_its_reason(remote: Remote) -> None
     remote.submit(request)
 
     found = remote.memory.call(ReadVotes(id=fact.id))
-    assert (found.verdict, found.resolved) == ("verified", True)
+    assert found.verdict == "verified"
+    assert found.resolved is True
     assert [row[0] for row in remote.memory.sql().execute("SELECT reason FROM vote_reason")] == ["I looked"]
 
 

@@ -107,7 +107,8 @@ def test_a_verdict_is_settled_after_a_day_and_not_before(log: VoteLog) -> None:
     settle(log, hours=1)
     late = [evidence(log, name) for name in names]
 
-    assert (early, late) == ([(0, 0)] * 4, [(1_000_000, 0)] * 4)
+    assert early == [(0, 0)] * 4
+    assert late == [(1_000_000, 0)] * 4
     assert row(log, "settled, due") == (1, None)
 
 

@@ -76,7 +76,8 @@ def test_both_clamp_due_times_to_the_maximum_time(tmp_path: Path) -> None:
     log.vote(names[0], 2)
 
     after = log.value("SELECT settled FROM vote_tally WHERE fact = ?", (fact_id(1),))
-    assert (before, after) == (times.LAST, 1)
+    assert before == times.LAST
+    assert after == 1
     _same_in_both(log, tmp_path)
 
 

@@ -59,7 +59,10 @@ def test_unreadable_receipts_are_recorded_with_the_run_and_shown(voted: Memory) 
 
     assert report.exit_code == 3
     run = last(voted)
-    assert (True, [], report.unchecked, None) == (run.ok, run.codes, run.unchecked, run.damaged)
+    assert run.ok is True
+    assert run.codes == []
+    assert run.unchecked == report.unchecked
+    assert run.damaged is None
     (line,) = [line for line in shown(voted) if line.startswith("votes log verified")]
     assert "not everything could be read" in line
     assert "ann.receipts" in line
@@ -104,7 +107,8 @@ def test_retries_stop_once_receipts_are_readable(voted: Memory) -> None:
     after = last(voted)
     run_checks_once(voted)
 
-    assert (after.unchecked, after.incremental) == ([], True)
+    assert after.unchecked == []
+    assert after.incremental is True
     assert after == last(voted)
 
 
@@ -172,14 +176,16 @@ def test_invalid_last_time_breaks_neither_status_nor_doctor(voted: Memory) -> No
 
     assert found is not None
     assert not found.takes_votes
-    assert (check(voted, "votes").ok, check(voted, "clock").ok) == (False, False)
+    assert check(voted, "votes").ok is False
+    assert check(voted, "clock").ok is False
 
 
 def test_doctor_suggests_verify_if_nothing_was_verified(voted: Memory) -> None:
     votes = check(voted, "votes verified")
     ledger = check(voted, "ledger verified")
 
-    assert (votes.ok, "never" in votes.found) == (True, True)
+    assert votes.ok is True
+    assert "never" in votes.found
     assert "`cortex vote-ledger verify`" in votes.found
     assert "`cortex ledger verify`" in ledger.found
 
@@ -190,7 +196,9 @@ def test_doctor_reports_a_run_with_findings(voted: Memory) -> None:
 
     votes = check(voted, "votes verified")
 
-    assert (votes.ok, "STATE_POLICY" in votes.found, START in votes.found) == (False, True, True)
+    assert votes.ok is False
+    assert "STATE_POLICY" in votes.found
+    assert START in votes.found
     assert "cortex vote-ledger verify" in votes.hint
     assert check(voted, "ledger verified").ok
 
@@ -201,7 +209,8 @@ def test_doctor_reports_unreadable_receipts(voted: Memory) -> None:
 
     votes = check(voted, "votes verified")
 
-    assert (votes.ok, "ann.receipts" in votes.found) == (False, True)
+    assert votes.ok is False
+    assert "ann.receipts" in votes.found
 
 
 def test_doctor_accepts_a_clean_run(voted: Memory) -> None:
@@ -209,7 +218,8 @@ def test_doctor_accepts_a_clean_run(voted: Memory) -> None:
 
     votes = check(voted, "votes verified")
 
-    assert (votes.ok, START in votes.found) == (True, True)
+    assert votes.ok is True
+    assert START in votes.found
 
 
 def test_unencodable_text_is_still_recorded(voted: Memory) -> None:

@@ -40,7 +40,10 @@ def voted(memory):
 def test_only_new_signatures_are_checked_and_every_entry_is_read(log):
     report = log.verify(reuse=True)
 
-    assert (report.ok, report.reused, report.signatures, report.checked_from) == (True, 7, 1, 0)
+    assert report.ok is True
+    assert report.reused == 7
+    assert report.signatures == 1
+    assert report.checked_from == 0
 
 
 @pytest.mark.parametrize(
@@ -69,8 +72,11 @@ def test_each_pass_is_timed_and_full_reuses_nothing(voted):
     first, again, full = (voted.call(VerifyVotes(full=full)) for full in (False, False, True))
 
     assert list(again.pass_ms) == ["integrity", "schema", "structure", "signatures", "policy", "text", "outside"]
-    assert (0, first.size, 0) == (first.reused, again.reused, full.reused)
-    assert (0, first.signatures) == (again.signatures, full.signatures)
+    assert first.reused == 0
+    assert again.reused == first.size
+    assert full.reused == 0
+    assert again.signatures == 0
+    assert full.signatures == first.signatures
     runs = voted.sql().execute("SELECT DISTINCT status, details FROM vote_integrity_checks")
     assert runs.fetchall() == [("ok", "[]")]
 

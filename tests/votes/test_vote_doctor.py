@@ -27,8 +27,10 @@ def test_healthy_votes_log_passes(memory: Memory) -> None:
     votes = check(memory, "votes")
     admin = check(memory, "admin key")
 
-    assert (votes.ok, votes.found) == (True, "3 entries, 1 vote")
-    assert (admin.ok, "has no passphrase" in admin.found) == (True, True)
+    assert votes.ok is True
+    assert votes.found == "3 entries, 1 vote"
+    assert admin.ok is True
+    assert "has no passphrase" in admin.found
 
 
 def test_month_without_votes_suggests_confirm_clock(memory: Memory) -> None:
@@ -36,7 +38,8 @@ def test_month_without_votes_suggests_confirm_clock(memory: Memory) -> None:
 
     found = check(memory, "votes")
 
-    assert (found.ok, "confirm-clock" in found.hint) == (False, True)
+    assert found.ok is False
+    assert "confirm-clock" in found.hint
 
 
 def test_different_signing_key_is_reported_with_a_fix(memory: Memory) -> None:
@@ -47,7 +50,8 @@ def test_different_signing_key_is_reported_with_a_fix(memory: Memory) -> None:
 
     found = check(again, "votes")
 
-    assert (found.ok, "cortex vote-ledger init" in found.hint) == (False, True)
+    assert found.ok is False
+    assert "cortex vote-ledger init" in found.hint
     again.close()
 
 
@@ -59,7 +63,8 @@ def test_outdated_admin_key_is_reported(memory: Memory) -> None:
 
     found = check(memory, "admin key")
 
-    assert (found.ok, "not the log's admin key" in found.found) == (False, True)
+    assert found.ok is False
+    assert "not the log's admin key" in found.found
 
 
 def test_an_admin_key_on_another_machine_is_no_fault(memory: Memory) -> None:

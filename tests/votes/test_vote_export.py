@@ -47,7 +47,9 @@ def test_an_export_is_found_valid_by_the_offline_verifier(voted: Memory, tmp_pat
 
     report = voted.call(VerifyExternal(path=str(tmp_path / name), trust=str(tmp_path / "trust"), receipts=[str(kept)]))
 
-    assert ("valid", 6, origin) == (report.status, report.entries, report.origin)
+    assert report.status == "valid"
+    assert report.entries == 6
+    assert report.origin == origin
 
 
 def test_tampered_export_is_detected(voted: Memory, tmp_path: Path) -> None:
@@ -146,7 +148,9 @@ def test_the_same_state_gives_the_same_document(voted: Memory, tmp_path: Path) -
 
     assert first.digest == second.digest
     document = json.loads((tmp_path / "one.json").read_text())
-    assert (document["format"], document["log"], len(document["leaves"])) == ("cortex-ledger/v1", "votes", 6)
+    assert document["format"] == "cortex-ledger/v1"
+    assert document["log"] == "votes"
+    assert len(document["leaves"]) == 6
 
 
 def test_an_archive_holds_the_leaves_and_checkpoints_alone(voted: Memory, tmp_path: Path) -> None:

@@ -74,7 +74,9 @@ def test_untouched_log_of_any_size_has_no_findings(tmp_path: Path, votes: int) -
     report = log.verify()
 
     assert report.findings == []
-    assert (votes, votes // 1_000, 1) == (report.votes, report.merkle_roots, report.checkpoints)
+    assert report.votes == votes
+    assert report.merkle_roots == votes // 1_000
+    assert report.checkpoints == 1
     assert report.exit_code == 0
 
 
@@ -297,9 +299,10 @@ def test_incremental_run_reads_new_entries_and_agrees_with_a_full_run(log: VoteL
 
     assert [] == second.findings == full.findings
     assert first.size == second.checked_from
-    assert (full.root, full.votes, full.merkle_roots, full.checkpoints) == (
-        second.root, second.votes, second.merkle_roots, second.checkpoints,
-    )  # fmt: skip
+    assert full.root == second.root
+    assert full.votes == second.votes
+    assert full.merkle_roots == second.merkle_roots
+    assert (full.checkpoints == second.checkpoints)  # fmt: skip
 
 
 def test_incremental_run_checks_only_new_entries(log: VoteLog) -> None:

@@ -57,7 +57,8 @@ def held(memory: Memory, name: str = "ann") -> dict[str, receipt_file.AgentRecei
 def test_init_creates_the_admin_key_and_a_checkpoint(memory: Memory) -> None:
     head = memory.call(InitVoteLog())
 
-    assert (head.size, head.restored) == (1, False)
+    assert head.size == 1
+    assert head.restored is False
     assert agent_keys.get_admin_path(memory.home, head.origin).exists()
     assert head.size == checkpoint.verify(head.note, [head.vkey], origin=head.origin).size
 
@@ -148,7 +149,8 @@ def test_running_process_recreates_the_log_after_restoring_an_older_backup(memor
 
     again = memory.call(CastVote(id=fact.id, vote=1))
 
-    assert (first.entry, False) == (again.entry, first.origin == again.origin)
+    assert again.entry == first.entry
+    assert first.origin != again.origin
     assert memory.call(VerifyVotes()).size == again.entry + 1
 
 
@@ -218,7 +220,8 @@ def test_unavailable_witness_is_reported_and_the_checkpoint_is_created(memory_fa
     head = memory.call(MakeVoteCheckpoint())
 
     assert [each.outcome for each in head.witnesses] == ["failed"]
-    assert (head.size, head.exit_code) == (1, 3)
+    assert head.size == 1
+    assert head.exit_code == 3
 
 
 def test_witnessing_without_configured_witnesses_is_refused(memory: Memory) -> None:
@@ -250,15 +253,20 @@ def test_clean_log_verifies_fully_then_incrementally(memory: Memory) -> None:
 
     partial = memory.call(VerifyVotes(incremental=True))
 
-    assert (whole.ok, whole.checked_from, whole.size) == (True, 0, 3)
-    assert (partial.ok, partial.checked_from, partial.size) == (True, 3, 4)
+    assert whole.ok is True
+    assert whole.checked_from == 0
+    assert whole.size == 3
+    assert partial.ok is True
+    assert partial.checked_from == 3
+    assert partial.size == 4
     assert set(whole.passes) == {"schema", "structure", "integrity", "checkpoints", "signatures", "policy", "text"}
 
 
 def test_without_a_log_nothing_is_checked(memory: Memory) -> None:
     report = memory.call(VerifyVotes())
 
-    assert (report.ok, report.exit_code) == (True, 3)
+    assert report.ok is True
+    assert report.exit_code == 3
 
 
 def test_report_reflects_skipped_passes(memory: Memory) -> None:
@@ -417,7 +425,8 @@ def test_damaged_receipts_are_reported_and_refused_if_explicitly_passed(memory: 
 
     report = memory.call(VerifyVotes())
 
-    assert (report.ok, report.exit_code) == (True, 3)
+    assert report.ok is True
+    assert report.exit_code == 3
     assert [told.split(" (")[0] for told in report.unchecked] == ["receipts ann.receipts: cannot be read"]
     assert set(report.unchecked) <= set(report.outside)
     with pytest.raises(Corrupt):
@@ -439,8 +448,12 @@ def test_unreadable_witness_is_unchecked_but_findings_take_precedence(
         connection.execute("UPDATE vote_tally SET sigma_e6 = 1")
     found = memory.call(VerifyVotes())
 
-    assert (unread.ok, unread.exit_code, len(unread.unchecked)) == (True, 3, 1)
-    assert (found.ok, found.exit_code, len(found.unchecked)) == (False, 1, 1)
+    assert unread.ok is True
+    assert unread.exit_code == 3
+    assert len(unread.unchecked) == 1
+    assert found.ok is False
+    assert found.exit_code == 1
+    assert len(found.unchecked) == 1
 
 
 @pytest.mark.skipif(os.name == "nt" or os.geteuid() == 0, reason="needs a folder that may not be read")
@@ -572,7 +585,8 @@ def test_resubmitted_ballot_is_not_a_finding_in_incremental_runs(
 
     report = memory.call(VerifyVotes())
 
-    assert (report.ok, compared(report)) == (True, 4)
+    assert report.ok is True
+    assert compared(report) == 4
 
 
 # Showing to others.
@@ -632,7 +646,9 @@ def test_proving_recreates_an_unsaved_receipt_if_the_agent_key_is_local(memory: 
     proved = [memory.call(ProveVote(vote=vote.vote_id)) for vote in (counted, other)]
 
     made = held(memory)[counted.vote_id]
-    assert (proved[0].proof, proved[0].leaf, "seen it") == (made.proof, made.leaf, made.reason)
+    assert made.proof == proved[0].proof
+    assert made.leaf == proved[0].leaf
+    assert made.reason == "seen it"
     assert memory.call(VerifyVotes()).ok
     assert held(memory, "bob") == {}
 
@@ -737,8 +753,12 @@ def test_votes_missing_from_a_backup_are_resubmitted_from_receipts(memory: Memor
         done = again.call(ResubmitVotes())
         twice = again.call(ResubmitVotes())
 
-        assert (done.present, done.taken, done.outdated, done.refused) == (1, 1, [], [])
-        assert (twice.present, twice.taken) == (2, 0)
+        assert done.present == 1
+        assert done.taken == 1
+        assert done.outdated == []
+        assert done.refused == []
+        assert twice.present == 2
+        assert twice.taken == 0
         assert [vote.vote for vote in again.call(ReadVotes(id=two.id)).votes] == [-1]
         assert second.entry != held(again)[second.vote_id].idx
 
@@ -761,7 +781,8 @@ def test_interrupted_resubmit_is_finished_by_the_next(memory: Memory, tmp_path: 
         assert not again.call(VerifyVotes()).ok
         done = again.call(ResubmitVotes())
 
-        assert (done.present, done.taken) == (2, 0)
+        assert done.present == 2
+        assert done.taken == 0
         assert counted.entry != held(again)[counted.vote_id].idx
         assert again.call(VerifyVotes()).ok
 
@@ -802,7 +823,8 @@ def test_outdated_ballots_are_reported_separately(memory: Memory, tmp_path: Path
 
         report = again.call(VerifyVotes())
 
-    assert (done.present, done.taken) == (1, 0)
+    assert done.present == 1
+    assert done.taken == 0
     assert [left.kind for left in done.outdated] == ["revision_conflict"]
     assert [left.kind for left in done.refused] == ["not_found"]
     assert done.exit_code == 1
@@ -814,4 +836,5 @@ def test_missing_receipt_file_resubmits_nothing(memory: Memory, tmp_path: Path) 
 
     done = memory.call(ResubmitVotes(receipts=[str(tmp_path / "none")]))
 
-    assert (done.present, done.taken) == (0, 0)
+    assert done.present == 0
+    assert done.taken == 0

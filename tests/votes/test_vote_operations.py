@@ -152,7 +152,8 @@ def test_three_vouched_agents_verify_a_fact(memory: Memory) -> None:
     assert [answer.verdict for answer in answers] == ["none", "none", "verified"]
     assert [answer.weight for answer in answers] == [1.098612] * 3
     assert answers[-1].sigma == 3.295836
-    assert (memory.call(ShowFact(id=fact.id)).verdict, round(answers[-1].consensus_score, 6)) == ("verified", 1.928571)
+    assert memory.call(ShowFact(id=fact.id)).verdict == "verified"
+    assert round(answers[-1].consensus_score, 6) == 1.928571
     assert answers[-1].missing == []
     assert (answers[0].missing) == [
         "2 more vouched agents of positive weight (3 needed)",
@@ -170,7 +171,8 @@ def test_verdict_is_shown_wherever_the_fact_appears(memory: Memory) -> None:
     briefing = memory.call(Recall(query="invoices"))
     shown = memory.call(ShowFact(id=fact.id))
 
-    assert (hit.verdict, hit.consensus_score) == ("disputed", 0.071429)
+    assert hit.verdict == "disputed"
+    assert hit.consensus_score == 0.071429
     assert " disputed]" in briefing.text
     assert briefing.facts[0].verdict == "disputed"
     assert [v.reason for v in shown.votes] == ["ann saw another date", "bob saw another date", "cas saw another date"]
@@ -185,8 +187,13 @@ def test_resolution_overrides_votes(memory: Memory) -> None:
     settled = memory.call(ResolveFact(id=fact.id, truth="false", reason="the contract says the 5th"))
     opened = memory.call(ResolveFact(id=fact.id, truth="open"))
 
-    assert (settled.verdict, settled.resolved, settled.consensus_score, settled.judged) == ("disputed", True, 0.0, 3)
-    assert (opened.verdict, opened.resolved, opened.judged) == ("verified", False, 0)
+    assert settled.verdict == "disputed"
+    assert settled.resolved is True
+    assert settled.consensus_score == 0.0
+    assert settled.judged == 3
+    assert opened.verdict == "verified"
+    assert opened.resolved is False
+    assert opened.judged == 0
 
 
 def test_votes_of_unknown_agents_have_no_weight_and_explain_why(memory: Memory) -> None:
@@ -195,10 +202,15 @@ def test_votes_of_unknown_agents_have_no_weight_and_explain_why(memory: Memory) 
     answer = memory.call(CastVote(id=fact.id, vote=1, agent="stranger"))
     shown = memory.call(ReadVotes(id=fact.id)).votes[0]
 
-    assert (answer.weight, answer.contribution, answer.level, answer.custody) == (0.0, 0.0, "untrusted", "server")
+    assert answer.weight == 0.0
+    assert answer.contribution == 0.0
+    assert answer.level == "untrusted"
+    assert answer.custody == "server"
     assert answer.why_zero is not None
     assert "the agent is untrusted" in answer.why_zero
-    assert (answer.why_zero, answer.vote_id, "server") == (shown.why_zero, shown.vote_id, shown.custody)
+    assert shown.why_zero == answer.why_zero
+    assert shown.vote_id == answer.vote_id
+    assert shown.custody == "server"
 
 
 def test_hundred_concurrent_votes_score_eleven_under_the_linear_rule(memory: Memory) -> None:
@@ -225,7 +237,9 @@ def test_a_vote_replaces_the_one_before_and_the_ledger_keeps_both(memory: Memory
     memory.call(CastVote(id=fact.id, vote=-1, agent="ann"))
     withdrawn = memory.call(CastVote(id=fact.id, vote=0, agent="ann"))
 
-    assert (size + 3, 0.0, "the vote was withdrawn") == (state(memory).size, withdrawn.sigma, withdrawn.why_zero)
+    assert state(memory).size == size + 3
+    assert withdrawn.sigma == 0.0
+    assert withdrawn.why_zero == "the vote was withdrawn"
     assert [vote.vote for vote in memory.call(ReadVotes(id=fact.id)).votes] == [0]
 
 
@@ -240,7 +254,10 @@ def test_repeated_vote_id_is_idempotent(memory: Memory) -> None:
     memory.call(ReviseFact(id=fact.id, content="Invoices are sent on the 4th"))
     again = memory.call(request)
 
-    assert (size, first.entry, first.hash, True) == (state(memory).size, again.entry, again.hash, again.repeated)
+    assert state(memory).size == size
+    assert again.entry == first.entry
+    assert again.hash == first.hash
+    assert again.repeated is True
     assert "that vote was on an earlier revision; the score is for the newest revision" in again.notes
 
 
@@ -274,7 +291,8 @@ def test_two_requests_with_one_vote_id_at_once_are_one_vote(memory: Memory) -> N
 
     answers = memory.call_concurrently([CastVote(id=fact.id, vote=1, agent="ann", vote_id=vote_id) for _ in range(8)])
 
-    assert (size + 1, 1) == (state(memory).size, len({answer.entry for answer in answers}))
+    assert state(memory).size == size + 1
+    assert len({answer.entry for answer in answers}) == 1
     assert sorted(answer.repeated for answer in answers) == [False] + [True] * 7
 
 
@@ -300,7 +318,9 @@ def test_a_signed_ballot_is_counted_with_a_promise(memory: Memory) -> None:
 
     answer = memory.call(remote.vote(fact))
 
-    assert (answer.weight, answer.custody, answer.repeated) == (1.098612, "agent", False)
+    assert answer.weight == 1.098612
+    assert answer.custody == "agent"
+    assert answer.repeated is False
     assert answer.promise is not None
     assert answer.promise.startswith(f"cortex-promise/v1\n{answer.origin}\n{answer.entry}\n")
 
@@ -313,7 +333,9 @@ def test_resent_ballot_returns_its_original_entry(memory: Memory) -> None:
     memory.call(ReviseFact(id=fact.id, content="Invoices are sent on the 4th"))
     again = memory.call(request)
 
-    assert (first.entry, first.hash, True) == (again.entry, again.hash, again.repeated)
+    assert again.entry == first.entry
+    assert again.hash == first.hash
+    assert again.repeated is True
 
 
 def test_invalid_ballots_have_distinct_error_kinds(memory: Memory) -> None:
@@ -504,7 +526,8 @@ def test_concurrent_votes_are_each_stored_once(memory: Memory) -> None:
     answers = memory.call_concurrently(requests)
 
     assert sorted(answer.entry for answer in answers) == list(range(size, size + 400))
-    assert (size + 400, 400) == (state(memory).size, len({answer.vote_id for answer in answers}))
+    assert state(memory).size == size + 400
+    assert len({answer.vote_id for answer in answers}) == 400
 
 
 def test_duplicate_id_in_a_batch_is_refused(memory: Memory) -> None:
@@ -549,7 +572,8 @@ def test_batch_detects_id_conflicts_like_a_single_vote(memory: Memory) -> None:
             )
         )
 
-    assert ("id_conflict", before) == (caught.value.kind, held(memory))
+    assert caught.value.kind == "id_conflict"
+    assert held(memory) == before
 
 
 def test_client_claimed_name_cannot_use_an_agents_own_key(memory: Memory) -> None:
@@ -561,7 +585,8 @@ def test_client_claimed_name_cannot_use_an_agents_own_key(memory: Memory) -> Non
         memory.call(CastVote(id=fact.id, vote=1), actor="auditor", claimed=True)
     counted = memory.call(CastVote(id=fact.id, vote=1), actor="some-client", claimed=True)
 
-    assert (before[0] + 2, "server") == (state(memory).size, counted.custody)
+    assert state(memory).size == before[0] + 2
+    assert counted.custody == "server"
 
 
 def test_general_api_key_cannot_use_an_agents_own_key(memory: Memory) -> None:
@@ -598,7 +623,8 @@ def test_agent_api_key_votes_only_as_that_agent(memory: Memory) -> None:
     assert held(memory) == before
     counted = memory.call(CastVote(id=fact.id, vote=1), **caller)
 
-    assert (counted.agent, counted.custody) == ("auditor", "agent")
+    assert counted.agent == "auditor"
+    assert counted.custody == "agent"
 
 
 def test_a_revoked_agent_gets_no_key_until_it_has_a_level_again(memory: Memory, tmp_path: Path) -> None:
@@ -628,7 +654,8 @@ def test_name_in_another_letter_case_suggests_the_registered_agent(memory: Memor
     with pytest.raises(CortexError, match="unknown agent Reviewer; the existing agent is spelled reviewer") as caught:
         memory.call(CastVote(id=fact.id, vote=1, agent="Reviewer"))
 
-    assert (caught.value.kind, caught.value.hint) == ("not_found", "vote with `--agent reviewer`")
+    assert caught.value.kind == "not_found"
+    assert caught.value.hint == "vote with `--agent reviewer`"
     assert keys == sorted(memory.home.rglob("*.key"))
 
 

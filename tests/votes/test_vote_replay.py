@@ -298,7 +298,8 @@ def test_unusable_copy_is_replaced_without_a_finding(log: VoteLog, tmp_path: Pat
     assert log.verify(incremental=True).findings == []
     log.vote("a0", 4, -1)
     report = log.verify(incremental=True)
-    assert (report.findings, report.not_remembered) == ([], None)
+    assert report.findings == []
+    assert report.not_remembered is None
 
 
 def test_copy_in_use_by_another_verification_is_left_alone(log: VoteLog) -> None:

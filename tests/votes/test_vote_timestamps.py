@@ -49,5 +49,6 @@ def test_timestamp_without_roots_is_stored_but_unchecked(authority: Authority, m
         stamp = memory.call(MakeCheckpoint(timestamp=True)).timestamp
 
     assert stamp is not None
-    assert (stamp.at, stamp.by) == (None, None)
+    assert stamp.at is None
+    assert stamp.by is None
     assert "not checked" in (stamp.told or "")

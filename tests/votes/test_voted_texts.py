@@ -63,7 +63,8 @@ def test_votes_on_unchanged_facts_have_no_findings(memory: Memory) -> None:
     report = told(memory)
 
     assert report.findings == []
-    assert (report.texts, report.reasons) == (3, 3)
+    assert report.texts == 3
+    assert report.reasons == 3
     assert "text" in report.passes
 
 
@@ -80,7 +81,8 @@ def test_revise_retract_forget_and_rename_give_no_findings(memory: Memory) -> No
     report = told(memory)
 
     assert report.findings == []
-    assert (report.texts, report.reasons) == (3, 2)
+    assert report.texts == 3
+    assert report.reasons == 2
     assert found(memory, incremental=True) == []
 
 
@@ -95,7 +97,8 @@ def test_each_existing_text_is_counted_once(memory: Memory) -> None:
 
     report = told(memory)
 
-    assert (report.texts, report.findings) == (1, [])
+    assert report.texts == 1
+    assert report.findings == []
 
 
 @pytest.mark.parametrize(
@@ -218,11 +221,13 @@ def test_incremental_run_checks_only_texts_not_yet_checked(
     assert told(memory).ok
     vote(memory, two)
 
-    assert (told(memory, incremental=True, text=False).texts, told(memory, incremental=True).ok) == (0, True)
+    assert told(memory, incremental=True, text=False).texts == 0
+    assert told(memory, incremental=True).ok is True
     vote(memory, one, "b")
     report = told(memory, incremental=True)
 
-    assert (report.texts, report.findings) == (1, [])
+    assert report.texts == 1
+    assert report.findings == []
     edit(memory, "UPDATE revision SET content = 'edited'")
     vote(memory, two, "b")
     assert found(memory, incremental=True) == ["FACT_CHANGED"]
@@ -259,7 +264,9 @@ def test_worker_process_gives_the_same_report(memory: Memory) -> None:
         )
     ).report
 
-    assert (here.root, here.passes, here.findings) == (there.root, there.passes, there.findings)
+    assert here.root == there.root
+    assert here.passes == there.passes
+    assert here.findings == there.findings
     assert {what for _, _, what in seen} == {"entries", "signatures", "rules", "voted facts"}
 
 
@@ -268,7 +275,9 @@ def test_database_without_votes_is_reported_as_not_checked(memory: Memory) -> No
 
     report = told(memory)
 
-    assert (report.ok, report.exit_code, report.origin) == (True, 3, None)
+    assert report.ok is True
+    assert report.exit_code == 3
+    assert report.origin is None
 
 
 def test_the_record_of_runs_keeps_the_newest(tmp_path: Path) -> None:

@@ -140,7 +140,8 @@ def test_only_one_process_verifies_at_a_time(voted: Memory) -> None:
     with claim(place / "claim") as after:
         pass
 
-    assert (during, after) == (False, True)
+    assert during is False
+    assert after is True
 
 
 def test_an_empty_file_has_nothing_to_verify(memory: Memory) -> None:
@@ -201,7 +202,8 @@ def test_a_finding_is_sent_to_the_webhook_without_contents(memory_factory: Memor
         alerts.flush(10)
 
     ((path, kind, body),) = got
-    assert (path, kind) == ("/hook?key=s3cret", "application/json")
+    assert path == "/hook?key=s3cret"
+    assert kind == "application/json"
     assert body["findings"] == {"LEAF_HASH": 2, "GAP": 1}
     assert set(body) == {"event", "log", "origin", "at", "findings"}
 

@@ -141,7 +141,8 @@ def test_remote_agent_gets_the_same_promise_from_every_member(cluster: Members) 
 
     first = n2.vote("bob")
 
-    assert (first.custody, first.level) == ("agent", "standard")
+    assert first.custody == "agent"
+    assert first.level == "standard"
     assert first.promise is not None
     assert first.promise == n3.vote("bob", vote_id=first.vote_id).promise
 
@@ -276,7 +277,8 @@ def test_returning_member_catches_up_after_membership_changes(
 
     n3.start()
 
-    assert (cluster.count_agreed_votes(), cluster.snapshots) == (12, 0)
+    assert cluster.count_agreed_votes() == 12
+    assert cluster.snapshots == 0
 
 
 def test_restored_member_catches_up_by_snapshot_after_a_trim(cluster: Members, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -297,7 +299,8 @@ def test_restored_member_catches_up_by_snapshot_after_a_trim(cluster: Members, m
     n3.start()
     n3.vote("after")
 
-    assert (cluster.count_agreed_votes(), cluster.snapshots) == (3, 1)
+    assert cluster.count_agreed_votes() == 3
+    assert cluster.snapshots == 1
     assert own.content == n3.call(r.ShowFact(id=own.id)).content
     assert n3.call(r.VerifyVotes()).findings == []
 
@@ -349,7 +352,8 @@ def test_an_unknown_command_halts_and_is_never_skipped(cluster: Members) -> None
     cluster.run(newer.append(position, [], CommandBatch("id", 1, "", [Raw(b'{"type":"newer"}')])))
 
     assert "upgrade this node" in n2.wait_for("halted")
-    assert (position.applied, 1) == (n2.journal.status().applied, n2.journal.status().lag)
+    assert n2.journal.status().applied == position.applied
+    assert n2.journal.status().lag == 1
 
 
 def test_member_with_clock_skew_refuses_votes_but_replicates(cluster: Members) -> None:
@@ -412,5 +416,6 @@ def test_a_person_is_trusted_once_and_known_to_every_member(cluster: Members) ->
     model = replace(own, caller=replace(own.caller, face="mcp"))
     vote = cluster.run(nodes[1].app.call(r.CastVote(id=cluster.fact, vote=-1), context=model))
 
-    assert (vote.agent, cluster.count_agreed_votes()) == ("me-agent", 4)
+    assert vote.agent == "me-agent"
+    assert cluster.count_agreed_votes() == 4
     assert nodes[2].sql("SELECT event ->> '$.trust' FROM vote_ledger WHERE kind = 'trust'") == [("trusted",)]

@@ -69,7 +69,8 @@ def test_every_route_refuses_a_key_of_the_next_lower_scope(memory: Memory) -> No
         for route in BY_NAME[name].http:
             method, path = route.split()
             reply = web.ask(method, re.sub(r"{\w+}", "abcd", path), key=lower[needed])
-            assert (reply.status_code, f"needs the scope {needed!r}" in reply.text) == (403, True), route
+            assert reply.status_code == 403, route
+            assert f"needs the scope {needed!r}" in reply.text, route
 
 
 def fill(hub: Site, laptop: Site) -> list[str]:

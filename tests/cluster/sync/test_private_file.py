@@ -141,7 +141,8 @@ def test_an_existing_device_keeps_sharing_until_it_is_changed(sites: Sites, hub:
     result = laptop.call(ask.EnablePrivate())
     laptop.sync()
 
-    assert (result.moved, result.copied) == (1, 1)
+    assert result.moved == 1
+    assert result.copied == 1
     assert hub.texts() == ["I prefer green tea"]
     assert search(laptop) == {MINE, "I prefer green tea"}
     laptop.call(ask.ForgetFact(id=sent.id))
@@ -206,7 +207,8 @@ def test_a_private_fact_about_a_shared_project(sites: Sites, hub: Site, tmp_path
         page = laptop.call(ask.ListFacts(limit=2, cursor=cursor))
         listed = listed + [fact.id for fact in page.facts]
         cursor = page.next
-    assert ([fact.id for fact in reversed(stored)], None) == (listed, cursor)
+    assert listed == [fact.id for fact in reversed(stored)]
+    assert cursor is None
     for form in ("jsonl", "csv", "markdown"):
         assert laptop.call(ask.ExportFacts(output=str(tmp_path / form), format=form, all_projects=True)).facts == 5
     assert len((tmp_path / "csv").read_text().splitlines()) == 6
@@ -237,7 +239,10 @@ def test_private_facts_stay_private_through_an_export(sites: Sites, hub: Site, t
 
     first, again = (other.call(ask.ImportFiles(paths=[target], all_projects=True)) for _ in range(2))
 
-    assert (first.stored, first.exit_code, again.stored, again.duplicates) == (3, 0, 0, 3)
+    assert first.stored == 3
+    assert first.exit_code == 0
+    assert again.stored == 0
+    assert again.duplicates == 3
     assert search(other) == {MINE, SHARED, note}
     assert not any(word in raw(other) for word in (b"wombat", b"quokka"))
     assert b"cortex_private" not in other.settings.private_db.read_bytes()
@@ -357,5 +362,7 @@ def test_a_client_of_a_node(hub: Site, tmp_path: Path) -> None:
             server.stdin.flush()
             answer = server.stdout.readline().decode()
 
-    assert (MINE in answer, SHARED in answer, "green" in answer) == (True, True, False)
+    assert MINE in answer
+    assert SHARED in answer
+    assert "green" not in answer
     assert b"quokka" not in raw(hub)

@@ -30,7 +30,10 @@ def test_sharing_moves_the_current_text_only(sites: Sites, hub: Site) -> None:
 
     assert hub.texts() == [NOTE]
     (shown,) = laptop.call(ask.ListFacts()).facts
-    assert (shared.id, ["ci"], None, True) == (shown.id, shown.tags, shown.meta, shown.pinned)
+    assert shown.id == shared.id
+    assert shown.tags == ["ci"]
+    assert shown.meta is None
+    assert shown.pinned is True
     assert fact.valid_from == shown.valid_from
     assert laptop.call(ask.VerifyLedger()).ok
 
@@ -51,7 +54,8 @@ def test_nothing_is_shared_if_one_fact_cannot_be(sites: Sites, hub: Site) -> Non
 
 
 def test_sharing_has_no_tool_and_no_route() -> None:
-    assert (BY_NAME["private.share"].mcp, BY_NAME["private.share"].http) == (None, ())
+    assert BY_NAME["private.share"].mcp is None
+    assert BY_NAME["private.share"].http == ()
 
 
 def test_private_file_does_not_affect_user_facts_or_stores(sites: Sites) -> None:

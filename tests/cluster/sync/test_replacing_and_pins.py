@@ -44,7 +44,8 @@ def test_a_chain_crosses_the_two_files(sites: Sites) -> None:
         site.store("A wombat runs it", private=True, replaces=[first.id, "0123456789"])
 
     second, again = (site.store("A quokka runs it", private=True, replaces=[first.id[-8:]]) for _ in range(2))
-    assert (second.id, ["A quokka runs it"]) == (again.id, listed(site, pinned=True))
+    assert again.id == second.id
+    assert listed(site, pinned=True) == ["A quokka runs it"]
     with pytest.raises(Conflict, match="already replaced"):
         site.store("A wombat runs it", private=True, replaces=[first.id])
     with pytest.raises(Conflict, match="already replaced"):

@@ -32,7 +32,8 @@ def test_restore_counts_unsynced_facts(laptop):
 
     dropped = restore(laptop).dropped
 
-    assert (dropped.facts, dropped.unsynced_facts) == (3, 2)
+    assert dropped.facts == 3
+    assert dropped.unsynced_facts == 2
 
 
 @pytest.mark.parametrize("stored", ["before the backup", "after it"])
@@ -50,7 +51,8 @@ def test_an_erasure_that_was_never_synced_survives_a_restore(hub, laptop, restor
 
     assert len(restore(site).carried_over) == 2
     assert laptop.sync().ok
-    assert (hub.texts(), laptop.texts()) == ([], [])
+    assert hub.texts() == []
+    assert laptop.texts() == []
     back_up_again = site.folder / "after.db"
     site.call(Backup(target=str(back_up_again)))
     assert maintenance.restore(site.settings, back_up_again, ignore_progress).exit_code == 0  # verifies the ledger
@@ -62,7 +64,8 @@ def test_a_revoked_api_key_stays_revoked_on_a_device(laptop):
     laptop.call(RevokeKey(id="leaver"))
 
     assert [change.subject for change in restore(laptop).carried_over] == ["leaver"]
-    assert (laptop.column("SELECT name FROM api_key WHERE revoked_at IS NULL"), laptop.sync().ok) == ([], True)
+    assert laptop.column("SELECT name FROM api_key WHERE revoked_at IS NULL") == []
+    assert laptop.sync().ok is True
 
 
 def test_import_does_not_undo_an_erasure_from_the_hub(hub, laptop):
@@ -73,7 +76,8 @@ def test_import_does_not_undo_an_erasure_from_the_hub(hub, laptop):
     laptop.sync()
 
     for site in (laptop, hub):
-        assert (site.call(ImportFiles(paths=[str(path)])).skipped, site.texts()) == (1, [])
+        assert site.call(ImportFiles(paths=[str(path)])).skipped == 1
+        assert site.texts() == []
 
 
 @pytest.mark.parametrize("is_unset", [True, False])
@@ -101,5 +105,7 @@ def test_facts_made_private_after_a_backup_are_restored_as_private(sites, hub):
 
     listed = laptop.call(ask.ListFacts(all_projects=True)).facts
     assert {fact.content for fact in listed} == {"A private note", kept.content}
-    assert (laptop.texts(), restored.exit_code) == ([], 0)
-    assert (restored.private.dropped.facts, restored.private.dropped.revisions) == (0, 0)
+    assert laptop.texts() == []
+    assert restored.exit_code == 0
+    assert restored.private.dropped.facts == 0
+    assert restored.private.dropped.revisions == 0

@@ -39,13 +39,15 @@ def decide(site: Site, kind: str, action: str) -> None:
 def dismiss_all(site: Site) -> None:
     for kind, action in DISMISSALS.items():
         decide(site, kind, action)
-    assert (kinds(site), later(site)) == ([], [])
+    assert kinds(site) == []
+    assert later(site) == []
 
 
 def fill(site: Site, **fields: object) -> list[str]:
     """Store an update, a duplicate and a status line, and dismiss them all."""
     ids = [site.store(text, **fields).id for text in (OLD, NEW, PLAIN, f"Note: {PLAIN}.", STATUS)]
-    assert ({*DISMISSALS}, [NEW]) == ({*kinds(site)}, later(site))
+    assert {*kinds(site)} == {*DISMISSALS}
+    assert later(site) == [NEW]
     dismiss_all(site)
     return ids
 
@@ -70,17 +72,20 @@ def test_a_decision_and_its_undo_reach_the_other_device(sites: Sites, hub: Site)
     laptop.store(NEW)
     laptop.sync()
     desktop.sync()
-    assert (kinds(desktop)[0], later(desktop)) == ("update", [NEW])
+    assert kinds(desktop)[0] == "update"
+    assert later(desktop) == [NEW]
 
     decide(laptop, "update", "both")
     laptop.sync()
     desktop.sync()
-    assert (kinds(desktop), later(desktop)) == (["new", "new"], [])
+    assert kinds(desktop) == ["new", "new"]
+    assert later(desktop) == []
 
     assert desktop.call(ask.UndoReview()).ok
     desktop.sync()
     laptop.sync()
-    assert (kinds(laptop)[0], later(laptop)) == ("update", [NEW])
+    assert kinds(laptop)[0] == "update"
+    assert later(laptop) == [NEW]
 
 
 def test_a_backup_has_the_decisions(sites: Sites, tmp_path: Path) -> None:
@@ -93,7 +98,9 @@ def test_a_backup_has_the_decisions(sites: Sites, tmp_path: Path) -> None:
     maintenance.restore(empty.settings, tmp_path / "copy.db", ignore_progress)
 
     restored = sites("new")
-    assert (site.texts(), [], []) == (restored.texts(), kinds(restored), later(restored))
+    assert site.texts() == restored.texts()
+    assert kinds(restored) == []
+    assert later(restored) == []
 
 
 @pytest.mark.parametrize("form", ["jsonl", "csv", "markdown", "file"])
@@ -107,7 +114,9 @@ def test_decisions_survive_two_exports(sites: Sites, form: str) -> None:
         entries = site.column("SELECT count(*) FROM transactions")
         load(site, path)
 
-        assert (len(site.texts()), kinds(site), later(site)) == (5, [], [])
+        assert len(site.texts()) == 5
+        assert kinds(site) == []
+        assert later(site) == []
         assert entries == site.column("SELECT count(*) FROM transactions")
         assert all(list(fact.meta) == ["imported"] for fact in site.call(ask.ListFacts()).facts)
         assert site.call(ask.VerifyLedger()).ok
@@ -125,7 +134,9 @@ def test_a_dismissed_link_crosses_projects_and_files(sites: Sites, form: str, fi
 
     load(other, export(site, form, all_projects=True), all_projects=True)
 
-    assert (len(other.call(ask.SearchFacts(query="backup")).hits), kinds(other), later(other)) == (2, [], [])
+    assert len(other.call(ask.SearchFacts(query="backup")).hits) == 2
+    assert kinds(other) == []
+    assert later(other) == []
 
 
 def test_dismissed_link_transfers_to_the_surviving_duplicate(sites: Sites) -> None:
@@ -139,7 +150,9 @@ def test_dismissed_link_transfers_to_the_surviving_duplicate(sites: Sites) -> No
 
     load(other, export(site))
 
-    assert ([f"Note: {NEW}.", OLD], [], []) == (other.texts(), kinds(other), later(other))
+    assert other.texts() == [f"Note: {NEW}.", OLD]
+    assert kinds(other) == []
+    assert later(other) == []
 
 
 def test_an_old_export_does_not_repeat_an_undone_decision(sites: Sites) -> None:
@@ -152,7 +165,8 @@ def test_an_old_export_does_not_repeat_an_undone_decision(sites: Sites) -> None:
 
     load(site, path)
 
-    assert (kinds(site)[0], later(site)) == ("update", [NEW])
+    assert kinds(site)[0] == "update"
+    assert later(site) == [NEW]
 
 
 def test_a_fact_that_changed_since_its_review_arrives_unreviewed(sites: Sites) -> None:
@@ -179,7 +193,8 @@ def test_a_write_key_imports_no_decisions(sites: Sites) -> None:
     report = asyncio.run(other.app.call(ask.ImportFiles(paths=[export(site)]), context=as_key))
 
     assert any("review decisions were not imported" in notice for notice in report.files[0].notices)
-    assert (kinds(other), later(other)) == (["update", "duplicates", "junk"], [NEW])
+    assert kinds(other) == ["update", "duplicates", "junk"]
+    assert later(other) == [NEW]
 
 
 @pytest.mark.parametrize("form", ["jsonl", "file"])
@@ -230,7 +245,9 @@ def test_decisions_move_into_the_private_file(sites: Sites, hub: Site) -> None:
 
     site.join(hub)
 
-    assert (site.texts(), kinds(site), later(site)) == ([], [], [])
+    assert site.texts() == []
+    assert kinds(site) == []
+    assert later(site) == []
 
 
 @pytest.mark.parametrize("projects", [("user", "work"), ("work", "user")])
@@ -243,7 +260,9 @@ def test_a_link_stays_dismissed_when_one_fact_becomes_private(sites: Sites, proj
 
     site.call(ask.EnablePrivate())
 
-    assert (len(site.texts()), kinds(site), later(site)) == (1, [], [])
+    assert len(site.texts()) == 1
+    assert kinds(site) == []
+    assert later(site) == []
 
 
 def test_decisions_follow_a_shared_fact(sites: Sites) -> None:
@@ -251,5 +270,6 @@ def test_decisions_follow_a_shared_fact(sites: Sites) -> None:
     for fact_id in fill(site, private=True):
         site.call(ask.SharePrivate(ids=[fact_id]))
 
-        assert (kinds(site), later(site)) == ([], [])
+        assert kinds(site) == []
+        assert later(site) == []
     assert len(site.texts()) == 5

@@ -22,7 +22,8 @@ def test_an_anchor_is_synced_voted_on_and_checked_in_another_clone(
 
     shown = hub.call(ShowFact(id=fact.id))
 
-    assert (fact.meta, "It changes") == (shown.meta, shown.objection.reason)
+    assert shown.meta == fact.meta
+    assert shown.objection.reason == "It changes"
     assert "+def rate(): return 2" in shown.anchors[0].diff
     hub.call(ReviseFact(id=fact.id, content="The rate is two"))
     laptop.call(ReviseFact(id=fact.id, tags=["money"]))

@@ -59,7 +59,9 @@ def test_facts_travel_both_ways_and_on_to_other_devices(sites: Sites, hub: Site,
     phone.sync()
 
     assert ["from the hub", "from the laptop"] == hub.texts() == laptop.texts() == phone.texts()
-    assert (False, synced.sent, synced.received) == (before.in_step, before.to_send, before.to_receive)
+    assert before.in_step is False
+    assert before.to_send == synced.sent
+    assert before.to_receive == synced.received
     assert phone.call(ReadHubStatus()).in_step
     assert hub.call(ReadHubStatus()).devices == ["laptop", "phone"]
     assert all(site.call(VerifyLedger()).ok for site in (hub, laptop, phone))
@@ -78,7 +80,9 @@ def test_offline_device_works_and_reports_pending_changes(
             laptop.sync()
 
     status = laptop.call(ReadHubStatus())
-    assert (status.reachable, status.in_step, status.to_send) == (False, False, 1)
+    assert status.reachable is False
+    assert status.in_step is False
+    assert status.to_send == 1
     assert status.synced_at is not None
     assert laptop.call(ReadStatus()).hub.to_send == 1
     assert [check.ok for check in laptop.call(Diagnose()).checks if check.name == "hub"] == [True]
@@ -193,7 +197,9 @@ def test_forgotten_text_is_erased_everywhere(sites: Sites, hub: Site, laptop: Si
     hub.online = True
 
     receipt = laptop.call(ForgetFact(id=fact.id))
-    assert (receipt.confirmed, receipt.unconfirmed, files_with("zanzib", hub.folder)) == (["hub"], [], [])
+    assert receipt.confirmed == ["hub"]
+    assert receipt.unconfirmed == []
+    assert files_with("zanzib", hub.folder) == []
     assert phone.sync().ok
 
     assert files_with("zanzib", tmp_path) == []
@@ -240,7 +246,8 @@ def test_interrupted_scrub_is_finished_by_the_next_process(sites: Sites, hub: Si
 
     sites("laptop").sync()
 
-    assert (files_with("zanzib", laptop.folder), laptop.call(ReadStatus()).unscrubbed) == ([], 0)
+    assert files_with("zanzib", laptop.folder) == []
+    assert laptop.call(ReadStatus()).unscrubbed == 0
 
 
 @pytest.mark.parametrize("how", ["copied", "put back"])
@@ -324,5 +331,6 @@ def test_a_round_takes_as_many_messages_as_it_needs(hub: Site, laptop: Site, mon
 
     laptop.sync()
 
-    assert (18, hub.texts()) == (len(hub.texts()), laptop.texts())
+    assert len(hub.texts()) == 18
+    assert hub.texts() == laptop.texts()
     assert hub.call(VerifyLedger()).ok

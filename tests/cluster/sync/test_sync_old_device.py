@@ -44,4 +44,6 @@ def test_an_old_device_exchanges_facts_votes_and_erasures(hub: Site, tmp_path: P
     assert sorted(fact["content"] for fact in old("list")["facts"]) == ["from the device", "newer"]
     assert old("ledger", "verify")["ok"]
     [device] = hub.call(r.ReadHubStatus()).device_states
-    assert (device.name, device.to_send, device.to_receive) == ("old", 0, 0)
+    assert device.name == "old"
+    assert device.to_send == 0
+    assert device.to_receive == 0

@@ -32,7 +32,8 @@ def test_device_sends_a_persons_votes_to_the_hub(hub: Site, laptop: Site) -> Non
     assert votes(hub, fact) == {"laptop": -1}
     hub.online = True
     laptop.sync()
-    assert (votes(hub, fact), laptop.column("SELECT id FROM vote_ledger")) == ({"laptop": 0}, [])
+    assert votes(hub, fact) == {"laptop": 0}
+    assert laptop.column("SELECT id FROM vote_ledger") == []
 
 
 def test_device_sends_automatic_votes_to_the_hub(hub: Site, laptop: Site) -> None:

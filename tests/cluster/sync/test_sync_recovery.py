@@ -27,7 +27,9 @@ def test_a_hub_lists_and_admits_a_refused_entry(sites: Sites, hub: Site) -> None
     with pytest.raises(Forbidden, match="hub admit laptop"):
         laptop.join(hub, agent="ana").sync()
     [device] = sites("hub").call(r.ReadHubStatus()).device_states
-    assert (device.name, len(device.refusals), device.to_send > 0) == ("laptop", 1, True)
+    assert device.name == "laptop"
+    assert len(device.refusals) == 1
+    assert device.to_send > 0
     assert failed_checks(hub) == ["devices"]
 
     assert hub.call(r.AdmitEntries(device="laptop")).admitted == 1
@@ -35,7 +37,9 @@ def test_a_hub_lists_and_admits_a_refused_entry(sites: Sites, hub: Site) -> None
 
     assert hub.texts() == ["under another name"]
     [device] = hub.call(r.ReadHubStatus()).device_states
-    assert (device.refusals, device.to_send, device.to_receive) == ([], 0, 0)
+    assert device.refusals == []
+    assert device.to_send == 0
+    assert device.to_receive == 0
     laptop.sync()
     assert hub.call(r.ReadHubStatus()).device_states == [device]
 
@@ -171,7 +175,8 @@ def test_after_the_repair_the_conflict_shows_the_edit_that_lost(hub: Site, lapto
 
     for site in (hub, laptop):
         [conflict] = site.call(r.ListConflicts()).conflicts
-        assert (conflict.kept.content, conflict.other.content) == ("newer edit", "older edit")
+        assert conflict.kept.content == "newer edit"
+        assert conflict.other.content == "older edit"
 
 
 def test_show_names_the_api_key_and_doctor_its_expiry(sites: Sites, hub: Site) -> None:

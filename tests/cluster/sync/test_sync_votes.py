@@ -36,7 +36,9 @@ def test_online_vote_is_counted_by_the_hub(hub: Site, laptop: Site) -> None:
 
     vote = laptop.call(CastVote(id=fact.id, vote=1))
 
-    assert (False, [vote.vote_id], []) == (vote.queued, hub.column(VOTES), laptop.column(VOTES))
+    assert vote.queued is False
+    assert hub.column(VOTES) == [vote.vote_id]
+    assert laptop.column(VOTES) == []
     assert hub.call(ReadVotes(id=fact.id)) == laptop.call(ReadVotes(id=fact.id[-8:]))
     hub.call(RetractFact(id=fact.id))
     with pytest.raises(Retracted):
@@ -101,7 +103,8 @@ def test_vote_on_changed_text_is_reported_without_blocking_others(hub: Site, lap
 
     synced = laptop.sync()
 
-    assert (False, [good.vote_id]) == (synced.ok, hub.column(VOTES))
+    assert synced.ok is False
+    assert hub.column(VOTES) == [good.vote_id]
     assert [vote.vote_id for vote in laptop.call(ReadHubStatus()).votes_refused] == [stale.vote_id]
     assert laptop.sync().ok
 
@@ -134,7 +137,8 @@ def test_two_nodes_with_each_other_as_hub_count_votes_in_one_place(sites: Sites,
 
     votes = [site.call(CastVote(id=fact.id, vote=1)).vote_id for site in (hub, other)]
 
-    assert (votes, []) == (hub.column(VOTES), other.column(VOTES))
+    assert hub.column(VOTES) == votes
+    assert other.column(VOTES) == []
 
 
 def test_a_vote_cast_during_a_round_waits_for_its_fact(hub: Site, laptop: Site) -> None:

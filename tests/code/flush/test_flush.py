@@ -28,7 +28,8 @@ def test_a_flush_writes_what_the_preview_showed_and_keeps_other_edits(shop: Repo
     before = read_files(shop.write({"src/pay.py": "mine"}).root)
 
     preview = shop.ask(PreviewFlush(tree="draft"))
-    assert (preview, before) == (shop.ask(RunFlush(tree="draft", dry_run=True)), read_files(shop.root))
+    assert shop.ask(RunFlush(tree="draft", dry_run=True)) == preview
+    assert read_files(shop.root) == before
     shop.ask(RunFlush(tree="draft", expected_plan=preview.plan))
 
     assert [file.change for file in preview.files] == ["changed", "deleted", "added"]
@@ -110,7 +111,8 @@ def test_a_branch_gets_commits_by_the_agents_and_the_worktree_stays(shop: Reposi
     log = shop.git("log", "--format=%an: %B", "main..topic")
     assert log == "eve: Flush draft\n\nada: Tidy\n\nCo-authored-by: bob <bob@cortex.invalid>"
     assert shop.git("show", "topic:notes.txt", "topic:old.txt/new.txt", 'topic:b "é".txt') == "three\nnew\nb"
-    assert (FILES, index) == (read_files(shop.root), (shop.root / ".git/index").read_bytes())
+    assert read_files(shop.root) == FILES
+    assert (shop.root / ".git/index").read_bytes() == index
     assert shop.git("fsck", "--strict") == ""
 
 
@@ -141,7 +143,8 @@ def test_commit_matches_git_add_in_a_sparse_converted_checkout(repository: Repos
         report = repository.ask(COMMIT)
 
     repository.write({"a.txt": "second\r\n"}).commit()
-    assert ([file.path for file in report.files], report.left_out) == (["a.txt"], ["link", "run"])
+    assert [file.path for file in report.files] == ["a.txt"]
+    assert report.left_out == ["link", "run"]
     assert repository.git("diff", "--name-only", "main", "topic") == "link\nrun"
     repository.git("config", "filter.vault.clean", "cat")
     edit(repository, {"x.bin": "plain"})

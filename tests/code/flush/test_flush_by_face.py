@@ -24,7 +24,8 @@ def test_a_remote_agent_locks_edits_and_flushes(tmp_path: Path) -> None:
             assert agent.flush_preview("draft", lock_tokens=tokens).ok
             report = agent.flush_run("draft", checks=["test"], lock_tokens=tokens)
 
-        assert ("new", report.checks) == ((root / "a.txt").read_text(), admin.command_results().runs)
+        assert (root / "a.txt").read_text() == "new"
+        assert admin.command_results().runs == report.checks
 
 
 def test_a_model_resolves_a_conflict_and_flushes(tmp_path: Path) -> None:

@@ -33,8 +33,10 @@ def test_a_session_flushes_its_own_work_within_its_globs(shop: Repository) -> No
     report = folder.ask(RunFlush())
     assert shop.ask(RunFlush(tree="task", branch="topic")).left_out == ["old.txt"]
 
-    assert ([file.path for file in report.files], report.secrets) == (["notes.txt"], [".env"])
-    assert (shop.git("log", "-1", "--format=%an", "topic"), shop.git("diff", "topic", "notes.txt")) == ("ada", "")
+    assert [file.path for file in report.files] == ["notes.txt"]
+    assert report.secrets == [".env"]
+    assert shop.git("log", "-1", "--format=%an", "topic") == "ada"
+    assert shop.git("diff", "topic", "notes.txt") == ""
 
 
 @pytest.mark.parametrize("virtual", [True, False])
@@ -46,7 +48,8 @@ def test_an_abandoned_session_loses_its_locks_and_not_its_work(shop: Repository,
     shop.ask(AbandonSession(session="task"))
     shop.ask(RunFlush(tree="task", branch="rescued"))
 
-    assert (shop.ask(ListLocks()).locks, shop.git("show", "rescued:notes.txt")) == ([], "two")
+    assert shop.ask(ListLocks()).locks == []
+    assert shop.git("show", "rescued:notes.txt") == "two"
     for job in (TakeLock(target="src", tree="task"), RunFlush(tree="task")):
         with pytest.raises((Conflict, NotFound)):
             shop.ask(job)

@@ -27,7 +27,10 @@ def test_command_runs_on_a_copy_and_its_result_is_stored(shop: Repository) -> No
     shop.home.close()
 
     text, folder = virtual.output.splitlines()
-    assert (text, Path(folder).exists(), virtual.outcome, virtual.exit_code) == ("two", False, "failed", 3)
+    assert text == "two"
+    assert not Path(folder).exists()
+    assert virtual.outcome == "failed"
+    assert virtual.exit_code == 3
     assert real.output == f"one\n{shop.root}\n"
     assert shop.ask(ListCommandRuns()).runs == [real, virtual]
     with pytest.raises(NotFound):
@@ -48,7 +51,8 @@ def test_flush_requires_checks_to_pass_on_the_merged_result(shop: Repository) ->
     edit(shop, {"notes.txt": "two\n"})
     shop.ask(SetCommand(name="test", command="grep two notes.txt && grep mine old.txt"))
 
-    assert (shop.ask(CHECKED_FLUSH).ok, (shop.root / "notes.txt").read_text()) == (False, "one\n")
+    assert shop.ask(CHECKED_FLUSH).ok is False
+    assert (shop.root / "notes.txt").read_text() == "one\n"
     assert shop.write({"old.txt": "mine\n"}).ask(CHECKED_FLUSH).flushed
 
 
@@ -71,7 +75,8 @@ def test_time_and_output_are_limited(tmp_path: Path, monkeypatch: pytest.MonkeyP
     slow = shell.run_shell("sleep 60", tmp_path, os.environ, 0.01, int)
     endless = shell.run_shell("echo start; yes", tmp_path, os.environ, 60, int)
 
-    assert (slow.outcome, endless.outcome) == ("timeout", "too_much_output")
+    assert slow.outcome == "timeout"
+    assert endless.outcome == "too_much_output"
     assert endless.output.startswith("start\n")
     assert len(endless.output) < shell.KEPT_START_BYTES + shell.KEPT_END_BYTES + 50
 

@@ -138,7 +138,8 @@ def test_deleted_staging_folder_is_recovered_from_stored_content(place: Observer
 
     run_until_step(lambda: recover(place), 7, after="rebuild_staging")
 
-    assert (0, before) == (recover(place), describe_folder(place.root))
+    assert recover(place) == 0
+    assert describe_folder(place.root) == before
 
 
 def test_unrecoverable_old_version_is_reported(place: Observer) -> None:
@@ -184,7 +185,8 @@ def test_an_edit_during_the_write_wins(
 
     found = describe_folder(place.root)
     assert found[path][1] == b"mine"
-    assert (before | {path: found[path]}, 0) == (found, recover(place))
+    assert found == before | {path: found[path]}
+    assert recover(place) == 0
 
 
 @pytest.mark.parametrize(("owner", "name"), [(os, "fsync"), (os, "symlink"), (recovery, "mark_committed")])
@@ -197,7 +199,8 @@ def test_a_full_disk_changes_nothing(
     with pytest.raises(Unavailable, match="No space"):
         write(place)
 
-    assert (before, 0) == (describe_folder(place.root), recover(place))
+    assert describe_folder(place.root) == before
+    assert recover(place) == 0
 
 
 def test_nothing_is_written_outside_through_a_link_or_into_git(place: Observer, tmp_path: Path) -> None:
@@ -213,4 +216,5 @@ def test_nothing_is_written_outside_through_a_link_or_into_git(place: Observer, 
     with pytest.raises(Invalid, match="one of its parent folders is a file"):
         write(place, {"a": LINK, "a/x": REGULAR})
 
-    assert (before, {}) == (describe_folder(place.root), describe_folder(tmp_path / "outside"))
+    assert describe_folder(place.root) == before
+    assert describe_folder(tmp_path / "outside") == {}

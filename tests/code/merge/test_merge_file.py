@@ -22,8 +22,12 @@ def merge_case(case: str, path: str = "a.py", **options: object) -> FileMerge:
 def test_conflict_has_symbol_texts_and_lines_of_each_version() -> None:
     first, second = merge_case(TWO_CONFLICTS).conflicts
 
-    assert (first.unit, first.base, first.ours, first.theirs) == ("X", "X = 1\n", "X = 2\n", "X = 3\n")
-    assert (second.unit, second.kind) == ("A.f", "both_changed")
+    assert first.unit == "X"
+    assert first.base == "X = 1\n"
+    assert first.ours == "X = 2\n"
+    assert first.theirs == "X = 3\n"
+    assert second.unit == "A.f"
+    assert second.kind == "both_changed"
     assert [LineSpan(n, 1) for n in (6, 8, 7)] == [second.base_lines, second.ours_lines, second.theirs_lines]
 
 
@@ -124,7 +128,8 @@ def test_binary_file_conflicts_as_a_whole(problem: str) -> None:
     merge = merge_file(b"a\n\nb\n", ours, theirs, "a.py")
 
     assert [conflict.kind for conflict in merge.conflicts] == ["binary"]
-    assert (ours, theirs) == (render_markers(merge, MarkerStyle()), resolve_all(merge, "theirs").content)
+    assert ours == render_markers(merge, MarkerStyle())
+    assert theirs == resolve_all(merge, "theirs").content
 
 
 def test_a_large_file_is_merged_by_lines_with_a_warning() -> None:
@@ -132,7 +137,8 @@ def test_a_large_file_is_merged_by_lines_with_a_warning() -> None:
 
     merge = merge_case(case)
 
-    assert (expand(case)[3], ["unchecked"]) == (merge.content, [warning.kind for warning in merge.warnings])
+    assert merge.content == expand(case)[3]
+    assert [warning.kind for warning in merge.warnings] == ["unchecked"]
 
 
 def test_the_limits_on_time_and_depth_end_in_a_conflict() -> None:

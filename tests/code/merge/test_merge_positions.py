@@ -148,7 +148,8 @@ def test_the_chosen_side_wins_without_its_competitor(name: str) -> None:
 
     merge = merge_file(base, ours, theirs, name)
 
-    assert (ours, theirs) == (resolve_all(merge, "ours").content, resolve_all(merge, "theirs").content)
+    assert ours == resolve_all(merge, "ours").content
+    assert theirs == resolve_all(merge, "theirs").content
 
 
 @pytest.mark.parametrize("name", HARMLESS)

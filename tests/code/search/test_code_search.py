@@ -168,7 +168,9 @@ def test_filters_apply_before_the_limit(shop: Repository) -> None:
 def test_search_without_a_model_is_full_text_with_a_note(shop: Repository) -> None:
     hits = shop.ask(SearchSemantic(query="take money"))
 
-    assert (hits.mode, hits.vectors, hits.results[0].name) == ("words", None, "charge")
+    assert hits.mode == "words"
+    assert hits.vectors is None
+    assert hits.results[0].name == "charge"
     assert "cortex model pull" in hits.notes[0]
     with pytest.raises(Unavailable, match="model"):
         find(shop, "take money", mode="meaning")
@@ -179,7 +181,8 @@ def test_failing_embedder_falls_back_to_full_text(shop: Repository, embedder: Re
 
     hits = shop.ask(SearchCode(query="take money"))
 
-    assert (hits.results[0].name, hits.notes) == ("charge", ["Searched by text only: the embedder is down."])
+    assert hits.results[0].name == "charge"
+    assert hits.notes == ["Searched by text only: the embedder is down."]
 
 
 @pytest.mark.usefixtures("embedder")
@@ -280,8 +283,11 @@ def test_match_has_its_symbol_lines_and_captures(shop: Repository) -> None:
     hits = shop.ask(SearchCode(query="raise $ERROR($$$ARGS)", limit=1))
 
     (hit,) = hits.results
-    assert (hit.address, hit.line, hit.code) == ("shop/billing.py:charge", 9, "raise Declined(card)")
-    assert (hit.captures, hits.more) == ({"ERROR": "Declined", "ARGS": "card"}, True)
+    assert hit.address == "shop/billing.py:charge"
+    assert hit.line == 9
+    assert hit.code == "raise Declined(card)"
+    assert hit.captures == {"ERROR": "Declined", "ARGS": "card"}
+    assert hits.more is True
 
 
 def test_the_prefilter_keeps_every_alternative_of_a_query(shop: Repository) -> None:
@@ -298,7 +304,8 @@ def test_an_endless_match_stops_at_the_deadline(shop: Repository) -> None:
 
     hits = shop.ask(SearchCode(query='((identifier) @name (#match? @name "^(a+)+$"))', deadline_ms=400))
 
-    assert (hits.partial, hits.results) == (True, [])
+    assert hits.partial is True
+    assert hits.results == []
 
 
 @pytest.mark.parametrize(("change", "embedded_again"), [("", 0), (", text_version = 'old'", SHOP_TEXTS)])

@@ -59,8 +59,13 @@ def test_commits_arrive_with_messages_and_authors(shop: Repository) -> None:
     report = merge(shop, commit=True, message="Tidy up")
     assert list_log(shop) == ["Cy: Meanwhile", "Ada: Add a", "Bo: Mark a release", "Ada: Edit", "Owner: Tidy up"]
     assert dates == shop.git("log", "-3", "--format=%aI %B", "HEAD~")
-    assert (True, "main", shop.git("rev-parse", "HEAD")) == (report.committed, report.branch, report.commits[-1].id)
-    assert (read_status(shop), list_branches(shop), list_debris(shop), task.root.exists()) == ([], ["main"], [], False)
+    assert report.committed is True
+    assert report.branch == "main"
+    assert report.commits[-1].id == shop.git("rev-parse", "HEAD")
+    assert read_status(shop) == []
+    assert list_branches(shop) == ["main"]
+    assert list_debris(shop) == []
+    assert not task.root.exists()
     assert "def fee" in read(shop, "billing.py")
     assert "def tax" in read(shop, "billing.py")
     assert shop.git("diff-index", "HEAD") == ""
@@ -70,7 +75,8 @@ def test_untouched_commits_keep_their_ids(shop: Repository) -> None:
     task = start(shop)
     tip = commit(task, "Add a", {"a.txt": "a\n"})
     merge(shop, commit=True)
-    assert (tip, ["main"]) == (shop.git("rev-parse", "HEAD"), list_branches(shop))
+    assert shop.git("rev-parse", "HEAD") == tip
+    assert list_branches(shop) == ["main"]
 
 
 def test_folder_in_use_loses_its_branch_and_is_cleaned_later(shop: Repository) -> None:
@@ -78,7 +84,8 @@ def test_folder_in_use_loses_its_branch_and_is_cleaned_later(shop: Repository) -
     commit(task, "Add a", {"a.txt": "a\n"})
     commit(shop, "Add b", {"b.txt": "b\n"})
     task.ask(MergeSession(commit=True))
-    assert (list_branches(shop), task.root.exists()) == (["main"], True)
+    assert list_branches(shop) == ["main"]
+    assert task.root.exists()
     assert shop.ask(CleanSessions()).removed == [str(task.root)]
 
 
@@ -87,7 +94,9 @@ def test_sessions_without_commits(shop: Repository) -> None:
     assert merge(shop, "idle", commit=True).commits == []
     start_virtual(shop, "draft", {"a.txt": "a\n"})
     merge(shop, "draft", commit=True, message="Add a")
-    assert (list_log(shop), read_status(shop), list_branches(shop)) == (["Owner: Add a"], [], ["main"])
+    assert list_log(shop) == ["Owner: Add a"]
+    assert read_status(shop) == []
+    assert list_branches(shop) == ["main"]
 
 
 def test_copied_and_staged_work_stays_uncommitted(shop: Repository) -> None:
@@ -99,7 +108,8 @@ def test_copied_and_staged_work_stays_uncommitted(shop: Repository) -> None:
     commit(task, "Second", edit_notes(n0="mine, staged", n3="mine", n6="six", n9="nine"))
     merge(shop, commit=True)
     assert "mine" not in shop.git("log", "-p")
-    assert (show_added(shop, "HEAD~"), show_added(shop, "HEAD")) == (["six"], ["nine"])
+    assert show_added(shop, "HEAD~") == ["six"]
+    assert show_added(shop, "HEAD") == ["nine"]
     assert read_status(shop) == ["MM notes.txt", " M pay.py", "?? draft.txt"]
     assert edit_notes(n0="mine, staged", n6="six", n9="nine")["notes.txt"] == shop.git("show", ":notes.txt") + "\n"
     assert edit_notes(n0="mine, staged", n3="mine", n6="six", n9="nine")["notes.txt"] == read(shop, "notes.txt")
@@ -111,10 +121,13 @@ def test_work_that_builds_on_uncommitted_lines_waits_for_them(shop: Repository) 
     commit(task, "Second", {"draft.txt": NOTES + "one\ntwo\n"})
     with pytest.raises(Conflict, match=r"draft\.txt overlap uncommitted work"):
         merge(shop, commit=True)
-    assert (read_status(shop), read(shop, "draft.txt"), list_debris(shop)) == (["?? draft.txt"], NOTES, [])
+    assert read_status(shop) == ["?? draft.txt"]
+    assert read(shop, "draft.txt") == NOTES
+    assert list_debris(shop) == []
     shop.commit("Draft")
     merge(shop, commit=True)
-    assert (show_added(shop, "HEAD~"), show_added(shop, "HEAD")) == (["one"], ["two"])
+    assert show_added(shop, "HEAD~") == ["one"]
+    assert show_added(shop, "HEAD") == ["two"]
 
 
 def test_resolution_lands_in_the_commit_that_conflicted(shop: Repository) -> None:
@@ -124,7 +137,8 @@ def test_resolution_lands_in_the_commit_that_conflicted(shop: Repository) -> Non
     commit(task, "Third", edit_notes(n1="one", n5="session", n9="nine"))
     commit(shop, "Meanwhile", edit_notes(n5="target"))
     report = merge(shop, commit=True)
-    assert (report.merged, len(list_log(shop))) == (False, 1)
+    assert report.merged is False
+    assert len(list_log(shop)) == 1
     shop.ask(ResolveConflict(session="task", conflict=report.conflicts[0].id, text="both"))
     merge(shop, commit=True, expected_result=shop.ask(PreviewMerge(session="task")).result_revision)
     assert [show_added(shop, f"HEAD~{back}") for back in (2, 1, 0)] == [["one"], ["both"], ["nine"]]
@@ -138,7 +152,8 @@ def test_edits_follow_a_file_that_the_target_renamed(shop: Repository) -> None:
     commit(shop, "Rename", {"notes.txt": None, "moved.txt": NOTES})
     shop.write({"moved.txt": NOTES + "mine\n"})
     merge(shop, commit=True)
-    assert (show_added(shop, "HEAD~"), show_added(shop, "HEAD")) == (["one"], ["five"])
+    assert show_added(shop, "HEAD~") == ["one"]
+    assert show_added(shop, "HEAD") == ["five"]
     assert read_status(shop) == [" M moved.txt"]
 
 
@@ -156,7 +171,8 @@ def test_picked_and_merged_commits_arrive_once(shop: Repository) -> None:
     commit(shop, "Later", {"picked.txt": "2\n"})
     merge(shop, commit=True, strategy="ours")
     assert [line[5:] for line in list_log(shop)] == ["Meanwhile", "Picked", "Later", "First", "Side"]
-    assert (read_status(shop), read(shop, "picked.txt")) == ([], "2\n")
+    assert read_status(shop) == []
+    assert read(shop, "picked.txt") == "2\n"
 
 
 def test_target_fast_forwards_to_pulled_commits(shop: Repository) -> None:
@@ -167,8 +183,10 @@ def test_target_fast_forwards_to_pulled_commits(shop: Repository) -> None:
     task.git("pull", "-q", "--rebase", "origin", "main")
     commit(task, "Extend", {"team.txt": NOTES + "more\n"})
     assert merge(shop, commit=True).merged
-    assert (["Tim: Team", "Ada: Extend"], pulled) == (list_log(shop), shop.git("rev-parse", "HEAD~"))
-    assert (read_status(shop), shop.git("pull")) == ([], "Already up to date.")
+    assert list_log(shop) == ["Tim: Team", "Ada: Extend"]
+    assert shop.git("rev-parse", "HEAD~") == pulled
+    assert read_status(shop) == []
+    assert shop.git("pull") == "Already up to date."
 
 
 def test_open_session_brings_only_new_commits_next_time(shop: Repository) -> None:
@@ -187,7 +205,9 @@ def test_open_session_brings_only_new_commits_next_time(shop: Repository) -> Non
         "Owner: Rest",
         "Ada: Second",
     ]
-    assert (show_added(shop, "HEAD"), read_status(shop), list_branches(shop)) == (["2", "uno"], [], ["main"])
+    assert show_added(shop, "HEAD") == ["2", "uno"]
+    assert read_status(shop) == []
+    assert list_branches(shop) == ["main"]
 
 
 def test_secrets_and_files_outside_the_globs_are_in_no_commit(shop: Repository) -> None:
@@ -206,7 +226,8 @@ def test_file_that_the_target_has_but_ignores_is_committed(shop: Repository) -> 
     task.write({"seed.db": "seed\n"}).git("add", "-f", "seed.db")
     commit(task, "Track the seed", {})
     merge(shop, commit=True)
-    assert (show_added(shop, "HEAD"), read_status(shop)) == (["seed"], [])
+    assert show_added(shop, "HEAD") == ["seed"]
+    assert read_status(shop) == []
 
 
 def test_executable_bit_arrives_on_a_disk_without_modes(shop: Repository) -> None:
@@ -215,7 +236,8 @@ def test_executable_bit_arrives_on_a_disk_without_modes(shop: Repository) -> Non
     task.git("update-index", "--chmod=+x", "billing.py")
     commit(task, "Make it executable", {})
     merge(shop, commit=True)
-    assert (shop.git("ls-tree", "HEAD", "billing.py")[:6], read_status(shop)) == ("100755", [])
+    assert shop.git("ls-tree", "HEAD", "billing.py")[:6] == "100755"
+    assert read_status(shop) == []
 
 
 def test_refusing_hook_changes_nothing(shop: Repository) -> None:
@@ -228,8 +250,12 @@ def test_refusing_hook_changes_nothing(shop: Repository) -> None:
     add_hook(shop, "post-commit", "touch announced")
     objects = shop.git("count-objects")
     done = shop.run_cli("session", "merge", "task", "--commit")
-    assert (done.returncode, "no b on main" in done.stdout) == (1, True)
-    assert ([], [], [], objects) == (list_log(shop), read_status(shop), list_debris(shop), shop.git("count-objects"))
+    assert done.returncode == 1
+    assert "no b on main" in done.stdout
+    assert list_log(shop) == []
+    assert read_status(shop) == []
+    assert list_debris(shop) == []
+    assert shop.git("count-objects") == objects
     assert shop.ask(ShowSession(session="task")).session.state == "active"
 
 
@@ -252,11 +278,9 @@ def test_ignored_hooks_rewrite_files_and_messages_before_the_check(shop: Reposit
     (shop.root / "announced.db").unlink(missing_ok=True)
     shop.ask(SetCommand(name="test", command="grep -q A a.txt"))
     assert merge(shop, commit=True, check_with="test").merged
-    assert (
-        read(shop, "a.txt"),
-        read_status(shop),
-        shop.git("log", "-1", "--format=%B"),
-    ) == ("A\n", [], "Add a\n\nTicket: 7")
+    assert read(shop, "a.txt") == "A\n"
+    assert read_status(shop) == []
+    assert shop.git("log", "-1", "--format=%B") == "Add a\n\nTicket: 7"
     assert shop.git("rev-parse", "HEAD") == read(shop, "announced.db").strip()
 
 
@@ -265,7 +289,8 @@ def test_branch_that_moves_meanwhile_keeps_both(shop: Repository) -> None:
     move = f'env -i PATH="$PATH" git -C {shop.root} commit -q --no-verify --allow-empty -m Meanwhile'
     add_hook(shop, "pre-commit", f"mkdir {shop.root}/once.db 2>/dev/null && {move}; true")
     merge(shop, commit=True)
-    assert (list_log(shop), read_status(shop)) == (["Owner: Meanwhile", "Ada: Add a"], [])
+    assert list_log(shop) == ["Owner: Meanwhile", "Ada: Add a"]
+    assert read_status(shop) == []
 
 
 @pytest.mark.parametrize("lock", ["index.lock", "refs/heads/main.lock"])
@@ -275,7 +300,9 @@ def test_lock_of_another_git_command_is_respected(shop: Repository, lock: str, m
     shop.write({f".git/{lock}": ""})
     with pytest.raises(Unavailable, match="lock"):
         merge(shop, commit=True)
-    assert ([], [], [str(shop.root / ".git" / lock)]) == (list_log(shop), read_status(shop), list_debris(shop))
+    assert list_log(shop) == []
+    assert read_status(shop) == []
+    assert list_debris(shop) == [str(shop.root / ".git" / lock)]
 
 
 @needs_program("ssh-keygen")
@@ -284,7 +311,8 @@ def test_commits_are_signed_or_not_made(shop: Repository, tmp_path: Path) -> Non
     for name, value in {"commit.gpgsign": "true", "gpg.format": "ssh", "user.signingkey": str(key)}.items():
         shop.git("config", name, value)
     commit(start(shop), "Add a", {"a.txt": "a\n"})
-    assert (merge(shop, commit=True).ok, list_log(shop)) == (False, [])
+    assert merge(shop, commit=True).ok is False
+    assert list_log(shop) == []
     subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", str(key)], check=True)
     merge(shop, commit=True)
     assert "BEGIN SSH SIGNATURE" in shop.git("cat-file", "commit", "HEAD")
@@ -302,16 +330,15 @@ def test_detached_and_unborn_targets(shop: Repository, tmp_path: Path) -> None:
     commit(start(shop), "Add a", {"a.txt": "a\n"})
     commit(shop, "Meanwhile", {"b.txt": "b\n"})
     assert merge(shop, commit=True).branch is None
-    assert (
-        len(list_log(shop)),
-        list_log(shop, "main"),
-        read_status(shop),
-        list_branches(shop),
-    ) == (2, [], [], ["main"])
+    assert len(list_log(shop)) == 2
+    assert list_log(shop, "main") == []
+    assert read_status(shop) == []
+    assert list_branches(shop) == ["main"]
     new = name_user(Repository(tmp_path / "new", shop.home)).write({"mine.txt": "mine\n"})
     start_virtual(new, "first", {"a.txt": "a\n"})
     merge(new, "first", commit=True)
-    assert (new.git("ls-tree", "--name-only", "main"), read_status(new)) == ("a.txt", ["?? mine.txt"])
+    assert new.git("ls-tree", "--name-only", "main") == "a.txt"
+    assert read_status(new) == ["?? mine.txt"]
 
 
 def test_filtered_and_converted_files_are_stored_as_git_would(shop: Repository) -> None:
@@ -328,7 +355,8 @@ def test_filtered_and_converted_files_are_stored_as_git_would(shop: Repository) 
     commit(shop, "Meanwhile", {"a.enc": NOTES + "end\n", "a.bat": windows + "end\r\n"})
     shop.write({"a.enc": NOTES + "end\nmine\n"})
     merge(shop, commit=True)
-    assert (show_added(shop, "HEAD"), read_status(shop)) == (["note four", "abgr sbhe"], [" M a.enc"])
+    assert show_added(shop, "HEAD") == ["note four", "abgr sbhe"]
+    assert read_status(shop) == [" M a.enc"]
     assert "zvar" not in shop.git("show", "HEAD:a.enc")
     assert b"\r" not in shop.git("cat-file", "-p", "HEAD:a.bat").encode()
 
@@ -339,11 +367,9 @@ def test_sparse_checkout_keeps_its_hidden_files(shop: Repository) -> None:
     add_hook(shop, "pre-commit", "test -e in/a.txt")
     commit(start(shop), "Edit", {"in/a.txt": "aa\n"})
     merge(shop, commit=True)
-    assert (
-        shop.git("diff", "--name-only", "HEAD~"),
-        read_status(shop),
-        (shop.root / "out").exists(),
-    ) == ("in/a.txt", [], False)
+    assert shop.git("diff", "--name-only", "HEAD~") == "in/a.txt"
+    assert read_status(shop) == []
+    assert not (shop.root / "out").exists()
 
 
 @pytest.mark.parametrize("name", ["feature/notes", "cortex-task"])
@@ -355,9 +381,12 @@ def test_session_ends_as_a_clean_branch(shop: Repository, name: str) -> None:
     shop.write({**edit_notes(n5="mine"), "draft.txt": "mine\n"})
     shop.ask(SetCommand(name="test", command="grep -q session notes.txt && test ! -e draft.txt"))
     report = merge(shop, branch=name, check_with="test")
-    assert (list_log(shop, name), show_added(shop, name)) == (["Ada: Meanwhile", "Ada: Edit"], ["session"])
-    assert (list_log(shop), read_status(shop)) == (["Ada: Meanwhile"], [" M notes.txt", "?? draft.txt"])
-    assert ([name, "main"], False) == (list_branches(shop), task.root.exists())
+    assert list_log(shop, name) == ["Ada: Meanwhile", "Ada: Edit"]
+    assert show_added(shop, name) == ["session"]
+    assert list_log(shop) == ["Ada: Meanwhile"]
+    assert read_status(shop) == [" M notes.txt", "?? draft.txt"]
+    assert list_branches(shop) == [name, "main"]
+    assert not task.root.exists()
     assert f"To push it: git push -u origin {name}" in report.notes
 
 
@@ -367,7 +396,8 @@ def test_existing_branch_is_never_replaced(shop: Repository) -> None:
     for name, error in (("taken", Conflict), ("main", Conflict), ("a..b", Invalid), ("taken/a", Unavailable)):
         with pytest.raises(error):
             merge(shop, branch=name)
-    assert (list_branches(shop), list_debris(shop)) == (["cortex-task", "main", "taken"], [])
+    assert list_branches(shop) == ["cortex-task", "main", "taken"]
+    assert list_debris(shop) == []
 
 
 def test_setting_makes_commits_the_default(shop: Repository, tmp_path: Path) -> None:
@@ -377,7 +407,8 @@ def test_setting_makes_commits_the_default(shop: Repository, tmp_path: Path) -> 
         commit(start(shop, "two"), "Add b", {"b.txt": "b\n"})
         assert merge(shop, "one").committed
         done = shop.run_cli("session", "merge", "two", "--no-commit")
-        assert (list_log(shop), read_status(shop)) == (["Ada: Add a"], ["?? b.txt"])
+        assert list_log(shop) == ["Ada: Add a"]
+        assert read_status(shop) == ["?? b.txt"]
         assert "stay on the branch cortex-two, since the merge brought only files" in done.stdout
         shop.commit("Add b")
         shop.ask(CleanSessions())
@@ -390,7 +421,8 @@ def test_session_that_was_squashed_elsewhere_is_cleaned_up(shop: Repository) -> 
     shop.commit("Squashed")
     assert shop.ask(ListSessions()).done == ["task"]
     shop.ask(CleanSessions())
-    assert (shop.ask(ListSessions()).total, list_branches(shop)) == (0, ["main"])
+    assert shop.ask(ListSessions()).total == 0
+    assert list_branches(shop) == ["main"]
 
 
 @pytest.mark.soak
@@ -428,4 +460,5 @@ def test_random_histories_keep_each_edit_with_its_owner(shop: Repository, seed: 
     commits = merge(shop, commit=True, expected_result=result).commits
 
     assert [(one, [one]) for one in subjects] == [(one.subject, show_added(shop, one.id)) for one in commits]
-    assert (status, staged) == (read_status(shop), shop.git("diff", "--cached").count("+mine"))
+    assert status == read_status(shop)
+    assert staged == shop.git("diff", "--cached").count("+mine")

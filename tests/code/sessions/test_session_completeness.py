@@ -66,7 +66,8 @@ def test_committed_markers_are_a_conflict_until_they_are_accepted(shop: Reposito
     (conflict,) = merge(shop, strategy="theirs").conflicts
     shop.ask(requests.ResolveConflict(session="task", conflict=conflict.id, take="accept"))
 
-    assert (conflict.kind, merge(shop).merged) == ("markers", True)
+    assert conflict.kind == "markers"
+    assert merge(shop).merged is True
 
 
 def test_files_that_had_markers_before_still_merge(shop: Repository) -> None:
@@ -93,7 +94,8 @@ def test_a_conflict_in_a_secrets_file_quotes_nothing(shop: Repository) -> None:
 
     report = merge(shop.write({"prod.tfvars": 'password = "third"\n'}))
 
-    assert (report.merged, "password" in str(report)) == (False, False)
+    assert report.merged is False
+    assert "password" not in str(report)
 
 
 def test_uncommitted_secrets_count_only_for_the_side_that_changed_them(shop: Repository) -> None:
@@ -125,7 +127,9 @@ def test_flush_includes_tracked_secrets_and_fails_on_omitted_files(shop: Reposit
     task.write({"new.pem": "k"}).git("rm", "-q", "--cached", "notes.txt")
     report = shop.ask(requests.RunFlush(tree="task"))
 
-    assert (report.exit_code, report.secrets, report.untracked) == (1, ["new.pem"], ["notes.txt"])
+    assert report.exit_code == 1
+    assert report.secrets == ["new.pem"]
+    assert report.untracked == ["notes.txt"]
     assert read(shop, "prod.tfvars") == "edited"
 
 
@@ -140,7 +144,8 @@ def test_files_that_the_session_tracks_despite_ignore_rules_arrive_tracked(
 
     assert shop.ask(job).ok
     assert {".env", "conf/.env.test", "seed.db"} <= set(shop.git("ls-files").split())
-    assert (read(shop, "conf/.env.test"), (shop.root / ".env.test").exists()) == ("KEY=test", False)
+    assert read(shop, "conf/.env.test") == "KEY=test"
+    assert not (shop.root / ".env.test").exists()
 
 
 def test_a_file_that_could_not_be_staged_fails_the_merge(shop: Repository) -> None:
@@ -148,7 +153,9 @@ def test_a_file_that_could_not_be_staged_fails_the_merge(shop: Repository) -> No
 
     report = merge(shop.write({".git/index.lock": ""}))
 
-    assert (report.merged, report.ok, "git add --force" in report.notes[0]) == (True, False, True)
+    assert report.merged is True
+    assert report.ok is False
+    assert "git add --force" in report.notes[0]
 
 
 @pytest.mark.parametrize("rules", ["", "notes.txt\n"])
@@ -157,7 +164,8 @@ def test_untracking_a_file_is_a_conflict_until_the_target_does_the_same(shop: Re
 
     assert list_conflicts(merge(shop)) == [("notes.txt", "untracked")]
     shop.git("rm", "-q", "--cached", "notes.txt")
-    assert (merge(shop).merged, read(shop, "notes.txt")) == (True, NOTES)
+    assert merge(shop).merged is True
+    assert read(shop, "notes.txt") == NOTES
 
 
 @pytest.mark.parametrize("folder", [None, "inner/task"])
@@ -170,14 +178,16 @@ def test_a_session_is_found_again_after_the_repository_was_renamed(shop: Reposit
     task.write({"a.txt": "current"})
     renamed = Repository(shop.root.rename(shop.root.with_name("renamed")), shop.home)
 
-    assert (merge(renamed).merged, read(renamed, "a.txt")) == (True, "current")
+    assert merge(renamed).merged is True
+    assert read(renamed, "a.txt") == "current"
 
 
 def test_a_session_is_found_again_after_its_folder_was_renamed(shop: Repository) -> None:
     task = start(shop).write({"a.txt": "current"})
     task.root.rename(task.root.with_name("renamed"))
 
-    assert (merge(shop).merged, read(shop, "a.txt")) == (True, "current")
+    assert merge(shop).merged is True
+    assert read(shop, "a.txt") == "current"
 
 
 def test_a_folder_that_git_has_forgotten_is_not_merged_from_memory(shop: Repository) -> None:
@@ -232,7 +242,8 @@ def test_an_edit_after_the_last_commit_outlives_the_removal(shop: Repository) ->
     task.commit().write({"a.txt": "later"}).ask(requests.DiffSession())
     shop.git("worktree", "remove", "--force", str(task.root))
 
-    assert (merge(shop).merged, read(shop, "a.txt")) == (True, "later")
+    assert merge(shop).merged is True
+    assert read(shop, "a.txt") == "later"
 
 
 @pytest.mark.parametrize("has_open_file", [False, True])
@@ -245,5 +256,6 @@ def test_a_folder_stays_while_another_process_works_in_it(shop: Repository, has_
         report = merge(shop)
         process.communicate(b"\n")
 
-    assert (report.merged, f"process {process.pid} " in report.notes[0]) == (True, True)
+    assert report.merged is True
+    assert f"process {process.pid} " in report.notes[0]
     assert shop.ask(requests.CleanSessions()).removed == [str(task.root)]

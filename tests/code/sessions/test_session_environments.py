@@ -80,7 +80,8 @@ def check_broken_and_fixed_code(shop: Repository, place: str, kind: str, command
 
     report = merge(shop, check_with="test")
 
-    assert (report.merged, "AssertionError: broken" in str(report.check)) == (False, True)
+    assert report.merged is False
+    assert "AssertionError: broken" in str(report.check)
     assert kind != "path file" or not shop.ask(requests.RunFlush(tree="task", checks=("test",))).flushed
     task.write({"src/pay.py": "OK = 1\n"})
     assert merge(shop, check_with="test").merged
@@ -98,7 +99,8 @@ def test_a_python_that_cannot_be_copied_runs_the_merged_code_or_nothing(shop: Re
     for call, output in (("PYTHONPATH=. python", "broken"), ("python -X dev -I", "ignore PYTHONPATH")):
         task.write({"run.sh": f"{call} -c 'import pay'\n"})
         report = merge(shop, check_with="test")
-        assert (report.merged, output in str(report.check)) == (False, True)
+        assert report.merged is False
+        assert output in str(report.check)
 
     shop.ask(requests.SetCommand(name="test", command="poetry run python -I -m pytest", search_path=os.defpath))
     with pytest.raises(errors.Unavailable, match="ignore PYTHONPATH"):
@@ -182,4 +184,5 @@ def test_a_check_runs_the_merged_package_of_an_npm_workspace(shop: Repository) -
 
     assert not merge(shop, check_with="test").merged
     task.write({"pay/index.js": "// fine"})
-    assert (merge(shop, check_with="test").merged, read(shop, "pay/index.js")) == (True, "// fine")
+    assert merge(shop, check_with="test").merged is True
+    assert read(shop, "pay/index.js") == "// fine"

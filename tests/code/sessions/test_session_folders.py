@@ -24,10 +24,13 @@ def test_dirty_checkout_is_copied_and_merged_without_touching_git(shop: Reposito
 
     report = merge(shop)
 
-    assert ([file.path for file in report.files], report.session.state) == (["notes.txt"], "merged")
+    assert [file.path for file in report.files] == ["notes.txt"]
+    assert report.session.state == "merged"
     assert report.notes == [f"Removed {task.root}."]
-    assert (f"mine\n{NOTES}theirs\n", index) == (read(shop, "notes.txt"), (shop.root / ".git/index").read_bytes())
-    assert (task.root.exists(), shop.git("branch")) == (False, "* main")
+    assert read(shop, "notes.txt") == f"mine\n{NOTES}theirs\n"
+    assert (shop.root / ".git/index").read_bytes() == index
+    assert not task.root.exists()
+    assert shop.git("branch") == "* main"
     assert "+theirs" in str(shop.ask(jobs.DiffSession(session="task")).files[0].patch)
     assert describe_folder(shop.root) == describe_folder(start(shop).root)
 
@@ -39,7 +42,9 @@ def test_untracked_secrets_are_neither_merged_nor_stored_nor_deleted(shop: Repos
     assert list_conflicts(merge(shop)) == [("prod.env", "secret")]
     report = merge(shop, strategy="ours")
 
-    assert ([one.path for one in report.files], read(shop, ".env"), read(task, ".env")) == (["a.txt"], "KEY=1", "KEY=2")
+    assert [one.path for one in report.files] == ["a.txt"]
+    assert read(shop, ".env") == "KEY=1"
+    assert read(task, ".env") == "KEY=2"
     with pytest.raises(errors.NotFound):
         read(shop, "prod.env", "sessions/1/last")
 
@@ -54,14 +59,13 @@ def test_environment_is_linked_unless_it_loads_the_original_code(shop: Repositor
     unsafe = start(shop, "other", link_environments=True)
 
     assert "Linked to the original" in safe.ask(jobs.ShowSessionStatus()).notes[0]
-    assert (
-        (safe.root / packages).is_dir(),
-        read(safe, "node_modules/left/index.js"),
-        safe.git("status", "-s"),
-    ) == (True, "1", "")
+    assert (safe.root / packages).is_dir()
+    assert read(safe, "node_modules/left/index.js") == "1"
+    assert safe.git("status", "-s") == ""
     assert not any((unsafe.root / name).is_symlink() for name in (".venv/lib", "node_modules/left"))
     shop.ask(jobs.AbandonSession(session="task"))
-    assert (safe.root.exists(), read(shop, "node_modules/left/index.js")) == (False, "1")
+    assert not safe.root.exists()
+    assert read(shop, "node_modules/left/index.js") == "1"
 
 
 def test_the_project_sets_a_folder_up_and_tears_it_down(shop: Repository) -> None:
@@ -90,7 +94,8 @@ def test_a_folder_stays_while_it_has_the_only_copy_of_anything(shop: Repository)
     assert "big.bin, data.db, late.txt" in shop.ask(jobs.CleanSessions()).notes[0]
     task.write({"big.bin": None, "data.db": None, "late.txt": None})
     assert shop.ask(jobs.CleanSessions()).removed == [str(task.root)]
-    assert (shop.git("show", "cortex-task:a.txt"), read(shop, "a.txt", "sessions/1/last")) == ("committed", "last")
+    assert shop.git("show", "cortex-task:a.txt") == "committed"
+    assert read(shop, "a.txt", "sessions/1/last") == "last"
 
 
 @pytest.mark.parametrize("command", [("rebase", "-q"), ("merge", "-q", "--no-edit")])
@@ -104,7 +109,8 @@ def test_commits_that_a_session_took_from_its_target_are_not_its_changes(
 
     report = merge(shop)
 
-    assert (report.merged, [file.path for file in report.files]) == (True, ["cart.py"])
+    assert report.merged is True
+    assert [file.path for file in report.files] == ["cart.py"]
 
 
 def test_a_stash_in_the_session_does_not_undo_the_users_uncommitted_work(shop: Repository) -> None:
@@ -114,13 +120,15 @@ def test_a_stash_in_the_session_does_not_undo_the_users_uncommitted_work(shop: R
 
     assert list_conflicts(merge(shop)) == [("draft.txt", "discarded"), ("notes.txt", "discarded")]
     assert merge(shop, strategy="ours").merged
-    assert (f"mine\n{NOTES}theirs\n", "draft") == (read(shop, "notes.txt"), read(shop, "draft.txt"))
+    assert read(shop, "notes.txt") == f"mine\n{NOTES}theirs\n"
+    assert read(shop, "draft.txt") == "draft"
 
 
 def test_converted_line_ends_are_no_changes(shop: Repository) -> None:
     task = start(shop.write({".gitattributes": "*.txt text eol=crlf\n"}).commit()).write({"cart.py": CART})
 
-    assert ([file.path for file in merge(shop).files], task.root.exists()) == (["cart.py"], False)
+    assert [file.path for file in merge(shop).files] == ["cart.py"]
+    assert not task.root.exists()
 
 
 def test_client_worktree_is_adopted_and_never_removed(shop: Repository) -> None:
@@ -128,7 +136,8 @@ def test_client_worktree_is_adopted_and_never_removed(shop: Repository) -> None:
     host.write({"b.txt": "b"}).ask(jobs.StartSession(adopt=True, name="task"))
     assert read(shop, "b.txt", "task") == "b"
 
-    assert ([file.path for file in merge(shop).files], read(host, "b.txt")) == (["a.txt", "b.txt"], "b")
+    assert [file.path for file in merge(shop).files] == ["a.txt", "b.txt"]
+    assert read(host, "b.txt") == "b"
 
 
 def test_a_session_outlives_the_move_and_the_removal_of_its_folder(shop: Repository, tmp_path: Path) -> None:
@@ -136,7 +145,8 @@ def test_a_session_outlives_the_move_and_the_removal_of_its_folder(shop: Reposit
     shop.ask(jobs.DiffSession())
     shop.git("worktree", "remove", "--force", str(tmp_path / "moved"))
 
-    assert (merge(shop).merged, read(shop, "a.txt")) == (True, "a")
+    assert merge(shop).merged is True
+    assert read(shop, "a.txt") == "a"
 
 
 def test_a_removal_that_was_seen_halfway_deletes_nothing_in_the_target(shop: Repository) -> None:
@@ -149,7 +159,8 @@ def test_a_removal_that_was_seen_halfway_deletes_nothing_in_the_target(shop: Rep
 
     changes = [(".gitignore", "deleted"), ("billing.py", "modified"), ("cart.py", "added")]
     assert changes == [(file.path, file.change) for file in report.files]
-    assert (read(shop, "billing.py"), read(shop, "notes.txt")) == ("RATE = 3\n", NOTES)
+    assert read(shop, "billing.py") == "RATE = 3\n"
+    assert read(shop, "notes.txt") == NOTES
     assert "billing.py, cart.py, notes.txt" in report.notes[1]
 
 
@@ -195,4 +206,5 @@ def test_a_merge_never_replaces_an_ignored_file(shop: Repository) -> None:
     start_virtual(shop.write({"data.db": "rows"}), "task", {"data.db": "other", "a.txt": "a"})
 
     assert list_conflicts(merge(shop, strategy="force")) == [("data.db", "ignored")]
-    assert (read(shop, "data.db"), (shop.root / "a.txt").exists()) == ("rows", False)
+    assert read(shop, "data.db") == "rows"
+    assert not (shop.root / "a.txt").exists()

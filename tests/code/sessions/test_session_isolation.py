@@ -53,7 +53,8 @@ def test_serializable_merges_only_if_what_it_read_is_current(shop: Repository) -
     assert list_conflicts(merge(shop)) == [("notes.txt", "stale_read")]
     shop.ask(jobs.UpdateSession())
     assert not merge(shop).ok
-    assert (read(shop, "notes.txt", "task"), merge(shop).merged) == ("new", True)
+    assert read(shop, "notes.txt", "task") == "new"
+    assert merge(shop).merged is True
 
 
 def test_globs_hold_for_reads_writes_and_the_merge(shop: Repository) -> None:
@@ -80,7 +81,8 @@ def test_an_expired_session_keeps_its_work_and_can_be_extended(
             shop.ask(refused)
     shop.ask(jobs.ExtendSession(session="task"))
     assert shop.ask(jobs.CleanSessions(expired=True)).notes == ["Abandoned idle."]
-    assert (merge(shop).merged, read(shop, "b.txt", "idle")) == (True, "b")
+    assert merge(shop).merged is True
+    assert read(shop, "b.txt", "idle") == "b"
     with pytest.raises(errors.Conflict, match="was merged"):
         shop.ask(WriteFile(tree="task", path="a.txt", content=""))
 
@@ -90,7 +92,9 @@ def test_a_session_of_a_session_merges_back_in_a_plain_folder(shop: Repository, 
     parent = plain.ask(jobs.StartSession()).session.name
     start_virtual(plain, "task", {"a.txt": "a"}, tree=parent)
 
-    assert (parent, True, "a") == (merge(plain).target, merge(plain, parent).merged, read(plain, "a.txt"))
+    assert merge(plain).target == parent
+    assert merge(plain, parent).merged is True
+    assert read(plain, "a.txt") == "a"
 
 
 @pytest.mark.parametrize(
@@ -110,7 +114,8 @@ def test_a_refused_start_leaves_nothing_behind(shop: Repository, options: dict[s
 
     with pytest.raises((errors.Invalid, errors.Conflict)):
         shop.ask(jobs.StartSession(**options))
-    assert (shop.ask(jobs.ListSessions()).total, shop.git("branch")) == (1, "* main")
+    assert shop.ask(jobs.ListSessions()).total == 1
+    assert shop.git("branch") == "* main"
 
 
 def test_both_sessions_are_warned_of_a_new_call_to_a_changed_symbol(shop: Repository) -> None:

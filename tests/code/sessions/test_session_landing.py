@@ -28,7 +28,8 @@ def test_a_branch_that_landed_upstream_is_done(shop: Repository, command: str) -
     start(shop, "pulled").git("pull", "-q", "--ff-only", "origin", "main")
     assert list_done(shop) == ["task"]
     task.write({"later.txt": "later"})
-    assert (list_done(shop), list_changed(shop)) == ([], ["later.txt"])
+    assert list_done(shop) == []
+    assert list_changed(shop) == ["later.txt"]
     task.write({"later.txt": None})
 
     assert shop.ask(jobs.CleanSessions()).removed == [str(task.root)]
@@ -41,7 +42,8 @@ def test_a_partial_or_similar_change_in_the_target_is_not_the_sessions(shop: Rep
     start(shop, "undone").write({"b.txt": "b"}).commit().write({"b.txt": None}).commit()
     shop.write({"cart.py": CART, "billing.py": BILLING.replace("    return -", "    log()\n    return -")}).commit()
 
-    assert (list_done(shop), shop.ask(jobs.CleanSessions()).removed) == ([], [])
+    assert list_done(shop) == []
+    assert shop.ask(jobs.CleanSessions()).removed == []
 
 
 def test_a_change_that_is_made_again_after_a_revert_is_new_work(shop: Repository) -> None:
@@ -50,7 +52,8 @@ def test_a_change_that_is_made_again_after_a_revert_is_new_work(shop: Repository
     task.write({"cart.py": CART}).git("add", "-A")
     task.git("commit", "-qm", "Again", "--date=2090-01-01T00:00:00Z")
 
-    assert (merge(shop).merged, read(shop, "cart.py")) == (True, CART)
+    assert merge(shop).merged is True
+    assert read(shop, "cart.py") == CART
 
 
 def test_an_update_after_a_squash_keeps_only_later_commits(shop: Repository) -> None:
@@ -61,7 +64,8 @@ def test_an_update_after_a_squash_keeps_only_later_commits(shop: Repository) -> 
 
     shop.ask(jobs.UpdateSession(session="task"))
 
-    assert (task.git("log", "--format=%s"), task.git("status", "--short")) == ("Later\nThree\nSquash\nChange", "")
+    assert task.git("log", "--format=%s") == "Later\nThree\nSquash\nChange"
+    assert task.git("status", "--short") == ""
 
 
 def test_a_squash_next_to_other_additions_is_recognised(shop: Repository) -> None:

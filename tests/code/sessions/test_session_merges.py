@@ -32,11 +32,10 @@ def test_edits_follow_renames_and_keep_modes_line_ends_and_encodings(shop: Repos
     shop.write({"notes.txt": f"top\n{NOTES}", "old.txt": None, "new.txt": b"top\r\n" + old, "run.sh": "b\n"})
 
     assert merge(shop).merged
-    assert (f"top\n{NOTES}end\n", b"top\r\n" + old + b"end\r\n") == (
-        read(shop, "docs/n.txt"),
-        list_files(shop)["new.txt"],
-    )
-    assert (read(shop, "run.sh"), os.access(shop.root / "run.sh", os.X_OK)) == ("b\n", True)
+    assert read(shop, "docs/n.txt") == f"top\n{NOTES}end\n"
+    assert list_files(shop)["new.txt"] == b"top\r\n" + old + b"end\r\n"
+    assert read(shop, "run.sh") == "b\n"
+    assert os.access(shop.root / "run.sh", os.X_OK) is True
     assert not list_files(shop).keys() & {"notes.txt", "old.txt"}
 
 
@@ -60,7 +59,8 @@ def test_each_conflict_of_trees_is_named_and_goes_to_the_winner(shop: Repository
 
     assert kinds == "binary both_renamed deleted_and_changed deleted_and_renamed file_and_folder folder_moved same_path"
     assert list_files(shop) == before
-    assert (True, expected) == (merge(shop, strategy=winner).merged, list_files(shop))
+    assert merge(shop, strategy=winner).merged is True
+    assert list_files(shop) == expected
 
 
 @pytest.mark.parametrize("swapped", [False, True])
@@ -95,12 +95,14 @@ def test_new_use_of_removed_code_conflicts_across_files(shop: Repository, swappe
 def test_a_resolution_holds_until_its_lines_change_and_is_checked(shop: Repository) -> None:
     start_virtual(shop, "task", {"billing.py": BILLING.replace("+ 1", "+ 3")})
     (first,) = merge(shop.write({"billing.py": BILLING.replace("+ 1", "+ 4")})).conflicts
-    assert (first.unit, [text[-2:] for text in first.texts.values()]) == ("charge", ["1\n", "4\n", "3\n"])
+    assert first.unit == "charge"
+    assert [text[-2:] for text in first.texts.values()] == ["1\n", "4\n", "3\n"]
     assert shop.ask(jobs.ResolveConflict(conflict=first.id, take="theirs")).ok
 
     again = merge(shop.write({"billing.py": BILLING.replace("+ 1", "+ 5")}))
 
-    assert ([first.id], "merging") == ([one.conflict for one in again.stale], again.session.state)
+    assert [one.conflict for one in again.stale] == [first.id]
+    assert again.session.state == "merging"
     with pytest.raises(errors.NotFound):
         shop.ask(jobs.ResolveConflict(conflict=first.id, take="theirs"))
     resolve = partial(jobs.ResolveConflict, conflict=again.conflicts[0].id)
@@ -117,9 +119,12 @@ def test_manual_proposes_a_clean_merge_and_force_overwrites_with_a_record(shop: 
     shop.write({"notes.txt": f"top\n{NOTES}"})
 
     assert [conflict.proposal for conflict in merge(shop, strategy="manual").conflicts] == [f"top\n{NOTES}end\n"]
-    assert (True, f"{NOTES}end\n") == (merge(shop, strategy="force").merged, read(shop, "notes.txt"))
+    assert merge(shop, strategy="force").merged is True
+    assert read(shop, "notes.txt") == f"{NOTES}end\n"
     (record,) = shop.ask(jobs.ShowSession(session="task")).merges
-    assert (record.strategy, record.author, record.overwritten) == ("force", "tester", ["notes.txt"])
+    assert record.strategy == "force"
+    assert record.author == "tester"
+    assert record.overwritten == ["notes.txt"]
 
 
 def test_a_merge_can_insist_on_the_previewed_revision(shop: Repository) -> None:
@@ -138,7 +143,9 @@ def test_only_the_exact_checked_result_is_merged(shop: Repository) -> None:
 
     failed = merge(shop, check_with="test")
 
-    assert (failed.ok, failed.merged, (shop.root / "a.txt").exists()) == (False, False, False)
+    assert failed.ok is False
+    assert failed.merged is False
+    assert not (shop.root / "a.txt").exists()
     assert not merge(shop, check_with="build", preview=True).merged
     assert merge(shop, check_with="build").merged
 
@@ -151,7 +158,8 @@ def test_a_lock_blocks_the_merges_of_others_until_its_session_ends(shop: Reposit
     assert not shop.ask(jobs.PreviewMerge(session="task")).ok
     with pytest.raises(errors.LockConflict):
         merge(shop, strategy="force")
-    assert (merge(shop, "holder").merged, merge(shop).merged) == (True, True)
+    assert merge(shop, "holder").merged is True
+    assert merge(shop).merged is True
 
 
 def test_two_processes_that_merge_at_once_both_arrive(shop: Repository) -> None:
@@ -162,7 +170,8 @@ def test_two_processes_that_merge_at_once_both_arrive(shop: Repository) -> None:
     with ThreadPoolExecutor() as pool:
         runs = list(pool.map(partial(shop.run_cli, "session", "merge"), ["top", "end"]))
 
-    assert ([0, 0], f"top\n{NOTES}end\n") == ([run.returncode for run in runs], read(shop, "notes.txt")), runs
+    assert [run.returncode for run in runs] == [0, 0], runs
+    assert read(shop, "notes.txt") == f"top\n{NOTES}end\n", runs
 
 
 SOAK_RUNS = [pytest.param(seed, 125, marks=[pytest.mark.soak, pytest.mark.timeout(1_800)]) for seed in range(4)]

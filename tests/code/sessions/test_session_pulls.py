@@ -24,7 +24,8 @@ def test_pulled_commits_are_not_the_sessions(shop: Repository, how: str, target:
     if target in {"level", "ahead"}:
         shop.git("pull", "-q", "--ff-only")
 
-    assert (list_changed(shop), list_warnings(shop)) == (["cart.py"], [])
+    assert list_changed(shop) == ["cart.py"]
+    assert list_warnings(shop) == []
     assert merge(shop).merged
     assert shop.git("status", "--short") == "?? cart.py"
 
@@ -55,7 +56,8 @@ def test_work_that_depends_on_pulled_commits_asks_for_a_pull(shop: Repository, w
     task.write(work)
 
     report = merge(shop)
-    assert (report.merged, "depends on pulled commits" in " ".join(report.notes)) == (False, True)
+    assert report.merged is False
+    assert "depends on pulled commits" in " ".join(report.notes)
     if "tax.py" in work:
         with pytest.raises(Conflict, match="pulled commits"):
             merge(shop, strategy="force")
@@ -99,7 +101,8 @@ def test_only_the_work_after_a_squash_counts(shop: Repository, *, pulled: bool) 
     publish(mate, {})
     publish(mate, {"billing.py": DEARER.replace("+ 2", "+ 3")})
     shop.git("pull" if pulled else "fetch", "-q")
-    assert (list_changed(shop), list_warnings(shop, "other")) == ([], [])
+    assert list_changed(shop) == []
+    assert list_warnings(shop, "other") == []
 
     task.write({"later.txt": "later"}).commit().write({"edit.txt": "edit"})
 
@@ -116,4 +119,5 @@ def test_a_rebase_with_an_encrypting_filter_is_no_conflict(shop: Repository) -> 
     assert list_changed(shop) == ["cart.py"]
     task.write({"vault.txt": f"first\n{NOTES}last\n"})
 
-    assert (True, f"first\n{NOTES}last\n") == (merge(shop).merged, read(shop, "vault.txt"))
+    assert merge(shop).merged is True
+    assert read(shop, "vault.txt") == f"first\n{NOTES}last\n"

@@ -81,4 +81,5 @@ def test_a_call_that_does_not_fit_can_be_accepted(shop: Repository) -> None:
     (conflict,) = merge(shop).conflicts
     shop.ask(ResolveConflict(session="task", conflict=conflict.id, take="accept"))
 
-    assert ("renamed the parameter `amount` of `charge`" in conflict.reason, merge(shop).merged) == (True, True)
+    assert "renamed the parameter `amount` of `charge`" in conflict.reason
+    assert merge(shop).merged is True

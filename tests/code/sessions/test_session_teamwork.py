@@ -39,11 +39,14 @@ def test_a_discarded_draft_is_never_committed(shop: Repository, has_moved: bool,
         commit(shop, "Meanwhile", {"a.txt": "a\n"})
 
     update(shop)
-    assert (read_status(task), list_changed(shop)) == ([], ["notes.txt"])
+    assert read_status(task) == []
+    assert list_changed(shop) == ["notes.txt"]
     merge(shop, commit=True)
 
-    assert (list_log(shop)[-2:], read_status(shop)) == (["Ada: One", "Ada: Two"], [])
-    assert ("password" in shop.git("log", "-p"), f"{NOTES}one\ntwo\n") == (False, read(shop, "notes.txt"))
+    assert list_log(shop)[-2:] == ["Ada: One", "Ada: Two"]
+    assert read_status(shop) == []
+    assert "password" not in shop.git("log", "-p")
+    assert f"{NOTES}one\ntwo\n" == read(shop, "notes.txt")
 
 
 def test_an_update_follows_a_draft_that_was_finished(shop: Repository) -> None:
@@ -53,7 +56,8 @@ def test_an_update_follows_a_draft_that_was_finished(shop: Repository) -> None:
 
     assert "diary.txt" in update(shop)
 
-    assert (list_log(task), read_status(task)) == (["Ada: Finished", "Ada: Own"], [])
+    assert list_log(task) == ["Ada: Finished", "Ada: Own"]
+    assert read_status(task) == []
     assert task.git("show", "--name-only", "--format=") == "billing.py"
 
 
@@ -64,7 +68,8 @@ def test_an_edit_of_a_discarded_draft_stays_a_conflict(shop: Repository) -> None
 
     update(shop)
 
-    assert (merge(shop, commit=True).merged, read(shop, "notes.txt")) == (False, NOTES)
+    assert merge(shop, commit=True).merged is False
+    assert read(shop, "notes.txt") == NOTES
 
 
 def test_an_update_keeps_commits_whose_files_were_merged(shop: Repository) -> None:
@@ -190,8 +195,10 @@ def kill_updates(folder: Path, kills: Iterable[tuple[str, int]]) -> int:
             assert read_status(task) == ["?? open.txt"], step
         run_job(shop, jobs.MergeSession(session="task", commit=True, message="Open"))
 
-        assert (list_log(shop), read_status(shop)) == (["Ada: Meanwhile", "Ada: One", "Ada: Two", "Owner: Open"], [])
-        assert ("password" in shop.git("log", "-p"), f"{NOTES}one\ntwo\n") == (False, read(shop, "notes.txt")), step
+        assert list_log(shop) == ["Ada: Meanwhile", "Ada: One", "Ada: Two", "Owner: Open"]
+        assert read_status(shop) == []
+        assert "password" not in shop.git("log", "-p"), step
+        assert f"{NOTES}one\ntwo\n" == read(shop, "notes.txt"), step
         assert shop.git("ls-files").split() == [".gitignore", "a.txt", "notes.txt", "open.txt"], step
     return killed
 

@@ -11,7 +11,8 @@ def test_an_ignored_file_in_the_way_is_a_conflict(shop: Repository) -> None:
     shop.write({"same.db": "same", "other.db": "ours"})
 
     assert list_conflicts(merge(shop)) == [("other.db", "ignored")]
-    assert (merge(shop, strategy="ours").merged, read(shop, "other.db")) == (True, "ours")
+    assert merge(shop, strategy="ours").merged is True
+    assert read(shop, "other.db") == "ours"
 
 
 def test_files_outside_the_sparse_checkout_merge_with_their_commit(shop: Repository) -> None:
@@ -38,4 +39,6 @@ def test_an_update_leaves_a_sparse_session_clean(shop: Repository) -> None:
 
     shop.ask(jobs.UpdateSession(session="task"))
 
-    assert (task.git("status", "--short"), read(task, "near/c.txt"), (task.root / "far").exists()) == ("", "c", False)
+    assert task.git("status", "--short") == ""
+    assert read(task, "near/c.txt") == "c"
+    assert not (task.root / "far").exists()

@@ -24,7 +24,8 @@ def test_a_start_names_what_it_copied(shop: Repository) -> None:
     folder, virtual = (" ".join(shop.ask(jobs.StartSession(virtual=flag)).notes) for flag in (False, True))
 
     assert all(word in folder for word in ("draft.txt", ".env", "--clean"))
-    assert ("draft.txt" in virtual, ".env" in virtual) == (True, False)
+    assert "draft.txt" in virtual
+    assert ".env" not in virtual
 
 
 def test_a_clean_session_never_gets_uncommitted_work(shop: Repository) -> None:
@@ -37,12 +38,16 @@ def test_a_clean_session_never_gets_uncommitted_work(shop: Repository) -> None:
         shop.git("commit", "-qm", name)
         update(shop)
         shop.ask(jobs.UpdateSession(session="light"))
-    assert (task.git("status", "--short"), read(task, ".env"), read(task, "two.txt")) == ("", "KEY=1", "two.txt")
-    assert (read(shop, "notes.txt", "light"), read(shop, "two.txt", "light")) == (NOTES, "two.txt")
+    assert task.git("status", "--short") == ""
+    assert read(task, ".env") == "KEY=1"
+    assert read(task, "two.txt") == "two.txt"
+    assert read(shop, "notes.txt", "light") == NOTES
+    assert read(shop, "two.txt", "light") == "two.txt"
 
     task.write({"notes.txt": f"{NOTES}theirs\n"})
 
-    assert (True, f"mine\n{NOTES}theirs\n") == (merge(shop).merged, read(shop, "notes.txt"))
+    assert merge(shop).merged is True
+    assert read(shop, "notes.txt") == f"mine\n{NOTES}theirs\n"
 
 
 def test_an_update_rebases_with_the_syntax_aware_merge(shop: Repository) -> None:
@@ -52,9 +57,11 @@ def test_an_update_rebases_with_the_syntax_aware_merge(shop: Repository) -> None
 
     assert "Rebased 1 commit" in update(shop)
 
-    assert (task.git("status", "--short"), task.git("log", "-1", "--format=%an")) == ("", "Ada")
+    assert task.git("status", "--short") == ""
+    assert task.git("log", "-1", "--format=%an") == "Ada"
     task.git("rebase", "-q", "main")
-    assert (list_subjects(task), list_changed(shop)) == (["Tax", "Tip", "Change"], ["billing.py"])
+    assert list_subjects(task) == ["Tax", "Tip", "Change"]
+    assert list_changed(shop) == ["billing.py"]
 
 
 def test_an_update_keeps_uncommitted_and_staged_edits(shop: Repository) -> None:
@@ -64,10 +71,8 @@ def test_an_update_keeps_uncommitted_and_staged_edits(shop: Repository) -> None:
 
     update(shop)
 
-    assert (shop.git("rev-parse", "HEAD"), "A  cart.py\n M notes.txt") == (
-        task.git("rev-parse", "HEAD"),
-        task.git("status", "--short"),
-    )
+    assert shop.git("rev-parse", "HEAD") == task.git("rev-parse", "HEAD")
+    assert task.git("status", "--short") == "A  cart.py\n M notes.txt"
     assert read(task, "notes.txt") == f"ours\n{NOTES}theirs\n"
 
 
@@ -82,7 +87,9 @@ def test_an_update_rewrites_no_pushed_or_pulled_commit(shop: Repository) -> None
     assert "Merged main" in update(shop)
 
     task.git("push", "-q", "origin", "HEAD")
-    assert (task.git("status", "--short"), read(task, "mate.txt"), list_changed(shop)) == ("", "mate", ["cart.py"])
+    assert task.git("status", "--short") == ""
+    assert read(task, "mate.txt") == "mate"
+    assert list_changed(shop) == ["cart.py"]
     assert [file.path for file in merge(shop).files] == ["cart.py"]
 
 
@@ -92,7 +99,8 @@ def test_an_update_follows_an_amended_target(shop: Repository) -> None:
 
     update(shop)
 
-    assert (list_subjects(task), task.git("status", "--short")) == (["Cart", "A", "Change"], "")
+    assert list_subjects(task) == ["Cart", "A", "Change"]
+    assert task.git("status", "--short") == ""
 
 
 def test_conflicting_commits_leave_the_session_untouched(shop: Repository) -> None:
@@ -102,7 +110,8 @@ def test_conflicting_commits_leave_the_session_untouched(shop: Repository) -> No
     with pytest.raises(Conflict, match=r"conflict with the target's in notes\.txt"):
         update(shop)
 
-    assert (list_subjects(task), task.git("status", "--short")) == (["Theirs", "Change"], "")
+    assert list_subjects(task) == ["Theirs", "Change"]
+    assert task.git("status", "--short") == ""
 
 
 def test_a_remote_caller_runs_no_hook_and_no_signing_program(shop: Repository) -> None:
@@ -121,7 +130,8 @@ def test_a_remote_caller_runs_no_hook_and_no_signing_program(shop: Repository) -
     shop.git("config", "commit.gpgSign", "false")
     update(shop, **REMOTE_WRITER)
 
-    assert (trace.exists(), read(task, "a.txt")) == (False, "a")
+    assert not trace.exists()
+    assert read(task, "a.txt") == "a"
 
 
 def test_ignored_hooks_run_in_a_session(shop: Repository) -> None:
@@ -131,8 +141,10 @@ def test_ignored_hooks_run_in_a_session(shop: Repository) -> None:
 
     task = start(shop, clean=True).write({"cart.py": CART}).commit()
 
-    assert (list_subjects(task)[0], list_changed(shop)) == ("Checked", ["cart.py"])
-    assert (merge(shop).merged, task.root.exists()) == (True, False)
+    assert list_subjects(task)[0] == "Checked"
+    assert list_changed(shop) == ["cart.py"]
+    assert merge(shop).merged is True
+    assert not task.root.exists()
 
 
 def test_a_following_session_gets_commits_as_commits(shop: Repository) -> None:
@@ -142,7 +154,8 @@ def test_a_following_session_gets_commits_as_commits(shop: Repository) -> None:
 
     merge(shop, "other")
 
-    assert (list_subjects(task), task.git("status", "--short")) == (["Cart", "A", "Change"], "?? b.txt")
+    assert list_subjects(task) == ["Cart", "A", "Change"]
+    assert task.git("status", "--short") == "?? b.txt"
 
 
 def test_an_update_that_could_not_move_the_branch_is_finished_by_the_next(shop: Repository) -> None:
@@ -155,4 +168,5 @@ def test_an_update_that_could_not_move_the_branch_is_finished_by_the_next(shop: 
 
     update(shop)
 
-    assert (list_subjects(task), task.git("status", "--short")) == (["Cart", "A", "Change"], "")
+    assert list_subjects(task) == ["Cart", "A", "Change"]
+    assert task.git("status", "--short") == ""

@@ -68,7 +68,9 @@ class ScriptedAgent:
             words = dict.fromkeys(word for side in ("ours", "theirs") for word in conflict[side].split('"')[1].split())
             self.act("resolve", conflict=conflict["id"], text=f'    return "{" ".join(words)} "')
         report = self.act("merge", check_with="test")["merge"]
-        assert (report["merged"], report["check"]["passed"], self.folder.exists()) == (True, True, False)
+        assert report["merged"] is True
+        assert report["check"]["passed"] is True
+        assert not self.folder.exists()
         return {f"{conflict['path']}:{conflict['unit']}" for conflict in conflicts}
 
 
@@ -93,7 +95,8 @@ def test_two_agents_lose_no_edit_and_are_warned_of_each_overlap(tmp_path: Path, 
                 one.check_warnings(other)
                 other.check_warnings(one)
 
-                assert (set(), one.changed & other.changed) == (one.merge(), other.merge())
+                assert set() == one.merge()
+                assert one.changed & other.changed == other.merge()
 
                 conflicts += len(one.changed & other.changed)
                 if task % 3 == 2:
@@ -118,4 +121,6 @@ def test_a_session_over_the_network_is_virtual_and_leaves_an_episode(shop: Repos
             assert agent.session_merge(lessons=["Charge last"]).merged
 
             (episode,) = agent.call(ListEpisodes()).episodes
-    assert (read(shop, "cart.py"), episode.outcome, episode.units) == (CART, "success", ["cart.py:checkout"])
+    assert read(shop, "cart.py") == CART
+    assert episode.outcome == "success"
+    assert episode.units == ["cart.py:checkout"]

@@ -57,7 +57,8 @@ def test_three_agents_and_a_teammate_leave_a_clean_history(shop: Repository) -> 
 
     def finish(name: str) -> None:
         done = shop.run_cli("session", "merge", name, "--commit")
-        assert (done.returncode, read_status(shop)) == (0, []), done.stdout + done.stderr
+        assert done.returncode == 0, done.stdout + done.stderr
+        assert read_status(shop) == [], done.stdout + done.stderr
 
     ann, bob, cat = agents = [start(shop, name) for name in ("ann", "bob", "cat")]
     for agent in agents:
@@ -79,12 +80,10 @@ def test_three_agents_and_a_teammate_leave_a_clean_history(shop: Repository) -> 
     shop.git("push", "-q")
 
     assert sorted(expected) == sorted(list_log(shop))
-    assert (
-        read_status(shop),
-        list_branches(shop),
-        list_debris(shop),
-        len(shop.git("worktree", "list").splitlines()),
-    ) == ([], ["main"], [], 1)
+    assert read_status(shop) == []
+    assert list_branches(shop) == ["main"]
+    assert list_debris(shop) == []
+    assert len(shop.git("worktree", "list").splitlines()) == 1
     code = "".join(map(Path.read_text, shop.root.glob("*.py")))
     assert [code.count(f"def {line.split()[1]}(") for line in expected] == [1] * len(expected)
 
@@ -95,7 +94,9 @@ def test_two_merges_at_once_both_arrive(shop: Repository) -> None:
     with ThreadPoolExecutor() as pool:
         runs = list(pool.map(lambda name: shop.run_cli("session", "merge", name, "--commit"), ("ann", "bob")))
     assert [run.returncode for run in runs] == [0, 0]
-    assert (sorted(list_log(shop)), read_status(shop), list_branches(shop)) == (["Ada: ann", "Ada: bob"], [], ["main"])
+    assert sorted(list_log(shop)) == ["Ada: ann", "Ada: bob"]
+    assert read_status(shop) == []
+    assert list_branches(shop) == ["main"]
 
 
 def kill_with_children(pid: int, number: int, kill: Callable[[int, int], None] = os.kill) -> None:
@@ -133,11 +134,15 @@ def kill_merges(folder: Path, kills: Iterable[tuple[str, int]], branch: str | No
         is_open = bool(run_job(shop, ListSessions()).total)
 
         expected = before if is_open or branch else after
-        assert (expected, ["M  notes.txt"], []) == (list_log(shop), read_status(shop), list_debris(shop)), step
+        assert list_log(shop) == expected, step
+        assert read_status(shop) == ["M  notes.txt"], step
+        assert list_debris(shop) == [], step
         if is_open:
             run_job(shop, job)
-        assert (after, False) == (list_log(shop, branch or "main"), task.root.exists()), step
-        assert (sorted({"main", branch or "main"}), ["M  notes.txt"]) == (list_branches(shop), read_status(shop)), step
+        assert list_log(shop, branch or "main") == after, step
+        assert not task.root.exists(), step
+        assert list_branches(shop) == sorted({"main", branch or "main"}), step
+        assert read_status(shop) == ["M  notes.txt"], step
         assert read(shop, "notes.txt") == "mine\n" + NOTES + "more\n" * (not branch)
         outcomes.add(is_open)
     return outcomes
@@ -173,9 +178,12 @@ def test_write_key_cannot_run_hooks(shop: Repository, tmp_path: Path) -> None:
             for options in ({}, {"commit": True}, {"branch": "new"}, {"preview": True}):
                 with pytest.raises(cortex.Forbidden):
                     agent.session_merge("one", **options)
-            assert (agent.session_merge("one", commit=False).merged, (tmp_path / "ran").exists()) == (True, False)
+            assert agent.session_merge("one", commit=False).merged is True
+            assert not (tmp_path / "ran").exists()
         assert admin.session_merge("two").committed
-    assert (list_log(shop), read_status(shop), (tmp_path / "ran").exists()) == (["Owner: Add two"], ["?? one.py"], True)
+    assert list_log(shop) == ["Owner: Add two"]
+    assert read_status(shop) == ["?? one.py"]
+    assert (tmp_path / "ran").exists()
 
 
 def test_hooks_get_the_environment_of_the_agent_not_of_the_worker(tmp_path: Path) -> None:
@@ -187,18 +195,22 @@ def test_hooks_get_the_environment_of_the_agent_not_of_the_worker(tmp_path: Path
         variables = {"CORTEX_EMBEDDER_KIND": "none", "CORTEX_MCP_TOOLS": "code", "SIGNER": "agent"}
         with connect_client(folder, CLAUDE_PROJECT_DIR=str(shop.root), **variables) as client:
             report = client.call("cortex_session", {"action": "merge", "session": "task", "commit": True})["merge"]
-        assert (next(iter(report)), list_log(shop)) == ("warnings", ["Ada: Add a"])
+        assert next(iter(report)) == "warnings"
+        assert list_log(shop) == ["Ada: Add a"]
 
 
 def test_warnings_are_printed_before_anything_is_written(shop: Repository, tmp_path: Path) -> None:
     start(shop).write({"notes.txt": NOTES + "more\n"})
     shop.write({"notes.txt": "mine\n" + NOTES})
     stopped = merge(shop, stop_at_warnings=True)
-    assert (stopped.ok, stopped.merged, len(stopped.warnings)) == (False, False, 1)
+    assert stopped.ok is False
+    assert stopped.merged is False
+    assert len(stopped.warnings) == 1
     output = tmp_path / "output"
     shop.ask(SetCommand(name="look", command=f"cp {output} {output}.before"))  # a check runs before the write
     with output.open("wb") as file:
         words = [sys.executable, "-P", "-m", "cortex", "session", "merge", "task", "--check", "look"]
         subprocess.run(words, cwd=shop.root, env=shop.home.environ, stdout=file, check=True)
     assert output.with_suffix(".before").read_text() == f"Warning: {stopped.warnings[0]}\n"
-    assert (output.read_text().count("Warning"), "Merged" in output.read_text()) == (1, True)
+    assert output.read_text().count("Warning") == 1
+    assert "Merged" in output.read_text()

@@ -62,7 +62,8 @@ def test_characters_of_several_bytes_are_read_across_chunks() -> None:
 
     root = parsing.parse_source(source, "python").root_node
 
-    assert (False, source) == (root.has_error, root.text)
+    assert root.has_error is False
+    assert root.text == source
 
 
 def test_parsing_stops_at_its_limits() -> None:

@@ -45,8 +45,12 @@ def test_a_second_worktree_parses_only_what_differs(repository: Repository) -> N
 
     second = repository.add_worktree("fix").write({"m1.py": define("edited")}).ask(IndexCode())
 
-    assert (first.parsed, second.parsed) == (30, 1)
-    assert (second.units, second.lines, second.languages, second.tree.branch) == (30, 60, {"python": 30}, "fix")
+    assert first.parsed == 30
+    assert second.parsed == 1
+    assert second.units == 30
+    assert second.lines == 60
+    assert second.languages == {"python": 30}
+    assert second.tree.branch == "fix"
 
 
 def test_indexing_resumes_after_a_kill(repository: Repository) -> None:
@@ -57,7 +61,8 @@ def test_indexing_resumes_after_a_kill(repository: Repository) -> None:
 
     status = repository.ask(IndexCode())
 
-    assert (status.parsed, status.units) == (20, 30)
+    assert status.parsed == 20
+    assert status.units == 30
 
 
 def test_files_of_all_sizes_are_parsed_in_one_run(repository: Repository) -> None:
@@ -66,7 +71,8 @@ def test_files_of_all_sizes_are_parsed_in_one_run(repository: Repository) -> Non
 
     status = repository.ask(IndexCode())
 
-    assert (status.parsed, status.units) == (32, 32)
+    assert status.parsed == 32
+    assert status.units == 32
 
 
 def test_two_processes_parse_each_file_once(repository: Repository) -> None:
@@ -76,7 +82,8 @@ def test_two_processes_parse_each_file_once(repository: Repository) -> None:
         runs = list(threads.map(lambda _: repository.run_cli("code", "index", "--json"), range(2)))
 
     statuses = [json.loads(run.stdout) for run in runs]
-    assert ([status["units"] for status in statuses], sum(status["parsed"] for status in statuses)) == ([30, 30], 31)
+    assert [status["units"] for status in statuses] == [30, 30]
+    assert sum(status["parsed"] for status in statuses) == 31
 
 
 def test_past_its_deadline_a_view_is_partial_and_finished_later(repository: Repository, observer: Observer) -> None:
@@ -89,7 +96,8 @@ def test_past_its_deadline_a_view_is_partial_and_finished_later(repository: Repo
     while workspace.work():
         pass
 
-    assert (view.info.pending, list(view.list_unit_names())) == (0, ["one"])
+    assert view.info.pending == 0
+    assert list(view.list_unit_names()) == ["one"]
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux enforces both limits")
@@ -105,7 +113,9 @@ def test_a_file_that_breaks_the_parser_is_quarantined_once(
 
     status = repository.ask(ShowIndexStatus())
 
-    assert (status.tree.quarantined, status.tree.pending, status.units) == (["dense.py"], 0, 1)
+    assert status.tree.quarantined == ["dense.py"]
+    assert status.tree.pending == 0
+    assert status.units == 1
     assert "quarantined: dense.py" in status.tree.describe()
 
 
@@ -127,7 +137,8 @@ def test_a_damaged_index_file_is_rebuilt(repository: Repository, damage: str) ->
 
     status = repository.ask(IndexCode())
 
-    assert (status.parsed, status.units) == (1, 1)
+    assert status.parsed == 1
+    assert status.units == 1
 
 
 @pytest.mark.parametrize(
@@ -182,7 +193,8 @@ def test_only_blobs_that_no_tree_uses_are_collected(repository: Repository, obse
         counts.append(workspace.index.db.execute("SELECT count(*) FROM parsed").get)
 
     assert counts == [3, 2]
-    assert (observer.names("stays"), workspace.indexer.parsed_count) == (["committed", "stays"], 0)
+    assert observer.names("stays") == ["committed", "stays"]
+    assert workspace.indexer.parsed_count == 0
 
 
 def test_only_a_few_trees_stay_open(
@@ -196,7 +208,8 @@ def test_only_a_few_trees_stay_open(
     assert [[name] for name in "abca"] == [observer.names(name) for name in "abca"]
     workspace = observer.workspace
     siblings = observer.ask(lambda view: {tree.name for tree in workspace.siblings(view.tree)})
-    assert ({"a", "b", "c"}, 2) == (siblings, len(workspace.trees.by_key))
+    assert siblings == {"a", "b", "c"}
+    assert len(workspace.trees.by_key) == 2
     assert repository.root in workspace.trees.by_key
 
 
@@ -213,7 +226,8 @@ def test_recent_callers_are_recomputed_in_the_background_after_an_edit(
         pass
 
     ready = observer.ask(lambda view: view.resolver.callers(one, deadline=0))
-    assert (ready.partial, [edge.source.path for edge in ready.edges]) == (False, ["b.py"])
+    assert ready.partial is False
+    assert [edge.source.path for edge in ready.edges] == ["b.py"]
 
 
 def test_a_new_view_takes_nothing_outdated_from_its_sibling(repository: Repository, observer: Observer) -> None:
@@ -243,7 +257,8 @@ def test_the_tree_in_use_keeps_its_answers_when_memory_is_short(repository: Repo
 
     assert first == find_callers(deadline=0)  # only a cached result needs no time
     repository.write({"a.py": define("one") + "one()\n"})
-    assert (len(first), len(find_callers())) == (1_000, 1)
+    assert len(first) == 1_000
+    assert len(find_callers()) == 1
 
 
 def test_constructor_references_include_possible_super_calls(repository: Repository, observer: Observer) -> None:

@@ -49,7 +49,9 @@ def test_a_nested_worktree_is_a_sibling(repository: Repository, observer: Observ
     nested = repository.add_worktree("fix", repository.root / ".claude/worktrees/one")
     nested.write({"a.py": define("theirs")}).commit().write({"b.txt": ""})
 
-    assert (observer.files(), observer.names(), observer.names("fix")) == (["a.py"], ["ours"], ["theirs"])
+    assert observer.files() == ["a.py"]
+    assert observer.names() == ["ours"]
+    assert observer.names("fix") == ["theirs"]
     workspace = observer.workspace
     (sibling,) = workspace.siblings(workspace.tree())
     changes = workspace.changes(sibling, workspace.merge_base(workspace.tree(), sibling))
@@ -88,7 +90,8 @@ def test_blob_ids_are_those_of_a_sha256_repository(repository: Repository, obser
     repository.write({"a.py": define("one")}).commit()
 
     assert repository.git("rev-parse", "HEAD:a.py") == observer.ask(lambda view: view.files["a.py"].blob)
-    assert (observer.changed(), observer.names("HEAD")) == ([], ["one"])
+    assert observer.changed() == []
+    assert observer.names("HEAD") == ["one"]
 
 
 def test_a_merge_in_progress_is_named(repository: Repository, observer: Observer) -> None:
@@ -109,7 +112,9 @@ def test_files_outside_a_sparse_checkout_are_not_deleted(repository: Repository,
 
     repository.git("sparse-checkout", "set", "--sparse-index", "in")
 
-    assert (observer.files(), observer.changed(), observer.seen) == (["in/a.txt"], [], [])
+    assert observer.files() == ["in/a.txt"]
+    assert observer.changed() == []
+    assert observer.seen == []
     assert "1 file outside the sparse checkout" in observer.describe()
 
 
@@ -130,13 +135,16 @@ def test_a_submodule_is_source_where_it_is_checked_out(repository: Repository, o
     repository.git(*submodule, "add", str(library.root), "vendor")
     repository.commit().git(*submodule, "deinit", "vendor")
     other = repository.add_worktree("other")
-    assert (observer.names("other"), observer.changed("other")) == ([], [])
+    assert observer.names("other") == []
+    assert observer.changed("other") == []
 
     other.git(*submodule, "update", "--init")
     other.write({"vendor/new.py": define("added"), "vendor/a.log": ""})
 
-    assert (observer.names("other"), observer.changed("other")) == (["added", "shared"], ["vendor/new.py"])
-    assert (observer.changed(), observer.names("HEAD")) == ([], ["shared"])
+    assert observer.names("other") == ["added", "shared"]
+    assert observer.changed("other") == ["vendor/new.py"]
+    assert observer.changed() == []
+    assert observer.names("HEAD") == ["shared"]
     assert "1 submodule not checked out" in observer.describe()
 
 
@@ -151,7 +159,8 @@ def test_converted_files_are_unchanged_and_no_filter_runs(repository: Repository
 
     repository.write({"b.txt": "edited\r\n", "lfs.bin": "data"})
 
-    assert (observer.changed(), observer.skipped()) == (["b.txt"], {"lfs.py": "lfs_pointer"})
+    assert observer.changed() == ["b.txt"]
+    assert observer.skipped() == {"lfs.py": "lfs_pointer"}
     assert observer.ask(lambda view: view.read("a.txt")) == b"a\r\n"
     assert "ran" not in observer.files()
     assert git_index == (repository.root / ".git/index").read_bytes()
@@ -167,7 +176,8 @@ def test_links_are_followed_only_inside_the_tree(repository: Repository, observe
 
     view = observer.ask(lambda view: view)
 
-    assert (list(view.sources), view.read("out.py")) == (["src/a.py"], b"../outside.py")
+    assert list(view.sources) == ["src/a.py"]
+    assert view.read("out.py") == b"../outside.py"
     assert set(map(view.locate, ["alias/a.py", "full.py", "/src/a.py", f"{repository.root}/src/a.py"])) == {"src/a.py"}
     for path in ("out.py", "up/outside.py", "loop", "../outside.py", "/../outside.py", f"{repository.root}/../x"):
         with pytest.raises(Invalid):
@@ -179,7 +189,8 @@ def test_odd_names_are_included_and_pipes_are_skipped(repository: Repository, ob
     odd = sorted([":(glob)a", "-rf", "new\nline", 'quo"te', "tab\t", "*", "back\\slash", "日本 語/é"])
     repository.write(dict.fromkeys([*odd, os.fsdecode(b"\xff.py")], "1"))
     os.mkfifo(repository.root / "pipe.py")
-    assert (odd, {"\\xff.py": "invalid_name"}) == (observer.files(), observer.skipped())
+    assert observer.files() == odd
+    assert observer.skipped() == {"\\xff.py": "invalid_name"}
 
     repository.commit().write(dict.fromkeys(odd, "2"))
 
@@ -195,7 +206,9 @@ def test_an_unreadable_file_is_named_and_not_taken_for_deleted(
     repository.write({"a.py": define("one")}).commit()
     with monkeypatch.context() as patch:
         patch.setattr(blobs, "read_content", refuse)
-        assert (observer.skipped(), observer.changed(), observer.seen) == ({"a.py": "unreadable"}, [], [])
+        assert observer.skipped() == {"a.py": "unreadable"}
+        assert observer.changed() == []
+        assert observer.seen == []
 
     (repository.root / "a.py").chmod(0o644)
 
@@ -213,7 +226,8 @@ def test_files_that_are_not_parsed_are_tracked_and_named(repository: Repository,
         "a.js": "minified",
         "video.ts": "binary",
     }
-    assert (len(observer.files()), observer.names()) == (7, ["main"])
+    assert len(observer.files()) == 7
+    assert observer.names() == ["main"]
     assert "not indexed: big.py, huge.py" in observer.describe()
     with pytest.raises(TooLarge):
         observer.ask(lambda view: view.read("huge.py"))
@@ -237,7 +251,8 @@ def test_without_git_a_repository_is_read_as_a_folder(
 
     with monkeypatch.context() as patch:
         patch.setenv("PATH", str(tmp_path / "nothing"))
-        assert (observer.names(), observer.names("fix")) == (["one"], ["one", "two"])
+        assert observer.names() == ["one"]
+        assert observer.names("fix") == ["one", "two"]
         assert "git is not installed" in observer.describe()
 
     assert "(main at" in observer.describe()

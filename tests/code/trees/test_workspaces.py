@@ -86,14 +86,17 @@ def test_a_renamed_repository_keeps_its_workspace(repository: Repository) -> Non
 
     status = repository.ask(IndexCode(), folder=repository.root.rename(repository.root.with_name("renamed")))
 
-    assert (status.tree.workspace, status.parsed, status.units) == ("shop", 0, 1)
+    assert status.tree.workspace == "shop"
+    assert status.parsed == 0
+    assert status.units == 1
     assert Repository(repository.root, repository.home).ask(IndexCode()).tree.workspace == "shop-2"
 
 
 def test_a_root_may_appear_later_and_become_a_repository(repository: Repository, tmp_path: Path) -> None:
     root = tmp_path / "later/on"
     created = repository.ask(CreateWorkspace(name="new", root_path=str(root), workspace_type="rust_cargo"))
-    assert (created.workspace_type, root.exists()) == ("rust_cargo", False)
+    assert created.workspace_type == "rust_cargo"
+    assert not root.exists()
     assert repository.ask(IndexCode(workspace="new")).tree.notes == ["the folder does not exist"]
 
     Repository(root, repository.home, git=False).write({"src/a.py": define("one")})
@@ -140,7 +143,8 @@ def test_a_key_sees_only_registered_trees_of_its_projects(repository: Repository
         {"folder": None, "grant": Permissions(reach=ProjectAccess((project,)))} for project in ("shop", "blog")
     )
 
-    assert (list_names(repository, **member), list_names(repository, **stranger)) == (["shop"], [])
+    assert list_names(repository, **member) == ["shop"]
+    assert list_names(repository, **stranger) == []
     assert repository.ask(ShowIndexStatus(), **member).tree.workspace == "shop"
     for request in (ShowIndexStatus(), ShowWorkspace(workspace="shop"), DeleteWorkspace(workspace="shop")):
         with pytest.raises(NotFound):
@@ -163,7 +167,9 @@ def test_kept_content_is_verified_and_not_deleted_by_accident(repository: Reposi
         repository.ask(DeleteWorkspace(workspace="shop"))
     repository.ask(DeleteWorkspace(workspace="shop", force=True))
 
-    assert (list_names(repository), path.parent.exists(), repository.root.exists()) == ([], False, True)
+    assert list_names(repository) == []
+    assert not path.parent.exists()
+    assert repository.root.exists()
 
 
 def test_workspace_db_is_migrated_and_a_newer_one_refused(
@@ -191,4 +197,5 @@ def test_damaged_workspace_db_is_never_replaced(repository: Repository, tmp_path
         repository.ask(IndexCode())
 
     assert Repository(tmp_path / "other", repository.home).ask(IndexCode()).tree.workspace == "other"
-    assert (len(repository.ask(ListWorkspaces()).unreadable), path.read_bytes()) == (1, b"junk" * 999)
+    assert len(repository.ask(ListWorkspaces()).unreadable) == 1
+    assert path.read_bytes() == b"junk" * 999

@@ -46,7 +46,8 @@ def test_a_restore_brings_back_the_edits_and_no_committed_file(shop, commands):
 
     restored = shop.ask(jobs.RestoreFiles(path="."))
 
-    assert (expected, True) == (read_files(shop), restored.ok)
+    assert read_files(shop) == expected
+    assert restored.ok is True
 
 
 def test_a_draft_that_was_finished_and_committed_is_not_lost(shop):
@@ -55,7 +56,8 @@ def test_a_draft_that_was_finished_and_committed_is_not_lost(shop):
 
     restored = shop.ask(jobs.RestoreFiles(path="."))
 
-    assert (restored.files, restored.ok) == ([], False)
+    assert restored.files == []
+    assert restored.ok is False
 
 
 def test_a_file_with_new_edits_is_named_and_left_alone(shop):
@@ -65,7 +67,9 @@ def test_a_file_with_new_edits_is_named_and_left_alone(shop):
 
     restored = shop.write({"a": "newer"}).ask(jobs.RestoreFiles(path="."))
 
-    assert ([file.path for file in restored.files], list(restored.skipped), restored.ok) == (["b"], ["a"], False)
+    assert [file.path for file in restored.files] == ["b"]
+    assert list(restored.skipped) == ["a"]
+    assert restored.ok is False
 
 
 @pytest.fixture
@@ -95,7 +99,9 @@ def test_pre_shell_hook_saves_work_without_a_permission_decision(shop, host, run
     shop.git("reset", "-q", "--hard")
     shop.git("clean", "-fdq")
 
-    assert (code, capfd.readouterr().out, error_log.read_lines(shop.home.settings.home)) == (0, "", [])
+    assert code == 0
+    assert capfd.readouterr().out == ""
+    assert error_log.read_lines(shop.home.settings.home) == []
     assert shop.ask(jobs.RestoreFiles(path=".")).ok
     assert read_files(shop) == WORK | {"c": "c2"}
 
@@ -106,7 +112,8 @@ def test_cursor_gets_no_decision_from_the_hook_of_claude_code(shop, run_hook, ca
     code = run_hook(tool="Shell", cursor_version="3")
     shop.git("reset", "-q", "--hard")
 
-    assert (code, capfd.readouterr().out) == (1, "")
+    assert code == 1
+    assert capfd.readouterr().out == ""
     assert [file.path for file in shop.ask(jobs.RestoreFiles(path=".")).files] == ["a", "b"]
 
 
@@ -123,7 +130,9 @@ def test_a_restore_reports_a_hook_that_ran_out_of_time(shop, run_hook, monkeypat
     run_hook()
     restored = shop.ask(jobs.RestoreFiles(path="."))
 
-    assert (code, restored.ok, read_files(shop)["a"]) == (0, False, "kept")
+    assert code == 0
+    assert restored.ok is False
+    assert read_files(shop)["a"] == "kept"
     assert "A hook did not finish" in restored.notes[0]
 
 

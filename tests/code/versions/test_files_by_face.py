@@ -34,7 +34,8 @@ def test_legacy_workflow_runs_over_mcp_with_the_default_tools(tmp_path, separato
     with connect_client(tmp_path / "home", CORTEX_CODE_WORKER="off") as client:
         *_, units, found = (client.text(name.replace(".", separator), given) for name, given in calls.items())
 
-    assert ("add" in units, "src/lib.rs" in found) == (True, True)
+    assert "add" in units
+    assert "src/lib.rs" in found
     assert source == (tmp_path / "not/yet/src/lib.rs").read_text()
 
 

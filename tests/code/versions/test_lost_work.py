@@ -95,4 +95,5 @@ def test_watched_commits_to_main_are_restorable_after_git_loses_them(repository,
 
     restored = repository.ask(jobs.RestoreFiles(workspace=str(repository.root), source="kept"))
 
-    assert ({"a": "committed later"}, {"b"}) == (read_files(repository), restored.skipped.keys())
+    assert read_files(repository) == {"a": "committed later"}
+    assert restored.skipped.keys() == {"b"}

@@ -25,7 +25,10 @@ def test_a_write_is_refused_unless_the_file_is_as_expected(ask):
     created = ask(jobs.CreateFile, path="/new/b.rs", content="fn one() {}")
     updated = ask(jobs.UpdateFile, path="new/b.rs", content="fn two() {}", expected_version=1)
 
-    assert (created.version, updated.version, updated.language, updated.author) == (1, 2, "rust", "tester")
+    assert created.version == 1
+    assert updated.version == 2
+    assert updated.language == "rust"
+    assert updated.author == "tester"
     assert "two" in {unit.name for unit in ask(ListUnits, path="new/b.rs").units}
     for error, job, fields in (
         (errors.VersionConflict, jobs.CreateFile, {"path": "src/a.py"}),

@@ -115,10 +115,15 @@ def test_embedding_failure_falls_back_to_full_text_with_a_note(
     embedder.fault = None
     mended = memory.call(SearchFacts(query="red boat"))
 
-    assert (result.mode, contents(result), len(result.notes)) == ("text", ["a red boat"], 1)
+    assert result.mode == "text"
+    assert contents(result) == ["a red boat"]
+    assert len(result.notes) == 1
     assert "used full-text search only" in result.notes[0]
-    assert (contents(by_words), []) == (["a red boat"], by_words.notes)
-    assert (mended.mode, contents(mended), mended.notes) == ("hybrid", ["a red boat", "a blue car"], [])
+    assert contents(by_words) == ["a red boat"]
+    assert by_words.notes == []
+    assert mended.mode == "hybrid"
+    assert contents(mended) == ["a red boat", "a blue car"]
+    assert mended.notes == []
 
 
 @pytest.mark.parametrize("fault", FAULTS.values(), ids=FAULTS)
@@ -140,9 +145,11 @@ def test_failed_facts_stay_pending_and_are_embedded_later(
     embedder.fault = None
     after = embed(memory)
 
-    assert (stored.stored, len(waiting)) == (40, 80)
+    assert stored.stored == 40
+    assert len(waiting) == 80
     assert vectors == kept, "what was embedded before is untouched"
-    assert (after.vectors, after.pending) == (6 + 80, 0)
+    assert after.vectors == 6 + 80
+    assert after.pending == 0
     assert contents(search_semantic(memory, "a car 7"))[0] == "a car 7"
 
 
@@ -199,7 +206,9 @@ def test_search_times_out_on_a_hung_embedder(memory_factory: MemoryFactory) -> N
     embedder.release()
 
     assert in_time
-    assert (result.mode, contents(result), len(result.notes)) == ("text", ["a red boat"], 1)
+    assert result.mode == "text"
+    assert contents(result) == ["a red boat"]
+    assert len(result.notes) == 1
 
 
 def test_facts_are_embedded_in_the_background(memory_factory: MemoryFactory) -> None:
@@ -209,7 +218,8 @@ def test_facts_are_embedded_in_the_background(memory_factory: MemoryFactory) -> 
 
     until(lambda: embedded(memory))
     result = search_semantic(memory, "a boat 77")
-    assert (result.pending, contents(result)[0]) == (0, "a boat 77")
+    assert result.pending == 0
+    assert contents(result)[0] == "a boat 77"
     assert rows(memory, "SELECT kind, count(*) FROM vector GROUP BY kind") == [(1, 150), (2, 150)]
 
 
@@ -227,7 +237,8 @@ def test_search_reports_the_number_of_pending_facts(memory_factory: MemoryFactor
     result = memory.call(SearchFacts(query="boats"))  # the query is remembered
     embedder.release()
 
-    assert (result.pending, sorted(contents(result), reverse=True)) == (2, ["a red boat", "a blue boat"])
+    assert result.pending == 2
+    assert sorted(contents(result), reverse=True) == ["a red boat", "a blue boat"]
     until(lambda: embedded(memory))
     assert memory.call(SearchFacts(query="boats")).pending == 0
 
@@ -245,7 +256,8 @@ def test_pending_fact_is_found_by_full_text_among_embedded_facts(memory_factory:
     result = memory.call(SearchFacts(query="zeppelin"))  # the query is remembered
     embedder.release()
 
-    assert (result.pending, result.mode) == (1, "hybrid")
+    assert result.pending == 1
+    assert result.mode == "hybrid"
     assert "a zeppelin was seen" in contents(result)
 
 
@@ -287,15 +299,16 @@ def test_vectors_of_another_embedder_are_unused_until_reindex(memory_factory: Me
     after = rows(memory, "SELECT * FROM vector ORDER BY id")
     made = embed(memory)
 
-    assert (
-        other.mode,
-        ["full-text search only" in note and "one/64" in note for note in other.notes],
-    ) == ("text", [True])
+    assert other.mode == "text"
+    assert ["full-text search only" in note and "one/64" in note for note in other.notes] == [True]
     assert before == after
-    assert (made.embedder, made.vectors, made.pending) == ("two/64", 41, 0)
+    assert made.embedder == "two/64"
+    assert made.vectors == 41
+    assert made.pending == 0
     assert rows(memory, "SELECT name FROM embedder") == [("two/64",)]
     mended = memory.call(SearchFacts(query="a boat 3"))
-    assert (mended.notes, contents(mended)[0]) == ([], "a boat 3")
+    assert mended.notes == []
+    assert contents(mended)[0] == "a boat 3"
 
 
 def test_reindex_adopts_a_new_vector_dimension(memory_factory: MemoryFactory) -> None:
@@ -313,7 +326,8 @@ def test_reindex_adopts_a_new_vector_dimension(memory_factory: MemoryFactory) ->
 
     made = embed(memory)
 
-    assert (made.vectors, made.pending) == (20, 0)
+    assert made.vectors == 20
+    assert made.pending == 0
     assert rows(memory, "SELECT DISTINCT length(codes) FROM vector") == [(128,)]
     assert contents(search_semantic(memory, "boat 3"))[0] == "a boat 3"
 
@@ -342,7 +356,8 @@ def test_close_during_embedding_is_quick_and_leaves_the_rest_pending(memory_fact
     pending, made = rows(memory, "SELECT (SELECT count(*) FROM pending WHERE task = 1), (SELECT count(*) FROM vector)")[
         0
     ]
-    assert (pending + made, pending > 0) == (1_000, True)
+    assert pending + made == 1_000
+    assert pending > 0
 
 
 def test_hung_embedder_delays_close_only_briefly(memory_factory: MemoryFactory) -> None:
@@ -390,7 +405,9 @@ def test_process_exits_despite_a_hung_embedder(tmp_path: Path) -> None:
         env={"PATH": os.environ.get("PATH", ""), "PYTHONDONTWRITEBYTECODE": "1"},
     )
 
-    assert (done.stdout, done.stderr, done.returncode) == ("closed\n", "", 0)
+    assert done.stdout == "closed\n"
+    assert done.stderr == ""
+    assert done.returncode == 0
 
 
 def test_rejected_text_does_not_block_other_texts(memory_factory: MemoryFactory) -> None:
@@ -411,8 +428,10 @@ def test_rejected_text_does_not_block_other_texts(memory_factory: MemoryFactory)
     made = embed(memory)
     found = memory.call(SearchFacts(query="boat 77"))
 
-    assert (made.vectors, made.pending) == (100, 1)
-    assert (found.mode, contents(found)[0]) == ("hybrid", "a boat 77")
+    assert made.vectors == 100
+    assert made.pending == 1
+    assert found.mode == "hybrid"
+    assert contents(found)[0] == "a boat 77"
     assert contents(memory.call(SearchFacts(query="pill")))[:1] == ["a poison pill"]
     assert "cannot embed" in str(memory.app.context.semantic_index.trouble)
 

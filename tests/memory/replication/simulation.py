@@ -128,9 +128,9 @@ class World:
         [(newest,)] = node.rows("SELECT max(ts) FROM ledger_log")
         node.revise(fact_id, **fields)
         current = lookup.get_current(node.tx, fact_id)
-        assert (fields["content"], node.name, None) == (current.content, current.actor, current.retired_at), (
-            "own revision lost"
-        )
+        assert current.content == fields["content"], "own revision lost"
+        assert current.actor == node.name, "own revision lost"
+        assert current.retired_at is None, "own revision lost"
         assert current.recorded_at >= newest or not self.good_clocks, "a change is older than what its node had seen"
 
     def retract(self, node: Replica) -> None:
@@ -190,7 +190,8 @@ class World:
         # A deadline of zero leaves no time for a second slice, which simulates an interrupted round.
         result = node.take(ranges, seconds=self.random.choice((0, YEAR, YEAR, YEAR)))
         after = set(node.rows(query))
-        assert (result.forks, result.refused) == ([], {}), "an honest range was not taken"
+        assert result.forks == [], "an honest range was not taken"
+        assert result.refused == {}, "an honest range was not taken"
         unchanged = {row[:3] for row in before} & {row[:3] for row in after}
         assert not any(row[:3] in unchanged for row in before ^ after), "a project changed, its version did not"
         if {row[3] for row in before} - {row[3] for row in after}:

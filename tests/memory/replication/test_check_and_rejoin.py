@@ -43,15 +43,19 @@ def test_check_finds_forks_and_wrong_rows_and_a_copy_can_rejoin(
         assert copy.verify().ok
         copy.call(r.SetHub(url=hub.url, key=hub.key))
         report = copy.check_cluster()
-        assert (report.exit_code, report.peers[0].state) == (1, "forked")
+        assert report.exit_code == 1
+        assert report.peers[0].state == "forked"
 
         [log] = copy.rejoin_cluster().logs
 
-        assert (log.common, log.stored_again) == (301, 1)
+        assert log.common == 301
+        assert log.stored_again == 1
         assert copy.check_cluster().ok
-        assert (copy.call(r.ReadStatus()).facts, copy.verify().findings) == (302, [])
+        assert copy.call(r.ReadStatus()).facts == 302
+        assert copy.verify().findings == []
         with closing(apsw.Connection(str(copied))) as tx:
             tx.set_busy_timeout(30_000)
             tx.execute("UPDATE revision SET retired_at = recorded_at WHERE fact_id = ?", (fact_id,))
         [peer] = copy.check_cluster().peers
-        assert ("different", [fact_id]) == (peer.state, peer.facts)
+        assert peer.state == "different"
+        assert peer.facts == [fact_id]

@@ -212,7 +212,8 @@ def test_older_copy_recovers_its_own_signed_entries(trio: Trio) -> None:
     sync(ana, ben)
 
     assert compute_digests(ben.tx) == compute_digests(ana.tx)
-    assert ([log.active for log in chain.list_logs(ana.tx)], ana.verify()) == ([False, True], [])
+    assert [log.active for log in chain.list_logs(ana.tx)] == [False, True]
+    assert ana.verify() == []
 
 
 def test_fork_is_refused_and_rejoining_loses_nothing(trio: Trio) -> None:
@@ -245,7 +246,8 @@ def test_remote_rename_moves_no_rows_and_join_moves_the_smaller_project(trio: Tr
         ben.pull(ana)
         assert ben.rows("SELECT count(*) FROM pending") == [(moved,)]
 
-    assert (ben.rows("SELECT name FROM project"), ben.verify()) == ([("small",)], [])
+    assert ben.rows("SELECT name FROM project") == [("small",)]
+    assert ben.verify() == []
     invariants.check_derived(ben)
 
 

@@ -152,9 +152,11 @@ def test_other_process_sees_merged_entries_despite_its_caches(memory_factory: Me
 
     assert search("work") == ["red kayak"]
     ana.call(r.ReviseFact(id=fact_id, content="blue kayak"))
-    assert (search("work"), search("new")) == (["blue kayak"], [])
+    assert search("work") == ["blue kayak"]
+    assert search("new") == []
     ana.call(r.RenameProject(old="work", new="new", join=True))
-    assert (search("work"), search("new")) == ([], ["blue kayak"])
+    assert search("work") == []
+    assert search("new") == ["blue kayak"]
     ana.call(r.ForgetFact(id=fact_id))
     assert search("new") == []
 
@@ -223,7 +225,8 @@ def test_a_store_repeated_on_other_members_is_one_fact(pair: Pair, memory_factor
     with pytest.raises(KeyReused):
         store_with_key(cai, "something else")
     assert fact_id == store_with_key(cai, "once").id
-    assert (cai.call(r.ReadStatus()).facts, cai.call(r.ListConflicts()).open) == (1, 0)
+    assert cai.call(r.ReadStatus()).facts == 1
+    assert cai.call(r.ListConflicts()).open == 0
     cai.clock.advance(days=2)
     assert fact_id != store_with_key(cai, "the key has expired").id == store_with_key(ana, "the key has expired").id
 
@@ -251,5 +254,6 @@ def test_reasons_must_match_the_log_and_an_unforgotten_fact(memory: Memory) -> N
 
         assert 2 == len(missing.take_next_ids(tx)) == len(missing.take_next_ids(tx))
         assert reasons.take_reasons(tx, {name: WireReason("forged", one.salt) for name, one in held.items()}) == 0
-        assert (reasons.take_reasons(tx, held), missing.take_next_ids(tx)) == (2, [])
+        assert reasons.take_reasons(tx, held) == 2
+        assert missing.take_next_ids(tx) == []
     assert memory.call(r.VerifyVotes()).ok

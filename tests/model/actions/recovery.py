@@ -146,7 +146,8 @@ def restore(world: World, *, reads_first: bool) -> None:
     _stop_work(world)
     code, output = world.run_command("restore", world.backup.path, exit_codes=(0, 1))
     if _splits_project(world):
-        assert (code, "project rename" in output) == (1, True), f"STRANDED: {output}"
+        assert code == 1, f"STRANDED: {output}"
+        assert "project rename" in output, f"STRANDED: {output}"
     else:
         assert code == 0, f"REFUSED: {output}"
     if reads_first and world.hub is not None:  # before the sync has brought back the newer facts

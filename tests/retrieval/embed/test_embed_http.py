@@ -208,7 +208,8 @@ def test_embedding_resumes_after_a_pause(server: Server, memory_factory: Callabl
 
     embedded = memory.call(EmbedFacts())
 
-    assert (embedded.vectors, embedded.pending) == (70, 0)
+    assert embedded.vectors == 70
+    assert embedded.pending == 0
 
 
 def test_long_pause_aborts_embed_and_search_falls_back_to_full_text(

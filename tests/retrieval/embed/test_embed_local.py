@@ -68,7 +68,8 @@ def test_loaded_model_reports_which_texts_it_can_read() -> None:
     handle = EmbedderHandle(settings.load(flags={"embedder_folder": MODELS}))
     readable = [*TEXTS, "is it up", "kubernetes rollout", "how do I run pytest"]
     unreadable = ["xyzzy plugh", "asdfghjkl", "Кошка спит", "发票每月三号寄出", "ปุ่มสีอะไร", "?!", ""]
-    assert (handle.knows_words("xyzzy plugh"), handle.loaded) == (True, False)
+    assert handle.knows_words("xyzzy plugh") is True
+    assert handle.loaded is False
 
     handle.embed_texts(["one"])
 

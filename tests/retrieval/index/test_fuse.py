@@ -45,7 +45,8 @@ def test_scores_are_normalized_per_list_and_weighted() -> None:
 def test_last_hit_of_a_short_vector_list_scores_above_zero() -> None:
     first, second = fuse({"text": [(1, 9.0), (2, 1.0)], "vector": [(1, 0.9), (2, 0.8)]})
 
-    assert (1.0, pytest.approx(0.65 * 0.8 + 0.35 * 1 / 9)) == (first.score, second.score)
+    assert first.score == 1.0
+    assert second.score == pytest.approx(0.65 * 0.8 + 0.35 * 1 / 9)
 
 
 def test_top_hit_of_only_one_list_gets_that_lists_weight() -> None:

@@ -129,7 +129,8 @@ def test_new_process_gets_the_same_results_from_segments(memory: Memory, monkeyp
     from_rows, found_by_rows = started(from_segments)
     from_rows.close()
 
-    assert (right, right) == (found, found_by_rows)
+    assert right == found
+    assert right == found_by_rows
     assert all(first > last for first, _ in with_few_rows)
     assert (1, read[-1][1]) in read
 
@@ -179,7 +180,8 @@ def test_damaged_segments_change_no_result_and_are_repacked(
     again, afterwards = started(other)
     again.close()
 
-    assert (right, right) == (found, afterwards)
+    assert right == found
+    assert right == afterwards
     assert are_whole(other)
 
 
@@ -240,7 +242,8 @@ def test_rebuilt_indexes_give_the_same_results(memory: Memory) -> None:
     other, elsewhere = started(memory)
     other.close()
 
-    assert (right, right) == (here, elsewhere)
+    assert right == here
+    assert right == elsewhere
     assert are_whole(other)
 
 

@@ -161,7 +161,8 @@ def test_results_are_the_same_with_and_without_a_graph(
 
     without = memory_factory(embedder=WordEmbedder(64), vectors_sidecar_from=0)
 
-    assert (covered(memory), used(without)) == (380, None)
+    assert covered(memory) == 380
+    assert used(without) is None
     assert answers(without) == answers(memory)
 
 
@@ -192,13 +193,16 @@ def test_recall_stays_high_with_few_graph_candidates(
 def test_no_graph_below_the_threshold_or_when_disabled(memory_factory: MemoryFactory, memory: Memory) -> None:
     fill(memory, FROM - 1)
     embed(memory)
-    assert ([], f"not needed below {FROM} vectors") == (beside(memory), check(memory).found)
+    assert beside(memory) == []
+    assert check(memory).found == f"not needed below {FROM} vectors"
 
     never = memory_factory("never.db", embedder=WordEmbedder(64), vectors_sidecar_from=0)
     fill(never, FROM + 1)
     embed(never)
 
-    assert (beside(never), used(never), check(never).ok) == ([], None, True)
+    assert beside(never) == []
+    assert used(never) is None
+    assert check(never).ok is True
     assert "vectors.sidecar_from is 0" in check(never).found
 
 
@@ -213,8 +217,10 @@ def test_without_usearch_vectors_are_searched_by_their_bits(
 
     hits = search_semantic(memory, "red boat").hits
 
-    assert (len(hits), beside(memory)) == (10, [])
-    assert (check(memory).ok, ".[scale]" in check(memory).found) == (True, True)
+    assert len(hits) == 10
+    assert beside(memory) == []
+    assert check(memory).ok is True
+    assert ".[scale]" in check(memory).found
 
 
 def test_a_process_that_only_stores_and_searches_imports_no_usearch(tmp_path: Path) -> None:
@@ -248,7 +254,8 @@ def test_local_model_loads_after_building_a_graph(tmp_path: Path) -> None:
 
     done = subprocess.run([sys.executable, "-c", script], check=False, env=environment, capture_output=True, text=True)
 
-    assert (done.returncode, done.stderr) == (0, "")
+    assert done.returncode == 0
+    assert done.stderr == ""
 
 
 @posix
@@ -260,7 +267,8 @@ def test_graph_file_is_private(memory: Memory) -> None:
     finally:
         os.umask(before)
 
-    assert ([graph(memory).name], 0o600) == (beside(memory), graph(memory).stat().st_mode & 0o777)
+    assert [graph(memory).name] == beside(memory)
+    assert graph(memory).stat().st_mode & 0o777 == 0o600
 
 
 def test_new_vectors_are_found_at_once_and_added_at_a_quarter_growth(memory: Memory) -> None:
@@ -269,12 +277,14 @@ def test_new_vectors_are_found_at_once_and_added_at_a_quarter_growth(memory: Mem
     fill(memory, 90, start=300)
     memory.store("a purple submarine")
     embed(memory)
-    assert (covered(memory), contents(search_semantic(memory, "purple submarine"))[0]) == (300, "a purple submarine")
+    assert covered(memory) == 300
+    assert contents(search_semantic(memory, "purple submarine"))[0] == "a purple submarine"
 
     fill(memory, 20, start=400)
     embed(memory)
 
-    assert (covered(memory), contents(search_semantic(memory, "purple submarine"))[0]) == (411, "a purple submarine")
+    assert covered(memory) == 411
+    assert contents(search_semantic(memory, "purple submarine"))[0] == "a purple submarine"
 
 
 def test_retracted_fact_still_in_the_graph_is_not_found(memory: Memory) -> None:
@@ -299,8 +309,10 @@ def test_selective_filter_finds_all_matches(memory: Memory) -> None:
     far = search_semantic(memory, "red boat", project="far", top_k=200)
 
     assert covered(memory) == 680
-    assert (30, {"home"}) == (len(at_home.hits), {hit.fact.project for hit in at_home.hits})
-    assert (200, {"far"}) == (len(far.hits), {hit.fact.project for hit in far.hits})
+    assert len(at_home.hits) == 30
+    assert {hit.fact.project for hit in at_home.hits} == {"home"}
+    assert len(far.hits) == 200
+    assert {hit.fact.project for hit in far.hits} == {"far"}
 
 
 def test_windows_over_dialogues_have_a_graph_of_their_own(memory: Memory) -> None:
@@ -311,7 +323,8 @@ def test_windows_over_dialogues_have_a_graph_of_their_own(memory: Memory) -> Non
     hits = search_semantic(memory, "turn41", explain=True).hits
 
     assert beside(memory) == ["memory.db.hnsw-1", "memory.db.hnsw-2"]
-    assert (covered(memory), covered(memory, WINDOW)) == (300, 300)
+    assert covered(memory) == 300
+    assert covered(memory, WINDOW) == 300
     assert "turn41" in hits[0].fact.content
 
 
@@ -320,17 +333,21 @@ def test_forgetting_removes_the_graph_in_every_process_until_rebuilt(memory: Mem
     secret = memory.store("a purple submarine").id
     embed(memory)
     other = resting(memory.reopen())
-    assert (covered(memory), covered(other)) == (301, 301)
+    assert covered(memory) == 301
+    assert covered(other) == 301
     signs = signs_of(memory, secret)
     assert signs in graph(memory).read_bytes()
 
     receipt = memory.call(ForgetFact(id=secret))
 
     assert receipt.state == "scrubbed"
-    assert (beside(memory), used(memory), used(other)) == ([], None, None)
+    assert beside(memory) == []
+    assert used(memory) is None
+    assert used(other) is None
     assert "a purple submarine" not in contents(search_semantic(other, "purple submarine"))
     embed(memory)
-    assert (covered(memory), covered(other)) == (300, 300)
+    assert covered(memory) == 300
+    assert covered(other) == 300
     assert [path.name for path in memory.path.parent.iterdir() if path.is_file() and signs in path.read_bytes()] == []
     other.close()
 
@@ -352,12 +369,15 @@ def test_graph_being_built_during_a_forget_is_discarded(memory: Memory) -> None:
     memory.call(Reindex())
     half = built(memory)
     complete = built(memory)
-    assert (half.holds_claim, complete.holds_claim) == (True, False)
+    assert half.holds_claim is True
+    assert complete.holds_claim is False
     assert half.save()
 
     memory.call(ForgetFact(id=ids[0]))
 
-    assert (half.holds_claim, half.save(), published(memory, half)) == (False, False, False)
+    assert half.holds_claim is False
+    assert half.save() is False
+    assert published(memory, half) is False
     half.end()
     complete.end()
     assert beside(memory) == []
@@ -391,8 +411,12 @@ def test_one_process_builds_the_graph_and_a_dead_builder_is_replaced(memory: Mem
     os.utime(memory.path.with_name(beside(memory)[0]), (1, 1))
     third = built(memory)
 
-    assert (first.holds_claim, second.holds_claim, third.holds_claim) == (False, False, True)
-    assert (first.save(), second.save(), third.save()) == (False, False, True)
+    assert first.holds_claim is False
+    assert second.holds_claim is False
+    assert third.holds_claim is True
+    assert first.save() is False
+    assert second.save() is False
+    assert third.save() is True
     first.end()
     assert published(memory, third)
     assert [graph(memory).name] == beside(memory)
@@ -405,7 +429,8 @@ def test_cancelled_build_leaves_no_files(memory: Memory) -> None:
 
     made = memory._runner.run(memory.app.context.semantic_index._graph_builder.run(lambda: True, ignore_progress))
 
-    assert (made, beside(memory)) == (0, [])
+    assert made == 0
+    assert beside(memory) == []
 
 
 def cut(path: Path) -> None:
@@ -454,12 +479,16 @@ def test_modified_graph_is_reported_never_opened_and_rebuilt(
     again = resting(memory_factory(embedder=WordEmbedder(64), vectors_sidecar_from=FROM))
     told = check(again)
 
-    assert (told.ok, str(graph(memory)) in told.found) == (False, True)
+    assert told.ok is False
+    assert str(graph(memory)) in told.found
     assert "cortex embed" in told.hint
-    assert (right, None) == (answers(again), used(again))
+    assert answers(again) == right
+    assert used(again) is None
     assert set(index(again)._sidecars.told) == {PASSAGE}  # type: ignore[union-attr]
     embed(again)
-    assert (300, right, True) == (covered(again), answers(again), check(again).ok)
+    assert covered(again) == 300
+    assert answers(again) == right
+    assert check(again).ok is True
 
 
 def test_silent_corruption_is_detected(memory: Memory) -> None:
@@ -479,7 +508,8 @@ def test_reindex_removes_the_graph_and_a_running_process_rebuilds_it(memory: Mem
 
     memory.call(Reindex())
 
-    assert (beside(memory), used(memory)) == ([], None)
+    assert beside(memory) == []
+    assert used(memory) is None
     embed(memory)
     assert covered(memory) == 300
 
@@ -494,7 +524,8 @@ def test_rebuilt_vectors_invalidate_the_graph(memory: Memory) -> None:
 
     now = used(memory)
     assert now is not None
-    assert (covered(memory), now.entry.last_id > before.entry.last_id) == (300, True)
+    assert covered(memory) == 300
+    assert now.entry.last_id > before.entry.last_id
 
 
 def test_backup_has_no_graph_and_restore_removes_it(memory: Memory, tmp_path: Path) -> None:
@@ -509,7 +540,8 @@ def test_backup_has_no_graph_and_restore_removes_it(memory: Memory, tmp_path: Pa
 
     maintenance.restore(memory.app.context.settings, target, ignore_progress)
 
-    assert (beside(memory), used(memory)) == ([], None)
+    assert beside(memory) == []
+    assert used(memory) is None
     embed(memory)
     assert covered(memory) == 300
 
@@ -574,4 +606,5 @@ def test_graph_is_skipped_without_error_in_a_read_only_folder(shared_folder: Pat
     )
     shared_folder.chmod(0o755)
 
-    assert (done.stderr, done.stdout) == ("", "a purple submarine\nNone\n")
+    assert done.stderr == ""
+    assert done.stdout == "a purple submarine\nNone\n"

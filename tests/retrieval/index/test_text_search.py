@@ -54,7 +54,8 @@ def test_stop_words_are_ignored_and_reported(memory: Memory) -> None:
 
     answer = memory.call(SearchFacts(query="what is the invoice"))
 
-    assert (answer.terms, answer.ignored) == (["invoice"], ["what", "is", "the"])
+    assert answer.terms == ["invoice"]
+    assert answer.ignored == ["what", "is", "the"]
     assert [hit.fact.content for hit in answer.hits] == ["the invoice"]
 
 
@@ -70,7 +71,8 @@ def test_a_query_without_a_word_finds_nothing_and_is_no_error(memory: Memory, qu
 
     answer = memory.call(SearchFacts(query=query))
 
-    assert (answer.hits, answer.terms) == ([], [])
+    assert answer.hits == []
+    assert answer.terms == []
 
 
 @pytest.mark.parametrize(
@@ -201,7 +203,8 @@ def test_query_is_limited_to_one_mebibyte(memory: Memory) -> None:
 def test_number_of_query_terms_is_limited(memory: Memory) -> None:
     answer = memory.call(SearchFacts(query=" ".join(f"word{number}" for number in range(5_000))))
 
-    assert (len(answer.terms), len(answer.ignored)) == (limits.QUERY_TERMS_MAX, limits.QUERY_TERMS_MAX)
+    assert len(answer.terms) == limits.QUERY_TERMS_MAX
+    assert len(answer.ignored) == limits.QUERY_TERMS_MAX
 
 
 @pytest.mark.parametrize("query", ["", LONE, f"a{LONE}"])

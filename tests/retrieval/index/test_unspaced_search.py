@@ -90,8 +90,10 @@ def test_match_in_a_long_text_is_shown_and_highlighted(memory: Memory) -> None:
     (word,) = hits(memory, "postgresql")
 
     assert [short.snippet[a:b] for a, b in short.highlights] == ["发票"]
-    assert (long.id, ["抽屉里"]) == (within.fact.id, [within.snippet[a:b] for a, b in within.highlights])
-    assert (mixed.id, ["PostgreSQL"]) == (word.fact.id, [word.snippet[a:b] for a, b in word.highlights])
+    assert within.fact.id == long.id
+    assert [within.snippet[a:b] for a, b in within.highlights] == ["抽屉里"]
+    assert word.fact.id == mixed.id
+    assert [word.snippet[a:b] for a, b in word.highlights] == ["PostgreSQL"]
 
 
 def test_new_partial_match_invalidates_a_cached_result(memory: Memory) -> None:

@@ -200,7 +200,8 @@ def test_the_score_that_is_explained_is_the_cosine(memory: Memory) -> None:
     result = search_semantic(memory, "red boat", explain=True)
 
     (one,) = result.hits[0].explain
-    assert (one.list, one.rank) == ("vector", 1)
+    assert one.list == "vector"
+    assert one.rank == 1
     assert pytest.approx(cosine(WordEmbedder(64), "red boat", "the red boat"), abs=1e-5) == one.score
 
 
@@ -232,7 +233,8 @@ def test_filter_finds_a_match_behind_thousands_of_nearer_facts(memory: Memory) -
     assert contents(rare) == ["a blue car"]
     assert contents(decided) == ["a green river"]
     assert contents(both) == []
-    assert (200, {"home"}) == (len(at_home.hits), {hit.fact.project for hit in at_home.hits})
+    assert len(at_home.hits) == 200
+    assert {hit.fact.project for hit in at_home.hits} == {"home"}
 
 
 def test_a_fact_that_was_revised_hundreds_of_times_hides_no_other(memory: Memory) -> None:
@@ -246,8 +248,12 @@ def test_a_fact_that_was_revised_hundreds_of_times_hides_no_other(memory: Memory
     then = search_semantic(memory, "the red boat number 3", known_at="2026-03-02T09:05:00Z")
 
     others = {"a blue car", "a green river"}
-    assert ("the red boat number 600", others, 3) == (contents(now)[0], set(contents(now)[1:]), len(now.hits))
-    assert ("the red boat number 300", others, 3) == (contents(then)[0], set(contents(then)[1:]), len(then.hits))
+    assert contents(now)[0] == "the red boat number 600"
+    assert set(contents(now)[1:]) == others
+    assert len(now.hits) == 3
+    assert contents(then)[0] == "the red boat number 300"
+    assert set(contents(then)[1:]) == others
+    assert len(then.hits) == 3
 
 
 def test_key_with_hundreds_of_values_hides_no_other_fact(memory: Memory) -> None:
@@ -259,7 +265,8 @@ def test_key_with_hundreds_of_values_hides_no_other_fact(memory: Memory) -> None
 
     result = search_semantic(memory, "the red boat number 3")
 
-    assert (len(result.hits), sum("boat" in content for content in contents(result))) == (3, 1)
+    assert len(result.hits) == 3
+    assert sum("boat" in content for content in contents(result)) == 1
 
 
 def book(pages: int, about: str = "chapter") -> str:
@@ -273,7 +280,8 @@ def test_long_text_is_returned_once_with_its_nearest_passage(memory: Memory) -> 
 
     result = search_semantic(memory, "page41")
 
-    assert (len(result.hits), contents(result)[2]) == (3, "a blue car")
+    assert len(result.hits) == 3
+    assert contents(result)[2] == "a blue car"
     (hit,) = [hit for hit in result.hits if hit.fact.content == book(60)]
     assert hit.snippet.startswith("…\nchapter 41. page41 page41")
     assert hit.snippet.endswith("…")

@@ -132,7 +132,8 @@ def test_forgotten_turn_leaves_no_text_or_vector_on_disk_or_in_memory(memory: Me
     assert rows(memory, "SELECT 1 FROM entity_form WHERE name LIKE ?", f"%{SECRET}%") == []
     assert [bits for bits in traces.bits if bits in in_memory(memory)] == []
     embedder = memory.app.context.semantic_index.embedder
-    assert (dict(embedder._queries), dict(memory.app.context.answers._entries)) == ({}, {})
+    assert dict(embedder._queries) == {}
+    assert dict(memory.app.context.answers._entries) == {}
     assert memory.call(SearchFacts(query=SECRET, mode="text")).hits == []
     memory.close()
     assert traces.left(memory.path) == []
@@ -151,7 +152,8 @@ def test_every_revision_of_a_forgotten_fact_is_gone_from_vectors_and_segments(me
 
     forget(memory, gone)
 
-    assert (traces.left(memory.path), tables_with(memory, revisions)) == ([], [])
+    assert traces.left(memory.path) == []
+    assert tables_with(memory, revisions) == []
     assert [bits for bits in traces.bits if bits in in_memory(memory)] == []
 
 
@@ -165,7 +167,8 @@ def test_a_retracted_fact_can_be_forgotten_without_a_trace(memory: Memory) -> No
 
     forget(memory, gone)
 
-    assert (traces.left(memory.path), tables_with(memory, revisions)) == ([], [])
+    assert traces.left(memory.path) == []
+    assert tables_with(memory, revisions) == []
     assert [bits for bits in traces.bits if bits in in_memory(memory)] == []
 
 
@@ -179,7 +182,8 @@ def test_all_passages_of_a_long_forgotten_text_are_gone(memory: Memory) -> None:
 
     forget(memory, gone)
 
-    assert (traces.left(memory.path), tables_with(memory, revisions)) == ([], [])
+    assert traces.left(memory.path) == []
+    assert tables_with(memory, revisions) == []
     assert [bits for bits in traces.bits if bits in in_memory(memory)] == []
     assert contents(search_semantic(memory, f"{SECRET}7")) == ["a text that is kept"]
 
@@ -191,7 +195,8 @@ def test_vector_shared_with_another_fact_is_not_residue(memory: Memory) -> None:
 
     receipt = memory.call(ForgetFact(id=gone))
 
-    assert (receipt.state, receipt.residue) == ("scrubbed", 0)
+    assert receipt.state == "scrubbed"
+    assert receipt.residue == 0
 
 
 def test_a_fact_that_is_forgotten_while_it_is_embedded_leaves_no_vector(memory_factory: MemoryFactory) -> None:

@@ -54,7 +54,8 @@ def test_the_list_filters_by_project_agent_type_and_date(memory: Memory, visitor
         assert old not in page
     for query in ("meta=kind", "since=soon", "since=2025-05-02&until=2025-05-01", "until=2025-13-45", "cursor=x"):
         answer = visitor.get(f"/facts?{query}")
-        assert (answer.status_code, 'role="alert"' in answer.text) == (400, True), query
+        assert answer.status_code == 400, query
+        assert 'role="alert"' in answer.text, query
 
 
 def test_a_full_page_is_changed_and_later_pages_keep_their_place(memory: Memory, visitor: Visitor) -> None:
@@ -68,7 +69,8 @@ def test_a_full_page_is_changed_and_later_pages_keep_their_place(memory: Memory,
         visitor, "/facts", action="retract", confirmed="1", **{f"fact:{one}": "1" for one in list_ids(first)}
     )
 
-    assert (f'name="fact:{other}"' in after, f'name="fact:{last}"' in after) == (True, False)
+    assert f'name="fact:{other}"' in after
+    assert f'name="fact:{last}"' not in after
     assert f"Retracted {FACTS_PER_PAGE} facts" in whole
     assert list_ids(whole) == [other]
 
@@ -81,7 +83,8 @@ def test_the_longest_fact_fits_a_form_and_crlf_becomes_lf(memory: Memory, visito
 
     assert stored.status_code == 303
     assert [fact.content for fact in memory.call(r.ListFacts()).facts] == [text]
-    assert (too_long.status_code, f"{text}z" in too_long.text) == (413, True)
+    assert too_long.status_code == 413
+    assert f"{text}z" in too_long.text
     assert visitor.post("/keys", name=text).status_code == 413
 
 
@@ -96,7 +99,9 @@ def test_an_edit_keeps_invisible_characters_and_tags_with_commas(memory: Memory,
     submit(visitor, f"/facts/{fact.id}", **form, content=f"{shown} three")
 
     revised = memory.call(r.ShowFact(id=fact.id))
-    assert (f"{fact.content} three", ["a,b"], 2) == (revised.content, revised.tags, revised.revision)
+    assert revised.content == f"{fact.content} three"
+    assert revised.tags == ["a,b"]
+    assert revised.revision == 2
 
 
 @pytest.mark.parametrize("action", ["add", "edit", "replace", "vote_against", "resolve_true"])
@@ -107,7 +112,9 @@ def test_a_secret_is_refused_and_the_form_keeps_the_text(memory: Memory, visitor
     path = "/facts" if action == "add" else f"/facts/{fact.id}"
     answer = visitor.post(path, action=action, revision="1", content=text, reason=text)
 
-    assert (answer.status_code, "appears to contain a secret" in answer.text, text in answer.text) == (400, True, True)
+    assert answer.status_code == 400
+    assert "appears to contain a secret" in answer.text
+    assert text in answer.text
     assert [one.content for one in memory.call(r.ListFacts()).facts] == [fact.content]
 
 
@@ -131,7 +138,8 @@ def test_an_edit_of_a_removed_fact_gives_the_text_back(
 
     answer = visitor.post(f"/facts/{fact.id}", action="edit", revision="1", content="A long draft")
 
-    assert (status, True) == (answer.status_code, "A long draft</textarea>" in answer.text)
+    assert answer.status_code == status
+    assert "A long draft</textarea>" in answer.text
 
 
 @pytest.mark.parametrize(("path", "field"), [("/facts", "content"), ("/facts/1", "reason"), ("/review", "content")])
@@ -142,7 +150,9 @@ def test_form_sent_after_session_expiry_preserves_its_text(visitor: Visitor, pat
     answer = visitor.post(path, **form)
 
     shown = Elements(answer.text)
-    assert (answer.status_code, form[field] in shown.text, "b" in dict(shown.found)) == (401, True, False)
+    assert answer.status_code == 401
+    assert form[field] in shown.text
+    assert "b" not in dict(shown.found)
     assert f"/login?next={quote(path, safe='')}" in answer.text
     assert visitor.post(path, "http://localhost:81", **form).status_code == 403
     assert visitor.post(path, **form, reply="json").status_code == 303  # the review's script keeps its editor open
@@ -195,7 +205,8 @@ def test_review_refuses_bad_input_and_preserves_the_text(memory: Memory, visitor
     assert visitor.post("/review", "http://localhost:81", action="retract", id0=item.id).status_code == 403
     for item_id in (item.id, f"{item.id[:-6]}000000"):
         answer = visitor.post("/review", action="edit", id0=item_id, content=f"Use {SECRET}")
-        assert (answer.status_code, f"Use {SECRET}</textarea>" in answer.text) == (400, True)
+        assert answer.status_code == 400
+        assert f"Use {SECRET}</textarea>" in answer.text
     assert memory.call(r.ListReview()).items == [item]
 
 
@@ -205,7 +216,8 @@ def test_the_review_shows_a_limited_key_only_its_projects(memory: Memory) -> Non
 
     page = Visitor(memory).enter(projects=["work"]).get("/review").text
 
-    assert ("Malta" in page, "Wanda" in page) == (True, False)
+    assert "Malta" in page
+    assert "Wanda" not in page
 
 
 def test_older_facts_are_reached_by_links_and_can_be_decided(

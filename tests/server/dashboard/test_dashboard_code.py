@@ -98,7 +98,9 @@ def test_a_version_is_restored_unless_the_file_changed_meanwhile(shop: Repositor
     refused = visitor.post(outdated)
     restored = visitor.post(*find_actions(read_page(visitor, address), "restore"))
 
-    assert (refused.status_code, restored.status_code, file.read_text()) == (409, 303, PAY)
+    assert refused.status_code == 409
+    assert restored.status_code == 303
+    assert file.read_text() == PAY
 
 
 def test_a_file_of_a_removed_worktree_is_restored_to_the_main_tree(shop: Repository, visitor: Visitor) -> None:
@@ -122,7 +124,8 @@ def test_a_conflict_is_resolved_and_merged(shop: Repository, visitor: Visitor, t
 
     assert all(f"amount + {number}" in before.text for number in (1, 2, 3))
     assert find_actions(before, "merge") == []
-    assert (200, PAY.replace("1", fee).encode()) == (merged.status_code, (shop.root / "shop/pay.py").read_bytes())
+    assert merged.status_code == 200
+    assert PAY.replace("1", fee).encode() == (shop.root / "shop/pay.py").read_bytes()
     assert "merged 1 file" in read_page(visitor, "/code/shop/session?session=fees").text
 
 
@@ -136,7 +139,9 @@ def test_forms_of_an_outdated_preview_change_nothing(shop: Repository, visitor: 
     resolved = visitor.post(resolve, take="text", text="my draft")
     merged = visitor.post(merge)
 
-    assert (resolved.status_code, merged.status_code, (shop.root / "shop/pay.py").read_text()) == (404, 409, PAY)
+    assert resolved.status_code == 404
+    assert merged.status_code == 409
+    assert (shop.root / "shop/pay.py").read_text() == PAY
     assert "my draft" in resolved.text
     assert find_actions(Elements(merged.text), "merge")
 
@@ -148,7 +153,8 @@ def test_an_edit_of_the_session_after_the_preview_is_not_merged_unseen(shop: Rep
 
     refused = visitor.post(merge)
 
-    assert (refused.status_code, (shop.root / "late.py").exists()) == (409, False)
+    assert refused.status_code == 409
+    assert not (shop.root / "late.py").exists()
     assert visitor.post(*find_actions(Elements(refused.text), "merge")).status_code == 200
     assert PAY.replace("1", "2") == (shop.root / "shop/pay.py").read_text()
 

@@ -58,7 +58,8 @@ def test_the_next_briefing_is_the_start_hooks_text_and_is_not_recorded(tmp_path:
     assert told.strip() == Elements(re.findall(r"<pre.*?</pre>", page, re.DOTALL)[0]).text.strip()
     assert "ana-dev" in told
     assert "not shown" in told
-    assert (activity.sessions, activity.clients) == ([], [])
+    assert activity.sessions == []
+    assert activity.clients == []
 
 
 def test_clients_are_listed_with_their_last_use(tmp_path: Path) -> None:
@@ -86,8 +87,10 @@ def test_briefing_defaults_to_the_last_changed_project(visitor: Visitor) -> None
 
     default, chosen = (read_panel(visitor.get(path).text, "briefing") for path in ("/", "/?project=office"))
 
-    assert ("Parcels" in default, "Salaries" in default) == (True, False)
-    assert ("Parcels" in chosen, "Salaries" in chosen) == (False, True)
+    assert "Parcels" in default
+    assert "Salaries" not in default
+    assert "Parcels" not in chosen
+    assert "Salaries" in chosen
 
 
 def test_key_gets_no_briefing_of_an_inaccessible_project(memory: Memory) -> None:

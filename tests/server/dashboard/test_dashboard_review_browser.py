@@ -108,7 +108,8 @@ def test_digits_select_shift_decides_the_rest_and_undo_keeps_the_numbers(desk: D
     expect(page.locator(".item")).to_have_count(1)
     assert set(TEXTS[:10]) - {TEXTS[2]} == desk.list_texts("pinned=true")
     press(page, "u")
-    assert (set(), 10) == (desk.list_texts("pinned=true"), len(list_waiting(desk)))
+    assert desk.list_texts("pinned=true") == set()
+    assert len(list_waiting(desk)) == 10
     page.reload()
     press(page, "u", "Shift+S")
     expect(page.locator("#queue h2")).to_contain_text("11 of 11")
@@ -212,12 +213,14 @@ def test_a_kind_shows_its_evidence_and_takes_its_actions(
     check_layout(page)
 
     press(page, key)
-    assert (item.count(), bool(has_effect(desk, fact))) == (0, False)
+    assert item.count() == 0
+    assert not has_effect(desk, fact)
     press(page, "u")
     item.get_by_role("button", name=button, exact=True).dblclick()
     wait_until_idle(page)
 
-    assert (item.count(), bool(has_effect(desk, fact))) == (0, True)
+    assert item.count() == 0
+    assert has_effect(desk, fact)
 
 
 def test_a_write_key_proposes_and_enter_accepts(desk: Desk) -> None:
@@ -226,12 +229,14 @@ def test_a_write_key_proposes_and_enter_accepts(desk: Desk) -> None:
 
     expect(agent.get_by_role("main")).to_contain_text("your decisions are only proposals")
     press(agent, "r")
-    assert (read_states(agent), len(desk.list_texts())) == ("pO", 2)
+    assert read_states(agent) == "pO"
+    assert len(desk.list_texts()) == 2
     person = open_queue(desk)
     expect(person.locator(".proposal")).to_contain_text("writer proposes: retract")
     press(person, "Enter", "Enter")
 
-    assert ("dO", {TEXTS[1]}) == (read_states(person), desk.list_texts())
+    assert read_states(person) == "dO"
+    assert desk.list_texts() == {TEXTS[1]}
 
 
 def test_a_read_only_key_can_only_look(desk: Desk) -> None:
@@ -242,7 +247,8 @@ def test_a_read_only_key_can_only_look(desk: Desk) -> None:
 
     press(page, "r", "Shift+R", "u", "2")
 
-    assert (read_states(page), page.locator("#queue :is(button, summary)").count()) == ("oO", 0)
+    assert read_states(page) == "oO"
+    assert page.locator("#queue :is(button, summary)").count() == 0
     assert {page.evaluate(post, {"action": action, "id0": item}) for action in ("retract", "undo")} == {403}
     assert TEXTS[:2] == list_waiting(desk)
 

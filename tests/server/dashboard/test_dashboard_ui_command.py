@@ -104,7 +104,9 @@ def test_a_client_of_a_node_opens_the_nodes_dashboard(tmp_path: Path, browser_pr
         opened = (tmp_path / "opened").read_text()
         code, errors = dashboard.wait()
 
-    assert (0, url, url) == (code, dashboard.link, opened)
+    assert code == 0
+    assert dashboard.link == url
+    assert opened == url
     assert "API key" in errors
     assert not (tmp_path / ".cortex" / "cortex.db").exists()
 

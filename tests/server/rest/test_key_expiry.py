@@ -20,7 +20,8 @@ def test_an_expired_key_is_refused_also_for_a_cached_response(web: Web, memory: 
 
     for method, path in [("GET", "/v1/search?query=heron&mode=text"), ("POST", "/v1/sync")]:
         reply = web.ask(method, path, key=secret)
-        assert (reply.status_code, "expired at" in reply.text) == (401, True)
+        assert reply.status_code == 401
+        assert "expired at" in reply.text
 
 
 def test_open_connections_and_sessions_lose_an_expired_key(web: Web, memory: Memory, clock: Clock) -> None:

@@ -27,10 +27,8 @@ def test_agent_with_its_own_keys_cannot_be_impersonated(web: Web) -> None:
         assert stored(web, key, **headers)["detail"] == "cannot act as agent ann: that name is bound to another API key"
     fact = web.ask("GET", "/v1/facts", key=team, params={"project": "billing"}).json()["facts"][0]["id"]
     vote = web.ask("POST", f"/v1/facts/{fact}/votes", key=team, json={"vote": 1, "agent": "ann"})
-    assert (
-        vote.status_code,
-        vote.json()["detail"].startswith("cannot act as agent ann: that name is bound"),
-    ) == (403, True)
+    assert vote.status_code == 403
+    assert vote.json()["detail"].startswith("cannot act as agent ann: that name is bound")
 
 
 @pytest.mark.parametrize("project", ["board", "nowhere"])

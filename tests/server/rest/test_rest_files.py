@@ -93,7 +93,8 @@ def test_files_are_imported_from_a_multipart_form(web: Web, temporary: Path) -> 
     answer = web.ask("POST", "/v1/import", files=files, data={"project": "billing"}).json()
 
     assert [file["path"] for file in answer["files"]] == ["notes.md", "größe.md"]
-    assert (answer["project"], answer["stored"]) == ("billing", 2)
+    assert answer["project"] == "billing"
+    assert answer["stored"] == 2
     assert {fact["source"] for fact in _facts(web, "billing")} == {"notes.md#billing", "größe.md#size"}
     assert [*temporary.iterdir()] == []
 
@@ -176,7 +177,8 @@ def test_one_key_cannot_use_all_file_transfer_slots(web: Web, monkeypatch: pytes
 
     (refused, beside), after = web.memory._runner.run(run())
 
-    assert (refused.status_code, refused.headers["retry-after"]) == (429, "1")
+    assert refused.status_code == 429
+    assert refused.headers["retry-after"] == "1"
     assert [answer.status_code for answer in (beside, *after)] == [200, 200, 200, 200]
 
 
@@ -191,7 +193,8 @@ def test_in_memory_part_of_a_body_is_bounded(
 
     answer = web.ask("POST", "/v1/import", content=body, headers={"content-type": "multipart/form-data; boundary=x"})
 
-    assert (answer.status_code, answer.json()["kind"]) == (413, "too_large")
+    assert answer.status_code == 413
+    assert answer.json()["kind"] == "too_large"
 
 
 def test_file_operation_refuses_other_content_types(web: Web) -> None:
@@ -292,7 +295,8 @@ def test_broken_upload_is_a_client_error(web: Web) -> None:
 
     answer = web.ask("POST", "/v1/vote-ledger/verify", files={"receipts": ("mine.receipts", b"{" * 30)})
 
-    assert (answer.status_code, answer.json()["kind"]) == (422, "corrupt")
+    assert answer.status_code == 422
+    assert answer.json()["kind"] == "corrupt"
     assert "mine.receipts" in answer.json()["detail"]
 
 

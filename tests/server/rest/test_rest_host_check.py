@@ -31,7 +31,8 @@ def test_duplicate_critical_header_is_refused(web: Web) -> None:
 
     answer = web.ask("GET", "/v1/projects", key=None, headers=twice)
 
-    assert (answer.status_code, answer.json()["detail"]) == (400, "duplicate authorization header")
+    assert answer.status_code == 400
+    assert answer.json()["detail"] == "duplicate authorization header"
 
 
 def test_too_many_headers_and_long_urls_are_refused(web: Web) -> None:
@@ -51,8 +52,12 @@ def test_cross_origin_requests_need_an_allowed_origin(memory_factory: MemoryFact
     before = web.ask("OPTIONS", "/v1/facts", key=None, headers={"origin": "https://desk.example", **asked})
     strange_before = web.ask("OPTIONS", "/v1/facts", key=None, headers={"origin": "https://evil.example", **asked})
 
-    assert (strange.status_code, "access-control-allow-origin" in strange.headers) == (403, False)
-    assert (own.status_code, "access-control-allow-origin" in own.headers) == (200, False)
-    assert (listed.status_code, listed.headers["access-control-allow-origin"]) == (200, "https://desk.example")
-    assert (before.status_code, before.headers["access-control-allow-headers"]) == (204, "authorization")
+    assert strange.status_code == 403
+    assert "access-control-allow-origin" not in strange.headers
+    assert own.status_code == 200
+    assert "access-control-allow-origin" not in own.headers
+    assert listed.status_code == 200
+    assert listed.headers["access-control-allow-origin"] == "https://desk.example"
+    assert before.status_code == 204
+    assert before.headers["access-control-allow-headers"] == "authorization"
     assert strange_before.status_code == 403

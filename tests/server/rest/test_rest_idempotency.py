@@ -40,7 +40,8 @@ def test_a_request_sent_again_gets_the_same_answer(web: Web, path: str, body: di
     again = web.ask("POST", path, json=body, headers=ONCE)
 
     assert first.is_success
-    assert (first.status_code, first.json()) == (again.status_code, again.json())
+    assert first.status_code == again.status_code
+    assert first.json() == again.json()
     assert first.headers.get("location") == again.headers.get("location")
     assert web.memory.sql().execute("SELECT sum(size) FROM ledger_log").fetchone() == before
 
@@ -68,7 +69,8 @@ def test_a_fact_that_was_retracted_meanwhile_is_not_stored_again(web: Web) -> No
 
     again = web.ask("POST", "/v1/facts", json=FACT, headers=ONCE)
 
-    assert (201, place) == (again.status_code, again.headers["location"])
+    assert again.status_code == 201
+    assert again.headers["location"] == place
     assert count(web) == 0
 
 
@@ -77,7 +79,8 @@ def test_idempotency_key_cannot_be_reused_for_another_request(web: Web) -> None:
 
     other = web.ask("POST", "/v1/facts", json={"content": "Another"}, headers=ONCE)
 
-    assert (other.status_code, other.json()["kind"]) == (409, "key_reused")
+    assert other.status_code == 409
+    assert other.json()["kind"] == "key_reused"
     assert count(web) == 1
 
 
@@ -87,7 +90,8 @@ def test_idempotency_keys_are_separate_per_api_key(web: Web) -> None:
 
     answer = web.ask("POST", "/v1/facts", json={"content": "Another"}, headers=ONCE, key=other)
 
-    assert (answer.status_code, answer.json()["content"]) == (201, "Another")
+    assert answer.status_code == 201
+    assert answer.json()["content"] == "Another"
 
 
 def test_concurrent_duplicates_are_applied_once(memory_factory: MemoryFactory) -> None:
@@ -138,7 +142,8 @@ def test_request_returning_a_secret_runs_once_without_storing_it(web: Web) -> No
     made = web.ask("POST", "/v1/keys", json={"name": "new"}, headers=ONCE)
     again = web.ask("POST", "/v1/keys", json={"name": "new"}, headers=ONCE)
 
-    assert (made.status_code, again.status_code) == (201, 409)
+    assert made.status_code == 201
+    assert again.status_code == 409
     assert made.json()["secret"].encode() not in web.memory.path.read_bytes() + wal(web)
 
 

@@ -20,14 +20,16 @@ def test_unsupported_method_lists_the_allowed_ones(web: Web) -> None:
 def test_unknown_path_gets_a_problem_response(web: Web) -> None:
     answer = web.ask("GET", "/v1/nothing")
 
-    assert (answer.status_code, answer.json()["kind"]) == (404, "not_found")
+    assert answer.status_code == 404
+    assert answer.json()["kind"] == "not_found"
     assert answer.headers["content-type"] == "application/problem+json"
 
 
 def test_options_needs_no_key_and_lists_the_methods(web: Web) -> None:
     answer = web.ask("OPTIONS", "/v1/facts/0123", key=None)
 
-    assert (answer.status_code, answer.content) == (204, b"")
+    assert answer.status_code == 204
+    assert answer.content == b""
     assert set(answer.headers["allow"].split(", ")) == {"GET", "HEAD", "PATCH", "DELETE", "OPTIONS"}
 
 
@@ -71,7 +73,8 @@ def test_a_body_beyond_the_limit_is_refused(web: Web, said: bool) -> None:
 
     answer = web.ask("POST", "/v1/facts", content=body if said else parts())
 
-    assert (answer.status_code, answer.json()["kind"]) == (413, "too_large")
+    assert answer.status_code == 413
+    assert answer.json()["kind"] == "too_large"
 
 
 def test_matching_etag_returns_not_modified(web: Web) -> None:
@@ -82,7 +85,9 @@ def test_matching_etag_returns_not_modified(web: Web) -> None:
     web.memory.store("Reminders leave on the 20th")
     changed = web.ask("GET", "/v1/facts", headers={"if-none-match": tag})
 
-    assert (304, b"", tag) == (known.status_code, known.content, known.headers["etag"])
+    assert known.status_code == 304
+    assert known.content == b""
+    assert known.headers["etag"] == tag
     assert changed.status_code == 200
 
 
@@ -107,17 +112,21 @@ def test_if_match_requires_the_current_revision(web: Web) -> None:
     gone = web.ask("DELETE", place, headers={"if-match": changed.headers["etag"]})
 
     assert changed.status_code == 200
-    assert (late.status_code, late.json()["kind"]) == (412, "revision_conflict")
+    assert late.status_code == 412
+    assert late.json()["kind"] == "revision_conflict"
     assert strange.status_code == 412
-    assert (gone.status_code, gone.json()["revision"]) == (200, 2)
+    assert gone.status_code == 200
+    assert gone.json()["revision"] == 2
 
 
 def test_created_response_has_a_location(web: Web) -> None:
     made = web.ask("POST", "/v1/facts", json={"content": "Invoices leave on the 3rd"})
     again = web.ask("POST", "/v1/facts", json={"content": "Invoices leave on the 3rd"})
 
-    assert (201, f"/v1/facts/{made.json()['id']}") == (made.status_code, made.headers["location"])
-    assert (again.status_code, again.json()["duplicate"]) == (200, True)
+    assert made.status_code == 201
+    assert made.headers["location"] == f"/v1/facts/{made.json()['id']}"
+    assert again.status_code == 200
+    assert again.json()["duplicate"] is True
 
 
 def test_pages_link_to_the_next_until_the_last(web: Web) -> None:
@@ -139,7 +148,8 @@ def test_body_cannot_override_a_path_field(web: Web) -> None:
 
     answer = web.ask("PATCH", made, json={"id": "0123", "content": "No"})
 
-    assert (answer.status_code, answer.json()["detail"]) == (400, "id is specified twice")
+    assert answer.status_code == 400
+    assert answer.json()["detail"] == "id is specified twice"
 
 
 def test_timeout_interrupts_the_read_and_is_reported(
@@ -152,7 +162,8 @@ def test_timeout_interrupts_the_read_and_is_reported(
 
     answer = web.ask("GET", "/v1/projects")
 
-    assert (answer.status_code, answer.json()["kind"]) == (503, "unavailable")
+    assert answer.status_code == 503
+    assert answer.json()["kind"] == "unavailable"
     assert answer.headers["retry-after"] == "1"
     # Closing waits for reads that are under way: this one was interrupted.
     web.memory.close()

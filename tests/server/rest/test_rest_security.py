@@ -26,7 +26,8 @@ def test_no_route_answers_without_a_valid_key(web: Web) -> None:
         for key in (None, "ctx_wrong", revoked.secret, revoked.secret[:-1], f"{web.secret} x"):
             answer = web.ask(route.method, path_of(route), key=key, json=None if route.method == "GET" else {})
 
-            assert (answer.status_code, answer.json()["kind"]) == (401, "unauthenticated"), (route.path, key)
+            assert answer.status_code == 401, (route.path, key)
+            assert answer.json()["kind"] == "unauthenticated", (route.path, key)
             assert answer.headers["www-authenticate"].startswith("Bearer")
 
 
@@ -38,7 +39,8 @@ def test_no_route_does_more_than_the_keys_scope(web: Web, scope: str) -> None:
     for route in beyond:
         answer = web.ask(route.method, path_of(route), key=key, json=None if route.method == "GET" else {})
 
-        assert (answer.status_code, answer.json()["kind"]) == (403, "forbidden"), route.path
+        assert answer.status_code == 403, route.path
+        assert answer.json()["kind"] == "forbidden", route.path
     assert beyond
 
 
