@@ -1,129 +1,37 @@
 """The split between `make test`, `make test-system` and `make soak`, and the line that says what a run left out."""
 
+import ast
 import os
 import shutil
 from collections import Counter
 from collections.abc import Generator, Iterable
-from fnmatch import fnmatchcase
 from functools import cache
 from pathlib import Path
 from typing import Any, NoReturn
 
 import pytest
 
+SLOW_MARK = "pytest.mark.slow"
 NO_PRIVILEGE = "missing privilege"
 # A test that uses one of these fixtures is a system test.
 SYSTEM_FIXTURES = {"podman": "containers", "seaweed": "S3", "small_disk": "mounts", "folding_disk": "mounts"}
-# These repeat one check over many cases, or start many processes. `make test-system` runs them, so that `make test` stays
-# within eight minutes on two cores.
-SLOW_FILES = (
-    "attacks/*",
-    "cli/test_cli_beside_node.py",
-    "cli/test_cli_discover.py",
-    "cli/test_cli_doctor.py",
-    "cli/test_cli_everyday.py",
-    "cli/test_cli_follow_clones.py",
-    "cli/test_cli_install_formats.py",
-    "cli/test_cli_learn*",
-    "cli/test_cli_process.py",
-    "cli/test_cli_renamed.py",
-    "cli/test_cli_section_dates.py",
-    "cli/test_cli_startup.py",
-    "client/test_lifetime.py",
-    "cluster/sync/*",
-    "code/flush/*",
-    "code/merge/test_everyday_merges.py",
-    "code/merge/test_merge_rules.py",
-    "code/search/test_code_search.py",
-    "code/sessions/*",
-    "code/test_anchors.py",
-    "code/test_code_access_by_face.py",
-    "code/test_code_upkeep.py",
-    "code/test_code_worker.py",
-    "code/test_runner_commands.py",
-    "code/trees/test_code_index.py",
-    "code/trees/test_tree_freshness.py",
-    "code/versions/*",
-    "db/test_db_faults.py",
-    "db/test_db_files.py",
-    "db/test_db_forget.py",
-    "disks/*",
-    "docs/*",
-    "faults/*",
-    "integrations/test_activity.py",
-    "integrations/test_hook_*",
-    "integrations/test_install_code.py",
-    "integrations/test_verified_by_review.py",
-    "interfaces/*",
-    "learning/*",
-    "mcp/test_mcp_cancelling.py",
-    "mcp/test_mcp_stdio.py",
-    "mcp/test_mcp_stdio_proxy.py",
-    "mcp/test_mcp_votes.py",
-    "memory/replication/test_simulation.py",
-    "memory/test_kept_sessions.py",
-    "model/*",
-    "ops/test_answer_cache.py",
-    "ops/test_audit.py",
-    "ops/test_import_documents.py",
-    "ops/test_isolation.py",
-    "ops/test_markdown_round_trip.py",
-    "ops/test_read_path.py",
-    "ops/test_reimport_property.py",
-    "ops/test_review.py",
-    "ops/test_transfer_votes.py",
-    "promises/*",
-    "repository/test_gone_names.py",
-    "resident/*",
-    "retrieval/index/test_vectors.py",
-    "server/dashboard/test_dashboard_code.py",
-    "server/test_connections.py",
-    "system/*",
-    "test_tidy.py",
-    "votes/test_admin_operations.py",
-    "votes/test_agent_operations.py",
-    "votes/test_vote_integrity.py",
-    "votes/test_watched_runs.py",
-)
-# These count as slow because they need a package that `make test` does not install.
-LARGE_PACKAGE_FILES = (
-    "base/test_aliases.py",
-    "bench/*",
-    "code/test_hidden_file_outlets.py",
-    "deploy/*",
-    "frameworks/*",
-    "mcp/test_mcp_network.py",
-    "ops/test_redis_cache.py",
-    "retrieval/index/test_sidecar.py",
-    "server/dashboard/*_browser.py",
-    "server/rest/test_rest_conformance.py",
-)
-# Exceptions to SLOW_FILES, so that `make test` covers each main job.
-MAIN_JOB_FILES = (
-    "cluster/sync/test_sync_keys.py",
-    "code/flush/test_flush.py",
-    "code/sessions/test_session_merges.py",
-    "code/versions/test_lost_work.py",
-    "integrations/test_hook_recall.py",
-    "integrations/test_hook_rules.py",
-    "learning/test_runs.py",
-    "promises/test_histories.py",
-)
 
 
 @cache
-def is_slow_file(path: Path, config: pytest.Config) -> bool:
-    folder = config.rootpath / "tests"
-    if not path.is_relative_to(folder):
+def is_slow_file(path: Path) -> bool:
+    """Check whether the file's `pytestmark` has the slow mark. Importing the file could fail for a missing package."""
+    source = path.read_text(encoding="utf-8")
+    if SLOW_MARK not in source:
         return False
-    name = path.relative_to(folder).as_posix()
-    if name in MAIN_JOB_FILES:
-        return False
-    return any(fnmatchcase(name, pattern) for pattern in SLOW_FILES + LARGE_PACKAGE_FILES)
+    for statement in ast.parse(source).body:
+        match statement:
+            case ast.Assign(targets=[ast.Name(id="pytestmark")], value=marks):
+                return SLOW_MARK in ast.unparse(marks)
+    return False
 
 
 def add_options(parser: pytest.Parser) -> None:
-    parser.addoption("--ignore-slow-files", action="store_true", help="do not import the slow files of tests/suites.py")
+    parser.addoption("--ignore-slow-files", action="store_true", help="do not import files that are marked as slow")
 
 
 def uses_module_fixture(item: pytest.Item) -> bool:
@@ -162,7 +70,7 @@ class Suites:
     def pytest_ignore_collect(self, collection_path: Path, config: pytest.Config) -> bool | None:
         if not config.option.ignore_slow_files or not collection_path.match("test_*.py"):
             return None
-        if not is_slow_file(collection_path, config):
+        if not is_slow_file(collection_path):
             return None
         self.ignored_files.add(collection_path)
         self.left_out["files"] = len(self.ignored_files)
@@ -176,8 +84,6 @@ class Suites:
         return report
 
     def pytest_itemcollected(self, item: pytest.Item) -> None:
-        if is_slow_file(item.path, item.config):
-            item.add_marker(pytest.mark.slow)
         for fixture in SYSTEM_FIXTURES.keys() & set(getattr(item, "fixturenames", ())):
             item.add_marker(pytest.mark.system(SYSTEM_FIXTURES[fixture]))
         if (

@@ -8,8 +8,6 @@ from pathlib import Path
 
 import pytest
 
-import suites
-
 ROOT = Path(__file__).parent.parent
 CONFTEST = """
 from suites import Suites, add_options
@@ -66,9 +64,10 @@ def test_missing_package_fails_under_ci(tmp_path, prefix):
     assert "must not be skipped under CI" in done.stdout
 
 
-def test_ignored_file_is_reported_and_runs_with_the_slow_tests(tmp_path):
-    (tmp_path / "tests/frameworks").mkdir(parents=True)
-    (tmp_path / "tests/frameworks/test_large.py").write_text("print('imported')\ndef test_large(): pass")
+@pytest.mark.parametrize("marks", ["pytest.mark.slow", "[\n  pytest.mark.system('Redis'),\n  pytest.mark.slow,\n]"])
+def test_ignored_file_is_reported_and_runs_with_the_slow_tests(tmp_path, marks):
+    source = f"import pytest\npytestmark = {marks}\nprint('imported')\ndef test_large(): pass"
+    (tmp_path / "test_large.py").write_text(source)
 
     quick = run_sample(tmp_path, "-s", "--ignore-slow-files").stdout
     slow = run_sample(tmp_path, "-s", "-m", "slow").stdout
@@ -79,10 +78,12 @@ def test_ignored_file_is_reported_and_runs_with_the_slow_tests(tmp_path):
     assert "1 passed" in slow
 
 
-def test_every_listed_file_exists():
-    patterns = suites.SLOW_FILES + suites.LARGE_PACKAGE_FILES + suites.MAIN_JOB_FILES
+def test_one_slow_test_does_not_hide_its_file(tmp_path):
+    sample = "import pytest\ndef test_quick(): pass\n@pytest.mark.slow\ndef test_slow(): pass"
 
-    assert [pattern for pattern in patterns if not any((ROOT / "tests").glob(pattern))] == []
+    done = run_sample(tmp_path, "--ignore-slow-files", "-m", "not slow", sample=sample)
+
+    assert "1 passed, 1 deselected" in done.stdout
 
 
 def test_temporary_folders_are_deleted_at_once_and_never_reused(tmp_path):

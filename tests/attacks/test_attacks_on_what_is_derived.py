@@ -6,6 +6,8 @@ from attack_kit import TRIGGERS, AttackedLedger, build, codes
 
 from cortex.ops.ledger.ledger import AcceptLedger, VerifyLedger
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(scope="module")
 def built(tmp_path_factory):  # type: ignore[no-untyped-def]

@@ -13,6 +13,9 @@ from cortex.bench.table import lines
 from cortex.errors import Invalid
 from local_model import MODELS, needs_model
 
+pytestmark = pytest.mark.slow
+
+
 INSTALLED = [name for name in (*products.OWN, *products.PEERS) if products.explain_missing(name) is None]
 
 

@@ -17,7 +17,10 @@ from local_model import MODELS, needs_model
 
 PAGE = Path(__file__).parents[2] / "docs" / "reference" / "benchmark-results.md"
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="background processes are read from /proc")
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(sys.platform != "linux", reason="background processes are read from /proc"),
+]
 
 DETACHED_WORK = """
 import os, time
@@ -76,7 +79,6 @@ def test_other_suites_turn_the_resident_process_off(tmp_path: Path, monkeypatch:
 
 
 @needs_model
-@pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_quick_run_has_every_published_row_and_cleans_up(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     temporary = tmp_path / "temporary"

@@ -12,6 +12,8 @@ from cortex.bench.retrieval.collection import Question
 from cortex.bench.suites import Options
 from cortex.errors import Invalid
 
+pytestmark = pytest.mark.slow
+
 
 def make_instance(question_id: str = "q1", **changes: Any) -> dict[str, Any]:
     chatter = [{"role": "user", "content": f"boat boat boat {number}"} for number in range(14)]
@@ -38,7 +40,6 @@ def write(folder: Path, content: Any) -> Path:
     return path
 
 
-@pytest.mark.slow
 def test_each_question_searches_its_own_haystack_by_session(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("CORTEX_EMBEDDER_KIND", "none")
     trips = [[{"role": "user", "content": f"We sailed the boat to {town}."}] for town in ("Oslo", "Kiel")]

@@ -13,6 +13,9 @@ from cortex.bench.node import open_load, steady
 from cortex.bench.node.http_load import Load
 from cortex.bench.node.node_process import ServedNode
 
+pytestmark = pytest.mark.slow
+
+
 REPLY = b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n{}"
 
 

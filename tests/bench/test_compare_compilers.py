@@ -9,6 +9,9 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.slow
+
+
 SCRIPTS = Path(__file__).parents[2] / "scripts"
 
 # Each project has one direct call of `area`, and one through an interface.

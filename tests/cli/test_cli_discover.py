@@ -16,6 +16,9 @@ from cortex.base import limits
 from cortex.cli import terminal
 from nodes import run_server
 
+pytestmark = pytest.mark.slow
+
+
 FILES = {
     "AGENTS.md": "# Rules\n\nBe kind.\n\n## Style\n\nUse tabs.\n",
     "CLAUDE.md": "@AGENTS.md\n",

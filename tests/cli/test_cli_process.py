@@ -11,6 +11,9 @@ import pytest
 from tests.cli.argv import drive
 from tests.cli.conftest import Process
 
+pytestmark = pytest.mark.slow
+
+
 posix = pytest.mark.skipif(os.name == "nt", reason="needs POSIX")
 
 

@@ -17,6 +17,9 @@ from cortex.ops.facts import browse
 from cortex.ops.transfer import download
 from repositories import CodeHome, Repository
 
+pytestmark = pytest.mark.slow
+
+
 ROOT = Path(__file__).parents[2]
 HELP_LINES = [[], ["--help"], ["-h"], ["help"]]
 # What `import cortex` loads.

@@ -20,6 +20,9 @@ import cortex
 from cortex.dispatch.catalog import OPERATIONS
 from local_model import MODELS, needs_model
 
+pytestmark = pytest.mark.slow
+
+
 needs_fork = pytest.mark.skipif(not hasattr(os, "fork"), reason="needs fork and POSIX signals")
 
 

@@ -24,6 +24,8 @@ from cortex.errors import Corrupt
 from cortex.ops.node.database_file import Backup
 from cortex.ops.node.doctor import Diagnose
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def work_path(repository):

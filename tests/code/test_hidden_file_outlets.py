@@ -12,6 +12,9 @@ from cortex.integrations.hooks import command
 from cortex.server.dashboard.code import pages
 from repositories import CodeHome, Repository
 
+pytestmark = pytest.mark.slow
+
+
 MARK = "marmalade"
 KEY_FILE = "-----BEGIN " + "PRIVATE KEY-----\n"
 CITED = ("secrets.yaml", "deploy", "later_ignored.py")

@@ -14,6 +14,9 @@ from cortex.code.answers.results import CallReport
 from repositories import CodeHome, Repository
 from suites import needs_program
 
+pytestmark = pytest.mark.slow
+
+
 _numbers = count()
 
 

@@ -13,6 +13,9 @@ from cortex.ops.facts.write import ForgetFact, NewFact, ReviseFact, StoreFact, S
 from cortex.ops.node.database_file import ReadStatus
 from cortex.ops.node.doctor import Diagnose
 
+pytestmark = pytest.mark.slow
+
+
 # Words that occur nowhere else, so that a token of them in the index would be found as well.
 SECRET = "zqxsecretzqx"
 

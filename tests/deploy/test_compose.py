@@ -23,7 +23,7 @@ MEMBERS = ("node1", "node2", "node3")
 COMMAND_SECONDS = 600
 HEALTH_SECONDS = 1
 
-pytestmark = needs_clients
+pytestmark = [pytest.mark.slow, needs_clients]
 
 
 class ComposeProject:

@@ -10,7 +10,7 @@ from containers import ROOT, WAIT_SECONDS, CommandFailed, Container, Podman
 from cortex.bench.cluster.local_node import wait_for
 from cortex.cluster.etcd.program import list_version_warnings
 
-pytestmark = pytest.mark.xdist_group("images")
+pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("images")]
 
 
 @pytest.fixture(scope="module")

@@ -22,7 +22,7 @@ from cortex.errors import Unavailable
 MEMBERS = ("cortex-0", "cortex-1", "cortex-2")
 ADDRESSES = 12
 
-pytestmark = needs_clients
+pytestmark = [pytest.mark.slow, needs_clients]
 
 
 @pytest.fixture

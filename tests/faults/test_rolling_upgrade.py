@@ -12,7 +12,7 @@ from cortex.bench.cluster.local_node import LocalNode
 
 FIRST_CLUSTER_COMMIT = "e94bcbe24ae4ff804c6245d1ee8bc1b83a230449"
 
-pytestmark = [needs_etcd, pytest.mark.soak]
+pytestmark = [pytest.mark.slow, needs_etcd, pytest.mark.soak]
 
 
 @pytest.fixture

@@ -11,6 +11,9 @@ from cortex.base import token_count
 from cortex.integrations.hooks import background, code_questions, command, edits, error_log, events
 from repositories import CodeHome, Repository
 
+pytestmark = pytest.mark.slow
+
+
 FILES = {
     "billing.py": "def charge(amount):\n    return amount\n",
     "cart.py": "from billing import charge\n\ndef checkout():\n    return charge(1)\n",

@@ -5,6 +5,8 @@ from homes import Home
 
 from cortex.base.quoting import escape_tags
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize(
     "tag",

@@ -15,6 +15,8 @@ from cortex.ops.search.search import SearchFacts
 from injections import ATTEMPTS, WORD, find_invisible, strip_quoted
 from memory_harness import Memory
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def stored(memory: Memory) -> list[StoredFact]:

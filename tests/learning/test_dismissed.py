@@ -21,6 +21,9 @@ from cortex.learning.undoing import undo_run
 from cortex.ops.private import lesson_quotes
 from cortex.requests import ListDismissals
 
+pytestmark = pytest.mark.slow
+
+
 QUOTE = "why are you starting a zeppelin server for this test"
 TEXT = "Unit tests must not start a server."
 REWORDED = "Run checks in the same process."

@@ -11,6 +11,9 @@ from mock_model import serve_replies
 import cortex
 from cortex.ops.facts.learned_messages import FactFromMessage, StoreLearned
 
+pytestmark = pytest.mark.slow
+
+
 VIENNA = {"text": "The user lives in Vienna.", "turn": "U1", "quote": "live in vienna"}
 GRAZ = {"text": "The user lives in Graz.", "turn": "U1", "quote": "moved to Graz", "replaces": "K1"}
 

@@ -16,6 +16,9 @@ from client import INITIALIZE, START, Client, ToolError, connect_client, environ
 from cortex.base import limits
 from cortex.mcp.transports import sdk_stream
 
+pytestmark = pytest.mark.slow
+
+
 SLOW = (Path(__file__).parent / "slow_server.py").read_text()
 # What a server may take beyond the MCP SDK, which is most of it and grows by itself.
 OWN_KB = 34_816

@@ -13,6 +13,9 @@ from tests.model.sequences import shorten
 
 from cortex.base import metrics
 
+pytestmark = pytest.mark.slow
+
+
 SEEDED_ACTIONS = 1_000
 SOAK_ACTIONS = 30_000
 

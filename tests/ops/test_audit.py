@@ -21,6 +21,8 @@ from cortex.ops.operation import Instant
 from cortex.ops.votes.ballots import CastVote
 from memory_harness import Memory
 
+pytestmark = pytest.mark.slow
+
 
 def told(report: AuditReport) -> list[tuple[str, list[str], bool]]:
     """Each finding by its kind, what it is about, and whether a person has to choose."""

@@ -20,6 +20,9 @@ from cortex.ops.transfer.export import ExportFacts
 from memory_harness import Clock, Memory
 from sampling import PROFILE
 
+pytestmark = pytest.mark.slow
+
+
 PIECES = [
     "\n",
     "\r",

@@ -13,6 +13,9 @@ from cortex.importers.conflict_copies import is_conflict_copy
 from cortex.ops.consistency import reads_facts
 from nodes import run_server
 
+pytestmark = pytest.mark.slow
+
+
 OLD = "The build needs Node 18."
 NEW = "The build needs Node 22."
 RULES = "docs/AGENTS.md"

@@ -10,6 +10,9 @@ from tests.cli.argv import run
 import cortex
 from hook_timeouts import PATIENT_CORTEX
 
+pytestmark = pytest.mark.slow
+
+
 SHARED = "Orders ship on Friday"
 PRIVATE = "My orders are tests"
 

@@ -17,6 +17,9 @@ from cortex.base import times
 from cortex.importers.following import check
 from cortex.memory import forgotten_lines, import_marks
 
+pytestmark = pytest.mark.slow
+
+
 LUNCH = "## Lunch\n\nAt noon\n\n"
 PARKING = "## Parking\n\nFree\n\n"
 also_on_a_client = pytest.mark.parametrize("memory", ["local", "client"], indirect=True)

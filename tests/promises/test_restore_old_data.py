@@ -9,6 +9,9 @@ from pathlib import Path
 import pytest
 from tests.promises.restoring import ask, destroy_root_page, list_texts, set_up_machine
 
+pytestmark = pytest.mark.slow
+
+
 OLD_COMMIT = "c4424911"
 OLD_SESSION = """
 import cortex

@@ -23,7 +23,7 @@ from cortex.cli.usage import parse_usage
 from cortex.dispatch.catalog import OPERATIONS
 from cortex.ops.file_fields import file_fields
 
-pytestmark = pytest.mark.xdist_group("forwarded")
+pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("forwarded")]
 
 SOURCE = "class Card:\n    pass\n\n\ndef charge():\n    return Card()\n\n\ndef pay():\n    charge()\n"
 EXAMPLES = [

@@ -19,7 +19,7 @@ from cortex.base import resident
 from cortex.errors import Corrupt
 from cortex.retrieval.embed import choose, model_files, shared
 
-pytestmark = local_model.needs_model
+pytestmark = [pytest.mark.slow, local_model.needs_model]
 
 # A loaded machine must not make the server give up waiting for the resident process.
 PATIENT = "from cortex.retrieval.embed import shared; shared.ANSWER_SECONDS = 100\n"

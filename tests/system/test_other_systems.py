@@ -23,6 +23,9 @@ from cortex.db.connect import connect, create_file
 from cortex.mcp.transports import descriptors
 from cortex.requests import ReadFile, ShowFileHistory
 
+pytestmark = pytest.mark.slow
+
+
 needs_posix = pytest.mark.skipif(sys.platform == "win32", reason="Windows has no such call")
 
 

@@ -18,6 +18,9 @@ from cortex.retrieval.index import vector_store
 from embedders import MemoryFactory, contents, embed, search_semantic
 from memory_harness import Memory
 
+pytestmark = pytest.mark.slow
+
+
 MODES = ("text", "semantic", "hybrid")
 
 

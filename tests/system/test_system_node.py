@@ -25,6 +25,9 @@ from cortex.base import limits
 from cortex.ops.facts.read import ListFacts
 from nodes import run_server
 
+pytestmark = pytest.mark.slow
+
+
 CORTEX = [sys.executable, "-m", "cortex"]
 
 

@@ -18,6 +18,9 @@ from cortex.ops.ledger.ledger import VerifyLedger
 from cortex.ops.node.database_file import ReadStatus
 from cortex.ops.search.search import SearchFacts
 
+pytestmark = pytest.mark.slow
+
+
 PROCESSES = 8
 
 

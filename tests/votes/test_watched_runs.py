@@ -17,6 +17,8 @@ from cortex.ops.verification.votes_log import VoteTask
 from cortex.ops.votes.ballots import CastVote
 from memory_harness import Memory
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def voted(memory: Memory) -> Memory:

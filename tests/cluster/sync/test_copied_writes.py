@@ -10,6 +10,8 @@ from cortex.cluster.sync import member_loop
 from cortex.cluster.sync.peer import Peer
 from cortex.requests import RetractFact
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def silent_peer():

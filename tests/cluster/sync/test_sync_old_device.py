@@ -11,6 +11,9 @@ from sites import Site
 
 from cortex import requests as r
 
+pytestmark = pytest.mark.slow
+
+
 OLD_COMMIT = "9555fec8"
 
 

@@ -10,6 +10,9 @@ import cortex
 from cortex.client.user_memory import SyncUserMemory
 from cortex.cluster.sync.loop import SyncLoop
 
+pytestmark = pytest.mark.slow
+
+
 OpenView = Callable[[Site], SyncUserMemory]
 
 

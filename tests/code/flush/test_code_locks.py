@@ -18,6 +18,9 @@ from cortex.errors import Forbidden, Invalid, LockConflict, NotFound, TimedOut
 from cortex.ops.code_jobs import describe_caller, open_client
 from cortex.requests import DropTree, ListLocks, MoveFiles, PreviewFlush, ReleaseLock, RunFlush, TakeLock
 
+pytestmark = pytest.mark.slow
+
+
 SetClock = Callable[[str, float, float], None]
 
 

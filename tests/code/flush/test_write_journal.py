@@ -18,6 +18,9 @@ from cortex.code.work_file import keep_content
 from cortex.code.writing.disk import write_files
 from cortex.errors import Invalid, OutOfScope, SyncConflict, Unavailable
 
+pytestmark = pytest.mark.slow
+
+
 BEFORE = ("edited", "script", "gone/deep/file", "to_folder", "to_file/inner", "to_link")
 CHANGES = {
     "edited": REGULAR,

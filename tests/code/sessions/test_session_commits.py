@@ -32,6 +32,8 @@ from cortex.code.sessions.jobs import (
 )
 from cortex.errors import Conflict, Invalid, Unavailable
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def shop(shop: Repository) -> Repository:

@@ -18,6 +18,9 @@ from cortex.code.trees.blobs import CONTENT_BYTES_MAX
 from cortex.errors import Conflict
 from cortex.ops.code.session_output import format_details, format_merge
 
+pytestmark = pytest.mark.slow
+
+
 DEBUG = {"notes.txt": f"DEBUG=True\n{NOTES}"}
 UNDONE = {"notes.txt": NOTES, "new.txt": "new\n"}
 

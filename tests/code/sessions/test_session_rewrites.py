@@ -11,6 +11,9 @@ from cortex.code.sessions.jobs import ListSessions, StartSession, UpdateSession
 from cortex.code.trees.blobs import CONTENT_BYTES_MAX
 from cortex.errors import Conflict
 
+pytestmark = pytest.mark.slow
+
+
 DEBUG = f"DEBUG=True\n{NOTES}"
 
 

@@ -15,6 +15,9 @@ from cortex.code.trees import blobs, inotify
 from cortex.code.trees.walker import FolderWalker
 from cortex.code.units import UnitId
 
+pytestmark = pytest.mark.slow
+
+
 FOLDERS = ["one", "two", "one/deep", "two/deep"]
 NAMES = ["alpha", "beta", "gamma", "delta"]
 

@@ -15,6 +15,9 @@ from cortex.code.answers.questions import DescribeEdit
 from cortex.code.vfs import jobs
 from cortex.code.workspaces.jobs import IndexCode, VerifyWorkspace
 
+pytestmark = pytest.mark.slow
+
+
 LOOK = jobs.ShowFileHistory()
 
 

@@ -12,6 +12,8 @@ from cortex.code.answers.questions import ListUnits
 from cortex.code.trees.blobs import CONTENT_BYTES_MAX
 from cortex.code.vfs import jobs
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(params=[None, "draft"])
 def ask(request, repository):

@@ -25,6 +25,8 @@ from cortex.code.worker import keeper
 from cortex.code.worker.files import WorkerFiles
 from cortex.code.workspaces.jobs import ListWorkspaces
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def watched(tmp_path):

@@ -7,7 +7,9 @@ from typing import Any
 import pytest
 from browser_harness import MARKUP, PHONE, Desk, check_layout, run_node
 from local_dashboard import start_dashboard
-from test_dashboard_browser import Asked, chromium, expect, pytestmark  # noqa: F401
+from test_dashboard_browser import BROWSER_MARKS, Asked, chromium, expect  # noqa: F401
+
+pytestmark = [pytest.mark.slow, *BROWSER_MARKS]
 
 
 @pytest.fixture(scope="module")

@@ -16,11 +16,12 @@ from suites import needs
 playwright = pytest.importorskip("playwright.sync_api")
 CHROMIUM = shutil.which("chromium") or shutil.which("google-chrome")
 
-pytestmark = [
+BROWSER_MARKS = [
     needs("a browser", CHROMIUM),
     # One browser is enough for all of these.
     pytest.mark.xdist_group("browser"),
 ]
+pytestmark = [pytest.mark.slow, *BROWSER_MARKS]
 
 
 @dataclass(frozen=True)

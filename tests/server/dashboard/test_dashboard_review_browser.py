@@ -6,9 +6,12 @@ from typing import Any
 
 import pytest
 from browser_harness import MARKUP, PHONE, Desk, check_layout, run_node, wait_for
-from test_dashboard_browser import Asked, chromium, expect, pytestmark  # noqa: F401
+from test_dashboard_browser import BROWSER_MARKS, Asked, chromium, expect  # noqa: F401
 
 from cortex.memory import captured
+
+pytestmark = [pytest.mark.slow, *BROWSER_MARKS]
+
 
 # No two are about the same subject, so each is one item of the kind `new`. The queue shows them in this order.
 TEXTS = [

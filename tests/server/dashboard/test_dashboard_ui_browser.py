@@ -18,7 +18,8 @@ playwright = pytest.importorskip("playwright.sync_api")
 expect = playwright.expect
 CHROMIUM = shutil.which("chromium") or shutil.which("google-chrome")
 
-pytestmark = [needs("a browser", CHROMIUM), pytest.mark.xdist_group("browser")]
+BROWSER_MARKS = [needs("a browser", CHROMIUM), pytest.mark.xdist_group("browser")]
+pytestmark = [pytest.mark.slow, *BROWSER_MARKS]
 
 
 @pytest.fixture(scope="module")
