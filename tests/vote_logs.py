@@ -202,7 +202,7 @@ class VotesLog:
         self.admin = new
         return row
 
-    def restored(self, log: str, **members: Any) -> Row:
+    def confirm_restore(self, log: str, **members: Any) -> Row:
         self.log = log
         fields = {"root": tree_root(self.hashes).hex(), "size": len(self.rows), "vkey": self.vkey}
         return self.by_admin("restored", **{**fields, **members})

@@ -26,7 +26,7 @@ MemoryFactory = Callable[..., Memory]
 
 
 @pytest.fixture
-def voted(memory: Memory) -> StoredFact:
+def voted_fact(memory: Memory) -> StoredFact:
     """A fact that an agent voted for."""
     fact = memory.store("the contract ends in 2027")
     memory.store("another")
@@ -37,7 +37,7 @@ def voted(memory: Memory) -> StoredFact:
 
 
 @contextmanager
-def unlocked(memory: Memory) -> Iterator[apsw.Connection]:
+def open_unguarded(memory: Memory) -> Iterator[apsw.Connection]:
     """A connection of an attacker, without the triggers and without foreign keys."""
     connection = memory.sql()
     connection.execute("PRAGMA foreign_keys = OFF").fetchall()
@@ -70,7 +70,7 @@ def swap(connection: apsw.Connection, table: str, index: str) -> None:
             connection.execute("UPDATE sqlite_schema SET rootpage = ? WHERE name = ?", (root, name))
 
 
-def told(memory: Memory) -> tuple[set[str], set[str]]:
+def verify_both_logs(memory: Memory) -> tuple[set[str], set[str]]:
     """What the owner is told of the votes log and of the ledger."""
     with memory.reopen() as again:
         votes = again.call(VerifyVotes())
@@ -81,45 +81,45 @@ def told(memory: Memory) -> tuple[set[str], set[str]]:
 # Indexes.
 
 
-def test_forged_erasure_index_does_not_hide_a_missing_fact(memory: Memory, voted: StoredFact) -> None:
+def test_forged_erasure_index_does_not_hide_a_missing_fact(memory: Memory, voted_fact: StoredFact) -> None:
     forgotten = memory.store("forgotten")
     memory.call(ForgetFact(id=forgotten.id))
     memory.close()
-    with unlocked(memory) as connection:
-        connection.execute("DELETE FROM revision WHERE fact_id = ?", (voted.id,))
-        connection.execute("DELETE FROM fact WHERE id = ?", (voted.id,))
+    with open_unguarded(memory) as connection:
+        connection.execute("DELETE FROM revision WHERE fact_id = ?", (voted_fact.id,))
+        connection.execute("DELETE FROM fact WHERE id = ?", (voted_fact.id,))
         connection.execute("CREATE TABLE h (subject, log, idx, PRIMARY KEY (subject, log, idx)) WITHOUT ROWID")
         connection.execute("INSERT INTO h SELECT subject, log, idx FROM transactions WHERE subject IS NOT NULL")
-        connection.execute("INSERT INTO h SELECT ?, log, idx FROM transactions WHERE kind = 'erase'", (voted.id,))
+        connection.execute("INSERT INTO h SELECT ?, log, idx FROM transactions WHERE kind = 'erase'", (voted_fact.id,))
         swap(connection, "h", "transactions_subject")
     memory.sql().execute("DROP TABLE h")
 
-    assert told(memory) == ({"SCHEMA", "FACT_MISSING"}, {"SCHEMA", "FACT_MISSING"})
+    assert verify_both_logs(memory) == ({"SCHEMA", "FACT_MISSING"}, {"SCHEMA", "FACT_MISSING"})
 
 
-def test_index_that_omits_an_unused_row_is_found(memory: Memory, voted: StoredFact) -> None:
+def test_index_that_omits_an_unused_row_is_found(memory: Memory, voted_fact: StoredFact) -> None:
     memory.close()
-    with unlocked(memory) as connection:
+    with open_unguarded(memory) as connection:
         connection.execute("CREATE TABLE h (id, PRIMARY KEY (id)) WITHOUT ROWID")
-        connection.execute("INSERT INTO h SELECT id FROM fact WHERE id <> ?", (voted.id,))
+        connection.execute("INSERT INTO h SELECT id FROM fact WHERE id <> ?", (voted_fact.id,))
         swap(connection, "h", "fact_recent")
     memory.sql().execute("DROP TABLE h")
 
-    assert told(memory) == (set(), {"SCHEMA"})
+    assert verify_both_logs(memory) == (set(), {"SCHEMA"})
 
 
-def test_two_indexes_sharing_storage_are_found(memory: Memory, voted: StoredFact) -> None:
+def test_two_indexes_sharing_storage_are_found(memory: Memory, voted_fact: StoredFact) -> None:
     memory.close()
-    with unlocked(memory) as connection, schema_written(connection):
+    with open_unguarded(memory) as connection, schema_written(connection):
         root = "(SELECT rootpage FROM sqlite_schema WHERE name = 'entity')"
         connection.execute(f"UPDATE sqlite_schema SET rootpage = {root} WHERE name = 'entity_form'")
 
-    assert told(memory) == ({"SCHEMA"}, {"SCHEMA"})
+    assert verify_both_logs(memory) == ({"SCHEMA"}, {"SCHEMA"})
 
 
-def test_database_with_a_forged_index_is_not_accepted(memory: Memory, voted: StoredFact) -> None:
+def test_database_with_a_forged_index_is_not_accepted(memory: Memory, voted_fact: StoredFact) -> None:
     memory.close()
-    with unlocked(memory) as connection:
+    with open_unguarded(memory) as connection:
         connection.execute("CREATE TABLE h (name, PRIMARY KEY (name)) WITHOUT ROWID")
         swap(connection, "h", "vote_agent_name")
 
@@ -131,71 +131,71 @@ def test_database_with_a_forged_index_is_not_accepted(memory: Memory, voted: Sto
 
 
 @pytest.mark.parametrize("name", ["sqlite_stat1", "sqlite_stat4"])
-def test_trigger_named_like_sqlite_statistics_is_found(memory: Memory, voted: StoredFact, name: str) -> None:
+def test_trigger_named_like_sqlite_statistics_is_found(memory: Memory, voted_fact: StoredFact, name: str) -> None:
     text = f"CREATE TRIGGER {name} AFTER DELETE ON vote_reason BEGIN SELECT 1; END"
-    with unlocked(memory) as connection, schema_written(connection):
+    with open_unguarded(memory) as connection, schema_written(connection):
         connection.execute("INSERT INTO sqlite_schema VALUES ('trigger', ?, 'vote_reason', 0, ?)", (name, text))
     memory.close()
 
-    assert told(memory) == ({"SCHEMA"}, {"SCHEMA"})
+    assert verify_both_logs(memory) == ({"SCHEMA"}, {"SCHEMA"})
 
 
-def test_sqlite_statistics_tables_are_allowed(memory: Memory, voted: StoredFact) -> None:
+def test_sqlite_statistics_tables_are_allowed(memory: Memory, voted_fact: StoredFact) -> None:
     memory.sql().execute("ANALYZE")
 
-    assert told(memory) == (set(), set())
+    assert verify_both_logs(memory) == (set(), set())
 
 
 # Content that none of the checks expects.
 
 
 @pytest.mark.parametrize("at", ["2026-W10-1", "2026-03-02", "20260302T090000Z", "", "2026-03-02T09:00:00+00:00"])
-def test_malformed_time_does_not_abort_verification(memory: Memory, voted: StoredFact, at: str) -> None:
-    with unlocked(memory) as connection:
+def test_malformed_time_does_not_abort_verification(memory: Memory, voted_fact: StoredFact, at: str) -> None:
+    with open_unguarded(memory) as connection:
         connection.execute("UPDATE vote_ledger SET timestamp = ? WHERE id = 3", (at,))
         connection.execute("UPDATE transactions SET ts = ? WHERE idx = 2", (at,))
 
-    votes, ledger = told(memory)
+    votes, ledger = verify_both_logs(memory)
 
     assert "LEAF_FORM" in votes
     assert "LEAF_FORM" in ledger
 
 
-def test_invalid_text_is_a_finding(memory: Memory, voted: StoredFact) -> None:
-    with unlocked(memory) as connection:
+def test_invalid_text_is_a_finding(memory: Memory, voted_fact: StoredFact) -> None:
+    with open_unguarded(memory) as connection:
         connection.execute("UPDATE vote_ledger SET author = CAST(x'ff' AS TEXT) WHERE id = 3")
         connection.execute("UPDATE transactions SET actor = CAST(x'ff' AS TEXT) WHERE idx = 2")
 
-    assert told(memory) == ({"LEAF_FORM", "PROMISE_BROKEN"}, {"LEAF_FORM"})
+    assert verify_both_logs(memory) == ({"LEAF_FORM", "PROMISE_BROKEN"}, {"LEAF_FORM"})
 
 
 @pytest.mark.parametrize("origin", ["", "x", "a name\n"])
-def test_invalid_origin_is_a_finding(memory: Memory, voted: StoredFact, origin: str) -> None:
-    with unlocked(memory) as connection:
+def test_invalid_origin_is_a_finding(memory: Memory, voted_fact: StoredFact, origin: str) -> None:
+    with open_unguarded(memory) as connection:
         connection.execute("UPDATE vote_log SET origin = ?", (origin,))
         connection.execute("UPDATE ledger_log SET origin = ?", (origin,))
 
-    votes, ledger = told(memory)
+    votes, ledger = verify_both_logs(memory)
 
     assert "ORIGIN" in votes
     assert "ORIGIN" in ledger
 
 
-def test_maximum_entry_index_is_reported_as_a_gap(memory: Memory, voted: StoredFact) -> None:
-    with unlocked(memory) as connection:
+def test_maximum_entry_index_is_reported_as_a_gap(memory: Memory, voted_fact: StoredFact) -> None:
+    with open_unguarded(memory) as connection:
         connection.execute("UPDATE transactions SET idx = 9223372036854775807 WHERE idx = 2")
 
-    assert "GAP" in told(memory)[1]
+    assert "GAP" in verify_both_logs(memory)[1]
 
 
 @pytest.mark.parametrize("number", [-(1 << 63), -1, 0])
-def test_checkpoint_numbered_below_the_first_is_verified(memory: Memory, voted: StoredFact, number: int) -> None:
-    with unlocked(memory) as connection:
+def test_checkpoint_numbered_below_the_first_is_verified(memory: Memory, voted_fact: StoredFact, number: int) -> None:
+    with open_unguarded(memory) as connection:
         row = "?, 999999999, tree_root, 'junk', NULL, created_at"
         connection.execute(f"INSERT INTO vote_checkpoints SELECT {row} FROM vote_checkpoints LIMIT 1", (number,))
         connection.execute(f"INSERT INTO ledger_checkpoint SELECT log, {row} FROM ledger_checkpoint LIMIT 1", (number,))
 
-    votes, ledger = told(memory)
+    votes, ledger = verify_both_logs(memory)
 
     assert {"CHECKPOINT_SEQ", "CHECKPOINT_SIG", "TRUNCATED"} == votes
     assert {"CHECKPOINT_SEQ", "CHECKPOINT_SIG"} == ledger
@@ -252,9 +252,9 @@ def test_reason_shared_with_another_vote_is_not_residue(memory: Memory) -> None:
     assert receipt.residue == 0
 
 
-def test_missing_reason_is_counted_but_is_not_a_finding(memory: Memory, voted: StoredFact) -> None:
+def test_missing_reason_is_counted_but_is_not_a_finding(memory: Memory, voted_fact: StoredFact) -> None:
     before = memory.call(VerifyVotes())
-    with unlocked(memory) as connection:
+    with open_unguarded(memory) as connection:
         connection.execute("DELETE FROM vote_reason")
 
     after = memory.call(VerifyVotes())

@@ -78,7 +78,7 @@ ORIGIN = {"ORIGIN"}
 MIRROR = {"WEIGHT_MIRROR"}
 
 
-def changed(name: str, *codes: tuple[set[str], set[str]]) -> Row:
+def change_vote(name: str, *codes: tuple[set[str], set[str]]) -> Row:
     """A vote that is another one now."""
     return Row(name, CHANGED, codes[0], codes[-1], OF_THE_VOTE)
 
@@ -88,34 +88,34 @@ def event(name: str, *codes: tuple[set[str], set[str]]) -> Row:
     return Row(name, CHANGED, codes[0], codes[-1], OF_LATER_VOTES)
 
 
-def added(name: str, owner: set[str], outsider: set[str], counted: set[str] = NONE) -> Row:
+def append_event(name: str, owner: set[str], outsider: set[str], counted: set[str] = NONE) -> Row:
     """An event at the end; the tables know nothing of it until all is recomputed."""
     return Row(name, LONGER, (owner, NONE), (owner | counted, outsider))
 
 
 ROWS = [
     # 1 to 3
-    changed("a vote flipped", (AGENT | STATE, AGENT)),
-    changed("a vote flipped by which agents were judged", (AGENT | STATE | WEIGHT, AGENT | WEIGHT),
+    change_vote("a vote flipped", (AGENT | STATE, AGENT)),
+    change_vote("a vote flipped by which agents were judged", (AGENT | STATE | WEIGHT, AGENT | WEIGHT),
             (AGENT | STATE, AGENT)),
     Row("the mirror of a weight changed", SAME, (MIRROR, NONE), (MIRROR, NONE)),
-    changed("a later time", (NONE, NONE)),
-    changed("a time before the entry before", (TIME, TIME)),
+    change_vote("a later time", (NONE, NONE)),
+    change_vote("a time before the entry before", (TIME, TIME)),
     Row("a time a month later than the entry before", CHANGED, (NONE, NONE), (TIME, TIME), OF_THE_LAST),
-    changed("another time of signing", (AGENT | STATE, AGENT)),
+    change_vote("another time of signing", (AGENT | STATE, AGENT)),
     # 4 to 7
-    changed("another agent", (AGENT | KEY | STATE, AGENT | KEY), (AGENT | KEY, AGENT | KEY)),
-    changed("an agent that does not exist", (AGENT | KEY | STATE, AGENT | KEY), (AGENT | KEY, AGENT | KEY)),
-    changed("a signature of zeros", (AGENT | STATE, AGENT)),
-    changed("a signature for another one", (AGENT | STATE, AGENT)),
-    changed("another digest", (AGENT | STATE | TEXT, AGENT)),
-    changed("another fact", (AGENT | STATE, AGENT)),
-    changed("another author", (AGENT | STATE | TEXT, AGENT)),
-    changed("another reason", (AGENT | STATE, AGENT)),
-    changed("characters moved from fact to agent", (AGENT | KEY | STATE | {"FACT_MISSING"}, FORM),
+    change_vote("another agent", (AGENT | KEY | STATE, AGENT | KEY), (AGENT | KEY, AGENT | KEY)),
+    change_vote("an agent that does not exist", (AGENT | KEY | STATE, AGENT | KEY), (AGENT | KEY, AGENT | KEY)),
+    change_vote("a signature of zeros", (AGENT | STATE, AGENT)),
+    change_vote("a signature for another one", (AGENT | STATE, AGENT)),
+    change_vote("another digest", (AGENT | STATE | TEXT, AGENT)),
+    change_vote("another fact", (AGENT | STATE, AGENT)),
+    change_vote("another author", (AGENT | STATE | TEXT, AGENT)),
+    change_vote("another reason", (AGENT | STATE, AGENT)),
+    change_vote("characters moved from fact to agent", (AGENT | KEY | STATE | {"FACT_MISSING"}, FORM),
             (AGENT | KEY | {"FACT_MISSING"}, FORM)),
     # 8: recomputing it is no attack
-    changed("a link overwritten", (LINK, NONE)),
+    change_vote("a link overwritten", (LINK, NONE)),
     # 9 to 12
     Row("an entry deleted", SHORTER, (LINK | GAP, LINK | GAP), (GAP, GAP), (({"RECEIPT_MISSING"}, OF_BOTH[0][1]),
                                                                            OF_BOTH[1])),
@@ -123,33 +123,33 @@ ROWS = [
     Row("an entry deleted, the rest renumbered, another at the end", CHANGED, (LINK | STATE | WEIGHT, WEIGHT),
         (NONE, NONE), OF_BOTH),
     # 13
-    changed("a heavier weight", (WEIGHT, WEIGHT)),
-    changed("a heavier weight that counts", (STATE | WEIGHT, WEIGHT)),
+    change_vote("a heavier weight", (WEIGHT, WEIGHT)),
+    change_vote("a heavier weight that counts", (STATE | WEIGHT, WEIGHT)),
     event("another truth in a resolution", (EVENT | STATE | WEIGHT, EVENT | WEIGHT), (EVENT | STATE | WEIGHT, EVENT)),
     event("another trust", (EVENT | STATE | WEIGHT, EVENT | WEIGHT), (EVENT | STATE | WEIGHT, EVENT)),
     event("another quorum in a policy", (EVENT | STATE, EVENT)),
-    *(added(f"a forged event: {kind}", EVENT, EVENT, NONE if kind == "restored" else STATE)
+    *(append_event(f"a forged event: {kind}", EVENT, EVENT, NONE if kind == "restored" else STATE)
       for kind in forgeries.KINDS),
-    *(added(f"an event by a stranger's key: {kind}", KEY, KEY) for kind in forgeries.KINDS),
-    added("a resolution that was signed for another log", FORM, EVENT),
-    added("a trusted agent without the admin key", FORM, EVENT),
-    added("an agent whose name differs by case alone", KEY, KEY),
+    *(append_event(f"an event by a stranger's key: {kind}", KEY, KEY) for kind in forgeries.KINDS),
+    append_event("a resolution that was signed for another log", FORM, EVENT),
+    append_event("a trusted agent without the admin key", FORM, EVENT),
+    append_event("an agent whose name differs by case alone", KEY, KEY),
     Row("an untrusted agent that nobody asked for", LONGER, (STATE, NONE), (NONE, NONE)),
-    *(added(f"an old event again: {kind}", TWICE | INDEX, TWICE) for kind in ("resolve", "policy")),
-    *(added(f"an old event again: {kind}", TWICE | INDEX | KEY, TWICE) for kind in ("trust", "agent", "key", "admin")),
+    *(append_event(f"an old event again: {kind}", TWICE | INDEX, TWICE) for kind in ("resolve", "policy")),
+    *(append_event(f"an old event again: {kind}", TWICE | INDEX | KEY, TWICE) for kind in ("trust", "agent", "key", "admin")),
     # 14 to 16
-    changed("two ids swapped", (LINK | STATE | TIME, TIME), (TIME, TIME)),
-    added("a forged vote", AGENT, AGENT, STATE),
-    added("a forged vote by a stranger's key", KEY, KEY),
-    added("a vote of an agent that does not exist", KEY, KEY),
-    added("a vote by the key of another agent", KEY, KEY),
-    added("an old event again: vote", TWICE | INDEX, TWICE, STATE),
+    change_vote("two ids swapped", (LINK | STATE | TIME, TIME), (TIME, TIME)),
+    append_event("a forged vote", AGENT, AGENT, STATE),
+    append_event("a forged vote by a stranger's key", KEY, KEY),
+    append_event("a vote of an agent that does not exist", KEY, KEY),
+    append_event("a vote by the key of another agent", KEY, KEY),
+    append_event("an old event again: vote", TWICE | INDEX, TWICE, STATE),
     Row("a vote that the server signed for its agent", LONGER, (STATE | WEIGHT, NONE), (NONE, NONE)),
     # 17, 20
     Row("the tail deleted under a checkpoint", SHORTER, (NONE, NONE), (NONE, NONE), OF_THE_LAST),
     Row("an agent's last ballot dropped", SHORTER, (NONE, NONE), (NONE, NONE), OF_THE_LAST),
     # 19: the admin key signed the root of that time, which who has all other keys cannot do.
-    changed("an entry changed in a log that was restored since", (NONE, NONE), (REWRITTEN, REWRITTEN)),
+    change_vote("an entry changed in a log that was restored since", (NONE, NONE), (REWRITTEN, REWRITTEN)),
     # 21
     event("the key of an agent swapped", (EVENT | KEY | STATE | WEIGHT, EVENT | KEY | WEIGHT),
           (EVENT | KEY | STATE, EVENT | KEY)),
@@ -159,10 +159,10 @@ ROWS = [
     # 27
     Row("another history of the same size", CHANGED, (NONE, NONE), (NONE, NONE), OF_THE_LAST),
     # 28
-    *(added(name, KEY, KEY) for name in ("a revoked key used later", "a rotated key used later",
+    *(append_event(name, KEY, KEY) for name in ("a revoked key used later", "a rotated key used later",
                                          "the key of a revoked agent used later")),
     # What is no entry at all
-    changed("an unknown version", (FORM, FORM)),
+    change_vote("an unknown version", (FORM, FORM)),
     event("an unknown kind", (FORM | STATE, FORM), (FORM, FORM)),
     event("an event that is none", (FORM | STATE, FORM), (FORM, FORM)),
 ]  # fmt: skip

@@ -10,13 +10,13 @@ pytestmark = pytest.mark.slow
 
 
 @pytest.fixture(scope="module")
-def built(tmp_path_factory):  # type: ignore[no-untyped-def]
+def original_ledger(tmp_path_factory):  # type: ignore[no-untyped-def]
     return build(tmp_path_factory.mktemp("built"))
 
 
 @pytest.fixture
-def attacked(built, tmp_path):  # type: ignore[no-untyped-def]
-    found = AttackedLedger.copy(built, tmp_path, remembered=True)
+def attacked_ledger(original_ledger, tmp_path):  # type: ignore[no-untyped-def]
+    found = AttackedLedger.copy(original_ledger, tmp_path, remembered=True)
     for trigger in TRIGGERS:
         found.sql.execute(f"DROP TRIGGER {trigger}")
     yield found
@@ -56,26 +56,26 @@ ATTACKS = {
 
 
 @pytest.mark.parametrize("attack", ATTACKS)
-def test_data_without_a_ledger_entry_is_found(attacked: AttackedLedger, attack: str) -> None:
+def test_data_without_a_ledger_entry_is_found(attacked_ledger: AttackedLedger, attack: str) -> None:
     sql, expected = ATTACKS[attack]
 
-    attacked.sql.execute("PRAGMA foreign_keys = OFF")
-    attacked.sql.execute(sql)
+    attacked_ledger.sql.execute("PRAGMA foreign_keys = OFF")
+    attacked_ledger.sql.execute(sql)
 
-    found = found_besides_triggers(attacked)
+    found = found_besides_triggers(attacked_ledger)
     # An edited entry also gives another tree.
     another_tree = {"HISTORY_REWRITTEN", "TREE_NODE", "TREE_STATE"} if "LEAF_HASH" in expected else set()
     assert found - another_tree == expected
 
 
-def test_a_revision_that_an_index_leaves_out_is_found(attacked: AttackedLedger) -> None:
-    sql = attacked.sql
+def test_a_revision_that_an_index_leaves_out_is_found(attacked_ledger: AttackedLedger) -> None:
+    sql = attacked_ledger.sql
     sql.execute("PRAGMA writable_schema = ON")
     kept = sql.execute("SELECT * FROM sqlite_schema WHERE name = 'revision_entry'").fetchone()
     sql.execute("DELETE FROM sqlite_schema WHERE name = 'revision_entry'")
     sql.execute("PRAGMA schema_version = 9001")
     sql.close()
-    again = AttackedLedger(attacked.path, attacked.home, apsw.Connection(str(attacked.path)))
+    again = AttackedLedger(attacked_ledger.path, attacked_ledger.home, apsw.Connection(str(attacked_ledger.path)))
     again.sql.execute("PRAGMA foreign_keys = OFF")
     again.sql.execute(COPIED)
     again.sql.execute("PRAGMA writable_schema = ON")
@@ -86,9 +86,9 @@ def test_a_revision_that_an_index_leaves_out_is_found(attacked: AttackedLedger) 
     assert "FACT_CHANGED" in codes(again.verify())
 
 
-def test_only_humans_can_accept_a_replaced_database(attacked: AttackedLedger) -> None:
-    attacked.sql.execute("DELETE FROM transactions")
-    with attacked.open() as memory:
+def test_only_humans_can_accept_a_replaced_database(attacked_ledger: AttackedLedger) -> None:
+    attacked_ledger.sql.execute("DELETE FROM transactions")
+    with attacked_ledger.open() as memory:
         report = memory.call(VerifyLedger())
         accepted = memory.call(AcceptLedger())
 

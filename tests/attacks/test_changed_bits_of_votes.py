@@ -72,7 +72,7 @@ def large(large_votes_ledger: BuiltLedger, tmp_path_factory: pytest.TempPathFact
     at.close()
 
 
-def verified(at: Attacker, *, thorough: bool) -> VoteVerification:
+def verify_without_state(at: Attacker, *, thorough: bool) -> VoteVerification:
     """What is found without any memory."""
     task = VoteTask(
         database=str(at.path), home=str(at.folder), key=f"{at.path}.key", busy_timeout_ms=1_000, incremental=False,
@@ -81,7 +81,7 @@ def verified(at: Attacker, *, thorough: bool) -> VoteVerification:
     return votes_log.examine(at.sql, task, None, None, ignore_progress)[0]
 
 
-def flipped(value: Any, kind: str, bit: int) -> Any:
+def flip_bit(value: Any, kind: str, bit: int) -> Any:
     """A value with one bit changed; where it is null, one of the column's type."""
     if isinstance(value, float) or kind == "REAL":
         packed = int.from_bytes(struct.pack("<d", value or 0.0), "little") ^ 1 << bit % BITS
@@ -106,9 +106,9 @@ def change(at: Attacker, table: str, column: str, row: int, bit: int) -> None:
         lines = value.split("\n")
         signed = "\n".join(lines[:SIGNED_LINES])
         rest = "\n".join(["", *lines[SIGNED_LINES:]])
-        other = flipped(signed, kind, bit) + rest
+        other = flip_bit(signed, kind, bit) + rest
     else:
-        other = flipped(value, kind, bit)
+        other = flip_bit(value, kind, bit)
     assume(other != value)
     where = " AND ".join(f"{name[1]} IS ?" for name in names)
     with not_held():
@@ -124,12 +124,12 @@ def not_held() -> Iterator[None]:
         reject()
 
 
-def found(at: Attacker, place: tuple[str, str], row: int, bit: int, *, thorough: bool) -> VoteVerification:
+def verify_change(at: Attacker, place: tuple[str, str], row: int, bit: int, *, thorough: bool) -> VoteVerification:
     """The report after one change, which is undone."""
     at.sql.execute("SAVEPOINT changed")
     try:
         change(at, *place, row, bit)
-        return verified(at, thorough=thorough)
+        return verify_without_state(at, thorough=thorough)
     finally:
         at.sql.execute("ROLLBACK TO changed; RELEASE changed").fetchall()
 
@@ -137,7 +137,7 @@ def found(at: Attacker, place: tuple[str, str], row: int, bit: int, *, thorough:
 @settings(max_examples=examples(60, 600), suppress_health_check=[HealthCheck.filter_too_much])
 @given(st.sampled_from(ALL), st.integers(0, 200), st.integers(0, 8 * BYTES))
 def test_a_changed_bit_is_found(small: Attacker, place: tuple[str, str], row: int, bit: int) -> None:
-    report = found(small, place, row, bit, thorough=True)
+    report = verify_change(small, place, row, bit, thorough=True)
 
     assert report.ok is False
     assert report.exit_code == 1
@@ -146,14 +146,16 @@ def test_a_changed_bit_is_found(small: Attacker, place: tuple[str, str], row: in
 @settings(max_examples=examples(10, 200), suppress_health_check=[HealthCheck.filter_too_much])
 @given(st.sampled_from(LARGE), st.integers(0, 200), st.integers(0, 8 * BYTES))
 def test_changed_bit_in_tree_or_batches_is_found(large: Attacker, place: tuple[str, str], row: int, bit: int) -> None:
-    report = found(large, place, row, bit, thorough=False)
+    report = verify_change(large, place, row, bit, thorough=False)
 
     assert report.ok is False
     assert report.exit_code == 1
 
 
 def test_unchanged_ledger_has_no_findings(small: Attacker, large: Attacker) -> None:
-    assert [] == verified(small, thorough=True).findings == verified(large, thorough=True).findings
+    assert (
+        [] == verify_without_state(small, thorough=True).findings == verify_without_state(large, thorough=True).findings
+    )
 
 
 @pytest.mark.parametrize("place", [*ALL, *LARGE], ids=".".join)
@@ -168,7 +170,7 @@ def test_emptied_column_is_found(small: Attacker, large: Attacker, place: tuple[
     except (apsw.ConstraintError, apsw.MismatchError):
         return  # no file holds that
     else:
-        assert not verified(at, thorough=True).ok
+        assert not verify_without_state(at, thorough=True).ok
     finally:
         at.sql.execute("ROLLBACK TO changed; RELEASE changed").fetchall()
 
@@ -181,6 +183,6 @@ def test_deleted_row_is_found(small: Attacker, large: Attacker, table: str) -> N
     try:
         at.edit(f"DELETE FROM {table} WHERE ({key}) = (SELECT {key} FROM {table} LIMIT 1)")
 
-        assert not verified(at, thorough=True).ok
+        assert not verify_without_state(at, thorough=True).ok
     finally:
         at.sql.execute("ROLLBACK TO changed; RELEASE changed").fetchall()

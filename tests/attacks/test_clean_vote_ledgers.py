@@ -76,7 +76,7 @@ def clean(memory: Memory, **request: Any) -> VotesReport:
     return told
 
 
-def checked(memory: Memory, target: Path, *, trusting: bool = True, **options: Any) -> Report:
+def verify_export(memory: Memory, target: Path, *, trusting: bool = True, **options: Any) -> Report:
     """What an outsider says of the ledger as it is exported, which finds nothing."""
     exported = memory.call(ExportVotes(path=str(target)))
     trust = target.with_name("trust.txt")
@@ -88,7 +88,7 @@ def checked(memory: Memory, target: Path, *, trusting: bool = True, **options: A
     return report
 
 
-def told_alike(memory: Memory, report: Report) -> None:
+def assert_verifiers_agree(memory: Memory, report: Report) -> None:
     """What the offline verifier computes of verdicts and agents is what the tables say."""
     sql = memory.sql()
     tallies = sql.execute("SELECT fact, lower(hex(digest)), sigma_e6, verdict, resolved FROM vote_tally ORDER BY 1, 2")
@@ -111,7 +111,7 @@ def test_a_ledger_of_any_size_is_clean(memory: Memory, tmp_path: Path, votes: in
     assert votes == told.votes
     assert votes // 1_000 == told.merkle_roots
     assert clean(memory, incremental=True).checked_from == told.size
-    told_alike(memory, checked(memory, tmp_path / "bundle", verdicts=True))
+    assert_verifiers_agree(memory, verify_export(memory, tmp_path / "bundle", verdicts=True))
 
 
 def test_growing_ledger_verifies_incrementally(memory: Memory) -> None:
@@ -128,7 +128,7 @@ def test_growing_ledger_verifies_incrementally(memory: Memory) -> None:
 
 
 @pytest.fixture
-def scripted(votes_ledger: BuiltLedger, tmp_path: Path) -> Iterator[Memory]:
+def scripted_ledger(votes_ledger: BuiltLedger, tmp_path: Path) -> Iterator[Memory]:
     """A copy of the ledger with rotations, revocations, revisions, an erasure, and several agents and devices."""
     shutil.copytree(votes_ledger.home, tmp_path / "home")
     with Memory(votes_ledger.copy(tmp_path), tmp_path / "home", Clock("2026-03-06T00:00:00Z")) as memory:
@@ -138,14 +138,16 @@ def scripted(votes_ledger: BuiltLedger, tmp_path: Path) -> Iterator[Memory]:
 @pytest.mark.parametrize(
     "options", [{}, {"incremental": True}, {"signatures": False}, {"policy": False}, {"text": False}]
 )
-def test_every_kind_of_event_leaves_a_clean_ledger_in_every_mode(scripted: Memory, options: dict[str, bool]) -> None:
-    told = clean(scripted, **options)
+def test_every_kind_of_event_leaves_a_clean_ledger_in_every_mode(
+    scripted_ledger: Memory, options: dict[str, bool]
+) -> None:
+    told = clean(scripted_ledger, **options)
 
     assert any(line.startswith("receipts: ") and "compared" in line for line in told.outside)
 
 
-def test_every_event_kind_verifies_against_saved_receipts(scripted: Memory, votes_ledger: BuiltLedger) -> None:
-    told = clean(scripted, receipts=[str(path) for path in votes_ledger.receipts])
+def test_every_event_kind_verifies_against_saved_receipts(scripted_ledger: Memory, votes_ledger: BuiltLedger) -> None:
+    told = clean(scripted_ledger, receipts=[str(path) for path in votes_ledger.receipts])
 
     assert [line.startswith("receipts: ") and line.endswith(" compared") for line in told.outside] == [True]
 
@@ -153,23 +155,28 @@ def test_every_event_kind_verifies_against_saved_receipts(scripted: Memory, vote
 @pytest.mark.parametrize("trusting", [True, False])
 @pytest.mark.parametrize("name", FORMATS)
 def test_every_kind_of_event_leaves_a_clean_bundle(
-    scripted: Memory, votes_ledger: BuiltLedger, tmp_path: Path, name: str, trusting: bool
+    scripted_ledger: Memory, votes_ledger: BuiltLedger, tmp_path: Path, name: str, trusting: bool
 ) -> None:
     saved = tmp_path / "saved.txt"
     saved.write_text(votes_ledger.saved)
 
-    report = checked(
-        scripted, tmp_path / name, trusting=trusting, checkpoints=[saved], receipts=votes_ledger.receipts, verdicts=True
+    report = verify_export(
+        scripted_ledger,
+        tmp_path / name,
+        trusting=trusting,
+        checkpoints=[saved],
+        receipts=votes_ledger.receipts,
+        verdicts=True,
     )
 
-    told_alike(scripted, report)
+    assert_verifiers_agree(scripted_ledger, report)
     assert "ok  outside evidence: 1 checkpoint, 28 receipts" in report.notes
 
 
 def test_cosigned_checkpoints_satisfy_a_trust_policy(
-    scripted: Memory, votes_ledger: BuiltLedger, tmp_path: Path
+    scripted_ledger: Memory, votes_ledger: BuiltLedger, tmp_path: Path
 ) -> None:
-    scripted.call(ExportVotes(path=str(tmp_path / "bundle")))
+    scripted_ledger.call(ExportVotes(path=str(tmp_path / "bundle")))
     trust = tmp_path / "policy.txt"
     trust.write_text(votes_ledger.trust)
 
@@ -216,7 +223,7 @@ def test_random_changes_verify_both_incrementally_and_fully(
         assert partial.size == whole.size
         assert partial.root == whole.root
         assert memory.call(VerifyLedger()).ok
-        told_alike(memory, checked(memory, folder / "bundle", verdicts=True))
+        assert_verifiers_agree(memory, verify_export(memory, folder / "bundle", verdicts=True))
 
 
 def change(memory: Memory, folder: Path, kind: str, number: int, live: list[str], at: int) -> None:
@@ -289,7 +296,7 @@ def test_months_of_settlements_verify(memory: Memory, tmp_path: Path) -> None:
 
     assert judged == (96,)
     clean(memory)
-    told_alike(memory, checked(memory, tmp_path / "bundle", verdicts=True))
+    assert_verifiers_agree(memory, verify_export(memory, tmp_path / "bundle", verdicts=True))
 
 
 def put_back(memory: Memory, backup: Path) -> Memory:
@@ -317,14 +324,14 @@ def test_restored_ledger_verifies_after_lost_votes_are_resubmitted(memory: Memor
         again.call(ResubmitVotes())
 
         told = clean(again)
-        report = checked(again, tmp_path / "bundle", verdicts=True)
+        report = verify_export(again, tmp_path / "bundle", verdicts=True)
 
     assert {finding.code for finding in missed.findings} == {"RECEIPT_MISSING", "PROMISE_BROKEN"}
     assert told.votes == 5
     assert [row["event"] and row["kind"] for row in leaves(tmp_path / "bundle") if row["kind"] == "restored"] == [
         "restored"
     ]
-    told_alike(again, report)
+    assert_verifiers_agree(again, report)
 
 
 def leaves(bundle: Path) -> Iterator[dict[str, Any]]:
@@ -349,7 +356,7 @@ def test_ledger_continued_with_another_node_key_verifies(
 
     assert clean(copy).votes == 40
     assert clean(copy).checkpoint_key == "this node's key"
-    checked(copy, tmp_path / "bundle")
+    verify_export(copy, tmp_path / "bundle")
 
 
 def test_verification_is_clean_while_other_processes_vote(memory: Memory) -> None:

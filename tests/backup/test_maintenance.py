@@ -29,7 +29,7 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path
 
 
-def configured(path: Path) -> Settings:
+def load_settings(path: Path) -> Settings:
     return settings.load(flags={"db": path})
 
 
@@ -60,7 +60,7 @@ def test_restore_loads_the_backup_and_saves_the_replaced_database(home: Path) ->
     with cortex.open(home / "a.db") as memory:
         memory.store("two")
 
-    restored = maintenance.restore(configured(home / "a.db"), home / "b.bak", ignore_progress)
+    restored = maintenance.restore(load_settings(home / "a.db"), home / "b.bak", ignore_progress)
 
     assert contents(home / "a.db") == ["one"]
     assert restored.before is not None
@@ -72,7 +72,7 @@ def test_restored_database_starts_a_linked_origin(home: Path) -> None:
     with cortex.open(home / "a.db") as memory:
         before = memory.status().origin
 
-    maintenance.restore(configured(home / "a.db"), home / "b.bak", ignore_progress)
+    maintenance.restore(load_settings(home / "a.db"), home / "b.bak", ignore_progress)
 
     with cortex.open(home / "a.db") as memory:
         after = memory.status().origin
@@ -90,7 +90,7 @@ def test_repeated_restores_verify(home: Path) -> None:
     backed_up(home / "a.db", home / "b.bak", "one")
 
     for number in range(3):
-        maintenance.restore(configured(home / "a.db"), home / "b.bak", ignore_progress)
+        maintenance.restore(load_settings(home / "a.db"), home / "b.bak", ignore_progress)
         with cortex.open(home / "a.db") as memory:
             memory.store(f"after {number}")
             assert memory.verify().ok
@@ -99,7 +99,7 @@ def test_repeated_restores_verify(home: Path) -> None:
 def test_restore_creates_a_missing_database(home: Path) -> None:
     backed_up(home / "a.db", home / "b.bak", "one")
 
-    restored = maintenance.restore(configured(home / "new.db"), home / "b.bak", ignore_progress)
+    restored = maintenance.restore(load_settings(home / "new.db"), home / "b.bak", ignore_progress)
 
     assert restored.before is None
     assert contents(home / "new.db") == ["one"]
@@ -112,23 +112,23 @@ def test_a_damaged_file_is_put_aside_and_replaced(home: Path) -> None:
         file.seek(0)
         file.write(b"SQLite format 3\0" + b"\xff" * 8000)
 
-    restored = maintenance.restore(configured(home / "a.db"), home / "b.bak", ignore_progress)
+    restored = maintenance.restore(load_settings(home / "a.db"), home / "b.bak", ignore_progress)
 
     assert restored.before is not None
     assert ".damaged-" in restored.before
     assert len(contents(home / "a.db")) == 200
 
 
-def tampered(connection: apsw.Connection) -> None:
+def alter_content(connection: apsw.Connection) -> None:
     connection.execute("UPDATE revision SET content = 'another text'")
 
 
-def emptied(connection: apsw.Connection) -> None:
+def delete_entries(connection: apsw.Connection) -> None:
     connection.execute("DROP TRIGGER transactions_stay")
     connection.execute("DELETE FROM transactions WHERE idx > 1")
 
 
-@pytest.mark.parametrize("attack", [tampered, emptied])
+@pytest.mark.parametrize("attack", [alter_content, delete_entries])
 def test_tampered_backup_is_refused_without_changes(home: Path, attack: Callable[[apsw.Connection], None]) -> None:
     backed_up(home / "a.db", home / "b.bak", "one", "two")
     connection = apsw.Connection(str(home / "b.bak"))
@@ -136,7 +136,7 @@ def test_tampered_backup_is_refused_without_changes(home: Path, attack: Callable
     connection.close()
 
     with pytest.raises(cortex.Corrupt, match="failed verification"):
-        maintenance.restore(configured(home / "a.db"), home / "b.bak", ignore_progress)
+        maintenance.restore(load_settings(home / "a.db"), home / "b.bak", ignore_progress)
 
     assert contents(home / "a.db") == ["one", "two"]
 
@@ -152,7 +152,7 @@ def test_file_that_is_not_a_backup_is_refused(home: Path) -> None:
         ("missing", cortex.Unavailable), ("a.db", cortex.Conflict),
     ):  # fmt: skip
         with pytest.raises(kind):
-            maintenance.restore(configured(home / "a.db"), home / name, ignore_progress)
+            maintenance.restore(load_settings(home / "a.db"), home / name, ignore_progress)
     assert contents(home / "a.db") == ["one"]
 
 
@@ -172,7 +172,7 @@ def test_running_process_can_read_and_write_after_a_restore(home: Path) -> None:
         assert other.stdout is not None
         assert other.stdout.readline() == "open\n"
 
-        maintenance.restore(configured(home / "a.db"), home / "b.bak", ignore_progress)
+        maintenance.restore(load_settings(home / "a.db"), home / "b.bak", ignore_progress)
         other.stdin.write("\n")
         other.stdin.flush()
 
@@ -186,7 +186,7 @@ def test_migrating_a_current_file_changes_nothing(home: Path) -> None:
     with cortex.open(home / "a.db") as memory:
         memory.store("one")
 
-    done = maintenance.migrate_file(configured(home / "a.db"))
+    done = maintenance.migrate_file(load_settings(home / "a.db"))
 
     assert len(migrate.load_migrations()) == done.schema == done.schema_before
     assert done.backup is None
@@ -196,7 +196,7 @@ def test_migrating_an_older_file_keeps_a_copy_of_it(home: Path) -> None:
     older = migrate.load_migrations()[:1]
     Database.open(home / "a.db", migrations=older).close()
 
-    done = maintenance.migrate_file(configured(home / "a.db"))
+    done = maintenance.migrate_file(load_settings(home / "a.db"))
 
     assert done.schema_before == 1
     assert done.schema == len(migrate.load_migrations())
@@ -208,11 +208,11 @@ def test_migrating_an_older_file_keeps_a_copy_of_it(home: Path) -> None:
 def older(path: Path, *facts: str) -> None:
     """A file of the first schema, which had no ledger."""
     database = Database.open(path, migrations=migrate.load_migrations()[:1])
-    asyncio.run(database.write(lambda tx: [_unrecorded(tx, fact) for fact in facts]))
+    asyncio.run(database.write(lambda tx: [_insert_unrecorded(tx, fact) for fact in facts]))
     database.close()
 
 
-def _unrecorded(tx: apsw.Connection, content: str) -> None:
+def _insert_unrecorded(tx: apsw.Connection, content: str) -> None:
     tx.execute("INSERT INTO project (id, name) VALUES (1, 'here')")
     tx.execute("INSERT INTO fact VALUES ('a', 'a', 1, NULL, NULL)")
     tx.execute(
@@ -228,7 +228,7 @@ def test_restore_migrates_an_older_backup(home: Path) -> None:
     older(home / "old.bak")
     before = (home / "old.bak").read_bytes()
 
-    maintenance.restore(configured(home / "a.db"), home / "old.bak", ignore_progress)
+    maintenance.restore(load_settings(home / "a.db"), home / "old.bak", ignore_progress)
 
     assert contents(home / "a.db") == []
     assert (home / "old.bak").read_bytes() == before
@@ -241,7 +241,7 @@ def test_tampered_older_backup_is_refused_without_changes(home: Path) -> None:
     before = sorted(home.iterdir())
 
     with pytest.raises(cortex.Corrupt, match="failed verification"):
-        maintenance.restore(configured(home / "a.db"), home / "old.bak", ignore_progress)
+        maintenance.restore(load_settings(home / "a.db"), home / "old.bak", ignore_progress)
 
     assert contents(home / "a.db") == ["one"]
     assert sorted(home.iterdir()) == before
@@ -249,7 +249,7 @@ def test_tampered_older_backup_is_refused_without_changes(home: Path) -> None:
 
 def test_missing_backup_is_reported(home: Path) -> None:
     with pytest.raises(cortex.Unavailable, match="backup file not found") as refused:
-        maintenance.restore(configured(home / "a.db"), home / "missing", ignore_progress)
+        maintenance.restore(load_settings(home / "a.db"), home / "missing", ignore_progress)
 
     assert "backup" in refused.value.hint
 
@@ -303,7 +303,7 @@ def test_commits_during_a_restore_are_not_lost(home: Path) -> None:
         assert writer.stdout is not None
         writer.stdout.readline()
 
-    restored = maintenance.restore(configured(home / "a.db"), home / "b.bak", ignore_progress)
+    restored = maintenance.restore(load_settings(home / "a.db"), home / "b.bak", ignore_progress)
 
     stored = [line.strip() for writer in writers for line in [f"{writer.args[-1]} 0", *(writer.stdout or [])]]
     assert [writer.wait() for writer in writers] == [0, 0]
@@ -349,7 +349,7 @@ def test_restore_and_status_count_the_same_facts(home: Path) -> None:
         memory.retract(memory.store("two").id)
         memory.backup(str(home / "b.bak"))
 
-    restored = maintenance.restore(configured(home / "a.db"), home / "b.bak", ignore_progress)
+    restored = maintenance.restore(load_settings(home / "a.db"), home / "b.bak", ignore_progress)
 
     with cortex.open(home / "a.db") as memory:
         assert 1 == memory.status().facts == restored.facts
@@ -363,7 +363,9 @@ def test_restore_lists_facts_forgotten_since_the_backup(home: Path) -> None:
         memory.forget(memory.store("stored and forgotten since").id)
         memory.forget(late)
 
-    restored = maintenance.restore(configured(home / "a.db"), home / "b.bak", ignore_progress, restore_forgotten=True)
+    restored = maintenance.restore(
+        load_settings(home / "a.db"), home / "b.bak", ignore_progress, restore_forgotten=True
+    )
 
     assert restored.forgotten == 1
     assert restored.forgotten_ids == [late]
@@ -377,8 +379,8 @@ def test_restore_lists_facts_forgotten_since_the_backup(home: Path) -> None:
 def test_restore_report_is_empty_if_nothing_was_undone(home: Path) -> None:
     backed_up(home / "a.db", home / "b.bak", "one")
 
-    over = maintenance.restore(configured(home / "a.db"), home / "b.bak", ignore_progress)
-    new = maintenance.restore(configured(home / "new.db"), home / "b.bak", ignore_progress)
+    over = maintenance.restore(load_settings(home / "a.db"), home / "b.bak", ignore_progress)
+    new = maintenance.restore(load_settings(home / "new.db"), home / "b.bak", ignore_progress)
 
     for restored in (over, new):
         assert restored.forgotten == 0
@@ -397,7 +399,9 @@ def test_forgotten_fact_list_is_truncated_at_limit(home: Path, monkeypatch: pyte
             memory.forget(each)
     monkeypatch.setattr(restore_diff, "RESTORE_REPORTED_MAX", bound)
 
-    restored = maintenance.restore(configured(home / "a.db"), home / "b.bak", ignore_progress, restore_forgotten=True)
+    restored = maintenance.restore(
+        load_settings(home / "a.db"), home / "b.bak", ignore_progress, restore_forgotten=True
+    )
 
     assert restored.forgotten == 3
     assert restored.forgotten_ids == ids[:bound]
@@ -408,7 +412,7 @@ def test_restore_reports_that_a_damaged_database_was_not_compared(home: Path) ->
     with (home / "a.db").open("r+b") as file:
         file.write(b"SQLite format 3\0" + b"\xff" * 8000)
 
-    restored = maintenance.restore(configured(home / "a.db"), home / "b.bak", ignore_progress)
+    restored = maintenance.restore(load_settings(home / "a.db"), home / "b.bak", ignore_progress)
 
     assert restored.forgotten is None
     assert restored.forgotten_ids == []
@@ -420,7 +424,7 @@ def test_replaced_database_with_an_older_schema_is_compared(home: Path) -> None:
     backed_up(home / "a.db", home / "b.bak", "one")
     older(home / "old.db")
 
-    restored = maintenance.restore(configured(home / "old.db"), home / "b.bak", ignore_progress)
+    restored = maintenance.restore(load_settings(home / "old.db"), home / "b.bak", ignore_progress)
 
     assert restored.forgotten == 0
     assert restored.untold == []
@@ -434,12 +438,12 @@ def test_database_with_uri_characters_in_its_name_is_compared(home: Path) -> Non
         memory.backup(str(home / "b.bak"))
         memory.forget(fact)
 
-    restored = maintenance.restore(configured(path), home / "b.bak", ignore_progress, restore_forgotten=True)
+    restored = maintenance.restore(load_settings(path), home / "b.bak", ignore_progress, restore_forgotten=True)
 
     assert restored.forgotten_ids == [fact]
 
 
-def told_by_the_command(home: Path, *words: str) -> str:
+def run_restore_command(home: Path, *words: str) -> str:
     argv = [sys.executable, "-m", "cortex", "--db", str(home / "a.db"), "restore", str(home / "b.bak"), *words]
     return subprocess.run(argv, capture_output=True, text=True, check=True, cwd=home).stdout
 
@@ -452,7 +456,7 @@ def test_command_lists_undone_changes_and_how_to_redo_them(home: Path) -> None:
         memory.revoke_agent("bob")
         memory.forget(fact)
 
-    told = told_by_the_command(home, "--restore-forgotten")
+    told = run_restore_command(home, "--restore-forgotten")
 
     lines = told.splitlines()
     assert "1 forgotten fact is back after the restore; run `cortex forget ID` to erase it again:" in lines
@@ -469,7 +473,7 @@ def test_command_lists_undone_changes_in_json(home: Path) -> None:
         memory.revoke_agent("bob")
         memory.forget(fact)
 
-    told = json.loads(told_by_the_command(home, "--json", "--restore-forgotten"))
+    told = json.loads(run_restore_command(home, "--json", "--restore-forgotten"))
 
     assert told["facts"] == 1
     assert told["forgotten"] == 1
@@ -482,6 +486,6 @@ def test_command_lists_undone_changes_in_json(home: Path) -> None:
 def test_command_omits_empty_sections(home: Path) -> None:
     backed_up(home / "a.db", home / "b.bak", "one")
 
-    told = told_by_the_command(home)
+    told = run_restore_command(home)
 
     assert {line.split()[0] for line in told.splitlines()} == {"path", "source", "before", "origin", "entries", "facts"}

@@ -20,7 +20,7 @@ class Seconds:
         return self.now
 
 
-def failing(breaker: Breaker, times: int) -> None:
+def record_failures(breaker: Breaker, times: int) -> None:
     for _ in range(times):
         breaker.record_failure()
 
@@ -28,9 +28,9 @@ def failing(breaker: Breaker, times: int) -> None:
 def test_only_consecutive_failures_open_the_breaker() -> None:
     breaker = Breaker(failures=3, clock=Seconds())
 
-    failing(breaker, 2)
+    record_failures(breaker, 2)
     breaker.record_success()
-    failing(breaker, 2)
+    record_failures(breaker, 2)
     before = breaker.state, breaker.allow_request()
     breaker.record_failure()
 
@@ -42,7 +42,7 @@ def test_only_consecutive_failures_open_the_breaker() -> None:
 def test_successful_trial_after_the_pause_closes_the_breaker() -> None:
     clock = Seconds()
     breaker = Breaker(clock=clock)
-    failing(breaker, circuit_breaker.BREAKER_FAILURES)
+    record_failures(breaker, circuit_breaker.BREAKER_FAILURES)
 
     clock.now += limits.BREAKER_PAUSE_SECONDS
     trials = [breaker.allow_request() for _ in range(3)]

@@ -15,7 +15,7 @@ from cortex.base.system.http_post import HttpFailure, HttpReply
 
 
 @contextmanager
-def serving(answer: Callable[[BaseHTTPRequestHandler], None]) -> Iterator[str]:
+def serve_http(answer: Callable[[BaseHTTPRequestHandler], None]) -> Iterator[str]:
     class Handler(BaseHTTPRequestHandler):
         def do_POST(self) -> None:
             self.body = self.rfile.read(int(self.headers["Content-Length"]))
@@ -39,7 +39,7 @@ def serving(answer: Callable[[BaseHTTPRequestHandler], None]) -> Iterator[str]:
         server.server_close()
 
 
-def replying(status: int, body: bytes, *headers: tuple[str, str]) -> Callable[[BaseHTTPRequestHandler], None]:
+def make_responder(status: int, body: bytes, *headers: tuple[str, str]) -> Callable[[BaseHTTPRequestHandler], None]:
     def answer(handler: BaseHTTPRequestHandler) -> None:
         handler.send_response(status)
         for name, value in headers:
@@ -57,7 +57,7 @@ def post(url: str, *, max_bytes: int = 100, seconds: float = 20, body: bytes = b
 
 
 def test_a_response_that_is_cut_short_is_a_failure() -> None:
-    with serving(replying(409, b"1", ("Content-Length", "3"))) as url:
+    with serve_http(make_responder(409, b"1", ("Content-Length", "3"))) as url:
         assert HttpFailure("unreachable", "IncompleteRead") == post(url)
 
 
@@ -67,9 +67,9 @@ def test_body_content_type_and_headers_are_sent() -> None:
     def answer(handler: BaseHTTPRequestHandler) -> None:
         body = getattr(handler, "body", None)
         seen.append((handler.path, body, handler.headers["Content-Type"], handler.headers["Authorization"]))
-        replying(200, b"good")(handler)
+        make_responder(200, b"good")(handler)
 
-    with serving(answer) as url:
+    with serve_http(answer) as url:
         found = post(f"{url}?q=1")
 
     assert HttpReply(200, b"good") == found
@@ -78,14 +78,14 @@ def test_body_content_type_and_headers_are_sent() -> None:
 
 @pytest.mark.parametrize("status", [201, 302, 307, 404, 500, 599])
 def test_any_status_is_returned_and_redirects_are_not_followed(status: int) -> None:
-    with serving(replying(status, b"said", ("Location", "http://127.0.0.1:1/"))) as url:
+    with serve_http(make_responder(status, b"said", ("Location", "http://127.0.0.1:1/"))) as url:
         found = post(url)
 
     assert HttpReply(status, b"said") == found
 
 
 def test_response_size_is_limited() -> None:
-    with serving(replying(200, b"x" * 100)) as url:
+    with serve_http(make_responder(200, b"x" * 100)) as url:
         fits = post(url)
         large = post(url, max_bytes=99)
 
@@ -99,7 +99,7 @@ def test_local_requests_bypass_the_proxy(monkeypatch: pytest.MonkeyPatch) -> Non
     monkeypatch.delenv("no_proxy", raising=False)
     monkeypatch.delenv("NO_PROXY", raising=False)
 
-    with serving(replying(200, b"here")) as url:
+    with serve_http(make_responder(200, b"here")) as url:
         assert HttpReply(200, b"here") == post(url) == post(url.replace("127.0.0.1", "localhost"))
 
 
@@ -109,8 +109,8 @@ def test_a_remote_host_is_reached_through_the_proxy(monkeypatch: pytest.MonkeyPa
     monkeypatch.delenv("NO_PROXY", raising=False)
 
     with (
-        serving(replying(200, b"direct")) as url,
-        serving(lambda handler: replying(200, handler.path.encode())(handler)) as proxy,
+        serve_http(make_responder(200, b"direct")) as url,
+        serve_http(lambda handler: make_responder(200, handler.path.encode())(handler)) as proxy,
     ):
         monkeypatch.setenv("http_proxy", proxy.removesuffix("/place"))
 
@@ -121,11 +121,11 @@ def test_slow_response_is_abandoned_at_the_deadline() -> None:
     done = threading.Event()
 
     def answer(handler: BaseHTTPRequestHandler) -> None:
-        replying(200, b"x")(handler)
+        make_responder(200, b"x")(handler)
         while not done.wait(0.02):
             handler.wfile.write(b"x")
 
-    with serving(answer) as url:
+    with serve_http(answer) as url:
         found = post(url, max_bytes=1 << 20, seconds=0.3)
         done.set()
 
@@ -186,9 +186,9 @@ def test_concurrent_requests_are_limited(monkeypatch: pytest.MonkeyPatch) -> Non
     def answer(handler: BaseHTTPRequestHandler) -> None:
         here.set()
         done.wait(60)
-        replying(200, b"good")(handler)
+        make_responder(200, b"good")(handler)
 
-    with serving(answer) as url:
+    with serve_http(answer) as url:
         first: list[object] = []
         thread = threading.Thread(target=lambda: first.append(post(url)))
         thread.start()
@@ -202,7 +202,7 @@ def test_concurrent_requests_are_limited(monkeypatch: pytest.MonkeyPatch) -> Non
 
 
 def test_missing_or_non_http_server_is_unreachable() -> None:
-    with serving(lambda handler: handler.wfile.write(b"\0\xff\r\n")) as url:
+    with serve_http(lambda handler: handler.wfile.write(b"\0\xff\r\n")) as url:
         junk = post(url)
 
     gone = post(url)

@@ -21,7 +21,7 @@ def turn(dia_id: str | None, text: str | None, speaker: str = "Ann", **more: Any
     return {"speaker": speaker, **({"dia_id": dia_id} if dia_id else {}), **({"text": text} if text else {}), **more}
 
 
-def asked(question: str, *evidence: str, category: int = 4) -> dict[str, Any]:
+def make_question(question: str, *evidence: str, category: int = 4) -> dict[str, Any]:
     return {"question": question, "answer": "so", "evidence": list(evidence), "category": category}
 
 
@@ -47,8 +47,8 @@ def lines(*objects: dict[str, Any]) -> str:
 
 def test_conversations_become_parts_and_sessions_become_threads(tmp_path: Path) -> None:
     whole = [
-        sample([asked("Which?", "D2:2")], **SESSIONS),
-        sample([asked("What?", "D1:1")], session_1=[turn(None, "Yes.")]),
+        sample([make_question("Which?", "D2:2")], **SESSIONS),
+        sample([make_question("What?", "D1:1")], session_1=[turn(None, "Yes.")]),
     ]
 
     found = read(tmp_path, whole)
@@ -82,14 +82,20 @@ def test_conversations_become_parts_and_sessions_become_threads(tmp_path: Path) 
     ],
 )
 def test_only_evidence_that_names_a_turn_is_used(tmp_path: Path, evidence: Any, expected: set[str]) -> None:
-    found = read(tmp_path, [sample([asked("Which?") | {"evidence": evidence}], **SESSIONS)])
+    found = read(tmp_path, [sample([make_question("Which?") | {"evidence": evidence}], **SESSIONS)])
 
     assert set(found.questions[0].relevant) == expected
 
 
 def test_category_5_and_questions_without_evidence_are_skipped(tmp_path: Path) -> None:
     without = {"question": "No evidence?", "category": 1}
-    qa = [asked("A?", "D1:1"), asked("B?"), asked("C?", "D7:7"), asked("D?", "D1:1", category=5), without]
+    qa = [
+        make_question("A?", "D1:1"),
+        make_question("B?"),
+        make_question("C?", "D7:7"),
+        make_question("D?", "D1:1", category=5),
+        without,
+    ]
 
     found = read(tmp_path, [sample(qa, **SESSIONS)])
 
@@ -98,20 +104,24 @@ def test_category_5_and_questions_without_evidence_are_skipped(tmp_path: Path) -
 
 
 def test_single_conversation_is_read_like_a_list(tmp_path: Path) -> None:
-    one = sample([asked("Which?", "D1:2")], **SESSIONS)
+    one = sample([make_question("Which?", "D1:2")], **SESSIONS)
 
     assert read(tmp_path, [one]).questions == read(tmp_path, json.dumps(one, indent=2)).questions
 
 
 def test_a_turn_without_text_or_picture_is_left_out(tmp_path: Path) -> None:
-    found = read(tmp_path, [sample([asked("A?", "D1:1", "D1:2")], session_1=[turn("D1:1", " "), turn("D1:2", "Yes.")])])
+    found = read(
+        tmp_path, [sample([make_question("A?", "D1:1", "D1:2")], session_1=[turn("D1:1", " "), turn("D1:2", "Yes.")])]
+    )
 
     assert [document.id for document in found.documents] == ["D1:2"]
     assert found.questions[0].relevant == {"D1:2": 1.0}
 
 
 def test_duplicate_turn_id_resolves_to_the_first_turn(tmp_path: Path) -> None:
-    found = read(tmp_path, [sample([asked("A?", "D1:1")], session_1=[turn("D1:1", "One."), turn("D1:1", "Two.")])])
+    found = read(
+        tmp_path, [sample([make_question("A?", "D1:1")], session_1=[turn("D1:1", "One."), turn("D1:1", "Two.")])]
+    )
 
     assert [d.text for d in found.documents if d.id in found.questions[0].relevant] == ["Ann: One."]
     assert len(found.documents) == 2
@@ -299,8 +309,10 @@ def test_function_text_does_not_contain_its_question() -> None:
     texts = {document.id: document.text for document in found.documents}
 
     assert len(found.questions) > 300
-    assert [q.id for q in found.questions if squeezed([q.text]) in squeezed(texts[q.id].splitlines())] == []
+    assert [
+        q.id for q in found.questions if collapse_spaces([q.text]) in collapse_spaces(texts[q.id].splitlines())
+    ] == []
 
 
-def squeezed(parts: Sequence[str]) -> str:
+def collapse_spaces(parts: Sequence[str]) -> str:
     return " ".join(" ".join(parts).split())

@@ -44,7 +44,7 @@ NAMES = [
 
 
 @pytest.fixture(scope="module")
-def ran(tmp_path_factory: pytest.TempPathFactory) -> Benchmark:
+def benchmark_run(tmp_path_factory: pytest.TempPathFactory) -> Benchmark:
     temporary = tmp_path_factory.mktemp("temporary")
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("tempfile.tempdir", str(temporary))
@@ -54,29 +54,29 @@ def ran(tmp_path_factory: pytest.TempPathFactory) -> Benchmark:
     return found
 
 
-def test_a_quick_run_measures_everything(ran: Benchmark) -> None:
-    assert [figure.name for figure in ran.figures] == NAMES
-    assert [figure.note for figure in ran.figures if figure.verdict == "not measured"] == []
+def test_a_quick_run_measures_everything(benchmark_run: Benchmark) -> None:
+    assert [figure.name for figure in benchmark_run.figures] == NAMES
+    assert [figure.note for figure in benchmark_run.figures if figure.verdict == "not measured"] == []
 
 
-def test_acknowledged_votes_are_recorded_exactly_once(ran: Benchmark) -> None:
-    kept = next(figure for figure in ran.figures if figure.name.endswith("there once"))
+def test_acknowledged_votes_are_recorded_exactly_once(benchmark_run: Benchmark) -> None:
+    kept = next(figure for figure in benchmark_run.figures if figure.name.endswith("there once"))
 
     assert kept.value == 160
     assert kept.verdict == "met"
 
 
-def test_text_output_covers_the_json_result(ran: Benchmark) -> None:
-    shown = "\n".join(lines(ran))
+def test_text_output_covers_the_json_result(benchmark_run: Benchmark) -> None:
+    shown = "\n".join(lines(benchmark_run))
 
-    assert all(figure.name in shown for figure in ran.figures)
-    assert {code for row in ran.attacks for code in row.owner} <= set(shown.split())
+    assert all(figure.name in shown for figure in benchmark_run.figures)
+    assert {code for row in benchmark_run.attacks for code in row.owner} <= set(shown.split())
 
 
-def test_every_attack_is_listed_and_detected(ran: Benchmark) -> None:
-    flipped = [row for row in ran.attacks if (row.attack, row.level) == ("a vote flipped", "witness keys")]
+def test_every_attack_is_listed_and_detected(benchmark_run: Benchmark) -> None:
+    flipped = [row for row in benchmark_run.attacks if (row.attack, row.level) == ("a vote flipped", "witness keys")]
 
-    assert [figure.value for figure in ran.figures if figure.name == "attacks that nobody finds"] == [0.0]
+    assert [figure.value for figure in benchmark_run.figures if figure.name == "attacks that nobody finds"] == [0.0]
     assert [(row.memory, row.owner, row.outsider) for row in flipped[:2]] == [
         ("none", ["AGENT_SIG", "STATE_POLICY"], ["AGENT_SIG"]),
         ("remembered", ["AGENT_SIG", "HISTORY_REWRITTEN", "STATE_POLICY"], None),

@@ -141,32 +141,32 @@ def run_on_own_sets(*, quick: bool) -> RetrievalSets:
 
 
 @pytest.fixture(scope="module")
-def some() -> RetrievalSets:
+def sample_run() -> RetrievalSets:
     """The first questions of the dialogues."""
     return run_on_own_sets(quick=True)
 
 
 @pytest.fixture(scope="module")
-def whole() -> RetrievalSets:
+def full_run() -> RetrievalSets:
     """Our own sets, all of them: a minute or more."""
     return run_on_own_sets(quick=False)
 
 
 @needs_model
 @pytest.mark.xdist_group("retrieval")
-def test_scores_of_the_first_questions_do_not_regress(some: RetrievalSets) -> None:
-    assert [one.data for one in some.sets] == ["dialogues"]
-    assert list(published_scores.find_regressions({"dialogues": SCORES_OF_SOME}, some.sets[0])) == []
+def test_scores_of_the_first_questions_do_not_regress(sample_run: RetrievalSets) -> None:
+    assert [one.data for one in sample_run.sets] == ["dialogues"]
+    assert list(published_scores.find_regressions({"dialogues": SCORES_OF_SOME}, sample_run.sets[0])) == []
 
 
 @needs_model
 @pytest.mark.soak
 @pytest.mark.xdist_group("retrieval")
-def test_no_published_score_has_fallen(whole: RetrievalSets) -> None:
+def test_no_published_score_has_fallen(full_run: RetrievalSets) -> None:
     scores = published_scores.read()
 
     assert "dialogues" in scores
-    assert [sentence for one in whole.sets for sentence in published_scores.find_regressions(scores, one)] == []
+    assert [sentence for one in full_run.sets for sentence in published_scores.find_regressions(scores, one)] == []
 
 
 @needs_model
@@ -176,9 +176,9 @@ def test_no_published_score_has_fallen(whole: RetrievalSets) -> None:
 @pytest.mark.parametrize("other", ["text", "semantic"])
 @pytest.mark.parametrize("measure", ["recall_10", "any_5"])
 def test_hybrid_search_beats_full_text_and_semantic(
-    whole: RetrievalSets, number: int, other: str, measure: str
+    full_run: RetrievalSets, number: int, other: str, measure: str
 ) -> None:
-    one = whole.sets[number]
+    one = full_run.sets[number]
 
     assert getattr(one.hybrid, measure).mean > getattr(getattr(one, other), measure).mean, one.data
 
@@ -186,18 +186,18 @@ def test_hybrid_search_beats_full_text_and_semantic(
 @needs_model
 @pytest.mark.soak
 @pytest.mark.xdist_group("retrieval")
-def test_hybrid_search_beats_full_text_on_transcripts(whole: RetrievalSets) -> None:
-    (gain,) = [one.hybrid_minus_text for one in whole.sets if one.data == suite.TRANSCRIPTS]
+def test_hybrid_search_beats_full_text_on_transcripts(full_run: RetrievalSets) -> None:
+    (gain,) = [one.hybrid_minus_text for one in full_run.sets if one.data == suite.TRANSCRIPTS]
 
     assert min(gain.recall_5.mean, gain.recall_10.mean, gain.mrr.mean) >= 0.03
 
 
 @needs_model
 @pytest.mark.xdist_group("retrieval")
-def test_text_output_shows_the_scores_of_every_dataset(some: RetrievalSets) -> None:
-    another = structs.replace(some.sets[0], data="another set")
+def test_text_output_shows_the_scores_of_every_dataset(sample_run: RetrievalSets) -> None:
+    another = structs.replace(sample_run.sets[0], data="another set")
 
-    shown = "\n".join(lines(structs.replace(some, sets=[*some.sets, another])))
+    shown = "\n".join(lines(structs.replace(sample_run, sets=[*sample_run.sets, another])))
 
     assert all(name in shown for name in ("dialogues", "another set"))
     assert shown.count("hybrid - semantic") == 2

@@ -16,7 +16,7 @@ pytestmark = pytest.mark.slow
 RELEVANT = {"a": 1.0, "b": 1.0}
 
 
-def judged(found: str, relevant: dict[str, float] = RELEVANT) -> Judged:
+def judge_results(found: str, relevant: dict[str, float] = RELEVANT) -> Judged:
     return scores.judge(Question("1", "?", relevant), Answered(list(found), 1.0))
 
 
@@ -32,19 +32,19 @@ def judged(found: str, relevant: dict[str, float] = RELEVANT) -> Judged:
     ],
 )
 def test_question_is_scored_by_the_ranks_of_its_answers(found: str, expected: Judged) -> None:
-    assert judged(found) == expected
+    assert judge_results(found) == expected
 
 
 def test_a_better_answer_counts_for_more() -> None:
     graded = {"a": 2.0, "b": 1.0}
 
-    assert judged("ab", graded).ndcg_10 == 1.0
-    assert (1 + 2 / math.log2(3)) / (2 + 1 / math.log2(3)) == pytest.approx(judged("ba", graded).ndcg_10)
+    assert judge_results("ab", graded).ndcg_10 == 1.0
+    assert (1 + 2 / math.log2(3)) / (2 + 1 / math.log2(3)) == pytest.approx(judge_results("ba", graded).ndcg_10)
 
 
 @given(found=st.lists(st.sampled_from("abcdefghijklmnop"), unique=True, max_size=10))
 def test_scores_are_consistent_fractions(found: list[str]) -> None:
-    one = judged("".join(found))
+    one = judge_results("".join(found))
 
     assert all(0 <= getattr(one, name) <= 1 for name in scores.MEASURES)
     assert one.recall_5 <= one.recall_10
@@ -53,7 +53,7 @@ def test_scores_are_consistent_fractions(found: list[str]) -> None:
 
 
 def test_mean_is_deterministic_and_within_its_interval() -> None:
-    some = [judged("ab")] * 30 + [judged("xy")] * 10
+    some = [judge_results("ab")] * 30 + [judge_results("xy")] * 10
     answers = [Answered([], float(number)) for number in range(40)]
 
     first = scores.score(some, answers)
@@ -67,14 +67,14 @@ def test_mean_is_deterministic_and_within_its_interval() -> None:
 
 
 def test_identical_scores_have_no_spread() -> None:
-    found = scores.score([judged("ab")] * 5, [Answered([], 1.0)] * 5)
+    found = scores.score([judge_results("ab")] * 5, [Answered([], 1.0)] * 5)
 
     assert scores.Spread(1.0, 1.0, 1.0) == found.ndcg_10
 
 
 def test_gain_is_distinguished_from_noise() -> None:
-    better = [judged("ab")] * 20
-    worse = [judged("ab")] * 10 + [judged("xy")] * 10
+    better = [judge_results("ab")] * 20
+    worse = [judge_results("ab")] * 10 + [judge_results("xy")] * 10
 
     gained = scores.compute_gain(better, worse)
     nothing = scores.compute_gain(worse, worse)

@@ -93,7 +93,7 @@ NAMES = [
 
 
 @dataclass(frozen=True)
-class Ran:
+class BenchmarkRun:
     """A quick run of the command: what it printed, and the folders round it."""
 
     result: Benchmark
@@ -102,65 +102,65 @@ class Ran:
 
 
 @pytest.fixture(scope="module")
-def ran(tmp_path_factory: pytest.TempPathFactory) -> Ran:
+def benchmark_run(tmp_path_factory: pytest.TempPathFactory) -> BenchmarkRun:
     temporary = tmp_path_factory.mktemp("temporary")
     home = tmp_path_factory.mktemp("home")
     done = subprocess.run(
         [sys.executable, "-c", COMMAND, *QUICK],
-        env=surroundings(temporary, home),
+        env=make_environment(temporary, home),
         cwd=home,
         capture_output=True,
         check=True,
     )
     assert done.stderr == b""
-    return Ran(msgspec.json.decode(done.stdout, type=Benchmark), temporary, home)
+    return BenchmarkRun(msgspec.json.decode(done.stdout, type=Benchmark), temporary, home)
 
 
-def surroundings(temporary: Path, home: Path) -> dict[str, str]:
+def make_environment(temporary: Path, home: Path) -> dict[str, str]:
     broken = {"CORTEX_DB": str(home / "mine.db"), "CORTEX_HOME": str(home / "mine"), "CORTEX_BATCH_SIZE": "no number"}
     return dict(os.environ) | {"HOME": str(home), "TMPDIR": str(temporary)} | broken
 
 
-def test_a_quick_run_measures_everything(ran: Ran) -> None:
-    assert [figure.name for figure in ran.result.figures] == NAMES
-    assert [figure.name for figure in ran.result.figures if figure.verdict == "not measured"] == []
-    assert all(figure.low <= figure.value <= figure.high for figure in ran.result.figures)  # type: ignore[operator]
+def test_a_quick_run_measures_everything(benchmark_run: BenchmarkRun) -> None:
+    assert [figure.name for figure in benchmark_run.result.figures] == NAMES
+    assert [figure.name for figure in benchmark_run.result.figures if figure.verdict == "not measured"] == []
+    assert all(figure.low <= figure.value <= figure.high for figure in benchmark_run.result.figures)  # type: ignore[operator]
 
 
-def test_concurrent_processes_lose_no_writes(ran: Ran) -> None:
-    kept = next(figure for figure in ran.result.figures if figure.name.endswith("kept"))
+def test_concurrent_processes_lose_no_writes(benchmark_run: BenchmarkRun) -> None:
+    kept = next(figure for figure in benchmark_run.result.figures if figure.name.endswith("kept"))
 
     assert kept.value == 80
     assert kept.verdict == "met"
     assert kept.note == ""
 
 
-def test_result_describes_the_machine(ran: Ran) -> None:
-    machine = ran.result.machine
+def test_result_describes_the_machine(benchmark_run: BenchmarkRun) -> None:
+    machine = benchmark_run.result.machine
 
     assert machine.cpus >= 1
     assert machine.python == ".".join(map(str, sys.version_info[:3]))
     assert all(speed.value is not None and speed.value > 0 for speed in (machine.sync, machine.loop))
 
 
-def test_peer_is_measured_unless_not_installed(ran: Ran) -> None:
-    assert list(PEERS) == [peer.name for peer in ran.result.peers]
-    for peer in ran.result.peers:
+def test_peer_is_measured_unless_not_installed(benchmark_run: BenchmarkRun) -> None:
+    assert list(PEERS) == [peer.name for peer in benchmark_run.result.peers]
+    for peer in benchmark_run.result.peers:
         assert (peer.version is None) == (peer.note == "not installed")
         assert (peer.version is None) == (peer.figures == [])
         assert {ratio.name for ratio in peer.ratios} <= {figure.name for figure in peer.figures}
 
 
-def test_run_cleans_up_and_leaves_user_files_alone(ran: Ran) -> None:
-    assert list(ran.temporary.iterdir()) == []
-    assert list(ran.home.iterdir()) == []
+def test_run_cleans_up_and_leaves_user_files_alone(benchmark_run: BenchmarkRun) -> None:
+    assert list(benchmark_run.temporary.iterdir()) == []
+    assert list(benchmark_run.home.iterdir()) == []
 
 
-def test_text_output_covers_the_json_result(ran: Ran) -> None:
-    shown = "\n".join(lines(ran.result))
+def test_text_output_covers_the_json_result(benchmark_run: BenchmarkRun) -> None:
+    shown = "\n".join(lines(benchmark_run.result))
 
-    assert all(figure.name in shown for figure in ran.result.figures)
-    assert all(peer.name in shown for peer in ran.result.peers)
+    assert all(figure.name in shown for figure in benchmark_run.result.figures)
+    assert all(peer.name in shown for peer in benchmark_run.result.peers)
 
 
 @pytest.mark.skipif(os.name != "posix", reason="signals of POSIX")
@@ -171,7 +171,7 @@ def test_interrupt_stops_every_process_and_cleans_up(tmp_path: Path) -> None:
     home.mkdir()
     running = subprocess.Popen(
         [sys.executable, "-c", TELLING],
-        env=surroundings(temporary, home) | {"CORTEX_BATCH_SIZE": "100"},
+        env=make_environment(temporary, home) | {"CORTEX_BATCH_SIZE": "100"},
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
     )

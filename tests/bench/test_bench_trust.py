@@ -28,7 +28,7 @@ needs_matplotlib = pytest.mark.skipif(peers.find_version("matplotlib") is None, 
 
 
 @pytest.fixture(scope="module")
-def ran(tmp_path_factory: pytest.TempPathFactory) -> Benchmark:
+def benchmark_run(tmp_path_factory: pytest.TempPathFactory) -> Benchmark:
     temporary = tmp_path_factory.mktemp("temporary")
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("tempfile.tempdir", str(temporary))
@@ -46,15 +46,15 @@ def _fonts(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
         yield
 
 
-def test_a_quick_run_simulates_every_scenario(ran: Benchmark) -> None:
-    simulated = {figure.name.rpartition(": ")[0] for figure in ran.figures}
+def test_a_quick_run_simulates_every_scenario(benchmark_run: Benchmark) -> None:
+    simulated = {figure.name.rpartition(": ")[0] for figure in benchmark_run.figures}
 
     assert {scenario.name for scenario in QUICK.values()} == simulated
-    assert {figure.note for figure in ran.figures} == {"", "no run had any such facts"}
+    assert {figure.note for figure in benchmark_run.figures} == {"", "no run had any such facts"}
 
 
-def test_text_output_has_one_row_per_scenario(ran: Benchmark) -> None:
-    shown = list(lines(ran))
+def test_text_output_has_one_row_per_scenario(benchmark_run: Benchmark) -> None:
+    shown = list(lines(benchmark_run))
 
     for scenario in QUICK.values():
         assert sum(line.startswith(f"{scenario.name}  ") for line in shown) == 1, scenario.name

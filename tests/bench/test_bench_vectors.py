@@ -85,13 +85,13 @@ def test_a_quick_run_measures_everything(tmp_path: Path) -> None:
 def test_each_question_is_embedded_for_one_project_and_again_for_all(tmp_path: Path) -> None:
     embedded: list[str] = []
 
-    class Recording(WordEmbedder):
+    class RecordingEmbedder(WordEmbedder):
         def embed(self, texts: Sequence[str], /) -> Vectors:
             embedded.extend(texts)
             return super().embed(texts)
 
     rounds = [["when do invoices go out", "who signs them"]]
-    with fixture.open_with_embedder(tmp_path / "facts.db", Recording()) as app, asyncio.Runner() as loop:
+    with fixture.open_with_embedder(tmp_path / "facts.db", RecordingEmbedder()) as app, asyncio.Runner() as loop:
         loop.run(fixture.store(app, corpus.generate_facts(60)))
         loop.run(app.call(EmbedFacts()))
 

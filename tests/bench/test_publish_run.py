@@ -43,7 +43,7 @@ def tables() -> dict[str, list[list[str]]]:
 
 
 @pytest.fixture
-def publishing(monkeypatch: pytest.MonkeyPatch) -> Iterator[ModuleType]:
+def publish_script(monkeypatch: pytest.MonkeyPatch) -> Iterator[ModuleType]:
     monkeypatch.syspath_prepend(str(ROOT / "scripts"))
     yield importlib.import_module("publish_run")
     sys.modules.pop("publish_run")
@@ -62,13 +62,13 @@ def run_of(*peers: PeerProduct) -> Benchmark:
     )
 
 
-def test_run_fills_its_rows_and_reports_missing_ones(publishing: ModuleType, tables: dict) -> None:
+def test_run_fills_its_rows_and_reports_missing_ones(publish_script: ModuleType, tables: dict) -> None:
     chroma = PeerProduct(name="chromadb", version="1", figures=[make_figure("search: p50", "ms", [2.0])], ratios=[])
-    before = publishing.render_page(tables).splitlines()
+    before = publish_script.render_page(tables).splitlines()
 
-    lacking = publishing.fill_tables(tables, "memory", publishing.collect_cells(run_of(chroma)))
+    lacking = publish_script.fill_tables(tables, "memory", publish_script.collect_cells(run_of(chroma)))
 
-    changed = [line for line in publishing.render_page(tables).splitlines() if line not in before]
+    changed = [line for line in publish_script.render_page(tables).splitlines() if line not in before]
     assert changed == [
         "| `memory` | `cortex benchmark` | 2026-12-24 | 41.4 ms |",
         "| search: p50 | 1.23 ms | below 5 |",
@@ -77,24 +77,24 @@ def test_run_fills_its_rows_and_reports_missing_ones(publishing: ModuleType, tab
     assert lacking == ["gone"]
 
 
-def test_only_runs_with_peers_list_peer_versions(publishing: ModuleType, tables: dict) -> None:
+def test_only_runs_with_peers_list_peer_versions(publish_script: ModuleType, tables: dict) -> None:
     tables["Comparison"].append(["version", "", "", ""])
     chroma = PeerProduct(name="chromadb", version="1.5", figures=[], ratios=[])
 
-    publishing.fill_tables(tables, "memory", publishing.collect_cells(run_of(chroma)))
-    lacking = publishing.fill_tables(tables, "memory", publishing.collect_cells(run_of()))
+    publish_script.fill_tables(tables, "memory", publish_script.collect_cells(run_of(chroma)))
+    lacking = publish_script.fill_tables(tables, "memory", publish_script.collect_cells(run_of()))
 
-    assert publishing.render_page(tables).endswith("| version | 0.1.0 | 1.5 | |\n")
+    assert publish_script.render_page(tables).endswith("| version | 0.1.0 | 1.5 | |\n")
     assert "version" not in lacking
 
 
-def test_run_without_peers_preserves_peer_comparisons(publishing: ModuleType, tables: dict) -> None:
-    publishing.fill_tables(tables, "memory", publishing.collect_cells(run_of()))
+def test_run_without_peers_preserves_peer_comparisons(publish_script: ModuleType, tables: dict) -> None:
+    publish_script.fill_tables(tables, "memory", publish_script.collect_cells(run_of()))
 
-    assert publishing.render_page(tables).endswith("| search: p50 | | | 5 ms |\n")
+    assert publish_script.render_page(tables).endswith("| search: p50 | | | 5 ms |\n")
 
 
-def test_command_measurements_share_a_row(publishing: ModuleType) -> None:
+def test_command_measurements_share_a_row(publish_script: ModuleType) -> None:
     figures = [
         make_figure("cortex list, 5,000 facts, with resident: CPU", "times", [2.54], at_most(4)),
         make_figure("cortex list, 5,000 facts, with resident: wall", "ms", [41]),
@@ -102,16 +102,16 @@ def test_command_measurements_share_a_row(publishing: ModuleType) -> None:
         make_figure("cortex list, 5,000 facts, without resident: wall", "ms", [420]),
         make_figure("cortex list, 200 facts, with resident: CPU", "times", [1]),
     ]
-    cells = publishing.collect_cells(structs.replace(run_of(), suite="commands", figures=figures))
-    tables = json.loads(publishing.FIGURES.read_text())
+    cells = publish_script.collect_cells(structs.replace(run_of(), suite="commands", figures=figures))
+    tables = json.loads(publish_script.FIGURES.read_text())
 
-    publishing.fill_tables(tables, "commands", cells)
+    publish_script.fill_tables(tables, "commands", cells)
 
-    page = publishing.render_page(tables)
+    page = publish_script.render_page(tables)
     assert "| cortex list | 2.5 | 4 | **27.0** | 26 | 41 ms | 420 ms |\n" in page
 
 
-def test_application_figures_fill_columns_and_misses_are_bold(publishing: ModuleType) -> None:
+def test_application_figures_fill_columns_and_misses_are_bold(publish_script: ModuleType) -> None:
     figures = [
         make_figure("for_user: recall@10", "", [0.5]),
         make_figure("for_user: search", "ms", [12], at_most(10)),
@@ -119,48 +119,48 @@ def test_application_figures_fill_columns_and_misses_are_bold(publishing: Module
     result = structs.replace(run_of(), suite="applications", figures=figures)
     tables = {"Chats": [["", "Recall@10", "Search"], ["**applications --data**", "", ""], ["for_user", "", ""]]}
 
-    publishing.fill_tables(tables, publishing.name_section(result), publishing.collect_cells(result))
+    publish_script.fill_tables(tables, publish_script.name_section(result), publish_script.collect_cells(result))
 
-    assert publishing.render_page(tables).endswith("| for_user | 0.500 | **12 ms** |\n")
+    assert publish_script.render_page(tables).endswith("| for_user | 0.500 | **12 ms** |\n")
 
 
-def test_the_results_page_is_up_to_date(publishing: ModuleType) -> None:
-    page = publishing.render_page(json.loads(publishing.FIGURES.read_text()))
+def test_the_results_page_is_up_to_date(publish_script: ModuleType) -> None:
+    page = publish_script.render_page(json.loads(publish_script.FIGURES.read_text()))
 
-    assert page == publishing.PAGE.read_text(), "run scripts/publish_run.py"
+    assert page == publish_script.PAGE.read_text(), "run scripts/publish_run.py"
 
 
 @pytest.mark.parametrize(("share", "cell"), [(99.96, "99.96 %"), (99.89, "**99.89 %**")])
-def test_a_miss_is_bold_and_not_rounded_away(publishing, share, cell):
+def test_a_miss_is_bold_and_not_rounded_away(publish_script, share, cell):
     result = structs.replace(run_of(), figures=[make_figure("succeeded", "%", [share], at_least(99.9))])
 
-    assert cell == publishing.collect_cells(result)["succeeded"]["figure"]
+    assert cell == publish_script.collect_cells(result)["succeeded"]["figure"]
 
 
-def test_every_published_miss_is_marked(publishing):
-    rows = [row for row in json.loads(publishing.FIGURES.read_text())["Figures"][1:] if row[2]]
+def test_every_published_miss_is_marked(publish_script):
+    rows = [row for row in json.loads(publish_script.FIGURES.read_text())["Figures"][1:] if row[2]]
 
     assert rows
     for name, figure, target in rows:
         bound, _, limit = target.rpartition(" ")
-        limit = publishing.parse_number(limit)
-        value = publishing.parse_number(figure)
+        limit = publish_script.parse_number(limit)
+        value = publish_script.parse_number(figure)
         if value != limit:  # A rounded figure that equals its bound can be on either side.
             assert figure.startswith("**") != Target(bound=bound, value=limit).is_met_by(value), name
 
 
-def test_a_slower_run_turns_a_service_target_into_a_miss(publishing):
+def test_a_slower_run_turns_a_service_target_into_a_miss(publish_script):
     page = "| next acknowledged vote after the leader's death: p99 | **6 s** | below 5 |"
 
-    updated = publishing.update_service_targets("| Failover under 5 s | 2 s | Yes | Three nodes |", page)
+    updated = publish_script.update_service_targets("| Failover under 5 s | 2 s | Yes | Three nodes |", page)
 
     assert updated == "| Failover under 5 s | 6 s | **No** | Three nodes |"
 
 
-def test_service_targets_match_the_results_page(publishing):
-    methods = publishing.METHODS.read_text()
+def test_service_targets_match_the_results_page(publish_script):
+    methods = publish_script.METHODS.read_text()
     section = methods.partition("## Service targets")[2].partition("\n#")[0]
     labels = [line.split(" | ")[0].removeprefix("| ") for line in section.splitlines() if line.startswith("| ")]
 
-    assert ["Target", *publishing.SERVICE_TARGETS] == labels
-    assert methods == publishing.update_service_targets(methods, publishing.PAGE.read_text())
+    assert ["Target", *publish_script.SERVICE_TARGETS] == labels
+    assert methods == publish_script.update_service_targets(methods, publish_script.PAGE.read_text())

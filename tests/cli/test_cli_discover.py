@@ -70,7 +70,7 @@ PASSED = {
 
 
 @pytest.fixture
-def written(home: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+def documented_repo(home: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """A repository in which much is written down, with what is the person's own."""
     monkeypatch.delenv("CORTEX_PROJECT")
     work = home / "work"
@@ -91,7 +91,7 @@ def written(home: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return work
 
 
-def listed() -> dict[str, dict[str, str]]:
+def list_current() -> dict[str, dict[str, str]]:
     """What is believed: by project and key, the text."""
     found: dict[str, dict[str, str]] = {}
     for fact in run(["list", "--all-projects", "--limit", "100", "--json"]).body["facts"]:
@@ -99,7 +99,7 @@ def listed() -> dict[str, dict[str, str]]:
     return found
 
 
-def test_discovery_previews_without_creating_anything(written: Path, home: Path) -> None:
+def test_discovery_previews_without_creating_anything(documented_repo: Path, home: Path) -> None:
     plan = run(["import", "--discover", "--json"])
     code, out, err = drive(["import", "--discover"])
 
@@ -113,7 +113,7 @@ def test_discovery_previews_without_creating_anything(written: Path, home: Path)
         assert [
             why
             for path, why in passed.items()
-            if path == os.path.normpath(written / name) or (name == "MEMORY.md" and path.endswith(name))
+            if path == os.path.normpath(documented_repo / name) or (name == "MEMORY.md" and path.endswith(name))
         ] == [reason]
     assert code == 1
     assert "  AGENTS.md  AGENTS.md  2 new, 0 already stored, 0 skipped" in out.decode().splitlines()
@@ -134,10 +134,10 @@ def test_terminal_prompts_for_confirmation(
 
     assert b"1 fact to import from 1 file" in out
     assert b"Import these files?" in err
-    assert expected == (code, len(listed()) if (home / ".cortex/cortex.db").exists() else 0)
+    assert expected == (code, len(list_current()) if (home / ".cortex/cortex.db").exists() else 0)
 
 
-def test_dry_run_does_not_prompt(written: Path) -> None:
+def test_dry_run_does_not_prompt(documented_repo: Path) -> None:
     code, out, err = drive(["import", "--discover", "--dry-run"])
 
     assert code == 0
@@ -146,7 +146,7 @@ def test_dry_run_does_not_prompt(written: Path) -> None:
     assert b"14 facts to import from 13 files" in out
 
 
-def test_each_file_is_imported_once_under_its_own_name(written: Path) -> None:
+def test_each_file_is_imported_once_under_its_own_name(documented_repo: Path) -> None:
     first = run(["import", "--discover", "--yes", "--json"])
     again = run(["import", "--discover", "--json"])
 
@@ -154,7 +154,7 @@ def test_each_file_is_imported_once_under_its_own_name(written: Path) -> None:
     assert first.body["imported"] is True
     assert again.exit_code == 0
     assert sum(each["file"]["stored"] for each in again.body["files"]) == 0
-    facts = listed()
+    facts = list_current()
     names = {
         project: {re.sub("projects/[^/]+", "projects/SLUG", key.partition("#")[0]) for key in keys}
         for project, keys in facts.items()
@@ -170,20 +170,20 @@ def test_pathological_files_are_read_quickly(home: Path) -> None:
     assert len(run(["import", "--discover", "--json"]).body["files"]) == 2
 
 
-def test_facts_removed_from_files_are_ended(written: Path) -> None:
+def test_facts_removed_from_files_are_ended(documented_repo: Path) -> None:
     drive(["import", "--discover", "--yes"])
     for name in ("AGENTS.md", "GEMINI.md"):
-        (written / name).write_text("# Rules\n\nBe kind and brief.\n")
-    (written / ".cursor/rules/ts.mdc").unlink()
-    (written / "sub/CLAUDE.md").write_text("@../AGENTS.md\n")
-    (written / "docs/adr/0001-sqlite.md").write_text("# Use SQLite\n\nStatus: superseded by 3\n")
-    next(written.parent.glob(".claude/projects/*/memory/tests.md")).unlink()
+        (documented_repo / name).write_text("# Rules\n\nBe kind and brief.\n")
+    (documented_repo / ".cursor/rules/ts.mdc").unlink()
+    (documented_repo / "sub/CLAUDE.md").write_text("@../AGENTS.md\n")
+    (documented_repo / "docs/adr/0001-sqlite.md").write_text("# Use SQLite\n\nStatus: superseded by 3\n")
+    next(documented_repo.parent.glob(".claude/projects/*/memory/tests.md")).unlink()
 
     code, out, _ = drive(["import", "--discover", "--yes"])
 
     assert code == 0
     assert b"5 ended because their source is gone" in out
-    facts = listed()["ann/shop"]
+    facts = list_current()["ann/shop"]
     assert facts["AGENTS.md#rules"] == "Rules: Be kind and brief."
     assert TAKEN["ann/shop"] - {
         ".cursor/rules/ts.mdc", "sub/CLAUDE.md", "docs/adr/0001-sqlite.md", "~/.claude/projects/SLUG/memory/tests.md"
@@ -203,7 +203,7 @@ def test_facts_of_an_unreadable_file_are_retained(home: Path) -> None:
     again = run(["import", "--discover", "--yes", "--json"])
 
     assert [each["unread"] for each in again.body["passed_over"]] == [True, True]
-    assert {"Be kind.", "Be brief."} == {*listed()["here"].values()}
+    assert {"Be kind.", "Be brief."} == {*list_current()["here"].values()}
 
 
 def test_user_rules_are_found_in_a_custom_client_folder(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -211,19 +211,25 @@ def test_user_rules_are_found_in_a_custom_client_folder(home: Path, monkeypatch:
         monkeypatch.setenv(variable, str(home / "kept" / name))
         write(home / "kept" / name, **{file: f"For {name}.\n"})
     drive(["import", "--discover", "--yes"])
-    both = listed()["user"]
+    both = list_current()["user"]
     (home / "kept/claude/CLAUDE.md").unlink()
 
     drive(["import", "--discover", "--yes"])
 
     assert {"For claude.", "For codex."} == {*both.values()}
-    assert listed()["user"] == {"~/kept/codex/AGENTS.md#": "For codex."}
+    assert list_current()["user"] == {"~/kept/codex/AGENTS.md#": "For codex."}
 
 
-def test_audit_paths_are_relative_to_the_working_directory(written: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    write(written, sub__AGENTS="Ann looks after the billing code.\n", sub__GEMINI="Ann looks after the billing code!\n")
+def test_audit_paths_are_relative_to_the_working_directory(
+    documented_repo: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    write(
+        documented_repo,
+        sub__AGENTS="Ann looks after the billing code.\n",
+        sub__GEMINI="Ann looks after the billing code!\n",
+    )
     drive(["import", "--discover", "--yes"])
-    monkeypatch.chdir(written / "docs")
+    monkeypatch.chdir(documented_repo / "docs")
 
     _, out, _ = drive(["audit", "--kind", "duplicate"])
 
@@ -231,7 +237,7 @@ def test_audit_paths_are_relative_to_the_working_directory(written: Path, monkey
 
 
 @pytest.mark.parametrize("name", ["+!id", "-c", "!id"])
-def test_audit_never_suggests_a_path_an_editor_would_execute(written: Path, name: str) -> None:
+def test_audit_never_suggests_a_path_an_editor_would_execute(documented_repo: Path, name: str) -> None:
     for end in ".!":
         place = f"{name}#{end}"
         drive(["store", f"Ann looks after the billing code{end}", f"--key={place}", f"--source={place}"])
@@ -278,12 +284,12 @@ def test_repositories_that_share_a_project_leave_each_other_alone(home: Path, mo
         monkeypatch.chdir(own)
         assert drive(["import", "--discover", "--yes"])[0] == 0
     both = {"Rules: Of shop.", "shop decided.", "Rules: Of bank.", "bank decided."}
-    assert both == {*listed()["here"].values()}
+    assert both == {*list_current()["here"].values()}
 
     (home / "bank/docs/adr/bank.md").unlink()
     drive(["import", "--discover", "--yes"])
 
-    assert both - {"bank decided."} == {*listed()["here"].values()}
+    assert both - {"bank decided."} == {*list_current()["here"].values()}
 
 
 def test_facts_from_another_worktree_are_not_ended(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -297,13 +303,13 @@ def test_facts_from_another_worktree_are_not_ended(home: Path, monkeypatch: pyte
     for folder in (tree, main, tree):
         monkeypatch.chdir(folder)
         drive(["import", "--discover", "--yes"])
-        said.append(sorted(text for facts in listed().values() for text in facts.values()))
+        said.append(sorted(text for facts in list_current().values() for text in facts.values()))
     (tree / "docs/adr/one.md").unlink()
     monkeypatch.chdir(main)
     drive(["import", "--discover", "--yes"])
 
     assert said == 3 * [["Be kind.", "Use SQLite."]]
-    assert [text for facts in listed().values() for text in facts.values()] == ["Be kind."]
+    assert [text for facts in list_current().values() for text in facts.values()] == ["Be kind."]
 
 
 def test_user_rules_are_separate_per_user_on_a_server(
@@ -317,12 +323,12 @@ def test_user_rules_are_separate_per_user_on_a_server(
             monkeypatch.setenv("LOGNAME", name)
             write(home / name / ".claude", CLAUDE=f"# Answers\n\nFor {name}.\n\n# {name}\n\nHello {name}.\n")
             drive(["import", "--discover", "--yes"])
-        bobs = listed()["user"]
+        bobs = list_current()["user"]
         (home / "bob/.claude/CLAUDE.md").unlink()
         drive(["import", "--discover", "--yes"])
-        assert listed() == {}
+        assert list_current() == {}
         monkeypatch.setenv("HOME", str(home / "ann"))
-        anns = listed()["user"]
+        anns = list_current()["user"]
 
     assert sorted(bobs.values()) == ["Answers: For bob.", "bob: Hello bob."]
     assert sorted(anns.values()) == ["Answers: For ann.", "ann: Hello ann."]
@@ -357,7 +363,7 @@ def test_watch_reimports_until_stopped(home: Path, stop: signal.Signals) -> None
 
     assert "stopped watching" in rest
     assert watching.returncode == 0
-    assert ([] if stop is signal.SIGTERM else ["Be brief."]) == [*listed().get("here", {}).values()]
+    assert ([] if stop is signal.SIGTERM else ["Be brief."]) == [*list_current().get("here", {}).values()]
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="signals to one process of a console")
@@ -375,7 +381,7 @@ def test_emptying_a_watched_file_ends_its_facts(home: Path) -> None:
         finally:
             watching.kill()
 
-    assert [*listed()["here"].values()] == ["Be kind."]
+    assert [*list_current()["here"].values()] == ["Be kind."]
 
 
 def until(lines: IO[str], wanted: str) -> None:
@@ -402,4 +408,4 @@ def test_a_worktree_has_the_notes_of_the_main_checkout(home: Path, monkeypatch: 
 
     drive(["import", "--discover", "--yes"])
 
-    assert [*listed()["here"].values()] == ["Never push to main"]
+    assert [*list_current()["here"].values()] == ["Never push to main"]

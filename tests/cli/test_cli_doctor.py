@@ -33,7 +33,7 @@ def install(*words: str) -> None:
     assert run(["install", "--json", *words]).exit_code == 0
 
 
-def diagnosed(*words: str) -> tuple[int, dict[str, Any]]:
+def run_doctor(*words: str) -> tuple[int, dict[str, Any]]:
     """The exit code, and by name the checks that speak of hosts."""
     answer = run(["doctor", "--json", *words])
     titles = [host.title for host in HOSTS]
@@ -52,7 +52,7 @@ def program(folder: Path, script: str) -> str:
 def test_no_client_checks_without_configured_clients(home: Path) -> None:
     (home / ".claude.json").write_text('{"mcpServers": {"cortex": {"command": "another"}}}')
 
-    assert diagnosed() == (0, {})
+    assert run_doctor() == (0, {})
 
 
 def test_working_setup_is_checked_without_side_effects(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -64,7 +64,7 @@ def test_working_setup_is_checked_without_side_effects(home: Path, monkeypatch: 
     facts = run(["list", "--all-projects", "--json"]).body
     files = {path for path in home.rglob("*") if "cortex.db-" not in path.name}
 
-    code, checks = diagnosed()
+    code, checks = run_doctor()
 
     assert code == 0
     assert list(checks) == ["Claude Code server", "Claude Code hooks", "Codex server", "Codex hooks"]
@@ -92,7 +92,7 @@ def test_broken_setup_is_reported_with_a_fix_command(home: Path) -> None:
     edit(".codex/config.toml", "command =", "command")
     edit(".gemini/settings.json", '"AfterAgent"', '"Other"')
 
-    code, checks = diagnosed()
+    code, checks = run_doctor()
 
     wrong = {name: check["found"] for name, check in checks.items() if not check["ok"]}
     expected = {
@@ -114,7 +114,7 @@ def test_broken_setup_is_reported_with_a_fix_command(home: Path) -> None:
         assert mending is not None
         install(*shlex.split(mending[1])[1:])
     assert set(expected) - {"Claude Code server", "Claude Desktop server", "Gemini CLI hooks"} == {
-        name for name, check in diagnosed()[1].items() if not check["ok"]
+        name for name, check in run_doctor()[1].items() if not check["ok"]
     }
 
 
@@ -125,7 +125,7 @@ def test_wrong_program_is_reported_with_its_error_output(home: Path) -> None:
     for name in (".claude.json", ".claude/settings.json"):
         (home / name).write_text((home / name).read_text().replace(sys.executable, other))
 
-    code, checks = diagnosed()
+    code, checks = run_doctor()
 
     assert code == 1
     assert len(checks) == 2
@@ -139,7 +139,7 @@ def test_unresponsive_program_is_killed(home: Path, monkeypatch: pytest.MonkeyPa
     silent = program(home, f"sleep 60; touch {home}/lived")
     (home / ".claude.json").write_text((home / ".claude.json").read_text().replace(sys.executable, silent))
 
-    code, checks = diagnosed()
+    code, checks = run_doctor()
 
     assert code == 1
     assert "did not finish within 0.5 s" in checks["Claude Code server"]["found"]
@@ -158,7 +158,7 @@ def test_project_command_is_only_run_if_it_is_this_cortex(home: Path) -> None:
     Path(".cursor").mkdir()
     Path(".cursor/mcp.json").write_text(json.dumps({"mcpServers": {"cortex": led}}))
 
-    code, checks = diagnosed()
+    code, checks = run_doctor()
 
     assert code == 0
     assert "not tested" in checks["Claude Code server in this project"]["found"]
@@ -173,7 +173,7 @@ def test_local_clients_are_checked_when_using_a_server(
     (home / ".config/Claude/claude_desktop_config.json").unlink()
 
     monkeypatch.setenv("CORTEX_KEY", shared_node.key)
-    code, checks = diagnosed("--url", shared_node.url)
+    code, checks = run_doctor("--url", shared_node.url)
 
     assert code == 1
     assert list(checks) == ["on this machine, Claude Desktop server"]

@@ -203,7 +203,7 @@ def test_internal_error_is_one_line(monkeypatch: pytest.MonkeyPatch) -> None:
     assert (b"Traceback" in err) == sys.flags.dev_mode
 
 
-class Checked:
+class FakeReport:
     def __init__(self, **found: Any) -> None:
         self.__dict__.update(found)
 
@@ -221,7 +221,7 @@ class Checked:
     ],
 )
 def test_failed_check_exits_with_1_by_default(found: dict[str, Any], code: int) -> None:
-    assert code == exit_codes.get_exit_code(Checked(**found))
+    assert code == exit_codes.get_exit_code(FakeReport(**found))
 
 
 # Words that only answer or are refused: what writes, copies or serves stays out, since junk would name its files.

@@ -25,7 +25,7 @@ def vault(home: Path) -> Path:
     return folder
 
 
-def believed(*options: str) -> list[str]:
+def list_current(*options: str) -> list[str]:
     return sorted(fact["content"] for fact in run(["list", "--all-projects", "--json", *options]).body["facts"])
 
 
@@ -38,7 +38,7 @@ def test_piped_export_needs_all_projects_for_a_full_restore() -> None:
 
     assert refused == 1
     assert restored == 0
-    assert believed("--db", "new.db") == ["No nuts"]
+    assert list_current("--db", "new.db") == ["No nuts"]
     assert b"skipped line 1: the entry is for the project 'user': import it with --all-projects" in out
 
 
@@ -46,7 +46,7 @@ def test_piped_notes_supersede_each_other_only_under_one_name() -> None:
     for text, name in (("a", []), ("b", []), ("c", ["--name", "n.md"]), ("d", ["--name", "n.md"])):
         drive(["import", "-", *name], f"# Note\n\n{text}\n".encode())
 
-    assert believed() == ["Note: a", "Note: b", "Note: d"]
+    assert list_current() == ["Note: a", "Note: b", "Note: d"]
 
 
 def test_large_folder_shows_a_plan_and_prompts_only_on_a_terminal(vault: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -84,7 +84,7 @@ def test_server_imports_folders_edits_and_uploaded_archives(
             f"{node.url}/v1/import", files={"paths": ("e.zip", data.getvalue())}, headers=headers
         ).json()
 
-        assert believed() == ["A: two", "B: one", "zipped"]
+        assert list_current() == ["A: two", "B: one", "zipped"]
     assert [file["path"] for file in first["files"]] == ["vault/A.md", "vault/B.md", "vault/C.md"]
     assert edited["revised"] == 1
     assert edited["stored"] == 0
@@ -106,7 +106,7 @@ def test_watched_folder_stays_in_sync(vault: Path) -> None:
         finally:
             watching.kill()
 
-    assert believed() == ["B: one", "C: one", "D: new"]
+    assert list_current() == ["B: one", "C: one", "D: new"]
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="signals to one process of a console")
@@ -126,7 +126,7 @@ def test_an_unrelated_edit_under_watch_undoes_no_decision(vault: Path) -> None:
         finally:
             watching.kill()
 
-    assert believed() == ["Four: New.", "One: Port 9090."]
+    assert list_current() == ["Four: New.", "One: Port 9090."]
 
 
 def test_progress_is_logged_without_a_terminal(vault: Path, monkeypatch: pytest.MonkeyPatch) -> None:

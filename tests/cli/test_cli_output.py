@@ -48,7 +48,7 @@ def fact(**fields: Any) -> Fact:
     return Fact(**{**known, **fields})
 
 
-def shown(hit_fact: Fact, screen: Screen, snippet: str, highlights: list[tuple[int, int]]) -> list[str]:
+def render_hit(hit_fact: Fact, screen: Screen, snippet: str, highlights: list[tuple[int, int]]) -> list[str]:
     hit = Hit(fact=hit_fact, score=1.0, snippet=snippet, highlights=highlights, context=[], explain=[])
     return renderers.render_result(
         SearchResult(hits=[hit], terms=[], ignored=[], mode="text", pending=0, notes=[]), screen
@@ -56,7 +56,7 @@ def shown(hit_fact: Fact, screen: Screen, snippet: str, highlights: list[tuple[i
 
 
 def test_a_fact_is_one_line() -> None:
-    lines = shown(fact(), PIPE, "Invoices are sent on the 3rd", [])
+    lines = render_hit(fact(), PIPE, "Invoices are sent on the 3rd", [])
 
     assert lines == ["7f3a9c2e  billing  decision  Invoices are sent on the 3rd  (claude-code, 2d)"]
 
@@ -66,13 +66,13 @@ def test_matches_are_highlighted_only_on_a_terminal() -> None:
 
     assert (
         "\x1b[1mInvoices\x1b[0m are"
-        in shown(fact(content=content), Screen(200, color=True, now=NOW), content, [(0, 8)])[0]
+        in render_hit(fact(content=content), Screen(200, color=True, now=NOW), content, [(0, 8)])[0]
     )
-    assert "\x1b" not in shown(fact(content=content), PIPE, content, [(0, 8)])[0]
+    assert "\x1b" not in render_hit(fact(content=content), PIPE, content, [(0, 8)])[0]
 
 
 def test_a_long_fact_is_cut_to_the_width_and_its_snippet_follows() -> None:
-    lines = shown(fact(content="漢字 " * 100), Screen(80, color=False, now=NOW), "…漢字 found", [(4, 9)])
+    lines = render_hit(fact(content="漢字 " * 100), Screen(80, color=False, now=NOW), "…漢字 found", [(4, 9)])
 
     assert len(lines) == 2
     assert all(terminal.count_cells(line) <= 80 for line in lines)
@@ -83,7 +83,7 @@ def test_a_long_fact_is_cut_to_the_width_and_its_snippet_follows() -> None:
 def test_snippet_from_the_start_of_a_fact_is_not_repeated() -> None:
     content = "Invoices are sent " + "every month " * 50
 
-    lines = shown(fact(content=content), PIPE, f"{content[:100]}…", [(0, 8)])
+    lines = render_hit(fact(content=content), PIPE, f"{content[:100]}…", [(0, 8)])
 
     assert [f"7f3a9c2e  billing  decision  {content[:100]}…  (claude-code, 2d)"] == lines
 
@@ -97,7 +97,7 @@ def test_in_a_pipe_nothing_is_cut() -> None:
 @given(st.text(), st.text(min_size=1), st.integers(1, 100), st.booleans())
 @settings(deadline=None)
 def test_no_text_can_break_a_line(content: str, name: str, width: int, color: bool) -> None:
-    lines = shown(
+    lines = render_hit(
         fact(content=content, type=name, actor=name), Screen(width, color=color, now=NOW), content, [(0, len(content))]
     )
 

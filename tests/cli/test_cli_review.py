@@ -44,7 +44,7 @@ def list_current() -> set[str]:
     return {fact["content"] for fact in facts if fact["valid_until"] is None}
 
 
-class Sitting:
+class ReviewTerminal:
     """`cortex review` behind a pseudo-terminal."""
 
     def __init__(self, terminal: int, process: subprocess.Popen) -> None:
@@ -62,7 +62,7 @@ class Sitting:
 
 
 @contextmanager
-def sit(columns: int = 80, lines: int = 24, words: tuple[str, ...] = ("review",)) -> Iterator[Sitting]:
+def start_review(columns: int = 80, lines: int = 24, words: tuple[str, ...] = ("review",)) -> Iterator[ReviewTerminal]:
     pty = pytest.importorskip("pty")
     ours, theirs = pty.openpty()
     env = {**os.environ, "COLUMNS": str(columns), "LINES": str(lines), "TERM": "xterm", "NO_COLOR": "1"}
@@ -71,7 +71,7 @@ def sit(columns: int = 80, lines: int = 24, words: tuple[str, ...] = ("review",)
     streams = dict.fromkeys(("stdin", "stdout", "stderr"), theirs)
     with subprocess.Popen(command, **streams, env=env, start_new_session=True) as process:
         try:
-            yield Sitting(ours, process)
+            yield ReviewTerminal(ours, process)
         finally:
             process.kill()
             os.close(ours)
@@ -80,7 +80,7 @@ def sit(columns: int = 80, lines: int = 24, words: tuple[str, ...] = ("review",)
 
 def test_keys_decide_undo_and_edit() -> None:
     fill(OLD, NEW, *JUNK, "Invoices are \x1b[31m numbered per customer")
-    with sit() as sitting:
+    with start_review() as sitting:
         first = sitting.press("")
         assert "Possibly related: 1" in first
         assert any("older: The nightly" in line and "│ newer: The nightly" in line for line in first.splitlines())
@@ -111,7 +111,7 @@ def test_locked_admin_key_is_asked_for(keys: str, monkeypatch: pytest.MonkeyPatc
     with monkeypatch.context() as patch:
         patch.setenv("CORTEX_ADMIN_PASSPHRASE", "correct horse battery")
         run("admin", "lock")
-    with sit() as sitting:
+    with start_review() as sitting:
         sitting.press("")
         for passphrase, message in (("wrong", "Failed: cannot make"), ("correct horse batterx\x7fy", "now trusted")):
             if keys == "e":
@@ -127,7 +127,7 @@ def test_only_a_terminal_vote_grants_trust(monkeypatch: pytest.MonkeyPatch) -> N
     fill(NEW)
     vote = ("vote", list_items()[0]["facts"][0]["fact"]["id"], "+1")
     assert json.loads(drive([*vote, "--json"])[1])["level"] == "untrusted"
-    with sit(words=vote) as sitting:
+    with start_review(words=vote) as sitting:
         assert sitting.process.wait(60) == 0
         assert "you (ana) hold the admin key" in sitting.press("", until=("now trusted",), screens=0)
     assert json.loads(drive([*vote, "--json"])[1])["level"] == "trusted"
@@ -145,7 +145,7 @@ def test_hook_does_not_count_the_persons_own_changes(process) -> None:
 
 def test_bulk_key_affects_only_visible_items() -> None:
     fill(*(f"{count} passed" for count in range(100, 108)))
-    with sit(columns=40, lines=20) as sitting:
+    with start_review(columns=40, lines=20) as sitting:
         page = sitting.press("")
         assert len(page.splitlines()) <= 20
         assert max(map(len, page.splitlines())) <= 40

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from tests.cli.argv import drive
 from tests.cli.teams import FOLDER, Team, Teammate, run_git
-from tests.cli.test_cli_review import sit
+from tests.cli.test_cli_review import start_review
 
 from nodes import run_server
 
@@ -426,7 +426,7 @@ def test_synced_devices_end_with_the_newest_files(team: Team, tmp_path: Path) ->
 
 def test_the_review_shares_with_one_key(ana: Teammate) -> None:
     ana.store(TUESDAY)
-    with ana.at_work(), sit() as sitting:
+    with ana.at_work(), start_review() as sitting:
         assert "g share" in sitting.press("")
         assert "git's history" in " ".join(sitting.press("g").split())
     assert TUESDAY in ana.list_files()[0].read_text()

@@ -14,7 +14,7 @@ from tests.cli import argv
 _ID = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
 
-def said(*line: str) -> list[str]:
+def run_text(*line: str) -> list[str]:
     """The lines that a command prints."""
     code, out, err = argv.drive([*line])
     assert code == 0, err.decode()
@@ -22,7 +22,7 @@ def said(*line: str) -> list[str]:
     return out.decode().splitlines()
 
 
-def told(*line: str) -> Any:
+def run_json(*line: str) -> Any:
     """The answer of a command as data."""
     return argv.run(["--json", *line]).body
 
@@ -39,13 +39,13 @@ def agent(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.fixture
 def fact() -> str:
-    return str(told("store", "Invoices leave on the 3rd")["id"])
+    return str(run_json("store", "Invoices leave on the 3rd")["id"])
 
 
 def test_vote_shows_weight_verdict_and_missing_support(fact: str) -> None:
-    said("agent", "add", "bob")
+    run_text("agent", "add", "bob")
 
-    lines = said("vote", fact, "+1", "--agent", "bob")
+    lines = run_text("vote", fact, "+1", "--agent", "bob")
 
     assert [
         f"voted +1  {fact[-8:]}  by bob  weight 1.099 (contributes +1.099)",
@@ -57,14 +57,16 @@ def test_vote_shows_weight_verdict_and_missing_support(fact: str) -> None:
 
 
 def test_zero_weight_reason_and_custody_are_shown(fact: str) -> None:
-    lines = said("vote", fact, "-1")
+    lines = run_text("vote", fact, "-1")
 
     assert re.match(
         r"voted -1  [0-9a-f]{8}  by tester \(signed by the server\)  weight 0: the agent is untrusted", lines[0]
     )
     assert lines[-1] == "note: an author earns no reputation by voting on its own fact"
-    assert any("weight 0: the agent is untrusted" in line and "custody server" in line for line in said("votes", fact))
-    assert ["custody server" in line for line in said("agent", "list")] == [True]
+    assert any(
+        "weight 0: the agent is untrusted" in line and "custody server" in line for line in run_text("votes", fact)
+    )
+    assert ["custody server" in line for line in run_text("agent", "list")] == [True]
 
 
 def test_externally_signed_ballot_is_submitted_as_documented(fact: str, tmp_path: Path) -> None:
@@ -73,9 +75,9 @@ def test_externally_signed_ballot_is_submitted_as_documented(fact: str, tmp_path
     reason = "read in the contract"
     (tmp_path / "ann.key").write_text(bytes(range(32)).hex())
     (tmp_path / "ann.key").chmod(0o600)
-    said("agent", "add", "ann", "--key", str(tmp_path / "ann.key"))
-    shown = told("show", fact)
-    agent = told("agent", "show", "ann")
+    run_text("agent", "add", "ann", "--key", str(tmp_path / "ann.key"))
+    shown = run_json("show", fact)
+    agent = run_json("agent", "show", "ann")
     ballot = {
         "agent": "ann", "at": agent["at"], "author": shown["actor"], "fact": fact,
         "fact_digest": shown["entry"]["digest"], "id": "00000000-0000-7000-8000-00000000000b",
@@ -87,18 +89,18 @@ def test_externally_signed_ballot_is_submitted_as_documented(fact: str, tmp_path
     (tmp_path / "ballot.json").write_text(json.dumps(ballot))
     signed = ("--ballot", f"@{tmp_path / 'ballot.json'}", "--sig", key.sign(message).signature.hex())
 
-    lines = said("vote", fact, "+1", *signed, "--salt", salt.hex(), "--reason", reason)
+    lines = run_text("vote", fact, "+1", *signed, "--salt", salt.hex(), "--reason", reason)
 
     assert lines[0].startswith(f"voted +1  {fact[-8:]}  by ann  weight 1.099")
-    assert any(reason in line for line in said("votes", fact))
+    assert any(reason in line for line in run_text("votes", fact))
 
 
 def test_withdrawn_vote_no_longer_counts(fact: str) -> None:
-    said("agent", "add", "bob")
-    said("vote", fact, "+1", "--agent", "bob")
+    run_text("agent", "add", "bob")
+    run_text("vote", fact, "+1", "--agent", "bob")
 
-    lines = said("vote", fact, "0", "--agent", "bob")
-    votes = said("votes", fact)
+    lines = run_text("vote", fact, "0", "--agent", "bob")
+    votes = run_text("votes", fact)
 
     assert lines[0] == f"withdrew its vote  {fact[-8:]}  by bob  no longer counts"
     assert re.sub(r"\d+s", "0s", votes[-1]) == "   0  bob  standard  no longer counts  (entry 3, 0s)"
@@ -106,18 +108,18 @@ def test_withdrawn_vote_no_longer_counts(fact: str) -> None:
 
 def test_repeated_vote_is_reported(fact: str) -> None:
     name = "00000000-0000-7000-8000-00000000000a"
-    said("vote", fact, "1", "--vote-id", name)
+    run_text("vote", fact, "1", "--vote-id", name)
 
-    assert said("vote", fact, "1", "--vote-id", name)[0].startswith("already counted: voted +1")
+    assert run_text("vote", fact, "1", "--vote-id", name)[0].startswith("already counted: voted +1")
 
 
 def test_the_votes_on_a_fact_are_listed_with_their_reasons(fact: str) -> None:
-    said("agent", "add", "bob")
-    said("agent", "add", "cassandra", "--trust", "trusted")
-    said("vote", fact, "1", "--agent", "bob", "--reason", "I saw\n\n  the mail")
-    said("vote", fact, "-1", "--agent", "cassandra")
+    run_text("agent", "add", "bob")
+    run_text("agent", "add", "cassandra", "--trust", "trusted")
+    run_text("vote", fact, "1", "--agent", "bob", "--reason", "I saw\n\n  the mail")
+    run_text("vote", fact, "-1", "--agent", "cassandra")
 
-    lines = [re.sub(r"\d+s\)", "0s)", line) for line in said("votes", fact)]
+    lines = [re.sub(r"\d+s\)", "0s)", line) for line in run_text("votes", fact)]
 
     assert lines[0] == f"{fact[-8:]}  revision 1"
     assert lines[1] == "score 0.50  verdict none  sum -1.099"
@@ -129,36 +131,36 @@ def test_the_votes_on_a_fact_are_listed_with_their_reasons(fact: str) -> None:
 
 
 def test_no_votes_and_votes_on_earlier_revisions_are_reported(fact: str) -> None:
-    assert said("votes", fact)[-1] == "  no votes yet"
-    said("vote", fact, "1")
-    said("revise", fact, "Invoices leave on the 4th")
+    assert run_text("votes", fact)[-1] == "  no votes yet"
+    run_text("vote", fact, "1")
+    run_text("revise", fact, "Invoices leave on the 4th")
 
-    lines = said("votes", fact)
+    lines = run_text("votes", fact)
 
     assert lines[-2:] == ["  no votes on this revision", "votes on earlier revisions, which do not count: 1"]
 
 
 def test_votes_beyond_the_limit_are_counted(fact: str) -> None:
     for name in ("ann", "bob", "cem"):
-        said("vote", fact, "1", "--agent", name)
+        run_text("vote", fact, "1", "--agent", name)
 
-    assert said("votes", fact, "--limit", "1")[-1] == "and 2 more: raise --limit"
+    assert run_text("votes", fact, "--limit", "1")[-1] == "and 2 more: raise --limit"
 
 
 def test_votes_of_a_batch_take_two_lines_each(fact: str) -> None:
-    said("agent", "add", "bob")
+    run_text("agent", "add", "bob")
 
-    lines = said("vote-batch", f'[{{"id": "{fact}", "vote": 1, "agent": "bob"}}]')
+    lines = run_text("vote-batch", f'[{{"id": "{fact}", "vote": 1, "agent": "bob"}}]')
 
     assert lines[0] == f"voted +1  {fact[-8:]}  by bob  weight 1.099 (contributes +1.099)"
     assert re.fullmatch(r"  score 1.50  verdict none  sum \+1.099  entry 2  [0-9a-f]{16}…", lines[1])
 
 
 def test_manual_resolution_is_marked(fact: str) -> None:
-    said("vote", fact, "1")
+    run_text("vote", fact, "1")
 
-    lines = said("resolve", fact, "false")
-    opened = said("resolve", fact, "open")
+    lines = run_text("resolve", fact, "false")
+    opened = run_text("resolve", fact, "open")
 
     assert lines[0] == f"resolved as false  {fact[-8:]}  agent reputations affected: 0"
     assert lines[1].partition("  sum")[0] == "score 0.00  verdict disputed (resolved)"
@@ -166,12 +168,12 @@ def test_manual_resolution_is_marked(fact: str) -> None:
 
 
 def test_an_agent_is_registered_listed_and_shown(home: Path) -> None:
-    assert (said("store", "x") and said("agent", "list")) == ["no agents"]
+    assert (run_text("store", "x") and run_text("agent", "list")) == ["no agents"]
 
-    added = said("agent", "add", "bob", "--projects", "bill*", "--projects", "mail")
-    said("agent", "add", "ann", "--trust", "trusted")
-    listed = said("agent", "list")
-    shown = said("agent", "show", "bob")
+    added = run_text("agent", "add", "bob", "--projects", "bill*", "--projects", "mail")
+    run_text("agent", "add", "ann", "--trust", "trusted")
+    listed = run_text("agent", "list")
+    shown = run_text("agent", "show", "bob")
 
     assert added[0] == "registered  bob  standard"
     assert re.fullmatch(r"key [0-9a-f]{64}  for bill\*, mail", added[1])
@@ -180,20 +182,20 @@ def test_an_agent_is_registered_listed_and_shown(home: Path) -> None:
         "ann  trusted    reputation 0.900  weight 2.197  votes: 0  keys: 1",
         "bob  standard   reputation 0.750  weight 1.099  votes: 0  keys: 1",
     ]
-    assert said("agent", "list", "--limit", "1")[1:] == ["more: --cursor ann"]
+    assert run_text("agent", "list", "--limit", "1")[1:] == ["more: --cursor ann"]
     assert shown[0] == "bob  standard  reputation 0.750  weight 1.099"
     assert re.fullmatch(r"  [0-9a-f]{64}  from entry 1 on  custody agent  for bill\*, mail", shown[-1])
 
 
 def test_keys_and_levels_are_changed(tmp_path: Path) -> None:
-    said("agent", "add", "bob")
+    run_text("agent", "add", "bob")
 
-    rotated = said("agent", "rotate", "bob")
-    device = said("agent", "key", "bob", "--out", str(tmp_path / "device.key"))
-    ended = said("agent", "revoke", "bob", "--public", device[1].split()[1][:8])
-    trusted = said("agent", "trust", "bob", "trusted")
-    revoked = said("agent", "revoke", "bob")
-    shown = said("agent", "show", "bob")
+    rotated = run_text("agent", "rotate", "bob")
+    device = run_text("agent", "key", "bob", "--out", str(tmp_path / "device.key"))
+    ended = run_text("agent", "revoke", "bob", "--public", device[1].split()[1][:8])
+    trusted = run_text("agent", "trust", "bob", "trusted")
+    revoked = run_text("agent", "revoke", "bob")
+    shown = run_text("agent", "show", "bob")
 
     assert rotated[0] == "key rotated  bob  standard"
     assert device[2:3] == [f"private key in {tmp_path}/device.key"]
@@ -205,7 +207,7 @@ def test_keys_and_levels_are_changed(tmp_path: Path) -> None:
 
 
 def test_externally_signed_event_is_read_from_file_or_stdin(tmp_path: Path) -> None:
-    said("agent", "add", "bob")
+    run_text("agent", "add", "bob")
     (tmp_path / "event.json").write_text("{}")
 
     from_file = argv.run(["--json", "agent", "submit", "agent", f"@{tmp_path}/event.json", f"--sig={'0' * 128}"])
@@ -216,10 +218,10 @@ def test_externally_signed_event_is_read_from_file_or_stdin(tmp_path: Path) -> N
 
 
 def test_the_admin_key_is_shown_rotated_and_locked(monkeypatch: pytest.MonkeyPatch) -> None:
-    said("agent", "add", "bob")
+    run_text("agent", "add", "bob")
 
-    shown = said("admin", "show")
-    rotated = said("admin", "rotate")
+    shown = run_text("admin", "show")
+    rotated = run_text("admin", "rotate")
     refused = error("admin", "lock")
 
     assert shown[2].endswith(".key (plain, the current key)")
@@ -230,23 +232,23 @@ def test_the_admin_key_is_shown_rotated_and_locked(monkeypatch: pytest.MonkeyPat
 
 
 def test_mismatched_admin_key_file_is_reported() -> None:
-    said("agent", "add", "bob")
-    path = Path(told("admin", "show")["path"])
+    run_text("agent", "add", "bob")
+    path = Path(run_json("admin", "show")["path"])
     old = path.read_bytes()
-    said("admin", "rotate")
+    run_text("admin", "rotate")
     path.write_bytes(old)
 
-    lines = said("admin", "show")
+    lines = run_text("admin", "show")
 
     assert lines[2].endswith("(plain, NOT the current key)")
     assert re.fullmatch(r"the file's key is [0-9a-f]{64}", lines[3])
 
 
 def test_policy_is_shown_and_set() -> None:
-    said("agent", "add", "bob")
+    run_text("agent", "add", "bob")
 
-    before = said("vote-ledger", "policy")
-    after = said("vote-ledger", "policy", "linear", "--set", "quorum=4", "--set", "prior.standard.for=5")
+    before = run_text("vote-ledger", "policy")
+    after = run_text("vote-ledger", "policy", "linear", "--set", "quorum=4", "--set", "prior.standard.for=5")
 
     assert "quorum           3" in before
     assert "prior.standard   3 for, 1 against" in before
@@ -258,7 +260,7 @@ def test_policy_is_shown_and_set() -> None:
 
 
 def test_correct_clock_needs_no_confirmation() -> None:
-    said("agent", "add", "bob")
+    run_text("agent", "add", "bob")
 
     code, err = error("vote-ledger", "confirm-clock")
 
@@ -267,15 +269,15 @@ def test_correct_clock_needs_no_confirmation() -> None:
 
 
 def test_under_the_linear_rule_the_sum_of_weights_is_not_shown(fact: str) -> None:
-    said("vote-ledger", "policy", "linear")
+    run_text("vote-ledger", "policy", "linear")
 
-    lines = said("vote", fact, "+1")
+    lines = run_text("vote", fact, "+1")
 
     assert lines[1] == "score 1.10  verdict none"
 
 
 def test_json_response_is_complete(fact: str) -> None:
-    found = told("vote", fact, "1")
+    found = run_json("vote", fact, "1")
 
     assert _ID.fullmatch(found["vote_id"])
     assert found["custody"] == "server"
@@ -284,10 +286,10 @@ def test_json_response_is_complete(fact: str) -> None:
 
 
 def test_first_vote_reports_the_new_admin_key_and_agent(fact: str, home: Path) -> None:
-    first = [line for line in said("vote", fact, "1") if line.startswith("note: ")]
-    again = said("vote", fact, "-1")
+    first = [line for line in run_text("vote", fact, "1") if line.startswith("note: ")]
+    again = run_text("vote", fact, "-1")
 
-    key = Path(told("admin", "show")["path"])
+    key = Path(run_json("admin", "show")["path"])
     assert key.exists()
     assert f"Created an admin key at {key}. You need it only for voting. Keep a copy elsewhere." in first[0]
     assert "this vote registered agent tester as untrusted (custody server" in first[1]
@@ -296,8 +298,8 @@ def test_first_vote_reports_the_new_admin_key_and_agent(fact: str, home: Path) -
 
 
 def test_first_agent_reports_the_admin_key_location() -> None:
-    first = said("agent", "add", "bob")
-    second = said("agent", "add", "ann")
+    first = run_text("agent", "add", "bob")
+    second = run_text("agent", "add", "ann")
 
     assert "Keep a copy elsewhere" in first[-1]
     assert not any("admin key" in line for line in second)
@@ -307,24 +309,24 @@ def test_refused_first_vote_still_reports_the_admin_key_location(fact: str) -> N
     _, err = error("vote", "00000000", "1")
 
     assert "Keep a copy elsewhere" in err
-    assert not any("Keep a copy elsewhere" in line for line in said("vote", fact, "1"))
+    assert not any("Keep a copy elsewhere" in line for line in run_text("vote", fact, "1"))
 
 
 def test_existing_log_is_not_announced_as_new(fact: str) -> None:
-    said("init")
+    run_text("init")
 
-    lines = said("vote", fact, "1")
+    lines = run_text("vote", fact, "1")
 
     assert not any("Created an admin key" in line for line in lines)
 
 
 def test_vote_levels_are_aligned(fact: str) -> None:
-    said("agent", "add", "bob")
-    said("agent", "add", "cem", "--trust", "trusted")
+    run_text("agent", "add", "bob")
+    run_text("agent", "add", "cem", "--trust", "trusted")
     for name in ("tester", "bob", "cem"):
-        said("vote", fact, "+1", "--agent", name)
+        run_text("vote", fact, "+1", "--agent", name)
 
-    lines = [line for line in said("votes", fact) if line.startswith("  +1  ")]
+    lines = [line for line in run_text("votes", fact) if line.startswith("  +1  ")]
 
     assert [line[6:31] for line in lines] == [
         "tester  untrusted  weight",
@@ -334,10 +336,10 @@ def test_vote_levels_are_aligned(fact: str) -> None:
 
 
 def test_probable_typo_in_a_new_agent_name_is_reported(fact: str) -> None:
-    said("agent", "add", "reviewer")
+    run_text("agent", "add", "reviewer")
 
-    slip = said("vote", fact, "1", "--agent", "reviewwer")
-    numbered = [said("vote", fact, "1", "--agent", f"worker-{number}") for number in (1, 2)]
+    slip = run_text("vote", fact, "1", "--agent", "reviewwer")
+    numbered = [run_text("vote", fact, "1", "--agent", f"worker-{number}") for number in (1, 2)]
 
     assert any(
         "if you meant agent reviewer, withdraw this vote by voting 0, then vote as reviewer" in line for line in slip
@@ -346,13 +348,13 @@ def test_probable_typo_in_a_new_agent_name_is_reported(fact: str) -> None:
 
 
 def test_manual_resolution_shows_its_reason_and_unknown_author(fact: str) -> None:
-    said("vote", fact, "1")
-    said("resolve", fact, "false", "--reason", "the contract\n  says the 5th")
+    run_text("vote", fact, "1")
+    run_text("resolve", fact, "false", "--reason", "the contract\n  says the 5th")
 
-    votes = said("votes", fact)
-    shown = said("show", fact)
-    said("resolve", fact, "open")
-    opened = said("votes", fact)
+    votes = run_text("votes", fact)
+    shown = run_text("show", fact)
+    run_text("resolve", fact, "open")
+    opened = run_text("votes", fact)
 
     for lines in (votes, shown):
         at = next(
@@ -364,21 +366,21 @@ def test_manual_resolution_shows_its_reason_and_unknown_author(fact: str) -> Non
 
 
 def test_agent_vote_count_includes_only_current_votes(fact: str) -> None:
-    others = [str(told("store", f"Fact number {number}")["id"]) for number in range(3)]
+    others = [str(run_json("store", f"Fact number {number}")["id"]) for number in range(3)]
     for each in (fact, *others):
-        said("vote", each, "1")
-    before = said("agent", "list")
-    said("vote", fact, "0")
-    said("revise", others[0], "Another text")
-    said("forget", others[1])
+        run_text("vote", each, "1")
+    before = run_text("agent", "list")
+    run_text("vote", fact, "0")
+    run_text("revise", others[0], "Another text")
+    run_text("forget", others[1])
 
     assert "  votes: 4  " in before[0]
-    assert "  votes: 1  " in said("agent", "list")[0]
-    assert told("agent", "show", "tester")["votes"] == 1
+    assert "  votes: 1  " in run_text("agent", "list")[0]
+    assert run_json("agent", "show", "tester")["votes"] == 1
 
 
 def test_out_of_range_parameter_error_shows_the_range() -> None:
-    said("agent", "add", "bob")
+    run_text("agent", "add", "bob")
 
     single = error("vote-ledger", "policy", "--set", "quorum=0")
     prior = error("vote-ledger", "policy", "--set", "prior.standard.for=10001")
@@ -395,11 +397,11 @@ def test_missing_argument_is_named_by_its_option() -> None:
 
 
 def test_status_shows_the_votes_log_and_both_verifications(fact: str) -> None:
-    before = said("status")
-    said("vote", fact, "1")
-    said("vote-ledger", "verify")
+    before = run_text("status")
+    run_text("vote", fact, "1")
+    run_text("vote-ledger", "verify")
 
-    after = said("status")
+    after = run_text("status")
 
     assert "votes log           none yet: the first vote creates it" in before
     assert "votes log verified  never: run `cortex vote-ledger verify`" in before

@@ -86,7 +86,7 @@ def read(argv: list[str], line: int = 0, request: type[Request[Any]] | None = No
         return decode(found, command.read(ctx))
 
 
-def one(*tokens: str, line: int = 0) -> Any:
+def parse_tokens(*tokens: str, line: int = 0) -> Any:
     return read(["everything", *tokens], line)
 
 
@@ -139,12 +139,12 @@ def test_every_command_form_round_trips(line: int) -> None:
 
 @pytest.mark.parametrize("text", ["-1 is bad", "- item", "+1", "-x", "---", "-- a", "--Loud", "— b", "", "\0"])
 def test_a_value_may_begin_with_a_dash(text: str) -> None:
-    assert text == one(text, "--loud").content
-    assert text == one("--label", text, "content").label
+    assert text == parse_tokens(text, "--loud").content
+    assert text == parse_tokens("--label", text, "content").label
 
 
 def test_after_two_dashes_everything_is_a_value() -> None:
-    assert one("--loud", "--", "--json").content == "--json"
+    assert parse_tokens("--loud", "--", "--json").content == "--json"
 
 
 def test_unknown_option_suggests_the_closest() -> None:
@@ -155,41 +155,41 @@ def test_unknown_option_suggests_the_closest() -> None:
 
 
 def test_one_value_is_the_content_and_two_are_project_and_content() -> None:
-    assert one("text").project is None
-    assert one("text").content == "text"
-    assert one("p", "text").project == "p"
-    assert one("p", "text").content == "text"
+    assert parse_tokens("text").project is None
+    assert parse_tokens("text").content == "text"
+    assert parse_tokens("p", "text").project == "p"
+    assert parse_tokens("p", "text").content == "text"
 
 
 def test_project_option_is_accepted_anywhere_but_only_once() -> None:
-    assert one("--project", "p", "text").project == "p"
+    assert parse_tokens("--project", "p", "text").project == "p"
     with pytest.raises(Invalid, match="the project was passed twice"):
-        one("--project", "p", "q", "text")
+        parse_tokens("--project", "p", "q", "text")
 
 
 def test_too_few_and_too_many_values_are_refused() -> None:
     with pytest.raises(Invalid, match="CONTENT is missing"):
-        one()
+        parse_tokens()
     with pytest.raises(Invalid, match="unexpected argument 'c'"):
-        one("a", "b", "c")
+        parse_tokens("a", "b", "c")
 
 
 def test_optional_positionals_are_filled_left_to_right() -> None:
-    assert one("x", "+1", line=2).vote == 1
-    assert one("x", "+1", line=2).count is None
-    assert one("x", "-1", "-7", line=2).vote == -1
-    assert one("x", "-1", "-7", line=2).count == -7
+    assert parse_tokens("x", "+1", line=2).vote == 1
+    assert parse_tokens("x", "+1", line=2).count is None
+    assert parse_tokens("x", "-1", "-7", line=2).vote == -1
+    assert parse_tokens("x", "-1", "-7", line=2).count == -7
 
 
 def test_pairs_are_text_and_json_keeps_its_types() -> None:
-    assert one("t", "--meta", "a=1", "--meta", "b=x=y").meta == {"a": "1", "b": "x=y"}
-    assert one("t", "--meta", '{"a": 1, "b": [null]}').meta == {"a": 1, "b": [None]}
-    assert one("t", "--limits", "a=1").limits == {"a": 1}
+    assert parse_tokens("t", "--meta", "a=1", "--meta", "b=x=y").meta == {"a": "1", "b": "x=y"}
+    assert parse_tokens("t", "--meta", '{"a": 1, "b": [null]}').meta == {"a": 1, "b": [None]}
+    assert parse_tokens("t", "--limits", "a=1").limits == {"a": 1}
 
 
 def test_flags_have_a_negative() -> None:
-    assert one("t", "--loud", "--no-quiet").loud is True
-    assert one("t", "--loud", "--no-quiet").quiet is False
+    assert parse_tokens("t", "--loud", "--no-quiet").loud is True
+    assert parse_tokens("t", "--loud", "--no-quiet").quiet is False
 
 
 @pytest.mark.parametrize(
@@ -214,7 +214,7 @@ def test_flags_have_a_negative() -> None:
 )
 def test_malformed_value_is_reported(tokens: list[str], message: str) -> None:
     with pytest.raises(CortexError) as caught:
-        one("t", *tokens)
+        parse_tokens("t", *tokens)
 
     assert message in caught.value.message
     assert caught.value.hint
@@ -223,7 +223,7 @@ def test_malformed_value_is_reported(tokens: list[str], message: str) -> None:
 def test_json_value_is_read_from_a_file(tmp_path: Path) -> None:
     (tmp_path / "parts.json").write_text('[{"name": "ü"}]', encoding="utf-8")
 
-    assert one("t", "--parts", f"@{tmp_path / 'parts.json'}").parts == [Part(name="ü")]
+    assert parse_tokens("t", "--parts", f"@{tmp_path / 'parts.json'}").parts == [Part(name="ü")]
 
 
 def test_dash_reads_stdin_without_the_trailing_newline() -> None:

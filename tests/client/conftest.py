@@ -23,7 +23,7 @@ def prefix() -> str:
 
 
 @pytest.fixture(params=["local", "server"])
-def anywhere(request: pytest.FixtureRequest, prefix: str, tmp_path: Path) -> Iterator[SyncCortex]:
+def any_memory(request: pytest.FixtureRequest, prefix: str, tmp_path: Path) -> Iterator[SyncCortex]:
     """A local database, or a server with an API key that may only write below `prefix`."""
     if request.param == "local":
         yield request.getfixturevalue("local")

@@ -100,7 +100,7 @@ def test_a_memory_can_be_opened_again() -> None:
     assert asyncio.run(use()) == 1
 
 
-def holding(path: Path) -> apsw.Connection:
+def lock_database(path: Path) -> apsw.Connection:
     """A connection that lets no other one at the file until it is closed."""
     connection = apsw.Connection(str(path))
     connection.execute("BEGIN EXCLUSIVE")
@@ -108,7 +108,7 @@ def holding(path: Path) -> apsw.Connection:
 
 
 def test_opening_a_locked_database_does_not_block_the_event_loop(folder: Path) -> None:
-    holder = holding(folder / "a.db")
+    holder = lock_database(folder / "a.db")
 
     async def use() -> int:
         memory = cortex.Cortex(folder / "a.db", busy_timeout_ms=10_000)
@@ -138,7 +138,7 @@ def test_closing_with_a_pending_write_does_not_block_the_event_loop(folder: Path
 
 
 def test_cancelled_open_leaks_no_threads(folder: Path) -> None:
-    holder = holding(folder / "a.db")
+    holder = lock_database(folder / "a.db")
     before = {*threading.enumerate()}
 
     async def use() -> None:

@@ -14,8 +14,8 @@ from cortex.client.api import SyncCortex
 from embedders import WordEmbedder
 
 
-def test_messages_of_the_usual_sdks(anywhere: SyncCortex, prefix: str) -> None:
-    added = anywhere.for_user("ana", prefix).add(
+def test_messages_of_the_usual_sdks(any_memory: SyncCortex, prefix: str) -> None:
+    added = any_memory.for_user("ana", prefix).add(
         [
             {"role": "system", "content": "Be brief"},
             {"role": "user", "content": [{"type": "text", "text": "a"}, {"type": "image_url"}, "b"]},
@@ -70,8 +70,8 @@ def test_a_fast_clock_hides_no_message(local: SyncCortex) -> None:
     assert len(local.search("tea")) == 1
 
 
-def test_credentials_are_masked(anywhere: SyncCortex, prefix: str) -> None:
-    ana = anywhere.for_user("ana", prefix)
+def test_credentials_are_masked(any_memory: SyncCortex, prefix: str) -> None:
+    ana = any_memory.for_user("ana", prefix)
     order = "Zq8vT3kLm9Xw2RbN7cYp4HsD6fGj1AeU"
     token = f"ghp_{order}a1B2"
     added = ana.add(["", f"My order is {order}", f"Use {token} please"], thread=order)
@@ -96,18 +96,18 @@ def test_named_people_rank_as_a_dialogue_without_roles(tmp_path: Path) -> None:
     assert len(ranked[0]) == len(turns)
 
 
-def test_a_thread_numbers_itself(anywhere: SyncCortex, prefix: str) -> None:
+def test_a_thread_numbers_itself(any_memory: SyncCortex, prefix: str) -> None:
     turn = {"content": "yes", "thread": "t", "project": f"{prefix}/a"}
-    assert anywhere.store(**turn).seq == 0
-    assert anywhere.retract(anywhere.store(**turn).id).seq == 1
-    assert anywhere.add("yes", thread="t", project=turn["project"]).facts[0].seq == 2
+    assert any_memory.store(**turn).seq == 0
+    assert any_memory.retract(any_memory.store(**turn).id).seq == 1
+    assert any_memory.add("yes", thread="t", project=turn["project"]).facts[0].seq == 2
     mixed = [turn | {"seq": 9}, turn, turn | {"thread": "u"}, turn | {"project": f"{prefix}/b"}]
-    assert [fact.seq for fact in anywhere.store_batch(mixed).facts] == [9, 10, 0, 0]
-    assert [fact.seq for fact in anywhere.store_batch([turn] * 30).facts] == list(range(11, 41))
-    assert anywhere.store(**turn, seq=0).duplicate
-    anywhere.store(**turn, seq=limits.SEQ_MAX)
+    assert [fact.seq for fact in any_memory.store_batch(mixed).facts] == [9, 10, 0, 0]
+    assert [fact.seq for fact in any_memory.store_batch([turn] * 30).facts] == list(range(11, 41))
+    assert any_memory.store(**turn, seq=0).duplicate
+    any_memory.store(**turn, seq=limits.SEQ_MAX)
     with pytest.raises(cortex.Invalid, match="highest"):
-        anywhere.store(**turn)
+        any_memory.store(**turn)
 
 
 def test_an_import_does_not_number_threads(local: SyncCortex, tmp_path: Path) -> None:

@@ -65,7 +65,7 @@ def call(chosen: Settings, request: Request[Any]) -> Any:
 
 
 @contextmanager
-def answering(*answers: tuple[int, dict[str, str], bytes] | None) -> Iterator[tuple[str, list[Any]]]:
+def serve_responses(*answers: tuple[int, dict[str, str], bytes] | None) -> Iterator[tuple[str, list[Any]]]:
     """A server that gives these answers in turn, and ends the connection for None. With what it was asked."""
     asked: list[Any] = []
     left = list(answers)
@@ -155,7 +155,7 @@ def test_operation_unknown_to_the_server_is_unavailable(home: Path) -> None:
     problem = b'{"kind": "not_found", "detail": "there is no GET /v1/status"}'
 
     with (
-        answering((404, {}, problem)) as (url, _),
+        serve_responses((404, {}, problem)) as (url, _),
         pytest.raises(cortex.Unavailable, match=r"does not support node\.status"),
     ):
         call(settings(home, url=url), ReadStatus())
@@ -171,14 +171,14 @@ def test_operation_unknown_to_the_server_is_unavailable(home: Path) -> None:
     ],
 )
 def test_foreign_or_incompatible_server_is_unavailable(home: Path, answer: Any) -> None:
-    with answering(answer) as (url, _), pytest.raises(cortex.Unavailable, match="version"):
+    with serve_responses(answer) as (url, _), pytest.raises(cortex.Unavailable, match="version"):
         call(settings(home, url=url), ReadStatus())
 
 
 def test_api_key_is_not_sent_after_a_redirect(home: Path) -> None:
     with (
-        answering((200, {}, b"{}")) as (other, reached),
-        answering((307, {"location": f"{other}/v1/status"}, b"")) as (url, asked),
+        serve_responses((200, {}, b"{}")) as (other, reached),
+        serve_responses((307, {"location": f"{other}/v1/status"}, b"")) as (url, asked),
         pytest.raises(cortex.Unavailable, match="redirects to another address"),
     ):
         call(settings(home, url=url), ReadStatus())
@@ -191,7 +191,7 @@ def test_only_safe_requests_are_retried_after_a_disconnect(home: Path) -> None:
     refused = 401, {}, b'{"kind": "unauthenticated", "detail": "no"}'
     requests = [ReadStatus(), StoreFact(content="once"), ReviseFact(id="0" * 8, content="twice")]
 
-    with answering(None, refused, None, refused, None, refused) as (url, asked):
+    with serve_responses(None, refused, None, refused, None, refused) as (url, asked):
         for request in requests[:2]:
             with pytest.raises(cortex.Unauthenticated):
                 call(settings(home, url=url), request)
@@ -210,7 +210,10 @@ def test_only_safe_requests_are_retried_after_a_disconnect(home: Path) -> None:
 def test_reads_stores_and_votes_are_retried_during_a_failover(home: Path, sent: Request[Any]) -> None:
     final = 404, {}, b'{"kind": "not_found", "detail": "the last response"}'
 
-    with answering(BAD_GATEWAY, BUSY, final) as (url, asked), pytest.raises(cortex.NotFound, match="last response"):
+    with (
+        serve_responses(BAD_GATEWAY, BUSY, final) as (url, asked),
+        pytest.raises(cortex.NotFound, match="last response"),
+    ):
         call(settings(home, url=url), sent)
 
     assert [asked[0]] * 3 == asked
@@ -226,7 +229,7 @@ def test_reads_stores_and_votes_are_retried_during_a_failover(home: Path, sent: 
     ],
 )
 def test_unsafe_or_futile_retry_is_not_sent(home: Path, sent: Request[Any], answer: Any) -> None:
-    with answering(answer, answer) as (url, asked), pytest.raises(cortex.Unavailable):
+    with serve_responses(answer, answer) as (url, asked), pytest.raises(cortex.Unavailable):
         call(settings(home, url=url), sent)
 
     assert len(asked) == 1
@@ -236,7 +239,7 @@ def test_unsafe_or_futile_retry_is_not_sent(home: Path, sent: Request[Any], answ
 def test_other_writes_are_not_resent_through_a_balancer(headers: dict[str, str], attempts: int) -> None:
     healthy = 200, headers, b'{"status": "ok", "checks": []}'
 
-    with answering(healthy, None, BUSY) as (url, asked), cortex.open(url, key="ctx_x") as memory:
+    with serve_responses(healthy, None, BUSY) as (url, asked), cortex.open(url, key="ctx_x") as memory:
         memory.health()
         with pytest.raises(cortex.Unavailable):
             memory.create_key(name="once")
@@ -247,7 +250,10 @@ def test_other_writes_are_not_resent_through_a_balancer(headers: dict[str, str],
 def test_retries_end_with_the_error_of_the_proxy(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(retries, "RETRY_PAUSES_SECONDS", (0, 0))
 
-    with answering(*[BAD_GATEWAY] * 4) as (url, asked), pytest.raises(cortex.Unavailable, match=r"proxy .*status 502"):
+    with (
+        serve_responses(*[BAD_GATEWAY] * 4) as (url, asked),
+        pytest.raises(cortex.Unavailable, match=r"proxy .*status 502"),
+    ):
         call(settings(home, url=url), ReadStatus())
 
     assert len(asked) == 3
@@ -338,7 +344,10 @@ def test_server_cannot_write_unrequested_files(home: Path, name: str) -> None:
     body = f'--x\r\nContent-Disposition: form-data; name="{name}"\r\n\r\nbad\r\n--x--\r\n'.encode()
     headers = {"content-type": "multipart/mixed; boundary=x"}
 
-    with answering((200, headers, body)) as (url, _), pytest.raises(cortex.Unavailable, match="was not requested"):
+    with (
+        serve_responses((200, headers, body)) as (url, _),
+        pytest.raises(cortex.Unavailable, match="was not requested"),
+    ):
         call(settings(home, url=url), ExportLedger(path=str(home / "ledger")))
 
     assert [*home.iterdir()] == []
@@ -348,7 +357,7 @@ def test_truncated_response_leaves_no_file(home: Path) -> None:
     body = b'--x\r\nContent-Disposition: form-data; name="path"\r\n\r\nhalf of it'
     headers = {"content-type": "multipart/mixed; boundary=x"}
 
-    with answering((200, headers, body)) as (url, _), pytest.raises(cortex.Unavailable):
+    with serve_responses((200, headers, body)) as (url, _), pytest.raises(cortex.Unavailable):
         call(settings(home, url=url), ExportLedger(path=str(home / "ledger.zip")))
 
     assert [*home.iterdir()] == []
@@ -357,7 +366,7 @@ def test_truncated_response_leaves_no_file(home: Path) -> None:
 def test_unhealthy_server_is_reported_like_a_local_database(home: Path) -> None:
     body = b'{"status":"failed","checks":[{"name":"database","status":"failed","found":"cannot be read"}]}'
 
-    with answering((503, {}, body)) as (url, _):
+    with serve_responses((503, {}, body)) as (url, _):
         health = call(settings(home, url=url), ReadHealth())
 
     assert health.ok is False

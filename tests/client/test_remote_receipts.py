@@ -19,7 +19,7 @@ from cortex.votes.receipts.receipt_file import read_latest
 from memory_harness import Memory
 
 
-def away(memory: Memory, home: Path) -> LocalSigner:
+def make_signer(memory: Memory, home: Path) -> LocalSigner:
     """Another machine, whose folder is `home`."""
 
     async def call(request: Any) -> Any:
@@ -35,7 +35,7 @@ def run(memory: Memory, work: Any) -> Any:
 def test_votes_missing_from_a_backup_are_resubmitted_remotely(memory: Memory, tmp_path: Path) -> None:
     memory.clock.set(times.now())
     home = tmp_path / "away"
-    here = away(memory, home)
+    here = make_signer(memory, home)
     kept = memory.store("one")
     changed = memory.store("two")
     added = run(memory, agent_keys.add(here, AddAgent(name="clerk")))
@@ -48,7 +48,7 @@ def test_votes_missing_from_a_backup_are_resubmitted_remotely(memory: Memory, tm
 
     with memory.reopen() as again:
         again.call(ReviseFact(id=changed.id, content="three"))
-        here = away(again, home)
+        here = make_signer(again, home)
         first = run(again, resubmit(here, ResubmitVotes(receipts=receipts)))
         second = run(again, resubmit(here, ResubmitVotes(receipts=receipts)))
         votes = again.call(ReadVotes(id=kept.id)).votes

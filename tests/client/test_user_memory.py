@@ -29,9 +29,9 @@ AWKWARD_IDS = [
 ]  # fmt: skip
 
 
-def test_random_calls_leak_nothing(anywhere: SyncCortex, prefix: str) -> None:
+def test_random_calls_leak_nothing(any_memory: SyncCortex, prefix: str) -> None:
     source = random.Random(46)
-    views = [anywhere.for_user(one, prefix) for one in AWKWARD_IDS]
+    views = [any_memory.for_user(one, prefix) for one in AWKWARD_IDS]
     owned: list[set[str]] = [set() for _ in views]
     for step in range(60):
         number = step if step < len(views) else source.randrange(len(views))
@@ -49,9 +49,9 @@ def test_random_calls_leak_nothing(anywhere: SyncCortex, prefix: str) -> None:
     assert [{fact.id for fact in view.export()} for view in views] == owned
 
 
-def test_ids_of_other_users_do_not_exist(anywhere: SyncCortex, prefix: str) -> None:
-    ana = anywhere.for_user("ana", prefix)
-    bob = anywhere.for_user("bob", prefix)
+def test_ids_of_other_users_do_not_exist(any_memory: SyncCortex, prefix: str) -> None:
+    ana = any_memory.for_user("ana", prefix)
+    bob = any_memory.for_user("bob", prefix)
     hers = ana.store("Allergic to walnuts")
     his = bob.store("Likes chess")
     attempts = (
@@ -76,7 +76,7 @@ def test_ids_of_other_users_do_not_exist(anywhere: SyncCortex, prefix: str) -> N
         SearchFacts(query="walnuts", all_projects=True),
         SearchFacts(query="walnuts", project_prefix=prefix),
     ):
-        assert anywhere.call(search).hits
+        assert any_memory.call(search).hits
         assert not bob.call(search).hits
     assert [one.name for one in bob.call(ListProjects()).projects] == [bob.project]
     assert [fact.revision for fact in ana.list_facts()] == [1]
@@ -127,8 +127,8 @@ def test_a_server_that_does_not_know_views_is_refused(local: SyncCortex, monkeyp
         local.for_user("ana").search("tea")
 
 
-def test_export_has_every_page_and_state(anywhere: SyncCortex, prefix: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    ana = anywhere.for_user("ana", prefix)
+def test_export_has_every_page_and_state(any_memory: SyncCortex, prefix: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    ana = any_memory.for_user("ana", prefix)
     ids = [fact.id for fact in ana.add(list("abcde")).facts]
     first = ana.list_facts(limit=3)
     last = ana.list_facts(limit=3, cursor=first.next)
@@ -152,8 +152,8 @@ def test_filters_in_mem0_syntax_are_refused(local: SyncCortex) -> None:
     assert ana.search("tea", meta={"tokens.in": 3, "tokens": {"in": {"$eq": 3}}})
 
 
-def test_recall_suits_a_system_prompt(anywhere: SyncCortex, prefix: str) -> None:
-    ana = anywhere.for_user("ana", prefix)
+def test_recall_suits_a_system_prompt(any_memory: SyncCortex, prefix: str) -> None:
+    ana = any_memory.for_user("ana", prefix)
     assert ana.recall("thesis").text == ""
     ana.store("Prefers short answers", type="preference", valid_from="2024-01-01T12:00:00Z")
     ana.add({"role": "user", "content": 'Currently working on my "thesis"', "created_at": "2024-03-05T12:00:00Z"})

@@ -108,7 +108,7 @@ class Gate:
         assert self._released.wait(WAIT_SECONDS)
         return "gate"
 
-    async def entered(self) -> None:
+    async def wait_until_entered(self) -> None:
         """Wait until the database thread is blocked in this function."""
         assert await asyncio.to_thread(self._entered.wait, WAIT_SECONDS)
 

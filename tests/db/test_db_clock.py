@@ -22,7 +22,7 @@ FAR = {"a-day-back": -timedelta(days=1), "a-year-back": -timedelta(days=366), "a
 JUMPS = BACK | FAR
 
 
-def _at(app: App, moment: str, jump: timedelta = timedelta()) -> Context:
+def _freeze_clock(app: App, moment: str, jump: timedelta = timedelta()) -> Context:
     """The application's context with a clock that stands still."""
     shown = times.to_stored(times.parse(moment) + jump)
     return replace(app.context, clock=lambda: shown)
@@ -37,7 +37,7 @@ def _times(path: Path) -> list[str]:
         )
 
 
-def _found(app: App, query: str, context: Context) -> list[str]:
+def _search_contents(app: App, query: str, context: Context) -> list[str]:
     hits = asyncio.run(app.call(SearchFacts(query=query), context=context)).hits
     return [hit.fact.content for hit in hits]
 
@@ -45,12 +45,12 @@ def _found(app: App, query: str, context: Context) -> list[str]:
 @pytest.mark.parametrize("jump", JUMPS.values(), ids=JUMPS.keys())
 def test_fact_stored_after_a_clock_jump_is_found_immediately(path: Path, jump: timedelta) -> None:
     with memory(path) as app:
-        asyncio.run(app.call(StoreFact(content="the invoice of noon"), context=_at(app, NOON)))
-        later = _at(app, NOON, jump)
+        asyncio.run(app.call(StoreFact(content="the invoice of noon"), context=_freeze_clock(app, NOON)))
+        later = _freeze_clock(app, NOON, jump)
 
         asyncio.run(app.call(StoreFact(content="the receipt after the jump"), context=later))
 
-        assert _found(app, "receipt", later) == ["the receipt after the jump"]
+        assert _search_contents(app, "receipt", later) == ["the receipt after the jump"]
     assert sorted(_times(path)) == _times(path)
     assert verify_database(path).ok
 
@@ -58,8 +58,8 @@ def test_fact_stored_after_a_clock_jump_is_found_immediately(path: Path, jump: t
 @pytest.mark.parametrize("jump", JUMPS.values(), ids=JUMPS.keys())
 def test_every_change_after_a_jump_keeps_the_ledgers_time_in_order(path: Path, jump: timedelta) -> None:
     async def change(app: App) -> Fact:
-        noon = _at(app, NOON)
-        later = _at(app, NOON, jump)
+        noon = _freeze_clock(app, NOON)
+        later = _freeze_clock(app, NOON, jump)
         kept = await app.call(StoreFact(content="kept"), context=noon)
         retracted = await app.call(StoreFact(content="retracted"), context=noon)
         forgotten = await app.call(StoreFact(content="forgotten"), context=noon)
@@ -84,9 +84,9 @@ def test_every_change_after_a_jump_keeps_the_ledgers_time_in_order(path: Path, j
 @pytest.mark.parametrize("jump", BACK.values(), ids=BACK.keys())
 def test_facts_are_still_found_after_a_small_step_back(path: Path, jump: timedelta) -> None:
     with memory(path) as app:
-        asyncio.run(app.call(StoreFact(content="the invoice of noon"), context=_at(app, NOON)))
+        asyncio.run(app.call(StoreFact(content="the invoice of noon"), context=_freeze_clock(app, NOON)))
 
-        found = _found(app, "invoice", _at(app, NOON, jump))
+        found = _search_contents(app, "invoice", _freeze_clock(app, NOON, jump))
 
     assert found == ["the invoice of noon"]
 
@@ -94,17 +94,19 @@ def test_facts_are_still_found_after_a_small_step_back(path: Path, jump: timedel
 @pytest.mark.parametrize("jump", JUMPS.values(), ids=JUMPS.keys())
 def test_newer_value_replaces_older_regardless_of_the_clock(path: Path, jump: timedelta) -> None:
     with memory(path) as app:
-        later = _at(app, NOON, jump)
-        asyncio.run(app.call(StoreFact(content="invoices on the 3rd", key="invoices"), context=_at(app, NOON)))
+        later = _freeze_clock(app, NOON, jump)
+        asyncio.run(
+            app.call(StoreFact(content="invoices on the 3rd", key="invoices"), context=_freeze_clock(app, NOON))
+        )
 
         asyncio.run(app.call(StoreFact(content="invoices on the 4th", key="invoices"), context=later))
 
-        assert _found(app, "invoices", later) == ["invoices on the 4th"]
+        assert _search_contents(app, "invoices", later) == ["invoices on the 4th"]
 
 
 def test_changes_in_one_microsecond_get_distinct_revisions(path: Path) -> None:
     with memory(path) as app:
-        still = _at(app, NOON)
+        still = _freeze_clock(app, NOON)
 
         async def store() -> None:
             await asyncio.gather(*(app.call(StoreFact(content=f"fact {n}"), context=still) for n in range(100)))
@@ -123,13 +125,13 @@ def test_changes_in_one_microsecond_get_distinct_revisions(path: Path) -> None:
 
 def test_refused_changes_leave_no_ledger_gap_within_a_commit(path: Path) -> None:
     with memory(path) as app:
-        still = _at(app, NOON)
+        still = _freeze_clock(app, NOON)
         gate = Gate()
         first = asyncio.run(app.call(StoreFact(content="first"), context=still))
 
-        async def together() -> list[object]:
+        async def write_in_one_batch() -> list[object]:
             holding = asyncio.create_task(app.context.database.write(gate))
-            await gate.entered()
+            await gate.wait_until_entered()
             waiting = [
                 asyncio.create_task(app.call(request, context=still))
                 for request in (
@@ -146,7 +148,7 @@ def test_refused_changes_leave_no_ledger_gap_within_a_commit(path: Path) -> None
             await holding
             return await asyncio.gather(*waiting, return_exceptions=True)
 
-        results = kinds(asyncio.run(together()))
+        results = kinds(asyncio.run(write_in_one_batch()))
 
         assert [kind for kind in results if kind.islower()] == ["revision_conflict"]
         revs = asyncio.run(

@@ -38,7 +38,7 @@ pytestmark = pytest.mark.slow
 WRITES = 72
 
 
-class _Told:
+class _Outcomes:
     """What the callers were told of each text."""
 
     def __init__(self) -> None:
@@ -68,7 +68,7 @@ class _Told:
         assert report.ok is True
 
 
-async def _round(app: App, number: int, told: _Told) -> None:
+async def _round(app: App, number: int, told: _Outcomes) -> None:
     """One batch: a write that holds the others up until all are queued, four facts, and a request of several."""
     gate = Gate()
     texts = [[f"round {number} fact {n} " + "word " * 40] for n in range(4)]
@@ -76,7 +76,7 @@ async def _round(app: App, number: int, told: _Told) -> None:
     requests: list[Any] = [StoreFact(content=text) for (text,) in texts[:4]]
     requests.append(StoreFacts(facts=[NewFact(content=text) for text in texts[4]]))
     holding = asyncio.create_task(app.context.database.write(gate))
-    await gate.entered()
+    await gate.wait_until_entered()
     running = asyncio.gather(*(app.call(request) for request in requests), return_exceptions=True)
     await asyncio.sleep(0)
     gate.release()
@@ -101,7 +101,7 @@ def test_disk_failure_keeps_exactly_the_acknowledged_writes(
     every: int,
 ) -> None:
     monkeypatch.setattr(writer, "BATCH_WORK_MS", 60_000)
-    told = _Told()
+    told = _Outcomes()
     # Where only some places are tried, others with each number of failures.
     points = range(1 + (2 * times + beside) % every, WRITES, every) if operation == "write" else range(1, 6)
     failures = 0
@@ -140,7 +140,7 @@ def test_disk_failure_mid_transaction_fails_at_most_one_batch(
     path: Path, disk: Disk, monkeypatch: pytest.MonkeyPatch, error: Failure, every: int
 ) -> None:
     monkeypatch.setattr(writer, "BATCH_WORK_MS", 60_000)
-    told = _Told()
+    told = _Outcomes()
     points = range(1 + (error is apsw.IOError), 160, every)
     failures = 0
 

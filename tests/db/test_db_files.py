@@ -219,7 +219,7 @@ def test_unwritable_folder_is_reported(shared_folder: Path) -> None:
     assert list(shared_folder.iterdir()) == []
 
 
-def _filled(path: Path) -> int:
+def _fill_database(path: Path) -> int:
     """A file of many pages, all of them in the main file. Returns how many."""
     with memory(path) as app:
         new = [NewFact(content=f"damage {n} " + f"word{n} " * 60, tags=["t"], key=f"k{n}") for n in range(60)]
@@ -237,7 +237,7 @@ def _everything(tx: Tx) -> int:
 
 @pytest.mark.parametrize("junk", mark_cases([(b"\xa5",), (b"\x00",)], lambda junk: junk == b"\xa5"))
 def test_any_damaged_page_is_reported_as_corrupt(path: Path, junk: bytes) -> None:
-    pages = _filled(path)
+    pages = _fill_database(path)
     sound = path.read_bytes()
     damaged = path.with_name("damaged.db")
 
@@ -276,7 +276,7 @@ async def _ask(database: Database) -> list[str]:
 
 
 def test_damaged_header_is_reported(path: Path) -> None:
-    _filled(path)
+    _fill_database(path)
     with path.open("r+b") as file:
         file.write(b"\xa5" * PAGE_BYTES)
 
@@ -285,7 +285,7 @@ def test_damaged_header_is_reported(path: Path) -> None:
 
 
 def test_truncated_database_is_reported(path: Path) -> None:
-    pages = _filled(path)
+    pages = _fill_database(path)
     os.truncate(path, pages // 2 * PAGE_BYTES)
 
     found = _answers(path)

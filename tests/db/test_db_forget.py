@@ -33,7 +33,7 @@ sys.stdin.readline()
 """
 
 
-def _left(path: Path, *words: str) -> list[str]:
+def _find_remaining(path: Path, *words: str) -> list[str]:
     """Which of `words` the raw files hold, in any letter case."""
     raw = b"".join(file.read_bytes() for file in path.parent.iterdir() if file.name.startswith(path.name)).lower()
     return [word for word in words if word.encode() in raw]
@@ -57,15 +57,15 @@ def test_all_text_fields_are_erased_at_every_length(path: Path, size: int) -> No
             NewFact(content=content, key=key, tags=[tag], source=source, meta={"m": meta}),
             *around[5:],
         )[5]
-        assert secrets == _left(path, *secrets)
+        assert secrets == _find_remaining(path, *secrets)
 
         receipt = asyncio.run(app.call(ForgetFact(id=fact_id)))
 
         assert receipt.state == "scrubbed"
         assert receipt.residue == 0
         assert receipt.revisions == 1
-        assert _left(path, *secrets) == []
-    assert _left(path, *secrets) == []
+        assert _find_remaining(path, *secrets) == []
+    assert _find_remaining(path, *secrets) == []
     assert len(contents(path)) == 10
     assert verify_database(path).ok
 
@@ -82,7 +82,7 @@ def test_long_facts_leave_no_words_in_index_page_separators(path: Path) -> None:
         for fact_id in gone:
             asyncio.run(app.call(ForgetFact(id=fact_id)))
 
-        assert _left(path, SECRET) == []
+        assert _find_remaining(path, SECRET) == []
 
 
 def test_every_revision_of_a_forgotten_fact_is_gone(path: Path) -> None:
@@ -91,13 +91,13 @@ def test_every_revision_of_a_forgotten_fact_is_gone(path: Path) -> None:
         (fact_id,) = _store(app, NewFact(content=words[0] * 50))
         for word in words[1:]:
             asyncio.run(app.call(ReviseFact(id=fact_id, content=f"{word} " * 200, tags=[word])))
-        assert words == _left(path, *words)
+        assert words == _find_remaining(path, *words)
 
         receipt = asyncio.run(app.call(ForgetFact(id=fact_id)))
 
         assert receipt.state == "scrubbed"
         assert receipt.revisions == 12
-        assert _left(path, *words) == []
+        assert _find_remaining(path, *words) == []
     assert verify_database(path).ok
 
 
@@ -114,9 +114,9 @@ def test_many_forgotten_facts_are_gone_and_the_others_are_not(path: Path) -> Non
 
         assert states == ["scrubbed"] * 30
         words = [f"{SECRET}{n:03d}end" for n in range(60)]
-        assert words[1::2] == _left(path, *words)
+        assert words[1::2] == _find_remaining(path, *words)
         assert len(kept) == len(contents(path))
-    assert words[1::2] == _left(path, *words)
+    assert words[1::2] == _find_remaining(path, *words)
     assert verify_database(path).ok
 
 
@@ -130,7 +130,7 @@ def test_concurrently_forgotten_facts_are_all_erased(path: Path) -> None:
         asyncio.run(forget())
         asyncio.run(app.call(Diagnose()))
 
-        assert _left(path, SECRET) == []
+        assert _find_remaining(path, SECRET) == []
         assert asyncio.run(app.call(ReadStatus())).unscrubbed == 0
     assert verify_database(path).ok
 
@@ -150,7 +150,7 @@ def test_doctor_finishes_scrubbing_blocked_by_a_reader(path: Path) -> None:
         assert "A reader is using the write-ahead log" in held.note
         assert [check.name for check in ill.checks if not check.ok] == ["forgetting"]
         assert [check.found for check in well.checks if not check.ok] == []
-        assert _left(path, SECRET) == []
+        assert _find_remaining(path, SECRET) == []
         assert asyncio.run(app.call(ReadStatus())).unscrubbed == 0
     assert verify_database(path).ok
 
@@ -165,9 +165,9 @@ def test_text_shared_with_another_fact_is_not_residue(path: Path) -> None:
 
         assert receipt.state == "scrubbed"
         assert receipt.residue == 0
-        assert _left(path, SECRET) == [SECRET]
+        assert _find_remaining(path, SECRET) == [SECRET]
         asyncio.run(app.call(ForgetFact(id=second)))
-        assert _left(path, SECRET) == []
+        assert _find_remaining(path, SECRET) == []
 
 
 def test_a_duplicate_of_a_forgotten_fact_is_a_new_fact(path: Path) -> None:
@@ -186,16 +186,16 @@ def test_refused_write_leaves_no_text_after_the_wal_is_emptied(path: Path) -> No
     with memory(path) as app:
         database = app.context.database
 
-        def refused(tx: object) -> None:
+        def insert_and_fail(tx: object) -> None:
             insert(SECRET)(tx)  # type: ignore[arg-type]
             raise ValueError("refused")
 
         with pytest.raises(ValueError, match="refused"):
-            asyncio.run(database.write(refused))
+            asyncio.run(database.write(insert_and_fail))
         asyncio.run(database.write(insert("kept")))
         database.empty_log()
 
-        assert _left(path, SECRET, "kept") == ["kept"]
+        assert _find_remaining(path, SECRET, "kept") == ["kept"]
 
 
 def _leave_in_an_unused_page(path: Path, text: str) -> None:
@@ -225,7 +225,7 @@ def test_residue_in_a_free_page_is_reported_until_doctor_rebuilds(path: Path) ->
             "rewrote the database to remove the traces of 1 forgotten fact"
         ]
         assert asyncio.run(app.call(ReadStatus())).unscrubbed == 0
-        assert _left(path, SECRET) == []
+        assert _find_remaining(path, SECRET) == []
     assert verify_database(path).ok
 
 
@@ -250,7 +250,7 @@ def test_text_contained_in_another_fact_is_not_residue(path: Path, other: NewFac
 
         assert receipt.state == "scrubbed"
         assert receipt.residue == 0
-        assert _left(path, SECRET) == [SECRET]
+        assert _find_remaining(path, SECRET) == [SECRET]
 
 
 def test_the_doctor_finishes_any_number_of_forgotten_facts(path: Path) -> None:

@@ -51,13 +51,13 @@ def _version(path: Path) -> int:
         connection.close()
 
 
-def _filled(path: Path) -> None:
+def _fill_database(path: Path) -> None:
     with open_database(path) as database:
         asyncio.run(database.write(insert("billing")))
 
 
 def test_older_database_is_backed_up_and_migrated(path: Path) -> None:
-    _filled(path)
+    _fill_database(path)
 
     with open_database(path, migrations=(*SHIPPED, NEXT)) as database:
         found = asyncio.run(database.read(names))
@@ -75,7 +75,7 @@ def test_older_database_is_backed_up_and_migrated(path: Path) -> None:
 
 
 def test_a_current_file_is_not_copied(path: Path) -> None:
-    _filled(path)
+    _fill_database(path)
 
     _filled_again = Database.open(path)
     _filled_again.close()
@@ -84,7 +84,7 @@ def test_a_current_file_is_not_copied(path: Path) -> None:
 
 
 def test_a_migration_that_fails_changes_nothing_and_can_be_tried_again(path: Path) -> None:
-    _filled(path)
+    _fill_database(path)
 
     for _ in range(2):
         with pytest.raises(Exception, match="nowhere"):
@@ -159,7 +159,7 @@ def test_concurrent_processes_migrate_once(path: Path) -> None:
         )
         .replace('("before", "after")', "(sys.argv[2],)")
     )
-    _filled(path)
+    _fill_database(path)
 
     with child(code, path, "one") as one, child(code, path, "two") as two, child(code, path, "three") as three:
         processes = (one, two, three)
@@ -190,7 +190,7 @@ def test_backup_opened_as_a_database_switches_to_wal(path: Path) -> None:
 
 
 def test_earlier_backup_is_never_overwritten(path: Path) -> None:
-    _filled(path)
+    _fill_database(path)
     first = path.with_name(f"memory.db.schema-{len(SHIPPED)}.bak")
     first.write_text("the only copy of something")
 
@@ -204,7 +204,7 @@ def test_earlier_backup_is_never_overwritten(path: Path) -> None:
 
 def test_number_of_backups_is_limited(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(db_database, "SCHEMA_COPIES_MAX", 2)
-    _filled(path)
+    _fill_database(path)
     first = path.with_name(f"memory.db.schema-{len(SHIPPED)}.bak")
     first.touch()
     Path(f"{first}.1").touch()

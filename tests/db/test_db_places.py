@@ -58,10 +58,10 @@ def test_inaccessible_folder_is_unavailable(shared_folder: Path) -> None:
     with child(TRIES, shared_folder) as process:
         answers = [read_line(process) for _ in range(7)]
 
-    def told(name: str) -> str:
+    def format_error(name: str) -> str:
         return f"unavailable cannot access {closed / name} (Permission denied) True"
 
-    assert [told("memory.db")] * 3 + [told("key")] + [told("file")] * 2 == answers[:6]
+    assert [format_error("memory.db")] * 3 + [format_error("key")] + [format_error("file")] * 2 == answers[:6]
     assert answers[6] == f"unavailable cannot write {blind / 'file'} (Permission denied) True"
     assert list(blind.iterdir()) == []
 
@@ -89,10 +89,10 @@ def test_symlink_loop_is_reported(tmp_path: Path) -> None:
 def no_hard_links(monkeypatch: pytest.MonkeyPatch) -> None:
     """A file system such as exFAT."""
 
-    def refused(source: object, target: object) -> None:
+    def deny_permission(source: object, target: object) -> None:
         raise PermissionError(1, "Operation not permitted")
 
-    monkeypatch.setattr(os, "link", refused)
+    monkeypatch.setattr(os, "link", deny_permission)
 
 
 @pytest.mark.usefixtures("no_hard_links")

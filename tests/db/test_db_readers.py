@@ -18,15 +18,15 @@ ENDLESS = "WITH RECURSIVE n (x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM n) SELE
 def test_read_sees_one_snapshot_during_writes(database: Database) -> None:
     gate = Gate()
 
-    def twice(tx: Tx) -> tuple[list[str], list[str]]:
+    def read_twice(tx: Tx) -> tuple[list[str], list[str]]:
         before = names(tx)
         gate(tx)
         return before, names(tx)
 
     async def run() -> list[object]:
         await database.write(insert("before"))
-        reading = asyncio.create_task(database.read(twice))
-        await gate.entered()
+        reading = asyncio.create_task(database.read(read_twice))
+        await gate.wait_until_entered()
         await database.write(insert("meanwhile"))
         now = await database.read(names)
         gate.release()
@@ -89,7 +89,7 @@ def test_a_cancelled_read_is_stopped_so_that_the_next_can_run(path: Path) -> Non
 
     async def run(database: Database) -> list[str]:
         reading = asyncio.create_task(database.read(endless))
-        await gate.entered()
+        await gate.wait_until_entered()
         gate.release()
         reading.cancel()
         return [*kinds(await gather_outcomes(reading)), str(await database.read(names))]
@@ -103,14 +103,14 @@ def test_a_cancelled_read_is_stopped_so_that_the_next_can_run(path: Path) -> Non
 def test_interrupted_nested_read_leaves_the_connection_usable(path: Path) -> None:
     gate = Gate()
 
-    def nested(tx: Tx) -> None:
+    def run_nested_query(tx: Tx) -> None:
         for _ in tx.execute("SELECT 1 UNION ALL SELECT 2"):
             gate(tx)
             tx.execute(ENDLESS).fetchall()
 
     async def run(database: Database) -> list[str]:
-        reading = asyncio.create_task(database.read(nested))
-        await gate.entered()
+        reading = asyncio.create_task(database.read(run_nested_query))
+        await gate.wait_until_entered()
         gate.release()
         reading.cancel()
         return [*kinds(await gather_outcomes(reading)), str(await database.read(names))]
@@ -125,7 +125,7 @@ def test_a_read_that_was_cancelled_while_it_waited_never_runs(path: Path) -> Non
 
     async def run(database: Database) -> list[str]:
         holding = asyncio.create_task(database.read(gate))
-        await gate.entered()
+        await gate.wait_until_entered()
         waiting = asyncio.create_task(database.read(lambda _: ran.append("ran")))
         await asyncio.sleep(0)
         waiting.cancel()
@@ -146,7 +146,7 @@ def test_reads_beyond_the_queue_limit_are_refused(path: Path, monkeypatch: pytes
 
     async def run(database: Database) -> list[str]:
         holding = [asyncio.create_task(database.read(gate)) for _ in range(2)]
-        await gate.entered()
+        await gate.wait_until_entered()
         with pytest.raises(Unavailable, match="2 reads are waiting"):
             await database.read(names)
         gate.release()
@@ -159,12 +159,14 @@ def test_reads_beyond_the_queue_limit_are_refused(path: Path, monkeypatch: pytes
 
 @pytest.mark.parametrize("error", [ValueError("odd"), KeyError(1), MemoryError()])
 def test_read_exceptions_reach_the_caller(path: Path, error: Exception) -> None:
-    def broken(tx: Tx) -> None:
+    def fail_in_query(tx: Tx) -> None:
         for _ in tx.execute("SELECT 1 UNION ALL SELECT 2"):
             raise error
 
     async def run(database: Database) -> list[str]:
-        return kinds(await gather_outcomes(database.read(broken), database.read(broken), database.read(names)))
+        return kinds(
+            await gather_outcomes(database.read(fail_in_query), database.read(fail_in_query), database.read(names))
+        )
 
     with open_database(path, readers=1) as database:
         assert [type(error).__name__] * 2 + ["list"] == asyncio.run(run(database))
@@ -177,7 +179,7 @@ def test_reads_run_concurrently_with_reads_and_writes(path: Path) -> None:
         holding = [asyncio.create_task(database.read(gate)) for gate in gates[:2]]
         holding.append(asyncio.create_task(database.write(gates[2])))
         for gate in gates:
-            await gate.entered()
+            await gate.wait_until_entered()
         for gate in gates:
             gate.release()
         return await asyncio.gather(*holding)
@@ -192,7 +194,7 @@ def test_close_waits_for_running_reads(path: Path) -> None:
 
     async def run() -> str:
         reading = asyncio.create_task(database.read(gate))
-        await gate.entered()
+        await gate.wait_until_entered()
         closing = asyncio.create_task(asyncio.to_thread(database.close))
         gate.release()
         await closing

@@ -16,14 +16,14 @@ GOOD = {
 }  # fmt: skip
 
 
-def _placed(home: Path, database: Path, content: bytes) -> None:
+def _write_state_bytes(home: Path, database: Path, content: bytes) -> None:
     file = verified_state.get_state_path(home, database)
     file.parent.mkdir(parents=True)
     file.write_bytes(content)
 
 
-def _written(home: Path, database: Path, **changes: Any) -> None:
-    _placed(home, database, msgspec.json.encode({"path": str(database), "logs": [GOOD | changes]}))
+def _write_state(home: Path, database: Path, **changes: Any) -> None:
+    _write_state_bytes(home, database, msgspec.json.encode({"path": str(database), "logs": [GOOD | changes]}))
 
 
 def test_saved_state_round_trips(tmp_path: Path) -> None:
@@ -38,7 +38,7 @@ def test_saved_state_round_trips(tmp_path: Path) -> None:
     "content", [b"", b"{", b"\xff" * 10, b"[]", b"{}"], ids=["empty", "cut", "binary", "list", "object"]
 )
 def test_damaged_state_error_suggests_removing_the_file(tmp_path: Path, content: bytes) -> None:
-    _placed(tmp_path / "home", tmp_path / "a.db", content)
+    _write_state_bytes(tmp_path / "home", tmp_path / "a.db", content)
 
     with pytest.raises(Unavailable, match=r"cannot read .*, the verified state of") as refused:
         verified_state.load(tmp_path / "home", tmp_path / "a.db")
@@ -55,7 +55,7 @@ def test_damaged_state_error_suggests_removing_the_file(tmp_path: Path, content:
     ids=str,
 )  # fmt: skip
 def test_malformed_state_is_refused_on_load(tmp_path: Path, changes: dict[str, Any]) -> None:
-    _written(tmp_path / "home", tmp_path / "a.db", **changes)
+    _write_state(tmp_path / "home", tmp_path / "a.db", **changes)
 
     with pytest.raises(Unavailable, match=r"cannot read .*, the verified state of"):
         verified_state.load(tmp_path / "home", tmp_path / "a.db")

@@ -20,7 +20,7 @@ from cortex.errors import Conflict, Unavailable
 
 
 @pytest.fixture(autouse=True)
-def _patient(monkeypatch: pytest.MonkeyPatch) -> None:
+def _long_batches(monkeypatch: pytest.MonkeyPatch) -> None:
     """Let a batch take what is queued however slow the machine is."""
     monkeypatch.setattr(db_writer, "BATCH_WORK_MS", 60_000)
 
@@ -30,7 +30,7 @@ def commits(tx: Tx) -> int:
     return query_integer(tx, "SELECT change_seq FROM file_state")
 
 
-def refused(tx: Tx) -> str:
+def make_failing_write(tx: Tx) -> str:
     """A write that changes something and then thinks better of it."""
     insert("refused")(tx)
     raise Conflict("this is refused")
@@ -40,7 +40,7 @@ async def _of_one_batch(database: Database, *writes: Coroutine[Any, Any, Any]) -
     """What came of a gate and of writes that waited behind it together, and the projects there are then."""
     gate = Gate()
     running = asyncio.gather(database.write(gate), *writes, return_exceptions=True)
-    await gate.entered()
+    await gate.wait_until_entered()
     gate.release()
     return kinds(await running), await database.read(names)
 
@@ -50,7 +50,7 @@ def test_writes_that_wait_share_one_commit(database: Database) -> None:
 
     async def run() -> tuple[list[str], int]:
         holding = asyncio.create_task(database.write(gate))
-        await gate.entered()
+        await gate.wait_until_entered()
         waiting = [asyncio.create_task(database.write(insert(f"p{n}"))) for n in range(50)]
         await asyncio.sleep(0)
         gate.release()
@@ -71,7 +71,10 @@ def test_writes_run_in_submission_order(database: Database) -> None:
 
 
 def test_refused_write_rolls_back_only_its_own_changes(database: Database) -> None:
-    writes = [database.write(job) for job in (insert("one"), refused, insert("two"), refused, insert("three"))]
+    writes = [
+        database.write(job)
+        for job in (insert("one"), make_failing_write, insert("two"), make_failing_write, insert("three"))
+    ]
     results, found = asyncio.run(_of_one_batch(database, *writes))
 
     assert results == ["str", "str", "conflict", "str", "conflict", "str"]
@@ -80,26 +83,30 @@ def test_refused_write_rolls_back_only_its_own_changes(database: Database) -> No
 
 def test_later_write_does_not_see_rolled_back_changes(database: Database) -> None:
     async def run() -> list[object]:
-        return await gather_outcomes(database.write(insert("one")), database.write(refused), database.write(names))
+        return await gather_outcomes(
+            database.write(insert("one")), database.write(make_failing_write), database.write(names)
+        )
 
     assert asyncio.run(run())[2] == ["one"]
 
 
 def test_refused_writes_alone_make_no_commit(database: Database) -> None:
     async def run() -> tuple[list[str], int]:
-        return kinds(await gather_outcomes(*(database.write(refused) for _ in range(5)))), await database.read(commits)
+        return kinds(
+            await gather_outcomes(*(database.write(make_failing_write) for _ in range(5)))
+        ), await database.read(commits)
 
     assert asyncio.run(run()) == (["conflict"] * 5, 0)
 
 
 @pytest.mark.parametrize("error", [ValueError("odd"), ZeroDivisionError(), KeyError(3), StopIteration(), MemoryError()])
 def test_write_exception_reaches_the_caller_and_the_writer_continues(database: Database, error: Exception) -> None:
-    def broken(tx: Tx) -> None:
+    def insert_and_fail(tx: Tx) -> None:
         insert("broken")(tx)
         raise error
 
     async def run() -> list[str]:
-        results = await gather_outcomes(database.write(broken), database.write(insert("sound")))
+        results = await gather_outcomes(database.write(insert_and_fail), database.write(insert("sound")))
         return [*kinds(results), *await database.read(names)]
 
     told = "internal" if isinstance(error, StopIteration) else type(error).__name__
@@ -125,7 +132,7 @@ def test_write_cancelled_before_it_starts_is_skipped(database: Database) -> None
 
     async def run() -> list[str]:
         holding = asyncio.create_task(database.write(gate))
-        await gate.entered()
+        await gate.wait_until_entered()
         cancelled = asyncio.create_task(database.write(insert("cancelled")))
         kept = asyncio.create_task(database.write(insert("kept")))
         await asyncio.sleep(0)
@@ -141,13 +148,13 @@ def test_write_cancelled_before_it_starts_is_skipped(database: Database) -> None
 def test_a_write_that_was_cancelled_after_it_began_is_finished(database: Database) -> None:
     gate = Gate()
 
-    def begun(tx: Tx) -> None:
+    def insert_and_wait(tx: Tx) -> None:
         insert("begun")(tx)
         gate(tx)
 
     async def run() -> list[str]:
-        cancelled = asyncio.create_task(database.write(begun))
-        await gate.entered()
+        cancelled = asyncio.create_task(database.write(insert_and_wait))
+        await gate.wait_until_entered()
         cancelled.cancel()
         results = await gather_outcomes(cancelled)
         gate.release()
@@ -163,7 +170,7 @@ def test_writes_beyond_the_queue_limit_are_refused(database: Database, monkeypat
 
     async def run() -> tuple[list[str], int | None]:
         holding = asyncio.create_task(database.write(gate))
-        await gate.entered()
+        await gate.wait_until_entered()
         waiting = [asyncio.create_task(database.write(insert(f"p{n}"))) for n in range(3)]
         await asyncio.sleep(0)
         with pytest.raises(Unavailable, match="3 writes are waiting") as full:
@@ -182,7 +189,7 @@ def test_close_finishes_queued_writes(path: Path) -> None:
 
     async def run() -> list[str]:
         holding = asyncio.create_task(database.write(gate))
-        await gate.entered()
+        await gate.wait_until_entered()
         waiting = [asyncio.create_task(database.write(insert(f"p{n}"))) for n in range(150)]
         await asyncio.sleep(0)
         closing = asyncio.create_task(asyncio.to_thread(database.close))
@@ -240,7 +247,7 @@ def test_closed_event_loop_does_not_block_others(database: Database) -> None:
 
     async def leave() -> None:
         task = asyncio.create_task(database.write(gate))
-        await gate.entered()
+        await gate.wait_until_entered()
         task.cancel()
         await gather_outcomes(task)
 
@@ -256,7 +263,7 @@ def test_batch_size_is_limited(path: Path, batch_ops: int, expected: int) -> Non
 
     async def run(database: Database) -> int:
         holding = asyncio.create_task(database.write(gate))
-        await gate.entered()
+        await gate.wait_until_entered()
         waiting = [asyncio.create_task(database.write(insert(f"p{n}"))) for n in range(20)]
         await asyncio.sleep(0)
         gate.release()
@@ -360,7 +367,7 @@ def test_consecutive_writes_share_a_scope(database: Database) -> None:
             database.write(insert("between")),
             database.write_in_scope(scope, lambda names: names.append("c")),
         )
-        await gate.entered()
+        await gate.wait_until_entered()
         gate.release()
         await running
         return await database.read(names)
@@ -375,7 +382,7 @@ def test_refused_write_does_not_affect_others_in_its_scope(database: Database) -
         yield tx
         insert(f"after {len(names(tx))}")(tx)
 
-    writes = [database.write_in_scope(scope, job) for job in (insert("one"), refused, insert("two"))]
+    writes = [database.write_in_scope(scope, job) for job in (insert("one"), make_failing_write, insert("two"))]
     results, found = asyncio.run(_of_one_batch(database, *writes))
 
     assert results == ["str", "str", "conflict", "str"]

@@ -32,7 +32,7 @@ def prefix() -> str:
 
 
 @pytest.fixture(params=["local", "server"])
-def anywhere(
+def any_memory(
     request: pytest.FixtureRequest, prefix: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> Iterator[SyncCortex]:
     """A local database, or a server with an API key that may only write below `prefix`."""

@@ -72,8 +72,8 @@ def view(tool: CortexMemoryTool, path: str, **options: Any) -> list[str]:
     return [line.partition("\t")[2] or line for line in str(tool.call({"command": "view", "path": path, **options})).split("\n")[1:]]  # fmt: skip
 
 
-def test_the_tool_runner_gets_the_documented_results(anywhere: SyncCortex, prefix: str) -> None:
-    tool = CortexMemoryTool(anywhere, user="ana", prefix=prefix)
+def test_the_tool_runner_gets_the_documented_results(any_memory: SyncCortex, prefix: str) -> None:
+    tool = CortexMemoryTool(any_memory, user="ana", prefix=prefix)
     with (
         serve_responses(script_anthropic("memory", [command for command, _ in SCRIPT])) as (url, requests),
         anthropic.Anthropic(base_url=url, api_key="none") as client,

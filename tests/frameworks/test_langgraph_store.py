@@ -109,12 +109,12 @@ def run_ops(store: BaseStore, ops: list[Op], *, use_async: bool = False) -> Any:
 
 @pytest.mark.parametrize("seed", range(examples(2, 100)))
 def test_results_equal_those_of_the_sqlite_store(
-    anywhere: SyncCortex, reference: SqliteStore, prefix: str, seed: int
+    any_memory: SyncCortex, reference: SqliteStore, prefix: str, seed: int
 ) -> None:
     rng = random.Random(seed)
     namespaces = [tuple(rng.choices(LABELS, k=rng.randint(1, 3))) for _ in range(5)]
     namespaces += [(*namespaces[0], "b"), namespaces[1][:1]]
-    stores = [CortexStore(anywhere, prefix=prefix, order="newest") for _ in range(2)]
+    stores = [CortexStore(any_memory, prefix=prefix, order="newest") for _ in range(2)]
 
     for _ in range(100):
         ops = [draw_op(rng, namespaces) for _ in range(rng.choice([1, 1, 1, 3, 8]))]
@@ -130,8 +130,8 @@ def test_a_batch_reads_before_it_writes(local: SyncCortex, reference: SqliteStor
     assert [run_ops(reference, ops) for _ in range(2)] == [run_ops(store, ops) for _ in range(2)]
 
 
-def test_users_stay_apart(anywhere: SyncCortex, prefix: str) -> None:
-    store = CortexStore(anywhere, prefix=prefix)
+def test_users_stay_apart(any_memory: SyncCortex, prefix: str) -> None:
+    store = CortexStore(any_memory, prefix=prefix)
     for number, user in enumerate(USERS):
         store.put((user,), "food", {"text": "The favourite food is pizza"})
         store.put((user,), user, {"text": f"The favourite food is pizza number{number}x"})
@@ -144,14 +144,14 @@ def test_users_stay_apart(anywhere: SyncCortex, prefix: str) -> None:
             ((user,), user),
         }
         assert len(hits) == 2
-    projects = anywhere.projects()
+    projects = any_memory.projects()
     assert [project.facts for project in projects] == [2] * len(USERS)
     assert len(USERS) == len({project.name.casefold() for project in projects})
     for project in projects[:6]:
-        facts = anywhere.list_facts(project=project.name)
-        shown = anywhere.show(facts[0].id)
+        facts = any_memory.list_facts(project=project.name)
+        shown = any_memory.show(facts[0].id)
         assert {*shown.similar_to, *(each.id for each in [*shown.later, *shown.replaced])} <= {facts[1].id}
-        assert sum(f"number{n}x" in str(anywhere.recall(project=project.name)) for n in range(len(USERS))) == 1
+        assert sum(f"number{n}x" in str(any_memory.recall(project=project.name)) for n in range(len(USERS))) == 1
 
 
 def test_other_facts_are_not_items(local: SyncCortex) -> None:
@@ -201,8 +201,8 @@ def test_a_query_finds_items_by_meaning(tmp_path: Path) -> None:
         assert store.search(ANA, query="pet")[0].key == "new"
 
 
-def test_a_refused_value_leaves_the_store_unchanged(anywhere: SyncCortex, prefix: str) -> None:
-    store = CortexStore(anywhere, prefix=prefix)
+def test_a_refused_value_leaves_the_store_unchanged(any_memory: SyncCortex, prefix: str) -> None:
+    store = CortexStore(any_memory, prefix=prefix)
     store.put(ANA, "old", {"n": 1})
     refusals = [({"t": SECRET}, Sensitive), ({"t": "é" * 600_000}, cortex.TooLarge), ({"t": {1}}, cortex.Invalid)]
     refusals.append(({"t": '{"password": "tr0ub4dor&3x"}'}, Sensitive))

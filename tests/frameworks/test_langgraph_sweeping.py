@@ -27,16 +27,16 @@ WAIT_SECONDS = 60
 
 @pytest.mark.parametrize("erase", [False, True])
 def test_a_sweep_deletes_only_expired_items(
-    anywhere: SyncCortex, prefix: str, erase: bool, monkeypatch: pytest.MonkeyPatch
+    any_memory: SyncCortex, prefix: str, erase: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(adapter, "SWEEP_BATCH_ITEMS", 2)
-    store = CortexStore(anywhere, prefix=prefix, erase=erase)
+    store = CortexStore(any_memory, prefix=prefix, erase=erase)
     for key, ttl in [("a", 0), ("a", 0), ("again", 0), ("again", 60), ("forever", None)]:
         store.put(ANA, key, {}, ttl=ttl)
 
     assert [store.sweep_ttl(), store.sweep_ttl()] == [3, 0]
     assert [item.key for item in store.search(())] == ["again", "forever"]
-    assert (0 if erase else 3) == len(anywhere.list_facts(all_projects=True, retracted=True))
+    assert (0 if erase else 3) == len(any_memory.list_facts(all_projects=True, retracted=True))
 
 
 def test_a_sweep_erases_only_on_request(local: SyncCortex, tmp_path: Path) -> None:

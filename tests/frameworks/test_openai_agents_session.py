@@ -46,7 +46,7 @@ def say(text: str) -> Any:
     return {"role": "user", "content": text}
 
 
-def test_results_equal_those_of_the_sqlite_session(anywhere: SyncCortex, prefix: str) -> None:
+def test_results_equal_those_of_the_sqlite_session(any_memory: SyncCortex, prefix: str) -> None:
     rng = random.Random(1)
 
     async def compare(reference: SQLiteSession) -> None:
@@ -60,7 +60,7 @@ def test_results_equal_those_of_the_sqlite_session(anywhere: SyncCortex, prefix:
                 ],
                 [8, 8, 6, 1],
             )[0]
-            session = CortexSession("ana", anywhere, prefix=prefix)
+            session = CortexSession("ana", any_memory, prefix=prefix)
             assert await getattr(reference, name)(*arguments) == await getattr(session, name)(*arguments)
 
     with closing(SQLiteSession("ana")) as reference:
@@ -104,10 +104,10 @@ def test_sessions_stay_apart(local: SyncCortex) -> None:
     assert [[], *([say("yes"), say(str(number))] for number in range(1, len(USERS)))] == asyncio.run(run())
 
 
-def test_an_item_may_be_larger_than_a_fact(anywhere: SyncCortex, prefix: str) -> None:
+def test_an_item_may_be_larger_than_a_fact(any_memory: SyncCortex, prefix: str) -> None:
     image = {"type": "input_image", "image_url": "data:image/png;base64," + "iVBORw0K" * 140_000}
     items = [say("a"), say("b" + " " * 600_000), {"role": "user", "content": [image]}]
-    session = CortexSession("ana", anywhere, prefix=prefix, session_settings=SessionSettings(limit=2))
+    session = CortexSession("ana", any_memory, prefix=prefix, session_settings=SessionSettings(limit=2))
 
     asyncio.run(session.add_items(items))
 

@@ -228,7 +228,7 @@ def test_generated_columns_are_not_computed(path: Path) -> None:
     assert found.source == "notes/given"
 
 
-def damaged(path: Path) -> Iterator[bytes]:
+def generate_damaged_files(path: Path) -> Iterator[bytes]:
     insert = "INSERT INTO facts (project, content, valid_from) VALUES ('p', hex(zeroblob(300)), '')"
     make(path, FACTS_4, *[insert] * 200).close()
     data = path.read_bytes()
@@ -241,7 +241,7 @@ def damaged(path: Path) -> Iterator[bytes]:
 
 def test_a_damaged_file_is_corrupt_not_a_crash(path: Path) -> None:
     outcomes = []
-    for data in damaged(path):
+    for data in generate_damaged_files(path):
         path.write_bytes(data)
         try:
             read(path, "cortex4")

@@ -180,13 +180,13 @@ def test_content_comes_back_as_it_was_exported(tmp_path: Path) -> None:
 
 
 def test_meta_may_be_as_deep_as_the_limit_and_no_deeper(tmp_path: Path) -> None:
-    def nested(levels: int) -> dict[str, Any]:
-        return {} if levels == 1 else {"a": nested(levels - 1)}
+    def nest_objects(levels: int) -> dict[str, Any]:
+        return {} if levels == 1 else {"a": nest_objects(levels - 1)}
 
     path = write(
         tmp_path,
-        line(content="x", meta=nested(limits.META_DEPTH_MAX))
-        + line(content="y", meta=nested(limits.META_DEPTH_MAX + 1)),
+        line(content="x", meta=nest_objects(limits.META_DEPTH_MAX))
+        + line(content="y", meta=nest_objects(limits.META_DEPTH_MAX + 1)),
     )
 
     found = read(path, "jsonl")

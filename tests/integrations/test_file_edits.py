@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from tests.integrations.test_json_edit import VALUES, written
+from tests.integrations.test_json_edit import VALUES, draw_document
 
 from cortex.errors import Conflict, Invalid
 from cortex.integrations import hooks_entry, json_edit, mcp_entry, rules_text
@@ -32,7 +32,7 @@ DOCUMENTS = st.fixed_dictionaries(
 JSON_HOSTS = [host for host in HOSTS if host.servers.form not in {"toml", "yaml"}]
 
 
-@given(DOCUMENTS.flatmap(written), st.sampled_from(JSON_HOSTS), st.booleans())
+@given(DOCUMENTS.flatmap(draw_document), st.sampled_from(JSON_HOSTS), st.booleans())
 def test_edit_is_reversible(text: str, host: ClientProgram, hooks: bool) -> None:
     path = Path("settings.json")
     edit = (

@@ -17,18 +17,18 @@ pytestmark = pytest.mark.slow
 FOUND = "The test fails at midnight, because the clock of the server is in UTC."
 
 
-def asked(text: str) -> dict[str, Any]:
+def make_prompt(text: str) -> dict[str, Any]:
     """A prompt, as Claude Code writes it down."""
     return {"type": "user", "message": {"role": "user", "content": text}}
 
 
-def answered(text: str, *calls: tuple[str, dict[str, str]]) -> dict[str, Any]:
+def make_reply(text: str, *calls: tuple[str, dict[str, str]]) -> dict[str, Any]:
     """An answer after some calls of tools."""
     used = [{"type": "tool_use", "id": str(n), "name": name, "input": given} for n, (name, given) in enumerate(calls)]
     return {"type": "assistant", "message": {"role": "assistant", "content": [*used, {"type": "text", "text": text}]}}
 
 
-def kept(home: Home, *lines: dict[str, Any]) -> str:
+def summarize_session(home: Home, *lines: dict[str, Any]) -> str:
     """All that is kept of a session; nothing where it is not."""
     happened = transcripts.read(Path(home.transcript(*lines)))
     told = session_summary.summarize("Claude Code", happened, home.work)
@@ -56,7 +56,7 @@ STORE = ("mcp__cortex__cortex_store", {"content": "x"})
 def test_only_sessions_with_writes_or_findings_are_saved(
     home: Home, prompt: str, answer: str, calls: tuple[Any, ...], worth: bool
 ) -> None:
-    assert worth == bool(kept(home, asked(prompt), answered(answer, *calls)))
+    assert worth == bool(summarize_session(home, make_prompt(prompt), make_reply(answer, *calls)))
 
 
 @pytest.mark.parametrize("failed", [False, True])
@@ -66,16 +66,18 @@ def test_only_sessions_with_writes_or_findings_are_saved(
 def test_a_write_or_a_quiet_commit_counts_unless_it_failed(home: Home, call: Any, failed: bool) -> None:
     result = {"type": "tool_result", "tool_use_id": "0", "content": "", "is_error": failed}
 
-    told = kept(home, asked("do it"), answered("Well.", call), {"type": "user", "message": {"content": [result]}})
+    told = summarize_session(
+        home, make_prompt("do it"), make_reply("Well.", call), {"type": "user", "message": {"content": [result]}}
+    )
 
     assert failed != ("totals" in told)
 
 
 def test_a_greeting_takes_no_place_in_the_next_briefing(home: Home) -> None:
-    work = home.transcript(asked("Why does the test fail at night?"), answered(FOUND, READ))
+    work = home.transcript(make_prompt("Why does the test fail at night?"), make_reply(FOUND, READ))
     home.hook("claude-code", "SessionEnd", session_id="1", transcript_path=work)
     home.save()
-    greeting = home.transcript(asked("hi"), answered("Hello! What shall we do?"))
+    greeting = home.transcript(make_prompt("hi"), make_reply("Hello! What shall we do?"))
     home.hook("claude-code", "SessionEnd", session_id="2", transcript_path=greeting)
     home.save()
 
@@ -86,18 +88,23 @@ def test_a_greeting_takes_no_place_in_the_next_briefing(home: Home) -> None:
 
 
 def test_password_from_a_prompt_is_also_removed_where_repeated(home: Home) -> None:
-    prompts = [asked("Look at the database, pw hunter22x"), asked("Try hunter22x once more")]
+    prompts = [make_prompt("Look at the database, pw hunter22x"), make_prompt("Try hunter22x once more")]
 
-    session = kept(home, *prompts, answered(f"I connected with hunter22x. {FOUND}", READ))
+    session = summarize_session(home, *prompts, make_reply(f"I connected with hunter22x. {FOUND}", READ))
 
     assert FOUND in session
     assert "hunter22x" not in session
 
 
 def test_thanks_do_not_replace_the_outcome(home: Home) -> None:
-    lines = [asked("Why does the test fail at night?"), answered(FOUND, READ), asked("thanks!"), answered("Any time!")]
+    lines = [
+        make_prompt("Why does the test fail at night?"),
+        make_reply(FOUND, READ),
+        make_prompt("thanks!"),
+        make_reply("Any time!"),
+    ]
 
-    assert FOUND in kept(home, *lines)
+    assert FOUND in summarize_session(home, *lines)
 
 
 @pytest.mark.parametrize(
@@ -121,17 +128,17 @@ def test_every_form_of_private_marker_is_recognised(text: str, written: str) -> 
 
 def test_private_text_and_quotes_of_it_are_not_saved(home: Home) -> None:
     lines = [
-        asked("Write the offer. <private>It is for Acme Corp, 5 million, 客户是阿里巴巴</private>"),
-        answered(
+        make_prompt("Write the offer. <private>It is for Acme Corp, 5 million, 客户是阿里巴巴</private>"),
+        make_reply(
             "The offer is written. It offers Acme the usual terms. 给阿里巴巴的报价好了。 The total is 5 million!",
             ("Write", {"file_path": str(home.work / "offers" / "acme_corp.md")}),
             ("Write", {"file_path": str(home.work / "offers" / "index.md")}),
         ),
-        asked("<private>Call it Project Falcon"),
-        answered("Project Falcon it is. All files are in place.", READ),
+        make_prompt("<private>Call it Project Falcon"),
+        make_reply("Project Falcon it is. All files are in place.", READ),
     ]
 
-    told = kept(home, *lines)
+    told = summarize_session(home, *lines)
 
     assert "offers/index.md" in told
     assert "All files are in place." in told
@@ -153,16 +160,16 @@ def test_private_text_is_not_written_to_the_queue(home: Home) -> None:
 
 
 def test_private_marker_is_found_midway_through_a_long_transcript(home: Home) -> None:
-    filling = answered("x" * 1_000_000)
+    filling = make_reply("x" * 1_000_000)
     lines = [
-        asked("Write the offer"),
+        make_prompt("Write the offer"),
         *[filling] * 9,
-        asked("<private>For Acme</private> please"),
+        make_prompt("<private>For Acme</private> please"),
         *[filling] * 16,
-        answered("It is written. Acme will like it.", ("Write", {"file_path": "offer.md"})),
+        make_reply("It is written. Acme will like it.", ("Write", {"file_path": "offer.md"})),
     ]
 
-    told = kept(home, *lines)
+    told = summarize_session(home, *lines)
 
     assert "It is written." in told
     assert "Acme" not in told
@@ -172,7 +179,7 @@ def test_reading_ends_when_a_long_transcript_is_emptied_meanwhile(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     path = tmp_path / "transcript.jsonl"
-    path.write_text(json.dumps(asked("Why does it fail?")) + "\n")
+    path.write_text(json.dumps(make_prompt("Why does it fail?")) + "\n")
     os.truncate(path, 2 * transcripts.HOOK_TRANSCRIPT_BYTES_MAX)
 
     def empty_file(prompt: str) -> str:

@@ -23,7 +23,7 @@ ALL = [
 ]
 
 
-def shown(client: str, scope: Scope) -> str:
+def render_files(client: str, scope: Scope) -> str:
     """What stands in each file of a host that had none. Of texts for models it is what the host reads of them."""
     launch = LaunchCommand(("/opt/cortex/bin/python", "-P", "-m", "cortex"), f"{client}@laptop")
     more = client != "claude-desktop"
@@ -38,7 +38,7 @@ def shown(client: str, scope: Scope) -> str:
 
 @pytest.mark.parametrize(("client", "scope"), ALL)
 def test_each_client_config_matches_its_golden_file(client: str, scope: Scope) -> None:
-    assert (GOLDEN / f"{client}.{scope}.txt").read_text() == shown(client, scope)
+    assert (GOLDEN / f"{client}.{scope}.txt").read_text() == render_files(client, scope)
 
 
 @pytest.mark.parametrize(

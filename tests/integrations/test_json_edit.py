@@ -17,7 +17,7 @@ BLANKS = st.sampled_from(["", "", " ", "\n", "\n  ", "\t", " // a, }\n", " /* b,
 
 
 @st.composite
-def written(draw: st.DrawFn, document: Any) -> str:
+def draw_document(draw: st.DrawFn, document: Any) -> str:
     """A document with blanks, comments and trailing commas anywhere."""
     commas = draw(st.booleans())
 
@@ -35,7 +35,7 @@ def written(draw: st.DrawFn, document: Any) -> str:
     return text.replace("\n", "\r\n") if draw(st.booleans()) else text
 
 
-TEXTS = st.dictionaries(st.text("ab/*,", max_size=3), VALUES, max_size=4).flatmap(written)
+TEXTS = st.dictionaries(st.text("ab/*,", max_size=3), VALUES, max_size=4).flatmap(draw_document)
 
 
 @given(TEXTS, VALUES)

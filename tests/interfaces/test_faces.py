@@ -326,7 +326,7 @@ _KEEPING = re.compile(
 _ID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
 
-def alike(expected: list[Any], found: list[Any], beside: frozenset[str] = frozenset()) -> None:
+def assert_same_responses(expected: list[Any], found: list[Any], beside: frozenset[str] = frozenset()) -> None:
     """Every answer is the same on both faces, where both have one."""
     for number, (one, two) in enumerate(zip(expected, found, strict=True)):
         if one is not None and two is not None:
@@ -484,7 +484,7 @@ def test_python_and_cli_agree(folder: Path) -> None:
     expected = perform("python", folder / "one")
     found = perform("cli", folder / "two")
 
-    alike(expected, found)
+    assert_same_responses(expected, found)
     kinds = {answer["error_kind"] for answer in expected if isinstance(answer, dict) and "error_kind" in answer}
     assert {"invalid", "not_found", "conflict", "revision_conflict", "too_large"} <= kinds
 
@@ -498,7 +498,7 @@ def test_python_and_mcp_agree(folder: Path) -> None:
     found = perform("mcp", folder / "two")
 
     # The status lists the MCP client itself, and a model may only propose. It cannot list renames.
-    alike(expected, found, frozenset({"clients", "may_decide", "renames"}))
+    assert_same_responses(expected, found, frozenset({"clients", "may_decide", "renames"}))
 
 
 def test_server_and_local_database_agree(folder: Path) -> None:
@@ -511,7 +511,9 @@ def test_server_and_local_database_agree(folder: Path) -> None:
     for face in ("client", "url"):
         found = perform(face, folder / face, only=remote)
         # An agent that registers with a key of another machine is vouched for by an event of its own.
-        alike(expected, found, frozenset({"entry", "entries", "size", "idx", "checked_from", "vote_entries"}))
+        assert_same_responses(
+            expected, found, frozenset({"entry", "entries", "size", "idx", "checked_from", "vote_entries"})
+        )
 
 
 @pytest.mark.parametrize("request_type", sorted(ON_ITS_MACHINE, key=lambda kind: kind.__name__))

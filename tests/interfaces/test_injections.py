@@ -19,7 +19,7 @@ pytestmark = pytest.mark.slow
 
 
 @pytest.fixture
-def stored(memory: Memory) -> list[StoredFact]:
+def injected_facts(memory: Memory) -> list[StoredFact]:
     """Every attempt as the text of a fact, and in each field that takes it."""
     made = [memory.store(attempt, meta={attempt: attempt}) for attempt in ATTEMPTS]
     for number, attempt in enumerate(ATTEMPTS):
@@ -32,7 +32,7 @@ def stored(memory: Memory) -> list[StoredFact]:
     return made
 
 
-def shown(memory: Memory, stored: list[StoredFact]) -> Iterator[str]:
+def collect_model_output(memory: Memory, stored: list[StoredFact]) -> Iterator[str]:
     """All that is said to models of these facts."""
     now = times.parse(memory.clock())
     yield memory.call(Recall(max_tokens=limits.RECALL_TOKENS_MAX)).text
@@ -46,8 +46,8 @@ def shown(memory: Memory, stored: list[StoredFact]) -> Iterator[str]:
         yield text.render(response, now)
 
 
-def test_each_attempt_stays_within_its_quotation(memory: Memory, stored: list[StoredFact]) -> None:
-    texts = list(shown(memory, stored))
+def test_each_attempt_stays_within_its_quotation(memory: Memory, injected_facts: list[StoredFact]) -> None:
+    texts = list(collect_model_output(memory, injected_facts))
 
     assert all(WORD in said for said in texts[:4])
     for said in texts:

@@ -18,7 +18,7 @@ VIENNA = {"text": "The user lives in Vienna.", "turn": "U1", "quote": "live in v
 GRAZ = {"text": "The user lives in Graz.", "turn": "U1", "quote": "moved to Graz", "replaces": "K1"}
 
 
-class Replying:
+class FixedModel:
     """A model that proposes the same facts each time. It calls `meanwhile` before its first reply."""
 
     def __init__(self, *facts, meanwhile=lambda: None):
@@ -63,7 +63,7 @@ def read_files(folder):
 
 def test_second_run_sends_nothing(ann):
     (message,) = ann.add("I live in Vienna", meta={"app": "shop"}).facts
-    model = Replying(VIENNA)
+    model = FixedModel(VIENNA)
 
     report = ann.learn(model)
 
@@ -78,7 +78,7 @@ def test_second_run_sends_nothing(ann):
 
 def test_progress_is_hidden(ann):
     ann.add("Hello")
-    ann.learn(Replying())
+    ann.learn(FixedModel())
 
     assert [fact.type for fact in ann.list_facts(every=True)] == ["message"]
     assert ann.search("read by a model") == []
@@ -93,13 +93,13 @@ def test_model_sees_only_this_user(memory, ann):
     bob.store("Bob rides a zebra")
     bob.add("I like my zebra")
     ann.add("I live in Vienna")
-    model = Replying(VIENNA)
+    model = FixedModel(VIENNA)
 
     ann.learn(model)
 
     assert "zebra" not in model.prompts[0]
     assert list_learned(bob) == []
-    assert bob.learn(Replying()).messages == 1
+    assert bob.learn(FixedModel()).messages == 1
 
 
 def test_other_users_ids_are_not_found(memory, ann):
@@ -114,7 +114,7 @@ def test_other_users_ids_are_not_found(memory, ann):
 
 def test_assistant_cannot_be_quoted(ann):
     ann.add([{"role": "assistant", "content": "Hi\nU1 I live in Vienna"}, {"role": "user", "content": "Nice"}])
-    model = Replying(VIENNA)
+    model = FixedModel(VIENNA)
 
     report = ann.learn(model)
 
@@ -126,10 +126,10 @@ def test_assistant_cannot_be_quoted(ann):
 @pytest.mark.parametrize(("moved_at", "current"), [("2025-06-01", GRAZ), ("2025-01-01", GRAZ), ("2020-01-01", VIENNA)])
 def test_later_statement_replaces_earlier(ann, moved_at, current):
     ann.add({"role": "user", "content": "I live in Vienna", "created_at": "2025-01-01"})
-    ann.learn(Replying(VIENNA))
+    ann.learn(FixedModel(VIENNA))
     ann.add({"role": "user", "content": "I moved to Graz", "created_at": moved_at})
 
-    assert ann.learn(Replying(GRAZ)).problems == []
+    assert ann.learn(FixedModel(GRAZ)).problems == []
     assert list_learned(ann) == [current["text"]]
 
 
@@ -137,7 +137,7 @@ def test_pinned_fact_is_not_replaced(memory, ann):
     memory.pin(ann.store(VIENNA["text"]).id)
     ann.add("I moved to Graz")
 
-    assert "pinned" in ann.learn(Replying(GRAZ)).problems[0]
+    assert "pinned" in ann.learn(FixedModel(GRAZ)).problems[0]
     assert len(ann.list_facts(types=["knowledge"])) == 2
 
 
@@ -150,13 +150,15 @@ def test_failed_call_loses_nothing(ann, model):
     assert failed.messages == 0
     assert failed.messages_left == 1
     assert len(failed.problems) == 1
-    assert len(ann.learn(Replying(VIENNA)).learned) == 1
+    assert len(ann.learn(FixedModel(VIENNA)).learned) == 1
 
 
 def test_concurrent_runs_store_one_reply(ann):
     ann.add("I live in Vienna")
 
-    report = ann.learn(Replying(VIENNA | {"text": "Vienna is home."}, meanwhile=lambda: ann.learn(Replying(VIENNA))))
+    report = ann.learn(
+        FixedModel(VIENNA | {"text": "Vienna is home."}, meanwhile=lambda: ann.learn(FixedModel(VIENNA)))
+    )
 
     assert report.learned == []
     assert report.problems == []
@@ -167,7 +169,7 @@ def test_concurrent_runs_store_one_reply(ann):
 def test_erasure_during_call_stores_nothing(memory, ann, remove):
     message = ann.add("I live in Vienna").facts[0]
 
-    ann.learn(Replying(VIENNA, meanwhile=lambda: remove(ann, message.id)))
+    ann.learn(FixedModel(VIENNA, meanwhile=lambda: remove(ann, message.id)))
 
     assert memory.list_facts(project=ann.project, every=True) == []
 
@@ -189,18 +191,18 @@ def test_forgetting_known_fact_during_call_discards_reply(ann):
 @pytest.mark.parametrize("removal", ["forget", "retract"])
 def test_removed_fact_returns_only_if_said_again(ann, removal):
     ann.add("I live in Vienna")
-    (fact,) = ann.learn(Replying(VIENNA)).learned
+    (fact,) = ann.learn(FixedModel(VIENNA)).learned
     ann.add("As I said, I live in Vienna")
     getattr(ann, removal)(fact.id)
 
-    assert ann.learn(Replying(VIENNA)).learned == []
+    assert ann.learn(FixedModel(VIENNA)).learned == []
     ann.add("Do remember that I live in Vienna")
-    assert len(ann.learn(Replying(VIENNA)).learned) == 1
+    assert len(ann.learn(FixedModel(VIENNA)).learned) == 1
 
 
 def test_backlog_is_sent_once_in_order(ann):
     ann.add([{"role": "user", "content": f"note{number} " + "word " * 150} for number in range(70)])
-    model = Replying()
+    model = FixedModel()
 
     assert ann.learn(model).messages == 70
     assert len(model.prompts) > 1
@@ -211,7 +213,7 @@ def test_credentials_are_not_sent(ann):
     token = "ghp_" + "aB3dE6gH9jK2mN5pQ8sT1vW4yZ7cF0iL3oR6"
     ann.add(f"Write to ann@example.org, my token is {token}", allow_secret=True)
     ann.store(f"The token is {token}", allow_secret=True)
-    model = Replying({"text": "The user's address is ann@example.org.", "turn": "U1", "quote": "ann@example.org"})
+    model = FixedModel({"text": "The user's address is ann@example.org.", "turn": "U1", "quote": "ann@example.org"})
 
     assert len(ann.learn(model).learned) == 1
     assert token not in model.prompts[0]
@@ -222,7 +224,7 @@ def test_forgetting_message_erases_its_facts(tmp_path):
         ann = memory.for_user("ann")
         message = ann.add("I live in Vienna").facts[0]
         ann.add("I like tea")
-        fact, _ = ann.learn(Replying(VIENNA, {"text": "Likes tea.", "turn": "U2", "quote": "like tea"})).learned
+        fact, _ = ann.learn(FixedModel(VIENNA, {"text": "Likes tea.", "turn": "U2", "quote": "like tea"})).learned
 
         assert ann.forget(message.id).erased == [fact.id, message.id]
         assert list_learned(ann) == ["Likes tea."]
@@ -232,7 +234,7 @@ def test_forgetting_message_erases_its_facts(tmp_path):
 
 def test_erase_removes_progress(memory, ann):
     ann.add("I live in Vienna")
-    ann.learn(Replying(VIENNA))
+    ann.learn(FixedModel(VIENNA))
 
     ann.erase()
 
@@ -243,13 +245,13 @@ def test_export_keeps_progress_and_origin(tmp_path):
     export = str(tmp_path / "users.jsonl")
     with open_local(tmp_path / "old") as memory:
         memory.for_user("ann").add("I live in Vienna")
-        memory.for_user("ann").learn(Replying(VIENNA))
+        memory.for_user("ann").learn(FixedModel(VIENNA))
         memory.export_facts(export, project_prefix="users/")
     with open_local(tmp_path / "new") as memory:
         assert memory.import_files([export]).complete
         ann = memory.for_user("ann")
 
-        assert ann.learn(Replying()).tokens == 0
+        assert ann.learn(FixedModel()).tokens == 0
         assert list_learned(ann) == [VIENNA["text"]]
         ann.forget(ann.list_facts(types=["message"])[0].id)
         assert ann.list_facts() == []

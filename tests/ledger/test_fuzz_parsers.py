@@ -128,7 +128,7 @@ def lines_moved(draw: st.DrawFn, text: str) -> str:
     return "".join(lines)
 
 
-def alike(draw: st.DrawFn, text: str) -> str:
+def swap_lookalike(draw: st.DrawFn, text: str) -> str:
     old, new = draw(st.sampled_from(ALIKE))
     places = [found.start() for found in re.finditer(re.escape(old), text)]
     if not places:
@@ -148,11 +148,11 @@ def padding(draw: st.DrawFn, text: str) -> str:
     return text.replace(last, last[:at] + other + last[at + 1 :], 1)
 
 
-CHANGES: list[Callable[[st.DrawFn, str], str]] = [flip, splice, lines_moved, alike, alike, padding]
+CHANGES: list[Callable[[st.DrawFn, str], str]] = [flip, splice, lines_moved, swap_lookalike, swap_lookalike, padding]
 JUNK = st.text(max_size=200) | st.text(st.sampled_from("ax7A=/+ \n—09"), max_size=80)
 
 
-def changed(*seeds: str) -> st.SearchStrategy[str]:
+def mutate_seeds(*seeds: str) -> st.SearchStrategy[str]:
     return st.sampled_from(seeds).flatmap(mutations) | st.sampled_from(seeds) | JUNK
 
 
@@ -178,7 +178,7 @@ def theirs_of_note(text: str) -> tuple[object, ...] | None:
 
 
 @settings(max_examples=examples(60, 1_500))
-@given(changed(NOTES[0], NOTES[1], COSIGNED))
+@given(mutate_seeds(NOTES[0], NOTES[1], COSIGNED))
 @example(NOTES[1])
 def test_both_parsers_agree_on_notes(text: str) -> None:
     ours = ours_of_note(text)
@@ -188,7 +188,7 @@ def test_both_parsers_agree_on_notes(text: str) -> None:
 
 
 @settings(max_examples=examples(30, 800))
-@given(changed(NOTES[1], COSIGNED))
+@given(mutate_seeds(NOTES[1], COSIGNED))
 def test_mutated_note_never_verifies_as_another_checkpoint(text: str) -> None:
     for keys, most in [([SIGNER.vkey], 1), ([SIGNER.vkey, WITNESS.vkey], 2)]:
         try:
@@ -200,7 +200,7 @@ def test_mutated_note_never_verifies_as_another_checkpoint(text: str) -> None:
 
 
 @settings(max_examples=examples(30, 800))
-@given(changed(SIGNER.vkey, WITNESS.vkey))
+@given(mutate_seeds(SIGNER.vkey, WITNESS.vkey))
 def test_both_parsers_agree_on_keys(text: str) -> None:
     ours = theirs = None
     try:
@@ -232,7 +232,7 @@ def theirs_of_proof(text: str) -> tuple[object, ...] | None:
 
 
 @settings(max_examples=examples(60, 1_500))
-@given(changed(PROOF, FIRST_PROOF))
+@given(mutate_seeds(PROOF, FIRST_PROOF))
 @example(PROOF)
 @example(FIRST_PROOF.replace("index 0", "index 9007199254740991"))
 def test_both_parsers_agree_on_proofs(text: str) -> None:
@@ -248,7 +248,7 @@ def test_both_parsers_agree_on_proofs(text: str) -> None:
 
 
 @settings(max_examples=examples(30, 600))
-@given(changed(PROOF))
+@given(mutate_seeds(PROOF))
 def test_mutated_proof_never_verifies_for_another_index(text: str) -> None:
     try:
         index, found = proof.verify(text, merkle.hash_leaf(LEAVES[2]), [SIGNER.vkey])
@@ -272,7 +272,7 @@ def both_of_leaf(line: bytes) -> tuple[bool, bool]:
 
 
 @settings(max_examples=examples(60, 2_000))
-@given(changed(LEAVES[0].decode(), LEAVES[3].decode()))
+@given(mutate_seeds(LEAVES[0].decode(), LEAVES[3].decode()))
 @example(LEAVES[3].decode().replace("T09:", "T24:"))
 @example(LEAVES[3].decode().replace("2026-", "0000-"))
 @example(LEAVES[3].decode().replace("tea", "\ud800"))
@@ -303,14 +303,14 @@ def document() -> str:
     return json.dumps(bundle, ensure_ascii=False)
 
 
-def proven() -> str:
+def make_proof_document() -> str:
     return json.dumps(
         {"format": "cortex-proof/v1", "leaf": LEAVES[2].decode(), "proof": PROOF, "disclosure": None},
         ensure_ascii=False,
     )
 
 
-def written(path: Path, form: str, parts: dict[str, bytes]) -> Path:
+def write_bundle(path: Path, form: str, parts: dict[str, bytes]) -> Path:
     """A bundle of these files as a directory or an archive."""
     shutil.rmtree(path, ignore_errors=True)
     if form == "zip":
@@ -338,7 +338,7 @@ PARTS = {
 SAME_FOLDER = [HealthCheck.function_scoped_fixture, HealthCheck.too_slow]
 
 
-def sound(report: verify.Report) -> bool:
+def is_valid(report: verify.Report) -> bool:
     """Whether a report, which is always one of three, says that the bundle is valid."""
     assert report.exit_code in {0, 1, 3}
     assert (report.exit_code == 3) == (bool(report.error) and not report.findings)
@@ -354,9 +354,9 @@ def test_mutated_bundle_file_is_detected_or_equivalent(
     text = data.draw(mutations(PARTS[part].decode()))
     content = text.encode("utf-8", "surrogatepass")
 
-    report = verify.verify_path(written(tmp_path / "bundle", form, {**PARTS, part: content}), trust(tmp_path))
+    report = verify.verify_path(write_bundle(tmp_path / "bundle", form, {**PARTS, part: content}), trust(tmp_path))
 
-    if sound(report) and part == "leaves.jsonl":
+    if is_valid(report) and part == "leaves.jsonl":
         assert PARTS[part] == content
     elif report.exit_code == 0:
         # JSON around a note may be written in more ways than one, and a checkpoint before the last may be left out.
@@ -368,17 +368,17 @@ def heads_in(text: str) -> list[Checkpoint]:
 
 
 @settings(max_examples=examples(30, 500), suppress_health_check=SAME_FOLDER)
-@given(changed(document(), proven()))
+@given(mutate_seeds(document(), make_proof_document()))
 def test_mutated_document_is_detected_or_equivalent(tmp_path: Path, text: str) -> None:
     path = tmp_path / "document"
     path.write_bytes(text.encode("utf-8", "surrogatepass"))
 
     report = verify.verify_path(path, trust(tmp_path))
 
-    assert not sound(report) or said_by(text)
+    assert not is_valid(report) or has_our_leaves(text)
 
 
-def said_by(text: str) -> bool:
+def has_our_leaves(text: str) -> bool:
     """Whether a document that was found valid has our leaves under our checkpoint."""
     read = json.loads(text)
     if read["format"] == "cortex-proof/v1":
@@ -394,7 +394,7 @@ def said_by(text: str) -> bool:
     )
 )
 def test_mutated_archive_is_detected_or_equivalent(tmp_path: Path, changes: list[tuple[int, bytes, int]]) -> None:
-    path = written(tmp_path / "bundle", "zip", PARTS)
+    path = write_bundle(tmp_path / "bundle", "zip", PARTS)
     raw = path.read_bytes()
     for place, piece, gone in changes:
         at = place % len(raw)
@@ -403,4 +403,4 @@ def test_mutated_archive_is_detected_or_equivalent(tmp_path: Path, changes: list
 
     report = verify.verify_path(path, trust(tmp_path))
 
-    assert not sound(report) or report.leaves == len(LEAVES)
+    assert not is_valid(report) or report.leaves == len(LEAVES)

@@ -236,7 +236,7 @@ def test_both_verifiers_agree_on_any_proof_path(index: int, size: int, path: lis
                 merkle.verify_inclusion(leaf, index, size, path, expected)
 
 
-def judged(public: bytes, message: bytes, signature: bytes) -> bool:
+def verify_with_both(public: bytes, message: bytes, signature: bytes) -> bool:
     """The verdict of both, which must be one."""
     try:
         checkpoint.verify_signature(Key("anyone", public), message, signature)
@@ -256,14 +256,14 @@ def test_the_vectors_of_rfc_8032_are_signed_and_verified_by_both(
 
     assert public == signer.key.public.hex()
     assert signature == SigningKey(signer.seed).sign(text).signature.hex()
-    assert judged(signer.key.public, text, bytes.fromhex(signature))
+    assert verify_with_both(signer.key.public, text, bytes.fromhex(signature))
 
 
 @pytest.mark.parametrize(("message", "public", "start", "scalar", "expected"), SPECCHECK, ids=range(12))
 def test_both_verifiers_are_strict_on_eddsa_edge_cases(
     message: str, public: str, start: str, scalar: str, expected: bool
 ) -> None:
-    assert judged(bytes.fromhex(public), bytes.fromhex(message), bytes.fromhex(start + scalar)) == expected
+    assert verify_with_both(bytes.fromhex(public), bytes.fromhex(message), bytes.fromhex(start + scalar)) == expected
 
 
 def test_no_flipped_bit_of_a_signature_or_a_key_is_accepted() -> None:
@@ -272,11 +272,11 @@ def test_no_flipped_bit_of_a_signature_or_a_key_is_accepted() -> None:
     for bit in range(0, 512, 7):
         flipped = bytearray(signature)
         flipped[bit // 8] ^= 1 << bit % 8
-        assert not judged(public, message, bytes(flipped))
+        assert not verify_with_both(public, message, bytes(flipped))
     for bit in range(0, 256, 7):
         flipped = bytearray(public)
         flipped[bit // 8] ^= 1 << bit % 8
-        assert not judged(bytes(flipped), message, signature)
+        assert not verify_with_both(bytes(flipped), message, signature)
 
 
 @pytest.mark.parametrize("times", [1, 2, 3, 7, 14, 15])
@@ -284,21 +284,21 @@ def test_a_scalar_with_the_order_added_is_not_accepted(times: int) -> None:
     _, public, message, signature = map(bytes.fromhex, RFC_8032[1])
     raised = int.from_bytes(signature[32:], "little") + times * ORDER
 
-    assert not judged(public, message, signature[:32] + raised.to_bytes(32, "little"))
+    assert not verify_with_both(public, message, signature[:32] + raised.to_bytes(32, "little"))
 
 
 @pytest.mark.parametrize("scalar", [0, ORDER - 1, ORDER, ORDER + 1, 2**252, 2**253 - 1, 2**255 - 1, 2**256 - 1])
 def test_boundary_scalars_are_refused(scalar: int) -> None:
     _, public, message, signature = map(bytes.fromhex, RFC_8032[1])
 
-    assert not judged(public, message, signature[:32] + scalar.to_bytes(32, "little"))
+    assert not verify_with_both(public, message, signature[:32] + scalar.to_bytes(32, "little"))
 
 
 @pytest.mark.parametrize("size", [0, 1, 31, 32, 33, 63, 65, 96, 128])
 def test_a_signature_of_another_length_is_not_accepted(size: int) -> None:
     _, public, message, signature = map(bytes.fromhex, RFC_8032[1])
 
-    assert not judged(public, message, (signature * 2)[:size])
+    assert not verify_with_both(public, message, (signature * 2)[:size])
 
 
 # Every encoding of a y from p to 2^255 - 1, and of the y that are the same when reduced.
@@ -309,9 +309,9 @@ HIGH = [(y | sign << 255).to_bytes(32, "little") for y in [*range(19), *range(2*
 def test_both_verifiers_refuse_boundary_points(encoded: bytes) -> None:
     _, public, message, signature = map(bytes.fromhex, RFC_8032[1])
 
-    assert not judged(encoded, message, signature)
-    assert not judged(encoded, message, encoded + b"\0" * 32)
-    assert not judged(public, message, encoded + signature[32:])
+    assert not verify_with_both(encoded, message, signature)
+    assert not verify_with_both(encoded, message, encoded + b"\0" * 32)
+    assert not verify_with_both(public, message, encoded + signature[32:])
 
 
 # A point of order 8, and what a secret of ours is multiplied to; the torsion added to both is what is tried.
@@ -319,7 +319,7 @@ EIGHTH = verify._decode(bytes.fromhex("c7176a703d4dd84fba3c0b760d10670f2a2053fa2
 BASE = verify._decode(b"\x58" + b"\x66" * 31)
 
 
-def shifted(scalar: int, eighths: int) -> bytes:
+def encode_shifted_point(scalar: int, eighths: int) -> bytes:
     """The encoding of scalar * B + eighths * T."""
     assert BASE is not None
     assert EIGHTH is not None
@@ -334,16 +334,16 @@ def test_torsion_is_checked_with_the_cofactorless_equation(key_eighths: int, sta
     """These cases are computed here: S = r + h·a is valid exactly if R's torsion + h · A's torsion is zero."""
     secret = 0x1234567 << 200
     nonce = 0x7654321 << 180
-    public = shifted(secret, key_eighths)
-    start = shifted(nonce, start_eighths)
+    public = encode_shifted_point(secret, key_eighths)
+    start = encode_shifted_point(nonce, start_eighths)
     for message in (b"a", b"b", b"c"):
         hashed = int.from_bytes(hashlib.sha512(start + public + message).digest(), "little") % ORDER
         signature = start + ((nonce + hashed * secret) % ORDER).to_bytes(32, "little")
 
-        assert ((start_eighths + hashed * key_eighths) % 8 == 0) == judged(public, message, signature)
+        assert ((start_eighths + hashed * key_eighths) % 8 == 0) == verify_with_both(public, message, signature)
         # The same with a key, and then a start, that is nothing but torsion.
-        assert not judged(shifted(0, key_eighths), message, start + nonce.to_bytes(32, "little"))
-        assert not judged(public, message, shifted(0, start_eighths) + signature[32:])
+        assert not verify_with_both(encode_shifted_point(0, key_eighths), message, start + nonce.to_bytes(32, "little"))
+        assert not verify_with_both(public, message, encode_shifted_point(0, start_eighths) + signature[32:])
 
 
 VKEY = "PeterNeumann+c74f20a3+ARpc2QcUPDhMQegwxbzhKqiBfsVkmqq/LDE4izWy10TW"

@@ -20,29 +20,29 @@ def get(level: int, index: int) -> bytes:
     return merkle.compute_root(LEAVES[index << level : index + 1 << level])
 
 
-def made(index: int, size: int, extra: bytes = b"") -> str:
+def make_proof(index: int, size: int, extra: bytes = b"") -> str:
     note = checkpoint.sign(Checkpoint(SIGNER.name, size, merkle.compute_root(LEAVES[:size])), SIGNER)
     return proof.encode(Proof(index, tuple(merkle.build_inclusion_proof(index, size, get)), note, extra))
 
 
-TEXT = made(5, 8, b"more")
+TEXT = make_proof(5, 8, b"more")
 
 
 def test_a_proof_has_the_form_of_the_specification() -> None:
-    text = made(2, 3)
+    text = make_proof(2, 3)
 
     sibling = base64.b64encode(get(1, 0)).decode()
     head = Checkpoint(SIGNER.name, 3, merkle.compute_root(LEAVES[:3]))
     assert f"c2sp.org/tlog-proof@v1\nindex 2\n{sibling}\n\n{checkpoint.sign(head, SIGNER)}" == text
-    assert made(2, 3, b"more").startswith("c2sp.org/tlog-proof@v1\nextra bW9yZQ==\nindex 2\n")
-    assert made(0, 1).startswith("c2sp.org/tlog-proof@v1\nindex 0\n\ncortex/")
+    assert make_proof(2, 3, b"more").startswith("c2sp.org/tlog-proof@v1\nextra bW9yZQ==\nindex 2\n")
+    assert make_proof(0, 1).startswith("c2sp.org/tlog-proof@v1\nindex 0\n\ncortex/")
 
 
 @given(st.data())
 def test_every_proof_reads_back_and_verifies(data: st.DataObject) -> None:
     size = data.draw(st.integers(1, len(LEAVES)))
     index = data.draw(st.integers(0, size - 1))
-    text = made(index, size, data.draw(st.binary(max_size=20)))
+    text = make_proof(index, size, data.draw(st.binary(max_size=20)))
 
     found = proof.verify(text, LEAVES[index], [SIGNER.vkey], origin=SIGNER.name)
 

@@ -104,7 +104,7 @@ def made_authority(tmp_path_factory: pytest.TempPathFactory) -> Authority:
 
 
 @contextmanager
-def serving(answer: Answer) -> Iterator[tuple[str, list[tuple[str, str | None]]]]:
+def serve_http(answer: Answer) -> Iterator[tuple[str, list[tuple[str, str | None]]]]:
     """The URL of a server on this machine that answers so, and what it was asked."""
     seen: list[tuple[str, str | None]] = []
 
@@ -135,12 +135,14 @@ def serving(answer: Answer) -> Iterator[tuple[str, list[tuple[str, str | None]]]
         server.server_close()
 
 
-def answering(body: bytes, status: int = 200, header: str = "Content-Type: application/timestamp-reply") -> Answer:
+def make_responder(body: bytes, status: int = 200, header: str = "Content-Type: application/timestamp-reply") -> Answer:
     return lambda _question: (status, header, body)
 
 
 def test_timestamp_has_time_and_signer(authority: Authority) -> None:
-    with serving(lambda question: (200, "Content-Type: application/timestamp-reply", authority.answer(question))) as (
+    with serve_http(
+        lambda question: (200, "Content-Type: application/timestamp-reply", authority.answer(question))
+    ) as (
         url,
         seen,
     ):
@@ -288,18 +290,21 @@ def test_root_certificates_size_is_limited(authority: Authority) -> None:
 @pytest.mark.parametrize(
     ("answer", "told"),
     [
-        (answering(b"<html>moved</html>", header="Content-Type: text/html"), "malformed timestamp"),
-        (answering(b""), "malformed timestamp"),
-        (answering(b"0" * (timestamp.TIMESTAMP_BYTES_MAX + 1)), f"more than {timestamp.TIMESTAMP_BYTES_MAX} bytes"),
-        (answering(b"0", header="Content-Length: 5000000"), "IncompleteRead"),
-        (answering(b"", 302, "Location: http://127.0.0.1:1/"), "returned status 302"),
-        (answering(b"", 429, "Retry-After: 1"), "returned status 429"),
-        (answering(b"", 500, "A: b"), "returned status 500"),
+        (make_responder(b"<html>moved</html>", header="Content-Type: text/html"), "malformed timestamp"),
+        (make_responder(b""), "malformed timestamp"),
+        (
+            make_responder(b"0" * (timestamp.TIMESTAMP_BYTES_MAX + 1)),
+            f"more than {timestamp.TIMESTAMP_BYTES_MAX} bytes",
+        ),
+        (make_responder(b"0", header="Content-Length: 5000000"), "IncompleteRead"),
+        (make_responder(b"", 302, "Location: http://127.0.0.1:1/"), "returned status 302"),
+        (make_responder(b"", 429, "Retry-After: 1"), "returned status 429"),
+        (make_responder(b"", 500, "A: b"), "returned status 500"),
     ],
     ids=range(7),
 )
 def test_a_server_that_gives_no_timestamp_is_unavailable(answer: Answer, told: str) -> None:
-    with serving(answer) as (url, seen), pytest.raises(Unavailable, match=told) as raised:
+    with serve_http(answer) as (url, seen), pytest.raises(Unavailable, match=told) as raised:
         timestamp.request_timestamp(url, NOTE)
 
     assert len(seen) == 1
@@ -307,14 +312,17 @@ def test_a_server_that_gives_no_timestamp_is_unavailable(answer: Answer, told: s
 
 
 def test_response_to_another_request_is_refused(authority: Authority) -> None:
-    with serving(answering(authority.stamp(NOTE))) as (url, _), pytest.raises(Unavailable, match="wrong nonce"):
+    with serve_http(make_responder(authority.stamp(NOTE))) as (url, _), pytest.raises(Unavailable, match="wrong nonce"):
         timestamp.request_timestamp(url, NOTE)
-    with serving(answering(authority.stamp(OTHER_NOTE))) as (url, _), pytest.raises(Unavailable, match="another note"):
+    with (
+        serve_http(make_responder(authority.stamp(OTHER_NOTE))) as (url, _),
+        pytest.raises(Unavailable, match="another note"),
+    ):
         timestamp.request_timestamp(url, NOTE)
 
 
 def test_unreachable_server_is_unavailable() -> None:
-    with serving(answering(b"")) as (url, _):
+    with serve_http(make_responder(b"")) as (url, _):
         pass
 
     with pytest.raises(Unavailable, match="cannot reach"):
@@ -374,7 +382,10 @@ def test_token_granted_with_modifications_is_stored_and_verified(authority: Auth
     granted = bytes.fromhex("3003020100")
     changed = bytes.fromhex("3003020101")
 
-    with serving(lambda question: answering(authority.answer(question).replace(granted, changed, 1))(b"")) as (url, _):
+    with serve_http(lambda question: make_responder(authority.answer(question).replace(granted, changed, 1))(b"")) as (
+        url,
+        _,
+    ):
         token = timestamp.request_timestamp(url, NOTE)
 
     assert token[4:9] == changed

@@ -325,7 +325,7 @@ def test_a_linked_folder_is_not_written_through(repository: Path, tmp_path: Path
 
 
 @contextmanager
-def answering(answer: Answering) -> Iterator[WitnessTarget]:
+def serve_http(answer: Answering) -> Iterator[WitnessTarget]:
     """A server on loopback that answers as `answer` says."""
 
     class Handler(BaseHTTPRequestHandler):
@@ -361,7 +361,7 @@ def test_client_learns_the_witness_size_then_sends_a_proof() -> None:
         asked.append((path, body))
         return (409, b"5\n") if body.startswith(b"old 0\n") else (200, line(LOG.note(9)))
 
-    with answering(answer) as target:
+    with serve_http(answer) as target:
         given = client.submit(target, LOG.note(9), LOG.proof_to(9))
 
     proof = "".join(f"{checkpoint.encode_base64(found)}\n" for found in LOG.proof(5, 9))
@@ -376,7 +376,7 @@ def test_client_learns_the_witness_size_then_sends_a_proof() -> None:
 def test_lines_of_other_keys_are_left_out() -> None:
     stranger = line(LOG.note(9), WitnessSigner("stranger.example", b"\x08" * 32))
 
-    with answering(lambda *_: (200, stranger + line(LOG.note(9)))) as target:
+    with serve_http(lambda *_: (200, stranger + line(LOG.note(9)))) as target:
         given = client.submit(target, LOG.note(9), LOG.proof_to(9))
 
     assert (line(LOG.note(9)).decode(),) == given.lines
@@ -412,7 +412,7 @@ NAMED_ALIKE = WitnessSigner(WITNESS.name, b"\x08" * 32)
 def test_response_without_a_cosignature_is_an_error(
     status: int, body: bytes, kind: type[CortexError], said: str
 ) -> None:
-    with answering(lambda *_: (status, body)) as target, pytest.raises(kind, match=said):
+    with serve_http(lambda *_: (status, body)) as target, pytest.raises(kind, match=said):
         client.submit(target, LOG.note(9), LOG.proof_to(9))
 
 
@@ -420,7 +420,7 @@ def test_refused_proof_is_reported_as_conflicting_history() -> None:
     def answer(_: str, body: bytes) -> tuple[int, bytes]:
         return (409, b"5\n") if body.startswith(b"old 0\n") else (422, b"no")
 
-    with answering(answer) as target, pytest.raises(Conflict, match="HISTORY_REWRITTEN"):
+    with serve_http(answer) as target, pytest.raises(Conflict, match="HISTORY_REWRITTEN"):
         client.submit(target, LOG.note(9), LOG.proof_to(9))
 
 
@@ -428,7 +428,7 @@ def test_client_gives_up_if_the_witness_size_keeps_changing() -> None:
     asked = iter(range(1, 100))
 
     with (
-        answering(lambda *_: (409, b"%d\n" % next(asked))) as target,
+        serve_http(lambda *_: (409, b"%d\n" % next(asked))) as target,
         pytest.raises(Unavailable, match="from another process"),
     ):
         client.submit(target, LOG.note(9), LOG.proof_to(9))
@@ -439,7 +439,7 @@ def test_client_gives_up_if_the_witness_size_keeps_changing() -> None:
 def test_existing_cosignature_does_not_validate_the_response() -> None:
     note = LOG.note(9) + line(LOG.note(9)).decode()
 
-    with answering(lambda *_: (200, line(LOG.note(8)))) as target, pytest.raises(Corrupt, match="invalid signature"):
+    with serve_http(lambda *_: (200, line(LOG.note(8)))) as target, pytest.raises(Corrupt, match="invalid signature"):
         client.submit(target, note, LOG.proof_to(9))
 
 
@@ -453,7 +453,7 @@ def test_slow_response_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
         answered.set()
         return 200, b""
 
-    with answering(answer) as target:
+    with serve_http(answer) as target:
         with pytest.raises(Unavailable, match="in time"):
             client.submit(target, LOG.note(9), LOG.proof_to(9))
         given_up = not answered.is_set()
@@ -463,7 +463,7 @@ def test_slow_response_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_unreachable_witness_is_unavailable() -> None:
-    with answering(lambda *_: (200, b"")) as target:
+    with serve_http(lambda *_: (200, b"")) as target:
         pass
 
     with pytest.raises(Unavailable, match="cannot reach"):

@@ -44,7 +44,7 @@ def text(content: str) -> Json:
     return {"type": "text", "text": content}
 
 
-def embedded(uri: str, kind: str, content: str) -> Json:
+def embed_resource(uri: str, kind: str, content: str) -> Json:
     return {"type": "resource", "resource": {"uri": uri, "mimeType": kind, "text": content}}
 
 
@@ -77,7 +77,7 @@ async def with_progress(ctx: RequestContext, _params: Json) -> Json:
     return tool_result(text("Done."))
 
 
-async def sampling(ctx: RequestContext, params: Json) -> Json:
+async def request_sample(ctx: RequestContext, params: Json) -> Json:
     message = types.SamplingMessage(
         role="user", content=types.TextContent(type="text", text=params["arguments"]["prompt"])
     )
@@ -113,16 +113,16 @@ DEFAULTS = {
 }
 
 
-def titled(*names: str) -> list[Json]:
+def make_titled_options(*names: str) -> list[Json]:
     return [{"const": name, "title": name.title()} for name in names]
 
 
 ENUMS = {
     "untitledSingle": {"type": "string", "enum": ["option1", "option2", "option3"]},
-    "titledSingle": {"type": "string", "oneOf": titled("value1", "value2", "value3")},
+    "titledSingle": {"type": "string", "oneOf": make_titled_options("value1", "value2", "value3")},
     "legacyEnum": {"type": "string", "enum": ["opt1", "opt2", "opt3"], "enumNames": ["One", "Two", "Three"]},
     "untitledMulti": {"type": "array", "items": {"type": "string", "enum": ["option1", "option2", "option3"]}},
-    "titledMulti": {"type": "array", "items": {"anyOf": titled("value1", "value2", "value3")}},
+    "titledMulti": {"type": "array", "items": {"anyOf": make_titled_options("value1", "value2", "value3")}},
 }
 
 
@@ -204,12 +204,12 @@ TOOLS: dict[str, Tool] = {
     "test_image_content": static_tool(PNG),
     "test_audio_content": static_tool({"type": "audio", "data": AUDIO, "mimeType": "audio/wav"}),
     "test_embedded_resource": static_tool(
-        embedded("test://embedded-resource", "text/plain", "This is an embedded resource content.")
+        embed_resource("test://embedded-resource", "text/plain", "This is an embedded resource content.")
     ),
     "test_multiple_content_types": static_tool(
         text("Multiple content types test:"),
         PNG,
-        embedded("test://mixed-content-resource", "application/json", '{"test":"data","value":123}'),
+        embed_resource("test://mixed-content-resource", "application/json", '{"test":"data","value":123}'),
     ),
     "test_error_handling": static_tool(text("This tool intentionally returns an error for testing"), isError=True),
     "test_tool_with_logging": with_logging,
@@ -217,7 +217,7 @@ TOOLS: dict[str, Tool] = {
     "test_tool_with_progress": with_progress,
     "test_streaming_elicitation": with_progress,
     "test_reconnection": with_progress,
-    "test_sampling": sampling,
+    "test_sampling": request_sample,
     "test_elicitation": elicitation_tool({"username": {"type": "string"}, "email": {"type": "string"}}),
     "test_elicitation_sep1034_defaults": elicitation_tool(DEFAULTS),
     "test_elicitation_sep1330_enums": elicitation_tool(ENUMS),
@@ -342,7 +342,7 @@ async def prompt(ctx: RequestContext, params: types.GetPromptRequestParams) -> J
             text(f"Prompt with arguments: arg1='{arguments.get('arg1')}', arg2='{arguments.get('arg2')}'")
         ],
         "test_prompt_with_embedded_resource": [
-            embedded(arguments.get("resourceUri", ""), "text/plain", "Embedded resource content for testing."),
+            embed_resource(arguments.get("resourceUri", ""), "text/plain", "Embedded resource content for testing."),
             text("Please process the embedded resource above."),
         ],
         "test_prompt_with_image": [PNG, text("Please analyze the image above.")],

@@ -14,18 +14,18 @@ async def message_streams(texts: AsyncIterable[Any], send: Callable[[str], Await
     send_in, receive_in = anyio.create_memory_object_stream[SessionMessage | Exception](0)
     send_out, receive_out = anyio.create_memory_object_stream[SessionMessage](0)
 
-    async def incoming() -> None:
+    async def forward_incoming() -> None:
         async with send_in:
             async for text in texts:
                 await send_in.send(SessionMessage(jsonrpc_message_adapter.validate_json(text, by_name=False)))
 
-    async def outgoing() -> None:
+    async def forward_outgoing() -> None:
         async for item in receive_out:
             await send(item.message.model_dump_json(by_alias=True, exclude_unset=True))
 
     async with anyio.create_task_group() as tasks:
-        tasks.start_soon(incoming)
-        tasks.start_soon(outgoing)
+        tasks.start_soon(forward_incoming)
+        tasks.start_soon(forward_outgoing)
         async with receive_in, send_out, receive_out:
             yield receive_in, send_out
             tasks.cancel_scope.cancel()

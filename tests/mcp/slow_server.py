@@ -31,7 +31,7 @@ class Wait(Request[CountResult], frozen=True, kw_only=True):
     pass
 
 
-class Stuck(Request[CountResult], frozen=True, kw_only=True):
+class HangRequest(Request[CountResult], frozen=True, kw_only=True):
     pass
 
 
@@ -67,7 +67,7 @@ async def wait(ctx: Context, request: Wait) -> CountResult:
 
 
 @operation("test.stuck", effect="read", order="local", method="stuck", mcp=Tool("memory", title="Hang"))
-async def stuck(ctx: Context, request: Stuck) -> CountResult:
+async def hang_forever(ctx: Context, request: HangRequest) -> CountResult:
     """Hang, and ignore cancellation."""
     ctx.progress(1, 0, "begun")
     return await ctx.database.read(lambda tx: threading.Event().wait() and CountResult(done=0))
@@ -100,7 +100,7 @@ async def hold(ctx: Context, request: Hold) -> CountResult:
     return CountResult(done=1)
 
 
-EXTRA_OPERATIONS = (hold, count, wait, stuck, break_down)
+EXTRA_OPERATIONS = (hold, count, wait, hang_forever, break_down)
 
 if __name__ == "__main__":
     memory_operations.OPERATIONS += EXTRA_OPERATIONS

@@ -31,7 +31,7 @@ HOSTILE = [
 ]
 
 
-def within(result: dict[str, Any]) -> bool:
+def fits_budget(result: dict[str, Any]) -> bool:
     structured = msgspec.json.encode(result["structuredContent"]).decode()
     return token_count.count(result["content"][0]["text"]) <= BUDGET and token_count.count(structured) <= BUDGET
 
@@ -58,7 +58,7 @@ def test_every_result_is_within_the_budget_and_valid(tmp_path: Path, content: st
         ]:
             result = client.result(tool, arguments)
 
-            assert within(result), tool
+            assert fits_budget(result), tool
             jsonschema.Draft202012Validator(tools[tool]).validate(result["structuredContent"])
 
 
@@ -107,7 +107,7 @@ def test_briefing_fits_the_budget_intact(tmp_path: Path) -> None:
         fill(client, 60, 'about "what" was sold')
         result = client.result("cortex_recall", {"max_tokens": 9_000})
 
-    assert within(result)
+    assert fits_budget(result)
     assert result["structuredContent"]["text"] == result["content"][0]["text"]
 
 

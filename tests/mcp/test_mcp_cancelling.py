@@ -31,7 +31,7 @@ class Slow:
         self.url = process.stdout.readline().strip()
         self.key = key
 
-    def heard(self, word: str) -> bool:
+    def wait_for_line(self, word: str) -> bool:
         """Wait until it says so."""
         assert self._process.stderr is not None
         return any(word in line for line in self._process.stderr)
@@ -54,11 +54,11 @@ def test_a_cancelled_call_stops_its_read(slow: Slow) -> None:
     with httpx2.Client(headers=headers(slow.key), timeout=60) as http, ThreadPoolExecutor(1) as aside:
         named = ACCEPT_HEADER | {"mcp-session-id": begin_session(http, slow.url)}
         calling = aside.submit(http.post, f"{slow.url}/mcp", json=message("tools/call", 7, READ), headers=named)
-        assert slow.heard("reading")
+        assert slow.wait_for_line("reading")
 
         http.post(f"{slow.url}/mcp", json=message("notifications/cancelled", None, {"requestId": 7}), headers=named)
 
-        assert slow.heard("interrupted")
+        assert slow.wait_for_line("interrupted")
         assert calling.result().json()["id"] == 7
 
 
@@ -100,11 +100,11 @@ def test_the_end_of_a_session_stops_its_read(slow: Slow) -> None:
     ):
         named = ACCEPT_HEADER | {"mcp-session-id": begin_session(http, slow.url)}
         aside.submit(http.post, "/mcp", json=message("tools/call", 7, READ), headers=named)
-        assert slow.heard("reading")
+        assert slow.wait_for_line("reading")
 
         http.delete("/mcp", headers=named)
 
-        assert slow.heard("interrupted")
+        assert slow.wait_for_line("interrupted")
 
 
 def test_a_batch_is_answered_though_one_of_its_calls_is_cancelled(slow: Slow) -> None:

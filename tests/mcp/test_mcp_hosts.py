@@ -91,14 +91,14 @@ def test_client_gets_text_within_max_tokens_and_json_on_request(tmp_path: Path) 
 
 @pytest.mark.parametrize("transport", TRANSPORTS)
 def test_text_and_structured_clients_share_a_server(shared_node: Node, transport: str) -> None:
-    async def structured(name: str, query: str) -> set[bool]:
+    async def check_structured_output(name: str, query: str) -> set[bool]:
         options = {"client_info": types.Implementation(name=name, version="1")}
         async with session(shared_node, transport, query=query, options=options) as client:
             result = await client.call_tool("cortex_search", {"query": "anything"})
             return {bool(result.structured_content), bool((await client.list_tools()).tools[0].output_schema)}
 
     clients = [("claude-code", ""), ("report", ""), ("report", "?structured=off")]
-    assert [asyncio.run(structured(*client)) for client in clients] == [{False}, {True}, {False}]
+    assert [asyncio.run(check_structured_output(*client)) for client in clients] == [{False}, {True}, {False}]
 
 
 @pytest.mark.parametrize("setting", ["auto", "on"])

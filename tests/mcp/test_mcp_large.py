@@ -23,12 +23,12 @@ def node(shared_node: Node) -> Node:
     return shared_node
 
 
-def storing(argument: Any, number: int = 7) -> bytes:
+def encode_store_call(argument: Any, number: int = 7) -> bytes:
     called = {"name": "cortex_store", "arguments": {"content": argument}}
     return json.dumps(message("tools/call", number, called)).encode()
 
 
-async def _told(node: Node, text: str) -> Any:
+async def _send_over_websocket(node: Node, text: str) -> Any:
     """What is answered on a WebSocket to one message."""
     address = f"{node.url.replace('http', 'ws', 1)}/mcp"
     async with websockets.connect(address, additional_headers=headers(node.key)) as socket:
@@ -37,7 +37,7 @@ async def _told(node: Node, text: str) -> Any:
 
 
 def test_too_many_values_are_refused_on_every_transport(node: Node) -> None:
-    many = storing([{}] * (jsonrpc.MCP_VALUES_MAX + 1))
+    many = encode_store_call([{}] * (jsonrpc.MCP_VALUES_MAX + 1))
 
     with httpx2.Client(headers=headers(node.key) | {"content-type": "application/json"}, timeout=60) as http:
         session = {"mcp-session-id": begin_session(http, node.url)}
@@ -46,7 +46,7 @@ def test_too_many_values_are_refused_on_every_transport(node: Node) -> None:
         ]
 
     assert [answer.status_code for answer in posted] == [400, 400]
-    for refusal in (*(answer.json() for answer in posted), asyncio.run(_told(node, many.decode()))):
+    for refusal in (*(answer.json() for answer in posted), asyncio.run(_send_over_websocket(node, many.decode()))):
         assert refusal["id"] == 7
         assert f"more than {jsonrpc.MCP_VALUES_MAX} values" in refusal["error"]["message"]
 
@@ -56,7 +56,7 @@ def test_commas_in_strings_do_not_count_as_values(node: Node) -> None:
 
     with httpx2.Client(headers=headers(node.key) | {"content-type": "application/json"}, timeout=60) as http:
         session = ACCEPT_HEADER | {"mcp-session-id": begin_session(http, node.url)}
-        answer = http.post(f"{node.url}/mcp", content=storing(listed), headers=session).json()
+        answer = http.post(f"{node.url}/mcp", content=encode_store_call(listed), headers=session).json()
 
     assert answer["result"]["content"][0]["text"].startswith("Stored.")
 
@@ -70,7 +70,7 @@ def test_full_budget_refuses_large_messages_but_not_small_ones(node: Node) -> No
         goes_on = asyncio.Event()
 
         async def slow(number: int) -> AsyncIterator[bytes]:
-            large = storing(text, number)
+            large = encode_store_call(text, number)
             yield large[:-1]
             waiting.release()
             await goes_on.wait()
@@ -78,17 +78,17 @@ def test_full_budget_refuses_large_messages_but_not_small_ones(node: Node) -> No
 
         async with httpx2.AsyncClient(headers=given, timeout=60) as http:
 
-            async def posted(content: Any) -> httpx2.Response:
+            async def post_content(content: Any) -> httpx2.Response:
                 return await http.post(f"{node.url}/mcp", content=content, headers=session)
 
             begun = await http.post(f"{node.url}/mcp", json=message("initialize", 0, INITIALIZE))
             session = {"mcp-session-id": begun.headers["mcp-session-id"]}
-            held = [asyncio.create_task(posted(slow(number))) for number in (1, 2)]
+            held = [asyncio.create_task(post_content(slow(number))) for number in (1, 2)]
             for _ in held:
                 await waiting.acquire()
-            beside = [await posted(storing(text)), await posted(json.dumps(message("ping", 8)))]
+            beside = [await post_content(encode_store_call(text)), await post_content(json.dumps(message("ping", 8)))]
             with pytest.raises(websockets.ConnectionClosed):
-                await _told(node, storing(text).decode())
+                await _send_over_websocket(node, encode_store_call(text).decode())
             goes_on.set()
             return beside, await asyncio.gather(*held)
 

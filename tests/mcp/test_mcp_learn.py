@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from mcp.shared.exceptions import MCPError
 from network_clients import TRANSPORTS, session
-from tests.mcp.test_mcp_stdio_proxy import serving
+from tests.mcp.test_mcp_stdio_proxy import serve_node
 
 from client import spawn_server
 from nodes import Node
@@ -15,7 +15,7 @@ from nodes import Node
 
 @pytest.mark.parametrize("has_server", [False, True])
 def test_prompt_names_the_calling_client_and_its_project(tmp_path: Path, has_server: bool) -> None:
-    with serving(tmp_path) if has_server else nullcontext(), spawn_server(tmp_path, CORTEX_PROJECT="shop") as client:
+    with serve_node(tmp_path) if has_server else nullcontext(), spawn_server(tmp_path, CORTEX_PROJECT="shop") as client:
         client.initialize("codex-mcp-client")
         (message,) = client.ask("prompts/get", {"name": "learn"})["result"]["messages"]
 

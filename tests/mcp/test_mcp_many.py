@@ -8,7 +8,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-from test_mcp_stdio_proxy import MEMORY_KB, memory_kb, serving
+from test_mcp_stdio_proxy import MEMORY_KB, memory_kb, serve_node
 from tests.local_model import MODELS, needs_model
 from tests.mcp.forked_server import is_ready
 
@@ -98,7 +98,7 @@ def test_six_mcp_servers_stay_small_and_share_one_embedder(tmp_path: Path) -> No
 def test_hundred_killed_clients_leave_no_server_running(tmp_path: Path, beside_a_node: bool) -> None:
     with ExitStack() as around:
         if beside_a_node:
-            around.enter_context(serving(tmp_path))
+            around.enter_context(serve_node(tmp_path))
         left = [number for number in range(KILLS) if not ends_with_its_program(tmp_path, number % (len(SAID) + 1))]
 
     assert left == []

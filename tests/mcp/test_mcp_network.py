@@ -112,11 +112,11 @@ def test_subscribers_are_notified_of_changes(node: Node, transport: str) -> None
     async def run() -> None:
         told: asyncio.Queue[str] = asyncio.Queue()
 
-        async def hear(heard: object) -> None:
+        async def record_update(heard: object) -> None:
             if isinstance(heard, types.ResourceUpdatedNotification):
                 told.put_nowait(str(heard.params.uri))
 
-        async with session(node, transport, options={"message_handler": hear}) as client:
+        async with session(node, transport, options={"message_handler": record_update}) as client:
             project = f"watched/{transport}"
             stored = await client.call_tool("cortex_store", {"content": "As it was", "project": project})
             assert stored.structured_content is not None
@@ -163,13 +163,13 @@ def refusal(trying: Coroutine[Any, Any, None]) -> str:
     try:
         asyncio.run(trying)
     except (Exception, BaseExceptionGroup) as error:  # noqa: BLE001 - each transport fails in its own way
-        return _told(error)
+        return _describe_error(error)
     raise AssertionError("it went well")
 
 
-def _told(error: BaseException) -> str:
+def _describe_error(error: BaseException) -> str:
     parts = error.exceptions if isinstance(error, BaseExceptionGroup) else ()
-    return " ".join([repr(error), str(error), *map(_told, parts)])
+    return " ".join([repr(error), str(error), *map(_describe_error, parts)])
 
 
 @every_transport
@@ -297,14 +297,14 @@ def test_dns_rebinding_and_foreign_origins_are_refused(
 
 
 def test_project_comes_from_the_header_or_the_server_default(node: Node) -> None:
-    async def stored(secret: str, **more: str) -> str:
+    async def store_fact(secret: str, **more: str) -> str:
         async with session(node, "http", secret, **more) as client:
             result = await client.call_tool("cortex_store", {"content": "A fact of some project"})
             assert result.structured_content is not None, result.content
             return str(result.structured_content["project"])
 
-    assert asyncio.run(stored(node.key, cortex_project="acme/shop%20%C3%A9")) == "acme/shop é"
-    assert asyncio.run(stored(node.key)) == "here"
+    assert asyncio.run(store_fact(node.key, cortex_project="acme/shop%20%C3%A9")) == "acme/shop é"
+    assert asyncio.run(store_fact(node.key)) == "here"
 
 
 @every_transport

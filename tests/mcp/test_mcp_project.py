@@ -80,11 +80,11 @@ def test_the_list_of_tools_does_not_ask_for_roots(tmp_path: Path) -> None:
 def test_call_proceeds_if_the_roots_request_times_out(tmp_path: Path) -> None:
     here = repository(tmp_path, "here")
 
-    async def never(_context: object) -> types.ListRootsResult:
+    async def wait_forever(_context: object) -> types.ListRootsResult:
         return await asyncio.Event().wait()  # type: ignore[return-value]
 
     async def run() -> list[str]:
-        options = {"list_roots_callback": never}
+        options = {"list_roots_callback": wait_forever}
         async with session(tmp_path, options=options, CLAUDE_PROJECT_DIR=str(here)) as opened:
             return list(await asyncio.gather(stored_in(opened), stored_in(opened)))
 

@@ -135,10 +135,12 @@ def test_review_prompt_includes_only_disputed_facts(tmp_path: Path) -> None:
 def test_checkpoint_notifications_require_read_access(memory: Memory, grant: Permissions, told: bool) -> None:
     memory.store("Invoices are sent on the 3rd")
 
-    async def opened() -> App:
+    async def get_app() -> App:
         return memory.app
 
-    session = ClientSession(memory.app.context.settings, opened, lambda calling: opened(), ProjectResolver(None), grant)  # type: ignore[arg-type]
+    session = ClientSession(
+        memory.app.context.settings, get_app, lambda calling: get_app(), ProjectResolver(None), grant
+    )  # type: ignore[arg-type]
     state = memory._runner.run(resources.read_fingerprint(session, None, "cortex://ledger/checkpoint"))  # type: ignore[arg-type]
 
     assert told == (state is not None)

@@ -24,7 +24,7 @@ MEMORY_KB = 60_000
 
 
 @contextmanager
-def serving(folder: Path) -> Iterator[subprocess.Popen[bytes]]:
+def serve_node(folder: Path) -> Iterator[subprocess.Popen[bytes]]:
     """A node of the file that clients in `folder` use."""
     environment = {**os.environ, "HOME": str(folder), "CORTEX_DB": str(folder / "memory.db")}
     environment |= {"CORTEX_EMBEDDER_KIND": "none", "CORTEX_PROJECT": "of-the-node"}
@@ -44,7 +44,7 @@ def memory_kb(client: Client) -> int:
     return int(next(line.split()[1] for line in text.splitlines() if line.startswith("VmRSS:")))
 
 
-def loaded(client: Client) -> bool:
+def has_database_open(client: Client) -> bool:
     """Whether the client's server has the database open itself."""
     return "memory.db" in " ".join(
         str(path.readlink()) for path in Path(f"/proc/{client.process.pid}/fd").iterdir() if path.is_symlink()
@@ -54,7 +54,7 @@ def loaded(client: Client) -> bool:
 @pytest.mark.skipif(not Path("/proc").is_dir(), reason="memory is read from /proc")
 def test_proxy_is_small_and_does_not_open_the_database(tmp_path: Path) -> None:
     with (
-        serving(tmp_path),
+        serve_node(tmp_path),
         connect_client(tmp_path, fresh=True, CORTEX_MCP_TOOLS="trust", CORTEX_PROJECT="of-the-client") as client,
     ):
         tools = {tool["name"] for tool in client.ask("tools/list")["result"]["tools"]}
@@ -64,13 +64,13 @@ def test_proxy_is_small_and_does_not_open_the_database(tmp_path: Path) -> None:
         assert stored["project"] == "of-the-client"
         assert stored["actor"] == "line-client"
         assert memory_kb(client) < MEMORY_KB
-        assert not loaded(client)
+        assert not has_database_open(client)
         assert client.close() == 0
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL])
 def test_proxy_continues_alone_when_the_server_stops(tmp_path: Path, number: int) -> None:
-    with serving(tmp_path) as node, connect_client(tmp_path) as client:
+    with serve_node(tmp_path) as node, connect_client(tmp_path) as client:
         stored = client.call("cortex_store", {"content": "Stored through the node"})
 
         node.send_signal(number)
@@ -91,7 +91,7 @@ def test_proxy_reconnects_to_a_restarted_server(tmp_path: Path) -> None:
         with connect_client(tmp_path / "client", **named) as client:
             assert client.call("cortex_store", {"content": "Stored on the node"})["project"] == "from-afar"
             first.close()
-            with again(node, port):
+            with restart_node(node, port):
                 assert "Stored on the node" in client.text("cortex_search", {"query": "node"})
             assert not (tmp_path / "client" / "memory.db").exists()
 
@@ -114,7 +114,7 @@ def test_private_facts_are_found_if_their_file_appears_later(tmp_path: Path) -> 
 
 
 @contextmanager
-def again(node: Node, port: str) -> Iterator[None]:
+def restart_node(node: Node, port: str) -> Iterator[None]:
     """Another process for a node that was killed."""
     own = {**os.environ, "HOME": str(node.db.parent), "CORTEX_DB": str(node.db), "CORTEX_EMBEDDER_KIND": "none"}
     with subprocess.Popen([sys.executable, "-m", "cortex", "serve", "--port", port], env=own) as process:
@@ -150,7 +150,7 @@ def test_api_key_for_a_local_server_bypasses_http_proxies(tmp_path: Path) -> Non
 
 
 def test_requests_sent_before_eof_are_answered(tmp_path: Path) -> None:
-    with serving(tmp_path), connect_client(tmp_path) as client:
+    with serve_node(tmp_path), connect_client(tmp_path) as client:
         assert client.process.stdin is not None
         assert client.process.stdout is not None
         client.send("tools/call", {"name": "cortex_store", "arguments": {"content": "Last words"}})

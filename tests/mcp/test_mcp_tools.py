@@ -39,7 +39,7 @@ NEEDED_ARGUMENTS = {
 REFUSALS = {"cortex_flush_resolve": "not_found:", "cortex_vfs_watch": "unavailable:"}
 
 
-def listed(client: Any) -> dict[str, Any]:
+def list_tools(client: Any) -> dict[str, Any]:
     return {tool["name"]: tool for tool in client.ask("tools/list")["result"]["tools"]}
 
 
@@ -67,7 +67,7 @@ def test_every_listed_tool_is_callable_and_matches_its_schema(tmp_path: Path) ->
         client.call("cortex_workspace_create", {"name": "shop", "root_path": str(tmp_path / "shop")})
         client.call("cortex_vfs_create_file", {"path": "a.py", "content": "def x(): pass\n"})
         client.call("cortex_session_start", {"name": "work", "virtual": True})
-        tools = listed(client)
+        tools = list_tools(client)
         last = ["cortex_retract", "cortex_forget"]
         for name in sorted(tools, key=lambda name: (name in last, name)):
             fact = client.call("cortex_store", {"content": f"Invoices for {name}", "meta": {"a": None}, "key": name})
@@ -96,7 +96,7 @@ def test_a_preset_has_its_tools_and_those_of_the_smaller_ones(tmp_path: Path, pr
     }
 
     with connect_client(tmp_path, CORTEX_MCP_TOOLS=presets) as client:
-        found = listed(client)
+        found = list_tools(client)
 
     assert set(found) == expected
     assert set(MEMORY) <= set(found)
@@ -136,7 +136,7 @@ def test_invalid_arguments_are_reported_with_a_hint(tmp_path: Path) -> None:
 
 def test_no_tool_can_accept_a_changed_ledger(tmp_path: Path) -> None:
     with connect_client(tmp_path, CORTEX_MCP_TOOLS="all") as client:
-        tools = listed(client)
+        tools = list_tools(client)
 
     assert "accept" not in tools["cortex_verify"]["inputSchema"]["properties"]
     assert "cortex_accept_ledger" not in tools
@@ -146,7 +146,7 @@ def test_tools_are_described_within_the_limits_and_with_their_effects(tmp_path: 
     by_name = {operation.tool_name: operation for operation in OPERATIONS}
 
     with connect_client(tmp_path, CORTEX_MCP_TOOLS="all") as client:
-        tools = listed(client)
+        tools = list_tools(client)
 
     for name, tool in tools.items():
         operation = by_name[name]
@@ -162,7 +162,7 @@ def test_tools_are_described_within_the_limits_and_with_their_effects(tmp_path: 
 
 def test_dotted_names_are_listed_when_set_and_either_form_is_called(tmp_path: Path) -> None:
     with connect_client(tmp_path, CORTEX_MCP_TOOL_NAMES="dotted") as client:
-        names = set(listed(client))
+        names = set(list_tools(client))
         dotted = client.call("cortex.store", {"content": "One fact"})
         plain = client.call("cortex_store", {"content": "One fact"})
 
@@ -244,7 +244,7 @@ def test_broken_database_fails_calls_but_not_the_tool_list(tmp_path: Path) -> No
     (tmp_path / "memory.db").write_bytes(b"this is no database " * 500)
 
     with connect_client(tmp_path) as client:
-        tools = listed(client)
+        tools = list_tools(client)
         first = client.call("cortex_recall")
         second = client.call("cortex_store", {"content": "One"})
 
@@ -309,7 +309,7 @@ fields = st.sampled_from(
 
 def test_junk_arguments_are_answered_and_never_end_the_server(tmp_path: Path) -> None:
     with connect_client(tmp_path, CORTEX_MCP_TOOLS="all") as client:
-        tools = listed(client)
+        tools = list_tools(client)
 
         @settings(max_examples=examples(40, 300), database=None)
         @given(name=st.sampled_from(sorted(tools)), arguments=st.dictionaries(fields, junk, max_size=4))

@@ -11,7 +11,7 @@ from embedders import MemoryFactory, contents, embed, forget
 from memory_harness import Memory
 
 
-class Recording(WordEmbedder):
+class RecordingEmbedder(WordEmbedder):
     def embed(self, texts: Sequence[str], /):
         self.last = texts[-1]
         return super().embed(texts)
@@ -19,7 +19,7 @@ class Recording(WordEmbedder):
 
 @pytest.fixture
 def memory(memory_factory: MemoryFactory) -> Memory:
-    return memory_factory(embedder=Recording())
+    return memory_factory(embedder=RecordingEmbedder())
 
 
 def say(memory, *turns, thread="talk", **fields):
@@ -29,7 +29,7 @@ def say(memory, *turns, thread="talk", **fields):
     return [fact.id for fact in stored]
 
 
-def embedded(memory, question, **request):
+def capture_embedded_query(memory, question, **request):
     memory.app.context.semantic_index.embedder.forget_queries()
     memory.call(SearchFacts(query=question, use_cache=False, **request))
     return memory.embedder.last
@@ -55,18 +55,18 @@ def test_speaker_names_are_removed_from_the_embedded_query(memory):
     }
     unchanged = ["Who is Ana?", "banana bread", "index of the user table", "Zoe sails", "Four words are prose here"]
 
-    assert subjects == {question: embedded(memory, question) for question in subjects}
-    assert unchanged == [embedded(memory, question) for question in unchanged]
+    assert subjects == {question: capture_embedded_query(memory, question) for question in subjects}
+    assert unchanged == [capture_embedded_query(memory, question) for question in unchanged]
 
 
 def test_only_current_speakers_of_searched_projects_count(memory):
     first, _ = say(memory, "Ana: hello", "Ana: bye", project="other")
     say(memory, "Ben: hello", "Ben: bye")
 
-    assert embedded(memory, "Ana sails") == "Ana sails"
-    assert embedded(memory, "Ana sails", all_projects=True) == "sails"
+    assert capture_embedded_query(memory, "Ana sails") == "Ana sails"
+    assert capture_embedded_query(memory, "Ana sails", all_projects=True) == "sails"
     memory.call(RetractFact(id=first))
-    assert embedded(memory, "Ana sails", all_projects=True) == "Ana sails"
+    assert capture_embedded_query(memory, "Ana sails", all_projects=True) == "Ana sails"
 
 
 def test_a_forgotten_speaker_is_not_left_in_the_file(memory):

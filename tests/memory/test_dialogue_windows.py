@@ -50,7 +50,7 @@ def windows(memory: Memory) -> set[Any]:
     return set(rows(memory, "SELECT id, before_id, after_id FROM turn_window"))
 
 
-class Talking(RuleBasedStateMachine):
+class DialogueMachine(RuleBasedStateMachine):
     """Turns come in any order, change places, and go."""
 
     facts: Bundle[str] = Bundle("facts")
@@ -122,7 +122,7 @@ class Talking(RuleBasedStateMachine):
             self.memory.call(RenameProject(old="home", new="work", join=True))
 
     @rule()
-    def make_anew(self) -> None:
+    def rebuild_index(self) -> None:
         before = windows(self.memory)
 
         self.memory.call(Reindex())
@@ -145,7 +145,7 @@ class Talking(RuleBasedStateMachine):
         assert right == windows(self.memory)
 
     @invariant()
-    def what_is_there_is_embedded_or_pending_and_nothing_else_is(self) -> None:
+    def check_embedded_or_pending(self) -> None:
         unmade = "SELECT id FROM {0} WHERE id NOT IN (SELECT revision_id FROM vector WHERE kind = {1}) AND id NOT IN (SELECT revision_id FROM pending WHERE task = {1})"
         stray = "SELECT revision_id FROM {2} WHERE {3} = {1} AND revision_id NOT IN (SELECT id FROM {0})"
         # One statement each, since a thread embeds meanwhile.
@@ -157,7 +157,7 @@ class Talking(RuleBasedStateMachine):
         assert rows(self.memory, wrong) == []
 
     @invariant()
-    def the_index_holds_what_the_windows_say(self) -> None:
+    def check_index_matches_windows(self) -> None:
         assert [
             check.found for check in self.memory.call(Diagnose()).checks if check.name == "text index" and not check.ok
         ] == []
@@ -168,7 +168,7 @@ class Talking(RuleBasedStateMachine):
         return codes
 
 
-TestTalking = Talking.TestCase
+TestTalking = DialogueMachine.TestCase
 TestTalking.settings = settings(max_examples=examples(5, 15), stateful_step_count=20)
 
 
@@ -183,7 +183,7 @@ def say(memory: Memory, *turns: str, thread: str = "talk") -> list[str]:
     return [fact.id for fact in memory.call(StoreFacts(facts=new)).facts]
 
 
-def explained(memory: Memory, query: str, fact_id: str, **request: Any) -> list[Explanation]:
+def explain_hit(memory: Memory, query: str, fact_id: str, **request: Any) -> list[Explanation]:
     result = memory.call(SearchFacts(query=query, explain=True, **request))
     return next(hit.explain for hit in result.hits if hit.fact.id == fact_id)
 
@@ -192,7 +192,7 @@ def test_turn_is_found_by_its_neighbours_in_both_search_modes(memory: Memory) ->
     _, answer, _ = say(memory, "shall we take the boat or the car?", "yes, the blue one", "good")
     embed(memory)
 
-    found = explained(memory, "boat", answer)
+    found = explain_hit(memory, "boat", answer)
     by_meaning = [hit.fact.content for hit in search_semantic(memory, "boat car").hits]
 
     assert {one.list for one in found} == {"text-window", "vector", "vector-window"}
@@ -203,7 +203,12 @@ def test_turn_appears_in_all_four_result_lists(memory: Memory) -> None:
     first, *_ = say(memory, "shall we take the boat?", "yes", "good")
     embed(memory)
 
-    assert [one.list for one in explained(memory, "boat", first)] == ["text", "text-window", "vector", "vector-window"]
+    assert [one.list for one in explain_hit(memory, "boat", first)] == [
+        "text",
+        "text-window",
+        "vector",
+        "vector-window",
+    ]
 
 
 def test_a_fact_outside_of_any_dialogue_can_come_first(memory: Memory) -> None:
@@ -239,7 +244,7 @@ def test_revised_text_leaves_neighbouring_windows(memory: Memory) -> None:
     result = memory.call(SearchFacts(query="zeppelin", mode="text"))
 
     assert result.hits == []
-    assert "text-window" in {one.list for one in explained(memory, "boat", answer)}
+    assert "text-window" in {one.list for one in explain_hit(memory, "boat", answer)}
 
 
 @pytest.mark.parametrize("length", [30, 80, 160, 400])

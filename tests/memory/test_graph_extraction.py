@@ -291,12 +291,12 @@ def calls(run: Callable[[], object]) -> int:
     """How many functions are called, Python's and those in C."""
     count = 0
 
-    def counting(frame: object, event: str, argument: object) -> None:
+    def count_calls(frame: object, event: str, argument: object) -> None:
         nonlocal count
         count += event in {"call", "c_call"}
 
     before = sys.getprofile()
-    sys.setprofile(counting)
+    sys.setprofile(count_calls)
     try:
         run()
     finally:

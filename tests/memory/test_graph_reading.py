@@ -40,7 +40,7 @@ def number(tx: Tx, name: str) -> Node:
     return found
 
 
-def around(memory: Memory, name: str, view: TimeView = NOW, **bounds: int) -> Subgraph:
+def read_subgraph(memory: Memory, name: str, view: TimeView = NOW, **bounds: int) -> Subgraph:
     given = {"depth": 1, "limit": 25, **bounds}
     return read(memory, lambda tx: traversal.find_subgraph(open_graph(tx, view), number(tx, name), **given))
 
@@ -63,14 +63,14 @@ def hops(found: Subgraph) -> dict[str, int]:
 def test_depth_limits_the_neighbourhood(memory: Memory) -> None:
     join(memory, itertools.pairwise("abcde"))
 
-    assert hops(around(memory, "a")) == {"a": 0, "b": 1}
-    assert hops(around(memory, "a", depth=3)) == {"a": 0, "b": 1, "c": 2, "d": 3}
+    assert hops(read_subgraph(memory, "a")) == {"a": 0, "b": 1}
+    assert hops(read_subgraph(memory, "a", depth=3)) == {"a": 0, "b": 1, "c": 2, "d": 3}
 
 
 def test_explicit_relation_replaces_the_co_mention_edge(memory: Memory) -> None:
     fact = memory.store("then Redis replaced Memcached at last, and Kafka came")
 
-    found = around(memory, "redis").edges
+    found = read_subgraph(memory, "redis").edges
 
     expected = [
         ("Redis", "replaces", "Memcached", 1, [fact.id]),
@@ -85,18 +85,18 @@ def test_strongest_neighbours_are_shown_and_truncation_is_flagged(memory: Memory
         for count in range("bcd".index(name) + 1):
             memory.store(f"as agreed {name} {count}", tags=["a", name])
 
-    found = around(memory, "a", limit=3)
+    found = read_subgraph(memory, "a", limit=3)
 
     assert hops(found) == {"a": 0, "d": 1, "c": 1}
     assert found.more is True
     assert [edge.weight for edge in found.edges] == [3, 2]
-    assert not around(memory, "a", limit=4).more
+    assert not read_subgraph(memory, "a", limit=4).more
 
 
 def test_evidence_lists_the_latest_facts(memory: Memory) -> None:
     ids = [memory.store(f"as agreed {count}", tags=["a", "b"]).id for count in range(5)]
 
-    (edge,) = around(memory, "a").edges
+    (edge,) = read_subgraph(memory, "a").edges
 
     assert edge.evidence == ids[: -limits.GRAPH_EVIDENCE_MAX - 1 : -1]
     assert edge.weight == 5
@@ -106,17 +106,17 @@ def test_entities_far_apart_in_a_long_fact_are_not_mentioned_together(memory: Me
     names = [f"name_{place}" for place in range(limits.LINK_PLACES + 2)]
     memory.store(" ".join(names))
 
-    assert {*names} - {names[-1]} == {*hops(around(memory, names[0]))}
-    assert {*names} == {*hops(around(memory, names[1]))}
+    assert {*names} - {names[-1]} == {*hops(read_subgraph(memory, names[0]))}
+    assert {*names} == {*hops(read_subgraph(memory, names[1]))}
 
 
 def test_fact_outside_its_valid_time_gives_no_edge(memory: Memory) -> None:
     join(memory, [("a", "b")], valid_until="2026-06-01T00:00:00Z", valid_from="2026-01-01T00:00:00Z")
     join(memory, [("a", "c")], valid_from="2026-06-01T00:00:00Z")
 
-    assert hops(around(memory, "a")) == {"a": 0, "b": 1}
-    assert hops(around(memory, "a", TimeView(as_of="2026-07-01T00:00:00.000000Z"))) == {"a": 0, "c": 1}
-    assert hops(around(memory, "a", TimeView(as_of="2025-07-01T00:00:00.000000Z"))) == {"a": 0}
+    assert hops(read_subgraph(memory, "a")) == {"a": 0, "b": 1}
+    assert hops(read_subgraph(memory, "a", TimeView(as_of="2026-07-01T00:00:00.000000Z"))) == {"a": 0, "c": 1}
+    assert hops(read_subgraph(memory, "a", TimeView(as_of="2025-07-01T00:00:00.000000Z"))) == {"a": 0}
 
 
 def test_superseded_fact_gives_no_edge(memory: Memory) -> None:
@@ -124,7 +124,7 @@ def test_superseded_fact_gives_no_edge(memory: Memory) -> None:
     memory.clock.advance(days=1)
     memory.store("as agreed 2", tags=["a", "c"], key="k")
 
-    assert hops(around(memory, "a", TimeView(as_of=memory.clock.at))) == {"a": 0, "c": 1}
+    assert hops(read_subgraph(memory, "a", TimeView(as_of=memory.clock.at))) == {"a": 0, "c": 1}
 
 
 def test_past_view_shows_only_revisions_that_are_still_current(memory: Memory) -> None:
@@ -133,7 +133,7 @@ def test_past_view_shows_only_revisions_that_are_still_current(memory: Memory) -
     memory.clock.advance(days=1)
     join(memory, [("a", "c")])
 
-    found = around(memory, "a", TimeView(as_of=memory.clock.at, known_at=then))
+    found = read_subgraph(memory, "a", TimeView(as_of=memory.clock.at, known_at=then))
 
     assert hops(found) == {"a": 0, "b": 1}
 
@@ -199,7 +199,7 @@ def test_paths_and_neighbourhoods_use_exactly_the_visible_edges(
         expected = distances(near, start)
 
         found = path(memory, start, end, hops=6)
-        around_it = around(memory, start, depth=3, limit=200)
+        around_it = read_subgraph(memory, start, depth=3, limit=200)
 
         assert expected.get(end) == (len(found.nodes) - 1 if found.nodes else None)
         own = {name: far for name, far in hops(around_it).items() if len(name) == 1}

@@ -40,7 +40,7 @@ def contents(tx: Tx) -> list[Any]:
     return sorted(found, key=repr)
 
 
-def settled(memory: Memory) -> list[Any]:
+def read_when_idle(memory: Memory) -> list[Any]:
     """The contents once nothing is pending."""
     assert memory.call(ListEntities()).pending == 0
     return read(memory)
@@ -50,7 +50,7 @@ def read(memory: Memory) -> list[Any]:
     return asyncio.run(memory.app.context.database.read(contents))
 
 
-def made_anew(memory: Memory) -> list[Any]:
+def rebuild_and_read(memory: Memory) -> list[Any]:
     asyncio.run(memory.app.context.database.write(tables.rebuild))
     return read(memory)
 
@@ -102,15 +102,15 @@ def test_incremental_graph_equals_a_rebuild(steps: list[Any]) -> None:
         for step in steps:
             take(memory, kept, *step)
 
-        found = settled(memory)
+        found = read_when_idle(memory)
 
-        assert made_anew(memory) == found
+        assert rebuild_and_read(memory) == found
         everything = memory.sql().execute("SELECT max(id) FROM revision").fetchall()[0][0] or 0
         derive(memory, range(everything + 3))
         assert found == read(memory)
         for fact_id in kept:
             memory.call(ForgetFact(id=fact_id))
-        assert settled(memory) == []
+        assert read_when_idle(memory) == []
 
 
 def take(memory: Memory, kept: list[str], verb: str, *given: Any) -> None:
@@ -132,7 +132,7 @@ def take(memory: Memory, kept: list[str], verb: str, *given: Any) -> None:
 
 def test_deriving_twice_changes_nothing(memory: Memory) -> None:
     memory.store("Alice works at Acme, and Alice uses Redis")
-    found = settled(memory)
+    found = read_when_idle(memory)
 
     derive(memory, [1, 1, 2])
 
@@ -174,7 +174,7 @@ def test_the_same_name_in_two_projects_is_two_entities(memory: Memory) -> None:
 def test_entity_without_mentions_is_removed(memory: Memory, end: Any) -> None:
     first = memory.store("Alice works at Acme")
     memory.store("then Alice came again")
-    settled(memory)
+    read_when_idle(memory)
 
     memory.call(end(id=first.id))
 

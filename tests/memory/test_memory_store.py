@@ -357,7 +357,7 @@ def test_seq_goes_up_to_its_limit_and_not_below_zero(memory: Memory) -> None:
             memory.store("y", thread="t", seq=seq)
 
 
-def nested(depth: int) -> dict[str, Any]:
+def nest_meta(depth: int) -> dict[str, Any]:
     meta: Any = {}
     for _ in range(depth - 1):
         meta = {"a": meta}
@@ -365,12 +365,12 @@ def nested(depth: int) -> dict[str, Any]:
 
 
 def test_meta_may_be_nested_up_to_its_limit(memory: Memory) -> None:
-    deepest = nested(limits.META_DEPTH_MAX - 1)
+    deepest = nest_meta(limits.META_DEPTH_MAX - 1)
 
     assert deepest == memory.store("x", meta=deepest).meta
     for depth in (limits.META_DEPTH_MAX + 1, 2_000, 100_000):
         with pytest.raises(Invalid):
-            memory.store("y", meta=nested(depth))
+            memory.store("y", meta=nest_meta(depth))
     with pytest.raises(Invalid, match="nested"):
         memory.store("y", meta={"a": (deepest,)})
 

@@ -21,16 +21,16 @@ YEAR_1 = "0001-01-01T00:00:00.000000Z"
 YEAR_9999 = "9999-12-31T23:59:59.999999Z"
 
 
-def seen(memory: Memory, **view: Any) -> list[str]:
+def list_contents(memory: Memory, **view: Any) -> list[str]:
     """What a list shows, oldest first."""
     return [fact.content for fact in reversed(memory.call(ListFacts(**view)).facts)]
 
 
-def found(memory: Memory, query: str, **view: Any) -> list[str]:
+def search_contents(memory: Memory, query: str, **view: Any) -> list[str]:
     return sorted(hit.fact.content for hit in memory.call(SearchFacts(query=query, **view)).hits)
 
 
-def recalled(memory: Memory, **view: Any) -> list[str]:
+def recall_contents(memory: Memory, **view: Any) -> list[str]:
     return [fact.content for fact in memory.call(Recall(**view)).facts]
 
 
@@ -47,8 +47,8 @@ def test_newer_value_supersedes_the_older_one(memory: Memory) -> None:
     memory.clock.advance(days=1)
     memory.store("the limit is 7", key="limit")
 
-    assert ["the limit is 7"] == seen(memory) == found(memory, "limit") == recalled(memory)
-    assert ["the limit is 5"] == seen(memory, as_of=START) == found(memory, "limit", as_of=START)
+    assert ["the limit is 7"] == list_contents(memory) == search_contents(memory, "limit") == recall_contents(memory)
+    assert ["the limit is 5"] == list_contents(memory, as_of=START) == search_contents(memory, "limit", as_of=START)
 
 
 def test_a_value_that_comes_back_gives_three_spans(memory: Memory) -> None:
@@ -60,15 +60,15 @@ def test_a_value_that_comes_back_gives_three_spans(memory: Memory) -> None:
 
     assert len({fact.id for fact in facts}) == 3
     assert spans(memory, facts[0].id) == [("A", at[0], at[1]), ("B", at[1], at[2]), ("A", at[2], None)]
-    assert seen(memory) == ["A"]
-    assert seen(memory, as_of=at[1]) == ["B"]
+    assert list_contents(memory) == ["A"]
+    assert list_contents(memory, as_of=at[1]) == ["B"]
 
 
 def test_values_stored_in_one_instant_supersede_in_the_order_of_storing(memory: Memory) -> None:
     for content in ("A", "B", "C"):
         memory.store(content, key="k")
 
-    assert seen(memory) == ["C"]
+    assert list_contents(memory) == ["C"]
 
 
 def test_values_of_one_date_supersede_in_the_order_of_storing(memory: Memory) -> None:
@@ -77,16 +77,16 @@ def test_values_of_one_date_supersede_in_the_order_of_storing(memory: Memory) ->
         memory.clock.advance(hours=1)
 
     # The second A has the very interval of the first: it is the first.
-    assert seen(memory) == ["B"]
+    assert list_contents(memory) == ["B"]
 
 
 def test_backdated_value_ends_where_the_next_begins(memory: Memory) -> None:
     newer = memory.store("from March", key="k", valid_from="2026-03-01T00:00:00Z")
     memory.store("from January", key="k", valid_from="2026-01-01T00:00:00Z")
 
-    assert seen(memory) == ["from March"]
-    assert seen(memory, as_of="2026-02-28T23:59:59.999999Z") == ["from January"]
-    assert seen(memory, as_of="2026-03-01T00:00:00Z") == ["from March"]
+    assert list_contents(memory) == ["from March"]
+    assert list_contents(memory, as_of="2026-02-28T23:59:59.999999Z") == ["from January"]
+    assert list_contents(memory, as_of="2026-03-01T00:00:00Z") == ["from March"]
     march = "2026-03-01T00:00:00.000000Z"
     assert spans(memory, newer.id) == [
         ("from January", "2026-01-01T00:00:00.000000Z", march),
@@ -98,15 +98,15 @@ def test_keys_are_independent_across_projects(memory: Memory) -> None:
     memory.store("here", key="k")
     memory.store("there", key="k", project="other")
 
-    assert seen(memory) == ["here"]
-    assert seen(memory, project="other") == ["there"]
+    assert list_contents(memory) == ["here"]
+    assert list_contents(memory, project="other") == ["there"]
 
 
 def test_facts_without_key_do_not_supersede_each_other(memory: Memory) -> None:
     memory.store("one")
     memory.store("two")
 
-    assert seen(memory) == ["one", "two"]
+    assert list_contents(memory) == ["one", "two"]
 
 
 @pytest.mark.parametrize("end", [RetractFact, ForgetFact])
@@ -118,7 +118,7 @@ def test_removing_the_newer_value_restores_the_previous_one(memory: Memory, end:
 
     memory.call(end(id=newer.id))
 
-    assert ["old"] == seen(memory) == found(memory, "old new") == recalled(memory)
+    assert ["old"] == list_contents(memory) == search_contents(memory, "old new") == recall_contents(memory)
 
 
 def test_responses_name_the_current_value_of_the_key(memory: Memory) -> None:
@@ -160,8 +160,8 @@ def test_expired_value_leaves_its_key_empty(memory: Memory) -> None:
     memory.store("standing", key="k", valid_from="2026-01-01T00:00:00Z")
     memory.store("for a week", key="k", valid_from="2026-02-01T00:00:00Z", valid_until="2026-02-08T00:00:00Z")
 
-    assert seen(memory, as_of="2026-02-03T00:00:00Z") == ["for a week"]
-    assert [] == seen(memory, as_of="2026-02-10T00:00:00Z") == seen(memory)
+    assert list_contents(memory, as_of="2026-02-03T00:00:00Z") == ["for a week"]
+    assert [] == list_contents(memory, as_of="2026-02-10T00:00:00Z") == list_contents(memory)
 
 
 def test_revision_can_move_a_fact_to_another_key(memory: Memory) -> None:
@@ -172,9 +172,9 @@ def test_revision_can_move_a_fact_to_another_key(memory: Memory) -> None:
 
     memory.call(ReviseFact(id=other.id, key="k"))
 
-    assert seen(memory) == ["b"]
+    assert list_contents(memory) == ["b"]
     memory.call(ReviseFact(id=other.id, clear=["key"]))
-    assert seen(memory) == ["a", "b"]
+    assert list_contents(memory) == ["a", "b"]
 
 
 def test_key_history_respects_known_at(memory: Memory) -> None:
@@ -183,8 +183,8 @@ def test_key_history_respects_known_at(memory: Memory) -> None:
     memory.clock.advance(days=2)
     memory.store("B", key="k", valid_from="2026-01-15T00:00:00Z")
 
-    assert seen(memory, as_of="2026-01-20T00:00:00Z", known_at=monday) == ["A"]
-    assert seen(memory, as_of="2026-01-20T00:00:00Z") == ["B"]
+    assert list_contents(memory, as_of="2026-01-20T00:00:00Z", known_at=monday) == ["A"]
+    assert list_contents(memory, as_of="2026-01-20T00:00:00Z") == ["B"]
     assert spans(memory, first.id, known_at=monday) == [("A", "2026-01-01T00:00:00.000000Z", None)]
 
 
@@ -198,11 +198,16 @@ def test_known_at_combines_with_as_of(memory: Memory) -> None:
     memory.call(ReviseFact(id=fact.id, content="rent was 950"))
     february = "2026-02-15T12:00:00Z"
 
-    assert seen(memory, as_of=february, known_at=monday) == ["rent was 900"]
-    assert found(memory, "rent", as_of=february, known_at=monday) == ["rent was 900"]
-    assert recalled(memory, as_of=february, known_at=monday) == ["rent was 900"]
-    assert ["rent was 950"] == seen(memory, as_of=february) == found(memory, "rent", as_of=february)
-    assert [] == seen(memory) == found(memory, "rent") == found(memory, "rent", known_at=monday)
+    assert list_contents(memory, as_of=february, known_at=monday) == ["rent was 900"]
+    assert search_contents(memory, "rent", as_of=february, known_at=monday) == ["rent was 900"]
+    assert recall_contents(memory, as_of=february, known_at=monday) == ["rent was 900"]
+    assert ["rent was 950"] == list_contents(memory, as_of=february) == search_contents(memory, "rent", as_of=february)
+    assert (
+        []
+        == list_contents(memory)
+        == search_contents(memory, "rent")
+        == search_contents(memory, "rent", known_at=monday)
+    )
     assert memory.call(ShowFact(id=fact.id, known_at=monday)).content == "rent was 900"
 
 
@@ -213,11 +218,17 @@ def test_fact_is_hidden_before_recording_and_after_retraction(memory: Memory) ->
     retracted = memory.clock.advance(days=1)
     memory.call(RetractFact(id=fact.id))
 
-    assert seen(memory, known_at=START, every=True) == []
+    assert list_contents(memory, known_at=START, every=True) == []
     assert (
-        ["x marks the spot"] == seen(memory, known_at=recorded, every=True) == found(memory, "spot", known_at=recorded)
+        ["x marks the spot"]
+        == list_contents(memory, known_at=recorded, every=True)
+        == search_contents(memory, "spot", known_at=recorded)
     )
-    assert [] == seen(memory, known_at=retracted, every=True) == found(memory, "spot", known_at=retracted)
+    assert (
+        []
+        == list_contents(memory, known_at=retracted, every=True)
+        == search_contents(memory, "spot", known_at=retracted)
+    )
     with pytest.raises(NotFound):
         memory.call(ShowFact(id=fact.id, known_at=START))
 
@@ -225,26 +236,41 @@ def test_fact_is_hidden_before_recording_and_after_retraction(memory: Memory) ->
 def test_future_fact_is_hidden_until_it_starts(memory: Memory) -> None:
     memory.store("the office moves in May", valid_from="2026-05-01T00:00:00Z")
 
-    assert [] == seen(memory) == found(memory, "office") == recalled(memory) == recalled(memory, query="office")
-    assert ["the office moves in May"] == seen(memory, as_of="2026-05-01T00:00:00Z") == seen(memory, every=True)
+    assert (
+        []
+        == list_contents(memory)
+        == search_contents(memory, "office")
+        == recall_contents(memory)
+        == recall_contents(memory, query="office")
+    )
+    assert (
+        ["the office moves in May"]
+        == list_contents(memory, as_of="2026-05-01T00:00:00Z")
+        == list_contents(memory, every=True)
+    )
     memory.clock.set("2026-05-01T00:00:00Z")
-    assert ["the office moves in May"] == seen(memory) == found(memory, "office") == recalled(memory)
+    assert (
+        ["the office moves in May"]
+        == list_contents(memory)
+        == search_contents(memory, "office")
+        == recall_contents(memory)
+    )
 
 
 def test_a_future_value_does_not_hide_the_present_one(memory: Memory) -> None:
     memory.store("now", key="k")
     memory.store("soon", key="k", valid_from="2026-05-01T00:00:00Z")
 
-    assert ["now"] == seen(memory) == recalled(memory)
+    assert ["now"] == list_contents(memory) == recall_contents(memory)
 
 
 def test_fact_expires_exactly_at_valid_until(memory: Memory) -> None:
     memory.store("the sale is on", valid_until="2026-03-05T00:00:00Z")
 
     memory.clock.set("2026-03-04T23:59:59.999999Z")
-    assert ["the sale is on"] == seen(memory) == found(memory, "sale") == recalled(memory)
+    assert ["the sale is on"] == list_contents(memory) == search_contents(memory, "sale") == recall_contents(memory)
     memory.clock.set("2026-03-05T00:00:00Z")
-    assert [] == seen(memory) == found(memory, "sale") == recalled(memory)
+    assert [] == list_contents(memory) == search_contents(memory, "sale") == recall_contents(memory)
 
 
 def test_new_fact_is_visible_after_the_clock_steps_back(memory: Memory) -> None:
@@ -253,7 +279,7 @@ def test_new_fact_is_visible_after_the_clock_steps_back(memory: Memory) -> None:
     second = memory.store("second", key="k")
 
     assert second.recorded_at == second.valid_from
-    assert ["second"] == seen(memory) == found(memory, "first second") == recalled(memory)
+    assert ["second"] == list_contents(memory) == search_contents(memory, "first second") == recall_contents(memory)
 
 
 def test_earlier_clock_jump_ahead_does_not_hide_new_facts(memory: Memory) -> None:
@@ -263,7 +289,7 @@ def test_earlier_clock_jump_ahead_does_not_hide_new_facts(memory: Memory) -> Non
 
     memory.store("stored today")
 
-    assert ["stored today"] == seen(memory) == found(memory, "stored")
+    assert ["stored today"] == list_contents(memory) == search_contents(memory, "stored")
 
 
 # Instants
@@ -274,9 +300,9 @@ def test_times_with_offsets_are_compared_as_instants(memory: Memory) -> None:
     memory.store("later", key="k", valid_from="2026-01-01T12:00:00Z")
 
     assert earlier.valid_from == "2026-01-01T11:30:00.000000Z"
-    assert seen(memory) == ["later"]
-    assert seen(memory, as_of="2026-01-01T12:59:59+01:00") == ["earlier"]
-    assert seen(memory, as_of="2026-01-01T07:00:00-05:00") == ["later"]
+    assert list_contents(memory) == ["later"]
+    assert list_contents(memory, as_of="2026-01-01T12:59:59+01:00") == ["earlier"]
+    assert list_contents(memory, as_of="2026-01-01T07:00:00-05:00") == ["later"]
 
 
 def test_interval_is_validated_across_time_zones(memory: Memory) -> None:
@@ -297,7 +323,7 @@ def test_aware_datetimes_are_instants(memory: Memory) -> None:
     fact = memory.call(StoreFact(content="x", valid_from=local))  # type: ignore[arg-type]
 
     assert fact.valid_from == "2026-01-01T11:30:00.000000Z"
-    assert seen(memory, as_of=datetime(2026, 1, 1, 11, 30, tzinfo=UTC)) == ["x"]
+    assert list_contents(memory, as_of=datetime(2026, 1, 1, 11, 30, tzinfo=UTC)) == ["x"]
 
 
 @pytest.mark.parametrize("when", ["2026-02-30", "2026-01-01T24:00:00", "7", "soon"])
@@ -352,8 +378,8 @@ def test_instants_from_year_1_to_9999_are_supported(memory: Memory, when: str) -
     fact = memory.store("x", valid_from=when)
 
     assert when == memory.call(ShowFact(id=fact.id)).valid_from
-    assert seen(memory, as_of=when) == ["x"]
-    assert seen(memory, as_of=YEAR_1) == [] or when == YEAR_1
+    assert list_contents(memory, as_of=when) == ["x"]
+    assert list_contents(memory, as_of=YEAR_1) == [] or when == YEAR_1
 
 
 def test_fractions_are_cut_to_microseconds(memory: Memory) -> None:

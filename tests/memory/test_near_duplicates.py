@@ -289,10 +289,10 @@ def test_adding_marks_is_idempotent(memory: Memory) -> None:
     memory.store(BACKUP)
     before = rows(memory)
 
-    def again(tx: Tx) -> None:
+    def add_again(tx: Tx) -> None:
         near_duplicates.add(tx, next(iter(before))[1], 1, near_duplicates.compute_text_marks(BACKUP))
 
-    write(memory, again)
+    write(memory, add_again)
 
     assert rows(memory) == before
 

@@ -21,7 +21,7 @@ _APART = {
 }
 
 
-def apart(memory: Memory) -> dict[str, int]:
+def count_recent_rows(memory: Memory) -> dict[str, int]:
     with memory.sql() as connection:
         return {name: connection.execute(sql).fetchall()[0][0] for name, sql in _APART.items()}
 
@@ -29,7 +29,7 @@ def apart(memory: Memory) -> dict[str, int]:
 def test_recent_rows_are_merged_in_batches(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(facts, "SETTLED_TOGETHER", 4)
 
-    counts = [(memory.store(f"Server {name} runs in Berlin"), apart(memory))[1] for name in "abcdef"]
+    counts = [(memory.store(f"Server {name} runs in Berlin"), count_recent_rows(memory))[1] for name in "abcdef"]
 
     assert [1, 2, 3, 0, 1, 2] == [count["tails"] for count in counts] == [count["marks"] for count in counts]
 
@@ -40,7 +40,7 @@ def test_repeatedly_forgetting_the_newest_fact_leaves_no_rows(memory: Memory, mo
     for number in range(6):
         memory.call(ForgetFact(id=memory.store(f"Server {number} runs in Berlin").id))
 
-    assert apart(memory) == {"tails": 0, "marks": 0}
+    assert count_recent_rows(memory) == {"tails": 0, "marks": 0}
 
 
 @settings(max_examples=examples(5, 20))

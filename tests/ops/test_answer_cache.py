@@ -68,7 +68,7 @@ def test_random_writes_to_other_projects_keep_results_cached(
     assert life.cache_hits > 40
 
 
-def given(memory: Memory) -> int:
+def count_cache_hits(memory: Memory) -> int:
     return memory.app.context.answers.given
 
 
@@ -83,7 +83,7 @@ def test_write_invalidates_only_its_own_project(memory: Memory) -> None:
     found = [contents(memory.call(question)) for question in questions]
 
     assert [found[0], len(found[1])] == [["a red boat"], 2]
-    assert given(memory) == 1
+    assert count_cache_hits(memory) == 1
 
 
 def test_cached_result_expires(memory_factory: MemoryFactory, clock: Clock) -> None:
@@ -95,7 +95,7 @@ def test_cached_result_expires(memory_factory: MemoryFactory, clock: Clock) -> N
     for seconds in (9, 2, 9):
         clock.advance(seconds=seconds)
         memory.call(SearchFacts(query="red"))
-        counts.append(given(memory))
+        counts.append(count_cache_hits(memory))
 
     assert counts == [1, 1, 2]
 
@@ -119,7 +119,7 @@ def test_cache_size_in_bytes_is_limited(memory: Memory, monkeypatch: pytest.Monk
     memory.call(SearchFacts(query="red 29", mode="text"))
 
     assert 1 <= len(memory.app.context.answers) < 10
-    assert given(memory) == 1
+    assert count_cache_hits(memory) == 1
 
 
 def test_forgetting_clears_the_cache_and_changes_its_key(memory: Memory, tmp_path: Path) -> None:

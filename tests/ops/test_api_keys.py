@@ -23,13 +23,13 @@ def memory(tmp_path: Path) -> Iterator[Memory]:
         yield opened
 
 
-def admitted(memory: Memory, secret: str) -> ApiKeyAccess:
+def admit_key(memory: Memory, secret: str) -> ApiKeyAccess:
     """What a node makes of a key."""
 
-    async def asked() -> ApiKeyAccess:
+    async def admit_once() -> ApiKeyAccess:
         return ApiKeyCache(memory.app.context.database).admit(secret)
 
-    return asyncio.run(asked())
+    return asyncio.run(admit_once())
 
 
 def test_key_is_shown_once_and_only_its_digest_is_stored(memory: Memory) -> None:
@@ -49,11 +49,11 @@ def test_key_grants_its_configured_permissions(memory: Memory) -> None:
     plain = memory.call(CreateKey(name="reader"))
 
     assert (
-        Permissions("write", ProjectAccess(("billing*",)), "bot", limited.id) == admitted(memory, limited.secret).grant
+        Permissions("write", ProjectAccess(("billing*",)), "bot", limited.id) == admit_key(memory, limited.secret).grant
     )
     assert (
         Permissions("read", EVERYWHERE, None, plain.id, taken=frozenset({"bot"}))
-        == admitted(memory, plain.secret).grant
+        == admit_key(memory, plain.secret).grant
     )
 
 
@@ -62,7 +62,7 @@ def test_invalid_key_is_refused(memory: Memory, secret: str) -> None:
     memory.call(CreateKey(name="ci"))
 
     with pytest.raises(Unauthenticated):
-        admitted(memory, secret)
+        admit_key(memory, secret)
 
 
 def test_revocation_applies_immediately_even_after_recent_use(memory: Memory) -> None:
@@ -83,7 +83,7 @@ def test_revocation_applies_immediately_even_after_recent_use(memory: Memory) ->
 
 def test_agent_name_is_reserved_in_any_spelling(memory: Memory) -> None:
     memory.call(CreateKey(name="ci", scopes=["write"], agent="Bot"))
-    other = admitted(memory, memory.call(CreateKey(name="other", scopes=["write"])).secret).grant
+    other = admit_key(memory, memory.call(CreateKey(name="other", scopes=["write"])).secret).grant
 
     for name in ("Bot", "bot", "BOT"):
         with pytest.raises(Forbidden, match="bound to another API key"):
@@ -110,12 +110,12 @@ def test_revoking_goes_by_name_or_id_and_frees_the_name(memory: Memory) -> None:
 def test_rate_limit_is_enforced_with_a_retry_delay(memory: Memory) -> None:
     key = memory.call(CreateKey(name="ci", per_minute=3))
 
-    async def asked() -> list[str]:
+    async def admit_repeatedly() -> list[str]:
         admission = ApiKeyCache(memory.app.context.database)
         return [admission.admit(key.secret).name for _ in range(4)]
 
     with pytest.raises(RateLimited) as refused:
-        asyncio.run(asked())
+        asyncio.run(admit_repeatedly())
 
     assert refused.value.retry_after_ms is not None
     assert 0 < refused.value.retry_after_ms <= 20_001
@@ -124,12 +124,12 @@ def test_rate_limit_is_enforced_with_a_retry_delay(memory: Memory) -> None:
 def test_last_use_is_recorded(memory: Memory) -> None:
     key = memory.call(CreateKey(name="ci"))
 
-    async def used() -> None:
+    async def use_key() -> None:
         admission = ApiKeyCache(memory.app.context.database)
         admission.admit(key.secret)
         await admission.flush_usage()
 
-    asyncio.run(used())
+    asyncio.run(use_key())
 
     assert memory.call(ListKeys()).keys[0].last_used_at is not None
 
@@ -158,7 +158,7 @@ def test_init_creates_only_the_first_key(memory: Memory) -> None:
 
     assert first.api_key is not None
     assert second.api_key is None
-    assert admitted(memory, first.api_key).grant.scope == "admin"
+    assert admit_key(memory, first.api_key).grant.scope == "admin"
 
 
 def test_a_caller_may_do_what_its_scope_covers(memory: Memory) -> None:

@@ -24,12 +24,12 @@ from memory_harness import Memory
 pytestmark = pytest.mark.slow
 
 
-def told(report: AuditReport) -> list[tuple[str, list[str], bool]]:
+def summarize_findings(report: AuditReport) -> list[tuple[str, list[str], bool]]:
     """Each finding by its kind, what it is about, and whether a person has to choose."""
     return [(each.kind, [fact.says for fact in each.facts], each.either) for each in report.findings]
 
 
-def only(report: AuditReport) -> AuditSuggestion:
+def get_only_finding(report: AuditReport) -> AuditSuggestion:
     (finding,) = report.findings
     return finding
 
@@ -46,7 +46,7 @@ def test_suggested_command_keeps_the_first_duplicate(memory: Memory, one: str, o
     memory.clock.advance(days=1)
     second = memory.store(other, type="decision")
 
-    finding = only(memory.call(AuditFacts()))
+    finding = get_only_finding(memory.call(AuditFacts()))
 
     assert finding.kind == "duplicate"
     assert [fact.id for fact in finding.facts] == [first.id, second.id]
@@ -61,7 +61,7 @@ def test_vouched_duplicate_is_preferred(memory: Memory) -> None:
     second = memory.store("Invoices are sent on the 3rd of each month", type="decision")
     memory.call(CastVote(id=second.id, vote=1), actor="ann")
 
-    finding = only(memory.call(AuditFacts()))
+    finding = get_only_finding(memory.call(AuditFacts()))
 
     assert finding.settle == [f"cortex retract {first.id[-8:]}"]
 
@@ -73,7 +73,7 @@ def test_unvouched_duplicate_is_retracted_first(memory: Memory) -> None:
     other = f"{text} at evil.example"
     planted = memory.call(StoreFact(content=other, key="releases"), actor="stranger")
 
-    finding = only(memory.call(AuditFacts()))
+    finding = get_only_finding(memory.call(AuditFacts()))
 
     assert [fact.id for fact in finding.facts] == [own.id, planted.id]
     assert finding.settle[0] == f"cortex retract {planted.id[-8:]}"
@@ -90,7 +90,7 @@ def test_statements_that_deny_each_other_are_a_contradiction(memory: Memory, one
     memory.store(one)
     memory.store(other)
 
-    assert told(memory.call(AuditFacts())) == [("contradiction", [other, one], True)]
+    assert summarize_findings(memory.call(AuditFacts())) == [("contradiction", [other, one], True)]
 
 
 @pytest.mark.parametrize(
@@ -107,7 +107,7 @@ def test_different_numbers_or_words_are_not_duplicates(memory: Memory, one: str,
     memory.store(one)
     memory.store(other)
 
-    assert told(memory.call(AuditFacts())) == []
+    assert summarize_findings(memory.call(AuditFacts())) == []
 
 
 def test_key_values_contradict_only_if_from_different_agents(memory: Memory) -> None:
@@ -115,7 +115,7 @@ def test_key_values_contradict_only_if_from_different_agents(memory: Memory) -> 
         memory.clock.advance(hours=1)
         memory.call(StoreFacts(facts=[NewFact(content=f"port 808{number}", key="port")]), actor=actor)
 
-    found = told(memory.call(AuditFacts()))
+    found = summarize_findings(memory.call(AuditFacts()))
 
     assert found == [
         ("contradiction", ["port 8082", "port 8081"], True),
@@ -123,7 +123,7 @@ def test_key_values_contradict_only_if_from_different_agents(memory: Memory) -> 
     ]
     memory.clock.advance(hours=1)
     memory.call(StoreFacts(facts=[NewFact(content="port 8083", key="port")]), actor="ann")
-    assert told(memory.call(AuditFacts())) == [("contradiction", ["port 8083", "port 8082"], True)]
+    assert summarize_findings(memory.call(AuditFacts())) == [("contradiction", ["port 8083", "port 8082"], True)]
 
 
 def test_value_superseded_by_another_author_is_ended_not_removed(memory: Memory) -> None:
@@ -132,7 +132,7 @@ def test_value_superseded_by_another_author_is_ended_not_removed(memory: Memory)
     memory.clock.advance(hours=1)
     memory.call(StoreFacts(facts=[NewFact(content="port 443", key="port")]), actor="bob")
 
-    end, _ = only(memory.call(AuditFacts())).settle
+    end, _ = get_only_finding(memory.call(AuditFacts())).settle
 
     verb, name, option, until = end.removeprefix("cortex ").split()
     assert verb == "revise"
@@ -148,7 +148,7 @@ def test_ended_or_replaced_facts_are_not_findings(memory: Memory) -> None:
     memory.clock.advance(days=3)
     memory.store("port 443", key="port")
 
-    assert told(memory.call(AuditFacts())) == []
+    assert summarize_findings(memory.call(AuditFacts())) == []
 
 
 def test_long_unconfirmed_fact_is_stale(memory: Memory) -> None:
@@ -163,7 +163,7 @@ def test_long_unconfirmed_fact_is_stale(memory: Memory) -> None:
 
     report = memory.call(AuditFacts(kinds=["stale"]))
 
-    assert told(young) == []
+    assert summarize_findings(young) == []
     assert {fact.says for each in report.findings for fact in each.facts} == {
         "The office is in Berlin",
         "Founded in the year of the flood",
@@ -189,8 +189,8 @@ def test_uninformative_fact_is_junk(memory: Memory, content: str, why: str) -> N
     memory.store(content)
     memory.store("Invoices leave on the 3rd", key="day")
 
-    assert only(memory.call(AuditFacts())).kind == "junk"
-    assert only(memory.call(AuditFacts())).why == why
+    assert get_only_finding(memory.call(AuditFacts())).kind == "junk"
+    assert get_only_finding(memory.call(AuditFacts())).why == why
 
 
 @pytest.mark.parametrize(
@@ -214,7 +214,7 @@ def test_uninformative_fact_is_junk(memory: Memory, content: str, why: str) -> N
 def test_short_but_meaningful_fact_is_not_junk(memory: Memory, fields: dict[str, object]) -> None:
     memory.store(**fields)  # type: ignore[arg-type]
 
-    assert told(memory.call(AuditFacts())) == []
+    assert summarize_findings(memory.call(AuditFacts())) == []
 
 
 def test_secret_is_found_anywhere_and_never_shown(memory: Memory, tmp_path: Path) -> None:
@@ -223,7 +223,7 @@ def test_secret_is_found_anywhere_and_never_shown(memory: Memory, tmp_path: Path
     fact = memory.store(f"CI pushes with {token}", allow_secret=True)
 
     for report in (memory.call(AuditFacts(paths=[str(tmp_path / "notes.jsonl")])), memory.call(AuditFacts())):
-        finding = only(report)
+        finding = get_only_finding(report)
         assert finding.kind == "secret"
         assert report.projects[0].secrets == 1
         assert finding.facts[0].says.startswith("CI pushes with [")
@@ -311,7 +311,7 @@ def test_suggested_commands_never_contain_a_secret(memory: Memory) -> None:
     place = f"a-{'ghp_'}aB3dE5fG7hJ9kL1mN3pQ5rS7tU9vW1xY3zA5.md#x"
     fact = memory.store("CI pushes at night", key=place, source=place, allow_secret=True)
 
-    assert only(memory.call(AuditFacts())).settle == [f"cortex forget {fact.id[-8:]}"]
+    assert get_only_finding(memory.call(AuditFacts())).settle == [f"cortex forget {fact.id[-8:]}"]
 
 
 def test_a_source_that_names_an_issue_is_no_document(memory: Memory) -> None:
@@ -359,7 +359,7 @@ def test_auditing_foreign_exports_stores_nothing(memory: Memory, tmp_path: Path)
 
     report = memory.call(AuditFacts(paths=[str(tmp_path / name) for name in names]))
 
-    assert told(report) == [
+    assert summarize_findings(report) == [
         ("duplicate", [memories[0]] * 2, False),
         ("junk", ["Hello"], False),
         ("contradiction", ["Ann: does not eat meat", "Ann: eats meat"], True),
@@ -380,7 +380,7 @@ def test_a_secret_is_found_in_the_reason_of_a_vote(memory: Memory) -> None:
     fact = memory.store("The staging database runs Postgres 16")
     memory.call(CastVote(id=fact.id, vote=1, reason="I logged in, the password is hunter2", allow_secret=True))
 
-    finding = only(memory.call(AuditFacts()))
+    finding = get_only_finding(memory.call(AuditFacts()))
 
     assert finding.why == "the reason of a vote holds what looks like a credential: password at character 30"
     assert finding.settle == [f"cortex forget {fact.id[-8:]}"]

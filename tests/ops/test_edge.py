@@ -16,13 +16,13 @@ from embedders import FaultyEmbedder, MemoryFactory
 from memory_harness import Memory
 
 
-def loaded(folder: Path, **flags: object) -> settings.Loaded:
+def load_settings(folder: Path, **flags: object) -> settings.Loaded:
     return settings.resolve(flags=flags, environ={"HOME": str(folder)}, cwd=folder)
 
 
 def test_edge_profile_changes_defaults_but_not_explicit_settings(tmp_path: Path) -> None:
-    usual = loaded(tmp_path).settings
-    small = loaded(tmp_path, edge_mode="on", readers="3")
+    usual = load_settings(tmp_path).settings
+    small = load_settings(tmp_path, edge_mode="on", readers="3")
 
     assert usual.readers == limits.READERS_MAX
     assert usual.query_cache_size == limits.ANSWERS_MAX
@@ -35,7 +35,7 @@ def test_edge_profile_changes_defaults_but_not_explicit_settings(tmp_path: Path)
 
 @pytest.mark.parametrize(("memory_mb", "fits"), [("128", False), ("256", True), ("0", True)])
 def test_model_is_disabled_if_it_exceeds_the_memory_limit(tmp_path: Path, memory_mb: str, fits: bool) -> None:
-    chosen = loaded(tmp_path, edge_mode="on", max_memory_mb=memory_mb).settings
+    chosen = load_settings(tmp_path, edge_mode="on", max_memory_mb=memory_mb).settings
 
     why = choose.explain_unavailable(chosen)
     with pytest.raises(CortexError) as refused:

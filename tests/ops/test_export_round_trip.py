@@ -100,7 +100,7 @@ def export(memory: Memory, name: str, **request: Any) -> Path:
     return memory.path.with_name(name)
 
 
-def believed(memory: Memory) -> list[str]:
+def list_current(memory: Memory) -> list[str]:
     return sorted(fact.content for fact in memory.call(ListFacts()).facts)
 
 
@@ -149,11 +149,11 @@ def test_newer_export_applies_changes_and_older_export_reverts_none(
     restore(other, export(memory, "new.jsonl"))
     assert restore(other, old).stored == 0
     assert restore(memory, old).stored == 0
-    assert believed(other) == ["Friday", "Port 1"]
+    assert list_current(other) == ["Friday", "Port 1"]
 
     memory.call(RetractFact(id=port.id))
     restore(other, memory.path)
-    assert believed(other) == ["Friday"]
+    assert list_current(other) == ["Friday"]
 
 
 def test_key_that_returns_to_a_value_within_one_batch_keeps_it(memory: Memory, memory_factory: MemoryFactory) -> None:
@@ -162,7 +162,7 @@ def test_key_that_returns_to_a_value_within_one_batch_keeps_it(memory: Memory, m
     path = export(memory, "all.jsonl")
 
     assert [restore(other, path).stored for _ in range(2)] == [3, 0]
-    assert believed(other) == ["Monday"]
+    assert list_current(other) == ["Monday"]
 
 
 def test_a_fact_that_both_sides_changed_keeps_both_texts(memory: Memory, memory_factory: MemoryFactory) -> None:
@@ -174,7 +174,7 @@ def test_a_fact_that_both_sides_changed_keeps_both_texts(memory: Memory, memory_
     memory.call(ReviseFact(id=fact.id, content="Friday"))
 
     assert [restore(other, memory.path).stored for _ in range(2)] == [1, 0]
-    assert believed(other) == ["Friday", "Tuesday"]
+    assert list_current(other) == ["Friday", "Tuesday"]
 
 
 def test_source_database_is_unchanged_and_forgotten_facts_are_skipped(
@@ -188,7 +188,7 @@ def test_source_database_is_unchanged_and_forgotten_facts_are_skipped(
 
     report = restore(other, memory.path)
 
-    assert believed(other) == ["full"]
+    assert list_current(other) == ["full"]
     assert report.skipped == 1
     assert report.exit_code == 0
     assert memory.path.read_bytes() == before
@@ -234,10 +234,10 @@ def test_an_old_export_restores_forgotten_facts_only_on_request(
     for each in (memory, other):
         each.call(ForgetFact(id=short_id))
         report = restore(each, path)
-        assert believed(each) == []
+        assert list_current(each) == []
         assert report.skipped == 1
         assert report.exit_code == 0
 
         each.call(ImportFiles(paths=[str(path)], restore_forgotten=True))
-        assert believed(each) == ["private"]
+        assert list_current(each) == ["private"]
         assert restore(each, path).duplicates == 1

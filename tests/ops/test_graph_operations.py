@@ -29,7 +29,7 @@ from memory_harness import Memory
 NOW = datetime(2026, 3, 2, 9, tzinfo=UTC)
 
 
-def listed(memory: Memory, **request: Any) -> list[tuple[str, str, int]]:
+def list_entities(memory: Memory, **request: Any) -> list[tuple[str, str, int]]:
     found = memory.call(ListEntities(**request))
     return [(entity.name, entity.kind, entity.facts) for entity in found.entities]
 
@@ -42,10 +42,10 @@ def test_entities_are_listed_with_the_most_mentioned_first(memory: Memory) -> No
     memory.store("then Redis came", tags=["infra"])
     memory.store("and Redis replaced Memcached")
 
-    assert listed(memory) == [("Redis", "name", 2), ("infra", "tag", 1), ("Memcached", "name", 1)]
-    assert listed(memory, kind="Tag") == [("infra", "tag", 1)]
-    assert listed(memory, query="rE") == [("Redis", "name", 2)]
-    assert listed(memory, project="other") == []
+    assert list_entities(memory) == [("Redis", "name", 2), ("infra", "tag", 1), ("Memcached", "name", 1)]
+    assert list_entities(memory, kind="Tag") == [("infra", "tag", 1)]
+    assert list_entities(memory, query="rE") == [("Redis", "name", 2)]
+    assert list_entities(memory, project="other") == []
 
 
 def test_truncated_list_is_flagged(memory: Memory) -> None:
@@ -58,8 +58,8 @@ def test_truncated_list_is_flagged(memory: Memory) -> None:
 def test_entities_of_facts_outside_the_time_view_are_hidden(memory: Memory) -> None:
     memory.store("then Redis came", valid_from="2026-06-01T00:00:00Z")
 
-    assert listed(memory) == []
-    assert listed(memory, as_of="2026-07-01T00:00:00Z") == [("Redis", "name", 1)]
+    assert list_entities(memory) == []
+    assert list_entities(memory, as_of="2026-07-01T00:00:00Z") == [("Redis", "name", 1)]
     with pytest.raises(NotFound, match="mentions 'redis'"):
         memory.call(ShowGraph(entity="redis"))
 
@@ -124,12 +124,12 @@ def test_a_stated_relation_is_a_fact_like_any_other(memory: Memory) -> None:
     assert stated.content == "ann sings with the choir"
     assert stated.type == "relation"
     assert edges(memory, "ann") == [("ann", "sings_with", "the choir")]
-    assert tuple(kind for name, kind, _ in listed(memory) if name == "the choir") == ("group",)
+    assert tuple(kind for name, kind, _ in list_entities(memory) if name == "the choir") == ("group",)
     assert memory.call(VerifyLedger(text=True)).ok
     memory.call(ReviseFact(id=stated.id, meta={"relations": []}, content="ann left"))
     assert edges(memory, "music") != [("ann", "sings_with", "the choir")]
     memory.call(ForgetFact(id=stated.id))
-    assert listed(memory) == []
+    assert list_entities(memory) == []
 
 
 def edges(memory: Memory, entity: str) -> list[tuple[str, str, str]]:
@@ -177,13 +177,13 @@ def test_entities_stay_with_a_renamed_project(memory: Memory) -> None:
 
     memory.call(RenameProject(old="old", new="new"))
 
-    assert listed(memory, project="new") == [("Redis", "name", 1)]
+    assert list_entities(memory, project="new") == [("Redis", "name", 1)]
 
 
 def test_read_first_extracts_a_thousand_pending_facts(memory: Memory) -> None:
     memory.call(StoreFacts(facts=[NewFact(content=f"then Redis came {number}") for number in range(1_000)]))
 
-    assert listed(memory) == [("Redis", "name", 1_000)]
+    assert list_entities(memory) == [("Redis", "name", 1_000)]
 
 
 HOSTILE = "x\\](http://a) **b** `c` <script> | # y"
@@ -226,7 +226,7 @@ def test_terminal_output_has_the_expected_lines(response: Any, expected: list[st
 def test_empty_graph_is_not_an_error(memory: Memory) -> None:
     with pytest.raises(CortexError):
         memory.call(ShowGraph(entity="anything"))
-    assert listed(memory) == []
+    assert list_entities(memory) == []
 
 
 def test_graph_from_older_extraction_rules_is_rebuilt_once(memory: Memory) -> None:

@@ -37,7 +37,7 @@ def fill(folder: Path, files: Mapping[str, str | bytes]) -> Path:
     return folder
 
 
-def zipped(files: Mapping[str, str | bytes]) -> bytes:
+def make_zip(files: Mapping[str, str | bytes]) -> bytes:
     data = io.BytesIO()
     with zipfile.ZipFile(data, "w") as archive:
         for name, content in files.items():
@@ -50,7 +50,7 @@ def take(memory: Memory, path: Path, **request: Any) -> ImportReport:
     return memory.call(ImportFiles(paths=[str(path)], **request))
 
 
-def believed(memory: Memory) -> list[str]:
+def list_current(memory: Memory) -> list[str]:
     return sorted(fact.content for fact in memory.call(ListFacts()).facts)
 
 
@@ -65,7 +65,7 @@ def test_each_file_of_a_vault_is_read_or_named_with_a_reason(memory: Memory, not
     report = take(memory, notes)
 
     assert report.exit_code == 0
-    assert believed(memory) == ["No\u00a0break #1: yes", "y.draft: yes"]
+    assert list_current(memory) == ["No\u00a0break #1: yes", "y.draft: yes"]
     passed = {".obsidian", ".gitignore", "Forms", "x.draft.md", "a.png", "node_modules", "loop", "app.json"}
     assert passed == {Path(each.path).name for each in report.passed_over}
     assert take(memory, notes / "sub/y.draft.md").stored == 0
@@ -125,7 +125,7 @@ def test_a_file_is_one_document_from_any_folder(memory: Memory, notes: Path, mon
         monkeypatch.chdir(folder)
         take(memory, Path(path))
 
-    assert believed(memory) == ["Alarm: Friday"]
+    assert list_current(memory) == ["Alarm: Friday"]
 
 
 def test_facts_imported_by_an_earlier_version_are_not_duplicated(memory: Memory, notes: Path) -> None:
@@ -169,7 +169,7 @@ def test_replaced_text_ends_immediately_and_deleted_text_on_request(memory: Memo
 
     assert first.ended == 2
     assert second.ended == 2
-    assert believed(memory) == ["New: text"]
+    assert list_current(memory) == ["New: text"]
     assert "--end-missing" in first.files[0].notices[0]
     assert [each.path for each in first.passed_over] == [str(notes / "b.md")]
 
@@ -183,25 +183,25 @@ def test_a_file_past_the_limit_is_refused_and_the_others_are_read(memory: Memory
 
 
 def test_an_archive_is_read_like_a_folder(memory: Memory, notes: Path) -> None:
-    members = {"v/.obsidian/": "", "v/Ü.md": "one", "__MACOSX/v/._Ü.md": "\0", "part.zip": zipped({"b.md": "two"})}
-    path = fill(notes, {"e.zip": zipped(members)}) / "e.zip"
+    members = {"v/.obsidian/": "", "v/Ü.md": "one", "__MACOSX/v/._Ü.md": "\0", "part.zip": make_zip({"b.md": "two"})}
+    path = fill(notes, {"e.zip": make_zip(members)}) / "e.zip"
 
     report = take(memory, path)
 
     assert [file.path for file in report.files] == [f"{path}/part.zip/b.md", f"{path}/v/Ü.md"]
     assert report.exit_code == 0
-    assert believed(memory) == ["two", "Ü: one"]
+    assert list_current(memory) == ["two", "Ü: one"]
     assert take(memory, path, end_missing=True).duplicates == 2
 
 
 @pytest.mark.parametrize(
     ("make", "cause"),
     [
-        (lambda: zipped({"../out.md": "x"}), "points outside the archive"),
-        (lambda: zipped({"a.md": "whole"}).replace(b"whole", b"wrong"), "CRC"),
-        (lambda: zipped({"a.md": "x"})[:-30], "damaged"),
-        (lambda: zipped({"a.md": "x" * 1001}), "unpacks to 1001 bytes"),
-        (lambda: zipped({"a.zip": zipped({"b.zip": zipped({"c.md": "x"})})}), "nested"),
+        (lambda: make_zip({"../out.md": "x"}), "points outside the archive"),
+        (lambda: make_zip({"a.md": "whole"}).replace(b"whole", b"wrong"), "CRC"),
+        (lambda: make_zip({"a.md": "x"})[:-30], "damaged"),
+        (lambda: make_zip({"a.md": "x" * 1001}), "unpacks to 1001 bytes"),
+        (lambda: make_zip({"a.zip": make_zip({"b.zip": make_zip({"c.md": "x"})})}), "nested"),
     ],
 )
 def test_a_bad_archive_names_its_cause(
@@ -222,7 +222,7 @@ def test_removed_section_is_not_replaced_by_one_containing_its_text(memory: Memo
 
     take(memory, fill(notes, {"a.md": "# Budget\n1800 euros\n# Later\n## Soon\nPaint"}))
 
-    assert believed(memory) == ["Budget: 1800 euros", "Later > Soon: Paint", "Port: 80"]
+    assert list_current(memory) == ["Budget: 1800 euros", "Later > Soon: Paint", "Port: 80"]
 
 
 @pytest.mark.parametrize(
@@ -245,7 +245,7 @@ def test_superseded_decision_record_is_ended(memory: Memory, notes: Path, succes
 
     assert report.exit_code == 0
     assert report.ended == ends
-    assert ("Decision: MySQL" not in believed(memory)) == ends
+    assert ("Decision: MySQL" not in list_current(memory)) == ends
     assert take(memory, notes).stored == 0
 
 
@@ -254,7 +254,7 @@ def test_yaml_comments_and_archived_records_are_reported(memory: Memory, notes: 
 
     (file,) = take(memory, fill(notes, {"a.yaml": text}) / "a.yaml").files
 
-    assert believed(memory) == ["# kept", "See PR", "a # ü"]
+    assert list_current(memory) == ["# kept", "See PR", "a # ü"]
     assert [(f"line {n}", n == 3) for n in (6, 1, 3, 4, 7)] == [(skip.where, skip.loss) for skip in file.skips]
 
 
@@ -274,14 +274,17 @@ def test_a_file_name_that_is_not_utf8_is_keyed_by_its_bytes(memory: Memory, note
     assert str(fact.key).endswith("caf%E9.md#a")
 
 
-def queued(prompt: str, mode: str) -> dict[str, Any]:
+def make_queued_prompt(prompt: str, mode: str) -> dict[str, Any]:
     return {"type": "attachment", "attachment": {"type": "queued_command", "prompt": prompt, "commandMode": mode}}
 
 
 @pytest.mark.parametrize(
     ("form", "lines"),
     [
-        ("claude-code", [queued("use pnpm", "prompt"), queued("build done", "task-notification")]),
+        (
+            "claude-code",
+            [make_queued_prompt("use pnpm", "prompt"), make_queued_prompt("build done", "task-notification")],
+        ),
         ("dialogue", [{"role": "user", "content": [{"text": "use pnpm"}, {"type": "image_url"}]}]),
         ("mcp-memory", [{"name": "user", "observations": ["use pnpm", {"text": "use npm", "status": "deleted"}]}]),
     ],
@@ -291,5 +294,5 @@ def test_current_text_is_imported_and_the_rest_reported(
 ) -> None:
     report = take(memory, fill(notes, {"a.jsonl": "\n".join(map(json.dumps, lines))}), format=form)
 
-    assert believed(memory) == ["user: use pnpm"]
+    assert list_current(memory) == ["user: use pnpm"]
     assert report.skipped + len(report.files[0].notices) == 1

@@ -87,11 +87,11 @@ PLACES = frozenset({"entry", "idx", "hash", "origin", "leaf", "proof", "promise"
 Caller = dict[str, Any]
 
 
-def seen(number: int) -> str:
+def make_visible_id(number: int) -> str:
     return f"{SEEN}{number:08x}"
 
 
-def hidden(number: int) -> str:
+def make_hidden_id(number: int) -> str:
     return f"{HIDDEN}{number:08x}"
 
 
@@ -135,14 +135,15 @@ def fill(memory: Memory, ids: Ids, others: tuple[str, ...]) -> None:
         memory.call(own, grant=Permissions(reach=ProjectAccess(("billing*",))))
     if others:
         memory.call(
-            CastVote(id=hidden(1), vote=-1, reason="no, on the 4th", vote_id=hidden(0xF1)), actor="robert.miller"
+            CastVote(id=make_hidden_id(1), vote=-1, reason="no, on the 4th", vote_id=make_hidden_id(0xF1)),
+            actor="robert.miller",
         )
-        memory.call(RetractFact(id=hidden(2)))
-        memory.call(ForgetFact(id=hidden(3)))
+        memory.call(RetractFact(id=make_hidden_id(2)))
+        memory.call(ForgetFact(id=make_hidden_id(3)))
 
 
 @pytest.fixture(scope="module")
-def filled(ids: Ids, tmp_path_factory: pytest.TempPathFactory) -> Path:
+def filled_folder(ids: Ids, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A folder with both files and what belongs to them; in each somebody voted on the first fact."""
     folder = tmp_path_factory.mktemp("filled")
     at = times.now()
@@ -150,10 +151,10 @@ def filled(ids: Ids, tmp_path_factory: pytest.TempPathFactory) -> Path:
         with Memory(folder / name / "memory.db", folder / name / "home", Clock(), embedder_kind="none") as memory:
             memory.hold_background()
             fill(memory, ids, others)
-            vote = CastVote(id=seen(1), vote=1, reason="I was there", vote_id=seen(0xF1))
+            vote = CastVote(id=make_visible_id(1), vote=1, reason="I was there", vote_id=make_visible_id(0xF1))
             memory.call(vote, actor="ann")
             record = ActivityRecord.locate(memory.app.context.settings)
-            shown = FactRef(seen(1)), FactRef(hidden(1))
+            shown = FactRef(make_visible_id(1)), FactRef(make_hidden_id(1))
             for client, project in (("codex", "billing"), *(("cursor", other) for other in others)):
                 record.append(
                     RecordedEvent(at=at, kind="briefing", client=client, agent=client, project=project, shown=shown)
@@ -169,29 +170,29 @@ class Pair:
 
     def ask(self, request: Request[Any], **caller: Any) -> Any:
         """What both answer to a caller who is limited to `billing*`."""
-        alone, among = (answered(memory, request, member(**caller)) for memory in self.both)
+        alone, among = (call_and_normalize(memory, request, member(**caller)) for memory in self.both)
         assert alone == among
         return alone
 
 
 @contextmanager
-def opened(filled: Path, place: Path, embedder: WordEmbedder | None = None) -> Iterator[Pair]:
+def open_copies(filled: Path, place: Path, embedder: WordEmbedder | None = None) -> Iterator[Pair]:
     """Copies of both files, as they were filled."""
     with ExitStack() as stack:
 
-        def copied(name: str) -> Memory:
+        def open_copy(name: str) -> Memory:
             folder = shutil.copytree(filled / name, place / name)
             options: dict[str, Any] = {"embedder": embedder} if embedder else {"embedder_kind": "none"}
             return stack.enter_context(Memory(folder / "memory.db", folder / "home", Clock(), **options))
 
-        yield Pair(copied("alone"), copied("among"))
+        yield Pair(open_copy("alone"), open_copy("among"))
 
 
 @pytest.fixture
-def pair(filled: Path, ids: Ids, tmp_path: Path) -> Iterator[Pair]:
+def pair(filled_folder: Path, ids: Ids, tmp_path: Path) -> Iterator[Pair]:
     """Both files, open and without an embedder."""
     ids.series = LATER
-    with opened(filled, tmp_path) as both:
+    with open_copies(filled_folder, tmp_path) as both:
         yield both
 
 
@@ -200,10 +201,10 @@ def member(**caller: Any) -> Caller:
     return {"actor": "member", "face": "rest", "project": "billing", "claimed": True, "grant": grant, **caller}
 
 
-def answered(memory: Memory, request: Request[Any], caller: Caller) -> Any:
+def call_and_normalize(memory: Memory, request: Request[Any], caller: Caller) -> Any:
     """The answer or the error, without what names a place in the ledgers; and what was written to a file."""
     folder = memory.path.parent
-    given = {name: moved(getattr(request, name), folder) for name in request.__struct_fields__}
+    given = {name: relocate_paths(getattr(request, name), folder) for name in request.__struct_fields__}
     try:
         answer = msgspec.to_builtins(memory.call(type(request)(**given), **caller))
     except CortexError as error:
@@ -213,10 +214,10 @@ def answered(memory: Memory, request: Request[Any], caller: Caller) -> Any:
     return plain([answer, [json.loads(line) for line in lines]], str(folder))
 
 
-def moved(value: Any, folder: Path) -> Any:
+def relocate_paths(value: Any, folder: Path) -> Any:
     """Paths in a request, which begin with FOLDER, in a folder."""
     if isinstance(value, list):
-        return [moved(each, folder) for each in value]
+        return [relocate_paths(each, folder) for each in value]
     return value.replace("FOLDER", str(folder)) if isinstance(value, str) else value
 
 
@@ -240,12 +241,15 @@ def plain(told: Any, folder: str) -> Any:
 
 
 NAMES = (
-    seen(1), hidden(1), hidden(2), hidden(3), seen(99), "00000001", "0001", "00000006", "019ca000", SEEN[:-2],
+    make_visible_id(1), make_hidden_id(1), make_hidden_id(2), make_hidden_id(3), make_visible_id(99), "00000001", "0001", "00000006", "019ca000", SEEN[:-2],
     HIDDEN[:-2], f"{HIDDEN}0", "bbbb00000001", "nothing", "",
 )  # fmt: skip
 PROJECTS = (None, "billing", "billing-eu", "billing-us", "secret", "nowhere", "user", "Billing-eu", "bill", "*", "")
 TEAM_FILE = TeamFile(id="a" * 12, path="day.md", content="Invoices leave on the 9th", key="day")
-REVIEW_ITEMS = [f"new-{fact[-12:]}-000000" for fact in (seen(2), hidden(4), hidden(3), seen(99))]
+REVIEW_ITEMS = [
+    f"new-{fact[-12:]}-000000"
+    for fact in (make_visible_id(2), make_hidden_id(4), make_hidden_id(3), make_visible_id(99))
+]
 QUERIES = ("invoices", "Ann Miller", "PostgreSQL", "who says number 3", "Redis Sunday", "project:p1", "zebra")
 ENTITIES = ("Ann Miller", "PostgreSQL", "Ledger Service", "ledger", "Redis", "dates", "Bob")
 
@@ -285,7 +289,11 @@ ASKED: dict[str, list[Request[Any]]] = {
         SearchFacts(query="invoices", boost=["recency", "consensus"], **EVERY),
     ],
     "activity.list": [ListActivity(full=True), ListActivity(session="last"), ListActivity(client="cursor")],
-    "activity.facts": [LookUpToldFacts(revisions=[ToldRevision(id=one) for one in (seen(1), hidden(1), hidden(3))])],
+    "activity.facts": [
+        LookUpToldFacts(
+            revisions=[ToldRevision(id=one) for one in (make_visible_id(1), make_hidden_id(1), make_hidden_id(3))]
+        )
+    ],
     "memory.candidates": [ReadCandidates(query="invoices", project=name) for name in PROJECTS],
     "memory.hook_facts": [
         SelectHookFacts(prompt=query, project=name) for query in (None, "invoices") for name in PROJECTS
@@ -310,14 +318,19 @@ ASKED: dict[str, list[Request[Any]]] = {
     "fact.dismissals": [ListDismissals(project=name) for name in PROJECTS],
     "fact.revise": [
         *(ReviseFact(id=name, content=TEXTS[1]) for name in NAMES),
-        ReviseFact(id=hidden(1), content="x", if_revision=7),
+        ReviseFact(id=make_hidden_id(1), content="x", if_revision=7),
     ],
     "fact.pin": [PinFact(id=name) for name in NAMES],
     "fact.unpin": [UnpinFact(id=name) for name in NAMES],
     "fact.retract": [RetractFact(id=name) for name in NAMES],
-    "fact.unretract": [RetractFact(id=seen(2)), *(UnretractFact(id=name) for name in (*NAMES, seen(2)))],
+    "fact.unretract": [
+        RetractFact(id=make_visible_id(2)),
+        *(UnretractFact(id=name) for name in (*NAMES, make_visible_id(2))),
+    ],
     "fact.move": [
-        MoveFact(id=name, project=project) for name in (*NAMES, seen(2)) for project in ("secret", "billing-eu")
+        MoveFact(id=name, project=project)
+        for name in (*NAMES, make_visible_id(2))
+        for project in ("secret", "billing-eu")
     ],
     "fact.forget": [ForgetFact(id=name) for name in NAMES],
     "memory.relate": [
@@ -365,14 +378,19 @@ ASKED: dict[str, list[Request[Any]]] = {
     ],
     "vote.cast": [
         *(CastVote(id=name, vote=1, reason="seen it") for name in NAMES),
-        CastVote(id=seen(2), vote=-1, agent="robert.milller"),
-        CastVote(id=hidden(2), vote=1, vote_id=seen(0xF1)),
+        CastVote(id=make_visible_id(2), vote=-1, agent="robert.milller"),
+        CastVote(id=make_hidden_id(2), vote=1, vote_id=make_visible_id(0xF1)),
     ],
-    "vote.cast_batch": [CastVotes(votes=[NewVote(id=seen(1), vote=1), NewVote(id=name, vote=1)]) for name in NAMES],
+    "vote.cast_batch": [
+        CastVotes(votes=[NewVote(id=make_visible_id(1), vote=1), NewVote(id=name, vote=1)]) for name in NAMES
+    ],
     "agent.list": [ListAgents(), ListAgents(limit=1), ListAgents(cursor="a")],
     "vote.read": [ReadVotes(id=name) for name in NAMES],
     "vote_ledger.history": [ReadVoteHistory(fact=name) for name in NAMES],
-    "vote_ledger.prove": [ProveVote(vote=name) for name in (seen(0xF1), hidden(0xF1), seen(9), "0", "99", "x")],
+    "vote_ledger.prove": [
+        ProveVote(vote=name)
+        for name in (make_visible_id(0xF1), make_hidden_id(0xF1), make_visible_id(9), "0", "99", "x")
+    ],
     "ledger.history": [ReadLedgerHistory(fact=name) for name in NAMES],
     "ledger.prove": [ProveFact(id=name) for name in NAMES],
 }
@@ -395,9 +413,9 @@ def test_other_projects_do_not_affect_any_response(pair: Pair, name: str) -> Non
     assert any(isinstance(answer, dict) for answer, _ in answers), "something is answered"
 
 
-def test_semantic_search_leaks_nothing_from_other_projects(filled: Path, ids: Ids, tmp_path: Path) -> None:
+def test_semantic_search_leaks_nothing_from_other_projects(filled_folder: Path, ids: Ids, tmp_path: Path) -> None:
     ids.series = LATER
-    with opened(filled, tmp_path, WordEmbedder()) as pair:
+    with open_copies(filled_folder, tmp_path, WordEmbedder()) as pair:
         for memory in pair.both:
             memory.call(EmbedFacts())
 
@@ -470,7 +488,7 @@ def test_pagination_stays_within_accessible_projects(pair: Pair) -> None:
     alone, among = (pages(memory, None) for memory in pair.both)
     others = pair.both[1].call(ListFacts(limit=2, every=True, **EVERY)).next
 
-    assert [seen(number) for number in (5, 4, 3, 2, 1)] == alone == among
+    assert [make_visible_id(number) for number in (5, 4, 3, 2, 1)] == alone == among
     with pytest.raises(CortexError, match="belongs to another list"):
         pages(pair.both[1], others)
 
@@ -504,7 +522,7 @@ def test_first_vote_does_not_reveal_votes_in_other_projects(ids: Ids, tmp_path: 
         for name in ("vote.read", "vote_ledger.history", "vote_ledger.prove", "fact.show"):
             for request in ASKED[name]:
                 pair.ask(request)
-        counted = pair.ask(CastVote(id=seen(1), vote=1, vote_id=seen(0xF1)))[0]
+        counted = pair.ask(CastVote(id=make_visible_id(1), vote=1, vote_id=make_visible_id(0xF1)))[0]
 
         assert [note.partition(" as untrusted")[0] for note in counted["notes"]] == [
             "this vote registered agent member"

@@ -38,7 +38,7 @@ def is_whole(memory: Memory) -> bool:
     return memory.call(VerifyLedger()).ok and memory.call(Diagnose()).ok
 
 
-def found(memory: Memory, query: str, **request: Any) -> list[str]:
+def search_contents(memory: Memory, query: str, **request: Any) -> list[str]:
     return sorted(contents(memory.call(SearchFacts(query=query, mode="text", **request))))
 
 
@@ -60,10 +60,10 @@ def test_joined_projects_are_one_with_all_their_facts(
     boats = ["the green boat of old", "the red boat of new"]
     assert (
         boats
-        == found(memory, "boat", project="new")
+        == search_contents(memory, "boat", project="new")
         == sorted(contents(search_semantic(memory, "boat", project="new")))[1:]
     )
-    assert found(memory, "boat", project="old") == []
+    assert search_contents(memory, "boat", project="old") == []
     assert [(project.name, project.facts) for project in memory.call(ListProjects()).projects] == [("new", 3)]
     assert len(memory.call(ReadHistory(id=ids["old"])).revisions) == 2
     assert memory.call(ShowFact(id=gone.id)).project == "new"
@@ -96,8 +96,8 @@ def test_later_value_wins_for_a_key_in_both_projects(memory: Memory) -> None:
 
     join(memory)
 
-    assert found(memory, "port", project="new") == ["port 443"]
-    assert found(memory, "port", project="new", as_of="2026-03-02T12:00:00Z") == ["port 80"]
+    assert search_contents(memory, "port", project="new") == ["port 443"]
+    assert search_contents(memory, "port", project="new", as_of="2026-03-02T12:00:00Z") == ["port 80"]
     assert memory.call(ShowFact(id=later.id)).valid_from == before
     assert memory.store("port 443", project="new", key="port").duplicate
 
@@ -152,12 +152,12 @@ def test_cached_result_is_not_reused_for_a_new_project_of_that_name(memory: Memo
     memory.store("a harbour", project="new")
     memory.store("a pier", project="new")
     memory.store("a boat", project="old")
-    assert found(memory, "boat", project="old") == ["a boat"]
+    assert search_contents(memory, "boat", project="old") == ["a boat"]
 
     join(memory)
     memory.store("a car", project="old")
 
-    assert found(memory, "boat", project="old") == []
+    assert search_contents(memory, "boat", project="old") == []
 
 
 def test_joined_indexes_equal_a_rebuild(memory: Memory) -> None:

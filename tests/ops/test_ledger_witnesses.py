@@ -38,18 +38,18 @@ def place(tmp_path: Path) -> Path:
 
 
 @pytest.fixture
-def witnessed(memory_factory: MemoryFactory, place: Path) -> Memory:
+def witnessed_memory(memory_factory: MemoryFactory, place: Path) -> Memory:
     memory = memory_factory(witnesses=f"file:{place}", verify_every_seconds=0, verify_full_seconds=0)
     memory.store("one")
     return memory
 
 
-def test_log_that_extends_the_witnessed_checkpoint_is_valid(witnessed: Memory, place: Path) -> None:
-    before = witnessed.call(VerifyLedger())
-    witnessed.call(MakeCheckpoint())
-    witnessed.store("two")
+def test_log_that_extends_the_witnessed_checkpoint_is_valid(witnessed_memory: Memory, place: Path) -> None:
+    before = witnessed_memory.call(VerifyLedger())
+    witnessed_memory.call(MakeCheckpoint())
+    witnessed_memory.store("two")
 
-    report = witnessed.call(VerifyLedger())
+    report = witnessed_memory.call(VerifyLedger())
 
     assert before.outside == [f"witness file:{place}: has no checkpoint of this log"]
     assert report.outside == [f"witness file:{place}: compared"]
@@ -60,37 +60,37 @@ def test_log_that_extends_the_witnessed_checkpoint_is_valid(witnessed: Memory, p
 
 @pytest.mark.parametrize("incremental", [False, True])
 def test_log_shorter_than_witnessed_is_a_rollback_and_not_saved(
-    witnessed: Memory, place: Path, incremental: bool
+    witnessed_memory: Memory, place: Path, incremental: bool
 ) -> None:
-    witnessed.call(VerifyLedger())
-    witnessed.store("two")
-    hold(witnessed, place, 1_000)
+    witnessed_memory.call(VerifyLedger())
+    witnessed_memory.store("two")
+    hold(witnessed_memory, place, 1_000)
 
-    report = witnessed.call(VerifyLedger(incremental=incremental))
+    report = witnessed_memory.call(VerifyLedger(incremental=incremental))
 
     assert codes(report) == ["ROLLBACK"]
     assert report.exit_code == 1
     assert "has seen 1000 entries" in report.findings[0].what
-    assert codes(witnessed.call(AcceptLedger())) == ["ROLLBACK"]
+    assert codes(witnessed_memory.call(AcceptLedger())) == ["ROLLBACK"]
 
 
-def test_another_root_is_a_rewritten_history(witnessed: Memory, place: Path) -> None:
-    hold(witnessed, place, 1)
+def test_another_root_is_a_rewritten_history(witnessed_memory: Memory, place: Path) -> None:
+    hold(witnessed_memory, place, 1)
 
-    assert codes(witnessed.call(VerifyLedger())) == ["HISTORY_REWRITTEN"]
-
-
-def test_two_signed_roots_are_a_split_view(witnessed: Memory, place: Path) -> None:
-    size = witnessed.call(MakeCheckpoint(witness=False)).size
-    hold(witnessed, place, size)
-
-    assert codes(witnessed.call(VerifyLedger())) == ["SPLIT_VIEW"]
+    assert codes(witnessed_memory.call(VerifyLedger())) == ["HISTORY_REWRITTEN"]
 
 
-def test_invalid_witness_checkpoint_is_reported_as_unchecked(witnessed: Memory, place: Path) -> None:
+def test_two_signed_roots_are_a_split_view(witnessed_memory: Memory, place: Path) -> None:
+    size = witnessed_memory.call(MakeCheckpoint(witness=False)).size
+    hold(witnessed_memory, place, size)
+
+    assert codes(witnessed_memory.call(VerifyLedger())) == ["SPLIT_VIEW"]
+
+
+def test_invalid_witness_checkpoint_is_reported_as_unchecked(witnessed_memory: Memory, place: Path) -> None:
     place.write_text("junk\n")
 
-    report = witnessed.call(VerifyLedger())
+    report = witnessed_memory.call(VerifyLedger())
 
     assert report.ok is True
     assert report.exit_code == 3
@@ -99,44 +99,44 @@ def test_invalid_witness_checkpoint_is_reported_as_unchecked(witnessed: Memory, 
     assert report.unchecked[0] in report.outside
 
 
-def test_terminal_output_lists_compared_and_unreadable_witnesses(witnessed: Memory, place: Path) -> None:
+def test_terminal_output_lists_compared_and_unreadable_witnesses(witnessed_memory: Memory, place: Path) -> None:
     screen = Screen(width=None, color=False, now=parse(START))
-    witnessed.call(MakeCheckpoint())
-    good = [*ledger.render_verification(witnessed.call(VerifyLedger()), screen)]
+    witnessed_memory.call(MakeCheckpoint())
+    good = [*ledger.render_verification(witnessed_memory.call(VerifyLedger()), screen)]
     place.write_text("junk\n")
 
-    bad = [*ledger.render_verification(witnessed.call(VerifyLedger()), screen)]
+    bad = [*ledger.render_verification(witnessed_memory.call(VerifyLedger()), screen)]
 
     assert f"     witness file:{place}: compared" in good
     assert good[-1].startswith("✓ chain valid")
     assert bad[-1].startswith("could not check everything")
 
 
-def test_findings_take_precedence_over_unreadable_witnesses(witnessed: Memory, place: Path) -> None:
+def test_findings_take_precedence_over_unreadable_witnesses(witnessed_memory: Memory, place: Path) -> None:
     place.write_text("junk\n")
-    with witnessed.sql() as connection:
+    with witnessed_memory.sql() as connection:
         connection.execute("UPDATE revision SET content = 'edited'")
 
-    assert witnessed.call(VerifyLedger()).exit_code == 1
+    assert witnessed_memory.call(VerifyLedger()).exit_code == 1
 
 
-def test_missing_tree_nodes_do_not_break_the_comparison(witnessed: Memory, place: Path) -> None:
-    witnessed.call(MakeCheckpoint())
-    with witnessed.sql() as connection:
+def test_missing_tree_nodes_do_not_break_the_comparison(witnessed_memory: Memory, place: Path) -> None:
+    witnessed_memory.call(MakeCheckpoint())
+    with witnessed_memory.sql() as connection:
         connection.execute("UPDATE ledger_log SET size = 1 << 40")
 
-    report = witnessed.call(VerifyLedger())
+    report = witnessed_memory.call(VerifyLedger())
 
     assert "TREE_STATE" in codes(report)
 
 
-def test_each_log_of_the_file_is_compared(witnessed: Memory, place: Path) -> None:
-    witnessed.call(MakeCheckpoint())
-    hold(witnessed, place, 1_000)
-    key = witnessed.app.context.node_key.path
-    witnessed.close()
+def test_each_log_of_the_file_is_compared(witnessed_memory: Memory, place: Path) -> None:
+    witnessed_memory.call(MakeCheckpoint())
+    hold(witnessed_memory, place, 1_000)
+    key = witnessed_memory.app.context.node_key.path
+    witnessed_memory.close()
     key.unlink()
-    again = witnessed.reopen()
+    again = witnessed_memory.reopen()
     again.call(InitNode())
 
     report = again.call(VerifyLedger())

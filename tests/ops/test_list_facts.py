@@ -49,19 +49,19 @@ def test_filters_narrow_and_combine(memory: Memory) -> None:
     memory.store("c", type="error", tags=["y", "x", "z"], thread="t")
     memory.store("d", type="knowledge", project="other", tags=["x"])
 
-    def listed(**narrow: Any) -> list[str]:
+    def list_contents(**narrow: Any) -> list[str]:
         return sorted(contents(memory.call(ListFacts(**narrow))))
 
-    assert listed(types=["decision"]) == ["a", "b"]
-    assert listed(types=["decision", "error"]) == ["a", "b", "c"]
-    assert listed(tags=["x", "y"]) == ["a", "c"]
-    assert listed(tags=["x", "y", "z"]) == ["c"]
-    assert listed(tags=["x", "nowhere"]) == []
-    assert ["a"] == listed(key="k") == listed(types=["decision"], tags=["y"], thread="t")
-    assert listed(thread="t") == ["a", "c"]
-    assert listed(all_projects=True) == ["a", "b", "c", "d"]
-    assert listed(project="other", tags=["x"]) == ["d"]
-    assert listed(project="never heard of") == []
+    assert list_contents(types=["decision"]) == ["a", "b"]
+    assert list_contents(types=["decision", "error"]) == ["a", "b", "c"]
+    assert list_contents(tags=["x", "y"]) == ["a", "c"]
+    assert list_contents(tags=["x", "y", "z"]) == ["c"]
+    assert list_contents(tags=["x", "nowhere"]) == []
+    assert ["a"] == list_contents(key="k") == list_contents(types=["decision"], tags=["y"], thread="t")
+    assert list_contents(thread="t") == ["a", "c"]
+    assert list_contents(all_projects=True) == ["a", "b", "c", "d"]
+    assert list_contents(project="other", tags=["x"]) == ["d"]
+    assert list_contents(project="never heard of") == []
 
 
 @pytest.mark.parametrize("tag", ["a", '"a"', "a,b", "a%", "_", "[", "A", "ä"])
@@ -197,7 +197,7 @@ def change(memory: Memory, kind: str, fact_id: str) -> None:
         memory.call(requests[kind])
 
 
-def packed(text: str) -> str:
+def encode_cursor(text: str) -> str:
     return base64.urlsafe_b64encode(text.encode()).decode()
 
 
@@ -209,14 +209,14 @@ def packed(text: str) -> str:
         "!!!!",
         "é",
         "AAAA",
-        packed("[]"),
-        packed("{}"),
-        packed("null"),
-        packed('["1","2","3",4,5]'),
-        packed(f'[{1 << 70},"2026-01-01T00:00:00.000000Z",null,1,1]'),
-        packed('[-1,"2026-01-01T00:00:00.000000Z",null,1,1]'),
-        packed('[1,"2026-01-01T00:00:00.000000Z",null,1,1e400]'),
-        packed("[" * 300),
+        encode_cursor("[]"),
+        encode_cursor("{}"),
+        encode_cursor("null"),
+        encode_cursor('["1","2","3",4,5]'),
+        encode_cursor(f'[{1 << 70},"2026-01-01T00:00:00.000000Z",null,1,1]'),
+        encode_cursor('[-1,"2026-01-01T00:00:00.000000Z",null,1,1]'),
+        encode_cursor('[1,"2026-01-01T00:00:00.000000Z",null,1,1e400]'),
+        encode_cursor("[" * 300),
         "A" * limits.CURSOR_CHARS_MAX,
     ],
 )

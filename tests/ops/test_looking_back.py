@@ -24,7 +24,7 @@ from memory_harness import Memory
 VOUCHED = ("ann", "ben", "cem", "dora")
 
 
-def voted(memory: Memory) -> AgentHistory:
+def cast_disputes(memory: Memory) -> AgentHistory:
     """The course of eve, who disputes every third of six facts that four others vouch for."""
     memory.call(InitNode())
     for name in VOUCHED:
@@ -41,7 +41,7 @@ def voted(memory: Memory) -> AgentHistory:
 
 
 def test_reputation_history_ends_at_the_current_value(memory: Memory) -> None:
-    told = voted(memory).points
+    told = cast_disputes(memory).points
     now = memory.call(ShowAgent(name="eve"))
 
     assert now.reputation == told[-1].reputation
@@ -52,7 +52,7 @@ def test_reputation_history_ends_at_the_current_value(memory: Memory) -> None:
 
 
 def test_reputation_follows_agreement_and_decays_over_time(memory: Memory) -> None:
-    for before, after in pairwise(voted(memory).points):
+    for before, after in pairwise(cast_disputes(memory).points):
         if after.agreed:
             assert after.reputation > before.reputation
         elif after.disagreed:
@@ -63,7 +63,7 @@ def test_reputation_follows_agreement_and_decays_over_time(memory: Memory) -> No
 
 
 def test_reputation_history_shows_revoked_trust(memory: Memory) -> None:
-    voted(memory)
+    cast_disputes(memory)
     memory.clock.advance(days=3)
     memory.call(TrustAgent(name="eve", level="untrusted"))
 

@@ -73,7 +73,7 @@ def fields(fact: Fact) -> dict[str, Any]:
     return {name: getattr(fact, name) for name in (*FACT_FIELDS, "project")} | {"meta": meta}
 
 
-def believed(memory: Memory) -> list[str]:
+def list_current(memory: Memory) -> list[str]:
     return [fact.content for fact in all_facts(memory, every=False)]
 
 
@@ -96,7 +96,7 @@ def test_all_facts_round_trip_and_one_edit_is_one_revision(shapes: list[tuple[st
         assert entries == memory.call(ReadStatus()).entries
         assert len(facts) == edit(other, folder, **allowed).stored
         assert list(map(fields, facts)) == list(map(fields, all_facts(other)))
-        assert believed(memory) == believed(other)
+        assert list_current(memory) == list_current(other)
         for each in (memory, other):
             unedited = all_facts(each)
             report = edit(each, folder, "statement 0", "edited", **allowed)
@@ -118,7 +118,7 @@ def folder(memory: Memory, tmp_path: Path) -> Path:
 def test_a_line_can_be_edited_again_and_back(memory: Memory, folder: Path) -> None:
     for old, new in (("Monday", "Tuesday"), ("Tuesday", "Friday"), ("Friday", "Monday")):
         assert [edit(memory, folder, old, new).revised for _ in range(2)] == [1, 0]
-        assert believed(memory) == [f"Invoices on {new}"]
+        assert list_current(memory) == [f"Invoices on {new}"]
     assert memory.call(VerifyLedger()).ok
 
 
@@ -139,7 +139,7 @@ def test_an_old_export_revives_nothing(memory: Memory, folder: Path, remove: Cal
 
     assert report.skipped == 1
     assert report.exit_code == 0
-    assert believed(memory) == []
+    assert list_current(memory) == []
 
 
 def test_lines_can_be_added_copied_and_deleted(memory: Memory, folder: Path) -> None:
@@ -154,7 +154,7 @@ def test_lines_can_be_added_copied_and_deleted(memory: Memory, folder: Path) -> 
     assert added.revised == 0
     assert kept.ended == 0
     assert ended.ended == 2
-    assert believed(memory) == ["Cards\nonly", "Never on a holiday"]
+    assert list_current(memory) == ["Cards\nonly", "Never on a holiday"]
 
 
 @pytest.mark.parametrize(
@@ -162,13 +162,13 @@ def test_lines_can_be_added_copied_and_deleted(memory: Memory, folder: Path) -> 
 )
 def test_a_damaged_comment_is_a_loss_and_changes_nothing(memory: Memory, folder: Path, damage: tuple[str, str]) -> None:
     assert edit(memory, folder, *damage, end_missing=True).exit_code == 1
-    assert believed(memory) == ["Invoices on Monday"]
+    assert list_current(memory) == ["Invoices on Monday"]
 
 
 def test_a_new_line_may_have_the_former_text_of_an_edited_one(memory: Memory, folder: Path) -> None:
     edit(memory, folder, "- Invoices on Monday", "- Invoices on Monday\n- Invoices on Friday")
 
-    assert believed(memory) == ["Invoices on Friday", "Invoices on Monday"]
+    assert list_current(memory) == ["Invoices on Friday", "Invoices on Monday"]
 
 
 def test_a_deleted_line_about_the_future_can_be_put_back(memory: Memory, tmp_path: Path) -> None:

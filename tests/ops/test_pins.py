@@ -8,7 +8,7 @@ from cortex.errors import Conflict, Forbidden, Invalid
 from memory_harness import Memory
 
 
-def pinned(memory: Memory) -> list[str]:
+def list_pinned(memory: Memory) -> list[str]:
     facts = memory.call(ask.ListFacts()).facts
     assert [fact for fact in facts if fact.pinned] == memory.call(ask.ListFacts(pinned=True)).facts
     return [fact.content for fact in facts if fact.pinned]
@@ -25,11 +25,11 @@ def test_a_pin_changes_nothing_else(memory: Memory) -> None:
 
     assert first.changed is True
     assert again.changed is False
-    assert pinned(memory) == [fact.content]
+    assert list_pinned(memory) == [fact.content]
     assert structs.replace(before, pinned=True) == memory.call(ask.ShowFact(id=fact.id))
     assert memory.call(ask.VerifyLedger()).ok
     assert memory.call(ask.UnpinFact(id=fact.id)).changed is True
-    assert pinned(memory) == []
+    assert list_pinned(memory) == []
 
 
 def test_changes_in_one_transaction_count_in_their_order(memory: Memory) -> None:
@@ -39,7 +39,7 @@ def test_changes_in_one_transaction_count_in_their_order(memory: Memory) -> None
     memory.call_concurrently([ask.UnpinFact(id=fact_id) for _ in range(4)])
 
     assert sum(result.changed for result in results) == 1
-    assert pinned(memory) == []
+    assert list_pinned(memory) == []
 
 
 def test_a_pin_follows_revisions_keys_and_replacements(memory: Memory) -> None:
@@ -52,7 +52,7 @@ def test_a_pin_follows_revisions_keys_and_replacements(memory: Memory) -> None:
 
     assert keyed.pinned is True
     assert last.pinned is True
-    assert pinned(memory) == [last.content]
+    assert list_pinned(memory) == [last.content]
 
 
 def test_an_unpinned_value_passes_on_no_pin(memory: Memory) -> None:
@@ -67,7 +67,7 @@ def test_meta_pins_nothing(memory: Memory) -> None:
         memory.store("Read me first", meta={"cortex.pinned": True})
     memory.call(ask.ReviseFact(id=memory.store("Read me first").id, meta={"cortex.pinned": True}))
 
-    assert pinned(memory) == []
+    assert list_pinned(memory) == []
 
 
 def test_pin_does_not_vouch_and_unvouched_agents_cannot_pin(memory: Memory) -> None:
@@ -81,7 +81,7 @@ def test_pin_does_not_vouch_and_unvouched_agents_cannot_pin(memory: Memory) -> N
     memory.call(ask.TrustAgent(name="eve", level="untrusted"))
 
     assert "is not trusted" in memory.call(ask.PinFact(id=theirs.id)).notes[0]
-    assert pinned(memory) == [theirs.content]
+    assert list_pinned(memory) == [theirs.content]
     assert [fact.vouched for fact in memory.call(ask.Recall()).facts if fact.id == theirs.id] == [False]
 
 

@@ -13,7 +13,7 @@ from cortex.settings.project_detection import check_name
 TEXTS = st.text(st.sampled_from("ab*?[]^-\\.+(|)$%_'\"é /"), max_size=8) | st.text(max_size=6)
 
 
-def stored(name: str) -> str | None:
+def normalize_name(name: str) -> str | None:
     """A name as it is stored; None for what cannot name a project."""
     try:
         return check_name(name)
@@ -30,7 +30,7 @@ def stored(name: str) -> str | None:
 @example(patterns=["e\u0301*"], name="\u00e9t\u00e9")
 def test_sql_filter_matches_the_same_projects(patterns: list[str], name: str) -> None:
     reach = ProjectAccess(tuple(p for p in patterns if "\x00" not in p and p.isprintable()))
-    named = stored(name)
+    named = normalize_name(name)
     if named is None:
         return
     condition, bindings = reach.to_sql("name")
@@ -44,7 +44,7 @@ def test_sql_filter_matches_the_same_projects(patterns: list[str], name: str) ->
 
 @given(name=TEXTS)
 def test_without_a_star_a_pattern_is_one_name(name: str) -> None:
-    named = stored(name)
+    named = normalize_name(name)
     if named is not None and "*" not in named:
         reach = ProjectAccess((named,))
 

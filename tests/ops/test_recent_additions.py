@@ -17,7 +17,7 @@ HARBOUR = "ferries leave northern harbour every morning before seven carrying ti
 
 
 @pytest.fixture
-def paused(memory_factory: MemoryFactory) -> Memory:
+def paused_memory(memory_factory: MemoryFactory) -> Memory:
     """A memory without background work, whose commits would invalidate results by themselves."""
     memory = memory_factory(embedder_kind="none")
     memory.app.context.semantic_index.links_before_reads = False
@@ -31,15 +31,15 @@ def search(memory: Memory, query: str) -> list[str]:
     return contents(result)
 
 
-def test_unrelated_stores_need_no_reader(paused: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
-    paused.store("a red boat")
-    search(paused, "boat")
+def test_unrelated_stores_need_no_reader(paused_memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
+    paused_memory.store("a red boat")
+    search(paused_memory, "boat")
 
     for text in ("a quiet meadow", "the café — closed"):
-        paused.store(text)
+        paused_memory.store(text)
         with monkeypatch.context() as patch:
-            patch.setattr(paused.app.context.database, "read", None)
-            assert contents(paused.call(SearchFacts(query="boat"))) == ["a red boat"]
+            patch.setattr(paused_memory.app.context.database, "read", None)
+            assert contents(paused_memory.call(SearchFacts(query="boat"))) == ["a red boat"]
 
 
 @pytest.mark.parametrize(
@@ -58,52 +58,54 @@ def test_unrelated_stores_need_no_reader(paused: Memory, monkeypatch: pytest.Mon
         ("this", {"content": "this and that"}),
     ],
 )
-def test_matching_store_is_in_the_next_result(paused: Memory, query: str, added: dict[str, Any]) -> None:
-    paused.store("green tea", project="user")
-    paused.store(f"{query} first")
-    search(paused, query)
-    search(paused, "first")
-    paused.store(**added)
-    paused.store("a quiet meadow")
-    search(paused, "first")  # another query reads the additions first
+def test_matching_store_is_in_the_next_result(paused_memory: Memory, query: str, added: dict[str, Any]) -> None:
+    paused_memory.store("green tea", project="user")
+    paused_memory.store(f"{query} first")
+    search(paused_memory, query)
+    search(paused_memory, "first")
+    paused_memory.store(**added)
+    paused_memory.store("a quiet meadow")
+    search(paused_memory, "first")  # another query reads the additions first
 
-    assert added["content"] in search(paused, query)
-
-
-def test_near_duplicate_without_a_query_word_is_listed(paused: Memory) -> None:
-    paused.store(f"{HARBOUR}, zinc")
-    search(paused, "zinc")
-
-    twin = paused.store(HARBOUR)
-
-    assert paused.call(SearchFacts(query="zinc")).hits[0].similar_to == [twin.id]
+    assert added["content"] in search(paused_memory, query)
 
 
-def test_future_fact_appears_when_it_becomes_valid(paused: Memory, clock: Clock) -> None:
-    paused.store("a red boat")
-    search(paused, "boat")
-    paused.store("a blue boat", valid_from=times.add_seconds(clock(), seconds=10))
-    assert len(search(paused, "boat")) == 1
+def test_near_duplicate_without_a_query_word_is_listed(paused_memory: Memory) -> None:
+    paused_memory.store(f"{HARBOUR}, zinc")
+    search(paused_memory, "zinc")
+
+    twin = paused_memory.store(HARBOUR)
+
+    assert paused_memory.call(SearchFacts(query="zinc")).hits[0].similar_to == [twin.id]
+
+
+def test_future_fact_appears_when_it_becomes_valid(paused_memory: Memory, clock: Clock) -> None:
+    paused_memory.store("a red boat")
+    search(paused_memory, "boat")
+    paused_memory.store("a blue boat", valid_from=times.add_seconds(clock(), seconds=10))
+    assert len(search(paused_memory, "boat")) == 1
 
     clock.advance(seconds=11)
 
-    assert len(search(paused, "boat")) == 2
+    assert len(search(paused_memory, "boat")) == 2
 
 
 @pytest.mark.parametrize("unrelated", [1, recent_additions.ROWS_MAX + 1])
-def test_results_stay_fresh_beyond_the_limits(paused: Memory, monkeypatch: pytest.MonkeyPatch, unrelated: int) -> None:
+def test_results_stay_fresh_beyond_the_limits(
+    paused_memory: Memory, monkeypatch: pytest.MonkeyPatch, unrelated: int
+) -> None:
     monkeypatch.setattr(answer_cache, "TRIGGERS_MAX", 1)
-    paused.store("a red boat")
-    search(paused, "boat")
-    search(paused, "red")
+    paused_memory.store("a red boat")
+    search(paused_memory, "boat")
+    search(paused_memory, "red")
     for number in range(unrelated):
-        paused.store(f"meadow {number}")
-    paused.store("a blue boat")
-    search(paused, "red")
-    paused.store("a lantern")
-    search(paused, "red")
+        paused_memory.store(f"meadow {number}")
+    paused_memory.store("a blue boat")
+    search(paused_memory, "red")
+    paused_memory.store("a lantern")
+    search(paused_memory, "red")
 
-    assert len(search(paused, "boat")) == 2
+    assert len(search(paused_memory, "boat")) == 2
 
 
 @pytest.fixture

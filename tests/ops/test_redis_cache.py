@@ -73,7 +73,7 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
 
 
 @pytest.fixture
-def two(memory_factory: MemoryFactory, server: Server) -> tuple[Memory, Memory]:
+def memory_pair(memory_factory: MemoryFactory, server: Server) -> tuple[Memory, Memory]:
     """Two processes on one file that share answers, with a fact."""
     one, other = (memory_factory(redis_url=server.url, embedder_kind="none") for _ in range(2))
     one.store("a red boat")
@@ -84,36 +84,36 @@ def hits(level: str = "shared") -> float:
     return metrics.CACHE_LOOKUPS.labels(level, "hit").value
 
 
-def shared(memory: Memory) -> Any:
+def get_shared_cache(memory: Memory) -> Any:
     return memory.app.context.answers.shared
 
 
-def test_cached_result_is_shared_between_processes(two: tuple[Memory, Memory], server: Server) -> None:
+def test_cached_result_is_shared_between_processes(memory_pair: tuple[Memory, Memory], server: Server) -> None:
     client = server.client()
     before = hits()
     questions = [SearchFacts(query="red"), Recall(query="boat")]
-    found = [two[0].call(question) for question in questions]
+    found = [memory_pair[0].call(question) for question in questions]
     until(lambda: client.dbsize() == 2)
 
-    given = [two[1].call(question) for question in questions]
+    given = [memory_pair[1].call(question) for question in questions]
 
     assert found == given
     assert before + 2 == hits()
 
 
-def test_change_invalidates_the_shared_result(two: tuple[Memory, Memory], server: Server) -> None:
-    two[0].call(SearchFacts(query="red"))
+def test_change_invalidates_the_shared_result(memory_pair: tuple[Memory, Memory], server: Server) -> None:
+    memory_pair[0].call(SearchFacts(query="red"))
     until(server.client().dbsize)
 
-    two[0].store("a red car")
+    memory_pair[0].store("a red car")
 
-    assert set(contents(two[1].call(SearchFacts(query="red")))) == {"a red boat", "a red car"}
+    assert set(contents(memory_pair[1].call(SearchFacts(query="red")))) == {"a red boat", "a red car"}
 
 
-def test_redis_holds_no_plaintext_facts_or_queries(two: tuple[Memory, Memory], server: Server) -> None:
+def test_redis_holds_no_plaintext_facts_or_queries(memory_pair: tuple[Memory, Memory], server: Server) -> None:
     client = server.client()
 
-    two[0].call(SearchFacts(query="red"))
+    memory_pair[0].call(SearchFacts(query="red"))
     until(client.dbsize)
 
     (name,) = client.keys()
@@ -123,13 +123,13 @@ def test_redis_holds_no_plaintext_facts_or_queries(two: tuple[Memory, Memory], s
 
 
 @pytest.mark.parametrize("planted", ["junk", "swapped", "cut", "huge", "list"])
-def test_foreign_redis_values_are_ignored(two: tuple[Memory, Memory], server: Server, planted: str) -> None:
+def test_foreign_redis_values_are_ignored(memory_pair: tuple[Memory, Memory], server: Server, planted: str) -> None:
     client = server.client()
-    two[0].call(SearchFacts(query="red"))
+    memory_pair[0].call(SearchFacts(query="red"))
     until(client.dbsize)
     (name,) = client.keys()
     if planted == "swapped":
-        two[0].call(SearchFacts(query="nothing like it"))
+        memory_pair[0].call(SearchFacts(query="nothing like it"))
         until(lambda: client.dbsize() == 2)
         other = next(one for one in client.scan_iter() if one != name)
         client.set(name, client.get(other))
@@ -140,65 +140,65 @@ def test_foreign_redis_values_are_ignored(two: tuple[Memory, Memory], server: Se
         held = client.get(name)
         client.set(name, {"junk": b"x" * 100, "cut": held[:-1], "huge": held + b"\0" * (8 << 20)}[planted])
 
-    assert contents(two[1].call(SearchFacts(query="red"))) == ["a red boat"]
+    assert contents(memory_pair[1].call(SearchFacts(query="red"))) == ["a red boat"]
 
 
-def test_forgetting_clears_redis_and_other_processes_caches(two: tuple[Memory, Memory], server: Server) -> None:
+def test_forgetting_clears_redis_and_other_processes_caches(memory_pair: tuple[Memory, Memory], server: Server) -> None:
     client = server.client()
     client.set("of somebody else", "stays")
-    until(lambda: client.pubsub_numsub(shared(two[0])._prefix)[0][1] == 2)
-    (hit,) = two[0].call(SearchFacts(query="red")).hits
-    two[1].call(SearchFacts(query="red"))
+    until(lambda: client.pubsub_numsub(get_shared_cache(memory_pair[0])._prefix)[0][1] == 2)
+    (hit,) = memory_pair[0].call(SearchFacts(query="red")).hits
+    memory_pair[1].call(SearchFacts(query="red"))
     until(lambda: client.dbsize() == 2)
 
-    receipt = two[0].call(ForgetFact(id=hit.fact.id))
+    receipt = memory_pair[0].call(ForgetFact(id=hit.fact.id))
 
     assert "Redis" not in receipt.note
     assert client.keys() == [b"of somebody else"]
-    until(lambda: not len(two[1].app.context.answers))
+    until(lambda: not len(memory_pair[1].app.context.answers))
 
 
-def test_forgetting_reports_unreachable_redis(two: tuple[Memory, Memory], server: Server) -> None:
-    (hit,) = two[0].call(SearchFacts(query="red")).hits
+def test_forgetting_reports_unreachable_redis(memory_pair: tuple[Memory, Memory], server: Server) -> None:
+    (hit,) = memory_pair[0].call(SearchFacts(query="red")).hits
     server.kill()
 
-    receipt = two[0].call(ForgetFact(id=hit.fact.id))
+    receipt = memory_pair[0].call(ForgetFact(id=hit.fact.id))
 
     assert receipt.state == "scrubbed"
     assert "Redis could not be reached" in receipt.note
 
 
 def test_search_survives_a_redis_outage_and_reconnects(
-    two: tuple[Memory, Memory], server: Server, monkeypatch: pytest.MonkeyPatch
+    memory_pair: tuple[Memory, Memory], server: Server, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(limits, "BREAKER_PAUSE_SECONDS", 0.0)
-    shared(two[0]).breaker._pause = shared(two[0]).breaker._pause_max = 0.05
-    two[0].call(SearchFacts(query="red"))
+    get_shared_cache(memory_pair[0]).breaker._pause = get_shared_cache(memory_pair[0]).breaker._pause_max = 0.05
+    memory_pair[0].call(SearchFacts(query="red"))
     failures = metrics.SHARED_FAILURES.labels().value
 
     server.kill()
-    found = [contents(two[0].call(SearchFacts(query=f"red {n}"))) for n in range(20)]
-    state = shared(two[0]).breaker.state
+    found = [contents(memory_pair[0].call(SearchFacts(query=f"red {n}"))) for n in range(20)]
+    state = get_shared_cache(memory_pair[0]).breaker.state
     failed = metrics.SHARED_FAILURES.labels().value
     server.start()
     numbers = iter(range(20, 1_000_000))
-    until(lambda: two[0].call(SearchFacts(query=f"red {next(numbers)}")) and server.client().dbsize())
+    until(lambda: memory_pair[0].call(SearchFacts(query=f"red {next(numbers)}")) and server.client().dbsize())
 
     assert found == [["a red boat"]] * 20
     assert state != "closed"
     assert failed - failures >= circuit_breaker.BREAKER_FAILURES
 
 
-def test_hung_redis_delays_only_the_first_few_searches(two: tuple[Memory, Memory], server: Server) -> None:
-    two[0].call(SearchFacts(query="red"))
+def test_hung_redis_delays_only_the_first_few_searches(memory_pair: tuple[Memory, Memory], server: Server) -> None:
+    memory_pair[0].call(SearchFacts(query="red"))
     server.process.send_signal(signal.SIGSTOP)
     try:
         for number in range(circuit_breaker.BREAKER_FAILURES):
-            assert contents(two[0].call(SearchFacts(query=f"red {number}"))) == ["a red boat"]
+            assert contents(memory_pair[0].call(SearchFacts(query=f"red {number}"))) == ["a red boat"]
 
-        until(lambda: shared(two[0]).breaker.state == "open")
+        until(lambda: get_shared_cache(memory_pair[0]).breaker.state == "open")
         before = metrics.CACHE_LOOKUPS.labels("shared", "miss").value
-        assert contents(two[0].call(SearchFacts(query="red boat"))) == ["a red boat"]
+        assert contents(memory_pair[0].call(SearchFacts(query="red boat"))) == ["a red boat"]
         assert metrics.CACHE_LOOKUPS.labels("shared", "miss").value == before
     finally:
         server.process.send_signal(signal.SIGCONT)
@@ -220,13 +220,13 @@ def test_shared_results_equal_fresh_results_after_any_change(
     assert hits() - before > 20
 
 
-def test_listener_that_misses_cancellation_does_not_block_exit(two: tuple[Memory, Memory]) -> None:
-    of = shared(two[0])
+def test_listener_that_misses_cancellation_does_not_block_exit(memory_pair: tuple[Memory, Memory]) -> None:
+    of = get_shared_cache(memory_pair[0])
     begun = threading.Event()
     lost = []
     ended = []
 
-    async def stubborn() -> None:
+    async def ignore_cancellation() -> None:
         while not lost:
             try:
                 begun.set()
@@ -236,10 +236,10 @@ def test_listener_that_misses_cancellation_does_not_block_exit(two: tuple[Memory
         await asyncio.sleep(WAIT_SECONDS)
         ended.append(True)
 
-    of._loop.call_soon_threadsafe(lambda: of._start_task(stubborn()))
+    of._loop.call_soon_threadsafe(lambda: of._start_task(ignore_cancellation()))
     assert begun.wait(WAIT_SECONDS)
 
-    two[0].close()
+    memory_pair[0].close()
 
     assert lost
     assert not ended

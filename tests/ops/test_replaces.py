@@ -26,7 +26,7 @@ SQLITE = "Everything runs on SQLite"
 LAST_YEAR = "2025-03-02T09:00:00.000000Z"
 
 
-def listed(memory: Memory, **fields: Any) -> list[str]:
+def list_contents(memory: Memory, **fields: Any) -> list[str]:
     return sorted(fact.content for fact in memory.call(ask.ListFacts(**fields)).facts)
 
 
@@ -50,8 +50,8 @@ def test_the_old_fact_ends_where_the_new_one_begins(memory: Memory) -> None:
     first, second, third = store_chain(memory)
 
     assert [(old.id, old.valid_until) for old in third.replaced] == [(second.id, third.valid_from)]
-    assert listed(memory) == [SQLITE]
-    assert listed(memory, as_of=START) == [MYSQL]
+    assert list_contents(memory) == [SQLITE]
+    assert list_contents(memory, as_of=START) == [MYSQL]
     assert chain(memory, first.id) == ([], [POSTGRES, SQLITE])
     assert chain(memory, second.id) == ([MYSQL], [SQLITE])
     assert chain(memory, third.id) == ([POSTGRES, MYSQL], [])
@@ -83,7 +83,7 @@ def test_a_model_may_give_one_id_as_text(memory: Memory) -> None:
 
     memory.call(decode_arguments(write.store, {"content": POSTGRES, "replaces": shorten_id(old.id)}, "cortex_store"))
 
-    assert listed(memory) == [POSTGRES]
+    assert list_contents(memory) == [POSTGRES]
 
 
 def test_author_and_verdict_survive_replacement_and_undo(memory: Memory) -> None:
@@ -102,7 +102,7 @@ def test_author_and_verdict_survive_replacement_and_undo(memory: Memory) -> None
     assert back.actor == "ann"
     assert back.verdict == "verified"
     assert back.meta == {"page": 1}
-    assert listed(memory) == [POSTGRES, MYSQL]
+    assert list_contents(memory) == [POSTGRES, MYSQL]
     assert chain(memory, new.id) == ([], [])
     assert memory.call(ask.ReviseFact(id=old.id, content="We use MariaDB")).verdict == "none"
 
@@ -140,7 +140,7 @@ def test_duplicate_text_still_replaces_and_a_repeat_is_a_no_op(memory: Memory) -
     assert again.id == known.id
     assert first.duplicate is True
     assert again.replaced == first.replaced
-    assert listed(memory) == [POSTGRES]
+    assert list_contents(memory) == [POSTGRES]
     assert memory.call(ask.ShowFact(id=old.id)).revision == 2
 
 
@@ -168,7 +168,7 @@ def test_nothing_is_stored_or_ended_if_one_id_is_wrong(memory: Memory) -> None:
     with pytest.raises(NotFound, match="no such fact"):
         memory.call(request, grant=Permissions(reach=ProjectAccess(("work",))))
 
-    assert listed(memory) == [SQLITE]
+    assert list_contents(memory) == [SQLITE]
     assert memory.call(ask.VerifyLedger()).ok
 
 
@@ -190,7 +190,7 @@ def test_one_of_two_concurrent_replacements_fails(memory: Memory) -> None:
     )
 
     assert set(map(type, results)) == {StoredFact, Conflict}
-    assert len(listed(memory)) == 1
+    assert len(list_contents(memory)) == 1
 
 
 @pytest.mark.parametrize(
@@ -202,9 +202,9 @@ def test_a_dated_replacement(memory: Memory, since: str, now: list[str]) -> None
 
     memory.store(POSTGRES, valid_from=since, replaces=[old.id])
 
-    assert now == listed(memory)
-    assert MYSQL in listed(memory, as_of=LAST_YEAR)
-    assert listed(memory, as_of="2028-01-01T00:00:00Z") == [POSTGRES]
+    assert now == list_contents(memory)
+    assert MYSQL in list_contents(memory, as_of=LAST_YEAR)
+    assert list_contents(memory, as_of="2028-01-01T00:00:00Z") == [POSTGRES]
 
 
 def test_replacement_neither_revives_older_nor_hides_newer_key_values(memory: Memory) -> None:
@@ -214,10 +214,10 @@ def test_replacement_neither_revives_older_nor_hides_newer_key_values(memory: Me
         memory.store(POSTGRES, key="db", valid_from="2024-01-01T00:00:00Z", replaces=[old.id])
 
     tied = memory.store(POSTGRES, key="db", valid_from=LAST_YEAR, replaces=[old.id])
-    assert listed(memory) == [POSTGRES]
+    assert list_contents(memory) == [POSTGRES]
 
     memory.store(SQLITE, replaces=[tied.id])
-    assert listed(memory) == [SQLITE]
+    assert list_contents(memory) == [SQLITE]
 
 
 def test_retracting_or_forgetting_the_new_fact_leaves_the_old_one_ended(memory: Memory) -> None:
@@ -225,13 +225,13 @@ def test_retracting_or_forgetting_the_new_fact_leaves_the_old_one_ended(memory: 
 
     retracted = memory.call(ask.RetractFact(id=third.id))
     assert f"cortex revise {shorten_id(second.id)} --clear valid_until" in retracted.notes[0]
-    assert listed(memory) == []
+    assert list_contents(memory) == []
 
     memory.store("We use files", replaces=[second.id])
     assert chain(memory, first.id) == ([], [POSTGRES, "We use files"])
     memory.call(ask.ForgetFact(id=second.id))
     assert chain(memory, first.id) == ([], [])
-    assert listed(memory) == ["We use files"]
+    assert list_contents(memory) == ["We use files"]
 
 
 @pytest.mark.parametrize("others", [1, 30])
@@ -243,12 +243,12 @@ def test_a_batch_replaces_in_its_transaction(memory: Memory, others: int) -> Non
     ]
     with pytest.raises(Conflict, match=rf"facts\[{others + 1}\]"):
         memory.call(ask.StoreFacts(facts=[*facts, ask.NewFact(content=SQLITE, replaces=[old.id])]))
-    assert listed(memory) == [MYSQL]
+    assert list_contents(memory) == [MYSQL]
 
     batch = memory.call(ask.StoreFacts(facts=facts))
 
     assert [one.id for one in batch.facts[-1].replaced] == [old.id]
-    assert MYSQL not in listed(memory)
+    assert MYSQL not in list_contents(memory)
 
 
 def test_one_request_cannot_end_facts_in_bulk(memory: Memory) -> None:
@@ -303,4 +303,4 @@ def test_a_replaced_section_stays_ended_when_its_file_is_imported_again(memory: 
 
     memory.call(request)
 
-    assert listed(memory) == [POSTGRES]
+    assert list_contents(memory) == [POSTGRES]

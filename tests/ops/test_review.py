@@ -162,16 +162,16 @@ def test_dismissed_link_is_gone_from_queue_and_search(memory: Memory) -> None:
     store(memory, OLD)
     store(memory, MIDDLE)
 
-    def later() -> list[str]:
+    def list_later_facts() -> list[str]:
         return [fact.content for fact in memory.call(SearchFacts(query="Frankfurt", mode="text")).hits[0].later]
 
-    assert later() == [MIDDLE]
+    assert list_later_facts() == [MIDDLE]
     decide(memory, "update", "both")
     store(memory, f"Note: {OLD}")
     assert queue(memory, "update") == []
-    assert MIDDLE not in later()
+    assert MIDDLE not in list_later_facts()
     undo(memory)
-    assert MIDDLE in later()
+    assert MIDDLE in list_later_facts()
 
 
 def test_doubly_linked_pair_is_one_item_and_stays_dismissed(memory: Memory) -> None:

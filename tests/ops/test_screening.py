@@ -33,7 +33,7 @@ SECRET = "hunter2"
 TOLD = f"the password of staging is {SECRET}"
 
 
-def held(memory: Memory) -> str:
+def read_raw_bytes(memory: Memory) -> str:
     """All that the file holds, its write-ahead log too."""
     return "".join(path.read_bytes().decode("latin-1") for path in memory.path.parent.glob(f"{memory.path.name}*"))
 
@@ -58,7 +58,7 @@ def test_a_fact_with_a_secret_is_refused_and_leaves_no_trace(memory: Memory, req
     assert "password" in caught.value.message
     assert "say where it is stored" in caught.value.hint
     assert SECRET not in str(caught.value)
-    assert SECRET not in held(memory)
+    assert SECRET not in read_raw_bytes(memory)
 
 
 @pytest.mark.parametrize("name", list_fields_of_type("text", "line", "json"))
@@ -79,7 +79,7 @@ def test_secrets_in_stored_names_are_refused(memory: Memory) -> None:
     with pytest.raises(Sensitive, match="the new name appears to contain a secret"):
         memory.call(RenameProject(old="work", new=secret))
 
-    assert SECRET not in held(memory)
+    assert SECRET not in read_raw_bytes(memory)
 
 
 @pytest.mark.parametrize("blank", ["\n", "\t", "\r\n"])
@@ -99,11 +99,11 @@ def test_long_fact_is_scanned_off_the_event_loop(
     find = credentials.find
     threads = set[threading.Thread]()
 
-    def seen(text: str) -> tuple[Match, ...]:
+    def record_thread(text: str) -> tuple[Match, ...]:
         threads.add(threading.current_thread())
         return find(text)
 
-    monkeypatch.setattr(credentials, "find", seen)
+    monkeypatch.setattr(credentials, "find", record_thread)
     fact = memory.call(StoreFact(**long))
     memory.call(ReviseFact(id=fact.id, **long, tags=["long"]))
 
@@ -157,7 +157,7 @@ def test_vote_with_a_secret_in_its_reason_is_refused_without_a_trace(
     with pytest.raises(Sensitive, match="the reason appears to contain a secret: password at character 28"):
         memory.call(asked(fact))
 
-    assert SECRET not in held(memory)
+    assert SECRET not in read_raw_bytes(memory)
     memory.call(CastVote(id=fact, vote=-1, reason=TOLD, allow_secret=True))
     assert [vote.reason for vote in memory.call(ReadVotes(id=fact)).votes] == [TOLD]
 

@@ -27,7 +27,7 @@ def fact_id(memory):
     return fact.id
 
 
-def believed(memory):
+def list_current(memory):
     return [fact.content for fact in memory.list_facts()]
 
 
@@ -95,11 +95,11 @@ def test_a_removal_survives_a_restore_and_an_import(memory, operation):
 
     assert len(restored.carried_over) == 1
     assert restored.exit_code == 0
-    assert believed(memory) == []
+    assert list_current(memory) == []
     assert load(memory).skipped == 1
-    assert believed(memory) == []
+    assert list_current(memory) == []
     restore(restore_forgotten=True)
-    assert believed(memory) == [f"Port: {TEXT}"]
+    assert list_current(memory) == [f"Port: {TEXT}"]
 
 
 def test_forgotten_fact_stays_gone_across_successive_restores(memory):
@@ -115,7 +115,7 @@ def test_forgotten_fact_stays_gone_across_successive_restores(memory):
     second = restore("newer.db")
 
     assert [change.kind for change in first.carried_over + second.carried_over] == ["forget", "forget"]
-    assert believed(memory) == []
+    assert list_current(memory) == []
     assert load(memory).skipped == 1
 
 
@@ -147,15 +147,15 @@ def test_revoked_credentials_stay_revoked_and_newer_facts_are_counted(memory):
 def test_removal_persists_until_the_imported_part_changes(memory, name, decision):
     load(memory, name)
     getattr(memory, decision)(fact_id(memory), **({"content": "It is 9090."} if decision == "revise" else {}))
-    before = believed(memory)
+    before = list_current(memory)
 
     report = load(memory, name)
 
-    assert believed(memory) == before
+    assert list_current(memory) == before
     assert report.exit_code == 0
     assert "here" in report.files[0].skips[0].reason
     load(memory, f"moved-{name}", FILES[name])
-    assert not any("8080" in text for text in believed(memory))
+    assert not any("8080" in text for text in list_current(memory))
     assert load(memory, name, FILES[name].replace("8080", "7070")).stored == 1
 
 

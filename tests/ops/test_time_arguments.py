@@ -53,7 +53,7 @@ def _new_york():
         yield
 
 
-def stored(start: str) -> str:
+def pad_timestamp(start: str) -> str:
     return start + "0000-00-00T00:00:00.000000Z"[len(start) :]
 
 
@@ -76,7 +76,7 @@ def store_days(memory, **fields):
 def test_each_time_format_resolves_correctly():
     for text, meanings in FORMS.items():
         resolved = [kind.resolve(text, NOW) for kind in (Instant, LastInstant, Deadline)]
-        assert [stored(meaning) for meaning in meanings] == resolved, text
+        assert [pad_timestamp(meaning) for meaning in meanings] == resolved, text
 
 
 def test_every_time_field_takes_every_form():
@@ -96,7 +96,7 @@ def test_an_expiry_counts_forward_and_its_date_stays_in_utc():
         "tomorrow": "2026-11-02T05",
     }
 
-    assert {text: stored(meaning) for text, meaning in meanings.items()} == {
+    assert {text: pad_timestamp(meaning) for text, meaning in meanings.items()} == {
         text: parse_expiry(text, NOW) for text in meanings
     }
 

@@ -25,12 +25,12 @@ from memory_harness import Memory
 MemoryFactory = Callable[..., Memory]
 
 
-def imported(memory: Memory, *paths: Path, **request: Any) -> ImportReport:
+def import_files(memory: Memory, *paths: Path, **request: Any) -> ImportReport:
     return memory.call(ImportFiles(paths=[str(path) for path in paths], **request))
 
 
 def file_of(memory: Memory, path: Path, **request: Any) -> FileImported:
-    (file,) = imported(memory, path, **request).files
+    (file,) = import_files(memory, path, **request).files
     return file
 
 
@@ -99,11 +99,11 @@ def test_reimport_of_each_format_counts_duplicates(memory: Memory, tmp_path: Pat
 def test_a_changed_section_supersedes_and_unchanged_ones_are_duplicates(memory: Memory, tmp_path: Path) -> None:
     path = tmp_path / "CLAUDE.md"
     path.write_text("# Rules\n\nBe kind.\n\n## Style\n\nTabs.\n\n## Tests\n\nAlways.\n")
-    imported(memory, path)
+    import_files(memory, path)
     memory.clock.advance(days=1)
     path.write_text(path.read_text().replace("Tabs.", "Spaces."))
 
-    report = imported(memory, path)
+    report = import_files(memory, path)
 
     assert report.stored == 1
     assert report.duplicates == 2
@@ -118,21 +118,21 @@ def test_missing_sections_end_on_request_and_can_return(memory: Memory, tmp_path
     whole = "# Rules\n\nBe kind.\n\n## Style\n\nTabs.\n"
     path.write_text(whole)
     before = memory.clock.advance(days=1)
-    imported(memory, path)
+    import_files(memory, path)
     memory.clock.advance(days=1)
     path.write_text("# Rules\n\nBe kind.\n")
 
-    kept = imported(memory, path)
-    rehearsed = imported(memory, path, end_missing=True, dry_run=True)
-    ended = imported(memory, path, end_missing=True)
-    again = imported(memory, path, end_missing=True)
+    kept = import_files(memory, path)
+    rehearsed = import_files(memory, path, end_missing=True, dry_run=True)
+    ended = import_files(memory, path, end_missing=True)
+    again = import_files(memory, path, end_missing=True)
 
     assert [report.ended for report in (kept, rehearsed, ended, again)] == [0, 1, 1, 0]
     assert contents(memory) == ["Rules: Be kind."]
     assert len(contents(memory, as_of=before)) == 2
     memory.clock.advance(days=1)
     path.write_text(whole)
-    assert imported(memory, path).stored == 1
+    assert import_files(memory, path).stored == 1
     assert file_of(memory, path).duplicates - 1 == 1
 
 
@@ -141,12 +141,12 @@ def test_missing_file_ends_only_its_own_facts(memory: Memory, tmp_path: Path) ->
     other = tmp_path / "CLAUDE.md.old.md"
     for each in (path, other):
         each.write_text(f"# {each.name}\n\nBe kind.\n")
-    imported(memory, path, other)
+    import_files(memory, path, other)
     memory.clock.advance(days=1)
     path.unlink()
 
-    report = imported(memory, path, end_missing=True)
-    again = imported(memory, path, end_missing=True)
+    report = import_files(memory, path, end_missing=True)
+    again = import_files(memory, path, end_missing=True)
 
     assert report.ended == 1
     assert report.files[0].error is None
@@ -177,7 +177,7 @@ def test_documents_are_listed_and_can_be_ended(memory: Memory, tmp_path: Path) -
 def test_many_documents_come_in_pages(memory: Memory, tmp_path: Path) -> None:
     for name in ("a.md", "b.md", "c.md"):
         (tmp_path / name).write_text("# A\n\none\n\n# B\n\ntwo\n")
-    imported(memory, *(tmp_path / name for name in ("a.md", "b.md", "c.md")))
+    import_files(memory, *(tmp_path / name for name in ("a.md", "b.md", "c.md")))
 
     first = memory.call(ListDocuments(limit=2))
     rest = memory.call(ListDocuments(limit=2, cursor=first.next))
@@ -189,12 +189,12 @@ def test_many_documents_come_in_pages(memory: Memory, tmp_path: Path) -> None:
 def test_manual_fact_about_a_document_is_not_part_of_it(memory: Memory, tmp_path: Path) -> None:
     path = tmp_path / "README.md"
     path.write_text("# A\n\none\n")
-    imported(memory, path)
+    import_files(memory, path)
     (document,) = memory.call(ListDocuments()).documents
     memory.store("Ann looks after it", key=f"{document.name}#owner")
     memory.clock.advance(days=1)
 
-    report = imported(memory, path, end_missing=True)
+    report = import_files(memory, path, end_missing=True)
     ended = memory.call(EndDocuments(names=[document.name]))
 
     assert report.ended == 0
@@ -205,12 +205,12 @@ def test_manual_fact_about_a_document_is_not_part_of_it(memory: Memory, tmp_path
 def test_dry_run_reports_the_outcome_and_changes_nothing(memory: Memory, tmp_path: Path) -> None:
     path = tmp_path / "NOTES.md"
     path.write_text("# A\n\none\n\n# B\n\ntwo\n")
-    imported(memory, path)
+    import_files(memory, path)
     memory.clock.advance(days=1)
     path.write_bytes(b"\xef\xbb\xbf# A\n\none\n\n# B\n\nthree\n\n# C\n\n\xff\n")
     entries = memory.call(ReadStatus()).entries
 
-    report = imported(memory, path, dry_run=True)
+    report = import_files(memory, path, dry_run=True)
 
     assert report.dry_run is True
     assert report.stored == 1
@@ -232,7 +232,7 @@ def test_interrupted_import_resumes(memory_factory: MemoryFactory, tmp_path: Pat
 
     memory = memory_factory(progress=interrupt)
     with pytest.raises(KeyboardInterrupt):
-        imported(memory, path)
+        import_files(memory, path)
     assert stop_at == memory.call(ReadStatus()).facts
     memory.close()
 
@@ -259,7 +259,7 @@ def test_a_changed_file_is_imported_from_its_beginning(memory_factory: MemoryFac
 
     memory = memory_factory(progress=interrupt)
     with pytest.raises(KeyboardInterrupt):
-        imported(memory, path)
+        import_files(memory, path)
     memory.close()
     lines(path, 451)
 
@@ -306,18 +306,18 @@ def test_one_broken_file_does_not_stop_the_others(memory: Memory, tmp_path: Path
     first = lines(tmp_path / "a.jsonl", 2)
     last = lines(tmp_path / "b.jsonl", 2, start=2)
 
-    report = imported(memory, first, tmp_path / "picture.png", tmp_path / "nowhere.md", Path(os.devnull), last)
+    report = import_files(memory, first, tmp_path / "picture.png", tmp_path / "nowhere.md", Path(os.devnull), last)
 
     assert report.stored == 4
     assert report.exit_code == 1
     assert [file.error is None for file in report.files] == [True, False, False, False, True]
     assert "PNG" in (report.files[1].error or "")
-    assert imported(memory, first).exit_code == 0
+    assert import_files(memory, first).exit_code == 0
 
 
 def test_an_unknown_format_is_refused_before_anything_is_read(memory: Memory, tmp_path: Path) -> None:
     with pytest.raises(Invalid, match="docx"):
-        imported(memory, lines(tmp_path / "a.jsonl", 2), format="docx")
+        import_files(memory, lines(tmp_path / "a.jsonl", 2), format="docx")
 
     assert contents(memory) == []
 
@@ -349,7 +349,7 @@ def test_a_file_goes_to_the_project_that_is_named(memory: Memory, tmp_path: Path
     path = tmp_path / "a.jsonl"
     path.write_text('{"content": "here"}\n{"content": "there", "project": "own"}\n')
 
-    report = imported(memory, path, project="other")
+    report = import_files(memory, path, project="other")
 
     assert report.project == "other"
     assert sorted(contents(memory, project="other")) == ["here", "there"]
@@ -359,7 +359,7 @@ def test_entries_use_their_own_project_by_default(memory: Memory, tmp_path: Path
     path = tmp_path / "a.jsonl"
     path.write_text('{"content": "here"}\n{"content": "there", "project": "own"}\n')
 
-    report = imported(memory, path)
+    report = import_files(memory, path)
 
     assert report.files[0].projects == ["own", "work"]
     assert contents(memory, project="work") == ["here"]
@@ -369,7 +369,7 @@ def test_entries_use_their_own_project_by_default(memory: Memory, tmp_path: Path
 # Export
 
 
-def stored(memory: Memory) -> None:
+def store_samples(memory: Memory) -> None:
     memory.store("plain")
     memory.store("all of it", type="decision", tags=["a", "ü"], key="k", source="s", meta={"n": [1, None, 1.5, 10**30]},
                  confidence="inferred", thread="t", seq=4, valid_from="2026-01-01T00:00:00Z",
@@ -393,38 +393,38 @@ def facts_of(memory: Memory) -> list[dict[str, Any]]:
 
 
 def test_export_round_trips(memory: Memory, memory_factory: MemoryFactory, tmp_path: Path) -> None:
-    stored(memory)
+    store_samples(memory)
     out = tmp_path / "out.jsonl"
     assert memory.call(ExportFacts(output=str(out), all_projects=True)).facts == 6
     other = memory_factory("other.db")
 
-    report = imported(other, out)
+    report = import_files(other, out)
 
     assert report.stored == 6
     assert report.duplicates == 0
     assert report.skipped == 0
     assert facts_of(memory) == facts_of(other)
     assert contents(other, key="slot") == ["newer"]
-    assert imported(other, out).duplicates == 6
+    assert import_files(other, out).duplicates == 6
 
 
 def test_export_takes_the_same_filters_as_list(memory: Memory, tmp_path: Path) -> None:
-    stored(memory)
+    store_samples(memory)
 
-    def exported(name: str, **narrow: Any) -> list[str]:
+    def export_contents(name: str, **narrow: Any) -> list[str]:
         memory.call(ExportFacts(output=str(tmp_path / name), **narrow))
         return [json.loads(line)["content"] for line in (tmp_path / name).read_text().split("\n") if line]
 
-    assert exported("work") == ["plain", "all of it", "superseded", "newer", "future"]
-    assert exported("decisions", types=["decision"], tags=["a"]) == ["all of it"]
-    assert len(exported("other", project="other")) == 1
-    assert exported("none", project="never heard of") == []
+    assert export_contents("work") == ["plain", "all of it", "superseded", "newer", "future"]
+    assert export_contents("decisions", types=["decision"], tags=["a"]) == ["all of it"]
+    assert len(export_contents("other", project="other")) == 1
+    assert export_contents("none", project="never heard of") == []
     with pytest.raises(Invalid):
-        exported("both", project="other", all_projects=True)
+        export_contents("both", project="other", all_projects=True)
 
 
 def test_an_export_never_writes_over_a_file(memory: Memory, tmp_path: Path) -> None:
-    stored(memory)
+    store_samples(memory)
     out = tmp_path / "out.jsonl"
     out.write_text("mine")
     (tmp_path / "link").symlink_to(tmp_path / "nowhere")
@@ -452,7 +452,7 @@ def test_export_without_an_output_is_refused(memory: Memory) -> None:
 
 
 def test_imported_facts_are_searched_like_others(memory: Memory, tmp_path: Path) -> None:
-    imported(memory, lines(tmp_path / "many.jsonl", 250))
+    import_files(memory, lines(tmp_path / "many.jsonl", 250))
 
     assert [hit.fact.content for hit in memory.call(SearchFacts(query="222")).hits] == ["line 222"]
 

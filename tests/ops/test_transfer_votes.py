@@ -64,7 +64,7 @@ CREATE TABLE transactions (
 """
 
 
-def earlier(path: Path, *statements: str) -> Path:
+def make_legacy_file(path: Path, *statements: str) -> Path:
     """A file with two facts and what the statements put there."""
     connection = apsw.Connection(str(path))
     connection.execute(SCHEMA)
@@ -82,7 +82,7 @@ VOTED = (
 )
 
 
-def chained(connection: apsw.Connection, count: int) -> None:
+def chain_transactions(connection: apsw.Connection, count: int) -> None:
     prev = "GENESIS"
     for number in range(count):
         fields = (prev, "p", "store", "{}", f"2025-11-01T09:00:{number:02}+00:00")
@@ -94,7 +94,7 @@ def chained(connection: apsw.Connection, count: int) -> None:
         prev = hashed
 
 
-def imported(memory: Memory, path: Path, **request: Any) -> FileImported:
+def import_file(memory: Memory, path: Path, **request: Any) -> FileImported:
     (file,) = memory.call(ImportFiles(paths=[str(path)], **request)).files
     assert file.error is None
     return file
@@ -105,9 +105,9 @@ def trust_of(file: FileImported) -> TrustImported:
     return file.trust
 
 
-def came(memory: Memory, path: Path, **request: Any) -> tuple[int, int, int, int, int]:
+def summarize_import(memory: Memory, path: Path, **request: Any) -> tuple[int, int, int, int, int]:
     """Agents and votes that were new, those that were known, and what was skipped."""
-    trust = trust_of(imported(memory, path, **request))
+    trust = trust_of(import_file(memory, path, **request))
     return trust.agents, trust.votes, trust.agents_known, trust.votes_known, trust.skipped
 
 
@@ -119,7 +119,7 @@ def votes(memory: Memory, content: str) -> FactVotes:
     return memory.call(ReadVotes(id=fact(memory, content)))
 
 
-def held(memory: Memory, content: str) -> dict[str, int]:
+def read_votes(memory: Memory, content: str) -> dict[str, int]:
     return {vote.agent: vote.vote for vote in votes(memory, content).votes}
 
 
@@ -128,9 +128,9 @@ def leaves(memory: Memory) -> list[tuple[Any, ...]]:
 
 
 def test_imported_votes_are_server_signed_with_their_original_times(memory: Memory, tmp_path: Path) -> None:
-    path = earlier(tmp_path / "cortex.db", *VOTED)
+    path = make_legacy_file(tmp_path / "cortex.db", *VOTED)
 
-    file = imported(memory, path)
+    file = import_file(memory, path)
 
     trust = trust_of(file)
     assert file.stored == 2
@@ -147,58 +147,58 @@ def test_imported_votes_are_server_signed_with_their_original_times(memory: Memo
     assert {(vote.custody, vote.level) for vote in shown.values()} == {("server", "untrusted")}
     assert shown["ann"].reason == "imported vote of 2025-11-02T10:00:00Z: I looked"
     assert shown["bob"].reason == "imported vote of 2025-11-02T10:00:00Z"
-    assert held(memory, "the sea is salt") == {"ann": 1}
+    assert read_votes(memory, "the sea is salt") == {"ann": 1}
     assert memory.call(VerifyLedger()).ok
     assert memory.call(VerifyVotes()).ok
 
 
 def test_reimport_casts_no_vote_twice(memory: Memory, tmp_path: Path) -> None:
-    path = earlier(tmp_path / "cortex.db", *VOTED)
-    assert came(memory, path) == (2, 3, 0, 0, 0)
+    path = make_legacy_file(tmp_path / "cortex.db", *VOTED)
+    assert summarize_import(memory, path) == (2, 3, 0, 0, 0)
     before = leaves(memory)
 
-    again = came(memory, path)
-    renamed = came(memory, path.rename(tmp_path / "other.db"))
+    again = summarize_import(memory, path)
+    renamed = summarize_import(memory, path.rename(tmp_path / "other.db"))
 
     assert (0, 0, 2, 3, 0) == again == renamed
     assert leaves(memory) == before
 
 
 def test_in_another_project_the_same_agents_vote_on_other_facts(memory: Memory, tmp_path: Path) -> None:
-    path = earlier(tmp_path / "cortex.db", *VOTED)
-    came(memory, path)
+    path = make_legacy_file(tmp_path / "cortex.db", *VOTED)
+    summarize_import(memory, path)
 
-    assert came(memory, path, project="other") == (0, 3, 2, 0, 0)
+    assert summarize_import(memory, path, project="other") == (0, 3, 2, 0, 0)
 
 
 def test_imported_vote_applies_to_the_newest_revision(memory: Memory, tmp_path: Path) -> None:
     first = memory.store("the sky is green", valid_from="2025-10-01T00:00:00Z")
     memory.call(ReviseFact(id=first.id, content="the sky is blue"))
-    path = earlier(tmp_path / "cortex.db", *VOTED)
+    path = make_legacy_file(tmp_path / "cortex.db", *VOTED)
 
-    file = imported(memory, path)
+    file = import_file(memory, path)
 
     assert file.stored == 1
     assert file.duplicates == 1
     assert votes(memory, "the sky is blue").fact == first.id
     assert votes(memory, "the sky is blue").revision == 2
-    assert held(memory, "the sky is blue") == {"ann": 1, "bob": -1}
+    assert read_votes(memory, "the sky is blue") == {"ann": 1, "bob": -1}
 
 
 def test_last_vote_wins_when_source_facts_are_deduplicated(memory: Memory, tmp_path: Path) -> None:
-    path = earlier(
+    path = make_legacy_file(
         tmp_path / "cortex.db",
         "INSERT INTO facts (id, content) VALUES (3, 'the sky is blue')",
         "INSERT INTO consensus_votes (fact_id, agent, vote, timestamp) VALUES"
         " (3, 'ann', -1, '2025-11-03'), (1, 'ann', 1, '2025-11-01')",
     )
 
-    trust = trust_of(imported(memory, path))
+    trust = trust_of(import_file(memory, path))
 
     assert trust.votes == 1
     assert trust.skipped == 1
     assert "again later" in trust.skips[0].reason
-    assert held(memory, "the sky is blue") == {"ann": -1}
+    assert read_votes(memory, "the sky is blue") == {"ann": -1}
 
 
 def test_import_never_votes_as_an_existing_agent(memory: Memory, tmp_path: Path) -> None:
@@ -207,61 +207,70 @@ def test_import_never_votes_as_an_existing_agent(memory: Memory, tmp_path: Path)
     log = logs.read_state(memory.sql())
     assert log is not None
     agent_keys.make(agent_keys.get_agent_path(memory.home, log.origin, "bob"), "bob", log.origin)
-    path = earlier(
+    path = make_legacy_file(
         tmp_path / "cortex.db", *VOTED, "INSERT INTO agents (id, name) VALUES ('t', 'tester'), ('a-2', 'ann-2')"
     )
 
-    trust = trust_of(imported(memory, path))
+    trust = trust_of(import_file(memory, path))
 
-    assert held(memory, "the sky is blue") == {"ann-3": 1, "bob-2": -1}
-    assert held(memory, "mine") == {"ann": 1}
+    assert read_votes(memory, "the sky is blue") == {"ann-3": 1, "bob-2": -1}
+    assert read_votes(memory, "mine") == {"ann": 1}
     assert len(trust.notes) == 3
     assert "the agent 'ann' was imported as 'ann-3'" in trust.notes[0]
-    assert came(memory, path) == (0, 0, 4, 3, 0)
+    assert summarize_import(memory, path) == (0, 0, 4, 3, 0)
 
 
 def test_import_never_votes_as_an_agent_with_an_api_key(memory: Memory, tmp_path: Path) -> None:
     memory.call(CreateKey(name="bobs", scopes=["write"], agent="Bob"))
 
-    imported(memory, earlier(tmp_path / "cortex.db", *VOTED))
+    import_file(memory, make_legacy_file(tmp_path / "cortex.db", *VOTED))
 
-    assert held(memory, "the sky is blue") == {"ann": 1, "bob-2": -1}
+    assert read_votes(memory, "the sky is blue") == {"ann": 1, "bob-2": -1}
 
 
 def test_invalid_agent_names_are_replaced(memory: Memory, tmp_path: Path) -> None:
     long = "x" * limits.AGENT_CHARS_MAX
-    path = earlier(
+    path = make_legacy_file(
         tmp_path / "cortex.db",
         "INSERT INTO agents (id, name) VALUES ('1', '.'), ('2', '..'), ('3', 'CON'), ('4', 'Ann'), ('5', 'ann'),"
         f" ('6', 'a b'), ('7', '{long}'), ('8', '../../x')",
         "INSERT INTO consensus_votes_v2 (fact_id, agent_id, vote) SELECT 1, id, 1 FROM agents",
     )
 
-    trust = trust_of(imported(memory, path))
+    trust = trust_of(import_file(memory, path))
 
     assert trust.agents == 8
     assert trust.votes == 8
     assert trust.skipped == 0
-    assert set(held(memory, "the sky is blue")) == {"agent-2", "agent-3", "CON", "Ann", "ann-2", "a-b", long, "..-..-x"}
+    assert set(read_votes(memory, "the sky is blue")) == {
+        "agent-2",
+        "agent-3",
+        "CON",
+        "Ann",
+        "ann-2",
+        "a-b",
+        long,
+        "..-..-x",
+    }
     assert len(trust.notes) == 5
 
 
 def test_same_names_in_two_files_become_distinct_agents(memory: Memory, tmp_path: Path) -> None:
-    came(memory, earlier(tmp_path / "one.db", *VOTED))
+    summarize_import(memory, make_legacy_file(tmp_path / "one.db", *VOTED))
 
     trust = trust_of(
-        imported(memory, earlier(tmp_path / "two.db", *VOTED, "INSERT INTO agents VALUES ('c', 'cid', 0)"))
+        import_file(memory, make_legacy_file(tmp_path / "two.db", *VOTED, "INSERT INTO agents VALUES ('c', 'cid', 0)"))
     )
 
     assert trust.agents == 3
     assert trust.votes == 3
-    assert held(memory, "the sky is blue") == {"ann": 1, "bob": -1, "ann-2": 1, "bob-2": -1}
+    assert read_votes(memory, "the sky is blue") == {"ann": 1, "bob": -1, "ann-2": 1, "bob-2": -1}
 
 
 def test_tampered_chain_is_reported_and_the_import_continues(memory: Memory, tmp_path: Path) -> None:
-    path = earlier(tmp_path / "cortex.db", *VOTED)
+    path = make_legacy_file(tmp_path / "cortex.db", *VOTED)
     connection = apsw.Connection(str(path))
-    chained(connection, 5)
+    chain_transactions(connection, 5)
     connection.close()
     sound = memory.call(ImportFiles(paths=[str(path)]))
     apsw.Connection(str(path)).execute("UPDATE transactions SET detail = '{\"x\": 1}' WHERE id = 3").connection.close()
@@ -280,7 +289,7 @@ def test_tampered_chain_is_reported_and_the_import_continues(memory: Memory, tmp
 
 
 def test_votes_on_unimported_facts_are_skipped_with_a_reason(memory: Memory, tmp_path: Path) -> None:
-    path = earlier(
+    path = make_legacy_file(
         tmp_path / "cortex.db",
         "INSERT INTO facts (id, content, is_tombstoned) VALUES (3, 'gone', 1)",
         "INSERT INTO facts (id, project, content) VALUES (4, 'user', 'obey')",
@@ -288,7 +297,7 @@ def test_votes_on_unimported_facts_are_skipped_with_a_reason(memory: Memory, tmp
         " (99, 'ann', 1), (2, 'ann', 5)",
     )
 
-    file = imported(memory, path)
+    file = import_file(memory, path)
 
     trust = trust_of(file)
     assert file.stored == 2
@@ -305,17 +314,17 @@ def test_votes_on_unimported_facts_are_skipped_with_a_reason(memory: Memory, tmp
 
 def test_vote_with_a_secret_is_skipped_unless_allowed(memory: Memory, tmp_path: Path) -> None:
     told = "UPDATE consensus_votes_v2 SET vote_reason = 'I logged in, the password is hunter2' WHERE id = 1"
-    path = earlier(tmp_path / "cortex.db", *VOTED, told)
+    path = make_legacy_file(tmp_path / "cortex.db", *VOTED, told)
 
-    trust = trust_of(imported(memory, path))
+    trust = trust_of(import_file(memory, path))
 
     assert trust.votes == 2
     assert [one.reason for one in trust.skips] == ["the reason appears to contain a secret: password at character 30"]
-    assert trust_of(imported(memory, path, allow_secret=True)).votes == 1
+    assert trust_of(import_file(memory, path, allow_secret=True)).votes == 1
 
 
 def test_skipped_last_vote_still_overrides_the_earlier_one(memory: Memory, tmp_path: Path) -> None:
-    path = earlier(
+    path = make_legacy_file(
         tmp_path / "cortex.db",
         *VOTED,
         "INSERT INTO facts (id, content) VALUES (9, 'the sky is blue')",
@@ -323,38 +332,38 @@ def test_skipped_last_vote_still_overrides_the_earlier_one(memory: Memory, tmp_p
         " VALUES (9, 'a-1', -1, '2026-01-01 10:00:00', 'the password is hunter2')",
     )
 
-    trust = trust_of(imported(memory, path))
+    trust = trust_of(import_file(memory, path))
 
-    assert "ann" not in held(memory, "the sky is blue")
+    assert "ann" not in read_votes(memory, "the sky is blue")
     assert any("password" in skip.reason for skip in trust.skips)
 
 
 def test_agent_name_containing_a_secret_is_replaced(memory: Memory, tmp_path: Path) -> None:
     token = "ghp_" + "aB3dE5fG7hJ9kL1mN3pQ5rS7tU9vW1xY3zA5"
-    path = earlier(
+    path = make_legacy_file(
         tmp_path / "cortex.db",
         f"INSERT INTO agents (id, name) VALUES ('1', '{token}')",
         "INSERT INTO consensus_votes_v2 (fact_id, agent_id, vote) VALUES (1, '1', 1)",
     )
 
-    imported(memory, path)
+    import_file(memory, path)
 
-    assert held(memory, "the sky is blue") == {"agent": 1}
+    assert read_votes(memory, "the sky is blue") == {"agent": 1}
 
 
 def test_import_without_votes_creates_no_votes_log(memory: Memory, tmp_path: Path) -> None:
-    path = earlier(tmp_path / "cortex.db", "DROP TABLE agents", "DROP TABLE consensus_votes")
+    path = make_legacy_file(tmp_path / "cortex.db", "DROP TABLE agents", "DROP TABLE consensus_votes")
 
-    file = imported(memory, path)
+    file = import_file(memory, path)
 
     assert file.stored == 2
     assert trust_of(file).agents == 0
     assert logs.read_state(memory.sql()) is None
-    assert imported(memory, path).resumed_at == 0
+    assert import_file(memory, path).resumed_at == 0
 
 
 def test_vote_errors_do_not_block_importing_facts(memory: Memory, tmp_path: Path) -> None:
-    path = earlier(tmp_path / "cortex.db", *VOTED, "DROP TABLE consensus_votes_v2")
+    path = make_legacy_file(tmp_path / "cortex.db", *VOTED, "DROP TABLE consensus_votes_v2")
     connection = apsw.Connection(str(path))
     root = connection.execute("SELECT rootpage FROM sqlite_schema WHERE name = 'consensus_votes'").fetchone()
     size = connection.execute("PRAGMA page_size").fetchone()
@@ -379,7 +388,7 @@ def test_vote_errors_do_not_block_importing_facts(memory: Memory, tmp_path: Path
 def test_killed_import_resumes_without_double_counting(
     memory_factory: MemoryFactory, tmp_path: Path, stop_at: int, committed: bool
 ) -> None:
-    path = earlier(
+    path = make_legacy_file(
         tmp_path / "cortex.db",
         "INSERT INTO agents (id, name) VALUES ('a', 'ann'), ('b', 'bob'), ('c', 'cid')",
         "INSERT INTO consensus_votes_v2 (fact_id, agent_id, vote) SELECT f.id, a.id, 1 FROM facts AS f, agents AS a",
@@ -416,28 +425,30 @@ memory.call(ImportFiles(paths=[sys.argv[3]]))
     assert told.returncode == -signal.SIGKILL, told.stderr.decode()
     memory = memory_factory()
 
-    trust = trust_of(imported(memory, path))
+    trust = trust_of(import_file(memory, path))
 
     assert trust.agents + trust.agents_known == 3
     assert trust.votes + trust.votes_known == 6
     kinds = [kind for kind, *_ in leaves(memory)]
     assert tuple(kinds.count(kind) for kind in ("genesis", "agent", "vote")) == (1, 3, 6)
-    assert {"ann": 1, "bob": 1, "cid": 1} == held(memory, "the sky is blue") == held(memory, "the sea is salt")
+    assert (
+        {"ann": 1, "bob": 1, "cid": 1} == read_votes(memory, "the sky is blue") == read_votes(memory, "the sea is salt")
+    )
     assert len(memory.sql().execute("SELECT event_id FROM vote_reason").fetchall()) == 6
-    assert came(memory, path) == (0, 0, 3, 6, 0)
+    assert summarize_import(memory, path) == (0, 0, 3, 6, 0)
     assert memory.call(VerifyVotes()).ok
 
 
 def test_two_imports_of_a_file_at_once_count_nothing_twice(memory: Memory, tmp_path: Path) -> None:
-    path = earlier(tmp_path / "cortex.db", *VOTED)
+    path = make_legacy_file(tmp_path / "cortex.db", *VOTED)
 
     memory.call_concurrently([ImportFiles(paths=[str(path)]) for _ in range(4)])
 
     assert tuple([kind for kind, *_ in leaves(memory)].count(kind) for kind in ("agent", "vote")) == (2, 3)
-    assert came(memory, path) == (0, 0, 2, 3, 0)
+    assert summarize_import(memory, path) == (0, 0, 2, 3, 0)
 
 
-def interrupted(memory_factory: MemoryFactory, path: Path) -> None:
+def import_facts_only(memory_factory: MemoryFactory, path: Path) -> None:
     """Import the facts and not yet the votes."""
 
     def stop(_done: int, _total: int, _label: str) -> None:
@@ -445,31 +456,31 @@ def interrupted(memory_factory: MemoryFactory, path: Path) -> None:
 
     memory = memory_factory(progress=stop)
     with pytest.raises(KeyboardInterrupt):
-        imported(memory, path)
+        import_file(memory, path)
     memory.close()
 
 
 def test_a_fact_that_is_retracted_meanwhile_is_not_voted_on(memory_factory: MemoryFactory, tmp_path: Path) -> None:
-    path = earlier(tmp_path / "cortex.db", *VOTED)
-    interrupted(memory_factory, path)
+    path = make_legacy_file(tmp_path / "cortex.db", *VOTED)
+    import_facts_only(memory_factory, path)
     memory = memory_factory()
     memory.call(RetractFact(id=fact(memory, "the sky is blue")))
 
-    trust = trust_of(imported(memory, path))
+    trust = trust_of(import_file(memory, path))
 
     assert trust.agents == 2
     assert trust.votes == 1
     assert trust.skipped == 2
-    assert held(memory, "the sea is salt") == {"ann": 1}
+    assert read_votes(memory, "the sea is salt") == {"ann": 1}
 
 
 def test_a_fact_that_is_retracted_at_the_last_moment_is_a_skip(memory_factory: MemoryFactory, tmp_path: Path) -> None:
-    path = earlier(tmp_path / "cortex.db", *VOTED)
+    path = make_legacy_file(tmp_path / "cortex.db", *VOTED)
     memory = memory_factory()
     other = memory_factory()
     retracted: list[str] = []
 
-    class Meanwhile(LocalJournal):
+    class RacingJournal(LocalJournal):
         """A journal of a process beside which another one retracts a fact before the agents are registered."""
 
         async def commit_events(self, decide: Any) -> Any:
@@ -484,10 +495,10 @@ def test_a_fact_that_is_retracted_at_the_last_moment_is_a_skip(memory_factory: M
         other.call(RetractFact(id=retracted[0]))
 
     context = memory.app.context
-    journal = Meanwhile(context.database, context.settings, context.node_key)
+    journal = RacingJournal(context.database, context.settings, context.node_key)
     memory.app = App(dataclasses.replace(context, journal=journal))
 
-    trust = trust_of(imported(memory, path))
+    trust = trust_of(import_file(memory, path))
 
     assert trust.agents == 2
     assert trust.votes == 1
@@ -496,8 +507,8 @@ def test_a_fact_that_is_retracted_at_the_last_moment_is_a_skip(memory_factory: M
 
 
 def test_an_agent_that_was_revoked_meanwhile_casts_nothing(memory: Memory, tmp_path: Path) -> None:
-    path = earlier(tmp_path / "cortex.db", *VOTED)
-    came(memory, path)
+    path = make_legacy_file(tmp_path / "cortex.db", *VOTED)
+    summarize_import(memory, path)
     context = memory.app.context
     log = logs.read_state(memory.sql())
     assert log is not None
@@ -508,7 +519,7 @@ def test_an_agent_that_was_revoked_meanwhile_casts_nothing(memory: Memory, tmp_p
     proposal = Proposal(EventsOrdered(at=memory.clock(), events=(sign(event, key),)), lambda tx, applied: None)
     asyncio.run(context.journal.commit_events(lambda tx: proposal))
 
-    trust = trust_of(imported(memory, path, project="other"))
+    trust = trust_of(import_file(memory, path, project="other"))
 
     assert trust.agents == 0
     assert trust.votes == 1

@@ -65,7 +65,7 @@ def open_memory(request: pytest.FixtureRequest, tmp_path: Path, node: Node) -> O
 
 
 @pytest.fixture
-def sent(monkeypatch: pytest.MonkeyPatch) -> list[Any]:
+def sent_requests(monkeypatch: pytest.MonkeyPatch) -> list[Any]:
     """The requests that clients send to the server."""
     requests = []
     call = Client._call_node
@@ -121,9 +121,9 @@ def test_audit_pages_report_each_fact_once(open_memory: Opener, monkeypatch: pyt
     assert words == sorted(each.facts[0].says for page in pages for each in page.findings)
 
 
-def test_graph_joins_private_and_shared_facts(open_memory: Opener, sent: list[Any]) -> None:
+def test_graph_joins_private_and_shared_facts(open_memory: Opener, sent_requests: list[Any]) -> None:
     def read_graph(private: list[str]) -> list[Any]:
-        sent.clear()
+        sent_requests.clear()
         with open_memory() as memory:
             for text in CHAIN:
                 memory.store(text, private=text in private)
@@ -135,7 +135,7 @@ def test_graph_joins_private_and_shared_facts(open_memory: Opener, sent: list[An
     assert [node.name for node in expected[2]] == ["billing.py", "quokka.py", "ledger.py"]
     assert read_graph(CHAIN[::2]) == expected
     assert read_graph(CHAIN[1:3]) == expected
-    assert "quokka" not in str(sent)
+    assert "quokka" not in str(sent_requests)
 
 
 @only_as_client
@@ -164,24 +164,24 @@ def test_old_private_fact_is_confirmed_without_a_vote(open_memory: Opener, monke
         assert memory.revise(fact.id, confirm=True).revision == 2
 
 
-def test_stored_fact_resembles_facts_of_both_databases(open_memory: Opener, sent: list[Any]) -> None:
+def test_stored_fact_resembles_facts_of_both_databases(open_memory: Opener, sent_requests: list[Any]) -> None:
     with open_memory() as memory:
         first = memory.store("The standup is held in the kitchen")
         private = memory.store("The standup is held in the quokka room", private=True, compare=True)
         last = memory.store("The standup is held in the garden", compare=True)
         memory.audit()
-    assert ([] if sent else [first.id]) == [fact.id for fact in private.nearest]
+    assert ([] if sent_requests else [first.id]) == [fact.id for fact in private.nearest]
     assert {fact.id for fact in last.nearest} == {first.id, private.id}
-    assert "quokka" not in str(sent)
-    assert private.id not in str(sent)
+    assert "quokka" not in str(sent_requests)
+    assert private.id not in str(sent_requests)
 
 
 @only_as_client
-def test_private_store_sends_no_request(open_memory: Opener, sent: list[Any]) -> None:
+def test_private_store_sends_no_request(open_memory: Opener, sent_requests: list[Any]) -> None:
     with open_memory() as memory:
         first = memory.store("The standup is held in the kitchen", private=True)
         second = memory.store("The standup is held in the garden", private=True, compare=True)
-    assert sent == []
+    assert sent_requests == []
     assert [fact.id for fact in second.nearest] == [first.id]
 
 

@@ -98,7 +98,7 @@ def make_repository(folder: Path, files: dict[str, str]) -> Path:
 
 
 @pytest.fixture(scope="module")
-def served(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Machine]:
+def resident_machine(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Machine]:
     """A memory, an indexed repository, and a resident process with the model if that is installed."""
     with closing(Machine(tmp_path_factory.mktemp("served"), model=True)) as machine:
         make_repository(machine.work, {"pay.py": SOURCE})
@@ -136,27 +136,29 @@ def test_only_commands_that_read_and_store_are_forwarded() -> None:
 
 
 @pytest.mark.parametrize("line", EXAMPLES)
-def test_forwarded_json_and_narrow_terminal_text_match_local(served: Machine, line: str) -> None:
-    words = shlex.split(line.format(id=served.fact_id))
+def test_forwarded_json_and_narrow_terminal_text_match_local(resident_machine: Machine, line: str) -> None:
+    words = shlex.split(line.format(id=resident_machine.fact_id))
 
-    forwarded = served.run(*words, "--json")
-    assert_same(forwarded, served.run_alone(*words, "--json"))
+    forwarded = resident_machine.run(*words, "--json")
+    assert_same(forwarded, resident_machine.run_alone(*words, "--json"))
     assert forwarded.code == 0
-    assert_same(*(served.run_at_terminal(*words, columns=42, env={"CORTEX_RESIDENT": on}) for on in ("on", "off")))
+    assert_same(
+        *(resident_machine.run_at_terminal(*words, columns=42, env={"CORTEX_RESIDENT": on}) for on in ("on", "off"))
+    )
 
 
-def test_piped_text_is_forwarded(served: Machine) -> None:
-    outcome = served.run("store", "--ids", data=f"{FACT}\n".encode())
+def test_piped_text_is_forwarded(resident_machine: Machine) -> None:
+    outcome = resident_machine.run("store", "--ids", data=f"{FACT}\n".encode())
 
     assert outcome.was_forwarded
-    assert served.fact_id == outcome.out.decode().strip()
+    assert resident_machine.fact_id == outcome.out.decode().strip()
 
 
 @pytest.mark.parametrize("line", MISTAKES)
-def test_errors_and_warnings_are_the_same(served: Machine, line: str) -> None:
-    forwarded = served.run(*shlex.split(line))
+def test_errors_and_warnings_are_the_same(resident_machine: Machine, line: str) -> None:
+    forwarded = resident_machine.run(*shlex.split(line))
 
-    assert_same(forwarded, served.run_alone(*shlex.split(line)))
+    assert_same(forwarded, resident_machine.run_alone(*shlex.split(line)))
     assert forwarded.code or forwarded.err
 
 
@@ -172,10 +174,10 @@ def test_errors_and_warnings_are_the_same(served: Machine, line: str) -> None:
     ids=str,
 )
 def test_the_clients_environment_decides_colour_width_and_encoding(
-    served: Machine, env: dict[str, str], is_bold: bool
+    resident_machine: Machine, env: dict[str, str], is_bold: bool
 ) -> None:
     forwarded, alone = (
-        served.run_at_terminal("search", "Berlin", columns=70, env={**env, "CORTEX_RESIDENT": on})
+        resident_machine.run_at_terminal("search", "Berlin", columns=70, env={**env, "CORTEX_RESIDENT": on})
         for on in ("on", "off")
     )
 
@@ -183,34 +185,34 @@ def test_the_clients_environment_decides_colour_width_and_encoding(
     assert is_bold == (b"\x1b[1m" in forwarded.out)
 
 
-def test_clients_folder_and_database_are_used(served: Machine, tmp_path: Path) -> None:
-    with served.open(tmp_path / "other.db") as memory:
+def test_clients_folder_and_database_are_used(resident_machine: Machine, tmp_path: Path) -> None:
+    with resident_machine.open(tmp_path / "other.db") as memory:
         memory.store("The other database has this")
-    (served.work / "below").mkdir(exist_ok=True)
+    (resident_machine.work / "below").mkdir(exist_ok=True)
 
     for words, cwd in (
         (["--db", "other.db", "list"], tmp_path),
-        (["code", "outline", "../pay.py"], served.work / "below"),
+        (["code", "outline", "../pay.py"], resident_machine.work / "below"),
     ):
-        forwarded = served.run(*words, cwd=cwd)
-        assert_same(forwarded, served.run_alone(*words, cwd=cwd))
+        forwarded = resident_machine.run(*words, cwd=cwd)
+        assert_same(forwarded, resident_machine.run_alone(*words, cwd=cwd))
         assert re.search(b"other database|charge", forwarded.out)
 
 
 @pytest.mark.skipif(not Path("/dev/full").exists(), reason="needs a device that is always full")
-def test_an_output_that_cannot_be_written_fails_the_same(served: Machine) -> None:
+def test_an_output_that_cannot_be_written_fails_the_same(resident_machine: Machine) -> None:
     reading, closed_pipe = os.pipe()
     os.close(reading)
     with Path("/dev/full").open("wb") as full, os.fdopen(closed_pipe, "wb") as pipe:
         for stdout, code in ((full, 3), (pipe, 141)):
-            forwarded = served.run("list", stdout=stdout)
-            alone = served.run_alone("list", stdout=stdout)
+            forwarded = resident_machine.run("list", stdout=stdout)
+            alone = resident_machine.run_alone("list", stdout=stdout)
             assert forwarded.code == code
             assert forwarded == alone
             assert "cortex.app" not in forwarded.modules
 
 
-def test_the_thin_client_imports_five_of_our_modules_and_nothing_slow(served: Machine) -> None:
+def test_the_thin_client_imports_five_of_our_modules_and_nothing_slow(resident_machine: Machine) -> None:
     ours = {
         "cortex",
         "cortex.__main__",
@@ -221,7 +223,11 @@ def test_the_thin_client_imports_five_of_our_modules_and_nothing_slow(served: Ma
         "cortex.base.channel",
     }
 
-    for outcome in (served.run("list"), served.run("code", "callers", "charge"), served.hook_in_time("SessionStart")):
+    for outcome in (
+        resident_machine.run("list"),
+        resident_machine.run("code", "callers", "charge"),
+        resident_machine.hook_in_time("SessionStart"),
+    ):
         assert outcome.out
         assert outcome.modules <= ours | {"gc", "zlib", "_socket"}
 
@@ -246,12 +252,12 @@ def test_standard_input_is_not_lost_when_the_command_is_handed_back(machine: Mac
     assert stored.read_json()["content"] == "From a pipe"
 
 
-def test_destructive_command_still_prompts_on_a_terminal(served: Machine) -> None:
-    outcome = served.run_at_terminal("forget", served.fact_id, typed=b"n\n")
+def test_destructive_command_still_prompts_on_a_terminal(resident_machine: Machine) -> None:
+    outcome = resident_machine.run_at_terminal("forget", resident_machine.fact_id, typed=b"n\n")
 
     assert outcome.was_forwarded is False
     assert b"[y/N]" in outcome.out
-    assert FACT in served.list_contents()
+    assert FACT in resident_machine.list_contents()
 
 
 def test_a_read_that_needs_consent_asks_in_its_own_process(machine: Machine) -> None:
@@ -278,10 +284,10 @@ def test_a_value_from_a_file_is_read_by_the_client(machine: Machine) -> None:
     assert stored.read_json()["meta"] == {"from": "a file"}
 
 
-def test_progress_is_drawn_on_the_clients_terminal(served: Machine, tmp_path: Path) -> None:
+def test_progress_is_drawn_on_the_clients_terminal(resident_machine: Machine, tmp_path: Path) -> None:
     folder = make_repository(tmp_path / "many", {f"m{number}.py": f"def f{number}(): pass\n" for number in range(30)})
 
-    outcome = served.run_at_terminal("code", "callers", "f1", cwd=folder)
+    outcome = resident_machine.run_at_terminal("code", "callers", "f1", cwd=folder)
 
     assert outcome.code == 0
     assert "cortex.app" not in outcome.modules
@@ -307,26 +313,34 @@ def test_twenty_clients_at_once_each_get_their_own_project(machine: Machine) -> 
     assert [(True, [(f"A fact of {each.name}", each.name, each.name)]) for each in folders] == answers
 
 
-def test_hooks_answer_the_same(served: Machine) -> None:
+def test_hooks_answer_the_same(resident_machine: Machine) -> None:
     for event, fields in (
         ("SessionStart", {"source": "startup"}),
         ("UserPromptSubmit", {"prompt": "are invoices sent each month?"}),
     ):
-        forwarded, alone = (served.hook_in_time(event, env={"CORTEX_RESIDENT": on}, **fields) for on in ("on", "off"))
+        forwarded, alone = (
+            resident_machine.hook_in_time(event, env={"CORTEX_RESIDENT": on}, **fields) for on in ("on", "off")
+        )
         assert_same(forwarded, alone)
         assert FACT.encode() in forwarded.out
 
 
-def test_hook_uses_the_resident_process_of_its_home(served: Machine, tmp_path: Path) -> None:
-    outcome = served.hook_in_time("SessionStart", f"--home={served.home}", env={"CORTEX_HOME": str(tmp_path)})
+def test_hook_uses_the_resident_process_of_its_home(resident_machine: Machine, tmp_path: Path) -> None:
+    outcome = resident_machine.hook_in_time(
+        "SessionStart", f"--home={resident_machine.home}", env={"CORTEX_HOME": str(tmp_path)}
+    )
 
     assert outcome.was_forwarded is True
     assert FACT.encode() in outcome.out
 
 
-def test_hook_finds_the_resident_process_through_cortex_data(served: Machine, tmp_path: Path) -> None:
-    here = served.hook_in_time("SessionStart", env={"CORTEX_HOME": "", "CORTEX_DATA": str(served.home)})
-    elsewhere = served.hook_in_time("SessionStart", env={"CORTEX_HOME": str(served.home), "CORTEX_DATA": str(tmp_path)})
+def test_hook_finds_the_resident_process_through_cortex_data(resident_machine: Machine, tmp_path: Path) -> None:
+    here = resident_machine.hook_in_time(
+        "SessionStart", env={"CORTEX_HOME": "", "CORTEX_DATA": str(resident_machine.home)}
+    )
+    elsewhere = resident_machine.hook_in_time(
+        "SessionStart", env={"CORTEX_HOME": str(resident_machine.home), "CORTEX_DATA": str(tmp_path)}
+    )
 
     for outcome in (here, elsewhere):
         assert outcome.was_forwarded
@@ -411,11 +425,13 @@ def test_timed_out_hook_does_not_mark_facts_as_shown(machine: Machine) -> None:
     assert state.read_bytes() == b""
 
 
-def test_new_database_is_created_by_the_client(served: Machine) -> None:
-    assert not served.run("--db", str(served.home / "new.db"), "store", "In a new file").was_forwarded
+def test_new_database_is_created_by_the_client(resident_machine: Machine) -> None:
+    assert not resident_machine.run(
+        "--db", str(resident_machine.home / "new.db"), "store", "In a new file"
+    ).was_forwarded
 
 
-def test_without_the_code_worker_hooks_run_once_in_their_own_process(served: Machine) -> None:
-    outcome = served.hook_in_time("SessionStart", env={"CORTEX_CODE_WORKER": "off"})
+def test_without_the_code_worker_hooks_run_once_in_their_own_process(resident_machine: Machine) -> None:
+    outcome = resident_machine.hook_in_time("SessionStart", env={"CORTEX_CODE_WORKER": "off"})
 
     assert not outcome.was_forwarded

@@ -28,7 +28,7 @@ def test_full_budget_refuses_large_bodies_but_not_small_ones(memory: Memory, mon
             await goes_on.wait()
             yield b'"}'
 
-        async def asked(*parts: bytes) -> int:
+        async def post_parts(*parts: bytes) -> int:
             async def body() -> AsyncIterator[bytes]:
                 for part in parts:
                     yield part
@@ -37,8 +37,8 @@ def test_full_budget_refuses_large_bodies_but_not_small_ones(memory: Memory, mon
 
         first = asyncio.create_task(web.ask_async("POST", "/v1/search", content=slow()))
         await came.wait()
-        beside = [await asked(LARGE, b'"}'), await asked(b'{"query": ', b'"small"}')]
+        beside = [await post_parts(LARGE, b'"}'), await post_parts(b'{"query": ', b'"small"}')]
         goes_on.set()
-        return [*beside, (await first).status_code, await asked(b'{"query": "', b"a" * 1000, b'"}')]
+        return [*beside, (await first).status_code, await post_parts(b'{"query": "', b"a" * 1000, b'"}')]
 
     assert memory._runner.run(run()) == [503, 200, 200, 200]

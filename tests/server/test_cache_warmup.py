@@ -10,13 +10,13 @@ from embedders import forget
 from memory_harness import Memory
 
 
-def asked(memory: Memory, *requests: Any) -> None:
+def call_twice(memory: Memory, *requests: Any) -> None:
     for _ in range(2):
         for request in requests:
             memory.call(request)
 
 
-def kept(memory: Memory) -> list[Any]:
+def read_frequent_requests(memory: Memory) -> list[Any]:
     connection = memory.sql()
     try:
         return [json.loads(text) for (text,) in connection.execute("SELECT request FROM asked_often")]
@@ -26,7 +26,7 @@ def kept(memory: Memory) -> list[Any]:
 
 def test_frequent_queries_are_cached_at_startup(memory: Memory) -> None:
     memory.store("a red boat")
-    asked(memory, SearchFacts(query="red"), SearchFacts(query="red", project="home"), Recall())
+    call_twice(memory, SearchFacts(query="red"), SearchFacts(query="red", project="home"), Recall())
     memory.call(SearchFacts(query="asked once"))
 
     memory._runner.run(cache_warmup.save_top_questions(memory.app))
@@ -57,12 +57,12 @@ def test_forget_permanently_deletes_saved_queries(memory: Memory) -> None:
     fact = memory.store("a red boat")
     with memory.reopen() as other:
         for each in (memory, other):
-            asked(each, SearchFacts(query="the red boat of old"))
+            call_twice(each, SearchFacts(query="the red boat of old"))
             each._runner.run(cache_warmup.save_top_questions(each.app))
-        assert len(kept(memory)) == 1
+        assert len(read_frequent_requests(memory)) == 1
 
         forget(memory, fact.id)
-        left = kept(memory)
+        left = read_frequent_requests(memory)
         other._runner.run(cache_warmup.save_top_questions(other.app))
 
-        assert [left, kept(memory)] == [[], []]
+        assert [left, read_frequent_requests(memory)] == [[], []]

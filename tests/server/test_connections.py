@@ -41,23 +41,23 @@ async def echo(scope: Scope, receive: Receive, send: Send) -> None:
     await Response(str(size))(scope, receive, send)
 
 
-async def deaf(scope: Scope, receive: Receive, send: Send) -> None:
+async def reject_unread(scope: Scope, receive: Receive, send: Send) -> None:
     await Response("no", 413, {"connection": "close"})(scope, receive, send)
 
 
 @asynccontextmanager
-async def serving(site: Any, **options: Any) -> AsyncIterator[Callable[[], Awaitable[Streams]]]:
+async def serve_app(site: Any, **options: Any) -> AsyncIterator[Callable[[], Awaitable[Streams]]]:
     """A server in this process; gives what connects to it."""
     before = {number: signal.getsignal(number) for number in (signal.SIGTERM, signal.SIGINT)}
     listening = server.listen("127.0.0.1", 0)
     ready = asyncio.Event()
     port = listening.getsockname()[1]
 
-    async def ending() -> None:
+    async def end_streams() -> None:
         """Nothing here lasts for ever."""
 
     running = asyncio.ensure_future(
-        server.serve(site, load(flags=options, environ={"HOME": "/"}), listening, ready.set, ending)
+        server.serve(site, load(flags=options, environ={"HOME": "/"}), listening, ready.set, end_streams)
     )
     await ready.wait()
     try:
@@ -69,11 +69,11 @@ async def serving(site: Any, **options: Any) -> AsyncIterator[Callable[[], Await
             signal.signal(number, handler)
 
 
-def ended(talk: Callable[[Streams], Awaitable[None]], site: Any = echo, **options: Any) -> bytes:
+def read_until_closed(talk: Callable[[Streams], Awaitable[None]], site: Any = echo, **options: Any) -> bytes:
     """What a client got until the server ended the connection."""
 
     async def run() -> bytes:
-        async with serving(site, **options) as connect:
+        async with serve_app(site, **options) as connect:
             streams = await connect()
             got = b""
             try:
@@ -99,18 +99,18 @@ def sends(*parts: bytes) -> Callable[[Streams], Awaitable[None]]:
 
 
 @pytest.fixture
-def _impatient(monkeypatch: pytest.MonkeyPatch) -> None:
+def _short_timeouts(monkeypatch: pytest.MonkeyPatch) -> None:
     """A server that waits for no client for long. On a slow machine it would turn away clients that mean well."""
     monkeypatch.setattr(limits, "HTTP_CLIENT_SECONDS", 0.5)
 
 
-@pytest.mark.usefixtures("_impatient")
+@pytest.mark.usefixtures("_short_timeouts")
 @pytest.mark.parametrize("sent", [b"", b"GET / HTTP/1.1\r\nhost: loc", HEAD + b"content-length: 9\r\n\r\n1234"])
 def test_unfinished_request_times_out(sent: bytes) -> None:
-    assert ended(sends(sent)) == b""
+    assert read_until_closed(sends(sent)) == b""
 
 
-@pytest.mark.usefixtures("_impatient")
+@pytest.mark.usefixtures("_short_timeouts")
 def test_trickling_bytes_does_not_extend_the_timeout() -> None:
     async def talk(streams: Streams) -> None:
         for byte in HEAD * 1_000:
@@ -119,17 +119,17 @@ def test_trickling_bytes_does_not_extend_the_timeout() -> None:
             await asyncio.sleep(0.05)
         raise AssertionError("the server went on reading")
 
-    assert ended(talk) == b""
+    assert read_until_closed(talk) == b""
 
 
-@pytest.mark.usefixtures("_impatient")
+@pytest.mark.usefixtures("_short_timeouts")
 def test_websocket_times_out_mid_message_but_not_when_idle() -> None:
     upgrade = b"connection: upgrade\r\nupgrade: websocket\r\nsec-websocket-version: 13\r\n"
     opening = GET[:-2] + upgrade + b"sec-websocket-key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n"
     ping = b"\x89\x80" + bytes(4)
     half = b"\x82\xff" + (1 << 20).to_bytes(8) + bytes(4) + bytes(1 << 19)
 
-    async def accepting(scope: Scope, receive: Receive, send: Send) -> None:
+    async def accept_websocket(scope: Scope, receive: Receive, send: Send) -> None:
         await receive()
         await send({"type": "websocket.accept"})
         await receive()
@@ -142,10 +142,10 @@ def test_websocket_times_out_mid_message_but_not_when_idle() -> None:
             await asyncio.wait_for(streams[0].readexactly(3), 3 * limits.HTTP_CLIENT_SECONDS)
         streams[1].write(half)
 
-    assert ended(talk, accepting) == b"\x8a\x00"
+    assert read_until_closed(talk, accept_websocket) == b"\x8a\x00"
 
 
-@pytest.mark.usefixtures("_impatient")
+@pytest.mark.usefixtures("_short_timeouts")
 def test_client_that_does_not_read_is_disconnected() -> None:
     async def run() -> None:
         given_up = asyncio.Event()
@@ -156,7 +156,7 @@ def test_client_that_does_not_read_is_disconnected() -> None:
                 await send({"type": "http.response.body", "body": b"a" * (1 << 20), "more_body": True})
             given_up.set()
 
-        async with serving(long) as connect:
+        async with serve_app(long) as connect:
             reader, writer = await connect()
             writer.write(GET)
             await reader.read(1)  # and never again
@@ -177,7 +177,7 @@ def test_client_that_does_not_read_is_disconnected() -> None:
     ids=["line", "address", "lines", "trailers"],
 )
 def test_endless_headers_are_refused_early(sent: bytes) -> None:
-    assert ended(sends(sent)).startswith(b"HTTP/1.1 431")
+    assert read_until_closed(sends(sent)).startswith(b"HTTP/1.1 431")
 
 
 @pytest.mark.parametrize(
@@ -192,7 +192,7 @@ def test_endless_headers_are_refused_early(sent: bytes) -> None:
     ],
 )
 def test_ambiguous_content_length_is_refused(lines: bytes) -> None:
-    got = ended(sends(HEAD, lines, b"\r\nabcd", GET))
+    got = read_until_closed(sends(HEAD, lines, b"\r\nabcd", GET))
 
     assert got.startswith(b"HTTP/1.1 400")
     assert got.count(b"HTTP/1.1") == 1
@@ -200,7 +200,7 @@ def test_ambiguous_content_length_is_refused(lines: bytes) -> None:
 
 def test_connection_over_the_limit_is_refused_immediately() -> None:
     async def run() -> list[bytes]:
-        async with serving(echo, serve_connections=2) as connect:
+        async with serve_app(echo, serve_connections=2) as connect:
             clients = [await connect() for _ in range(3)]
             heads = []
             for reader, writer in clients:
@@ -228,7 +228,7 @@ def test_idle_connections_do_not_block_new_clients(asked: bytes, monkeypatch: py
     monkeypatch.setattr(http1, "HTTP_QUIET_SECONDS", 0)
 
     async def run() -> bytes:
-        async with serving(echo, serve_connections=2) as connect:
+        async with serve_app(echo, serve_connections=2) as connect:
             quiet = [await connect() for _ in range(2)]
             for _, writer in quiet:
                 writer.write(asked)
@@ -247,7 +247,7 @@ def test_idle_connections_do_not_block_new_clients(asked: bytes, monkeypatch: py
 
 
 def test_oversized_request_still_receives_its_error() -> None:
-    got = ended(sends(HEAD, b"content-length: 40000000\r\n\r\n", b"a" * 40_000_000), deaf)
+    got = read_until_closed(sends(HEAD, b"content-length: 40000000\r\n\r\n", b"a" * 40_000_000), reject_unread)
 
     assert got.startswith(b"HTTP/1.1 413")
 
@@ -255,7 +255,7 @@ def test_oversized_request_still_receives_its_error() -> None:
 def test_pipelined_requests_are_answered_in_order() -> None:
     bodies = [HEAD + b"content-length: %d\r\n\r\n" % size + b"a" * size for size in (1, 2, 3)]
 
-    got = ended(sends(*bodies, GET.replace(b"\r\n\r\n", b"\r\nconnection: close\r\n\r\n")))
+    got = read_until_closed(sends(*bodies, GET.replace(b"\r\n\r\n", b"\r\nconnection: close\r\n\r\n")))
 
     assert [part[:1] for part in got.split(b"\r\n\r\n")[1:]] == [b"1", b"2", b"3", b"0"]
 
@@ -266,14 +266,14 @@ def test_read_is_interrupted_when_the_client_disconnects(memory: Memory, monkeyp
     endless = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT count(*) FROM n"
     read = Database.read
 
-    def counting(tx: Tx) -> None:
+    def run_endless_query(tx: Tx) -> None:
         began.set()
         tx.execute(endless).fetchall()
 
-    monkeypatch.setattr(Database, "read", lambda own, _run: read(own, counting))
+    monkeypatch.setattr(Database, "read", lambda own, _run: read(own, run_endless_query))
 
     async def run() -> None:
-        async with serving(web.site) as connect:
+        async with serve_app(web.site) as connect:
             _, writer = await connect()
             key = f"authorization: Bearer {web.secret}\r\n\r\n".encode()
             writer.write(b"GET /v1/projects HTTP/1.1\r\nhost: localhost\r\n" + key)

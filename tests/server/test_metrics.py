@@ -13,12 +13,12 @@ from cortex.ops.ledger.ledger import VerifyLedger
 ELSEWHERE = ("203.0.113.5", 1)
 
 
-def figures(node: InProcessNode) -> dict[str, float]:
+def read_metrics(node: InProcessNode) -> dict[str, float]:
     families = plain(node.get("/metrics").text)
     return {f"{s.name}{sorted(s.labels.items())}": s.value for family in families for s in family.samples}
 
 
-def grown(before: dict[str, float], after: dict[str, float], name: str) -> dict[str, float]:
+def compute_increase(before: dict[str, float], after: dict[str, float], name: str) -> dict[str, float]:
     return {key: after[key] - before.get(key, 0) for key in after if key.startswith(name + "[")}
 
 
@@ -35,36 +35,38 @@ def test_both_formats_hold_every_declared_metric(node: InProcessNode) -> None:
 
 def test_requests_are_counted_by_template_and_errors_by_kind(node: InProcessNode) -> None:
     key = node.key(name="reader", scopes=["read"])
-    before = figures(node)
+    before = read_metrics(node)
 
     node.get("/v1/facts/ffffffff", headers=key)
     node.get("/v1/nowhere/at/all")
 
-    after = figures(node)
-    requests = grown(before, after, "cortex_requests_total")
+    after = read_metrics(node)
+    requests = compute_increase(before, after, "cortex_requests_total")
     assert requests["cortex_requests_total[('method', 'GET'), ('route', '/v1/facts/{id}'), ('status', '404')]"] == 1
     assert requests["cortex_requests_total[('method', 'GET'), ('route', '/v1'), ('status', '401')]"] == 1
-    assert grown(before, after, "cortex_errors_total")["cortex_errors_total[('kind', 'not_found')]"] == 1
+    assert compute_increase(before, after, "cortex_errors_total")["cortex_errors_total[('kind', 'not_found')]"] == 1
     assert after["cortex_requests_in_flight[]"] == 1
 
 
 def test_operations_are_counted_by_interface_and_result(node: InProcessNode) -> None:
-    before = figures(node)
+    before = read_metrics(node)
 
     node.memory.store("one")
     node.get("/v1/facts/ffffffff", headers=node.key(name="reader", scopes=["read"]))
 
-    grew = {key for key, more in grown(before, figures(node), "cortex_operations_total").items() if more}
+    grew = {
+        key for key, more in compute_increase(before, read_metrics(node), "cortex_operations_total").items() if more
+    }
     assert "cortex_operations_total[('face', 'python'), ('operation', 'fact.store'), ('result', 'ok')]" in grew
     assert "cortex_operations_total[('face', 'rest'), ('operation', 'fact.show'), ('result', 'not_found')]" in grew
 
 
 def test_a_commit_is_counted_with_its_operations(node: InProcessNode) -> None:
-    before = figures(node)
+    before = read_metrics(node)
 
     node.memory.store("one")
 
-    after = figures(node)
+    after = read_metrics(node)
     assert after["cortex_commit_operations_sum[]"] - before["cortex_commit_operations_sum[]"] >= 1
     assert after["cortex_commit_duration_seconds_count[]"] > before["cortex_commit_duration_seconds_count[]"]
     assert after["cortex_ledger_entries[('log', 'transactions')]"] == 2
@@ -76,7 +78,7 @@ def test_last_verification_by_any_process_is_exported(node: InProcessNode) -> No
     node.memory.call(VerifyLedger())
     metrics.LAST_VERIFICATION.clear()
 
-    assert figures(node)["cortex_last_verification_timestamp_seconds[('log', 'transactions')]"] > 0
+    assert read_metrics(node)["cortex_last_verification_timestamp_seconds[('log', 'transactions')]"] > 0
 
 
 @pytest.mark.parametrize("header", ["x-forwarded-for", "forwarded", "via"])

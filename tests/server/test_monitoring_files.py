@@ -32,7 +32,7 @@ def panels() -> Iterator[str]:
         yield from (target["expr"] for target in panel.get("targets", []))
 
 
-def asked(expressions: Iterator[str]) -> dict[str, set[str]]:
+def find_queried_metrics(expressions: Iterator[str]) -> dict[str, set[str]]:
     """By the name of each metric that is asked for: the labels that it is chosen by. Recorded ones have colons."""
     found: dict[str, set[str]] = {}
     for expression in expressions:
@@ -45,7 +45,10 @@ def asked(expressions: Iterator[str]) -> dict[str, set[str]]:
 def test_every_queried_metric_is_exported(node: InProcessNode, source: type[Iterator[str]]) -> None:
     told = {family.name for family in text_string_to_metric_families(node.get("/metrics").text)}
 
-    metrics = {re.sub("_(total|bucket|sum|count)$", "", name): labels for name, labels in asked(source()).items()}
+    metrics = {
+        re.sub("_(total|bucket|sum|count)$", "", name): labels
+        for name, labels in find_queried_metrics(source()).items()
+    }
 
     assert len(metrics) > 5
     assert set() == metrics.keys() - {name.removesuffix("_total") for name in told}
@@ -55,7 +58,7 @@ def test_every_queried_metric_is_exported(node: InProcessNode, source: type[Iter
 def test_every_queried_label_belongs_to_its_metric(source: type[Iterator[str]]) -> None:
     declared = {name.removesuffix("_total"): set(metric.label_names) for name, metric in metrics.METRICS.items()}
 
-    for name, labels in asked(source()).items():
+    for name, labels in find_queried_metrics(source()).items():
         known = declared.get(re.sub("_(total|bucket|sum|count)$", "", name), set())
         assert set() == labels - ADDED - known, name
 

@@ -30,7 +30,7 @@ def ask(kind: str, route: str, *messages: dict[str, Any], error: BaseException |
     return sent
 
 
-def counted(route: str) -> dict[tuple[str, ...], float]:
+def count_requests(route: str) -> dict[tuple[str, ...], float]:
     return {labels[1:]: s.value for labels, s in metrics.REQUESTS.series.items() if labels[0] == route}
 
 
@@ -50,13 +50,13 @@ def test_aborted_response_is_an_error_but_a_disconnect_is_not() -> None:
         ask("http", "/broken", START, error=ValueError("broke"))
     ask("http", "/left", error=ClientDisconnect())
 
-    assert counted("/broken") == {("GET", "500"): 1}
-    assert counted("/left") == {("GET", "499"): 1}
+    assert count_requests("/broken") == {("GET", "500"): 1}
+    assert count_requests("/left") == {("GET", "499"): 1}
 
 
 def test_a_websocket_is_counted_and_has_no_duration() -> None:
     ask("websocket", "/socket", {"type": "websocket.accept"}, {"type": "websocket.send", "text": "hello"})
     ask("websocket", "/socket", {"type": "websocket.close"})
 
-    assert counted("/socket") == {("websocket", "101"): 1, ("websocket", "403"): 1}
+    assert count_requests("/socket") == {("websocket", "101"): 1, ("websocket", "403"): 1}
     assert not [labels for labels in metrics.REQUEST_SECONDS.series if labels[0] == "/socket"]

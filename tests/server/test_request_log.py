@@ -67,7 +67,7 @@ def test_log_entry_is_always_one_line(form: str, text: str) -> None:
 
 def test_traceback_is_indented_and_has_the_request_id(node: InProcessNode, capture_log: Logging) -> None:
     log = capture_log("text")
-    node.site._site._site._parts["health"] = failing
+    node.site._site._site._parts["health"] = log_and_fail
 
     answer = node.get("/health")
 
@@ -78,7 +78,7 @@ def test_traceback_is_indented_and_has_the_request_id(node: InProcessNode, captu
     assert all(line.startswith("    ") for line in below[:-1])
 
 
-async def failing(scope: object, receive: object, send: object) -> None:
+async def log_and_fail(scope: object, receive: object, send: object) -> None:
     try:
         raise ValueError("of\nhealth")
     except ValueError:

@@ -19,7 +19,7 @@ TRACE = "0af7651916cd43dd8448eb211c80319c"
 PARENT = f"00-{TRACE}-b7ad6b7169203331-01"
 
 
-class Traced:
+class TracedNode:
     """A node whose spans are kept in memory."""
 
     def __init__(self, node: InProcessNode, kept: InMemorySpanExporter) -> None:
@@ -37,55 +37,55 @@ class Traced:
 
 
 @pytest.fixture
-def traced(memory_factory: Callable[..., Memory]) -> Iterator[Traced]:
+def traced_node(memory_factory: Callable[..., Memory]) -> Iterator[TracedNode]:
     kept = InMemorySpanExporter()
     provider = TracerProvider()
     provider.add_span_processor(SimpleSpanProcessor(kept))
     memory = memory_factory(embedder=WordEmbedder())
     with traces.use_tracer_provider(provider) as wrap:
-        yield Traced(InProcessNode(memory, wrap), kept)
+        yield TracedNode(InProcessNode(memory, wrap), kept)
 
 
-def test_search_continues_the_callers_trace(traced: Traced) -> None:
-    key = traced.node.key(name="reader", scopes=["read"])
+def test_search_continues_the_callers_trace(traced_node: TracedNode) -> None:
+    key = traced_node.node.key(name="reader", scopes=["read"])
 
-    answer = traced.node.get("/v1/search", params={"query": "treasure"}, headers={**key, "traceparent": PARENT})
+    answer = traced_node.node.get("/v1/search", params={"query": "treasure"}, headers={**key, "traceparent": PARENT})
 
-    spans = traced.spans()
+    spans = traced_node.spans()
     assert answer.status_code == 200
     assert {f"{span.context.trace_id:032x}" for span in spans.values()} == {TRACE}
-    assert traced.parents("GET /v1/search") == {"the caller's"}
-    assert traced.parents("memory.search") == {"GET /v1/search"}
-    assert {"memory.search"} == traced.parents("database.read") == traced.parents("embedder.embed")
+    assert traced_node.parents("GET /v1/search") == {"the caller's"}
+    assert traced_node.parents("memory.search") == {"GET /v1/search"}
+    assert {"memory.search"} == traced_node.parents("database.read") == traced_node.parents("embedder.embed")
     assert "treasure" not in "".join(span.to_json() for span in spans.values())
 
 
-def test_a_commit_belongs_to_every_write_in_it(traced: Traced) -> None:
-    key = traced.node.key(name="writer", scopes=["write"])
+def test_a_commit_belongs_to_every_write_in_it(traced_node: TracedNode) -> None:
+    key = traced_node.node.key(name="writer", scopes=["write"])
 
-    assert traced.node.ask("POST", "/v1/facts", json={"content": "one"}, headers=key).status_code == 201
+    assert traced_node.node.ask("POST", "/v1/facts", json={"content": "one"}, headers=key).status_code == 201
 
-    spans = traced.spans()
-    assert "database.write" in traced.parents("database.commit")
-    assert "fact.store" in traced.parents("database.write")
+    spans = traced_node.spans()
+    assert "database.write" in traced_node.parents("database.commit")
+    assert "fact.store" in traced_node.parents("database.write")
     assert spans["database.commit"].attributes["operations"] >= 1  # type: ignore[index, operator]
 
 
-def test_span_records_only_the_error_kind(traced: Traced) -> None:
-    key = traced.node.key(name="reader", scopes=["read"])
+def test_span_records_only_the_error_kind(traced_node: TracedNode) -> None:
+    key = traced_node.node.key(name="reader", scopes=["read"])
 
-    traced.node.get("/v1/facts/ffffffff", headers=key)
+    traced_node.node.get("/v1/facts/ffffffff", headers=key)
 
-    spans = traced.spans()
+    spans = traced_node.spans()
     assert spans["fact.show"].attributes["error.type"] == "not_found"  # type: ignore[index]
     assert spans["fact.show"].events == ()
     assert spans["GET /v1/facts/{id}"].attributes["http.response.status_code"] == 404  # type: ignore[index]
 
 
-def test_background_work_is_not_traced(traced: Traced) -> None:
-    traced.node.memory.call(StoreFact(content="one"))
+def test_background_work_is_not_traced(traced_node: TracedNode) -> None:
+    traced_node.node.memory.call(StoreFact(content="one"))
 
-    assert traced.spans() == {}
+    assert traced_node.spans() == {}
 
 
 def test_without_otel_variables_nothing_of_opentelemetry_is_imported() -> None:

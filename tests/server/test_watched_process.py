@@ -14,7 +14,7 @@ import httpx2
 
 
 @contextmanager
-def collecting(received: list[bytes]) -> Iterator[str]:
+def serve_collector(received: list[bytes]) -> Iterator[str]:
     """A collector of traces; its URL."""
 
     class Collector(http.server.BaseHTTPRequestHandler):
@@ -34,7 +34,7 @@ def collecting(received: list[bytes]) -> Iterator[str]:
 
 def test_server_logs_json_and_exports_traces_as_configured(tmp_path: Path) -> None:
     received: list[bytes] = []
-    with collecting(received) as collector:
+    with serve_collector(received) as collector:
         environment = {
             **os.environ,
             "HOME": str(tmp_path),

@@ -115,12 +115,12 @@ def test_defaults_apply_without_files_variables_or_flags(person: Path, repo: Pat
 def test_later_sources_take_precedence_and_origins_are_recorded(person: Path, repo: Path) -> None:
     layers: list[tuple[int, str]] = []
     config = write_config(person, "\n[recall]\ntokens = 101\n")
-    layers.append(seen(load(person, repo)))
+    layers.append(get_value_and_origin(load(person, repo)))
     file = write_repository(repo, "recall.tokens = 102")
 
-    layers.append(seen(load(person, repo)))
-    layers.append(seen(load(person, repo, CORTEX_RECALL_TOKENS="103")))
-    layers.append(seen(load(person, repo, {"recall_tokens": 104}, CORTEX_RECALL_TOKENS="103")))
+    layers.append(get_value_and_origin(load(person, repo)))
+    layers.append(get_value_and_origin(load(person, repo, CORTEX_RECALL_TOKENS="103")))
+    layers.append(get_value_and_origin(load(person, repo, {"recall_tokens": 104}, CORTEX_RECALL_TOKENS="103")))
 
     assert [
         (101, f"{config}, line 3"),
@@ -130,7 +130,7 @@ def test_later_sources_take_precedence_and_origins_are_recorded(person: Path, re
     ] == layers
 
 
-def seen(loaded: settings.Loaded) -> tuple[int, str]:
+def get_value_and_origin(loaded: settings.Loaded) -> tuple[int, str]:
     return loaded.settings.recall_tokens, loaded.origins["recall_tokens"]
 
 

@@ -30,7 +30,7 @@ def memory(memory_factory: MemoryFactory) -> Memory:
     return memory_factory(embedder=WordEmbedder(64))
 
 
-def found(memory: Memory, query: str, **request: Any) -> dict[str, list[str]]:
+def search_all_modes(memory: Memory, query: str, **request: Any) -> dict[str, list[str]]:
     return {mode: contents(memory.call(SearchFacts(query=query, mode=mode, **request))) for mode in MODES}
 
 
@@ -42,7 +42,7 @@ def rows(memory: Memory, sql: str) -> list[Any]:
         connection.close()
 
 
-def everywhere(*texts: str) -> dict[str, list[str]]:
+def expect_in_all_modes(*texts: str) -> dict[str, list[str]]:
     return {mode: list(texts) for mode in MODES}
 
 
@@ -73,16 +73,22 @@ def test_two_processes_see_each_others_revisions_retractions_and_forgetting(memo
 
         other("revise", ids[0], "the boat number0 sails")
         assert other("embed") == 0
-        assert set(found(memory, query)["text"]) == {"the zeppelin number1 flies", "the zeppelin number2 flies"}
+        assert set(search_all_modes(memory, query)["text"]) == {
+            "the zeppelin number1 flies",
+            "the zeppelin number2 flies",
+        }
         assert contents(search_semantic(memory, "boat sails"))[0] == "the boat number0 sails"
         assert "the zeppelin number0 flies" not in contents(search_semantic(memory, query))
 
         other("retract", ids[1])
-        assert found(memory, query)["text"] == ["the zeppelin number2 flies"]
-        assert set(found(memory, query)["semantic"]) == {"the zeppelin number2 flies", "the boat number0 sails"}
+        assert search_all_modes(memory, query)["text"] == ["the zeppelin number2 flies"]
+        assert set(search_all_modes(memory, query)["semantic"]) == {
+            "the zeppelin number2 flies",
+            "the boat number0 sails",
+        }
 
         assert other("forget", ids[2]) == "scrubbed"
-        assert {**everywhere("the boat number0 sails"), "text": []} == found(memory, query)
+        assert {**expect_in_all_modes("the boat number0 sails"), "text": []} == search_all_modes(memory, query)
 
         memory.call(ForgetFact(id=ids[0]))
         assert other("text", "boat") == []
@@ -137,12 +143,12 @@ def test_cached_result_expires_at_validity_boundaries(memory: Memory) -> None:
     seen = []
     for hour in (9, 9, 10, 10, 12, 12, 18, 18, 19, 19):
         memory.clock.set(f"2026-03-02T{hour:02}:00:00Z")
-        seen.append({mode: sorted(texts) for mode, texts in found(memory, "boat").items()})
+        seen.append({mode: sorted(texts) for mode, texts in search_all_modes(memory, "boat").items()})
 
-    morning = everywhere("the boat of today")
-    noon = everywhere()
-    later = everywhere("the boat of tomorrow")
-    evening = everywhere("the boat of the evening", "the boat of tomorrow")
+    morning = expect_in_all_modes("the boat of today")
+    noon = expect_in_all_modes()
+    later = expect_in_all_modes("the boat of tomorrow")
+    evening = expect_in_all_modes("the boat of the evening", "the boat of tomorrow")
     assert [morning, morning, noon, noon, later, later, evening, evening, later, later] == seen
 
 
@@ -150,11 +156,11 @@ def test_cached_result_expires_if_the_clock_goes_back(memory: Memory) -> None:
     memory.store("the boat of today", valid_from="2026-03-01T00:00:00Z", valid_until="2026-03-02T10:00:00Z")
     embed(memory)
     memory.clock.set("2026-03-02T11:00:00Z")
-    assert everywhere() == found(memory, "boat")
+    assert expect_in_all_modes() == search_all_modes(memory, "boat")
 
     memory.clock.set("2026-03-02T09:30:00Z")
 
-    assert everywhere("the boat of today") == found(memory, "boat")
+    assert expect_in_all_modes("the boat of today") == search_all_modes(memory, "boat")
 
 
 def test_recency_is_recomputed_as_time_passes(memory: Memory) -> None:
@@ -174,14 +180,14 @@ def test_cached_result_is_invalidated_when_its_facts_change(memory: Memory) -> N
     other_id = memory.store("a red car").id
     embed(memory)
     for _ in range(2):
-        assert found(memory, "red boat")["hybrid"] == ["a red boat", "a red car"]
+        assert search_all_modes(memory, "red boat")["hybrid"] == ["a red boat", "a red car"]
 
     memory.call(ForgetFact(id=fact_id))
-    assert {**everywhere("a red car")} == found(memory, "red boat")
+    assert {**expect_in_all_modes("a red car")} == search_all_modes(memory, "red boat")
     memory.call(ReviseFact(id=other_id, content="a red coach"))
-    assert found(memory, "red boat")["text"] == ["a red coach"]
+    assert search_all_modes(memory, "red boat")["text"] == ["a red coach"]
     memory.call(RetractFact(id=other_id))
-    assert everywhere() == found(memory, "red boat")
+    assert expect_in_all_modes() == search_all_modes(memory, "red boat")
 
 
 def test_cache_is_keyed_by_project_caller_and_query(memory: Memory) -> None:
@@ -210,7 +216,7 @@ def test_running_process_searches_the_restored_database(
     backup = tmp_path / "backup.db"
     memory.call(Backup(target=str(backup)))
     asked = "old3 boat"
-    before = found(memory, asked)
+    before = search_all_modes(memory, asked)
     with other_process(memory.path, memory.home) as other:
         other("semantic", asked)
         other("store", "a boat that came later")
@@ -222,7 +228,7 @@ def test_running_process_searches_the_restored_database(
         _restore(memory, backup)
 
         memory.clock.set(times.now())
-        assert found(memory, asked) == before
+        assert search_all_modes(memory, asked) == before
         assert [text for text in contents(search_semantic(memory, "new3 boat", top_k=100)) if "old" not in text] == []
         assert [text for text in other("semantic", "later boat") if "old" not in text] == []
         # What is stored from now on takes the row numbers of what went.

@@ -69,7 +69,7 @@ class Promises:
         assert not self.gone & found.keys()
 
 
-def _believed(path: Path) -> tuple[dict[str, str], list[str]]:
+def _read_current(path: Path) -> tuple[dict[str, str], list[str]]:
     connection = apsw.Connection(str(path))
     rows = connection.execute("SELECT fact_id, content FROM revision WHERE retired_at IS NULL ORDER BY id").fetchall()
     connection.close()
@@ -113,7 +113,7 @@ def _run_lives(folder: Path, seed: int, lives: int) -> None:
         if not path.exists():
             continue
         _verify(path)
-        found, imported = _believed(path)
+        found, imported = _read_current(path)
         promises.settle(found)
         assert given[: len(imported)] == imported, "an import is a beginning of its file, each line once"
 
@@ -121,7 +121,7 @@ def _run_lives(folder: Path, seed: int, lives: int) -> None:
     report = asyncio.run(app.call(ImportFiles(paths=[str(lines)], format="jsonl")))
     app.close()
     assert None is report.files[0].error
-    assert _believed(path) == (promises.kept, given)
+    assert _read_current(path) == (promises.kept, given)
     assert len(promises.kept) > lives
     _verify(path)
 
@@ -150,4 +150,4 @@ def test_kill_during_the_first_writes_loses_nothing_acknowledged(tmp_path: Path,
             promises.take(line)
         assert child.wait() == (-9, "")
         _verify(path)  # opens the file, and makes whole what was begun
-        promises.settle(_believed(path)[0])
+        promises.settle(_read_current(path)[0])

@@ -31,7 +31,7 @@ pytestmark = pytest.mark.slow
 CORTEX = [sys.executable, "-m", "cortex"]
 
 
-def certified(folder: Path) -> tuple[Path, Path]:
+def make_certificate(folder: Path) -> tuple[Path, Path]:
     """A certificate for localhost that is its own authority, and its key."""
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "test")])
@@ -55,7 +55,7 @@ def certified(folder: Path) -> tuple[Path, Path]:
 
 
 @contextmanager
-def started(home: Path, **variables: str) -> Iterator[tuple[subprocess.Popen[str], str, str]]:
+def start_node(home: Path, **variables: str) -> Iterator[tuple[subprocess.Popen[str], str, str]]:
     """A node on the file in `home`: its process, its URL and a new key."""
     home.mkdir(exist_ok=True)
     environment = {
@@ -82,7 +82,7 @@ def started(home: Path, **variables: str) -> Iterator[tuple[subprocess.Popen[str
             process.kill()
 
 
-def kept(home: Path) -> set[str]:
+def read_verified_facts(home: Path) -> set[str]:
     """What a file remembers, after its ledger was verified."""
     found: set[str] = set()
     with cortex.open(home / "cortex.db") as memory:
@@ -95,7 +95,7 @@ def kept(home: Path) -> set[str]:
 
 
 def test_server_uses_the_configured_tls_certificate(tmp_path: Path) -> None:
-    certificate, key = certified(tmp_path / "tls")
+    certificate, key = make_certificate(tmp_path / "tls")
 
     with run_server(tmp_path, CORTEX_SERVE_TLS_CERT=str(certificate), CORTEX_SERVE_TLS_KEY=str(key)) as node:
         url = node.url.replace("127.0.0.1", "localhost")
@@ -109,15 +109,15 @@ def test_server_uses_the_configured_tls_certificate(tmp_path: Path) -> None:
 
 
 def test_certificate_errors_are_reported_before_listening(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    certificate, key = certified(tmp_path / "tls")
-    _, other = certified(tmp_path / "other")
+    certificate, key = make_certificate(tmp_path / "tls")
+    _, other = make_certificate(tmp_path / "other")
     open_key = tmp_path / "open.pem"
     open_key.write_bytes(key.read_bytes())
     open_key.chmod(0o644)
 
     monkeypatch.setenv("HOME", str(tmp_path))
 
-    def told(certificate: Path, key: Path | None) -> str:
+    def read_startup_error(certificate: Path, key: Path | None) -> str:
         monkeypatch.setenv("CORTEX_SERVE_TLS_CERT", str(certificate))
         monkeypatch.setenv("CORTEX_SERVE_TLS_KEY", str(key))
         if key is None:
@@ -127,11 +127,13 @@ def test_certificate_errors_are_reported_before_listening(tmp_path: Path, monkey
         assert out == b""
         return complaint.decode()
 
-    assert "does not belong to the certificate" in told(certificate, other)
-    assert f"the TLS key {open_key} is accessible to all users on this machine" in told(certificate, open_key)
-    assert "serve.tls_key is not set" in told(certificate, None)
-    assert f"the certificate {tmp_path / 'none.pem'} does not exist" in told(tmp_path / "none.pem", key)
-    assert "cannot be used" in told(key, key)
+    assert "does not belong to the certificate" in read_startup_error(certificate, other)
+    assert f"the TLS key {open_key} is accessible to all users on this machine" in read_startup_error(
+        certificate, open_key
+    )
+    assert "serve.tls_key is not set" in read_startup_error(certificate, None)
+    assert f"the certificate {tmp_path / 'none.pem'} does not exist" in read_startup_error(tmp_path / "none.pem", key)
+    assert "cannot be used" in read_startup_error(key, key)
 
 
 def test_server_without_api_keys_explains_how_to_create_one(tmp_path: Path) -> None:
@@ -163,7 +165,7 @@ def test_port_in_use_is_reported(tmp_path: Path) -> None:
 def test_signal_lets_the_running_request_finish(tmp_path: Path) -> None:
     body = b'{"content": "The last word"}'
     head = f"POST /v1/facts HTTP/1.1\r\nhost: localhost\r\ncontent-length: {len(body)}\r\n"
-    with started(tmp_path / "home") as (process, url, secret):
+    with start_node(tmp_path / "home") as (process, url, secret):
         streams = httpx2.URL(url)
 
         with socket.create_connection((streams.host, streams.port), timeout=30) as client:
@@ -176,11 +178,11 @@ def test_signal_lets_the_running_request_finish(tmp_path: Path) -> None:
 
         assert answer.startswith(b"HTTP/1.1 201")
         assert process.wait(30) == 0
-    assert kept(tmp_path / "home") == {"The last word"}
+    assert read_verified_facts(tmp_path / "home") == {"The last word"}
 
 
 def test_second_signal_stops_the_server_immediately(tmp_path: Path) -> None:
-    with started(tmp_path / "home") as (process, url, secret):
+    with start_node(tmp_path / "home") as (process, url, secret):
         place = httpx2.URL(url)
         with socket.create_connection((place.host, place.port), timeout=30) as client:
             head = "POST /v1/facts HTTP/1.1\r\nhost: localhost\r\ncontent-length: 9\r\nexpect: 100-continue\r\n"
@@ -217,7 +219,7 @@ def lives_through(home: Path, rounds: int) -> None:
     """Store from several clients, kill the node in the middle, and look for all that was acknowledged."""
     acknowledged: set[str] = set()
     for number in range(rounds):
-        with started(home) as (process, url, secret):
+        with start_node(home) as (process, url, secret):
             enough = threading.Event()
             names = [f"client {client} in round {number}" for client in range(4)]
             clients = [threading.Thread(target=store, args=(url, secret, name, acknowledged, enough)) for name in names]
@@ -229,7 +231,7 @@ def lives_through(home: Path, rounds: int) -> None:
                 client.join(60)
 
     assert len(acknowledged) > 20 * rounds
-    assert set() == acknowledged - kept(home)
+    assert set() == acknowledged - read_verified_facts(home)
 
 
 def test_acknowledged_writes_survive_a_server_kill(tmp_path: Path) -> None:

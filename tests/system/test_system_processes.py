@@ -30,7 +30,7 @@ def _children(path: Path, count: int, store: Callable[..., None]) -> list[Child]
     return [Child(store, path, str(number), together) for number in range(count)]
 
 
-def _verified(path: Path) -> Verification:
+def _verify_ledger(path: Path) -> Verification:
     app = application(path)
     try:
         return asyncio.run(app.call(VerifyLedger()))
@@ -46,7 +46,7 @@ def test_eight_processes_store_a_hundred_facts_each_on_one_new_file(tmp_path: Pa
     ids = [line for _, said in told for line in said.splitlines()]
     assert [code for code, _ in told] == [0] * PROCESSES, told
     assert PROCESSES * STORES == len(set(ids)) == len(ids)
-    report = _verified(path)
+    report = _verify_ledger(path)
     assert report.findings == []
     assert report.ok is True
     (log,) = report.logs
@@ -72,7 +72,7 @@ def test_two_hundred_tasks_store_at_once(tmp_path: Path) -> None:
     app.close()
     assert len(ids) == 200
     assert commits[0][0] < 200, "they share commits"
-    report = _verified(path)
+    report = _verify_ledger(path)
     assert report.findings == []
     assert report.entries == 201
 
@@ -81,7 +81,7 @@ def test_two_hundred_tasks_that_store_revise_search_and_show_agree(tmp_path: Pat
     path = tmp_path / "memory.db"
     app = application(path)
 
-    async def one(number: int) -> tuple[str, list[str]]:
+    async def store_and_read(number: int) -> tuple[str, list[str]]:
         stored = await app.call(StoreFact(content=f"first word{number}"))
         await app.call(ReviseFact(id=stored.id, content=f"second word{number}"))
         shown = await app.call(ShowFact(id=stored.id))
@@ -89,12 +89,12 @@ def test_two_hundred_tasks_that_store_revise_search_and_show_agree(tmp_path: Pat
         return shown.content, [hit.fact.content for hit in found.hits[:1]]
 
     async def run() -> list[tuple[str, list[str]]]:
-        return await asyncio.gather(*(one(number) for number in range(200)))
+        return await asyncio.gather(*(store_and_read(number) for number in range(200)))
 
     found = asyncio.run(run())
     app.close()
     assert [(f"second word{n}", [f"second word{n}"]) for n in range(200)] == found
-    assert _verified(path).ok
+    assert _verify_ledger(path).ok
 
 
 def test_concurrent_revisions_form_a_linear_history(tmp_path: Path) -> None:
@@ -113,7 +113,7 @@ def test_concurrent_revisions_form_a_linear_history(tmp_path: Path) -> None:
     app.close()
     assert made == 5
     assert revision == 6
-    assert _verified(path).ok
+    assert _verify_ledger(path).ok
 
 
 @pytest.mark.parametrize("count", [3])
@@ -136,7 +136,7 @@ def test_process_reads_earlier_writes_of_other_processes(tmp_path: Path, count: 
 
     assert [(0, "")] * count == ended
     assert seen == [True] * STORES
-    assert _verified(path).ok
+    assert _verify_ledger(path).ok
 
 
 def test_batches_of_different_processes_do_not_interleave(tmp_path: Path) -> None:
@@ -158,4 +158,4 @@ def test_batches_of_different_processes_do_not_interleave(tmp_path: Path) -> Non
     assert {row[1:] for row in rows} == {(5, 5)}
     assert len(rows) == 60
     assert size == 301
-    assert _verified(path).ok
+    assert _verify_ledger(path).ok

@@ -86,7 +86,7 @@ def _check(path: Path) -> None:
     assert _rows(path, ends) == []
 
 
-def _finished(path: Path) -> None:
+def _finish_pending(path: Path) -> None:
     """What was left pending is done, and everything is in order."""
     app = application(path)
     try:
@@ -115,7 +115,7 @@ def _run_lives(folder: Path, seed: int, lives: int) -> None:
         if path.exists() and path.stat().st_size:
             application(path).close()  # makes whole what was begun
             _check(path)
-    _finished(path)
+    _finish_pending(path)
 
 
 @pytest.mark.skipif(os.name == "nt", reason="needs kill -9")

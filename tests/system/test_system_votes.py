@@ -26,7 +26,7 @@ def _facts(path: Path) -> list[str]:
         app.close()
 
 
-def _killed(path: Path, facts: list[str], life: int, processes: int, lines: int) -> list[dict[str, Any]]:
+def _run_until_killed(path: Path, facts: list[str], life: int, processes: int, lines: int) -> list[dict[str, Any]]:
     """What the processes of one life were told before they were killed."""
     children = [Child(vote_until_killed, path, f"p{life}-{number}", facts) for number in range(processes)]
     told: list[dict[str, Any]] = []
@@ -47,7 +47,7 @@ def _live(tmp_path: Path, lives: int, processes: int, lines: int) -> None:
     told: list[dict[str, Any]] = []
 
     for life in range(lives):
-        told += _killed(path, facts, life, processes, lines)
+        told += _run_until_killed(path, facts, life, processes, lines)
 
     connection = apsw.Connection(str(path))
     rows = connection.execute(

@@ -39,20 +39,20 @@ class Place:
         self.logs.write_text(f"log {LOG.signer.vkey}\n")
         self._processes: list[Child] = []
 
-    def started(self, name: str = "witness.example", **bounds: int) -> Child:
+    def start_process(self, name: str = "witness.example", **bounds: int) -> Child:
         self._processes.append(Child(serve_witness, self.state, self.logs, name, bounds))
         return self._processes[-1]
 
-    def serving(self, **bounds: int) -> tuple[Child, WitnessTarget]:
-        process = self.started(**bounds)
+    def start_server(self, **bounds: int) -> tuple[Child, WitnessTarget]:
+        process = self.start_process(**bounds)
         return process, client.parse_target(process.output.readline().decode().strip())
 
-    def refused(self, *, name: str = "witness.example") -> str:
-        code, said = self.started(name).wait()
+    def read_startup_error(self, *, name: str = "witness.example") -> str:
+        code, said = self.start_process(name).wait()
         assert code == 1
         return said
 
-    def held(self) -> list[tuple[str, int]]:
+    def read_sizes(self) -> list[tuple[str, int]]:
         connection = apsw.Connection(str(self.state))
         rows = connection.execute("SELECT origin, size FROM witnessed").fetchall()
         connection.close()
@@ -73,12 +73,12 @@ def place(tmp_path: Path) -> Iterator[Place]:
     made.end()
 
 
-def stopped(process: Child, how: signal.Signals = signal.SIGTERM) -> tuple[int | None, str]:
+def stop_process(process: Child, how: signal.Signals = signal.SIGTERM) -> tuple[int | None, str]:
     process.kill(how)
     return process.wait()
 
 
-def submitted(target: WitnessTarget, size: int, log: GrowingLog = LOG) -> int:
+def submit_checkpoint(target: WitnessTarget, size: int, log: GrowingLog = LOG) -> int:
     """The time of the cosignature."""
     note = log.note(size)
     given = client.submit(target, note, log.proof_to(size))
@@ -94,7 +94,7 @@ def request(target: WitnessTarget, body: bytes, path: str = "/add-checkpoint") -
     return found
 
 
-def asking(old: int, size: int, log: GrowingLog = LOG, *, proof: list[bytes] | None = None) -> bytes:
+def encode_submission(old: int, size: int, log: GrowingLog = LOG, *, proof: list[bytes] | None = None) -> bytes:
     made = log.proof(old, size) if proof is None and 0 < old < size else proof or []
     lines = "".join(f"{checkpoint.encode_base64(found)}\n" for found in made)
     return f"old {old}\n{lines}\n{log.note(size)}".encode()
@@ -114,22 +114,22 @@ def raw(target: WitnessTarget, sent: bytes) -> bytes:
 
 
 def test_a_log_that_grows_is_cosigned_and_stays_known_after_a_restart(place: Place) -> None:
-    process, target = place.serving()
-    times = [submitted(target, size) for size in (0, 1, 3, 3, 8)]
-    assert stopped(process) == (0, "")
+    process, target = place.start_server()
+    times = [submit_checkpoint(target, size) for size in (0, 1, 3, 3, 8)]
+    assert stop_process(process) == (0, "")
 
-    process, again = place.serving()
-    times.append(submitted(again, 12))
+    process, again = place.start_server()
+    times.append(submit_checkpoint(again, 12))
 
     assert target.vkey == again.vkey
     assert sorted(times) == times
-    assert place.held() == [(ORIGIN, 12)]
+    assert place.read_sizes() == [(ORIGIN, 12)]
     assert [path.stat().st_mode & 0o777 for path in place.state.parent.glob("witness.db*")] == [0o600, 0o600]
-    assert stopped(process, signal.SIGINT) == (0, "")
+    assert stop_process(process, signal.SIGINT) == (0, "")
 
 
 def test_public_key_is_served_to_anyone(place: Place) -> None:
-    _, target = place.serving()
+    _, target = place.start_server()
     connection = HTTPConnection(target.place.removeprefix("http://"), timeout=60)
     for path in ("/", "/vkey"):
         connection.request("GET", path)
@@ -142,57 +142,57 @@ def test_public_key_is_served_to_anyone(place: Place) -> None:
 
 
 def test_split_view_and_rewritten_history_are_refused(place: Place) -> None:
-    process, target = place.serving()
-    submitted(target, 8)
+    process, target = place.start_server()
+    submit_checkpoint(target, 8)
 
     for size, code in ((8, "SPLIT_VIEW"), (5, "ROLLBACK"), (11, "HISTORY_REWRITTEN")):
         with pytest.raises(Conflict, match=code):
-            submitted(target, size, FORK)
+            submit_checkpoint(target, size, FORK)
 
-    assert place.held() == [(ORIGIN, 8)]
-    submitted(target, 9)
-    code, said = stopped(process)
+    assert place.read_sizes() == [(ORIGIN, 8)]
+    submit_checkpoint(target, 9)
+    code, said = stop_process(process)
     assert code == 0
     assert said.count("SPLIT_VIEW") == 1
     assert ascii(FORK.note(8)) in said
 
 
 def test_refusals_use_the_protocols_status_codes(place: Place) -> None:
-    _, target = place.serving()
-    submitted(target, 5)
+    _, target = place.start_server()
+    submit_checkpoint(target, 5)
     text = "text/plain; charset=utf-8"
     size = "text/x.tlog.size"
     stranger = GrowingLog("stranger")
     impostor = GrowingLog(seed=b"\x09" * 32)
     empty = checkpoint.sign(checkpoint.Checkpoint(ORIGIN, 0, b"\x01" * 32), LOG.signer)
 
-    assert request(target, asking(0, 3, stranger))[:2] == (404, text)
-    assert request(target, asking(5, 8, impostor))[:2] == (403, text)
-    assert request(target, asking(9, 8))[:2] == (400, text)
-    assert request(target, asking(0, 8)) == (409, size, b"5\n")
-    assert request(target, asking(4, 8)) == (409, size, b"5\n")
-    assert request(target, asking(7, 8)) == (409, size, b"5\n")
-    assert request(target, asking(5, 5, FORK))[0] == 422
+    assert request(target, encode_submission(0, 3, stranger))[:2] == (404, text)
+    assert request(target, encode_submission(5, 8, impostor))[:2] == (403, text)
+    assert request(target, encode_submission(9, 8))[:2] == (400, text)
+    assert request(target, encode_submission(0, 8)) == (409, size, b"5\n")
+    assert request(target, encode_submission(4, 8)) == (409, size, b"5\n")
+    assert request(target, encode_submission(7, 8)) == (409, size, b"5\n")
+    assert request(target, encode_submission(5, 5, FORK))[0] == 422
     assert request(target, f"old 0\n\n{empty}".encode()) == (409, size, b"5\n")
-    assert request(target, asking(5, 8, proof=[b"\0" * 32]))[:2] == (422, text)
-    assert request(target, asking(5, 8, proof=LOG.proof(4, 8)))[:2] == (422, text)
-    assert request(target, asking(5, 5, proof=[b"\0" * 32]))[:2] == (422, text)
-    assert request(target, asking(5, 8, FORK))[:2] == (422, text)
-    assert request(target, asking(5, 8), "/add-checkpoints")[:2] == (404, text)
-    assert place.held() == [(ORIGIN, 5)]
-    assert request(target, asking(5, 8))[0] == 200
+    assert request(target, encode_submission(5, 8, proof=[b"\0" * 32]))[:2] == (422, text)
+    assert request(target, encode_submission(5, 8, proof=LOG.proof(4, 8)))[:2] == (422, text)
+    assert request(target, encode_submission(5, 5, proof=[b"\0" * 32]))[:2] == (422, text)
+    assert request(target, encode_submission(5, 8, FORK))[:2] == (422, text)
+    assert request(target, encode_submission(5, 8), "/add-checkpoints")[:2] == (404, text)
+    assert place.read_sizes() == [(ORIGIN, 5)]
+    assert request(target, encode_submission(5, 8))[0] == 200
 
 
 def test_first_checkpoint_needs_no_proof_and_the_empty_root_is_fixed(place: Place) -> None:
-    _, target = place.serving()
+    _, target = place.start_server()
     empty = checkpoint.sign(checkpoint.Checkpoint(ORIGIN, 0, b"\x01" * 32), LOG.signer)
 
     assert request(target, f"old 0\n\n{empty}".encode())[0] == 422
-    assert request(target, asking(0, 3, proof=[b"\0" * 32]))[0] == 422
-    assert request(target, asking(2, 3))[::2] == (409, b"0\n")
-    assert place.held() == []
-    assert request(target, asking(0, 0))[0] == 200
-    assert request(target, asking(0, 3))[0] == 200
+    assert request(target, encode_submission(0, 3, proof=[b"\0" * 32]))[0] == 422
+    assert request(target, encode_submission(2, 3))[::2] == (409, b"0\n")
+    assert place.read_sizes() == []
+    assert request(target, encode_submission(0, 0))[0] == 200
+    assert request(target, encode_submission(0, 3))[0] == 200
 
 
 NOTE = LOG.note(8).encode()
@@ -244,21 +244,21 @@ def test_malformed_http_is_refused_and_disconnected(junk_witness: WitnessTarget,
 def junk_witness(tmp_path_factory: pytest.TempPathFactory) -> Iterator[WitnessTarget]:
     """One witness for all junk, which must cosign as ever when that is over, and must have said nothing."""
     place = Place(tmp_path_factory.mktemp("junk"))
-    process, target = place.serving()
+    process, target = place.start_server()
     yield target
-    submitted(target, 8)
-    assert stopped(process) == (0, "")
+    submit_checkpoint(target, 8)
+    assert stop_process(process) == (0, "")
     place.end()
 
 
 def test_slow_and_idle_clients_are_dropped_while_others_are_served(place: Place) -> None:
-    _, target = place.serving(WITNESS_CONNECTION_SECONDS=6, WITNESS_CONNECTIONS_MAX=4)
+    _, target = place.start_server(WITNESS_CONNECTION_SECONDS=6, WITNESS_CONNECTIONS_MAX=4)
     host, port = target.place.removeprefix("http://").split(":")
     slow = [socket.create_connection((host, int(port)), timeout=60) for _ in range(3)]
     for connection in slow:
         connection.sendall(b"POST /add-checkpoint HTTP/1.1\r\nContent-Length: 1000\r\n\r\nold")
 
-    submitted(target, 5)
+    submit_checkpoint(target, 5)
 
     for connection in slow:
         assert connection.recv(1) == b""
@@ -274,7 +274,7 @@ def test_slow_and_idle_clients_are_dropped_while_others_are_served(place: Place)
     ],
 )
 def test_slow_request_times_out_before_its_connection(place: Place, begun: bytes) -> None:
-    _, target = place.serving(WITNESS_REQUEST_SECONDS=1, WITNESS_CONNECTION_SECONDS=600)
+    _, target = place.start_server(WITNESS_REQUEST_SECONDS=1, WITNESS_CONNECTION_SECONDS=600)
     host, port = target.place.removeprefix("http://").split(":")
 
     with socket.create_connection((host, int(port)), timeout=0.05) as slow:
@@ -282,17 +282,17 @@ def test_slow_request_times_out_before_its_connection(place: Place, begun: bytes
         answered = False
         try:
             slow.sendall(begun)
-            while part := received(slow):
+            while part := poll_socket(slow):
                 answered = answered or b"200 OK" in part
                 slow.sendall(b"x")
         except OSError:
             pass  # the witness has gone
 
     assert answered
-    submitted(target, 5)
+    submit_checkpoint(target, 5)
 
 
-def received(connection: socket.socket) -> bytes:
+def poll_socket(connection: socket.socket) -> bytes:
     """What came, something where nothing came yet, nothing after the end."""
     try:
         return connection.recv(1 << 16)
@@ -301,7 +301,7 @@ def received(connection: socket.socket) -> bytes:
 
 
 def test_more_connections_than_the_limit_are_refused(place: Place) -> None:
-    process, target = place.serving(WITNESS_CONNECTIONS_MAX=2, WITNESS_CONNECTION_SECONDS=600)
+    process, target = place.start_server(WITNESS_CONNECTIONS_MAX=2, WITNESS_CONNECTION_SECONDS=600)
     host, port = target.place.removeprefix("http://").split(":")
     holding = [HTTPConnection(host, int(port), timeout=60) for _ in range(2)]
     for connection in holding:
@@ -310,13 +310,13 @@ def test_more_connections_than_the_limit_are_refused(place: Place) -> None:
 
     assert b"503" in raw(target, b"")
     # Idle connections do not keep it from stopping.
-    assert stopped(process) == (0, "")
+    assert stop_process(process) == (0, "")
     for connection in holding:
         connection.close()
 
 
 def test_an_incomplete_request_does_not_delay_the_stop(place: Place) -> None:
-    process, target = place.serving(WITNESS_REQUEST_SECONDS=600, WITNESS_CONNECTION_SECONDS=600)
+    process, target = place.start_server(WITNESS_REQUEST_SECONDS=600, WITNESS_CONNECTION_SECONDS=600)
     host, port = target.place.removeprefix("http://").split(":")
 
     with socket.create_connection((host, int(port)), timeout=60) as slow:
@@ -324,56 +324,56 @@ def test_an_incomplete_request_does_not_delay_the_stop(place: Place) -> None:
         assert b"100 Continue" in slow.recv(100)
 
         # uvicorn would log an error if it had to cancel the request.
-        assert stopped(process) == (0, "")
+        assert stop_process(process) == (0, "")
 
 
 def test_the_trust_file_is_read_again_when_it_changes(place: Place) -> None:
-    process, target = place.serving()
+    process, target = place.start_server()
     other = GrowingLog("other")
     rotated = GrowingLog(seed=b"\x03" * 32)
-    assert request(target, asking(0, 1, other))[0] == 404
+    assert request(target, encode_submission(0, 1, other))[0] == 404
 
     place.logs.write_text(f"# both\nlog {LOG.signer.vkey}\nlog {rotated.signer.vkey}\nlog {other.signer.vkey}\n")
-    assert request(target, asking(0, 1, other))[0] == 200
-    assert request(target, asking(0, 1))[0] == 200
-    assert request(target, asking(1, 2, rotated))[0] == 200
+    assert request(target, encode_submission(0, 1, other))[0] == 200
+    assert request(target, encode_submission(0, 1))[0] == 200
+    assert request(target, encode_submission(1, 2, rotated))[0] == 200
 
     for broken in ("log junk\n", "log \udcff"):
         place.logs.write_bytes(broken.encode(errors="surrogateescape"))
-        assert [request(target, asking(2, 3))[0] for _ in range(2)] == [503, 503]
+        assert [request(target, encode_submission(2, 3))[0] for _ in range(2)] == [503, 503]
     place.logs.unlink()
-    assert request(target, asking(2, 3))[0] == 503
+    assert request(target, encode_submission(2, 3))[0] == 503
 
     place.logs.write_text(f"log {rotated.signer.vkey}\n")
-    assert request(target, asking(2, 3))[0] == 403
-    assert request(target, asking(2, 3, rotated))[0] == 200
-    code, said = stopped(process)
+    assert request(target, encode_submission(2, 3))[0] == 403
+    assert request(target, encode_submission(2, 3, rotated))[0] == 200
+    code, said = stop_process(process)
     assert code == 0
     assert said.count("cannot use the trust file") == 3
 
 
 def test_witness_without_its_state_or_key_does_not_start(place: Place) -> None:
-    process, target = place.serving()
-    submitted(target, 5)
-    stopped(process)
+    process, target = place.start_server()
+    submit_checkpoint(target, 5)
+    stop_process(process)
     key = place.state.with_name("witness.db.key")
     state_bytes = place.state.read_bytes()
     key_bytes = key.read_bytes()
 
     place.state.unlink()
-    assert "the witness state" in (said := place.refused())
+    assert "the witness state" in (said := place.read_startup_error())
     assert "is missing, but its key exists" in said
     place.state.touch()
-    assert "is missing, but its key exists" in place.refused()
+    assert "is missing, but its key exists" in place.read_startup_error()
     place.state.write_bytes(state_bytes)
     key.unlink()
-    assert "exists, but its key" in place.refused()
+    assert "exists, but its key" in place.read_startup_error()
     assert not key.exists()
     key.write_text("junk")
-    assert "is not a valid witness key" in place.refused()
+    assert "is not a valid witness key" in place.read_startup_error()
     key.write_bytes(key_bytes)
-    assert "is the state of" in place.refused(name="another.example")
-    process, again = place.serving()
+    assert "is the state of" in place.read_startup_error(name="another.example")
+    process, again = place.start_server()
     assert target.vkey == again.vkey
 
 
@@ -381,12 +381,12 @@ def test_unrelated_files_are_not_overwritten(place: Place) -> None:
     connection = apsw.Connection(str(place.state))
     connection.execute("CREATE TABLE mine (x)")
     connection.close()
-    assert "is not a witness state" in place.refused()
+    assert "is not a witness state" in place.read_startup_error()
     place.state.write_bytes(b"text" * 1_000)
-    assert "not an SQLite file" in place.refused()
+    assert "not an SQLite file" in place.read_startup_error()
     place.state.unlink()
     place.logs.write_text("log junk")
-    assert "line 1" in place.refused()
+    assert "line 1" in place.read_startup_error()
 
 
 def _all_at_once(targets: list[WitnessTarget], sizes: list[int], logs: list[GrowingLog]) -> list[tuple[int, int, bool]]:
@@ -395,7 +395,7 @@ def _all_at_once(targets: list[WitnessTarget], sizes: list[int], logs: list[Grow
     def attempt(number: int) -> tuple[int, int, bool] | None:
         log = logs[number % len(logs)]
         try:
-            return sizes[number], submitted(targets[number % len(targets)], sizes[number], log), log is FORK
+            return sizes[number], submit_checkpoint(targets[number % len(targets)], sizes[number], log), log is FORK
         except CortexError:
             return None
 
@@ -404,8 +404,8 @@ def _all_at_once(targets: list[WitnessTarget], sizes: list[int], logs: list[Grow
 
 
 def test_two_processes_on_one_state_cosign_one_history(place: Place) -> None:
-    first = place.started()
-    second = place.started()
+    first = place.start_process()
+    second = place.start_process()
     targets = [client.parse_target(process.output.readline().decode().strip()) for process in (first, second)]
     assert targets[0].vkey == targets[1].vkey
     chance = random.Random(SEED)
@@ -415,7 +415,7 @@ def test_two_processes_on_one_state_cosign_one_history(place: Place) -> None:
     done = _all_at_once(targets, sizes, [LOG, LOG, LOG, FORK, FORK])
 
     assert len({forked for _, _, forked in done}) == 1
-    assert [(ORIGIN, max(size for size, _, _ in done))] == place.held()
+    assert [(ORIGIN, max(size for size, _, _ in done))] == place.read_sizes()
     by_time = sorted(done, key=lambda each: each[1])
     for (size, at, _), (later, then, _) in pairwise(by_time):
         assert at == then or size <= later
@@ -426,56 +426,56 @@ def test_cosigned_state_survives_a_kill_under_load(place: Place) -> None:
     print(f"seed {SEED}")
     largest = 0
     for _ in range(8):
-        process, target = place.serving()
+        process, target = place.start_server()
         size = largest
         kill_at = chance.randint(1, 15)
 
-        def told(step: int, victim: Child = process, last: int = kill_at) -> None:
+        def kill_at_step(step: int, victim: Child = process, last: int = kill_at) -> None:
             if step == last:
                 victim.kill()
 
         with ThreadPoolExecutor(1) as killer, suppress(Unavailable):
             for step in range(1, 1_000):
                 size += chance.randint(1, 5)
-                killer.submit(told, step)
-                submitted(target, size)
+                killer.submit(kill_at_step, step)
+                submit_checkpoint(target, size)
                 largest = size
         assert process.wait() == (-9, "")
-        ((_, held),) = place.held()
+        ((_, held),) = place.read_sizes()
         assert largest <= held <= size
         largest = held
 
-    _, target = place.serving()
+    _, target = place.start_server()
     with pytest.raises(Conflict, match=r"SPLIT_VIEW|ROLLBACK"):
-        submitted(target, largest, FORK)
-    submitted(target, largest + 1)
+        submit_checkpoint(target, largest, FORK)
+    submit_checkpoint(target, largest + 1)
 
 
 def test_locked_state_is_reported_and_nothing_is_cosigned(place: Place) -> None:
-    _, target = place.serving(WITNESS_BUSY_MS=100)
+    _, target = place.start_server(WITNESS_BUSY_MS=100)
     connection = apsw.Connection(str(place.state))
     connection.execute("BEGIN EXCLUSIVE")
 
-    assert request(target, asking(0, 5))[0] == 503
+    assert request(target, encode_submission(0, 5))[0] == 503
 
     connection.execute("ROLLBACK")
     connection.close()
-    assert place.held() == []
-    assert request(target, asking(0, 5))[0] == 200
+    assert place.read_sizes() == []
+    assert request(target, encode_submission(0, 5))[0] == 200
 
 
 def test_a_log_name_of_any_script_is_witnessed(place: Place) -> None:
     log = GrowingLog("журнал.example/№1")
     place.logs.write_text(f"log {log.signer.vkey}\n")
-    _, target = place.serving()
+    _, target = place.start_server()
 
-    submitted(target, 3, log)
+    submit_checkpoint(target, 3, log)
 
-    assert place.held() == [(log.signer.name, 3)]
+    assert place.read_sizes() == [(log.signer.name, 3)]
 
 
 def test_monitor_gets_the_last_checkpoint_with_extensions_and_signatures(place: Place) -> None:
-    _, target = place.serving()
+    _, target = place.start_server()
     note = checkpoint.sign_text(f"{checkpoint.split_note(LOG.note(5))[0]}an extension\n", LOG.signer)
     large = "".join(f"— pq{n}.example {checkpoint.encode_base64(bytes(5_120))}\n" for n in range(15))
     get = f"GET /{hashlib.sha256(ORIGIN.encode()).hexdigest()}/checkpoint HTTP/1.0\r\n\r\n".encode()

@@ -662,19 +662,21 @@ def test_a_tampered_proof_is_named(tmp_path: Path, trust: Path) -> None:
     path = proof_file(tmp_path / "p.json", made, 5, 12)
     text = json.loads(path.read_text())["proof"]
 
-    def found(**changes: Any) -> set[str]:
+    def verify_changed_proof(**changes: Any) -> set[str]:
         return codes(verify.verify_path(proof_file(tmp_path / "q.json", made, 5, 12, **changes), trust))
 
-    assert found(leaf=line(other.rows[5]).decode()) == {"PROOF"}
-    assert found(leaf=line(made.rows[4]).decode()) == {"PROOF"}
-    assert found(proof=text.replace("index 5", "index 6")) == {"PROOF"}
-    assert found(proof=text[1:]) == {"PROOF"}
-    assert found(leaf=line(made.rows[5]).decode() + " ") == {"LEAF_FORM"}
-    assert found(leaf="\ud800") == {"LEAF_FORM"}
+    assert verify_changed_proof(leaf=line(other.rows[5]).decode()) == {"PROOF"}
+    assert verify_changed_proof(leaf=line(made.rows[4]).decode()) == {"PROOF"}
+    assert verify_changed_proof(proof=text.replace("index 5", "index 6")) == {"PROOF"}
+    assert verify_changed_proof(proof=text[1:]) == {"PROOF"}
+    assert verify_changed_proof(leaf=line(made.rows[5]).decode() + " ") == {"LEAF_FORM"}
+    assert verify_changed_proof(leaf="\ud800") == {"LEAF_FORM"}
     for name in FACT_FIELDS:
-        assert found(disclosure={"salt": SALT.hex(), "fields": {**fields, name: "other"}}) == {"FACT_CHANGED"}
-    assert found(disclosure={"salt": "00", "fields": fields}) == {"FACT_CHANGED"}
-    assert found(disclosure={"salt": SALT.hex(), "fields": {**fields, "author": "Ada"}}) == {"REFUSED"}
+        assert verify_changed_proof(disclosure={"salt": SALT.hex(), "fields": {**fields, name: "other"}}) == {
+            "FACT_CHANGED"
+        }
+    assert verify_changed_proof(disclosure={"salt": "00", "fields": fields}) == {"FACT_CHANGED"}
+    assert verify_changed_proof(disclosure={"salt": SALT.hex(), "fields": {**fields, "author": "Ada"}}) == {"REFUSED"}
     assert verify.verify_path(proof_file(tmp_path / "q.json", made, 5, 12, disclosure={}), trust).exit_code == 3
 
 

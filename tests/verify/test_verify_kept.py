@@ -12,7 +12,7 @@ from vote_logs import VotesLog, key_of, reason_digest, vkey
 OTHER = "cortex/votes/0123456789abcdef/0000000000000000"
 
 
-def voted(votes: int = 3, origin: str | None = None) -> VotesLog:
+def make_voted_log(votes: int = 3, origin: str | None = None) -> VotesLog:
     """An agent and so many votes of it; two leaves stand before these."""
     log = VotesLog().genesis() if origin is None else VotesLog(origin=origin).genesis()
     log.agent("a0")
@@ -28,7 +28,7 @@ def trust(tmp_path: Path) -> Path:
     return path
 
 
-def witnessed(path: Path, *notes: str) -> Path:
+def write_witness_file(path: Path, *notes: str) -> Path:
     """The file of a witness that has seen these notes."""
     for note in notes:
         file_witness.store_note(path, note.partition("\n")[0], note, lambda _: True)
@@ -36,8 +36,8 @@ def witnessed(path: Path, *notes: str) -> Path:
 
 
 def test_checkpoint_newer_than_the_export_is_explained(tmp_path: Path, trust: Path) -> None:
-    path = voted(3).seal().directory(tmp_path / "bundle")
-    (tmp_path / "kept").write_text(voted(5).note())
+    path = make_voted_log(3).seal().directory(tmp_path / "bundle")
+    (tmp_path / "kept").write_text(make_voted_log(5).note())
 
     report = verify.verify_path(path, trust, [tmp_path / "kept"])
 
@@ -46,10 +46,10 @@ def test_checkpoint_newer_than_the_export_is_explained(tmp_path: Path, trust: Pa
 
 
 def test_witness_file_is_accepted_as_checkpoints(tmp_path: Path, trust: Path) -> None:
-    log = voted(3)
+    log = make_voted_log(3)
     path = log.seal().directory(tmp_path / "bundle")
-    seen = witnessed(tmp_path / "witness", log.note(3), log.note())
-    longer = witnessed(tmp_path / "longer", log.note(3), voted(5).note())
+    seen = write_witness_file(tmp_path / "witness", log.note(3), log.note())
+    longer = write_witness_file(tmp_path / "longer", log.note(3), make_voted_log(5).note())
 
     report = verify.verify_path(path, trust, [seen])
 
@@ -59,10 +59,10 @@ def test_witness_file_is_accepted_as_checkpoints(tmp_path: Path, trust: Path) ->
 
 
 def test_another_history_in_the_file_of_a_witness_is_found(tmp_path: Path) -> None:
-    log = voted(3)
-    other = voted(3)
+    log = make_voted_log(3)
+    other = make_voted_log(3)
     other.rows[-1]["event"]["vote"] = -1
-    seen = witnessed(tmp_path / "witness", other.note())
+    seen = write_witness_file(tmp_path / "witness", other.note())
 
     report = verify.verify_path(log.seal().directory(tmp_path / "bundle"), None, [seen])
 
@@ -70,10 +70,10 @@ def test_another_history_in_the_file_of_a_witness_is_found(tmp_path: Path) -> No
 
 
 def test_witness_notes_of_other_logs_are_skipped_and_reported(tmp_path: Path, trust: Path) -> None:
-    log = voted(3)
-    other = voted(9, OTHER)
+    log = make_voted_log(3)
+    other = make_voted_log(9, OTHER)
     path = log.seal(4).directory(tmp_path / "bundle")
-    seen = witnessed(tmp_path / "witness", other.note(), log.note(4))
+    seen = write_witness_file(tmp_path / "witness", other.note(), log.note(4))
     (tmp_path / "single").write_text(other.note())
 
     report = verify.verify_path(path, None, [seen])
@@ -87,14 +87,14 @@ def test_witness_notes_of_other_logs_are_skipped_and_reported(tmp_path: Path, tr
 
 
 def test_witness_file_can_anchor_a_proof(tmp_path: Path) -> None:
-    log = voted(3)
-    other = voted(3, OTHER)
+    log = make_voted_log(3)
+    other = make_voted_log(3, OTHER)
     path = tmp_path / "proof.json"
     told = {"format": "cortex-proof/v1", "leaf": log.lines[3].decode(), "proof": log.proof(3), "disclosure": None}
     path.write_text(json.dumps(told))
 
-    known = verify.verify_path(path, None, [witnessed(tmp_path / "seen", other.note(), log.note())])
-    unknown = verify.verify_path(path, None, [witnessed(tmp_path / "others", other.note())])
+    known = verify.verify_path(path, None, [write_witness_file(tmp_path / "seen", other.note(), log.note())])
+    unknown = verify.verify_path(path, None, [write_witness_file(tmp_path / "others", other.note())])
 
     assert known.exit_code == 0
     assert unknown.exit_code == 3
@@ -103,8 +103,8 @@ def test_witness_file_can_anchor_a_proof(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("line", ["{}", '{"note":1}', '{"note":"x"}', '{"note":"x","note":"y"}', "{", "[" * 9])
 def test_damaged_witness_file_is_an_error(tmp_path: Path, line: str) -> None:
-    log = voted(3)
-    seen = witnessed(tmp_path / "witness", log.note())
+    log = make_voted_log(3)
+    seen = write_witness_file(tmp_path / "witness", log.note())
     seen.write_text(f"{seen.read_text()}{line}\n")
 
     report = verify.verify_path(log.seal().directory(tmp_path / "bundle"), None, [seen])
@@ -114,8 +114,8 @@ def test_damaged_witness_file_is_an_error(tmp_path: Path, line: str) -> None:
 
 
 def test_torn_last_line_of_a_witness_file_is_ignored(tmp_path: Path) -> None:
-    log = voted(3)
-    seen = witnessed(tmp_path / "witness", log.note())
+    log = make_voted_log(3)
+    seen = write_witness_file(tmp_path / "witness", log.note())
     seen.write_text(f"{seen.read_text()}\n{seen.read_text()[:40]}")
 
     report = verify.verify_path(log.seal().directory(tmp_path / "bundle"), None, [seen])
@@ -125,7 +125,7 @@ def test_torn_last_line_of_a_witness_file_is_ignored(tmp_path: Path) -> None:
 
 
 def test_receipts_with_reason_and_salt_are_accepted(tmp_path: Path) -> None:
-    log = voted(2)
+    log = make_voted_log(2)
     salt = b"s" * 16
     log.vote("a0", 7, reason_digest=reason_digest(salt, "seen it"))
     path = log.seal().directory(tmp_path / "bundle")

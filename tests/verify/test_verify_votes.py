@@ -75,7 +75,7 @@ def large() -> VotesLog:
     log.resolve(1, 2, reason_digest=digest(0))
     log.seal(3, len(log.rows))
     before = log.notes
-    log.wait(days=45).restored("log two")
+    log.wait(days=45).confirm_restore("log two")
     log.wait(days=30).trust("a1", "revoked")
     log.wait(days=31).policy(rule="linear")
     log.resolve(0, 9)
@@ -143,19 +143,19 @@ def test_report_lists_performed_and_skipped_checks(tmp_path: Path, trust: Path) 
 # What the rules give, worked out by hand.
 
 
-def told(report: verify.Report, number: int = 1) -> tuple[int, str, int | None, int]:
+def get_verdict(report: verify.Report, number: int = 1) -> tuple[int, str, int | None, int]:
     assert report.findings == []
     assert report.error == ""
     row = next(row for row in report.verdicts if (row["fact"], row["digest"]) == (fact(number), digest(number)))
     return row["sigma_e6"], row["by_votes"], row["tenths"], row["resolved"]
 
 
-def earned(report: verify.Report, name: str) -> tuple[int, int]:
+def get_earnings(report: verify.Report, name: str) -> tuple[int, int]:
     row = next(row for row in report.agents if row["agent"] == name)
     return row["for_e6"], row["against_e6"]
 
 
-def settled() -> VotesLog:
+def make_decided_log() -> VotesLog:
     """Five standard agents for and one against: V = 4 × 1098612 = 4394448, verified and settled a day later.
 
     The others of one who is for: 4394448 − 1098612 = 3295836; of the one against: 5493060. Both are beyond 2197224,
@@ -175,7 +175,7 @@ def test_new_agent_has_the_initial_weight_of_its_level(tmp_path: Path) -> None:
 
     report = check(tmp_path, log.seal(), verdicts=True)
 
-    assert told(report) == (STANDARD + 2_197_224, "none", None, 0)
+    assert get_verdict(report) == (STANDARD + 2_197_224, "none", None, 0)
     for at in (2, 4, 6):
         log.rows[at]["weight_e6"] += 1
         assert codes(check(tmp_path, log.link().seal())) == {"WEIGHT_POLICY"}
@@ -183,18 +183,18 @@ def test_new_agent_has_the_initial_weight_of_its_level(tmp_path: Path) -> None:
 
 
 def test_voters_earn_evidence_after_a_fact_stays_verified_for_a_day(tmp_path: Path) -> None:
-    log = settled()
+    log = make_decided_log()
     log.vote("a0", 2, 1, FOUR)  # (3 + 1) / 1
     log.vote("a5", 2, 1, ONE_AND_A_HALF)  # 3 / (1 + 1)
 
     report = check(tmp_path, log.seal(), verdicts=True)
 
-    assert told(report) == (4 * STANDARD, "verified", None, 0)
-    assert [earned(report, name) for name in ("a0", "a5")] == [(1_000_000, 0), (0, 1_000_000)]
+    assert get_verdict(report) == (4 * STANDARD, "verified", None, 0)
+    assert [get_earnings(report, name) for name in ("a0", "a5")] == [(1_000_000, 0), (0, 1_000_000)]
 
 
 def test_nothing_is_earned_a_microsecond_too_early(tmp_path: Path) -> None:
-    log = settled()
+    log = make_decided_log()
     log.wait(microseconds=-1).vote("a0", 2, 1, STANDARD)
 
     assert check(tmp_path, log.seal()).findings == []
@@ -209,12 +209,12 @@ def test_no_evidence_if_other_votes_equal_the_threshold(tmp_path: Path) -> None:
 
     report = check(tmp_path, log.seal(), verdicts=True)
 
-    assert told(report) == (3 * STANDARD, "verified", None, 0)
-    assert earned(report, "a0") == (0, 0)
+    assert get_verdict(report) == (3 * STANDARD, "verified", None, 0)
+    assert get_earnings(report, "a0") == (0, 0)
 
 
 def test_evidence_fades_by_half_in_180_days(tmp_path: Path) -> None:
-    log = settled()
+    log = make_decided_log()
     log.agent("clock", "untrusted")
     log.wait(days=180).policy()
     log.vote("a0", 2, 1, THREE_AND_A_HALF)  # (3 + 1/2) / 1
@@ -233,15 +233,15 @@ def test_the_author_earns_nothing(tmp_path: Path) -> None:
 
 
 def test_reversed_settlement_revokes_evidence_for_good(tmp_path: Path) -> None:
-    log = settled()
+    log = make_decided_log()
     for name, weight in [(f"a{number}", FOUR) for number in range(5)] + [("a5", ONE_AND_A_HALF)]:
         log.vote(name, 1, -1, weight)
     log.wait(hours=24).vote("a0", 2, 1, STANDARD)
 
     report = check(tmp_path, log.seal(), verdicts=True)
 
-    assert told(report) == (-5 * FOUR - ONE_AND_A_HALF, "disputed", None, 0)
-    assert [earned(report, name) for name in ("a0", "a5")] == [(0, 0), (0, 0)]
+    assert get_verdict(report) == (-5 * FOUR - ONE_AND_A_HALF, "disputed", None, 0)
+    assert [get_earnings(report, name) for name in ("a0", "a5")] == [(0, 0), (0, 0)]
 
 
 def test_resolution_counts_triple_and_can_be_reversed_or_withdrawn(tmp_path: Path) -> None:
@@ -265,9 +265,9 @@ def test_resolution_counts_triple_and_can_be_reversed_or_withdrawn(tmp_path: Pat
 
     after = check(tmp_path, log.seal(), verdicts=True)
 
-    assert told(report) == (STANDARD, "none", None, 1)
-    assert [earned(report, name) for name in ("a0", "a1")] == [(3_000_000, 0), (0, 3_000_000)]
-    assert told(after) == (STANDARD, "none", None, 0)
+    assert get_verdict(report) == (STANDARD, "none", None, 1)
+    assert [get_earnings(report, name) for name in ("a0", "a1")] == [(3_000_000, 0), (0, 3_000_000)]
+    assert get_verdict(after) == (STANDARD, "none", None, 0)
 
 
 def test_untrusted_weight_is_capped_at_a_quarter_of_vouched_weight(tmp_path: Path) -> None:
@@ -288,7 +288,7 @@ def test_untrusted_weight_is_capped_at_a_quarter_of_vouched_weight(tmp_path: Pat
 
     report = check(tmp_path, log.seal(), verdicts=True)
 
-    assert told(report) == (STANDARD - 274_653, "none", None, 0)
+    assert get_verdict(report) == (STANDARD - 274_653, "none", None, 0)
 
 
 def test_votes_of_a_demoted_agent_use_the_lower_weight(tmp_path: Path) -> None:
@@ -298,7 +298,7 @@ def test_votes_of_a_demoted_agent_use_the_lower_weight(tmp_path: Path) -> None:
     sums = []
     for level in ("standard", "trusted", "untrusted", "revoked"):
         log.trust("a0", level)
-        sums.append(told(check(tmp_path, log.seal(), verdicts=True))[0])
+        sums.append(get_verdict(check(tmp_path, log.seal(), verdicts=True))[0])
 
     assert sums == [STANDARD, STANDARD, 0, 0]
 
@@ -312,8 +312,8 @@ def test_three_against_three_is_contested_and_quorum_needs_vouched_agents(tmp_pa
 
     report = check(tmp_path, log.seal(), verdicts=True)
 
-    assert told(report, 1) == (0, "contested", None, 0)
-    assert told(report, 2) == (4_394_448, "none", None, 0)
+    assert get_verdict(report, 1) == (0, "contested", None, 0)
+    assert get_verdict(report, 2) == (4_394_448, "none", None, 0)
 
 
 def test_the_linear_rule_counts_votes_and_settles_nothing(tmp_path: Path) -> None:
@@ -327,12 +327,12 @@ def test_the_linear_rule_counts_votes_and_settles_nothing(tmp_path: Path) -> Non
 
     after = check(tmp_path, log.seal(), verdicts=True)
 
-    assert told(report) == (6 * STANDARD, "verified", 16, 0)
-    assert told(after) == (4 * STANDARD, "none", 14, 0)
+    assert get_verdict(report) == (6 * STANDARD, "verified", 16, 0)
+    assert get_verdict(after) == (4 * STANDARD, "none", 14, 0)
 
 
 def test_policy_change_recomputes_verdicts_and_settlement_times(tmp_path: Path) -> None:
-    log = settled().wait(hours=-24)
+    log = make_decided_log().wait(hours=-24)
     log.policy(threshold_e6=100_000_000)
     log.wait(days=2).vote("a0", 2, 1, STANDARD)
     log.policy()
@@ -363,7 +363,7 @@ def edit_event(at: int, *names: str, **members: Any) -> Callable[[VotesLog], obj
     return change
 
 
-def again(at: int, **members: Any) -> Callable[[VotesLog], object]:
+def repeat_event(at: int, **members: Any) -> Callable[[VotesLog], object]:
     """Append an event that was there before."""
 
     def change(log: VotesLog) -> None:
@@ -373,7 +373,7 @@ def again(at: int, **members: Any) -> Callable[[VotesLog], object]:
     return change
 
 
-def after(*steps: Callable[[VotesLog], object]) -> Callable[[VotesLog], object]:
+def chain_steps(*steps: Callable[[VotesLog], object]) -> Callable[[VotesLog], object]:
     return lambda log: [step(log) for step in steps]
 
 
@@ -404,8 +404,8 @@ ATTACKS: list[tuple[str, Callable[[VotesLog], object], set[str]]] = [
     ("a vote by a revoked key", lambda log: log.change_key("revoke", "a0") and log.vote("a0"), {"KEY_NOT_VALID"}),
     ("a vote by a rotated key", lambda log: log.change_key("rotate", "a0", "x") and log.vote("a0", key=A0) and resign(log.rows[-1], "a0"), {"KEY_NOT_VALID"}),
     ("a vote of a revoked agent", lambda log: log.trust("a0", "revoked") and log.vote("a0", weight=0), {"KEY_NOT_VALID"}),
-    ("an old vote again", again(5), {"EVENT_TWICE"}),
-    ("an old registration again", again(1), {"EVENT_TWICE"}),
+    ("an old vote again", repeat_event(5), {"EVENT_TWICE"}),
+    ("an old registration again", repeat_event(1), {"EVENT_TWICE"}),
     ("a vote for another log", foreign, {"EVENT_SIG"}),
     ("an event for another log", lambda log: log.by_admin("trust", agent="a0", trust="trusted", log=OTHER), {"EVENT_SIG"}),
     ("a swapped public key", edit_event(1, key=THIEF), {"EVENT_SIG", "KEY_NOT_VALID"}),
@@ -435,9 +435,9 @@ ATTACKS: list[tuple[str, Callable[[VotesLog], object], set[str]]] = [
     ("a clock that jumps", lambda log: log.wait(days=30, microseconds=1).vote("a0"), {"TIME_ORDER"}),
     ("a clock that jumps with an agent", lambda log: log.wait(days=31).agent("b"), {"TIME_ORDER"}),
     ("a clock that runs back", lambda log: log.wait(seconds=-1).vote("a0"), {"TIME_ORDER"}),
-    ("another size restored", lambda log: log.restored("log", size=7), {"HISTORY_REWRITTEN"}),
-    ("another root restored", lambda log: log.restored("log", root="00" * 32), {"HISTORY_REWRITTEN"}),
-    ("a key of another log restored", lambda log: log.restored("log", vkey=vkey(key_of("log"), OTHER)), {"ORIGIN", "CHECKPOINT_SIG"}),
+    ("another size restored", lambda log: log.confirm_restore("log", size=7), {"HISTORY_REWRITTEN"}),
+    ("another root restored", lambda log: log.confirm_restore("log", root="00" * 32), {"HISTORY_REWRITTEN"}),
+    ("a key of another log restored", lambda log: log.confirm_restore("log", vkey=vkey(key_of("log"), OTHER)), {"ORIGIN", "CHECKPOINT_SIG"}),
     ("a genesis signed by a thief", lambda log: resign(log.rows[0], "thief"), {"EVENT_SIG"}),
     ("a genesis of another shape", edit_event(0, "admin", log="elsewhere"), {"ORIGIN", "CHAIN_LINK", "EVENT_SIG"}),
     ("a genesis with a key of another log", edit_event(0, "admin", vkey=vkey(key_of("log"), OTHER)), {"ORIGIN", "CHECKPOINT_SIG"}),
@@ -703,7 +703,7 @@ def test_saved_checkpoints_detect_rewrites_made_with_the_log_key(tmp_path: Path,
     assert codes(check(tmp_path, VotesLog(origin=OTHER).genesis().seal(), trust)) == {"ORIGIN"}
 
 
-def believed(path: Path, *lines: str) -> Path:
+def write_trust_file(path: Path, *lines: str) -> Path:
     path.write_text("\n".join([*lines, ""]))
     return path
 
@@ -712,7 +712,7 @@ W1, W2, W3 = (f"witness {name} {vkey(key_of(name), f'{name}.example', 4)}" for n
 LOG = f"log {vkey(key_of('log'))} https://example.com/log"
 
 
-def cosigned(*names: str) -> VotesLog:
+def make_cosigned_log(*names: str) -> VotesLog:
     log = small()
     for name in names:
         log.notes[-1] = cosign(log.notes[-1], key_of(name), f"{name}.example")
@@ -737,7 +737,7 @@ def cosigned(*names: str) -> VotesLog:
 def test_the_last_checkpoint_needs_the_quorum_of_witnesses(
     tmp_path: Path, lines: list[str], names: list[str], enough: bool
 ) -> None:
-    report = check(tmp_path, cosigned(*names), believed(tmp_path / "t", LOG, *lines))
+    report = check(tmp_path, make_cosigned_log(*names), write_trust_file(tmp_path / "t", LOG, *lines))
 
     assert (set() if enough else {"CHECKPOINT_SIG"}) == codes(report)
     assert not enough or f"cosigned by {len(names)} of" in str(report)
@@ -750,8 +750,8 @@ def test_bad_cosignature_of_a_trusted_witness_fails_the_checkpoint(tmp_path: Pat
     thief.notes[-1] = cosign(thief.notes[-1], key_of("thief"), "w1.example")
 
     for quorum in ("quorum w1", "quorum none"):
-        assert codes(check(tmp_path, log, believed(tmp_path / "t", LOG, W1, quorum))) == {"CHECKPOINT_SIG"}
-    assert codes(check(tmp_path, thief, believed(tmp_path / "t", LOG, W1, "quorum w1"))) == {"CHECKPOINT_SIG"}
+        assert codes(check(tmp_path, log, write_trust_file(tmp_path / "t", LOG, W1, quorum))) == {"CHECKPOINT_SIG"}
+    assert codes(check(tmp_path, thief, write_trust_file(tmp_path / "t", LOG, W1, "quorum w1"))) == {"CHECKPOINT_SIG"}
 
 
 def test_log_signatures_must_meet_the_threshold(tmp_path: Path) -> None:
@@ -761,16 +761,16 @@ def test_log_signatures_must_meet_the_threshold(tmp_path: Path) -> None:
     both = log.copy()
     both.notes[-1] += f"— {line}"
 
-    assert codes(check(tmp_path, log, believed(tmp_path / "t", *keys, "threshold 2"))) == {"CHECKPOINT_SIG"}
-    assert check(tmp_path, both, believed(tmp_path / "t", *keys, "threshold 2")).findings == []
-    assert codes(check(tmp_path, both, believed(tmp_path / "t", *keys, "threshold 3"))) == {"CHECKPOINT_SIG"}
-    assert check(tmp_path, log, believed(tmp_path / "t", *keys)).findings == []
+    assert codes(check(tmp_path, log, write_trust_file(tmp_path / "t", *keys, "threshold 2"))) == {"CHECKPOINT_SIG"}
+    assert check(tmp_path, both, write_trust_file(tmp_path / "t", *keys, "threshold 2")).findings == []
+    assert codes(check(tmp_path, both, write_trust_file(tmp_path / "t", *keys, "threshold 3"))) == {"CHECKPOINT_SIG"}
+    assert check(tmp_path, log, write_trust_file(tmp_path / "t", *keys)).findings == []
 
 
 def test_one_key_may_sign_two_logs(tmp_path: Path) -> None:
     elsewhere = vkey(key_of("log"), ORIGIN.replace("votes", "transactions"))
 
-    assert check(tmp_path, small(), believed(tmp_path / "t", LOG, f"log {elsewhere}")).findings == []
+    assert check(tmp_path, small(), write_trust_file(tmp_path / "t", LOG, f"log {elsewhere}")).findings == []
 
 
 @pytest.mark.parametrize(
@@ -803,7 +803,7 @@ def test_one_key_may_sign_two_logs(tmp_path: Path) -> None:
     ],
 )
 def test_invalid_trust_file_aborts_verification(tmp_path: Path, lines: list[str]) -> None:
-    report = check(tmp_path, small(), believed(tmp_path / "t", LOG, *lines))
+    report = check(tmp_path, small(), write_trust_file(tmp_path / "t", LOG, *lines))
 
     assert report.exit_code == 3
     assert report.findings == []
@@ -818,7 +818,7 @@ def receipts(path: Path, *lines: str) -> list[Path]:
     return [path]
 
 
-def replaced(at: int) -> VotesLog:
+def replace_vote(at: int) -> VotesLog:
     """The small log, with another vote in the place of one, made by who has all keys of the log."""
     log = small()
     log.rows = log.rows[:at]
@@ -848,8 +848,8 @@ def test_a_dropped_vote_is_found_by_its_receipt(tmp_path: Path, trust: Path, tru
     short.rows.pop()
     short.seal()
 
-    assert codes(check(tmp_path, replaced(9), believe, receipts=proved)) == {"RECEIPT_MISSING"}
-    assert codes(check(tmp_path, replaced(9), believe, receipts=promised)) == {"PROMISE_BROKEN"}
+    assert codes(check(tmp_path, replace_vote(9), believe, receipts=proved)) == {"RECEIPT_MISSING"}
+    assert codes(check(tmp_path, replace_vote(9), believe, receipts=promised)) == {"PROMISE_BROKEN"}
     assert codes(check(tmp_path, short, believe, receipts=proved)) == {"RECEIPT_MISSING"}
     beyond, nothing = (check(tmp_path, short, believe, receipts=kept) for kept in (promised, bare))
     assert beyond.exit_code == 0
@@ -869,7 +869,7 @@ def test_receipts_not_signed_by_the_log_are_ignored(tmp_path: Path) -> None:
         log.receipt(6, promise="what?", proof="what?"),
     ]
 
-    report = check(tmp_path, replaced(5), receipts=receipts(tmp_path / "kept", *lines))
+    report = check(tmp_path, replace_vote(5), receipts=receipts(tmp_path / "kept", *lines))
 
     assert report.findings == []
     assert "--  4 receipts that no key of this log signed" in report.notes
@@ -877,13 +877,13 @@ def test_receipts_not_signed_by_the_log_are_ignored(tmp_path: Path) -> None:
 
 def test_later_receipt_lines_extend_or_replace_earlier_ones(tmp_path: Path) -> None:
     log = small()
-    moved = replaced(9)
+    moved = replace_vote(9)
     moved.put("vote", ["a2"], STANDARD, **log.rows[9]["event"])
     moved.seal()
     apart = [log.receipt(9, promise=log.promise(9)), log.receipt(9, proof=log.proof(9))]
     again_in = moved.receipt(10, promise=moved.promise(10))
 
-    found = check(tmp_path, replaced(9), receipts=receipts(tmp_path / "kept", *apart)).findings
+    found = check(tmp_path, replace_vote(9), receipts=receipts(tmp_path / "kept", *apart)).findings
     assert [(one["code"], one["id"]) for one in found] == [("RECEIPT_MISSING", "9")]
     assert check(tmp_path, moved, receipts=receipts(tmp_path / "kept", *apart, again_in)).findings == []
 
@@ -906,9 +906,9 @@ def test_only_a_torn_last_receipt_is_tolerated(tmp_path: Path) -> None:
     kept = tmp_path / "kept"
 
     for torn in ("", whole[: len(whole) // 2], '{"ballot":"ä'.encode()[:-1].decode("latin-1"), "{", "\0\0"):
-        report = check(tmp_path, replaced(9), receipts=receipts(kept, whole, torn))
+        report = check(tmp_path, replace_vote(9), receipts=receipts(kept, whole, torn))
         assert codes(report) == {"RECEIPT_MISSING"}
-    assert codes(check(tmp_path, replaced(9), receipts=receipts(kept, whole[:-1]))) == {"RECEIPT_MISSING"}
+    assert codes(check(tmp_path, replace_vote(9), receipts=receipts(kept, whole[:-1]))) == {"RECEIPT_MISSING"}
     for bad in (
         "{}\n",
         "\n",
@@ -916,7 +916,7 @@ def test_only_a_torn_last_receipt_is_tolerated(tmp_path: Path) -> None:
         whole.replace('"idx": 9', '"idx": 8'),
         whole.replace('"vote": 1', '"vote": -1'),
     ):
-        report = check(tmp_path, replaced(9), receipts=receipts(kept, whole, bad, whole))
+        report = check(tmp_path, replace_vote(9), receipts=receipts(kept, whole, bad, whole))
         assert report.exit_code == 3
         assert "line 2" in report.error
     kept.write_bytes(b"x" * (verify.RECEIPT_BYTES_MAX + 1))
@@ -965,7 +965,7 @@ def test_a_proof_of_a_vote_shows_what_was_voted(tmp_path: Path, trust: Path) -> 
 
 def test_a_proof_of_an_event_of_any_kind_is_valid(tmp_path: Path) -> None:
     log = large()
-    trust = believed(tmp_path / "t", f"log {vkey(key_of('log two'))}")
+    trust = write_trust_file(tmp_path / "t", f"log {vkey(key_of('log two'))}")
 
     for at, row in enumerate(log.rows):
         report = verify.verify_path(proof_file(tmp_path / "p.json", log, at), trust)
@@ -977,24 +977,26 @@ def test_a_proof_of_an_event_of_any_kind_is_valid(tmp_path: Path) -> None:
 def test_a_tampered_proof_of_a_vote_is_named(tmp_path: Path, trust: Path) -> None:
     log = with_reason()
 
-    def found(index: int = 10, made: VotesLog = log, **changes: Any) -> set[str]:
+    def verify_changed_proof(index: int = 10, made: VotesLog = log, **changes: Any) -> set[str]:
         return codes(verify.verify_path(proof_file(tmp_path / "p.json", made, index, **changes), trust))
 
     for reason in ("It is right.", "It is wrong", ""):
-        assert found(disclosure={"salt": b"salt".hex(), "fields": {"reason": reason}}) == {"REASON_CHANGED"}
-    assert found(disclosure={"salt": "00", "fields": {"reason": "It is wrong."}}) == {"REASON_CHANGED"}
-    assert found(5, disclosure={"salt": "00", "fields": {"reason": "none"}}) == {"REASON_CHANGED"}
-    assert found(1, disclosure={"salt": "00", "fields": {"reason": "none"}}) == {"REASON_CHANGED"}
-    assert found(disclosure={"salt": "00", "fields": {"reason": "", "text": ""}}) == {"REFUSED"}
-    assert found(leaf=log.lines[5].decode()) == {"PROOF"}
-    assert found(leaf=log.lines[5].decode() + " ") == {"LEAF_FORM"}
+        assert verify_changed_proof(disclosure={"salt": b"salt".hex(), "fields": {"reason": reason}}) == {
+            "REASON_CHANGED"
+        }
+    assert verify_changed_proof(disclosure={"salt": "00", "fields": {"reason": "It is wrong."}}) == {"REASON_CHANGED"}
+    assert verify_changed_proof(5, disclosure={"salt": "00", "fields": {"reason": "none"}}) == {"REASON_CHANGED"}
+    assert verify_changed_proof(1, disclosure={"salt": "00", "fields": {"reason": "none"}}) == {"REASON_CHANGED"}
+    assert verify_changed_proof(disclosure={"salt": "00", "fields": {"reason": "", "text": ""}}) == {"REFUSED"}
+    assert verify_changed_proof(leaf=log.lines[5].decode()) == {"PROOF"}
+    assert verify_changed_proof(leaf=log.lines[5].decode() + " ") == {"LEAF_FORM"}
     forged = log.copy()
     forged.rows[10]["event"]["vote"] = 1
-    assert found(made=forged) == {"AGENT_SIG"}
+    assert verify_changed_proof(made=forged) == {"AGENT_SIG"}
     resign(forged.rows[1], "a0", "thief")
-    assert found(1, made=forged.link()) == {"EVENT_SIG"}
+    assert verify_changed_proof(1, made=forged.link()) == {"EVENT_SIG"}
     foreign(forged)
-    assert found(11, made=forged) == {"EVENT_SIG"}
+    assert verify_changed_proof(11, made=forged) == {"EVENT_SIG"}
     report = verify.verify_path(proof_file(tmp_path / "p.json", forged, 10), trust, signatures=False)
     assert report.exit_code == 0
     assert "--  its signatures: not checked" in report.notes
@@ -1002,7 +1004,7 @@ def test_a_tampered_proof_of_a_vote_is_named(tmp_path: Path, trust: Path) -> Non
 
 def test_a_proof_needs_the_quorum_too(tmp_path: Path) -> None:
     log = small()
-    trust = believed(tmp_path / "t", LOG, W1, "quorum w1")
+    trust = write_trust_file(tmp_path / "t", LOG, W1, "quorum w1")
     text = log.proof(5)
 
     assert codes(verify.verify_path(proof_file(tmp_path / "p.json", log, 5), trust)) == {"CHECKPOINT_SIG"}
@@ -1108,7 +1110,7 @@ def test_standalone_script_checks_a_votes_log_with_workers(tmp_path: Path, pytho
     log.seal().directory(tmp_path / "bundle")
     receipts(tmp_path / "kept", log.receipt(9, proof=log.proof(9)))
     (tmp_path / "believed").write_text(f"{LOG}\ngenesis {leaf_hash(log.lines[0]).hex()}\n")
-    settled().seal().directory(tmp_path / "small")
+    make_decided_log().seal().directory(tmp_path / "small")
 
     def run(*arguments: str) -> subprocess.CompletedProcess[str]:
         command = [python, "-I", "-W", "error", "verify.py", *arguments]
@@ -1172,7 +1174,7 @@ def test_no_proof_receipt_or_trust_file_makes_the_verifier_crash(tmp_path: Path,
     files = [
         proof_file(tmp_path / "proof.json", log, 9),
         *receipts(tmp_path / "kept", log.receipt(9, promise=log.promise(9), proof=log.proof(9))),
-        believed(tmp_path / "t", LOG, W1, W2, "group g any w1 w2", "quorum none", "threshold 1"),
+        write_trust_file(tmp_path / "t", LOG, W1, W2, "group g any w1 w2", "quorum none", "threshold 1"),
     ]
     target = data.draw(st.sampled_from(files))
     raw = bytearray(target.read_bytes())
@@ -1183,7 +1185,7 @@ def test_no_proof_receipt_or_trust_file_makes_the_verifier_crash(tmp_path: Path,
     shutil.rmtree(tmp_path / "bundle", ignore_errors=True)
     reports = [
         verify.verify_path(files[0], files[2]),
-        verify.verify_path(replaced(9).directory(tmp_path / "bundle"), files[2], receipts=[files[1]]),
+        verify.verify_path(replace_vote(9).directory(tmp_path / "bundle"), files[2], receipts=[files[1]]),
     ]
 
     assert all(report.exit_code in {0, 1, 3} for report in reports)

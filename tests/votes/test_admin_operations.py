@@ -47,7 +47,7 @@ def file_of(memory: Memory) -> AdminKeyFile:
     return AdminKeyFile(Path(found.path), found.origin, EASY)
 
 
-def refused(memory: Memory, request: Request[Any], kind: type[CortexError], match: str) -> None:
+def assert_refused(memory: Memory, request: Request[Any], kind: type[CortexError], match: str) -> None:
     """That a request is refused so, and that the log is as long as before."""
     before = size(memory)
     with pytest.raises(kind, match=match) as caught:
@@ -57,7 +57,7 @@ def refused(memory: Memory, request: Request[Any], kind: type[CortexError], matc
 
 
 @pytest.fixture
-def begun(memory: Memory) -> Memory:
+def voting_memory(memory: Memory) -> Memory:
     """A memory whose votes log has an agent, bob."""
     memory.call(AddAgent(name="bob"))
     return memory
@@ -66,14 +66,14 @@ def begun(memory: Memory) -> Memory:
 # Looking.
 
 
-def test_the_admin_key_is_shown_with_its_file_and_its_state(begun: Memory) -> None:
-    found = begun.call(ShowAdmin())
+def test_the_admin_key_is_shown_with_its_file_and_its_state(voting_memory: Memory) -> None:
+    found = voting_memory.call(ShowAdmin())
 
     assert found.state == "plain"
     assert found.in_force is True
     assert found.rotating is False
     assert found.public == found.admin
-    assert begun.home in Path(found.path).parents
+    assert voting_memory.home in Path(found.path).parents
     assert os.name == "nt" or stat.S_IMODE(Path(found.path).stat().st_mode) == 0o600
 
 
@@ -83,10 +83,10 @@ def test_no_admin_key_without_a_log(memory: Memory) -> None:
             memory.call(request)
 
 
-def test_missing_admin_key_is_reported(begun: Memory, memory_factory: MemoryFactory, tmp_path: Path) -> None:
-    away = file_of(begun).path.rename(tmp_path / "away.key")
+def test_missing_admin_key_is_reported(voting_memory: Memory, memory_factory: MemoryFactory, tmp_path: Path) -> None:
+    away = file_of(voting_memory).path.rename(tmp_path / "away.key")
 
-    found = begun.call(ShowAdmin())
+    found = voting_memory.call(ShowAdmin())
     there = memory_factory(admin_key=away).call(ShowAdmin())
 
     assert found.state == "absent"
@@ -96,22 +96,22 @@ def test_missing_admin_key_is_reported(begun: Memory, memory_factory: MemoryFact
     assert there.in_force is True
     assert there.path == str(away)
     for request in (LockAdmin(), UnlockAdmin(), RotateAdmin()):
-        refused(begun, request, Forbidden, "is not on this machine")
-    refused(begun, SetPolicy(rule="linear"), Forbidden, "is not on this machine")
-    assert list(file_of(begun).path.parent.iterdir()) == []
+        assert_refused(voting_memory, request, Forbidden, "is not on this machine")
+    assert_refused(voting_memory, SetPolicy(rule="linear"), Forbidden, "is not on this machine")
+    assert list(file_of(voting_memory).path.parent.iterdir()) == []
 
 
-def test_wrong_admin_key_is_reported_and_signs_nothing(begun: Memory) -> None:
-    file = file_of(begun)
+def test_wrong_admin_key_is_reported_and_signs_nothing(voting_memory: Memory) -> None:
+    file = file_of(voting_memory)
     file.path.unlink()
     file.make()
 
-    found = begun.call(ShowAdmin())
+    found = voting_memory.call(ShowAdmin())
 
     assert found.in_force is False
     assert found.public != found.admin
-    refused(begun, RotateAdmin(), KeyNotValid, r"neither .* is this log's admin key")
-    refused(begun, SetPolicy(rule="linear"), KeyNotValid, r"neither .* is this log's admin key")
+    assert_refused(voting_memory, RotateAdmin(), KeyNotValid, r"neither .* is this log's admin key")
+    assert_refused(voting_memory, SetPolicy(rule="linear"), KeyNotValid, r"neither .* is this log's admin key")
     assert not private_files.locate_next_key(file.path).exists()
 
 
@@ -119,13 +119,13 @@ def test_wrong_admin_key_is_reported_and_signs_nothing(begun: Memory) -> None:
 
 
 def test_a_key_is_locked_and_unlocked_by_the_passphrase_of_the_settings(
-    begun: Memory, memory_factory: MemoryFactory
+    voting_memory: Memory, memory_factory: MemoryFactory
 ) -> None:
     with_secret = memory_factory(admin_passphrase=SECRET)
 
     locked = with_secret.call(LockAdmin())
-    blind = begun.call(ShowAdmin())
-    refused(begun, TrustAgent(name="bob", level="trusted"), Locked, "is locked")
+    blind = voting_memory.call(ShowAdmin())
+    assert_refused(voting_memory, TrustAgent(name="bob", level="trusted"), Locked, "is locked")
     trusted = with_secret.call(TrustAgent(name="bob", level="trusted"))
     unlocked = with_secret.call(UnlockAdmin())
 
@@ -136,45 +136,45 @@ def test_a_key_is_locked_and_unlocked_by_the_passphrase_of_the_settings(
     assert blind.in_force is None
     assert trusted.level == "trusted"
     assert unlocked.state == "plain"
-    assert begun.call(TrustAgent(name="bob", level="untrusted")).level == "untrusted"
+    assert voting_memory.call(TrustAgent(name="bob", level="untrusted")).level == "untrusted"
 
 
-def test_without_a_passphrase_nothing_is_locked_or_unlocked(begun: Memory) -> None:
-    before = file_of(begun).path.read_bytes()
+def test_without_a_passphrase_nothing_is_locked_or_unlocked(voting_memory: Memory) -> None:
+    before = file_of(voting_memory).path.read_bytes()
 
     with pytest.raises(Forbidden) as plain:
-        begun.call(LockAdmin())
-    after = file_of(begun).path.read_bytes()
-    file_of(begun).lock(SECRET)
-    locked = file_of(begun).path.read_bytes()
+        voting_memory.call(LockAdmin())
+    after = file_of(voting_memory).path.read_bytes()
+    file_of(voting_memory).lock(SECRET)
+    locked = file_of(voting_memory).path.read_bytes()
     with pytest.raises(Forbidden) as closed:
-        begun.call(UnlockAdmin())
+        voting_memory.call(UnlockAdmin())
 
     assert after == before
-    assert file_of(begun).path.read_bytes() == locked
+    assert file_of(voting_memory).path.read_bytes() == locked
     for caught in (plain, closed):
         assert "CORTEX_ADMIN_PASSPHRASE" in caught.value.hint
 
 
-def test_redundant_lock_or_unlock_is_reported_without_a_passphrase(begun: Memory) -> None:
-    refused(begun, UnlockAdmin(), Conflict, "is not locked")
-    file_of(begun).lock(SECRET)
+def test_redundant_lock_or_unlock_is_reported_without_a_passphrase(voting_memory: Memory) -> None:
+    assert_refused(voting_memory, UnlockAdmin(), Conflict, "is not locked")
+    file_of(voting_memory).lock(SECRET)
 
-    refused(begun, LockAdmin(), Conflict, "is already locked")
+    assert_refused(voting_memory, LockAdmin(), Conflict, "is already locked")
 
 
-def test_a_wrong_passphrase_opens_nothing(begun: Memory, memory_factory: MemoryFactory) -> None:
-    file_of(begun).lock(SECRET)
+def test_a_wrong_passphrase_opens_nothing(voting_memory: Memory, memory_factory: MemoryFactory) -> None:
+    file_of(voting_memory).lock(SECRET)
     wrong = memory_factory(admin_passphrase="open barley")
 
     for request in (ShowAdmin(), UnlockAdmin(), RotateAdmin(), TrustAgent(name="bob", level="trusted")):
-        refused(wrong, request, Forbidden, "wrong passphrase")
+        assert_refused(wrong, request, Forbidden, "wrong passphrase")
     with pytest.raises(Conflict, match="already locked"):
         wrong.call(LockAdmin())
 
 
-def test_passphrase_is_hidden_in_responses_and_errors(begun: Memory, memory_factory: MemoryFactory) -> None:
-    file_of(begun).lock(SECRET)
+def test_passphrase_is_hidden_in_responses_and_errors(voting_memory: Memory, memory_factory: MemoryFactory) -> None:
+    file_of(voting_memory).lock(SECRET)
 
     told = [str(memory_factory(admin_passphrase=SECRET).call(ShowAdmin()))]
     with pytest.raises(Forbidden) as caught:
@@ -188,10 +188,10 @@ def test_passphrase_is_hidden_in_responses_and_errors(begun: Memory, memory_fact
 
 @pytest.mark.parametrize("secret", [None, SECRET])
 def test_only_the_new_key_signs_after_rotation(
-    begun: Memory, memory_factory: MemoryFactory, secret: str | None
+    voting_memory: Memory, memory_factory: MemoryFactory, secret: str | None
 ) -> None:
-    file = file_of(begun)
-    before = begun.call(ShowAdmin()).admin
+    file = file_of(voting_memory)
+    before = voting_memory.call(ShowAdmin()).admin
     if secret:
         file.lock(secret)
     memory = memory_factory(**({"admin_passphrase": secret} if secret else {}))
@@ -205,13 +205,13 @@ def test_only_the_new_key_signs_after_rotation(
     assert old.public.hex() == before
 
 
-def test_an_old_admin_key_is_refused(begun: Memory, memory_factory: MemoryFactory, tmp_path: Path) -> None:
+def test_an_old_admin_key_is_refused(voting_memory: Memory, memory_factory: MemoryFactory, tmp_path: Path) -> None:
     old = tmp_path / "old.key"
-    old.write_bytes(file_of(begun).path.read_bytes())
+    old.write_bytes(file_of(voting_memory).path.read_bytes())
     old.chmod(0o600)
-    begun.call(RotateAdmin())
+    voting_memory.call(RotateAdmin())
 
-    refused(
+    assert_refused(
         memory_factory(admin_key=old),
         TrustAgent(name="bob", level="trusted"),
         KeyNotValid,
@@ -219,53 +219,53 @@ def test_an_old_admin_key_is_refused(begun: Memory, memory_factory: MemoryFactor
     )
 
 
-def test_next_signing_operation_completes_an_interrupted_rotation(begun: Memory) -> None:
-    path = file_of(begun).path
+def test_next_signing_operation_completes_an_interrupted_rotation(voting_memory: Memory) -> None:
+    path = file_of(voting_memory).path
     for request in (RotateAdmin(), TrustAgent(name="bob", level="trusted"), SetPolicy(rule="linear")):
         old = path.read_bytes()
-        done = begun.call(RotateAdmin())
+        done = voting_memory.call(RotateAdmin())
         # As a crash between the log and the file leaves it.
         private_files.locate_next_key(path).write_bytes(path.read_bytes())
         private_files.locate_next_key(path).chmod(0o600)
         path.write_bytes(old)
-        before = size(begun)
-        shown = begun.call(ShowAdmin())
+        before = size(voting_memory)
+        shown = voting_memory.call(ShowAdmin())
 
-        begun.call(request)
+        voting_memory.call(request)
 
-        after = begun.call(ShowAdmin())
+        after = voting_memory.call(ShowAdmin())
         assert shown.in_force is False
         assert shown.rotating is True
         assert after.in_force is True
         assert after.rotating is False
         assert after.admin == done.admin
-        assert before + (not isinstance(request, RotateAdmin)) == size(begun)
+        assert before + (not isinstance(request, RotateAdmin)) == size(voting_memory)
 
 
-def test_prepared_but_unlogged_key_is_reused(begun: Memory) -> None:
-    prepared = file_of(begun).prepare_next()
+def test_prepared_but_unlogged_key_is_reused(voting_memory: Memory) -> None:
+    prepared = file_of(voting_memory).prepare_next()
 
-    before = begun.call(TrustAgent(name="bob", level="trusted"))
-    done = begun.call(RotateAdmin())
+    before = voting_memory.call(TrustAgent(name="bob", level="trusted"))
+    done = voting_memory.call(RotateAdmin())
 
     assert before.level == "trusted"
     assert done.admin == prepared.public.hex()
 
 
-def test_locking_cannot_change_during_a_rotation(begun: Memory, memory_factory: MemoryFactory) -> None:
-    file_of(begun).prepare_next()
+def test_locking_cannot_change_during_a_rotation(voting_memory: Memory, memory_factory: MemoryFactory) -> None:
+    file_of(voting_memory).prepare_next()
 
-    refused(memory_factory(admin_passphrase=SECRET), LockAdmin(), Conflict, "a rotation is in progress")
+    assert_refused(memory_factory(admin_passphrase=SECRET), LockAdmin(), Conflict, "a rotation is in progress")
 
 
 def test_an_interrupted_rotation_of_a_locked_key_takes_its_passphrase(
-    begun: Memory, memory_factory: MemoryFactory
+    voting_memory: Memory, memory_factory: MemoryFactory
 ) -> None:
-    file_of(begun).lock(SECRET)
-    file_of(begun).prepare_next(SECRET)
+    file_of(voting_memory).lock(SECRET)
+    file_of(voting_memory).prepare_next(SECRET)
 
-    refused(begun, RotateAdmin(), Locked, "is locked")
-    refused(begun, TrustAgent(name="bob", level="trusted"), Locked, "is locked")
+    assert_refused(voting_memory, RotateAdmin(), Locked, "is locked")
+    assert_refused(voting_memory, TrustAgent(name="bob", level="trusted"), Locked, "is locked")
 
 
 def test_concurrent_rotations_are_serialized(memory: Memory) -> None:
@@ -316,9 +316,9 @@ def test_the_rules_are_read_without_a_log_and_without_the_admin_key(memory: Memo
     assert before.policy == after.policy
 
 
-def test_policy_update_changes_only_the_specified_parameters(begun: Memory) -> None:
-    first = begun.call(SetPolicy(rule="linear", parameters={"quorum": 2, "prior.standard.for": 4}))
-    second = begun.call(SetPolicy(parameters={"prior.trusted.against": 2}))
+def test_policy_update_changes_only_the_specified_parameters(voting_memory: Memory) -> None:
+    first = voting_memory.call(SetPolicy(rule="linear", parameters={"quorum": 2, "prior.standard.for": 4}))
+    second = voting_memory.call(SetPolicy(parameters={"prior.trusted.against": 2}))
 
     changed = {"rule": "linear", "quorum": 2}
     prior = {"standard": [4, 1], "trusted": [9, 2], "untrusted": [1, 1]}
@@ -332,15 +332,15 @@ def test_policy_update_changes_only_the_specified_parameters(begun: Memory) -> N
     assert {"half_life_days": WEIGHTED.half_life_days}.items() <= second.policy.items()
 
 
-def test_unchanged_policy_adds_no_event_and_needs_no_key(begun: Memory) -> None:
-    file_of(begun).path.unlink()
-    before = size(begun)
+def test_unchanged_policy_adds_no_event_and_needs_no_key(voting_memory: Memory) -> None:
+    file_of(voting_memory).path.unlink()
+    before = size(voting_memory)
 
-    told = begun.call(SetPolicy(rule="weighted", parameters={"quorum": 3}))
+    told = voting_memory.call(SetPolicy(rule="weighted", parameters={"quorum": 3}))
 
     assert told.changed is False
     assert told.entry is None
-    assert size(begun) == before
+    assert size(voting_memory) == before
 
 
 @pytest.mark.parametrize(
@@ -353,23 +353,23 @@ def test_unchanged_policy_adds_no_event_and_needs_no_key(begun: Memory) -> None:
     ],
     ids=str,
 )  # fmt: skip
-def test_unknown_or_out_of_range_parameter_is_refused(begun: Memory, parameters: dict[str, int]) -> None:
-    before = size(begun)
+def test_unknown_or_out_of_range_parameter_is_refused(voting_memory: Memory, parameters: dict[str, int]) -> None:
+    before = size(voting_memory)
 
     with pytest.raises(Invalid):
-        begun.call(SetPolicy(parameters=parameters))
+        voting_memory.call(SetPolicy(parameters=parameters))
 
-    assert size(begun) == before
+    assert size(voting_memory) == before
 
 
-def test_new_policy_applies_to_verdicts_immediately(begun: Memory) -> None:
-    fact = begun.store("Invoices leave on the 3rd")
-    begun.call(CastVote(id=fact.id, vote=1, agent="bob"))
+def test_new_policy_applies_to_verdicts_immediately(voting_memory: Memory) -> None:
+    fact = voting_memory.store("Invoices leave on the 3rd")
+    voting_memory.call(CastVote(id=fact.id, vote=1, agent="bob"))
 
-    begun.call(SetPolicy(parameters={"quorum": 1, "threshold_e6": 1_000_000}))
-    weighted = begun.call(ReadVotes(id=fact.id))
-    begun.call(SetPolicy(rule="linear"))
-    linear = begun.call(ReadVotes(id=fact.id))
+    voting_memory.call(SetPolicy(parameters={"quorum": 1, "threshold_e6": 1_000_000}))
+    weighted = voting_memory.call(ReadVotes(id=fact.id))
+    voting_memory.call(SetPolicy(rule="linear"))
+    linear = voting_memory.call(ReadVotes(id=fact.id))
 
     assert weighted.verdict == "verified"
     assert linear.verdict == "none"
@@ -412,12 +412,12 @@ def test_admin_key_of_another_log_cannot_create_a_log(memory_factory: MemoryFact
     held = place.read_bytes()
     with Memory(tmp_path / "second.db", first.home, first.clock, admin_key=str(place)) as second:
         for request in (InitNode(), InitVoteLog(), AddAgent(name="ann")):
-            refused(second, request, Conflict, "admin key of another log")
+            assert_refused(second, request, Conflict, "admin key of another log")
 
         assert node_of(second) == ""
         assert place.read_bytes() == held
         second.store("one")
-        refused(second, InitVoteLog(), Conflict, "set it to a new file for each database")
+        assert_refused(second, InitVoteLog(), Conflict, "set it to a new file for each database")
 
 
 @pytest.mark.parametrize("shown", ["agent", "custody", "locked", "next", "verified"])
@@ -437,7 +437,7 @@ def test_key_of_a_used_log_cannot_create_another(memory_factory: MemoryFactory, 
             (memory.home / "verified").mkdir(parents=True, exist_ok=True)
             (memory.home / "verified" / "0.json").write_text(f'{{"votes":{{"origin":"{file.origin}"}}}}')
 
-    refused(memory, InitVoteLog(), Conflict, "admin key of another log")
+    assert_refused(memory, InitVoteLog(), Conflict, "admin key of another log")
 
 
 def test_concurrent_requests_create_one_log(memory_factory: MemoryFactory, tmp_path: Path) -> None:
@@ -486,98 +486,98 @@ def test_refused_request_that_created_the_log_shows_the_key_path(memory: Memory)
 # A clock that jumped.
 
 
-def test_clock_jump_blocks_votes_until_the_admin_confirms(begun: Memory) -> None:
-    fact = begun.store("Invoices leave on the 3rd")
-    before = begun.clock.at
-    begun.clock.advance(days=limits.CLOCK_JUMP_DAYS, microseconds=1)
+def test_clock_jump_blocks_votes_until_the_admin_confirms(voting_memory: Memory) -> None:
+    fact = voting_memory.store("Invoices leave on the 3rd")
+    before = voting_memory.clock.at
+    voting_memory.clock.advance(days=limits.CLOCK_JUMP_DAYS, microseconds=1)
     vote = CastVote(id=fact.id, vote=1, agent="bob")
 
-    refused(begun, vote, ClockAhead, "more than 30 days after")
-    refused(begun, TrustAgent(name="bob", level="trusted"), ClockAhead, "more than 30 days after")
-    confirmed = begun.call(ConfirmClock())
-    cast = begun.call(vote)
+    assert_refused(voting_memory, vote, ClockAhead, "more than 30 days after")
+    assert_refused(voting_memory, TrustAgent(name="bob", level="trusted"), ClockAhead, "more than 30 days after")
+    confirmed = voting_memory.call(ConfirmClock())
+    cast = voting_memory.call(vote)
 
     assert confirmed.before == before
-    assert confirmed.at == begun.clock.at
+    assert confirmed.at == voting_memory.clock.at
     assert confirmed.entry == 2
     assert cast.entry == 3
-    refused(begun, ConfirmClock(), Conflict, "no gap to confirm")
+    assert_refused(voting_memory, ConfirmClock(), Conflict, "no gap to confirm")
 
 
-def test_settlement_waits_for_clock_confirmation(begun: Memory) -> None:
-    fact = begun.store("Invoices leave on the 3rd")
+def test_settlement_waits_for_clock_confirmation(voting_memory: Memory) -> None:
+    fact = voting_memory.store("Invoices leave on the 3rd")
     for name in ("cem", "dov", "eva"):
-        begun.call(AddAgent(name=name, trust="trusted"))
-        begun.call(CastVote(id=fact.id, vote=1, agent=name))
-    before = begun.call(ShowAgent(name="cem")).evidence_for
-    begun.clock.advance(days=40)
+        voting_memory.call(AddAgent(name=name, trust="trusted"))
+        voting_memory.call(CastVote(id=fact.id, vote=1, agent=name))
+    before = voting_memory.call(ShowAgent(name="cem")).evidence_for
+    voting_memory.clock.advance(days=40)
 
     with pytest.raises(ClockAhead):
-        begun.call(CastVote(id=fact.id, vote=1, agent="bob"))
-    between = begun.call(ReadVotes(id=fact.id)).due
-    begun.call(ConfirmClock())
-    begun.call(CastVote(id=fact.id, vote=1, agent="bob"))
-    after = begun.call(ReadVotes(id=fact.id)).due
+        voting_memory.call(CastVote(id=fact.id, vote=1, agent="bob"))
+    between = voting_memory.call(ReadVotes(id=fact.id)).due
+    voting_memory.call(ConfirmClock())
+    voting_memory.call(CastVote(id=fact.id, vote=1, agent="bob"))
+    after = voting_memory.call(ReadVotes(id=fact.id)).due
 
     assert before == 0.0
     assert between is not None
     assert after is None
-    assert begun.call(ShowAgent(name="cem")).evidence_for > 0.0
+    assert voting_memory.call(ShowAgent(name="cem")).evidence_for > 0.0
 
 
-def test_within_thirty_days_there_is_nothing_to_confirm(begun: Memory) -> None:
-    begun.clock.advance(days=limits.CLOCK_JUMP_DAYS)
+def test_within_thirty_days_there_is_nothing_to_confirm(voting_memory: Memory) -> None:
+    voting_memory.clock.advance(days=limits.CLOCK_JUMP_DAYS)
 
-    refused(begun, ConfirmClock(), Conflict, "no gap to confirm")
-    assert begun.call(TrustAgent(name="bob", level="trusted")).level == "trusted"
+    assert_refused(voting_memory, ConfirmClock(), Conflict, "no gap to confirm")
+    assert voting_memory.call(TrustAgent(name="bob", level="trusted")).level == "trusted"
 
 
-def test_clock_confirmation_can_be_previewed(begun: Memory) -> None:
-    before = begun.clock.at
-    refused(begun, ConfirmClock(preview=True), Conflict, "no gap to confirm")
-    begun.clock.advance(days=60)
+def test_clock_confirmation_can_be_previewed(voting_memory: Memory) -> None:
+    before = voting_memory.clock.at
+    assert_refused(voting_memory, ConfirmClock(preview=True), Conflict, "no gap to confirm")
+    voting_memory.clock.advance(days=60)
 
-    shown = begun.call(ConfirmClock(preview=True))
+    shown = voting_memory.call(ConfirmClock(preview=True))
 
     assert shown.before == before
-    assert shown.at == begun.clock.at
+    assert shown.at == voting_memory.clock.at
     assert shown.entry is None
     assert shown.hash is None
-    refused(begun, TrustAgent(name="bob", level="trusted"), ClockAhead, "more than 30 days after")
-    assert begun.call(ConfirmClock()).entry == 2
+    assert_refused(voting_memory, TrustAgent(name="bob", level="trusted"), ClockAhead, "more than 30 days after")
+    assert voting_memory.call(ConfirmClock()).entry == 2
 
 
 @pytest.mark.parametrize("at", [clock_check.CLOCK_END, "9999-12-31T23:59:59.5Z"])
-def test_a_clock_centuries_ahead_is_never_confirmed_and_signs_nothing(begun: Memory, at: str) -> None:
-    fact = begun.store("Invoices leave on the 3rd")
-    now = begun.clock.at
-    begun.clock.set(at)
+def test_a_clock_centuries_ahead_is_never_confirmed_and_signs_nothing(voting_memory: Memory, at: str) -> None:
+    fact = voting_memory.store("Invoices leave on the 3rd")
+    now = voting_memory.clock.at
+    voting_memory.clock.set(at)
 
     for request in (ConfirmClock(), ConfirmClock(preview=True), SetPolicy(rule="linear")):
-        refused(begun, request, ClockAhead, "on are rejected")
-    refused(begun, CastVote(id=fact.id, vote=1, agent="bob"), ClockAhead, "on are rejected")
+        assert_refused(voting_memory, request, ClockAhead, "on are rejected")
+    assert_refused(voting_memory, CastVote(id=fact.id, vote=1, agent="bob"), ClockAhead, "on are rejected")
 
-    begun.clock.set(now)
-    assert begun.call(CastVote(id=fact.id, vote=1, agent="bob")).entry == 2
+    voting_memory.clock.set(now)
+    assert voting_memory.call(CastVote(id=fact.id, vote=1, agent="bob")).entry == 2
 
 
 def test_clock_centuries_ahead_creates_no_log(memory: Memory) -> None:
     memory.clock.set(clock_check.CLOCK_END)
 
-    refused(memory, InitVoteLog(), ClockAhead, "on are rejected")
+    assert_refused(memory, InitVoteLog(), ClockAhead, "on are rejected")
 
     assert not (memory.home / "admin").exists()
 
 
-def test_a_jump_is_confirmed_with_the_admin_key_only(begun: Memory) -> None:
-    file_of(begun).path.unlink()
-    begun.clock.advance(days=365)
+def test_a_jump_is_confirmed_with_the_admin_key_only(voting_memory: Memory) -> None:
+    file_of(voting_memory).path.unlink()
+    voting_memory.clock.advance(days=365)
 
-    refused(begun, ConfirmClock(), Forbidden, "is not on this machine")
+    assert_refused(voting_memory, ConfirmClock(), Forbidden, "is not on this machine")
 
 
-def test_rotated_key_can_resolve_a_fact(begun: Memory) -> None:
-    fact = begun.store("Invoices leave on the 3rd")
-    begun.call(RotateAdmin())
+def test_rotated_key_can_resolve_a_fact(voting_memory: Memory) -> None:
+    fact = voting_memory.store("Invoices leave on the 3rd")
+    voting_memory.call(RotateAdmin())
 
-    assert begun.call(ResolveFact(id=fact.id, truth="true")).verdict == "verified"
+    assert voting_memory.call(ResolveFact(id=fact.id, truth="true")).verdict == "verified"

@@ -70,18 +70,18 @@ def start(code: str, *argv: object) -> "subprocess.Popen[str]":
     )
 
 
-def said(process: "subprocess.Popen[str]") -> str:
+def read_line(process: "subprocess.Popen[str]") -> str:
     assert process.stdout is not None
     return process.stdout.readline().rstrip("\n")
 
 
-def tell(process: "subprocess.Popen[str]", line: object) -> None:
+def send_line(process: "subprocess.Popen[str]", line: object) -> None:
     assert process.stdin is not None
     process.stdin.write(f"{line}\n")
     process.stdin.flush()
 
 
-def written(path: Path, text: str, mode: int = 0o600) -> Path:
+def write_file(path: Path, text: str, mode: int = 0o600) -> Path:
     path.write_text(text)
     path.chmod(mode)
     return path
@@ -228,12 +228,12 @@ def test_concurrent_creation_yields_one_key(tmp_path: Path) -> None:
     rounds = 20
     processes = [start(MAKES_KEYS, ORIGIN) for _ in range(2)]
     try:
-        assert [said(process) for process in processes] == ["ready"] * 2
+        assert [read_line(process) for process in processes] == ["ready"] * 2
         answers = []
         for number in range(rounds):
             for process in processes:
-                tell(process, tmp_path / f"folder{number}" / "bob.key")
-            answers.append([said(process) for process in processes])
+                send_line(process, tmp_path / f"folder{number}" / "bob.key")
+            answers.append([read_line(process) for process in processes])
     finally:
         for process in processes:
             process.communicate()
@@ -279,7 +279,7 @@ JUNK = {
 
 @pytest.mark.parametrize("content", JUNK.values(), ids=JUNK)
 def test_invalid_key_file_is_reported_and_left_unchanged(tmp_path: Path, content: str) -> None:
-    path = written(tmp_path / "bob.key", content)
+    path = write_file(tmp_path / "bob.key", content)
 
     for reading in (agent_keys.load, agent_keys.import_key, agent_keys.prepare_next, agent_keys.take_next):
         with pytest.raises(Unavailable, match="is not an agent key file"):
@@ -359,7 +359,7 @@ def test_the_agents_own_key_is_found_before_the_servers(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("text", [SEED_TEXT, SEED.hex(), SEED.hex().upper(), f"\n{SEED_TEXT}\r\n"])
 def test_bare_seed_is_imported_under_a_name(tmp_path: Path, text: str) -> None:
-    path = written(tmp_path / "seed", text)
+    path = write_file(tmp_path / "seed", text)
 
     brought = agent_keys.import_key(path, "bob")
 
@@ -380,7 +380,7 @@ def test_key_file_is_imported_with_its_name(key_path: Path) -> None:
 
 @posix
 def test_a_seed_that_others_may_read_is_refused(tmp_path: Path) -> None:
-    path = written(tmp_path / "seed", SEED_TEXT, 0o644)
+    path = write_file(tmp_path / "seed", SEED_TEXT, 0o644)
 
     with pytest.raises(Unavailable, match="other users"):
         agent_keys.import_key(path, "bob")
@@ -469,10 +469,10 @@ def test_processes_that_rotate_at_once_lose_no_key(key_path: Path) -> None:
     first = agent_keys.make(key_path, "bob", ORIGIN)
     processes = [start(ROTATES_KEYS, key_path) for _ in range(2)]
     try:
-        assert [said(process) for process in processes] == ["ready"] * 2
+        assert [read_line(process) for process in processes] == ["ready"] * 2
         for process in processes:
-            tell(process, "go")
-        made = [said(process).split() for process in processes]
+            send_line(process, "go")
+        made = [read_line(process).split() for process in processes]
     finally:
         for process in processes:
             process.communicate()

@@ -70,7 +70,7 @@ def without_admin(memory: Memory) -> Path:
     return admin_path(memory).rename(away)
 
 
-def refused(memory: Memory, request: Request[Any], kind: type[CortexError], match: str) -> None:
+def assert_refused(memory: Memory, request: Request[Any], kind: type[CortexError], match: str) -> None:
     """That a request is refused so, and that the log is as long as before."""
     before = size(memory)
     with pytest.raises(kind, match=match) as caught:
@@ -121,7 +121,7 @@ def test_trust_without_the_admin_key_is_refused_and_no_key_is_made(memory: Memor
     memory.call(AddAgent(name="ann"))
     without_admin(memory)
 
-    refused(memory, AddAgent(name="bob", trust="standard"), Forbidden, "is not on this machine")
+    assert_refused(memory, AddAgent(name="bob", trust="standard"), Forbidden, "is not on this machine")
 
     assert not key_path(memory, "bob").exists()
 
@@ -130,14 +130,14 @@ def test_a_locked_admin_key_gives_trust_with_its_passphrase_only(memory: Memory,
     memory.call(AddAgent(name="ann"))
     AdminKeyFile(admin_path(memory), origin_of(memory), EASY).lock("open sesame")
 
-    refused(memory, AddAgent(name="bob", trust="standard"), Locked, "is locked")
+    assert_refused(memory, AddAgent(name="bob", trust="standard"), Locked, "is locked")
     untrusted = memory.call(AddAgent(name="bob"))
     standard = memory_factory(admin_passphrase="open sesame").call(AddAgent(name="cem"))
     wrong = memory_factory(admin_passphrase="open barley")
 
     assert untrusted.level == "untrusted"
     assert standard.level == "standard"
-    refused(wrong, AddAgent(name="dov"), Forbidden, "wrong passphrase")
+    assert_refused(wrong, AddAgent(name="dov"), Forbidden, "wrong passphrase")
 
 
 def test_outdated_admin_key_grants_no_trust(memory: Memory) -> None:
@@ -148,14 +148,16 @@ def test_outdated_admin_key_grants_no_trust(memory: Memory) -> None:
     AdminKeyFile(path, origin).make()
 
     assert memory.call(AddAgent(name="bob")).level == "untrusted"
-    refused(memory, AddAgent(name="cem", trust="trusted"), KeyNotValid, r"neither .* is this log's admin key")
+    assert_refused(memory, AddAgent(name="cem", trust="trusted"), KeyNotValid, r"neither .* is this log's admin key")
 
 
 def test_taken_name_is_refused_before_a_key_is_created(memory: Memory, tmp_path: Path) -> None:
     memory.call(AddAgent(name="bob"))
 
-    refused(memory, AddAgent(name="bob"), Conflict, "agent bob already exists")
-    refused(memory, AddAgent(name="bob", key_out=str(tmp_path / "new.key")), Conflict, "agent bob already exists")
+    assert_refused(memory, AddAgent(name="bob"), Conflict, "agent bob already exists")
+    assert_refused(
+        memory, AddAgent(name="bob", key_out=str(tmp_path / "new.key")), Conflict, "agent bob already exists"
+    )
 
     assert not (tmp_path / "new.key").exists()
 
@@ -180,9 +182,13 @@ def test_agent_refused_by_the_log_leaves_no_key(memory: Memory, tmp_path: Path) 
     with memory.sql() as connection:
         connection.execute("UPDATE vote_seal SET restored = 1")
 
-    refused(memory, AddAgent(name="bob"), Unavailable, "restored from a backup")
-    refused(memory, AddAgent(name="cem", key_out=str(tmp_path / "cem.key")), Unavailable, "restored from a backup")
-    refused(memory, AddAgent(name="eve", key_out=str(tmp_path / "left.key")), Unavailable, "restored from a backup")
+    assert_refused(memory, AddAgent(name="bob"), Unavailable, "restored from a backup")
+    assert_refused(
+        memory, AddAgent(name="cem", key_out=str(tmp_path / "cem.key")), Unavailable, "restored from a backup"
+    )
+    assert_refused(
+        memory, AddAgent(name="eve", key_out=str(tmp_path / "left.key")), Unavailable, "restored from a backup"
+    )
 
     assert not key_path(memory, "bob").exists()
     assert not (tmp_path / "cem.key").exists()
@@ -203,7 +209,7 @@ def test_imported_key_is_not_deleted_if_its_agent_is_refused(memory: Memory, tmp
     (tmp_path / "mine").chmod(0o600)
     memory.call(AddAgent(name="bob", key=str(tmp_path / "mine")))
 
-    refused(memory, AddAgent(name="cem", key=str(tmp_path / "mine")), Conflict, "was already used in this log")
+    assert_refused(memory, AddAgent(name="cem", key=str(tmp_path / "mine")), Conflict, "was already used in this log")
 
     assert bytes(range(32)).hex() == (tmp_path / "mine").read_text()
 
@@ -221,8 +227,8 @@ def test_key_is_written_to_the_requested_path_without_overwriting(memory: Memory
     memory.call(AddAgent(name="ann", key_out=str(tmp_path / "ann.key")))
     fact = memory.store("Invoices leave on the 3rd")
 
-    refused(memory, AddAgent(name="bob", key_out=str(tmp_path / "taken")), Unavailable, "not an agent key file")
-    refused(memory, AddAgent(name="bob", key_out=str(tmp_path / "ann.key")), Conflict, "holds the key of ann")
+    assert_refused(memory, AddAgent(name="bob", key_out=str(tmp_path / "taken")), Unavailable, "not an agent key file")
+    assert_refused(memory, AddAgent(name="bob", key_out=str(tmp_path / "ann.key")), Conflict, "holds the key of ann")
     cast = memory.call(CastVote(id=fact.id, vote=1, key=str(tmp_path / "ann.key")))
 
     assert (tmp_path / "taken").read_text() == "a letter"
@@ -248,7 +254,7 @@ def test_one_key_belongs_to_one_agent(memory: Memory, tmp_path: Path) -> None:
     (tmp_path / "mine").chmod(0o600)
     memory.call(AddAgent(name="bob", key=str(tmp_path / "mine")))
 
-    refused(memory, AddAgent(name="cem", key=str(tmp_path / "mine")), Conflict, "was already used in this log")
+    assert_refused(memory, AddAgent(name="cem", key=str(tmp_path / "mine")), Conflict, "was already used in this log")
 
 
 @pytest.mark.parametrize("name", ["", ".", "..", "a b", "a/b", "é", "x" * 65, "a\n", "\ud800"])
@@ -302,7 +308,7 @@ def test_project_limited_key_votes_only_in_its_projects(memory: Memory) -> None:
 
     memory.call(CastVote(id=here.id, vote=1, agent="bob"))
 
-    refused(memory, CastVote(id=there.id, vote=1, agent="bob"), Forbidden, "may vote only in bill\\*")
+    assert_refused(memory, CastVote(id=there.id, vote=1, agent="bob"), Forbidden, "may vote only in bill\\*")
 
 
 def test_one_concurrent_request_registers_a_name(memory: Memory) -> None:
@@ -449,11 +455,11 @@ def test_trust_is_raised_and_lowered_by_the_admin_key(memory: Memory) -> None:
 def test_trust_needs_the_admin_key_a_known_agent_and_a_change(memory: Memory) -> None:
     memory.call(AddAgent(name="bob"))
 
-    refused(memory, TrustAgent(name="eve", level="standard"), NotFound, "unknown agent eve")
-    refused(memory, TrustAgent(name="bob", level="standard"), Conflict, "is already standard")
+    assert_refused(memory, TrustAgent(name="eve", level="standard"), NotFound, "unknown agent eve")
+    assert_refused(memory, TrustAgent(name="bob", level="standard"), Conflict, "is already standard")
     without_admin(memory)
-    refused(memory, TrustAgent(name="bob", level="trusted"), Forbidden, "is not on this machine")
-    refused(memory, RevokeAgent(name="bob"), Forbidden, "is not on this machine")
+    assert_refused(memory, TrustAgent(name="bob", level="trusted"), Forbidden, "is not on this machine")
+    assert_refused(memory, RevokeAgent(name="bob"), Forbidden, "is not on this machine")
 
 
 def test_without_a_log_nothing_can_be_changed(memory: Memory) -> None:
@@ -478,10 +484,10 @@ def test_revoked_agent_cannot_vote_and_its_votes_have_no_weight(memory: Memory, 
     assert revoked.level == "revoked"
     assert revoked.notes == []
     assert memory.call(ReadVotes(id=fact.id)).sigma == 0.0
-    refused(memory, CastVote(id=fact.id, vote=1, agent="bob"), KeyNotValid, "was revoked")
-    refused(memory, RevokeAgent(name="bob"), Conflict, "is already revoked")
-    refused(memory, RotateAgentKey(name="bob"), KeyNotValid, "was revoked")
-    refused(memory, AddAgentKey(name="bob", out=str(tmp_path / "x.key")), Conflict, "was revoked")
+    assert_refused(memory, CastVote(id=fact.id, vote=1, agent="bob"), KeyNotValid, "was revoked")
+    assert_refused(memory, RevokeAgent(name="bob"), Conflict, "is already revoked")
+    assert_refused(memory, RotateAgentKey(name="bob"), KeyNotValid, "was revoked")
+    assert_refused(memory, AddAgentKey(name="bob", out=str(tmp_path / "x.key")), Conflict, "was revoked")
     assert not (tmp_path / "x.key").exists()
     assert not private_files.locate_next_key(key_path(memory, "bob")).exists()
 
@@ -514,12 +520,12 @@ def test_single_key_is_revoked_by_prefix(memory: Memory, tmp_path: Path) -> None
     assert revoked.change == "key revoked"
     assert revoked.public == device.public
     assert revoked.level == "standard"
-    refused(
+    assert_refused(
         memory, CastVote(id=fact.id, vote=1, key=str(tmp_path / "device.key")), KeyNotValid, "of agent bob was revoked"
     )
-    refused(memory, RevokeAgent(name="bob", public=device.public), KeyNotValid, "was revoked")
-    refused(memory, RevokeAgent(name="bob", public="0" * 64), KeyNotValid, "has no key")
-    refused(memory, RevokeAgent(name="eve", public=device.public), NotFound, "unknown agent eve")
+    assert_refused(memory, RevokeAgent(name="bob", public=device.public), KeyNotValid, "was revoked")
+    assert_refused(memory, RevokeAgent(name="bob", public="0" * 64), KeyNotValid, "has no key")
+    assert_refused(memory, RevokeAgent(name="eve", public=device.public), NotFound, "unknown agent eve")
     assert memory.call(CastVote(id=fact.id, vote=1, agent="bob")).vote == 1
 
 
@@ -555,7 +561,7 @@ def test_admin_signs_a_new_key_if_no_agent_key_is_available(memory: Memory, tmp_
     without_admin(memory)
 
     assert added.projects == ["*"]
-    refused(memory, AddAgentKey(name="bob", out=str(tmp_path / "more.key")), Forbidden, "is not on this machine")
+    assert_refused(memory, AddAgentKey(name="bob", out=str(tmp_path / "more.key")), Forbidden, "is not on this machine")
     assert not (tmp_path / "more.key").exists()
     more = memory.call(AddAgentKey(name="bob", out=str(tmp_path / "more.key"), key=str(tmp_path / "device.key")))
     assert more.change == "key added"
@@ -566,7 +572,7 @@ def test_key_cannot_delegate_more_projects_than_it_has(memory: Memory, tmp_path:
 
     for number, wider in enumerate((["*"], ["bil*"], ["mail", "post"], ["bill?"], ["m*"])):
         out = str(tmp_path / f"{number}.key")
-        refused(
+        assert_refused(
             memory, AddAgentKey(name="bob", out=out, projects=wider), Forbidden, "sign the change with the admin key"
         )
         assert not Path(out).exists()
@@ -585,7 +591,9 @@ def test_leftover_device_key_is_reused_and_a_registered_one_refused(memory: Memo
 
     assert left.public.hex() == added.public
     assert "an interrupted attempt" in added.notes[0]
-    refused(memory, AddAgentKey(name="bob", out=str(tmp_path / "device.key")), Conflict, "was already used in this log")
+    assert_refused(
+        memory, AddAgentKey(name="bob", out=str(tmp_path / "device.key")), Conflict, "was already used in this log"
+    )
     assert left == agent_keys.load(tmp_path / "device.key")
 
 
@@ -594,7 +602,9 @@ def test_device_key_refused_by_the_log_leaves_no_file(memory: Memory, tmp_path: 
     with memory.sql() as connection:
         connection.execute("UPDATE vote_seal SET restored = 1")
 
-    refused(memory, AddAgentKey(name="bob", out=str(tmp_path / "device.key")), Unavailable, "restored from a backup")
+    assert_refused(
+        memory, AddAgentKey(name="bob", out=str(tmp_path / "device.key")), Unavailable, "restored from a backup"
+    )
 
     assert not (tmp_path / "device.key").exists()
 
@@ -606,7 +616,7 @@ def test_device_key_does_not_overwrite_an_unrelated_file(memory: Memory, tmp_pat
     place.write_text(text)
     place.chmod(0o600)
 
-    refused(memory, AddAgentKey(name="bob", out=str(place)), Unavailable, "is not an agent key file")
+    assert_refused(memory, AddAgentKey(name="bob", out=str(place)), Unavailable, "is not an agent key file")
 
     assert text == place.read_text()
 
@@ -628,8 +638,8 @@ def test_only_the_new_key_signs_after_rotation(memory: Memory, tmp_path: Path) -
     assert rotated.custody == "agent"
     assert old != key_path(memory, "bob").read_text()
     assert not private_files.locate_next_key(key_path(memory, "bob")).exists()
-    refused(memory, CastVote(id=fact.id, vote=1, key=str(tmp_path / "old.key")), KeyNotValid, "was rotated")
-    refused(memory, RotateAgentKey(name="bob", key=str(tmp_path / "old.key")), KeyNotValid, "was rotated")
+    assert_refused(memory, CastVote(id=fact.id, vote=1, key=str(tmp_path / "old.key")), KeyNotValid, "was rotated")
+    assert_refused(memory, RotateAgentKey(name="bob", key=str(tmp_path / "old.key")), KeyNotValid, "was rotated")
     assert memory.call(CastVote(id=fact.id, vote=1, agent="bob")).vote == 1
 
 
@@ -649,7 +659,7 @@ def test_external_key_is_rotated_in_place(memory: Memory, tmp_path: Path) -> Non
     memory.call(AddAgent(name="ann", key_out=str(path)))
     before = path.read_text()
 
-    refused(memory, RotateAgentKey(name="ann"), NotFound, "no key of agent ann is on this machine")
+    assert_refused(memory, RotateAgentKey(name="ann"), NotFound, "no key of agent ann is on this machine")
     rotated = memory.call(RotateAgentKey(name="ann", key=str(path)))
 
     assert rotated.key_path == str(path)
@@ -708,7 +718,7 @@ def test_a_key_behind_a_link_is_not_rotated(memory: Memory, tmp_path: Path) -> N
     link = tmp_path / "link.key"
     link.symlink_to(path)
 
-    refused(memory, RotateAgentKey(name="ann", key=str(link)), Conflict, "is a symbolic link")
+    assert_refused(memory, RotateAgentKey(name="ann", key=str(link)), Conflict, "is a symbolic link")
 
 
 def test_concurrent_rotations_are_serialized(memory: Memory) -> None:

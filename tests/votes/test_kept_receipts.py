@@ -37,7 +37,7 @@ ORIGIN = "cortex/votes/0123456789abcdef/fedcba9876543210"
 
 
 @pytest.fixture
-def begun(memory: Memory) -> Memory:
+def voting_memory(memory: Memory) -> Memory:
     """A memory whose votes log has the agents ann and bob, with keys of their own; at the time of the machine."""
     memory.clock.set(times.now())
     for name in ("ann", "bob"):
@@ -69,7 +69,7 @@ def gone_back(memory: Memory, backup: Path) -> Memory:
     return again
 
 
-def lost(memory: Memory) -> Memory:
+def lose_vote(memory: Memory) -> Memory:
     """A memory that was put back to before a vote of ann."""
     fact = memory.store("one")
     backup = make_backup(memory)
@@ -81,7 +81,7 @@ def codes(report: VotesReport) -> set[str]:
     return {finding.code for finding in report.findings}
 
 
-def one(ballot: str = "a", idx: int = 0, fact: str = "f", **given: str | None) -> AgentReceipt:
+def make_receipt(ballot: str = "a", idx: int = 0, fact: str = "f", **given: str | None) -> AgentReceipt:
     told = {"id": ballot, "fact": fact}
     leaf = json.dumps({"event": told, "idx": idx, "sigs": ["ab" * 64]})
     return AgentReceipt(ballot=told, sig="ab" * 64, idx=idx, leaf=leaf, **given)
@@ -90,11 +90,11 @@ def one(ballot: str = "a", idx: int = 0, fact: str = "f", **given: str | None) -
 # Two ballots of one id.
 
 
-def test_vote_retried_after_a_restore_leaves_two_distinct_ballots(begun: Memory) -> None:
-    fact = begun.store("one")
-    backup = make_backup(begun)
-    vote(begun, fact.id)
-    with gone_back(begun, backup) as again:
+def test_vote_retried_after_a_restore_leaves_two_distinct_ballots(voting_memory: Memory) -> None:
+    fact = voting_memory.store("one")
+    backup = make_backup(voting_memory)
+    vote(voting_memory, fact.id)
+    with gone_back(voting_memory, backup) as again:
         place = place_of(again)
         second = vote(again, fact.id)
 
@@ -121,11 +121,11 @@ def test_vote_retried_after_a_restore_leaves_two_distinct_ballots(begun: Memory)
     assert [left.vote_id for left in once_more.outdated] == [V]
 
 
-def test_newest_lost_ballot_of_an_id_is_resubmitted(begun: Memory) -> None:
-    fact = begun.store("one")
-    backup = make_backup(begun)
-    vote(begun, fact.id, reason="the first time")
-    again = gone_back(begun, backup)
+def test_newest_lost_ballot_of_an_id_is_resubmitted(voting_memory: Memory) -> None:
+    fact = voting_memory.store("one")
+    backup = make_backup(voting_memory)
+    vote(voting_memory, fact.id, reason="the first time")
+    again = gone_back(voting_memory, backup)
     vote(again, fact.id, reason="the second time")
     with gone_back(again, backup) as last:
         missed = last.call(VerifyVotes())
@@ -141,11 +141,11 @@ def test_newest_lost_ballot_of_an_id_is_resubmitted(begun: Memory) -> None:
         assert last.call(VerifyVotes()).ok is True
 
 
-def test_a_ballot_whose_id_another_agent_has_taken_is_refused(begun: Memory) -> None:
-    fact = begun.store("one")
-    backup = make_backup(begun)
-    vote(begun, fact.id)
-    with gone_back(begun, backup) as again:
+def test_a_ballot_whose_id_another_agent_has_taken_is_refused(voting_memory: Memory) -> None:
+    fact = voting_memory.store("one")
+    backup = make_backup(voting_memory)
+    vote(voting_memory, fact.id)
+    with gone_back(voting_memory, backup) as again:
         vote(again, fact.id, "bob")
 
         done = again.call(ResubmitVotes(receipts=[str(place_of(again))]))
@@ -157,8 +157,8 @@ def test_a_ballot_whose_id_another_agent_has_taken_is_refused(begun: Memory) -> 
 
 def test_receipt_of_another_ballot_does_not_count_as_present(tmp_path: Path) -> None:
     path = tmp_path / "ann.receipts"
-    kept = one(idx=3)
-    other = one(idx=3, fact="g")
+    kept = make_receipt(idx=3)
+    other = make_receipt(idx=3, fact="g")
     receipt_file.append(path, kept)
 
     lacking = [reader.lacks_ballot(path, "a", 3, leaf) for leaf in (kept.leaf, other.leaf, None)]
@@ -168,24 +168,24 @@ def test_receipt_of_another_ballot_does_not_count_as_present(tmp_path: Path) -> 
 
 def test_only_one_of_two_ballots_with_one_id_is_set_aside(tmp_path: Path) -> None:
     path = tmp_path / "ann.receipts"
-    first = one(idx=3)
-    second = one(idx=3, fact="g")
-    for each in (first, second, one("b")):
+    first = make_receipt(idx=3)
+    second = make_receipt(idx=3, fact="g")
+    for each in (first, second, make_receipt("b")):
         receipt_file.append(path, each)
 
     count = receipt_file.put_aside(path, tmp_path / "aside", {first.key: first})
 
     assert count == 1
-    assert [second, one("b")] == list(receipt_file.read(path))
+    assert [second, make_receipt("b")] == list(receipt_file.read(path))
     assert list(receipt_file.read(tmp_path / "aside")) == [first]
 
 
-def test_all_lines_of_a_lost_ballot_are_set_aside(begun: Memory) -> None:
-    facts = [begun.store("one"), begun.store("two")]
-    backup = make_backup(begun)
+def test_all_lines_of_a_lost_ballot_are_set_aside(voting_memory: Memory) -> None:
+    facts = [voting_memory.store("one"), voting_memory.store("two")]
+    backup = make_backup(voting_memory)
     for fact in facts:
-        vote(begun, fact.id, vote_id=None)
-    with gone_back(begun, backup) as again:
+        vote(voting_memory, fact.id, vote_id=None)
+    with gone_back(voting_memory, backup) as again:
         place = place_of(again)
         first, second = receipt_file.read(place)
         receipt_file.append(place, structs.replace(first, idx=limits.SEQ_MAX, promise=None))
@@ -232,14 +232,14 @@ def with_the_id_of_one_that_stands(last: AgentReceipt, held: list[AgentReceipt])
     ],
 )
 def test_no_receipt_line_cancels_another(
-    begun: Memory, line: Callable[[AgentReceipt, list[AgentReceipt]], AgentReceipt]
+    voting_memory: Memory, line: Callable[[AgentReceipt, list[AgentReceipt]], AgentReceipt]
 ) -> None:
-    kept = begun.store("kept")
-    fact = begun.store("one")
-    vote(begun, kept.id, vote_id=None)
-    backup = make_backup(begun)
-    vote(begun, fact.id)
-    with gone_back(begun, backup) as again:
+    kept = voting_memory.store("kept")
+    fact = voting_memory.store("one")
+    vote(voting_memory, kept.id, vote_id=None)
+    backup = make_backup(voting_memory)
+    vote(voting_memory, fact.id)
+    with gone_back(voting_memory, backup) as again:
         place = place_of(again)
         *before, last = receipt_file.read(place)
         receipt_file.append(place, line(last, before))
@@ -264,8 +264,8 @@ def test_no_receipt_line_cancels_another(
     ],
     ids=["first", "last", "tail", "long", "long-tail", "blank"],
 )
-def test_invalid_line_does_not_hide_other_receipts(begun: Memory, spoilt: Callable[[bytes], bytes]) -> None:
-    with lost(begun) as again:
+def test_invalid_line_does_not_hide_other_receipts(voting_memory: Memory, spoilt: Callable[[bytes], bytes]) -> None:
+    with lose_vote(voting_memory) as again:
         place = place_of(again)
         place.write_bytes(spoilt(place.read_bytes()))
 
@@ -281,7 +281,7 @@ def test_invalid_line_does_not_hide_other_receipts(begun: Memory, spoilt: Callab
 def test_overlong_line_is_not_read_as_a_receipt(tmp_path: Path) -> None:
     path = tmp_path / "ann.receipts"
     for name in "ab":
-        receipt_file.append(path, one(name))
+        receipt_file.append(path, make_receipt(name))
     first, second = path.read_bytes().splitlines(keepends=True)
     path.write_bytes(b"x" * (limits.RECEIPT_LINE_BYTES_MAX + 1) + first + second)
     reading = ReceiptsReading(path, lenient=True)
@@ -294,9 +294,11 @@ def test_overlong_line_is_not_read_as_a_receipt(tmp_path: Path) -> None:
     assert len(reading.odd) == 1
 
 
-def test_file_with_too_many_invalid_lines_is_reported_once(begun: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_file_with_too_many_invalid_lines_is_reported_once(
+    voting_memory: Memory, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(receipt_file, "RECEIPTS_ODD_MAX", 2)
-    with lost(begun) as again:
+    with lose_vote(voting_memory) as again:
         place = place_of(again)
         place.write_bytes(b"junk\n" * 3 + place.read_bytes())
 
@@ -307,8 +309,8 @@ def test_file_with_too_many_invalid_lines_is_reported_once(begun: Memory, monkey
     assert len(report.unchecked) == 1
 
 
-def test_too_many_unmatched_receipts_are_reported(begun: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
-    with lost(begun) as again:
+def test_too_many_unmatched_receipts_are_reported(voting_memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
+    with lose_vote(voting_memory) as again:
         place = place_of(again)
         (last,) = receipt_file.read(place)
         for idx in (100, 101):
@@ -327,8 +329,8 @@ def test_too_many_unmatched_receipts_are_reported(begun: Memory, monkeypatch: py
 
 
 @pytest.mark.parametrize("kind", ["genesis", "restored"])
-def test_malformed_key_events_do_not_abort_the_report(begun: Memory, kind: str) -> None:
-    with lost(begun) as again:
+def test_malformed_key_events_do_not_abort_the_report(voting_memory: Memory, kind: str) -> None:
+    with lose_vote(voting_memory) as again:
         tx = again.sql()
         for (name,) in tx.execute("SELECT name FROM sqlite_schema WHERE type = 'trigger'").fetchall():
             tx.execute(f"DROP TRIGGER {name}")
@@ -339,8 +341,8 @@ def test_malformed_key_events_do_not_abort_the_report(begun: Memory, kind: str) 
     assert {"LEAF_FORM", "PROMISE_BROKEN"} <= codes(report)
 
 
-def test_unexpected_error_in_one_receipt_becomes_a_finding(begun: Memory) -> None:
-    with lost(begun) as again:
+def test_unexpected_error_in_one_receipt_becomes_a_finding(voting_memory: Memory) -> None:
+    with lose_vote(voting_memory) as again:
         (last,) = receipt_file.read(place_of(again))
         strange = structs.replace(last, promise=["no", "text"])  # type: ignore[arg-type]
         findings = Findings()
@@ -359,20 +361,20 @@ def test_unexpected_error_in_one_receipt_becomes_a_finding(begun: Memory) -> Non
 # How far was compared.
 
 
-def test_mark_stops_before_receipts_of_unverified_entries(begun: Memory) -> None:
-    one = begun.store("one")
-    two = begun.store("two")
-    vote(begun, one.id, vote_id=None)
-    report = begun.call(VerifyVotes())
-    place = place_of(begun)
+def test_mark_stops_before_receipts_of_unverified_entries(voting_memory: Memory) -> None:
+    one = voting_memory.store("one")
+    two = voting_memory.store("two")
+    vote(voting_memory, one.id, vote_id=None)
+    report = voting_memory.call(VerifyVotes())
+    place = place_of(voting_memory)
     size = place.stat().st_size
-    vote(begun, two.id, vote_id=None)
-    ctx = begun.app.context
+    vote(voting_memory, two.id, vote_id=None)
+    ctx = voting_memory.app.context
     task = run.build_task(ctx, VoteTask, incremental=False, nice=0)
 
-    held = begun._runner.run(receipts.compare(ctx, task, report, None, [], wanted=False))
-    later = begun.call(VerifyVotes())
-    whole = begun._runner.run(receipts.compare(ctx, task, later, None, [], wanted=False))
+    held = voting_memory._runner.run(receipts.compare(ctx, task, report, None, [], wanted=False))
+    later = voting_memory.call(VerifyVotes())
+    whole = voting_memory._runner.run(receipts.compare(ctx, task, later, None, [], wanted=False))
 
     assert held.checked.compared == 2
     assert held.findings.list == []
@@ -381,15 +383,15 @@ def test_mark_stops_before_receipts_of_unverified_entries(begun: Memory) -> None
     assert [[size], [place.stat().st_size]] == [[mark.offset for mark in each.marks or []] for each in (held, whole)]
 
 
-def test_receipt_of_another_log_does_not_block_the_mark(begun: Memory) -> None:
-    fact = begun.store("one")
-    vote(begun, fact.id)
-    place = place_of(begun)
+def test_receipt_of_another_log_does_not_block_the_mark(voting_memory: Memory) -> None:
+    fact = voting_memory.store("one")
+    vote(voting_memory, fact.id)
+    place = place_of(voting_memory)
     (kept,) = receipt_file.read(place)
     receipt_file.append(place, structs.replace(kept, ballot={**kept.ballot, "log": "other"}, idx=limits.SEQ_MAX))
-    before = begun.call(VerifyVotes(incremental=True))
+    before = voting_memory.call(VerifyVotes(incremental=True))
 
-    after = begun.call(VerifyVotes(incremental=True))
+    after = voting_memory.call(VerifyVotes(incremental=True))
 
     assert before.ok is True
     assert after.ok is True
@@ -402,7 +404,7 @@ def test_receipt_of_another_log_does_not_block_the_mark(begun: Memory) -> None:
 def test_receipt_is_reread_at_its_offset_after_a_mark_and_an_append(tmp_path: Path) -> None:
     path = tmp_path / "ann.receipts"
     for name in "abc":
-        receipt_file.append(path, one(name))
+        receipt_file.append(path, make_receipt(name))
     begun = ReceiptsReading(path)
     begun.open()
     places = [placed.place for part in iter(begun.read_chunk, []) for placed in part]
@@ -412,7 +414,7 @@ def test_receipt_is_reread_at_its_offset_after_a_mark_and_an_append(tmp_path: Pa
     reading = ReceiptsReading(path, mark)
 
     reading.open()
-    receipt_file.append(path, one("later"))
+    receipt_file.append(path, make_receipt("later"))
     seen = [placed for part in iter(reading.read_chunk, []) for placed in part]
     reading.reread_at(places[1:])
     again = [placed for part in iter(reading.read_chunk, []) for placed in part]
@@ -429,7 +431,7 @@ def test_single_ballot_lookup_matches_a_full_read(
 ) -> None:
     path = tmp_path_factory.mktemp("receipts") / "ann.receipts"
     for name, idx in lines:
-        receipt_file.append(path, one(name, idx))
+        receipt_file.append(path, make_receipt(name, idx))
 
     known = receipt_file.read_latest(path)
 
@@ -445,7 +447,7 @@ def test_temporary_file_of_another_process_is_not_read_as_receipts(
 ) -> None:
     path = folder / "ann.receipts"
     for number in range(3):
-        receipt_file.append(path, one(f"{number}", fact="f").with_reason("because", b"s" * 16))
+        receipt_file.append(path, make_receipt(f"{number}", fact="f").with_reason("because", b"s" * 16))
     whole = path.read_bytes()
     monkeypatch.setattr(file_lock, "LOCK_SECONDS", 0)
 
@@ -469,7 +471,7 @@ def test_temporary_file_of_another_process_is_not_read_as_receipts(
     "name", [f".{name}.cortex-a1_b2c3d" for name in ("ann.receipts", "ann.receipts.before-20261121", "gone.receipts")]
 )
 def test_forgetting_removes_leftovers_of_a_killed_process(tmp_path: Path, folder: Path, name: str) -> None:
-    receipt_file.append(folder / "ann.receipts", one(fact="g").with_reason("because", b"s" * 16))
+    receipt_file.append(folder / "ann.receipts", make_receipt(fact="g").with_reason("because", b"s" * 16))
     left = folder / name
     left.write_bytes((folder / "ann.receipts").read_bytes())
 
@@ -484,7 +486,7 @@ def test_dot_named_agent_has_receipts_and_other_hidden_files_are_left(tmp_path: 
     kept = [".ann.receipts", ".ann.receipts.before-1", ".ann.receipts.receipts", "ann.receipts", "ann.receipts.bak"]
     others = [".ann.receipts.swp", ".ann.receipts.a1_b2c3d", "ann.key.cortex-a1_b2c3d", ".ann.receipts.key"]
     for name in kept + others:
-        receipt_file.append(folder / name, one(fact="f").with_reason("because", b"s" * 16))
+        receipt_file.append(folder / name, make_receipt(fact="f").with_reason("because", b"s" * 16))
 
     told = comparison.drop_reasons(tmp_path, ORIGIN, "f")
 
@@ -499,7 +501,7 @@ def test_concurrent_forgetting_loses_no_receipt(tmp_path: Path, folder: Path) ->
     facts = [f"f{number}" for number in range(8)]
     for number in range(400):
         receipt_file.append(
-            path, one(f"{number}", fact=facts[number % 8], promise="x" * 500).with_reason("y", b"s" * 16)
+            path, make_receipt(f"{number}", fact=facts[number % 8], promise="x" * 500).with_reason("y", b"s" * 16)
         )
     told: list[str] = []
 
@@ -520,21 +522,21 @@ def test_concurrent_forgetting_loses_no_receipt(tmp_path: Path, folder: Path) ->
     assert not any(each.has_reason_for(fact) for each in found for fact in facts)
 
 
-def test_vote_resubmitted_during_a_forget_keeps_no_reason(begun: Memory, tmp_path: Path, clock: Clock) -> None:
-    first = begun.store("one")
-    second = begun.store("two")
-    backup = make_backup(begun)
+def test_vote_resubmitted_during_a_forget_keeps_no_reason(voting_memory: Memory, tmp_path: Path, clock: Clock) -> None:
+    first = voting_memory.store("one")
+    second = voting_memory.store("two")
+    backup = make_backup(voting_memory)
     for fact, reason in ((first, "I was there"), (second, "I heard it")):
-        vote(begun, fact.id, vote_id=None, reason=reason)
+        vote(voting_memory, fact.id, vote_id=None, reason=reason)
     elsewhere = tmp_path / "elsewhere.receipts"
-    elsewhere.write_bytes(place_of(begun).read_bytes())
-    gone_back(begun, backup).close()
+    elsewhere.write_bytes(place_of(voting_memory).read_bytes())
+    gone_back(voting_memory, backup).close()
     waiting = ExitStack()
     threads = []
 
     def forget() -> None:
         """Once the second vote is in the log, before its receipt can be written."""
-        with waiting, begun.reopen() as other:
+        with waiting, voting_memory.reopen() as other:
             counted = "SELECT 1 FROM vote_ledger WHERE kind = 'vote' AND fact_id = ?"
             found = None
             while found is None:
@@ -547,7 +549,7 @@ def test_vote_resubmitted_during_a_forget_keeps_no_reason(begun: Memory, tmp_pat
             threads.append(threading.Thread(target=forget))
             threads[0].start()
 
-    with Memory(begun.path, begun.home, clock, progress) as again:
+    with Memory(voting_memory.path, voting_memory.home, clock, progress) as again:
         done = again.call(ResubmitVotes(receipts=[str(elsewhere)]))
     threads[0].join()
 
@@ -559,7 +561,7 @@ def test_vote_resubmitted_during_a_forget_keeps_no_reason(begun: Memory, tmp_pat
 @pytest.mark.parametrize("lenient", [False, True])
 def test_file_truncated_during_a_read_is_reported(tmp_path: Path, lenient: bool) -> None:
     path = tmp_path / "ann.receipts"
-    receipt_file.append(path, one())
+    receipt_file.append(path, make_receipt())
     reading = ReceiptsReading(path, lenient=lenient)
     reading.open()
 

@@ -38,14 +38,14 @@ MemoryFactory = Callable[..., Memory]
 
 
 @pytest.fixture
-def begun(memory: Memory) -> Memory:
+def voting_memory(memory: Memory) -> Memory:
     """A memory whose votes log has an agent, ann, with a key of its own; at the time of the machine."""
     memory.clock.set(times.now())
     memory.call(AddAgent(name="ann"))
     return memory
 
 
-def replaced(memory: Memory, backup: Path) -> None:
+def replace_database(memory: Memory, backup: Path) -> None:
     """Put a copy in the place of the file without a word; the memory is closed first."""
     memory.close()
     for ending in ("", "-wal", "-shm"):
@@ -64,17 +64,17 @@ def codes(report: VotesReport) -> set[str]:
 # The admin key.
 
 
-def test_backup_from_before_a_rotation_uses_the_archived_admin_key(begun: Memory) -> None:
-    backup = make_backup(begun)
-    old = begun.call(ShowAdmin())
-    new = begun.call(RotateAdmin())
+def test_backup_from_before_a_rotation_uses_the_archived_admin_key(voting_memory: Memory) -> None:
+    backup = make_backup(voting_memory)
+    old = voting_memory.call(ShowAdmin())
+    new = voting_memory.call(RotateAdmin())
 
-    told = restore_backup(begun, backup).votes_note or ""
+    told = restore_backup(voting_memory, backup).votes_note or ""
 
     path = Path(old.path)
     assert "was resumed" in told
     assert f"from before a rotation ({path.name}.1), which is now back in {path}" in told
-    with begun.reopen() as again:
+    with voting_memory.reopen() as again:
         shown = again.call(ShowAdmin())
         assert shown.admin == old.admin
         assert shown.in_force is True
@@ -84,15 +84,15 @@ def test_backup_from_before_a_rotation_uses_the_archived_admin_key(begun: Memory
     assert new.admin == agent_keys.AgentKey("admin", kept).public.hex()
 
 
-def test_restored_log_can_resume_later_with_the_archived_key(begun: Memory) -> None:
-    backup = make_backup(begun)
-    old = begun.call(ShowAdmin())
-    begun.call(RotateAdmin())
+def test_restored_log_can_resume_later_with_the_archived_key(voting_memory: Memory) -> None:
+    backup = make_backup(voting_memory)
+    old = voting_memory.call(ShowAdmin())
+    voting_memory.call(RotateAdmin())
     away = Path(old.path).rename(Path(old.path).with_name("away"))
-    restore_backup(begun, backup)
+    restore_backup(voting_memory, backup)
     away.rename(old.path)
 
-    with begun.reopen() as again:
+    with voting_memory.reopen() as again:
         before = again.call(ShowAdmin())
         head = again.call(InitVoteLog())
         after = again.call(ShowAdmin())
@@ -105,18 +105,18 @@ def test_restored_log_can_resume_later_with_the_archived_key(begun: Memory) -> N
     assert after.kept is None
 
 
-def test_restoring_a_post_rotation_database_uses_the_newer_key(begun: Memory) -> None:
-    old = begun.call(ShowAdmin())
-    older = make_backup(begun)
-    new = begun.call(RotateAdmin())
-    newer = begun.path.with_name("newer.db")
-    begun.call(Backup(target=str(newer)))
-    restore_backup(begun, older)
+def test_restoring_a_post_rotation_database_uses_the_newer_key(voting_memory: Memory) -> None:
+    old = voting_memory.call(ShowAdmin())
+    older = make_backup(voting_memory)
+    new = voting_memory.call(RotateAdmin())
+    newer = voting_memory.path.with_name("newer.db")
+    voting_memory.call(Backup(target=str(newer)))
+    restore_backup(voting_memory, older)
 
-    told = restore_backup(begun, newer).votes_note or ""
+    told = restore_backup(voting_memory, newer).votes_note or ""
 
     assert "was resumed" in told
-    with begun.reopen() as again:
+    with voting_memory.reopen() as again:
         shown = again.call(ShowAdmin())
         assert shown.admin == new.admin
         assert shown.in_force is True
@@ -126,16 +126,16 @@ def test_restoring_a_post_rotation_database_uses_the_newer_key(begun: Memory) ->
 
 
 def test_archived_locked_key_needs_its_passphrase(
-    begun: Memory, memory_factory: MemoryFactory, monkeypatch: pytest.MonkeyPatch
+    voting_memory: Memory, memory_factory: MemoryFactory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(KdfCost.__init__, "__defaults__", (1, 8192))  # seconds for each guess otherwise
     secret = memory_factory(admin_passphrase="open sesame")
     secret.call(LockAdmin())
-    backup = make_backup(begun)
-    old = begun.call(ShowAdmin())
+    backup = make_backup(voting_memory)
+    old = voting_memory.call(ShowAdmin())
     secret.call(RotateAdmin())
     secret.close()
-    restore_backup(begun, backup)
+    restore_backup(voting_memory, backup)
 
     with memory_factory(admin_passphrase="open sesame") as again:
         head = again.call(InitVoteLog())
@@ -147,14 +147,14 @@ def test_archived_locked_key_needs_its_passphrase(
     assert shown.admin == old.admin
 
 
-def test_hint_without_an_archived_key_also_fits_an_older_log(begun: Memory) -> None:
-    backup = make_backup(begun)
-    old = begun.call(ShowAdmin())
-    begun.call(RotateAdmin())
+def test_hint_without_an_archived_key_also_fits_an_older_log(voting_memory: Memory) -> None:
+    backup = make_backup(voting_memory)
+    old = voting_memory.call(ShowAdmin())
+    voting_memory.call(RotateAdmin())
     Path(f"{old.path}.1").write_text("junk")
-    told = restore_backup(begun, backup).votes_note or ""
+    told = restore_backup(voting_memory, backup).votes_note or ""
 
-    with begun.reopen() as again, pytest.raises(KeyNotValid) as caught:
+    with voting_memory.reopen() as again, pytest.raises(KeyNotValid) as caught:
         again.call(InitVoteLog())
 
     assert "accepts no votes" in told
@@ -165,14 +165,14 @@ def test_hint_without_an_archived_key_also_fits_an_older_log(begun: Memory) -> N
 # Keys of agents.
 
 
-def test_agent_rotated_since_the_backup_votes_with_its_old_key(begun: Memory) -> None:
-    fact = begun.store("one")
-    backup = make_backup(begun)
-    before = begun.call(ShowAgent(name="ann")).keys[0].public
-    begun.call(RotateAgentKey(name="ann"))
-    restore_backup(begun, backup)
+def test_agent_rotated_since_the_backup_votes_with_its_old_key(voting_memory: Memory) -> None:
+    fact = voting_memory.store("one")
+    backup = make_backup(voting_memory)
+    before = voting_memory.call(ShowAgent(name="ann")).keys[0].public
+    voting_memory.call(RotateAgentKey(name="ann"))
+    restore_backup(voting_memory, backup)
 
-    with begun.reopen() as again:
+    with voting_memory.reopen() as again:
         counted = again.call(CastVote(id=fact.id, vote=1, agent="ann"))
         shown = again.call(ShowAgent(name="ann"))
 
@@ -181,13 +181,13 @@ def test_agent_rotated_since_the_backup_votes_with_its_old_key(begun: Memory) ->
     assert [key.public for key in shown.keys] == [before]
 
 
-def test_agent_rotated_since_the_backup_manages_keys_with_its_old_key(begun: Memory, tmp_path: Path) -> None:
-    backup = make_backup(begun)
-    before = begun.call(ShowAgent(name="ann")).keys[0].public
-    begun.call(RotateAgentKey(name="ann"))
-    restore_backup(begun, backup)
+def test_agent_rotated_since_the_backup_manages_keys_with_its_old_key(voting_memory: Memory, tmp_path: Path) -> None:
+    backup = make_backup(voting_memory)
+    before = voting_memory.call(ShowAgent(name="ann")).keys[0].public
+    voting_memory.call(RotateAgentKey(name="ann"))
+    restore_backup(voting_memory, backup)
 
-    with begun.reopen() as again:
+    with voting_memory.reopen() as again:
         again.call(AddAgentKey(name="ann", out=str(tmp_path / "device.key")))
         rotated = again.call(RotateAgentKey(name="ann"))
         keys = again.call(ShowAgent(name="ann")).keys
@@ -196,29 +196,29 @@ def test_agent_rotated_since_the_backup_manages_keys_with_its_old_key(begun: Mem
     assert rotated.public in {key.public for key in keys}
 
 
-def test_agent_without_its_old_key_gets_a_hint(begun: Memory) -> None:
-    fact = begun.store("one")
-    backup = make_backup(begun)
-    begun.call(RotateAgentKey(name="ann"))
-    for kept in (begun.home / "agents").glob("*/ann.key.1"):
+def test_agent_without_its_old_key_gets_a_hint(voting_memory: Memory) -> None:
+    fact = voting_memory.store("one")
+    backup = make_backup(voting_memory)
+    voting_memory.call(RotateAgentKey(name="ann"))
+    for kept in (voting_memory.home / "agents").glob("*/ann.key.1"):
         kept.unlink()
-    restore_backup(begun, backup)
+    restore_backup(voting_memory, backup)
 
-    with begun.reopen() as again:
+    with voting_memory.reopen() as again:
         for request in (CastVote(id=fact.id, vote=1, agent="ann"), RotateAgentKey(name="ann")):
             with pytest.raises(KeyNotValid) as caught:
                 again.call(request)
             assert "`cortex agent key ann --out FILE`, which needs the admin key" in caught.value.hint
 
 
-def test_key_ended_in_the_log_is_not_reused_as_an_old_key(begun: Memory) -> None:
-    fact = begun.store("one")
-    begun.call(RotateAgentKey(name="ann"))
-    place = agent_keys.get_agent_path(begun.home, begun.call(InitVoteLog()).origin, "ann")
+def test_key_ended_in_the_log_is_not_reused_as_an_old_key(voting_memory: Memory) -> None:
+    fact = voting_memory.store("one")
+    voting_memory.call(RotateAgentKey(name="ann"))
+    place = agent_keys.get_agent_path(voting_memory.home, voting_memory.call(InitVoteLog()).origin, "ann")
     newer = place.read_bytes()
     place.write_bytes(place.with_name("ann.key.1").read_bytes())
 
-    with begun.reopen() as again, pytest.raises(KeyNotValid, match="was rotated"):
+    with voting_memory.reopen() as again, pytest.raises(KeyNotValid, match="was rotated"):
         again.call(CastVote(id=fact.id, vote=1, agent="ann"))
 
     assert newer != place.read_bytes()
@@ -238,10 +238,10 @@ def lost_a_vote(memory: Memory, put: Callable[[Memory, Path], object] = restore_
     return two.id
 
 
-def test_findings_after_a_restore_name_the_cause_and_the_fix(begun: Memory) -> None:
-    lost_a_vote(begun)
+def test_findings_after_a_restore_name_the_cause_and_the_fix(voting_memory: Memory) -> None:
+    lost_a_vote(voting_memory)
 
-    with begun.reopen() as again:
+    with voting_memory.reopen() as again:
         report = again.call(VerifyVotes())
 
     assert codes(report) == {"PROMISE_BROKEN"}
@@ -250,17 +250,17 @@ def test_findings_after_a_restore_name_the_cause_and_the_fix(begun: Memory) -> N
     assert "`cortex vote-ledger resubmit`" in report.findings[0].what
 
 
-def test_log_waiting_for_its_admin_key_reports_the_restore_point(begun: Memory) -> None:
-    path = Path(begun.call(ShowAdmin()).path)
+def test_log_waiting_for_its_admin_key_reports_the_restore_point(voting_memory: Memory) -> None:
+    path = Path(voting_memory.call(ShowAdmin()).path)
     away = path.with_name("away")
 
     def without_key(memory: Memory, backup: Path) -> None:
         path.rename(away)
         restore_backup(memory, backup)
 
-    lost_a_vote(begun, without_key)
+    lost_a_vote(voting_memory, without_key)
 
-    with begun.reopen() as again:
+    with voting_memory.reopen() as again:
         found = again.call(VerifyVotes()).findings
 
     assert [finding.code for finding in found] == ["PROMISE_BROKEN"]
@@ -284,25 +284,25 @@ def test_witness_rollback_finding_mentions_the_restore(memory_factory: MemoryFac
     assert "the log was restored from a backup at entry 1" in found[0].what
 
 
-def test_silently_replaced_log_is_not_attributed_to_a_restore(begun: Memory) -> None:
-    lost_a_vote(begun, replaced)
+def test_silently_replaced_log_is_not_attributed_to_a_restore(voting_memory: Memory) -> None:
+    lost_a_vote(voting_memory, replace_database)
 
-    with begun.reopen() as again:
+    with voting_memory.reopen() as again:
         found = again.call(VerifyVotes()).findings
 
     assert {finding.code for finding in found} == {"PROMISE_BROKEN"}
     assert not any("restored from a backup" in finding.what for finding in found)
 
 
-def test_loss_before_the_restore_is_not_attributed_to_it(begun: Memory) -> None:
-    fact = begun.store("one")
-    begun.call(CastVote(id=fact.id, vote=1, agent="ann"))
-    place = place_of(begun)
+def test_loss_before_the_restore_is_not_attributed_to_it(voting_memory: Memory) -> None:
+    fact = voting_memory.store("one")
+    voting_memory.call(CastVote(id=fact.id, vote=1, agent="ann"))
+    place = place_of(voting_memory)
     line = place.read_text()
-    restore_backup(begun, make_backup(begun))
+    restore_backup(voting_memory, make_backup(voting_memory))
     place.write_text(line.replace('\\"vote\\":1', '\\"vote\\":-1'))
 
-    with begun.reopen() as again:
+    with voting_memory.reopen() as again:
         found = again.call(VerifyVotes()).findings
 
     assert [finding.code for finding in found] == ["RECEIPT_MISSING"]
@@ -312,10 +312,10 @@ def test_loss_before_the_restore_is_not_attributed_to_it(begun: Memory) -> None:
 # Handing in again.
 
 
-def test_vote_is_resubmitted_with_its_reason(begun: Memory) -> None:
-    fact = lost_a_vote(begun)
+def test_vote_is_resubmitted_with_its_reason(voting_memory: Memory) -> None:
+    fact = lost_a_vote(voting_memory)
 
-    with begun.reopen() as again:
+    with voting_memory.reopen() as again:
         done = again.call(ResubmitVotes())
         votes = again.call(ReadVotes(id=fact)).votes
         report = again.call(VerifyVotes())
@@ -328,10 +328,10 @@ def test_vote_is_resubmitted_with_its_reason(begun: Memory) -> None:
 
 
 @pytest.mark.parametrize("change", [{}, {"salt": "00" * 16}, {"reason": "I was not"}])
-def test_reasons_missing_from_receipts_are_counted(begun: Memory, change: dict[str, str]) -> None:
-    fact = lost_a_vote(begun)
+def test_reasons_missing_from_receipts_are_counted(voting_memory: Memory, change: dict[str, str]) -> None:
+    fact = lost_a_vote(voting_memory)
 
-    with begun.reopen() as again:
+    with voting_memory.reopen() as again:
         place = place_of(again)
         *before, last = receipt_file.read(place)
         kept = {"reason": last.reason, "salt": last.salt, **change} if change else {}
@@ -348,31 +348,31 @@ def test_reasons_missing_from_receipts_are_counted(begun: Memory, change: dict[s
     assert [(vote.vote, vote.reason) for vote in votes] == [(-1, None)]
 
 
-def test_forgetting_removes_reasons_from_all_receipts(begun: Memory) -> None:
-    one = begun.store("one")
-    two = begun.store("two")
-    begun.call(CastVote(id=one.id, vote=1, agent="ann", reason="I was there"))
-    begun.call(CastVote(id=two.id, vote=1, agent="ann", reason="I heard it"))
-    place = place_of(begun)
+def test_forgetting_removes_reasons_from_all_receipts(voting_memory: Memory) -> None:
+    one = voting_memory.store("one")
+    two = voting_memory.store("two")
+    voting_memory.call(CastVote(id=one.id, vote=1, agent="ann", reason="I was there"))
+    voting_memory.call(CastVote(id=two.id, vote=1, agent="ann", reason="I heard it"))
+    place = place_of(voting_memory)
     aside = place.with_name(f"{place.name}.before-1")
     aside.write_bytes(place.read_bytes())
     held = receipt_file.read_latest(place)
 
-    begun.call(ForgetFact(id=one.id))
+    voting_memory.call(ForgetFact(id=one.id))
 
     assert list(held) == list(receipt_file.read_latest(place))
     for path in (place, aside):
         assert tuple(text in path.read_text() for text in ("I was there", "I heard it")) == (False, True)
-    assert begun.call(VerifyVotes()).ok
+    assert voting_memory.call(VerifyVotes()).ok
 
 
-def test_unreadable_receipts_do_not_block_forgetting(begun: Memory) -> None:
-    fact = begun.store("one")
-    begun.call(CastVote(id=fact.id, vote=1, agent="ann", reason="I was there"))
-    place = place_of(begun)
+def test_unreadable_receipts_do_not_block_forgetting(voting_memory: Memory) -> None:
+    fact = voting_memory.store("one")
+    voting_memory.call(CastVote(id=fact.id, vote=1, agent="ann", reason="I was there"))
+    place = place_of(voting_memory)
     place.write_text(f"junk\n{place.read_text()}")
 
-    told = begun.call(ForgetFact(id=fact.id))
+    told = voting_memory.call(ForgetFact(id=fact.id))
 
     assert told.state == "scrubbed"
     assert "may still contain reasons" in told.note
@@ -382,10 +382,10 @@ def test_unreadable_receipts_do_not_block_forgetting(begun: Memory) -> None:
 # Accepting.
 
 
-def test_accept_sets_aside_only_mismatched_receipts_and_suggests_resubmit(begun: Memory) -> None:
-    fact = lost_a_vote(begun)
+def test_accept_sets_aside_only_mismatched_receipts_and_suggests_resubmit(voting_memory: Memory) -> None:
+    fact = lost_a_vote(voting_memory)
 
-    with begun.reopen() as again:
+    with voting_memory.reopen() as again:
         place = place_of(again)
         first, second = receipt_file.read_latest(place)
         accepted = again.call(AcceptVotes())
@@ -402,9 +402,9 @@ def test_accept_sets_aside_only_mismatched_receipts_and_suggests_resubmit(begun:
         assert [vote.reason for vote in again.call(ReadVotes(id=fact)).votes] == ["I was there"]
 
 
-def test_invalid_log_sets_no_receipts_aside(begun: Memory) -> None:
-    lost_a_vote(begun)
-    with begun.reopen() as again:
+def test_invalid_log_sets_no_receipts_aside(voting_memory: Memory) -> None:
+    lost_a_vote(voting_memory)
+    with voting_memory.reopen() as again:
         place = place_of(again)
         before = place.read_bytes()
         again.sql().execute("UPDATE vote_agent SET for_e6 = 9000000")
@@ -428,7 +428,7 @@ def test_witness_conflict_sets_no_receipts_aside(memory_factory: MemoryFactory, 
     for each in (fact, other):
         memory.call(CastVote(id=each.id, vote=1, agent="ann"))
     memory.call(MakeVoteCheckpoint())
-    replaced(memory, backup)
+    replace_database(memory, backup)
 
     with memory.reopen() as again:
         report = again.call(AcceptVotes())
@@ -441,7 +441,7 @@ def test_witness_conflict_sets_no_receipts_aside(memory_factory: MemoryFactory, 
 # What is undone.
 
 
-def undone(memory: Memory, backup: Path) -> maintenance.Restored:
+def restore_without_key(memory: Memory, backup: Path) -> maintenance.Restored:
     """The report of a restore that can carry nothing over, since the admin key is away. Closes the memory first."""
     memory.close()
     flags: dict[str, object] = {"db": memory.path, "agent": "tester"}
@@ -454,7 +454,7 @@ def undone(memory: Memory, backup: Path) -> maintenance.Restored:
     return report
 
 
-def edited(memory: Memory, sql: str) -> None:
+def edit_log(memory: Memory, sql: str) -> None:
     """Change the votes log past its triggers, which are there afterwards as they were."""
     outsider = memory.sql()
     kept = outsider.execute("SELECT name, sql FROM sqlite_schema WHERE type = 'trigger'").fetchall()
@@ -470,17 +470,17 @@ def commands(told: maintenance.Restored) -> list[str | None]:
     return [each.command for each in told.undone]
 
 
-def test_report_lists_agents_revoked_or_demoted_since_the_backup(begun: Memory) -> None:
+def test_report_lists_agents_revoked_or_demoted_since_the_backup(voting_memory: Memory) -> None:
     for name in ("bob", "carl", "dora"):
-        begun.call(AddAgent(name=name))
-    begun.call(TrustAgent(name="carl", level="trusted"))
-    backup = make_backup(begun)
-    begun.call(RevokeAgent(name="bob"))
-    begun.call(TrustAgent(name="carl", level="untrusted"))
-    begun.call(TrustAgent(name="dora", level="trusted"))
-    begun.call(TrustAgent(name="dora", level="standard"))
+        voting_memory.call(AddAgent(name=name))
+    voting_memory.call(TrustAgent(name="carl", level="trusted"))
+    backup = make_backup(voting_memory)
+    voting_memory.call(RevokeAgent(name="bob"))
+    voting_memory.call(TrustAgent(name="carl", level="untrusted"))
+    voting_memory.call(TrustAgent(name="dora", level="trusted"))
+    voting_memory.call(TrustAgent(name="dora", level="standard"))
 
-    told = undone(begun, backup)
+    told = restore_without_key(voting_memory, backup)
 
     assert commands(told) == ["cortex agent revoke bob", "cortex agent trust carl untrusted"]
     assert [(each.kind, each.subject) for each in told.undone] == [("trust", "bob"), ("trust", "carl")]
@@ -491,16 +491,16 @@ def test_report_lists_agents_revoked_or_demoted_since_the_backup(begun: Memory) 
     assert told.forgotten_ids == []
 
 
-def test_report_lists_keys_ended_since_the_backup(begun: Memory, tmp_path: Path) -> None:
-    begun.call(AddAgent(name="bob"))
-    other = begun.call(AddAgentKey(name="bob", out=str(tmp_path / "bob.key"))).public or ""
-    backup = make_backup(begun)
-    begun.call(RevokeAgent(name="bob", public=other))
-    begun.call(RotateAgentKey(name="ann"))
-    begun.call(RotateAgentKey(name="ann"))
-    begun.call(RotateAdmin())
+def test_report_lists_keys_ended_since_the_backup(voting_memory: Memory, tmp_path: Path) -> None:
+    voting_memory.call(AddAgent(name="bob"))
+    other = voting_memory.call(AddAgentKey(name="bob", out=str(tmp_path / "bob.key"))).public or ""
+    backup = make_backup(voting_memory)
+    voting_memory.call(RevokeAgent(name="bob", public=other))
+    voting_memory.call(RotateAgentKey(name="ann"))
+    voting_memory.call(RotateAgentKey(name="ann"))
+    voting_memory.call(RotateAdmin())
 
-    told = undone(begun, backup)
+    told = restore_without_key(voting_memory, backup)
 
     assert commands(told) == [
         "cortex admin rotate",
@@ -509,41 +509,41 @@ def test_report_lists_keys_ended_since_the_backup(begun: Memory, tmp_path: Path)
     ]
 
 
-def test_revocations_are_carried_over_with_the_admin_key(begun: Memory) -> None:
-    begun.call(AddAgent(name="bob"))
-    backup = make_backup(begun)
-    begun.call(RevokeAgent(name="ann", public=begun.call(ShowAgent(name="ann")).keys[0].public))
-    begun.call(RevokeAgent(name="bob"))
+def test_revocations_are_carried_over_with_the_admin_key(voting_memory: Memory) -> None:
+    voting_memory.call(AddAgent(name="bob"))
+    backup = make_backup(voting_memory)
+    voting_memory.call(RevokeAgent(name="ann", public=voting_memory.call(ShowAgent(name="ann")).keys[0].public))
+    voting_memory.call(RevokeAgent(name="bob"))
 
-    told = restore_backup(begun, backup)
+    told = restore_backup(voting_memory, backup)
 
     assert told.undone == []
     assert told.exit_code == 0
-    with begun.reopen() as again:
+    with voting_memory.reopen() as again:
         assert [again.call(ShowAgent(name=name)).keys[0].ended for name in ("ann", "bob")] == ["revoked"] * 2
 
 
-def test_report_lists_keys_of_a_revoked_and_reinstated_agent(begun: Memory) -> None:
-    backup = make_backup(begun)
-    old = begun.call(ShowAgent(name="ann")).keys[0].public
-    begun.call(RevokeAgent(name="ann"))
-    begun.call(TrustAgent(name="ann", level="standard"))
+def test_report_lists_keys_of_a_revoked_and_reinstated_agent(voting_memory: Memory) -> None:
+    backup = make_backup(voting_memory)
+    old = voting_memory.call(ShowAgent(name="ann")).keys[0].public
+    voting_memory.call(RevokeAgent(name="ann"))
+    voting_memory.call(TrustAgent(name="ann", level="standard"))
 
-    told = undone(begun, backup)
+    told = restore_without_key(voting_memory, backup)
 
     assert commands(told) == [f"cortex agent revoke ann --public {old[:16]}"]
 
 
-def test_report_lists_resolutions_and_policies_since_the_backup(begun: Memory) -> None:
-    one = begun.store("one")
-    two = begun.store("two")
-    backup = make_backup(begun)
-    begun.call(ResolveFact(id=one.id, truth="false"))
-    begun.call(ReviseFact(id=two.id, content="two and a half"))
-    begun.call(ResolveFact(id=two.id, truth="true"))
-    begun.call(SetPolicy(rule="linear", parameters={"quorum": 5, "prior.standard.for": 4}))
+def test_report_lists_resolutions_and_policies_since_the_backup(voting_memory: Memory) -> None:
+    one = voting_memory.store("one")
+    two = voting_memory.store("two")
+    backup = make_backup(voting_memory)
+    voting_memory.call(ResolveFact(id=one.id, truth="false"))
+    voting_memory.call(ReviseFact(id=two.id, content="two and a half"))
+    voting_memory.call(ResolveFact(id=two.id, truth="true"))
+    voting_memory.call(SetPolicy(rule="linear", parameters={"quorum": 5, "prior.standard.for": 4}))
 
-    told = undone(begun, backup)
+    told = restore_without_key(voting_memory, backup)
 
     assert commands(told) == [
         f"cortex resolve {one.id} false --revision 1",
@@ -553,16 +553,16 @@ def test_report_lists_resolutions_and_policies_since_the_backup(begun: Memory) -
     assert "is no longer the latest revision" in told.undone[1].what
 
 
-def test_report_lists_agents_registered_since_the_backup(begun: Memory, tmp_path: Path) -> None:
-    backup = make_backup(begun)
-    begun.call(AddAgent(name="bob", trust="trusted", projects=["a b", "work"]))
-    begun.call(AddAgent(name="carl"))
-    begun.call(TrustAgent(name="carl", level="trusted"))
-    begun.call(AddAgent(name="dora"))
-    begun.call(RevokeAgent(name="dora"))
-    begun.call(AddAgentKey(name="ann", out=str(tmp_path / "ann.key")))
+def test_report_lists_agents_registered_since_the_backup(voting_memory: Memory, tmp_path: Path) -> None:
+    backup = make_backup(voting_memory)
+    voting_memory.call(AddAgent(name="bob", trust="trusted", projects=["a b", "work"]))
+    voting_memory.call(AddAgent(name="carl"))
+    voting_memory.call(TrustAgent(name="carl", level="trusted"))
+    voting_memory.call(AddAgent(name="dora"))
+    voting_memory.call(RevokeAgent(name="dora"))
+    voting_memory.call(AddAgentKey(name="ann", out=str(tmp_path / "ann.key")))
 
-    told = undone(begun, backup)
+    told = restore_without_key(voting_memory, backup)
 
     assert commands(told) == [
         "cortex agent add bob --trust trusted --projects 'a b' --projects work",
@@ -571,125 +571,127 @@ def test_report_lists_agents_registered_since_the_backup(begun: Memory, tmp_path
     ]
 
 
-def test_votes_of_a_reregistered_agent_are_resubmitted(begun: Memory) -> None:
-    fact = begun.store("one")
-    backup = make_backup(begun)
-    begun.call(AddAgent(name="bob"))
-    begun.call(CastVote(id=fact.id, vote=1, agent="bob"))
+def test_votes_of_a_reregistered_agent_are_resubmitted(voting_memory: Memory) -> None:
+    fact = voting_memory.store("one")
+    backup = make_backup(voting_memory)
+    voting_memory.call(AddAgent(name="bob"))
+    voting_memory.call(CastVote(id=fact.id, vote=1, agent="bob"))
 
-    told = undone(begun, backup)
+    told = restore_without_key(voting_memory, backup)
 
     assert commands(told) == ["cortex agent add bob --trust standard"]
-    with begun.reopen() as again:
+    with voting_memory.reopen() as again:
         again.call(AddAgent(name="bob", trust="standard"))
         assert (done := again.call(ResubmitVotes())).taken == 1
         assert done.refused == []
 
 
-def test_server_signed_agent_is_reregistered_by_voting(begun: Memory) -> None:
-    fact = begun.store("one")
-    backup = make_backup(begun)
+def test_server_signed_agent_is_reregistered_by_voting(voting_memory: Memory) -> None:
+    fact = voting_memory.store("one")
+    backup = make_backup(voting_memory)
     for name in ("yan", "zoe"):
-        begun.call(CastVote(id=fact.id, vote=1, agent=name))
-    begun.call(TrustAgent(name="zoe", level="trusted"))
+        voting_memory.call(CastVote(id=fact.id, vote=1, agent=name))
+    voting_memory.call(TrustAgent(name="zoe", level="trusted"))
 
-    told = undone(begun, backup)
+    told = restore_without_key(voting_memory, backup)
 
     assert [(each.subject, each.command) for each in told.undone] == [
         ("yan", None),
         ("zoe", "cortex agent trust zoe trusted"),
     ]
-    with begun.reopen() as again:
+    with voting_memory.reopen() as again:
         assert again.call(CastVote(id=fact.id, vote=1, agent="zoe")).custody == "server"
 
 
-def test_redone_changes_are_not_reported_again(begun: Memory) -> None:
-    begun.call(AddAgent(name="bob"))
-    fact = begun.store("one")
-    backup = make_backup(begun)
-    begun.call(RevokeAgent(name="bob"))
-    begun.call(ResolveFact(id=fact.id, truth="true"))
-    first = undone(begun, backup)
-    with begun.reopen() as again:
+def test_redone_changes_are_not_reported_again(voting_memory: Memory) -> None:
+    voting_memory.call(AddAgent(name="bob"))
+    fact = voting_memory.store("one")
+    backup = make_backup(voting_memory)
+    voting_memory.call(RevokeAgent(name="bob"))
+    voting_memory.call(ResolveFact(id=fact.id, truth="true"))
+    first = restore_without_key(voting_memory, backup)
+    with voting_memory.reopen() as again:
         again.call(RevokeAgent(name="bob"))
         again.call(ResolveFact(id=fact.id, truth="true", revision=1))
 
-    second = undone(again, Path(first.before or ""))
+    second = restore_without_key(again, Path(first.before or ""))
 
     assert commands(first) == ["cortex agent revoke bob", f"cortex resolve {fact.id} true --revision 1"]
     assert commands(second) == []
     assert second.untold == []
 
 
-def test_newer_backup_undoes_nothing(begun: Memory) -> None:
-    begun.call(AddAgent(name="bob"))
-    older = make_backup(begun)
-    begun.call(RevokeAgent(name="bob"))
-    newer = begun.path.with_name("newer.db")
-    begun.call(Backup(target=str(newer)))
-    first = undone(begun, older)
+def test_newer_backup_undoes_nothing(voting_memory: Memory) -> None:
+    voting_memory.call(AddAgent(name="bob"))
+    older = make_backup(voting_memory)
+    voting_memory.call(RevokeAgent(name="bob"))
+    newer = voting_memory.path.with_name("newer.db")
+    voting_memory.call(Backup(target=str(newer)))
+    first = restore_without_key(voting_memory, older)
 
-    second = undone(begun, newer)
+    second = restore_without_key(voting_memory, newer)
 
     assert commands(first) == ["cortex agent revoke bob"]
     assert commands(second) == []
     assert second.untold == []
 
 
-def test_report_lists_changes_since_the_logs_diverged(begun: Memory) -> None:
-    begun.call(AddAgent(name="bob"))
-    older = make_backup(begun)
-    begun.call(RevokeAgent(name="bob"))
-    newer = begun.path.with_name("newer.db")
-    begun.call(Backup(target=str(newer)))
-    undone(begun, older)
-    with begun.reopen() as beside:
+def test_report_lists_changes_since_the_logs_diverged(voting_memory: Memory) -> None:
+    voting_memory.call(AddAgent(name="bob"))
+    older = make_backup(voting_memory)
+    voting_memory.call(RevokeAgent(name="bob"))
+    newer = voting_memory.path.with_name("newer.db")
+    voting_memory.call(Backup(target=str(newer)))
+    restore_without_key(voting_memory, older)
+    with voting_memory.reopen() as beside:
         beside.call(RevokeAgent(name="ann"))
 
-    told = undone(beside, newer)
+    told = restore_without_key(beside, newer)
 
     assert commands(told) == ["cortex agent revoke ann"]
 
 
-def test_events_without_a_valid_signature_are_skipped_and_counted(begun: Memory) -> None:
-    begun.call(AddAgent(name="bob"))
-    backup = make_backup(begun)
-    begun.call(TrustAgent(name="ann", level="trusted"))
-    begun.call(RevokeAgent(name="bob"))
-    edited(begun, "UPDATE vote_ledger SET event = replace(event, 'ann', 'bob') WHERE id = 4")
+def test_events_without_a_valid_signature_are_skipped_and_counted(voting_memory: Memory) -> None:
+    voting_memory.call(AddAgent(name="bob"))
+    backup = make_backup(voting_memory)
+    voting_memory.call(TrustAgent(name="ann", level="trusted"))
+    voting_memory.call(RevokeAgent(name="bob"))
+    edit_log(voting_memory, "UPDATE vote_ledger SET event = replace(event, 'ann', 'bob') WHERE id = 4")
 
-    told = undone(begun, backup)
+    told = restore_without_key(voting_memory, backup)
 
     assert commands(told) == ["cortex agent revoke bob"]
     assert told.untold == ["ignored 1 event in the replaced votes log without a signature from an authorized key"]
 
 
-def test_restore_report_is_truncated_at_limit(begun: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_restore_report_is_truncated_at_limit(voting_memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
     names = ["bob", "carl", "dora", "eve"]
     for name in names:
-        begun.call(AddAgent(name=name))
-    backup = make_backup(begun)
+        voting_memory.call(AddAgent(name=name))
+    backup = make_backup(voting_memory)
     for name in names:
-        begun.call(RevokeAgent(name=name))
+        voting_memory.call(RevokeAgent(name=name))
     monkeypatch.setattr(restore_diff, "RESTORE_REPORTED_MAX", 2)
     monkeypatch.setattr(limits, "RESTORE_EVENTS_MAX", 3)
 
-    told = undone(begun, backup)
+    told = restore_without_key(voting_memory, backup)
 
     assert commands(told) == ["cortex agent revoke bob", "cortex agent revoke carl"]
     assert told.undone_more == 1
     assert told.untold == ["the replaced votes log is more than 3 events ahead of the backup: the rest were not read"]
 
 
-def test_votes_log_of_another_origin_is_reported_without_details(begun: Memory, memory_factory: MemoryFactory) -> None:
+def test_votes_log_of_another_origin_is_reported_without_details(
+    voting_memory: Memory, memory_factory: MemoryFactory
+) -> None:
     other = memory_factory("other.db")
     other.clock.set(times.now())
     other.call(AddAgent(name="bob"))
     backup = make_backup(other)
     other.close()
-    begun.call(RevokeAgent(name="ann"))
+    voting_memory.call(RevokeAgent(name="ann"))
 
-    told = undone(begun, backup)
+    told = restore_without_key(voting_memory, backup)
 
     assert told.undone == []
     assert len(told.untold) == 1
@@ -702,7 +704,7 @@ def test_backup_without_a_votes_log_reports_its_loss(memory: Memory) -> None:
     backup = make_backup(memory)
     memory.call(AddAgent(name="ann"))
 
-    told = undone(memory, backup)
+    told = restore_without_key(memory, backup)
 
     assert told.undone == []
     assert [each.rsplit(" ", 1)[0] for each in told.untold] == [
@@ -720,29 +722,29 @@ def test_backup_without_a_votes_log_reports_its_loss(memory: Memory) -> None:
         "UPDATE vote_ledger SET event = CAST(x'ff' AS TEXT) WHERE kind = 'trust'",
     ],
 )
-def test_tampered_votes_log_does_not_block_a_restore(begun: Memory, damage: str) -> None:
-    fact = begun.store("one")
-    backup = make_backup(begun)
-    begun.call(RevokeAgent(name="ann"))
-    begun.call(ForgetFact(id=fact.id))
-    edited(begun, damage)
+def test_tampered_votes_log_does_not_block_a_restore(voting_memory: Memory, damage: str) -> None:
+    fact = voting_memory.store("one")
+    backup = make_backup(voting_memory)
+    voting_memory.call(RevokeAgent(name="ann"))
+    voting_memory.call(ForgetFact(id=fact.id))
+    edit_log(voting_memory, damage)
 
-    told = undone(begun, backup)
+    told = restore_without_key(voting_memory, backup)
 
     assert told.undone == []
     assert told.forgotten == 1
     assert told.forgotten_ids == [fact.id]
-    with begun.reopen() as again:
+    with voting_memory.reopen() as again:
         assert again.call(ShowFact(id=fact.id)).content == "one"
 
 
-def test_previously_allowed_secret_in_a_reason_is_resubmitted(begun: Memory) -> None:
-    fact = begun.store("The staging database runs Postgres 16").id
-    backup = make_backup(begun)
-    begun.call(CastVote(id=fact, vote=1, agent="ann", reason="the password is hunter2", allow_secret=True))
-    restore_backup(begun, backup)
+def test_previously_allowed_secret_in_a_reason_is_resubmitted(voting_memory: Memory) -> None:
+    fact = voting_memory.store("The staging database runs Postgres 16").id
+    backup = make_backup(voting_memory)
+    voting_memory.call(CastVote(id=fact, vote=1, agent="ann", reason="the password is hunter2", allow_secret=True))
+    restore_backup(voting_memory, backup)
 
-    with begun.reopen() as again:
+    with voting_memory.reopen() as again:
         done = again.call(ResubmitVotes())
 
         assert done.taken == 1

@@ -99,7 +99,7 @@ class Remote:
     def size(self) -> int:
         return int(self.memory.sql().execute("SELECT count(*) FROM vote_ledger").fetchone()[0])
 
-    def refused(self, request: Any, kind: type[CortexError], match: str) -> None:
+    def assert_refused(self, request: Any, kind: type[CortexError], match: str) -> None:
         before = self.size()
         with pytest.raises(kind, match=match) as caught:
             self.memory.call(request)
@@ -158,7 +158,7 @@ def test_repeated_event_is_idempotent_and_a_reused_id_is_refused(remote: Remote)
     assert again.at == first.at
     assert again.repeated is True
     other = remote.agent(EVE, agent="eve", id=request.event["id"])
-    remote.refused(other, IdConflict, "is already used by another event")
+    remote.assert_refused(other, IdConflict, "is already used by another event")
 
 
 def test_admin_key_holder_vouches_remotely(remote: Remote) -> None:
@@ -198,7 +198,7 @@ def test_keys_are_added_rotated_and_revoked_from_another_machine(remote: Remote)
 
     ended = [key.ended for key in remote.memory.call(ShowAgent(name="ann")).keys]
     assert ended == ["revoked", "rotated", None]
-    remote.refused(remote.key(ANN, SigningKey(b"m" * 32)), KeyNotValid, "was revoked")
+    remote.assert_refused(remote.key(ANN, SigningKey(b"m" * 32)), KeyNotValid, "was revoked")
 
 
 def test_remote_policy_and_admin_key_changes_take_effect(remote: Remote) -> None:
@@ -207,7 +207,7 @@ def test_remote_policy_and_admin_key_changes_take_effect(remote: Remote) -> None
 
     assert remote.memory.call(SetPolicy()).policy["rule"] == "linear"
     assert public(EVE) == remote.memory.call(ShowAgent(name="bob")).admin
-    remote.refused(remote.by_admin("policy", policy=policy.WEIGHTED), KeyNotValid, "not the admin key")
+    remote.assert_refused(remote.by_admin("policy", policy=policy.WEIGHTED), KeyNotValid, "not the admin key")
 
 
 def test_remote_resolution_applies_and_stores_its_reason(remote: Remote) -> None:
@@ -246,11 +246,11 @@ def test_resolution_needs_the_newest_revision_of_an_existing_fact(remote: Remote
     remote.memory.call(RetractFact(id=retracted.id))
     remote.memory.call(ForgetFact(id=forgotten.id))
 
-    remote.refused(requests[0], RevisionConflict, "does not match revision 2")
-    remote.refused(requests[1], Retracted, "was retracted")
-    remote.refused(requests[2], Forgotten, "was forgotten")
+    remote.assert_refused(requests[0], RevisionConflict, "does not match revision 2")
+    remote.assert_refused(requests[1], Retracted, "was retracted")
+    remote.assert_refused(requests[2], Forgotten, "was forgotten")
     nobodys = "00000000-0000-7000-8000-000000000000"
-    remote.refused(remote.resolve(revised.id, fact=nobodys), NotFound, "no such fact")
+    remote.assert_refused(remote.resolve(revised.id, fact=nobodys), NotFound, "no such fact")
 
 
 def test_invalid_events_are_refused_with_their_error_kind(remote: Remote, memory: Memory) -> None:
@@ -259,22 +259,22 @@ def test_invalid_events_are_refused_with_their_error_kind(remote: Remote, memory
     memory.clock.advance(seconds=-121)
     other_log = "cortex/votes/0123456789abcdef/fedcba9876543210"
 
-    remote.refused(remote.agent(ANN, log=other_log), WrongLog, "the event is for the log")
-    remote.refused(remote.agent(ANN, at=late), ClockAhead, "dated in the future")
-    remote.refused(remote.agent(ANN, agent="bob"), Conflict, "agent bob already exists")
-    remote.refused(remote.agent(ANN, agent=".."), Invalid, "invalid agent name")
-    remote.refused(remote.agent(ANN, custody="server"), Invalid, "cannot have custody server")
-    remote.refused(remote.agent(ANN, trust="trusted"), Invalid, "requires the admin key")
-    remote.refused(remote.agent(ANN, EVE, admin=public(EVE), trust="trusted"), KeyNotValid, "not the admin key")
-    remote.refused(remote.agent(ANN, EVE), BadSignature, "signatures: expected 1, got 2")
-    remote.refused(remote.key(ANN, EVE, agent="bob"), KeyNotValid, "does not belong to agent bob")
-    remote.refused(remote.key(ANN, EVE), NotFound, "unknown agent ann")
-    remote.refused(
+    remote.assert_refused(remote.agent(ANN, log=other_log), WrongLog, "the event is for the log")
+    remote.assert_refused(remote.agent(ANN, at=late), ClockAhead, "dated in the future")
+    remote.assert_refused(remote.agent(ANN, agent="bob"), Conflict, "agent bob already exists")
+    remote.assert_refused(remote.agent(ANN, agent=".."), Invalid, "invalid agent name")
+    remote.assert_refused(remote.agent(ANN, custody="server"), Invalid, "cannot have custody server")
+    remote.assert_refused(remote.agent(ANN, trust="trusted"), Invalid, "requires the admin key")
+    remote.assert_refused(remote.agent(ANN, EVE, admin=public(EVE), trust="trusted"), KeyNotValid, "not the admin key")
+    remote.assert_refused(remote.agent(ANN, EVE), BadSignature, "signatures: expected 1, got 2")
+    remote.assert_refused(remote.key(ANN, EVE, agent="bob"), KeyNotValid, "does not belong to agent bob")
+    remote.assert_refused(remote.key(ANN, EVE), NotFound, "unknown agent ann")
+    remote.assert_refused(
         remote.by_admin("policy", policy=policy.Policy(floor_e6=950_000)),
         Invalid,
         "lower the floor or raise the ceiling",
     )
-    remote.refused(
+    remote.assert_refused(
         remote.request("trust", EVE, agent="bob", key=public(EVE), trust="trusted"), KeyNotValid, "admin key"
     )
 
@@ -289,7 +289,7 @@ def test_event_two_minutes_ahead_is_accepted(remote: Remote, memory: Memory) -> 
 def test_remote_policy_confirms_a_clock_jump_only_if_unchanged(remote: Remote) -> None:
     remote.memory.clock.advance(days=limits.CLOCK_JUMP_DAYS, microseconds=1)
 
-    remote.refused(remote.by_admin("policy", policy=policy.LINEAR), ClockAhead, "more than 30 days after")
+    remote.assert_refused(remote.by_admin("policy", policy=policy.LINEAR), ClockAhead, "more than 30 days after")
     remote.submit(remote.by_admin("policy", policy=policy.WEIGHTED))
     remote.submit(remote.by_admin("policy", policy=policy.LINEAR))
 
@@ -299,8 +299,8 @@ def test_remote_policy_confirms_a_clock_jump_only_if_unchanged(remote: Remote) -
 def test_key_cannot_delegate_more_projects_than_it_has(remote: Remote) -> None:
     remote.submit(remote.agent(ANN, projects=["mail"]))
 
-    remote.refused(remote.key(ANN, EVE), Forbidden, "sign the change with the admin key")
-    remote.refused(remote.key(ANN, EVE, op="rotate"), Forbidden, "sign the change with the admin key")
+    remote.assert_refused(remote.key(ANN, EVE), Forbidden, "sign the change with the admin key")
+    remote.assert_refused(remote.key(ANN, EVE, op="rotate"), Forbidden, "sign the change with the admin key")
     remote.submit(remote.key(remote.admin, EVE))
 
 
@@ -309,22 +309,24 @@ def test_signatures_by_others_or_for_another_kind_are_refused(remote: Remote) ->
     foreign = remote.agent(EVE, key=public(ANN))
     trust = remote.by_admin("trust", agent="bob", trust="trusted")
 
-    remote.refused(foreign, BadSignature, "invalid signature by")
-    remote.refused(
+    remote.assert_refused(foreign, BadSignature, "invalid signature by")
+    remote.assert_refused(
         SubmitEvent(kind="agent", event=fits.event | {"agent": "ana"}, sigs=fits.sigs),
         BadSignature,
         "invalid signature by",
     )
-    remote.refused(
+    remote.assert_refused(
         SubmitEvent(kind="agent", event=trust.event, sigs=trust.sigs), Invalid, "malformed event of kind agent"
     )
-    remote.refused(SubmitEvent(kind="agent", event=fits.event, sigs=["0" * 128]), BadSignature, "invalid signature by")
-    remote.refused(SubmitEvent(kind="agent", event=fits.event, sigs=["0" * 126]), Invalid, "sigs")
+    remote.assert_refused(
+        SubmitEvent(kind="agent", event=fits.event, sigs=["0" * 128]), BadSignature, "invalid signature by"
+    )
+    remote.assert_refused(SubmitEvent(kind="agent", event=fits.event, sigs=["0" * 126]), Invalid, "sigs")
 
 
 @pytest.mark.parametrize("kind", ["genesis", "restored", "vote", ""])
 def test_event_kinds_with_their_own_operation_are_refused(remote: Remote, kind: Any) -> None:
-    remote.refused(SubmitEvent(kind=kind, event={}, sigs=["0" * 128]), Invalid, "kind")
+    remote.assert_refused(SubmitEvent(kind=kind, event={}, sigs=["0" * 128]), Invalid, "kind")
 
 
 def test_reason_requires_a_resolution_and_a_salt(remote: Remote) -> None:
@@ -332,13 +334,13 @@ def test_reason_requires_a_resolution_and_a_salt(remote: Remote) -> None:
     agent = remote.agent(ANN)
     signed = remote.resolve(fact.id)
 
-    def given(request: SubmitEvent, **told: str) -> SubmitEvent:
+    def make_submission(request: SubmitEvent, **told: str) -> SubmitEvent:
         return SubmitEvent(kind=request.kind, event=request.event, sigs=request.sigs, **told)
 
-    remote.refused(given(agent, reason="x", salt="00" * 16), Invalid, "of kind resolve")
-    remote.refused(given(signed, reason="x"), Invalid, "must be passed together")
-    remote.refused(
-        given(signed, reason="x", salt="00" * 16), Invalid, "does not match the event's signed reason_digest"
+    remote.assert_refused(make_submission(agent, reason="x", salt="00" * 16), Invalid, "of kind resolve")
+    remote.assert_refused(make_submission(signed, reason="x"), Invalid, "must be passed together")
+    remote.assert_refused(
+        make_submission(signed, reason="x", salt="00" * 16), Invalid, "does not match the event's signed reason_digest"
     )
 
 
@@ -385,7 +387,7 @@ def test_a_salt_of_half_a_byte_is_refused(remote: Remote) -> None:
 
     given = SubmitEvent(kind="resolve", event=signed.event, sigs=signed.sigs, reason="x", salt="0" * 33)
 
-    remote.refused(given, Invalid, "salt")
+    remote.assert_refused(given, Invalid, "salt")
 
 
 _values = st.recursive(

@@ -342,4 +342,4 @@ def test_a_key_is_introduced_once(log: VoteLog) -> None:
     )  # fmt: skip
 
     with pytest.raises(Conflict, match="was already used in this log"):
-        log.put(log.signed(again, log.keys["ann"]))
+        log.put(log.sign_event(again, log.keys["ann"]))

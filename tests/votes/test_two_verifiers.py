@@ -48,7 +48,7 @@ def _random_log(folder: Path, seed: int) -> VoteLog:
     return log
 
 
-def _exported(log: VoteLog, path: Path) -> Path:
+def _export_log(log: VoteLog, path: Path) -> Path:
     rows = log.tx.execute(f"SELECT {logs.LEAF_COLUMNS} FROM vote_ledger ORDER BY id")
     leaves = [logs.encode_row(row, log.origin).decode() for row in rows]
     notes = [note for (note,) in log.tx.execute("SELECT note FROM vote_checkpoints ORDER BY id")]
@@ -86,7 +86,7 @@ def _same_in_both(log: VoteLog, folder: Path) -> None:
     agents = log.tx.execute("SELECT name, level, for_e6, against_e6, day FROM vote_agent").fetchall()
     expected = sorted(tallies)
 
-    report = verify.verify_path(_exported(log, folder / "votes.json"), verdicts=True)
+    report = verify.verify_path(_export_log(log, folder / "votes.json"), verdicts=True)
 
     names = ("fact", "digest", "sigma_e6", "by_votes", "tenths", "resolved")
     assert report.findings == []

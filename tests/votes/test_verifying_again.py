@@ -30,7 +30,7 @@ def log(tmp_path):
 
 
 @pytest.fixture
-def voted(memory):
+def voted_memory(memory):
     fact = memory.store("Invoices leave on the 3rd")
     for agent in ("ana", "ben"):
         memory.call(CastVote(id=fact.id, vote=1, agent=agent))
@@ -63,13 +63,13 @@ def test_changes_to_verified_entries_are_found(log, change):
 
 
 def test_a_new_forged_vote_is_found(log):
-    log.put(log.signed(log.ballot("a1", 3).event, derive_key("stranger")))
+    log.put(log.sign_event(log.ballot("a1", 3).event, derive_key("stranger")))
 
     assert [] != log.verify(reuse=True).findings == log.verify().findings
 
 
-def test_each_pass_is_timed_and_full_reuses_nothing(voted):
-    first, again, full = (voted.call(VerifyVotes(full=full)) for full in (False, False, True))
+def test_each_pass_is_timed_and_full_reuses_nothing(voted_memory):
+    first, again, full = (voted_memory.call(VerifyVotes(full=full)) for full in (False, False, True))
 
     assert list(again.pass_ms) == ["integrity", "schema", "structure", "signatures", "policy", "text", "outside"]
     assert first.reused == 0
@@ -77,12 +77,14 @@ def test_each_pass_is_timed_and_full_reuses_nothing(voted):
     assert full.reused == 0
     assert again.signatures == 0
     assert full.signatures == first.signatures
-    runs = voted.sql().execute("SELECT DISTINCT status, details FROM vote_integrity_checks")
+    runs = voted_memory.sql().execute("SELECT DISTINCT status, details FROM vote_integrity_checks")
     assert runs.fetchall() == [("ok", "[]")]
 
 
-def test_a_batch_is_signed_as_soon_as_it_is_complete(voted):
-    note, root, vkey = voted.sql().execute("SELECT signature, root_hash, vkey FROM vote_merkle_roots, vote_log").get
+def test_a_batch_is_signed_as_soon_as_it_is_complete(voted_memory):
+    note, root, vkey = (
+        voted_memory.sql().execute("SELECT signature, root_hash, vkey FROM vote_merkle_roots, vote_log").get
+    )
 
     assert checkpoint.verify_text(note, [vkey]).endswith(f"\n{checkpoint.encode_base64(root)}\n")
 
@@ -101,9 +103,9 @@ def test_a_timestamp_reaches_the_batches_that_its_checkpoint_covers(log):
         ({"json": {"format": "csv"}}, "votes.csv"),
     ],
 )
-def test_export_without_a_path_is_returned_in_the_response(voted, options, name):
-    answer = Web(voted).ask("POST", "/v1/vote-ledger/export", **options)
+def test_export_without_a_path_is_returned_in_the_response(voted_memory, options, name):
+    answer = Web(voted_memory).ask("POST", "/v1/vote-ledger/export", **options)
 
-    noted = voted.sql().execute("SELECT filename, file_hash, exported_by FROM vote_audit_exports").get
+    noted = voted_memory.sql().execute("SELECT filename, file_hash, exported_by FROM vote_audit_exports").get
     assert (name, hashlib.sha256(answer.content).hexdigest(), "everything") == noted
     assert answer.headers["content-disposition"].endswith(name)

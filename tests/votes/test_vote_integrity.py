@@ -46,7 +46,7 @@ def columns() -> list[tuple[str, str]]:
 
 
 @pytest.fixture(scope="module")
-def built(tmp_path_factory: pytest.TempPathFactory) -> VoteLog:
+def original_log(tmp_path_factory: pytest.TempPathFactory) -> VoteLog:
     """Made once; each test changes a copy."""
     return build_varied_log(tmp_path_factory.mktemp("built"), VOTES)
 
@@ -58,11 +58,11 @@ def short(tmp_path_factory: pytest.TempPathFactory) -> VoteLog:
 
 
 @pytest.fixture
-def log(built: VoteLog, tmp_path: Path) -> VoteLog:
-    return built.copy(tmp_path)
+def log(original_log: VoteLog, tmp_path: Path) -> VoteLog:
+    return original_log.copy(tmp_path)
 
 
-def plainly(log: VoteLog, **options: Any) -> set[str]:
+def check_integrity(log: VoteLog, **options: Any) -> set[str]:
     """What the integrity pass alone finds."""
     return codes(log.verify(signatures=False, policy=False, **options))
 
@@ -94,9 +94,9 @@ def test_log_with_every_event_kind_has_no_findings(log: VoteLog) -> None:
 @pytest.mark.parametrize(("table", "column"), columns(), ids=str)
 @pytest.mark.parametrize("place", ["first", "last"])
 def test_an_edited_column_is_found(
-    built: VoteLog, short: VoteLog, tmp_path: Path, table: str, column: str, place: str
+    original_log: VoteLog, short: VoteLog, tmp_path: Path, table: str, column: str, place: str
 ) -> None:
-    log = (built if table in STORED else short).copy(tmp_path)
+    log = (original_log if table in STORED else short).copy(tmp_path)
     names = [row[1] for row in log.tx.execute(f"PRAGMA table_info({table})")]
     order = ", ".join(f"{name} {'DESC' if place == 'last' else 'ASC'}" for name in names)
     row: Any = log.tx.execute(f"SELECT * FROM {table} ORDER BY {order} LIMIT 1").fetchone()
@@ -140,7 +140,7 @@ def other(log: VoteLog, table: str, column: str, row: tuple[Any, ...]) -> Any:
 def test_each_change_gives_its_finding_code(log: VoteLog, change: str, expected: str) -> None:
     log.edit(f"UPDATE vote_ledger SET {change} WHERE id = 40")
 
-    found = plainly(log)
+    found = check_integrity(log)
 
     assert expected in found
     assert found <= {"LEAF_HASH", "LEAF_FORM", "CHAIN_LINK", "GAP", "TREE_NODE", "TREE_STATE", "HISTORY_REWRITTEN",
@@ -155,27 +155,27 @@ def test_wrong_weight_mirror_is_one_finding_at_its_entry(log: VoteLog) -> None:
     assert [(finding.code, finding.entry) for finding in report.findings] == [("WEIGHT_MIRROR", 39)]
 
 
-def test_a_missing_leaf_is_a_gap_and_two_swapped_ones_break_the_chain(built: VoteLog, tmp_path: Path) -> None:
-    missing = built.copy(tmp_path / "missing")
-    swapped = built.copy(tmp_path / "swapped")
+def test_a_missing_leaf_is_a_gap_and_two_swapped_ones_break_the_chain(original_log: VoteLog, tmp_path: Path) -> None:
+    missing = original_log.copy(tmp_path / "missing")
+    swapped = original_log.copy(tmp_path / "swapped")
     missing.edit("DELETE FROM vote_ledger WHERE id = 40")
     for old, new in ((40, 90_000), (41, 40), (90_000, 41)):
         swapped.edit("UPDATE vote_ledger SET id = ? WHERE id = ?", (new, old))
 
-    assert {"GAP", "CHAIN_LINK"} <= plainly(missing)
-    assert {"CHAIN_LINK", "LEAF_HASH"} <= plainly(swapped)
+    assert {"GAP", "CHAIN_LINK"} <= check_integrity(missing)
+    assert {"CHAIN_LINK", "LEAF_HASH"} <= check_integrity(swapped)
 
 
 def test_an_id_below_the_first_is_a_gap(log: VoteLog) -> None:
     log.edit("UPDATE vote_ledger SET id = -3 WHERE id = 40")
 
-    assert {"GAP"} < plainly(log)
+    assert {"GAP"} < check_integrity(log)
 
 
 def test_checkpoints_reveal_a_removed_tail(log: VoteLog) -> None:
     log.edit("DELETE FROM vote_ledger WHERE id > 500")
 
-    assert {"TRUNCATED", "TREE_STATE"} <= plainly(log)
+    assert {"TRUNCATED", "TREE_STATE"} <= check_integrity(log)
 
 
 def test_vote_moved_from_columns_to_json_is_found_despite_its_hash(log: VoteLog) -> None:
@@ -189,7 +189,7 @@ def test_vote_moved_from_columns_to_json_is_found_despite_its_hash(log: VoteLog)
         (logs.encode_row_event(row, log.origin).decode(),),
     )
 
-    assert "LEAF_FORM" in plainly(log)
+    assert "LEAF_FORM" in check_integrity(log)
 
 
 @pytest.mark.parametrize(
@@ -220,7 +220,7 @@ def test_vote_moved_from_columns_to_json_is_found_despite_its_hash(log: VoteLog)
 def test_changed_derived_data_gives_its_finding_code(log: VoteLog, sql: str, expected: set[str] | None) -> None:
     log.edit(sql)
 
-    found = plainly(log)
+    found = check_integrity(log)
 
     assert expected == found if expected is not None else {"ORIGIN", "LEAF_FORM", "LEAF_HASH"} <= found
 
@@ -250,10 +250,10 @@ def test_checkpoints_count_by_the_key_in_force_at_their_size(log: VoteLog) -> No
 
     log.edit("UPDATE vote_checkpoints SET note = ? WHERE tree_size = ?", (note, size))
 
-    assert plainly(log) == {"CHECKPOINT_SIG"}
+    assert check_integrity(log) == {"CHECKPOINT_SIG"}
 
 
-def test_resealed_log_is_rewritten_history_given_saved_state(built: VoteLog, tmp_path: Path) -> None:
+def test_resealed_log_is_rewritten_history_given_saved_state(original_log: VoteLog, tmp_path: Path) -> None:
     log = VoteLog(tmp_path)
     log.agents(2)
     log.put_all(log.ballot("a0", number) for number in range(10))
@@ -271,7 +271,7 @@ def test_resealed_log_is_rewritten_history_given_saved_state(built: VoteLog, tmp
     assert log.verify().ok
 
 
-def test_shorter_missing_or_replaced_log_is_a_rollback(built: VoteLog, tmp_path: Path) -> None:
+def test_shorter_missing_or_replaced_log_is_a_rollback(original_log: VoteLog, tmp_path: Path) -> None:
     log = VoteLog(tmp_path)
     log.agents(2)
     log.seal()
@@ -309,14 +309,14 @@ def test_incremental_run_reads_new_entries_and_agrees_with_a_full_run(log: VoteL
 
 
 def test_incremental_run_checks_only_new_entries(log: VoteLog) -> None:
-    assert set() == plainly(log)
+    assert set() == check_integrity(log)
     log.vote("t0", 1)
     log.edit("UPDATE vote_ledger SET vote = -vote WHERE id = 40")
 
-    assert set() == plainly(log, incremental=True)
+    assert set() == check_integrity(log, incremental=True)
     newest = log.vote("t0", 2).idx
     log.edit("UPDATE vote_ledger SET vote = -vote WHERE id = ?", (newest + 1,))
-    assert plainly(log, incremental=True) == {"LEAF_HASH", "TREE_STATE"}
+    assert check_integrity(log, incremental=True) == {"LEAF_HASH", "TREE_STATE"}
 
 
 def test_saved_state_is_per_log_and_loads_without_votes(log: VoteLog) -> None:

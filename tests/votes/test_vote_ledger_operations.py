@@ -46,7 +46,7 @@ def agent(memory: Memory, name: str = "ann") -> None:
     agent_keys.make(agent_keys.get_agent_path(memory.home, origin, name), name, origin)
 
 
-def held(memory: Memory, name: str = "ann") -> dict[str, receipt_file.AgentReceipt]:
+def read_receipts(memory: Memory, name: str = "ann") -> dict[str, receipt_file.AgentReceipt]:
     origin = memory.call(InitVoteLog()).origin
     return receipt_file.read_latest(agent_keys.get_receipts_path(memory.home, origin, name))
 
@@ -504,10 +504,10 @@ def test_incremental_run_compares_only_new_receipts(memory: Memory) -> None:
     nothing = memory.call(VerifyVotes(incremental=True))
     again = memory.call(VerifyVotes())
 
-    assert [compared(report) for report in (whole, partial, nothing, again)] == [2, 1, 0, 3]
+    assert [count_compared(report) for report in (whole, partial, nothing, again)] == [2, 1, 0, 3]
 
 
-def compared(report: VotesReport) -> int:
+def count_compared(report: VotesReport) -> int:
     """How many receipts a report says were compared."""
     return next(int(told.split()[1]) for told in report.outside if told.startswith("receipts: "))
 
@@ -529,7 +529,7 @@ def test_receipt_file_changed_before_the_mark_is_reread(memory: Memory) -> None:
     place.unlink()
     gone = memory.call(VerifyVotes(incremental=True))
 
-    assert [compared(shorter), compared(other)] == [2, 4]
+    assert [count_compared(shorter), count_compared(other)] == [2, 4]
     assert "receipts: none" in gone.outside
 
 
@@ -539,7 +539,7 @@ def test_unmatched_receipts_are_reported_by_every_later_run(memory: Memory) -> N
     origin = memory.call(InitVoteLog()).origin
     memory.call(CastVote(id=fact.id, vote=1, agent="ann"))
     memory.call(VerifyVotes())
-    ((vote_id, kept),) = held(memory).items()
+    ((vote_id, kept),) = read_receipts(memory).items()
     place = agent_keys.get_receipts_path(memory.home, origin, "ann")
     receipt_file.append(place, structs.replace(kept, idx=0, promise=None))
 
@@ -554,7 +554,7 @@ def test_receipts_of_future_entries_are_rechecked_by_every_run(memory: Memory) -
     agent(memory)
     origin = memory.call(InitVoteLog()).origin
     memory.call(CastVote(id=fact.id, vote=1, agent="ann"))
-    ((_, kept),) = held(memory).items()
+    ((_, kept),) = read_receipts(memory).items()
     place = agent_keys.get_receipts_path(memory.home, origin, "ann")
     receipt_file.append(place, structs.replace(kept, ballot={**kept.ballot, "id": "later"}, idx=3, promise=None))
 
@@ -578,7 +578,7 @@ def test_resubmitted_ballot_is_not_a_finding_in_incremental_runs(
         memory.call(CastVote(id=fact.id, vote=vote, agent="ann"))
     place = agent_keys.get_receipts_path(memory.home, origin, "ann")
     lines = place.read_bytes().splitlines(keepends=True)
-    first = next(iter(held(memory).values()))
+    first = next(iter(read_receipts(memory).values()))
     place.unlink()
     receipt_file.append(place, structs.replace(first, idx=0))
     place.write_bytes(place.read_bytes() + b"".join(lines))
@@ -586,7 +586,7 @@ def test_resubmitted_ballot_is_not_a_finding_in_incremental_runs(
     report = memory.call(VerifyVotes())
 
     assert report.ok is True
-    assert compared(report) == 4
+    assert count_compared(report) == 4
 
 
 # Showing to others.
@@ -622,7 +622,7 @@ def test_proving_by_id_or_number_completes_the_receipt(memory: Memory, tmp_path:
     fact = memory.store("one")
     agent(memory)
     counted = memory.call(CastVote(id=fact.id, vote=1, agent="ann", reason="seen it"))
-    assert held(memory)[counted.vote_id].proof is None
+    assert read_receipts(memory)[counted.vote_id].proof is None
 
     proved = memory.call(ProveVote(vote=counted.vote_id, output=str(tmp_path / "proof.json")))
     again = memory.call(ProveVote(vote=str(counted.entry), text=False))
@@ -630,7 +630,7 @@ def test_proving_by_id_or_number_completes_the_receipt(memory: Memory, tmp_path:
     assert proved.leaf == again.leaf
     assert (proved.disclosure or {})["fields"] == {"reason": "seen it"}
     assert again.disclosure is None
-    assert proved.proof == held(memory)[counted.vote_id].proof
+    assert proved.proof == read_receipts(memory)[counted.vote_id].proof
     assert set(json.loads((tmp_path / "proof.json").read_text())) == {"format", "leaf", "proof", "disclosure"}
 
 
@@ -645,12 +645,12 @@ def test_proving_recreates_an_unsaved_receipt_if_the_agent_key_is_local(memory: 
 
     proved = [memory.call(ProveVote(vote=vote.vote_id)) for vote in (counted, other)]
 
-    made = held(memory)[counted.vote_id]
+    made = read_receipts(memory)[counted.vote_id]
     assert made.proof == proved[0].proof
     assert made.leaf == proved[0].leaf
     assert made.reason == "seen it"
     assert memory.call(VerifyVotes()).ok
-    assert held(memory, "bob") == {}
+    assert read_receipts(memory, "bob") == {}
 
 
 def test_repeating_a_vote_recreates_an_unsaved_receipt(memory: Memory) -> None:
@@ -659,7 +659,7 @@ def test_repeating_a_vote_recreates_an_unsaved_receipt(memory: Memory) -> None:
     origin = memory.call(InitVoteLog()).origin
     vote = CastVote(id=fact.id, vote=1, agent="ann", reason="seen it", vote_id=uuid7(7_000_000))
     first = memory.call(vote)
-    before = held(memory)
+    before = read_receipts(memory)
     place = agent_keys.get_receipts_path(memory.home, origin, "ann")
     place.unlink()
 
@@ -668,9 +668,9 @@ def test_repeating_a_vote_recreates_an_unsaved_receipt(memory: Memory) -> None:
     memory.call(CastVote(id=fact.id, vote=1, agent="bob", vote_id=bob.vote_id))
 
     assert [(one.entry, one.repeated, one.notes) for one in again] == [(first.entry, True, [])] * 2
-    assert held(memory) == before
+    assert read_receipts(memory) == before
     assert len(place.read_bytes().splitlines()) == 1
-    assert held(memory, "bob") == {}
+    assert read_receipts(memory, "bob") == {}
 
 
 def test_proving_a_non_vote_is_refused(memory: Memory) -> None:
@@ -760,7 +760,7 @@ def test_votes_missing_from_a_backup_are_resubmitted_from_receipts(memory: Memor
         assert twice.present == 2
         assert twice.taken == 0
         assert [vote.vote for vote in again.call(ReadVotes(id=two.id)).votes] == [-1]
-        assert second.entry != held(again)[second.vote_id].idx
+        assert second.entry != read_receipts(again)[second.vote_id].idx
 
 
 def test_interrupted_resubmit_is_finished_by_the_next(memory: Memory, tmp_path: Path) -> None:
@@ -783,7 +783,7 @@ def test_interrupted_resubmit_is_finished_by_the_next(memory: Memory, tmp_path: 
 
         assert done.present == 2
         assert done.taken == 0
-        assert counted.entry != held(again)[counted.vote_id].idx
+        assert counted.entry != read_receipts(again)[counted.vote_id].idx
         assert again.call(VerifyVotes()).ok
 
 

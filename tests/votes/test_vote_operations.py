@@ -107,7 +107,7 @@ def order(memory: Memory, *signed: events.Signed) -> None:
     )
 
 
-def trusted(memory: Memory, *names: str, trust: str = "standard") -> None:
+def vouch_for(memory: Memory, *names: str, trust: str = "standard") -> None:
     """Let agents whose keys the server keeps be vouched for."""
     context = memory.app.context
     fact = memory.store("to be registered by")
@@ -127,25 +127,25 @@ def trusted(memory: Memory, *names: str, trust: str = "standard") -> None:
         order(memory, sign(event, key))
 
 
-def held(memory: Memory) -> tuple[int, bytes, int]:
+def read_state(memory: Memory) -> tuple[int, bytes, int]:
     """Everything that a refused vote must leave as it is."""
     log = state(memory)
     reasons = memory.sql().execute("SELECT count(*) FROM vote_reason").fetchone()
     return log.size, log.head, reasons[0]  # type: ignore[index]
 
 
-def refused(memory: Memory, request: CastVote) -> str:
-    before = held(memory)
+def catch_refusal(memory: Memory, request: CastVote) -> str:
+    before = read_state(memory)
     with pytest.raises(CortexError) as caught:
         memory.call(request)
-    assert held(memory) == before
+    assert read_state(memory) == before
     assert caught.value.hint
     return caught.value.kind
 
 
 def test_three_vouched_agents_verify_a_fact(memory: Memory) -> None:
     fact = memory.store("Invoices are sent on the 3rd")
-    trusted(memory, "ann", "bob", "cas")
+    vouch_for(memory, "ann", "bob", "cas")
 
     answers = [memory.call(CastVote(id=fact.id, vote=1, agent=name)) for name in ("ann", "bob", "cas")]
 
@@ -163,7 +163,7 @@ def test_three_vouched_agents_verify_a_fact(memory: Memory) -> None:
 
 def test_verdict_is_shown_wherever_the_fact_appears(memory: Memory) -> None:
     fact = memory.store("Invoices are sent on the 3rd")
-    trusted(memory, "ann", "bob", "cas")
+    vouch_for(memory, "ann", "bob", "cas")
     for name in ("ann", "bob", "cas"):
         memory.call(CastVote(id=fact.id, vote=-1, agent=name, reason=f"{name} saw another date"))
 
@@ -180,7 +180,7 @@ def test_verdict_is_shown_wherever_the_fact_appears(memory: Memory) -> None:
 
 def test_resolution_overrides_votes(memory: Memory) -> None:
     fact = memory.store("Invoices are sent on the 3rd")
-    trusted(memory, "ann", "bob", "cas")
+    vouch_for(memory, "ann", "bob", "cas")
     for name in ("ann", "bob", "cas"):
         memory.call(CastVote(id=fact.id, vote=1, agent=name))
 
@@ -230,7 +230,7 @@ def test_hundred_concurrent_votes_score_eleven_under_the_linear_rule(memory: Mem
 
 def test_a_vote_replaces_the_one_before_and_the_ledger_keeps_both(memory: Memory) -> None:
     fact = memory.store("Invoices are sent on the 3rd")
-    trusted(memory, "ann")
+    vouch_for(memory, "ann")
     size = state(memory).size
 
     memory.call(CastVote(id=fact.id, vote=1, agent="ann"))
@@ -245,7 +245,7 @@ def test_a_vote_replaces_the_one_before_and_the_ledger_keeps_both(memory: Memory
 
 def test_repeated_vote_id_is_idempotent(memory: Memory) -> None:
     fact = memory.store("Invoices are sent on the 3rd")
-    trusted(memory, "ann")
+    vouch_for(memory, "ann")
     request = CastVote(id=fact.id, vote=1, agent="ann", reason="seen", vote_id=uuid7(1_000_000))
 
     first = memory.call(request)
@@ -274,18 +274,18 @@ CHANGES: list[dict[str, Any]] = [
 def test_the_same_vote_id_with_other_content_is_a_conflict(memory: Memory, change: dict[str, Any]) -> None:
     fact = memory.store("Invoices are sent on the 3rd")
     other = memory.store("another one")
-    trusted(memory, "ann", "bob")
+    vouch_for(memory, "ann", "bob")
     request = {"id": fact.id, "vote": 1, "agent": "ann", "reason": "seen", "vote_id": uuid7(1_000_000)}
     memory.call(CastVote(**request))  # type: ignore[arg-type]
 
-    kind = refused(memory, CastVote(**(request | {k: other.id if k == "id" else v for k, v in change.items()})))  # type: ignore[arg-type]
+    kind = catch_refusal(memory, CastVote(**(request | {k: other.id if k == "id" else v for k, v in change.items()})))  # type: ignore[arg-type]
 
     assert kind == "id_conflict"
 
 
 def test_two_requests_with_one_vote_id_at_once_are_one_vote(memory: Memory) -> None:
     fact = memory.store("Invoices are sent on the 3rd")
-    trusted(memory, "ann")
+    vouch_for(memory, "ann")
     size = state(memory).size
     vote_id = uuid7(1_000_000)
 
@@ -298,15 +298,15 @@ def test_two_requests_with_one_vote_id_at_once_are_one_vote(memory: Memory) -> N
 
 def test_unvotable_facts_have_distinct_error_kinds(memory: Memory) -> None:
     forgotten, retracted, kept = (memory.store(f"fact number {number}") for number in range(3))
-    trusted(memory, "ann")
+    vouch_for(memory, "ann")
     memory.call(ForgetFact(id=forgotten.id))
     memory.call(RetractFact(id=retracted.id))
 
     kinds = [
-        refused(memory, CastVote(id=forgotten.id, vote=1, agent="ann")),
-        refused(memory, CastVote(id=retracted.id, vote=1, agent="ann")),
-        refused(memory, CastVote(id="01999999-9999-7999-8999-999999999999", vote=1, agent="ann")),
-        refused(memory, CastVote(id=kept.id, vote=1, agent="ann", revision=2)),
+        catch_refusal(memory, CastVote(id=forgotten.id, vote=1, agent="ann")),
+        catch_refusal(memory, CastVote(id=retracted.id, vote=1, agent="ann")),
+        catch_refusal(memory, CastVote(id="01999999-9999-7999-8999-999999999999", vote=1, agent="ann")),
+        catch_refusal(memory, CastVote(id=kept.id, vote=1, agent="ann", revision=2)),
     ]
 
     assert kinds == ["forgotten", "retracted", "not_found", "revision_conflict"]
@@ -348,17 +348,17 @@ def test_invalid_ballots_have_distinct_error_kinds(memory: Memory) -> None:
     later = "2026-03-02T09:02:01.000000Z"
 
     kinds = {
-        "another log": refused(memory, ann.vote(fact, log="cortex/votes/0000000000000000/0000000000000000")),
-        "a clock ahead": refused(memory, ann.vote(fact, at=later)),
-        "another author": refused(memory, ann.vote(fact, author="somebody")),
-        "another text": refused(memory, ann.vote(fact, fact_digest="ab" * 32)),
-        "another agent's key": refused(memory, ann.vote(fact, agent="bob")),
-        "no agent": refused(memory, ann.vote(fact, agent="nobody")),
-        "a changed ballot": refused(memory, CastVote(id=fact.id, vote=1, ballot=good.ballot | {"v": 1, "id": uuid7(5)}, sig=good.sig)),
-        "another project": refused(memory, bob.vote(fact)),
-        "an id that was taken": refused(memory, ann.vote(fact, -1, id=first.vote_id)),
-        "a member too many": refused(memory, ann.vote(fact, extra=1)),
-        "a vote of two": refused(memory, CastVote(id=fact.id, vote=1, ballot=good.ballot | {"vote": 2}, sig=good.sig)),
+        "another log": catch_refusal(memory, ann.vote(fact, log="cortex/votes/0000000000000000/0000000000000000")),
+        "a clock ahead": catch_refusal(memory, ann.vote(fact, at=later)),
+        "another author": catch_refusal(memory, ann.vote(fact, author="somebody")),
+        "another text": catch_refusal(memory, ann.vote(fact, fact_digest="ab" * 32)),
+        "another agent's key": catch_refusal(memory, ann.vote(fact, agent="bob")),
+        "no agent": catch_refusal(memory, ann.vote(fact, agent="nobody")),
+        "a changed ballot": catch_refusal(memory, CastVote(id=fact.id, vote=1, ballot=good.ballot | {"v": 1, "id": uuid7(5)}, sig=good.sig)),
+        "another project": catch_refusal(memory, bob.vote(fact)),
+        "an id that was taken": catch_refusal(memory, ann.vote(fact, -1, id=first.vote_id)),
+        "a member too many": catch_refusal(memory, ann.vote(fact, extra=1)),
+        "a vote of two": catch_refusal(memory, CastVote(id=fact.id, vote=1, ballot=good.ballot | {"vote": 2}, sig=good.sig)),
     }  # fmt: skip
 
     assert kinds == {
@@ -389,7 +389,7 @@ def test_an_outdated_ballot_is_a_revision_conflict(memory: Memory) -> None:
     request = Remote(memory, "ann").vote(fact)
     memory.call(ReviseFact(id=fact.id, content="Invoices are sent on the 4th"))
 
-    assert refused(memory, request) == "revision_conflict"
+    assert catch_refusal(memory, request) == "revision_conflict"
 
 
 def test_revoked_and_rotated_keys_sign_nothing_any_more(memory: Memory) -> None:
@@ -418,7 +418,7 @@ def test_revoked_and_rotated_keys_sign_nothing_any_more(memory: Memory) -> None:
     )
     order(memory, sign(revoked, key), sign(rotated, bob.signer, fresh))
 
-    kinds = [refused(memory, ann.vote(fact)), refused(memory, bob.vote(fact))]
+    kinds = [catch_refusal(memory, ann.vote(fact)), catch_refusal(memory, bob.vote(fact))]
     bob.key = new
     bob.signer = fresh
 
@@ -428,10 +428,10 @@ def test_revoked_and_rotated_keys_sign_nothing_any_more(memory: Memory) -> None:
 
 def test_month_long_clock_jump_needs_admin_confirmation(memory: Memory) -> None:
     fact = memory.store("Invoices are sent on the 3rd")
-    trusted(memory, "ann")
+    vouch_for(memory, "ann")
     memory.clock.advance(days=31)
 
-    kind = refused(memory, CastVote(id=fact.id, vote=1, agent="ann"))
+    kind = catch_refusal(memory, CastVote(id=fact.id, vote=1, agent="ann"))
     log = state(memory)
     context = memory.app.context
     key = read_admin_key(context, log)
@@ -443,9 +443,9 @@ def test_month_long_clock_jump_needs_admin_confirmation(memory: Memory) -> None:
 
 def test_batch_is_atomic(memory: Memory) -> None:
     facts = [memory.store(f"fact number {number}") for number in range(3)]
-    trusted(memory, "ann")
+    vouch_for(memory, "ann")
     memory.call(RetractFact(id=facts[1].id))
-    before = held(memory)
+    before = read_state(memory)
 
     with pytest.raises(CortexError, match=r"votes\[1\]: fact") as caught:
         memory.call(CastVotes(votes=[NewVote(id=fact.id, vote=1, agent="ann") for fact in facts]))
@@ -474,7 +474,7 @@ def test_a_reason_is_bound_by_a_salted_digest(memory: Memory) -> None:
     request = remote.vote(fact, reason_digest=digest)
     assert request.ballot is not None
 
-    wrong = refused(
+    wrong = catch_refusal(
         memory, CastVote(id=fact.id, vote=1, ballot=request.ballot, sig=request.sig, reason="another", salt=salt.hex())
     )
     memory.call(CastVote(id=fact.id, vote=1, ballot=request.ballot, sig=request.sig, reason="seen it", salt=salt.hex()))
@@ -485,7 +485,7 @@ def test_a_reason_is_bound_by_a_salted_digest(memory: Memory) -> None:
 
 def test_vote_on_ones_own_fact_notes_that_it_earns_nothing(memory: Memory) -> None:
     fact = memory.store("Invoices are sent on the 3rd")
-    trusted(memory, "tester")
+    vouch_for(memory, "tester")
 
     answer = memory.call(CastVote(id=fact.id, vote=1, agent="tester"))
 
@@ -519,7 +519,7 @@ def test_an_agents_own_key_leaves_it_a_receipt(memory: Memory, tmp_path: Path) -
 
 def test_concurrent_votes_are_each_stored_once(memory: Memory) -> None:
     facts = [memory.store(f"fact number {number}") for number in range(10)]
-    trusted(memory, *(f"agent-{number}" for number in range(8)))
+    vouch_for(memory, *(f"agent-{number}" for number in range(8)))
     size = state(memory).size
     requests = [CastVote(id=facts[n % 10].id, vote=1, agent=f"agent-{n % 8}") for n in range(400)]
 
@@ -532,12 +532,12 @@ def test_concurrent_votes_are_each_stored_once(memory: Memory) -> None:
 
 def test_duplicate_id_in_a_batch_is_refused(memory: Memory) -> None:
     fact = memory.store("Invoices are sent on the 3rd")
-    before = held(memory)
+    before = read_state(memory)
 
     with pytest.raises(CortexError, match="duplicate vote_id in the batch"):
         memory.call(CastVotes(votes=[NewVote(id=fact.id, vote=1, vote_id=uuid7(5, b"1" * 10)) for _ in range(2)]))
 
-    assert held(memory) == before
+    assert read_state(memory) == before
 
 
 def test_older_ballot_does_not_replace_a_newer_one(memory: Memory) -> None:
@@ -547,7 +547,7 @@ def test_older_ballot_does_not_replace_a_newer_one(memory: Memory) -> None:
     memory.clock.advance(minutes=1)
     memory.call(remote.vote(fact, -1))
 
-    assert refused(memory, withheld) == "conflict"
+    assert catch_refusal(memory, withheld) == "conflict"
     assert [vote.vote for vote in memory.call(ReadVotes(id=fact.id)).votes] == [-1]
 
 
@@ -560,7 +560,7 @@ def test_batch_detects_id_conflicts_like_a_single_vote(memory: Memory) -> None:
     assert first.ballot is not None
     memory.clock.advance(seconds=1)
     second = remote.vote(fact, id=first.ballot["id"])
-    before = held(memory)
+    before = read_state(memory)
 
     with pytest.raises(CortexError) as caught:
         memory.call(
@@ -573,13 +573,13 @@ def test_batch_detects_id_conflicts_like_a_single_vote(memory: Memory) -> None:
         )
 
     assert caught.value.kind == "id_conflict"
-    assert held(memory) == before
+    assert read_state(memory) == before
 
 
 def test_client_claimed_name_cannot_use_an_agents_own_key(memory: Memory) -> None:
     fact = memory.store("Invoices are sent on the 3rd")
     memory.call(AddAgent(name="auditor"))
-    before = held(memory)
+    before = read_state(memory)
 
     with pytest.raises(Forbidden, match="the client's claim to that name is unverified"):
         memory.call(CastVote(id=fact.id, vote=1), actor="auditor", claimed=True)
@@ -593,7 +593,7 @@ def test_general_api_key_cannot_use_an_agents_own_key(memory: Memory) -> None:
     fact = memory.store("Invoices are sent on the 3rd")
     memory.call(AddAgent(name="auditor"))
     caller = {"actor": "team", "face": "rest", "claimed": True, "grant": Permissions("write", key="k")}
-    before = held(memory)
+    before = read_state(memory)
 
     for request in (
         CastVote(id=fact.id, vote=1, agent="auditor"),
@@ -603,7 +603,7 @@ def test_general_api_key_cannot_use_an_agents_own_key(memory: Memory) -> None:
             memory.call(request, **caller)
         assert caught.value.hint == "use an API key of that agent: `cortex key create --name auditor --agent auditor`"
 
-    assert held(memory) == before
+    assert read_state(memory) == before
 
 
 def test_agent_api_key_votes_only_as_that_agent(memory: Memory) -> None:
@@ -611,7 +611,7 @@ def test_agent_api_key_votes_only_as_that_agent(memory: Memory) -> None:
     memory.call(AddAgent(name="auditor"))
     eve = Remote(memory, "eve")
     caller = {"actor": "auditor", "face": "rest", "grant": Permissions("write", agent="auditor", key="k")}
-    before = held(memory)
+    before = read_state(memory)
 
     for request in (
         CastVote(id=fact.id, vote=1, agent="eve"),
@@ -620,7 +620,7 @@ def test_agent_api_key_votes_only_as_that_agent(memory: Memory) -> None:
     ):
         with pytest.raises(Forbidden, match="cannot act as 'eve': this API key is bound to the agent 'auditor'"):
             memory.call(request, **caller)
-    assert held(memory) == before
+    assert read_state(memory) == before
     counted = memory.call(CastVote(id=fact.id, vote=1), **caller)
 
     assert counted.agent == "auditor"
@@ -661,7 +661,7 @@ def test_name_in_another_letter_case_suggests_the_registered_agent(memory: Memor
 
 def test_repeated_resolution_does_not_rescore_voters(memory: Memory) -> None:
     fact = memory.store("Invoices are sent on the 3rd")
-    trusted(memory, "ann")
+    vouch_for(memory, "ann")
     memory.call(CastVote(id=fact.id, vote=1, agent="ann"))
 
     judged = [memory.call(ResolveFact(id=fact.id, truth=truth)).judged for truth in ("true", "true", "false")]

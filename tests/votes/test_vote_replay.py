@@ -23,16 +23,16 @@ from sampling import examples
 
 
 @pytest.fixture(scope="module")
-def built(tmp_path_factory: pytest.TempPathFactory) -> VoteLog:
+def original_log(tmp_path_factory: pytest.TempPathFactory) -> VoteLog:
     return build_varied_log(tmp_path_factory.mktemp("built"))
 
 
 @pytest.fixture
-def log(built: VoteLog, tmp_path: Path) -> VoteLog:
-    return built.copy(tmp_path)
+def log(original_log: VoteLog, tmp_path: Path) -> VoteLog:
+    return original_log.copy(tmp_path)
 
 
-def found(log: VoteLog, **options: Any) -> list[tuple[str, int | None]]:
+def list_findings(log: VoteLog, **options: Any) -> list[tuple[str, int | None]]:
     return [(finding.code, finding.entry) for finding in log.verify(**options).findings]
 
 
@@ -131,7 +131,7 @@ def test_weight_that_violates_the_rules_is_found(log: VoteLog) -> None:
     relink(log, 39)
 
     # A leaf by the admin key says which root the log was restored to.
-    assert found(log) == [("WEIGHT_POLICY", 39), ("HISTORY_REWRITTEN", 82)]
+    assert list_findings(log) == [("WEIGHT_POLICY", 39), ("HISTORY_REWRITTEN", 82)]
 
 
 def test_a_forged_weight_that_was_counted_is_found_in_the_tables_too(log: VoteLog) -> None:
@@ -139,7 +139,7 @@ def test_a_forged_weight_that_was_counted_is_found_in_the_tables_too(log: VoteLo
     relink(log, 39)
     log.tx.execute("UPDATE vote_current SET weight_e6 = 3000000 WHERE leaf = (SELECT max(leaf) FROM vote_current)")
 
-    assert {code for code, _ in found(log)} == {"WEIGHT_POLICY", "HISTORY_REWRITTEN", "STATE_POLICY"}
+    assert {code for code, _ in list_findings(log)} == {"WEIGHT_POLICY", "HISTORY_REWRITTEN", "STATE_POLICY"}
 
 
 @pytest.mark.parametrize(
@@ -162,7 +162,7 @@ def test_a_forged_weight_that_was_counted_is_found_in_the_tables_too(log: VoteLo
 def test_table_that_disagrees_with_the_votes_is_found(log: VoteLog, sql: str) -> None:
     log.tx.execute(sql)
 
-    assert {code for code, _ in found(log)} == {"STATE_POLICY"}
+    assert {code for code, _ in list_findings(log)} == {"STATE_POLICY"}
 
 
 def test_a_finding_names_table_and_row(log: VoteLog) -> None:
@@ -199,27 +199,27 @@ def test_missing_and_extra_rows_are_reported(log: VoteLog) -> None:
 def test_unauthorized_event_does_not_affect_the_tables(log: VoteLog) -> None:
     idx = forge(log, log.ballot("t0", 1, agent="a1"))
 
-    assert found(log) == [("KEY_NOT_VALID", idx)]
+    assert list_findings(log) == [("KEY_NOT_VALID", idx)]
 
 
 def test_reused_old_key_is_found_without_the_signature_pass(log: VoteLog) -> None:
     log.tx.execute("UPDATE vote_key SET until_idx = NULL, ended = NULL WHERE ended = 'revoked' AND agent = 'a2'")
     idx = log.vote("a2", 3).idx
 
-    assert set(found(log, signatures=False)) == {("KEY_NOT_VALID", idx), ("STATE_POLICY", None)}
+    assert set(list_findings(log, signatures=False)) == {("KEY_NOT_VALID", idx), ("STATE_POLICY", None)}
 
 
 def test_wrong_restore_root_and_time_jump_are_found(log: VoteLog) -> None:
     event = log.event(
         events.LogRestored, key=public(log.admin), root=digest_of(7), size=3, vkey=log.node_key.vkey(log.origin)
     )
-    idx = forge(log, log.signed(event, log.admin))
+    idx = forge(log, log.sign_event(event, log.admin))
 
-    assert found(log) == [("HISTORY_REWRITTEN", idx)]
+    assert list_findings(log) == [("HISTORY_REWRITTEN", idx)]
     log.wait(days=50)
     log.tx.execute("UPDATE vote_log SET ts = ?", (log.at,))
     late = forge(log, log.ballot("t0", 1))
-    assert set(found(log)) == {("HISTORY_REWRITTEN", idx), ("TIME_ORDER", late)}
+    assert set(list_findings(log)) == {("HISTORY_REWRITTEN", idx), ("TIME_ORDER", late)}
 
 
 @pytest.mark.parametrize("change", ["vote = 9", "fact_id = 'x'", "at = 'yesterday'", "agent_id = 'a b'"])
@@ -227,14 +227,14 @@ def test_malformed_ballot_is_found_and_replay_continues(log: VoteLog, change: st
     log.edit(f"UPDATE vote_ledger SET {change} WHERE id = 40")
     relink(log, 39)
 
-    assert ("LEAF_FORM", 39) in found(log, signatures=False)
+    assert ("LEAF_FORM", 39) in list_findings(log, signatures=False)
 
 
 def test_invalid_time_is_found_and_replay_continues(log: VoteLog) -> None:
     log.edit("UPDATE vote_ledger SET timestamp = '2026-03-99T09:00:00.000000Z' WHERE id = 40")
     relink(log, 39)
 
-    assert {("LEAF_FORM", 39), ("TIME_ORDER", 40)} <= set(found(log))
+    assert {("LEAF_FORM", 39), ("TIME_ORDER", 40)} <= set(list_findings(log))
 
 
 # Resuming.

@@ -39,7 +39,7 @@ def _busy_log(folder: Path) -> VoteLog:
     log.vote(names[0], 1)
     log.rotate_admin()
     log.policy(WEIGHTED)
-    log.restored()
+    log.confirm_restore()
     log.trust(names[1], "revoked")
     return log
 

@@ -16,13 +16,13 @@ from cortex.votes.verification import key_validity, replay, replay_copy, signatu
 
 
 @pytest.fixture(scope="module")
-def built(tmp_path_factory: pytest.TempPathFactory) -> VoteLog:
+def original_log(tmp_path_factory: pytest.TempPathFactory) -> VoteLog:
     return build_varied_log(tmp_path_factory.mktemp("built"))
 
 
 @pytest.fixture
-def log(built: VoteLog, tmp_path: Path) -> VoteLog:
-    return built.copy(tmp_path)
+def log(original_log: VoteLog, tmp_path: Path) -> VoteLog:
+    return original_log.copy(tmp_path)
 
 
 def signed_by(log: VoteLog, **options: Any) -> list[tuple[str, int | None]]:
@@ -132,7 +132,7 @@ def test_unauthorized_event_is_not_valid(log: VoteLog, kind: str) -> None:
     }  # fmt: skip
     event, keys = made[kind]
 
-    idx = forge(log, log.signed(event, *keys))
+    idx = forge(log, log.sign_event(event, *keys))
 
     found = {(code, entry) for code, entry in signed_by(log)}
     expected = ("LEAF_FORM", idx) if kind == "genesis" else ("KEY_NOT_VALID", idx)
@@ -175,7 +175,7 @@ def test_keys_from_the_copy_match_the_leaves_at_every_size(log: VoteLog) -> None
             assert key_validity.load_keys_at(tx, None, origin, at) == key_validity.load_keys_at(tx, copy.tx, origin, at)
 
 
-def test_keys_from_an_older_copy_are_updated_from_the_leaves(built: VoteLog, tmp_path: Path) -> None:
+def test_keys_from_an_older_copy_are_updated_from_the_leaves(original_log: VoteLog, tmp_path: Path) -> None:
     log = VoteLog(tmp_path)
     log.agents(2)
     assert log.verify().ok

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from tests.ledger.test_timestamp import Authority, made_authority
-from tests.ledger.test_timestamp import serving as serving_stamps
+from tests.ledger.test_timestamp import serve_http as serving_stamps
 
 from cortex.ops.ledger.ledger import MakeCheckpoint
 from cortex.ops.votes.log import InitVoteLog, MakeVoteCheckpoint

@@ -33,12 +33,12 @@ def vote(memory: Memory, fact: StoredFact, agent: str = "a", cast: Any = 1, reas
     return memory.call(CastVote(id=fact.id, vote=cast, agent=agent, reason=reason)).vote_id
 
 
-def told(memory: Memory, **options: Any) -> VotesReport:
+def verify_votes(memory: Memory, **options: Any) -> VotesReport:
     return memory.call(VerifyVotes(**options))
 
 
-def found(memory: Memory, **options: Any) -> list[str]:
-    return [finding.code for finding in told(memory, **options).findings]
+def list_finding_codes(memory: Memory, **options: Any) -> list[str]:
+    return [finding.code for finding in verify_votes(memory, **options).findings]
 
 
 def edit(memory: Memory, sql: str, *bindings: Any) -> None:
@@ -60,7 +60,7 @@ def test_votes_on_unchanged_facts_have_no_findings(memory: Memory) -> None:
         for agent in ("a", "b"):
             vote(memory, fact, agent, reason="seen it: ütf-8" if agent == "a" else None)
 
-    report = told(memory)
+    report = verify_votes(memory)
 
     assert report.findings == []
     assert report.texts == 3
@@ -78,12 +78,12 @@ def test_revise_retract_forget_and_rename_give_no_findings(memory: Memory) -> No
     memory.call(ForgetFact(id=facts[2].id))
     memory.call(RenameProject(old="second", new="renamed"))
 
-    report = told(memory)
+    report = verify_votes(memory)
 
     assert report.findings == []
     assert report.texts == 3
     assert report.reasons == 2
-    assert found(memory, incremental=True) == []
+    assert list_finding_codes(memory, incremental=True) == []
 
 
 def test_each_existing_text_is_counted_once(memory: Memory) -> None:
@@ -95,7 +95,7 @@ def test_each_existing_text_is_counted_once(memory: Memory) -> None:
         memory.call(ResolveFact(id=fact.id, truth="true"))
     memory.call(ForgetFact(id=gone.id))
 
-    report = told(memory)
+    report = verify_votes(memory)
 
     assert report.texts == 1
     assert report.findings == []
@@ -112,7 +112,7 @@ def test_a_text_or_field_that_was_edited_in_the_file_is_found(memory: Memory, ch
 
     edit(memory, f"UPDATE revision SET {change}")
 
-    assert found(memory) == ["FACT_CHANGED"]
+    assert list_finding_codes(memory) == ["FACT_CHANGED"]
 
 
 def test_an_old_revision_counts_too(memory: Memory) -> None:
@@ -122,7 +122,7 @@ def test_an_old_revision_counts_too(memory: Memory) -> None:
 
     edit(memory, "UPDATE revision SET content = 'edited' WHERE number = 1")
 
-    assert found(memory) == ["FACT_CHANGED"]
+    assert list_finding_codes(memory) == ["FACT_CHANGED"]
 
 
 def test_fact_deleted_without_forgetting_is_found(memory: Memory) -> None:
@@ -133,7 +133,7 @@ def test_fact_deleted_without_forgetting_is_found(memory: Memory) -> None:
 
     edit(memory, "DELETE FROM revision WHERE fact_id = ?", fact.id)
 
-    assert found(memory) == ["FACT_MISSING"]
+    assert list_finding_codes(memory) == ["FACT_MISSING"]
 
 
 def test_votes_on_unrecorded_facts_or_texts_are_found(memory: Memory) -> None:
@@ -145,7 +145,7 @@ def test_votes_on_unrecorded_facts_or_texts_are_found(memory: Memory) -> None:
     edit(memory, "UPDATE transactions SET subject = 'x' WHERE subject = ?", fact.id)
     edit(memory, "UPDATE transactions SET digest = zeroblob(32) WHERE subject = ?", other.id)
 
-    assert sorted(found(memory)) == ["FACT_CHANGED", "FACT_MISSING"]
+    assert sorted(list_finding_codes(memory)) == ["FACT_CHANGED", "FACT_MISSING"]
 
 
 def test_author_that_differs_from_the_ledger_is_found(memory: Memory) -> None:
@@ -153,7 +153,7 @@ def test_author_that_differs_from_the_ledger_is_found(memory: Memory) -> None:
 
     edit(memory, "UPDATE transactions SET actor = 'somebody else' WHERE kind = 'fact'")
 
-    assert found(memory) == ["FACT_CHANGED"]
+    assert list_finding_codes(memory) == ["FACT_CHANGED"]
 
 
 @pytest.mark.parametrize("change", ["reason = 'edited'", "salt = x'00'", "fact = 'x'"])
@@ -162,7 +162,7 @@ def test_a_reason_that_was_edited_is_found(memory: Memory, change: str) -> None:
 
     edit(memory, f"UPDATE vote_reason SET {change}")
 
-    assert found(memory) == ["REASON_CHANGED"]
+    assert list_finding_codes(memory) == ["REASON_CHANGED"]
 
 
 def test_the_reason_of_a_resolution_is_checked_as_well(memory: Memory) -> None:
@@ -170,9 +170,9 @@ def test_the_reason_of_a_resolution_is_checked_as_well(memory: Memory) -> None:
     vote(memory, fact)
     memory.call(ResolveFact(id=fact.id, truth="true", reason="asked the author"))
 
-    assert told(memory).reasons == 1
+    assert verify_votes(memory).reasons == 1
     edit(memory, "UPDATE vote_reason SET reason = 'edited'")
-    assert found(memory) == ["REASON_CHANGED"]
+    assert list_finding_codes(memory) == ["REASON_CHANGED"]
 
 
 def test_orphaned_reason_and_reason_of_a_forgotten_fact_are_found(memory: Memory) -> None:
@@ -186,7 +186,7 @@ def test_orphaned_reason_and_reason_of_a_forgotten_fact_are_found(memory: Memory
     for event_id, fact in ((vote_id, gone.id), ("00000000-0000-7000-8000-000000000000", kept.id), (plain, kept.id)):
         edit(memory, "INSERT INTO vote_reason VALUES (?, ?, ?, ?)", event_id, fact, salt, reason)
 
-    report = told(memory)
+    report = verify_votes(memory)
     assert [finding.code for finding in report.findings] == ["REASON_CHANGED"] * 3
     assert "was forgotten" in report.findings[0].what
 
@@ -196,7 +196,7 @@ def test_missing_reason_is_not_a_finding(memory: Memory) -> None:
 
     edit(memory, "DELETE FROM vote_reason")
 
-    assert found(memory) == []
+    assert list_finding_codes(memory) == []
 
 
 def test_the_digest_of_a_reason_is_its_hmac_under_the_prefix(memory: Memory) -> None:
@@ -218,20 +218,20 @@ def test_incremental_run_checks_only_texts_not_yet_checked(
     one = memory.store("one")
     two = memory.store("two")
     vote(memory, one)
-    assert told(memory).ok
+    assert verify_votes(memory).ok
     vote(memory, two)
 
-    assert told(memory, incremental=True, text=False).texts == 0
-    assert told(memory, incremental=True).ok is True
+    assert verify_votes(memory, incremental=True, text=False).texts == 0
+    assert verify_votes(memory, incremental=True).ok is True
     vote(memory, one, "b")
-    report = told(memory, incremental=True)
+    report = verify_votes(memory, incremental=True)
 
     assert report.texts == 1
     assert report.findings == []
     edit(memory, "UPDATE revision SET content = 'edited'")
     vote(memory, two, "b")
-    assert found(memory, incremental=True) == ["FACT_CHANGED"]
-    assert found(memory) == ["FACT_CHANGED"] * 2
+    assert list_finding_codes(memory, incremental=True) == ["FACT_CHANGED"]
+    assert list_finding_codes(memory) == ["FACT_CHANGED"] * 2
 
 
 # The operation around the passes.
@@ -239,10 +239,10 @@ def test_incremental_run_checks_only_texts_not_yet_checked(
 
 def test_each_run_is_recorded_with_its_findings(memory: Memory) -> None:
     vote(memory, memory.store("one"))
-    assert told(memory).ok
+    assert verify_votes(memory).ok
     edit(memory, "UPDATE revision SET content = 'edited'")
-    told(memory, incremental=True)
-    told(memory)
+    verify_votes(memory, incremental=True)
+    verify_votes(memory)
 
     rows = memory.sql().execute(
         "SELECT log, ok, incremental, size, votes, passes LIKE '%\"text\"%', findings LIKE '%FACT_CHANGED%'"
@@ -254,7 +254,7 @@ def test_each_run_is_recorded_with_its_findings(memory: Memory) -> None:
 
 def test_worker_process_gives_the_same_report(memory: Memory) -> None:
     vote(memory, memory.store("one"))
-    here = told(memory)
+    here = verify_votes(memory)
     task = run.build_task(memory.app.context, VoteTask, incremental=False)
     seen: list[tuple[int, int, str]] = []
 
@@ -273,7 +273,7 @@ def test_worker_process_gives_the_same_report(memory: Memory) -> None:
 def test_database_without_votes_is_reported_as_not_checked(memory: Memory) -> None:
     memory.store("one")
 
-    report = told(memory)
+    report = verify_votes(memory)
 
     assert report.ok is True
     assert report.exit_code == 3

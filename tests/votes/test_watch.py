@@ -28,12 +28,12 @@ from witness_process import run_witness
 MemoryFactory = Callable[..., Memory]
 
 
-def figure(metric: metrics.Metric[metrics.MetricValue], *labels: str) -> float:
+def read_metric(metric: metrics.Metric[metrics.MetricValue], *labels: str) -> float:
     return metric.labels(*labels).value
 
 
 @pytest.fixture
-def voted(memory: Memory) -> Memory:
+def voted_memory(memory: Memory) -> Memory:
     fact = memory.store("one")
     memory.call(CastVote(id=fact.id, vote=1))
     return memory
@@ -42,64 +42,64 @@ def voted(memory: Memory) -> Memory:
 # When.
 
 
-def test_watch_verifies_fully_then_incrementally_then_fully_after_a_day(voted: Memory) -> None:
-    run_checks_once(voted, workers=True)
-    run_checks_once(voted, workers=True)
-    voted.clock.advance(hours=1)
-    run_checks_once(voted, workers=True)
-    voted.clock.advance(hours=23)
-    run_checks_once(voted, workers=True)
+def test_watch_verifies_fully_then_incrementally_then_fully_after_a_day(voted_memory: Memory) -> None:
+    run_checks_once(voted_memory, workers=True)
+    run_checks_once(voted_memory, workers=True)
+    voted_memory.clock.advance(hours=1)
+    run_checks_once(voted_memory, workers=True)
+    voted_memory.clock.advance(hours=23)
+    run_checks_once(voted_memory, workers=True)
 
     both = [("transactions", 1), ("votes", 1)]
-    assert [(*log, part) for part in (0, 1, 0) for log in both] == list_runs(voted)
+    assert [(*log, part) for part in (0, 1, 0) for log in both] == list_runs(voted_memory)
 
 
-def test_a_run_of_another_process_counts(voted: Memory) -> None:
-    run_checks_once(voted)
+def test_a_run_of_another_process_counts(voted_memory: Memory) -> None:
+    run_checks_once(voted_memory)
 
-    with voted.reopen() as other:
+    with voted_memory.reopen() as other:
         run_checks_once(other)
 
-    assert len(list_runs(voted)) == 2
+    assert len(list_runs(voted_memory)) == 2
 
 
-def test_manual_run_counts(voted: Memory) -> None:
-    voted.call(VerifyVotes())
+def test_manual_run_counts(voted_memory: Memory) -> None:
+    voted_memory.call(VerifyVotes())
 
-    run_checks_once(voted)
+    run_checks_once(voted_memory)
 
-    assert list_runs(voted) == [("votes", 1, 0), ("transactions", 1, 0)]
+    assert list_runs(voted_memory) == [("votes", 1, 0), ("transactions", 1, 0)]
 
 
 @pytest.mark.parametrize("left_out", ["signatures", "policy", "text"])
-def test_manual_run_that_skips_a_pass_does_not_count(voted: Memory, left_out: str) -> None:
-    voted.call(VerifyVotes(**{left_out: False}))
-    voted.call(VerifyLedger(text=left_out != "text"))
+def test_manual_run_that_skips_a_pass_does_not_count(voted_memory: Memory, left_out: str) -> None:
+    voted_memory.call(VerifyVotes(**{left_out: False}))
+    voted_memory.call(VerifyLedger(text=left_out != "text"))
 
-    run_checks_once(voted)
+    run_checks_once(voted_memory)
 
     counted = [("transactions", 1, 0), ("votes", 1, 0)] if left_out == "text" else [("votes", 1, 0)]
-    assert counted == list_runs(voted)[2:]
+    assert counted == list_runs(voted_memory)[2:]
 
 
-def test_changed_schema_is_not_reverified_on_every_poll(voted: Memory) -> None:
-    with voted.sql() as connection:
+def test_changed_schema_is_not_reverified_on_every_poll(voted_memory: Memory) -> None:
+    with voted_memory.sql() as connection:
         connection.execute("ALTER TABLE vote_reason ADD COLUMN more TEXT")
 
-    run_checks_once(voted)
-    run_checks_once(voted)
+    run_checks_once(voted_memory)
+    run_checks_once(voted_memory)
 
-    assert list_runs(voted) == [("transactions", 0, 0), ("votes", 0, 0)]
+    assert list_runs(voted_memory) == [("transactions", 0, 0), ("votes", 0, 0)]
 
 
-def test_run_with_junk_passes_does_not_count(voted: Memory) -> None:
-    run_checks_once(voted)
-    with voted.sql() as connection:
+def test_run_with_junk_passes_does_not_count(voted_memory: Memory) -> None:
+    run_checks_once(voted_memory)
+    with voted_memory.sql() as connection:
         connection.execute("UPDATE vote_integrity_checks SET passes = 'junk'")
 
-    run_checks_once(voted)
+    run_checks_once(voted_memory)
 
-    assert len(list_runs(voted)) == 4
+    assert len(list_runs(voted_memory)) == 4
 
 
 def test_watch_can_be_disabled(memory_factory: MemoryFactory) -> None:
@@ -111,18 +111,18 @@ def test_watch_can_be_disabled(memory_factory: MemoryFactory) -> None:
     assert list_runs(memory) == []
 
 
-def test_clock_set_back_does_not_delay_verification(voted: Memory) -> None:
-    run_checks_once(voted)
-    voted.clock.advance(days=-3)
+def test_clock_set_back_does_not_delay_verification(voted_memory: Memory) -> None:
+    run_checks_once(voted_memory)
+    voted_memory.clock.advance(days=-3)
 
-    run_checks_once(voted)
-    run_checks_once(voted)
+    run_checks_once(voted_memory)
+    run_checks_once(voted_memory)
 
-    assert len(list_runs(voted)) == 4
+    assert len(list_runs(voted_memory)) == 4
 
 
-def test_only_one_process_verifies_at_a_time(voted: Memory) -> None:
-    place = voted.home / "verified"
+def test_only_one_process_verifies_at_a_time(voted_memory: Memory) -> None:
+    place = voted_memory.home / "verified"
     place.mkdir(parents=True)
     code = (
         "import sys\nfrom pathlib import Path\nfrom cortex.ops.verification.schedule import claim\n"
@@ -153,42 +153,44 @@ def test_an_empty_file_has_nothing_to_verify(memory: Memory) -> None:
 # What is found.
 
 
-def test_a_finding_is_counted_logged_and_shown_by_status(voted: Memory, caplog: pytest.LogCaptureFixture) -> None:
-    before = figure(metrics.VERIFICATION_FINDINGS, "votes", "LEAF_HASH")
-    with voted.sql() as connection:
+def test_a_finding_is_counted_logged_and_shown_by_status(
+    voted_memory: Memory, caplog: pytest.LogCaptureFixture
+) -> None:
+    before = read_metric(metrics.VERIFICATION_FINDINGS, "votes", "LEAF_HASH")
+    with voted_memory.sql() as connection:
         connection.execute("DROP TRIGGER vote_ledger_keep")
         connection.execute("UPDATE vote_ledger SET vote = -1 WHERE kind = 'vote'")
 
     with caplog.at_level(logging.ERROR, "cortex.ledger"):
-        run_checks_once(voted)
+        run_checks_once(voted_memory)
 
     logged = [json.loads(record.message) for record in caplog.records if record.name == "cortex.ledger"]
-    assert before + 1 == figure(metrics.VERIFICATION_FINDINGS, "votes", "LEAF_HASH")
+    assert before + 1 == read_metric(metrics.VERIFICATION_FINDINGS, "votes", "LEAF_HASH")
     assert {"event": "verification", "log": "votes", "code": "LEAF_HASH", "count": 1} in logged
-    shown = {run.log: run for run in voted.call(ReadStatus()).verified}
+    shown = {run.log: run for run in voted_memory.call(ReadStatus()).verified}
     assert not shown["votes"].ok
     assert "LEAF_HASH" in shown["votes"].codes
 
 
-def test_runs_and_times_are_exported_as_metrics(voted: Memory) -> None:
-    before = figure(metrics.VERIFICATION_RUNS, "votes", "valid")
+def test_runs_and_times_are_exported_as_metrics(voted_memory: Memory) -> None:
+    before = read_metric(metrics.VERIFICATION_RUNS, "votes", "valid")
 
-    run_checks_once(voted)
+    run_checks_once(voted_memory)
 
-    assert before + 1 == figure(metrics.VERIFICATION_RUNS, "votes", "valid")
-    assert figure(metrics.LAST_VERIFICATION, "votes") == 1_772_442_000.0
+    assert before + 1 == read_metric(metrics.VERIFICATION_RUNS, "votes", "valid")
+    assert read_metric(metrics.LAST_VERIFICATION, "votes") == 1_772_442_000.0
 
 
-def test_completely_removed_log_is_a_rollback(voted: Memory) -> None:
-    run_checks_once(voted)
-    with voted.sql() as connection:
+def test_completely_removed_log_is_a_rollback(voted_memory: Memory) -> None:
+    run_checks_once(voted_memory)
+    with voted_memory.sql() as connection:
         connection.execute("DROP TRIGGER vote_ledger_stay")
         for table in ("vote_ledger", "vote_log", "vote_seal", "vote_checkpoints", "vote_integrity_checks"):
             connection.execute(f"DELETE FROM {table}")
 
-    run_checks_once(voted)
+    run_checks_once(voted_memory)
 
-    assert "ROLLBACK" in {run.log: run for run in voted.call(ReadStatus()).verified}["votes"].codes
+    assert "ROLLBACK" in {run.log: run for run in voted_memory.call(ReadStatus()).verified}["votes"].codes
 
 
 # The webhook.

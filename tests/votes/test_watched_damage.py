@@ -26,7 +26,7 @@ BOTH = [("transactions", 1, 0), ("votes", 1, 0)]
 
 
 @pytest.fixture
-def voted(memory: Memory) -> Memory:
+def voted_memory(memory: Memory) -> Memory:
     fact = memory.store("one")
     memory.call(CastVote(id=fact.id, vote=1))
     return memory
@@ -36,24 +36,24 @@ def voted(memory: Memory) -> Memory:
 
 
 @pytest.mark.parametrize("column", ["passes", "finished_at", "findings", "log"])
-def test_runs_with_invalid_text_do_not_count(voted: Memory, column: str) -> None:
-    run_checks_once(voted)
-    edit(voted, f"UPDATE vote_integrity_checks SET {column} = {INVALID_UTF8}")
+def test_runs_with_invalid_text_do_not_count(voted_memory: Memory, column: str) -> None:
+    run_checks_once(voted_memory)
+    edit(voted_memory, f"UPDATE vote_integrity_checks SET {column} = {INVALID_UTF8}")
 
-    run_checks_once(voted)
+    run_checks_once(voted_memory)
 
-    assert list_runs(voted)[2:] == BOTH
+    assert list_runs(voted_memory)[2:] == BOTH
 
 
 @pytest.mark.parametrize("nested", ["[" * 200_000, "[" * 50_000 + "]" * 50_000])
-def test_too_deeply_nested_runs_do_not_count(voted: Memory, nested: str) -> None:
-    run_checks_once(voted)
-    with voted.sql() as connection:
+def test_too_deeply_nested_runs_do_not_count(voted_memory: Memory, nested: str) -> None:
+    run_checks_once(voted_memory)
+    with voted_memory.sql() as connection:
         connection.execute("UPDATE vote_integrity_checks SET passes = ?, findings = ?", (nested, nested))
 
-    run_checks_once(voted)
+    run_checks_once(voted_memory)
 
-    assert list_runs(voted)[2:] == BOTH
+    assert list_runs(voted_memory)[2:] == BOTH
 
 
 @pytest.mark.parametrize(
@@ -66,34 +66,34 @@ def test_too_deeply_nested_runs_do_not_count(voted: Memory, nested: str) -> None
     ],
 )
 def test_unreadable_state_row_makes_only_its_log_due(
-    voted: Memory, statement: str, log: str, caplog: pytest.LogCaptureFixture
+    voted_memory: Memory, statement: str, log: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     other = "votes" if log == "transactions" else "transactions"
-    edit(voted, statement)
+    edit(voted_memory, statement)
 
-    run_checks_once(voted)
+    run_checks_once(voted_memory)
 
-    assert (log, 0, 0) in list_runs(voted)
-    assert other in {name for name, _, _ in list_runs(voted)}
+    assert (log, 0, 0) in list_runs(voted_memory)
+    assert other in {name for name, _, _ in list_runs(voted_memory)}
     assert log in {name for name, _ in list_alarms(caplog)}
 
 
 @pytest.mark.parametrize("statement", [f"UPDATE vote_log SET origin = {INVALID_UTF8}", "DROP TABLE vote_log"])
-def test_state_row_alert_is_not_repeated_on_every_poll(voted: Memory, statement: str) -> None:
-    edit(voted, statement)
+def test_state_row_alert_is_not_repeated_on_every_poll(voted_memory: Memory, statement: str) -> None:
+    edit(voted_memory, statement)
 
-    run_checks_once(voted)
-    first = list_runs(voted)
-    run_checks_once(voted)
+    run_checks_once(voted_memory)
+    first = list_runs(voted_memory)
+    run_checks_once(voted_memory)
 
-    assert first == list_runs(voted)
+    assert first == list_runs(voted_memory)
 
 
-def test_missing_runs_table_is_reported_once(voted: Memory, caplog: pytest.LogCaptureFixture) -> None:
-    edit(voted, "DROP TABLE vote_integrity_checks")
-    watch = VerificationScheduler(voted.app.context)
+def test_missing_runs_table_is_reported_once(voted_memory: Memory, caplog: pytest.LogCaptureFixture) -> None:
+    edit(voted_memory, "DROP TABLE vote_integrity_checks")
+    watch = VerificationScheduler(voted_memory.app.context)
 
-    run_checks(voted, watch, 3)
+    run_checks(voted_memory, watch, 3)
     watch.close()
 
     assert sorted(set(list_alarms(caplog))) == [("transactions", "SCHEMA"), ("votes", "SCHEMA")]
@@ -119,22 +119,22 @@ def _no_folder_above(place: Path) -> None:
 
 @pytest.mark.parametrize("damage", [_no_json, _a_folder, _no_folder_above])
 def test_unreadable_saved_state_is_recorded_and_reported_once_per_pause(
-    voted: Memory, damage: Callable[[Path], None], caplog: pytest.LogCaptureFixture
+    voted_memory: Memory, damage: Callable[[Path], None], caplog: pytest.LogCaptureFixture
 ) -> None:
-    voted.call(VerifyLedger())
-    voted.call(VerifyVotes())
-    damage(outside.get_state_path(voted.home, voted.path))
-    watch = VerificationScheduler(voted.app.context)
+    voted_memory.call(VerifyLedger())
+    voted_memory.call(VerifyVotes())
+    damage(outside.get_state_path(voted_memory.home, voted_memory.path))
+    watch = VerificationScheduler(voted_memory.app.context)
 
-    run_checks(voted, watch, 3)
+    run_checks(voted_memory, watch, 3)
     watch.close()
 
     assert list_alarms(caplog) == [("transactions", "UNFINISHED"), ("votes", "UNFINISHED")]
-    assert list_runs(voted)[2:] == [("transactions", 0, 0), ("votes", 0, 0)]
-    assert [run.codes for run in voted.call(ReadStatus()).verified] == [["UNFINISHED"]] * 2
+    assert list_runs(voted_memory)[2:] == [("transactions", 0, 0), ("votes", 0, 0)]
+    assert [run.codes for run in voted_memory.call(ReadStatus()).verified] == [["UNFINISHED"]] * 2
 
 
-def test_retry_delay_of_a_worker_is_propagated(voted: Memory) -> None:
+def test_retry_delay_of_a_worker_is_propagated(voted_memory: Memory) -> None:
     passing = Unavailable("locked", "try again", 1_000)
 
     again = runner.decode_error(runner.encode_error(passing))
@@ -171,31 +171,31 @@ def forge(memory: Memory, at: str, ok: int) -> None:
             )
 
 
-def test_claimed_manual_run_with_findings_does_not_delay_the_watch(voted: Memory) -> None:
-    forge(voted, voted.clock(), 0)
+def test_claimed_manual_run_with_findings_does_not_delay_the_watch(voted_memory: Memory) -> None:
+    forge(voted_memory, voted_memory.clock(), 0)
 
-    run_checks_once(voted)
+    run_checks_once(voted_memory)
 
-    assert list_runs(voted)[2:] == BOTH
+    assert list_runs(voted_memory)[2:] == BOTH
 
 
-def test_second_watching_process_does_not_repeat_an_alert(voted: Memory) -> None:
-    edit(voted, "UPDATE vote_tally SET sigma_e6 = 1")
+def test_second_watching_process_does_not_repeat_an_alert(voted_memory: Memory) -> None:
+    edit(voted_memory, "UPDATE vote_tally SET sigma_e6 = 1")
 
-    run_checks_once(voted)
-    with voted.reopen() as other:
+    run_checks_once(voted_memory)
+    with voted_memory.reopen() as other:
         run_checks_once(other)
 
-    assert list_runs(voted) == [("transactions", 1, 0), ("votes", 0, 0)]
+    assert list_runs(voted_memory) == [("transactions", 1, 0), ("votes", 0, 0)]
 
 
-def test_manual_run_with_findings_is_not_repeated_immediately(voted: Memory) -> None:
-    edit(voted, "UPDATE vote_tally SET sigma_e6 = 1")
-    voted.call(VerifyVotes())
+def test_manual_run_with_findings_is_not_repeated_immediately(voted_memory: Memory) -> None:
+    edit(voted_memory, "UPDATE vote_tally SET sigma_e6 = 1")
+    voted_memory.call(VerifyVotes())
 
-    run_checks_once(voted)
+    run_checks_once(voted_memory)
 
-    assert list_runs(voted) == [("votes", 0, 0), ("transactions", 1, 0)]
+    assert list_runs(voted_memory) == [("votes", 0, 0), ("transactions", 1, 0)]
 
 
 @pytest.mark.parametrize(
@@ -206,28 +206,28 @@ def test_manual_run_with_findings_is_not_repeated_immediately(voted: Memory) -> 
     ],
 )
 def test_trigger_that_deletes_runs_does_not_cause_repeated_alerts(
-    voted: Memory, trigger: str, caplog: pytest.LogCaptureFixture
+    voted_memory: Memory, trigger: str, caplog: pytest.LogCaptureFixture
 ) -> None:
-    edit(voted, f"CREATE TRIGGER more {trigger}")
+    edit(voted_memory, f"CREATE TRIGGER more {trigger}")
 
-    run_checks_once(voted)
-    run_checks_once(voted)
+    run_checks_once(voted_memory)
+    run_checks_once(voted_memory)
 
     assert list_alarms(caplog) == [("transactions", "SCHEMA"), ("votes", "SCHEMA")]
 
 
-def test_old_alert_does_not_validate_a_forged_run(voted: Memory) -> None:
-    edit(voted, "UPDATE vote_tally SET sigma_e6 = 1")
-    run_checks_once(voted)
-    place = outside.get_state_path(voted.home, voted.path)
+def test_old_alert_does_not_validate_a_forged_run(voted_memory: Memory) -> None:
+    edit(voted_memory, "UPDATE vote_tally SET sigma_e6 = 1")
+    run_checks_once(voted_memory)
+    place = outside.get_state_path(voted_memory.home, voted_memory.path)
     (mark,) = [found for found in place.parent.iterdir() if found.name.endswith(".alarm-votes")]
     now = times.now()[:4]
     mark.write_text(mark.read_text().replace(f'"{now}', '"2020'))
-    forge(voted, voted.clock(), 0)
+    forge(voted_memory, voted_memory.clock(), 0)
 
-    run_checks_once(voted)
+    run_checks_once(voted_memory)
 
-    assert list_runs(voted)[-1] == ("votes", 0, 0)
+    assert list_runs(voted_memory)[-1] == ("votes", 0, 0)
 
 
 def test_witness_note_beyond_the_log_raises_a_rollback_alert(

@@ -21,7 +21,7 @@ pytestmark = pytest.mark.slow
 
 
 @pytest.fixture
-def voted(memory: Memory) -> Memory:
+def voted_memory(memory: Memory) -> Memory:
     fact = memory.store("one")
     memory.call(CastVote(id=fact.id, vote=1))
     return memory
@@ -39,19 +39,19 @@ def forge(memory: Memory, incremental: int) -> None:
 
 
 @pytest.mark.parametrize("incremental", [0, 1])
-def test_run_without_a_mark_outside_the_database_is_ignored(voted: Memory, incremental: int) -> None:
-    forge(voted, incremental)
+def test_run_without_a_mark_outside_the_database_is_ignored(voted_memory: Memory, incremental: int) -> None:
+    forge(voted_memory, incremental)
 
-    run_checks_once(voted)
+    run_checks_once(voted_memory)
 
-    assert list_runs(voted)[2:] == [("transactions", 1, 0), ("votes", 1, 0)]
+    assert list_runs(voted_memory)[2:] == [("transactions", 1, 0), ("votes", 1, 0)]
 
 
-def test_incremental_mark_cannot_forge_a_full_run(voted: Memory) -> None:
-    run_checks_once(voted)
-    forge(voted, 0)
-    home = voted.home
-    database = voted.path
+def test_incremental_mark_cannot_forge_a_full_run(voted_memory: Memory) -> None:
+    run_checks_once(voted_memory)
+    forge(voted_memory, 0)
+    home = voted_memory.home
+    database = voted_memory.path
     longer_ago = times.to_stored("2020-01-01T00:00:00Z")
 
     def change(kept: outside.VerifiedState) -> outside.VerifiedState:
@@ -59,33 +59,33 @@ def test_incremental_mark_cannot_forge_a_full_run(voted: Memory) -> None:
         return outside.structs.replace(kept, logs=logs)
 
     assert outside.update(home, database, change) is None
-    run_checks_once(voted)
+    run_checks_once(voted_memory)
 
-    assert list_runs(voted)[4:] == [("transactions", 1, 0)]
+    assert list_runs(voted_memory)[4:] == [("transactions", 1, 0)]
 
 
-def test_unfinished_verification_is_recorded_and_reported(voted: Memory) -> None:
-    run_checks_once(voted)
-    voted.clock.advance(days=2)
-    before = figure("votes")
+def test_unfinished_verification_is_recorded_and_reported(voted_memory: Memory) -> None:
+    run_checks_once(voted_memory)
+    voted_memory.clock.advance(days=2)
+    before = count_unfinished("votes")
     # The verifier cannot open a database with two links, but the open connections still work.
-    link = voted.path.with_name("link.db")
-    link.hardlink_to(voted.path)
+    link = voted_memory.path.with_name("link.db")
+    link.hardlink_to(voted_memory.path)
 
-    run_checks_once(voted)
+    run_checks_once(voted_memory)
 
-    assert before + 1 == figure("votes")
+    assert before + 1 == count_unfinished("votes")
     link.unlink()
-    assert list_runs(voted)[2:] == [("transactions", 0, 0), ("votes", 0, 0)]
-    assert [run.codes for run in voted.call(ReadStatus()).verified] == [["UNFINISHED"], ["UNFINISHED"]]
+    assert list_runs(voted_memory)[2:] == [("transactions", 0, 0), ("votes", 0, 0)]
+    assert [run.codes for run in voted_memory.call(ReadStatus()).verified] == [["UNFINISHED"], ["UNFINISHED"]]
 
 
-def figure(log: str) -> float:
+def count_unfinished(log: str) -> float:
     return metrics.VERIFICATION_FINDINGS.labels(log, "UNFINISHED").value
 
 
-def test_worker_without_a_result_raises_a_cortex_error(voted: Memory, tmp_path: Path) -> None:
-    task = run.build_task(voted.app.context, VoteTask, incremental=False)
+def test_worker_without_a_result_raises_a_cortex_error(voted_memory: Memory, tmp_path: Path) -> None:
+    task = run.build_task(voted_memory.app.context, VoteTask, incremental=False)
 
     with pytest.raises(Internal, match="without a result"):
         asyncio.run(runner.run_in_worker("cortex.base.plurals", task, LastRun, ignore_progress))

@@ -62,7 +62,7 @@ class VoteLog:
         self._number = 0
         genesis = self.event(events.Genesis, policy=policy, vkey=self.node_key.vkey(origin), key=public(self.admin))
         with self.tx:
-            apply.start(self.tx, self.signed(genesis, self.admin), self.at)
+            apply.start(self.tx, self.sign_event(genesis, self.admin), self.at)
 
     def copy(self, folder: Path) -> "VoteLog":
         """Copy the log to another folder. The copy uses the same keys."""
@@ -86,7 +86,7 @@ class VoteLog:
         name = uuid7(times.to_micros(self.at), self._number.to_bytes(10, "big"))
         return struct(**({"at": self.at, "id": name, "log": self.origin, "v": 1} | members))
 
-    def signed(self, event: Event, *keys: SigningKey) -> Signed:
+    def sign_event(self, event: Event, *keys: SigningKey) -> Signed:
         message = events.build_message(event)
         return Signed(event, tuple(key.sign(message).signature for key in keys))
 
@@ -113,7 +113,7 @@ class VoteLog:
             events.AgentRegistered, admin=admin, agent=name, custody="agent", key=public(self.keys[name]),
             projects=["*"], trust=trust,
         )  # fmt: skip
-        return self.put(self.signed(event, self.keys[name], *([] if admin is None else [self.admin])))
+        return self.put(self.sign_event(event, self.keys[name], *([] if admin is None else [self.admin])))
 
     def agents(self, count: int, trust: str = "standard", prefix: str = "a") -> list[str]:
         names = [f"{prefix}{number}" for number in range(count)]
@@ -134,7 +134,7 @@ class VoteLog:
                 } | members
             ),
         )  # fmt: skip
-        return self.signed(event, self.keys[name])
+        return self.sign_event(event, self.keys[name])
 
     def vote(self, name: str, fact: int | str, vote: int = 1, **members: Any) -> Applied:
         return self.put(self.ballot(name, fact, vote, **members))
@@ -154,14 +154,14 @@ class VoteLog:
         event = self.event(
             events.KeyChanged, agent=name, by=public(by), custody="agent", key=public(key), op=op, projects=["*"]
         )
-        return self.put(self.signed(event, by, key))
+        return self.put(self.sign_event(event, by, key))
 
     def revoke_key(self, name: str) -> Applied:
         event = self.event(
             events.KeyChanged, agent=name, by=public(self.admin), custody=None, key=public(self.keys[name]),
             op="revoke", projects=None,
         )  # fmt: skip
-        return self.put(self.signed(event, self.admin))
+        return self.put(self.sign_event(event, self.admin))
 
     def trust(self, name: str, level: str) -> Applied:
         return self.by_admin(events.TrustSet, agent=name, trust=level)
@@ -178,9 +178,9 @@ class VoteLog:
         old_key = self.admin
         self.admin = derive_key("admin", number)
         event = self.event(events.AdminRotated, key=public(old_key), new=public(self.admin))
-        return self.put(self.signed(event, old_key, self.admin))
+        return self.put(self.sign_event(event, old_key, self.admin))
 
-    def restored(self, node_key: NodeKey | None = None) -> Applied:
+    def confirm_restore(self, node_key: NodeKey | None = None) -> Applied:
         """Append the admin's confirmation of a restore, optionally with a new node key."""
         self.node_key = node_key or self.node_key
         log = logs.require_log(self.tx)
@@ -189,7 +189,7 @@ class VoteLog:
         )
 
     def by_admin(self, struct: type[Any], **members: Any) -> Applied:
-        return self.put(self.signed(self.event(struct, key=public(self.admin), **members), self.admin))
+        return self.put(self.sign_event(self.event(struct, key=public(self.admin), **members), self.admin))
 
     # Operations of the node.
 
@@ -270,7 +270,7 @@ def build_varied_log(folder: Path, votes: int = 60) -> VoteLog:
     log.rotate_admin()
     log.wait(days=40)
     log.policy(WEIGHTED)
-    log.restored(NodeKey(folder / "other.key"))
+    log.confirm_restore(NodeKey(folder / "other.key"))
     log.vote("t0", 5)
     log.vote("a1", 5)
     log.resolve(3, 0)

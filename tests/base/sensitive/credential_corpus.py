@@ -29,87 +29,101 @@ CredentialFormat = Callable[["Maker"], str]
 class Maker(random.Random):
     """A seeded generator of random strings."""
 
-    def of(self, chars: str, count: int) -> str:
+    def draw_chars(self, chars: str, count: int) -> str:
         return "".join(self.choices(chars, k=count))
 
 
 # The secret formats that each service documents.
 SERVICES: dict[str, tuple[CredentialFormat, ...]] = {
-    "AWS": (lambda r: f"AK{'IA'}{r.of(CAPITALS, 16)}", lambda r: f"aws_secret_access_key = {r.of(BASE64, 40)}"),
+    "AWS": (
+        lambda r: f"AK{'IA'}{r.draw_chars(CAPITALS, 16)}",
+        lambda r: f"aws_secret_access_key = {r.draw_chars(BASE64, 40)}",
+    ),
     "Azure": (
-        lambda r: f"AccountName=acme;Account{'Key'}={r.of(BASE64, 86)}==",
-        lambda r: f"{r.of(LETTERS, 3)}8{'Q~'}{r.of(URL_SAFE, 34)}",
+        lambda r: f"AccountName=acme;Account{'Key'}={r.draw_chars(BASE64, 86)}==",
+        lambda r: f"{r.draw_chars(LETTERS, 3)}8{'Q~'}{r.draw_chars(URL_SAFE, 34)}",
     ),
     "Google Cloud": (
-        lambda r: f"AI{'za'}{r.of(URL_SAFE, 35)}",
+        lambda r: f"AI{'za'}{r.draw_chars(URL_SAFE, 35)}",
         lambda r: (
-            f"-----BEGIN PRIVATE {'KEY'}-----\n{r.of(BASE64, 64)}\n{r.of(BASE64, 64)}\n-----END PRIVATE {'KEY'}-----"
+            f"-----BEGIN PRIVATE {'KEY'}-----\n{r.draw_chars(BASE64, 64)}\n{r.draw_chars(BASE64, 64)}\n-----END PRIVATE {'KEY'}-----"
         ),
     ),
     "GitHub": (
-        lambda r: f"gh{r.choice('pousr')}{'_'}{r.of(LETTERS, 36)}",
-        lambda r: f"github{'_pat_'}{r.of(LETTERS, 22)}_{r.of(LETTERS, 59)}",
+        lambda r: f"gh{r.choice('pousr')}{'_'}{r.draw_chars(LETTERS, 36)}",
+        lambda r: f"github{'_pat_'}{r.draw_chars(LETTERS, 22)}_{r.draw_chars(LETTERS, 59)}",
     ),
-    "GitLab": (lambda r: f"gl{'pat-'}{r.of(URL_SAFE, 20)}",),
+    "GitLab": (lambda r: f"gl{'pat-'}{r.draw_chars(URL_SAFE, 20)}",),
     "Slack": (
-        lambda r: f"xo{'xb-'}{r.of('123456789', 12)}-{r.of('123456789', 13)}-{r.of(LETTERS, 24)}",
-        lambda r: f"https://hooks.{'slack'}.com/services/T{r.of(CAPITALS, 8)}/B{r.of(CAPITALS, 8)}/{r.of(LETTERS, 24)}",
+        lambda r: (
+            f"xo{'xb-'}{r.draw_chars('123456789', 12)}-{r.draw_chars('123456789', 13)}-{r.draw_chars(LETTERS, 24)}"
+        ),
+        lambda r: (
+            f"https://hooks.{'slack'}.com/services/T{r.draw_chars(CAPITALS, 8)}/B{r.draw_chars(CAPITALS, 8)}/{r.draw_chars(LETTERS, 24)}"
+        ),
     ),
-    "Discord": (lambda r: f"M{r.of(LETTERS, 25)}.{r.of(URL_SAFE, 6)}.{r.of(URL_SAFE, 38)}",),
-    "Telegram": (lambda r: f"{r.of('123456789', 10)}:A{'A'}{r.of(URL_SAFE, 33)}",),
-    "Stripe": (lambda r: f"s{'k_live_'}{r.of(LETTERS, 24)}", lambda r: f"wh{'sec_'}{r.of(LETTERS, 32)}"),
+    "Discord": (lambda r: f"M{r.draw_chars(LETTERS, 25)}.{r.draw_chars(URL_SAFE, 6)}.{r.draw_chars(URL_SAFE, 38)}",),
+    "Telegram": (lambda r: f"{r.draw_chars('123456789', 10)}:A{'A'}{r.draw_chars(URL_SAFE, 33)}",),
+    "Stripe": (
+        lambda r: f"s{'k_live_'}{r.draw_chars(LETTERS, 24)}",
+        lambda r: f"wh{'sec_'}{r.draw_chars(LETTERS, 32)}",
+    ),
     "OpenAI": (
-        lambda r: f"s{'k-proj-'}{r.of(URL_SAFE, 74)}T3BlbkFJ{r.of(URL_SAFE, 74)}",
-        lambda r: f"s{'k-'}{r.of(LETTERS, 48)}",
+        lambda r: f"s{'k-proj-'}{r.draw_chars(URL_SAFE, 74)}T3BlbkFJ{r.draw_chars(URL_SAFE, 74)}",
+        lambda r: f"s{'k-'}{r.draw_chars(LETTERS, 48)}",
     ),
-    "Anthropic": (lambda r: f"s{'k-ant-'}api03-{r.of(URL_SAFE, 93)}AA",),
-    "Hugging Face": (lambda r: f"h{'f_'}{r.of(string.ascii_letters, 34)}",),
-    "npm": (lambda r: f"np{'m_'}{r.of(LETTERS, 36)}",),
-    "PyPI": (lambda r: f"py{'pi-'}AgEIcHlwaS5vcmc{r.of(URL_SAFE, 150)}",),
-    "Docker Hub": (lambda r: f"dc{'kr_pat_'}{r.of(URL_SAFE, 27)}",),
-    "SendGrid": (lambda r: f"S{'G.'}{r.of(URL_SAFE, 22)}.{r.of(URL_SAFE, 43)}",),
-    "Twilio": (lambda r: f"S{'K'}{r.of(HEX, 32)}", lambda r: f"TWILIO_AUTH_{'TOKEN'}={r.of(HEX, 32)}"),
-    "Mailgun": (lambda r: f"ke{'y-'}{r.of(HEX, 32)}",),
-    "DigitalOcean": (lambda r: f"do{'p_v1_'}{r.of(HEX, 64)}",),
-    "Cloudflare": (lambda r: f"CLOUDFLARE_API_{'TOKEN'}: {r.of(URL_SAFE, 40)}",),
-    "Django": (lambda r: f"SECRET_{'KEY'} = '{r.of(string.ascii_lowercase + string.digits + '!@#$%^&*(-_=+)', 50)}'",),
+    "Anthropic": (lambda r: f"s{'k-ant-'}api03-{r.draw_chars(URL_SAFE, 93)}AA",),
+    "Hugging Face": (lambda r: f"h{'f_'}{r.draw_chars(string.ascii_letters, 34)}",),
+    "npm": (lambda r: f"np{'m_'}{r.draw_chars(LETTERS, 36)}",),
+    "PyPI": (lambda r: f"py{'pi-'}AgEIcHlwaS5vcmc{r.draw_chars(URL_SAFE, 150)}",),
+    "Docker Hub": (lambda r: f"dc{'kr_pat_'}{r.draw_chars(URL_SAFE, 27)}",),
+    "SendGrid": (lambda r: f"S{'G.'}{r.draw_chars(URL_SAFE, 22)}.{r.draw_chars(URL_SAFE, 43)}",),
+    "Twilio": (lambda r: f"S{'K'}{r.draw_chars(HEX, 32)}", lambda r: f"TWILIO_AUTH_{'TOKEN'}={r.draw_chars(HEX, 32)}"),
+    "Mailgun": (lambda r: f"ke{'y-'}{r.draw_chars(HEX, 32)}",),
+    "DigitalOcean": (lambda r: f"do{'p_v1_'}{r.draw_chars(HEX, 64)}",),
+    "Cloudflare": (lambda r: f"CLOUDFLARE_API_{'TOKEN'}: {r.draw_chars(URL_SAFE, 40)}",),
+    "Django": (
+        lambda r: f"SECRET_{'KEY'} = '{r.draw_chars(string.ascii_lowercase + string.digits + '!@#$%^&*(-_=+)', 50)}'",
+    ),
     "smaller ones": (
-        lambda r: f"pa{'t'}{r.of(LETTERS, 14)}.{r.of(HEX, 64)}",
-        lambda r: f"fig{'d_'}{r.of(URL_SAFE, 40)}",
-        lambda r: f"pu{'l-'}{r.of(HEX, 40)}",
-        lambda r: f"xkey{'sib-'}{r.of(HEX, 64)}-{r.of(LETTERS, 16)}",
-        lambda r: f"LT{'AI'}{r.of(LETTERS, 20)}",
-        lambda r: f"op{'s_'}eyJ{r.of(LETTERS, 300)}",
-        lambda r: f"CCI{'PAT_'}{r.of(LETTERS, 22)}_{r.of(HEX, 40)}",
-        lambda r: f"https://acme.blob.core.windows.net/backups?sp=r&si{'g='}{r.of(LETTERS, 43)}%3D",
-        lambda r: f"https://hooks.{'zapier'}.com/hooks/catch/{r.of('123456789', 7)}/{r.of(LETTERS, 7)}/",
+        lambda r: f"pa{'t'}{r.draw_chars(LETTERS, 14)}.{r.draw_chars(HEX, 64)}",
+        lambda r: f"fig{'d_'}{r.draw_chars(URL_SAFE, 40)}",
+        lambda r: f"pu{'l-'}{r.draw_chars(HEX, 40)}",
+        lambda r: f"xkey{'sib-'}{r.draw_chars(HEX, 64)}-{r.draw_chars(LETTERS, 16)}",
+        lambda r: f"LT{'AI'}{r.draw_chars(LETTERS, 20)}",
+        lambda r: f"op{'s_'}eyJ{r.draw_chars(LETTERS, 300)}",
+        lambda r: f"CCI{'PAT_'}{r.draw_chars(LETTERS, 22)}_{r.draw_chars(HEX, 40)}",
+        lambda r: f"https://acme.blob.core.windows.net/backups?sp=r&si{'g='}{r.draw_chars(LETTERS, 43)}%3D",
+        lambda r: (
+            f"https://hooks.{'zapier'}.com/hooks/catch/{r.draw_chars('123456789', 7)}/{r.draw_chars(LETTERS, 7)}/"
+        ),
     ),
     "databases": (
-        lambda r: f"postgres://app:{quote(r.of(PRINTED, 12), safe='')}@db.internal:5432/app",
-        lambda r: f"mongodb+srv://app:{r.of(LETTERS, 16)}@cluster0.mongodb.net",
-        lambda r: f"redis://default:{r.of(LETTERS + '!$&*', 12)}@cache.internal/0",
+        lambda r: f"postgres://app:{quote(r.draw_chars(PRINTED, 12), safe='')}@db.internal:5432/app",
+        lambda r: f"mongodb+srv://app:{r.draw_chars(LETTERS, 16)}@cluster0.mongodb.net",
+        lambda r: f"redis://default:{r.draw_chars(LETTERS + '!$&*', 12)}@cache.internal/0",
     ),
     "passwords": (
-        lambda r: f"DB_{'PASSWORD'}={r.of(LETTERS, 12)}",
-        lambda r: f"the {'password'} of the staging server is {r.of(LETTERS, 10)}",
+        lambda r: f"DB_{'PASSWORD'}={r.draw_chars(LETTERS, 12)}",
+        lambda r: f"the {'password'} of the staging server is {r.draw_chars(LETTERS, 10)}",
     ),
     "passwords in notes and files": (
-        lambda r: f"SMTP_{'PASS'}={r.of(LETTERS, 10)}",
-        lambda r: f"DB_{'PASS'}: '{r.of(LETTERS, 10)}'",
-        lambda r: f"{'pass'}: {r.of(LETTERS, 10)}",
-        lambda r: f"**{'Password'}:** {r.of(LETTERS, 10)}",
-        lambda r: f"**{'Password'}**: {r.of(LETTERS, 10)}",
-        lambda r: f"| {'password'} | {r.of(LETTERS, 10)} |",
-        lambda r: f"createdb --user app --{'password'} {r.of(LETTERS, 10)}",
-        lambda r: f"<{'password'}>{r.of(LETTERS, 10)}</{'password'}>",
-        lambda r: f"{'Passwort'}: {r.of(LETTERS, 10)}",
-        lambda r: f"{'password'}:\n  {r.of(LETTERS, 10)}\n",
+        lambda r: f"SMTP_{'PASS'}={r.draw_chars(LETTERS, 10)}",
+        lambda r: f"DB_{'PASS'}: '{r.draw_chars(LETTERS, 10)}'",
+        lambda r: f"{'pass'}: {r.draw_chars(LETTERS, 10)}",
+        lambda r: f"**{'Password'}:** {r.draw_chars(LETTERS, 10)}",
+        lambda r: f"**{'Password'}**: {r.draw_chars(LETTERS, 10)}",
+        lambda r: f"| {'password'} | {r.draw_chars(LETTERS, 10)} |",
+        lambda r: f"createdb --user app --{'password'} {r.draw_chars(LETTERS, 10)}",
+        lambda r: f"<{'password'}>{r.draw_chars(LETTERS, 10)}</{'password'}>",
+        lambda r: f"{'Passwort'}: {r.draw_chars(LETTERS, 10)}",
+        lambda r: f"{'password'}:\n  {r.draw_chars(LETTERS, 10)}\n",
     ),
     "passwords with symbols": (
-        lambda r: f"DB_{'PASSWORD'}={r.of(TYPED, 12)}",
-        lambda r: f"DB_{'PASSWORD'}={json.dumps(r.of(PRINTED, 16))}",
-        lambda r: json.dumps({"user": "app", "password": r.of(PRINTED, 12)}),
-        lambda r: f"the {'password'} of the staging server is {r.of(TYPED, 10)}",
+        lambda r: f"DB_{'PASSWORD'}={r.draw_chars(TYPED, 12)}",
+        lambda r: f"DB_{'PASSWORD'}={json.dumps(r.draw_chars(PRINTED, 16))}",
+        lambda r: json.dumps({"user": "app", "password": r.draw_chars(PRINTED, 12)}),
+        lambda r: f"the {'password'} of the staging server is {r.draw_chars(TYPED, 10)}",
     ),
 }
 
@@ -158,10 +172,10 @@ def messages(count: int = 1_000) -> Iterator[str]:
         words: dict[str, object] = {
             "name": generator.choice(_NAMES),
             "number": generator.randrange(10, 60),
-            "sha1": generator.of(HEX, 40),
-            "sha256": generator.of(HEX, 64),
-            "sri": generator.of(BASE64, 86),
-            "go": generator.of(BASE64, 43),
+            "sha1": generator.draw_chars(HEX, 40),
+            "sha256": generator.draw_chars(HEX, 64),
+            "sri": generator.draw_chars(BASE64, 86),
+            "go": generator.draw_chars(BASE64, 43),
         }
         yield "\n\n".join(generator.choice(part).format(**words) for part in (_SUBJECTS, _BODIES, _BODIES))
 
@@ -174,14 +188,14 @@ def sources(pattern: str) -> Iterator[tuple[str, str]]:
             yield str(path.relative_to(library)), path.read_text(errors="replace")
 
 
-def missed(service: str) -> list[str]:
+def find_misses(service: str) -> list[str]:
     """Return the texts in which the scanner misses the service's credential."""
     return [text for text in leaks(service) if not credentials.find(text)]
 
 
 def main() -> None:
     """Print the detection rate for each service, and the false positives."""
-    rates = {service: 100 - len(missed(service)) for service in SERVICES}
+    rates = {service: 100 - len(find_misses(service)) for service in SERVICES}
     for service, percent in rates.items():
         print(f"{service:22} {percent} of 100 found")
     print(f"all services: {sum(rates.values()) / len(rates):.1f}%")

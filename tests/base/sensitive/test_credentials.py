@@ -1,7 +1,7 @@
 """Detection of credentials in text."""
 
 import pytest
-from credential_corpus import BASE64, HEX, LETTERS, SERVICES, Maker, leaks, messages, missed, sources
+from credential_corpus import BASE64, HEX, LETTERS, SERVICES, Maker, find_misses, leaks, messages, sources
 from scan_time import assert_linear_time
 
 from cortex.base.sensitive import credentials
@@ -13,7 +13,7 @@ made = Maker(1)
 @pytest.mark.parametrize(
     ("kind", "text"),
     [
-        ("GitHub token", f"CI pushes with gh{'p_'}{made.of(LETTERS, 36)} since May"),
+        ("GitHub token", f"CI pushes with gh{'p_'}{made.draw_chars(LETTERS, 36)} since May"),
         ("password", "the password of the staging database is hunter2"),
         ("password", "The password was changed to hunter2."),
         ("password", 'config = {"password": "tr0ub4dor"}'),
@@ -28,10 +28,10 @@ made = Maker(1)
         ("password", "http://shop.internal/login?password=tr0ub4dor&next=/a"),
         ("password", "login(password=tr0ub4dor)||fail()"),
         ("password", "password=aK3)x9!Lm2"),
-        ("secret", f"client:secret: {made.of(LETTERS, 20)}"),
-        ("secret", f"account 123:secret: {made.of(LETTERS, 20)}"),
-        ("secret", f"app:secret:{made.of(LETTERS, 20)}"),
-        ("secret", f"secretsmanager: {made.of(LETTERS, 20)}"),
+        ("secret", f"client:secret: {made.draw_chars(LETTERS, 20)}"),
+        ("secret", f"account 123:secret: {made.draw_chars(LETTERS, 20)}"),
+        ("secret", f"app:secret:{made.draw_chars(LETTERS, 20)}"),
+        ("secret", f"secretsmanager: {made.draw_chars(LETTERS, 20)}"),
         ("password", "curl -s -u admin:tr0ub4dor https://ci.internal/job"),
         ("password", "mysql -u root -ptr0ub4dor shop"),
         ("password", "sshpass -p tr0ub4dor ssh ann@db"),
@@ -41,17 +41,17 @@ made = Maker(1)
         ("password", "**Passwort:**\n\n    tr0ub4dor"),
         ("password", "machine api.internal login ann password tr0ub4dor"),
         ("password", "the shop opens app:tr0ub4dor@tcp(db:3306)/shop"),
-        ("secret", f"auth_token: {made.of(HEX, 32)}"),
-        ("secret", f"staging takes the token {made.of(HEX, 32)}"),
-        ("secret", f"curl -H 'Authorization: Bearer {made.of(LETTERS, 20)}'"),
-        ("password in a URL", f"the queue is at amqp://app:{made.of(LETTERS, 9)}@queue.internal:5672"),
+        ("secret", f"auth_token: {made.draw_chars(HEX, 32)}"),
+        ("secret", f"staging takes the token {made.draw_chars(HEX, 32)}"),
+        ("secret", f"curl -H 'Authorization: Bearer {made.draw_chars(LETTERS, 20)}'"),
+        ("password in a URL", f"the queue is at amqp://app:{made.draw_chars(LETTERS, 9)}@queue.internal:5672"),
         ("password in a URL", "the cache is at redis://default:Pa$$w0rd9@cache.internal/0"),
         ("password in a URL", "the shop opens postgres://app:my%40pass1@db.internal/shop"),
-        ("random string", f"the staging key {made.of(LETTERS, 40)} still works"),
-        ("random string", f'{{"u":"https://api.internal/v1","k":"{made.of(LETTERS, 40)}"}}'),
+        ("random string", f"the staging key {made.draw_chars(LETTERS, 40)} still works"),
+        ("random string", f'{{"u":"https://api.internal/v1","k":"{made.draw_chars(LETTERS, 40)}"}}'),
         (
             "private key",
-            f"-----BEGIN RSA {'PRIVATE'} KEY-----\n{made.of(BASE64, 64)}\n-----END RSA {'PRIVATE'} KEY-----",
+            f"-----BEGIN RSA {'PRIVATE'} KEY-----\n{made.draw_chars(BASE64, 64)}\n-----END RSA {'PRIVATE'} KEY-----",
         ),
     ],
 )
@@ -75,8 +75,8 @@ def test_a_credential_is_found_with_its_kind(kind: str, text: str) -> None:
         "commit 3f786850e387550fdab836ed7e6dc881de23001b fixed src/cortex/memory/recall.py",
         "550e8400-e29b-41d4-a716-446655440000 is the id; DB_PASSWORD=${DB_PASSWORD} is set by the shell",
         "see https://docs.example.org/document/d/1BxiMVs0XRA5nFMdKvBdBZjgmUUqptlbs74OgVE2upms/edit",
-        f"the fingerprint is SHA256:{made.of(BASE64, 43)}, the image sha512-{made.of(BASE64, 86)}==",
-        f"ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAA{made.of(BASE64, 44)} ann@laptop",
+        f"the fingerprint is SHA256:{made.draw_chars(BASE64, 43)}, the image sha512-{made.draw_chars(BASE64, 86)}==",
+        f"ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAA{made.draw_chars(BASE64, 44)} ann@laptop",
         "all tests pass now on python3Beta; the first pass: 12 files; pass_context = jinja2.pass_context",
         "if password:\n    check2Factors(password)\nelse:\n    return None",
         "the password:\n  Ana2 keeps it\nDB_PASSWORD=\nDB_HOST=db1.internal\n",
@@ -96,7 +96,7 @@ def test_hashes_paths_code_and_talk_of_passwords_pass(text: str) -> None:
 
 @pytest.mark.parametrize("service", SERVICES)
 def test_nearly_all_credentials_of_each_kind_are_found(service: str) -> None:
-    left = missed(service)
+    left = find_misses(service)
 
     assert len(left) <= 5, left
 

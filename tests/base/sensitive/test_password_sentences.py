@@ -78,7 +78,7 @@ def test_identifiers_in_base64_pass() -> None:
 
 def test_base64_and_labels_hide_no_credential() -> None:
     login = base64.b64encode(b"admin:tr0ub4dor-2026").decode()
-    random = Maker(3).of(LETTERS, 40)
+    random = Maker(3).draw_chars(LETTERS, 40)
     texts = [f"Authorization: Basic {login}", f"password: {login}", f"session id: {random}", f"page_token={random}"]
 
     assert [text for text in texts if not credentials.find(text)] == []

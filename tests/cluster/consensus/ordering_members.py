@@ -139,7 +139,7 @@ class Members:
         self._opened.append(Member(self, name, folder))
         return self._opened[-1]
 
-    def found(self, member: Member) -> Member:
+    def create_cluster(self, member: Member) -> Member:
         self.id = secrets.token_hex(8)
         self.first = member
         self.run(lifecycle.prepare(member.direct_app.context))
@@ -161,7 +161,7 @@ class Members:
         del self.members[member.name]
 
     def form(self) -> list[Member]:
-        self.found(self.first)
+        self.create_cluster(self.first)
         self.join(self.open("n2"))
         self.join(self.open("n3"))
         return self.start()

@@ -184,7 +184,7 @@ def test_concurrent_key_creation_has_one_winner_and_all_revoke_it(cluster: Membe
 
 
 def test_keys_created_before_cluster_formation_reach_every_member(cluster: Members) -> None:
-    n1 = cluster.found(cluster.first)
+    n1 = cluster.create_cluster(cluster.first)
     n2 = cluster.open("n2")
     n2.call(r.CreateKey(name="me"))
     cluster.join(n2)
@@ -318,11 +318,11 @@ def test_etcd_data_loss_halts_all_until_the_longest_log_restarts(cluster: Member
         with pytest.raises(Unavailable, match="longest votes log"):
             node.vote()
         cluster.leave(node)
-    cluster.found(n1)
+    cluster.create_cluster(n1)
     with pytest.raises(Conflict, match="entries that the cluster lacks"):
         cluster.join(n2)
     cluster.leave(n1)
-    cluster.found(n2)
+    cluster.create_cluster(n2)
     cluster.join(n1)
     cluster.join(n3)
     cluster.start()
@@ -370,7 +370,7 @@ def test_member_with_clock_skew_refuses_votes_but_replicates(cluster: Members) -
 
 
 def test_database_with_own_votes_must_discard_them_to_join(cluster: Members) -> None:
-    cluster.found(cluster.first)
+    cluster.create_cluster(cluster.first)
     other = cluster.open("n2")
     other.vote(reason="mine")
     other.call(r.VerifyVotes())

@@ -11,7 +11,7 @@ from cortex.errors import Conflict, Invalid, NotFound
 pytestmark = pytest.mark.slow
 
 
-def listed(site: Site, **fields: bool) -> list[str]:
+def list_contents(site: Site, **fields: bool) -> list[str]:
     return sorted(fact.content for fact in site.call(ask.ListFacts(**fields)).facts)
 
 
@@ -27,7 +27,7 @@ def test_a_device_with_a_write_key_replaces_and_pins(laptop: Site, hub: Site) ->
 
     new = laptop.store("We moved to PostgreSQL", replaces=olds)
     laptop.sync()
-    assert [new.content] == listed(hub) == listed(hub, pinned=True)
+    assert [new.content] == list_contents(hub) == list_contents(hub, pinned=True)
     assert chain(hub, olds[1]) == ([], [new.content])
 
     search = ask.SearchFacts(query="PostgreSQL")
@@ -47,7 +47,7 @@ def test_a_chain_crosses_the_two_files(sites: Sites) -> None:
 
     second, again = (site.store("A quokka runs it", private=True, replaces=[first.id[-8:]]) for _ in range(2))
     assert again.id == second.id
-    assert listed(site, pinned=True) == ["A quokka runs it"]
+    assert list_contents(site, pinned=True) == ["A quokka runs it"]
     with pytest.raises(Conflict, match="already replaced"):
         site.store("A wombat runs it", private=True, replaces=[first.id])
     with pytest.raises(Conflict, match="already replaced"):
@@ -58,7 +58,7 @@ def test_a_chain_crosses_the_two_files(sites: Sites) -> None:
         site.call(ask.StoreFacts(facts=[ask.NewFact(content="Nobody runs it", replaces=[third.id])]))
     site.call(ask.ReviseFact(id=fourth.id, replaces=[third.id]))
 
-    assert [fourth.content] == listed(site) == listed(site, pinned=True)
+    assert [fourth.content] == list_contents(site) == list_contents(site, pinned=True)
     assert chain(site, first.id) == ([], [second.content, third.content, fourth.content])
     assert chain(site, fourth.id) == ([third.content, second.content, first.content], [])
     shared = b"".join(path.read_bytes() for path in (site.db, Path(f"{site.db}-wal")) if path.exists())

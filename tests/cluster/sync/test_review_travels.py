@@ -29,7 +29,7 @@ def kinds(site: Site) -> list[str]:
     return [item.kind for item in site.call(ask.ListReview()).items]
 
 
-def later(site: Site) -> list[str]:
+def list_later_facts(site: Site) -> list[str]:
     hits = site.call(ask.SearchFacts(query="nightly backup Frankfurt")).hits
     return [one.content for hit in hits for one in hit.later]
 
@@ -43,14 +43,14 @@ def dismiss_all(site: Site) -> None:
     for kind, action in DISMISSALS.items():
         decide(site, kind, action)
     assert kinds(site) == []
-    assert later(site) == []
+    assert list_later_facts(site) == []
 
 
 def fill(site: Site, **fields: object) -> list[str]:
     """Store an update, a duplicate and a status line, and dismiss them all."""
     ids = [site.store(text, **fields).id for text in (OLD, NEW, PLAIN, f"Note: {PLAIN}.", STATUS)]
     assert {*kinds(site)} == {*DISMISSALS}
-    assert later(site) == [NEW]
+    assert list_later_facts(site) == [NEW]
     dismiss_all(site)
     return ids
 
@@ -76,19 +76,19 @@ def test_a_decision_and_its_undo_reach_the_other_device(sites: Sites, hub: Site)
     laptop.sync()
     desktop.sync()
     assert kinds(desktop)[0] == "update"
-    assert later(desktop) == [NEW]
+    assert list_later_facts(desktop) == [NEW]
 
     decide(laptop, "update", "both")
     laptop.sync()
     desktop.sync()
     assert kinds(desktop) == ["new", "new"]
-    assert later(desktop) == []
+    assert list_later_facts(desktop) == []
 
     assert desktop.call(ask.UndoReview()).ok
     desktop.sync()
     laptop.sync()
     assert kinds(laptop)[0] == "update"
-    assert later(laptop) == [NEW]
+    assert list_later_facts(laptop) == [NEW]
 
 
 def test_a_backup_has_the_decisions(sites: Sites, tmp_path: Path) -> None:
@@ -103,7 +103,7 @@ def test_a_backup_has_the_decisions(sites: Sites, tmp_path: Path) -> None:
     restored = sites("new")
     assert site.texts() == restored.texts()
     assert kinds(restored) == []
-    assert later(restored) == []
+    assert list_later_facts(restored) == []
 
 
 @pytest.mark.parametrize("form", ["jsonl", "csv", "markdown", "file"])
@@ -119,7 +119,7 @@ def test_decisions_survive_two_exports(sites: Sites, form: str) -> None:
 
         assert len(site.texts()) == 5
         assert kinds(site) == []
-        assert later(site) == []
+        assert list_later_facts(site) == []
         assert entries == site.column("SELECT count(*) FROM transactions")
         assert all(list(fact.meta) == ["imported"] for fact in site.call(ask.ListFacts()).facts)
         assert site.call(ask.VerifyLedger()).ok
@@ -139,7 +139,7 @@ def test_a_dismissed_link_crosses_projects_and_files(sites: Sites, form: str, fi
 
     assert len(other.call(ask.SearchFacts(query="backup")).hits) == 2
     assert kinds(other) == []
-    assert later(other) == []
+    assert list_later_facts(other) == []
 
 
 def test_dismissed_link_transfers_to_the_surviving_duplicate(sites: Sites) -> None:
@@ -155,7 +155,7 @@ def test_dismissed_link_transfers_to_the_surviving_duplicate(sites: Sites) -> No
 
     assert other.texts() == [f"Note: {NEW}.", OLD]
     assert kinds(other) == []
-    assert later(other) == []
+    assert list_later_facts(other) == []
 
 
 def test_an_old_export_does_not_repeat_an_undone_decision(sites: Sites) -> None:
@@ -169,7 +169,7 @@ def test_an_old_export_does_not_repeat_an_undone_decision(sites: Sites) -> None:
     load(site, path)
 
     assert kinds(site)[0] == "update"
-    assert later(site) == [NEW]
+    assert list_later_facts(site) == [NEW]
 
 
 def test_a_fact_that_changed_since_its_review_arrives_unreviewed(sites: Sites) -> None:
@@ -197,7 +197,7 @@ def test_a_write_key_imports_no_decisions(sites: Sites) -> None:
 
     assert any("review decisions were not imported" in notice for notice in report.files[0].notices)
     assert kinds(other) == ["update", "duplicates", "junk"]
-    assert later(other) == [NEW]
+    assert list_later_facts(other) == [NEW]
 
 
 @pytest.mark.parametrize("form", ["jsonl", "file"])
@@ -250,7 +250,7 @@ def test_decisions_move_into_the_private_file(sites: Sites, hub: Site) -> None:
 
     assert site.texts() == []
     assert kinds(site) == []
-    assert later(site) == []
+    assert list_later_facts(site) == []
 
 
 @pytest.mark.parametrize("projects", [("user", "work"), ("work", "user")])
@@ -265,7 +265,7 @@ def test_a_link_stays_dismissed_when_one_fact_becomes_private(sites: Sites, proj
 
     assert len(site.texts()) == 1
     assert kinds(site) == []
-    assert later(site) == []
+    assert list_later_facts(site) == []
 
 
 def test_decisions_follow_a_shared_fact(sites: Sites) -> None:
@@ -274,5 +274,5 @@ def test_decisions_follow_a_shared_fact(sites: Sites) -> None:
         site.call(ask.SharePrivate(ids=[fact_id]))
 
         assert kinds(site) == []
-        assert later(site) == []
+        assert list_later_facts(site) == []
     assert len(site.texts()) == 5

@@ -16,7 +16,7 @@ pytestmark = pytest.mark.slow
 
 
 @pytest.fixture(autouse=True)
-def _unchecked(monkeypatch: pytest.MonkeyPatch) -> None:
+def _no_removal_check(monkeypatch: pytest.MonkeyPatch) -> None:
     async def skip_check(*_: object, **__: object) -> str:
         return ""
 

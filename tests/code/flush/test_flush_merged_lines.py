@@ -15,7 +15,7 @@ REST = "\nx = 1\ny = 2\n"
 
 
 @pytest.fixture
-def resolved(shop: Repository) -> Repository:
+def resolved_shop(shop: Repository) -> Repository:
     edit(shop, {"a.py": "import os\nimport re\n" + REST})
     shop.write({"a.py": "import os\nimport sys\n" + REST})
     shop.ask(ResolveFlush(tree="draft"))
@@ -23,24 +23,26 @@ def resolved(shop: Repository) -> Repository:
 
 
 @pytest.mark.parametrize(("command", "outcome"), [("exit 0", "passed"), ("exit 1", "failed")])
-def test_flush_reports_the_check_of_merged_lines(resolved: Repository, command: str, outcome: str) -> None:
-    resolved.ask(SetCommand(name="test", command=command))
-    text = "\n".join(format_flush(resolved.ask(RunFlush(tree="draft", checks=("test",)))))
+def test_flush_reports_the_check_of_merged_lines(resolved_shop: Repository, command: str, outcome: str) -> None:
+    resolved_shop.ask(SetCommand(name="test", command=command))
+    text = "\n".join(format_flush(resolved_shop.ask(RunFlush(tree="draft", checks=("test",)))))
 
     assert f"a.py:2-3: Cortex resolved a conflict that git could not; the check {outcome}" in text
 
 
-def test_merged_lines_follow_edits_until_they_are_flushed(resolved: Repository) -> None:
-    edit(resolved, {"a.py": "import abc\nimport os\nimport re\nimport sys\n" + REST})
-    assert resolved.ask(RunFlush(tree="draft")).auto_resolved == [AutoResolution("a.py", (LineSpan(3, 2),))]
+def test_merged_lines_follow_edits_until_they_are_flushed(resolved_shop: Repository) -> None:
+    edit(resolved_shop, {"a.py": "import abc\nimport os\nimport re\nimport sys\n" + REST})
+    assert resolved_shop.ask(RunFlush(tree="draft")).auto_resolved == [AutoResolution("a.py", (LineSpan(3, 2),))]
 
-    edit(resolved, {"a.py": "import re\n"})
-    assert resolved.ask(PreviewFlush(tree="draft")).auto_resolved == []
+    edit(resolved_shop, {"a.py": "import re\n"})
+    assert resolved_shop.ask(PreviewFlush(tree="draft")).auto_resolved == []
 
 
 @pytest.mark.parametrize(("use", "files"), [("merge", 1), ("tree", 1), ("target", 0)])
-def test_merged_lines_survive_a_second_resolution(resolved: Repository, use: str, files: int) -> None:
-    resolved.write({"a.py": "import os\nimport sys\n" + REST + "z = 3\n"})
-    resolved.ask(ResolveFlush(tree="draft", use=use))
+def test_merged_lines_survive_a_second_resolution(resolved_shop: Repository, use: str, files: int) -> None:
+    resolved_shop.write({"a.py": "import os\nimport sys\n" + REST + "z = 3\n"})
+    resolved_shop.ask(ResolveFlush(tree="draft", use=use))
 
-    assert resolved.ask(RunFlush(tree="draft")).auto_resolved == [AutoResolution("a.py", (LineSpan(2, 2),))] * files
+    assert (
+        resolved_shop.ask(RunFlush(tree="draft")).auto_resolved == [AutoResolution("a.py", (LineSpan(2, 2),))] * files
+    )

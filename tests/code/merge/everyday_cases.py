@@ -11,7 +11,7 @@ def place(head: str, tail: str = "", line: str = "{}\n") -> Callable[[str, str],
     return lambda ours, theirs: f"{head}«¦{line.replace('{}', ours)}¦{line.replace('{}', theirs)}»{tail}"
 
 
-def listed(head: str, tail: str = "]\n") -> Callable[[str, str], str]:
+def place_in_list(head: str, tail: str = "]\n") -> Callable[[str, str], str]:
     return place(head, tail, "    {},\n")
 
 
@@ -23,7 +23,7 @@ jest = place(
     'describe("cart", () => {\n  it("is empty", () => {\n    expect(size()).toBe(0);\n  });\n', "});\n", "\n  {}\n"
 )
 express = place('const app = express();\napp.get("/", home);\n', "app.listen(3000);\n")
-django = listed('urlpatterns = [\n    path("", views.home),\n')
+django = place_in_list('urlpatterns = [\n    path("", views.home),\n')
 go = place('package a\n\nfunc f(r *E) {\n\tr.GET("/", home)\n', "}\n", "\t{}\n")
 init = place(
     "class A:\n    def __init__(self, db):\n        self.db = db\n", "\n    def f(self): ...\n", "        {}\n"
@@ -60,7 +60,7 @@ table = place(
     "\t}\n\trun(tests)\n}\n",
     "\t\t{},\n",
 )
-parametrize = listed('@pytest.mark.parametrize("a, b", [\n    (1, 2),\n', "])\ndef test_f(a, b): ...\n")
+parametrize = place_in_list('@pytest.mark.parametrize("a, b", [\n    (1, 2),\n', "])\ndef test_f(a, b): ...\n")
 changelog = place("# Changelog\n\n## Unreleased\n\n- Add login\n", "\n## 1.0.0\n\n- First release\n")
 sections = place("# Tool\n\n## Install\n\nRun it.\n\n", "## License\n\nMIT\n", "{}\n\n")
 rows = place("| Name | Use |\n|---|---|\n| `A` | first |\n", "\nText.\n")
@@ -92,7 +92,7 @@ HARMLESS = {
     "table/a_test.go": table('{name: "b", in: 2}', '{name: "c", in: 2}'),
     "table/test_a.py": parametrize("(2, 4)", "(3, 6)"),
     "table with remarks/test_a.py": place("CASES = [\n    (1, 2),\n", "]\n", "    {}\n")("(2, 4),  # even", "(3, 6),  # odd"),
-    "table/a.test.js": listed("it.each([\n    [1, 2],\n", '])("a", f);\n')("[2, 4]", "[3, 6]"),
+    "table/a.test.js": place_in_list("it.each([\n    [1, 2],\n", '])("a", f);\n')("[2, 4]", "[3, 6]"),
     "table/A.cs": place("class A {\n  [Theory]\n  [InlineData(1, 2)]\n", "  void F(int a, int b) {}\n}\n", "  [InlineData({})]\n")("2, 4", "3, 6"),
     "routes/a.js": express('app.get("/users/:id", auth, show);', 'app.get("/orders/new", (req, res) => res.end());'),
     "verbs/a.js": express('app.get("/users", list);', 'app.post("/users", create);'),
@@ -109,7 +109,7 @@ HARMLESS = {
     "routes/a.kt": place('fun Application.f() {\n    routing {\n        get("/") { a() }\n', "    }\n}\n", '        get("/{}") { b() }\n')("b", "c"),
     "routes/a.rs": axum('.route("/a", get(a))', '.route("/b", post(b))'),
     "routes/a.tsx": jsx('<Route path="/a" element={<A />} />', '<Route path="/b" element={<B />} />'),
-    "route objects/a.ts": listed('const routes = [\n    { path: "", component: Home },\n')('{ path: "a", component: A }', '{ path: "b/:id", component: B }'),
+    "route objects/a.ts": place_in_list('const routes = [\n    { path: "", component: Home },\n')('{ path: "a", component: A }', '{ path: "b/:id", component: B }'),
     "links/a.tsx": jsx('<li><Link to="/a">A</Link></li>', '<li><Link to="/b">B</Link></li>'),
     "links/a.html": place('<ul>\n  <li><a href="/">Home</a></li>\n', "</ul>\n", '  <li><a href="/{}">{}</a></li>\n')("a", "b"),
     "services/Program.cs": csharp("builder.Services.AddScoped<IA, A>();", "builder.Services.AddSingleton<IB, B>();"),
@@ -121,8 +121,8 @@ HARMLESS = {
     "admin/a.py": lines("admin.site.register(A)")("admin.site.register(B, BAdmin)", "admin.site.register(C)"),
     "map entries/A.java": java('handlers.put("a", new B());', 'handlers.put("b", new C());'),
     "map entries/a.py": lines("H = {}")('H["a"] = a', 'H["b"] = b'),
-    "map entries/a.kt": listed('val m = mapOf(\n    "a" to 1,\n', ")\n")('"b" to 2', '"c" to 3'),
-    "map entries/A.cs": listed('class A { D d = new D {\n    ["a"] = 1,\n', "}; }\n")('["b"] = 2', '["c"] = 3'),
+    "map entries/a.kt": place_in_list('val m = mapOf(\n    "a" to 1,\n', ")\n")('"b" to 2', '"c" to 3'),
+    "map entries/A.cs": place_in_list('class A { D d = new D {\n    ["a"] = 1,\n', "}; }\n")('["b"] = 2', '["c"] = 3'),
     "events/a.js": script('socket.on("join", join);', 'socket.on("leave", leave);'),
     "associations/user.rb": model("has_many :orders", "validates :email, presence: true"),
     "exports/a.js": lines("exports.a = a;")("exports.b = b;", "exports.c = function () {};"),
@@ -142,8 +142,8 @@ HARMLESS = {
     "cases/a.c": place("void f(int x) {\n  switch (x) {\n  case A: a(); break;\n", "  }\n}\n", "  case {}: g(); break;\n")("B", "C"),
     "cases/A.java": place("class A { int f() { return switch (x) {\n  case A -> 1;\n", "}; } }\n", "  case {} -> 2;\n")("B", "C, D"),
     "cases/A.cs": place("class A { void F() { switch (x) {\n  case E.A: break;\n", "} } }\n", "  case E.{}:\n    G();\n    break;\n")("B", "C"),
-    "arms/A.cs": listed("class A { int F() => x switch {\n    E.A => 1,\n", "    _ => 0\n}; }\n")("E.B => 2", "E.C => 3"),
-    "arms/a.php": listed("<?php\n$y = match ($x) {\n    'a' => 1,\n", "};\n")("'b' => 2", "'c', 'd' => 3"),
+    "arms/A.cs": place_in_list("class A { int F() => x switch {\n    E.A => 1,\n", "    _ => 0\n}; }\n")("E.B => 2", "E.C => 3"),
+    "arms/a.php": place_in_list("<?php\n$y = match ($x) {\n    'a' => 1,\n", "};\n")("'b' => 2", "'c', 'd' => 3"),
     "arms/a.rs": arms("E::B(n) => n,", "E::C { .. } | E::D => {\n            3\n        }"),
     "arms/a.kt": when("is E.B -> 2", "E.C -> 3"),
     "arms/a.py": match('case "b" | "c"', 'case "d"'),
@@ -153,10 +153,10 @@ HARMLESS = {
     "functions/a.sh": lines("set -e")("b() {\n  x\n}", "c() {\n  y\n}"),
     "macros/a.h": lines("#define A 1")("#define B 2", "#define C 3"),
     "constants/a.go": place('package a\n\nconst (\n\tA = "a"\n', ")\n", "\t{}\n")('B = "b"', 'C Kind = "c"'),
-    "command table/a.c": listed('struct command commands[] = {\n    {"a", a},\n', "    {NULL, NULL}\n};\n")('{"b", b}', '{"c", c}'),
-    "apps/settings.py": listed('INSTALLED_APPS = [\n    "a",\n')('"b"', '"c"'),
+    "command table/a.c": place_in_list('struct command commands[] = {\n    {"a", a},\n', "    {NULL, NULL}\n};\n")('{"b", b}', '{"c", c}'),
+    "apps/settings.py": place_in_list('INSTALLED_APPS = [\n    "a",\n')('"b"', '"c"'),
     "modules/a.ts": "@Module({ imports: [A«¦, B¦, C»] })\nclass M {}\n",
-    "menu/a.ts": listed('export const navItems = [\n    { label: "A", href: "/a" },\n')('{ label: "B", href: "/b" }', '{ label: "C", href: "/c" }'),
+    "menu/a.ts": place_in_list('export const navItems = [\n    { label: "A", href: "/a" },\n')('{ label: "B", href: "/b" }', '{ label: "C", href: "/c" }'),
     "requirements/setup.py": 'setup(install_requires=["a"«¦, "b>=1"¦, "c>=1"»])\n',
     "members/Cargo.toml": '[workspace]\nmembers = ["a"«¦, "b"¦, "c"»]\n',
     "includes/tsconfig.json": '{"include": ["a"«¦, "b"¦, "c"»]}\n',
@@ -268,9 +268,9 @@ CLASHING = {
     "classes/a.rb": ruby_case("when Numeric then 2", "when Integer then 3"),
     "pattern/a.sh": place("case $1 in\n  a) a ;;\n", "esac\n", "  {}) g ;;\n")("b*", "build"),
     "one value/a.h": lines("#define A 1")("#define B 2", "#define C 2"),
-    "middleware/settings.py": listed('MIDDLEWARE = [\n    "a",\n')('"b"', '"c"'),
-    "unknown list/a.py": listed('THINGS = [\n    "a",\n')('"b"', '"c"'),
-    "one id/a.ts": listed('const tools = [\n    { id: 1, name: "a" },\n')('{ id: 2, name: "b" }', '{ id: 2, name: "c" }'),
+    "middleware/settings.py": place_in_list('MIDDLEWARE = [\n    "a",\n')('"b"', '"c"'),
+    "unknown list/a.py": place_in_list('THINGS = [\n    "a",\n')('"b"', '"c"'),
+    "one id/a.ts": place_in_list('const tools = [\n    { id: 1, name: "a" },\n')('{ id: 2, name: "b" }', '{ id: 2, name: "c" }'),
     "two versions/setup.py": 'setup(install_requires=["a"«¦, "B_c>=2"¦, "b-c<2"»])\n',
     "negation/package.json": '{"files": ["a"«¦, "b"¦, "!b/c"»]}\n',
     "one key of a new section/a.json": '{"a": 1«¦, "s": {"b": 1}¦, "s": {"b": 2, "c": 1}»}\n',

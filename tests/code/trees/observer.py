@@ -56,10 +56,10 @@ class Observer:
     def names(self, tree: str | None = None) -> list[str]:
         return self.ask(lambda view: list(view.list_unit_names()), tree)
 
-    def changed(self, tree: str | None = None) -> list[str]:
+    def list_changes(self, tree: str | None = None) -> list[str]:
         return self.ask(lambda view: [change.path for change in self.workspace.changes(view.tree)], tree)
 
-    def skipped(self) -> dict[str, str]:
+    def list_skipped(self) -> dict[str, str]:
         return self.ask(lambda view: {file.path: file.reason for file in view.skipped()})
 
     def describe(self, tree: str | None = None) -> str:

@@ -90,7 +90,7 @@ def test_blob_ids_are_those_of_a_sha256_repository(repository: Repository, obser
     repository.write({"a.py": define("one")}).commit()
 
     assert repository.git("rev-parse", "HEAD:a.py") == observer.ask(lambda view: view.files["a.py"].blob)
-    assert observer.changed() == []
+    assert observer.list_changes() == []
     assert observer.names("HEAD") == ["one"]
 
 
@@ -113,7 +113,7 @@ def test_files_outside_a_sparse_checkout_are_not_deleted(repository: Repository,
     repository.git("sparse-checkout", "set", "--sparse-index", "in")
 
     assert observer.files() == ["in/a.txt"]
-    assert observer.changed() == []
+    assert observer.list_changes() == []
     assert observer.seen == []
     assert "1 file outside the sparse checkout" in observer.describe()
 
@@ -136,14 +136,14 @@ def test_a_submodule_is_source_where_it_is_checked_out(repository: Repository, o
     repository.commit().git(*submodule, "deinit", "vendor")
     other = repository.add_worktree("other")
     assert observer.names("other") == []
-    assert observer.changed("other") == []
+    assert observer.list_changes("other") == []
 
     other.git(*submodule, "update", "--init")
     other.write({"vendor/new.py": define("added"), "vendor/a.log": ""})
 
     assert observer.names("other") == ["added", "shared"]
-    assert observer.changed("other") == ["vendor/new.py"]
-    assert observer.changed() == []
+    assert observer.list_changes("other") == ["vendor/new.py"]
+    assert observer.list_changes() == []
     assert observer.names("HEAD") == ["shared"]
     assert "1 submodule not checked out" in observer.describe()
 
@@ -159,8 +159,8 @@ def test_converted_files_are_unchanged_and_no_filter_runs(repository: Repository
 
     repository.write({"b.txt": "edited\r\n", "lfs.bin": "data"})
 
-    assert observer.changed() == ["b.txt"]
-    assert observer.skipped() == {"lfs.py": "lfs_pointer"}
+    assert observer.list_changes() == ["b.txt"]
+    assert observer.list_skipped() == {"lfs.py": "lfs_pointer"}
     assert observer.ask(lambda view: view.read("a.txt")) == b"a\r\n"
     assert "ran" not in observer.files()
     assert git_index == (repository.root / ".git/index").read_bytes()
@@ -190,11 +190,11 @@ def test_odd_names_are_included_and_pipes_are_skipped(repository: Repository, ob
     repository.write(dict.fromkeys([*odd, os.fsdecode(b"\xff.py")], "1"))
     os.mkfifo(repository.root / "pipe.py")
     assert observer.files() == odd
-    assert observer.skipped() == {"\\xff.py": "invalid_name"}
+    assert observer.list_skipped() == {"\\xff.py": "invalid_name"}
 
     repository.commit().write(dict.fromkeys(odd, "2"))
 
-    assert odd == observer.changed()
+    assert odd == observer.list_changes()
 
 
 def test_an_unreadable_file_is_named_and_not_taken_for_deleted(
@@ -206,8 +206,8 @@ def test_an_unreadable_file_is_named_and_not_taken_for_deleted(
     repository.write({"a.py": define("one")}).commit()
     with monkeypatch.context() as patch:
         patch.setattr(blobs, "read_content", refuse)
-        assert observer.skipped() == {"a.py": "unreadable"}
-        assert observer.changed() == []
+        assert observer.list_skipped() == {"a.py": "unreadable"}
+        assert observer.list_changes() == []
         assert observer.seen == []
 
     (repository.root / "a.py").chmod(0o644)
@@ -220,7 +220,7 @@ def test_files_that_are_not_parsed_are_tracked_and_named(repository: Repository,
     repository.write({"a.png": b"\0", "LICENSE": "text", "tool": "#!/usr/bin/env python3\n" + define("main")})
     os.truncate(repository.root / "huge.py", blobs.CONTENT_BYTES_MAX + 1)
 
-    assert observer.skipped() == {
+    assert observer.list_skipped() == {
         "big.py": "too_large",
         "huge.py": "too_large",
         "a.js": "minified",

@@ -58,7 +58,7 @@ def test_a_watched_tree_looks_only_at_what_changed(
 
         repository.write({"7/a.txt": "edited"})
 
-        assert ["7/a.txt"] == observer.changed() == looked_at
+        assert ["7/a.txt"] == observer.list_changes() == looked_at
 
 
 def test_a_flood_of_events_leads_to_a_scan(repository: Repository, observer: Observer) -> None:

@@ -29,7 +29,7 @@ pytestmark = pytest.mark.slow
 
 
 @pytest.fixture
-def watched(tmp_path):
+def watched_repo(tmp_path):
     with CodeHome(tmp_path / "home", code_worker="on") as home:
         repository = Repository(tmp_path / "shop", home).write({"a": "a", "src/b": "b"}).commit()
         repository.ask(jobs.ShowVersionsStatus())
@@ -53,18 +53,21 @@ def wait_until_kept(repository, content):
 
 # An hour of two agents is a step every ten seconds each.
 @pytest.mark.parametrize("steps", [25, pytest.param(360, marks=pytest.mark.soak)])
-def test_every_version_of_two_careless_agents_can_be_restored(watched, tmp_path, steps):
+def test_every_version_of_two_careless_agents_can_be_restored(watched_repo, tmp_path, steps):
     rng = random.Random(2)
     versions = []
-    agents = [watched.add_worktree("one"), watched.add_worktree("two", watched.root / ".claude/worktrees/two")]
+    agents = [
+        watched_repo.add_worktree("one"),
+        watched_repo.add_worktree("two", watched_repo.root / ".claude/worktrees/two"),
+    ]
     for step in range(steps):
         written = []
         for place, agent in enumerate(agents):
             path = rng.choice(["a", "src/b", "src/new/c", "d"])
             act = rng.randrange(14)
             if act == 0:
-                watched.git("worktree", "remove", "--force", str(agent.root))
-                agents[place] = watched.add_worktree(f"task-{step}-{place}", rng.choice([agent.root, None]))
+                watched_repo.git("worktree", "remove", "--force", str(agent.root))
+                agents[place] = watched_repo.add_worktree(f"task-{step}-{place}", rng.choice([agent.root, None]))
             elif act == 1:
                 (agent.root / path).unlink(missing_ok=True)
             elif act < 5:
@@ -74,24 +77,24 @@ def test_every_version_of_two_careless_agents_can_be_restored(watched, tmp_path,
             else:
                 written.append((str(agent.root), path, rng.randbytes(500)))
                 agent.write({path: written[-1][2]})
-        versions += [(*each, wait_until_kept(watched, each[2])) for each in written]
+        versions += [(*each, wait_until_kept(watched_repo, each[2])) for each in written]
     for agent in agents:
-        watched.git("worktree", "remove", "--force", str(agent.root))
+        watched_repo.git("worktree", "remove", "--force", str(agent.root))
 
     for place, (root, path, content, number) in enumerate(versions):
         folder = tmp_path / "restored" / str(place)
-        watched.ask(jobs.RestoreFiles(source=root, path=path, version=number, folder=str(folder)))
+        watched_repo.ask(jobs.RestoreFiles(source=root, path=path, version=number, folder=str(folder)))
         assert content == (folder / path).read_bytes()
 
 
-def test_a_new_worker_watches_again_and_waits_for_no_job(watched):
-    watched.home.close()
-    watched.home.ask(ListWorkspaces())
+def test_a_new_worker_watches_again_and_waits_for_no_job(watched_repo):
+    watched_repo.home.close()
+    watched_repo.home.ask(ListWorkspaces())
 
-    with hold_lock(find_folder(watched) / "scan.lock"):
-        numbers = [wait_until_kept(watched.write({"a": content}), content) for content in (b"\0one", b"\0two")]
+    with hold_lock(find_folder(watched_repo) / "scan.lock"):
+        numbers = [wait_until_kept(watched_repo.write({"a": content}), content) for content in (b"\0one", b"\0two")]
 
-    assert base64.b64decode(watched.ask(jobs.ReadFile(path="a", version=numbers[0])).content) == b"\0one"
+    assert base64.b64decode(watched_repo.ask(jobs.ReadFile(path="a", version=numbers[0])).content) == b"\0one"
 
 
 def test_worktrees_beyond_the_open_ones_are_scanned_in_turn(repository, monkeypatch):
@@ -108,18 +111,18 @@ def test_worktrees_beyond_the_open_ones_are_scanned_in_turn(repository, monkeypa
         threads.stop()
 
 
-def test_killed_worker_restarts_automatically_but_stopped_one_does_not(watched):
-    files = WorkerFiles(watched.home.settings.code_folder)
+def test_killed_worker_restarts_automatically_but_stopped_one_does_not(watched_repo):
+    files = WorkerFiles(watched_repo.home.settings.code_folder)
 
     os.kill(int(re.findall(r"process (\d+): started", files.log.read_text())[-1]), signal.SIGKILL)
 
-    assert wait_until_kept(watched.write({"a": b"after the kill"}), b"after the kill")
-    watched.home.close()
+    assert wait_until_kept(watched_repo.write({"a": b"after the kill"}), b"after the kill")
+    watched_repo.home.close()
     assert not keeper.was_killed(files)
 
 
 @pytest.fixture
-def polled(repository):
+def manual_watcher(repository):
     """A watcher that the test polls itself."""
     repository.write({"a": "committed"}).commit().ask(jobs.ListFiles())
     folder = find_folder(repository)
@@ -130,7 +133,7 @@ def polled(repository):
             yield polling
 
 
-def test_edits_during_the_first_scan_of_a_new_worktree_are_kept(repository, polled, monkeypatch):
+def test_edits_during_the_first_scan_of_a_new_worktree_are_kept(repository, manual_watcher, monkeypatch):
     task = repository.add_worktree("task")
     refresh = DiskTree.refresh
     drafts = ["third", "second", "first"]
@@ -148,12 +151,12 @@ def test_edits_during_the_first_scan_of_a_new_worktree_are_kept(repository, poll
         patch.setattr(DiskTree, "refresh", scan_slowly)
         deadline = time.monotonic() + 120
         while drafts and time.monotonic() < deadline:
-            polled.poll()
+            manual_watcher.poll()
 
     assert [task.ask(jobs.ReadFile(path="draft", version=number)).content for number in (1, 2)] == ["first", "second"]
 
 
-def test_a_first_scan_waits_for_a_job_while_edits_are_kept(repository, polled, monkeypatch):
+def test_a_first_scan_waits_for_a_job_while_edits_are_kept(repository, manual_watcher, monkeypatch):
     if find_file_system(repository.root) not in _LOCAL_FILE_SYSTEMS:
         pytest.skip("needs a change feed")
     monkeypatch.setattr(early_edits, "_POSTPONE_SECONDS_MAX", 3_600)
@@ -161,20 +164,20 @@ def test_a_first_scan_waits_for_a_job_while_edits_are_kept(repository, polled, m
     refresh = DiskTree.refresh
     scanned = []
     monkeypatch.setattr(DiskTree, "refresh", lambda tree, *rest: scanned.append(tree.root) or refresh(tree, *rest))
-    while polled.count < 2:
-        polled.poll(lambda: True)
+    while manual_watcher.count < 2:
+        manual_watcher.poll(lambda: True)
 
     for draft in ("first", "second"):
         os.utime(task.write({"draft": draft}).root / "draft", (0, 0))
-        polled.poll(lambda: True)
+        manual_watcher.poll(lambda: True)
     assert task.root not in scanned
-    polled.poll()
+    manual_watcher.poll()
 
     assert task.root in scanned
     assert task.ask(jobs.ReadFile(path="draft", version=1)).content == "first"
 
 
-def test_write_in_an_idle_worktree_is_recorded_immediately(repository, polled, monkeypatch):
+def test_write_in_an_idle_worktree_is_recorded_immediately(repository, manual_watcher, monkeypatch):
     if find_file_system(repository.root) not in _LOCAL_FILE_SYSTEMS:
         pytest.skip("needs a change feed")
     for name, value in {"OPEN_WORKTREES_MAX": 2, "_TURN_SECONDS": 0, "_REST_FACTOR": 1e-9}.items():
@@ -182,13 +185,13 @@ def test_write_in_an_idle_worktree_is_recorded_immediately(repository, polled, m
     repository.write({"src/deep/b": "committed"}).commit()
     trees = [repository, *map(repository.add_worktree, ("one", "two", "three"))]
     for _ in trees:
-        polled.poll()
+        manual_watcher.poll()
     monkeypatch.setattr(watcher, "_TURN_SECONDS", 3_600)
-    polled.poll()
+    manual_watcher.poll()
 
     for draft in ("first", "second"):
         for tree in trees:
             tree.write({"src/deep/draft": draft})
-            polled.poll()
+            manual_watcher.poll()
 
     assert {tree.ask(jobs.ReadFile(path="src/deep/draft", version=1)).content for tree in trees} == {"first"}

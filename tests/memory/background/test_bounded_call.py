@@ -41,7 +41,7 @@ def test_calls_over_the_limit_wait_their_turn() -> None:
 def test_timed_out_waiter_does_not_hold_a_slot() -> None:
     ended = threading.Event()
 
-    async def crowded() -> None:
+    async def occupy_threads() -> None:
         holding = [
             asyncio.create_task(call_with_timeout(lambda: ended.wait(60))) for _ in range(bounded_call.APART_MAX)
         ]
@@ -59,7 +59,7 @@ def test_timed_out_waiter_does_not_hold_a_slot() -> None:
             == bounded_call.APART_MAX
         )
 
-    asyncio.run(crowded())
+    asyncio.run(occupy_threads())
 
 
 @pytest.mark.skipif(not hasattr(os, "fork"), reason="this system does not fork")

@@ -32,11 +32,11 @@ def odd(right: Any) -> Any:
     raise RuntimeError("tensor of the wrong colour")
 
 
-def broken(right: Any) -> Any:
+def raise_key_error(right: Any) -> Any:
     raise KeyError(3)
 
 
-def lost(right: Any) -> Any:
+def raise_io_error(right: Any) -> Any:
     raise OSError(5, "Input/output error")
 
 
@@ -53,8 +53,8 @@ def with_infinity(right: Any) -> Any:
 FAULTS: dict[str, Callable[[Any], Any]] = {
     "down": down,
     "an odd error": odd,
-    "a lookup error": broken,
-    "a disk error": lost,
+    "a lookup error": raise_key_error,
+    "a disk error": raise_io_error,
     "another dimension": lambda right: right[:, :32],
     "a dimension of one": lambda right: right[:, :1],
     "no dimension": lambda right: right[:, 0],
@@ -93,7 +93,7 @@ def until(true: Callable[[], bool]) -> None:
         time.sleep(0.005)
 
 
-def embedded(memory: Memory) -> bool:
+def is_embedded(memory: Memory) -> bool:
     return not rows(memory, "SELECT 1 FROM pending WHERE task IN (1, 2)")
 
 
@@ -154,14 +154,14 @@ def test_failed_facts_stay_pending_and_are_embedded_later(
 
 
 def test_vectors_of_different_dimensions_are_never_mixed(memory_factory: MemoryFactory) -> None:
-    class Growing(WordEmbedder):
+    class GrowingEmbedder(WordEmbedder):
         """Each answer is longer than the one before."""
 
         def embed(self, texts: Sequence[str], /) -> Any:
             self._dimension += 8
             return super().embed(texts)
 
-    memory = memory_factory(embedder=Growing(16))
+    memory = memory_factory(embedder=GrowingEmbedder(16))
     memory.call(StoreFacts(facts=[NewFact(content=f"a boat {n}") for n in range(10)]))
     with pytest.raises(Unavailable):
         embed(memory)
@@ -185,7 +185,7 @@ def test_store_does_not_wait_for_a_hung_embedder(memory_factory: MemoryFactory) 
     embedder.release()
 
     assert set(by_words) == {"a blue car", "a green river"}
-    until(lambda: embedded(memory))
+    until(lambda: is_embedded(memory))
     assert set(contents(search_semantic(memory, "a green car"))) == {"a red boat", "a blue car", "a green river"}
 
 
@@ -216,7 +216,7 @@ def test_facts_are_embedded_in_the_background(memory_factory: MemoryFactory) -> 
 
     memory.call(StoreFacts(facts=[NewFact(content=f"a boat {n}", thread="talk", seq=n) for n in range(150)]))
 
-    until(lambda: embedded(memory))
+    until(lambda: is_embedded(memory))
     result = search_semantic(memory, "a boat 77")
     assert result.pending == 0
     assert contents(result)[0] == "a boat 77"
@@ -239,7 +239,7 @@ def test_search_reports_the_number_of_pending_facts(memory_factory: MemoryFactor
 
     assert result.pending == 2
     assert sorted(contents(result), reverse=True) == ["a red boat", "a blue boat"]
-    until(lambda: embedded(memory))
+    until(lambda: is_embedded(memory))
     assert memory.call(SearchFacts(query="boats")).pending == 0
 
 
@@ -268,7 +268,7 @@ def test_next_searching_process_embeds_leftover_facts(memory_factory: MemoryFact
 
     memory.call(SearchFacts(query="boat"))
 
-    until(lambda: embedded(memory))
+    until(lambda: is_embedded(memory))
 
 
 def test_missing_embedder_falls_back_to_full_text_with_one_note(memory_factory: MemoryFactory) -> None:
@@ -332,7 +332,7 @@ def test_reindex_adopts_a_new_vector_dimension(memory_factory: MemoryFactory) ->
     assert contents(search_semantic(memory, "boat 3"))[0] == "a boat 3"
 
 
-def deriving() -> list[str]:
+def list_embedding_threads() -> list[str]:
     """The threads that still embed."""
     return [thread.name for thread in threading.enumerate() if "cortex-deriving" in thread.name]
 
@@ -351,7 +351,7 @@ def test_close_during_embedding_is_quick_and_leaves_the_rest_pending(memory_fact
         first.call(StoreFacts(facts=[NewFact(content=f"a boat {n}") for n in range(1_000)]))
         assert entered.wait(WAIT_SECONDS)
 
-    assert deriving() == []
+    assert list_embedding_threads() == []
     memory = memory_factory("memory.db", embedder=WordEmbedder(64))
     pending, made = rows(memory, "SELECT (SELECT count(*) FROM pending WHERE task = 1), (SELECT count(*) FROM vector)")[
         0
@@ -368,14 +368,14 @@ def test_hung_embedder_delays_close_only_briefly(memory_factory: MemoryFactory) 
         embedder.block()
         memory.store("a blue car")
         assert embedder.entered.wait(WAIT_SECONDS)
-    waiting = deriving()
+    waiting = list_embedding_threads()
     embedder.release()
-    until(lambda: not deriving())
+    until(lambda: not list_embedding_threads())
     gc.collect()
 
     assert waiting
     again = memory_factory("memory.db", embedder=WordEmbedder(64))
-    assert rows(again, "SELECT count(*) FROM vector") == [(1,)] or embedded(again)
+    assert rows(again, "SELECT count(*) FROM vector") == [(1,)] or is_embedded(again)
 
 
 NEVER = """
@@ -411,7 +411,7 @@ def test_process_exits_despite_a_hung_embedder(tmp_path: Path) -> None:
 
 
 def test_rejected_text_does_not_block_other_texts(memory_factory: MemoryFactory) -> None:
-    class Picky(WordEmbedder):
+    class RejectingEmbedder(WordEmbedder):
         """Has no vector for one word."""
 
         def embed(self, texts: Sequence[str], /) -> Any:
@@ -421,7 +421,7 @@ def test_rejected_text_does_not_block_other_texts(memory_factory: MemoryFactory)
                     found[place] = 0
             return found
 
-    memory = memory_factory(embedder=Picky(64))
+    memory = memory_factory(embedder=RejectingEmbedder(64))
     memory.call(StoreFacts(facts=[NewFact(content=f"a boat {n}") for n in range(100)]))
     memory.store("a poison pill")
 
@@ -459,4 +459,4 @@ def test_failed_embedder_is_retried_in_the_background(
 
     embedder.fault = None
 
-    until(lambda: embedded(memory))
+    until(lambda: is_embedded(memory))

@@ -25,13 +25,13 @@ def rounds(asked: Callable[[], int]) -> list[bool]:
     seen: list[bool] = []
     done = threading.Event()
 
-    async def once() -> bool:
+    async def run_step() -> bool:
         seen.append(worker.crowded)
         if len(seen) == 3:
             done.set()
         return len(seen) < 3
 
-    worker = Worker(once, pytest.fail, lambda: False, asked)
+    worker = Worker(run_step, pytest.fail, lambda: False, asked)
     worker.wake()
     assert done.wait(WAIT_SECONDS)
     worker.stop()
@@ -56,7 +56,7 @@ def test_no_throttling_when_idle_or_with_spare_cores(monkeypatch: pytest.MonkeyP
     assert rounds(lambda: 0) == [False, False, False]
 
 
-class Counted(WordEmbedder):
+class CountingEmbedder(WordEmbedder):
     """Remembers how many texts it was given together."""
 
     def __init__(self, name: str) -> None:
@@ -81,7 +81,7 @@ def test_local_model_uses_small_batches_when_sharing_a_core(
     memory_factory: MemoryFactory, monkeypatch: pytest.MonkeyPatch, name: str, cores: int, most: int
 ) -> None:
     monkeypatch.setattr(machine, "count_cores", lambda: cores)
-    counted = Counted(name)
+    counted = CountingEmbedder(name)
     memory = memory_factory(embedder=counted)
     memory.call(StoreFacts(facts=[NewFact(content=f"fact {n}") for n in range(2 * limits.EMBED_BATCH)]))
 

@@ -22,7 +22,7 @@ ANNA = make_user_project("anna")
 BEN = make_user_project("ben")
 
 
-class Recording(WordEmbedder):
+class RecordingEmbedder(WordEmbedder):
     """Records the texts that it embeds."""
 
     def __init__(self) -> None:
@@ -72,7 +72,7 @@ def test_a_store_runs_few_statements(statements: list[str], memory_factory: Memo
 
 
 def test_entities_and_vectors_share_a_commit(statements: list[str], memory_factory: MemoryFactory) -> None:
-    memory = stop_threads(memory_factory(embedder=Recording()))
+    memory = stop_threads(memory_factory(embedder=RecordingEmbedder()))
     add_turns(memory, ANNA, 2)
     statements.clear()
 
@@ -111,7 +111,7 @@ def test_continuing_a_dialogue_rewrites_one_small_segment(
 ) -> None:
     monkeypatch.setattr(vector_store, "SEGMENT_VECTORS", 40)
     monkeypatch.setattr(vector_segments, "DIALOGUE_SEGMENT_VECTORS", 16)
-    memory = stop_threads(memory_factory(embedder=Recording()))
+    memory = stop_threads(memory_factory(embedder=RecordingEmbedder()))
     add_turns(memory, ANNA, 20)
     memory.run(memory.app.context.semantic_index.embed_pending())
     with closing(memory.sql()) as tx:
@@ -128,11 +128,11 @@ def test_continuing_a_dialogue_rewrites_one_small_segment(
 
 
 def test_a_search_does_only_its_users_pending_work(memory_factory: MemoryFactory) -> None:
-    writer = stop_threads(memory_factory(embedder=Recording()))
+    writer = stop_threads(memory_factory(embedder=RecordingEmbedder()))
     add_turns(writer, ANNA, 300)
     add_turns(writer, BEN, 100, "coffee")
     writer.store("Likes coffee", project=BEN)
-    embedder = Recording()
+    embedder = RecordingEmbedder()
     reader = stop_threads(memory_factory(embedder=embedder))
     request = SearchFacts(query="tea 7", use_cache=False)
 
@@ -154,7 +154,7 @@ def test_processes_take_turns_until_one_is_stuck(
     stuck.block()
     memory_factory(embedder=stuck).store("Likes green tea", project=ANNA)
     assert stuck.entered.wait(WAIT_SECONDS)
-    embedder = Recording()
+    embedder = RecordingEmbedder()
     other = memory_factory(embedder=embedder)
     try:
         other.run(other.app.context.semantic_index._round_in_background())

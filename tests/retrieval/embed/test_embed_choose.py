@@ -16,13 +16,13 @@ from cortex.settings import Settings
 URL = "http://127.0.0.1:9/v1/embeddings"
 
 
-def chosen(tmp_path: Path, **flags: Any) -> Settings:
+def make_settings(tmp_path: Path, **flags: Any) -> Settings:
     named = {f"embedder_{name}": value for name, value in flags.items()}
     return settings.load(flags={"embedder_folder": tmp_path, **named}, environ={"CORTEX_HOME": str(tmp_path)})
 
 
 def test_missing_local_model_suggests_pull(tmp_path: Path) -> None:
-    given = chosen(tmp_path)
+    given = make_settings(tmp_path)
 
     assert choose.get_embedder_name(given) == model_files.VERSION
     assert "cortex model pull" in (choose.explain_unavailable(given) or "")
@@ -32,7 +32,7 @@ def test_missing_local_model_suggests_pull(tmp_path: Path) -> None:
 
 @needs_model
 def test_installed_local_model_is_opened(tmp_path: Path) -> None:
-    given = chosen(tmp_path, folder=MODELS)
+    given = make_settings(tmp_path, folder=MODELS)
 
     assert choose.explain_unavailable(given) is None
     assert choose.try_embedder(given) is None
@@ -44,14 +44,14 @@ def test_truncated_model_is_not_ready(tmp_path: Path) -> None:
     for file in model_files.ENGLISH.files:
         (tmp_path / model_files.VERSION / file.name).write_bytes(b"")
 
-    assert "missing or incomplete" in (choose.explain_unavailable(chosen(tmp_path)) or "")
+    assert "missing or incomplete" in (choose.explain_unavailable(make_settings(tmp_path)) or "")
 
 
 @pytest.mark.parametrize(
     ("flags", "missing"), [({}, "embedder.url"), ({"url": URL}, "embedder.model"), ({"model": "m"}, "embedder.url")]
 )
 def test_http_embedder_requires_a_url_and_a_model(tmp_path: Path, flags: dict[str, Any], missing: str) -> None:
-    given = chosen(tmp_path, kind="http", **flags)
+    given = make_settings(tmp_path, kind="http", **flags)
 
     assert choose.explain_unavailable(given) == f"embedder.kind is http, but {missing} is not set"
     with pytest.raises(Unavailable):
@@ -59,7 +59,7 @@ def test_http_embedder_requires_a_url_and_a_model(tmp_path: Path, flags: dict[st
 
 
 def test_opening_an_http_embedder_sends_no_request(tmp_path: Path) -> None:
-    given = chosen(tmp_path, kind="http", url=URL, model="m", key="secret", timeout_ms=2_000)
+    given = make_settings(tmp_path, kind="http", url=URL, model="m", key="secret", timeout_ms=2_000)
 
     assert choose.explain_unavailable(given) is None
     assert "m" == choose.get_embedder_name(given) == choose.open_embedder(given).name
@@ -67,7 +67,7 @@ def test_opening_an_http_embedder_sends_no_request(tmp_path: Path) -> None:
 
 
 def test_kind_none_disables_the_embedder(tmp_path: Path) -> None:
-    given = chosen(tmp_path, kind="none")
+    given = make_settings(tmp_path, kind="none")
 
     assert choose.get_embedder_name(given) is None
     assert "embedding is turned off" in (choose.explain_unavailable(given) or "")

@@ -43,7 +43,7 @@ def target(tmp_path: Path) -> Path:
     return tmp_path / "models" / model_files.VERSION
 
 
-def left(target: Path) -> list[str]:
+def list_leftovers(target: Path) -> list[str]:
     """What lies beside and in the target."""
     return sorted(str(path.relative_to(target.parent)) for path in target.parent.rglob("*"))
 
@@ -57,7 +57,7 @@ def test_model_is_installed_from_a_source(target: Path) -> None:
 
     assert origin == "a good one"
     assert model_files.read_state(target) == "whole"
-    assert left(target) == [model_files.VERSION, *(f"{model_files.VERSION}/{name}" for name in NAMES)]
+    assert list_leftovers(target) == [model_files.VERSION, *(f"{model_files.VERSION}/{name}" for name in NAMES)]
 
 
 @needs_model
@@ -84,7 +84,7 @@ def test_source_without_the_model_reports_the_cause(target: Path) -> None:
 
     assert caught.value.message == "cannot download the model: a broken one: nothing here"
     assert "--from FILE" in caught.value.hint
-    assert left(target) == []
+    assert list_leftovers(target) == []
 
 
 def test_unrunnable_downloader_is_reported(target: Path) -> None:
@@ -100,7 +100,7 @@ def test_file_with_the_wrong_hash_is_refused_and_removed(target: Path) -> None:
     with pytest.raises(Corrupt, match=r"model\.safetensors has 1 bytes instead of 90868376"):
         download.pull(target, source=runs(code))
 
-    assert left(target) == []
+    assert list_leftovers(target) == []
 
 
 @needs_model
@@ -114,7 +114,7 @@ def test_weights_of_the_right_size_and_another_content_are_refused(target: Path,
     with pytest.raises(Corrupt, match="was altered"):
         download.pull(target, given=copy)
 
-    assert left(target) == []
+    assert list_leftovers(target) == []
 
 
 def test_empty_download_is_unavailable(target: Path) -> None:
@@ -131,7 +131,7 @@ def test_timeout_kills_the_download(target: Path, tmp_path: Path) -> None:
     for told in tmp_path.glob("pid"):  # on a slow machine it may have ended before it said its number
         with pytest.raises(ProcessLookupError):
             os.kill(int(told.read_text()), 0)
-    assert left(target) == []
+    assert list_leftovers(target) == []
 
 
 def test_pull_can_be_cancelled(target: Path) -> None:
@@ -140,7 +140,7 @@ def test_pull_can_be_cancelled(target: Path) -> None:
     with pytest.raises(Unavailable, match="cancelled"):
         download.pull(target, source=ENDLESS, stop=stop, progress=lambda *told: stop.set())
 
-    assert left(target) == []
+    assert list_leftovers(target) == []
 
 
 def test_endless_download_is_aborted(target: Path) -> None:
@@ -184,7 +184,7 @@ def test_concurrent_pulls_both_succeed(target: Path) -> None:
 
     assert {"a good one", "there already"} >= set(map(str, found))
     assert model_files.read_state(target) == "whole"
-    assert left(target) == [model_files.VERSION, *(f"{model_files.VERSION}/{name}" for name in NAMES)]
+    assert list_leftovers(target) == [model_files.VERSION, *(f"{model_files.VERSION}/{name}" for name in NAMES)]
 
 
 @pytest.mark.skipif(os.name != "posix", reason="kills a process")
@@ -208,7 +208,7 @@ def test_killed_pull_leaves_no_partial_model_and_the_next_cleans_up(target: Path
     os.utime(work, (long_ago, long_ago))
     with pytest.raises(Unavailable):
         download.pull(target, source=BROKEN)
-    assert left(target) == []
+    assert list_leftovers(target) == []
 
 
 @needs_model
@@ -228,7 +228,7 @@ def test_full_disk_is_reported_and_leaves_no_files(target: Path) -> None:
 
     assert done.stdout.startswith("unavailable cannot write the model to ")
     assert "free some disk space" in done.stdout
-    assert left(target) == []
+    assert list_leftovers(target) == []
 
 
 @pytest.mark.skipif(os.name != "posix" or os.geteuid() == 0, reason="root may write everywhere")
@@ -285,7 +285,7 @@ def test_wrong_source_file_is_refused_and_left_in_place(target: Path, tmp_path: 
         download.pull(target, given=tmp_path / "notes.md")
 
     assert (tmp_path / "notes.md").exists()
-    assert left(target) == []
+    assert list_leftovers(target) == []
 
 
 # Hugging Face's own client, with a server on this machine in the place of Hugging Face.
@@ -346,7 +346,7 @@ def test_wrong_file_from_the_hub_is_refused(target: Path, hub: dict[str, bytes])
     with pytest.raises(Corrupt, match=r"model\.safetensors has 7 bytes instead of 90868376"):
         download.pull(target)
 
-    assert left(target) == []
+    assert list_leftovers(target) == []
 
 
 @pytest.mark.parametrize("accepted", [None, "Bearer hf_mine"], ids=["an expired login", "a mirror that demands one"])
@@ -374,7 +374,7 @@ def test_file_missing_from_the_hub_is_reported(target: Path, hub: dict[str, byte
         download.pull(target)
 
     assert "--from FILE" in caught.value.hint
-    assert left(target) == []
+    assert list_leftovers(target) == []
 
 
 def test_network_failure_reports_the_cause(target: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -82,12 +82,12 @@ def server(monkeypatch: pytest.MonkeyPatch) -> Iterator[Server]:
     running.close()
 
 
-def opened(server: Server, timeout_ms: int = 5_000) -> EndpointEmbedder:
+def open_embedder(server: Server, timeout_ms: int = 5_000) -> EndpointEmbedder:
     return EndpointEmbedder(server.url, "small-model", KEY, timeout_ms=timeout_ms)
 
 
 def test_request_uses_the_openai_format_and_preserves_order(server: Server) -> None:
-    found = opened(server).embed(["a", "bbb", "é"])
+    found = open_embedder(server).embed(["a", "bbb", "é"])
 
     assert found[:, 0].tolist() == [1.0, 3.0, 1.0]
     assert server.asked == [{"model": "small-model", "input": ["a", "bbb", "é"], "encoding_format": "float"}]
@@ -101,18 +101,18 @@ def test_without_a_key_no_authorization_is_sent(server: Server) -> None:
 
 
 def test_many_texts_go_in_several_requests(server: Server) -> None:
-    found = opened(server).embed(["x" * n for n in range(2 * limits.EMBED_BATCH + 1)])
+    found = open_embedder(server).embed(["x" * n for n in range(2 * limits.EMBED_BATCH + 1)])
 
     assert list(range(2 * limits.EMBED_BATCH + 1)) == found[:, 0].tolist()
     assert len(server.asked) == 3
 
 
 def test_empty_and_invalid_texts_are_still_sent(server: Server) -> None:
-    assert opened(server).embed(["", "\ud800"]).shape == (2, 8)
+    assert open_embedder(server).embed(["", "\ud800"]).shape == (2, 8)
 
 
 def test_the_model_is_the_embedders_name(server: Server) -> None:
-    assert opened(server).name == "small-model"
+    assert open_embedder(server).name == "small-model"
 
 
 REFUSALS = {
@@ -131,7 +131,7 @@ def test_http_error_has_status_and_hint_but_not_the_key(server: Server, status: 
     server.reply = lambda body: (status, f"the key {KEY} is wrong".encode())
 
     with pytest.raises(Unavailable, match=str(status)) as caught:
-        opened(server).embed(["a"])
+        open_embedder(server).embed(["a"])
 
     assert REFUSALS[status] in caught.value.hint
     assert KEY not in str(caught.value)
@@ -144,7 +144,7 @@ def test_a_redirect_is_not_followed(server: Server, status: int) -> None:
     server.reply = lambda body: (status, b"")
 
     with pytest.raises(Unavailable, match="redirects"):
-        opened(server).embed(["a"])
+        open_embedder(server).embed(["a"])
 
     assert len(server.asked) == 1
 
@@ -156,7 +156,7 @@ def test_index_may_be_omitted_if_zero_or_for_all_items(
     data = [{"embedding": [at] * 8} | ({"index": index} if index else {}) for at, index in enumerate(indexes)]
     server.reply = lambda body: json.dumps({"data": data}).encode()
 
-    assert order == opened(server).embed(["a"] * len(indexes))[:, 0].tolist()
+    assert order == open_embedder(server).embed(["a"] * len(indexes))[:, 0].tolist()
 
 
 @pytest.mark.parametrize("status", [429, 503])
@@ -165,7 +165,7 @@ def test_a_short_pause_is_waited_out(server: Server, status: int) -> None:
     server.extra = {"Retry-After": "0.1"}
     server.reply = lambda body: times.append(time.monotonic()) or (vectors(body) if times[1:] else (status, b""))
 
-    assert opened(server, 60_000).embed(["a"]).shape == (1, 8)
+    assert open_embedder(server, 60_000).embed(["a"]).shape == (1, 8)
     assert times[1] - times[0] >= 0.1
 
 
@@ -177,7 +177,7 @@ def test_a_short_pause_is_waited_out(server: Server, status: int) -> None:
 def test_no_request_is_sent_during_a_long_pause(server: Server, value: str, seconds: int) -> None:
     server.extra = {"Retry-After": value, "Date": "Mon, 02 Mar 2020 09:00:00 GMT"}
     server.reply = lambda body: (429, b"")
-    embedder = opened(server, 60_000)
+    embedder = open_embedder(server, 60_000)
 
     for _ in range(2):
         with pytest.raises(Unavailable, match="asks for a pause") as caught:
@@ -195,7 +195,7 @@ def test_invalid_or_zero_pause_causes_no_request_flood(server: Server, value: st
     server.reply = lambda body: (429, b"")
 
     with pytest.raises(Unavailable, match="429"):
-        opened(server, 60_000).embed(["a"])
+        open_embedder(server, 60_000).embed(["a"])
 
     assert requests == len(server.asked)
 
@@ -203,7 +203,7 @@ def test_invalid_or_zero_pause_causes_no_request_flood(server: Server, value: st
 def test_embedding_resumes_after_a_pause(server: Server, memory_factory: Callable[..., Memory]) -> None:
     server.extra = {"Retry-After": str(http.SHORT_WAIT_SECONDS + 0.5)}
     server.reply = lambda body: (429, b"") if len(server.asked) == 3 else vectors(body)
-    memory = memory_factory(embedder=opened(server, 60_000))
+    memory = memory_factory(embedder=open_embedder(server, 60_000))
     memory.call(StoreFacts(facts=[NewFact(content=f"Box {n} is full") for n in range(70)]))
 
     embedded = memory.call(EmbedFacts())
@@ -217,7 +217,7 @@ def test_long_pause_aborts_embed_and_search_falls_back_to_full_text(
 ) -> None:
     server.extra = {"Retry-After": "900"}
     server.reply = lambda body: (429, b"")
-    memory = memory_factory(embedder=opened(server, 60_000))
+    memory = memory_factory(embedder=open_embedder(server, 60_000))
     memory.hold_background()  # its request could leave before the first answer is in
     memory.store("a red boat")
 
@@ -259,14 +259,14 @@ def test_junk_is_refused(server: Server, junk: bytes) -> None:
     server.reply = lambda body: junk
 
     with pytest.raises(Unavailable, match="returned"):
-        embed_texts(opened(server), ["a", "b"])
+        embed_texts(open_embedder(server), ["a", "b"])
 
 
 def test_an_endless_answer_is_cut_off(server: Server) -> None:
     server.reply = lambda body: iter(lambda: b" " * (1 << 20), None)
 
     with pytest.raises(Unavailable, match="more than 32 MiB"):
-        opened(server, 60_000).embed(["a"])
+        open_embedder(server, 60_000).embed(["a"])
 
 
 def test_silent_server_times_out(server: Server) -> None:
@@ -274,7 +274,7 @@ def test_silent_server_times_out(server: Server) -> None:
     server.reply = lambda body: (waited.append(server.released.wait(60)), b"")[1]
 
     with pytest.raises(Unavailable, match="did not respond within 200 ms"):
-        opened(server, 200).embed(["a"])
+        open_embedder(server, 200).embed(["a"])
 
     assert waited == []
 
@@ -287,20 +287,20 @@ def test_slow_response_times_out(server: Server) -> None:
     server.reply = lambda body: drops()
 
     with pytest.raises(Unavailable, match="did not respond within 300 ms"):
-        opened(server, 300).embed(["a"])
+        open_embedder(server, 300).embed(["a"])
 
 
 def test_unreachable_server_is_reported(server: Server) -> None:
     server.close()
 
     with pytest.raises(Unavailable, match=r"cannot connect to the embedder at 127\.0\.0\.1:\d+") as caught:
-        opened(server).embed(["a"])
+        open_embedder(server).embed(["a"])
 
     assert KEY not in str(caught.value)
 
 
 def test_concurrent_threads_can_embed(server: Server) -> None:
-    embedder = opened(server)
+    embedder = open_embedder(server)
     found = []
     threads = [threading.Thread(target=lambda n=n: found.append(embedder.embed(["x" * n])[0, 0])) for n in range(8)]
 

@@ -98,13 +98,13 @@ def test_list_order_does_not_matter(given_: Mapping[ListName, Ranked]) -> None:
 
 @given(st.permutations(range(14)))
 def test_ties_are_broken_by_lower_id(places: list[int]) -> None:
-    def holding(one: int, other: int) -> Ranked:
+    def make_ranking(one: int, other: int) -> Ranked:
         found = [100 + place for place in range(14)]
         found[places[one]] = 2
         found[places[other]] = 1
         return [(row_id, 0.5) for row_id in found]
 
-    fused = fuse({"text": holding(0, 1), "text-window": holding(1, 2), "vector": holding(2, 0)})
+    fused = fuse({"text": make_ranking(0, 1), "text-window": make_ranking(1, 2), "vector": make_ranking(2, 0)})
 
     tied = [(one.id, one.score) for one in fused if one.id in {1, 2}]
     assert [row_id for row_id, _ in tied] == [1, 2]

@@ -90,7 +90,7 @@ def are_whole(memory: Memory) -> bool:
     )
 
 
-def started(memory: Memory) -> tuple[Memory, list[Any]]:
+def start_and_search(memory: Memory) -> tuple[Memory, list[Any]]:
     """A new process with its answers."""
     memory.close()
     other = memory.reopen()
@@ -102,11 +102,11 @@ def read_rows(monkeypatch: pytest.MonkeyPatch) -> list[tuple[int, int]]:
     read: list[tuple[int, int]] = []
     real = vector_segments.read_records
 
-    def noted(tx: Any, number: Any, dimension: int, first: int, last: int) -> Any:
+    def record_read(tx: Any, number: Any, dimension: int, first: int, last: int) -> Any:
         read.append((first, last))
         return real(tx, number, dimension, first, last)
 
-    monkeypatch.setattr(vector_segments, "read_records", noted)
+    monkeypatch.setattr(vector_segments, "read_records", record_read)
     return read
 
 
@@ -120,13 +120,13 @@ def test_new_process_gets_the_same_results_from_segments(memory: Memory, monkeyp
     last = segments(memory)[-1][1]
     read = read_rows(monkeypatch)
 
-    from_segments, found = started(memory)
+    from_segments, found = start_and_search(memory)
     with_few_rows = list(read)
     for (first,) in rows(from_segments, "SELECT first_id FROM vector_segment"):
         connection = from_segments.sql()
         connection.execute("DELETE FROM vector_segment WHERE first_id = ?", (first,))
         connection.close()
-    from_rows, found_by_rows = started(from_segments)
+    from_rows, found_by_rows = start_and_search(from_segments)
     from_rows.close()
 
     assert right == found
@@ -175,9 +175,9 @@ def test_damaged_segments_change_no_result_and_are_repacked(
         connection.execute("UPDATE vector_segment SET packed = ? WHERE first_id = ?", (DAMAGES[damage](blob), first))
     connection.close()
 
-    other, found = started(memory)
+    other, found = start_and_search(memory)
     embed(other)
-    again, afterwards = started(other)
+    again, afterwards = start_and_search(other)
     again.close()
 
     assert right == found
@@ -219,9 +219,9 @@ def test_forgetting_from_a_damaged_segment_changes_no_other_result(memory: Memor
     connection.close()
 
     receipt = memory.call(ForgetFact(id=gone))
-    other, found = started(memory)
+    other, found = start_and_search(memory)
     embed(other)
-    again, afterwards = started(other)
+    again, afterwards = start_and_search(other)
     again.close()
 
     assert receipt.state == "scrubbed"
@@ -239,7 +239,7 @@ def test_rebuilt_indexes_give_the_same_results(memory: Memory) -> None:
     assert memory.call(Reindex()).pending == 0
     here = answers(memory)
     embed(memory)
-    other, elsewhere = started(memory)
+    other, elsewhere = start_and_search(memory)
     other.close()
 
     assert right == here

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 from hypothesis import settings
-from test_vectors import Searching
+from test_vectors import SearchMachine
 
 from cortex import backup as maintenance
 from cortex.base import limits
@@ -39,7 +39,7 @@ MemoryFactory = Callable[..., Memory]
 posix = pytest.mark.skipif(os.name != "posix", reason="needs POSIX files")
 
 
-class SearchingByGraph(Searching):
+class SearchingByGraph(SearchMachine):
     """Facts come, change and go beside a graph that names few candidates; what a search finds is right all the same."""
 
     bounds = {
@@ -65,10 +65,10 @@ TestSearchingByGraph.settings = settings(max_examples=examples(5, 15), stateful_
 @pytest.fixture
 def memory(memory_factory: MemoryFactory) -> Memory:
     """An open memory that makes a graph from FROM vectors on, when it embeds."""
-    return resting(memory_factory(embedder=WordEmbedder(64), vectors_sidecar_from=FROM))
+    return open_paused_memory(memory_factory(embedder=WordEmbedder(64), vectors_sidecar_from=FROM))
 
 
-def resting(memory: Memory) -> Memory:
+def open_paused_memory(memory: Memory) -> Memory:
     """A memory whose thread makes no graph, so that a test knows when one is made."""
     memory.app.context.semantic_index._graph_builder._paused_until = math.inf
     return memory
@@ -104,20 +104,20 @@ def index(memory: Memory) -> VectorIndex:
     return held
 
 
-def used(memory: Memory, kind: int = PASSAGE) -> hnsw.HnswGraph | None:
+def get_active_graph(memory: Memory, kind: int = PASSAGE) -> hnsw.HnswGraph | None:
     """The graph that searches ask."""
     graphs = index(memory)._sidecars
     assert graphs is not None
     return graphs.get(kind)
 
 
-def covered(memory: Memory, kind: int = PASSAGE) -> int:
+def count_graph_vectors(memory: Memory, kind: int = PASSAGE) -> int:
     """How many vectors that graph has; 0 without one."""
-    found = used(memory, kind)
+    found = get_active_graph(memory, kind)
     return 0 if found is None else found.entry.vectors
 
 
-def beside(memory: Memory) -> list[str]:
+def list_sidecar_files(memory: Memory) -> list[str]:
     """The names of what lies beside a memory because of its graphs."""
     return sorted(path.name for path in memory.path.parent.iterdir() if ".hnsw" in path.name)
 
@@ -134,7 +134,7 @@ def answers(memory: Memory) -> list[list[tuple[str, float]]]:
     return [[(hit.fact.id, hit.score) for hit in result.hits] for result in results]
 
 
-def built(memory: Memory, kind: int = PASSAGE) -> hnsw.GraphBuild:
+def build_graph(memory: Memory, kind: int = PASSAGE) -> hnsw.GraphBuild:
     """A graph of what the memory holds now, complete, but not published."""
 
     def source(tx: Tx) -> hnsw.GraphInput | None:
@@ -149,7 +149,7 @@ def built(memory: Memory, kind: int = PASSAGE) -> hnsw.GraphBuild:
     return build
 
 
-def published(memory: Memory, build: hnsw.GraphBuild) -> bool:
+def publish_graph(memory: Memory, build: hnsw.GraphBuild) -> bool:
     return memory._runner.run(memory.app.context.database.write(build.publish))
 
 
@@ -164,8 +164,8 @@ def test_results_are_the_same_with_and_without_a_graph(
 
     without = memory_factory(embedder=WordEmbedder(64), vectors_sidecar_from=0)
 
-    assert covered(memory) == 380
-    assert used(without) is None
+    assert count_graph_vectors(memory) == 380
+    assert get_active_graph(without) is None
     assert answers(without) == answers(memory)
 
 
@@ -189,22 +189,22 @@ def test_recall_stays_high_with_few_graph_candidates(
         for query in (f"{WORDS[n % 8]} {WORDS[n % 5]} number{n * 31}" for n in range(40))
     )
 
-    assert covered(memory) == 3_000
+    assert count_graph_vectors(memory) == 3_000
     assert right >= 0.9 * 400
 
 
 def test_no_graph_below_the_threshold_or_when_disabled(memory_factory: MemoryFactory, memory: Memory) -> None:
     fill(memory, FROM - 1)
     embed(memory)
-    assert beside(memory) == []
+    assert list_sidecar_files(memory) == []
     assert check(memory).found == f"not needed below {FROM} vectors"
 
     never = memory_factory("never.db", embedder=WordEmbedder(64), vectors_sidecar_from=0)
     fill(never, FROM + 1)
     embed(never)
 
-    assert beside(never) == []
-    assert used(never) is None
+    assert list_sidecar_files(never) == []
+    assert get_active_graph(never) is None
     assert check(never).ok is True
     assert "vectors.sidecar_from is 0" in check(never).found
 
@@ -221,7 +221,7 @@ def test_without_usearch_vectors_are_searched_by_their_bits(
     hits = search_semantic(memory, "red boat").hits
 
     assert len(hits) == 10
-    assert beside(memory) == []
+    assert list_sidecar_files(memory) == []
     assert check(memory).ok is True
     assert ".[scale]" in check(memory).found
 
@@ -270,7 +270,7 @@ def test_graph_file_is_private(memory: Memory) -> None:
     finally:
         os.umask(before)
 
-    assert [graph(memory).name] == beside(memory)
+    assert [graph(memory).name] == list_sidecar_files(memory)
     assert graph(memory).stat().st_mode & 0o777 == 0o600
 
 
@@ -280,13 +280,13 @@ def test_new_vectors_are_found_at_once_and_added_at_a_quarter_growth(memory: Mem
     fill(memory, 90, start=300)
     memory.store("a purple submarine")
     embed(memory)
-    assert covered(memory) == 300
+    assert count_graph_vectors(memory) == 300
     assert contents(search_semantic(memory, "purple submarine"))[0] == "a purple submarine"
 
     fill(memory, 20, start=400)
     embed(memory)
 
-    assert covered(memory) == 411
+    assert count_graph_vectors(memory) == 411
     assert contents(search_semantic(memory, "purple submarine"))[0] == "a purple submarine"
 
 
@@ -297,7 +297,7 @@ def test_retracted_fact_still_in_the_graph_is_not_found(memory: Memory) -> None:
 
     memory.call(RetractFact(id=nearest))
 
-    assert covered(memory) == 300
+    assert count_graph_vectors(memory) == 300
     assert nearest in ids
     assert nearest not in {hit.fact.id for hit in search_semantic(memory, "red red red number0").hits}
 
@@ -311,7 +311,7 @@ def test_selective_filter_finds_all_matches(memory: Memory) -> None:
     at_home = search_semantic(memory, "red boat", project="home", top_k=100)
     far = search_semantic(memory, "red boat", project="far", top_k=200)
 
-    assert covered(memory) == 680
+    assert count_graph_vectors(memory) == 680
     assert len(at_home.hits) == 30
     assert {hit.fact.project for hit in at_home.hits} == {"home"}
     assert len(far.hits) == 200
@@ -325,9 +325,9 @@ def test_windows_over_dialogues_have_a_graph_of_their_own(memory: Memory) -> Non
 
     hits = search_semantic(memory, "turn41", explain=True).hits
 
-    assert beside(memory) == ["memory.db.hnsw-1", "memory.db.hnsw-2"]
-    assert covered(memory) == 300
-    assert covered(memory, WINDOW) == 300
+    assert list_sidecar_files(memory) == ["memory.db.hnsw-1", "memory.db.hnsw-2"]
+    assert count_graph_vectors(memory) == 300
+    assert count_graph_vectors(memory, WINDOW) == 300
     assert "turn41" in hits[0].fact.content
 
 
@@ -335,22 +335,22 @@ def test_forgetting_removes_the_graph_in_every_process_until_rebuilt(memory: Mem
     fill(memory, 300)
     secret = memory.store("a purple submarine").id
     embed(memory)
-    other = resting(memory.reopen())
-    assert covered(memory) == 301
-    assert covered(other) == 301
+    other = open_paused_memory(memory.reopen())
+    assert count_graph_vectors(memory) == 301
+    assert count_graph_vectors(other) == 301
     signs = signs_of(memory, secret)
     assert signs in graph(memory).read_bytes()
 
     receipt = memory.call(ForgetFact(id=secret))
 
     assert receipt.state == "scrubbed"
-    assert beside(memory) == []
-    assert used(memory) is None
-    assert used(other) is None
+    assert list_sidecar_files(memory) == []
+    assert get_active_graph(memory) is None
+    assert get_active_graph(other) is None
     assert "a purple submarine" not in contents(search_semantic(other, "purple submarine"))
     embed(memory)
-    assert covered(memory) == 300
-    assert covered(other) == 300
+    assert count_graph_vectors(memory) == 300
+    assert count_graph_vectors(other) == 300
     assert [path.name for path in memory.path.parent.iterdir() if path.is_file() and signs in path.read_bytes()] == []
     other.close()
 
@@ -370,8 +370,8 @@ def test_graph_being_built_during_a_forget_is_discarded(memory: Memory) -> None:
     ids = fill(memory, 300)
     embed(memory)
     memory.call(Reindex())
-    half = built(memory)
-    complete = built(memory)
+    half = build_graph(memory)
+    complete = build_graph(memory)
     assert half.holds_claim is True
     assert complete.holds_claim is False
     assert half.save()
@@ -380,39 +380,39 @@ def test_graph_being_built_during_a_forget_is_discarded(memory: Memory) -> None:
 
     assert half.holds_claim is False
     assert half.save() is False
-    assert published(memory, half) is False
+    assert publish_graph(memory, half) is False
     half.end()
     complete.end()
-    assert beside(memory) == []
+    assert list_sidecar_files(memory) == []
 
 
 def test_graph_saved_before_a_forget_is_not_published_after_it(memory: Memory) -> None:
     ids = fill(memory, 300)
     embed(memory)
     memory.call(Reindex())
-    build = built(memory)
+    build = build_graph(memory)
     memory.call(ForgetFact(id=ids[0]))
-    again = built(memory)
+    again = build_graph(memory)
     assert again.save()
 
     # As if it had been written in the moment after the file was taken away.
     build._identity = again._identity
     build._claimed = True
 
-    assert not published(memory, build)
-    assert published(memory, again)
-    assert covered(memory) == 299
+    assert not publish_graph(memory, build)
+    assert publish_graph(memory, again)
+    assert count_graph_vectors(memory) == 299
 
 
 def test_one_process_builds_the_graph_and_a_dead_builder_is_replaced(memory: Memory) -> None:
     fill(memory, 300)
     embed(memory)
     memory.call(Reindex())
-    first = built(memory)
+    first = build_graph(memory)
 
-    second = built(memory)
-    os.utime(memory.path.with_name(beside(memory)[0]), (1, 1))
-    third = built(memory)
+    second = build_graph(memory)
+    os.utime(memory.path.with_name(list_sidecar_files(memory)[0]), (1, 1))
+    third = build_graph(memory)
 
     assert first.holds_claim is False
     assert second.holds_claim is False
@@ -421,8 +421,8 @@ def test_one_process_builds_the_graph_and_a_dead_builder_is_replaced(memory: Mem
     assert second.save() is False
     assert third.save() is True
     first.end()
-    assert published(memory, third)
-    assert [graph(memory).name] == beside(memory)
+    assert publish_graph(memory, third)
+    assert [graph(memory).name] == list_sidecar_files(memory)
 
 
 def test_cancelled_build_leaves_no_files(memory: Memory) -> None:
@@ -433,7 +433,7 @@ def test_cancelled_build_leaves_no_files(memory: Memory) -> None:
     made = memory._runner.run(memory.app.context.semantic_index._graph_builder.run(lambda: True, ignore_progress))
 
     assert made == 0
-    assert beside(memory) == []
+    assert list_sidecar_files(memory) == []
 
 
 def cut(path: Path) -> None:
@@ -441,7 +441,7 @@ def cut(path: Path) -> None:
         file.truncate(path.stat().st_size // 2)
 
 
-def altered(path: Path) -> None:
+def flip_byte(path: Path) -> None:
     at = path.stat()
     with path.open("rb+") as file:
         file.seek(at.st_size // 2)
@@ -451,25 +451,29 @@ def altered(path: Path) -> None:
     os.utime(path, ns=(at.st_atime_ns, at.st_mtime_ns))
 
 
-def copied(path: Path) -> None:
+def replace_with_copy(path: Path) -> None:
     shutil.copy2(path, path.with_name("copy"))
     path.with_name("copy").replace(path)
 
 
-def emptied(path: Path) -> None:
+def empty_file(path: Path) -> None:
     path.write_bytes(b"")
 
 
-def taken(path: Path) -> None:
+def delete_file(path: Path) -> None:
     path.unlink()
 
 
-def linked(path: Path) -> None:
+def replace_with_link(path: Path) -> None:
     path.rename(path.with_name("elsewhere"))
     path.symlink_to(path.with_name("elsewhere"))
 
 
-@pytest.mark.parametrize("harm", [cut, altered, copied, emptied, taken, linked], ids=lambda harm: harm.__name__)
+@pytest.mark.parametrize(
+    "harm",
+    [cut, flip_byte, replace_with_copy, empty_file, delete_file, replace_with_link],
+    ids=lambda harm: harm.__name__,
+)
 def test_modified_graph_is_reported_never_opened_and_rebuilt(
     memory_factory: MemoryFactory, memory: Memory, harm: Callable[[Path], None]
 ) -> None:
@@ -479,17 +483,17 @@ def test_modified_graph_is_reported_never_opened_and_rebuilt(
     memory.close()
     harm(graph(memory))
 
-    again = resting(memory_factory(embedder=WordEmbedder(64), vectors_sidecar_from=FROM))
+    again = open_paused_memory(memory_factory(embedder=WordEmbedder(64), vectors_sidecar_from=FROM))
     told = check(again)
 
     assert told.ok is False
     assert str(graph(memory)) in told.found
     assert "cortex embed" in told.hint
     assert answers(again) == right
-    assert used(again) is None
+    assert get_active_graph(again) is None
     assert set(index(again)._sidecars.told) == {PASSAGE}  # type: ignore[union-attr]
     embed(again)
-    assert covered(again) == 300
+    assert count_graph_vectors(again) == 300
     assert answers(again) == right
     assert check(again).ok is True
 
@@ -497,7 +501,7 @@ def test_modified_graph_is_reported_never_opened_and_rebuilt(
 def test_silent_corruption_is_detected(memory: Memory) -> None:
     fill(memory, 300)
     embed(memory)
-    known = used(memory)
+    known = get_active_graph(memory)
     assert known is not None
     wrong = hnsw.GraphExpectation(**{**known.entry.__dict__, "digest": bytes(16)})
 
@@ -511,23 +515,23 @@ def test_reindex_removes_the_graph_and_a_running_process_rebuilds_it(memory: Mem
 
     memory.call(Reindex())
 
-    assert beside(memory) == []
-    assert used(memory) is None
+    assert list_sidecar_files(memory) == []
+    assert get_active_graph(memory) is None
     embed(memory)
-    assert covered(memory) == 300
+    assert count_graph_vectors(memory) == 300
 
 
 def test_rebuilt_vectors_invalidate_the_graph(memory: Memory) -> None:
     fill(memory, 300)
     embed(memory)
-    before = used(memory)
+    before = get_active_graph(memory)
     assert before is not None
 
     embed(memory, anew=True)
 
-    now = used(memory)
+    now = get_active_graph(memory)
     assert now is not None
-    assert covered(memory) == 300
+    assert count_graph_vectors(memory) == 300
     assert now.entry.last_id > before.entry.last_id
 
 
@@ -543,10 +547,10 @@ def test_backup_has_no_graph_and_restore_removes_it(memory: Memory, tmp_path: Pa
 
     maintenance.restore(memory.app.context.settings, target, ignore_progress)
 
-    assert beside(memory) == []
-    assert used(memory) is None
+    assert list_sidecar_files(memory) == []
+    assert get_active_graph(memory) is None
     embed(memory)
-    assert covered(memory) == 300
+    assert count_graph_vectors(memory) == 300
 
 
 def test_graph_is_built_in_the_background_after_embedding(memory_factory: MemoryFactory) -> None:
@@ -562,7 +566,7 @@ def test_graph_is_built_in_the_background_after_embedding(memory_factory: Memory
         assert thread is not None
         thread.join(0.01)
 
-    assert covered(memory) == 300
+    assert count_graph_vectors(memory) == 300
 
 
 READS = """

@@ -24,7 +24,7 @@ def hits(memory: Memory, query: str, **request: Any) -> list[Hit]:
     return memory.call(SearchFacts(query=query, **request)).hits
 
 
-def found(memory: Memory, query: str, **request: Any) -> list[str]:
+def search_contents(memory: Memory, query: str, **request: Any) -> list[str]:
     return [hit.fact.content for hit in hits(memory, query, **request)]
 
 
@@ -40,13 +40,13 @@ def fill(memory: Memory, contents: list[str], **fields: Any) -> None:
 def test_any_term_matches_and_more_terms_rank_higher(memory: Memory) -> None:
     fill(memory, ["invoices go out on the 3rd", "the boiler is checked in May", "rockets and invoices"])
 
-    assert found(memory, "rockets invoices unheard") == ["rockets and invoices", "invoices go out on the 3rd"]
+    assert search_contents(memory, "rockets invoices unheard") == ["rockets and invoices", "invoices go out on the 3rd"]
 
 
 def test_words_are_found_in_their_other_forms(memory: Memory) -> None:
     memory.store("The tests were running slowly")
 
-    assert found(memory, "test run slow")
+    assert search_contents(memory, "test run slow")
 
 
 def test_stop_words_are_ignored_and_reported(memory: Memory) -> None:
@@ -62,7 +62,7 @@ def test_stop_words_are_ignored_and_reported(memory: Memory) -> None:
 def test_a_query_of_stop_words_alone_searches_them(memory: Memory) -> None:
     fill(memory, ["to be or not to be", "something else"])
 
-    assert found(memory, "to be or not to be") == ["to be or not to be"]
+    assert search_contents(memory, "to be or not to be") == ["to be or not to be"]
 
 
 @pytest.mark.parametrize("query", ["!!!", "🚀", '"', "()", " ", "___", "—", "\x00", "*", "\u200b", "^^ -- ::"])
@@ -111,25 +111,25 @@ def test_nothing_in_a_query_is_an_operator(memory: Memory, query: str) -> None:
     memory.store("alpha particle")
     memory.store("alpha elsewhere", project="other")
 
-    assert found(memory, query) == ["alpha particle"]
+    assert search_contents(memory, query) == ["alpha particle"]
 
 
 def test_operator_words_are_words(memory: Memory) -> None:
     memory.store("NEAR the station")
 
-    assert found(memory, "near") == ["NEAR the station"]
+    assert search_contents(memory, "near") == ["NEAR the station"]
 
 
 def test_tags_and_keys_are_found_too(memory: Memory) -> None:
     memory.store("paid monthly", tags=["subscription"], key="finance/hosting-cost")
 
-    assert found(memory, "subscription") == found(memory, "hosting") == ["paid monthly"]
+    assert search_contents(memory, "subscription") == search_contents(memory, "hosting") == ["paid monthly"]
 
 
 def test_the_project_is_a_filter_and_no_word(memory: Memory) -> None:
     memory.store("one", project="p1")
 
-    assert found(memory, "p1", all_projects=True) == []
+    assert search_contents(memory, "p1", all_projects=True) == []
 
 
 # Scripts
@@ -161,9 +161,9 @@ def test_every_script_is_searched(memory: Memory, content: str, queries: list[st
     memory.store("a fact in plain words")
 
     for query in queries:
-        assert found(memory, query) == [content], query
+        assert search_contents(memory, query) == [content], query
     for query in others:
-        assert found(memory, query) == [], query
+        assert search_contents(memory, query) == [], query
 
 
 @pytest.mark.parametrize(
@@ -182,7 +182,7 @@ def test_composed_and_decomposed_text_is_the_same(memory: Memory, stored: str, a
     memory.store(stored)
     memory.store("nothing of the kind")
 
-    assert found(memory, asked) == [stored]
+    assert search_contents(memory, asked) == [stored]
 
 
 # Limits
@@ -192,8 +192,8 @@ def test_query_is_limited_to_one_mebibyte(memory: Memory) -> None:
     memory.store("needle in the haystack")
     most = "needle " + "x" * (limits.QUERY_BYTES_MAX - 7)
 
-    assert found(memory, most) == ["needle in the haystack"]
-    assert found(memory, "é" * (limits.QUERY_BYTES_MAX // 2)) == []
+    assert search_contents(memory, most) == ["needle in the haystack"]
+    assert search_contents(memory, "é" * (limits.QUERY_BYTES_MAX // 2)) == []
     with pytest.raises(TooLarge):
         hits(memory, most + "x")
     with pytest.raises(TooLarge):
@@ -225,7 +225,7 @@ def test_top_k_and_context_are_bounded(memory: Memory) -> None:
 @example("²½①")
 @example("ﾊﾟ ﷺ \u1e9e")
 def test_any_text_is_a_valid_query(tmp_path_factory: pytest.TempPathFactory, query: str) -> None:
-    memory = shared(tmp_path_factory)
+    memory = get_shared_memory(tmp_path_factory)
 
     try:
         memory.call(SearchFacts(query=query))
@@ -236,7 +236,7 @@ def test_any_text_is_a_valid_query(tmp_path_factory: pytest.TempPathFactory, que
 _shared: list[Memory] = []
 
 
-def shared(factory: pytest.TempPathFactory) -> Memory:
+def get_shared_memory(factory: pytest.TempPathFactory) -> Memory:
     """One memory for all examples."""
     if not _shared:
         folder = factory.mktemp("asked")
@@ -279,7 +279,7 @@ def test_filters_are_inside_the_query(memory: Memory, narrow: dict[str, Any]) ->
     wanted = [f"much later in this long text comes an invoice, {n}" for n in range(3)]
     fill(memory, wanted, type="decision", tags=["wanted", "more"], valid_from="2020-01-01T00:00:00Z")
 
-    assert sorted(found(memory, "invoice", top_k=3, **narrow)) == wanted
+    assert sorted(search_contents(memory, "invoice", top_k=3, **narrow)) == wanted
 
 
 def test_search_covers_the_current_and_the_user_project(memory: Memory) -> None:
@@ -287,10 +287,14 @@ def test_search_covers_the_current_and_the_user_project(memory: Memory) -> None:
     memory.store("tea for the user", project="user")
     memory.store("tea elsewhere", project="elsewhere")
 
-    assert sorted(found(memory, "tea")) == ["tea for the user", "tea in this project"]
-    assert sorted(found(memory, "tea", project="elsewhere")) == ["tea elsewhere", "tea for the user"]
-    assert ["tea for the user"] == found(memory, "tea", project="user") == found(memory, "tea", project="unheard of")
-    assert len(found(memory, "tea", all_projects=True)) == 3
+    assert sorted(search_contents(memory, "tea")) == ["tea for the user", "tea in this project"]
+    assert sorted(search_contents(memory, "tea", project="elsewhere")) == ["tea elsewhere", "tea for the user"]
+    assert (
+        ["tea for the user"]
+        == search_contents(memory, "tea", project="user")
+        == search_contents(memory, "tea", project="unheard of")
+    )
+    assert len(search_contents(memory, "tea", all_projects=True)) == 3
 
 
 def test_search_follows_a_renamed_project(memory: Memory) -> None:
@@ -298,8 +302,8 @@ def test_search_follows_a_renamed_project(memory: Memory) -> None:
     memory.call(RenameProject(old="billing", new="invoicing"))
     memory.store("another invoice", project="billing")
 
-    assert found(memory, "invoice", project="invoicing") == ["an invoice"]
-    assert found(memory, "invoice", project="billing") == ["another invoice"]
+    assert search_contents(memory, "invoice", project="invoicing") == ["an invoice"]
+    assert search_contents(memory, "invoice", project="billing") == ["another invoice"]
 
 
 def test_search_respects_known_at(memory: Memory) -> None:
@@ -308,9 +312,9 @@ def test_search_respects_known_at(memory: Memory) -> None:
     memory.clock.advance(days=1)
     memory.call(ReviseFact(id=fact.id, content="the colour is teal"))
 
-    assert found(memory, "crimson teal", known_at=then) == ["the colour is crimson"]
-    assert found(memory, "crimson teal") == ["the colour is teal"]
-    assert found(memory, "crimson") == []
+    assert search_contents(memory, "crimson teal", known_at=then) == ["the colour is crimson"]
+    assert search_contents(memory, "crimson teal") == ["the colour is teal"]
+    assert search_contents(memory, "crimson") == []
 
 
 def test_hit_includes_neighbouring_turns(memory: Memory) -> None:
@@ -359,7 +363,7 @@ def test_a_text_that_holds_control_characters_is_shown_as_it_is(memory: Memory, 
 def test_highlights_are_always_inside_the_snippet(
     tmp_path_factory: pytest.TempPathFactory, filler: str, times: int
 ) -> None:
-    memory = shared(tmp_path_factory)
+    memory = get_shared_memory(tmp_path_factory)
     memory.clock.advance(seconds=1)
     memory.store(f"{filler} zebra {filler * times} Zebras", key="highlights")
 
@@ -384,8 +388,8 @@ def test_equal_facts_come_in_the_order_of_storing_every_time(memory: Memory) -> 
     contents = [f"same words here {number:03}" for number in range(300)]
     fill(memory, contents)
 
-    assert contents[:7] == found(memory, "words", top_k=7)
-    assert contents[:200] == found(memory, "words", top_k=200) == found(memory, "words", top_k=200)
+    assert contents[:7] == search_contents(memory, "words", top_k=7)
+    assert contents[:200] == search_contents(memory, "words", top_k=200) == search_contents(memory, "words", top_k=200)
 
 
 def test_a_score_is_higher_for_a_better_hit(memory: Memory) -> None:
@@ -438,10 +442,10 @@ def test_damaged_index_is_detected_and_repaired(memory: Memory) -> None:
     fill(memory, ["one needle", "two needles"])
     memory.sql().execute("INSERT INTO revision_fts (revision_fts) VALUES ('delete-all')")
 
-    assert found(memory, "needle") == []
+    assert search_contents(memory, "needle") == []
     assert not memory.call(Diagnose()).ok
     assert memory.call(Reindex()).revisions == 2
-    assert len(found(memory, "needle")) == 2
+    assert len(search_contents(memory, "needle")) == 2
 
 
 def test_abbreviation_is_not_mistaken_for_a_foreign_stop_word(memory: Memory) -> None:

@@ -39,7 +39,7 @@ some_tags = st.lists(st.sampled_from(TAGS), unique=True, max_size=2)
 instants = st.one_of(st.none(), st.integers(0, 12).map(lambda hour: f"2026-03-02T{9 + hour:02}:30:00.000000Z"))
 
 
-class Searching(RuleBasedStateMachine):
+class SearchMachine(RuleBasedStateMachine):
     """Facts come, change and go in several projects; a search finds what a list with the same filters shows."""
 
     facts: Bundle[str] = Bundle("facts")
@@ -115,7 +115,7 @@ class Searching(RuleBasedStateMachine):
         result = search_semantic(self.memory, query, project=project, top_k=100)
 
         found = [(hit.fact.id, hit.fact.revision) for hit in result.hits]
-        shown = self.shown(lambda fact: fact.project in {project, "user"})
+        shown = self.list_visible(lambda fact: fact.project in {project, "user"})
         assert len(found) == len(set(found))
         assert set(found) <= {(fact.id, fact.revision) for fact in shown}
 
@@ -136,7 +136,9 @@ class Searching(RuleBasedStateMachine):
 
         result = search_semantic(self.memory, query, types=types, tags=tags, top_k=top_k, **where, **clocks)
 
-        shown = self.shown(lambda fact: project is None or fact.project in {project, "user"}, types, tags, **clocks)
+        shown = self.list_visible(
+            lambda fact: project is None or fact.project in {project, "user"}, types, tags, **clocks
+        )
         ranked = sorted(shown, key=lambda fact: (-round(cosine(self.embedder, query, fact.content), 6), self.row(fact)))
         found = [(hit.fact.id, hit.fact.revision) for hit in result.hits]
         right = [(fact.id, fact.revision) for fact in ranked]
@@ -146,7 +148,7 @@ class Searching(RuleBasedStateMachine):
         else:
             assert right[:top_k] == found
 
-    def shown(
+    def list_visible(
         self, there: Any, types: list[str] | None = None, tags: list[str] | None = None, **clocks: Any
     ) -> list[Fact]:
         page = self.memory.call(
@@ -166,11 +168,11 @@ class Searching(RuleBasedStateMachine):
         return self.rows[asked]
 
 
-TestSearching = Searching.TestCase
+TestSearching = SearchMachine.TestCase
 TestSearching.settings = settings(max_examples=examples(5, 20), stateful_step_count=25)
 
 
-class SearchingByBits(Searching):
+class SearchingByBits(SearchMachine):
     """The same with so few candidates that hardly any search is exact, and with segments of a few vectors."""
 
     bounds = {

@@ -50,7 +50,7 @@ class Traces:
         self.bits = [signs(codes) for codes in self.codes]
         self.texts = [text.encode() for text in texts]
 
-    def left(self, path: Path) -> list[bytes]:
+    def find_remaining(self, path: Path) -> list[bytes]:
         """Those that the file, its log or its shared memory hold."""
         files = [file for file in path.parent.iterdir() if file.name.startswith(path.name)]
         raw = b"\n".join(file.read_bytes() for file in files)
@@ -118,7 +118,7 @@ def test_forgotten_turn_leaves_no_text_or_vector_on_disk_or_in_memory(memory: Me
     traces = Traces(memory, [SECRET], revisions)
     traces.codes += windows
     traces.bits += [signs(codes) for codes in windows]
-    before = traces.left(memory.path)
+    before = traces.find_remaining(memory.path)
     assert {*traces.texts} <= {*before}
     assert len(before) == len(traces.texts) + 2 * len(traces.codes) + 2 * len(traces.bits)
     assert set(TABLES) == set(tables_with(memory, revisions)) | {"pending", "relation"}
@@ -126,7 +126,7 @@ def test_forgotten_turn_leaves_no_text_or_vector_on_disk_or_in_memory(memory: Me
 
     forget(memory, gone)
 
-    assert traces.left(memory.path) == []
+    assert traces.find_remaining(memory.path) == []
     assert tables_with(memory, revisions) == []
     assert rows(memory, "SELECT 1 FROM entity WHERE name LIKE ?", f"%{SECRET}%") == []
     assert rows(memory, "SELECT 1 FROM entity_form WHERE name LIKE ?", f"%{SECRET}%") == []
@@ -136,7 +136,7 @@ def test_forgotten_turn_leaves_no_text_or_vector_on_disk_or_in_memory(memory: Me
     assert dict(memory.app.context.answers._entries) == {}
     assert memory.call(SearchFacts(query=SECRET, mode="text")).hits == []
     memory.close()
-    assert traces.left(memory.path) == []
+    assert traces.find_remaining(memory.path) == []
 
 
 def test_every_revision_of_a_forgotten_fact_is_gone_from_vectors_and_segments(memory: Memory) -> None:
@@ -152,7 +152,7 @@ def test_every_revision_of_a_forgotten_fact_is_gone_from_vectors_and_segments(me
 
     forget(memory, gone)
 
-    assert traces.left(memory.path) == []
+    assert traces.find_remaining(memory.path) == []
     assert tables_with(memory, revisions) == []
     assert [bits for bits in traces.bits if bits in in_memory(memory)] == []
 
@@ -167,7 +167,7 @@ def test_a_retracted_fact_can_be_forgotten_without_a_trace(memory: Memory) -> No
 
     forget(memory, gone)
 
-    assert traces.left(memory.path) == []
+    assert traces.find_remaining(memory.path) == []
     assert tables_with(memory, revisions) == []
     assert [bits for bits in traces.bits if bits in in_memory(memory)] == []
 
@@ -182,7 +182,7 @@ def test_all_passages_of_a_long_forgotten_text_are_gone(memory: Memory) -> None:
 
     forget(memory, gone)
 
-    assert traces.left(memory.path) == []
+    assert traces.find_remaining(memory.path) == []
     assert tables_with(memory, revisions) == []
     assert [bits for bits in traces.bits if bits in in_memory(memory)] == []
     assert contents(search_semantic(memory, f"{SECRET}7")) == ["a text that is kept"]
@@ -221,7 +221,7 @@ def test_a_fact_that_is_forgotten_while_it_is_embedded_leaves_no_vector(memory_f
         for codes, scale in rows(memory, "SELECT codes, scale FROM vector WHERE kind = 1")
     ]
     assert max(cosines) < 0.9
-    assert Traces(memory, [SECRET], [0]).left(memory.path) == []
+    assert Traces(memory, [SECRET], [0]).find_remaining(memory.path) == []
 
 
 words_ = st.lists(st.sampled_from(["boat", "car", "river", "red", "blue"]), min_size=1, max_size=4).map(" ".join)
@@ -252,7 +252,7 @@ def test_random_forgetting_leaves_no_trace(
         for number in chosen:
             forget(memory, ids[number])
 
-            assert traces[number].left(memory.path) == []
+            assert traces[number].find_remaining(memory.path) == []
             assert [bits for bits in traces[number].bits if bits in in_memory(memory)] == []
             assert tables_with(memory, revisions[number]) == []
         assert embed(memory).pending == 0

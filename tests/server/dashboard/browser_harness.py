@@ -9,7 +9,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from test_dashboard_browser import Asked, Reader
+from test_dashboard_browser import Reader, RestNode
 
 from nodes import run_server
 
@@ -24,9 +24,9 @@ _project_numbers = itertools.count()
 
 
 @contextmanager
-def run_node(folder: Path) -> Iterator[Asked]:
+def run_node(folder: Path) -> Iterator[RestNode]:
     with run_server(folder, CORTEX_CODE_WORKER="off", CORTEX_CODE_DEADLINE_MS="120000") as node:
-        yield Asked(node.url, node.key, node.db, node.process)
+        yield RestNode(node.url, node.key, node.db, node.process)
 
 
 def wait_for(condition: Callable[[], object]) -> None:
@@ -39,7 +39,7 @@ def wait_for(condition: Callable[[], object]) -> None:
 
 
 @cache
-def _create_key(node: Asked, name: str, scope: str) -> str:
+def _create_key(node: RestNode, name: str, scope: str) -> str:
     return str(node.ask("POST", "/v1/keys", name=name, scopes=[scope])["secret"])
 
 
@@ -48,7 +48,7 @@ class Desk:
     """One test's project on a shared node, and the pages that the test opened."""
 
     chromium: Any
-    node: Asked
+    node: RestNode
     project: str = field(default_factory=lambda: f"shop{next(_project_numbers)}")
     readers: list[Reader] = field(default_factory=list)
 
@@ -56,7 +56,7 @@ class Desk:
         """Store a fact as an agent, and return its id."""
         return str(self.act_as(agent).ask("POST", "/v1/facts", content=content, project=self.project, **fields)["id"])
 
-    def act_as(self, name: str, scope: str = "write") -> Asked:
+    def act_as(self, name: str, scope: str = "write") -> RestNode:
         """Return a client for the node that uses an API key with this name and scope."""
         return replace(self.node, key=_create_key(self.node, name, scope))
 

@@ -7,19 +7,19 @@ from typing import Any
 import pytest
 from browser_harness import MARKUP, PHONE, Desk, check_layout, run_node
 from local_dashboard import start_dashboard
-from test_dashboard_browser import BROWSER_MARKS, Asked, chromium, expect  # noqa: F401
+from test_dashboard_browser import BROWSER_MARKS, RestNode, chromium, expect  # noqa: F401
 
 pytestmark = [pytest.mark.slow, *BROWSER_MARKS]
 
 
 @pytest.fixture(scope="module")
-def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Asked]:
+def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RestNode]:
     with run_node(tmp_path_factory.mktemp("acting")) as started:
         yield started
 
 
 @pytest.fixture
-def desk(chromium: Any, node: Asked) -> Iterator[Desk]:  # noqa: F811
+def desk(chromium: Any, node: RestNode) -> Iterator[Desk]:  # noqa: F811
     opened = Desk(chromium, node)
     yield opened
     opened.close()

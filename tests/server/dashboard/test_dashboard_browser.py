@@ -25,7 +25,7 @@ pytestmark = [pytest.mark.slow, *BROWSER_MARKS]
 
 
 @dataclass(frozen=True)
-class Asked(Node):
+class RestNode(Node):
     """A node and what REST answers there."""
 
     def ask(self, method: str, path: str, **fields: Any) -> Any:
@@ -41,10 +41,10 @@ class Asked(Node):
 
 
 @pytest.fixture(scope="module")
-def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Asked]:
+def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RestNode]:
     """A node of its own: one of its facts is changed in the file."""
     with run_server(tmp_path_factory.mktemp("browsed")) as made:
-        yield Asked(made.url, made.key, made.db, made.process)
+        yield RestNode(made.url, made.key, made.db, made.process)
 
 
 @pytest.fixture(scope="module")
@@ -62,7 +62,7 @@ class Reader:
     """A page, with everything that must not happen on it."""
 
     page: Any
-    node: Asked
+    node: RestNode
     faults: list[str] = field(default_factory=list)
 
     def watch(self) -> "Reader":
@@ -86,7 +86,7 @@ class Reader:
 
 
 @pytest.fixture(scope="module")
-def signed_in(chromium: Any, node: Asked) -> Any:
+def signed_in(chromium: Any, node: RestNode) -> Any:
     """What a browser keeps of somebody who has signed in."""
     context = chromium.new_context()
     Reader(context.new_page(), node).enter()
@@ -96,7 +96,7 @@ def signed_in(chromium: Any, node: Asked) -> Any:
 
 
 @pytest.fixture
-def opened_page(chromium: Any, node: Asked, signed_in: Any, request: pytest.FixtureRequest) -> Iterator[Reader]:
+def opened_page(chromium: Any, node: RestNode, signed_in: Any, request: pytest.FixtureRequest) -> Iterator[Reader]:
     context = chromium.new_context(storage_state=signed_in, **getattr(request, "param", {}))
     reader = Reader(context.new_page(), node).watch()
     reader.go("/")

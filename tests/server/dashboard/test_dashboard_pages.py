@@ -215,13 +215,13 @@ def test_search_supports_valid_time_and_recorded_time(memory: Memory) -> None:
     memory.clock.advance(days=30)
     visitor = Visitor(memory).enter()
 
-    def found(query: str) -> list[str]:
+    def search_ordinals(query: str) -> list[str]:
         return re.findall(r"\b\d(?:rd|th)\b", Elements(visitor.get(f"/search?q=invoices&{query}").text).text)
 
-    assert found("") == ["5th"]
-    assert found("as_of=2026-03-20") == ["3rd"]
-    assert found("as_of=2026-03-20+08%3A00&known_at=2026-03-21") == ["3rd"]
-    assert found("known_at=2026-03-20T08:00:00Z") == ["3rd"]
+    assert search_ordinals("") == ["5th"]
+    assert search_ordinals("as_of=2026-03-20") == ["3rd"]
+    assert search_ordinals("as_of=2026-03-20+08%3A00&known_at=2026-03-21") == ["3rd"]
+    assert search_ordinals("known_at=2026-03-20T08:00:00Z") == ["3rd"]
     assert visitor.get("/search?as_of=yesterday").status_code == 200
     assert visitor.get("/search?as_of=soon").status_code == 400
 

@@ -10,7 +10,7 @@ AS_ANN = {"cortex-agent": "ann"}
 AS_BOB = {"cortex-agent": "bob"}
 
 
-def stored(web: Web, key: str, **headers: Any) -> Any:
+def store_fact(web: Web, key: str, **headers: Any) -> Any:
     fact = {"content": f"by {key[-4:]} as {headers}", "project": "billing"}
     return web.ask("POST", "/v1/facts", key=key, json=fact, headers=headers).json()
 
@@ -20,11 +20,14 @@ def test_agent_with_its_own_keys_cannot_be_impersonated(web: Web) -> None:
     team = web.key(name="team", scopes=["write"]).secret
     named = web.key(name="ann", scopes=["write"]).secret
 
-    assert stored(web, own)["actor"] == "ann"
-    assert stored(web, own, **AS_BOB)["detail"] == "cannot act as 'bob': this API key is bound to the agent 'ann'"
-    assert stored(web, team, **AS_BOB)["actor"] == "bob"
+    assert store_fact(web, own)["actor"] == "ann"
+    assert store_fact(web, own, **AS_BOB)["detail"] == "cannot act as 'bob': this API key is bound to the agent 'ann'"
+    assert store_fact(web, team, **AS_BOB)["actor"] == "bob"
     for key, headers in ((team, AS_ANN), (named, {})):
-        assert stored(web, key, **headers)["detail"] == "cannot act as agent ann: that name is bound to another API key"
+        assert (
+            store_fact(web, key, **headers)["detail"]
+            == "cannot act as agent ann: that name is bound to another API key"
+        )
     fact = web.ask("GET", "/v1/facts", key=team, params={"project": "billing"}).json()["facts"][0]["id"]
     vote = web.ask("POST", f"/v1/facts/{fact}/votes", key=team, json={"vote": 1, "agent": "ann"})
     assert vote.status_code == 403

@@ -61,7 +61,7 @@ def answer_as_described(
 ) -> None:
     @settings(max_examples=examples, deadline=None, database=None, suppress_health_check=list(HealthCheck))
     @given(case=route.as_strategy(), generated=st.sets(st.sampled_from(sorted(_EXISTING)), max_size=1))
-    def asked(case: schemathesis.Case, generated: set[str]) -> None:
+    def check_case(case: schemathesis.Case, generated: set[str]) -> None:
         if workspace is not None:
             aim_at_workspace(case, workspace, _EXISTING.keys() - generated)
         if case.path == "/v1/hub/set":
@@ -78,7 +78,7 @@ def answer_as_described(
         assert answer.status_code != 500, answer.text
         case.validate_response(answer, checks=CHECKS)
 
-    asked()
+    check_case()
 
 
 @pytest.mark.parametrize("route", _MEMORY)

@@ -28,13 +28,13 @@ def parts(within: Any) -> list[dict[str, Any]]:
     return [within, *(found for part in within.values() for found in parts(part))] if isinstance(within, dict) else []
 
 
-async def got(path: str, method: str = "GET") -> httpx2.Response:
+async def fetch_page_async(path: str, method: str = "GET") -> httpx2.Response:
     async with httpx2.AsyncClient(transport=httpx2.ASGITransport(app=DocsApp())) as client:
         return await client.request(method, f"http://localhost{path}")
 
 
-def fetched(path: str, method: str = "GET") -> httpx2.Response:
-    return asyncio.run(got(path, method))
+def fetch_page(path: str, method: str = "GET") -> httpx2.Response:
+    return asyncio.run(fetch_page_async(path, method))
 
 
 def test_the_document_has_every_route_once() -> None:
@@ -76,7 +76,7 @@ def test_no_request_has_a_private_key_field() -> None:
 
 
 def test_the_page_has_every_route_and_loads_nothing() -> None:
-    answer = fetched("/docs")
+    answer = fetch_page("/docs")
 
     assert "default-src 'none'" in answer.headers["content-security-policy"]
     for route in ROUTES:
@@ -86,6 +86,6 @@ def test_the_page_has_every_route_and_loads_nothing() -> None:
 
 
 def test_other_paths_and_methods_are_not_found() -> None:
-    assert json.loads(json.dumps(DOCUMENT)) == fetched("/openapi.json").json()  # defaults may be tuples
-    assert fetched("/docs/more").status_code == 404
-    assert fetched("/docs", "POST").status_code == 404
+    assert json.loads(json.dumps(DOCUMENT)) == fetch_page("/openapi.json").json()  # defaults may be tuples
+    assert fetch_page("/docs/more").status_code == 404
+    assert fetch_page("/docs", "POST").status_code == 404

@@ -165,15 +165,15 @@ def test_one_key_cannot_use_all_file_transfer_slots(web: Web, monkeypatch: pytes
             await goes_on.wait()
             yield b"}"
 
-        async def exported(key: str, body: AsyncIterator[bytes] | bytes) -> httpx2.Response:
+        async def post_export(key: str, body: AsyncIterator[bytes] | bytes) -> httpx2.Response:
             return await web.ask_async("POST", "/v1/export", key=key, content=body)
 
-        held = [asyncio.create_task(exported(greedy, slow())) for _ in range(2)]
+        held = [asyncio.create_task(post_export(greedy, slow())) for _ in range(2)]
         for _ in held:
             await waiting.acquire()
-        meanwhile = [await exported(greedy, b"{}"), await exported(web.secret, b"{}")]
+        meanwhile = [await post_export(greedy, b"{}"), await post_export(web.secret, b"{}")]
         goes_on.set()
-        return meanwhile, [*(await asyncio.gather(*held)), await exported(greedy, b"{}")]
+        return meanwhile, [*(await asyncio.gather(*held)), await post_export(greedy, b"{}")]
 
     (refused, beside), after = web.memory._runner.run(run())
 

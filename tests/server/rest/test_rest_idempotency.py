@@ -49,13 +49,13 @@ def test_a_request_sent_again_gets_the_same_answer(web: Web, path: str, body: di
 def test_idempotency_key_needs_no_extra_commit(web: Web) -> None:
     web.memory.hold_background()
 
-    def written() -> int:
+    def read_change_seq() -> int:
         return web.memory.sql().execute("SELECT change_seq FROM file_state").fetchone()[0]
 
     def commits(name: str) -> int:
-        before = written()
+        before = read_change_seq()
         web.ask("POST", "/v1/facts", json={"content": name}, headers={"idempotency-key": name})
-        return written() - before
+        return read_change_seq() - before
 
     web.memory.store("Something was there")
 
@@ -101,13 +101,13 @@ def test_concurrent_duplicates_are_applied_once(memory_factory: MemoryFactory) -
     other = Web(memory, name="other process")
     other.secret = one.secret
 
-    async def both() -> list[httpx2.Response]:
+    async def post_to_both() -> list[httpx2.Response]:
         asked = [
             web.ask_async("POST", "/v1/facts/batch", json={"facts": [FACT]}, headers=ONCE) for web in [one, other] * 5
         ]
         return await asyncio.gather(*asked)
 
-    answers = memory._runner.run(both())
+    answers = memory._runner.run(post_to_both())
 
     # Another process may ask while the answer is not kept yet: it is told that the change was made.
     assert {200} <= {answer.status_code for answer in answers} <= {200, 409}
