@@ -82,8 +82,8 @@ def test_note_listing_decisions_is_not_a_decision_record(tmp_path: Path, heading
 
     first, rejected, last = (entry for entry in read(path, "markdown") if isinstance(entry, Item | Skip))
 
-    assert Item is type(first)
-    assert Item is type(last)
+    assert type(first) is Item
+    assert type(last) is Item
     assert isinstance(rejected, Skip)
     assert rejected.where.endswith("### Mongo)")
 

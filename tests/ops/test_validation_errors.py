@@ -89,7 +89,7 @@ def refusal(data: object, *, lax: bool = False) -> CortexError:
 def test_error_names_the_value_and_the_expected_form(data: object, message: str, hint: str) -> None:
     error = refusal(data)
 
-    assert Invalid is type(error)
+    assert type(error) is Invalid
     assert message == error.message
     assert hint == error.hint
 

@@ -75,7 +75,7 @@ def assert_refused(memory: Memory, request: Request[Any], kind: type[CortexError
     before = size(memory)
     with pytest.raises(kind, match=match) as caught:
         memory.call(request)
-    assert kind is type(caught.value)
+    assert type(caught.value) is kind
     assert size(memory) == before
 
 

@@ -103,7 +103,7 @@ class Remote:
         before = self.size()
         with pytest.raises(kind, match=match) as caught:
             self.memory.call(request)
-        assert kind is type(caught.value)
+        assert type(caught.value) is kind
         assert self.size() == before
 
 

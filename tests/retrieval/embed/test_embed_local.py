@@ -118,7 +118,7 @@ def test_incomplete_model_is_refused_with_a_hint(tmp_path: Path, name: str, harm
     with pytest.raises((Corrupt, NotFound)) as caught:
         LocalEmbedder(tmp_path / "model")
 
-    assert (NotFound if harm == "gone" else Corrupt) is type(caught.value)
+    assert type(caught.value) is (NotFound if harm == "gone" else Corrupt)
     assert caught.value.hint == "get it with `cortex model pull`"
 
 
