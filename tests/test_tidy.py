@@ -36,6 +36,9 @@ FORBIDDEN_MODULES = {"utils", "helpers", "common", "core", "engine", "manager", 
 # Programs written for CORTEX 4 import `cortex.engine.CortexEngine`.
 EARLIER_FACE = "src/cortex/engine.py"
 EMPTY_NAMES = r"(?i)told|made|found|given|held|kept|taken|opened|of|again|apart|aside|here|there|near"
+PARTICIPLES = r"[a-z]{2,}(ed|ing)|said|seen|shown|written|heard|begun|built|chosen|grown|hidden|lost|sent|broken|undone"
+# Verbs and nouns that end like a participle.
+NOT_PARTICIPLES = r"[a-z]*(eed|thing)|embed|expected|shed|bring|string|finding|padding|heading|setting|warning"
 ONE_SENTENCE = r"[A-Z][^.]*(\.\w[^.]*)*\."
 
 Function = ast.FunctionDef | ast.AsyncFunctionDef
@@ -90,6 +93,23 @@ def test_public_names_are_not_bare_participles() -> None:
         for path, module in modules().items()
         for one in public_definitions(module)
         if re.fullmatch(EMPTY_NAMES, one.name)
+    ] == []
+
+
+def is_vague_name(name: str) -> bool:
+    word = name[:1].lower() + name[1:]
+    if re.fullmatch(NOT_PARTICIPLES, word):
+        return False
+    return bool(re.fullmatch(EMPTY_NAMES, word) or re.fullmatch(PARTICIPLES, word))
+
+
+def test_helpers_of_tests_are_not_bare_participles() -> None:
+    """Name a function by a verb and its object, and a fixture or a class by a noun."""
+    assert [
+        f"{path.relative_to(ROOT)}: {node.name}"
+        for path in sorted((ROOT / "tests").rglob("*.py"))
+        for node in ast.walk(ast.parse(path.read_bytes()))
+        if isinstance(node, Function | ast.ClassDef) and is_vague_name(node.name.lstrip("_"))
     ] == []
 
 
