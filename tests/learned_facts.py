@@ -14,7 +14,17 @@ from uuid import uuid4
 import apsw
 
 import cortex
-from cortex.memory.learned.records import FactOrigin, LearnRecord, ModelMark, UserRepeat, write_record
+from cortex.memory.state_records import (
+    FACT_ORIGINS,
+    MODEL_MARKS,
+    USER_REPEATS,
+    FactOrigin,
+    K,
+    KeyedRecords,
+    ModelMark,
+    UserRepeat,
+    V,
+)
 from nodes import Node
 
 SAID_AT = "2026-03-04T10:00:00.000000Z"
@@ -27,11 +37,11 @@ class LearnedMemory:
     home: Path
     variables: dict[str, str]
 
-    def write(self, name: str, record: LearnRecord) -> None:
+    def write(self, kind: KeyedRecords[K, V], key: K, record: V) -> None:
         with closing(apsw.Connection(self.memory.status().private_path)) as tx:
             tx.set_busy_timeout(10_000)
             with tx:
-                write_record(tx, name, record)
+                kind.write(tx, key, record)
                 tx.execute("UPDATE file_state SET commit_token = randomblob(12)")
 
     def learn(self, text: str, doubt: str | None = None, kind: str = "preference", quote: str = QUOTE) -> Any:
@@ -45,16 +55,18 @@ class LearnedMemory:
             valid_until=SAID_AT.replace(":00.", ":01.") if doubt else None,
             meta={"cortex.learned": {"text": quote, "at": SAID_AT, "client": "codex", "doubt": doubt}},
         )
-        self.write(fact.id, FactOrigin(run="run", turn="turn"))
+        self.write(FACT_ORIGINS, fact.id, FactOrigin(run="run", turn="turn"))
         return fact
 
     def mark(self, fact: Any, kind: Any, other: Any = None, kept: tuple[tuple[int, int], ...] = ()) -> None:
         self.write(
-            fact.id, ModelMark(run="run", kind=kind, recorded_at=fact.recorded_at, other=other and other.id, kept=kept)
+            MODEL_MARKS,
+            fact.id,
+            ModelMark(run="run", kind=kind, recorded_at=fact.recorded_at, other=other and other.id, kept=kept),
         )
 
     def repeat(self, fact: Any) -> None:
-        self.write(f"{fact.id} {uuid4().hex[:16]}", UserRepeat(run="run", at=SAID_AT))
+        self.write(USER_REPEATS, (fact.id, uuid4().hex[:16]), UserRepeat(run="run", at=SAID_AT))
 
     def brief(self) -> list[str]:
         return [fact.content for fact in self.memory.recall().facts]

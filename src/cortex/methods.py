@@ -32,6 +32,7 @@ from cortex.memory.prompts.hook_query import HookFacts
 from cortex.memory.recall.briefings import Briefing
 from cortex.memory.search.candidates import Candidates
 from cortex.memory.search.query import Hit
+from cortex.memory.state_records import HubInfo
 from cortex.ops.activity.model import Activity, ListActivity, LookUpToldFacts, ToldFacts, ToldRevision
 from cortex.ops.agents.admin_key import AdminChange, AdminStatus, LockAdmin, RotateAdmin, ShowAdmin, UnlockAdmin
 from cortex.ops.agents.agents import AddAgent, AgentList, AgentView, ListAgents, ShowAgent
@@ -86,7 +87,6 @@ from cortex.ops.node.doctor import Diagnose, Diagnosis
 from cortex.ops.node.edge import EdgeHealth, EdgeMetrics, InvalidateCache, Invalidated, ReadEdgeHealth, ReadEdgeMetrics
 from cortex.ops.node.health import Health, ReadHealth
 from cortex.ops.node_state.cluster import ClusterNodes, ClusterStatus, JoinToken, MembershipChange
-from cortex.ops.node_state.hub_state import HubInfo
 from cortex.ops.operation import Request
 from cortex.ops.private.enable import EnablePrivate, PrivateFile
 from cortex.ops.review.model import DecideReview, ListReview, ProposeReview, ReviewOutcome, ReviewQueue, UndoReview

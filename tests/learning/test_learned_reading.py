@@ -13,8 +13,8 @@ import cortex
 from cortex.cli.review.session import ReviewSession
 from cortex.client.client import Client
 from cortex.errors import Forbidden, Invalid
-from cortex.memory.learned.records import FactOrigin, JudgedFact
 from cortex.memory.review import waiting
+from cortex.memory.state_records import FACT_ORIGINS, JUDGED_FACTS, FactOrigin, JudgedFact
 from cortex.requests import ListReview
 from cortex.retrieval.embed.stub import WordEmbedder
 from learned_facts import QUOTE, SAID_AT, LearnedMemory, open_learned
@@ -49,10 +49,10 @@ def test_guess_is_left_out_once_a_model_has_judged_both_facts(learned_memory):
     older = memory.store("The nightly backup runs on Tuesday from the Frankfurt host", valid_from="2026-01-05")
     newer = memory.store("The nightly backup moved to Thursday")
     memory.reindex()
-    learned_memory.write(older.id, JudgedFact(run="run", recorded_at=older.recorded_at))
+    learned_memory.write(JUDGED_FACTS, older.id, JudgedFact(run="run", recorded_at=older.recorded_at))
     assert "possibly related" in memory.recall().text
 
-    learned_memory.write(newer.id, JudgedFact(run="run", recorded_at=newer.recorded_at))
+    learned_memory.write(JUDGED_FACTS, newer.id, JudgedFact(run="run", recorded_at=newer.recorded_at))
 
     assert "possibly related" not in memory.recall().text
     assert len(learned_memory.brief()) == 2
@@ -159,7 +159,7 @@ def test_show_says_why_a_fact_waits(learned_memory: LearnedMemory) -> None:
 @pytest.mark.parametrize("learned_memory", ["client"], indirect=True)
 def test_the_id_of_a_fact_that_a_restore_dropped_stays_private(learned_memory: LearnedMemory) -> None:
     dropped = "01a2bc74-6c78-7d2f-96a1-4e38ed3ced86"
-    learned_memory.write(dropped, FactOrigin(run="", turn="turn"))
+    learned_memory.write(FACT_ORIGINS, dropped, FactOrigin(run="", turn="turn"))
 
     with mock.patch.object(Client, "_send_request", autospec=True, side_effect=Client._send_request) as sent:
         learned_memory.brief()

@@ -13,7 +13,7 @@ from msgspec import Meta, Struct, structs
 
 from cortex.app import get_default_actor
 from cortex.backup.later_changes import LaterChanges, Removal
-from cortex.backup.sides import RETRACTED_PREFIX, Side, select_ids
+from cortex.backup.sides import Side, select_ids
 from cortex.base import ids, times
 from cortex.base.plurals import format_count
 from cortex.base.system import random_bytes
@@ -34,23 +34,27 @@ from cortex.memory import (
     histories,
     lookup,
     pins,
-    private_record,
     projects,
     replacements,
     team,
 )
 from cortex.memory.changes import bulk_erase, bulk_insert, facts
 from cortex.memory.changes.import_runs import ImportRun
-from cortex.memory.learned.records import (
-    FactOrigin,
-    LearnRun,
-    ReadTurn,
-    list_records,
-    read_record,
-    revert_run,
-    write_record,
-)
+from cortex.memory.learned.records import revert_run
 from cortex.memory.model import Fact, RevisionContent
+from cortex.memory.state_records import (
+    DROPPED_RETRACTIONS,
+    FACT_ORIGINS,
+    HUB_INFO,
+    KEEPS_USER,
+    LEARN_RUNS,
+    READ_TURNS,
+    RECORD_TABLE,
+    UNDONE_REPLACEMENTS,
+    UNDONE_SHARES,
+    UNSYNCED_RESTORE,
+    carry_records,
+)
 from cortex.memory.time_view import compute_effective_now
 from cortex.ops import fields, journal
 from cortex.ops.agents import signing
@@ -78,10 +82,6 @@ _NEWER_RETRACTION = (
 _REVISED_AND_ERASED = f"{_LATER_REVISION} AND o.subject IN (SELECT id FROM replaced.fact WHERE erased_at IS NOT NULL)"
 _NEWER_RETRACTION_IN_LEDGER = (
     "SELECT 1 FROM replaced.transactions WHERE kind = 'retract' AND subject NOT IN (SELECT id FROM main.fact)"
-)
-# A device that first synced after the backup still has the facts. `forget` and the next restore must know of it.
-_KEEP_DEVICES = (
-    "INSERT OR IGNORE INTO main.hub_state SELECT name, '{}' FROM replaced.hub_state WHERE name GLOB 'device *'"
 )
 
 
@@ -138,11 +138,9 @@ class CarryOver:
             self._moved = {one: lookup.read_history(shared, one) for one in self._later.list_moved()}
         if steps := moving.list_steps(self._moved, get_default_actor(self._settings), random_bytes.take_random_block):
             self._record_change(self._tx, moving.FactsCopied(actor=steps[0].actor, at=steps[0].at, steps=steps).apply)
-        switches = set() if self._side.current is None else private_record.read_switches(self._side.current)
-        is_unknown = self._side.current is None or "hub_state" in self._side.lost
+        is_unknown = self._side.current is None or RECORD_TABLE in self._side.lost
         if is_unknown and any(history[-1].project == USER for history in self._moved.values()):
-            switches.add("keeps_user")
-        private_record.write_switches(self._tx, **dict.fromkeys(switches, True))
+            KEEPS_USER.write(self._tx, value=True)
 
     def decide_changes(self) -> None:
         """Choose the changes to facts. Call this for both databases before `apply` changes either."""
@@ -169,18 +167,16 @@ class CarryOver:
         if self._side is self._later.private:
             self._repeat_renames(tx)
         elif has_hub:
-            hub_state.write_value(tx, hub_state.RESTORED, times.now())
+            UNSYNCED_RESTORE.write(tx, times.now())
         if self._side.current is not None:
             self.changes += self._keep_other_halves(tx)
             self._count_dropped(tx, self._moved)
             self._keep_team_links(tx, self._side.current)
             self.changes += _revoke_api_keys(tx)
-            tx.execute(_KEEP_DEVICES)
-            if erased_at := hub_state.read_value(self._side.current, hub_state.UNCHECKED_QUOTES):
-                hub_state.write_value(tx, hub_state.UNCHECKED_QUOTES, erased_at)
+            carry_records(self._side.current, tx)
             self._carry_agent_revocations(tx)
             self._warn_of_lost_revocations()
-            if not has_hub and hub_state.read_info(tx) is not None:
+            if not has_hub and HUB_INFO.read(tx) is not None:
                 hub.forget_hub(tx)
                 self.changes.append(HUB_UNSET)
         if not restore_forgotten:
@@ -198,21 +194,21 @@ class CarryOver:
         side = self._side
         now = compute_effective_now(tx, times.now())
         is_on_hub = has_hub and side is self._later.shared
-        if not is_on_hub and (side.is_gone or side.lost & {"fact", "revision", "project", "hub_state"}):
+        if not is_on_hub and (side.is_gone or side.lost & {"fact", "revision", "project", RECORD_TABLE}):
             dismissals.record_unknown(tx, now)
         if side.current is None:
             return
         dismissals.carry_dismissals(side.current, tx, self._former_projects, now)
-        for fact_id, origin in list_records(side.current, FactOrigin).items():
-            if read_record(tx, FactOrigin, fact_id) is None:
-                write_record(tx, fact_id, structs.replace(origin, run=""))
+        for fact_id, origin in FACT_ORIGINS.read_all(side.current).items():
+            if FACT_ORIGINS.read(tx, fact_id) is None:
+                FACT_ORIGINS.write(tx, fact_id, structs.replace(origin, run=""))
         # The facts of an undone run stay erased, so its turns must not count as read. Nor may a daily run repeat it.
-        for run in list_records(side.current, LearnRun).values():
+        for run in LEARN_RUNS.read_all(side.current).values():
             if run.is_undone:
                 revert_run(tx, run)
-        for turn_id, turn in list_records(side.current, ReadTurn).items():
+        for turn_id, turn in READ_TURNS.read_all(side.current).items():
             if turn.state == "undone":
-                write_record(tx, turn_id, turn)
+                READ_TURNS.write(tx, turn_id, turn)
 
     def _repeat_renames(self, tx: Tx) -> None:
         """Repeat renames, but not a merge of two projects, which only a restore can undo."""
@@ -245,17 +241,15 @@ class CarryOver:
 
     def _record_undone_shares(self, tx: Tx) -> None:
         later = self._later
-        if self._side.current is not None:
-            undone_shares.copy_records(self._side.current, tx)
         if self._side is later.private:
             if self._side.current is not None:
                 undone_shares.set_marks_aside(self._side.current, tx, later.unshared)
             return
         if later.private.is_restored:
             for private_id in later.unshared:
-                undone_shares.record_undone_share(tx, private_id, later.shares[private_id], times.now())
+                UNDONE_SHARES.write(tx, (private_id, later.shares[private_id]), times.now())
         for private_id, shared_id in later.map_undone_replacements().items():
-            undone_shares.record_undone_replacement(tx, private_id, shared_id, times.now())
+            UNDONE_REPLACEMENTS.write(tx, (private_id, shared_id), times.now())
 
     def _carry_agent_revocations(self, tx: Tx) -> None:
         try:
@@ -322,7 +316,7 @@ class CarryOver:
             yield CarriedChange("keep", fact.id, what)
 
     def _count_dropped(self, tx: Tx, moved: dict[str, list[Fact]]) -> None:
-        if self._side.lost & {"revision", "ledger_log", "api_key", "hub_state"}:
+        if self._side.lost & {"revision", "ledger_log", "api_key", RECORD_TABLE}:
             self.dropped = None
             return
         sent = self._side.hub_sizes
@@ -387,7 +381,7 @@ class CarryOver:
                 link = partial(histories.record_share, private_id=fact_id, shared_id=shared_id, project=project)
                 self._record_change(tx, link)
                 if self._side.was_retracted_since(fact_id):
-                    hub_state.write_value(tx, RETRACTED_PREFIX + fact_id, times.now())
+                    DROPPED_RETRACTIONS.write(tx, fact_id, times.now())
                 what = f"fact {fact_id} stays shared as {shared_id}"
                 if self._later.shared.is_on_hub(shared_id):
                     what += ", which the hub has; run `cortex hub sync`"

@@ -18,8 +18,8 @@ from cortex.backup.storage import series
 from cortex.backup.storage.locations import Storage, open_location
 from cortex.base.progress import Progress
 from cortex.errors import Corrupt, CortexError, Invalid
+from cortex.memory.state_records import HUB_INFO
 from cortex.ops.node import private_backups
-from cortex.ops.node_state import hub_state
 from cortex.settings import CONFIG_FILE, SETTINGS, Settings, state_files, toml_file
 from cortex.settings.settings import SETTINGS_FILE_BYTES_MAX
 from cortex.votes.receipts import receipt_file
@@ -101,7 +101,7 @@ def _was_hub_unset(settings: Settings, staged: dict[str, Path]) -> bool:
     if not (settings.hub_folder.exists() and settings.db.exists()):
         return False
     with suppress(CortexError, apsw.Error), full_backup.open_database(settings) as tx:
-        return hub_state.read_info(tx) is None
+        return HUB_INFO.read(tx) is None
     return True  # The database is damaged. Its facts must not leave for a hub that it may have left.
 
 

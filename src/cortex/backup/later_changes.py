@@ -29,6 +29,7 @@ from cortex.memory import (
 from cortex.memory.model import Fact
 from cortex.memory.project_access import EVERYWHERE
 from cortex.memory.review import undo_log
+from cortex.memory.state_records import RECORD_TABLE
 from cortex.settings.project_detection import USER
 
 _SHARE_SECONDS_MAX = 60
@@ -489,7 +490,7 @@ class LaterChanges:
 
     def _may_have_synced(self, fact_id: str) -> bool:
         shared = self.shared
-        is_unknown = shared.current is None or bool(shared.lost & {"hub_state", "ledger_log", "revision"})
+        is_unknown = shared.current is None or bool(shared.lost & {RECORD_TABLE, "ledger_log", "revision"})
         return (self._has_hub and is_unknown) or shared.may_have_synced(fact_id)
 
     def list_stranded(self, side: Side) -> list[str]:

@@ -30,6 +30,7 @@ from cortex.ledger import chain, checkpoint_signing, verified_state
 from cortex.ledger.findings import Verification
 from cortex.ledger.node_key import NodeKey
 from cortex.memory import counts, private_record
+from cortex.memory.state_records import has_record_table
 from cortex.ops import journal
 from cortex.ops.agents import signing
 from cortex.ops.node import private_backups, restore_diff
@@ -241,7 +242,7 @@ def _is_private_database(staging: Staging, settings: Settings, source: Path, tx:
         return False  # The caller named the private database with --db.
     if source.name.startswith(settings.private_db.name):
         return True
-    if tx.table_exists("main", "hub_state") and private_record.read_switches(tx):
+    if has_record_table(tx) and private_record.read_switches(tx):
         return True
     with suppress(CortexError, apsw.Error), staging.connect(settings.private_db) as current:
         return backup.read_memory_id(tx) == backup.read_memory_id(current)

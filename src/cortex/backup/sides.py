@@ -21,10 +21,8 @@ from cortex.memory import (
     moves,
     team,
 )
+from cortex.memory.state_records import DROPPED_RETRACTIONS, HUB_INFO
 from cortex.ops.node_state import hub_state
-
-# These `hub_state` rows name erased facts whose retraction a restore dropped from the ledger. The next one needs them.
-RETRACTED_PREFIX = "retracted "
 
 _VERSIONS = (
     "SELECT r.fact_id, r.project_id, r.content, r.key, r.source, r.meta, r.valid_from, r.valid_until, r.recorded_at,"
@@ -140,9 +138,10 @@ class Side:
     @cached_property
     def hub_sizes(self) -> dict[str, int]:
         """The number of each log's entries that this device's hub has."""
-        query = "SELECT j.key, j.value FROM hub_state AS s, json_each(s.value, '$.have') AS j WHERE s.name = 'info'"
-        heads: Any = () if self.current is None else self.current.execute(query)
-        return {origin: parse_size(head) for origin, head in heads}
+        info = None if self.current is None else HUB_INFO.read(self.current)
+        if info is None:
+            return {}
+        return {origin: parse_size(head) for origin, head in info.have.items()}
 
     @cached_property
     def has_peers(self) -> bool:
@@ -245,7 +244,7 @@ class Side:
         """Check whether a person retracted a fact after the backup. It may have been erased since."""
         if self.backup is None or self.current is None or query_value(self.backup, _RETRACTED_BY_PERSON, (fact_id,)):
             return False
-        if hub_state.read_value(self.current, RETRACTED_PREFIX + fact_id) is not None:
+        if DROPPED_RETRACTIONS.read(self.current, fact_id) is not None:
             return True
         return fact_id in self.retracted_in_ledger and bool(query_value(self.current, _RETRACTED_BY_PERSON, (fact_id,)))
 

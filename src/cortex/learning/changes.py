@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 from typing import ClassVar
 
-from msgspec import structs
+from msgspec import Struct, structs
 
 from cortex.base.ids import shorten_id
 from cortex.db.connect import Tx
@@ -13,20 +13,37 @@ from cortex.learning.protection import explain_protection
 from cortex.learning.replies import look_up_label
 from cortex.learning.target import LearnTarget
 from cortex.ledger.chain import LogAppender
-from cortex.memory.learned import records
-from cortex.memory.learned.records import (
-    SHOWN_CHARS_MAX,
+from cortex.memory.learned.records import SHOWN_CHARS_MAX
+from cortex.memory.model import Fact, RevisionContent
+from cortex.memory.state_records import (
+    FACT_ORIGINS,
+    JUDGED_FACTS,
+    LEARN_RUNS,
+    MODEL_MARKS,
+    READ_TURNS,
+    USER_REPEATS,
+    FactOrigin,
     JudgedFact,
-    LearnRecord,
     LearnRun,
     MarkKind,
     ModelMark,
+    ReadTurn,
     RequestLabels,
+    UserRepeat,
 )
-from cortex.memory.model import Fact, RevisionContent
 from cortex.ops.facts.commands import FactsStored
 from cortex.ops.journal import Command
 from cortex.ops.operation import Order
+
+
+class ReplyRecords(Struct):
+    """The records that one reply adds, by their keys."""
+
+    turns: dict[str, ReadTurn] = {}
+    origins: dict[str, FactOrigin] = {}
+    repeats: dict[tuple[str, str], UserRepeat] = {}
+    judged: dict[str, JudgedFact] = {}
+    marks: dict[str, ModelMark] = {}
 
 
 class ReplyApplied(Command[None], frozen=True, kw_only=True, tag="reply_applied"):
@@ -34,16 +51,20 @@ class ReplyApplied(Command[None], frozen=True, kw_only=True, tag="reply_applied"
 
     order: ClassVar[Order] = "local"
 
-    run: str
+    run: LearnRun
     facts: tuple[RevisionContent, ...]
-    rows: tuple[tuple[str, LearnRecord], ...]
+    records: ReplyRecords
 
     def apply(self, tx: Tx, log: LogAppender) -> None:
         for stored in FactsStored(actor=self.actor, at=self.at, facts=self.facts).apply(tx, log):
             # The model has just compared it with the nearest facts.
-            records.write_record(tx, stored.id, JudgedFact(run=self.run, recorded_at=stored.recorded_at))
-        for name, record in self.rows:
-            records.write_record(tx, name, record)
+            JUDGED_FACTS.write(tx, stored.id, JudgedFact(run=self.run.run, recorded_at=stored.recorded_at))
+        READ_TURNS.write_all(tx, self.records.turns)
+        FACT_ORIGINS.write_all(tx, self.records.origins)
+        USER_REPEATS.write_all(tx, self.records.repeats)
+        JUDGED_FACTS.write_all(tx, self.records.judged)
+        MODEL_MARKS.write_all(tx, self.records.marks)
+        LEARN_RUNS.write(tx, self.run.run, self.run)
 
 
 @dataclass
@@ -55,8 +76,7 @@ class ReplyChanges:
     known: SendableFacts
     report: LearnReport
     facts: list[RevisionContent] = field(default_factory=list)
-    rows: list[tuple[str, LearnRecord]] = field(default_factory=list)
-    marks: dict[str, ModelMark] = field(default_factory=dict)
+    records: ReplyRecords = field(default_factory=ReplyRecords)
 
     def find_fact(self, label: object) -> Fact | None:
         """Return the fact with this label, or None if it has changed or ended since the request."""
@@ -72,13 +92,15 @@ class ReplyChanges:
     ) -> None:
         """Mark a fact, unless it has a mark or a model may not hide it."""
         earlier = self.known.marks.get(fact.id)
-        if fact.id in self.marks or (earlier and earlier.kind == kind):
+        if fact.id in self.records.marks or (earlier and earlier.kind == kind):
             return
         if reason := await self._explain_refusal(fact):
             self.report.notes.append(f"Did not mark {shorten_id(fact.id)} as {kind}: {reason}.")
             return
         run = self.report.run
-        self.marks[fact.id] = ModelMark(run=run, kind=kind, recorded_at=fact.recorded_at, other=other, kept=kept)
+        self.records.marks[fact.id] = ModelMark(
+            run=run, kind=kind, recorded_at=fact.recorded_at, other=other, kept=kept
+        )
         if fact.id in self.known.current:
             self.report.marked.append(MarkedFact(id=fact.id, content=fact.content, mark=kind))
 
@@ -92,9 +114,8 @@ class ReplyChanges:
             marks=run.marks + len(self.report.marked),
         )
         ctx = self.target.private
-        rows = (*self.rows, *self.marks.items(), (run.run, run))
         await ctx.journal.commit(
-            ReplyApplied(actor=ctx.caller.actor, at=ctx.now(), run=run.run, facts=tuple(self.facts), rows=rows)
+            ReplyApplied(actor=ctx.caller.actor, at=ctx.now(), run=run, facts=tuple(self.facts), records=self.records)
         )
         return run
 

@@ -18,9 +18,10 @@ from cortex.learning.model import UserTurn
 from cortex.learning.target import LearnTarget
 from cortex.memory import captured, dismissals, forgotten_lines, histories, import_marks, text_lines
 from cortex.memory.dismissals import Dismissal, DismissalList
-from cortex.memory.learned.records import FactOrigin, UserRepeat, list_records, read_quote, read_record
+from cortex.memory.learned.records import read_quote
 from cortex.memory.model import Fact
 from cortex.memory.sources import has_private_user_project
+from cortex.memory.state_records import FACT_ORIGINS, USER_REPEATS
 from cortex.memory.statements.judge import JudgedText, judge_statements
 from cortex.ops.context import Context
 from cortex.ops.facts.dismissals import ListDismissals
@@ -153,8 +154,8 @@ async def _read_former_user(shared: Context, since: str) -> DismissalList:
 
 def _trace_turns(tx: Tx, dismissal: Dismissal) -> _Decision:
     ids = histories.collect_ids(tx, [dismissal.id, *histories.list_private_ids(tx, dismissal.id)])
-    origins = {origin.turn for one in ids if (origin := read_record(tx, FactOrigin, one))}
-    repeats = {name.partition(" ")[2] for one in ids for name in list_records(tx, UserRepeat, f"{one} ")}
+    origins = {origin.turn for one in ids if (origin := FACT_ORIGINS.read(tx, one))}
+    repeats = {turn_id for fact_id in ids for _, turn_id in USER_REPEATS.read_group(tx, fact_id)}
     return _Decision(dismissal, set(ids), origins, repeats)
 
 

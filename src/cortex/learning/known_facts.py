@@ -15,11 +15,12 @@ from cortex.learning.transcripts.screening import is_sendable
 from cortex.memory import application_data, captured, kept_sessions, lookup, marks
 from cortex.memory.learned import records
 from cortex.memory.learned.reading import RecordReader
-from cortex.memory.learned.records import SHOWN_CHARS_MAX, JudgedFact, ModelMark
+from cortex.memory.learned.records import SHOWN_CHARS_MAX
 from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact
 from cortex.memory.recall import ranks
 from cortex.memory.sources import FactSource
+from cortex.memory.state_records import JUDGED_FACTS, MODEL_MARKS, JudgedFact, ModelMark
 from cortex.memory.time_view import TimeView
 from cortex.ops.facts.read import FactPage, ListFacts
 from cortex.ops.search.learned import fetch_named
@@ -65,10 +66,10 @@ async def read_known_facts(target: LearnTarget) -> SendableFacts:
     page = await target.private.call(ListFacts(project=target.project, tags=tags, every=True, limit=limits.PAGE_MAX))
     unsure = [fact for fact in page.facts if captured.is_candidate(fact) and may_send(fact, secrets)]
     # A lapsed mark counts too: the user has dismissed the fact that took this one's place.
-    marked = await target.private.database.read(partial(records.list_records, kind=ModelMark))
+    marked = await target.private.database.read(MODEL_MARKS.read_all)
     waiting = {fact.id: fact for fact in unsure if fact.id not in marked}
 
-    judged = await target.private.database.read(partial(records.list_records, kind=JudgedFact))
+    judged = await target.private.database.read(JUDGED_FACTS.read_all)
     active = await _read_active_marks(target, usable)
     hidden = {fact_id for fact_id, mark in active.items() if mark.kind != "partly outdated"}
     current = {fact.id: fact for fact in usable.values() if fact.id not in hidden}

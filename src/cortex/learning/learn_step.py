@@ -4,7 +4,6 @@ import asyncio
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from functools import partial
 from typing import Any, NamedTuple
 
 import msgspec
@@ -30,8 +29,9 @@ from cortex.memory.activity.events import digest_session
 from cortex.memory.activity.joining import join_sessions
 from cortex.memory.activity.record import ActivityRecord
 from cortex.memory.learned import records
-from cortex.memory.learned.records import SHOWN_CHARS_MAX, FactOrigin, Quote, ReadTurn, UserRepeat
+from cortex.memory.learned.records import SHOWN_CHARS_MAX, Quote
 from cortex.memory.model import Fact, RevisionContent
+from cortex.memory.state_records import FACT_ORIGINS, USER_REPEATS, FactOrigin, ReadTurn, UserRepeat
 from cortex.memory.statements.identity import identify_statement
 from cortex.ops.facts.write import NewFact, decide
 
@@ -54,7 +54,7 @@ async def check_learn_reply(changes: ReplyChanges, reply: ModelReply, sessions: 
     facts, repeats = reply.read_lists("facts", "repeats")
     target = changes.target
     turns = {turn.id: (session, turn) for session in sessions for turn in session.turns}
-    origins = await target.private.database.read(partial(records.list_records, kind=FactOrigin))
+    origins = await target.private.database.read(FACT_ORIGINS.read_all)
     known = (*changes.known.waiting.values(), *changes.known.current.values())
     checker = _Checker(
         changes=changes,
@@ -62,7 +62,7 @@ async def check_learn_reply(changes: ReplyChanges, reply: ModelReply, sessions: 
         dismissals=await dismissed.read_dismissals(target, min(turn.at for _, turn in turns.values())),
         first_shown=await asyncio.to_thread(_find_first_shown, changes, sessions),
         origins={fact_id: origin.turn for fact_id, origin in origins.items()},
-        repeats=set(await target.private.database.read(partial(records.list_records, kind=UserRepeat))),
+        repeats=set(await target.private.database.read(USER_REPEATS.read_all)),
         statements={identify_statement(fact.content): fact for fact in known},
     )
     problems = changes.report.problems
@@ -76,7 +76,7 @@ async def check_learn_reply(changes: ReplyChanges, reply: ModelReply, sessions: 
                 rejected.update(_list_cited_turns(changes, item))
     for turn_id in turns:
         state = ReadTurn(run=changes.report.run, state="rejected" if turn_id in rejected else "read")
-        changes.rows.append((turn_id, state))
+        changes.records.turns[turn_id] = state
 
 
 def _find_first_shown(changes: ReplyChanges, sessions: Sequence[SessionDigest]) -> dict[tuple[str, str], str]:
@@ -114,8 +114,8 @@ class _Checker:
     first_shown: dict[tuple[str, str], str]
     # The turn of each learned fact, by fact id.
     origins: dict[str, str]
-    # The names of the UserRepeat records.
-    repeats: set[str]
+    # The fact id and turn id of each recorded repeat.
+    repeats: set[tuple[str, str]]
     statements: dict[str, Fact | RevisionContent] = field(default_factory=dict)
 
     async def check_fact(self, item: Any) -> None:
@@ -213,7 +213,7 @@ class _Checker:
         self.statements[identify_statement(text)] = fact
         self.origins[fact.id] = evidence.turn.id
         self.changes.facts.append(fact)
-        self.changes.rows.append((fact.id, FactOrigin(run=self.changes.report.run, turn=evidence.turn.id)))
+        self.changes.records.origins[fact.id] = FactOrigin(run=self.changes.report.run, turn=evidence.turn.id)
         self.changes.report.learned.append(_describe_fact(fact, evidence, doubt))
         return fact
 
@@ -224,21 +224,21 @@ class _Checker:
         await self.changes.mark_fact(older, "repeat", newer.id)
         if turn_id := self.origins.get(older.id):
             repeat = UserRepeat(run=self.changes.report.run, at=older.valid_from)
-            self.changes.rows.append((f"{newer.id} {turn_id}", repeat))
+            self.changes.records.repeats[newer.id, turn_id] = repeat
 
     def _add_repeat(self, fact: Fact | RevisionContent, evidence: _Evidence) -> None:
         turn = evidence.turn
-        name = f"{fact.id} {turn.id}"
+        key = (fact.id, turn.id)
         if fact.id in self.origins:
             is_first = self.origins[fact.id] == turn.id
         else:
             is_first = turn.at <= times.add_seconds(fact.valid_from, seconds=_SAME_PROMPT_SECONDS)
-        if is_first or name in self.repeats or not quotes.is_typed(turn, evidence.quote):
+        if is_first or key in self.repeats or not quotes.is_typed(turn, evidence.quote):
             return
-        self.repeats.add(name)
+        self.repeats.add(key)
         shown_at = self.first_shown.get((evidence.session.id, fact.id))
         was_shown = shown_at is not None and shown_at < turn.at
-        self.changes.rows.append((name, UserRepeat(run=self.changes.report.run, at=turn.at, was_shown=was_shown)))
+        self.changes.records.repeats[key] = UserRepeat(run=self.changes.report.run, at=turn.at, was_shown=was_shown)
         self.changes.report.repeated.append(_describe_fact(fact, evidence))
 
 

@@ -17,8 +17,7 @@ from cortex.learning.model import LearnReport, SessionDigest
 from cortex.learning.nearness import Nearness
 from cortex.learning.replies import ModelReply, parse_reply
 from cortex.learning.target import LearnTarget
-from cortex.memory.learned import records
-from cortex.memory.learned.records import LearnRun, PrintedRequest, ReadTurn
+from cortex.memory.state_records import PRINTED_REQUESTS, READ_TURNS, LearnRun, PrintedRequest
 
 PRINTED_REQUESTS_MAX = 20
 # Claude Code shows 30,000 characters of a command's output, notes included.
@@ -126,9 +125,9 @@ async def apply_reply(target: LearnTarget, folder: Path, text: str) -> LearnRepo
         run = await runs.store_reply(target, run, request.labels, cited, reply, report, renames)
         if report.problems:
             answered = structs.replace(request, run=run.run)
-            await target.private.database.write(partial(records.write_record, name=code, record=answered))
+            await target.private.database.write(partial(PRINTED_REQUESTS.write, key=code, value=answered))
         else:
-            await target.private.database.write(partial(records.delete_record, kind=PrintedRequest, name=code))
+            await target.private.database.write(partial(PRINTED_REQUESTS.delete, key=code))
         await progress.finish_run(target, run, report)
         await runs.count_remaining(target, sessions, report)
         return report
@@ -138,12 +137,12 @@ async def _find_request(target: LearnTarget, reply: ModelReply) -> tuple[str, Pr
     code = reply.fields.get("request")
     if not isinstance(code, str):
         raise Invalid('the reply has no "request" field', "copy the field from the printed request")
-    request = await target.private.database.read(partial(records.read_record, kind=PrintedRequest, name=code))
+    request = await target.private.database.read(partial(PRINTED_REQUESTS.read, key=code))
     if request is None:
         raise Invalid("the reply's request is unknown, or was already applied", _PRINT_AGAIN)
     if request.project != target.project:
         raise Invalid(f"the reply belongs to the project {request.project}", "apply it in that project's folder")
-    turns = await target.private.database.read(partial(records.list_records, kind=ReadTurn))
+    turns = await target.private.database.read(READ_TURNS.read_all)
     for turn in map(turns.get, request.labels.turns.values()):
         if turn is not None and turn.state == "read" and turn.run != request.run:
             raise Conflict(f"another run has read the sessions of request {code}", _PRINT_AGAIN)
@@ -166,7 +165,7 @@ async def _continue_run(target: LearnTarget) -> LearnRun:
 
 
 def _save_request(tx: Tx, code: str, request: PrintedRequest) -> None:
-    records.write_record(tx, code, request)
-    waiting = records.list_records(tx, PrintedRequest)
+    PRINTED_REQUESTS.write(tx, code, request)
+    waiting = PRINTED_REQUESTS.read_all(tx)
     for old in sorted(waiting, key=lambda one: waiting[one].printed_at)[:-PRINTED_REQUESTS_MAX]:
-        records.delete_record(tx, PrintedRequest, old)
+        PRINTED_REQUESTS.delete(tx, old)

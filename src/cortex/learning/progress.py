@@ -12,10 +12,10 @@ from cortex.base.system.file_lock import hold_lock
 from cortex.errors import Conflict, Invalid, Unavailable
 from cortex.learning.model import LearnReport
 from cortex.learning.target import LearnTarget
-from cortex.memory.learned import records, status
-from cortex.memory.learned.records import LearnRun, ReadTurn
+from cortex.memory.learned import status
 from cortex.memory.learned.status import locate_run_lock
 from cortex.memory.projects import ProjectRename
+from cortex.memory.state_records import LEARN_RUNS, READ_TURNS, LearnRun
 from cortex.ops.facts.projects import ListProjects
 
 
@@ -25,7 +25,7 @@ def make_run(target: LearnTarget) -> LearnRun:
 
 
 async def save_run(target: LearnTarget, run: LearnRun) -> None:
-    await target.private.database.write(partial(records.write_record, name=run.run, record=run))
+    await target.private.database.write(partial(LEARN_RUNS.write, key=run.run, value=run))
 
 
 async def finish_run(target: LearnTarget, run: LearnRun, report: LearnReport) -> None:
@@ -68,5 +68,5 @@ def lock_runs(target: LearnTarget) -> Iterator[None]:
 
 
 async def list_read_turns(target: LearnTarget, *, is_daily: bool) -> set[str]:
-    turns = await target.private.database.read(partial(records.list_records, kind=ReadTurn))
+    turns = await target.private.database.read(READ_TURNS.read_all)
     return {turn_id for turn_id, turn in turns.items() if is_daily or turn.state == "read"}

@@ -14,8 +14,8 @@ from cortex.learning.model import MAY_BE_ONE_OFF, SessionDigest, UserTurn
 from cortex.learning.nearness import Nearness
 from cortex.learning.target import LearnTarget
 from cortex.memory.learned import records
-from cortex.memory.learned.records import RequestLabels
 from cortex.memory.model import Fact
+from cortex.memory.state_records import RequestLabels
 
 BATCH_SESSIONS_MAX = 10
 DIGEST_TOKENS_MAX = 6_500

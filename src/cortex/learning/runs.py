@@ -19,7 +19,7 @@ from cortex.learning.prompts import ModelRequest
 from cortex.learning.replies import ModelReply, parse_reply
 from cortex.learning.target import LearnTarget
 from cortex.learning.tidy_step import check_tidy_reply
-from cortex.memory.learned.records import LearnRun, RequestLabels
+from cortex.memory.state_records import LearnRun, RequestLabels
 
 OnReply = Callable[[LearnReport, int, int], None]
 

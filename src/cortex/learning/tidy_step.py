@@ -5,8 +5,8 @@ from cortex.errors import Invalid
 from cortex.learning import quotes
 from cortex.learning.changes import ReplyChanges
 from cortex.learning.replies import ModelReply, ProposedMark, convert_item, report_rejection
-from cortex.memory.learned.records import JudgedFact
 from cortex.memory.model import Fact, has_unknown_date
+from cortex.memory.state_records import JudgedFact
 
 
 async def check_tidy_reply(changes: ReplyChanges, reply: ModelReply) -> None:
@@ -17,7 +17,7 @@ async def check_tidy_reply(changes: ReplyChanges, reply: ModelReply) -> None:
             with report_rejection(report.problems, name, number):
                 await mark_pair(changes, convert_item(item, ProposedMark))
     # A fact that stands in for a hidden one stays, or briefings would have neither.
-    needed = {mark.other for mark in (changes.known.marks | changes.marks).values()}
+    needed = {mark.other for mark in (changes.known.marks | changes.records.marks).values()}
     for number, label in enumerate(passing, 1):
         with report_rejection(report.problems, "passing", number):
             if (fact := changes.find_fact(label)) and fact.id not in needed:
@@ -26,7 +26,7 @@ async def check_tidy_reply(changes: ReplyChanges, reply: ModelReply) -> None:
         return  # A later run judges the remaining facts again.
     revisions = dict(changes.labels.facts.values())
     for fact_id in changes.labels.subjects:
-        changes.rows.append((fact_id, JudgedFact(run=report.run, recorded_at=revisions[fact_id])))
+        changes.records.judged[fact_id] = JudgedFact(run=report.run, recorded_at=revisions[fact_id])
     report.judged = len(changes.labels.subjects)
 
 
@@ -60,7 +60,7 @@ def _find_pair(changes: ReplyChanges, proposed: ProposedMark) -> tuple[Fact, Fac
     other = changes.find_fact(proposed.by)
     if fact is None or other is None:
         return None
-    marks = changes.known.marks | changes.marks
+    marks = changes.known.marks | changes.records.marks
     successor: str | None = other.id
     while successor is not None:
         if successor == fact.id:

@@ -15,8 +15,18 @@ from cortex.ledger.chain import LogAppender
 from cortex.memory import histories, lookup
 from cortex.memory.changes import bulk_erase
 from cortex.memory.learned import records
-from cortex.memory.learned.records import FactOrigin, JudgedFact, LearnRun, ModelMark, ReadTurn, UserRepeat
 from cortex.memory.model import Fact
+from cortex.memory.state_records import (
+    FACT_ORIGINS,
+    JUDGED_FACTS,
+    LEARN_RUNS,
+    MODEL_MARKS,
+    READ_TURNS,
+    USER_REPEATS,
+    FactOrigin,
+    LearnRun,
+    ReadTurn,
+)
 from cortex.ops.facts.erase import scrub_erased
 from cortex.ops.journal import Command
 from cortex.ops.operation import Order
@@ -43,18 +53,18 @@ class RunUndone(Command[UndoneRun], frozen=True, kw_only=True, tag="run_undone")
         run_id = self.run.run
         erased = []
         kept = []
-        for fact_id, origin in _list_own(tx, FactOrigin, run_id).items():
+        for fact_id, origin in records.list_run_records(tx, FACT_ORIGINS, run_id).items():
             fact = _find_fact(tx, fact_id)
             if fact is not None and fact.revision == 1 and not fact.pinned and fact_id not in self.protected:
                 erased.append(fact_id)
                 _release_turns(tx, fact_id, origin)
                 continue
             # The user has decided about this fact, so it no longer belongs to the run.
-            records.write_record(tx, fact_id, structs.replace(origin, run=""))
+            FACT_ORIGINS.write(tx, fact_id, structs.replace(origin, run=""))
             if kept_id := fact.id if fact else histories.find_shared_id(tx, fact_id):
                 kept.append(kept_id)
         bulk_erase.erase_facts(tx, log, erased)
-        marks = len(_list_own(tx, ModelMark, run_id))
+        marks = len(records.list_run_records(tx, MODEL_MARKS, run_id))
         records.revert_run(tx, self.run)
         return UndoneRun(run=run_id, erased=erased, kept=kept, marks=marks)
 
@@ -64,7 +74,9 @@ async def undo_run(target: LearnTarget, run_id: str | None = None) -> UndoneRun:
     ctx = target.private
     with progress.lock_runs(target):
         run = await _find_run(target, run_id)
-        facts = await ctx.database.read(lambda tx: [_find_fact(tx, one) for one in _list_own(tx, FactOrigin, run.run)])
+        facts = await ctx.database.read(
+            lambda tx: [_find_fact(tx, one) for one in records.list_run_records(tx, FACT_ORIGINS, run.run)]
+        )
         protected = frozenset([fact.id for fact in facts if fact and await explain_protection(target, fact)])
         result = await ctx.journal.commit(RunUndone(actor=ctx.caller.actor, at=ctx.now(), run=run, protected=protected))
         await scrub_erased(ctx)
@@ -74,11 +86,11 @@ async def undo_run(target: LearnTarget, run_id: str | None = None) -> UndoneRun:
 async def _find_run(target: LearnTarget, run_id: str | None) -> LearnRun:
     database = target.private.database
     if run_id is not None:
-        run = await database.read(partial(records.read_record, kind=LearnRun, name=run_id))
+        run = await database.read(partial(LEARN_RUNS.read, key=run_id))
         if run is None or run.is_undone:
             raise NotFound(f"the run {run_id!r:.40} is unknown or already undone", "omit the id to undo the last run")
         return run
-    judging = {one.run for one in (await database.read(partial(records.list_records, kind=JudgedFact))).values()}
+    judging = {one.run for one in (await database.read(JUDGED_FACTS.read_all)).values()}
     for run in reversed(await progress.list_runs(target)):
         if not run.is_undone and (run.sessions or run.marks or run.run in judging):
             return run
@@ -88,15 +100,11 @@ async def _find_run(target: LearnTarget, run_id: str | None) -> LearnRun:
 def _release_turns(tx: Tx, fact_id: str, origin: FactOrigin) -> None:
     """Make every turn that states a fact unread. A later run that read one stored no second fact for it."""
     turn_ids = [origin.turn]
-    for name in records.list_records(tx, UserRepeat, f"{fact_id} "):
-        records.delete_record(tx, UserRepeat, name)
-        turn_ids.append(name.partition(" ")[2])
+    for _, turn_id in USER_REPEATS.read_group(tx, fact_id):
+        USER_REPEATS.delete(tx, (fact_id, turn_id))
+        turn_ids.append(turn_id)
     for turn_id in turn_ids:
-        records.write_record(tx, turn_id, ReadTurn(run=origin.run, state="undone"))
-
-
-def _list_own(tx: Tx, kind: type[records.R], run_id: str) -> dict[str, records.R]:
-    return {name: record for name, record in records.list_records(tx, kind).items() if record.run == run_id}
+        READ_TURNS.write(tx, turn_id, ReadTurn(run=origin.run, state="undone"))
 
 
 def _find_fact(tx: Tx, fact_id: str) -> Fact | None:

@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 from cortex.base import ids, times
 from cortex.db.connect import Tx, query_value
 from cortex.memory.model import Fact
+from cortex.memory.state_records import SHARED_LESSONS
 from cortex.memory.statements.identity import are_identical, identify_statement
 from cortex.memory.time_view import compute_effective_now
 
@@ -33,8 +34,6 @@ _PROJECT = "SELECT p.name FROM fact AS f JOIN project AS p ON p.id = f.project_i
 _CURRENT_TEXT = (
     "SELECT content FROM revision WHERE fact_id = ? AND retired_at IS NULL AND (valid_until IS NULL OR valid_until > ?)"
 )
-_SHARED = "shared lesson "
-_IS_SHARED = "SELECT 1 FROM hub_state WHERE name = ?"
 _LESSONS = (
     f"SELECT r.fact_id, p.name, r.meta ->> '$.{SESSION_KEY}' AS session, r.content FROM revision AS r"
     " JOIN project AS p ON p.id = r.project_id WHERE r.number = 1 AND typeof(session) = 'text'"
@@ -68,23 +67,21 @@ def is_forgotten_lesson(tx: Tx, project: str, text: str) -> bool:
     """Check whether this lesson was forgotten in the project. Moving it to the shared database does not count."""
     fact_id = choose_lesson_id(tx, project, text)
     has_text = query_value(tx, "SELECT 1 FROM revision WHERE fact_id = ? AND content IS NOT NULL", (fact_id,))
-    return is_used(tx, fact_id) and not has_text and not query_value(tx, _IS_SHARED, (_SHARED + fact_id,))
+    return is_used(tx, fact_id) and not has_text and SHARED_LESSONS.read(tx, fact_id) is None
 
 
 def list_shared_lessons(tx: Tx) -> list[SharedLesson]:
     """Return the lessons that were moved to the shared database and have not been forgotten on this machine since."""
-    rows: Any = tx.execute("SELECT name, value FROM hub_state WHERE name GLOB ?", (f"{_SHARED}*",))
-    return [SharedLesson(name.removeprefix(_SHARED), *text.split(" ", 1)) for name, text in rows]
+    return [SharedLesson(private_id, *link) for private_id, link in SHARED_LESSONS.read_all(tx).items()]
 
 
 def add_shared_lesson(tx: Tx, lesson: SharedLesson) -> None:
-    text = f"{lesson.shared_id} {lesson.session_key}"
-    tx.execute("INSERT OR REPLACE INTO hub_state VALUES (?, ?)", (_SHARED + lesson.private_id, text))
+    SHARED_LESSONS.write(tx, lesson.private_id, (lesson.shared_id, lesson.session_key))
 
 
 def remove_shared_lesson(tx: Tx, lesson: SharedLesson) -> None:
     """Drop the record of a shared lesson. The lesson then counts as forgotten."""
-    tx.execute("DELETE FROM hub_state WHERE name = ?", (_SHARED + lesson.private_id,))
+    SHARED_LESSONS.delete(tx, lesson.private_id)
 
 
 def is_candidate(fact: Fact) -> bool:

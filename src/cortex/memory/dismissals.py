@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterator, Mapping
 from typing import Annotated, Any
 
 import msgspec
-from msgspec import Meta, Struct, structs
+from msgspec import Meta, structs
 
 from cortex.base.result import Result
 from cortex.db.connect import Tx, query_value
@@ -22,9 +22,10 @@ from cortex.memory import (
     lookup,
     projects,
 )
-from cortex.memory.learned.records import QUOTE_KEY, FactOrigin, read_record
+from cortex.memory.learned.records import QUOTE_KEY
 from cortex.memory.marks import was_marked
 from cortex.memory.model import Fact, is_resolved_false
+from cortex.memory.state_records import CARRIED_DISMISSALS, DISMISSALS_UNKNOWN_BEFORE, FACT_ORIGINS, CarriedDismissal
 from cortex.memory.statements.identity import are_identical
 
 # The most dismissals that are listed. Older ones count as unknown.
@@ -32,9 +33,6 @@ DISMISSALS_MAX = 2_000
 # A longer text is a document. Its beginning is enough to compare it with a statement.
 _TEXT_CHARS_MAX = 2_000
 
-# The names of rows in `hub_state`.
-_CARRIED = "dismissed "
-_UNKNOWN_BEFORE = "dismissals unknown before"
 
 _IN_PROJECTS = "project_id IN (SELECT id FROM project WHERE name IN (SELECT value FROM json_each(:names)))"
 _ERASED = (
@@ -76,14 +74,6 @@ class DismissalList(Result, frozen=True, kw_only=True):
     unknown_before: Annotated[str | None, Meta(description="Decisions up to this time may be missing.")] = None
 
 
-class _CarriedDismissal(Struct, frozen=True):
-    """The time of a decision that a restore has repeated or dropped."""
-
-    project: str
-    at: str
-    restored_at: str
-
-
 def list_former_names(tx: Tx, project: str) -> list[str]:
     """Return a project's earlier names. A rename skips a database that has only erased facts of the project."""
     return [rename.old for rename in projects.list_renames(tx) if rename.new == project and not rename.is_reused]
@@ -97,7 +87,7 @@ def list_dismissals(tx: Tx, names: Collection[str], since: str, now: str) -> Dis
     recorded = [*_list_forgotten(tx, bindings), *_list_retired(tx, bindings, now), *_list_false(tx, bindings)]
     dismissals = [one for one in _apply_carried(tx, recorded) if one.project in names and (one.at or now) > since]
     dismissals.sort(key=lambda one: one.at or now, reverse=True)
-    unknown_before = str(query_value(tx, "SELECT value FROM hub_state WHERE name = ?", (_UNKNOWN_BEFORE,)) or "")
+    unknown_before = DISMISSALS_UNKNOWN_BEFORE.read(tx) or ""
     if len(dismissals) > DISMISSALS_MAX:
         unknown_before = max(unknown_before, dismissals[DISMISSALS_MAX].at or now)
     return DismissalList(
@@ -107,30 +97,23 @@ def list_dismissals(tx: Tx, names: Collection[str], since: str, now: str) -> Dis
 
 def record_unknown(tx: Tx, before: str) -> None:
     """Record that decisions up to this time were lost with a database."""
-    upsert = "INSERT INTO hub_state VALUES (?1, ?2) ON CONFLICT DO UPDATE SET value = max(value, ?2)"
-    tx.execute(upsert, (_UNKNOWN_BEFORE, before))
+    DISMISSALS_UNKNOWN_BEFORE.write(tx, max(before, DISMISSALS_UNKNOWN_BEFORE.read(tx) or ""))
 
 
 def carry_dismissals(replaced: Tx, restored: Tx, former_projects: Mapping[str, str], now: str) -> None:
     """Record the times of a replaced database's decisions. A restore repeats them later, or drops their facts."""
     names = {str(name) for (name,) in replaced.execute("SELECT name FROM project")}
-    names.update(one.project for one in _read_carried(replaced).values())
+    names.update(one.project for one in CARRIED_DISMISSALS.read_all(replaced).values())
     listed = list_dismissals(replaced, names, "", now)
     for one in reversed(listed.dismissals):
-        carried = _CarriedDismissal(former_projects.get(one.project, one.project), one.at or now, now)
-        text = msgspec.json.encode(carried).decode()
-        restored.execute("INSERT OR REPLACE INTO hub_state VALUES (?, ?)", (_CARRIED + one.id, text))
+        carried = CarriedDismissal(former_projects.get(one.project, one.project), one.at or now, now)
+        CARRIED_DISMISSALS.write(restored, one.id, carried)
     if listed.unknown_before is not None:
         record_unknown(restored, listed.unknown_before)
 
 
-def _read_carried(tx: Tx) -> dict[str, _CarriedDismissal]:
-    rows: Any = tx.execute("SELECT name, value FROM hub_state WHERE name GLOB ?", (f"{_CARRIED}*",))
-    return {name.removeprefix(_CARRIED): msgspec.json.decode(text, type=_CarriedDismissal) for name, text in rows}
-
-
 def _apply_carried(tx: Tx, recorded: list[Dismissal]) -> Iterator[Dismissal]:
-    carried = _read_carried(tx)
+    carried = CARRIED_DISMISSALS.read_all(tx)
     for one in recorded:
         original = carried.get(one.id)
         if original and one.at and original.at < one.at <= original.restored_at:
@@ -157,7 +140,7 @@ def _would_leave_marks(tx: Tx, fact_id: str) -> bool:
     has_derived_id = fact_id.split("-")[2].startswith("8")
     if has_derived_id and not change_order.is_merged(tx):
         return True
-    return bool(read_record(tx, FactOrigin, fact_id) or query_value(tx, _WAS_IMPORTED_HERE, (fact_id,)))
+    return bool(FACT_ORIGINS.read(tx, fact_id) or query_value(tx, _WAS_IMPORTED_HERE, (fact_id,)))
 
 
 def _list_retired(tx: Tx, bindings: dict[str, str], now: str) -> Iterator[Dismissal]:

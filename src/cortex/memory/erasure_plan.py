@@ -13,8 +13,8 @@ from cortex.memory import histories, import_marks, lookup, moves, projects, slot
 from cortex.memory.forgotten_lines import list_phrases
 from cortex.memory.import_marks import FilePart
 from cortex.memory.learned.messages import list_learned_ids
-from cortex.memory.learned.records import FactOrigin, list_records
 from cortex.memory.project_access import ProjectAccess
+from cortex.memory.state_records import FACT_ORIGINS
 from cortex.memory.text_lines import PHRASE_WORDS_MAX, PHRASE_WORDS_MIN, Words
 from cortex.memory.time_view import compute_effective_now
 from cortex.retrieval.index import full_text
@@ -73,7 +73,7 @@ class ForgottenText:
         rows: Any = tx.execute(f"SELECT r.fact_id, {import_marks.COLUMNS} {lookup.FROM} WHERE {condition}", bindings)
         holders = {row[0] for row in rows if row[0] not in excluded and self._occurs_in_part(FilePart(*row[1:]))}
         # The index lacks the quotes of learned facts.
-        for fact_id in list_records(tx, FactOrigin):
+        for fact_id in FACT_ORIGINS.read_all(tx):
             revisions = _read_facts(tx, [fact_id]).get(fact_id, [])
             if any(reach.includes(one.project) and self.occurs_in(one.part.read_quote()) for one in revisions):
                 holders.add(fact_id)

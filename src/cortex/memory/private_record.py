@@ -17,12 +17,13 @@ from cortex.base.system import files
 from cortex.db.connect import Tx, connect, query_value
 from cortex.db.sqlite_errors import translate
 from cortex.errors import CortexError, Unavailable
+from cortex.memory.state_records import KEEPS_EPISODES, KEEPS_USER
 from cortex.settings import Settings
 from cortex.settings.project_detection import USER
 
 _RECORD_BYTES_MAX = 4_096
-# The fields of the record that the private database has too, as rows of `hub_state`, so that backups include them.
-_SWITCHES = ("keeps_user", "keeps_episodes")
+# The fields of the record that the private database has too, so that backups include them.
+_SWITCHES = {"keeps_user": KEEPS_USER, "keeps_episodes": KEEPS_EPISODES}
 # A database starts a new log when it becomes a device, so its first log has the facts from before that.
 _EARLY_USER_FACT = (
     "SELECT 1 FROM revision AS r JOIN project AS p ON p.id = r.project_id JOIN ledger_log AS l ON l.id = r.log"
@@ -175,19 +176,19 @@ def _has_remains(settings: Settings) -> bool:
 
 def read_switches(tx: Tx) -> set[str]:
     """Return the switches that are on in the private database."""
-    return {str(name) for (name,) in tx.execute("SELECT name FROM hub_state WHERE name IN (?, ?)", _SWITCHES)}
+    return {name for name, switch in _SWITCHES.items() if switch.exists(tx)}
 
 
 def keeps_episodes(tx: Tx) -> bool:
-    return "keeps_episodes" in read_switches(tx)
+    return KEEPS_EPISODES.exists(tx)
 
 
 def write_switches(tx: Tx, **switches: bool) -> None:
     for name, is_on in switches.items():
         if is_on:
-            tx.execute("INSERT OR REPLACE INTO hub_state VALUES (?, '1')", (name,))
+            _SWITCHES[name].write(tx, value=True)
         else:
-            tx.execute("DELETE FROM hub_state WHERE name = ?", (name,))
+            _SWITCHES[name].clear(tx)
 
 
 def record_database(settings: Settings, switches: set[str] | None) -> None:

@@ -12,6 +12,7 @@ from msgspec import Struct
 from cortex.db.connect import Tx, connect_reader, query_value
 from cortex.errors import CortexError
 from cortex.memory import change_order, projects
+from cortex.memory.state_records import DEVICES, LAST_SYNC, has_record_table
 from cortex.settings import Settings, get_default_project, known_folders
 from cortex.settings.known_folders import KnownFolder
 from cortex.settings.project_detection import USER, Checkout
@@ -152,11 +153,11 @@ def _is_name_of_a_folder(settings: Settings, name: str) -> bool:
 
 def _is_replicated(tx: Tx, settings: Settings) -> bool:
     """Check whether a rename would reach other machines: this is a device, a hub or a cluster member, or was one."""
-    if not tx.table_exists("main", "hub_state"):  # an old database is read here before it is migrated
+    if not has_record_table(tx):  # an old database is read here before it is migrated
         return False
     if settings.has_hub_file or settings.hub_url or change_order.is_merged(tx):
         return True
-    has_synced = query_value(tx, "SELECT 1 FROM hub_state WHERE name = 'synced_at' OR name GLOB 'device *'")
+    has_synced = LAST_SYNC.exists(tx) or DEVICES.exists(tx)
     return bool(has_synced or query_value(tx, "SELECT cluster FROM member"))
 
 

@@ -8,9 +8,10 @@ from typing import Any, NamedTuple
 
 from msgspec import structs
 
-from cortex.db.connect import Tx, query_value
+from cortex.db.connect import Tx
 from cortex.memory import projects
 from cortex.memory.lookup import Filters
+from cortex.memory.state_records import KEEPS_USER
 from cortex.memory.time_view import compute_effective_now
 from cortex.settings.project_detection import USER
 
@@ -66,7 +67,7 @@ def list_own_rows(source: int, pooled: Iterable[int]) -> list[int]:
 
 def has_private_user_project(tx: Tx) -> bool:
     """Check whether this private database holds the project `user`. If so, shared `user` facts are other people's."""
-    return query_value(tx, "SELECT 1 FROM hub_state WHERE name = 'keeps_user'") is not None
+    return KEEPS_USER.exists(tx)
 
 
 def hide_user(shared: Tx, filters: Filters) -> Filters:

@@ -9,9 +9,9 @@ from msgspec import Meta, Struct
 
 from cortex.errors import Unavailable
 from cortex.memory.project_location import may_follow_files
+from cortex.memory.state_records import UNSYNCED_RESTORE
 from cortex.ops import journal
 from cortex.ops.context import Context
-from cortex.ops.node_state import hub_state
 from cortex.ops.operation import Operation
 from cortex.settings import Settings
 
@@ -72,7 +72,7 @@ async def is_behind_hub(ctx: Context) -> bool:
     """Check whether this is a device that has not synced since it was restored."""
     if not ctx.settings.hub_file.exists():
         return False
-    return await ctx.database.read(lambda tx: hub_state.read_value(tx, hub_state.RESTORED)) is not None
+    return await ctx.database.read(UNSYNCED_RESTORE.exists)
 
 
 async def sync_after_restore(ctx: Context) -> None:

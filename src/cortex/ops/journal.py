@@ -14,6 +14,7 @@ from cortex.errors import Unavailable
 from cortex.ledger import attribution, chain, checkpoint_signing
 from cortex.ledger.node_key import NodeKey
 from cortex.memory import change_versions
+from cortex.memory.state_records import HubInfo
 from cortex.ops import clock_check
 from cortex.ops.node_state import hub_state
 from cortex.ops.node_state.api_key_records import KeysChanged
@@ -252,7 +253,7 @@ class LocalJournal:
 class _LedgerWriter:
     """Appends the ledger entries of all commands in one transaction."""
 
-    def __init__(self, tx: Tx, key: NodeKey, hub_key: hub_state.KeyLimits | None) -> None:
+    def __init__(self, tx: Tx, key: NodeKey, hub_key: HubInfo | None) -> None:
         self._tx = tx
         self._hub_key = hub_key
         self._key = key

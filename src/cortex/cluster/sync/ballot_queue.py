@@ -12,12 +12,11 @@ from cortex.base import limits
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.errors import CortexError, Forbidden, IdConflict, Unavailable
 from cortex.memory import lookup, vote_target
+from cortex.memory.state_records import LAST_BALLOT, HubInfo
 from cortex.memory.vote_target import VoteTarget
 from cortex.ops import refuse_secrets
 from cortex.ops.client import vote_signing
 from cortex.ops.context import Context
-from cortex.ops.node_state import hub_state
-from cortex.ops.node_state.hub_state import HubInfo
 from cortex.ops.sync.hub_status import REFUSED_VOTES_MAX
 from cortex.ops.votes import ballots, vote_checker
 from cortex.ops.votes.ballots import CountedVote
@@ -130,8 +129,8 @@ def _insert_votes(tx: Tx, ctx: Context, votes: list[QueuedVote]) -> list[QueuedV
 def _allocate_row(tx: Tx) -> int:
     """Return a row id that was never used. With a reused id, a running round could send a vote before its fact."""
     highest = query_integer(tx, "SELECT ifnull(max(id), 0) FROM hub_ballot")
-    row = max(highest, int(hub_state.read_value(tx, "last_ballot") or 0)) + 1
-    hub_state.write_value(tx, "last_ballot", str(row))
+    row = max(highest, LAST_BALLOT.read(tx) or 0) + 1
+    LAST_BALLOT.write(tx, row)
     return row
 
 

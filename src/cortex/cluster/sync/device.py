@@ -34,12 +34,19 @@ from cortex.ledger import chain
 from cortex.ledger.exchange.messages import SyncMessage
 from cortex.memory import lookup, projects
 from cortex.memory.project_location import may_follow_files
+from cortex.memory.state_records import (
+    EARLY_OBJECTIONS,
+    HUB_INFO,
+    HUB_REFUSAL,
+    LAST_SYNC,
+    UNSYNCED_RESTORE,
+    VERDICT_CURSOR,
+    HubInfo,
+)
 from cortex.ops.client import vote_signing
 from cortex.ops.consistency import is_behind_hub, is_linearizable
 from cortex.ops.context import Context
 from cortex.ops.facts.projects import RenameProject
-from cortex.ops.node_state import hub_state
-from cortex.ops.node_state.hub_state import HubInfo
 from cortex.ops.operation import Operation, Request
 from cortex.ops.private.moving import withhold_user_facts
 from cortex.ops.sync import hub_file, verdicts
@@ -119,8 +126,7 @@ class DeviceLoop(SyncLoop):
             await self._exchange_with_hub(round_)
         except (Forbidden, Unauthenticated) as error:
             # Store the error, so that a write in any process can report it without a network call.
-            refusal = partial(hub_state.write_value, name=hub_state.REFUSAL, text=error.message)
-            await self._ctx.database.write(refusal)
+            await self._ctx.database.write(partial(HUB_REFUSAL.write, value=error.message))
             raise
 
     async def _exchange_with_hub(self, round_: SyncRound) -> None:
@@ -140,11 +146,11 @@ class DeviceLoop(SyncLoop):
             await round_.run(self._prepare_message)
         finally:
             info = structs.replace(info, have=round_.peer_heads or info.have)
-            if info != await ctx.database.read(hub_state.read_info):
-                await ctx.database.write(lambda tx: hub_state.write_info(tx, info))
+            if info != await ctx.database.read(HUB_INFO.read):
+                await ctx.database.write(lambda tx: HUB_INFO.write(tx, info))
         await renames.follow_local_renames(ctx, known_renames)
         if is_restored:
-            await ctx.database.write(partial(hub_state.delete_value, name=hub_state.RESTORED))
+            await ctx.database.write(UNSYNCED_RESTORE.clear)
         while batches := await ballot_queue.load_next_batches(ctx, info.votes_log, last_vote):
             if not await self._send_votes(round_, batches):
                 break
@@ -185,10 +191,9 @@ class DeviceLoop(SyncLoop):
 
     async def _fetch_verdicts(self, round_: SyncRound, info: HubInfo) -> None:
         database = self._ctx.database
-        read_cursor = partial(hub_state.read_value, name="cursor")
-        if await database.read(verdicts.find_missed_objections):
+        if await database.read(EARLY_OBJECTIONS.read_with_fact):
             await database.write(verdicts.rewind_cursor)
-        cursor = await database.read(read_cursor)
+        cursor = await database.read(VERDICT_CURSOR.read)
         if self._identity in info.route:
             if cursor is not None:
                 await database.write(verdicts.clear_verdicts)
@@ -203,7 +208,7 @@ class DeviceLoop(SyncLoop):
                 raise
             await database.write(partial(verdicts.store_page, page=page, after=cursor))
             more = page.more and page.cursor != cursor
-            cursor = await database.read(read_cursor)
+            cursor = await database.read(VERDICT_CURSOR.read)
 
     async def _run_once(self, ctx: Context, operation: Operation, request: Request[Any]) -> Struct:
         if operation.order == "gossip":
@@ -217,7 +222,7 @@ class DeviceLoop(SyncLoop):
             or operation.name.startswith(_HUB_ONLY_PREFIXES)
             or is_linearizable(request)
         ):
-            info = await ctx.database.read(hub_state.read_info)
+            info = await ctx.database.read(HUB_INFO.read)
             # If two nodes have each other as their hub, one of them must count the votes.
             if info is None or self._identity not in info.route:
                 return await self._run_through_hub(ctx, operation, request, info)
@@ -268,7 +273,7 @@ class DeviceLoop(SyncLoop):
         """Queue the votes, then try to send them. Queuing first preserves their order and survives a crash."""
         if key_file is not None and (info is None or info.votes_log is None):
             await self._thread.run(self._sync_all(VOTE_SECONDS))
-            info = await ctx.database.read(hub_state.read_info)
+            info = await ctx.database.read(HUB_INFO.read)
         caller = object()
         answers = self._awaited[caller] = {}
         try:
@@ -290,8 +295,8 @@ class DeviceLoop(SyncLoop):
 
 
 def _record_success(tx: Tx, at: str) -> None:
-    hub_state.write_value(tx, "synced_at", at)
-    hub_state.delete_value(tx, hub_state.REFUSAL)
+    LAST_SYNC.write(tx, at)
+    HUB_REFUSAL.clear(tx)
 
 
 def _check_rename(tx: Tx, ctx: Context, request: RenameProject) -> None:
@@ -302,7 +307,7 @@ def _check_rename(tx: Tx, ctx: Context, request: RenameProject) -> None:
             f"cannot rename: the ledger's last entry is dated in the future ({own.ts})",
             "run `cortex doctor --repair-clock` first",
         )
-    info = hub_state.read_info(tx)
+    info = HUB_INFO.read(tx)
     if info is None or info.admin or not ctx.reach.includes(request.old):
         return
     for log in chain.list_logs(tx):

@@ -9,8 +9,8 @@ from cortex.db.connect import Tx
 from cortex.errors import CortexError
 from cortex.ledger import chain, checkpoint, checkpoint_signing
 from cortex.ledger.exchange.messages import SyncMessage
+from cortex.memory.state_records import ABANDONED_POSITION, LOG_OWNER
 from cortex.ops.context import Context
-from cortex.ops.node_state import hub_state
 from cortex.ops.sync import hub_file
 
 # This is stored outside the database, so that restoring an older database does not roll it back.
@@ -26,20 +26,20 @@ async def ensure_own_origin(ctx: Context) -> None:
     sent = _read_position(ctx)
 
     def is_origin_ours(tx: Tx) -> bool:
-        if hub_state.read_value(tx, "file") != identity:
+        if LOG_OWNER.read(tx) != identity:
             return False
         sizes = {log.origin: log.size for log in chain.list_logs(tx)}
-        return sent is None or sizes.get(sent[0], 0) >= sent[1] or hub_state.read_value(tx, "lost") == str(sent)
+        return sent is None or sizes.get(sent[0], 0) >= sent[1] or ABANDONED_POSITION.read(tx) == sent
 
     def begin_new_origin(tx: Tx) -> None:
-        if hub_state.read_value(tx, "file") == hub_file.identify_by_host_name(ctx.settings):
-            hub_state.write_value(tx, "file", identity)
+        if LOG_OWNER.read(tx) == hub_file.identify_by_host_name(ctx.settings):
+            LOG_OWNER.write(tx, identity)
         if not is_origin_ours(tx):
             checkpoint_signing.begin_origin(
                 tx, chain.find_active_log(tx), ctx.node_key, at=ctx.now(), actor=ctx.caller.actor
             )
-            hub_state.write_value(tx, "file", identity)
-            hub_state.write_value(tx, "lost", str(sent))
+            LOG_OWNER.write(tx, identity)
+            ABANDONED_POSITION.write(tx, sent)
 
     if not await ctx.database.read(is_origin_ours):
         await ctx.database.write(begin_new_origin)

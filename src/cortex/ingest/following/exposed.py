@@ -26,13 +26,13 @@ from cortex.ingest.imports.documents import EndDocuments, ImportedDocument, Impo
 from cortex.ingest.imports.memory_access import MemoryAccess, RequestRunner
 from cortex.memory import change_order, lookup, projects
 from cortex.memory.model import Fact, RevisionContent
+from cortex.memory.state_records import LAST_SYNC
 from cortex.ops import fields
 from cortex.ops.consistency import suspend_following
 from cortex.ops.context import Context
 from cortex.ops.facts import authors, holding_back
 from cortex.ops.facts.write import ForgetFact
 from cortex.ops.node.doctor import Check
-from cortex.ops.node_state import hub_state
 from cortex.ops.private import moving
 from cortex.settings import Settings, document_naming
 from cortex.settings.project_detection import USER, resolve_path
@@ -170,7 +170,7 @@ async def _is_used_elsewhere(access: MemoryAccess) -> bool:
         return True
     in_use = "SELECT 1 FROM api_key WHERE last_used_at IS NOT NULL"
     return await access.local.database.read(
-        lambda tx: bool(hub_state.read_value(tx, "synced_at") or change_order.is_merged(tx) or query_value(tx, in_use))
+        lambda tx: bool(LAST_SYNC.read(tx) or change_order.is_merged(tx) or query_value(tx, in_use))
     )
 
 

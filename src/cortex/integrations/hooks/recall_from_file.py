@@ -20,6 +20,7 @@ from cortex.memory.project_location import ProjectLocation, locate_project
 from cortex.memory.prompts import selection
 from cortex.memory.prompts.hook_query import NO_FACTS, HookFacts, HookQuery
 from cortex.memory.sources import FactSource, build_sources, compute_now, has_private_user_project, narrow_sources
+from cortex.memory.state_records import has_record_table
 from cortex.memory.time_view import TimeView
 from cortex.memory.updates import reading
 from cortex.settings import Settings, get_default_project, project_detection
@@ -89,7 +90,7 @@ class HookFiles:
             yield None
             return
         with self._read(self.settings.private_db) as tx:
-            yield tx if tx.table_exists("main", "hub_state") else None
+            yield tx if has_record_table(tx) else None
 
     def list_server_ids(self, query: HookQuery) -> tuple[str, ...]:
         """Return the ids of the server's facts that marks and repeats depend on."""

@@ -3,8 +3,9 @@
 from cortex.db.connect import Tx
 from cortex.memory import histories, lookup
 from cortex.memory.learned import records
-from cortex.memory.learned.records import FactOrigin, Quote
+from cortex.memory.learned.records import Quote
 from cortex.memory.model import Fact
+from cortex.memory.state_records import FACT_ORIGINS
 
 
 def find_quote(private: Tx, fact: Fact) -> Quote | None:
@@ -13,7 +14,7 @@ def find_quote(private: Tx, fact: Fact) -> Quote | None:
     if claimed is None:
         return None
     for fact_id in histories.list_versions(private, fact.id):
-        if records.read_record(private, FactOrigin, fact_id) is not None:
+        if FACT_ORIGINS.read(private, fact_id) is not None:
             original = records.read_quote(lookup.read_history(private, fact_id)[0])
             if original is not None and original.text == claimed.text:
                 return original

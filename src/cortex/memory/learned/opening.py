@@ -4,9 +4,9 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from cortex.db.connect import Tx, query_value
-from cortex.memory.learned.presence import has_records
 from cortex.memory.model import Fact
 from cortex.memory.sources import FactSource
+from cortex.memory.state_records import has_learn_records
 from cortex.memory.time_view import TimeView
 
 if TYPE_CHECKING:
@@ -18,12 +18,12 @@ NAMED_FACTS_MAX = 1_000
 
 def read_version(tx: Tx) -> tuple[object, ...]:
     """Return a value for cache keys that changes with the records. They belong to no project's version."""
-    return (query_value(tx, "SELECT commit_token FROM file_state"),) if has_records(tx) else ()
+    return (query_value(tx, "SELECT commit_token FROM file_state"),) if has_learn_records(tx) else ()
 
 
 def open_records(sources: Sequence[FactSource], view: TimeView, named: Mapping[str, Fact]) -> "RecordReader | None":
     """Return a reader if there are records. They have no history, so they do not apply to a past `known_at`."""
-    if view.known_at is not None or not has_records(sources[-1].tx):
+    if view.known_at is not None or not has_learn_records(sources[-1].tx):
         return None
     from cortex.memory.learned.reading import RecordReader  # many memories never learn
 

@@ -11,13 +11,12 @@ from cortex.memory import import_marks, lookup, team
 from cortex.memory.activity.client_names import is_client_agent
 from cortex.memory.model import TEAM_META_KEY, Fact
 from cortex.memory.review import decisions
+from cortex.memory.state_records import PROTECTED_REVISIONS
 
 IN_TEAM_FILES = "it is in the team's files"
 CORRECTED = "a person corrected it"
 _KEPT = "a person kept it in the review"
 
-# The `hub_state` row of a shared fact that was corrected or kept while it was private. Its value is the revision.
-_CARRIED = "protected "
 _SALT = "SELECT salt FROM revision WHERE fact_id = ? AND number = ?"
 _IMPORTED = (
     f"SELECT r.number FROM revision AS r WHERE r.fact_id = ? AND ({import_marks.build_is_import_sql('r.log', 'r.idx')})"
@@ -32,8 +31,7 @@ def find_protection(databases: Sequence[Tx], fact: Fact) -> str | None:
         return "it is verified"
     if TEAM_META_KEY in (fact.meta or ()):
         return IN_TEAM_FILES
-    carried = query_value(databases[-1], "SELECT value FROM hub_state WHERE name = ?", (_CARRIED + fact.id,))
-    if carried == str(fact.revision):
+    if PROTECTED_REVISIONS.read(databases[-1], fact.id) == fact.revision:
         return "a person corrected or kept it before sharing it"
     for tx in databases:
         salt = query_value(tx, _SALT, (fact.id, fact.revision))
@@ -45,7 +43,7 @@ def find_protection(databases: Sequence[Tx], fact: Fact) -> str | None:
 def carry_protection(tx: Tx, private: Fact, shared: Fact) -> None:
     """Keep a fact protected when it is shared, which erases its private history."""
     if find_protection([tx], structs.replace(private, pinned=False)):
-        tx.execute("INSERT OR REPLACE INTO hub_state VALUES (?, ?)", (_CARRIED + shared.id, str(shared.revision)))
+        PROTECTED_REVISIONS.write(tx, shared.id, shared.revision)
 
 
 def make_server_salt(fact: Fact) -> bytes:

@@ -12,11 +12,17 @@ from cortex.base.ids import shorten_id
 from cortex.db.connect import Tx, query_value
 from cortex.memory import captured, histories, lookup, replacements, slots
 from cortex.memory.learned import records
-from cortex.memory.learned.presence import has_records
 from cortex.memory.learned.protection import find_protection
-from cortex.memory.learned.records import FactOrigin, JudgedFact, ModelMark, UserRepeat
 from cortex.memory.model import USER_REPEATED, Fact
 from cortex.memory.sources import FactSource, narrow_sources
+from cortex.memory.state_records import (
+    FACT_ORIGINS,
+    JUDGED_FACTS,
+    MODEL_MARKS,
+    USER_REPEATS,
+    ModelMark,
+    has_learn_records,
+)
 from cortex.memory.time_view import TimeView
 from cortex.memory.updates.reading import widen_filters
 
@@ -103,7 +109,7 @@ class CurrentFacts:
         """The links from private facts to the shared ones that they replaced, as JSON. One scan serves all ids."""
         tx = self._sources[-1].tx
         query = "SELECT group_concat(meta) FROM revision WHERE instr(meta, ?)"
-        return str(query_value(tx, query, (replacements.REPLACES_SHARED,))) if has_records(tx) else ""
+        return str(query_value(tx, query, (replacements.REPLACES_SHARED,))) if has_learn_records(tx) else ""
 
 
 class RecordReader:
@@ -122,8 +128,7 @@ class RecordReader:
     def repeats(self) -> dict[str, dict[str, str]]:
         """For the latest id of each fact that the user has repeated, the time of each such turn."""
         turns: dict[str, dict[str, str]] = defaultdict(dict)
-        for name, repeat in records.list_records(self._private, UserRepeat).items():
-            fact_id, _, turn_id = name.partition(" ")
+        for (fact_id, turn_id), repeat in USER_REPEATS.read_all(self._private).items():
             turns[self.find_latest_id(fact_id)][turn_id] = repeat.at
         return dict(turns)
 
@@ -134,7 +139,7 @@ class RecordReader:
         ordered = []
         for fact_id in reversed(fact_ids):
             ordered.append(fact_id)
-            record = records.read_record(self._private, ModelMark, fact_id)
+            record = MODEL_MARKS.read(self._private, fact_id)
             if record is not None and record.kind == "repeat":
                 ordered += [fact.id for fact in self._replace_hidden(self.current.load([fact_id]))]
         return ordered
@@ -153,7 +158,7 @@ class RecordReader:
         return sorted(facts, key=lambda fact: places.get(fact.id, len(places)))
 
     def list_learned_ids(self) -> list[str]:
-        return list(map(self.find_latest_id, records.list_records(self._private, FactOrigin)))
+        return list(map(self.find_latest_id, FACT_ORIGINS.read_all(self._private)))
 
     def find_latest_id(self, fact_id: str) -> str:
         """Return the id that a statement has now. Unlike a share, a replacement starts another statement."""
@@ -165,7 +170,7 @@ class RecordReader:
         return fact_id
 
     def list_marked(self) -> list[tuple[Fact, ActiveMark]]:
-        marks = records.list_records(self._private, ModelMark)
+        marks = MODEL_MARKS.read_all(self._private)
         self.current.load(record.other for record in marks.values() if record.other)
         return [(fact, mark) for fact in self.current.load(marks) if (mark := self.find_mark(fact))]
 
@@ -182,7 +187,7 @@ class RecordReader:
     def has_judged(self, fact: Fact, later: Fact) -> bool:
         """Check whether a model has seen both facts as they are now, and was free to mark the earlier one."""
         for one in (later, fact):
-            judged = records.read_record(self._private, JudgedFact, one.id)
+            judged = JUDGED_FACTS.read(self._private, one.id)
             if judged is None or judged.recorded_at != one.recorded_at:
                 return False
         return len(fact.content) <= records.SHOWN_CHARS_MAX and not find_protection(self._databases, fact)
@@ -206,14 +211,14 @@ class RecordReader:
 
     def list_server_ids(self, *, with_marked: bool = False) -> list[str]:
         """Return the ids of the server's facts that the records depend on, the most important first."""
-        marks = dict(sorted(records.list_records(self._private, ModelMark).items(), reverse=True))
+        marks = dict(sorted(MODEL_MARKS.read_all(self._private).items(), reverse=True))
         wanted = [*self.repeats, *self.list_learned_ids(), *(mark.other for mark in marks.values() if mark.other)]
         self.current.load(wanted)
         for fact_id in dict.fromkeys(wanted):
             self.current.follow(fact_id)
         marked = [fact_id for fact_id in marks if with_marked and not captured.is_used(self._private, fact_id)]
         # A restore can drop a learned fact and keep its origin. That id is unknown here, but still private.
-        learned = records.list_records(self._private, FactOrigin)
+        learned = FACT_ORIGINS.read_all(self._private)
         return [fact_id for fact_id in dict.fromkeys([*self.current.unknown_ids, *marked]) if fact_id not in learned]
 
     def _replace_hidden(self, facts: Iterable[Fact]) -> list[Fact]:
@@ -226,7 +231,7 @@ class RecordReader:
         return self._marks[key]
 
     def _read_mark(self, fact: Fact) -> ActiveMark | None:
-        record = records.read_record(self._private, ModelMark, fact.id)
+        record = MODEL_MARKS.read(self._private, fact.id)
         if record is None or record.recorded_at != fact.recorded_at or find_protection(self._databases, fact):
             return None
         # The user's own words outrank the model's judgement.

@@ -8,8 +8,8 @@ from cortex.base.result import Result
 from cortex.base.system import file_lock
 from cortex.db.connect import Tx
 from cortex.memory import projects
-from cortex.memory.learned import daily, records
-from cortex.memory.learned.records import LearnRun, UserRepeat
+from cortex.memory.learned import daily
+from cortex.memory.state_records import LEARN_RUNS, USER_REPEATS, LearnRun
 from cortex.settings import Settings
 
 _INTERRUPTED = "the run was stopped before it finished; `cortex learn` continues it"
@@ -59,7 +59,7 @@ def read_learning_status(tx: Tx, settings: Settings, project: str) -> LearningSt
     daily_learning = read_daily_learning(settings, project)
     if not runs and daily_learning is None:
         return None
-    repeats = [repeat for repeat in records.list_records(tx, UserRepeat).values() if repeat.run in runs]
+    repeats = [repeat for repeat in USER_REPEATS.read_all(tx).values() if repeat.run in runs]
     last = max(runs.values(), key=lambda run: run.started_at, default=None)
     return LearningStatus(
         last_run=None if last is None else _describe_run(settings, last),
@@ -71,7 +71,7 @@ def read_learning_status(tx: Tx, settings: Settings, project: str) -> LearningSt
 
 def list_project_runs(tx: Tx, project: str) -> list[LearnRun]:
     """List a project's runs, oldest first, including those from before it was renamed."""
-    runs = records.list_records(tx, LearnRun).values()
+    runs = LEARN_RUNS.read_all(tx).values()
     names = {name for name in {run.project for run in runs} if project in (name, projects.follow_renames(tx, name))}
     return sorted((run for run in runs if run.project in names), key=lambda run: run.started_at)
 

@@ -3,14 +3,13 @@
 from collections.abc import Iterable, Sequence
 
 from cortex.memory import captured
-from cortex.memory.learned import records
 from cortex.memory.learned.evidence import find_quote
 from cortex.memory.learned.reading import ActiveMark, RecordReader
-from cortex.memory.learned.records import ModelMark
 from cortex.memory.model import Fact
 from cortex.memory.recall import ranks
 from cortex.memory.review.cases import ReviewCase, make_case
 from cortex.memory.review.rows import FactRow, RowReader
+from cortex.memory.state_records import MODEL_MARKS
 
 _WHY_MARKED = {
     "passing": "A model took it for a passing note, so briefings leave it out.",
@@ -27,7 +26,7 @@ def find_cases(
 ) -> dict[str, ReviewCase | None]:
     """Return the cases of these facts, or of all, by fact id. None means that the fact needs no review at all."""
     private = reader.sources[-1].tx
-    recorded = {*records.list_records(private, ModelMark), *applied.list_learned_ids()}
+    recorded = {*MODEL_MARKS.read_all(private), *applied.list_learned_ids()}
     wanted = recorded if fact_ids is None else recorded.intersection(fact_ids)
     reader.load(wanted)
     rows = sorted(filter(None, map(reader.get_anywhere, wanted)), key=lambda row: (row.order, row.id), reverse=True)

@@ -23,6 +23,7 @@ from cortex.memory.episodes.queries import find_citing_patterns
 from cortex.memory.erasure_plan import ErasurePlan, plan_erasure
 from cortex.memory.learned.messages import list_learned_ids
 from cortex.memory.model import ForgetReceipt
+from cortex.memory.state_records import HUB_INFO
 from cortex.ops.context import Context
 from cortex.ops.facts import erase_files, erasure_notes, holding_back
 from cortex.ops.facts.commands import Erased, FactErased
@@ -185,7 +186,7 @@ async def _mark_for_peers(ctx: Context, plan: ErasurePlan, selected: Sequence[st
     """Mark an erasure that follows moves, because a peer may have moved a fact since the last sync."""
 
     def is_synced(tx: Tx) -> bool:
-        return hub_state.has_peers(tx) or hub_state.read_info(tx) is not None or read_ordering(tx) != "local"
+        return hub_state.has_peers(tx) or HUB_INFO.read(tx) is not None or read_ordering(tx) != "local"
 
     if not (plan.follows_moves and await ctx.database.read(is_synced)):
         return
@@ -373,7 +374,7 @@ async def _clean_up(ctx: Context, fact_ids: Sequence[str], samples: tuple[erasur
 
 async def _drop_reasons(ctx: Context, fact_ids: Sequence[str]) -> list[str]:
     """Remove the reasons of votes on these facts from the local receipts. Return any problems."""
-    votes, hub = await ctx.database.read(lambda tx: (logs.read_state(tx), hub_state.read_info(tx)))
+    votes, hub = await ctx.database.read(lambda tx: (logs.read_state(tx), HUB_INFO.read(tx)))
     problems: list[str] = []
     for origin in filter(None, {votes.origin if votes else None, hub.votes_log if hub else None}):
         problems += await asyncio.to_thread(drop_reasons, ctx.settings.home, origin, *fact_ids)

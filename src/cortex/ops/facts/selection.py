@@ -13,6 +13,7 @@ from cortex.errors import Conflict, Forbidden, Invalid
 from cortex.memory import lookup, moves, versions
 from cortex.memory.changes import bulk_erase
 from cortex.memory.model import Fact
+from cortex.memory.state_records import HUB_INFO
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.facts.write import resolve_id
@@ -143,7 +144,7 @@ async def check_bulk_removal(ctx: Context, *, confirmed: bool) -> str:
     if stat_or_none(ctx.settings.hub_file) is None:
         devices = await ctx.database.read(hub_state.list_devices)
         return "This also applies to the devices that sync with this hub." if devices else ""
-    info = await ctx.database.read(hub_state.read_info)
+    info = await ctx.database.read(HUB_INFO.read)
     if info is None or info.admin:
         return "This also applies to the hub and to all its devices."
     if confirmed:

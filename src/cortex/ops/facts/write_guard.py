@@ -8,6 +8,7 @@ from msgspec import structs
 from cortex.base import limits, times
 from cortex.db.connect import Tx, query_value
 from cortex.memory.model import ChangedFact
+from cortex.memory.state_records import HUB_REFUSAL
 from cortex.ops.context import Context
 from cortex.ops.journal import Command
 from cortex.ops.node_state import hub_state
@@ -45,9 +46,9 @@ def _find_warnings(tx: Tx, settings: Settings, now: str) -> list[str]:
             warnings.append(f"the ledger is dated {last}, ahead of the clock; run `cortex doctor`")
     if not settings.has_hub_file:
         return warnings
-    key = hub_state.read_limits(tx, settings) or hub_state.KeyLimits()
-    if key.expires_at is not None and key.expires_at <= now:
+    key = hub_state.read_limits(tx, settings)
+    if key is not None and key.expires_at is not None and key.expires_at <= now:
         warnings.append("stored on this device only: its API key has expired; run `cortex hub set` with a new one")
-    elif (refusal := hub_state.read_value(tx, hub_state.REFUSAL)) is not None:
+    elif (refusal := HUB_REFUSAL.read(tx)) is not None:
         warnings.append(f"stored on this device only, because the last sync was refused: {refusal}")
     return warnings

@@ -1,50 +1,20 @@
-"""A hub's record of its devices: last sync, lag and refused entries. One JSON row in `hub_state` for each API key."""
+"""A hub's record of its devices: last sync, lag and refused entries."""
 
 import hashlib
 from typing import Annotated
 
 import msgspec
-from msgspec import Meta, Struct
+from msgspec import Meta
 
 from cortex.base import times
 from cortex.base.result import Result
 from cortex.db.connect import Tx, query_value
 from cortex.ledger.exchange import heads
 from cortex.ledger.exchange.messages import LogRange
+from cortex.memory.state_records import DEVICES, HUB_REFUSAL, DeviceRecord
 from cortex.ops.node_state import hub_state
 
 UNSEEN_ERASURE_DAYS = 30
-
-
-class SkippableEntry(Struct, frozen=True, array_like=True):
-    """A refused entry that the hub can undo. `target` is the revision that the entry writes or ends, or a new name."""
-
-    origin: str
-    idx: int
-    kind: str
-    subject: str
-    target: str
-
-
-class Refusal(Struct, frozen=True):
-    """Why the hub holds back a device's log, with fingerprints of the refused entries that an admin can admit."""
-
-    cause: str
-    entries: list[str] = []
-    skippable: list[SkippableEntry] = []
-
-
-class DeviceRecord(Struct, frozen=True):
-    """The stored state of a device. `sizes` and `refusals` are keyed by origin."""
-
-    node: str = ""
-    synced_at: str | None = None
-    sizes: dict[str, int] = {}
-    refusals: dict[str, Refusal] = {}
-    admitted: list[str] = []
-    skipped: list[SkippableEntry] = []
-    # By project, when an earlier release last reported that it forgot an imported text that the hub never had.
-    unseen_erasures: dict[str, str] = {}
 
 
 class DeviceState(Result, frozen=True, kw_only=True):
@@ -66,20 +36,16 @@ def fingerprint_entry(part: LogRange, position: int) -> str:
 
 
 def read_record(tx: Tx, name: str) -> DeviceRecord:
-    return msgspec.json.decode(hub_state.read_value(tx, f"device {name}") or "{}", type=DeviceRecord)
-
-
-def write_record(tx: Tx, name: str, record: DeviceRecord) -> None:
-    hub_state.write_value(tx, f"device {name}", msgspec.json.encode(record).decode())
+    return DEVICES.read(tx, name) or DeviceRecord()
 
 
 def list_states(tx: Tx, now: str) -> list[DeviceState]:
     hub_sizes = {origin: heads.parse_size(head) for origin, head in heads.read_heads(tx).items()}
-    recorded = {str(name) for (name,) in tx.execute("SELECT substr(name, 8) FROM hub_state WHERE name GLOB 'device *'")}
+    recorded = DEVICES.read_all(tx)
     valid = "SELECT 1 FROM api_key WHERE name = ? AND revoked_at IS NULL AND (expires_at IS NULL OR expires_at > ?)"
     states = []
     for name in sorted({*recorded, *hub_state.list_devices(tx)}):
-        record = read_record(tx, name)
+        record = recorded.get(name, DeviceRecord())
         device_sizes = record.sizes or hub_sizes
         state = DeviceState(
             name=name,
@@ -128,7 +94,7 @@ def explain_unconfirmed(tx: Tx, peers: list[str], now: str) -> list[str]:
     """Explain when, if ever, this hub's devices and the peers that did not confirm will erase a forgotten text."""
     states = list_states(tx, now)
     notes = []
-    if "hub" in peers and (refusal := hub_state.read_value(tx, hub_state.REFUSAL)) is not None:
+    if "hub" in peers and (refusal := HUB_REFUSAL.read(tx)) is not None:
         peers = [name for name in peers if name != "hub"]
         notes.append(
             f"Not confirmed by the hub, which keeps the text as long as it refuses this device's sync: {refusal}"

@@ -11,6 +11,7 @@ from cortex.base.result import Result
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, Unavailable
 from cortex.memory import change_order
+from cortex.memory.state_records import LAST_SYNC
 from cortex.ops.context import Context
 from cortex.ops.node_state import hub_state
 from cortex.ops.operation import Request
@@ -58,7 +59,7 @@ async def make_user_private(ctx: Context, hub_heads: Mapping[str, str] | None) -
                 "cannot make `user` private: this hub's devices already have its `user` facts",
                 "keep sharing them with `cortex hub set URL --share-user`",
             )
-        if unsent and hub_heads is None and (change_order.is_merged(tx) or hub_state.read_value(tx, "synced_at")):
+        if unsent and hub_heads is None and (change_order.is_merged(tx) or LAST_SYNC.read(tx)):
             raise Unavailable(
                 "cannot make `user` private: this database has synced before, and no hub responds",
                 "try again when the hub can be reached",
@@ -82,7 +83,7 @@ async def make_user_private(ctx: Context, hub_heads: Mapping[str, str] | None) -
 
 def list_unsent_episodes(tx: Tx, ctx: Context, hub_heads: Mapping[str, str] | None) -> list[str]:
     """List this machine's episodes and patterns that no other node can have. Erasing others would erase them there."""
-    has_synced = change_order.is_merged(tx) or hub_state.read_value(tx, "synced_at")
+    has_synced = change_order.is_merged(tx) or LAST_SYNC.read(tx)
     if hub_state.list_devices(tx) or (hub_heads is None and has_synced):
         return []
     return [one for one, is_sent in moving.list_own_facts(tx, ctx, moving.EPISODES, hub_heads).items() if not is_sent]

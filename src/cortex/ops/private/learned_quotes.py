@@ -26,8 +26,9 @@ from cortex.memory import (
     session_turns,
 )
 from cortex.memory.forgotten_quotes import ForgottenQuotes
-from cortex.memory.learned.records import QUOTE_KEY, ModelMark, list_records, read_quote
+from cortex.memory.learned.records import QUOTE_KEY, read_quote
 from cortex.memory.model import Fact, ForgetReceipt
+from cortex.memory.state_records import MODEL_MARKS
 from cortex.ops.context import Context
 from cortex.ops.facts import erasure_notes, pin, write
 from cortex.ops.facts.erase import is_forgotten
@@ -132,7 +133,7 @@ async def _list_due(private: Context, shared: Context | None) -> dict[str, set[s
 
 def _list_rewordings(tx: Tx, fact_ids: set[str]) -> list[str]:
     """List the private facts that a model hid as repeats of these. The user may never have seen them."""
-    marks = list_records(tx, ModelMark)
+    marks = MODEL_MARKS.read_all(tx)
     hidden = [fact_id for fact_id, mark in marks.items() if mark.kind == "repeat" and mark.other in fact_ids]
     return [one for one in hidden if query_value(tx, "SELECT 1 FROM revision WHERE fact_id = ?", (one,))]
 

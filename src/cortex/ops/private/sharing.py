@@ -28,10 +28,11 @@ from cortex.memory import (
 from cortex.memory.changes import bulk_erase
 from cortex.memory.erasure_plan import plan_erasure
 from cortex.memory.learned.protection import carry_protection
-from cortex.memory.learned.records import QUOTE_KEY, ModelMark, delete_record
+from cortex.memory.learned.records import QUOTE_KEY
 from cortex.memory.model import SHARED_AS_KEY, Fact
 from cortex.memory.project_access import EVERYWHERE
 from cortex.memory.review import exporting
+from cortex.memory.state_records import MODEL_MARKS
 from cortex.ops.agents.persons import is_person
 from cortex.ops.context import Context
 from cortex.ops.facts.erase import scrub_erased
@@ -146,7 +147,7 @@ async def link_team_files(both: BothFiles, request: Any) -> Any:
 
     def drop_marks(tx: Tx) -> None:
         for link in request.links:
-            delete_record(tx, ModelMark, link.fact)
+            MODEL_MARKS.delete(tx, link.fact)
 
     if both.is_remote:
         await both.ctx.database.write(drop_marks)

@@ -8,9 +8,9 @@ from msgspec import structs
 from cortex.errors import NotFound, Unavailable
 from cortex.memory.learned.evidence import find_quote
 from cortex.memory.learned.opening import open_records
-from cortex.memory.learned.records import ModelMark, read_record
 from cortex.memory.lookup import Filters, require_one_match
 from cortex.memory.sources import FactSource
+from cortex.memory.state_records import MODEL_MARKS
 from cortex.memory.time_view import TimeView
 from cortex.ops.facts.read import FactView, ShowFact
 from cortex.ops.private import replacing
@@ -27,7 +27,7 @@ async def show(both: BothFiles, request: ShowFact) -> FactView:
     if not await learned.has_learned(sources):
         return fact
     named = {}
-    if both.is_remote and await both.ctx.database.read(lambda tx: read_record(tx, ModelMark, fact.id) is not None):
+    if both.is_remote and await both.ctx.database.read(lambda tx: MODEL_MARKS.read(tx, fact.id) is not None):
         with suppress(Unavailable):  # Private facts stay usable while the server is down.
             named = await learned.fetch_named(sources)
 

@@ -17,15 +17,12 @@ from cortex.ledger.chain import LogAppender
 from cortex.memory import captured, erasure, histories, import_marks, lookup, projects, replacements
 from cortex.memory.changes import facts
 from cortex.memory.model import Fact
+from cortex.memory.state_records import UNDONE_REPLACEMENTS, UNDONE_SHARE_HASHES, UNDONE_SHARES
 from cortex.ops.context import Context
 from cortex.ops.facts import erase
 from cortex.ops.journal import Command
-from cortex.ops.node_state import hub_state
 from cortex.ops.operation import Order
 
-_PREFIX = "undone "
-_RECORDS = f"SELECT name, value FROM hub_state WHERE name GLOB '{_PREFIX}*'"
-_MARKS = f"{_PREFIX}marks "
 _PROJECT = "SELECT p.name FROM fact AS f JOIN project AS p ON p.id = f.project_id WHERE f.id = ?"
 _STORED_SINCE = (
     f"SELECT r.fact_id, {import_marks.COLUMNS} FROM revision AS r WHERE r.project_id = ? AND r.recorded_at > ?"
@@ -49,7 +46,7 @@ class ShareCompleted(Command[None], frozen=True, kw_only=True, tag="share_comple
         if is_lost or histories.find_shared_id(tx, self.private_id) is not None:
             rows = [(mark, self.private_id) for mark in _read_marks(tx, self.private_id)]
             tx.executemany("INSERT OR IGNORE INTO forgotten_part VALUES (?, ?)", rows)
-        hub_state.delete_value(tx, _MARKS + self.private_id)
+        UNDONE_SHARE_HASHES.delete(tx, self.private_id)
 
 
 def record_lost_share(tx: Tx, log: LogAppender, private_id: str, shared_id: str, project: str) -> None:
@@ -66,42 +63,22 @@ def set_marks_aside(replaced: Tx, restored: Tx, private_ids: Collection[str]) ->
     rows: Any = replaced.execute("SELECT mark, fact_id FROM forgotten_part")
     for mark, fact_id in rows:
         if fact_id in private_ids:
-            marks[fact_id].append(mark.hex())
-    for fact_id, own in marks.items():
-        hub_state.write_value(restored, _MARKS + fact_id, " ".join(own))
+            marks[fact_id].append(mark)
+    UNDONE_SHARE_HASHES.write_all(restored, marks)
 
 
 def _read_marks(tx: Tx, private_id: str) -> set[bytes]:
-    stored = hub_state.read_value(tx, _MARKS + private_id) or ""
-    return {bytes.fromhex(mark) for mark in stored.split()}
-
-
-def record_undone_share(tx: Tx, private_id: str, shared_id: str, at: str) -> None:
-    """Record in the shared database that the private fact, as it is at the time `at`, stands in for a shared one."""
-    hub_state.write_value(tx, f"{_PREFIX}share {private_id} {shared_id}", at)
-
-
-def record_undone_replacement(tx: Tx, private_id: str, shared_id: str, at: str) -> None:
-    hub_state.write_value(tx, f"{_PREFIX}replacement {private_id} {shared_id}", at)
-
-
-def copy_records(source: Tx, target: Tx) -> None:
-    for name, at in source.execute(_RECORDS):
-        hub_state.write_value(target, str(name), str(at))
+    return set(UNDONE_SHARE_HASHES.read(tx, private_id) or ())
 
 
 async def complete_shares(ctx: Context) -> None:
     """Complete the shares whose shared facts have arrived. After a failure, a later sync tries again."""
-    for name, at in await ctx.database.read(_list_arrived):
-        kind, private_id, shared_id = name.removeprefix(_PREFIX).split()
-        complete = _complete_share if kind == "share" else _complete_replacement
-        with suppress(Conflict, NotFound):  # The private fact has a newer version, or is gone.
-            await complete(ctx, private_id, shared_id, at)
-        await ctx.database.write(partial(hub_state.delete_value, name=name))
-
-
-def _list_arrived(tx: Tx) -> list[Any]:
-    return tx.execute(f"{_RECORDS} AND EXISTS (SELECT 1 FROM fact WHERE id = substr(name, -36))").fetchall()
+    for kind, complete in ((UNDONE_REPLACEMENTS, _complete_replacement), (UNDONE_SHARES, _complete_share)):
+        arrived = await ctx.database.read(kind.read_with_fact)
+        for (private_id, shared_id), at in arrived.items():
+            with suppress(Conflict, NotFound):  # The private fact has a newer version, or is gone.
+                await complete(ctx, private_id, shared_id, at)
+            await ctx.database.write(partial(kind.delete, key=(private_id, shared_id)))
 
 
 async def _complete_share(ctx: Context, private_id: str, shared_id: str, at: str) -> None:

@@ -15,11 +15,11 @@ from cortex.errors import Conflict, CortexError, Forbidden, Invalid, Locked, Not
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.ledger.mark_entries import DECISION
 from cortex.memory import captured, histories, lookup
-from cortex.memory.learned.records import ModelMark, delete_record, read_record, write_record
 from cortex.memory.model import Fact
 from cortex.memory.review import decisions, undo_log
 from cortex.memory.review.rows import RowReader
 from cortex.memory.review.undo_log import DECISION_DIGITS, ITEM_DIGITS, ReviewStep, StepKind
+from cortex.memory.state_records import MODEL_MARKS
 from cortex.ops.context import Context
 from cortex.ops.facts.copying import RetractionUndone, copy_revision
 from cortex.ops.facts.pin import PinFact, UnpinFact
@@ -196,10 +196,10 @@ async def _carry_mark(files: ReviewFiles, earlier: Fact, restored: Fact) -> None
     """Give a restored fact the mark that a model had put on it, so that its item returns to the queue."""
 
     def carry(tx: Tx) -> None:
-        mark = read_record(tx, ModelMark, earlier.id)
+        mark = MODEL_MARKS.read(tx, earlier.id)
         if mark is not None and mark.recorded_at == earlier.recorded_at:
-            delete_record(tx, ModelMark, earlier.id)
-            write_record(tx, restored.id, structs.replace(mark, recorded_at=restored.recorded_at))
+            MODEL_MARKS.delete(tx, earlier.id)
+            MODEL_MARKS.write(tx, restored.id, structs.replace(mark, recorded_at=restored.recorded_at))
 
     if files.is_private(-1):
         await files.contexts[-1].database.write(carry)

@@ -2,10 +2,10 @@
 
 from cortex.errors import Invalid, NotFound
 from cortex.memory.learned.opening import NAMED_FACTS_MAX, open_records
-from cortex.memory.learned.presence import has_records
 from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact
 from cortex.memory.sources import FactSource
+from cortex.memory.state_records import has_learn_records
 from cortex.memory.time_view import TimeView
 from cortex.ops.sources import Sources
 
@@ -14,8 +14,8 @@ async def has_learned(sources: Sources) -> bool:
     private = sources.contexts[-1]
     if not private.settings.is_private_file:
         return False
-    exists = private.database.try_read_now(has_records)
-    return await private.database.read(has_records) if exists is None else exists
+    exists = private.database.try_read_now(has_learn_records)
+    return await private.database.read(has_learn_records) if exists is None else exists
 
 
 async def fetch_named(sources: Sources, *, with_marked: bool = False) -> dict[str, Fact]:

@@ -7,6 +7,7 @@ from msgspec import Meta, structs
 from cortex.base.result import Result
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, NotFound
+from cortex.memory.state_records import DEVICES
 from cortex.ops.context import Context
 from cortex.ops.node_state import devices
 from cortex.ops.operation import Cli, Request, operation
@@ -60,7 +61,7 @@ async def admit_entries(ctx: Context, request: AdmitEntries) -> AdmittedEntries:
         others = [one for one in record.skipped if one not in skips]
         record = structs.replace(record, skipped=[*others, *skips] if request.skip else others)
         admitted = sorted({*record.admitted, *entries})
-        devices.write_record(tx, request.device, structs.replace(record, admitted=admitted))
+        DEVICES.write(tx, request.device, structs.replace(record, admitted=admitted))
         return len(entries)
 
     count = await ctx.database.write(admit)

@@ -14,6 +14,7 @@ from cortex.ledger.exchange import heads
 from cortex.ledger.exchange.messages import SyncMessage
 from cortex.memory import import_marks
 from cortex.memory.replication import digests
+from cortex.memory.state_records import DEVICES, DeviceRecord, Refusal
 from cortex.ops.context import Context
 from cortex.ops.facts.erase import is_forgotten
 from cortex.ops.node_state import devices
@@ -44,7 +45,7 @@ async def answer_message(ctx: Context, message: SyncMessage, *, member: bool) ->
         answer = await ctx.database.read(lambda tx: digests.answer_probe(tx, probe))
         return SyncMessage(node=node, at=ctx.now(), probe_answer=answer)
     side = ExchangeSide(ctx, node, peer, member=member, is_hub=not member)
-    refusals: dict[str, devices.Refusal] = {}
+    refusals: dict[str, Refusal] = {}
     if not member and message.logs:
         refusals = await ctx.database.read(lambda tx: key_rules.find_refusals(tx, ctx, key_name, message.logs))
         side.refuse({origin: refusal.cause for origin, refusal in refusals.items()})
@@ -55,7 +56,7 @@ async def answer_message(ctx: Context, message: SyncMessage, *, member: bool) ->
     side.count_sent(reply.logs)
     if not member:
         await skipping.undo_skipped(ctx, key_name)
-        invalid = {origin: devices.Refusal(cause) for origin, cause in side.refused.items()}
+        invalid = {origin: Refusal(cause) for origin, cause in side.refused.items()}
         await _record_sync(ctx, key_name, message, reply, invalid | refusals)
     if (loop := ctx.sync.current_loop()) is not None and not member and side.result.received:
         loop.wake()  # Only this node can forward the device's entries.
@@ -90,7 +91,7 @@ def _find_unseen_erasures(tx: Tx, message: SyncMessage) -> set[str]:
 
 
 async def _record_sync(
-    ctx: Context, name: str, message: SyncMessage, reply: SyncMessage, refusals: dict[str, devices.Refusal]
+    ctx: Context, name: str, message: SyncMessage, reply: SyncMessage, refusals: dict[str, Refusal]
 ) -> None:
     """Update a device's record after one message. A failure to record it does not fail the sync."""
     now = ctx.now()
@@ -99,7 +100,7 @@ async def _record_sync(
     sizes |= {part.origin: part.start + len(part.leaves) for part in reply.logs}
     offered = {part.origin for part in message.logs}
 
-    def find_update(tx: Tx) -> devices.DeviceRecord | None:
+    def find_update(tx: Tx) -> DeviceRecord | None:
         old = devices.read_record(tx, name)
         waiting = {
             origin: refusal
@@ -113,7 +114,7 @@ async def _record_sync(
 
     def write(tx: Tx) -> None:
         if (record := find_update(tx)) is not None:
-            devices.write_record(tx, name, record)
+            DEVICES.write(tx, name, record)
 
     if await ctx.database.read(find_update) is not None:
         with suppress(CortexError):

@@ -2,10 +2,6 @@
 
 from collections.abc import Sequence
 from functools import partial
-from typing import Any
-
-import msgspec
-from msgspec import Struct
 
 from cortex.db.connect import Tx, query_value
 from cortex.ledger.exchange.messages import LogRange
@@ -13,25 +9,13 @@ from cortex.memory import versions
 from cortex.memory.erasure_plan import plan_erasure
 from cortex.memory.project_access import EVERYWHERE
 from cortex.memory.replication.intake import SliceResult
+from cortex.memory.state_records import FOLLOW_UPS, SyncFollowUp
 from cortex.memory.time_view import compute_effective_now
 from cortex.ops.context import Context
 from cortex.ops.facts import erase
-from cortex.ops.node_state import hub_state
 from cortex.ops.sync import forgotten_imports
 
-_PREFIX = "follow-up "
 _FIRST_REV = "SELECT rev FROM revision WHERE fact_id = ? ORDER BY number LIMIT 1"
-
-
-class _FollowUp(Struct, omit_defaults=True):
-    """Fact ids to check (see `SliceResult`), to erase and to end, once the facts in `awaited` are forgotten."""
-
-    peer: str
-    versions: set[str] = set()
-    imported: list[str] = []
-    awaited: list[str] = []
-    erased: list[str] = []
-    ended: list[str] = []
 
 
 async def record_unlinked(ctx: Context, peer: str, part: LogRange) -> None:
@@ -40,22 +24,22 @@ async def record_unlinked(ctx: Context, peer: str, part: LogRange) -> None:
     if not fact_ids:
         return
 
-    def plan(tx: Tx) -> _FollowUp:
+    def plan(tx: Tx) -> SyncFollowUp:
         now = compute_effective_now(tx, ctx.now())
         latest = sorted(one for one in fact_ids if erase.would_be_forgotten(tx, one) and _is_latest(tx, one, now))
         planned = plan_erasure(tx, latest, EVERYWHERE, now)
         erased = [one for one in planned.erased if one not in fact_ids]
-        return _FollowUp(peer, awaited=latest, erased=erased, ended=planned.shadowed)
+        return SyncFollowUp(peer, awaited=latest, erased=erased, ended=planned.shadowed)
 
     follow_up = await ctx.database.read(plan)
     if follow_up.erased or follow_up.ended:
-        await ctx.database.write(partial(_write, name=follow_up.awaited[0], follow_up=follow_up))
+        await ctx.database.write(partial(FOLLOW_UPS.write, key=follow_up.awaited[0], value=follow_up))
 
 
 def record_slice(tx: Tx, ctx: Context, peer: str, taken: SliceResult) -> None:
     """Record the facts to check, in the transaction that stores them."""
     if taken.versions or taken.imported:
-        _write(tx, ctx.new_id(), _FollowUp(peer, taken.versions, taken.imported))
+        FOLLOW_UPS.write(tx, ctx.new_id(), SyncFollowUp(peer, taken.versions, taken.imported))
 
 
 async def complete_follow_ups(ctx: Context, peer: str | None) -> int:
@@ -83,19 +67,14 @@ def _is_latest(tx: Tx, fact_id: str, now: str) -> bool:
     return bool(others) and all(str(query_value(tx, _FIRST_REV, (one,))) < str(own) for one in others)
 
 
-def _read_due(tx: Tx, peer: str | None) -> dict[str, _FollowUp]:
-    rows: Any = tx.execute(f"SELECT name, value FROM hub_state WHERE name GLOB '{_PREFIX}*' ORDER BY name")
-    recorded = {name: msgspec.json.decode(value, type=_FollowUp) for name, value in rows}
+def _read_due(tx: Tx, peer: str | None) -> dict[str, SyncFollowUp]:
     return {
         name: each
-        for name, each in recorded.items()
+        for name, each in FOLLOW_UPS.read_all(tx).items()
         if peer in (None, each.peer) and all(erase.is_forgotten(tx, one) for one in each.awaited)
     }
 
 
-def _write(tx: Tx, name: str, follow_up: _FollowUp) -> None:
-    hub_state.write_value(tx, _PREFIX + name, msgspec.json.encode(follow_up).decode())
-
-
 def _delete(tx: Tx, names: Sequence[str]) -> None:
-    tx.executemany("DELETE FROM hub_state WHERE name = ?", [(name,) for name in names])
+    for name in names:
+        FOLLOW_UPS.delete(tx, name)

@@ -18,12 +18,12 @@ from cortex.errors import Conflict, CortexError, Invalid, NotFound, Unavailable
 from cortex.ledger.exchange import heads
 from cortex.memory import private_record
 from cortex.memory.sources import has_private_user_project
+from cortex.memory.state_records import HUB_INFO, HubInfo, clear_hub_records
 from cortex.ops import fields
 from cortex.ops.client import http
 from cortex.ops.context import Context
 from cortex.ops.node_state import devices, hub_state
 from cortex.ops.node_state.api_key_expiry import expires_soon
-from cortex.ops.node_state.hub_state import HubInfo
 from cortex.ops.operation import Cli, Operation, Request, operation
 from cortex.ops.private import enable, moving, sharing
 from cortex.ops.sync import admit, hub_file, leaving, private_changes, repair_clock, verdicts
@@ -117,7 +117,7 @@ async def _connect(ctx: Context, request: SetHub, *, makes_private: bool) -> Hub
         if (read_device_status(tx, ctx) or HubStatus()).url != address.url:
             forget_hub(tx)
         if (known := info or _read_saved_info(tx, ctx, address)) is not None:
-            hub_state.write_info(tx, known)
+            HUB_INFO.write(tx, known)
 
     await ctx.database.write(save_info)
     await asyncio.to_thread(hub_file.write_address, ctx.settings, address)
@@ -145,7 +145,7 @@ async def _place_user(
 
 def _read_saved_info(tx: Tx, ctx: Context, address: HubAddress) -> HubInfo | None:
     """Return the saved report of an unreachable hub. If the API key is being replaced, drop the old key's limits."""
-    known = hub_state.read_info(tx)
+    known = HUB_INFO.read(tx)
     with suppress(Unavailable):  # a damaged hub file
         if (hub_file.read_address(ctx.settings) or address).key == address.key:
             return known
@@ -249,7 +249,7 @@ def _list_setup_notes(tx: Tx, ctx: Context, address: HubAddress, info: HubInfo |
 
 def forget_hub(tx: Tx) -> None:
     verdicts.clear_verdicts(tx)
-    tx.execute("DELETE FROM hub_state WHERE name NOT GLOB 'device *' AND name NOT GLOB 'undone *'")
+    clear_hub_records(tx)
     for table in ("sync_fork", "sync_log"):
         tx.execute(f"DELETE FROM {table} WHERE node = ?", (HUB,))
 
@@ -391,7 +391,7 @@ async def diagnose_hub(ctx: Context) -> tuple[str, str]:
         return finding, "cortex cluster rejoin"
     if status.reachable and status.last_error is not None and not status.in_step:
         return f"{finding}; {status.last_error}", "`cortex hub sync` tries again; `cortex hub set` changes the key"
-    info = await ctx.database.read(hub_state.read_info)
+    info = await ctx.database.read(HUB_INFO.read)
     if info is not None and expires_soon(info.expires_at, ctx.now()):
         return f"{finding}; its API key expires at {info.expires_at}", "run `cortex hub set` with a new key"
     return finding, ""
@@ -474,7 +474,7 @@ async def read_hub_info(ctx: Context, request: ReadHubInfo) -> HubInfo:
             expires_at=ctx.caller.grant.expires_at,
             refuses_personal=ctx.settings.store_personal == "refuse" and not is_unlimited,
         )
-        upstream = hub_state.read_info(tx) if files.stat_or_none(ctx.settings.hub_file) else None
+        upstream = HUB_INFO.read(tx) if files.stat_or_none(ctx.settings.hub_file) else None
         if upstream is None or own in upstream.route:
             return info
         return structs.replace(

@@ -11,6 +11,7 @@ from cortex.base.result import Result
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.errors import Unavailable
 from cortex.ledger.exchange import heads
+from cortex.memory.state_records import HUB_INFO, LAST_SYNC
 from cortex.ops.context import Context
 from cortex.ops.node_state import hub_state
 from cortex.ops.node_state.devices import DeviceState, list_states
@@ -67,7 +68,7 @@ def read_device_status(tx: Tx, ctx: Context, have: dict[str, str] | None = None)
         return HubStatus(last_error=str(error))
     if address is None:
         return None
-    if have is None and (info := hub_state.read_info(tx)) is not None:
+    if have is None and (info := HUB_INFO.read(tx)) is not None:
         have = info.have
     forks = {fork.origin for fork in heads.list_forks(tx) if fork.node == HUB}
     lag = heads.compare_heads(tx, have or {}, forks)
@@ -84,7 +85,7 @@ def read_device_status(tx: Tx, ctx: Context, have: dict[str, str] | None = None)
         to_receive=lag.to_receive,
         votes_waiting=waiting,
         votes_refused=[RefusedVote(row[0], row[1], row[2], msgspec.json.decode(row[3])["detail"]) for row in refused],
-        synced_at=hub_state.read_value(tx, "synced_at"),
+        synced_at=LAST_SYNC.read(tx),
         last_error=None if last_error is None else str(last_error),
         forked=sorted({*forks, *lag.forks}),
         clock_ahead=list(heads.find_clocks_ahead(tx, ctx.now())),

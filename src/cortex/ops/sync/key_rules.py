@@ -9,6 +9,7 @@ from cortex.errors import Corrupt, Forbidden, Invalid
 from cortex.ledger import checkpoint
 from cortex.ledger.exchange.messages import LogRange, WireLeaf, WireText
 from cortex.memory import projects
+from cortex.memory.state_records import Refusal, SkippableEntry
 from cortex.ops.context import Context
 from cortex.ops.node_state import devices
 from cortex.ops.permissions import Permissions
@@ -27,7 +28,7 @@ def check_key(grant: Permissions) -> None:
         )
 
 
-def find_refusals(tx: Tx, ctx: Context, key_name: str, ranges: list[LogRange]) -> dict[str, devices.Refusal]:
+def find_refusals(tx: Tx, ctx: Context, key_name: str, ranges: list[LogRange]) -> dict[str, Refusal]:
     """Find the origins whose new entries this caller may not send, each with the reason."""
     grant = ctx.caller.grant
     if grant.allows("admin") and grant.agent is None:
@@ -39,7 +40,7 @@ def find_refusals(tx: Tx, ctx: Context, key_name: str, ranges: list[LogRange]) -
         if refused := [entry for entry in causes if entry not in admitted]:
             more = f" (and {len(refused) - 1} more entries)" if len(refused) > 1 else ""
             cause = f"{causes[refused[0]]}{more}; on the hub, `cortex hub admit {key_name}` accepts this"
-            refusals[part.origin] = devices.Refusal(cause, refused, list(_find_skippable(tx, ctx, part, set(refused))))
+            refusals[part.origin] = Refusal(cause, refused, list(_find_skippable(tx, ctx, part, set(refused))))
     return refusals
 
 
@@ -80,7 +81,7 @@ def _find_causes(tx: Tx, ctx: Context, key_name: str, part: LogRange) -> Iterato
             yield position, f"fact {leaf.subject} contains personal data, which `store.personal` refuses; forget it"
 
 
-def _find_skippable(tx: Tx, ctx: Context, part: LogRange, refused: set[str]) -> Iterator[devices.SkippableEntry]:
+def _find_skippable(tx: Tx, ctx: Context, part: LogRange, refused: set[str]) -> Iterator[SkippableEntry]:
     """Yield the refused entries that can be undone.
 
     Entries with personal data cannot be, because a skipped text stays in the history. Project merges cannot be either.
@@ -94,7 +95,7 @@ def _find_skippable(tx: Tx, ctx: Context, part: LogRange, refused: set[str]) -> 
         if leaf.kind == "rename" and (leaf.ts > bound or projects.find_number(tx, str(leaf.project)) is not None):
             continue
         target = leaf.rev or leaf.parent or leaf.project
-        yield devices.SkippableEntry(part.origin, part.start + position, leaf.kind, str(leaf.subject), str(target))
+        yield SkippableEntry(part.origin, part.start + position, leaf.kind, str(leaf.subject), str(target))
 
 
 def _may_extend(tx: Tx, key_name: str, part: LogRange) -> bool:

@@ -1,12 +1,11 @@
 """Applies to the private database what follows from the entries that a sync received."""
 
 import logging
-from functools import partial
 
 from cortex.db.connect import Tx
 from cortex.errors import CortexError
+from cortex.memory.state_records import UNCHECKED_QUOTES
 from cortex.ops.context import Context
-from cortex.ops.node_state import hub_state
 from cortex.ops.private import undone_shares
 
 _log = logging.getLogger(__name__)
@@ -15,7 +14,7 @@ _log = logging.getLogger(__name__)
 def record_erasure(tx: Tx, ctx: Context) -> None:
     """Record that a private episode may quote a fact that has just been erased."""
     if ctx.private.exists() or ctx.private.find_loss():
-        hub_state.write_value(tx, hub_state.UNCHECKED_QUOTES, ctx.now())
+        UNCHECKED_QUOTES.write(tx, ctx.now())
 
 
 async def complete_changes(ctx: Context) -> None:
@@ -37,14 +36,14 @@ async def attempt_changes(ctx: Context) -> None:
 
 
 async def _remove_quotes(ctx: Context) -> None:
-    recorded_at = await ctx.database.read(partial(hub_state.read_value, name=hub_state.UNCHECKED_QUOTES))
+    recorded_at = await ctx.database.read(UNCHECKED_QUOTES.read)
     if recorded_at is None:
         return
     from cortex.ops.private import learned_quotes, lesson_quotes  # few syncs bring an erasure
 
     def clear(tx: Tx) -> None:
-        if hub_state.read_value(tx, hub_state.UNCHECKED_QUOTES) == recorded_at:  # or another erasure has arrived
-            hub_state.delete_value(tx, hub_state.UNCHECKED_QUOTES)
+        if UNCHECKED_QUOTES.read(tx) == recorded_at:  # or another erasure has arrived
+            UNCHECKED_QUOTES.clear(tx)
 
     await lesson_quotes.remove_synced_erasures(ctx)
     await learned_quotes.remove_quotes(await ctx.private.open(), ctx)

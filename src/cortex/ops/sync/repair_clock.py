@@ -13,6 +13,7 @@ from cortex.errors import ClockAhead
 from cortex.ledger import chain, verified_state
 from cortex.ledger.exchange import heads
 from cortex.ledger.exchange.messages import Probe, SyncMessage
+from cortex.memory.state_records import HUB_INFO
 from cortex.ops.context import Context
 from cortex.ops.node_state import hub_state
 from cortex.ops.operation import Request, operation
@@ -76,7 +77,7 @@ def _count_shared(tx: Tx, ctx: Context) -> dict[str, int]:
     """Count each origin's entries that others may have. With devices, members or witnesses, all entries count."""
     if ctx.settings.witnesses or hub_state.list_devices(tx) or query_value(tx, "SELECT cluster FROM member"):
         return {log.origin: log.size for log in chain.list_logs(tx)}
-    info = hub_state.read_info(tx)
+    info = HUB_INFO.read(tx)
     return {} if info is None else {origin: heads.parse_size(head) for origin, head in info.have.items()}
 
 

@@ -13,10 +13,10 @@ from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory import lookup, moves, projects
 from cortex.memory.changes import facts, merge_projects
 from cortex.memory.model import RevisionContent, get_fact_fields
+from cortex.memory.state_records import DEVICES, SkippableEntry
 from cortex.ops.context import Context
 from cortex.ops.journal import Command
 from cortex.ops.node_state import devices
-from cortex.ops.node_state.devices import SkippableEntry
 from cortex.ops.operation import Order
 
 ACTOR = "hub"
@@ -136,4 +136,4 @@ def _find_arrived(tx: Tx, device: str) -> list[SkippableEntry]:
 
 def _mark_done(tx: Tx, device: str, done: set[SkippableEntry]) -> None:
     record = devices.read_record(tx, device)
-    devices.write_record(tx, device, structs.replace(record, skipped=[e for e in record.skipped if e not in done]))
+    DEVICES.write(tx, device, structs.replace(record, skipped=[e for e in record.skipped if e not in done]))

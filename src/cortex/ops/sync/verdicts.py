@@ -8,10 +8,10 @@ from msgspec import Meta
 from cortex.base.result import Result
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.memory import change_versions, lookup
+from cortex.memory.state_records import EARLY_OBJECTIONS, VERDICT_CURSOR
 from cortex.memory.unvouched import build_unvouched_sql
 from cortex.ops import fields
 from cortex.ops.context import Context
-from cortex.ops.node_state import hub_state
 from cortex.ops.operation import Request, operation
 from cortex.votes.tally import Verdict
 
@@ -19,8 +19,6 @@ PAGE_EVENTS = 2_000
 
 # A cursor is `<last reweighing event>-<position>-<hash at that position>`.
 _FIRST_CURSOR = "0-0-"
-# The prefix of `hub_state` rows for objections that arrived before their fact. Each row holds its page's cursor.
-_SKIPPED = "objection "
 
 _TALLIES = (
     "SELECT v.fact, lower(hex(v.digest)), v.verdict, v.resolved, v.sigma_e6, v.tenths, v.vouched_sum,"
@@ -113,7 +111,7 @@ def _read_hash(tx: Tx, position: int) -> str:
 
 def store_page(tx: Tx, page: HubVerdicts, after: str | None) -> None:
     """Store the page that follows the cursor `after`, unless another process has already advanced the cursor."""
-    if hub_state.read_value(tx, "cursor") != after:
+    if VERDICT_CURSOR.read(tx) != after:
         return
     if page.reset:
         clear_verdicts(tx)
@@ -127,34 +125,26 @@ def store_page(tx: Tx, page: HubVerdicts, after: str | None) -> None:
             (*msgspec.structs.astuple(verdict)[:-1], objection),
         )
         if objection and not query_value(tx, "SELECT 1 FROM fact WHERE id = ?", (verdict.fact,)):
-            hub_state.write_value(tx, _SKIPPED + verdict.fact, _FIRST_CURSOR if page.reset or after is None else after)
+            EARLY_OBJECTIONS.write(tx, verdict.fact, _FIRST_CURSOR if page.reset or after is None else after)
     tx.execute("DELETE FROM hub_unvouched")
     tx.executemany("INSERT OR IGNORE INTO hub_unvouched VALUES (?)", [(name,) for name in page.unvouched])
-    hub_state.write_value(tx, "cursor", page.cursor)
+    VERDICT_CURSOR.write(tx, page.cursor)
     _mark_all_changed(tx)
-
-
-def find_missed_objections(tx: Tx) -> dict[str, str]:
-    """Find the `hub_state` rows of skipped objections whose fact has since arrived."""
-    rows: Any = tx.execute(
-        "SELECT s.name, s.value FROM hub_state AS s CROSS JOIN fact AS f ON f.id = substr(s.name, length(?1) + 1)"
-        " WHERE s.name GLOB ?1 || '*'",
-        (_SKIPPED,),
-    )
-    return dict(rows)
 
 
 def rewind_cursor(tx: Tx) -> None:
     """Move the cursor back to the earliest page with a missed objection, so that it is fetched again."""
-    if missed := find_missed_objections(tx):
-        cursors = [*missed.values(), hub_state.read_value(tx, "cursor") or _FIRST_CURSOR]
-        hub_state.write_value(tx, "cursor", min(cursors, key=lambda cursor: tuple(map(int, cursor.split("-")[:2]))))
-        tx.executemany("DELETE FROM hub_state WHERE name = ?", [(name,) for name in missed])
+    if missed := EARLY_OBJECTIONS.read_with_fact(tx):
+        cursors = [*missed.values(), VERDICT_CURSOR.read(tx) or _FIRST_CURSOR]
+        VERDICT_CURSOR.write(tx, min(cursors, key=lambda cursor: tuple(map(int, cursor.split("-")[:2]))))
+        for fact_id in missed:
+            EARLY_OBJECTIONS.delete(tx, fact_id)
 
 
 def clear_verdicts(tx: Tx) -> None:
     tx.execute("DELETE FROM hub_verdict; DELETE FROM hub_unvouched")
-    tx.execute("DELETE FROM hub_state WHERE name = 'cursor' OR name GLOB ? || '*'", (_SKIPPED,))
+    VERDICT_CURSOR.clear(tx)
+    EARLY_OBJECTIONS.clear(tx)
     _mark_all_changed(tx)
 
 
