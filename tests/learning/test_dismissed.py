@@ -69,7 +69,7 @@ def undo(world):
 
 
 def sync(world):
-    if world.hub is not None:
+    if world.server is not None:
         world.memory.sync_hub()
 
 

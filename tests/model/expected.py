@@ -82,7 +82,7 @@ class Statement:
     replaced_id: str | None = None
     replaces_private: bool = False
     # For a learned statement: the markers of its first text and of its quote, and the run that stored it.
-    said: Markers = ()
+    proposal: Markers = ()
     run: str | None = None
     # True if a restore dropped a correction or replacement, which may still keep it from being learned again.
     was_overruled: bool = False
@@ -188,7 +188,7 @@ class Expected:
     def roll_back(self, statement: Statement, saved: State) -> None:
         """Return a statement to its state in a backup. What the user removed since then stays removed."""
         now = statement.state
-        statement.was_overruled |= now.status == "replaced" or bool(now.history.difference(statement.said))
+        statement.was_overruled |= now.status == "replaced" or bool(now.history.difference(statement.proposal))
         if statement.origin == "team" and statement.is_current and saved.is_private:
             return  # git has the text, so it cannot become private again
         if statement.is_current and saved.is_private and not now.is_private and now.retracted - saved.retracted:

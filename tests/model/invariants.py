@@ -76,7 +76,13 @@ def check_files(world: World, database: Path, place: str = "") -> None:
     require_absent(f"SURVIVES{place}", world.expected.forgotten, files)
 
 
-def _matches(state: State, statement: Statement, facts: dict[Markers, Fact]) -> bool:
+def check_server_files(world: World) -> None:
+    files = scan_folder(world.server.folder)
+    require_absent("LEAK to the server", world.expected.private, files)
+    require_absent("SURVIVES on the server", world.expected.forgotten, files)
+
+
+def _matches_facts(state: State, statement: Statement, facts: dict[Markers, Fact]) -> bool:
     if state.status != "current":
         return statement.state.markers not in facts
     return state.markers in facts and facts[state.markers].pinned == state.is_pinned
@@ -85,36 +91,39 @@ def _matches(state: State, statement: Statement, facts: dict[Markers, Fact]) -> 
 def check_laptop(world: World) -> None:
     facts = list_facts(world.memory)
     for statement in world.expected.statements:
-        matching = (state for state in statement.alternatives if _matches(state, statement, facts))
+        matching = (state for state in statement.alternatives if _matches_facts(state, statement, facts))
         statement.state = next(matching, statement.state)
         statement.alternatives.clear()
     compare_facts(world, facts, world.expected.list_current())
     check_files(world, world.shared_db)
+    if world.is_client:
+        assert not world.shared_db.exists(), "STRANDED: a client created a shared database"
+        check_server_files(world)
     for statement in world.expected.list_current():
         fact_id = facts[statement.state.markers].id
         statement.change(ids=(*(each for each in statement.state.ids if each != fact_id), fact_id))
 
 
 def sync_hub(world: World) -> None:
+    if not world.is_device:
+        return
     result = world.memory.sync_hub()
     assert result.ok, f"SYNC: {result}"
 
 
 def sync_and_check(world: World) -> None:
-    """Sync, and check that the hub has exactly the shared facts."""
-    assert world.hub is not None
+    """Sync a device, and check that the server has exactly the shared facts."""
+    assert world.server is not None
     sync_hub(world)
     check_laptop(world)
-    if world.memory.hub_status(offline=True).to_send:  # the read imported changed files
+    if world.is_device and world.memory.hub_status(offline=True).to_send:  # the read imported changed files
         sync_hub(world)
     shared = [statement for statement in world.expected.list_current() if not statement.state.is_private]
-    files = scan_folder(world.hub.folder)
-    require_absent("LEAK to the hub", world.expected.private, files)
-    compare_facts(world, list_facts(world.colleague), shared, " on the hub")
-    require_absent("SURVIVES on the hub", world.expected.forgotten, files)
+    compare_facts(world, list_facts(world.colleague), shared, " on the server")
+    check_server_files(world)
 
 
-def check_shown(world: World, text: str, place: str) -> None:
+def check_quotes(world: World, text: str, place: str) -> None:
     """Check that a text for an agent quotes only current statements."""
     allowed = {marker for statement in world.expected.list_current() for marker in statement.state.markers}
     for statement in world.expected.statements:
@@ -125,9 +134,9 @@ def check_shown(world: World, text: str, place: str) -> None:
 
 def check_at_end(world: World) -> None:
     """Run the checks that are too slow for every step."""
-    if world.hub is not None:
+    if world.server is not None:
         sync_and_check(world)
-        require_none("LEDGER on the hub", world.colleague.verify().findings)
+        require_none("LEDGER on the server", world.colleague.verify().findings)
     report = world.memory.verify()
     assert report.ok, f"LEDGER: {report.findings}"
     export = world.name_file(".jsonl")

@@ -26,6 +26,7 @@ STEPS = 50
 PICKS = (0, 0, 0, 0, 0, 1, 1, 2, 3, 5, 8)
 
 _SOURCE = st.sampled_from([None, *SOURCES])
+_ONE_IN_THREE = st.sampled_from([False, False, True])
 _ONE_SEQUENCE = hypothesis.settings(
     max_examples=1,
     stateful_step_count=STEPS,
@@ -42,15 +43,21 @@ _ONE_SEQUENCE = hypothesis.settings(
 class MemoryMachine(RuleBasedStateMachine):
     """Every action is a rule. Hypothesis enables a random subset for each sequence."""
 
-    def __init__(self, sequence: Sequence) -> None:
+    def __init__(self, sequence: Sequence, *, is_client: bool) -> None:
         super().__init__()
         self.sequence = sequence
+        self.is_client = is_client
 
-    @initialize(first=_SOURCE, second=_SOURCE, has_hub=st.sampled_from([False, False, True]))
-    def start(self, first: str | None, second: str | None, *, has_hub: bool) -> None:
+    @initialize(first=_SOURCE, second=_SOURCE, has_hub=_ONE_IN_THREE, is_new=_ONE_IN_THREE)
+    def start(self, first: str | None, second: str | None, *, has_hub: bool, is_new: bool) -> None:
+        """Set up the laptop. A new client follows no files, so it has no state of its own yet."""
         # This rejects the simplest example, with which Hypothesis begins whatever the seed.
         hypothesis.assume(first != second)
-        self.sequence.start(sources=tuple(filter(None, (first, second))), has_hub=has_hub)
+        sources = tuple(filter(None, (first, second)))
+        if self.is_client:
+            self.sequence.start(sources=() if is_new else sources, is_client=True)
+        else:
+            self.sequence.start(sources=sources, has_hub=has_hub)
         invariants.check_laptop(self.sequence.world)
         self.sequence.perform("back_up")  # so that every sequence can restore
 
@@ -88,6 +95,10 @@ def _add_rules() -> None:
 _add_rules()
 
 
+def is_client_seed(seed: int) -> bool:
+    return seed % 2 == 1
+
+
 def run_seed(seed: int) -> tuple[list[str], Exception | None]:
     """Run the sequence of one seed. Return the steps that were performed, and the fault if there was one."""
     sequences: list[Sequence] = []
@@ -95,7 +106,7 @@ def run_seed(seed: int) -> tuple[list[str], Exception | None]:
     @hypothesis.seed(seed)
     def create_machine() -> MemoryMachine:
         sequences.append(Sequence())
-        return MemoryMachine(sequences[-1])
+        return MemoryMachine(sequences[-1], is_client=is_client_seed(seed))
 
     # Hypothesis mixes constants from all loaded modules into its draws. A seed would then depend on other tests.
     with mock.patch.object(HypothesisProvider, "_maybe_draw_constant", return_value=None):

@@ -31,10 +31,13 @@ class Sequence:
         self._setup = setup
         self._create_world(**setup)
 
-    def _create_world(self, sources: tuple[str, ...] = (), *, has_hub: bool = False) -> None:
+    def _create_world(self, sources: tuple[str, ...] = (), *, has_hub: bool = False, is_client: bool = False) -> None:
         self.close()
         self.world = World()
-        self.world.memory.init()
+        if is_client:
+            self.world.connect_as_client()
+        else:
+            self.world.memory.init()
         if has_hub:
             self.world.connect_hub()
         for name in sources:

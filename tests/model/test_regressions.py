@@ -8,7 +8,6 @@ from tests.model.sequences import Sequence, replay
 
 pytestmark = pytest.mark.slow
 
-
 SCRIPTS = {
     "forget reaches the restored version of a section whose file was moved and mostly rewritten": """
         start(sources=('diary',)); back_up(); delete_entry(); edit_entry(); add_entry(sentences=1); move_file()

@@ -1,4 +1,7 @@
-"""The system under test: a user's laptop and, optionally, a hub with a colleague. All run in this process."""
+"""The system under test: a user's laptop and, optionally, a server with a colleague. All run in this process.
+
+The laptop works alone, is a device that syncs with the server as its hub, or is the server's client.
+"""
 
 import io
 import json
@@ -74,11 +77,14 @@ class World:
         self.project = "shop"
         self.expected = Expected()
         self.sources: dict[str, Source] = {}
-        self.hub: Site | None = None
+        self.server: Site | None = None
+        self.is_device = False
+        self.is_client = False
         self.colleague: Any = None
         self.backup: Backup | None = None
         self.export: Path | None = None
         self.is_user_private = False
+        self.are_episodes_private = False
         # The number of decisions, such as retractions and erasures, whose only record a deleted database would lose.
         self.decisions = 0
         # True once Cortex has reported a loss after which the model cannot predict the facts.
@@ -138,14 +144,27 @@ class World:
     def name_file(self, suffix: str) -> Path:
         return self.root / f"file{self.expected.take_number()}{suffix}"
 
-    def connect_hub(self) -> None:
-        self.hub = Site(self.root / "hub", "node", verify_every_seconds=0, verify_full_seconds=0).serve()
-        self._cleanup.callback(self.hub.close)
-        key = self.hub.make_key(name="bo", scopes=["admin"])
-        client = cortex.open(self.hub.url, key=key, agent="bo", home=self.root / "bo")
+    def _start_server(self) -> str:
+        """Start the server, connect the colleague, and return the laptop's API key."""
+        self.server = Site(self.root / "hub", "node", verify_every_seconds=0, verify_full_seconds=0).serve()
+        self._cleanup.callback(self.server.close)
+        key = self.server.make_key(name="bo", scopes=["admin"])
+        client = cortex.open(self.server.url, key=key, agent="bo", home=self.root / "bo")
         self.colleague = self._cleanup.enter_context(client)
-        self.memory.set_hub(self.hub.url, key=self.hub.make_key(name="laptop", scopes=["admin"]))
+        return self.server.make_key(name="laptop", scopes=["admin"])
+
+    def connect_hub(self) -> None:
+        key = self._start_server()
+        self.memory.set_hub(self.server.url, key=key)
+        self.is_device = True
         self.is_user_private = True
+        self.are_episodes_private = True
+
+    def connect_as_client(self) -> None:
+        """Become a new client, which has no database until an action needs the private one."""
+        self._patch.setenv("CORTEX_KEY", self._start_server())
+        self._patch.setenv("CORTEX_URL", self.server.url)
+        self.is_client = True
 
     def run_command(self, *words: object, exit_codes: Sequence[int] = (0,)) -> tuple[int, str]:
         """Run a command line, and return its exit code and output."""

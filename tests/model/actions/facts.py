@@ -3,7 +3,7 @@
 from typing import Any
 
 import pytest
-from tests.model.actions.registry import NothingToDoError, action, current, statements
+from tests.model.actions.registry import NothingToDoError, action, select_current, select_statements
 from tests.model.expected import Statement, write_sentence, write_text
 from tests.model.invariants import check_laptop, require_absent, scan_folder
 from tests.model.world import World
@@ -41,12 +41,12 @@ def relate(world: World) -> None:
     world.memory.relate(statement.state.markers[0], "depends on", "Apollo")
 
 
-@action(current(lambda each: each.origin != "relation"), weight=2)
+@action(select_current(lambda each: each.origin != "relation"), weight=2)
 def revise(world: World, statement: Statement) -> None:
     world.memory.revise(statement.id, content=world.expected.correct(statement))
 
 
-@action(current(lambda each: not each.is_personal), weight=2, is_private=(False, False, True))
+@action(select_current(lambda each: not each.is_personal), weight=2, is_private=(False, False, True))
 def replace(world: World, old: Statement, *, is_private: bool) -> None:
     new = world.expected.add("hand", is_private=is_private or old.state.is_private)
     world.memory.store(write_text(new.state.markers), replaces=[old.id], private=is_private or None)
@@ -59,26 +59,26 @@ def replace(world: World, old: Statement, *, is_private: bool) -> None:
         world.decisions += 1  # only the shared database knows where this chain of replacements began
 
 
-@action(current(lambda each: not each.state.is_pinned), weight=6)
+@action(select_current(lambda each: not each.state.is_pinned), weight=6)
 def pin(world: World, statement: Statement) -> None:
     world.memory.pin(statement.id)
     statement.change(is_pinned=True)
 
 
-@action(current(lambda each: each.state.is_pinned))
+@action(select_current(lambda each: each.state.is_pinned))
 def unpin(world: World, statement: Statement) -> None:
     world.memory.unpin(statement.id)
     statement.change(is_pinned=False)
 
 
-@action(current(), weight=2)
+@action(select_current(), weight=2)
 def retract(world: World, statement: Statement) -> None:
     world.memory.retract(statement.id)
     statement.retract()
     world.decisions += 1
 
 
-@action(current(), weight=2)
+@action(select_current(), weight=2)
 def retract_and_undo(world: World, statement: Statement) -> None:
     world.memory.retract(statement.id)
     world.memory.unretract(statement.id)
@@ -92,7 +92,7 @@ def move_from_other_project(world: World, *, is_private: bool) -> None:
     world.memory.move_fact(fact.id, world.project)
 
 
-@action(statements(lambda each: each.state.ids), weight=3, version=("newest", "newest", "oldest"))
+@action(select_statements(lambda each: each.state.ids), weight=3, version=("newest", "newest", "oldest"))
 def forget(world: World, statement: Statement, version: str) -> None:
     """Forget a statement, current or not, by any id that it has had."""
     receipt = world.memory.forget(statement.id if version == "newest" else statement.state.ids[0])
@@ -102,7 +102,7 @@ def forget(world: World, statement: Statement, version: str) -> None:
     world.decisions += 1
 
 
-@action(when=current(), method=("forget_many", "retract_many"))
+@action(when=select_current(), method=("forget_many", "retract_many"))
 def remove_several(world: World, method: str) -> None:
     chosen = world.expected.list_current()[:2]
     getattr(world.memory, method)(ids=[statement.id for statement in chosen], yes=True)
@@ -114,7 +114,7 @@ def remove_several(world: World, method: str) -> None:
     world.decisions += 1
 
 
-@action(current())
+@action(select_current())
 def forget_by_tag(world: World, statement: Statement) -> None:
     world.memory.revise(statement.id, tags=["scratch"])
     world.memory.forget_tagged(["scratch"], all_projects=True, yes=True)
@@ -122,7 +122,7 @@ def forget_by_tag(world: World, statement: Statement) -> None:
     world.decisions += 1
 
 
-@action(is_private=(False, True))
+@action(when=lambda world: not world.is_client, is_private=(False, True))
 def delete_other_project(world: World, *, is_private: bool) -> None:
     statement = world.expected.add("hand", is_private=is_private)
     world.memory.store(write_text(statement.state.markers), project="scratch", private=is_private or None)
@@ -130,7 +130,9 @@ def delete_other_project(world: World, *, is_private: bool) -> None:
     world.expected.forget(statement)
 
 
-@action(current(lambda each: each.state.is_private and not each.is_personal and each.origin != "episode"), weight=2)
+@action(
+    select_current(lambda each: each.state.is_private and not each.is_personal and each.origin != "episode"), weight=2
+)
 def share_private(world: World, statement: Statement) -> None:
     world.memory.share_private([statement.id])
     saved = world.backup and world.backup.states.get(statement)
@@ -148,7 +150,9 @@ def find_review_item(world: World, statement: Statement, decision: str) -> Any:
 
 
 @action(
-    current(lambda each: each.origin in {"hand", "rule", "lesson", "learned", "memory"} or each.state.is_adopted),
+    select_current(
+        lambda each: each.origin in {"hand", "rule", "lesson", "learned", "memory"} or each.state.is_adopted
+    ),
     weight=3,
     decision=("retract", "retract", "edit"),
     undo=(True, True, False),
@@ -172,29 +176,29 @@ def review(world: World, statement: Statement, decision: str, *, undo: bool) -> 
     statement.change(status="current", markers=before.markers, is_adopted=before.is_adopted, retracted=before.retracted)
 
 
-@action(when=current(lambda each: not each.is_personal))
+@action(when=select_current(lambda each: not each.is_personal))
 def rename_project(world: World) -> None:
     name = f"shop{world.expected.take_number()}"
     world.memory.rename_project(world.project, name)
     has_shared = any(not each.state.is_private for each in world.expected.list_current())
-    if world.hub is not None and not has_shared:  # the hub cannot repeat this rename after a restore
+    if world.server is not None and not has_shared:  # the hub cannot repeat this rename after a restore
         world.decisions += 1
     world.use_project(name)
 
 
-@action(when=current(), weight=2, history=(False, True))
+@action(when=select_current(), weight=2, history=(False, True))
 def export(world: World, *, history: bool) -> None:
     world.export = world.name_file(".jsonl")
     world.memory.export_facts(str(world.export), all_projects=True, history=history)
 
 
-@action(when=lambda world: world.export, weight=2)
+@action(when=lambda world: world.export and not world.is_client, weight=2)
 def import_own_export(world: World) -> None:
     """Import an earlier export of the same memory, which must change nothing."""
     world.memory.import_files([str(world.export)], all_projects=True)
 
 
-@action(current(), fault=("stale revision", "unknown id", "secret", "secret in a batch"))
+@action(select_current(), fault=("stale revision", "unknown id", "secret", "secret in a batch"))
 def send_bad_request(world: World, statement: Statement, fault: str) -> None:
     """Send a request that Cortex must refuse. It must change nothing and leave no trace."""
     marker = world.expected.create_marker()

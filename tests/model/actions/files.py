@@ -3,14 +3,14 @@
 import json
 from collections.abc import Callable
 
-from tests.model.actions.registry import Targets, action, current, statements
-from tests.model.expected import Statement, write_sentence
+from tests.model.actions.registry import Targets, action, select_current, select_statements
+from tests.model.expected import Statement, write_sentence, write_text
 from tests.model.invariants import FACTS_MAX, check_files, check_laptop, list_facts, require_none
 from tests.model.sources import SOURCES, Source, Table, stamp_exactly
 from tests.model.world import World
 
 
-def sources(condition: Callable[[Source], object] = bool) -> Targets:
+def select_sources(condition: Callable[[Source], object] = bool) -> Targets:
     """Select among the sources that are not empty."""
     return lambda world: [each for each in world.sources.values() if each.list_statements() and condition(each)]
 
@@ -21,7 +21,7 @@ def _add_entry(world: World, source: Source, sentences: int) -> None:
     world.expected.follow_file(statement)
 
 
-def _save(source: Source) -> None:
+def _save_source(source: Source) -> None:
     source.write()
     source.publish()
 
@@ -38,7 +38,7 @@ def start_source(world: World, name: str) -> None:
 @action(lambda world: list(world.sources.values()), weight=3, sentences=(2, 1))
 def add_entry(world: World, source: Source, sentences: int) -> None:
     _add_entry(world, source, sentences)
-    _save(source)
+    _save_source(source)
 
 
 def _is_published(statement: Statement) -> bool:
@@ -50,12 +50,12 @@ def _is_published(statement: Statement) -> bool:
     )
 
 
-@action(current(lambda each: each.in_file and _is_published(each)), weight=5, version=("private", "shared"))
+@action(select_current(lambda each: each.in_file and _is_published(each)), weight=5, version=("private", "shared"))
 def edit_published_entry_and_forget(world: World, statement: Statement, version: str) -> None:
     """Edit a private file after sharing its entry. The edit stays private, and `forget` erases both versions."""
     marker = world.expected.create_marker(is_private=True, edits=statement.in_file[-1])
     statement.in_file = (*statement.in_file[:-1], marker)
-    _save(world.sources[statement.origin])
+    _save_source(world.sources[statement.origin])
     edited = [fact.id for fact in world.memory.list_facts(limit=FACTS_MAX) if marker in fact.content]
     assert edited, f"LOST: {marker}"
     check_files(world, world.shared_db)
@@ -69,17 +69,19 @@ def _is_dismissed_note(statement: Statement) -> bool:
     return statement.origin == "memory" and not statement.is_current
 
 
-@action(statements(lambda each: each.in_file and _is_dismissed_note(each) and not _is_published(each)), weight=4)
+@action(select_statements(lambda each: each.in_file and _is_dismissed_note(each) and not _is_published(each)), weight=4)
 def edit_dismissed_note(world: World, statement: Statement) -> None:
     """Let the client extend a note that the user removed. Hooks may ignore it, but must not bring its old text back."""
     removed = statement.in_file
     statement.in_file = (*removed, world.expected.create_marker(is_private=True))
-    _save(world.sources["memory"])
+    _save_source(world.sources["memory"])
     require_none("REVIVED", (markers for markers in list_facts(world.memory) if set(markers) & set(removed)))
     delete_entry(world, statement)
 
 
-@action(statements(lambda each: each.in_file and not _is_published(each) and not _is_dismissed_note(each)), weight=5)
+@action(
+    select_statements(lambda each: each.in_file and not _is_published(each) and not _is_dismissed_note(each)), weight=5
+)
 def edit_entry(world: World, statement: Statement) -> None:
     """Rewrite the last sentence of a section, row or note, whatever the user has done to its fact."""
     source = world.sources[statement.origin]
@@ -88,7 +90,7 @@ def edit_entry(world: World, statement: Statement) -> None:
     statement.in_file = (*statement.in_file[:-1], marker)
     world.expected.follow_file(statement)
     statement.change(is_private=source.is_private)
-    _save(source)
+    _save_source(source)
     if is_overruled:
         check_laptop(world)
         asked = [
@@ -97,14 +99,14 @@ def edit_entry(world: World, statement: Statement) -> None:
         assert statement.id in asked, "CORRECTION: the file overruled the user, and the review does not ask"
 
 
-@action(statements(lambda each: each.in_file), weight=2)
+@action(select_statements(lambda each: each.in_file), weight=2)
 def delete_entry(world: World, statement: Statement) -> None:
     statement.in_file = ()
     world.expected.follow_file(statement)
-    _save(world.sources[statement.origin])
+    _save_source(world.sources[statement.origin])
 
 
-@action(current(lambda each: each.in_file))
+@action(select_current(lambda each: each.in_file))
 def restate_and_delete_entry(world: World, statement: Statement) -> None:
     """Store a file's text by hand, then delete it from the file. The fact must stay."""
     fact = list_facts(world.memory)[statement.state.markers]
@@ -113,50 +115,50 @@ def restate_and_delete_entry(world: World, statement: Statement) -> None:
     delete_entry(world, statement)
 
 
-@action(sources(lambda source: source.can_move), weight=3)
+@action(select_sources(lambda source: source.can_move), weight=3)
 def move_file(world: World, source: Source) -> None:
     source.move()
     stamp_exactly(source.path)
     source.publish()
 
 
-@action(sources(lambda source: source.name != "imported"), weight=2)
+@action(select_sources(lambda source: source.name != "imported"), weight=2)
 def remove_file_briefly(world: World, source: Source) -> None:
     """Take a file away and put it back, as `git stash -u` and `git stash pop` do."""
     source.remove()
     source.publish()
     list_facts(world.memory)
-    _save(source)
+    _save_source(source)
 
 
-@action(sources(lambda source: isinstance(source, Table)), weight=4)
+@action(select_sources(lambda source: isinstance(source, Table)), weight=4)
 def add_column(world: World, table: Table) -> None:
     table.added_columns += 1
-    _save(table)
+    _save_source(table)
 
 
-@action(sources(lambda source: isinstance(source, Table)), weight=4)
+@action(select_sources(lambda source: isinstance(source, Table)), weight=4)
 def truncate_table(world: World, table: Table) -> None:
     """Cut the file off inside its last sentence, as an interrupted copy does. Then complete it."""
     before = {fact.content for fact in list_facts(world.memory).values()}
     table.path.write_text(table.format_file().rsplit(" ", 2)[0])
     after = {fact.content for fact in list_facts(world.memory).values()}
     assert before == after, f"TRUNCATED: {before ^ after}"
-    _save(table)
+    _save_source(table)
 
 
-@action(sources(lambda source: source.is_synced_folder), damage=("zeros", "conflict markers"))
+@action(select_sources(lambda source: source.is_synced_folder), damage=("zeros", "conflict markers"))
 def damage_file_briefly(world: World, source: Source, damage: str) -> None:
     text = source.format_file()
     other = write_sentence(world.expected.create_marker(is_private=source.is_private))
     conflict = f"<<<<<<< HEAD\n{text}=======\n{other}\n>>>>>>> theirs\n"
     source.path.write_text("\0" * len(text) if damage == "zeros" else conflict)
     check_laptop(world)
-    _save(source)
+    _save_source(source)
 
 
 @action(
-    sources(lambda source: source.is_synced_folder),
+    select_sources(lambda source: source.is_synced_folder),
     suffix=(".sync-conflict-20260102-030405-ABCDEFG", " (Bo's conflicted copy 2026-01-02)"),
 )
 def add_conflict_copy(world: World, source: Source, suffix: str) -> None:
@@ -167,7 +169,7 @@ def add_conflict_copy(world: World, source: Source, suffix: str) -> None:
     source.publish()
 
 
-@action(sources(lambda source: source.name not in {"team", "memory"}))
+@action(select_sources(lambda source: source.name not in {"team", "memory"}))
 def import_again(world: World, source: Source) -> None:
     source.start()
 
@@ -179,12 +181,34 @@ def import_and_end_document(world: World) -> None:
     path.write_text(write_sentence(statement.state.markers[0]) + "\n")
     world.memory.import_files([str(path)])
     check_laptop(world)
-    world.memory.end_documents(names=[str(path)])
+    names = [document.name for document in world.memory.documents().documents if document.name.endswith(path.name)]
+    world.memory.end_documents(names=names)
     statement.change(status="dropped")
 
 
 @action(
-    current(lambda each: each.origin == "hand" and not each.state.is_private and not each.key),
+    weight=3, method=("delete_project", "delete_project", "forget", "forget_many"), was_private=(False, False, True)
+)
+def import_erased_document_privately(world: World, method: str, *, was_private: bool) -> None:
+    """Import a file into another project, erase it, and import it with `--private`. Its text must stay out."""
+    statement = world.expected.add("document", is_private=was_private)
+    project = f"archive{statement.number}"
+    path = world.name_file(".md")
+    path.write_text(write_text(statement.state.markers) + "\n")
+    world.memory.import_files([str(path)], project=project, private=was_private)
+    fact = list_facts(world.memory)[statement.state.markers]
+    if method == "delete_project" and not world.is_client:
+        world.memory.delete_project(project, yes=True)
+    elif method == "forget":
+        world.memory.forget(fact.id)
+    else:
+        world.memory.forget_many(ids=[fact.id], project=project, yes=True)
+    world.expected.forget(statement)
+    world.memory.import_files([str(path)], project=project, private=True)
+
+
+@action(
+    select_current(lambda each: each.origin == "hand" and not each.state.is_private and not each.key),
     when=lambda world: "team" in world.sources,
     weight=6,
 )

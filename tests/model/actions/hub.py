@@ -1,30 +1,30 @@
-"""A colleague's actions on the hub, while the laptop may have changes that it has not sent."""
+"""A colleague's actions on the server. A device may meanwhile have changes that it has not sent."""
 
-from tests.model.actions.registry import action, current
+from tests.model.actions.registry import action, select_current
 from tests.model.expected import Statement, write_text
 from tests.model.invariants import list_facts, sync_and_check, sync_hub
 from tests.model.world import World
 
-SHARED = current(lambda each: not each.state.is_private and each.origin != "relation")
+SHARED = select_current(lambda each: not each.state.is_private and each.origin != "relation")
 
 
-def has_hub(world: World) -> bool:
-    return world.hub is not None
+def has_server(world: World) -> bool:
+    return world.server is not None
 
 
-@action(when=has_hub, weight=2)
+@action(when=has_server, weight=2)
 def sync(world: World) -> None:
     sync_and_check(world)
 
 
-@action(when=has_hub, weight=2)
+@action(when=has_server, weight=2)
 def store_on_hub(world: World) -> None:
     statement = world.expected.add("hand")
     world.colleague.store(write_text(statement.state.markers), project=world.project)
     sync_and_check(world)
 
 
-@action(SHARED, when=has_hub, weight=2, change=("revise", "retract", "pin"))
+@action(SHARED, when=has_server, weight=2, change=("revise", "retract", "pin"))
 def change_on_hub(world: World, statement: Statement, change: str) -> None:
     sync_hub(world)
     if change == "revise":
@@ -39,7 +39,7 @@ def change_on_hub(world: World, statement: Statement, change: str) -> None:
     sync_and_check(world)
 
 
-@action(SHARED, when=has_hub, weight=2)
+@action(SHARED, when=has_server, weight=2)
 def forget_on_hub(world: World, statement: Statement) -> None:
     """Forget the version that the hub has. The laptop may have edited or moved it since."""
     known = [fact.id for fact in list_facts(world.colleague).values() if fact.id in statement.state.ids]
@@ -51,7 +51,7 @@ def forget_on_hub(world: World, statement: Statement) -> None:
     sync_and_check(world)
 
 
-@action(when=lambda world: has_hub(world) and SHARED(world), weight=3)
+@action(when=lambda world: has_server(world) and SHARED(world), weight=3)
 def rename_on_hub(world: World) -> None:
     if world.project not in {fact.project for fact in list_facts(world.colleague).values()}:
         sync_hub(world)
@@ -62,7 +62,7 @@ def rename_on_hub(world: World) -> None:
     sync_and_check(world)
 
 
-@action(SHARED, when=has_hub, weight=2, winner=("hub", "laptop"))
+@action(SHARED, when=lambda world: world.is_device, weight=2, winner=("hub", "laptop"))
 def revise_on_both_sides(world: World, statement: Statement, winner: str) -> None:
     sync_hub(world)
     markers = {}

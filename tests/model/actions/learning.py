@@ -9,7 +9,7 @@ from tests.learning.scripted_model import is_tidy_request, propose, write_reply
 from tests.learning.transcript_files import write_transcript
 from tests.model.actions.agents import save_session, write_turn
 from tests.model.actions.facts import find_review_item
-from tests.model.actions.registry import NothingToDoError, action, current, statements
+from tests.model.actions.registry import NothingToDoError, action, select_current, select_statements
 from tests.model.expected import State, Statement, find_markers, write_sentence
 from tests.model.invariants import require_none
 from tests.model.world import World
@@ -18,20 +18,20 @@ from cortex import settings
 from cortex.client.learning import open_target
 from cortex.learning.undoing import UndoneRun, undo_run
 
-_list_said = statements(lambda each: each.said)
+_list_learned = select_statements(lambda each: each.proposal)
 
 
 def _write_quote(marker: str) -> str:
     return f"why does {marker} get moved around again"
 
 
-def _say(world: World, marker: str) -> Path:
+def _write_session(world: World, marker: str) -> Path:
     """Write a session, and return its transcript. Its time has only milliseconds, so it is rounded up."""
     at = datetime.now(UTC) + timedelta(milliseconds=1)
     return write_transcript(world.home, world.work, [f"Wait, {_write_quote(marker)}?"], at=at)
 
 
-def _run(world: World, *, is_sure: bool = True) -> None:
+def _learn_and_check(world: World, *, is_sure: bool = True) -> None:
     wanted = set()
 
     def answer(prompt: str) -> str:
@@ -39,8 +39,8 @@ def _run(world: World, *, is_sure: bool = True) -> None:
             require_none("SURVIVES in a request", world.expected.forgotten.intersection(find_markers(prompt)))
             return write_reply(prompt)
         facts = []
-        for each in _list_said(world):
-            marker, quoted = each.said
+        for each in _list_learned(world):
+            marker, quoted = each.proposal
             is_new = each.state.status == "absent" and not each.was_overruled
             if quoted in prompt and (is_new or each.state.status in {"retracted", "forgotten"}):
                 facts.append(propose(write_sentence(marker), _write_quote(quoted), sure=is_sure))
@@ -52,38 +52,38 @@ def _run(world: World, *, is_sure: bool = True) -> None:
     learned = {find_markers(fact.content)[0]: fact for fact in report.learned}
     require_none("REVIVED by learning", learned.keys() - wanted)
     require_none("LOST in learning", wanted - learned.keys())
-    for each in _list_said(world):
-        if fact := learned.get(each.said[0]):
+    for each in _list_learned(world):
+        if fact := learned.get(each.proposal[0]):
             status = "waiting" if fact.doubt else "current"
-            each.state = State(status, each.said[:1], frozenset(each.said), ids=(fact.id,), is_private=True)
+            each.state = State(status, each.proposal[:1], frozenset(each.proposal), ids=(fact.id,), is_private=True)
             each.run = report.run
 
 
 @action(weight=3, is_sure=(True, True, False), has_episode=(False, True))
 def learn(world: World, *, is_sure: bool, has_episode: bool) -> None:
-    """Say something and learn it. Unless the machine is a device, its shared episode has the prompt too."""
-    is_device = world.hub is not None
-    episode = world.expected.add("episode", is_private=is_device) if has_episode else None
+    """Say something and learn it. Without a server, its shared episode has the prompt too."""
+    has_server = world.server is not None
+    episode = world.expected.add("episode", is_private=has_server) if has_episode else None
     statement = world.expected.add_absent("learned", is_private=True)
-    quoted = world.expected.create_marker(is_private=is_device or not has_episode)
-    statement.said = (world.expected.create_marker(is_private=True), quoted)
-    _say(world, quoted)
+    quoted = world.expected.create_marker(is_private=has_server or not has_episode)
+    statement.proposal = (world.expected.create_marker(is_private=True), quoted)
+    _write_session(world, quoted)
     if episode is not None:
         statement.quoted_by = episode
         save_session(
             world, write_turn(f"Wait, {_write_quote(quoted)}?", f"It is now called {episode.state.markers[0]}.")
         )
-    _run(world, is_sure=is_sure)
+    _learn_and_check(world, is_sure=is_sure)
     assert statement.state.status == ("current" if is_sure else "waiting"), f"LOST in learning: {statement.state}"
 
 
-@action(when=_list_said, weight=2)
+@action(when=_list_learned, weight=2)
 def learn_again(world: World) -> None:
     """Read the turns that an undo or a restore has made unread."""
-    _run(world)
+    _learn_and_check(world)
 
 
-@action(statements(lambda each: each.state.status == "waiting"), weight=2, decision=("accept", "discard"))
+@action(select_statements(lambda each: each.state.status == "waiting"), weight=2, decision=("accept", "discard"))
 def decide_unsure(world: World, statement: Statement, decision: str) -> None:
     result = world.memory.review_decide([find_review_item(world, statement, decision).id], decision)
     assert result.ok, f"REFUSED: {result}"
@@ -94,7 +94,7 @@ def decide_unsure(world: World, statement: Statement, decision: str) -> None:
         world.decisions += 1
 
 
-def _undo(world: World, run: str) -> UndoneRun:
+def _undo_run(world: World, run: str) -> UndoneRun:
     async def undo() -> UndoneRun:
         async with open_target(settings.load(), world.work) as target:
             return await undo_run(target, run)
@@ -102,12 +102,12 @@ def _undo(world: World, run: str) -> UndoneRun:
     return asyncio.run(undo())
 
 
-@action(statements(lambda each: each.run and each.state.ids and each.state.is_private), weight=2)
+@action(select_statements(lambda each: each.run and each.state.ids and each.state.is_private), weight=2)
 def undo_learning(world: World, statement: Statement) -> None:
     """Undo a run. It may erase only its own facts, and none that the user has changed, pinned or shared."""
     run = statement.run
-    erased = set(_undo(world, run).erased)
-    for each in _list_said(world):
+    erased = set(_undo_run(world, run).erased)
+    for each in _list_learned(world):
         if each.run != run:
             continue
         each.run = None
@@ -123,7 +123,7 @@ def undo_learning(world: World, statement: Statement) -> None:
     world.decisions += 1
 
 
-@action(when=current(), undo=(False, True))
+@action(when=select_current(), undo=(False, True))
 def tidy(world: World, *, undo: bool) -> None:
     """Let the model call every fact passing. All stay current, and the pinned ones stay in the briefing."""
 
@@ -139,7 +139,7 @@ def tidy(world: World, *, undo: bool) -> None:
     pinned = {each.id for each in world.expected.list_current() if each.state.is_pinned}
     require_none("PIN is hidden", pinned.intersection(fact.id for fact in report.marked))
     if undo:
-        _undo(world, report.run)
+        _undo_run(world, report.run)
 
 
 @action(fault=("invented quote", "unknown turn", "unknown fact", "cut off"))
@@ -147,7 +147,7 @@ def send_bad_reply(world: World, fault: str) -> None:
     """Reply with a fact that Cortex must reject. Neither its text nor the turn may leave a trace."""
     marker = world.expected.create_marker()
     world.expected.forgotten.add(marker)
-    transcript = _say(world, marker)
+    transcript = _write_session(world, marker)
     changes = {
         "invented quote": {"quote": f"always keep {marker} where it is"},
         "unknown turn": {"turn": "U999"},

@@ -18,7 +18,10 @@ TABLES_MAX = 100
 def list_saved_databases(world: World) -> list[Path]:
     if world.backup is None:
         return []
-    return [world.shared_db, world.private_db] if world.backup.has_private else [world.shared_db]
+    databases = [] if world.is_client else [world.shared_db]
+    if world.backup.has_private:
+        databases.append(world.private_db)
+    return databases
 
 
 @action(weight=2, is_encrypted=(False, True))
@@ -40,15 +43,14 @@ def back_up(world: World, *, is_encrypted: bool) -> None:
 
 
 def _stop_work(world: World) -> None:
-    if world.hub is not None:
-        sync_hub(world)
+    sync_hub(world)
     world.close_memory()
 
 
 def _list_survivors(world: World, backup: Backup) -> set[Statement]:
     """Return the statements that a restore leaves as they are: the hub has them, or the backup lacks their database."""
     stored = [statement for statement in world.expected.statements if statement.state.status != "absent"]
-    return {each for each in stored if (not backup.has_private if each.state.is_private else world.hub is not None)}
+    return {each for each in stored if (not backup.has_private if each.state.is_private else world.server is not None)}
 
 
 def _list_replacements(world: World, backup: Backup) -> list[Statement]:
@@ -130,18 +132,18 @@ def _resume_work(world: World, *, may_lack_decisions: bool = False, is_private_l
     if _splits_project(world):
         world.run_command("project", "rename", world.project, backup.project, "--join")
     _expect_backup(world, backup, is_private_lost=is_private_lost)
-    if world.hub is None:
+    if world.server is None:
         world.use_project(backup.project)
     else:
         sync_hub(world)
     for name in ("imported", "memory"):  # a read alone does not refresh these
         if name in world.sources:
             world.sources[name].publish()
-    if world.hub is not None:
+    if world.server is not None:
         sync_and_check(world)
 
 
-@action(when=lambda world: world.backup, reads_first=(False, True))
+@action(when=list_saved_databases, reads_first=(False, True))
 def restore(world: World, *, reads_first: bool) -> None:
     _stop_work(world)
     code, output = world.run_command("restore", world.backup.path, exit_codes=(0, 1))
@@ -150,7 +152,7 @@ def restore(world: World, *, reads_first: bool) -> None:
         assert "project rename" in output, f"STRANDED: {output}"
     else:
         assert code == 0, f"REFUSED: {output}"
-    if reads_first and world.hub is not None:  # before the sync has brought back the newer facts
+    if reads_first and world.server is not None:  # before the sync has brought back the newer facts
         world.memory.list_facts(all_projects=True)
     _resume_work(world)
 
@@ -180,7 +182,7 @@ def restore_damaged_database(world: World, database: Path, table: int | str) -> 
     if database == world.private_db and name == "hub_state":  # without its turn, a retracted fact may enter the review
         for statement in world.expected.statements:
             if statement.state.status == "retracted":
-                statement.said = ()
+                statement.proposal = ()
     _resume_work(world, may_lack_decisions=code == 1, is_private_lost=is_private_lost)
 
 
@@ -212,7 +214,7 @@ def mislay_private_database(world: World) -> None:
         raise AssertionError("UNNOTICED: a personal fact was stored although the private database is missing")
     with suppress(cortex.CortexError):
         list_facts(world.memory)
-    if world.hub is not None:
+    if world.is_device:
         with suppress(cortex.CortexError):
             world.memory.sync_hub()
     world.close_memory()

@@ -53,9 +53,9 @@ def action(
     return register
 
 
-def statements(condition: Callable[[Statement], object]) -> Targets:
+def select_statements(condition: Callable[[Statement], object]) -> Targets:
     return lambda world: [statement for statement in world.expected.statements if condition(statement)]
 
 
-def current(condition: Callable[[Statement], object] = bool) -> Targets:
-    return statements(lambda statement: statement.is_current and condition(statement))
+def select_current(condition: Callable[[Statement], object] = bool) -> Targets:
+    return select_statements(lambda statement: statement.is_current and condition(statement))
