@@ -5,24 +5,30 @@ results in one table. The docstrings are published in docs/reference/errors.md: 
 """
 
 from collections.abc import Mapping
-from typing import ClassVar, TypeVar
+from typing import ClassVar, Literal, TypeVar
 
 T = TypeVar("T")
+
+Reason = Literal["forgotten", "unknown_fact", "unsupported_operation", "unreadable_database"]
 
 
 class CortexError(Exception):
     """The base class. `message` describes the problem, and the optional `hint` says what to do.
 
-    `retry_after_ms` estimates when a retry may succeed. It is None if waiting does not help.
+    `retry_after_ms` estimates when a retry may succeed. It is None if waiting does not help. `reason` is a
+    code for the few causes that callers must tell apart within one kind.
     """
 
     kind: ClassVar[str] = "internal"
 
-    def __init__(self, message: str, hint: str = "", retry_after_ms: int | None = None) -> None:
+    def __init__(
+        self, message: str, hint: str = "", retry_after_ms: int | None = None, *, reason: Reason | None = None
+    ) -> None:
         super().__init__(message)
         self.message = message
         self.hint = hint
         self.retry_after_ms = retry_after_ms
+        self.reason = reason
 
     def __str__(self) -> str:
         return f"{self.message}; {self.hint}" if self.hint else self.message

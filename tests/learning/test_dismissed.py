@@ -161,14 +161,14 @@ def test_erasures_that_tidy_up_cause_no_doubt(world):
 def test_server_gets_no_learned_text_or_private_id(world, is_older):
     first = learn(world)
     world.memory.retract(first.id)
-    send = Client._send_request
+    send = Client.send_request
 
     async def answer(client, request, **options):
         if is_older and isinstance(request, ListDismissals):
             raise NotFound("unknown operation")
         return await send(client, request, **options)
 
-    with mock.patch.object(Client, "_send_request", autospec=True, side_effect=answer) as sent:
+    with mock.patch.object(Client, "send_request", autospec=True, side_effect=answer) as sent:
         assert is_older == bool(learn(world, *OTHER).doubt)
 
     assert first.id[-8:] not in str(sent.call_args_list)

@@ -161,7 +161,7 @@ def test_the_id_of_a_fact_that_a_restore_dropped_stays_private(learned_memory: L
     dropped = "01a2bc74-6c78-7d2f-96a1-4e38ed3ced86"
     learned_memory.write(FACT_ORIGINS, dropped, FactOrigin(run="", turn="turn"))
 
-    with mock.patch.object(Client, "_send_request", autospec=True, side_effect=Client._send_request) as sent:
+    with mock.patch.object(Client, "send_request", autospec=True, side_effect=Client.send_request) as sent:
         learned_memory.brief()
 
     assert dropped not in str(sent.call_args_list)
@@ -384,7 +384,7 @@ def test_an_older_server_gets_no_private_id_and_loses_no_fact(
     learned_memory.mark(old, "outdated", new)
     learned_memory.repeat(learned_memory.learn(RULE))
     learned_memory.memory.forget(learned_memory.learn("Releases wait for Monday").id)
-    call = Client._call_node
+    call = Client.send_request
     named = set()
 
     async def refuse_named(client: Client, request: Any, **options: Any) -> Any:
@@ -393,7 +393,7 @@ def test_an_older_server_gets_no_private_id_and_loses_no_fact(
             raise Invalid("unknown field `named`", "leave it out")
         return await call(client, request, **options)
 
-    monkeypatch.setattr(Client, "_call_node", refuse_named)
+    monkeypatch.setattr(Client, "send_request", refuse_named)
 
     assert set(learned_memory.brief()) == {OLD, NEW, RULE}
     assert {new.id} == named

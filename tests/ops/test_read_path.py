@@ -93,18 +93,18 @@ def test_a_client_ranks_like_one_database(tmp_path: Path, own_node: Node) -> Non
 def test_a_client_merges_without_sending_private_text(
     tmp_path: Path, own_node: Node, monkeypatch: pytest.MonkeyPatch, *, is_older: bool
 ) -> None:
-    send = Client._send_request
+    send = Client.send_request
     sent = []
 
     async def record(client: Any, request: Any, **options: Any) -> Any:
         sent.append(repr(request))
         if is_older and isinstance(request, ReadCandidates):
-            raise Unavailable("the server does not support memory.candidates")
+            raise Unavailable("the server does not support memory.candidates", reason="unsupported_operation")
         if is_older and getattr(request, "raw_scores", False):
             raise Invalid("unknown field raw_scores")
         return await send(client, request, **options)
 
-    monkeypatch.setattr(Client, "_send_request", record)
+    monkeypatch.setattr(Client, "send_request", record)
     mine = "My billing sandbox login is quokka"
     with open_memory(tmp_path, own_node) as client:
         client.store(ANSWER)

@@ -27,13 +27,13 @@ def create_key(mate: Teammate, node: Node) -> str:
 
 
 def test_client_says_what_an_older_server_may_keep(ana: Teammate, home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    send = Client._send_request
+    send = Client.send_request
 
     async def send_to_older(*arguments: Any, **options: Any) -> Any:
         result = await send(*arguments, **options)
         return structs.replace(result, erased=[]) if hasattr(result, "kept") else result
 
-    monkeypatch.setattr(Client, "_send_request", send_to_older)
+    monkeypatch.setattr(Client, "send_request", send_to_older)
     with run_server(home) as node:
         ana.variables |= {"CORTEX_KEY": create_key(ana, node), "CORTEX_URL": node.url}
         independent = ana.store("Orlo is ill. The office opens at 8.", "--key", "office")

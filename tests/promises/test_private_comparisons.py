@@ -68,13 +68,13 @@ def open_memory(request: pytest.FixtureRequest, tmp_path: Path, node: Node) -> O
 def sent_requests(monkeypatch: pytest.MonkeyPatch) -> list[Any]:
     """The requests that clients send to the server."""
     requests = []
-    call = Client._call_node
+    call = Client.send_request
 
     async def record(client: Client, request: Any, **options: Any) -> Any:
         requests.append(request)
         return await call(client, request, **options)
 
-    monkeypatch.setattr(Client, "_call_node", record)
+    monkeypatch.setattr(Client, "send_request", record)
     return requests
 
 
@@ -97,14 +97,14 @@ def test_a_private_third_changes_no_audit_finding(open_memory: Opener) -> None:
 
 @only_as_client
 def test_private_facts_are_compared_with_an_older_server(open_memory: Opener, monkeypatch: pytest.MonkeyPatch) -> None:
-    call = Client._call_node
+    call = Client.send_request
 
     async def refuse_sample(client: Client, request: Any, **options: Any) -> Any:
         if getattr(request, "sample", False):
             raise Invalid("unknown field `sample`")
         return await call(client, request, **options)
 
-    monkeypatch.setattr(Client, "_call_node", refuse_sample)
+    monkeypatch.setattr(Client, "send_request", refuse_sample)
     assert audit_texts(open_memory, []) == audit_texts(open_memory, TEXTS[5:9])
 
 

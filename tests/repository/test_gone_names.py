@@ -298,7 +298,7 @@ def test_lines_older_than_the_examined_commits_count(shop, memory, monkeypatch):
 def test_private_names_never_reach_the_server(shop, own_node):
     with (
         cortex.open(own_node.url, key=own_node.key) as memory,
-        mock.patch.object(Client, "_send_request", autospec=True, side_effect=Client._send_request) as sent,
+        mock.patch.object(Client, "send_request", autospec=True, side_effect=Client.send_request) as sent,
     ):
         fact = store(memory, private=True)
         commit(shop, DELETION)
@@ -325,7 +325,7 @@ def test_id_of_a_former_private_fact_never_reaches_the_server(shop, own_node, ch
 
     with (
         connect() as memory,
-        mock.patch.object(Client, "_send_request", autospec=True, side_effect=Client._send_request) as sent,
+        mock.patch.object(Client, "send_request", autospec=True, side_effect=Client.send_request) as sent,
     ):
         for decide in (memory.review_decide, memory.review_propose):
             with pytest.raises(cortex.CortexError, match="private database") if change == "lost" else nullcontext():
@@ -335,14 +335,14 @@ def test_id_of_a_former_private_fact_never_reaches_the_server(shop, own_node, ch
 
 
 def test_private_items_are_listed_with_an_older_server(shop, own_node, monkeypatch):
-    send = Client._send_request
+    send = Client.send_request
 
     async def reject_gone(client, request, **options):
         if getattr(request, "gone", None):
             raise Invalid("unknown field `gone`")
         return await send(client, request, **options)
 
-    monkeypatch.setattr(Client, "_send_request", reject_gone)
+    monkeypatch.setattr(Client, "send_request", reject_gone)
     with cortex.open(own_node.url, key=own_node.key, project="older") as memory:
         store(memory, "Only Ann may edit scripts/deploy.sh")
         private = store(memory, private=True)

@@ -1,7 +1,8 @@
 """The base class of requests. It is separate from the operations so that the code worker need not import them."""
 
+from collections.abc import Awaitable
 from datetime import date
-from typing import Generic, Literal, TypeVar
+from typing import Generic, Literal, Protocol, TypeVar
 
 from msgspec import Struct
 
@@ -9,6 +10,7 @@ from cortex.base import times
 from cortex.errors import Invalid
 
 R = TypeVar("R", bound=Struct)
+R_co = TypeVar("R_co", bound=Struct, covariant=True)
 
 # How a command uses the database: "made" creates it if it is missing, "needed" requires it, and "unused" never opens
 # it. "beside" uses only the files next to the database, so the request still goes to the server if one is configured.
@@ -18,7 +20,7 @@ FileUse = Literal["made", "needed", "unused", "beside"]
 Order = Literal["local", "gossip", "consensus", "home"]
 
 
-class Request(Struct, Generic[R], frozen=True, kw_only=True, forbid_unknown_fields=True):
+class Request(Struct, Generic[R_co], frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The base of every request, generic in its response."""
 
     def check(self) -> None:
@@ -27,6 +29,35 @@ class Request(Struct, Generic[R], frozen=True, kw_only=True, forbid_unknown_fiel
     def opens(self, usual: "FileUse") -> "FileUse":
         """Return how this request uses the database. `usual` is its operation's default."""
         return usual
+
+    def needs_following(self) -> bool:
+        """Check whether this request needs its operation's `following` step even if no file is followed."""
+        return False
+
+
+class Run(Protocol):
+    """A function that runs any request and returns its response."""
+
+    def __call__(self, request: Request[R], /) -> Awaitable[R]:
+        """Run the request."""
+
+
+# The fields `project`, `all_projects` and `private` mean the same in every request that has them.
+def has_project(request: Struct) -> bool:
+    return "project" in request.__struct_fields__
+
+
+def get_project(request: Struct) -> str | None:
+    """Return the project that a request names. None means the caller's project, or that it has no such field."""
+    return getattr(request, "project", None)
+
+
+def spans_all_projects(request: Struct) -> bool:
+    return getattr(request, "all_projects", False)
+
+
+def asks_for_private(request: Struct) -> bool:
+    return bool(getattr(request, "private", False))
 
 
 class Instant(str):

@@ -1,12 +1,12 @@
 """The activity record when using a server. Hooks are recorded on this machine, and tool calls on the server."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
-from typing import Any, TypeAlias
+from typing import Any
 
 from msgspec import structs
 
 from cortex.base import times
+from cortex.base.request_base import Run
 from cortex.base.system.machine import build_local_agent_name
 from cortex.errors import CortexError, Unavailable
 from cortex.memory.activity.joining import IDLE_SECONDS, JoinedSession
@@ -26,27 +26,16 @@ from cortex.ops.activity.model import (
 from cortex.ops.node.database_file import Status
 from cortex.settings import Settings
 
-Call: TypeAlias = Callable[[Any], Awaitable[Any]]
 
-
-async def call_with_record(settings: Settings, call: Call, request: Any) -> Any:
-    """Run an activity, status or forget request on the server with `call`, then apply it to the local record."""
-    if isinstance(request, ListActivity):
-        return await _merge_activity(settings, call, request)
-    response = await call(request)
-    if isinstance(response, Status):
-        return await _add_local_clients(settings, response)
-    return await _clear_forgotten(settings, call, response)
-
-
-async def _merge_activity(settings: Settings, call: Call, request: ListActivity) -> Activity:
+async def merge_activity(settings: Settings, call: Run, send: Run, request: ListActivity) -> Activity:
+    """List the sessions of both records. `call` runs a request through the pipeline, and `send` on the server only."""
     record = ActivityRecord.locate(settings)
     joined = await sessions.read_sessions(record, EVERYWHERE)
     await _remove_forgotten(record, joined, call)
     is_named = request.session not in (None, sessions.LAST)
     # The server records a session under a different id. If the session is old, it is not among the latest ones.
     wide = ListActivity(client=request.client, limit=SESSIONS_MAX if is_named else request.limit, full=True)
-    on_node: Activity = await call(wide)
+    on_node = await send(wide)
     merged = _merge_sessions(await sessions.describe_sessions(joined, wide, call), on_node.sessions)
     clients = _merge_clients(await asyncio.to_thread(list_clients, settings), on_node.clients)
     if is_named:
@@ -57,13 +46,13 @@ async def _merge_activity(settings: Settings, call: Call, request: ListActivity)
     return structs.replace(activity, more=request.session is None and (activity.more or on_node.more))
 
 
-async def _add_local_clients(settings: Settings, status: Status) -> Status:
+async def add_local_clients(settings: Settings, status: Status) -> Status:
     clients = _merge_clients(await asyncio.to_thread(list_clients, settings), status.clients)
     last = max(filter(None, [status.last_activity_at, *(client.last_used_at for client in clients)]), default=None)
     return structs.replace(status, clients=clients, last_activity_at=last)
 
 
-async def _clear_forgotten(settings: Settings, call: Call, receipt: Any) -> Any:
+async def clear_forgotten(settings: Settings, call: Run, receipt: Any) -> Any:
     """Remove forgotten facts from this machine's activity record. If that fails, add a note to the receipt."""
     if receipt.state == "preview":
         return receipt
@@ -79,7 +68,7 @@ async def _clear_forgotten(settings: Settings, call: Call, receipt: Any) -> Any:
     return receipt
 
 
-async def _remove_forgotten(record: ActivityRecord, joined: list[JoinedSession], call: Call) -> None:
+async def _remove_forgotten(record: ActivityRecord, joined: list[JoinedSession], call: Run) -> None:
     """Remove recorded facts that no longer exist on the server. The server does not list erased facts, so ask it."""
     named = (ref.id for session in joined for event in session.events for ref in (*event.shown, *event.changed))
     # No revision has this number, so the server sends no text.

@@ -5,7 +5,7 @@ import contextlib
 import copy
 import secrets
 import time
-from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from collections.abc import Awaitable, Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -24,39 +24,28 @@ from cortex.base.system.http_client import open_client, read_body
 from cortex.base.system.http_post import is_loopback_url
 from cortex.base.user_projects import is_user_project
 from cortex.base.version import __version__
-from cortex.client import agent_keys, headers, resubmit, retries
+from cortex.client import headers, retries
 from cortex.client.certificates import load_ssl_context
 from cortex.client.files import Emit, RequestFiles, ResponseFiles
-from cortex.client.imports import import_into_node
 from cortex.client.retries import StatusAndBody
+from cortex.client.server_backend import ServerBackend
 from cortex.dispatch.catalog import BY_REQUEST
-from cortex.dispatch.invoke import invoke, validate
-from cortex.dispatch.routing import route_request
-from cortex.errors import Corrupt, CortexError, Internal, Invalid, TooLarge, Unauthenticated, Unavailable
+from cortex.dispatch.invoke import invoke, require_operation, validate
+from cortex.dispatch.pipeline import run_pipeline
+from cortex.errors import CortexError, TooLarge, Unauthenticated, Unavailable
 from cortex.importers.following import sources
 from cortex.importers.sources.collect import SourceFile
 from cortex.ingest import renames
-from cortex.ingest.imports.documents import EndDocuments
-from cortex.ingest.imports.import_request import ImportFiles
 from cortex.memory import private_record
 from cortex.ops import file_fields
-from cortex.ops.agents.agents import AddAgent
-from cortex.ops.agents.keys import AddAgentKey, RotateAgentKey
-from cortex.ops.client import http, vote_signing
+from cortex.ops.client import http
 from cortex.ops.client.http import HttpCall
-from cortex.ops.client.vote_signing import LocalSigner
-from cortex.ops.consistency import involves_following, involves_repository
+from cortex.ops.consistency import suspend_following
 from cortex.ops.context import Caller, Context
 from cortex.ops.facts.projects import ListProjects
-from cortex.ops.facts.share_request import SharePrivate
-from cortex.ops.facts.write import StoreFact
 from cortex.ops.node.health import health
 from cortex.ops.operation import Operation, Request
-from cortex.ops.private.enable import EnablePrivate, enable_for_client
-from cortex.ops.private.sharing import refuse_unknown
 from cortex.ops.verification import offline_verifier
-from cortex.ops.votes.ballots import CastVote, CastVotes
-from cortex.ops.votes.resubmit import ResubmitVotes
 from cortex.server.multipart import MultipartWriter
 from cortex.settings import Settings, get_default_project
 from cortex.settings.project_detection import USER, find_subfolder
@@ -72,19 +61,6 @@ CLIENT_QUIET_SECONDS = 1
 CLIENT_RENAMES_SECONDS = 60
 
 R = TypeVar("R", bound=Struct)
-
-# Requests that need private keys, which never leave this machine.
-_SIGNED_LOCALLY: dict[type, Callable[[LocalSigner, Any], Awaitable[Struct | None]]] = {
-    CastVote: vote_signing.cast,
-    CastVotes: vote_signing.cast_batch,
-    AddAgent: agent_keys.add,
-    AddAgentKey: agent_keys.add_key,
-    RotateAgentKey: agent_keys.rotate,
-    ResubmitVotes: resubmit.resubmit,
-}
-
-# The name prefixes of the operations that also involve this machine's activity record.
-_WITH_ACTIVITY = ("activity.list", "node.status", "fact.forget", "project.delete")
 
 
 class Client:
@@ -102,11 +78,15 @@ class Client:
         assert settings.url is not None, "the client needs a server URL"
         self._settings = settings
         self._cwd = cwd
-        self._subfolder = find_subfolder(cwd or Path())
         self._face = face
         self._project = project or get_default_project(settings, cwd)
-        # A server on the same database routes private requests itself, and a user's view has no private facts.
-        self._may_route = not (same_machine or is_user_project(self._project))
+        folder = cwd or Path()
+        self._caller = Caller(
+            get_default_actor(settings), face, self._project, folder=folder, subfolder=find_subfolder(folder)
+        )
+        # True if this client looks after the machine's private facts, followed files and activity record. A server on
+        # the same database does that itself, and a user's view has none of them.
+        self.has_own_state = not (same_machine or is_user_project(self._project))
         self._same_machine = same_machine
         self._private_app: App | None = None
         self._private_inode: int | None = None
@@ -128,7 +108,7 @@ class Client:
             load_ssl_context(settings.url_ca) if secure else None,
             use_proxy=not is_local,
             headers=headers.build_headers(settings, self._project, for_model=face == "mcp")
-            | headers.build_subfolder_header(self._subfolder)
+            | headers.build_subfolder_header(self._caller.find_subfolder())
             | (headers.build_folder_header(cwd) if same_machine else {}),
             timeout=httpx2.Timeout(CLIENT_WAIT_SECONDS, connect=CLIENT_CONNECT_SECONDS),
             limits=httpx2.Limits(max_connections=CLIENT_CONNECTIONS_MAX),
@@ -145,7 +125,12 @@ class Client:
     def for_project(self, project: str) -> "Client":
         """Return a client with another default project, which uses only the server. It shares the connections."""
         client = copy.copy(self)
-        vars(client).update(_project=project, _may_route=False, _headers=headers.build_project_header(project))
+        vars(client).update(
+            _project=project,
+            _caller=replace(self._caller, project=project),
+            has_own_state=False,
+            _headers=headers.build_project_header(project),
+        )
         return client
 
     async def __aenter__(self) -> Self:
@@ -174,11 +159,7 @@ class Client:
         Files are read and created on this machine. `emit` receives the operation's streamed output. `private` is the
         context of the private database, if the caller has it open.
         """
-        operation = BY_REQUEST.get(type(request))
-        if operation is None:
-            raise Invalid(
-                f"{type(request).__name__} is not a request", "see cortex.requests for the available requests"
-            )
+        operation = require_operation(request)
         if request.opens(operation.file) == "unused":
             # An operation that needs no database runs locally.
             return cast(
@@ -186,30 +167,18 @@ class Client:
             )
         # Validate before sending, so that an invalid request is reported even if the server is down.
         checked = validate(operation, request)
-        if self._may_route and operation.name in renames.READS:
-            await self._follow_renames(getattr(checked, "project", None) or self._project, private)
-        route: Callable[[Any], Awaitable[Any]] = partial(self._route, progress=progress, emit=emit, private=private)
-        if self._may_route and involves_following(self._settings, operation, checked):
-            from cortex.ingest.following import steps  # most memories follow no files
+        backend = ServerBackend(self, self._caller, progress, emit, private)
+        if not self.has_own_state:
+            return cast("R", await backend.run_shared(operation, checked))
+        response = await run_pipeline(backend, operation, checked)
+        if operation.removes == "erase":
+            from cortex.client import activity  # only an erasure needs it
 
-            caller = Caller(get_default_actor(self._settings), self._face, self._project, folder=self._cwd or Path())
-            call = steps.FollowedCall(
-                self._settings, caller, route, partial(self.call, private=private), on_server=self._send_request
-            )
-            route = partial(steps.run_steps, call, operation.name)
-        if self._may_route and involves_repository(operation):
-            from cortex.repository.steps import CheckedCall, run_steps  # a store does not need it
+            with suspend_following():
+                response = await activity.clear_forgotten(self._settings, backend.call, response)
+        return cast("R", response)
 
-            caller = Caller("", self._face, self._project, folder=self._cwd or Path())
-            checks = CheckedCall(self._settings, caller, route, partial(self.call, private=private))
-            route = partial(run_steps, checks, operation.name)
-        if self._may_route and operation.name.startswith(_WITH_ACTIVITY):
-            from cortex.client import activity  # few requests need it
-
-            return cast("R", await activity.call_with_record(self._settings, route, checked))
-        return cast("R", await route(checked))
-
-    async def _follow_renames(self, project: str, private: Context | None) -> None:
+    async def follow_renames(self, project: str, private: Context | None) -> None:
         """Apply the server's renames to this machine's private facts and followed sources."""
         last_project, last_time = self._renames_checked
         if project == USER or (project == last_project and time.monotonic() < last_time + CLIENT_RENAMES_SECONDS):
@@ -220,74 +189,9 @@ class Client:
         self._renames_checked = (project, time.monotonic())
         # An older server does not list its renames. The request that follows reports any other fault.
         with contextlib.suppress(CortexError):
-            if listed := (await self._send_request(ListProjects(renamed=True))).renames:
+            if listed := (await self.send_request(ListProjects(renamed=True))).renames:
                 own = (private or await self.open_private()) if has_private else None
                 await renames.follow_renames(self._settings, own, listed)
-
-    async def _route(self, checked: Any, *, progress: Progress, emit: Emit | None, private: Context | None) -> Struct:
-        """Run a valid request on the server, on the private database, or on both."""
-        if self._may_route and BY_REQUEST[type(checked)].name == "node.backup":
-            from cortex.client import backups  # only a backup needs it
-
-            return await backups.back_up(
-                self._settings, checked, partial(self._call_node, progress=progress, emit=emit)
-            )
-        if self._may_route and isinstance(checked, EnablePrivate):
-            return await self._enable_private(checked)
-        if self._may_route and (loss := private_record.find_loss(self._settings)):
-            from cortex.dispatch import missing_private  # a database is rarely lost
-
-            shared = partial(self._call_node, progress=progress, emit=emit)
-            return cast(
-                "Struct",
-                await missing_private.route_around(loss, BY_REQUEST[type(checked)], checked, self._project, shared),
-            )
-        creates = getattr(checked, "private", False) or self._erases_local_text(checked)
-        if not (self._may_route and (creates or self._settings.private_db.exists())):
-            if isinstance(checked, SharePrivate):
-                refuse_unknown(checked.ids[0])
-            return await self._call_without_private(checked, partial(self._call_node, progress=progress, emit=emit))
-        face = self._face if private is None else private.caller.face
-        if isinstance(checked, StoreFact) and checked.detect_preference is None and face == "mcp":
-            # the server sees a REST request, not an MCP call
-            checked = structs.replace(checked, detect_preference=True)
-        on_node = partial(self._call_node, progress=progress, emit=emit)
-        try:
-            private = replace(private or await self.open_private(), progress=progress, emit=emit)
-            return cast("Struct", await route_request(private, on_node, checked, self._settings, is_remote=True))
-        except (Corrupt, Internal, Invalid) as error:
-            from cortex.dispatch import missing_private  # a database is rarely damaged
-
-            operation = BY_REQUEST[type(checked)]
-            damage = await missing_private.require_damage(self._settings, error, operation, checked, self._project)
-        return cast("Struct", await missing_private.route_around(damage, operation, checked, self._project, on_node))
-
-    async def _call_without_private(self, request: Any, on_node: Callable[[Any], Awaitable[Struct]]) -> Struct:
-        """Run a request on the server. Forgetting a file's entry creates the private database, for its marks."""
-        if not (self._may_route and BY_REQUEST[type(request)].name.startswith("fact.forget")):
-            return await on_node(request)
-        from cortex.ops.private import forgetting  # only an erasure needs it
-
-        private = None
-        # The erasure reports the server's errors. A machine that cannot create the database imports nothing privately.
-        with contextlib.suppress(CortexError):
-            if ids := await forgetting.list_imported(on_node, request):
-                private = await self.open_private()
-        if private is None:
-            return await on_node(request)
-        return cast("Struct", await forgetting.erase_on_server(private, on_node, request, ids))
-
-    def _erases_local_text(self, request: Any) -> bool:
-        """Check whether a request erases facts whose text may wait in the save queue or return from a followed file."""
-        if not BY_REQUEST[type(request)].name.startswith(("fact.forget", "project.delete")):
-            return False
-        from cortex.ops.facts import erase_files  # only an erasure needs it
-
-        return sources.locate_folder(self._settings).exists() or erase_files.has_queued_text(self._settings)
-
-    async def _enable_private(self, request: EnablePrivate) -> Struct:
-        was_lost = private_record.accept_loss(self._settings)
-        return await enable_for_client(self._settings, await self.open_private(), request, was_lost=was_lost)
 
     async def open_private(self) -> Context:
         async with self._opening:
@@ -304,34 +208,7 @@ class Client:
         # `open_private_app` sets the project explicitly, which would turn off preference detection.
         return replace(context, settings=structs.replace(context.settings, project=self._settings.project))
 
-    async def _call_node(self, checked: Request[R], *, progress: Progress, emit: Emit | None) -> R:
-        if isinstance(checked, ImportFiles):
-            settings = self._settings if self._may_route else None
-            return cast("R", await import_into_node(self._send_request, checked, self._project, progress, settings))
-        if isinstance(checked, EndDocuments) and checked.private is False:
-            ending: EndDocuments = checked  # an older server does not know the field `private`
-            return cast("R", await self._send_request(structs.replace(ending, private=None), progress=progress))
-        if self._may_route and BY_REQUEST[type(checked)].name.startswith("fact.forget"):
-            from cortex.client import older_servers  # only an erasure needs it
-
-            send = partial(self._send_request, progress=progress)
-            return cast("R", await older_servers.erase_on_server(send, checked))
-        if BY_REQUEST[type(checked)].name.startswith("review.") and getattr(checked, "gone", None):
-            from cortex.client.older_servers import review_on_server  # few reviews need it
-
-            return cast("R", await review_on_server(partial(self._send_request, progress=progress), checked))
-        if BY_REQUEST[type(checked)].name == "memory.recall":
-            from cortex.client.older_briefings import apply_scopes  # only a briefing needs it
-
-            briefing: Any = await self._send_request(checked, progress=progress)
-            return cast("R", apply_scopes(briefing, self._subfolder, getattr(checked, "query", None) or ""))
-        if (sign := _SIGNED_LOCALLY.get(type(checked))) is not None:
-            local_signer = LocalSigner(self._settings.home, self._settings.agent, self._send_request)
-            if (signed := await sign(local_signer, checked)) is not None:
-                return cast("R", signed)
-        return await self._send_request(checked, progress=progress, emit=emit)
-
-    async def _send_request(
+    async def send_request(
         self,
         request: Request[R],
         *,
@@ -350,7 +227,7 @@ class Client:
         # An unhealthy server still returns a health report, with status 503.
         is_unhealthy = operation is health and status == httpx2.codes.SERVICE_UNAVAILABLE
         if not httpx2.codes.is_success(status) and not is_unhealthy:
-            raise self._make_response_error(operation, http_call, status, body)
+            raise self._make_response_error(operation, status, body)
         try:
             return cast("R", _localize_verifier_path(msgspec.json.decode(body, type=operation.response)))
         except (msgspec.DecodeError, UnicodeDecodeError):
@@ -359,7 +236,7 @@ class Client:
                 "use the same version on both sides",
             ) from None
 
-    async def _wait_for_response(self, work: Coroutine[Any, Any, StatusAndBody], progress: Progress) -> StatusAndBody:
+    async def _wait_for_response(self, work: Awaitable[StatusAndBody], progress: Progress) -> StatusAndBody:
         label = f"waiting for {self._host}"
         progress_timer = asyncio.get_running_loop().call_later(CLIENT_QUIET_SECONDS, progress, 0, 0, label)
         request_task = asyncio.ensure_future(work)
@@ -383,7 +260,7 @@ class Client:
                 await asyncio.sleep(CLIENT_SILENCE_SECONDS)
                 await self._http.get(f"{self._url}/health", timeout=CLIENT_SILENCE_SECONDS)
 
-    def _make_response_error(self, operation: Operation, http_call: HttpCall, status: int, body: bytes) -> CortexError:
+    def _make_response_error(self, operation: Operation, status: int, body: bytes) -> CortexError:
         if httpx2.codes.is_redirect(status):
             return Unavailable(f"{self._host} redirects to another address", "use the URL that it redirects to")
         if retries.is_gateway_error(status, body):
@@ -394,9 +271,11 @@ class Client:
         error = http.decode_error(body, self._host)
         if isinstance(error, Unauthenticated) and self._settings.key is None:
             return headers.make_missing_key_error(self._host)
-        if error.message.startswith(f"there is no {http_call.method} /"):
+        if error.reason == "unsupported_operation":
             return Unavailable(
-                f"{self._host} does not support {operation.name}", "check the URL and the server's version of Cortex"
+                f"{self._host} does not support {operation.name}",
+                "check the URL and the server's version of Cortex",
+                reason=error.reason,
             )
         return error
 

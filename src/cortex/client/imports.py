@@ -16,6 +16,7 @@ from cortex.ingest.imports.documents import EndDocuments, list_all
 from cortex.ingest.imports.import_request import FileImported, ImportFiles, ImportReport
 from cortex.ingest.imports.memory_access import run_import
 from cortex.memory import private_record
+from cortex.ops.client import older_errors
 from cortex.ops.transfer import private_marks
 from cortex.settings import Settings, document_naming
 
@@ -90,13 +91,13 @@ class _NodeTarget:
         try:
             report = await self._ask(request, progress=progress, uploads=group)
         except Invalid as error:  # An older server refuses scopes and git's dates. Any other fault happens again.
-            if request.scopes is not None and "scopes" in error.message:
+            if request.scopes is not None and older_errors.rejects_name(error, "scopes"):
                 report = await self._send(structs.replace(request, scopes=None), group, progress)
                 for source, file in zip(group, report.files, strict=True):
                     if source.name in request.scopes:
                         file.notices.append("the server is too old to store the scope of this file: upgrade it")
                 return report
-            if request.format == "slack" and "unknown format" in error.message:
+            if request.format == "slack" and older_errors.rejects_format(error):
                 hint = "upgrade it, or pass --format json to import the messages without their names and dates"
                 raise Invalid("the server is too old to read Slack exports", hint) from None
             if not any(source.blame for source in group):

@@ -7,9 +7,9 @@ from pathlib import Path
 from typing import Any
 
 from cortex.app import App, open_app
+from cortex.base.request_base import Run
 from cortex.client.client import Client
 from cortex.errors import Invalid
-from cortex.ingest.imports.memory_access import RequestRunner
 from cortex.learning import planning, runs
 from cortex.learning.messages import learn_from_messages
 from cortex.learning.model import LearnReport, UserLearnReport
@@ -40,9 +40,7 @@ async def make_target(app: App | Client) -> LearnTarget:
     return LearnTarget(ctx.settings, app.call, await ctx.private.open(ctx), shared=ctx)
 
 
-async def learn_in_view(
-    app: App | Client, call: RequestRunner, function: Callable[[str], Any] | None
-) -> UserLearnReport:
+async def learn_in_view(app: App | Client, call: Run, function: Callable[[str], Any] | None) -> UserLearnReport:
     settings = app.settings if isinstance(app, Client) else app.current_context().settings
     return await learn_from_messages(call, choose_application_model(settings, function))
 

@@ -16,6 +16,7 @@ from cortex.memory.application_data import MESSAGE_TYPE
 from cortex.memory.model import StoredFact
 from cortex.memory.search.dialogue_roles import classify_speaker
 from cortex.ops import fields
+from cortex.ops.client import older_errors
 from cortex.ops.facts.write import NewFact, StoredFacts, StoreFacts
 
 DEFAULT_THREAD = "chat"
@@ -95,7 +96,7 @@ async def add_messages(
             await store(StoreFacts(facts=list(turns.values()), allow_secret=allow_secret, mask_secrets=True))
         ).facts
     except Invalid as error:
-        if "mask_secrets" not in error.message:
+        if not older_errors.rejects_name(error, "mask_secrets"):
             raise
         raise Unavailable("the server's version of Cortex cannot add messages", "upgrade the server") from None
     masked = [index for index, fact in zip(turns, facts, strict=True) if fact.content != turns[index].content]

@@ -1,7 +1,6 @@
-"""Erasures and reviews on a server of an earlier release.
+"""Erasures on a server of an earlier release.
 
-Such a server erases only the named version of a statement, and its result has no list of `erased` ids. Its review
-rejects the field `gone`.
+Such a server erases only the named version of a statement, and its result has no list of `erased` ids.
 """
 
 from collections.abc import Awaitable, Callable
@@ -10,14 +9,13 @@ from typing import Any
 
 from msgspec import structs
 
-from cortex.errors import CortexError, Invalid, NotFound
+from cortex.errors import CortexError, NotFound
 from cortex.memory.erasure_plan import ForgottenText
 from cortex.memory.model import ForgetReceipt
 from cortex.ops.facts.erasure_notes import add_copies, format_ids
 from cortex.ops.facts.read import FactHistory, ReadHistory
 from cortex.ops.facts.write import ForgetFact
 from cortex.ops.private.forgetting import describe_part
-from cortex.ops.review.model import ListReview
 
 Ask = Callable[[Any], Awaitable[Any]]
 
@@ -25,18 +23,6 @@ _NOTE = (
     "The server runs an older Cortex, so earlier versions of the text may remain there, and may be current again: "
     "upgrade it, then search for the text"
 )
-_REVIEW_NOTE = "The server runs an older Cortex, so shared facts whose path or script is gone are not listed."
-
-
-async def review_on_server(ask: Ask, request: Any) -> Any:
-    """Send a review request that has `gone` names. If the server is older, repeat it without them."""
-    try:
-        return await ask(request)
-    except Invalid as error:
-        if "gone" not in error.message:
-            raise
-    result = await ask(structs.replace(request, gone=None))
-    return request.report_unchecked(result, [_REVIEW_NOTE]) if isinstance(request, ListReview) else result
 
 
 async def erase_on_server(ask: Ask, request: Any) -> Any:

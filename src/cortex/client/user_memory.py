@@ -18,6 +18,7 @@ from cortex.memory.model import ChangedFact, Confidence, Fact, ForgetReceipt, St
 from cortex.memory.recall.briefings import Briefing
 from cortex.memory.search.search import Boost, Hit, Mode
 from cortex.methods import Time, _drop_unset
+from cortex.ops.client import older_errors
 from cortex.ops.facts.forget_many import ForgetFacts, ForgottenFacts
 from cortex.ops.facts.read import FactHistory, FactView, ListFacts, ReadHistory, ShowFact
 from cortex.ops.facts.write import Clearable, ForgetFact, RetractFact, ReviseFact, StoreFact
@@ -54,7 +55,7 @@ class UserMemory:
         try:
             response: R = await self._call_in(self.project, request)
         except Invalid as error:
-            if USER_VIEW_MARK + self.project not in error.message:
+            if not older_errors.rejects_name(error, USER_VIEW_MARK + self.project):
                 raise
             raise Unavailable("the server's version of Cortex cannot keep users apart", "upgrade the server") from None
         return response

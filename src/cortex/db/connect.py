@@ -174,6 +174,7 @@ def _database_exists(path: Path) -> bool:
         raise Invalid(
             f"{path} is a {'folder' if stat.S_ISDIR(status.st_mode) else 'device or pipe'}, not a database",
             "pass the path of a file",
+            reason="unreadable_database",
         )
     if status.st_nlink > 1:
         # Each hard link would get its own write-ahead log. Two logs would corrupt the database.

@@ -16,4 +16,5 @@ def make_migration_error(path: str) -> Invalid:
     return Invalid(
         f"{path} is a CORTEX 4 database and needs `cortex migrate`",
         f"`cortex migrate --db {shlex.quote(path)}` converts its facts, agents and votes, and keeps a copy",
+        reason="unreadable_database",
     )

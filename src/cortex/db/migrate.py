@@ -50,7 +50,11 @@ def list_pending_migrations(tx: Tx, path: str, migrations: tuple[Migration, ...]
     if application != APPLICATION_ID:
         if is_cortex4(tx):
             raise make_migration_error(path)
-        raise Invalid(f"{path} is another program's SQLite file", "pass the path of a Cortex database, or a new path")
+        raise Invalid(
+            f"{path} is another program's SQLite file",
+            "pass the path of a Cortex database, or a new path",
+            reason="unreadable_database",
+        )
     if query_integer(tx, "PRAGMA user_version") > len(migrations):
         raise Unavailable(
             f"{path} was written by a newer Cortex (schema {query_value(tx, 'PRAGMA user_version')}, this version "

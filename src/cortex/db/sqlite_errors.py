@@ -23,7 +23,7 @@ def translate(error: apsw.Error, path: str) -> CortexError:
     for kind, build in _TABLE:
         if isinstance(error, kind):
             return build(error, path)
-    return Internal(f"unexpected SQLite error in {path}: {error}", "run `cortex doctor`")
+    return Internal(f"unexpected SQLite error in {path}: {error}", "run `cortex doctor`", reason="unreadable_database")
 
 
 def is_out_of_space(error: CortexError) -> bool:
@@ -59,7 +59,11 @@ def _make_corrupt_error(error: apsw.Error, path: str) -> CortexError:
 
 
 def _make_not_sqlite_error(_: apsw.Error, path: str) -> CortexError:
-    return Invalid(f"{path} is not an SQLite file", "pass the path of a Cortex database, or a new path")
+    return Invalid(
+        f"{path} is not an SQLite file",
+        "pass the path of a Cortex database, or a new path",
+        reason="unreadable_database",
+    )
 
 
 def _make_open_error(error: apsw.Error, path: str) -> CortexError:

@@ -1,11 +1,8 @@
-"""The entry point of every operation: it checks permission, validates the request, then runs the operation."""
+"""The entry point of local calls: it checks permission, validates the request, then runs the pipeline."""
 
 import asyncio
 import os
 import typing
-from dataclasses import replace
-from functools import partial
-from typing import Any
 
 import msgspec
 from msgspec import Struct
@@ -14,10 +11,11 @@ from cortex.base import limits, metrics, tracing
 from cortex.base.system.files import locate_restore_plan
 from cortex.dispatch.catalog import BY_REQUEST
 from cortex.dispatch.confinement import confine
-from cortex.errors import Corrupt, CortexError, Forbidden, Internal, Invalid
-from cortex.memory.private_record import PrivateLoss
+from cortex.dispatch.local_backend import LocalBackend
+from cortex.dispatch.pipeline import run_pipeline
+from cortex.errors import CortexError, Forbidden, Invalid
 from cortex.ops import consistency, spelling, validation_errors
-from cortex.ops.context import Context, PrivateHandle
+from cortex.ops.context import Context
 from cortex.ops.operation import Operation, Request, decode_custom, encode_custom
 from cortex.ops.permissions import ACTING_KEY, Permissions
 
@@ -46,7 +44,7 @@ async def invoke(ctx: Context, operation: Operation, request: Struct, *, decoded
                 ctx.database.refuse_replaced()
                 if not ctx.caller.grant.is_user_view:
                     ctx, checked = await spelling.respell_projects(ctx, checked)
-            answer = await _check_and_follow(ctx, operation, checked)
+            answer = await run_pipeline(LocalBackend(ctx), operation, checked)
         result = "ok"
         return answer
     except CortexError as error:
@@ -57,72 +55,15 @@ async def invoke(ctx: Context, operation: Operation, request: Struct, *, decoded
         metrics.OPERATIONS.labels(operation.name, ctx.caller.face, result).inc()
 
 
-async def invoke_request(ctx: Context, request: Request[Any], *, decoded: bool = False) -> Struct:
+async def invoke_request(ctx: Context, request: Request[Struct], *, decoded: bool = False) -> Struct:
+    return await invoke(ctx, require_operation(request), request, decoded=decoded)
+
+
+def require_operation(request: Request[Struct]) -> Operation:
     operation = BY_REQUEST.get(type(request))
     if operation is None:
         raise Invalid(f"{type(request).__name__} is not a request", "see cortex.requests for the available requests")
-    return await invoke(ctx, operation, request, decoded=decoded)
-
-
-async def _check_and_follow(ctx: Context, operation: Operation, request: Request[Any]) -> Struct:
-    """Check the facts against the owner's repositories. A caller with an API key checks them in its own clone."""
-    if ctx.caller.grant.is_user_view:
-        return await _run_shared(ctx, operation, request)
-    is_owner = ctx.caller.grant.key is None and not ctx.settings.is_private_file
-    if not (is_owner and ctx.database and consistency.involves_repository(operation)):
-        return await _follow_and_route(ctx, operation, request)
-    from cortex.repository import steps  # imported late: a store does not need it
-
-    call = steps.CheckedCall(ctx.settings, ctx.caller, partial(_follow_and_route, ctx, operation), ctx.call)
-    answer: Struct = await steps.run_steps(call, operation.name, request)
-    return answer
-
-
-async def _follow_and_route(ctx: Context, operation: Operation, request: Request[Any]) -> Struct:
-    if not consistency.involves_following(ctx.settings, operation, request):
-        return await _route(ctx, operation, request)
-    from cortex.ingest.following import steps  # imported late: most memories follow no files
-
-    call = steps.FollowedCall(ctx.settings, ctx.caller, lambda part: _route(ctx, operation, part), ctx.call, ctx)
-    answer: Struct = await steps.run_steps(call, operation.name, request)
-    return answer
-
-
-async def _route(ctx: Context, operation: Operation, request: Request[Any]) -> Struct:
-    """Run an operation on the shared database. For the owner, also run it on the private database if there is one."""
-    if ctx.caller.grant.key is not None:
-        return await _run_shared(ctx, operation, request)
-    if not ctx.private.exists():
-        if loss := ctx.private.find_loss():
-            return await _route_around(ctx, operation, request, loss)
-        if not getattr(request, "private", False):
-            return await _run_shared(ctx, operation, request)
-    from cortex.dispatch import routing  # imported late: needed only for private facts
-
-    try:
-        answer: Struct = await routing.route_locally(ctx, operation, request, _run_shared)
-    except (Corrupt, Internal, Invalid) as error:
-        from cortex.dispatch import missing_private  # a database is rarely damaged
-
-        damage = await missing_private.require_damage(ctx.settings, error, operation, request, ctx.caller.project)
-        return await _route_around(ctx, operation, request, damage)
-    return answer
-
-
-async def _route_around(ctx: Context, operation: Operation, request: Request[Any], loss: PrivateLoss) -> Struct:
-    from cortex.dispatch import missing_private  # a database is rarely lost
-
-    if operation.reads_sources:
-        ctx = replace(ctx, private=PrivateHandle())
-    shared = partial(_run_shared, replace(ctx, hides_user=loss.is_certain and loss.record.keeps_user), operation)
-    answer: Struct = await missing_private.route_around(loss, operation, request, ctx.caller.project, shared)
-    return answer
-
-
-async def _run_shared(ctx: Context, operation: Operation, request: Request[Any]) -> Struct:
-    request = await spelling.respell_labels(ctx, operation, request)
-    sync = ctx.sync.current_loop()
-    return await (sync.run_operation(ctx, operation, request) if sync else operation.run(ctx, request))
+    return operation
 
 
 def permit(grant: Permissions, operation: Operation) -> None:
@@ -130,8 +71,7 @@ def permit(grant: Permissions, operation: Operation) -> None:
     if grant.is_user_view:
         if not operation.confined:
             raise Forbidden(f"{operation.name} is not available in a user's view", "run it in another project")
-        if operation.name == "fact.forget_many":
-            scope = "write"  # An application must be able to erase a user without an admin's key.
+        scope = operation.user_scope or scope
     if not grant.allows(scope):
         raise Forbidden(
             f"{operation.name} needs the scope {scope!r}, but this API key has {grant.scope!r}",
@@ -152,7 +92,7 @@ def is_permitted(grant: Permissions, operation: Operation) -> bool:
     return True
 
 
-def decode(operation: Operation, data: Any, *, lax: bool = False, caller: str | None = None) -> Request[Any]:
+def decode(operation: Operation, data: object, *, lax: bool = False, caller: str | None = None) -> Request[Struct]:
     """Decode plain data as the operation's request. With `lax`, accept numbers and booleans sent as strings.
 
     `caller` is the operation's name in the caller's interface, for use in error messages.
@@ -165,10 +105,10 @@ def decode(operation: Operation, data: Any, *, lax: bool = False, caller: str | 
         raise Invalid(f"{error.object[:60]!r} contains a lone surrogate", "use valid Unicode text") from None
     except RecursionError:
         raise Invalid("the request is nested too deeply", f"use at most {limits.META_DEPTH_MAX} levels") from None
-    return typing.cast("Request[Any]", request)
+    return typing.cast("Request[Struct]", request)
 
 
-def validate(operation: Operation, request: Struct, *, decoded: bool = False) -> Request[Any]:
+def validate(operation: Operation, request: Struct, *, decoded: bool = False) -> Request[Struct]:
     """Validate a request and return it in canonical form. Raises Invalid or TooLarge, naming the field."""
     expected = operation.request.__name__
     if not isinstance(request, operation.request):
@@ -178,7 +118,7 @@ def validate(operation: Operation, request: Struct, *, decoded: bool = False) ->
     return checked
 
 
-def _to_plain_data(request: Struct) -> Any:
+def _to_plain_data(request: Struct) -> object:
     try:
         return msgspec.to_builtins(request, enc_hook=encode_custom, builtin_types=())
     except (TypeError, ValueError, RecursionError) as error:

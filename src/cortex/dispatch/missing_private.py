@@ -1,52 +1,60 @@
 """The route of requests while the private database is missing or damaged. Nothing that it keeps may be shared."""
 
 import asyncio
-from typing import Any
+from dataclasses import replace
+from typing import TypeVar, cast
 
-from msgspec import structs
+from msgspec import Struct, structs
 
+from cortex.base.request_base import Request, asks_for_private, get_project, has_project
+from cortex.dispatch.local_backend import LocalBackend
 from cortex.errors import Corrupt, CortexError
+from cortex.ingest.imports.import_request import ImportFiles
 from cortex.memory import kept_sessions, private_damage
 from cortex.memory.personal_preferences import is_about_person
 from cortex.memory.private_record import PrivateLoss
 from cortex.memory.recall import briefings
+from cortex.ops.calls import Backend, add_notes
+from cortex.ops.context import PrivateHandle
+from cortex.ops.episodes.messages import RecordEpisode
 from cortex.ops.facts import preferences
-from cortex.ops.node.doctor import Check
+from cortex.ops.facts.read import ListFacts
+from cortex.ops.facts.share_request import SharePrivate
+from cortex.ops.facts.write import NewFact, StoreFact, StoreFacts
+from cortex.ops.node.doctor import Check, Diagnose, Diagnosis
 from cortex.ops.operation import Operation
-from cortex.ops.private.files import Run
-from cortex.settings import Settings
+from cortex.ops.search.hook_request import SelectHookFacts
+from cortex.ops.search.recall import Recall
+from cortex.ops.search.search import SearchFacts
+from cortex.ops.transfer.export import ExportFacts
 from cortex.settings.project_detection import USER, check_name
 
-_STORES = frozenset({"fact.store", "fact.store_batch"})
-_READS = frozenset({"memory.search", "memory.recall", "memory.hook_facts"})
+R = TypeVar("R", bound=Struct)
+
+# These reads are useful without the private facts, and say that they are incomplete.
+_PARTIAL_READS = (SearchFacts, Recall, SelectHookFacts)
 
 
-async def route_around(loss: PrivateLoss, operation: Operation, request: Any, project: str, shared: Run) -> Any:
-    """Run a request on the shared database alone, or refuse it. `project` is the caller's."""
-    if _needs_private_database(loss, operation, request, project):
+async def route_around(backend: Backend, operation: Operation, request: Request[R], loss: PrivateLoss) -> R:
+    """Run a request on the shared facts alone, or refuse it."""
+    if _needs_private_database(loss, request, backend.caller.project):
         raise loss.make_error()
-    result = await shared(request)
-    if operation.name == "node.doctor":
-        return structs.replace(result, ok=False, checks=[*result.checks, describe_loss(loss)])
-    if operation.name == "memory.recall":
-        facts = [briefings.restore_fact(fact) for fact in result.facts]
-        notes = [private_damage.describe_omission(loss)]
-        return briefings.rebuild_briefing(result, facts, notes, has_query=bool((request.query or "").strip()))
-    if operation.name in _READS and hasattr(result, "notes"):
-        return structs.replace(result, notes=[*result.notes, private_damage.describe_omission(loss)])
-    return result
+    if backend.local is not None:
+        ctx = replace(backend.local, hides_user=loss.is_certain and loss.record.keeps_user)
+        if operation.reads_sources:
+            ctx = replace(ctx, private=PrivateHandle())
+        backend = LocalBackend(ctx)
+    return cast("R", _report_loss(loss, request, await backend.run_shared(operation, request)))
 
 
-async def require_damage(
-    settings: Settings, error: CortexError, operation: Operation, request: Any, project: str
-) -> PrivateLoss:
+async def require_damage(backend: Backend, request: Struct, error: CortexError) -> PrivateLoss:
     """Return the damage that made a request fail, if `route_around` can repeat the request. Otherwise raise."""
-    damage = await asyncio.to_thread(private_damage.find_damage, settings, error)
+    damage = await asyncio.to_thread(private_damage.find_damage, backend.settings, error)
     if damage is None:
         raise error
-    is_plain_store = operation.name == "fact.store" and not request.replaces
-    is_repeatable = is_plain_store or operation.name in {*_READS, "node.doctor"}
-    if not is_repeatable or _needs_private_database(damage, operation, request, project):
+    is_plain_store = isinstance(request, StoreFact) and not request.replaces
+    is_repeatable = is_plain_store or isinstance(request, (*_PARTIAL_READS, Diagnose))
+    if not is_repeatable or _needs_private_database(damage, request, backend.caller.project):
         raise Corrupt(damage.message, damage.hint) from error
     return damage
 
@@ -55,21 +63,38 @@ def describe_loss(loss: PrivateLoss) -> Check:
     return Check(name="private database", ok=False, found=loss.message, hint=loss.hint)
 
 
-def _needs_private_database(loss: PrivateLoss, operation: Operation, request: Any, project: str) -> bool:
-    if getattr(request, "private", False) or operation.name == "private.share":
+def _report_loss(loss: PrivateLoss, request: Struct, result: Struct) -> Struct:
+    notes = [private_damage.describe_omission(loss)]
+    if isinstance(result, Diagnosis):
+        return structs.replace(result, ok=False, checks=[*result.checks, describe_loss(loss)])
+    if isinstance(request, Recall) and isinstance(result, briefings.Briefing):
+        facts = [briefings.restore_fact(fact) for fact in result.facts]
+        return briefings.rebuild_briefing(result, facts, notes, has_query=bool((request.query or "").strip()))
+    if isinstance(request, _PARTIAL_READS):
+        return add_notes(result, notes)
+    return result
+
+
+def _needs_private_database(loss: PrivateLoss, request: Struct, project: str) -> bool:
+    if asks_for_private(request):
         return True
-    if operation.name == "episode.record" and loss.record.keeps_episodes:
-        return True
-    if operation.name in _STORES:
-        return any(_may_be_private(loss, fact, project) for fact in getattr(request, "facts", [request]))
-    if operation.name == "fact.list" and not loss.is_certain:  # the device may share `user` on purpose
+    if isinstance(request, _PARTIAL_READS):
         return False
-    if operation.name in {"transfer.import", "transfer.export"} and request.all_projects:
-        return True
-    return hasattr(request, "project") and operation.name not in _READS and _is_private_project(loss, request, project)
+    match request:
+        case SharePrivate() | ImportFiles(all_projects=True) | ExportFacts(all_projects=True):
+            return True
+        case RecordEpisode() if loss.record.keeps_episodes:
+            return True
+        case StoreFact():
+            return _may_be_private(loss, request, project)
+        case StoreFacts():
+            return any(_may_be_private(loss, fact, project) for fact in request.facts)
+        case ListFacts() if not loss.is_certain:  # the device may share `user` on purpose
+            return False
+    return has_project(request) and _is_private_project(loss, request, project)
 
 
-def _may_be_private(loss: PrivateLoss, fact: Any, project: str) -> bool:
+def _may_be_private(loss: PrivateLoss, fact: NewFact, project: str) -> bool:
     if _is_private_project(loss, fact, project):
         return True
     if kept_sessions.is_saved_session(fact.type, fact.key):
@@ -80,5 +105,5 @@ def _may_be_private(loss: PrivateLoss, fact: Any, project: str) -> bool:
     return loss.record.keeps_user and may_be_preference and is_about_person(fact.content)
 
 
-def _is_private_project(loss: PrivateLoss, request: Any, project: str) -> bool:
-    return loss.record.keeps_user and check_name(request.project or project) == USER
+def _is_private_project(loss: PrivateLoss, request: Struct, project: str) -> bool:
+    return loss.record.keeps_user and check_name(get_project(request) or project) == USER

@@ -15,11 +15,6 @@ from cortex.memory.projects import ProjectRename
 from cortex.ops.context import Context
 from cortex.settings import Settings
 
-# The reads before which the renames are checked.
-READS = frozenset(
-    {"memory.search", "memory.recall", "fact.list", "project.list", "transfer.documents", "transfer.export"}
-)
-
 _FIRST_RECORDED = "SELECT min(recorded_at) FROM revision WHERE project_id = ?"
 
 

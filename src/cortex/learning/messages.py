@@ -6,10 +6,10 @@ from dataclasses import dataclass, field
 from msgspec import structs
 
 from cortex.base import quoting, times, token_count
+from cortex.base.request_base import Run
 from cortex.base.sensitive import credentials
 from cortex.base.sensitive.match import redact
 from cortex.errors import CortexError, Invalid, NotFound, RevisionConflict
-from cortex.ingest.imports.memory_access import RequestRunner
 from cortex.learning import instructions, prompts, quotes
 from cortex.learning.known_facts import shorten_text
 from cortex.learning.learn_step import check_text
@@ -41,7 +41,7 @@ class _ChatRequest:
     problems: list[str] = field(default_factory=list)
 
 
-async def learn_from_messages(call: RequestRunner, model: LanguageModel) -> UserLearnReport:
+async def learn_from_messages(call: Run, model: LanguageModel) -> UserLearnReport:
     report = UserLearnReport()
     conflicts = 0
     unread = await call(ListUnreadMessages())
@@ -61,9 +61,7 @@ async def learn_from_messages(call: RequestRunner, model: LanguageModel) -> User
     return report
 
 
-async def _learn_batch(
-    call: RequestRunner, model: LanguageModel, unread: UnreadMessages, report: UserLearnReport
-) -> None:
+async def _learn_batch(call: Run, model: LanguageModel, unread: UnreadMessages, report: UserLearnReport) -> None:
     request = await asyncio.to_thread(_build_request, unread)
     report.tokens += token_count.count(request.text)
     (items,) = parse_reply(await model.ask(request.text)).read_lists("facts")

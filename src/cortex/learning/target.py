@@ -2,9 +2,9 @@
 
 from dataclasses import dataclass, field
 
+from cortex.base.request_base import Run
 from cortex.learning.stored_secrets import StoredSecrets
 from cortex.ops.context import Context
-from cortex.ops.private.files import Run
 from cortex.settings import Settings
 
 

@@ -214,10 +214,16 @@ def resolve(tx: Tx, name: str, reach: ProjectAccess, *, forgotten: bool = False)
     if matches:
         return str(matches[0])
     if rows:
-        raise NotFound(f"fact {rows[0][0]} was forgotten at {rows[0][1]}", "its content is permanently erased")
+        raise NotFound(
+            f"fact {rows[0][0]} was forgotten at {rows[0][1]}", "its content is permanently erased", reason="forgotten"
+        )
     if is_partial_short_id(name):
-        raise NotFound(f"no such fact: {name}", "pass all 8 digits that `cortex list` and `cortex search` show")
-    raise NotFound(f"no such fact: {name}", "`cortex list` and `cortex search` show ids")
+        raise NotFound(
+            f"no such fact: {name}",
+            "pass all 8 digits that `cortex list` and `cortex search` show",
+            reason="unknown_fact",
+        )
+    raise NotFound(f"no such fact: {name}", "`cortex list` and `cortex search` show ids", reason="unknown_fact")
 
 
 def resolve_displayed_prefix(tx: Tx, name: str, reach: ProjectAccess) -> str:
@@ -233,7 +239,7 @@ def resolve_displayed_prefix(tx: Tx, name: str, reach: ProjectAccess) -> str:
 
 def require_one_match(name: str, fact_ids: list[str]) -> str:
     if not fact_ids:
-        raise NotFound(f"no such fact: {name}", "`cortex list` and `cortex search` show ids")
+        raise NotFound(f"no such fact: {name}", "`cortex list` and `cortex search` show ids", reason="unknown_fact")
     if len(fact_ids) > 1:
         matches = " and ".join(map(shorten_id, fact_ids))
         raise Conflict(f"ambiguous id {name!r}: it matches {matches}", "pass more digits")

@@ -14,7 +14,7 @@ from cortex.settings import Settings
 
 def find_damage(settings: Settings, error: CortexError) -> PrivateLoss | None:
     """Return the damage of the private database if it may have caused `error`. This reads the whole database."""
-    if not (isinstance(error, Corrupt) or str(settings.private_db) in error.message):
+    if not (isinstance(error, Corrupt) or error.reason == "unreadable_database"):
         return None
     if not _is_damaged(settings):
         return None

@@ -8,12 +8,10 @@ from typing import Annotated, Literal
 from msgspec import Meta, Struct
 
 from cortex.errors import Unavailable
-from cortex.memory.project_location import may_follow_files
 from cortex.memory.state_records import UNSYNCED_RESTORE
 from cortex.ops import journal
 from cortex.ops.context import Context
 from cortex.ops.operation import Operation
-from cortex.settings import Settings
 
 # If a majority does not respond within this time, an admin request proceeds anyway. That is safe, because the write
 # itself fails without a majority.
@@ -26,31 +24,6 @@ Consistency = Annotated[
     ),
 ]
 
-# Votes are validated when they are applied, so they need no extra round trip to the cluster.
-_VOTES = frozenset({"vote.cast", "vote.cast_batch"})
-_IMPORTS = frozenset({"transfer.import", "team.update"})
-
-# The operations that `ingest/following` adds steps to. The first also look at imported files that are not followed.
-_ABOUT_FILES = frozenset({"node.doctor", "memory.audit"})
-_CHANGING_SOURCES = frozenset(
-    {
-        "transfer.import", "transfer.end_documents", "project.rename", "project.delete", "fact.forget",
-        "fact.forget_many", "fact.forget_tagged",
-    }
-)  # fmt: skip
-# Every read of the database imports changed files first, unless its name begins like this. These reads show no facts,
-# and must not wait for an import or change what they inspect.
-_WITHOUT_FACTS = (
-    "admin.", "agent.", "cluster.", "edge.", "hub.", "key.", "ledger.", "node.backup", "node.health", "team.",
-    "vote_ledger.",
-)  # fmt: skip
-# The operations that `repository/steps` adds steps to.
-_CHECKED = frozenset(
-    {
-        "memory.search", "memory.recall", "memory.hook_facts", "memory.audit", "fact.show", "fact.list", "fact.revise",
-        "review.list", "review.decide", "review.propose",
-    }
-)  # fmt: skip
 _IS_FOLLOWING_SUSPENDED: ContextVar[bool] = ContextVar("is_following_suspended", default=False)
 
 
@@ -62,9 +35,9 @@ async def catch_up_if_needed(ctx: Context, operation: Operation, request: Struct
     """Catch up with the cluster before a linearizable read, or a change that may depend on another member's change."""
     if is_linearizable(request):
         await ctx.journal.catch_up()
-    elif operation.order == "consensus" and operation.name not in _VOTES:
+    elif operation.waits_for == "cluster":
         await refresh_view(ctx)
-    elif operation.name in _IMPORTS:
+    elif operation.waits_for == "hub":
         await sync_after_restore(ctx)
 
 
@@ -113,26 +86,8 @@ async def refresh_view(ctx: Context) -> bool:
     return False
 
 
-def reads_facts(operation: Operation) -> bool:
-    return operation.effect == "read" and operation.file == "needed" and not operation.name.startswith(_WITHOUT_FACTS)
-
-
-def involves_following(settings: Settings, operation: Operation, request: Struct) -> bool:
-    """Check whether a request needs `ingest/following`."""
-    if _IS_FOLLOWING_SUSPENDED.get():
-        return False
-    if operation.name in _ABOUT_FILES:
-        return True
-    if operation.name in _CHANGING_SOURCES or reads_facts(operation):
-        return (
-            getattr(request, "follow", False) or getattr(request, "forget_shared", False) or may_follow_files(settings)
-        )
-    return False
-
-
-def involves_repository(operation: Operation) -> bool:
-    """Check whether an operation's facts are checked against the repository. An import's own requests are not."""
-    return operation.name in _CHECKED and not _IS_FOLLOWING_SUSPENDED.get()
+def is_following_suspended() -> bool:
+    return _IS_FOLLOWING_SUSPENDED.get()
 
 
 @contextmanager

@@ -12,7 +12,7 @@ from msgspec import Struct
 
 from cortex.base import ids, times
 from cortex.base.progress import Progress, ignore_progress
-from cortex.base.request_base import Request
+from cortex.base.request_base import Request, Run
 from cortex.base.system import random_bytes
 from cortex.db.database import Database
 from cortex.errors import Invalid
@@ -198,7 +198,7 @@ class Context:
     sync: SyncHandle = field(default_factory=SyncHandle)
     private: PrivateHandle = field(default_factory=PrivateHandle)
     # Sends a request to the server that has the shared facts. Set only on the private database of a server's client.
-    server: Callable[[Any], Awaitable[Any]] | None = None
+    server: Run | None = None
     # True if the `user` facts in this database belong to other people, so searches must exclude them.
     hides_user: bool = False
     code: CodeHandle = field(default_factory=CodeHandle)

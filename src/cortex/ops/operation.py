@@ -35,6 +35,40 @@ R = TypeVar("R", bound=Struct)
 Q = TypeVar("Q", bound="Request[Any]")
 
 Effect = Literal["read", "write"]
+Removal = Literal["erase", "retract"]
+SharedIds = Literal["follow", "report"]
+Labels = Literal["new", "revised", "filter"]
+WaitsFor = Literal["nothing", "cluster", "hub"]
+DeviceStep = Literal["run", "ask_hub", "refuse"]
+RepositoryStep = Literal[
+    "facts", "briefing", "hook_facts", "audit", "listing", "revision", "review_queue", "review_decision"
+]
+FollowingStep = Literal[
+    "none",
+    "facts",
+    "briefing",
+    "audit",
+    "doctor",
+    "import",
+    "list_documents",
+    "end_documents",
+    "erasure",
+    "rename_project",
+    "delete_project",
+]
+ClientStep = Literal[
+    "activity",
+    "backup",
+    "briefing",
+    "enable",
+    "end_documents",
+    "erasure",
+    "import",
+    "review",
+    "share",
+    "signing",
+    "status",
+]
 
 
 def schema_custom(kind: type) -> dict[str, Any]:
@@ -134,8 +168,34 @@ class Operation:
     # An example request for the REST documentation, as plain data.
     example: Mapping[str, Any] | None
     output: Output | None = None
+    # The scope that a user's view needs, if it is not `scope`.
+    user_scope: Scope | None = None
+    # How it removes facts, if it does.
+    removes: Removal | None = None
+
+    # The remaining fields drive the request pipeline (dispatch/DESIGN.md), in the order of its steps.
+    # The changes that must have arrived first: the other cluster members', or the hub's after a restore.
+    waits_for: WaitsFor = "nothing"
+    # True if other machines' renames of projects are applied to private facts and followed files first.
+    follows_renames: bool = False
+    # The step of `repository/steps` that checks its facts against the caller's clone.
+    repository: RepositoryStep | None = None
+    # The step of `ingest/following/steps` that keeps followed files up to date.
+    following: FollowingStep = "none"
+    # The function that divides a request between the two databases, as "module:function" within Cortex. It is imported
+    # on first use. Without a route or `reads_sources`, the operation uses only the shared database.
+    route: str | None = None
     # True if it reads all the caller's sources itself (ops/sources.py), so it needs no route to the private database.
     reads_sources: bool = False
+    # How it treats the former private id of a shared fact: "follow" uses the new id, and "report" names it in the
+    # error. A revision must not follow, because it would publish the new text.
+    shared_ids: SharedIds | None = None
+    # The step of `client/server_backend` that a server's client runs instead of only sending the request.
+    on_client: ClientStep | None = None
+    # The role of the request's fact keys, types and tags, which get the spelling of existing ones.
+    labels: Labels | None = None
+    # A device has no votes log. It asks its hub for reads of that log, and refuses changes that would reach no one.
+    on_device: DeviceStep = "run"
 
     @property
     def about(self) -> str:
@@ -168,12 +228,24 @@ def operation(
     secret: bool = False,
     example: Mapping[str, Any] | None = None,
     output: Output | None = None,
+    user_scope: Scope | None = None,
+    removes: Removal | None = None,
+    waits_for: WaitsFor | None = None,
+    follows_renames: bool = False,
+    repository: RepositoryStep | None = None,
+    following: FollowingStep | None = None,
+    route: str | None = None,
     reads_sources: bool = False,
+    shared_ids: SharedIds | None = None,
+    on_client: ClientStep | None = None,
+    labels: Labels | None = None,
+    on_device: DeviceStep = "run",
 ) -> Callable[[Callable[[Context, Q], Awaitable[R]]], Operation]:
     """Declare an operation. The request and response types come from the function's annotations.
 
     By default, a write creates the database and a read requires it (`file`), and the required scope equals the effect
-    (`scope`). The fields of `Operation` document the other options.
+    (`scope`). A read of the database imports changed files first (`following`), and a change by consensus catches up
+    with the cluster (`waits_for`). The fields of `Operation` document the other options.
     """
 
     def declare(run: Callable[[Context, Q], Awaitable[R]]) -> Operation:
@@ -201,7 +273,18 @@ def operation(
             secret=secret,
             example=example,
             output=output,
+            user_scope=user_scope,
+            removes=removes,
+            waits_for=waits_for or ("cluster" if order == "consensus" else "nothing"),
+            follows_renames=follows_renames,
+            repository=repository,
+            following=following or ("facts" if effect == "read" and file in (None, "needed") else "none"),
+            route=route,
             reads_sources=reads_sources,
+            shared_ids=shared_ids,
+            on_client=on_client,
+            labels=labels,
+            on_device=on_device,
         )
 
     return declare

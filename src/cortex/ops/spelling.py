@@ -6,10 +6,11 @@ Every request passes through here, so the lookups are imported only when a name 
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
-from typing import Any, TypeVar
+from typing import TypeVar, cast
 
-from msgspec import structs
+from msgspec import Struct, structs
 
+from cortex.base.request_base import get_project, spans_all_projects
 from cortex.db.connect import Tx
 from cortex.errors import CortexError
 from cortex.memory import application_data, projects
@@ -19,16 +20,17 @@ from cortex.ops.operation import Operation
 from cortex.settings import project_detection
 
 T = TypeVar("T")
+Q = TypeVar("Q", bound=Struct)
 
-_STORES = frozenset({"fact.store", "fact.store_batch", "episode.record", "memory.relate"})
 # A request with more labels than this is looked up on a reader thread instead of the event loop.
 _LABELS_INLINE_MAX = 8
 
 
-async def respell_projects(ctx: Context, request: Any) -> tuple[Context, Any]:
+async def respell_projects(ctx: Context, request: Q) -> tuple[Context, Q]:
     """Give the caller's default project and the request's projects the spelling of existing ones."""
-    batch = [fact for fact in getattr(request, "facts", None) or () if getattr(fact, "project", None)]
-    named = getattr(request, "project", None)
+    facts = getattr(request, "facts", None) or ()
+    batch = [fact for fact in facts if get_project(fact)]
+    named = get_project(request)
     changed: dict[str, str] = {}
     first: dict[str, str] = {}
     for name in dict.fromkeys((*(fact.project for fact in batch), named or ctx.caller.project)):
@@ -39,11 +41,12 @@ async def respell_projects(ctx: Context, request: Any) -> tuple[Context, Any]:
     if not changed:
         return ctx, request
 
-    def respell(part: Any) -> Any:
-        return structs.replace(part, project=changed[part.project]) if part.project in changed else part
+    def respell(part: Q) -> Q:
+        project = get_project(part)
+        return structs.replace(part, project=changed[project]) if project in changed else part
 
     if batch:
-        request = structs.replace(request, facts=[respell(fact) for fact in request.facts])
+        request = structs.replace(request, facts=[respell(fact) for fact in facts])
     caller = replace(ctx.caller, project=changed.get(ctx.caller.project, ctx.caller.project))
     return replace(ctx, caller=caller), respell(request) if named else request
 
@@ -68,12 +71,13 @@ async def spell_project(ctx: Context, name: str, pending: str | None = None) -> 
     return name if chosen == stored else chosen
 
 
-async def respell_labels(ctx: Context, operation: Operation, request: Any) -> Any:
+async def respell_labels(ctx: Context, operation: Operation, request: Q) -> Q:
     """Give the fact keys, types and tags of a request the spelling of existing ones in the database of `ctx`."""
-    is_store = operation.name in _STORES
-    facts = getattr(request, "facts", [request]) if is_store or operation.name == "fact.revise" else []
+    is_store = operation.labels == "new"
+    facts = getattr(request, "facts", [request]) if is_store or operation.labels == "revised" else []
     labels = sum(map(_count_labels, facts))
-    if not (labels or getattr(request, "types", None) or (operation.name == "fact.list" and request.key)):
+    filters_by_key = operation.labels == "filter" and getattr(request, "key", None)
+    if not (labels or filters_by_key or getattr(request, "types", None)):
         return request
     if not labels:
         return await respell_filters(ctx, request)
@@ -81,19 +85,20 @@ async def respell_labels(ctx: Context, operation: Operation, request: Any) -> An
 
     project = ctx.caller.project
     if not is_store:
-        return await ctx.database.read(partial(label_spelling.respell_revision, request=request, reach=ctx.reach))
+        revise = partial(label_spelling.respell_revision, request=request, reach=ctx.reach)
+        return cast("Q", await ctx.database.read(revise))
     respell = partial(label_spelling.respell_new, facts=facts, default_project=project)
     facts = await (_read(ctx, respell) if labels <= _LABELS_INLINE_MAX else ctx.database.read(respell))
     return structs.replace(request, facts=facts) if hasattr(request, "facts") else facts[0]
 
 
-async def respell_filters(ctx: Context, request: Any) -> Any:
+async def respell_filters(ctx: Context, request: Q) -> Q:
     """Adapt the type and key filters of a request to the spellings in the database of `ctx`."""
     from cortex.ops import fields, label_spelling
 
     reach = fields.narrow_reach(ctx.reach, request)
     respell = partial(label_spelling.respell_filters, request=request, default_project=ctx.caller.project, reach=reach)
-    return await (ctx.database.read(respell) if request.all_projects else _read(ctx, respell))
+    return cast("Q", await (ctx.database.read(respell) if spans_all_projects(request) else _read(ctx, respell)))
 
 
 async def describe_split(ctx: Context, project: str | None) -> str | None:
@@ -116,9 +121,9 @@ async def _read(ctx: Context, look_up: Callable[[Tx], T]) -> T:
     return await ctx.database.read(look_up) if result is None else result
 
 
-def _count_labels(fact: Any) -> int:
+def _count_labels(fact: Struct) -> int:
     kind = getattr(fact, "type", None)
     if kind in application_data.TYPES:
         return 0  # an adapter reads its items back by their exact names
     has_own_type = bool(kind) and kind not in KNOWN_TYPES
-    return bool(getattr(fact, "key", None)) + has_own_type + len(fact.tags or ())
+    return bool(getattr(fact, "key", None)) + has_own_type + len(getattr(fact, "tags", None) or ())

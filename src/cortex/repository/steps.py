@@ -5,26 +5,35 @@ import time
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, TypeVar, cast
 
 from msgspec import Struct, convert, structs
 
 from cortex.base import limits
+from cortex.base.request_base import Request
 from cortex.base.system.invocation import make_absolute
 from cortex.errors import Forbidden, Invalid, NotFound
 from cortex.memory import private_record
 from cortex.memory.anchors import gone
-from cortex.memory.model import Fact
+from cortex.memory.model import Fact, WrittenFact
+from cortex.ops.calls import OperationCall, add_notes
 from cortex.ops.consistency import suspend_following
-from cortex.ops.context import Caller
+from cortex.ops.operation import RepositoryStep
 from cortex.repository import is_checkable, may_have_mentions
-from cortex.settings import Settings, known_folders
+from cortex.settings import known_folders
 from cortex.settings.project_detection import USER
 
 if TYPE_CHECKING:
+    from cortex.memory.recall.briefings import Briefing
+    from cortex.ops.facts.audit import AuditFacts, AuditReport
+    from cortex.ops.facts.read import FactPage, ListFacts
+    from cortex.ops.facts.write import ReviseFact
+    from cortex.ops.review.model import DecideReview, ListReview, ProposeReview, ReviewOutcome, ReviewQueue
+    from cortex.ops.search.recall import Recall
     from cortex.repository.checking import Clone
+
+R = TypeVar("R", bound=Struct)
 
 # A read waits this long for git. The next one continues with the commits that remain.
 REFRESH_SECONDS = 5
@@ -39,15 +48,15 @@ _FACT_FIELDS = ("hits", "facts", "fact", "later")
 _clones: dict[tuple[object, ...], tuple[float, "Clone | None"]] = {}
 
 
-@dataclass
 class CheckedCall:
-    """A permitted and valid call. `proceed` runs a request for its operation, and `call` runs any other."""
+    """A call of the pipeline, with the lookups that these steps share and the notes that they collect."""
 
-    settings: Settings
-    caller: Caller
-    proceed: Callable[[Any], Awaitable[Any]]
-    call: Callable[[Any], Awaitable[Any]]
-    notes: list[str] = field(default_factory=list)
+    def __init__(self, call: OperationCall) -> None:
+        self.backend = call.backend
+        self.settings = call.backend.settings
+        self.caller = call.backend.caller
+        self.proceed = call.proceed
+        self.notes: list[str] = []
 
     async def open_clone(self, project: str) -> "Clone | None":
         """Return a project's clone with its removals up to date, or None if nothing is gone from it."""
@@ -78,14 +87,8 @@ class CheckedCall:
         from cortex.ops.facts.read import ShowFact  # a search does not need it
 
         with suspend_following(), suppress(NotFound):
-            fact: Fact = await self.call(ShowFact(id=fact_id))
-            return fact
+            return await self.backend.call(ShowFact(id=fact_id))
         return None
-
-    def add_notes(self, result: Any) -> Any:
-        if not (self.notes and hasattr(result, "notes")):
-            return result
-        return structs.replace(result, notes=list(dict.fromkeys((*result.notes, *self.notes))))
 
     def _find_clone(self, project: str) -> "Clone | None":
         from cortex.repository import checking  # many results name no path or script
@@ -115,19 +118,19 @@ class CheckedCall:
             self.notes.append(f"facts were not checked against the repository: {clone.removals.problem}")
 
 
-async def run_steps(call: CheckedCall, operation: str, request: Any) -> Any:
+def run_step(call: OperationCall, step: RepositoryStep, request: Request[R]) -> Awaitable[R]:
     if getattr(request, "as_of", None) or getattr(request, "known_at", None):
-        return await call.proceed(request)
-    return await _STEPS.get(operation, _read_facts)(call, request)
+        return call.proceed(request)
+    return cast("Awaitable[R]", _STEPS[step](CheckedCall(call), request))
 
 
-async def _read_facts(call: CheckedCall, request: Any) -> Any:
-    return call.add_notes(await _mark_result(call, await call.proceed(request)))
+async def _read_facts(call: CheckedCall, request: Request[R]) -> R:
+    return add_notes(await _mark_result(call, await call.proceed(request)), call.notes)
 
 
-async def _mark_result(call: CheckedCall, result: Any) -> Any:
+async def _mark_result(call: CheckedCall, result: R) -> R:
     names = await call.find_gone(_list_facts(result))
-    return _mark_facts(result, names) if names else result
+    return cast("R", _mark_facts(result, names)) if names else result
 
 
 def _list_facts(result: object) -> list[Fact]:
@@ -142,7 +145,7 @@ def _list_facts(result: object) -> list[Fact]:
     return [value for value in values if isinstance(value, Fact)]
 
 
-def _mark_facts(value: Any, names: Mapping[str, list[str]]) -> Any:
+def _mark_facts(value: object, names: Mapping[str, list[str]]) -> object:
     if isinstance(value, list):
         return [_mark_facts(item, names) for item in value]
     if isinstance(value, Fact):
@@ -153,12 +156,12 @@ def _mark_facts(value: Any, names: Mapping[str, list[str]]) -> Any:
     return structs.replace(value, **{name: _mark_facts(getattr(value, name), names) for name in parts})
 
 
-async def _select_hook_facts(call: CheckedCall, request: Any) -> Any:
+async def _select_hook_facts(call: CheckedCall, request: Request[R]) -> R:
     """Mark the dashboard's preview of a briefing. A hook marks its facts itself, since it must not wait for git."""
     return await (_read_facts(call, request) if call.caller.face == "dashboard" else call.proceed(request))
 
 
-async def _recall(call: CheckedCall, request: Any) -> Any:
+async def _recall(call: CheckedCall, request: "Recall") -> "Briefing":
     from cortex.memory.recall import briefings  # other reads do not need it
 
     briefing = await call.proceed(request)
@@ -173,10 +176,11 @@ async def _recall(call: CheckedCall, request: Any) -> Any:
     if not (any(names.values()) or call.notes):
         return briefing
     has_query = bool((request.query or "").strip())
-    return briefings.rebuild_briefing(briefing, _mark_facts(facts, names), call.notes, has_query=has_query)
+    facts = [gone.mark_fact(fact, names.get(fact.id)) for fact in facts]
+    return briefings.rebuild_briefing(briefing, facts, call.notes, has_query=has_query)
 
 
-async def _scan_projects(call: CheckedCall, request: Any) -> dict[str, list[str]]:
+async def _scan_projects(call: CheckedCall, request: "ListFacts | AuditFacts | ListReview") -> dict[str, list[str]]:
     """Return the gone names of all facts in a request's projects. Stale facts are old, so no short window will do."""
     from cortex.ops.facts.read import ListFacts  # a search does not need it
 
@@ -188,16 +192,16 @@ async def _scan_projects(call: CheckedCall, request: Any) -> dict[str, list[str]
         if not await call.open_clone(project):
             continue
         with suppress(Forbidden):  # a client's API key may lack the project of one of its folders
-            await call.call(ListFacts(project=project, limit=1))  # imports the followed files that have changed
+            await call.backend.call(ListFacts(project=project, limit=1))  # imports the followed files that have changed
             names |= await _scan_pages(call, ListFacts(project=project, limit=limits.PAGE_MAX))
     return names
 
 
-async def _scan_pages(call: CheckedCall, request: Any) -> dict[str, list[str]]:
+async def _scan_pages(call: CheckedCall, request: "ListFacts") -> dict[str, list[str]]:
     names: dict[str, list[str]] = {}
     for _ in range(SCANNED_FACTS_MAX // request.limit):
         with suspend_following():
-            page = await call.call(request)
+            page = await call.backend.call(request)
         names |= await call.find_gone(page.facts)
         if page.next is None:
             return names
@@ -206,20 +210,29 @@ async def _scan_pages(call: CheckedCall, request: Any) -> dict[str, list[str]]:
     return names
 
 
-async def _report_stale(run: Callable[[CheckedCall, Any], Awaitable[Any]], call: CheckedCall, request: Any) -> Any:
-    """Run `audit` or `list`, which add the facts in `gone.FOUND` to those that are stale for other reasons."""
-    wants_stale = getattr(request, "stale", True) and "stale" in (getattr(request, "kinds", None) or ["stale"])
-    if not wants_stale or getattr(request, "paths", None):
+async def _list(call: CheckedCall, request: "ListFacts") -> "FactPage":
+    if not request.stale:
         return await _mark_result(call, await call.proceed(request))
+    return await _report_stale(call, request, partial(_list_stale, call, request))
+
+
+async def _audit(call: CheckedCall, request: "AuditFacts") -> "AuditReport":
+    if request.paths or (request.kinds and "stale" not in request.kinds):
+        return await _mark_result(call, await call.proceed(request))
+    return await _report_stale(call, request, partial(_audit_stale, call, request))
+
+
+async def _report_stale(call: CheckedCall, request: "ListFacts | AuditFacts", run: Callable[[], Awaitable[R]]) -> R:
+    """Run `audit` or `list`, which add the facts in `gone.FOUND` to those that are stale for other reasons."""
     token = gone.FOUND.set(await _scan_projects(call, request))
     try:
-        result = call.add_notes(await run(call, request))
+        result = add_notes(await run(), call.notes)
         return structs.replace(result, incomplete=True) if call.notes else result
     finally:
         gone.FOUND.reset(token)
 
 
-async def _list_stale(call: CheckedCall, request: Any) -> Any:
+async def _list_stale(call: CheckedCall, request: "ListFacts") -> "FactPage":
     from cortex.repository import server_listing  # only `list --stale` needs it
 
     if call.settings.url:
@@ -229,7 +242,7 @@ async def _list_stale(call: CheckedCall, request: Any) -> Any:
     return await _mark_result(call, page)
 
 
-async def _audit(call: CheckedCall, request: Any) -> Any:
+async def _audit_stale(call: CheckedCall, request: "AuditFacts") -> "AuditReport":
     """Audit a server's facts on this machine if some have gone names. With private facts, the audit does so itself."""
     from cortex.ops.facts import audit, audit_samples  # only an audit needs them
 
@@ -241,7 +254,7 @@ async def _audit(call: CheckedCall, request: Any) -> Any:
     return await call.proceed(request)
 
 
-async def _list_review(call: CheckedCall, request: Any) -> Any:
+async def _list_review(call: CheckedCall, request: "ListReview") -> "ReviewQueue":
     from cortex.ops.review.model import GONE_FACTS_MAX  # only the review needs it
 
     names = await _scan_projects(call, request) if request.before is None else {}
@@ -249,25 +262,23 @@ async def _list_review(call: CheckedCall, request: Any) -> Any:
         call.notes.append(
             f"{len(names):,} facts name something that is gone. The newest {GONE_FACTS_MAX:,} are listed."
         )
-    queue = await _send_review(call, request, dict(list(names.items())[:GONE_FACTS_MAX]))
+        names = dict(list(names.items())[:GONE_FACTS_MAX])
+    queue = await call.proceed(structs.replace(request, gone=request.gone or names or None))
     return request.report_unchecked(queue, call.notes)
 
 
-async def _decide_review(call: CheckedCall, request: Any) -> Any:
+async def _decide_review(call: CheckedCall, request: "DecideReview | ProposeReview") -> "ReviewOutcome":
     from cortex.ops.review.listing import parse_item_id  # only the review needs it
 
     if call.settings.url and (loss := private_record.find_loss(call.settings)):
         raise loss.make_error()  # An item has part of its fact's id, and only that database knows which are private.
     facts = [await call.read_fact(ending) for kind, ending in map(parse_item_id, request.items) if kind == "stale"]
     names = await call.find_gone(filter(None, facts))
-    return call.add_notes(await _send_review(call, request, names))
+    outcome = await call.proceed(structs.replace(request, gone=request.gone or names or None))
+    return add_notes(outcome, call.notes)
 
 
-async def _send_review(call: CheckedCall, request: Any, names: dict[str, list[str]]) -> Any:
-    return await call.proceed(structs.replace(request, gone=request.gone or names or None))
-
-
-async def _revise(call: CheckedCall, request: Any) -> Any:
+async def _revise(call: CheckedCall, request: "ReviseFact") -> WrittenFact:
     """Record the gone names that a revision confirms or writes again, so that they no longer mark the fact."""
     may_confirm = request.confirm or may_have_mentions(request.content or "")
     if may_confirm and "meta" not in request.clear and (fact := await call.read_fact(request.id)):
@@ -279,14 +290,14 @@ async def _revise(call: CheckedCall, request: Any) -> Any:
     return await call.proceed(request)
 
 
-# `consistency.involves_repository` selects the operations. Those without a row here only read facts.
-_STEPS: dict[str, Callable[[CheckedCall, Any], Awaitable[Any]]] = {
-    "memory.recall": _recall,
-    "memory.hook_facts": _select_hook_facts,
-    "memory.audit": partial(_report_stale, _audit),
-    "fact.list": partial(_report_stale, _list_stale),
-    "fact.revise": _revise,
-    "review.list": _list_review,
-    "review.decide": _decide_review,
-    "review.propose": _decide_review,
+# Each function takes the requests of the operations that declare its step.
+_STEPS: dict[RepositoryStep, Callable[..., Awaitable[Struct]]] = {
+    "facts": _read_facts,
+    "briefing": _recall,
+    "hook_facts": _select_hook_facts,
+    "audit": _audit,
+    "listing": _list,
+    "revision": _revise,
+    "review_queue": _list_review,
+    "review_decision": _decide_review,
 }

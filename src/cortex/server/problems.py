@@ -56,6 +56,8 @@ def encode_problem(error: CortexError, status: int | None = None) -> bytes:
     }
     if error.retry_after_ms is not None:
         problem["retry_after_ms"] = error.retry_after_ms
+    if error.reason is not None:
+        problem["reason"] = error.reason
     return msgspec.json.encode(problem)
 
 

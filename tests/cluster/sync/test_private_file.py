@@ -15,7 +15,6 @@ from cortex.backup.full_restore import restore_all
 from cortex.backup.restore_database import restore
 from cortex.base.progress import ignore_progress
 from cortex.dispatch.catalog import OPERATIONS
-from cortex.dispatch.routing import ROUTES
 from cortex.errors import Conflict, Forbidden, Invalid, NotFound
 from cortex.integrations.hooks import events, recall
 from cortex.ops.facts.write import NewFact
@@ -72,8 +71,7 @@ def test_every_operation_is_routed_or_known_to_be_shared() -> None:
     shared_only = {f"{group}.{name}" for group, names in SHARED_ONLY.items() for name in names.split()}
     naming = {one.name for one in OPERATIONS if {"id", "ids", "fact", "project"} & set(one.request.__struct_fields__)}
 
-    assert shared_only == {one.name for one in OPERATIONS if not one.reads_sources} - ROUTES.keys()
-    assert ROUTES.keys() <= {one.name for one in OPERATIONS}
+    assert {one.name for one in OPERATIONS if not (one.route or one.reads_sources)} == shared_only
     not_facts = {"key.revoke", "cluster.settle", "command.results"}  # their `id` is not a fact's
     refusing_private = {"team.read", "team.update"}  # they refuse `user`, the only private project
     assert not_facts | refusing_private | {"memory.candidates", "fact.dismissals"} == naming & shared_only

@@ -73,7 +73,7 @@ class ShowCommand(OperationCommand):
         try:
             return super().send(data, options)
         except NotFound as error:
-            is_unknown = error.message.startswith("no such fact")  # rather than forgotten
+            is_unknown = error.reason == "unknown_fact"  # rather than forgotten
             if not (is_unknown and is_partial_short_id(name) and (fact_id := _find_by_prefix(name, options))):
                 raise
         return super().send(data | {"id": fact_id}, options)

@@ -175,7 +175,7 @@ def _remove_many(operation: Operation, data: dict[str, object], options: Globals
 
 
 def _choose_removal(operation: Operation) -> _Removal:
-    return _RETRACT if operation.name.startswith("fact.retract") else _ERASE
+    return _RETRACT if operation.removes == "retract" else _ERASE
 
 
 def _can_prompt(options: Globals) -> bool:

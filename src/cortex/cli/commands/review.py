@@ -10,6 +10,7 @@ from cortex.cli import terminal
 from cortex.cli.click_classes import CommandLine, read_globals
 from cortex.cli.load_settings import load
 from cortex.errors import Conflict, Invalid
+from cortex.ops.review.model import DecideReview
 
 if TYPE_CHECKING:
     from cortex.ops.review.model import ListReview, ReviewOutcome
@@ -120,7 +121,7 @@ def _decide_kinds(settings: "Settings", request: "ListReview", action: str, *, y
     count = format_count(len(taken), "item")
     if taken and not yes and not (terminal.is_interactive() and terminal.confirm(f"Apply `{action}` to {count}?")):
         raise Conflict(f"nothing was decided: this would apply `{action}` to {count}", "pass --yes to confirm")
-    decisions = (decode(deciding.decide, {"items": ids, "action": action}) for ids in pages)
+    decisions = (cast("DecideReview", decode(deciding.decide, {"items": ids, "action": action})) for ids in pages)
     outcome = join_outcomes([call_operation(settings, decision) for decision in decisions])
     notes = [] if listed or queue.incomplete else ["There are no items of that kind to review."]
     notes += [f"Older facts were not examined: add --before={queue.older}"] if queue.older else []

@@ -1,5 +1,7 @@
 """`cortex revise`, which can also open an editor and move a fact to another project."""
 
+from typing import cast
+
 import click
 from msgspec import structs
 
@@ -87,7 +89,7 @@ class ReviseCommand(OperationCommand):
             if _read_latest(settings, str(data["id"])).project.lower() == project.lower():
                 return self.send(data, options)
         move = {"id": data["id"], "project": project, "if_revision": data.pop("if_revision", None)}
-        moved = call_operation(settings, decode(copying.move, move))
+        moved = call_operation(settings, cast("copying.MoveFact", decode(copying.move, move)))
         if not options.json:
             terminal.note(note_shared_user_fact(settings, moved))
             if moved.new_project:

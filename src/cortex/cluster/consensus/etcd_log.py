@@ -145,7 +145,7 @@ class EtcdLog:
         try:
             await self._etcd.call("/v3/kv/compaction", {"revision": revision})
         except EtcdError as error:
-            if "has been compacted" not in error.reason:
+            if "has been compacted" not in error.detail:
                 raise
 
     async def _write(self, position: OrderPosition, operations: list[_Operation]) -> None:

@@ -31,14 +31,14 @@ _Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
 class EtcdError(Unavailable):
-    """A failed etcd call. `reason` is etcd's own message or a description of the network error."""
+    """A failed etcd call. `detail` is etcd's own message or a description of the network error."""
 
-    def __init__(self, reason: str) -> None:
+    def __init__(self, detail: str) -> None:
         hint = "run `cortex cluster status` to see which members are reachable"
-        if "database space exceeded" in reason:
+        if "database space exceeded" in detail:
             hint = "etcd has raised its NOSPACE alarm: compact and defragment it, then run `etcdctl alarm disarm`"
-        super().__init__(f"etcd: {reason}", hint, 500)
-        self.reason = reason
+        super().__init__(f"etcd: {detail}", hint, 500)
+        self.detail = detail
 
 
 @dataclass(frozen=True)

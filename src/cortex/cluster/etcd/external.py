@@ -30,7 +30,7 @@ async def check_external(settings: Settings, endpoints: Sequence[str]) -> str:
             try:
                 version = (await members.read_status(etcd)).version
             except EtcdError as error:
-                failures.append(f"{endpoint}: {error.reason}")
+                failures.append(f"{endpoint}: {error.detail}")
             else:
                 program.check_version(version)
                 return version

@@ -5,7 +5,6 @@ import ssl
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Any
 
 from msgspec import Struct, structs
 
@@ -63,10 +62,6 @@ VOTE_SECONDS = 3
 # How often a process checks whether the syncing process has exited, so that it can take over.
 TAKE_OVER_SECONDS = 1
 
-# Reads of the votes log, which are forwarded to the hub.
-_HUB_READS = {"vote.read", "agent.list", "agent.show", "agent.history", "vote_ledger.history", "hub.verdicts"}
-# Changes to the votes log that only the hub's admin can make. On a device, they would reach no other node.
-_HUB_ONLY_PREFIXES = ("agent.", "policy.", "vote.resolve", "event.submit")
 # Errors caused by the vote itself, which a retry would not fix.
 _VOTE_REFUSALS = (Invalid, BadSignature, Forbidden, NotFound, Conflict)
 
@@ -210,18 +205,13 @@ class DeviceLoop(SyncLoop):
             more = page.more and page.cursor != cursor
             cursor = await database.read(VERDICT_CURSOR.read)
 
-    async def _run_once(self, ctx: Context, operation: Operation, request: Request[Any]) -> Struct:
+    async def _run_once(self, ctx: Context, operation: Operation, request: Request[Struct]) -> Struct:
         if operation.order == "gossip":
             await self._ensure_own_origin()
         if isinstance(request, RenameProject):
             await ctx.database.read(lambda tx: _check_rename(tx, ctx, request))
         is_vote = isinstance(request, CastVote | CastVotes)
-        if (
-            is_vote
-            or operation.name in _HUB_READS
-            or operation.name.startswith(_HUB_ONLY_PREFIXES)
-            or is_linearizable(request)
-        ):
+        if is_vote or operation.on_device != "run" or is_linearizable(request):
             info = await ctx.database.read(HUB_INFO.read)
             # If two nodes have each other as their hub, one of them must count the votes.
             if info is None or self._identity not in info.route:
@@ -229,13 +219,13 @@ class DeviceLoop(SyncLoop):
         return await operation.run(ctx, request)
 
     async def _run_through_hub(
-        self, ctx: Context, operation: Operation, request: Request[Any], info: HubInfo | None
+        self, ctx: Context, operation: Operation, request: Request[Struct], info: HubInfo | None
     ) -> Struct:
         if isinstance(request, CastVote):
             return (await self._cast_votes(ctx, [request], request.key, info))[0]
         if isinstance(request, CastVotes):
             return CountedVotes(votes=await self._cast_votes(ctx, request.votes, None, info))
-        if operation.name in _HUB_READS:
+        if operation.on_device == "ask_hub":
             return await self._ask_hub(ctx, request)
         usage = operation.cli[0].usage if operation.cli else operation.name
         raise Conflict(
@@ -244,7 +234,7 @@ class DeviceLoop(SyncLoop):
             f"{self._read_hub().url} {usage}`",
         )
 
-    async def _ask_hub(self, ctx: Context, request: Request[Any]) -> Struct:
+    async def _ask_hub(self, ctx: Context, request: Request[Struct]) -> Struct:
         if isinstance(request, ReadVotes):
             # Check access here, because the API key for the hub may cover projects that this caller cannot access.
             fact_id = await ctx.database.read(partial(lookup.resolve, name=request.id, reach=ctx.reach, forgotten=True))

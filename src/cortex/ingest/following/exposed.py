@@ -15,6 +15,7 @@ from msgspec import structs
 
 from cortex.base import times
 from cortex.base.plurals import format_count
+from cortex.base.request_base import Run
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Conflict, CortexError, Invalid, NotFound, Unavailable
 from cortex.importers.following import checkouts, sources
@@ -23,7 +24,7 @@ from cortex.ingest import privacy
 from cortex.ingest.following import document_copies, refresh
 from cortex.ingest.following.document_copies import History
 from cortex.ingest.imports.documents import EndDocuments, ImportedDocument, ImportedDocuments, list_all
-from cortex.ingest.imports.memory_access import MemoryAccess, RequestRunner
+from cortex.ingest.imports.memory_access import MemoryAccess
 from cortex.memory import change_order, lookup, projects
 from cortex.memory.model import Fact, RevisionContent
 from cortex.memory.state_records import LAST_SYNC
@@ -174,9 +175,7 @@ async def _is_used_elsewhere(access: MemoryAccess) -> bool:
     )
 
 
-async def forget_shared(
-    access: MemoryAccess, request: EndDocuments, project: str, on_server: RequestRunner | None
-) -> ImportedDocuments:
+async def forget_shared(access: MemoryAccess, request: EndDocuments, project: str, on_server: Run) -> ImportedDocuments:
     """Erase every version of the shared copies of documents. Unlike `forget`, this holds no text back from imports."""
     allowed = (await _list_exposed(access)).get(project, set())
     with suspend_following():
@@ -186,7 +185,6 @@ async def forget_shared(
                 raise Invalid(f"{name!r} is not a private document", "import its file with --private first")
         copies = await document_copies.read_histories(access, project, request.names, private=False)
         if access.local is None:
-            assert on_server is not None, "a memory is local or on a server"
             result = await _erase_on_server(on_server, structs.replace(request, project=project), copies)
             if not request.dry_run:
                 drop_names(access.settings, project, request.names)  # whatever remains is a teammate's
@@ -228,7 +226,7 @@ async def forget_uploaded(access: MemoryAccess, request: EndDocuments, project: 
 
 
 async def _erase_on_server(
-    on_server: RequestRunner, request: EndDocuments, copies: Mapping[str, list[History]]
+    on_server: Run, request: EndDocuments, copies: Mapping[str, list[History]]
 ) -> ImportedDocuments:
     if not copies:
         return _report_erased(request, str(request.project), copies)
@@ -248,9 +246,7 @@ async def _erase_on_server(
     return structs.replace(result, notes=notes)
 
 
-async def _erase_on_older_server(
-    on_server: RequestRunner, request: EndDocuments, copies: Mapping[str, list[History]]
-) -> None:
+async def _erase_on_older_server(on_server: Run, request: EndDocuments, copies: Mapping[str, list[History]]) -> None:
     for name, facts in copies.items():
         if len({history[0].actor for history in facts}) > 1 and not name.startswith(add_owner("")):
             raise Conflict(

@@ -47,6 +47,7 @@ class CountImports(Request[ImportCounts], frozen=True, kw_only=True):
     method="count_imports",
     http=("POST /v1/documents/imports",),
     confined=True,
+    route="ops.private.routes:route_by_project",
 )
 async def count_imports(ctx: Context, request: CountImports) -> ImportCounts:
     """Count the revisions that imports wrote to documents. Cortex calls this for followed files."""

@@ -1,7 +1,7 @@
 """Marks the facts of followed files that could not be brought up to date. Hooks import this module."""
 
 from collections.abc import Collection, Sequence
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from msgspec import Struct, structs
 
@@ -13,6 +13,9 @@ from cortex.importers.following.stamps import Stamps
 from cortex.memory.model import DIFFERS_FROM_FILE, NOT_IN_CLONE, POSSIBLY_OUTDATED, TEAM_META_KEY, Fact
 from cortex.memory.team import TEAM_FOLDER, compute_sum, normalize_text
 from cortex.settings import Settings
+
+if TYPE_CHECKING:
+    from cortex.memory.recall.briefings import Briefing
 
 UNFINISHED_NOTE = "some followed files changed and are not imported yet, so their facts may be outdated"
 FAILED_NOTE = "some followed files cannot be imported, so their facts may be outdated; `cortex document list` says why"
@@ -72,7 +75,7 @@ class OutdatedFiles(Struct):
             return structs.replace(value, **{name: self.mark_facts(one) for name, one in structs.asdict(value).items()})
         return value
 
-    def mark_briefing(self, briefing: Any, *, has_query: bool) -> Any:
+    def mark_briefing(self, briefing: "Briefing", *, has_query: bool) -> "Briefing":
         """Write a briefing again, since the marks and notes count towards its token budget."""
         from cortex.memory.recall import briefings  # other reads do not need them
 

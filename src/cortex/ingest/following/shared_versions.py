@@ -10,6 +10,7 @@ from pathlib import Path
 from msgspec import structs
 
 from cortex.base import times
+from cortex.base.request_base import Run
 from cortex.db.connect import query_value
 from cortex.errors import NotFound, Unavailable
 from cortex.importers.following import checkouts, sources
@@ -19,7 +20,7 @@ from cortex.ingest.following.import_counts import CountImports
 from cortex.ingest.imports import documents
 from cortex.ingest.imports.documents import ImportedDocument
 from cortex.ingest.imports.import_request import ImportFiles
-from cortex.ingest.imports.memory_access import MemoryAccess, RequestRunner
+from cortex.ingest.imports.memory_access import MemoryAccess
 from cortex.settings import project_detection
 
 # The number of a file's earlier versions in git that are compared with the memory.
@@ -43,7 +44,7 @@ async def has_other_checkouts(access: MemoryAccess, source: FollowedSource) -> b
     return await access.local.database.read(lambda tx: query_value(tx, _HAS_KEY_USERS) is not None)
 
 
-async def read_documents(call: RequestRunner, project: str | None) -> dict[str, ImportedDocument]:
+async def read_documents(call: Run, project: str | None) -> dict[str, ImportedDocument]:
     return {document.name: document for document in await documents.list_all(call, project) if not document.private}
 
 
@@ -68,7 +69,7 @@ def is_last_importer(file: FollowedFile | None, imports: tuple[int, str] | None)
 
 
 async def find_outdated(
-    call: RequestRunner,
+    call: Run,
     request: ImportFiles,
     files: Sequence[SourceFile],
     versions: Mapping[str, str],
@@ -89,7 +90,7 @@ async def find_outdated(
 
 
 async def _is_newer(
-    call: RequestRunner, request: ImportFiles, file: SourceFile, stored: ImportedDocument | None, revision: str
+    call: Run, request: ImportFiles, file: SourceFile, stored: ImportedDocument | None, revision: str
 ) -> bool:
     async def matches_memory(path: Path) -> bool:
         changes = {"paths": [str(path)], "name": file.name, "format": file.format, "dry_run": True, "end_missing": True}

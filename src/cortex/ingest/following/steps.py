@@ -6,46 +6,53 @@ Searches pass through this module, so it imports the rest of the package only wh
 import asyncio
 from collections.abc import Awaitable, Callable, Collection
 from contextlib import suppress
-from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, TypeVar, cast
 
-from msgspec import structs
+from msgspec import Struct, structs
 
+from cortex.base.request_base import Request, get_project, has_project, spans_all_projects
 from cortex.base.system.invocation import make_absolute
 from cortex.errors import CortexError, Invalid, Unavailable
 from cortex.importers.following import check, sources
 from cortex.importers.following.sources import FollowedSource
 from cortex.ingest.following.outdated import UNFINISHED_NOTE, OutdatedFiles, find_outdated
+from cortex.ops.calls import OperationCall, add_notes
 from cortex.ops.consistency import suspend_following
-from cortex.ops.context import Caller, Context
-from cortex.settings import Settings
+from cortex.ops.operation import FollowingStep
 from cortex.settings.project_detection import USER, check_name
 
 if TYPE_CHECKING:
-    from cortex.ingest.imports.memory_access import MemoryAccess, RequestRunner
+    from cortex.ingest.imports.documents import EndDocuments, ImportedDocuments, ListDocuments
+    from cortex.ingest.imports.import_request import ImportFiles, ImportReport
+    from cortex.ingest.imports.memory_access import MemoryAccess
+    from cortex.memory.recall.briefings import Briefing
+    from cortex.ops.facts.audit import AuditFacts, AuditReport
+    from cortex.ops.facts.forget_many import DeleteProject, ForgottenFacts
+    from cortex.ops.facts.projects import ProjectSummary, RenameProject
+    from cortex.ops.node.doctor import Diagnose, Diagnosis
+    from cortex.ops.search.recall import Recall
+
+R = TypeVar("R", bound=Struct)
 
 # A read waits this long for changed files to be imported. The next one continues the import.
 REFRESH_SECONDS = 10
 
 
-@dataclass(frozen=True)
 class FollowedCall:
-    """A permitted and valid call. `proceed` runs a request for its operation, and `call` runs any other."""
+    """A call of the pipeline, with the lookups that these steps share."""
 
-    settings: Settings
-    caller: Caller
-    proceed: Callable[[Any], Awaitable[Any]]
-    call: "RequestRunner"
-    local: Context | None = None
-    # In a client, this sends a request to the server without involving the private database.
-    on_server: "RequestRunner | None" = None
+    def __init__(self, call: OperationCall) -> None:
+        self.backend = call.backend
+        self.settings = call.backend.settings
+        self.caller = call.backend.caller
+        self.proceed = call.proceed
 
     @property
     def access(self) -> "MemoryAccess":
         from cortex.ingest.imports.memory_access import MemoryAccess
 
-        return MemoryAccess(self.settings, self.call, self.local)
+        return MemoryAccess(self.settings, self.backend.call, self.backend.local)
 
     @property
     def folder(self) -> Path | None:
@@ -57,18 +64,19 @@ class FollowedCall:
         except OSError:  # the working directory was deleted
             return None
 
-    def name_project(self, request: Any) -> str:
-        return self.caller.project if request.project is None else check_name(request.project)
+    def name_project(self, request: Struct) -> str:
+        project = get_project(request)
+        return self.caller.project if project is None else check_name(project)
 
-    def list_projects(self, request: Any) -> tuple[str, str] | None:
+    def list_projects(self, request: Struct) -> tuple[str, str] | None:
         """Return the projects that a request reads, or None if it may read any."""
-        if getattr(request, "all_projects", False) or not hasattr(request, "project"):
+        if spans_all_projects(request) or not has_project(request):
             return None
         return self.name_project(request), USER
 
 
-async def run_steps(call: FollowedCall, operation: str, request: Any) -> Any:
-    return await _STEPS.get(operation, _read_facts)(call, request)
+def run_step(call: OperationCall, step: FollowingStep, request: Request[R]) -> Awaitable[R]:
+    return cast("Awaitable[R]", _STEPS[step](FollowedCall(call), request))
 
 
 async def _refresh(
@@ -94,17 +102,15 @@ async def _refresh(
     return found
 
 
-async def _read_facts(call: FollowedCall, request: Any) -> Any:
+async def _read_facts(call: FollowedCall, request: Request[R]) -> R:
     is_prompt_hook = getattr(request, "prompt", None) is not None
     found = await _refresh(call, call.list_projects(request), may_wait=not is_prompt_hook)
     with suspend_following():  # an operation may consist of many reads
-        result = found.mark_facts(await call.proceed(request))
-    if not (found.notes and hasattr(result, "notes")):
-        return result
-    return structs.replace(result, notes=list(dict.fromkeys((*result.notes, *found.notes))))
+        result: R = found.mark_facts(await call.proceed(request))
+    return add_notes(result, found.notes)
 
 
-async def _recall(call: FollowedCall, request: Any) -> Any:
+async def _recall(call: FollowedCall, request: "Recall") -> "Briefing":
     # A server cannot tell a start hook from its other clients.
     found = await _refresh(call, call.list_projects(request), is_for_hook=call.caller.face == "rest")
     briefing = await call.proceed(request)
@@ -113,14 +119,14 @@ async def _recall(call: FollowedCall, request: Any) -> Any:
     return found.mark_briefing(briefing, has_query=bool((request.query or "").strip()))
 
 
-async def _forget(call: FollowedCall, request: Any) -> Any:
+async def _forget(call: FollowedCall, request: Request[R]) -> R:
     result = await call.proceed(request)
     with suppress(Unavailable):  # `doctor` reports a damaged list
         await asyncio.to_thread(sources.erase_team_problems, call.settings)
     return result
 
 
-async def _list_documents(call: FollowedCall, request: Any) -> Any:
+async def _list_documents(call: FollowedCall, request: "ListDocuments") -> "ImportedDocuments":
     from cortex.ingest.following import listing
 
     await _refresh(call, (call.name_project(request), USER))
@@ -130,7 +136,7 @@ async def _list_documents(call: FollowedCall, request: Any) -> Any:
     return structs.replace(result, documents=listed, followed=paths if call.caller.grant.key is None else [])
 
 
-async def _diagnose(call: FollowedCall, request: Any) -> Any:
+async def _diagnose(call: FollowedCall, request: "Diagnose") -> "Diagnosis":
     from cortex.ingest.following import exposed, listing
 
     if call.caller.grant.key is not None:
@@ -143,7 +149,7 @@ async def _diagnose(call: FollowedCall, request: Any) -> Any:
     return structs.replace(result, ok=result.ok and all(each.ok for each in added), checks=[*result.checks, *added])
 
 
-async def _audit(call: FollowedCall, request: Any) -> Any:
+async def _audit(call: FollowedCall, request: "AuditFacts") -> "AuditReport":
     result = await _read_facts(call, request)
     if request.paths or (request.kinds and "stale" not in request.kinds):
         return result
@@ -161,7 +167,7 @@ async def _find_changed_files(call: FollowedCall, project: str) -> list[str]:
     return changed
 
 
-async def _import(call: FollowedCall, request: Any) -> Any:
+async def _import(call: FollowedCall, request: "ImportFiles") -> "ImportReport":
     if request.follow and (call.folder is None or call.caller.face in {"rest", "dashboard"}):
         raise Invalid("a server cannot follow a client's files", "run `cortex import --follow` where the files are")
     if request.follow and not request.dry_run:
@@ -180,13 +186,15 @@ async def _import(call: FollowedCall, request: Any) -> Any:
     return result
 
 
-async def _end_documents(call: FollowedCall, request: Any) -> Any:
+async def _end_documents(call: FollowedCall, request: "EndDocuments") -> "ImportedDocuments":
     if request.forget_shared:
         from cortex.ingest.following import exposed
 
         if call.caller.grant.key is not None:
             return await exposed.forget_uploaded(call.access, request, call.name_project(request))
-        return await exposed.forget_shared(call.access, request, call.name_project(request), call.on_server)
+        return await exposed.forget_shared(
+            call.access, request, call.name_project(request), call.backend.send_unchanged
+        )
     if request.missing:
         return await call.proceed(request)
     from cortex.ingest.following import stopping
@@ -196,7 +204,7 @@ async def _end_documents(call: FollowedCall, request: Any) -> Any:
     return await stopping.end_followed(call.settings, request, project, call.folder, call.proceed)
 
 
-async def _rename_project(call: FollowedCall, request: Any) -> Any:
+async def _rename_project(call: FollowedCall, request: "RenameProject") -> "ProjectSummary":
     result = await call.proceed(request)
     old = check_name(request.old)
 
@@ -207,7 +215,7 @@ async def _rename_project(call: FollowedCall, request: Any) -> Any:
     return result
 
 
-async def _delete_project(call: FollowedCall, request: Any) -> Any:
+async def _delete_project(call: FollowedCall, request: "DeleteProject") -> "ForgottenFacts":
     result = await call.proceed(request)
     name = check_name(request.name)
     if result.state != "preview":
@@ -217,17 +225,16 @@ async def _delete_project(call: FollowedCall, request: Any) -> Any:
     return result
 
 
-# Any other operation that arrives here reads facts.
-_STEPS: dict[str, Callable[[FollowedCall, Any], Awaitable[Any]]] = {
-    "memory.recall": _recall,
-    "fact.forget": _forget,
-    "fact.forget_many": _forget,
-    "fact.forget_tagged": _forget,
-    "memory.audit": _audit,
-    "node.doctor": _diagnose,
-    "transfer.import": _import,
-    "transfer.documents": _list_documents,
-    "transfer.end_documents": _end_documents,
-    "project.rename": _rename_project,
-    "project.delete": _delete_project,
+# Each function takes the requests of the operations that declare its step.
+_STEPS: dict[FollowingStep, Callable[..., Awaitable[Struct]]] = {
+    "facts": _read_facts,
+    "briefing": _recall,
+    "audit": _audit,
+    "doctor": _diagnose,
+    "import": _import,
+    "list_documents": _list_documents,
+    "end_documents": _end_documents,
+    "erasure": _forget,
+    "rename_project": _rename_project,
+    "delete_project": _delete_project,
 }

@@ -69,6 +69,9 @@ class ListDocuments(Request[ImportedDocuments], frozen=True, kw_only=True):
     cli=(Cli("document list"),),
     http=("GET /v1/documents",),
     confined=True,
+    route="ingest.imports.private_documents:list_documents",
+    follows_renames=True,
+    following="list_documents",
 )
 async def list_documents(ctx: Context, request: ListDocuments) -> ImportedDocuments:
     """List the documents imported into a project, and the paths that are followed."""
@@ -129,6 +132,9 @@ class EndDocuments(Request[ImportedDocuments], frozen=True, kw_only=True):
         if self.keep_facts and self.missing:
             raise Invalid("`keep_facts` and `missing` cannot be combined", "pass only one of them")
 
+    def needs_following(self) -> bool:
+        return self.forget_shared
+
 
 def make_unfollowed_error(name: str) -> NotFound:
     return NotFound(f"{name!r} is not followed in this project", "`cortex document list` shows what is followed")
@@ -144,6 +150,9 @@ def make_unfollowed_error(name: str) -> NotFound:
     cli=(Cli("document end NAMES..."),),
     http=("POST /v1/documents/end",),
     confined=True,
+    route="ingest.imports.private_documents:end_documents",
+    following="end_documents",
+    on_client="end_documents",
 )
 async def end_documents(ctx: Context, request: EndDocuments) -> ImportedDocuments:
     """Mark the facts from imported documents as no longer true, and stop following them.

@@ -41,6 +41,10 @@ _IS_KNOWN = (
     confined=True,
     heavy=True,
     growing=True,
+    route="ingest.imports.private_documents:import_files",
+    following="import",
+    on_client="import",
+    waits_for="hub",
 )
 async def import_files(ctx: Context, request: ImportFiles) -> ImportReport:
     """Import facts from files, folders and zip archives.

@@ -186,3 +186,6 @@ class ImportFiles(Request[ImportReport], frozen=True, kw_only=True):
         options = {name: getattr(self, name) for name in ReadOptions.__struct_fields__}
         options.update({name: tuple(value) for name, value in options.items() if isinstance(value, list)})
         return ReadOptions(**options)
+
+    def needs_following(self) -> bool:
+        return self.follow

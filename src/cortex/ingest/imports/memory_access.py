@@ -1,32 +1,20 @@
 """The interface through which followed files are imported, into a local database or a server."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Callable, Mapping
 from contextvars import ContextVar
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Protocol, TypeVar
 
-from msgspec import Struct
-
+from cortex.base.request_base import Run
 from cortex.ingest import privacy
 from cortex.ingest.imports.blaming import BlamingTarget
 from cortex.ingest.imports.import_request import ImportFiles, ImportReport
 from cortex.ingest.imports.import_screening import ScreenedTarget
 from cortex.ingest.imports.import_sources import ImportTarget, import_sources
 from cortex.ops.context import Context
-from cortex.ops.operation import Request
 from cortex.settings import Settings
 from cortex.settings.document_naming import NamingContext
-
-R = TypeVar("R", bound=Struct)
-
-
-class RequestRunner(Protocol):
-    """A function that runs any request and returns its response."""
-
-    def __call__(self, request: Request[R], /) -> Awaitable[R]:
-        """Run the request."""
 
 
 @dataclass(frozen=True)
@@ -34,7 +22,7 @@ class MemoryAccess:
     """A memory, as its owner on this machine uses it. `local` is None if the memory is on a server."""
 
     settings: Settings
-    call: RequestRunner
+    call: Run
     local: Context | None = None
 
 

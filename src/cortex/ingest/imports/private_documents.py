@@ -1,9 +1,28 @@
-"""The routes that list and end the documents of both the shared and the private database."""
+"""The routes that import, list and end the documents of both the shared and the private database."""
 
 from msgspec import structs
 
+from cortex.errors import Invalid
 from cortex.ingest.imports.documents import EndDocuments, ImportedDocument, ImportedDocuments, ListDocuments, list_all
+from cortex.ingest.imports.import_request import ImportFiles, ImportReport
 from cortex.ops.private.files import BothFiles
+from cortex.ops.private.routes import route_by_project
+
+
+async def import_files(both: BothFiles, request: ImportFiles) -> ImportReport:
+    if request.private:
+        if both.is_remote and not request.dry_run:
+            from cortex.ops.private.forgetting import check_shares  # imported late for fast start-up
+
+            await check_shares(both.ctx, both.shared)
+        return await both.private(request)
+    if request.all_projects and both.is_remote and both.keeps_user:
+        # The server reads the files, so `user` facts in them could not be kept private.
+        raise Invalid(
+            "cannot import all projects into a server: the files may contain private `user` facts",
+            "export and import one project at a time, or import on the server's machine",
+        )
+    return await route_by_project(both, request)
 
 
 async def list_documents(both: BothFiles, request: ListDocuments) -> ImportedDocuments:
@@ -12,9 +31,8 @@ async def list_documents(both: BothFiles, request: ListDocuments) -> ImportedDoc
     The cursor is always a shared name, so that a server never learns a private one.
     """
     if both.is_only_private(request):
-        own: ImportedDocuments = await both.private(request)
-        return own
-    page: ImportedDocuments = await both.shared(request)
+        return await both.private(request)
+    page = await both.shared(request)
     private = [
         each
         for each in await list_all(both.private, request.project)
@@ -26,8 +44,7 @@ async def list_documents(both: BothFiles, request: ListDocuments) -> ImportedDoc
 async def end_documents(both: BothFiles, request: EndDocuments) -> ImportedDocuments:
     """End each document where it is. If both databases have a name, it means the private document."""
     if request.private or both.is_only_private(request):
-        result: ImportedDocuments = await both.private(request)
-        return result
+        return await both.private(request)
     if request.private is None:
         private = {each.name for each in await list_all(both.private, request.project)}
     else:

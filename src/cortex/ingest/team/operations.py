@@ -21,11 +21,13 @@ from cortex.ingest.team.planning import TeamPlan
 from cortex.ledger.chain import LogAppender
 from cortex.memory import captured, lookup, team
 from cortex.memory.changes import facts
+from cortex.memory.state_records import MODEL_MARKS
 from cortex.memory.time_view import compute_effective_now
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.journal import Command
 from cortex.ops.operation import Order, operation
+from cortex.ops.private.files import BothFiles
 from cortex.settings.project_detection import USER
 
 
@@ -71,7 +73,15 @@ class TeamFilesRead(Command[None], frozen=True, kw_only=True, tag="team_files_re
         team.write_version(log, self.project, self.after.repository, encoded)
 
 
-@operation("team.read", effect="read", order="local", method="team_memory", http=("GET /v1/team",), confined=True)
+@operation(
+    "team.read",
+    effect="read",
+    order="local",
+    method="team_memory",
+    http=("GET /v1/team",),
+    confined=True,
+    following="none",
+)
 async def read_team_memory(ctx: Context, request: ReadTeamMemory) -> TeamMemory:
     """Show which facts were shared through git, and which commits were read."""
     project = fields.project_name(ctx, request.project)
@@ -101,6 +111,7 @@ async def read_team_memory(ctx: Context, request: ReadTeamMemory) -> TeamMemory:
     method="link_team_files",
     http=("POST /v1/team/links",),
     confined=True,
+    route="ingest.team.operations:route_links",
 )
 async def link_team_files(ctx: Context, request: LinkTeamFiles) -> TeamMemory:
     """Record that facts were written to team files, so that they follow those files. `cortex share` calls this."""
@@ -125,6 +136,7 @@ async def link_team_files(ctx: Context, request: LinkTeamFiles) -> TeamMemory:
     http=("POST /v1/team/update",),
     confined=True,
     growing=True,
+    waits_for="hub",
 )
 async def update_team_memory(ctx: Context, request: UpdateTeamMemory) -> TeamUpdate:
     """Store, revise and end facts to match the team files of a commit. Cortex calls this for a followed clone."""
@@ -178,3 +190,16 @@ def _make_race_error() -> RevisionConflict:
 
 
 OPERATIONS = (read_team_memory, link_team_files, update_team_memory)
+
+
+async def route_links(both: BothFiles, request: LinkTeamFiles) -> TeamMemory:
+    """Drop a model's marks from facts that go into the team's files. A server's facts do not show that they did."""
+    linked = await both.shared(request)
+
+    def drop_marks(tx: Tx) -> None:
+        for link in request.links:
+            MODEL_MARKS.delete(tx, link.fact)
+
+    if both.is_remote:
+        await both.ctx.database.write(drop_marks)
+    return linked

@@ -52,7 +52,7 @@ async def _call_if_supported(connection: AdapterConnection, request: Request[R])
     try:
         return await connection.call(request)
     except Unavailable as error:
-        if "does not support item." not in error.message:
+        if error.reason != "unsupported_operation":
             raise
         return None
 

@@ -139,7 +139,7 @@ def erase(tx: Tx, log: LogAppender, fact_id: str, *, clears_caches: bool = True)
     """
     row = tx.execute("SELECT project_id, erased_at FROM fact WHERE id = ?", (fact_id,)).fetchone()
     if row is None or row[1] is not None:
-        raise NotFound(f"no such fact: {fact_id}", "it may have been forgotten already")
+        raise NotFound(f"no such fact: {fact_id}", "it may have been forgotten already", reason="unknown_fact")
     revisions = [r[0] for r in tx.execute("SELECT id FROM revision WHERE fact_id = ?", (fact_id,))]
     for number in revisions:
         derived_data.remove_revision(tx, number)
@@ -172,7 +172,7 @@ def _read_current(tx: Tx, fact_id: str, if_revision: int | None) -> tuple[int, i
         (fact_id,),
     ).fetchone()
     if row is None:
-        raise NotFound(f"no such fact: {fact_id}", "it may have been forgotten")
+        raise NotFound(f"no such fact: {fact_id}", "it may have been forgotten", reason="unknown_fact")
     row_id, number, rev, project_id, retired_at = row
     if if_revision is not None and if_revision != number:
         raise RevisionConflict(

@@ -22,6 +22,7 @@ from cortex.ops.operation import Cli, Operation, operation
     cli=(Cli("activity [SESSION]"),),
     http=("GET /v1/activity",),
     confined=True,
+    on_client="activity",
 )
 async def list_activity(ctx: Context, request: ListActivity) -> Activity:
     """Show which facts your agents received.

@@ -23,6 +23,7 @@ TOLD_CHARS_MAX = limits.RECALL_FACT_CHARS
     positional=("revisions",),
     http=("POST /v1/activity/facts",),
     confined=True,
+    route="ops.private.routes:look_up_shown_facts",
     example={"revisions": [{"id": "019b7a3c-52e1-7d40-9a6b-1c0e4f3a9c2e", "revision": 1}]},
 )
 async def look_up_told_facts(ctx: Context, request: LookUpToldFacts) -> ToldFacts:

@@ -49,6 +49,7 @@ class ShowAdmin(Request[AdminStatus], frozen=True, kw_only=True):
     cli=(Cli("admin show"),),
     http=("GET /v1/vote-ledger/admin",),
     scope="admin",
+    following="none",
 )
 async def show(ctx: Context, request: ShowAdmin) -> AdminStatus:
     """Show the admin key's file and status.

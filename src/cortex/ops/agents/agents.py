@@ -57,6 +57,8 @@ class AddAgent(Request[AgentChange], frozen=True, kw_only=True):
     cli=(Cli("agent add NAME"),),
     http=("POST /v1/agents",),
     scope="admin",
+    on_client="signing",
+    on_device="refuse",
 )
 async def add(ctx: Context, request: AddAgent) -> AgentChange:
     """Register an agent with its own signing key.
@@ -174,6 +176,8 @@ class ListAgents(Request[AgentList], frozen=True, kw_only=True):
     mcp=Tool("trust", title="List the agents that vote"),
     http=("GET /v1/agents",),
     confined=True,
+    following="none",
+    on_device="ask_hub",
 )
 async def list_agents(ctx: Context, request: ListAgents) -> AgentList:
     """List agents with their trust, reputation and vote weight."""
@@ -267,6 +271,8 @@ class ShowAgent(Request[AgentView], frozen=True, kw_only=True):
     cli=(Cli("agent show NAME"),),
     mcp=Tool("trust", title="Show one agent and its keys"),
     http=("GET /v1/agents/{name}",),
+    following="none",
+    on_device="ask_hub",
 )
 async def show(ctx: Context, request: ShowAgent) -> AgentView:
     """Show an agent's reputation, all its keys, and the log it signs for."""

@@ -31,6 +31,8 @@ class ReadAgentHistory(Request[AgentHistory], frozen=True, kw_only=True):
     order="local",
     method="agent_history",
     http=("GET /v1/agents/{name}/history",),
+    following="none",
+    on_device="ask_hub",
 )
 async def history(ctx: Context, request: ReadAgentHistory) -> AgentHistory:
     """Show an agent's reputation by day: gains, losses, decay and changes of trust."""

@@ -55,6 +55,8 @@ class AddAgentKey(Request[AgentChange], frozen=True, kw_only=True):
     cli=(Cli("agent key NAME"),),
     http=("POST /v1/agents/{name}/keys",),
     scope="admin",
+    on_client="signing",
+    on_device="refuse",
 )
 async def add_key(ctx: Context, request: AddAgentKey) -> AgentChange:
     """Add another signing key to an agent.
@@ -142,6 +144,8 @@ class RotateAgentKey(Request[AgentChange], frozen=True, kw_only=True):
     cli=(Cli("agent rotate NAME"),),
     http=("POST /v1/agents/{name}/rotate",),
     scope="admin",
+    on_client="signing",
+    on_device="refuse",
 )
 async def rotate(ctx: Context, request: RotateAgentKey) -> AgentChange:
     """Replace an agent's signing key with a new one.

@@ -200,6 +200,7 @@ class TrustAgent(Request[AgentChange], frozen=True, kw_only=True):
     cli=(Cli("agent trust NAME LEVEL"),),
     http=("POST /v1/agents/{name}/trust",),
     scope="admin",
+    on_device="refuse",
 )
 async def trust(ctx: Context, request: TrustAgent) -> AgentChange:
     """Set an agent's trust level, using the admin key.
@@ -236,6 +237,7 @@ class RevokeAgent(Request[AgentChange], frozen=True, kw_only=True):
     cli=(Cli("agent revoke NAME"),),
     http=("POST /v1/agents/{name}/revoke",),
     scope="admin",
+    on_device="refuse",
 )
 async def revoke(ctx: Context, request: RevokeAgent) -> AgentChange:
     """Revoke an agent or one of its keys, using the admin key.

@@ -3,14 +3,15 @@
 from dataclasses import dataclass
 from functools import cache
 from itertools import starmap
-from typing import Any
+from typing import Any, cast
 from urllib.parse import quote
 
 import msgspec
 from msgspec import Struct, structs
 
-from cortex.errors import BY_KIND, CortexError, Invalid, Unavailable
+from cortex.errors import BY_KIND, CortexError, Invalid, Reason, Unavailable
 from cortex.ops import file_fields
+from cortex.ops.client import older_errors
 from cortex.ops.operation import Operation, encode_custom
 
 # A longer filter goes in a body. A short one keeps the usual route, where an older server names the unknown field.
@@ -92,14 +93,16 @@ def decode_error(body: bytes, place: str) -> CortexError:
     """Decode a server's error response. For a non-Cortex error, return an Unavailable that names `place`."""
     try:
         problem = msgspec.json.decode(body, type=Problem)
-        if problem.kind == Invalid.kind and " has no field '" in problem.detail:  # the client has validated the request
-            return Invalid(problem.detail, f"{place} runs an older Cortex: upgrade it, or leave the field out")
-        return BY_KIND[problem.kind](problem.detail, problem.hint, problem.retry_after_ms)
+        error = BY_KIND[problem.kind](problem.detail, problem.hint, problem.retry_after_ms)
     except (msgspec.DecodeError, UnicodeDecodeError, KeyError):
         return Unavailable(
             f"unexpected response from {place}: it is not a Cortex server of this version",
             "check what runs at that address",
         )
+    error.reason = cast("Reason | None", problem.reason) or older_errors.infer_reason(problem.detail)
+    if older_errors.rejects_any_field(error):  # the client has validated the request
+        error.hint = f"{place} runs an older Cortex: upgrade it, or leave the field out"
+    return error
 
 
 class Problem(Struct):
@@ -107,3 +110,4 @@ class Problem(Struct):
     detail: str
     hint: str = ""
     retry_after_ms: int | None = None
+    reason: str | None = None  # a newer server may have more codes

@@ -49,6 +49,7 @@ class CheckCluster(Request[ClusterCheck], frozen=True, kw_only=True):
     cli=(Cli("cluster check"),),
     http=("GET /v1/cluster/check",),
     slow=True,
+    following="none",
 )
 async def check_cluster(ctx: Context, request: CheckCluster) -> ClusterCheck:
     """Sync, then compare all facts with the other members or the hub."""

@@ -75,6 +75,7 @@ class ListConflicts(Request[ConflictList], frozen=True, kw_only=True):
     cli=(Cli("cluster conflicts"),),
     http=("GET /v1/cluster/conflicts",),
     confined=True,
+    following="none",
 )
 async def list_conflicts(ctx: Context, request: ListConflicts) -> ConflictList:
     """List facts that two nodes or devices changed concurrently, with both texts."""

@@ -28,6 +28,7 @@ class ListClusterNodes(Request[ClusterNodes], frozen=True, kw_only=True):
     method="cluster_status",
     cli=(Cli("cluster status"),),
     http=("GET /v1/cluster/status",),
+    following="none",
 )
 async def show_status(ctx: Context, request: ReadClusterStatus) -> ClusterStatus:
     """Show the cluster's members, leader and lag, and whether votes work."""
@@ -45,6 +46,7 @@ async def show_status(ctx: Context, request: ReadClusterStatus) -> ClusterStatus
     method="cluster_nodes",
     cli=(Cli("cluster nodes"),),
     http=("GET /v1/cluster/nodes",),
+    following="none",
 )
 async def list_nodes(ctx: Context, request: ListClusterNodes) -> ClusterNodes:
     """List the cluster's members with role, region and lag."""

@@ -156,6 +156,7 @@ def _format_anchored(result: AnchoredFacts) -> Iterator[str]:
     http=("GET /v1/code/facts",),
     confined=True,
     slow=True,
+    route="ops.private.routes:route_by_project",
     output=Output(text=_format_anchored),
 )
 async def list_anchored_facts(ctx: Context, request: ListAnchoredFacts) -> AnchoredFacts:

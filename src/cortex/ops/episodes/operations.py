@@ -39,6 +39,8 @@ from cortex.ops.operation import Cli, Output, Tool, operation
     http=("POST /v1/episodes",),
     confined=True,
     growing=True,
+    route="ops.private.routes:record_episode",
+    labels="new",
     output=Output(text=messages.format_recorded),
 )
 async def record_episode(ctx: Context, request: messages.RecordEpisode) -> messages.RecordedEpisode:
@@ -88,6 +90,7 @@ async def store_episode(ctx: Context, request: messages.RecordEpisode, basis: Ou
     mcp=Tool("all", "List episodes"),
     http=("GET /v1/episodes",),
     confined=True,
+    route="ops.private.listing:list_episodes",
     output=Output(text=messages.format_episodes),
 )
 async def list_episodes(ctx: Context, request: messages.ListEpisodes) -> messages.EpisodeList:
@@ -112,6 +115,7 @@ async def list_episodes(ctx: Context, request: messages.ListEpisodes) -> message
     mcp=Tool("all", "List patterns"),
     http=("GET /v1/patterns",),
     confined=True,
+    route="ops.private.listing:list_patterns",
     output=Output(text=messages.format_patterns),
 )
 async def list_patterns(ctx: Context, request: messages.ListPatterns) -> messages.PatternList:
@@ -136,6 +140,7 @@ async def list_patterns(ctx: Context, request: messages.ListPatterns) -> message
     http=("POST /v1/patterns/draw",),
     confined=True,
     growing=True,
+    route="ops.private.listing:list_patterns",
     output=Output(text=messages.format_patterns),
 )
 async def draw_patterns(ctx: Context, request: messages.DrawPatterns) -> messages.PatternList:

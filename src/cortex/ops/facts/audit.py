@@ -148,6 +148,9 @@ class AuditFacts(Request[AuditReport], frozen=True, kw_only=True):
         """Return "unused" when auditing files, which needs no database."""
         return "unused" if self.paths else usual
 
+    def needs_following(self) -> bool:
+        return True  # it also checks imported files that are not followed
+
 
 @operation(
     "memory.audit",
@@ -160,6 +163,8 @@ class AuditFacts(Request[AuditReport], frozen=True, kw_only=True):
     confined=True,
     heavy=True,
     reads_sources=True,
+    repository="audit",
+    following="audit",
 )
 async def audit(ctx: Context, request: AuditFacts) -> AuditReport:
     """Find secrets, contradictions, duplicates and other clutter.

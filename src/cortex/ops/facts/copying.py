@@ -155,6 +155,8 @@ class UnretractFact(Request[StoredFact], frozen=True, kw_only=True):
     http=("POST /v1/facts/{id}/unretract",),
     confined=True,
     growing=True,
+    route="ops.private.writing:unretract",
+    shared_ids="report",
 )
 async def unretract(ctx: Context, request: UnretractFact) -> StoredFact:
     """Bring back a retracted fact.
@@ -182,6 +184,8 @@ class MoveFact(Request[StoredFact], frozen=True, kw_only=True):
     http=("POST /v1/facts/{id}/move",),
     confined=True,
     growing=True,
+    route="ops.private.writing:move",
+    shared_ids="report",
     example={"id": "4f3a9c2e", "project": "billing"},
 )
 async def move(ctx: Context, request: MoveFact) -> StoredFact:

@@ -44,6 +44,7 @@ class CountDays(Request[DayCounts], frozen=True, kw_only=True):
     method="days",
     http=("GET /v1/days",),
     confined=True,
+    route="ops.private.routes:route_by_project",
 )
 async def count_days(ctx: Context, request: CountDays) -> DayCounts:
     """Count facts by the day on which they became valid.

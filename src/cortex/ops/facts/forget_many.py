@@ -66,6 +66,10 @@ class ForgetTagged(Request[ForgottenFacts], frozen=True, kw_only=True):
     method="forget_tagged",
     cli=(Cli("forget-tagged TAGS..."),),
     http=("POST /v1/forget-tagged",),
+    removes="erase",
+    route="dispatch.erasing:forget_many",
+    following="erasure",
+    on_client="erasure",
 )
 async def forget_tagged(ctx: Context, request: ForgetTagged) -> ForgottenFacts:
     """Permanently erase all facts with these tags.
@@ -84,6 +88,12 @@ class ForgetFacts(FactSelector, Request[ForgottenFacts], frozen=True, kw_only=Tr
     method="forget_many",
     cli=(Cli("forget-many [IDS...]", rename=SELECTOR_OPTIONS),),
     http=("POST /v1/forget",),
+    user_scope="write",  # an application must be able to erase a user without an admin's key
+    removes="erase",
+    route="dispatch.erasing:forget_many",
+    shared_ids="follow",
+    following="erasure",
+    on_client="erasure",
 )
 async def forget_many(ctx: Context, request: ForgetFacts) -> ForgottenFacts:
     """Permanently erase facts by id, filter or project.
@@ -108,6 +118,9 @@ class DeleteProject(Request[ForgottenFacts], frozen=True, kw_only=True):
     method="delete_project",
     cli=(Cli("project delete NAME"),),
     http=("POST /v1/projects/{name}/delete",),
+    removes="erase",
+    route="dispatch.erasing:forget_many",
+    following="delete_project",
 )
 async def delete_project(ctx: Context, request: DeleteProject) -> ForgottenFacts:
     """Permanently erase a project and all its facts.

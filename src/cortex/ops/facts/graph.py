@@ -285,6 +285,8 @@ class RelateEntities(Request[StoredFact], frozen=True, kw_only=True):
     mcp=Tool("all", title="Relate two entities", idempotent=True, hidden=("allow_secret",)),
     http=("POST /v1/graph/relations",),
     confined=True,
+    route="ops.private.routes:route_by_project",
+    labels="new",
     example={"subject": "billing", "predicate": "uses", "object": "Postgres"},
 )
 async def relate(ctx: Context, request: RelateEntities) -> StoredFact:

@@ -89,6 +89,8 @@ class PinFact(Request[PinResult], frozen=True, kw_only=True):
     mcp=Tool("all", title="Pin a fact", idempotent=True),
     http=("POST /v1/facts/{id}/pin",),
     confined=True,
+    route="ops.private.routes:route_by_id",
+    shared_ids="follow",
 )
 async def pin(ctx: Context, request: PinFact) -> PinResult:
     """Pin a fact so that it comes first in its project's briefings.
@@ -114,6 +116,8 @@ class UnpinFact(Request[PinResult], frozen=True, kw_only=True):
     mcp=Tool("all", title="Unpin a fact", idempotent=True),
     http=("POST /v1/facts/{id}/unpin",),
     confined=True,
+    route="ops.private.routes:route_by_id",
+    shared_ids="follow",
 )
 async def unpin(ctx: Context, request: UnpinFact) -> PinResult:
     """Remove a fact's pin."""

@@ -54,6 +54,8 @@ class ListProjects(Request[Projects], frozen=True, kw_only=True):
     mcp=Tool("all", title="List projects", hidden=("renamed",)),
     http=("GET /v1/projects",),
     confined=True,
+    route="ops.private.listing:list_projects",
+    follows_renames=True,
 )
 async def list_projects(ctx: Context, request: ListProjects) -> Projects:
     """List the projects and their number of facts."""
@@ -100,6 +102,8 @@ class RenameProject(Request[ProjectSummary], frozen=True, kw_only=True):
     http=("POST /v1/projects/{old}/rename",),
     scope="admin",
     confined=True,
+    route="ops.private.writing:rename_project",
+    following="rename_project",
 )
 async def rename(ctx: Context, request: RenameProject) -> ProjectSummary:
     """Rename a project.

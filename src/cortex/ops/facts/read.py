@@ -111,6 +111,9 @@ class ShowFact(Request[FactView], frozen=True, kw_only=True):
     mcp=Tool("memory", title="Show a fact", hidden=("by_prefix",)),
     http=("GET /v1/facts/{id}",),
     confined=True,
+    route="ops.private.showing:show",
+    shared_ids="report",
+    repository="facts",
     example={"id": "4f3a9c2e"},
 )
 async def show(ctx: Context, request: ShowFact) -> FactView:
@@ -212,6 +215,8 @@ class ReadHistory(Request[FactHistory], frozen=True, kw_only=True):
     mcp=Tool("all", title="Read a fact's history"),
     http=("GET /v1/facts/{id}/history",),
     confined=True,
+    route="ops.private.replacing:show",
+    shared_ids="report",
 )
 async def history(ctx: Context, request: ReadHistory) -> FactHistory:
     """Show every revision of a fact.
@@ -241,7 +246,8 @@ def _resolve_or_name_eraser(tx: Tx, ctx: Context, name: str) -> str:
         if erasure is None:
             raise
         author = erasure.actor if erasure.api_key is None else f"{erasure.actor}, {erasure.api_key.describe()}"
-        raise NotFound(f"{error.message} by {author}", f"`cortex ledger history {fact_id}` lists its changes") from None
+        hint = f"`cortex ledger history {fact_id}` lists its changes"
+        raise NotFound(f"{error.message} by {author}", hint, reason=error.reason) from None
 
 
 class FactPage(Result, frozen=True, kw_only=True):
@@ -340,6 +346,10 @@ class _CursorState(Struct, frozen=True, array_like=True, omit_defaults=True):
         "POST /v1/list",
     ),
     confined=True,
+    route="ops.private.listing:list_facts",
+    follows_renames=True,
+    repository="listing",
+    labels="filter",
     example={"project": "billing", "limit": 20},
 )
 async def list_facts(ctx: Context, request: ListFacts) -> FactPage:

@@ -53,6 +53,9 @@ class RetractFacts(FactSelector, Request[RetractedFacts], frozen=True, kw_only=T
     method="retract_many",
     cli=(Cli("retract-many [IDS...]", rename=SELECTOR_OPTIONS),),
     http=("POST /v1/retract",),
+    removes="retract",
+    route="ops.private.forgetting:remove_many",
+    shared_ids="follow",
 )
 async def retract_many(ctx: Context, request: RetractFacts) -> RetractedFacts:
     """Retract facts by id, filter or project.

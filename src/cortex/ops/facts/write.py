@@ -119,6 +119,8 @@ class StoreFact(NewFact, Request[StoredFact], frozen=True, kw_only=True, forbid_
     http=("POST /v1/facts",),
     confined=True,
     growing=True,
+    route="ops.private.writing:store",
+    labels="new",
     example={"content": "Invoices are sent on the 3rd", "project": "billing", "tags": ["dates"]},
 )
 async def store(ctx: Context, request: StoreFact) -> StoredFact:
@@ -208,6 +210,8 @@ class StoredFacts(Result, frozen=True, kw_only=True):
     http=("POST /v1/facts/batch",),
     confined=True,
     growing=True,
+    route="ops.private.writing:store_batch",
+    labels="new",
     example={"facts": [{"content": "Invoices are sent on the 3rd"}, {"content": "Reminders on the 20th"}]},
 )
 async def store_batch(ctx: Context, request: StoreFacts) -> StoredFacts:
@@ -303,6 +307,10 @@ class ReviseFact(Request[WrittenFact], frozen=True, kw_only=True):
     http=("PATCH /v1/facts/{id}",),
     confined=True,
     growing=True,
+    route="ops.private.replacing:revise",
+    shared_ids="report",
+    repository="revision",
+    labels="revised",
     example={"id": "4f3a9c2e", "content": "Invoices are sent on the 5th"},
 )
 async def revise(ctx: Context, request: ReviseFact) -> WrittenFact:
@@ -375,6 +383,9 @@ class RetractFact(Request[ChangedFact], frozen=True, kw_only=True):
     mcp=Tool("memory", title="Retract a fact"),
     http=("DELETE /v1/facts/{id}",),
     confined=True,
+    removes="retract",
+    route="ops.private.routes:route_by_id",
+    shared_ids="follow",
 )
 async def retract(ctx: Context, request: RetractFact) -> ChangedFact:
     """Withdraw a fact that turned out to be wrong.
@@ -406,6 +417,11 @@ class ForgetFact(Request[ForgetReceipt], frozen=True, kw_only=True):
     http=("POST /v1/facts/{id}/forget",),
     confined=True,
     slow=True,
+    removes="erase",
+    route="dispatch.erasing:forget",
+    shared_ids="follow",
+    following="erasure",
+    on_client="erasure",
 )
 async def forget(ctx: Context, request: ForgetFact) -> ForgetReceipt:
     """Permanently erase a fact and its history.

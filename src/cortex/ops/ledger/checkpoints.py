@@ -48,6 +48,7 @@ class ListCheckpoints(Request[CheckpointList], frozen=True, kw_only=True):
     order="local",
     method="checkpoints",
     http=("GET /v1/ledger/checkpoints",),
+    following="none",
 )
 async def list_checkpoints(ctx: Context, request: ListCheckpoints) -> CheckpointList:
     """List a log's signed checkpoints, newest first.

@@ -98,6 +98,8 @@ class VerifyLedger(Request[Verification], frozen=True, kw_only=True):
     http=("GET /v1/ledger/verify",),
     heavy=True,
     slow=True,
+    route="ops.private.routes:verify",
+    following="none",
 )
 async def verify(ctx: Context, request: VerifyLedger) -> Verification:
     """Check the ledger and the facts for tampering.
@@ -121,6 +123,7 @@ class AcceptLedger(Request[Verification], frozen=True, kw_only=True):
     method="accept_ledger",
     cli=(Cli("ledger accept"),),
     scope="admin",
+    following="none",
 )
 async def accept(ctx: Context, request: AcceptLedger) -> Verification:
     """Accept the ledger after you replaced the database.
@@ -166,6 +169,7 @@ class ProveFact(Request[ProofOfFact], frozen=True, kw_only=True):
     cli=(Cli("ledger prove ID"),),
     http=("GET /v1/ledger/proof/{id}",),
     confined=True,
+    route="ops.private.routes:route_by_id",
 )
 async def prove(ctx: Context, request: ProveFact) -> ProofOfFact:
     """Prove to a third party that a fact was recorded.
@@ -349,6 +353,8 @@ class ReadLedgerHistory(Request[LedgerHistory], frozen=True, kw_only=True):
     mcp=Tool("trust", title="Read a fact's ledger entries"),
     http=("GET /v1/ledger/history/{fact}",),
     confined=True,
+    route="ops.private.routes:route_by_id",
+    following="none",
 )
 async def ledger_history(ctx: Context, request: ReadLedgerHistory) -> LedgerHistory:
     """Show who changed a fact and when, even if it was forgotten."""

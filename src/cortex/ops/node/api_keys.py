@@ -221,6 +221,7 @@ class ListKeys(Request[ApiKeys], frozen=True, kw_only=True):
     cli=(Cli("key list"),),
     http=("GET /v1/keys",),
     scope="admin",
+    following="none",
 )
 async def list_keys(ctx: Context, request: ListKeys) -> ApiKeys:
     """List API keys with their permissions, expiry and last use."""

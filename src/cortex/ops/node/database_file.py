@@ -187,6 +187,8 @@ class ReadStatus(Request[Status], frozen=True, kw_only=True):
     cli=(Cli("status"),),
     mcp=Tool("all", title="Show the memory's status"),
     http=("GET /v1/status",),
+    route="ops.node.private_routes:read_status",
+    on_client="status",
 )
 async def status(ctx: Context, request: ReadStatus) -> Status:
     """Show the clients, the facts and the last activity.
@@ -303,6 +305,8 @@ class Backup(Request[BackedUp], frozen=True, kw_only=True):
     http=("POST /v1/backup",),
     scope="admin",
     heavy=True,
+    following="none",
+    on_client="backup",
 )
 async def make_backup(ctx: Context, request: Backup) -> BackedUp:
     """Back up the database and verify the copy.
@@ -356,6 +360,7 @@ class Reindex(Request[Reindexed], frozen=True, kw_only=True):
     scope="admin",
     heavy=True,
     slow=True,
+    route="ops.private.routes:run_on_both",
 )
 async def reindex(ctx: Context, request: Reindex) -> Reindexed:
     """Rebuild the search indexes and the entity graph.

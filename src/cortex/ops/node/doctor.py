@@ -75,6 +75,9 @@ class Diagnosis(Result, frozen=True, kw_only=True):
 class Diagnose(Request[Diagnosis], frozen=True, kw_only=True):
     """Check for problems."""
 
+    def needs_following(self) -> bool:
+        return True  # it also checks imported files that are not followed
+
 
 # This counts as a read because it changes no facts. If the database is writable, it only finishes the cleanup that
 # `forget` began.
@@ -87,6 +90,8 @@ class Diagnose(Request[Diagnosis], frozen=True, kw_only=True):
     http=("GET /v1/doctor",),
     scope="admin",
     slow=True,
+    route="ops.node.private_routes:diagnose",
+    following="doctor",
 )
 async def doctor(ctx: Context, request: Diagnose) -> Diagnosis:
     """Check for problems and suggest how to fix them.

@@ -48,6 +48,7 @@ class ReadEdgeHealth(Request[EdgeHealth], frozen=True, kw_only=True):
     method="edge_health",
     cli=(Cli("edge health"),),
     http=("GET /v1/edge/health",),
+    following="none",
 )
 async def health(ctx: Context, request: ReadEdgeHealth) -> EdgeHealth:
     """Show resource usage and circuit breakers.
@@ -112,6 +113,7 @@ class ReadEdgeMetrics(Request[EdgeMetrics], frozen=True, kw_only=True):
     method="edge_metrics",
     cli=(Cli("edge metrics"),),
     http=("GET /v1/edge/metrics",),
+    following="none",
 )
 async def metrics(ctx: Context, request: ReadEdgeMetrics) -> EdgeMetrics:
     """Show cache hits, queue lengths and request latencies."""

@@ -54,6 +54,7 @@ class ReadHealth(Request[Health], frozen=True, kw_only=True):
     cli=(Cli("health"),),
     http=("GET /health",),
     confined=True,
+    following="none",
 )
 async def health(ctx: Context, request: ReadHealth) -> Health:
     """Check the health of the database and the server.

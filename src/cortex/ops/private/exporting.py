@@ -4,18 +4,18 @@ import asyncio
 import itertools
 import shutil
 import tempfile
+from collections.abc import Callable
 from pathlib import Path
-from typing import Any
 
 from msgspec import structs
 
 from cortex.base.system import files
 from cortex.errors import Invalid
 from cortex.ops.private.files import BothFiles
-from cortex.ops.transfer.export import ExportFacts
+from cortex.ops.transfer.export import ExportFacts, ExportReport
 
 
-async def export(both: BothFiles, request: ExportFacts) -> Any:
+async def export(both: BothFiles, request: ExportFacts) -> ExportReport:
     """Export facts. Only an export of all projects includes both databases.
 
     An export of one shared project or of a prefix is often meant for other people, so it omits private facts.
@@ -25,7 +25,7 @@ async def export(both: BothFiles, request: ExportFacts) -> Any:
         return await (both.private if is_private else both.shared)(request)
     if request.output is None and both.ctx.emit is None:
         raise Invalid("the export has no destination", "pass `output`")
-    file_format: Any = request.choose_format()
+    file_format = request.choose_format()
     with tempfile.TemporaryDirectory(prefix=".export-", dir=both.ctx.settings.db.parent) as folder:
         parts = Path(folder, "shared"), Path(folder, "private")
         shared = await both.shared(structs.replace(request, output=str(parts[0]), format=file_format))
@@ -34,7 +34,7 @@ async def export(both: BothFiles, request: ExportFacts) -> Any:
     return structs.replace(shared, facts=shared.facts + private.facts, path=path)
 
 
-def _copy_lines(request: ExportFacts, parts: tuple[Path, Path], write: Any) -> None:
+def _copy_lines(request: ExportFacts, parts: tuple[Path, Path], write: Callable[[bytes], object]) -> None:
     from cortex.ops.transfer import private_marks  # imported late: it loads the importers
 
     write(b"")  # Start the stream even if there are no facts.
@@ -48,6 +48,7 @@ def _join_exports(both: BothFiles, request: ExportFacts, parts: tuple[Path, Path
     from cortex.ops.transfer import private_marks  # imported late: it loads the importers
 
     if request.output is None:
+        assert both.ctx.emit is not None, "`export` has checked the destination"
         _copy_lines(request, parts, both.ctx.emit)
         return None
     target = Path(request.output)

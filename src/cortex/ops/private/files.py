@@ -1,21 +1,31 @@
 """The shared and the private database, as targets for a request."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import Any
+from typing import Protocol, TypeVar
+
+from msgspec import Struct
 
 from cortex.base.ids import to_hex
+from cortex.base.request_base import Request, Run, get_project, spans_all_projects
 from cortex.errors import Conflict, NotFound, Unavailable
 from cortex.memory import lookup
 from cortex.ops.context import Context
 from cortex.settings import Settings
 from cortex.settings.project_detection import USER, check_name
 
-Run = Callable[[Any], Awaitable[Any]]
+R = TypeVar("R", bound=Struct)
 
 _FULL_ID_DIGITS = 32
+
+
+class RunOnDatabase(Protocol):
+    """A function that runs a request on the database of a context, without any step of the pipeline."""
+
+    def __call__(self, ctx: Context, request: Request[R], /) -> Awaitable[R]:
+        """Run the request."""
 
 
 @dataclass(frozen=True)
@@ -23,26 +33,33 @@ class BothFiles:
     """The two targets of a request.
 
     `shared` runs it on the shared database or a server. `private` runs it on the private database, whose context is
-    `ctx`.
+    `ctx`. `routed` lets the request's own route choose.
     """
 
     shared: Run
-    private: Run
+    routed: Run
+    run_on: RunOnDatabase
     ctx: Context
     # The user's settings. Those of `ctx` name neither the shared database nor the server.
     settings: Settings
     keeps_user: bool
-    is_remote: bool
     # The context of the shared database, or None if that is on a server.
-    shared_ctx: Context | None = None
+    shared_ctx: Context | None
+
+    @property
+    def is_remote(self) -> bool:
+        return self.shared_ctx is None
+
+    def private(self, request: Request[R], /) -> Awaitable[R]:
+        return self.run_on(self.ctx, request)
 
     def is_private_project(self, project: str | None) -> bool:
         """Check whether the entire project is stored in the private database. None means the caller's project."""
         return self.keeps_user and (self.ctx.caller.project if project is None else check_name(project)) == USER
 
-    def is_only_private(self, request: Any) -> bool:
+    def is_only_private(self, request: Struct) -> bool:
         """Check whether a request concerns only a private project, so that the shared database can be skipped."""
-        return not getattr(request, "all_projects", False) and self.is_private_project(request.project)
+        return not spans_all_projects(request) and self.is_private_project(get_project(request))
 
     def is_hidden(self, project: str) -> bool:
         """Check whether a project's shared facts are hidden because they belong to other people."""

@@ -9,6 +9,7 @@ from typing import Any, ClassVar
 
 from msgspec import structs
 
+from cortex.base.request_base import Run
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Conflict, CortexError, NotFound
 from cortex.ledger.chain import LogAppender
@@ -25,7 +26,7 @@ from cortex.ops.facts.selection import PREVIEW_FACTS, FactSelector
 from cortex.ops.facts.write import ForgetFact
 from cortex.ops.journal import Command
 from cortex.ops.operation import Order
-from cortex.ops.private.files import BothFiles, Run
+from cortex.ops.private.files import BothFiles
 from cortex.settings.project_detection import USER
 
 _PROJECT = "SELECT p.name FROM fact AS f JOIN project AS p ON p.id = f.project_id WHERE f.id = ?"
@@ -180,7 +181,7 @@ async def check_shares(ctx: Context, ask: Run) -> None:
                 latest.append((await ask(ReadHistory(id=history.versions[-1].id))).revisions[-1])
             dismissed[shared_id] = all(forgotten_lines.is_dismissed(one, ctx.now()) for one in latest)
         except NotFound as error:
-            if "was forgotten" in error.message:  # rather than unknown to this server or API key
+            if error.reason == "forgotten":  # rather than unknown to this server or API key
                 await _record_forgotten_share(ctx, shared_id, lessons.get(shared_id))
         except CortexError:
             break

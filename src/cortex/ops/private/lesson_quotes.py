@@ -8,6 +8,7 @@ from typing import Any
 from msgspec import structs
 
 from cortex.base.ids import shorten_id
+from cortex.base.request_base import Run
 from cortex.db.connect import query_value
 from cortex.errors import CortexError, Invalid, NotFound
 from cortex.importers.transcripts.outcomes import find_former_lessons, find_lessons
@@ -21,7 +22,7 @@ from cortex.ops.facts.erase import is_forgotten
 from cortex.ops.facts.pin import PinFact
 from cortex.ops.facts.read import FactPage, ListFacts, ReadHistory
 from cortex.ops.facts.write import ForgetFact, StoreFact
-from cortex.ops.private.files import BothFiles, Run
+from cortex.ops.private.files import BothFiles
 
 _PROJECT = "SELECT p.name FROM fact AS f JOIN project AS p ON p.id = f.project_id WHERE f.id = ?"
 
@@ -82,7 +83,8 @@ async def _read_shared_lessons(both: BothFiles, request: Any) -> dict[SharedLess
         for name in [name for name in names if await both.find_private(name) is None]:
             with suppress(NotFound):  # `forget` reports the missing fact
                 history = await both.shared(ReadHistory(id=name))
-                ids.update(one.id for one in (*history.revisions, *history.versions))
+                ids.update(one.id for one in history.revisions)
+                ids.update(one.id for one in history.versions)
         links = [link for link in links if link.shared_id in ids]
     elif both.is_only_private(request):
         return {}

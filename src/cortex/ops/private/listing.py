@@ -2,7 +2,7 @@
 
 import heapq
 from collections import Counter
-from typing import Any
+from typing import TYPE_CHECKING
 
 from msgspec import structs
 
@@ -12,6 +12,9 @@ from cortex.ops.facts.projects import ListProjects, Projects, ProjectSummary
 from cortex.ops.facts.read import FactPage, ListFacts
 from cortex.ops.private.files import BothFiles
 
+if TYPE_CHECKING:
+    from cortex.ops.episodes.messages import DrawPatterns, EpisodeList, ListEpisodes, ListPatterns, PatternList
+
 # A cursor has one part per database. `_DONE` marks a database with no more pages.
 _SEPARATOR = "~"
 _DONE = "-"
@@ -19,12 +22,11 @@ _DONE = "-"
 
 async def list_facts(both: BothFiles, request: ListFacts) -> FactPage:
     if both.is_only_private(request):
-        own: FactPage = await both.private(request)
-        return own
+        return await both.private(request)
     runs = (both.shared, both.private)
     cursors = list((request.cursor or "").partition(_SEPARATOR)[::2])
 
-    async def read(side: int, limit: int) -> Any:
+    async def read(side: int, limit: int) -> FactPage:
         if cursors[side] == _DONE:
             return FactPage(facts=[], next=None)
         return await runs[side](structs.replace(request, cursor=cursors[side] or None, limit=limit))
@@ -49,7 +51,7 @@ async def list_facts(both: BothFiles, request: ListFacts) -> FactPage:
 
 
 async def list_projects(both: BothFiles, request: ListProjects) -> Projects:
-    shared: Projects = await both.shared(request)
+    shared = await both.shared(request)
     if request.renamed:
         return shared
     by_name = {project.name: project for project in shared.projects if not both.is_hidden(project.name)}
@@ -64,7 +66,7 @@ async def list_projects(both: BothFiles, request: ListProjects) -> Projects:
     return structs.replace(shared, projects=[by_name[name] for name in sorted(by_name)])
 
 
-async def list_episodes(both: BothFiles, request: Any) -> Any:
+async def list_episodes(both: BothFiles, request: "ListEpisodes") -> "EpisodeList":
     private = await both.private(request)
     if both.is_only_private(request):
         return private
@@ -73,7 +75,7 @@ async def list_episodes(both: BothFiles, request: Any) -> Any:
     return structs.replace(private, episodes=episodes[: request.limit])
 
 
-async def list_patterns(both: BothFiles, request: Any) -> Any:
+async def list_patterns(both: BothFiles, request: "ListPatterns | DrawPatterns") -> "PatternList":
     """List or draw patterns. Each database draws its own, so a shared pattern never quotes a private episode."""
     private = await both.private(request)
     if both.is_only_private(request):

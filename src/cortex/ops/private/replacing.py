@@ -6,12 +6,12 @@ are ended. Repeating an interrupted request completes it. The shared database ne
 
 from contextlib import suppress
 from functools import partial
-from typing import Any, TypeVar
+from typing import TypeVar
 
 from msgspec import structs
 
 from cortex.base.ids import shorten_id
-from cortex.base.request_base import Deadline
+from cortex.base.request_base import Deadline, Run
 from cortex.errors import Conflict, CortexError, Invalid, NotFound, Unavailable
 from cortex.memory import replacements
 from cortex.memory.model import ChainFact, Fact, WrittenFact
@@ -20,7 +20,7 @@ from cortex.ops.facts import replacing
 from cortex.ops.facts.pin import PinFact
 from cortex.ops.facts.read import FactHistory, FactView, ReadHistory, ShowFact
 from cortex.ops.facts.write import ReviseFact
-from cortex.ops.private.files import BothFiles, Run
+from cortex.ops.private.files import BothFiles
 from cortex.ops.search.later_facts import find_in_sources
 
 W = TypeVar("W", bound=WrittenFact)
@@ -85,7 +85,7 @@ async def end_in_other_file(both: BothFiles, new: W, olds: list[FactView], *, si
     return structs.replace(new, replaced=ended, pinned=is_pinned, notes=[*new.notes, *notes])
 
 
-async def revise(both: BothFiles, request: ReviseFact) -> Any:
+async def revise(both: BothFiles, request: ReviseFact) -> WrittenFact:
     is_private = await both.resolve_private(request.id) is not None
     run = _choose_target(both, shared=not is_private)
     private, shared = await split_names(both, request.replaces)
@@ -106,13 +106,13 @@ async def revise(both: BothFiles, request: ReviseFact) -> Any:
     return await end_in_other_file(both, new, olds, since=new.valid_from, is_private=is_private)
 
 
-async def show(both: BothFiles, request: ShowFact | ReadHistory) -> Any:
+async def show(both: BothFiles, request: ShowFact | ReadHistory) -> FactView | FactHistory:
     # A review item has this many digits of an id. Asking a server whether they are ambiguous would reveal them.
     is_distinct = both.is_remote and len(request.id) >= replacements.ENDING_DIGITS
     find = partial(both.find_private, forgotten=True) if is_distinct else both.resolve_private
     result: FactView | FactHistory = await _choose_target(both, shared=not await find(request.id))(request)
     fact = result if isinstance(result, FactView) else result.revisions[-1]
-    known_at = getattr(request, "known_at", None)
+    known_at = request.known_at if isinstance(request, ShowFact) else None
     if isinstance(result, FactView) and both.shared_ctx is not None:  # links cannot point to a server
         result = structs.replace(result, later=await find_in_sources(both.shared_ctx, result, known_at))
     if known_at is not None:
@@ -142,8 +142,7 @@ async def _find_fact(both: BothFiles, fact_id: str) -> FactView | None:
     """Find a fact in either database. Return None if it was forgotten or its server is down."""
     with suppress(NotFound, Unavailable, Invalid, Conflict):
         run = _choose_target(both, shared=not await both.find_private(fact_id, forgotten=both.is_remote))
-        view: FactView = await run(ShowFact(id=fact_id))
-        return view
+        return await run(ShowFact(id=fact_id))
     return None
 
 

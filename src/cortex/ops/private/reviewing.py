@@ -2,12 +2,14 @@
 
 from collections import Counter
 from contextlib import suppress
-from typing import cast
+from dataclasses import replace
 
-from msgspec import structs
+from msgspec import Struct, structs
 
+from cortex.base.request_base import Request
 from cortex.errors import CortexError, NotFound
 from cortex.memory.review.cases import KINDS
+from cortex.ops.context import Context
 from cortex.ops.private.files import BothFiles
 from cortex.ops.review.actions import TITLES
 from cortex.ops.review.deciding import describe_failure
@@ -33,9 +35,21 @@ _SEPARATOR = "|"
 async def route_review(
     both: BothFiles, request: ListReview | DecideReview | ProposeReview | UndoReview
 ) -> ReviewQueue | ReviewOutcome:
+    if not both.is_remote:  # A local review reads both databases itself.
+        return await both.shared(request)
+    both = _link_to_server(both)
     if isinstance(request, ListReview):
         return await _list_queue(both, request)
     return await (_undo(both, request) if isinstance(request, UndoReview) else _decide(both, request))
+
+
+def _link_to_server(both: BothFiles) -> BothFiles:
+    """Let the private queue reach the server. It lists the server's facts that a model doubts, and can share a fact."""
+
+    async def route_part(_ctx: Context, part: Request[Struct], **_options: bool) -> Struct:
+        return await both.routed(part)
+
+    return replace(both, ctx=replace(both.ctx, server=both.shared, invoke_request=route_part))
 
 
 async def _list_queue(both: BothFiles, request: ListReview) -> ReviewQueue:
@@ -112,5 +126,5 @@ async def _undo(both: BothFiles, request: UndoReview) -> ReviewOutcome:
 
 async def _undo_one(both: BothFiles, request: UndoReview) -> ReviewOutcome:
     with suppress(NotFound):
-        return cast("ReviewOutcome", await both.private(request))
-    return cast("ReviewOutcome", await both.shared(request))
+        return await both.private(request)
+    return await both.shared(request)

@@ -2,11 +2,12 @@
 
 from contextlib import suppress
 from functools import partial
-from typing import Any, ClassVar, NoReturn
+from typing import ClassVar, NoReturn, TypeVar
 
-from msgspec import structs
+from msgspec import Struct, structs
 
 from cortex.base.ids import shorten_id
+from cortex.base.request_base import Request
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, CortexError, Forbidden, NotFound, RevisionConflict
 from cortex.ledger.chain import LogAppender
@@ -32,7 +33,6 @@ from cortex.memory.learned.records import QUOTE_KEY
 from cortex.memory.model import SHARED_AS_KEY, Fact
 from cortex.memory.project_access import EVERYWHERE
 from cortex.memory.review import exporting
-from cortex.memory.state_records import MODEL_MARKS
 from cortex.ops.agents.persons import is_person
 from cortex.ops.context import Context
 from cortex.ops.facts.erase import scrub_erased
@@ -43,7 +43,10 @@ from cortex.ops.facts.write import ReviseFact, StoreFact
 from cortex.ops.journal import Command
 from cortex.ops.operation import Cli, Order, operation
 from cortex.ops.private.files import BothFiles
+from cortex.ops.private.routes import get_fact_id
 from cortex.ops.review.carrying import DecidedFact, PlacedFact, carry_decisions
+
+R = TypeVar("R", bound=Struct)
 
 # Meta keys that are not shared: a local path, the user's words, and links that are valid only in the private database.
 _PRIVATE_META = (
@@ -66,6 +69,8 @@ _PRIVATE_META = (
     cli=(Cli("private share IDS..."),),
     scope="admin",
     slow=True,
+    route="ops.private.sharing:share_facts",
+    on_client="share",
 )
 async def share_private(ctx: Context, request: SharePrivate) -> SharedFacts:
     """Move private facts to the shared database.
@@ -141,20 +146,7 @@ async def erase_private(ctx: Context, fact: Fact, shared_id: str) -> None:
     await scrub_erased(ctx, samples)
 
 
-async def link_team_files(both: BothFiles, request: Any) -> Any:
-    """Drop a model's marks from facts that go into the team's files. A server's facts do not show that they did."""
-    linked = await both.shared(request)
-
-    def drop_marks(tx: Tx) -> None:
-        for link in request.links:
-            MODEL_MARKS.delete(tx, link.fact)
-
-    if both.is_remote:
-        await both.ctx.database.write(drop_marks)
-    return linked
-
-
-async def follow_shares(both: BothFiles, request: Any) -> Any:
+async def follow_shares(both: BothFiles, request: Request[R]) -> Request[R]:
     """Return the request with each erased private id replaced by the id that continues it, if there is one."""
 
     def follow(tx: Tx, name: str) -> str:
@@ -168,11 +160,10 @@ async def follow_shares(both: BothFiles, request: Any) -> Any:
         shared = (histories.find_shared_id(tx, one) for one in histories.collect_ids(tx, [fact_id]))
         return max(filter(None, shared), default=name)
 
-    if hasattr(request, "id"):
-        return structs.replace(request, id=await both.ctx.database.read(partial(follow, name=request.id)))
-    return structs.replace(
-        request, ids=await both.ctx.database.read(lambda tx: [follow(tx, one) for one in request.ids])
-    )
+    if name := get_fact_id(request):
+        return structs.replace(request, id=await both.ctx.database.read(partial(follow, name=name)))
+    names = structs.asdict(request)["ids"]
+    return structs.replace(request, ids=await both.ctx.database.read(lambda tx: [follow(tx, name) for name in names]))
 
 
 async def _copy_decisions(both: BothFiles, fact: Fact, shared_id: str) -> None:
@@ -191,7 +182,7 @@ async def _link_replaced(both: BothFiles, fact: Fact, shared_id: str) -> None:
         with suppress(NotFound, RevisionConflict, Forbidden):
             old = await both.shared(ShowFact(id=old_id))
             if replacements.read_link(old) == replacements.PRIVATE and not old.retired_at and old.id != shared_id:
-                meta = {**old.meta, replacements.REPLACED_BY: shared_id}
+                meta = {**(old.meta or {}), replacements.REPLACED_BY: shared_id}
                 await both.shared(ReviseFact(id=old.id, meta=meta, if_revision=old.revision, allow_secret=True))
 
 

@@ -2,6 +2,7 @@
 
 from contextlib import suppress
 from dataclasses import replace
+from typing import cast
 
 from msgspec import structs
 
@@ -22,7 +23,7 @@ from cortex.ops.sources import Sources
 async def show(both: BothFiles, request: ShowFact) -> FactView:
     if request.by_prefix:
         request = structs.replace(request, id=await _resolve_prefix(both, request), by_prefix=False)
-    fact: FactView = await replacing.show(both, request)
+    fact = cast("FactView", await replacing.show(both, request))
     sources = Sources((both.shared_ctx, both.ctx) if both.shared_ctx else (replace(both.ctx, server=both.shared),))
     if not await learned.has_learned(sources):
         return fact

@@ -1,6 +1,6 @@
 """Writes that go to the shared database, the private one, or both."""
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from msgspec import structs
 
@@ -10,20 +10,22 @@ from cortex.memory.model import PRIVATE_NOTE, StoredFact
 from cortex.memory.personal_preferences import is_about_person
 from cortex.ops.facts import nearest, preferences
 from cortex.ops.facts.read import ShowFact
-from cortex.ops.facts.write import StoreFact, StoreFacts
+from cortex.ops.facts.write import StoredFacts, StoreFact, StoreFacts
 from cortex.ops.private import replacing
 from cortex.ops.private.files import BothFiles
 from cortex.settings.project_detection import USER
 
 if TYPE_CHECKING:
     from cortex.ops.facts.copying import MoveFact, UnretractFact
-    from cortex.ops.facts.projects import RenameProject
+    from cortex.ops.facts.projects import ProjectSummary, RenameProject
 
 
-async def store(both: BothFiles, request: StoreFact) -> Any:
+async def store(both: BothFiles, request: StoreFact) -> StoredFact:
     """Store a fact, privately if it is marked private, belongs to `user`, is personal, or replaces a private fact."""
     ctx = both.ctx
     project = request.project or both.ctx.caller.project
+    if both.is_remote and request.detect_preference is None and ctx.caller.face == "mcp":
+        request = structs.replace(request, detect_preference=True)  # the server sees a REST request, not an MCP call
     detect = request.detect_preference
     if detect is None:
         detect = preferences.detects_by_default(ctx.caller.face, ctx.settings)
@@ -64,7 +66,7 @@ async def store(both: BothFiles, request: StoreFact) -> Any:
     return _note_private(fact)
 
 
-async def move(both: BothFiles, request: "MoveFact") -> Any:
+async def move(both: BothFiles, request: "MoveFact") -> StoredFact:
     """Move a fact within its database. Only `private share` publishes a private fact."""
     if await both.resolve_private(request.id):
         return _note_private(await both.private(request))
@@ -76,7 +78,7 @@ async def move(both: BothFiles, request: "MoveFact") -> Any:
     return await both.shared(request)
 
 
-async def unretract(both: BothFiles, request: "UnretractFact") -> Any:
+async def unretract(both: BothFiles, request: "UnretractFact") -> StoredFact:
     if await both.resolve_private(request.id):
         return _note_private(await both.private(request))
     if both.keeps_user and (await both.shared(ShowFact(id=request.id))).project == USER:
@@ -99,7 +101,7 @@ async def _compare_with_private(both: BothFiles, fact: StoredFact) -> StoredFact
     return structs.replace(await nearest.add_nearest(both.ctx, local, visible), compared_by=fact.compared_by)
 
 
-async def store_batch(both: BothFiles, request: StoreFacts) -> Any:
+async def store_batch(both: BothFiles, request: StoreFacts) -> StoredFacts:
     """Store a batch in one database. A batch must be atomic, so it cannot span both."""
     kinds = {both.is_private_project(fact.project) for fact in request.facts}
     if len(kinds) > 1:
@@ -116,7 +118,7 @@ async def store_batch(both: BothFiles, request: StoreFacts) -> Any:
     return await (both.private if is_private else both.shared)(request)
 
 
-async def rename_project(both: BothFiles, request: "RenameProject") -> Any:
+async def rename_project(both: BothFiles, request: "RenameProject") -> "ProjectSummary":
     if not await both.ctx.database.read(lambda tx: projects.has_facts(tx, request.old)):
         return await both.shared(request)
     try:

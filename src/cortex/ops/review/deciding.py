@@ -39,6 +39,9 @@ from cortex.ops.votes.person import cast_person_votes, check_passphrase, is_pers
     http=("POST /v1/review/decisions",),
     confined=True,
     slow=True,
+    route="ops.private.reviewing:route_review",
+    repository="review_decision",
+    on_client="review",
     example={"items": ["new-8c1d4f3a9c2e-5b07e1"], "action": "keep"},
 )
 async def decide(ctx: Context, request: DecideReview) -> ReviewOutcome:
@@ -109,6 +112,9 @@ async def _decide(ctx: Context, request: DecideReview) -> ReviewOutcome:
     http=("POST /v1/review/proposals",),
     confined=True,
     growing=True,
+    route="ops.private.reviewing:route_review",
+    repository="review_decision",
+    on_client="review",
     example={"items": ["junk-8c1d4f3a9c2e-5b07e1"], "action": "retract"},
 )
 async def propose(ctx: Context, request: ProposeReview) -> ReviewOutcome:

@@ -47,6 +47,9 @@ _ITEM_ID = re.compile(rf"({'|'.join(KINDS)})-([0-9a-f]{{12}})-[0-9a-f]{{6}}")
     mcp=Tool("all", title="List the review queue", hidden=("gone",)),
     http=("GET /v1/review", "POST /v1/review"),
     confined=True,
+    route="ops.private.reviewing:route_review",
+    repository="review_queue",
+    on_client="review",
 )
 async def list_queue(ctx: Context, request: ListReview) -> ReviewQueue:
     """List the facts that a person should review, most harmful first.

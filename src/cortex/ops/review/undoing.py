@@ -51,6 +51,7 @@ _NAME = re.compile(rf"[0-9a-f]{{{DECISION_DIGITS}}}|[0-9a-f]{{{ITEM_DIGITS}}}")
     scope="admin",
     confined=True,
     slow=True,
+    route="ops.private.reviewing:route_review",
 )
 async def undo(ctx: Context, request: UndoReview) -> ReviewOutcome:
     """Undo review decisions, by default your latest one.

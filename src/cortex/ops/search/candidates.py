@@ -67,7 +67,7 @@ async def fetch_candidates(ctx: Context, query: OpenQuery, top_k: int) -> Candid
     try:
         candidates: Candidates = await ctx.server(ReadCandidates(**get_query_fields(query.request), top_k=top_k))
     except Unavailable as error:
-        if f"does not support {read_candidates.name}" not in error.message:
+        if error.reason != "unsupported_operation":
             raise
         return None
     embedders = {candidates.embedder, ctx.semantic_index.embedder.name} - {None}

@@ -42,6 +42,7 @@ class EmbedFacts(Request[Embedded], frozen=True, kw_only=True):
     scope="admin",
     heavy=True,
     slow=True,
+    route="ops.private.routes:run_on_both",
 )
 async def embed(ctx: Context, request: EmbedFacts) -> Embedded:
     """Embed pending facts so that semantic search finds them.

@@ -36,6 +36,7 @@ _VECTOR_DIGITS = 4
     http=("POST /v1/hook-facts",),
     confined=True,
     reads_sources=True,
+    repository="hook_facts",
     example={"prompt": "move the invoice run to Monday"},
 )
 async def select_hook_facts(ctx: Context, request: SelectHookFacts) -> HookFacts:

@@ -80,6 +80,10 @@ class Recall(Request[briefings.Briefing], frozen=True, kw_only=True):
     http=("POST /v1/recall",),
     confined=True,
     reads_sources=True,
+    follows_renames=True,
+    repository="briefing",
+    following="briefing",
+    on_client="briefing",
     example={"query": "change the billing date", "max_tokens": 800},
 )
 async def brief(ctx: Context, request: Recall) -> briefings.Briefing:

@@ -98,6 +98,8 @@ class SearchFacts(FactQuery[SearchResult], frozen=True, kw_only=True):
     ),
     confined=True,
     reads_sources=True,
+    follows_renames=True,
+    repository="facts",
     example={"query": "when do invoices go out", "top_k": 5},
 )
 async def find(ctx: Context, request: SearchFacts) -> SearchResult:

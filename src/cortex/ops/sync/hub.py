@@ -371,6 +371,7 @@ class ReadHubStatus(Request[HubStatus], frozen=True, kw_only=True):
     method="hub_status",
     cli=(Cli("hub status"),),
     http=("GET /v1/hub/status",),
+    following="none",
 )
 async def read_hub_status(ctx: Context, request: ReadHubStatus) -> HubStatus:
     """Show whether this machine is in sync with its hub.
@@ -405,6 +406,7 @@ async def diagnose_hub(ctx: Context) -> tuple[str, str]:
     cli=(Cli("private enable"),),
     scope="admin",
     slow=True,
+    on_client="enable",
 )
 async def enable_private(ctx: Context, request: enable.EnablePrivate) -> enable.PrivateFile:
     """Keep personal facts on this machine.
@@ -452,7 +454,15 @@ class ReadHubInfo(Request[HubInfo], frozen=True, kw_only=True):
     """Get a hub's state."""
 
 
-@operation("hub.info", effect="read", order="local", method="hub_info", http=("POST /v1/hub/info",), scope="write")
+@operation(
+    "hub.info",
+    effect="read",
+    order="local",
+    method="hub_info",
+    http=("POST /v1/hub/info",),
+    scope="write",
+    following="none",
+)
 async def read_hub_info(ctx: Context, request: ReadHubInfo) -> HubInfo:
     """Show this hub's state and the limits of your API key.
 

@@ -77,7 +77,15 @@ class ListHubVerdicts(Request[HubVerdicts], frozen=True, kw_only=True):
     ) = None
 
 
-@operation("hub.verdicts", effect="read", order="local", method="hub_verdicts", http=("GET /v1/hub/verdicts",))
+@operation(
+    "hub.verdicts",
+    effect="read",
+    order="local",
+    method="hub_verdicts",
+    http=("GET /v1/hub/verdicts",),
+    following="none",
+    on_device="ask_hub",
+)
 async def list_verdicts(ctx: Context, request: ListHubVerdicts) -> HubVerdicts:
     """List the verdicts that changed since a cursor.
 

@@ -92,6 +92,8 @@ class ExportFacts(Request[ExportReport], frozen=True, kw_only=True):
     http=("POST /v1/export",),
     confined=True,
     heavy=True,
+    route="ops.private.exporting:export",
+    follows_renames=True,
 )
 async def export_facts(ctx: Context, request: ExportFacts) -> ExportReport:
     """Export facts as JSON lines, CSV or a folder of Markdown.

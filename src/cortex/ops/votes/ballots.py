@@ -100,6 +100,9 @@ class CastVote(NewVote, Request[CountedVote], frozen=True, kw_only=True, forbid_
     ),
     confined=True,
     growing=True,
+    route="ops.private.routes:route_vote",
+    on_client="signing",
+    waits_for="nothing",  # a vote is validated when it is applied
     example={"id": "4f3a9c2e", "vote": 1, "reason": "The accountant confirmed it"},
 )
 async def cast(ctx: Context, request: CastVote) -> CountedVote:
@@ -148,6 +151,9 @@ class CountedVotes(Result, frozen=True, kw_only=True):
     http=("POST /v1/votes/batch",),
     confined=True,
     growing=True,
+    route="ops.private.routes:route_votes",
+    on_client="signing",
+    waits_for="nothing",  # a vote is validated when it is applied
 )
 async def cast_batch(ctx: Context, request: CastVotes) -> CountedVotes:
     """Vote on several facts in one transaction.

@@ -179,6 +179,7 @@ class ListVoteExports(Request[VoteExports], frozen=True, kw_only=True):
     cli=(Cli("vote-ledger exports"),),
     http=("GET /v1/vote-ledger/exports",),
     scope="admin",
+    following="none",
 )
 async def list_exports(ctx: Context, request: ListVoteExports) -> VoteExports:
     """List past exports of the votes log, with their digests."""

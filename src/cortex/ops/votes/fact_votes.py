@@ -60,6 +60,8 @@ class ReadVotes(Request[FactVotes], frozen=True, kw_only=True):
     mcp=Tool("trust", title="Read the votes on a fact"),
     http=("GET /v1/facts/{id}/votes",),
     confined=True,
+    route="ops.private.routes:route_vote",
+    on_device="ask_hub",
 )
 async def read(ctx: Context, request: ReadVotes) -> FactVotes:
     """Show a fact's score, verdict and votes.

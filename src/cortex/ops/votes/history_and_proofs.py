@@ -87,6 +87,9 @@ def _parse_cursor(cursor: str | None) -> int:
     mcp=Tool("trust", title="Read a fact's entries in the votes log"),
     http=("GET /v1/vote-ledger/history/{fact}",),
     confined=True,
+    route="ops.private.routes:route_vote",
+    following="none",
+    on_device="ask_hub",
 )
 async def history(ctx: Context, request: ReadVoteHistory) -> VoteHistory:
     """List all votes and resolutions on a fact, oldest first.

@@ -250,6 +250,7 @@ class VerifyVotes(Request[VotesReport], frozen=True, kw_only=True):
     http=("GET /v1/vote-ledger/verify", "POST /v1/vote-ledger/verify"),
     heavy=True,
     slow=True,
+    following="none",
 )
 async def verify(ctx: Context, request: VerifyVotes) -> VotesReport:
     """Check the votes log for tampering.
@@ -282,6 +283,7 @@ class AcceptVotes(Request[VotesReport], frozen=True, kw_only=True):
     method="accept_votes",
     cli=(Cli("vote-ledger accept"),),
     scope="admin",
+    following="none",
 )
 async def accept(ctx: Context, request: AcceptVotes) -> VotesReport:
     """Accept the votes log after you replaced the database.

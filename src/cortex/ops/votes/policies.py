@@ -61,6 +61,7 @@ class SetPolicy(Request[PolicyView], frozen=True, kw_only=True):
     cli=(Cli("vote-ledger policy [RULE]", rename={"parameters": "set"}),),
     http=("POST /v1/vote-ledger/policy",),
     scope="admin",
+    on_device="refuse",
 )
 async def set_policy(ctx: Context, request: SetPolicy) -> PolicyView:
     """Show the voting policy, or change it with the admin key.
@@ -210,6 +211,7 @@ class ConfirmClock(Request[ClockConfirmed], frozen=True, kw_only=True):
     cli=(Cli("vote-ledger confirm-clock"),),
     http=("POST /v1/vote-ledger/clock",),
     scope="admin",
+    on_device="refuse",
 )
 async def confirm_clock(ctx: Context, request: ConfirmClock) -> ClockConfirmed:
     """Confirm the clock after a long gap in the votes log.

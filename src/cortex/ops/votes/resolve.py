@@ -59,6 +59,8 @@ _WORDS: dict[bool, Literal["true", "false"]] = {True: "true", False: "false"}
     cli=(Cli("resolve ID TRUTH"),),
     http=("POST /v1/facts/{id}/resolve",),
     scope="admin",
+    route="ops.private.routes:route_vote",
+    on_device="refuse",
 )
 async def resolve(ctx: Context, request: ResolveFact) -> Resolution:
     """Declare a fact true or false, or reopen it for voting.

@@ -81,6 +81,7 @@ class ResubmitVotes(Request[Resubmitted], frozen=True, kw_only=True):
     http=("POST /v1/vote-ledger/resubmit",),
     scope="admin",
     slow=True,
+    on_client="signing",
 )
 async def resubmit(ctx: Context, request: ResubmitVotes) -> Resubmitted:
     """Resubmit lost votes from agents' receipts.

@@ -71,6 +71,7 @@ class SubmitEvent(Request[SubmittedEvent], frozen=True, kw_only=True):
     positional=(),
     cli=(Cli("agent submit KIND EVENT", rename={"sigs": "sig"}, stdin="event"),),
     http=("POST /v1/vote-ledger/events",),
+    on_device="refuse",
 )
 async def submit(ctx: Context, request: SubmitEvent) -> SubmittedEvent:
     """Add an externally signed event to the votes log.

@@ -252,6 +252,7 @@ _PROBLEM: Schema = {
         "kind": {"type": "string", "enum": list(BY_KIND), "description": "A stable identifier for programs to check."},
         "hint": {"type": "string", "description": "What to do about it; may be empty."},
         "retry_after_ms": {"type": "integer", "description": "How long to wait before retrying."},
+        "reason": {"type": "string", "description": "A code for the cause, such as `forgotten`. Few errors have one."},
     },
 }
 

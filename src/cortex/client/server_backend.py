@@ -1,0 +1,210 @@
+"""The backend whose shared facts are on a server, and the steps that operations declare with `on_client`.
+
+Each step imports its own code, because a command uses at most one of them.
+"""
+
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import replace
+from typing import TYPE_CHECKING, Protocol, TypeVar, cast
+
+from msgspec import Struct, structs
+
+from cortex.base.progress import Progress
+from cortex.base.request_base import Request
+from cortex.client.files import Emit
+from cortex.dispatch.catalog import BY_REQUEST
+from cortex.errors import Invalid
+from cortex.importers.sources.collect import SourceFile
+from cortex.memory import private_record
+from cortex.ops.client import older_errors
+from cortex.ops.context import Caller, Context
+from cortex.ops.operation import ClientStep, Operation
+from cortex.settings import Settings
+
+if TYPE_CHECKING:
+    from cortex.ingest.imports.documents import EndDocuments, ImportedDocuments
+    from cortex.ingest.imports.import_request import ImportFiles, ImportReport
+    from cortex.memory.recall.briefings import Briefing
+    from cortex.ops.activity.model import Activity, ListActivity
+    from cortex.ops.facts.share_request import SharedFacts, SharePrivate
+    from cortex.ops.node.database_file import BackedUp, Backup, ReadStatus, Status
+    from cortex.ops.private.enable import EnablePrivate, PrivateFile
+    from cortex.ops.review.model import DecideReview, ListReview, ProposeReview, ReviewOutcome, ReviewQueue
+    from cortex.ops.search.recall import Recall
+
+R = TypeVar("R", bound=Struct)
+
+_REVIEW_NOTE = "The server runs an older Cortex, so shared facts whose path or script is gone are not listed."
+
+
+class ServerClient(Protocol):
+    """The part of `Client` that its backend uses."""
+
+    has_own_state: bool
+
+    @property
+    def settings(self) -> Settings:
+        """The client's settings."""
+
+    async def call(self, request: Request[R], *, private: Context | None) -> R:
+        """Run a request through the pipeline."""
+
+    async def send_request(
+        self,
+        request: Request[R],
+        *,
+        progress: Progress = ...,
+        emit: Emit | None = ...,
+        uploads: Sequence[SourceFile] = ...,
+    ) -> R:
+        """Send a request to the server as it is."""
+
+    async def open_private(self) -> Context:
+        """Open the private database."""
+
+    async def follow_renames(self, project: str, private: Context | None) -> None:
+        """Apply the server's renames to this machine."""
+
+
+class ServerBackend:
+    """The `Backend` for one call of a client. `private` is the private database, if the caller has it open."""
+
+    def __init__(
+        self, client: ServerClient, caller: Caller, progress: Progress, emit: Emit | None, private: Context | None
+    ) -> None:
+        self.client = client
+        self.settings = client.settings
+        self.caller = caller
+        self.local: Context | None = None
+        self.progress = progress
+        self._emit = emit
+        self._private = private
+
+    def call(self, request: Request[R], /) -> Awaitable[R]:
+        return self.client.call(request, private=self._private)
+
+    def run_shared(self, operation: Operation, request: Request[R]) -> Awaitable[R]:
+        step = operation.on_client
+        if step is None or (step in _STEPS_FOR_OWN_STATE and not self.client.has_own_state):
+            return self.send_unchanged(request)
+        return cast("Awaitable[R]", _STEPS[step](self, request))
+
+    def send(self, request: Request[R], /) -> Awaitable[R]:
+        return self.run_shared(BY_REQUEST[type(request)], request)
+
+    def send_unchanged(self, request: Request[R], /) -> Awaitable[R]:
+        return self.client.send_request(request, progress=self.progress, emit=self._emit)
+
+    def has_private(self) -> bool:
+        return private_record.has_content(self.settings.private_db)
+
+    def find_loss(self) -> private_record.PrivateLoss | None:
+        return private_record.find_loss(self.settings)
+
+    async def open_private(self) -> Context:
+        private = self._private or await self.client.open_private()
+        return replace(private, progress=self.progress, emit=self._emit)
+
+    def follow_renames(self, project: str) -> Awaitable[None]:
+        return self.client.follow_renames(project, self._private)
+
+
+async def _list_activity(backend: ServerBackend, request: "ListActivity") -> "Activity":
+    from cortex.client import activity
+
+    return await activity.merge_activity(backend.settings, backend.call, backend.send_unchanged, request)
+
+
+async def _read_status(backend: ServerBackend, request: "ReadStatus") -> "Status":
+    from cortex.client import activity
+
+    return await activity.add_local_clients(backend.settings, await backend.send_unchanged(request))
+
+
+async def _back_up(backend: ServerBackend, request: "Backup") -> "BackedUp":
+    from cortex.client import backups
+
+    return await backups.back_up(backend.settings, request, backend.send_unchanged)
+
+
+async def _enable_private(backend: ServerBackend, request: "EnablePrivate") -> "PrivateFile":
+    from cortex.ops.private.enable import enable_for_client
+
+    was_lost = private_record.accept_loss(backend.settings)
+    return await enable_for_client(backend.settings, await backend.client.open_private(), request, was_lost=was_lost)
+
+
+async def _refuse_share(_backend: ServerBackend, request: "SharePrivate") -> "SharedFacts":
+    """Refuse to share without a private database. With one, the request's route handles it."""
+    from cortex.ops.private.sharing import refuse_unknown
+
+    refuse_unknown(request.ids[0])
+
+
+async def _import_files(backend: ServerBackend, request: "ImportFiles") -> "ImportReport":
+    from cortex.client.imports import import_into_node
+
+    settings = backend.settings if backend.client.has_own_state else None
+    return await import_into_node(
+        backend.client.send_request, request, backend.caller.project, backend.progress, settings
+    )
+
+
+async def _end_documents(backend: ServerBackend, request: "EndDocuments") -> "ImportedDocuments":
+    """Leave out `private=False`, because an older server does not know the field."""
+    return await backend.send_unchanged(structs.replace(request, private=request.private or None))
+
+
+async def _erase(backend: ServerBackend, request: Request[R]) -> R:
+    from cortex.client import older_servers
+
+    return cast("R", await older_servers.erase_on_server(backend.send_unchanged, request))
+
+
+async def _recall(backend: ServerBackend, request: "Recall") -> "Briefing":
+    from cortex.client.older_briefings import apply_scopes
+
+    return apply_scopes(await backend.send_unchanged(request), backend.caller.find_subfolder(), request.query or "")
+
+
+async def _review(
+    backend: ServerBackend, request: "ListReview | DecideReview | ProposeReview"
+) -> "ReviewQueue | ReviewOutcome":
+    """Send a review request. If an older server rejects its `gone` names, repeat it without them."""
+    from cortex.ops.review.model import ListReview
+
+    try:
+        return await backend.send_unchanged(request)
+    except Invalid as error:
+        if not (request.gone and older_errors.rejects_name(error, "gone")):
+            raise
+    request = structs.replace(request, gone=None)
+    if isinstance(request, ListReview):
+        return request.report_unchecked(await backend.send_unchanged(request), [_REVIEW_NOTE])
+    return await backend.send_unchanged(request)
+
+
+async def _sign(backend: ServerBackend, request: Request[R]) -> R:
+    from cortex.client.signing import sign_and_send
+
+    response = await sign_and_send(backend.settings, backend.client.send_request, request)
+    if response is None:
+        return await backend.send_unchanged(request)
+    return cast("R", response)
+
+
+# Each function takes the requests of the operations that declare its step.
+_STEPS: dict[ClientStep, Callable[..., Awaitable[Struct]]] = {
+    "activity": _list_activity,
+    "backup": _back_up,
+    "briefing": _recall,
+    "enable": _enable_private,
+    "end_documents": _end_documents,
+    "erasure": _erase,
+    "import": _import_files,
+    "review": _review,
+    "share": _refuse_share,
+    "signing": _sign,
+    "status": _read_status,
+}
+_STEPS_FOR_OWN_STATE: set[ClientStep] = {"activity", "backup", "enable", "erasure", "status"}

@@ -1,0 +1,69 @@
+"""The backend whose shared facts are in a database on this machine."""
+
+import asyncio
+from collections.abc import Awaitable
+from typing import TypeVar, cast
+
+from msgspec import Struct
+
+from cortex.base.request_base import Request
+from cortex.dispatch.catalog import BY_REQUEST
+from cortex.errors import CortexError
+from cortex.memory import projects
+from cortex.memory.private_record import PrivateLoss
+from cortex.ops import spelling
+from cortex.ops.context import Context
+from cortex.ops.operation import Operation
+
+R = TypeVar("R", bound=Struct)
+
+
+class LocalBackend:
+    """The `Backend` for the context of an open database."""
+
+    def __init__(self, ctx: Context) -> None:
+        self._ctx = ctx
+        self.settings = ctx.settings
+        self.caller = ctx.caller
+        self.local: Context | None = ctx
+
+    def call(self, request: Request[R], /) -> Awaitable[R]:
+        return self._ctx.call(request)
+
+    def run_shared(self, operation: Operation, request: Request[R]) -> Awaitable[R]:
+        return run_on_database(self._ctx, operation, request)
+
+    def send(self, request: Request[R], /) -> Awaitable[R]:
+        return self.run_shared(BY_REQUEST[type(request)], request)
+
+    send_unchanged = send
+
+    def has_private(self) -> bool:
+        return self._ctx.private.exists()
+
+    def find_loss(self) -> PrivateLoss | None:
+        return self._ctx.private.find_loss()
+
+    def open_private(self) -> Awaitable[Context]:
+        return self._ctx.private.open(self._ctx)
+
+    async def follow_renames(self, project: str) -> None:
+        if not (self.has_private() and self._ctx.database.try_read_now(projects.has_renames)):
+            return
+        from cortex.ingest import renames  # few memories have a renamed project
+
+        try:
+            await renames.follow_local_renames(self._ctx)
+        except CortexError as error:
+            from cortex.memory.private_damage import find_damage  # a database is rarely damaged
+
+            if await asyncio.to_thread(find_damage, self.settings, error) is None:  # otherwise routing reports it
+                raise
+
+
+async def run_on_database(ctx: Context, operation: Operation, request: Request[R]) -> R:
+    """Run a valid request on the database of `ctx`, which may be the shared or the private one."""
+    request = await spelling.respell_labels(ctx, operation, request)
+    if sync := ctx.sync.current_loop():
+        return cast("R", await sync.run_operation(ctx, operation, request))
+    return cast("R", await operation.run(ctx, request))

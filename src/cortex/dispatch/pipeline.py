@@ -1,0 +1,85 @@
+"""The request pipeline: the steps between a valid request and a backend, for local and remote calls alike.
+
+Each step reads the operation's declaration, and imports its code only if it has work to do.
+"""
+
+from collections.abc import Awaitable, Sequence
+from typing import TypeVar
+
+from msgspec import Struct
+
+from cortex.base.request_base import Request, asks_for_private, get_project
+from cortex.memory.project_location import may_follow_files
+from cortex.ops.calls import Backend, OperationCall, PipelineStep
+from cortex.ops.consistency import is_following_suspended
+from cortex.ops.operation import Operation
+
+R = TypeVar("R", bound=Struct)
+
+
+def run_pipeline(backend: Backend, operation: Operation, request: Request[R]) -> Awaitable[R]:
+    """Run a permitted and valid request through the steps that apply to its caller."""
+    grant = backend.caller.grant
+    if grant.is_user_view:
+        return backend.run_shared(operation, request)
+    steps = OWNER_STEPS if grant.key is None else API_KEY_STEPS
+    return OperationCall(backend, operation, steps).proceed(request)
+
+
+async def follow_renames(call: OperationCall, request: Request[R]) -> R:
+    if call.operation.follows_renames:
+        await call.backend.follow_renames(get_project(request) or call.backend.caller.project)
+    return await call.proceed(request)
+
+
+def check_repository(call: OperationCall, request: Request[R]) -> Awaitable[R]:
+    """Check the facts against the caller's clone. An import's own requests are not checked."""
+    step = call.operation.repository
+    if step is None or is_following_suspended() or call.backend.settings.is_private_file:
+        return call.proceed(request)
+    from cortex.repository import steps
+
+    return steps.run_step(call, step, request)
+
+
+def follow_files(call: OperationCall, request: Request[R]) -> Awaitable[R]:
+    """Import changed files before a read, and update the list of followed files after a change."""
+    step = call.operation.following
+    if step == "none" or is_following_suspended():
+        return call.proceed(request)
+    if not (request.needs_following() or may_follow_files(call.backend.settings)):
+        return call.proceed(request)
+    from cortex.ingest.following import steps
+
+    return steps.run_step(call, step, request)
+
+
+def erase(call: OperationCall, request: Request[R]) -> Awaitable[R]:
+    if call.operation.removes != "erase":
+        return call.proceed(request)
+    from cortex.dispatch import erasing
+
+    return erasing.prepare_erasure(call, request)
+
+
+def route_private(call: OperationCall, request: Request[R]) -> Awaitable[R]:
+    """Divide a request between the shared facts and the private database. This must be the last step."""
+    backend = call.backend
+    operation = call.operation
+    if not backend.has_private():
+        if loss := backend.find_loss():
+            from cortex.dispatch import missing_private
+
+            return missing_private.route_around(backend, operation, request, loss)
+        if not asks_for_private(request):
+            return call.proceed(request)
+    if operation.route is None and not operation.reads_sources:
+        return call.proceed(request)
+    from cortex.dispatch import routing
+
+    return routing.route_request(backend, operation, request)
+
+
+OWNER_STEPS: Sequence[PipelineStep] = (follow_renames, check_repository, follow_files, erase, route_private)
+# An API key never reaches the private database. Its holder runs the owner's steps on their own machine.
+API_KEY_STEPS: Sequence[PipelineStep] = (follow_files,)

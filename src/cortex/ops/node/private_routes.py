@@ -1,0 +1,39 @@
+"""The routes that add the private database to `status` and `doctor`."""
+
+from typing import TYPE_CHECKING
+
+from msgspec import structs
+
+from cortex.memory import captured
+from cortex.memory.learned.status import read_learning_status
+from cortex.ops.node.database_file import ReadStatus, Status, read_figures
+from cortex.ops.private.files import BothFiles
+
+if TYPE_CHECKING:
+    from cortex.ops.node.doctor import Diagnose, Diagnosis
+
+
+async def read_status(both: BothFiles, request: ReadStatus) -> Status:
+    # A local shared database already counts the review queue of both databases.
+    private = await (both.private(request) if both.is_remote else read_figures(both.ctx))
+    facts = private.facts - sum((await both.ctx.database.read(captured.count_candidates)).values())
+    shared = await both.shared(request)
+    last = max(filter(None, (private.last_activity_at, shared.last_activity_at)), default=None)
+    waiting = shared.review_waiting + private.review_waiting
+    learning = await both.ctx.database.read(lambda tx: read_learning_status(tx, both.settings, private.project))
+    return structs.replace(
+        shared,
+        private_path=private.path,
+        private_facts=facts,
+        last_activity_at=last,
+        review_waiting=waiting,
+        learning=learning,
+    )
+
+
+async def diagnose(both: BothFiles, request: "Diagnose") -> "Diagnosis":
+    shared = await both.shared(request)
+    private = await both.private(request)
+    failed = [check for check in private.checks if not check.ok and check not in shared.checks]
+    added = [structs.replace(check, name=f"private {check.name}") for check in failed]
+    return structs.replace(shared, ok=shared.ok and not added, checks=[*shared.checks, *added])
