@@ -80,7 +80,7 @@ def test_a_server_loads_the_model_itself_if_it_must(machine: Machine, before: st
 def open_shared(machine: Machine, folder: Path, monkeypatch: pytest.MonkeyPatch) -> shared.SharedEmbedder:
     monkeypatch.setattr(shared, "ANSWER_SECONDS", 100)
     machine.start_resident()
-    return shared.SharedEmbedder(settings.load(environ=machine.environ), folder, model_files.ENGLISH)
+    return shared.SharedEmbedder(settings.load(environ=machine.environ), folder, model_files.ENGLISH, choose.load_model)
 
 
 def test_shared_vectors_equal_those_of_an_own_model(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -119,7 +119,9 @@ def test_a_deep_search_keeps_the_reranker_out_of_it(machine: Machine) -> None:
 def test_a_background_embedder_does_not_start_it(machine: Machine) -> None:
     chosen = settings.load(environ=machine.environ)
 
-    embedder = shared.SharedEmbedder(chosen, local_model.FOLDER, model_files.ENGLISH, may_start=False)
+    embedder = shared.SharedEmbedder(
+        chosen, local_model.FOLDER, model_files.ENGLISH, choose.load_model, may_start=False
+    )
 
     assert len(embedder.embed(["text"])) == 1
     assert not resident.locate_files(machine.home).log.exists()

@@ -120,8 +120,9 @@ def share_resident_model(*, may_start: bool = True) -> None:
 
         if not (resident.is_enabled(settings) and model_files.is_installed(folder, model)):
             return load_model(folder, model)
-        shared = importlib.import_module("cortex.retrieval.embed.shared")
-        return cast("Embedder", shared.SharedEmbedder(settings, folder, model, may_start=may_start))
+        from cortex.retrieval.embed.shared import SharedEmbedder  # imported lazily: it loads NumPy
+
+        return SharedEmbedder(settings, folder, model, load_model, may_start=may_start)
 
     load_models_with(open_shared)
 

@@ -3,7 +3,7 @@
 import marshal
 import threading
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any
@@ -13,7 +13,6 @@ import numpy as np
 from cortex.base import channel, resident
 from cortex.base.system.daemon import launch
 from cortex.errors import TimedOut
-from cortex.retrieval.embed import choose
 from cortex.retrieval.embed.embedder import Embedder, Vectors
 from cortex.retrieval.embed.model_files import DIMENSION, LocalModel
 from cortex.settings import Settings
@@ -27,12 +26,21 @@ ANSWER_SECONDS = 7
 class SharedEmbedder:
     """An embedder that uses the resident process, or its own model as a fallback. `may_start` lets it start one."""
 
-    def __init__(self, settings: Settings, folder: Path, model: LocalModel, *, may_start: bool = True) -> None:
+    def __init__(
+        self,
+        settings: Settings,
+        folder: Path,
+        model: LocalModel,
+        load_model: Callable[[Path, LocalModel], Embedder],
+        *,
+        may_start: bool = True,
+    ) -> None:
         """Connect, or load the model. Raises the same errors as `LocalEmbedder`."""
         self.name = model.version
         self._settings = settings
         self._folder = folder
         self._model = model
+        self._load_model = load_model
         self._files = resident.locate_files(settings.home)
         self._may_start = may_start
         self._own: Embedder | None = None
@@ -55,7 +63,7 @@ class SharedEmbedder:
 
     def _load_own(self) -> Any:
         with self._loading:
-            self._own = self._own or choose.load_model(self._folder, self._model)
+            self._own = self._own or self._load_model(self._folder, self._model)
             return self._own
 
     def _ask(self, question: str, value: str | list[str] | None) -> Any:
