@@ -76,6 +76,7 @@ ALIASES = {
     "code.sessions.flushed": "code.sessions.flush_marks",
     "code.sessions.guards": "code.workspaces.session_guards",
     "code.sessions.rows": "code.workspaces.session_rows",
+    "code.versions.secret_files": "base.sensitive.secret_files",
     "code.vfs.authors": "code.queries.handlers",
     "code.vfs.exposure": "code.writing.exposure",
     "code.vfs.writing": "code.writing.files",

@@ -15,6 +15,7 @@ from cortex.base import limits
 from cortex.base.rule_scopes import AGENT_FOLDERS, RuleScope, Scopes
 from cortex.base.sensitive import credentials
 from cortex.base.sensitive.match import redact
+from cortex.base.sensitive.secret_files import is_secret_file
 from cortex.base.system import client_folders
 from cortex.errors import CortexError
 from cortex.importers import document_names, file_kinds, files, readers, rule_imports
@@ -103,9 +104,7 @@ class Discovered(Struct, frozen=True, kw_only=True):
 MarkShared = Callable[[list[Discovered]], list[Discovered]]
 
 
-def discover(
-    here: NamingContext, mark_shared: MarkShared = list, is_secret: Callable[[str], bool] = lambda _name: False
-) -> tuple[list[Discovered], list[SkippedFile]]:
+def discover(here: NamingContext, mark_shared: MarkShared = list) -> tuple[list[Discovered], list[SkippedFile]]:
     """Return the files to import for this user and folder, in a stable order. Also return the skipped files."""
     candidates = [each for own in _USER_FILES for each in _find_user_files(here.home, *own, project_detection.USER)]
     skipped = list[SkippedFile]()
@@ -119,7 +118,7 @@ def discover(
         if moved := _find_moved_notes(here.home):
             notes = sorted(moved.glob("*.md"))
             candidates += [Discovered(path=path, kind=kind, format="markdown", project=here.project) for path in notes]
-    candidates = _add_referenced_files(mark_shared(candidates), here, mark_shared, is_secret, skipped)
+    candidates = _add_referenced_files(mark_shared(candidates), here, mark_shared, skipped)
     # Of two files with the same content, the first is imported. A personal copy must not displace the team's file,
     # nor a link its target.
     candidates.sort(key=lambda each: (each.is_private, _is_link(each.path)))
@@ -174,7 +173,6 @@ def _add_referenced_files(
     candidates: list[Discovered],
     here: NamingContext,
     mark_shared: MarkShared,
-    is_secret: Callable[[str], bool],
     skipped: list[SkippedFile],
 ) -> list[Discovered]:
     """Add the files that rule files link to or import with `@path`, and those that these lead to in turn."""
@@ -188,7 +186,7 @@ def _add_referenced_files(
         waiting = []
         for (file, reference), target in zip(steps, targets, strict=True):
             is_new = target.path not in by_path or by_path[target.path].kind == _README != file.kind
-            if is_new and (reason := _find_target_problem(file, target, here, is_secret)):
+            if is_new and (reason := _find_target_problem(file, target, here)):
                 if _is_project_link(file):
                     del by_path[file.path]
                     refused[file.path] = f"it is a symlink to {target.path.name}, but {reason}"
@@ -240,9 +238,7 @@ def _describe_target(file: Discovered, path: Path) -> Discovered:
     return Discovered(path=path, kind=file.kind, format=form, project=file.project, imported_by=file.path)
 
 
-def _find_target_problem(
-    file: Discovered, target: Discovered, here: NamingContext, is_secret: Callable[[str], bool]
-) -> str | None:
+def _find_target_problem(file: Discovered, target: Discovered, here: NamingContext) -> str | None:
     """Return the reason not to follow a link or an import, or None.
 
     A repository's author must not be able to import arbitrary files from this machine, or private files in the checkout
@@ -251,7 +247,7 @@ def _find_target_problem(
     boundary = None if file.project == project_detection.USER else here.root
     if reason := rule_imports.find_problem(target.path, file.path, boundary):
         return reason
-    if is_secret(target.path.name):
+    if is_secret_file(target.path.name):
         return "it is a secrets file"
     if file.is_private and not _is_project_link(file):
         return None

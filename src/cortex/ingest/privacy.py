@@ -37,15 +37,9 @@ _LOOKALIKE = re.compile(r"(?<=\w)<(?=Private\b)|<(?=(?i:private(?: [\w-]+){1,4}>
 _MASK = "\ufdd0"
 
 
-def is_secret_file(path: str, content: bytes = b"") -> bool:
-    from cortex.code.versions import secret_files  # the memory starts without code memory
-
-    return secret_files.is_secret_file(path, content)
-
-
 def discover_files(naming: NamingContext) -> tuple[list[Discovered], list[SkippedFile]]:
     """Return the files that discovery finds, each with its destination, and the skipped ones."""
-    return discovery.discover(naming, lambda candidates: _mark_tracked(candidates, naming.root), is_secret_file)
+    return discovery.discover(naming, lambda candidates: _mark_tracked(candidates, naming.root))
 
 
 def _mark_tracked(candidates: list[Discovered], root: Path | None) -> list[Discovered]:

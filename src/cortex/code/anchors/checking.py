@@ -10,13 +10,13 @@ from cortex.base.progress import ignore_progress
 from cortex.base.quoting import abridge
 from cortex.base.sensitive import credentials
 from cortex.base.sensitive.match import redact
+from cortex.base.sensitive.secret_files import is_secret_file
 from cortex.code.anchors.comparing import CodeComparer
 from cortex.code.anchors.history import trace_unit
 from cortex.code.anchors.jobs import CheckedAnchor
 from cortex.code.anchors.reader import PlacedUnit, UnitReader
 from cortex.code.anchors.successors import SCORE_AFTER_DELETION, SuccessorSearch, measure_similarity, pair_tokens
 from cortex.code.context import JobContext
-from cortex.code.versions.secret_files import is_secret_file
 from cortex.errors import NotFound, TimedOut, TooLarge, Unavailable
 
 DIFF_LINES_MAX = 40

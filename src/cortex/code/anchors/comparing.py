@@ -7,12 +7,12 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from cortex.base.anchors import AnchorRecord
+from cortex.base.sensitive.secret_files import is_secret_file
 from cortex.code.anchors.code_hashes import CodeHasher
 from cortex.code.anchors.reader import PlacedUnit, UnitReader
 from cortex.code.syntax.decoding import normalize_source
 from cortex.code.syntax.detection import detect_indexed_language
 from cortex.code.units import MODULE_UNIT, Unit
-from cortex.code.versions.secret_files import is_secret_file
 from cortex.errors import TooLarge, Unavailable
 
 _CACHED_HASHES_MAX = 10_000

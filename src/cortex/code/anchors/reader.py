@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from cortex.base.anchors import AnchorRecord
 from cortex.base.progress import Progress, ignore_progress
+from cortex.base.sensitive.secret_files import is_secret_file
 from cortex.code.index.view import IndexedTree
 from cortex.code.syntax.decoding import normalize_source
 from cortex.code.trees.git import GitHead
@@ -16,7 +17,6 @@ from cortex.code.trees.model import FileEntry
 from cortex.code.trees.tree import Tree
 from cortex.code.units import Unit
 from cortex.code.versions import rows
-from cortex.code.versions.secret_files import is_secret_file
 from cortex.code.workspaces.access import JobTarget, OpenedTree
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import TooLarge, Unavailable

@@ -9,6 +9,7 @@ from functools import cache, partial
 
 from msgspec.structs import replace
 
+from cortex.base.sensitive.secret_files import is_secret_file, mask_hash
 from cortex.code.answers.impact import list_direct_users, list_further_users
 from cortex.code.answers.inquiry import Inquiry, is_anonymous
 from cortex.code.answers.steps import GUESSES_FOLLOWED_MAX, list_incoming_steps
@@ -22,7 +23,6 @@ from cortex.code.index.view import IndexedTree
 from cortex.code.units import MODULE_UNIT, UnitId
 from cortex.code.versions import rows as version_rows
 from cortex.code.versions.model import FileVersion
-from cortex.code.versions.secret_files import is_secret_file, mask_hash
 from cortex.code.versions.store import MAIN_TREE_NAME
 from cortex.code.workspaces.access import OpenedTree, ask_tree
 

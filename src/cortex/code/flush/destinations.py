@@ -6,6 +6,7 @@ from functools import cached_property, partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from cortex.base.sensitive.secret_files import is_secret_file
 from cortex.base.system.name_folding import Fold, find_fold, find_stored_path, fold_form
 from cortex.code.context import JobContext
 from cortex.code.flush import branches
@@ -23,7 +24,6 @@ from cortex.code.trees.model import FileEntry, PathChange, compare_files
 from cortex.code.trees.tree import ReadBlob, Tree
 from cortex.code.versions import rows
 from cortex.code.versions.model import OMISSION_TEXTS
-from cortex.code.versions.secret_files import is_secret_file
 from cortex.code.workspaces import registry
 from cortex.code.workspaces.access import expand_folder
 from cortex.code.workspaces.locating import locate_root

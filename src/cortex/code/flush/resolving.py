@@ -3,6 +3,7 @@
 import posixpath
 from contextlib import closing, suppress
 
+from cortex.base.sensitive.secret_files import is_secret_file
 from cortex.code.context import JobContext
 from cortex.code.flush.jobs import ResolveFlush
 from cortex.code.flush.model import ResolvedFlush
@@ -17,7 +18,6 @@ from cortex.code.storage import transaction
 from cortex.code.trees.blobs import hash_blob
 from cortex.code.trees.model import LINK, FileEntry, PathChange
 from cortex.code.trees.paths import is_at_or_below
-from cortex.code.versions.secret_files import is_secret_file
 from cortex.code.workspaces.access import find_target
 from cortex.code.writing.batch import FileWrite, WriteBatch
 from cortex.code.writing.files import write_files

@@ -2,6 +2,7 @@
 
 import msgspec
 
+from cortex.base.sensitive.secret_files import is_secret_file
 from cortex.code.compression import compress
 from cortex.code.index import names
 from cortex.code.index.blob_data import BlobSummary, DerivedBlob, skip_blob
@@ -9,7 +10,6 @@ from cortex.code.index.documents import make_documents
 from cortex.code.languages.registry import WITH_EDGES, lower_file
 from cortex.code.syntax.decoding import is_binary, normalize_source
 from cortex.code.trees.blobs import LFS_HEADER
-from cortex.code.versions.secret_files import is_secret_file
 
 _MINIFIED_LANGUAGES = {"javascript", "css", "html", "json"}
 _MINIFIED_BYTES_MIN = 4_096

@@ -26,7 +26,7 @@ _DERIVING_FILES = (
     *_TEXT_FILES,
     "code/answers/overview.py",
     "code/units.py",
-    "code/versions/secret_files.py",
+    "base/sensitive/secret_files.py",
     "code/form/*.py",
     "code/languages/**/*.py",
     "code/syntax/*.py",

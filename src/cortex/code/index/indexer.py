@@ -8,6 +8,7 @@ from contextlib import closing, suppress
 from typing import NamedTuple
 
 from cortex.base.progress import Progress
+from cortex.base.sensitive.secret_files import is_secret_file
 from cortex.code.index import blob_rows, names
 from cortex.code.index.blob_data import BlobKey, BlobSummary, DerivedBlob, skip_blob
 from cortex.code.index.blob_rows import BlobRow
@@ -19,7 +20,6 @@ from cortex.code.syntax.detection import COMPONENT_LANGUAGES, detect_indexed_lan
 from cortex.code.trees.blobs import CONTENT_BYTES_MAX
 from cortex.code.trees.disk_tree import ChangedMeanwhile
 from cortex.code.trees.model import LINK, FileEntry
-from cortex.code.versions.secret_files import is_secret_file
 from cortex.errors import NotFound, TooLarge
 
 _COMMIT_SECONDS = 0.25

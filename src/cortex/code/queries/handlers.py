@@ -8,6 +8,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from cortex.base.sensitive.secret_files import is_secret_file
 from cortex.code.answers import calls, dependencies, graph, impact, listing, overview, unused
 from cortex.code.answers.inquiry import Inquiry
 from cortex.code.answers.questions import CodeQuestion, DescribeEdit, ShowCode
@@ -17,7 +18,6 @@ from cortex.code.jobs import TreeJob
 from cortex.code.queries import edit_notes
 from cortex.code.sessions.following import follow_target
 from cortex.code.versions import recording
-from cortex.code.versions.secret_files import is_secret_file
 from cortex.code.vfs.opening import open_versions
 from cortex.code.workspaces.access import OpenedTree, ask_tree
 from cortex.errors import Forbidden, Invalid

@@ -3,6 +3,7 @@
 from contextlib import suppress
 from pathlib import Path
 
+from cortex.base.sensitive.secret_files import is_secret_file
 from cortex.code.model import CodeSession
 from cortex.code.sessions import folders, history, sides
 from cortex.code.sessions.selection import is_copy_of_target
@@ -11,7 +12,6 @@ from cortex.code.sessions.undone_work import find_shared_edits
 from cortex.code.sessions.unfinished import find_unfinished_command
 from cortex.code.trees.git import Git, GitHead
 from cortex.code.trees.git_layout import find_git_folders
-from cortex.code.versions.secret_files import is_secret_file
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Conflict, NotFound, Unavailable
 

@@ -7,6 +7,7 @@ from pathlib import Path
 from msgspec.structs import asdict, replace
 
 from cortex.base import times
+from cortex.base.sensitive.secret_files import is_secret_file
 from cortex.code.context import JobContext
 from cortex.code.model import CodeSession, ConflictResolution
 from cortex.code.sessions import committing, ending, following, jobs, opening, reports, results, sides, starting
@@ -19,7 +20,6 @@ from cortex.code.sessions.selection import is_copy_of_target
 from cortex.code.sessions.submodules import find_changed_submodules
 from cortex.code.sessions.tracking import list_untracked
 from cortex.code.trees.model import PathChange, compare_files, name_some
-from cortex.code.versions.secret_files import is_secret_file
 from cortex.code.workspaces import session_guards, session_rows
 from cortex.code.workspaces.access import find_target, use_workspace
 from cortex.code.workspaces.workspace import Workspace

@@ -9,12 +9,12 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
+from cortex.base.sensitive.secret_files import is_secret_file
 from cortex.code.commands import environments
 from cortex.code.model import CodeSession
 from cortex.code.trees.git import Git
 from cortex.code.trees.git_layout import find_git_folders, has_no_links
 from cortex.code.trees.model import name_some
-from cortex.code.versions.secret_files import is_secret_file
 from cortex.errors import Unavailable
 
 INCLUDE_FILE_NAME = ".worktreeinclude"

@@ -5,6 +5,7 @@ from collections.abc import Collection, Iterable
 from datetime import datetime
 from typing import NamedTuple
 
+from cortex.base.sensitive.secret_files import is_secret_file
 from cortex.code.journal import targets
 from cortex.code.merge.versions import Three
 from cortex.code.merge.worktree.drafts import read_available
@@ -22,7 +23,6 @@ from cortex.code.trees.filtered_files import select_checked_out
 from cortex.code.trees.git import Git
 from cortex.code.trees.model import SUBMODULE, PathChange, name_some
 from cortex.code.trees.tree import Tree
-from cortex.code.versions.secret_files import is_secret_file
 from cortex.code.workspaces import session_guards, session_rows
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Conflict

@@ -3,12 +3,12 @@
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from cortex.base.sensitive.secret_files import is_secret_file
 from cortex.code.merge.worktree.drafts import read_available
 from cortex.code.sessions.folders import have_same_content
 from cortex.code.sessions.sides import SessionSides, is_listed_file
 from cortex.code.sessions.tracking import is_tracked
 from cortex.code.trees.model import PathChange
-from cortex.code.versions.secret_files import is_secret_file
 from cortex.code.workspaces.workspace import Workspace
 
 

@@ -11,6 +11,7 @@ from weakref import WeakKeyDictionary
 from msgspec.structs import replace
 
 from cortex.base import times
+from cortex.base.sensitive.secret_files import is_secret_file
 from cortex.base.system.name_folding import Fold
 from cortex.code.context import JobContext
 from cortex.code.merge.worktree.drafts import DraftTree
@@ -30,7 +31,6 @@ from cortex.code.trees.git_layout import real_path
 from cortex.code.trees.model import name_some
 from cortex.code.trees.tree import Tree
 from cortex.code.versions import rows as tree_rows
-from cortex.code.versions.secret_files import is_secret_file
 from cortex.code.workspaces import session_guards, session_rows
 from cortex.code.workspaces.access import expand_folder, find_target, use_workspace
 from cortex.code.workspaces.workspace import Workspace

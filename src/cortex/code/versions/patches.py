@@ -5,9 +5,9 @@ import io
 from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
+from cortex.base.sensitive.secret_files import is_secret_file
 from cortex.code.trees.model import FileEntry, quote_path
 from cortex.code.versions.model import OMISSION_TEXTS
-from cortex.code.versions.secret_files import is_secret_file
 from cortex.errors import NotFound, TooLarge
 
 DIFF_CHARACTERS_MAX = 8 << 20

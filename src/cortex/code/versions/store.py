@@ -7,6 +7,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from cortex.base import times
+from cortex.base.sensitive.secret_files import is_secret_file
 from cortex.code import work_file
 from cortex.code.storage import transaction, unsynced_transaction
 from cortex.code.trees.blobs import hash_blob
@@ -18,7 +19,6 @@ from cortex.code.trees.tree import Tree, advance_revision
 from cortex.code.versions import listings, rows
 from cortex.code.versions.budget import VersionBudget
 from cortex.code.versions.model import FileVersion, StoredKind, StoredTree
-from cortex.code.versions.secret_files import is_secret_file
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, NotFound, TooLarge, Unavailable
 

@@ -10,6 +10,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from cortex.base.sensitive.secret_files import is_secret_file
 from cortex.code import work_file
 from cortex.code.context import JobContext
 from cortex.code.jobs import TreeJob
@@ -23,7 +24,6 @@ from cortex.code.trees.tree import Tree
 from cortex.code.versions import recording, rows
 from cortex.code.versions.model import OMISSION_TEXTS, FileVersion
 from cortex.code.versions.moments import parse_moment
-from cortex.code.versions.secret_files import is_secret_file
 from cortex.code.versions.store import MAIN_TREE_NAME
 from cortex.code.workspaces import access, registry
 from cortex.code.workspaces.session_guards import guard_read

@@ -8,6 +8,7 @@ from typing import BinaryIO
 
 from msgspec.structs import asdict, replace
 
+from cortex.base.sensitive.secret_files import is_secret_file, mask_hash
 from cortex.code import work_file
 from cortex.code.context import JobContext
 from cortex.code.syntax.detection import detect_language
@@ -17,7 +18,6 @@ from cortex.code.trees.model import LINK
 from cortex.code.versions import rows
 from cortex.code.versions.model import FileVersion, StoredTree
 from cortex.code.versions.moments import parse_moment
-from cortex.code.versions.secret_files import is_secret_file, mask_hash
 from cortex.code.versions.store import MAIN_TREE_NAME
 from cortex.code.vfs import jobs, results
 from cortex.code.vfs.opening import VersionedTree, open_versions, rebase_path

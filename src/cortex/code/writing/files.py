@@ -7,6 +7,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from cortex.base import times
+from cortex.base.sensitive.secret_files import is_secret_file
 from cortex.code import work_file
 from cortex.code.journal import targets
 from cortex.code.journal.index_spelling import plan_respellings
@@ -19,7 +20,6 @@ from cortex.code.trees.spelling import FoldedPaths, Spellings
 from cortex.code.trees.tree import Tree
 from cortex.code.versions import recording
 from cortex.code.versions.model import OMISSION_TEXTS, FileVersion, StoredTree
-from cortex.code.versions.secret_files import is_secret_file
 from cortex.code.versions.store import VirtualTree
 from cortex.code.workspaces import session_rows
 from cortex.code.workspaces.session_guards import may_write, require_running

@@ -23,7 +23,6 @@ from cortex.ingest import privacy
 from cortex.ingest.following import branches
 from cortex.ingest.following.branches import BranchTip, read_git
 from cortex.ingest.following.source_run import SourceRun
-from cortex.ingest.privacy import is_secret_file
 from cortex.settings.document_naming import NamingContext, escape_name
 from cortex.settings.project_detection import resolve_path
 
@@ -125,7 +124,7 @@ class BranchView(DiskView):
                 break
             self._copy_files(more, [])
             wanted |= more
-        discovered, skipped = discovery.discover(self.adapt_naming(naming), self._mark_tracked, is_secret_file)
+        discovered, skipped = discovery.discover(self.adapt_naming(naming), self._mark_tracked)
         own = [each for each in discovered if each.path.is_relative_to(self._copy)]
         return (
             [structs.replace(each, path=self._root / each.path.relative_to(self._copy)) for each in own],

@@ -9,12 +9,12 @@ from collections.abc import Callable, Hashable, Iterable, Sequence
 from functools import cache, partial
 from typing import NamedTuple, TypeVar
 
+from cortex.base.sensitive.secret_files import is_secret_file
 from cortex.code.index.view import IndexedTree
 from cortex.code.languages.javascript.configuration import JsonObject, as_object, parse_configuration
 from cortex.code.syntax.decoding import decode_source
 from cortex.code.trees import paths
 from cortex.code.units import TYPE_KINDS, Unit
-from cortex.code.versions.secret_files import is_secret_file
 
 K = TypeVar("K", bound=Hashable)
 V = TypeVar("V")

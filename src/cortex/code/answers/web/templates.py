@@ -4,8 +4,8 @@ import re
 from collections import defaultdict
 from collections.abc import Iterable
 
+from cortex.base.sensitive.secret_files import is_secret_file
 from cortex.code.answers.inquiry import Inquiry
-from cortex.code.versions.secret_files import is_secret_file
 
 _TEMPLATE = re.compile(r"(^|/)(templates|jinja2)/.*\.(txt|xml|md|js|json|css|svg|eml)$|\.(html?|j2|jinja2?)$")
 # The templates of any language. A page outside such a folder may be mere documentation.

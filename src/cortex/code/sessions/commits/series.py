@@ -5,6 +5,7 @@ from functools import cached_property
 from typing import NamedTuple
 
 from cortex.base.quoting import quote
+from cortex.base.sensitive.secret_files import is_secret_file
 from cortex.code.merge.auto_resolved import describe_edits
 from cortex.code.merge.results import AutoResolution
 from cortex.code.merge.worktree.drafts import read_available, read_entry
@@ -23,7 +24,6 @@ from cortex.code.sessions.submodules import has_submodule
 from cortex.code.trees import paths
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.model import SUBMODULE, FileEntry, compare_files, name_some
-from cortex.code.versions.secret_files import is_secret_file
 from cortex.code.workspaces import session_guards, session_rows
 from cortex.code.workspaces.workspace import Workspace
 from cortex.code.writing.batch import FOLLOW_CAUSE

@@ -2,6 +2,7 @@
 
 import fnmatch
 import re
+from functools import cache
 
 _NAMES = (
     *(
@@ -25,12 +26,17 @@ _NAMES = (
         for ending in ("", ".json", ".yaml", ".yml", ".toml", ".ini", ".txt", ".properties")
     ),
 )
-_SECRET_NAME = re.compile("|".join(map(fnmatch.translate, _NAMES)))
 _BACKUP_ENDING = re.compile(r"(~|\.bak|\.old|\.orig)\Z")
 _TEMPLATE_ENDINGS = (".example", ".sample", ".template", ".dist")
 # Matches a private key file of any name, or a service account's JSON, but not source code that quotes a key.
 _KEY_FILE = re.compile(rb'(?:\A\s*|"private_key":\s*")-----BEGIN [A-Z ]*PRIVATE KEY')
 _SEARCHED_BYTES = 1_024
+
+
+@cache
+def _compile_names() -> re.Pattern[str]:
+    """Compile the pattern on first use, because hooks import this module and rarely need it."""
+    return re.compile("|".join(map(fnmatch.translate, _NAMES)))
 
 
 def mask_hash(blob: str | None) -> str | None:
@@ -40,5 +46,5 @@ def mask_hash(blob: str | None) -> str | None:
 
 def is_secret_file(path: str, content: bytes = b"") -> bool:
     parts = _BACKUP_ENDING.sub("", path.lower()).split("/")
-    is_named = _SECRET_NAME.match(parts[-1]) or "/".join(parts[-2:]) in _NAMES
+    is_named = _compile_names().match(parts[-1]) or "/".join(parts[-2:]) in _NAMES
     return bool((is_named and not parts[-1].endswith(_TEMPLATE_ENDINGS)) or _KEY_FILE.search(content[:_SEARCHED_BYTES]))
