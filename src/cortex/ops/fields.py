@@ -9,7 +9,7 @@ import msgspec
 from msgspec import Meta
 
 from cortex.base import limits
-from cortex.base.request_base import Deadline, Instant, LastInstant
+from cortex.base.request_base import Deadline, Instant, LastInstant, R, Request
 from cortex.base.system import files
 from cortex.base.user_projects import is_user_project
 from cortex.errors import Forbidden, Invalid, TooLarge
@@ -177,10 +177,31 @@ def filters(
     )
 
 
-def imply_all_projects(request: Any) -> None:
-    """Make a new request with a prefix one for all projects, so that it is routed like one. The prefix narrows it."""
-    if request.project_prefix is not None:
-        msgspec.structs.force_setattr(request, "all_projects", True)  # noqa: FBT003  # it takes no keywords
+class FactFilters(Request[R], frozen=True, kw_only=True):
+    """The filters that search, recall and list share. A new one needs a field here and a line in `build_filters`.
+
+    A subclass without `kw_only` lists its own fields before these in schemas and help texts.
+    """
+
+    project: Project | None = None
+    all_projects: AllProjects = False
+    project_prefix: ProjectPrefix | None = None
+    types: Types = []
+    tags: HasTags = []
+    meta: HasMeta | None = None
+
+    def __post_init__(self) -> None:
+        # A request with a prefix is routed like one for all projects. The prefix then narrows it.
+        if self.project_prefix is not None:
+            msgspec.structs.force_setattr(self, "all_projects", True)  # noqa: FBT003  # it takes no keywords
+
+    def check(self) -> None:
+        check_filters(self)
+
+    def build_filters(
+        self, ctx: Context, projects: tuple[str, ...] | None, key: str | None = None, thread: str | None = None
+    ) -> Filters:
+        return narrow_filters(filters(ctx, projects, self.types, self.tags, key, thread), self)
 
 
 def check_prefix(prefix: str | None, project: str | None = None) -> None:

@@ -269,15 +269,9 @@ class FactPage(Result, frozen=True, kw_only=True):
         return 1 if self.incomplete else 0
 
 
-class ListFacts(Request[FactPage], frozen=True, kw_only=True):
+class ListFacts(fields.FactFilters[FactPage], frozen=True, kw_only=True):
     """List facts."""
 
-    project: fields.Project | None = None
-    all_projects: fields.AllProjects = False
-    project_prefix: fields.ProjectPrefix | None = None
-    types: fields.Types = []
-    tags: fields.HasTags = []
-    meta: fields.HasMeta | None = None
     key: fields.Key | None = None
     thread: fields.Thread | None = None
     verdicts: Annotated[
@@ -298,11 +292,8 @@ class ListFacts(Request[FactPage], frozen=True, kw_only=True):
     limit: fields.Limit = limits.PAGE_DEFAULT
     cursor: fields.Cursor | None = None
 
-    def __post_init__(self) -> None:
-        fields.imply_all_projects(self)
-
     def check(self) -> None:
-        fields.check_filters(self)
+        super().check()
         fields.check_name("agent", self.agent)
         fields.check_range(self.since, self.until)
         if self.retracted and (self.as_of or self.known_at or self.stale):
@@ -358,8 +349,7 @@ async def list_facts(ctx: Context, request: ListFacts) -> FactPage:
     Later pages show the facts as they were when the first page was read.
     """
     names = fields.list_projects(ctx, request.project, every=request.all_projects)
-    list_filters = fields.filters(ctx, names, request.types, request.tags, request.key, request.thread)
-    list_filters = fields.narrow_filters(list_filters, request)
+    list_filters = request.build_filters(ctx, names, request.key, request.thread)
     list_filters = structs.replace(
         list_filters, verdicts=tuple(request.verdicts), pinned=request.pinned, agent=request.agent
     )

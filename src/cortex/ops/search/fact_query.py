@@ -13,7 +13,6 @@ from cortex.memory.search.time_phrases import TimePhrase, find_time_phrase
 from cortex.memory.time_view import TimeView
 from cortex.ops import fields, spelling
 from cortex.ops.context import Context
-from cortex.ops.operation import Request
 from cortex.ops.sources import Sources, open_sources
 
 R = TypeVar("R", bound=Struct)
@@ -27,29 +26,23 @@ Mode = Annotated[
 ]
 
 
-class FactQuery(Request[R], frozen=True, kw_only=True):
-    """The words and filters of a read. A new filter needs a field here and a line in `open_query`, and nothing else."""
-
+class _QueryWords(fields.FactFilters[R], frozen=True):
     query: SearchWords
-    project: fields.Project | None = None
-    all_projects: fields.AllProjects = False
-    project_prefix: fields.ProjectPrefix | None = None
-    types: fields.Types = []
-    tags: fields.HasTags = []
-    meta: fields.HasMeta | None = None
+
+
+class FactQuery(_QueryWords[R], frozen=True, kw_only=True):
+    """The words, filters and times of a read."""
+
     as_of: fields.AsOf | None = None
     known_at: fields.KnownAt | None = None
     since: fields.Since | None = None
     until: fields.Until | None = None
     mode: Mode = "hybrid"
 
-    def __post_init__(self) -> None:
-        fields.imply_all_projects(self)
-
     def check(self) -> None:
         """Raise TooLarge for an overlong query, and Invalid for an empty time range."""
         fields.check_bytes("the query", self.query, limits.QUERY_BYTES_MAX)
-        fields.check_filters(self)
+        super().check()
         fields.check_range(self.since, self.until)
 
 
@@ -73,15 +66,15 @@ def get_query_fields(request: Struct) -> dict[str, Any]:
 
 async def open_query(ctx: Context, request: FactQuery[Any], *, for_briefing: bool = False) -> OpenQuery:
     sources = await open_sources(ctx)
-    types = request.types
-    if types and sources.contexts[-1].settings.is_private_file:
+    respelled = request
+    if request.types and sources.contexts[-1].settings.is_private_file:
         # The private database's spellings stay out of the request, which may go to a server.
-        types = (await spelling.respell_filters(sources.contexts[-1], request)).types
+        respelled = await spelling.respell_filters(sources.contexts[-1], request)
     names = fields.search_projects(ctx, request.project, every=request.all_projects)
     if names and ctx.server is not None:  # The server respells the project only for its own facts.
         names = (await spelling.spell_project(ctx, names[0]), *names[1:])
-    filters = fields.filters(ctx, names, types, request.tags).without_false(request.known_at)
-    filters = fields.narrow_filters(filters, request).with_dates(request.since, request.until)
+    filters = respelled.build_filters(ctx, names).without_false(request.known_at)
+    filters = filters.with_dates(request.since, request.until)
     if not for_briefing:
         filters = session_questions.exclude_sessions(filters)
     elif ctx.caller.face == "mcp" and (own_tag := captured.find_own_tag(ctx.caller.actor)) not in request.tags:

@@ -25,25 +25,22 @@ from cortex.ops import fields
 from cortex.ops.anchors.reading import check_facts, load_code_jobs
 from cortex.ops.consistency import Consistency
 from cortex.ops.context import Context
-from cortex.ops.operation import Cli, Request, Tool, operation
+from cortex.ops.operation import Cli, Tool, operation
 from cortex.ops.search import learned
 from cortex.ops.search.cached_answers import CacheSlot, stamp_result
 from cortex.ops.search.fact_query import FactQuery, Mode, OpenQuery, get_query_fields, open_query
 from cortex.ops.search.search_plan import SearchPlan, check_embedder, plan_search, resolve_period
 
 
-class Recall(Request[briefings.Briefing], frozen=True, kw_only=True):
-    """Recall a briefing within a token budget."""
-
+class _RecallWords(fields.FactFilters[briefings.Briefing], frozen=True):
     query: Annotated[str, Meta(description="The current task, in plain words. Omit it for the essentials.")] | None = (
         None
     )
-    project: fields.Project | None = None
-    all_projects: fields.AllProjects = False
-    project_prefix: fields.ProjectPrefix | None = None
-    types: fields.Types = []
-    tags: fields.HasTags = []
-    meta: fields.HasMeta | None = None
+
+
+class Recall(_RecallWords, frozen=True, kw_only=True):
+    """Recall a briefing within a token budget."""
+
     as_of: fields.AsOf | None = None
     known_at: fields.KnownAt | None = None
     max_tokens: (
@@ -60,11 +57,8 @@ class Recall(Request[briefings.Briefing], frozen=True, kw_only=True):
     mode: Mode = "hybrid"
     consistency: Consistency = "local"
 
-    def __post_init__(self) -> None:
-        fields.imply_all_projects(self)
-
     def check(self) -> None:
-        fields.check_filters(self)
+        super().check()
         if self.query is not None:
             fields.check_bytes("the query", self.query, limits.QUERY_BYTES_MAX)
 
