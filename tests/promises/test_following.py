@@ -10,7 +10,6 @@ from tests.cli.teams import Team, Teammate, run_git
 
 from cortex.dispatch.catalog import OPERATIONS
 from cortex.importers.conflict_copies import is_conflict_copy
-from cortex.ops.consistency import reads_facts
 from nodes import run_server
 
 pytestmark = pytest.mark.slow
@@ -60,7 +59,9 @@ def test_every_kind_of_read_imports_changes(ana: Teammate) -> None:
     before = ana.ask("status")["facts"]
     write(ana, "docs/deploy.md", "We deploy on Tuesdays.")
     assert ana.ask("status")["facts"] == before + 1
-    refreshing = {operation.name for operation in OPERATIONS if reads_facts(operation)}
+    refreshing = {
+        operation.name for operation in OPERATIONS if operation.effect == "read" and operation.following != "none"
+    }
     assert {"fact.show", "fact.history", "graph.show", "review.list", "memory.days", "code.facts"} <= refreshing
 
 

@@ -1,4 +1,4 @@
-"""Recognizes the errors of older servers, which send no reason code. No other module reads a server's messages.
+"""Recognizes the errors of older servers, which send no reason code.
 
 Older clients match the same phrases, so the server's messages must keep them.
 """

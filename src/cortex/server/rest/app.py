@@ -191,18 +191,20 @@ def _build_options_response(methods: Mapping[str, HttpRoute]) -> EncodedResponse
 
 
 def _make_no_route_error(method: str, path: str, methods: Mapping[str, HttpRoute]) -> CortexError:
-    # Clients recognize a missing route by this prefix (ops/client/older_errors.py).
+    # Older clients recognize a missing route by this prefix.
     message = f"there is no {method[:20]} {path[:200]}"
     if path == SYNC_PATH:
         return HttpError(message, "the allowed method is POST", status=405, allow="POST")
     if not methods:
         return NotFound(message, "/docs lists all routes", reason="unsupported_operation")
-    return HttpError(
+    error = HttpError(
         message,
         f"the allowed methods are {_list_allowed_methods(methods)}",
         status=405,
         allow=_list_allowed_methods(methods),
     )
+    error.reason = "unsupported_operation"
+    return error
 
 
 def _list_allowed_methods(methods: Mapping[str, HttpRoute]) -> str:
