@@ -136,6 +136,14 @@ def test_a_possessive_group_ends_with_a_failing_branch() -> None:
     assert [path for path in modules() if unguarded.search((ROOT / path).read_text())] == []
 
 
+def test_only_the_registry_runs_sql_on_the_table_of_records() -> None:
+    in_sql = re.compile(r"(?i)\b(FROM|INTO|UPDATE|JOIN|TABLE)\s+(\w+\.)?hub_state\b|[\"']hub_state\b|\{RECORD_TABLE\}")
+
+    users = [path for path in modules() if in_sql.search((ROOT / path).read_text())]
+
+    assert users == ["src/cortex/memory/state_records.py"]
+
+
 def test_no_request_takes_a_bare_datetime() -> None:
     for operation in OPERATIONS:
         for field in msgspec.structs.fields(operation.request):

@@ -4,7 +4,7 @@ import os
 import re
 from collections import Counter
 from collections.abc import Iterable
-from contextlib import suppress
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any
 
@@ -12,7 +12,9 @@ from tests.model.expected import MARKER, Markers, State, Statement, find_markers
 from tests.model.world import World
 
 import cortex
+from cortex.db.connect import connect_reader
 from cortex.memory.model import Fact
+from cortex.memory.state_records import RECORD_KINDS
 
 FACTS_MAX = 500
 
@@ -132,11 +134,23 @@ def check_quotes(world: World, text: str, place: str) -> None:
     require_none(f"REVIVED in {place}", set(find_markers(text)) - allowed)
 
 
+def check_records(world: World) -> None:
+    """Check that each kind of state record is in the database that it declares."""
+    for database, path in (("shared", world.shared_db), ("private", world.private_db)):
+        if path.exists():
+            foreign = [kind for kind in RECORD_KINDS if kind.fate.database not in (database, "both")]
+            with closing(connect_reader(path, busy_timeout_ms=60_000)) as tx:
+                require_none(
+                    f"MISPLACED in the {database} database", [kind.name for kind in foreign if kind.exists(tx)]
+                )
+
+
 def check_at_end(world: World) -> None:
     """Run the checks that are too slow for every step."""
     if world.server is not None:
         sync_and_check(world)
         require_none("LEDGER on the server", world.colleague.verify().findings)
+    check_records(world)
     report = world.memory.verify()
     assert report.ok, f"LEDGER: {report.findings}"
     export = world.name_file(".jsonl")
