@@ -14,6 +14,7 @@ from types import ModuleType
 from typing import Any
 
 import click
+import msgspec
 
 from cortex import errors
 from cortex.base import limits, metrics
@@ -24,8 +25,10 @@ from cortex.cli.help import list_area_commands
 from cortex.cli.operation_command import OperationCommand
 from cortex.cli.usage import parse_usage
 from cortex.dispatch.catalog import OPERATIONS
-from cortex.ledger import findings
+from cortex.importers.following.sources import FollowedFile, FollowedSource, SourceState
+from cortex.ledger import findings, mark_entries
 from cortex.mcp.lists import LISTS
+from cortex.memory.state_records import RECORD_KINDS, KeyedRecords
 from cortex.ops.operation import Operation
 from cortex.server.problems import STATUSES
 from cortex.server.rest.openapi import SUBJECTS, find_subject
@@ -302,6 +305,44 @@ def render_findings(codes: dict[str, str]) -> Blocks:
     yield format_table(["Code", "Meaning"], rows)
 
 
+def render_records() -> Blocks:
+    rows = []
+    for kind in RECORD_KINDS:
+        name = kind.name
+        if isinstance(kind, KeyedRecords):
+            name += f" {kind.key.form}"
+        fate = kind.fate
+        fates = (fate.database, fate.on_restore, fate.on_forget, fate.on_hub_change)
+        rows.append((f"`{name}`", kind.about, format_stored_form(kind.value.form), *fates))
+    yield format_table(
+        ["Name", "Meaning", "Value", "Database", "On restore", "On `forget`", "On a change of hub"], rows
+    )
+
+
+def format_stored_form(form: str | type[msgspec.Struct]) -> str:
+    if isinstance(form, str):
+        return f"`{form}`"
+    return f"JSON with {format_fields(form)}"
+
+
+def format_fields(struct: type[msgspec.Struct]) -> str:
+    return format_codes(field.encode_name for field in msgspec.structs.fields(struct))
+
+
+def render_followed_files() -> Blocks:
+    rows = [
+        ("A source in `sources.json`", format_fields(FollowedSource)),
+        ("A source's `.state`, as MessagePack", format_fields(SourceState)),
+        ("A file in that state", format_fields(FollowedFile)),
+    ]
+    yield format_table(["Record", "Fields"], rows)
+
+
+def render_marks() -> Blocks:
+    rows = [(f"`{vars(mark_entries)[name]}`", text) for _, name, text in read_documented_constants(mark_entries)]
+    yield format_table(["Kind", "Meaning"], rows)
+
+
 def render_metrics() -> Blocks:
     rows = [
         (f"`{metric.name}`", metric.kind, format_codes(metric.label_names), escape(metric.about))
@@ -340,6 +381,9 @@ PARTS: dict[str, Callable[[], Blocks]] = {
     "routes": render_routes,
     "settings": render_settings,
     "state_files": render_state_files,
+    "records": render_records,
+    "marks": render_marks,
+    "followed_files": render_followed_files,
     "exit_codes": render_exit_codes,
     "error_kinds": render_error_kinds,
     "findings": lambda: render_findings(findings.CODES),

@@ -5,37 +5,36 @@ from cortex.base.short_hashes import compute_sha256
 ENTRY_KIND = "import"
 # The prefix of a mark's subject. It cannot collide with a real import id, a UUIDv7 that starts with a time.
 PREFIX = "fffffc"
-PIN = f"{PREFIX}01"
+PIN = f"{PREFIX}01"  #: A pin
 # The marks of the review queue (`memory/review/DESIGN.md`).
-DECISION = f"{PREFIX}02"
-PROPOSAL = f"{PREFIX}03"
-UNDO_STEP = f"{PREFIX}04"
+DECISION = f"{PREFIX}02"  #: A decision in the review
+PROPOSAL = f"{PREFIX}03"  #: A proposed decision
+UNDO_STEP = f"{PREFIX}04"  #: A step that undoes a decision
 # The marks of team memory (`ingest/team/DESIGN.md`).
-TEAM_LINK = f"{PREFIX}05"
-TEAM_VERSION = f"{PREFIX}06"
+TEAM_LINK = f"{PREFIX}05"  #: The link from a fact to its team file
+TEAM_VERSION = f"{PREFIX}06"  #: The last commit whose team files were read
 # The links of a statement's history (`memory/histories.py`). Only a private database has those of a share.
-CONTINUES = f"{PREFIX}07"
-CONTINUED_BY = f"{PREFIX}08"
-SHARED_AS = f"{PREFIX}09"
-SHARED_FROM = f"{PREFIX}0a"
-SHARE_FORGOTTEN = f"{PREFIX}0b"
-# The marks of `memory/moves.py`: a fact was moved to another project, and its erasure spares or follows the move.
-MOVED = f"{PREFIX}0c"
-MOVE_SPARED = f"{PREFIX}0d"
-FOLLOWS_MOVES = f"{PREFIX}0e"
+CONTINUES = f"{PREFIX}07"  #: The link to a statement's earlier version
+CONTINUED_BY = f"{PREFIX}08"  #: The link to its later version
+SHARED_AS = f"{PREFIX}09"  #: The link from a private fact to the shared one
+SHARED_FROM = f"{PREFIX}0a"  #: The link from a shared fact to the private one
+SHARE_FORGOTTEN = f"{PREFIX}0b"  #: The shared fact was forgotten
+# The marks of `memory/moves.py`.
+MOVED = f"{PREFIX}0c"  #: The fact was moved to another project
+MOVE_SPARED = f"{PREFIX}0d"  #: An admin skipped its erasure, which spares the moved copy
+FOLLOWS_MOVES = f"{PREFIX}0e"  #: Its erasure includes a moved copy
 # The `meta` key that marks a fact as pinned in an export. It has no effect in a stored fact.
 PIN_EXPORT_KEY = "cortex.pinned"
 # The `meta` key for a fact's review decisions in an export (`carried_decisions.py`).
 REVIEW_EXPORT_KEY = "cortex.review"
 # The `meta` key of a revision in which a file overruled a person's correction. It holds that revision's number.
 OVERRULES_KEY = "cortex.overrules"
-# The marks of a fact from a file (`ingest/DESIGN.md`): it was also stored by hand, or it has outlived its entry.
-RESTATED = f"{PREFIX}20"
-ENTRY_GONE = f"{PREFIX}21"
-# The marks of `ops/sync/forgotten_imports.py`: a device imported a fact with --restore-forgotten, or its hub erased the
-# fact because it had forgotten lines.
-RESTORED = f"{PREFIX}28"
-HELD_BACK = f"{PREFIX}29"
+# The marks of a fact from a file (`ingest/DESIGN.md`).
+RESTATED = f"{PREFIX}20"  #: A fact from a file was also stored by hand
+ENTRY_GONE = f"{PREFIX}21"  #: The fact has outlived its entry in the file
+# The marks of `ops/sync/forgotten_imports.py`.
+RESTORED = f"{PREFIX}28"  #: A device imported the fact with `--restore-forgotten`
+HELD_BACK = f"{PREFIX}29"  #: The hub erased an imported fact for its forgotten lines, but not its other versions
 # The `meta` key for the ids of the previous and the next version of a fact in an export. Either can be null.
 VERSIONS_EXPORT_KEY = "cortex.versions"
 

@@ -488,7 +488,7 @@ PRINTED_REQUESTS = KeyedRecords(
     "One of the last 20 printed requests",
 )
 
-RECORD_KINDS = tuple(kind for kind in globals().values() if isinstance(kind, RecordKind))
+RECORD_KINDS = tuple(kind for kind in globals().values() if isinstance(kind, SingleRecord | KeyedRecords))
 
 
 def has_learn_records(tx: Tx) -> bool:
