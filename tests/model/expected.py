@@ -14,6 +14,7 @@ Markers = tuple[str, ...]
 Status = Literal["absent", "current", "dropped", "replaced", "retracted", "forgotten", "waiting"]
 
 MARKER = re.compile(r"zq\d{6}x")
+MARKER_CHARS = 9
 
 # Unrelated sentences share few words, as in real notes. The lengths of these lists have no common factor.
 _WORDS = (

@@ -8,7 +8,7 @@ from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any
 
-from tests.model.expected import MARKER, Markers, State, Statement, find_markers
+from tests.model.expected import MARKER, MARKER_CHARS, Markers, State, Statement, find_markers
 from tests.model.world import World
 
 import cortex
@@ -57,13 +57,26 @@ def compare_facts(world: World, facts: dict[Markers, Fact], statements: list[Sta
         assert fact.project == project, f"STRANDED{place}: {markers} is in {fact.project}, not in {project}"
 
 
-def scan_folder(folder: Path, *, with_copies: bool = False) -> dict[Path, set[str]]:
+def _scan_file(world: World, path: Path) -> set[str]:
+    """Read a whole file, but search only its end if it starts with the bytes of the last scan. Comparing is faster."""
+    content = path.read_bytes()
+    scanned, markers = world.scans.get(path, (b"", set()))
+    start = max(0, len(scanned) - MARKER_CHARS)
+    if not content.startswith(scanned):
+        start = 0
+        markers = set()
+    markers = markers | {marker.decode() for marker in set(_RAW_MARKER.findall(content, start))}
+    world.scans[path] = content, markers
+    return markers
+
+
+def scan_folder(world: World, folder: Path, *, with_copies: bool = False) -> dict[Path, set[str]]:
     """Return the markers in the raw bytes of every file. It does not ask Cortex which files it has."""
     markers = {}
     for parent, _, names in os.walk(folder):
         for path in (Path(parent, name) for name in names if with_copies or not _KEPT_COPY.search(name)):
             with suppress(FileNotFoundError):  # a temporary file of a background thread
-                markers[path] = {marker.decode() for marker in set(_RAW_MARKER.findall(path.read_bytes()))}
+                markers[path] = _scan_file(world, path)
     return markers
 
 
@@ -72,14 +85,14 @@ def require_absent(kind: str, markers: set[str], files: dict[Path, set[str]]) ->
 
 
 def check_files(world: World, database: Path, place: str = "") -> None:
-    files = scan_folder(database.parent)
+    files = scan_folder(world, database.parent)
     shared = {path: markers for path, markers in files.items() if path.name in {database.name, f"{database.name}-wal"}}
     require_absent(f"LEAK{place}", world.expected.private, shared)
     require_absent(f"SURVIVES{place}", world.expected.forgotten, files)
 
 
 def check_server_files(world: World) -> None:
-    files = scan_folder(world.server.folder)
+    files = scan_folder(world, world.server.folder)
     require_absent("LEAK to the server", world.expected.private, files)
     require_absent("SURVIVES on the server", world.expected.forgotten, files)
 

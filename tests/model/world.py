@@ -89,6 +89,8 @@ class World:
         self.decisions = 0
         # True once Cortex has reported a loss after which the model cannot predict the facts.
         self.is_over = False
+        # The bytes of each file at its last scan, and the markers in them.
+        self.scans: dict[Path, tuple[bytes, set[str]]] = {}
         self._memory: Any = None
         self._background: list[list[str]] = []
         self._patch = self._cleanup.enter_context(pytest.MonkeyPatch.context())

@@ -97,7 +97,9 @@ def forget(world: World, statement: Statement, version: str) -> None:
     """Forget a statement, current or not, by any id that it has had."""
     receipt = world.memory.forget(statement.id if version == "newest" else statement.state.ids[0])
     if receipt.state == "scrubbed":  # not even a `.bak` copy may have the text
-        require_absent("ALL-CLEAR", set(statement.state.history), scan_folder(world.state_folder, with_copies=True))
+        require_absent(
+            "ALL-CLEAR", set(statement.state.history), scan_folder(world, world.state_folder, with_copies=True)
+        )
     world.expected.forget(statement)
     world.decisions += 1
 
@@ -122,7 +124,7 @@ def forget_by_tag(world: World, statement: Statement) -> None:
     world.decisions += 1
 
 
-@action(when=lambda world: not world.is_client, is_private=(False, True))
+@action(is_private=(False, True))
 def delete_other_project(world: World, *, is_private: bool) -> None:
     statement = world.expected.add("hand", is_private=is_private)
     world.memory.store(write_text(statement.state.markers), project="scratch", private=is_private or None)

@@ -4,7 +4,7 @@ from contextlib import closing, suppress
 from pathlib import Path
 
 import apsw
-from tests.model.actions.registry import action
+from tests.model.actions.registry import NothingToDoError, action
 from tests.model.expected import State, Statement, write_sentence
 from tests.model.invariants import list_facts, require_none, sync_and_check, sync_hub
 from tests.model.world import Backup, World
@@ -27,6 +27,8 @@ def list_saved_databases(world: World) -> list[Path]:
 @action(weight=2, is_encrypted=(False, True))
 def back_up(world: World, *, is_encrypted: bool) -> None:
     path = world.name_file(".backup")
+    if is_encrypted and world.is_client and not world.private_db.exists():
+        raise NothingToDoError  # an encrypted backup covers only this machine
     if is_encrypted:
         world.run_command("backup", "--all", path)
     else:
