@@ -9,7 +9,7 @@ from typing import ClassVar, Literal, TypeVar
 
 T = TypeVar("T")
 
-Reason = Literal["forgotten", "unknown_fact", "unsupported_operation", "unreadable_database"]
+Reason = Literal["forgotten", "unknown_fact", "unsupported_operation", "unreadable_database", "unsaved_response"]
 
 
 class CortexError(Exception):

@@ -1,10 +1,13 @@
 """Sequences in which the model test has found a fault."""
 
+from collections.abc import Awaitable, Callable
 from contextlib import closing
 
 import pytest
 from tests.model.invariants import list_facts, sync_and_check
 from tests.model.sequences import Sequence, replay
+
+from cortex.client import retries
 
 pytestmark = pytest.mark.slow
 
@@ -211,6 +214,12 @@ SCRIPTS = {
     "a fact that was shared since the backup ends with its team file": """
         start(sources=('team',)); store(); back_up(); share_with_team(); delete_entry(); restore()
     """,
+    "a client can delete a project after its hooks have recorded a fact": """
+        start(is_client=True); end_session(has_lesson=True); delete_other_project()
+    """,
+    "a server saves no response that names the file of a forgotten team fact": """
+        start(sources=('team',), is_client=True); store(); store(); share_with_team(); forget(); share_with_team()
+    """,
 }
 
 
@@ -283,6 +292,24 @@ def test_restore_keeps_a_forgotten_lesson_waiting_to_leave_its_episode() -> None
         world.run_command("restore", world.backup.path)
 
         sync_and_check(world)
+
+
+def test_team_update_succeeds_after_a_lost_response(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def lose_one_response(
+        send: Callable[[], Awaitable[retries.StatusAndBody]], **_: bool
+    ) -> retries.StatusAndBody:
+        status, body = await send()
+        if b'"stored":1' in body:
+            return await send()
+        return status, body
+
+    monkeypatch.setattr(retries, "send_with_retries", lose_one_response)
+    with closing(Sequence()) as sequence:
+        sequence.replay("start(sources=('team',), is_client=True); add_entry()")
+
+        (followed,) = sequence.world.memory.documents().followed
+
+        assert followed.problems == {}
 
 
 def test_team_file_deleted_before_a_restore_can_come_back() -> None:

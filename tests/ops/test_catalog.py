@@ -26,4 +26,6 @@ def test_operations_that_return_secrets_are_flagged() -> None:
     for operation in OPERATIONS:
         public = {"token"} if operation.name == "lock.take" else set()  # a fencing token, which every reader can list
         fields = set(operation.response.__struct_fields__) - public
-        assert operation.secret == bool({"secret", "api_key", "token"} & fields), operation.name
+        has_secret = bool({"secret", "api_key", "token"} & fields)
+        names_forgotten_files = operation.name == "team.update"
+        assert operation.secret == (has_secret or names_forgotten_files), operation.name

@@ -289,6 +289,7 @@ async def _read_response(ctx: Context, operation: Operation, earlier: _EarlierRe
         raise Conflict(
             "this request has already been processed, and its response was not saved",
             "check its outcome, or use a new Idempotency-Key",
+            reason="unsaved_response",
         )
     return msgspec.json.decode(body, type=operation.response)
 

@@ -163,7 +163,7 @@ class Operation:
     growing: bool
     # True if its run time grows with the database. A server's request deadline does not apply to it.
     slow: bool
-    # True if its response contains a secret that is shown only once. Such a response is not saved for retries.
+    # True if its response may contain a secret or forgotten text. Such a response is not saved for retries.
     secret: bool
     # An example request for the REST documentation, as plain data.
     example: Mapping[str, Any] | None

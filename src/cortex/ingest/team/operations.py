@@ -136,6 +136,7 @@ async def link_team_files(ctx: Context, request: LinkTeamFiles) -> TeamMemory:
     http=("POST /v1/team/update",),
     confined=True,
     growing=True,
+    secret=True,  # it lists the files of forgotten facts, whose names contain their first words
     waits_for="hub",
 )
 async def update_team_memory(ctx: Context, request: UpdateTeamMemory) -> TeamUpdate:

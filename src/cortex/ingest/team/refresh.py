@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from contextlib import closing, suppress
+from contextlib import closing
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -32,8 +32,11 @@ async def update_from_clone(
 ) -> TeamUpdate:
     """Update the facts of a followed clone. `watch` gets each path whose change calls for another update."""
     for _ in range(_ATTEMPTS_MAX - 1):
-        with suppress(RevisionConflict):
+        try:
             return await _update_once(call, source, state, watch)
+        except Conflict as error:
+            if not (isinstance(error, RevisionConflict) or error.reason == "unsaved_response"):
+                raise
     return await _update_once(call, source, state, watch)
 
 
