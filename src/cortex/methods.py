@@ -44,11 +44,11 @@ from cortex.ops.cluster.conflicts import ConflictList, ListConflicts, SettleConf
 from cortex.ops.cluster.membership import CreateJoinToken, InitCluster, JoinCluster, LeaveCluster
 from cortex.ops.cluster.rejoin import RejoinCluster, Rejoined
 from cortex.ops.cluster.status import ListClusterNodes, ReadClusterStatus
+from cortex.ops.erasure.requests import DeleteProject, ForgetFacts, ForgetTagged, ForgottenFacts
 from cortex.ops.facts.audit import AuditFacts, AuditReport
 from cortex.ops.facts.copying import MoveFact, UnretractFact
 from cortex.ops.facts.day_counts import CountDays, DayCounts
 from cortex.ops.facts.dismissals import ListDismissals
-from cortex.ops.facts.forget_many import DeleteProject, ForgetFacts, ForgetTagged, ForgottenFacts
 from cortex.ops.facts.graph import EntityPath, FindPath, ListEntities, Neighbourhood, RelateEntities, ShowGraph
 from cortex.ops.facts.items import ItemNamespaces, ItemPage, ListItemNamespaces, SearchItems
 from cortex.ops.facts.learned_messages import FactFromMessage, ListUnreadMessages, StoreLearned, UnreadMessages

@@ -7,7 +7,7 @@ import pytest
 from tests.cli.argv import drive, run
 
 from cortex.cli import terminal
-from cortex.ops.facts import erase
+from cortex.ops.erasure import commands
 
 
 def store(*words: str) -> str:
@@ -86,7 +86,7 @@ def test_fact_stored_during_the_prompt_is_not_erased(monkeypatch: pytest.MonkeyP
 
 
 def test_a_deleted_project_leaves_no_text_and_both_ledgers_valid(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(erase, "ERASE_BATCH_FACTS", 7)
+    monkeypatch.setattr(commands, "ERASE_BATCH_FACTS", 7)
     store("This one stays")
     facts = [{"content": f"Zanzibar note {n}", "project": "shoq", "thread": "t", "seq": n} for n in range(20)]
     ids = [fact["id"] for fact in run(["--json", "store-batch", json.dumps(facts)]).body["facts"]]

@@ -31,7 +31,7 @@ SLOW_MODULES = {
     "cortex.importers",
     "cortex.memory.graph.extract",
     "cortex.ops.code.operations",
-    "cortex.ops.facts.erase",
+    "cortex.ops.erasure",
     "cortex.dispatch.memory_operations",
     "cortex.ops.verification.schedule",
     "cortex.ops.votes.ballots",

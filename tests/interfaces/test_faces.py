@@ -31,11 +31,11 @@ from cortex.ops.cluster.conflicts import ListConflicts, SettleConflict
 from cortex.ops.cluster.membership import CreateJoinToken, InitCluster, JoinCluster, LeaveCluster
 from cortex.ops.cluster.rejoin import RejoinCluster
 from cortex.ops.cluster.status import ListClusterNodes, ReadClusterStatus
+from cortex.ops.erasure.requests import DeleteProject, ForgetFacts, ForgetTagged
 from cortex.ops.facts.audit import AuditFacts
 from cortex.ops.facts.copying import MoveFact, UnretractFact
 from cortex.ops.facts.day_counts import CountDays
 from cortex.ops.facts.dismissals import ListDismissals
-from cortex.ops.facts.forget_many import DeleteProject, ForgetFacts, ForgetTagged
 from cortex.ops.facts.graph import FindPath, ListEntities, RelateEntities, ShowGraph
 from cortex.ops.facts.items import ListItemNamespaces, SearchItems
 from cortex.ops.facts.learned_messages import ListUnreadMessages, StoreLearned

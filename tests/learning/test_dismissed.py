@@ -18,7 +18,7 @@ from cortex.client.client import Client
 from cortex.client.learning import open_target
 from cortex.errors import NotFound, Unavailable
 from cortex.learning.undoing import undo_run
-from cortex.ops.private import lesson_quotes
+from cortex.ops.erasure import lesson_quotes
 from cortex.requests import ListDismissals
 
 pytestmark = pytest.mark.slow

@@ -36,11 +36,11 @@ from cortex.ops.activity.model import ListActivity, LookUpToldFacts, ToldRevisio
 from cortex.ops.agents.agents import ListAgents
 from cortex.ops.cluster.conflicts import ListConflicts, SettleConflict
 from cortex.ops.context import Context
+from cortex.ops.erasure.requests import DeleteProject, ForgetFacts, ForgetTagged
 from cortex.ops.facts.audit import AuditFacts
 from cortex.ops.facts.copying import MoveFact, UnretractFact
 from cortex.ops.facts.day_counts import CountDays
 from cortex.ops.facts.dismissals import ListDismissals
-from cortex.ops.facts.forget_many import DeleteProject, ForgetFacts, ForgetTagged
 from cortex.ops.facts.graph import FindPath, ListEntities, RelateEntities, ShowGraph
 from cortex.ops.facts.items import ListItemNamespaces, SearchItems
 from cortex.ops.facts.pin import PinFact, UnpinFact

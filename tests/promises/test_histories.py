@@ -15,7 +15,7 @@ import cortex
 from cortex.errors import CortexError, NotFound, RevisionConflict, Unavailable
 from cortex.integrations.hooks import save_queue
 from cortex.memory import histories
-from cortex.ops.facts import erase, erase_files
+from cortex.ops.erasure import places, scrub, stores
 from cortex.ops.sync import forgotten_imports
 from cortex.requests import ForgetFact, ListFacts
 from cortex.settings import state_files
@@ -409,7 +409,7 @@ def test_forget_cleans_the_save_queue(world: World, memory: Any) -> None:
 def test_forget_cleans_every_file_that_the_registry_promises() -> None:
     promised = {row.name for row in state_files.STATE_FILES if row.text == "erased"}
 
-    assert promised == {*erase_files.CLEANED_BY_ID, "save queue"}
+    assert promised == {*scrub.DELETED_FILES, *(name for place in places.PLACES for name in place.files)}
 
 
 def test_a_new_section_does_not_continue_one_with_the_same_heading(memory: Any) -> None:
@@ -593,12 +593,12 @@ def test_the_hub_removes_unlinked_versions(world: World, memory: Any, hub: Site,
     with without_links():
         ids = import_office(memory, "The office opens at 8", opens_at(8), opens_at(9))
     memory.sync_hub()
-    plan_erasure = erase.plan_erasure
+    plan_erasure = stores.plan_erasure
 
     def plan_one_version(*arguments: Any) -> Any:
         return plan_erasure(*arguments)._replace(erased=ids[2:], shadowed=[])
 
-    with mock.patch.object(erase, "plan_erasure", plan_one_version if is_old else plan_erasure):
+    with mock.patch.object(stores, "plan_erasure", plan_one_version if is_old else plan_erasure):
         memory.forget(ids[2])
     memory.sync_hub()
 

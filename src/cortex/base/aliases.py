@@ -139,6 +139,7 @@ ALIASES = {
     "ops.fact_votes": "ops.votes.fact_votes",
     "ops.facts": "ops.facts.write",
     "ops.facts.deciding": "ops.facts.write",
+    "ops.facts.forget_many": "ops.erasure.requests",
     "ops.facts.keyed_store": "dispatch.idempotency",
     "ops.facts.operations": "dispatch.memory_operations",
     "ops.flush": "ops.code.flush ops.code.flush_output",

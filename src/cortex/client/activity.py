@@ -1,15 +1,13 @@
 """The activity record when using a server. Hooks are recorded on this machine, and tool calls on the server."""
 
 import asyncio
-from typing import Any
 
 from msgspec import structs
 
 from cortex.base import times
 from cortex.base.request_base import Run
 from cortex.base.system.machine import build_local_agent_name
-from cortex.errors import CortexError, Unavailable
-from cortex.memory.activity.joining import IDLE_SECONDS, JoinedSession
+from cortex.memory.activity.joining import IDLE_SECONDS
 from cortex.memory.activity.record import ActivityRecord
 from cortex.memory.project_access import EVERYWHERE
 from cortex.ops.activity import sessions
@@ -21,7 +19,6 @@ from cortex.ops.activity.model import (
     AgentSession,
     ClientActivity,
     ListActivity,
-    ToldRevision,
 )
 from cortex.ops.node.database_file import Status
 from cortex.settings import Settings
@@ -31,7 +28,7 @@ async def merge_activity(settings: Settings, call: Run, send: Run, request: List
     """List the sessions of both records. `call` runs a request through the pipeline, and `send` on the server only."""
     record = ActivityRecord.locate(settings)
     joined = await sessions.read_sessions(record, EVERYWHERE)
-    await _remove_forgotten(record, joined, call)
+    await sessions.remove_forgotten(record, joined, call)
     is_named = request.session not in (None, sessions.LAST)
     # The server records a session under a different id. If the session is old, it is not among the latest ones.
     wide = ListActivity(client=request.client, limit=SESSIONS_MAX if is_named else request.limit, full=True)
@@ -50,35 +47,6 @@ async def add_local_clients(settings: Settings, status: Status) -> Status:
     clients = _merge_clients(await asyncio.to_thread(list_clients, settings), status.clients)
     last = max(filter(None, [status.last_activity_at, *(client.last_used_at for client in clients)]), default=None)
     return structs.replace(status, clients=clients, last_activity_at=last)
-
-
-async def clear_forgotten(settings: Settings, call: Run, receipt: Any) -> Any:
-    """Remove forgotten facts from this machine's activity record. If that fails, add a note to the receipt."""
-    if receipt.state == "preview":
-        return receipt
-    record = ActivityRecord.locate(settings)
-    try:
-        await _remove_forgotten(record, await sessions.read_sessions(record, EVERYWHERE), call)
-    except CortexError as error:
-        problem = (
-            f"This machine's activity record may still contain fact ids ({error.message}). Run `cortex activity` to "
-            "clear them"
-        )
-        return structs.replace(receipt, note=f"{problem}. {receipt.note}")
-    return receipt
-
-
-async def _remove_forgotten(record: ActivityRecord, joined: list[JoinedSession], call: Run) -> None:
-    """Remove recorded facts that no longer exist on the server. The server does not list erased facts, so ask it."""
-    named = (ref.id for session in joined for event in session.events for ref in (*event.shown, *event.changed))
-    # No revision has this number, so the server sends no text.
-    facts = await sessions.look_up_all((ToldRevision(id=one, revision=1 << 30) for one in named), call)
-    try:
-        await asyncio.to_thread(record.remove_facts, [revision.id for revision, fact in facts.items() if fact is None])
-    except OSError as error:
-        raise Unavailable(
-            f"cannot change {record.folder}: {error.strerror}", "check its permissions, or delete it"
-        ) from None
 
 
 def _merge_sessions(local: list[AgentSession], on_node: list[AgentSession]) -> list[AgentSession]:

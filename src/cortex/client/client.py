@@ -40,7 +40,6 @@ from cortex.memory import private_record
 from cortex.ops import file_fields
 from cortex.ops.client import http
 from cortex.ops.client.http import HttpCall
-from cortex.ops.consistency import suspend_following
 from cortex.ops.context import Caller, Context
 from cortex.ops.facts.projects import ListProjects
 from cortex.ops.node.health import health
@@ -170,13 +169,7 @@ class Client:
         backend = ServerBackend(self, self._caller, progress, emit, private)
         if not self.has_own_state:
             return cast("R", await backend.run_shared(operation, checked))
-        response = await run_pipeline(backend, operation, checked)
-        if operation.removes == "erase":
-            from cortex.client import activity  # only an erasure needs it
-
-            with suspend_following():
-                response = await activity.clear_forgotten(self._settings, backend.call, response)
-        return cast("R", response)
+        return cast("R", await run_pipeline(backend, operation, checked))
 
     async def follow_renames(self, project: str, private: Context | None) -> None:
         """Apply the server's renames to this machine's private facts and followed sources."""

@@ -155,12 +155,6 @@ async def _end_documents(backend: ServerBackend, request: "EndDocuments") -> "Im
     return await backend.send_unchanged(structs.replace(request, private=request.private or None))
 
 
-async def _erase(backend: ServerBackend, request: Request[R]) -> R:
-    from cortex.client import older_servers
-
-    return cast("R", await older_servers.erase_on_server(backend.send_unchanged, request))
-
-
 async def _recall(backend: ServerBackend, request: "Recall") -> "Briefing":
     from cortex.client.older_briefings import apply_scopes
 
@@ -200,11 +194,10 @@ _STEPS: dict[ClientStep, Callable[..., Awaitable[Struct]]] = {
     "briefing": _recall,
     "enable": _enable_private,
     "end_documents": _end_documents,
-    "erasure": _erase,
     "import": _import_files,
     "review": _review,
     "share": _refuse_share,
     "signing": _sign,
     "status": _read_status,
 }
-_STEPS_FOR_OWN_STATE: set[ClientStep] = {"activity", "backup", "enable", "erasure", "status"}
+_STEPS_FOR_OWN_STATE: set[ClientStep] = {"activity", "backup", "enable", "status"}

@@ -19,7 +19,7 @@ from cortex.memory.recall.briefings import Briefing
 from cortex.memory.search.search import Boost, Hit, Mode
 from cortex.methods import Time, _drop_unset
 from cortex.ops.client import older_errors
-from cortex.ops.facts.forget_many import ForgetFacts, ForgottenFacts
+from cortex.ops.erasure.requests import ForgetFacts, ForgottenFacts
 from cortex.ops.facts.read import FactHistory, FactView, ListFacts, ReadHistory, ShowFact
 from cortex.ops.facts.write import Clearable, ForgetFact, RetractFact, ReviseFact, StoreFact
 from cortex.ops.operation import Request

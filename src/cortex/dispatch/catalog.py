@@ -19,7 +19,10 @@ if TYPE_CHECKING:
 K = TypeVar("K")
 
 # Requests whose operation is in another module. A hook may be waiting for it, so the other operations are not loaded.
-_DECLARED_IN = {"cortex.ingest.imports.import_request": "cortex.ingest.imports.import_files"}
+_DECLARED_IN = {
+    "cortex.ingest.imports.import_request": "cortex.ingest.imports.import_files",
+    "cortex.ops.erasure.requests": "cortex.ops.erasure.operations",
+}
 _outputs: dict[type[Struct], Output] = {}
 
 
@@ -41,14 +44,15 @@ def load_everyday_operations() -> tuple[Operation, ...]:
 
 
 def load_journal_commands() -> "tuple[type[Command[Any]], ...]":
-    from cortex.ops.facts import commands, erase, retract_many  # imported late: reads do not need them
+    from cortex.ops.erasure.commands import FactsErased
+    from cortex.ops.facts import commands, retract_many  # imported late: reads do not need them
 
     return (
         commands.FactsStored,
         commands.FactRevised,
         commands.FactRetracted,
         commands.FactErased,
-        erase.FactsErased,
+        FactsErased,
         retract_many.FactsRetracted,
         commands.ProjectRenamed,
         commands.ImportAdvanced,

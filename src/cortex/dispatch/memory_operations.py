@@ -6,12 +6,12 @@ from cortex.ingest.team import operations as team
 from cortex.ops.activity import operations as activity
 from cortex.ops.agents import operations as agents
 from cortex.ops.cluster import check, conflicts, membership, rejoin, status
+from cortex.ops.erasure import operations as erasure
 from cortex.ops.facts import (
     audit,
     copying,
     day_counts,
     dismissals,
-    forget_many,
     graph,
     items,
     learned_messages,
@@ -64,16 +64,16 @@ OPERATIONS: tuple[Operation, ...] = (
     copying.unretract,
     copying.move,
     retract_many.retract_many,
-    write.forget,
-    forget_many.forget_many,
-    forget_many.forget_tagged,
+    erasure.forget,
+    erasure.forget_many,
+    erasure.forget_tagged,
     graph.relate,
     graph.entities,
     graph.show,
     graph.path,
     projects.list_projects,
     projects.rename,
-    forget_many.delete_project,
+    erasure.delete_project,
     listing.list_queue,
     deciding.decide,
     deciding.propose,

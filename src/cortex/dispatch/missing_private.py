@@ -37,7 +37,7 @@ _PARTIAL_READS = (SearchFacts, Recall, SelectHookFacts)
 
 async def route_around(backend: Backend, operation: Operation, request: Request[R], loss: PrivateLoss) -> R:
     """Run a request on the shared facts alone, or refuse it."""
-    if _needs_private_database(loss, request, backend.caller.project):
+    if needs_private_database(loss, request, backend.caller.project):
         raise loss.make_error()
     if backend.local is not None:
         ctx = replace(backend.local, hides_user=loss.is_certain and loss.record.keeps_user)
@@ -54,7 +54,7 @@ async def require_damage(backend: Backend, request: Struct, error: CortexError) 
         raise error
     is_plain_store = isinstance(request, StoreFact) and not request.replaces
     is_repeatable = is_plain_store or isinstance(request, (*_PARTIAL_READS, Diagnose))
-    if not is_repeatable or _needs_private_database(damage, request, backend.caller.project):
+    if not is_repeatable or needs_private_database(damage, request, backend.caller.project):
         raise Corrupt(damage.message, damage.hint) from error
     return damage
 
@@ -75,7 +75,7 @@ def _report_loss(loss: PrivateLoss, request: Struct, result: Struct) -> Struct:
     return result
 
 
-def _needs_private_database(loss: PrivateLoss, request: Struct, project: str) -> bool:
+def needs_private_database(loss: PrivateLoss, request: Struct, project: str) -> bool:
     if asks_for_private(request):
         return True
     if isinstance(request, _PARTIAL_READS):

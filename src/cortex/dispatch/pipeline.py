@@ -4,7 +4,7 @@ Each step reads the operation's declaration, and imports its code only if it has
 """
 
 from collections.abc import Awaitable, Sequence
-from typing import TypeVar
+from typing import TYPE_CHECKING, TypeVar, cast
 
 from msgspec import Struct
 
@@ -13,6 +13,9 @@ from cortex.memory.project_location import may_follow_files
 from cortex.ops.calls import Backend, OperationCall, PipelineStep
 from cortex.ops.consistency import is_following_suspended
 from cortex.ops.operation import Operation
+
+if TYPE_CHECKING:
+    from cortex.ops.erasure.requests import ErasureRequest
 
 R = TypeVar("R", bound=Struct)
 
@@ -55,11 +58,12 @@ def follow_files(call: OperationCall, request: Request[R]) -> Awaitable[R]:
 
 
 def erase(call: OperationCall, request: Request[R]) -> Awaitable[R]:
+    """Hand an erasure to `ops/erasure`, which reaches the private database without a route."""
     if call.operation.removes != "erase":
         return call.proceed(request)
     from cortex.dispatch import erasing
 
-    return erasing.prepare_erasure(call, request)
+    return cast("Awaitable[R]", erasing.run_erasure(call.backend, cast("ErasureRequest", request)))
 
 
 def route_private(call: OperationCall, request: Request[R]) -> Awaitable[R]:

@@ -48,7 +48,7 @@ async def follow_local_renames(ctx: Context, known: Sequence[ProjectRename] | No
 
 
 def _has_foreign_facts(tx: Tx, ctx: Context, project: str) -> bool:
-    from cortex.ops.private.moving import list_own_logs  # projects are rarely renamed
+    from cortex.ops.facts.authors import list_own_logs  # projects are rarely renamed
 
     own = {log.id for log in list_own_logs(tx, ctx)}
     rows = tx.execute("SELECT DISTINCT log FROM revision WHERE project_id = ?", (projects.find_number(tx, project),))

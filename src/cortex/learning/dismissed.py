@@ -24,8 +24,8 @@ from cortex.memory.sources import has_private_user_project
 from cortex.memory.state_records import FACT_ORIGINS, USER_REPEATS
 from cortex.memory.statements.judge import JudgedText, judge_statements
 from cortex.ops.context import Context
+from cortex.ops.facts.authors import list_own_logs
 from cortex.ops.facts.dismissals import ListDismissals
-from cortex.ops.private import moving
 from cortex.settings.project_detection import USER
 
 # A request shows this many retracted facts to the model, which recognizes them in other words.
@@ -140,7 +140,7 @@ async def _read_former_user(shared: Context, since: str) -> DismissalList:
     """Read this machine's decisions from before `user` became private. Its other shared facts are other people's."""
 
     def read(tx: Tx) -> DismissalList:
-        own = {log.id for log in moving.list_own_logs(tx, shared)}
+        own = {log.id for log in list_own_logs(tx, shared)}
 
         def is_own(dismissal: Dismissal) -> bool:
             rows = tx.execute("SELECT log FROM transactions WHERE subject = ?", (dismissal.id,)).fetchall()

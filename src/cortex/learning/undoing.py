@@ -27,7 +27,7 @@ from cortex.memory.state_records import (
     LearnRun,
     ReadTurn,
 )
-from cortex.ops.facts.erase import scrub_erased
+from cortex.ops.erasure.received import scrub_erased
 from cortex.ops.journal import Command
 from cortex.ops.operation import Order
 

@@ -17,7 +17,7 @@ TOOL_MODULES: dict[str, tuple[str, str]] = {
     "cortex_pin": ("all", "cortex.ops.facts.pin"),
     "cortex_unpin": ("all", "cortex.ops.facts.pin"),
     "cortex_retract": ("memory", "cortex.ops.facts.write"),
-    "cortex_forget": ("all", "cortex.ops.facts.write"),
+    "cortex_forget": ("all", "cortex.ops.erasure.operations"),
     "cortex_relate": ("all", "cortex.ops.facts.graph"),
     "cortex_entities": ("all", "cortex.ops.facts.graph"),
     "cortex_graph": ("all", "cortex.ops.facts.graph"),

@@ -12,8 +12,10 @@ from cortex.base.system.files import stat_or_none
 from cortex.db.connect import Tx, query_value
 from cortex.db.sqlite_errors import translate
 from cortex.ledger.fact_fields import list_fields_of_type
+from cortex.ledger.mark_entries import HELD_BACK
 from cortex.memory.search.speakers import SPEAKER
 from cortex.retrieval.index.vector_store import WINDOW
+from cortex.settings.project_detection import USER
 
 # The largest page size. SQLite itself never reads more at once.
 _CHUNK_BYTES = 1 << 16
@@ -25,6 +27,19 @@ _REVISIONS_MAX = 8
 _VECTORS_MAX = 64
 # The header size of each type of b-tree page (sqlite.org/fileformat2.html, 1.6).
 _PAGE_HEADER_BYTES = {2: 12, 5: 12, 10: 8, 13: 8}
+# When a project's erased facts were in the database.
+_ERASED_PERIOD = (
+    "SELECT min(t.ts), max(f.erased_at) FROM fact AS f CROSS JOIN transactions AS t ON t.subject = f.id"
+    " WHERE f.project_id = (SELECT id FROM project WHERE name = ?) AND f.erased_at IS NOT NULL"
+)
+# Three erasures are not a `forget`: a device moves its `user` facts to its private database, a hub retracts and
+# copies a fact whose erasure an admin chose to skip, and a hub holds back a device's import.
+_WOULD_BE_FORGOTTEN = (
+    "SELECT 1 FROM fact AS f JOIN project AS p ON p.id = f.project_id WHERE f.id = ?1"
+    f" AND p.name <> '{USER}'"
+    " AND NOT EXISTS (SELECT 1 FROM transactions WHERE subject = ?1 AND kind = 'retract' AND actor = 'hub')"
+    f" AND NOT EXISTS (SELECT 1 FROM transactions WHERE subject = '{HELD_BACK}' || substr(?1, 9))"
+)
 
 
 @dataclass(frozen=True)
@@ -186,3 +201,21 @@ UNSCRUBBED = "erased_at IS NOT NULL AND scrubbed_at IS NULL"
 
 def mark_scrubbed(tx: Tx, fact_ids: Iterable[str], at: str) -> None:
     tx.executemany("UPDATE fact SET scrubbed_at = ? WHERE id = ?", [(at, fact_id) for fact_id in fact_ids])
+
+
+def would_be_forgotten(tx: Tx, fact_id: str) -> bool:
+    """Check whether a peer's erasure of this fact would be a `forget`."""
+    return query_value(tx, _WOULD_BE_FORGOTTEN, (fact_id,)) is not None
+
+
+def is_forgotten(tx: Tx, fact_id: str) -> bool:
+    return query_value(tx, f"{_WOULD_BE_FORGOTTEN} AND f.erased_at IS NOT NULL", (fact_id,)) is not None
+
+
+def select_unerased(tx: Tx, fact_ids: Iterable[str]) -> list[str]:
+    return [one for one in fact_ids if query_value(tx, "SELECT 1 FROM revision WHERE fact_id = ?", (one,))]
+
+
+def read_erased_period(tx: Tx, project: str) -> tuple[str, str] | None:
+    stored_at, erased_at = tx.execute(_ERASED_PERIOD, (project,)).get
+    return None if erased_at is None else (stored_at, erased_at)

@@ -99,8 +99,6 @@ class ErasurePlan(NamedTuple):
     keys: list[tuple[str, str]]
     first_recorded_at: str
     text: ForgottenText
-    # The reason why `copies` may be incomplete.
-    unchecked: str = ""
     has_headings: bool = False
     # The `copies` that are earlier versions of other entries of the same file, which the text has since left.
     former_places: Sequence[str] = ()

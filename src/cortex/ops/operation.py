@@ -52,9 +52,7 @@ FollowingStep = Literal[
     "import",
     "list_documents",
     "end_documents",
-    "erasure",
     "rename_project",
-    "delete_project",
 ]
 ClientStep = Literal[
     "activity",
@@ -62,7 +60,6 @@ ClientStep = Literal[
     "briefing",
     "enable",
     "end_documents",
-    "erasure",
     "import",
     "review",
     "share",

@@ -71,7 +71,9 @@ def test_every_operation_is_routed_or_known_to_be_shared() -> None:
     shared_only = {f"{group}.{name}" for group, names in SHARED_ONLY.items() for name in names.split()}
     naming = {one.name for one in OPERATIONS if {"id", "ids", "fact", "project"} & set(one.request.__struct_fields__)}
 
-    assert {one.name for one in OPERATIONS if not (one.route or one.reads_sources)} == shared_only
+    assert {
+        one.name for one in OPERATIONS if not (one.route or one.reads_sources or one.removes == "erase")
+    } == shared_only
     not_facts = {"key.revoke", "cluster.settle", "command.results"}  # their `id` is not a fact's
     refusing_private = {"team.read", "team.update"}  # they refuse `user`, the only private project
     assert not_facts | refusing_private | {"memory.candidates", "fact.dismissals"} == naming & shared_only

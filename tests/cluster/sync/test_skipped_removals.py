@@ -6,8 +6,8 @@ from sites import Site, Sites
 from cortex import requests as r
 from cortex.errors import Forbidden
 from cortex.memory.replication import outgoing
+from cortex.ops.erasure.commands import ERASE_BATCH_FACTS
 from cortex.ops.facts import selection
-from cortex.ops.facts.erase import ERASE_BATCH_FACTS
 from cortex.ops.facts.retract_many import RETRACT_BATCH_FACTS
 from cortex.ops.facts.write import NewFact
 from cortex.ops.sync.bulk_rules import FULL_BATCH_FACTS

@@ -19,7 +19,7 @@ from cortex.integrations.hooks import background, hub_sync
 from cortex.memory.activity.events import RecordedEvent, make_fact_ref
 from cortex.memory.activity.record import ActivityRecord
 from cortex.memory.replication import intake, outgoing
-from cortex.ops.facts import erase
+from cortex.ops.erasure import scrub
 from cortex.ops.sync import round_log
 from cortex.requests import (
     Backup,
@@ -241,7 +241,7 @@ def test_interrupted_scrub_is_finished_by_the_next_process(sites: Sites, hub: Si
         raise Unavailable("the power is gone")
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(erase, "scrub", crash)
+        patch.setattr(scrub, "purge_files", crash)
         with pytest.raises(Unavailable):
             laptop.sync()
     assert files_with("zanzib", laptop.folder)

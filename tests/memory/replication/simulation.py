@@ -20,8 +20,8 @@ from cortex.memory.changes.import_runs import ImportRun
 from cortex.memory.replication import erasures, rejoin
 from cortex.memory.time_view import TimeView
 from cortex.ops.cluster.conflicts import ConflictSettled, SettleConflict
+from cortex.ops.erasure.commands import FactsErased
 from cortex.ops.facts.commands import ImportAdvanced
-from cortex.ops.facts.erase import FactsErased
 
 STEPS = 45
 LONG_AGO = times.add_seconds(START, seconds=-2 * YEAR)

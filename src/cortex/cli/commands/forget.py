@@ -16,11 +16,12 @@ from cortex.cli.load_settings import load
 from cortex.cli.operation_command import OperationCommand
 from cortex.cli.run import call_operation, print_result, run_operation
 from cortex.cli.usage import unmark_dash_values
+from cortex.dispatch.catalog import BY_REQUEST
 from cortex.dispatch.invoke import decode
 from cortex.errors import Invalid
-from cortex.ops.facts.forget_many import ForgetFacts, forget_many
+from cortex.ops.erasure.requests import ForgetFacts
 from cortex.ops.facts.read import ShowFact
-from cortex.ops.facts.retract_many import retract_many
+from cortex.ops.facts.retract_many import RetractFacts
 from cortex.ops.operation import Operation
 
 SHOWN_TEXT_CHARS = 2_000
@@ -29,16 +30,16 @@ _SELECTORS = ("containing", "tags", "source", "types", "agent", "since", "until"
 
 
 class _Removal(NamedTuple):
-    many: Operation
+    many: type[ForgetFacts | RetractFacts]
     question: str
     declined: str
     with_yes: str
 
 
 _ERASE = _Removal(
-    forget_many, "Permanently erase {}? This cannot be undone.", "nothing was erased", "permanently erase {}"
+    ForgetFacts, "Permanently erase {}? This cannot be undone.", "nothing was erased", "permanently erase {}"
 )
-_RETRACT = _Removal(retract_many, "Retract {}? The history is preserved.", "nothing was retracted", "retract {}")
+_RETRACT = _Removal(RetractFacts, "Retract {}? The history is preserved.", "nothing was retracted", "retract {}")
 
 
 class RemoveCommand(OperationCommand):
@@ -107,7 +108,7 @@ class RemoveCommand(OperationCommand):
         has_scope = ids or global_options.project or selector.keys() & {"all_projects", "whole_project"}
         if not (has_scope or global_options.json):
             terminal.note(["the filters cover only the current project; add --all-projects to cover every project"])
-        return _remove_many(_choose_removal(self.operation).many, data, global_options)
+        return _remove_many(BY_REQUEST[_choose_removal(self.operation).many], data, global_options)
 
     def _remove_one(self, data: dict[str, object], options: Globals) -> int:
         settings = load(options).settings

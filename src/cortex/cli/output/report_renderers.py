@@ -35,8 +35,8 @@ from cortex.ops.agents.trust_level import AgentChange
 from cortex.ops.cluster.check import ClusterCheck
 from cortex.ops.cluster.conflicts import ConflictList, SettledConflict
 from cortex.ops.cluster.rejoin import Rejoined
+from cortex.ops.erasure.requests import ForgottenFacts
 from cortex.ops.facts.audit import AuditReport
-from cortex.ops.facts.forget_many import ForgottenFacts
 from cortex.ops.facts.graph import EntityList, EntityPath, Neighbourhood
 from cortex.ops.facts.retract_many import RetractedFacts
 from cortex.ops.facts.share_request import SharedFacts

@@ -19,11 +19,11 @@ from cortex.ingest import privacy, reconcile, sentences
 from cortex.ingest.imports.memory_access import MemoryAccess
 from cortex.memory import import_marks, lookup
 from cortex.memory.replacements import REPLACED_BY
+from cortex.ops.facts.authors import list_own_logs
 from cortex.ops.facts.pin import PinFact
 from cortex.ops.facts.read import ShowFact
 from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact
 from cortex.ops.ledger.ledger import ProveFact
-from cortex.ops.private import moving
 from cortex.ops.transfer import private_marks
 from cortex.ops.transfer.export import ExportFacts
 from cortex.settings.project_detection import USER
@@ -100,7 +100,7 @@ def _read_database(access: MemoryAccess, project: str, names: Iterable[str], *, 
     with closing(
         connect(settings.private_db if private else settings.db, busy_timeout_ms=settings.busy_timeout_ms)
     ) as tx:
-        logs = [] if private or access.local is None else moving.list_own_logs(tx, access.local)
+        logs = [] if private or access.local is None else list_own_logs(tx, access.local)
         origins = msgspec.json.encode([log.origin for log in logs]).decode()
         ids = [str(row[0]) for name in names for row in tx.execute(_OWN_SECTIONS, (project, name, private, origins))]
         facts = [fact for fact_id in set(ids) for fact in lookup.read_history(tx, fact_id)]

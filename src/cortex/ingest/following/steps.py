@@ -13,7 +13,7 @@ from msgspec import Struct, structs
 
 from cortex.base.request_base import Request, get_project, has_project, spans_all_projects
 from cortex.base.system.invocation import make_absolute
-from cortex.errors import CortexError, Invalid, Unavailable
+from cortex.errors import CortexError, Invalid
 from cortex.importers.following import check, sources
 from cortex.importers.following.sources import FollowedSource
 from cortex.ingest.following.outdated import UNFINISHED_NOTE, OutdatedFiles, find_outdated
@@ -28,7 +28,6 @@ if TYPE_CHECKING:
     from cortex.ingest.imports.memory_access import MemoryAccess
     from cortex.memory.recall.briefings import Briefing
     from cortex.ops.facts.audit import AuditFacts, AuditReport
-    from cortex.ops.facts.forget_many import DeleteProject, ForgottenFacts
     from cortex.ops.facts.projects import ProjectSummary, RenameProject
     from cortex.ops.node.doctor import Diagnose, Diagnosis
     from cortex.ops.search.recall import Recall
@@ -117,13 +116,6 @@ async def _recall(call: FollowedCall, request: "Recall") -> "Briefing":
     if not (found.documents or found.notes or found.team_sums):
         return briefing
     return found.mark_briefing(briefing, has_query=bool((request.query or "").strip()))
-
-
-async def _forget(call: FollowedCall, request: Request[R]) -> R:
-    result = await call.proceed(request)
-    with suppress(Unavailable):  # `doctor` reports a damaged list
-        await asyncio.to_thread(sources.erase_team_problems, call.settings)
-    return result
 
 
 async def _list_documents(call: FollowedCall, request: "ListDocuments") -> "ImportedDocuments":
@@ -215,16 +207,6 @@ async def _rename_project(call: FollowedCall, request: "RenameProject") -> "Proj
     return result
 
 
-async def _delete_project(call: FollowedCall, request: "DeleteProject") -> "ForgottenFacts":
-    result = await call.proceed(request)
-    name = check_name(request.name)
-    if result.state != "preview":
-        await asyncio.to_thread(
-            sources.change_sources, call.settings, lambda each: None if each.project == name else each
-        )
-    return result
-
-
 # Each function takes the requests of the operations that declare its step.
 _STEPS: dict[FollowingStep, Callable[..., Awaitable[Struct]]] = {
     "facts": _read_facts,
@@ -234,7 +216,5 @@ _STEPS: dict[FollowingStep, Callable[..., Awaitable[Struct]]] = {
     "import": _import,
     "list_documents": _list_documents,
     "end_documents": _end_documents,
-    "erasure": _forget,
     "rename_project": _rename_project,
-    "delete_project": _delete_project,
 }

@@ -12,7 +12,7 @@ from cortex.ops.private.routes import route_by_project
 async def import_files(both: BothFiles, request: ImportFiles) -> ImportReport:
     if request.private:
         if both.is_remote and not request.dry_run:
-            from cortex.ops.private.forgetting import check_shares  # imported late for fast start-up
+            from cortex.ops.erasure.received import check_shares  # imported late for fast start-up
 
             await check_shares(both.ctx, both.shared)
         return await both.private(request)

@@ -119,10 +119,12 @@ async def save_rule(config: Settings, rule: QueuedRule) -> None:
         candidate_id = await ctx.database.read(lambda tx: _choose_candidate_id(tx, ctx.caller.project, rule.text))
         # Erase the candidate instead of retracting it, so that forgetting the rule leaves no copy.
         if await ctx.database.read(partial(captured.is_waiting_candidate, fact_id=candidate_id)):
-            from cortex.ops.facts import erase  # few rules have a candidate
+            from cortex.ops.erasure import commands, received  # few rules have a candidate
 
-            await ctx.journal.commit(erase.FactsErased(actor=ctx.caller.actor, at=ctx.now(), fact_ids=(candidate_id,)))
-            await erase.scrub_erased(ctx)
+            await ctx.journal.commit(
+                commands.FactsErased(actor=ctx.caller.actor, at=ctx.now(), fact_ids=(candidate_id,))
+            )
+            await received.scrub_erased(ctx)
 
 
 async def save_candidate(config: Settings, candidate: QueuedCandidate) -> None:
@@ -185,11 +187,11 @@ async def check_shared_lessons(config: Settings) -> None:
 
 
 async def _check_shares(config: Settings, ctx: Context) -> None:
-    from cortex.ops.private import forgetting  # only a server's client needs it
+    from cortex.ops.erasure import received  # only a server's client needs it
 
     try:
         async with Client(config, config.home) as client:
-            await forgetting.check_shares(ctx, partial(client.call, private=ctx))
+            await received.check_shares(ctx, partial(client.call, private=ctx))
     except CortexError as error:  # Notes are saved even if the server cannot be used.
         error_log.write_line(config.home, f"cannot check which shared lessons were forgotten: {error.message}")
 

@@ -148,3 +148,16 @@ def _describe_event(event: RecordedEvent, facts: dict[ToldRevision, ToldFact | N
     return ActivityEvent(
         at=event.at, kind=event.kind, tool=event.tool or None, tokens=tokens, shown=shown, changed=changed
     )
+
+
+async def remove_forgotten(record: ActivityRecord, joined: list[JoinedSession], call: LookUp) -> None:
+    """Remove recorded facts that no longer exist on the server. The server does not list erased facts, so ask it."""
+    named = (ref.id for session in joined for event in session.events for ref in (*event.shown, *event.changed))
+    # No revision has this number, so the server sends no text.
+    facts = await look_up_all((ToldRevision(id=one, revision=1 << 30) for one in named), call)
+    try:
+        await asyncio.to_thread(record.remove_facts, [revision.id for revision, fact in facts.items() if fact is None])
+    except OSError as error:
+        raise Unavailable(
+            f"cannot change {record.folder}: {error.strerror}", "check its permissions, or delete it"
+        ) from None

@@ -7,7 +7,8 @@ from msgspec import Meta
 from cortex.base import limits
 from cortex.base.result import Result
 from cortex.db.connect import Tx
-from cortex.ledger import attribution
+from cortex.ledger import attribution, chain
+from cortex.ops.context import Context
 
 
 class AuthorKey(Result, frozen=True, kw_only=True):
@@ -49,3 +50,7 @@ def list_changes(tx: Tx, fact_id: str) -> list[FactChange]:
         FactChange(kind=kind, revision=number, actor=actor, at=at, api_key=find_author_key(tx, origin, idx))
         for kind, number, actor, at, origin, idx in rows
     ]
+
+
+def list_own_logs(tx: Tx, ctx: Context) -> list[chain.LogState]:
+    return [log for log in chain.list_logs(tx) if log.seen is None or ctx.node_key.vkey(log.origin) == log.vkey]

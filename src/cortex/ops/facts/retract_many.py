@@ -54,7 +54,7 @@ class RetractFacts(FactSelector, Request[RetractedFacts], frozen=True, kw_only=T
     cli=(Cli("retract-many [IDS...]", rename=SELECTOR_OPTIONS),),
     http=("POST /v1/retract",),
     removes="retract",
-    route="ops.private.forgetting:remove_many",
+    route="ops.private.retracting:retract_many",
     shared_ids="follow",
 )
 async def retract_many(ctx: Context, request: RetractFacts) -> RetractedFacts:
@@ -62,8 +62,8 @@ async def retract_many(ctx: Context, request: RetractFacts) -> RetractedFacts:
 
     Shows a preview first. The facts keep their history.
     """
-    selected = await select_ids(ctx, request, believed_only=True)
-    ids, digest, newest, note = await confirm_selection(ctx, request, selected)
+    ids = await select_ids(ctx, request, believed_only=True)
+    _, digest, newest, note = await confirm_selection(ctx, request, ids)
     if request.yes:
         for start in range(0, len(ids), RETRACT_BATCH_FACTS):
             batch = tuple(ids[start : start + RETRACT_BATCH_FACTS])

@@ -1,24 +1,29 @@
 """Selection of facts for bulk retraction or erasure: by id, by filter, or a whole project."""
 
 import hashlib
+from collections.abc import Iterable
 from functools import partial
 from typing import Annotated, NamedTuple
 
 from msgspec import Meta, Struct, structs
 
 from cortex.base import limits
+from cortex.base.request_base import Run
 from cortex.base.system.files import stat_or_none
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, Forbidden, Invalid
 from cortex.memory import lookup, moves, versions
 from cortex.memory.changes import bulk_erase
 from cortex.memory.model import Fact
+from cortex.memory.sources import has_private_user_project
 from cortex.memory.state_records import HUB_INFO
 from cortex.ops import fields
 from cortex.ops.context import Context
+from cortex.ops.facts.private_ids import resolve_private
 from cortex.ops.facts.write import resolve_id
 from cortex.ops.node_state import hub_state
 from cortex.ops.operation import operation
+from cortex.settings.project_detection import USER
 
 PREVIEW_FACTS = 10
 # Fields of `FactSelector` that have another name on the command line.
@@ -80,6 +85,11 @@ class FactSelector(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
         if self.all_projects and not filtered:
             raise Invalid("selecting from all projects requires a filter", "add a filter, or select from one project")
 
+    @property
+    def names_statements(self) -> bool:
+        """Whether it selects statements by id or text, rather than by where they are or how they are labelled."""
+        return bool(self.ids or self.containing)
+
     def to_filters(self, ctx: Context, projects: tuple[str, ...] | None) -> lookup.Filters:
         """Convert all filters except `source` and `containing`. Raises Invalid for an invalid type or tag."""
         filters = fields.filters(ctx, projects, self.types, self.tags).with_dates(self.since, self.until)
@@ -87,12 +97,44 @@ class FactSelector(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
 
 
 class SelectedFacts(NamedTuple):
-    """The selected facts: their ids (newest first), a digest, the first few in full, and a note about other nodes."""
+    """The selected facts: their number, a digest of their ids, the newest in full, and a note about other nodes."""
 
-    ids: list[str]
+    facts: int
     digest: str
     newest: list[Fact]
     note: str = ""
+
+
+async def split_selection(
+    private: Context, shared: Run, selector: FactSelector
+) -> tuple[list[str] | None, list[str] | None]:
+    """Return the `ids` to select in the shared and in the private store. None means that a store is not concerned."""
+    if selector.ids:
+        resolved = {name: await resolve_private(private, shared, name) for name in selector.ids}
+        shared_ids = [name for name, fact_id in resolved.items() if fact_id is None]
+        return shared_ids or None, list(filter(None, resolved.values())) or None
+    is_user = not selector.all_projects and fields.project_name(private, selector.project) == USER
+    if is_user and await private.database.read(has_private_user_project):
+        return None, []  # the shared `user` facts belong to other people
+    return [], []
+
+
+def combine_previews(previews: Iterable[SelectedFacts]) -> SelectedFacts:
+    """Add up the selections of several stores. An empty one does not change the digest."""
+    previews = [preview for preview in previews if preview.facts]
+    if len(previews) == 1:
+        return previews[0]
+    facts = [fact for preview in previews for fact in preview.newest]
+    return SelectedFacts(
+        facts=sum(preview.facts for preview in previews),
+        digest=hashlib.sha256("".join(preview.digest for preview in previews).encode()).hexdigest(),
+        newest=sorted(facts, key=lambda fact: fact.recorded_at, reverse=True)[:PREVIEW_FACTS],
+    )
+
+
+def check_digest(expected: str | None, digest: str) -> None:
+    if expected not in (None, digest):
+        raise Conflict("the facts have changed since the preview; nothing was done", "run the preview again")
 
 
 async def select_ids(ctx: Context, selector: FactSelector, *, believed_only: bool = False) -> list[str]:
@@ -129,12 +171,11 @@ async def confirm_selection(ctx: Context, selector: FactSelector, ids: list[str]
 
     def read(tx: Tx) -> SelectedFacts:
         newest = [lookup.get_current(tx, fact_id) for fact_id in ids[:PREVIEW_FACTS]]
-        return SelectedFacts(ids, hashlib.sha256("".join(ids).encode()).hexdigest(), newest)
+        return SelectedFacts(len(ids), hashlib.sha256("".join(ids).encode()).hexdigest(), newest)
 
     selected = await ctx.database.read(read)
-    if selector.if_digest not in (None, selected.digest):
-        raise Conflict("the facts have changed since the preview; nothing was done", "run the preview again")
-    if not selected.ids:
+    check_digest(selector.if_digest, selected.digest)
+    if not ids:
         return selected
     return selected._replace(note=await check_bulk_removal(ctx, confirmed=selector.yes))
 

@@ -13,7 +13,7 @@ from cortex.base.result import Result
 from cortex.base.sensitive.match import redact
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx
-from cortex.errors import CortexError, Forbidden, Invalid, NotFound, RevisionConflict, TooLarge, Unavailable
+from cortex.errors import CortexError, Forbidden, Invalid, RevisionConflict, TooLarge, Unavailable
 from cortex.ledger.fact_fields import FACT_FIELDS, list_fields_of_type
 from cortex.ledger.mark_entries import PIN_EXPORT_KEY, REVIEW_EXPORT_KEY
 from cortex.memory import captured, lookup, slots
@@ -32,7 +32,7 @@ from cortex.memory.model import (
     make_written_fact,
 )
 from cortex.memory.personal_preferences import is_about_person
-from cortex.ops import fields, journal, refuse_secrets
+from cortex.ops import fields, refuse_secrets
 from cortex.ops.anchors.reading import attach_anchors, attach_to_all
 from cortex.ops.context import Context
 from cortex.ops.facts import anchoring, nearest, preferences, replacing, write_guard
@@ -404,45 +404,6 @@ class ForgetFact(Request[ForgetReceipt], frozen=True, kw_only=True):
     """Permanently erase a fact."""
 
     id: fields.FactId
-
-
-@operation(
-    "fact.forget",
-    effect="write",
-    order="gossip",
-    file="needed",
-    method="forget",
-    cli=(Cli("forget ID"),),
-    mcp=Tool("all", title="Permanently erase a fact", destructive=True),
-    http=("POST /v1/facts/{id}/forget",),
-    confined=True,
-    slow=True,
-    removes="erase",
-    route="dispatch.erasing:forget",
-    shared_ids="follow",
-    following="erasure",
-    on_client="erasure",
-)
-async def forget(ctx: Context, request: ForgetFact) -> ForgetReceipt:
-    """Permanently erase a fact and its history.
-
-    Removes every revision from the database, its indexes and its raw files. The ledger records the erasure, but not the
-    text. This cannot be undone; use `retract` to keep the history.
-    """
-    from cortex.ops.facts.erase import erase_fact, find_remaining_version  # imported late for fast start-up
-
-    try:
-        fact_id = await resolve_id(ctx, request.id)
-    except NotFound:
-        if (remaining := await find_remaining_version(ctx, request.id)) is None:
-            raise
-        fact_id = remaining
-    if len(to_hex(request.id)) < 32 and await ctx.database.read(journal.read_ordering) != "local":
-        # The short id may come from another member, where it could mean a fact that has not been synced here yet.
-        raise Invalid(
-            f"{request.id!r} is a shortened id", f"a cluster requires the full id; on this node it matches {fact_id}"
-        )
-    return await erase_fact(ctx, fact_id)
 
 
 async def resolve_id(ctx: Context, name: str) -> str:

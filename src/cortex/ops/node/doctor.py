@@ -26,7 +26,7 @@ from cortex.memory.background import backlog
 from cortex.ops.agents import signing
 from cortex.ops.cluster.status import read_status
 from cortex.ops.context import Context
-from cortex.ops.facts.erase import clear_activity, scrub
+from cortex.ops.erasure.scrub import clear_activity, rewrite_database
 from cortex.ops.node import letter_case_splits, model_advice
 from cortex.ops.node.backup_status import advise_on_backups, read_backup_status
 from cortex.ops.node.forgotten_copies import diagnose_copies
@@ -411,15 +411,10 @@ async def _check_scrubbed(ctx: Context, name: str) -> Check:
             f"{format_count(len(waiting), 'forgotten fact')} may remain in the activity record, which is read-only"
         )
         return _report_problem(name, finding, "make the folder that ends in .activity writable, or delete it")
-    # The erased text is unknown now, so it cannot be searched for. Rewriting the database removes any copy of it.
-    if await scrub(ctx):
-        await asyncio.to_thread(ctx.database.rewrite)
-        if await asyncio.to_thread(ctx.database.empty_log):
-            at = ctx.now()
-            await ctx.database.write(lambda tx: erasure.mark_scrubbed(tx, waiting, at))
-            return _report_ok(
-                name, f"rewrote the database to remove the traces of {format_count(len(waiting), 'forgotten fact')}"
-            )
+    if await rewrite_database(ctx, waiting):
+        return _report_ok(
+            name, f"rewrote the database to remove the traces of {format_count(len(waiting), 'forgotten fact')}"
+        )
     finding = (
         f"{format_count(len(waiting), 'forgotten fact')} may remain in the write-ahead log, which another process reads"
     )

@@ -3,7 +3,6 @@
 The functions import code memory late, so that a process without workspaces never loads it.
 """
 
-import shlex
 from pathlib import Path
 
 from cortex.base.plurals import format_count
@@ -52,17 +51,13 @@ def measure_workspaces(settings: Settings) -> list[WorkspaceFigures]:
     ]
 
 
-def describe_kept_code(settings: Settings, project: str) -> str:
-    """Describe the code data that remains after a project's facts are erased, and how to erase it too."""
+def list_workspace_names(settings: Settings, project: str) -> list[str]:
     if not count_workspaces(settings):
-        return ""
+        return []
     from cortex.code.workspaces import registry
 
-    return " ".join(
-        f"Stored file versions remain until you run `cortex workspace delete {shlex.quote(record.name)} --force`."
-        for record in registry.list_workspaces(settings.code_folder).workspaces
-        if record.project == project
-    )
+    workspaces = registry.list_workspaces(settings.code_folder).workspaces
+    return [record.name for record in workspaces if record.project == project]
 
 
 def move_workspaces(settings: Settings, old: str, new: str) -> None:

@@ -11,7 +11,7 @@ from cortex.base.result import Result
 from cortex.db.connect import Tx, query_value
 from cortex.ledger.exchange import heads
 from cortex.ledger.exchange.messages import LogRange
-from cortex.memory.state_records import DEVICES, HUB_REFUSAL, DeviceRecord
+from cortex.memory.state_records import DEVICES, DeviceRecord
 from cortex.ops.node_state import hub_state
 
 UNSEEN_ERASURE_DAYS = 30
@@ -88,21 +88,3 @@ def diagnose_unseen_erasures(tx: Tx, now: str) -> tuple[str, str] | None:
         return None
     finding = f"an older Cortex forgot imported text, and its earlier versions may remain: {', '.join(places)}"
     return finding, "upgrade the device; its owner should then search for the text, and forget what is left"
-
-
-def explain_unconfirmed(tx: Tx, peers: list[str], now: str) -> list[str]:
-    """Explain when, if ever, this hub's devices and the peers that did not confirm will erase a forgotten text."""
-    states = list_states(tx, now)
-    notes = []
-    if "hub" in peers and (refusal := HUB_REFUSAL.read(tx)) is not None:
-        peers = [name for name in peers if name != "hub"]
-        notes.append(
-            f"Not confirmed by the hub, which keeps the text as long as it refuses this device's sync: {refusal}"
-        )
-    if names := [*peers, *(state.name for state in states if state.key_valid and not state.refusals)]:
-        notes.append(f"Not confirmed by {', '.join(names)}: erased there at the next sync")
-    if names := [state.name for state in states if state.key_valid and state.refusals]:
-        notes.append(f"Not confirmed by {', '.join(names)}: its log is held back, see `cortex hub status`")
-    if names := [state.name for state in states if not state.key_valid]:
-        notes.append(f"Not erased on {', '.join(names)}: its API key is revoked or has expired, so it keeps its copy")
-    return notes

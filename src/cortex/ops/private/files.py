@@ -8,17 +8,14 @@ from typing import Protocol, TypeVar
 
 from msgspec import Struct
 
-from cortex.base.ids import to_hex
 from cortex.base.request_base import Request, Run, get_project, spans_all_projects
-from cortex.errors import Conflict, NotFound, Unavailable
+from cortex.errors import NotFound
 from cortex.memory import lookup
 from cortex.ops.context import Context
 from cortex.settings import Settings
 from cortex.settings.project_detection import USER, check_name
 
 R = TypeVar("R", bound=Struct)
-
-_FULL_ID_DIGITS = 32
 
 
 class RunOnDatabase(Protocol):
@@ -77,11 +74,6 @@ class BothFiles:
 
     async def resolve_private(self, name: str) -> str | None:
         """Like `find_private`, but raise Conflict if a short id also matches a shared fact."""
-        fact_id = await self.find_private(name)
-        if fact_id is not None and len(to_hex(name)) < _FULL_ID_DIGITS:
-            from cortex.ops.facts.read import ShowFact  # imported late for fast start-up
+        from cortex.ops.facts.private_ids import resolve_private  # imported late for fast start-up
 
-            with suppress(NotFound, Unavailable):  # Private facts stay usable while the server is down.
-                if (other := (await self.shared(ShowFact(id=name))).id) != fact_id:
-                    raise Conflict(f"ambiguous id {name!r}: it matches {fact_id} and {other}", "pass more digits")
-        return fact_id
+        return await resolve_private(self.ctx, self.shared, name)

@@ -8,7 +8,6 @@ from typing import Any, ClassVar
 from msgspec import Struct, structs
 
 from cortex.db.connect import Tx, query_value
-from cortex.ledger import chain
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.exchange import heads
 from cortex.ledger.exchange.messages import LogRange, SyncMessage
@@ -20,7 +19,8 @@ from cortex.memory.model import Fact, RevisionContent
 from cortex.memory.review import exporting
 from cortex.ops import fields
 from cortex.ops.context import Context
-from cortex.ops.facts.erase import ERASE_BATCH_FACTS, scrub_erased
+from cortex.ops.erasure.commands import ERASE_BATCH_FACTS
+from cortex.ops.facts.authors import list_own_logs
 from cortex.ops.journal import Command
 from cortex.ops.operation import Order
 from cortex.ops.review.carrying import DecidedFact, PlacedFact, carry_decisions
@@ -98,10 +98,6 @@ async def set_switches(settings: Settings, private: Context, **switches: bool) -
     await private.database.write(lambda tx: private_record.write_switches(tx, **switches))
 
 
-def list_own_logs(tx: Tx, ctx: Context) -> list[chain.LogState]:
-    return [log for log in chain.list_logs(tx) if log.seen is None or ctx.node_key.vkey(log.origin) == log.vkey]
-
-
 def list_own_facts(tx: Tx, ctx: Context, condition: str, hub_heads: Mapping[str, str] | None) -> dict[str, bool]:
     """Map each fact that this machine created, and that meets an SQL condition, to whether the hub has it."""
     hub_sizes = {origin: heads.parse_size(head) for origin, head in (hub_heads or {}).items()}
@@ -115,6 +111,8 @@ async def move_facts(ctx: Context, fact_ids: Collection[str], *, keep: Collectio
 
     Erasures sync to other nodes, so `keep` must include every fact that another node has.
     """
+    from cortex.ops.erasure.received import scrub_erased  # imported late for fast start-up
+
     private = await ctx.private.open()
     left = list(fact_ids)
     while left:
@@ -134,6 +132,8 @@ async def move_facts(ctx: Context, fact_ids: Collection[str], *, keep: Collectio
 
 async def erase_copies(ctx: Context, fact_ids: list[str]) -> None:
     """Erase shared facts whose text lives on in the private database, so it does not count as forgotten."""
+    from cortex.ops.erasure.received import scrub_erased  # imported late for fast start-up
+
     for fact_id in fact_ids:  # one by one, as `forget` does: a bulk erasure needs an admin key on the hub
         left = [fact_id]
         while histories := await ctx.database.read(partial(_read_histories, fact_ids=left)):

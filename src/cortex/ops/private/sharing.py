@@ -35,8 +35,8 @@ from cortex.memory.project_access import EVERYWHERE
 from cortex.memory.review import exporting
 from cortex.ops.agents.persons import is_person
 from cortex.ops.context import Context
-from cortex.ops.facts.erase import scrub_erased
 from cortex.ops.facts.pin import PinFact
+from cortex.ops.facts.private_ids import follow_share
 from cortex.ops.facts.read import ShowFact
 from cortex.ops.facts.share_request import SharedFact, SharedFacts, SharePrivate
 from cortex.ops.facts.write import ReviseFact, StoreFact
@@ -132,6 +132,8 @@ class FactShared(Command[None], frozen=True, kw_only=True, tag="fact_shared"):
 
 
 async def erase_private(ctx: Context, fact: Fact, shared_id: str) -> None:
+    from cortex.ops.erasure.received import scrub_erased  # imported late for fast start-up
+
     def mark(tx: Tx) -> tuple[erasure.Sample, ...]:
         # These marks hold nothing back unless the shared fact is forgotten. Until then they identify a shared entry.
         forgotten_lines.mark_forgotten(tx, ctx.node_key, histories.list_versions(tx, fact.id))
@@ -148,22 +150,10 @@ async def erase_private(ctx: Context, fact: Fact, shared_id: str) -> None:
 
 async def follow_shares(both: BothFiles, request: Request[R]) -> Request[R]:
     """Return the request with each erased private id replaced by the id that continues it, if there is one."""
-
-    def follow(tx: Tx, name: str) -> str:
-        try:
-            fact_id = lookup.resolve(tx, name, both.ctx.reach, forgotten=True)
-        except NotFound:
-            return name
-        remaining = histories.list_versions(tx, fact_id)
-        if remaining:
-            return name if fact_id in remaining else remaining[-1]
-        shared = (histories.find_shared_id(tx, one) for one in histories.collect_ids(tx, [fact_id]))
-        return max(filter(None, shared), default=name)
-
     if name := get_fact_id(request):
-        return structs.replace(request, id=await both.ctx.database.read(partial(follow, name=name)))
+        return structs.replace(request, id=await follow_share(both.ctx, name))
     names = structs.asdict(request)["ids"]
-    return structs.replace(request, ids=await both.ctx.database.read(lambda tx: [follow(tx, name) for name in names]))
+    return structs.replace(request, ids=[await follow_share(both.ctx, name) for name in names])
 
 
 async def _copy_decisions(both: BothFiles, fact: Fact, shared_id: str) -> None:

@@ -19,7 +19,6 @@ from cortex.memory.changes import facts
 from cortex.memory.model import Fact
 from cortex.memory.state_records import UNDONE_REPLACEMENTS, UNDONE_SHARE_HASHES, UNDONE_SHARES
 from cortex.ops.context import Context
-from cortex.ops.facts import erase
 from cortex.ops.journal import Command
 from cortex.ops.operation import Order
 
@@ -82,12 +81,13 @@ async def complete_shares(ctx: Context) -> None:
 
 
 async def _complete_share(ctx: Context, private_id: str, shared_id: str, at: str) -> None:
+    from cortex.ops.erasure import commands, received
     from cortex.ops.private.sharing import erase_private  # few syncs follow a restore
 
     private = await ctx.private.open()
     if await private.database.read(partial(_is_forgotten, fact_id=private_id)):
-        await erase.erase_remaining(ctx, [shared_id])
-        await erase.scrub_erased(ctx)
+        await commands.erase_remaining(ctx, [shared_id])
+        await received.scrub_erased(ctx)
         return
     with suppress(Conflict, NotFound):  # Its file has been read again, or the backup did not have it.
         fact = await private.database.read(partial(lookup.get_current, fact_id=private_id))

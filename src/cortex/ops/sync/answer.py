@@ -13,10 +13,10 @@ from cortex.ledger import chain
 from cortex.ledger.exchange import heads
 from cortex.ledger.exchange.messages import SyncMessage
 from cortex.memory import import_marks
+from cortex.memory.erasure import is_forgotten
 from cortex.memory.replication import digests
 from cortex.memory.state_records import DEVICES, DeviceRecord, Refusal
 from cortex.ops.context import Context
-from cortex.ops.facts.erase import is_forgotten
 from cortex.ops.node_state import devices
 from cortex.ops.sync import key_rules, round_log, skipping
 from cortex.ops.sync.exchange import ExchangeSide, decode_message, encode_message

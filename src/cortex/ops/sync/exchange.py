@@ -20,7 +20,7 @@ from cortex.ledger.exchange.messages import LogRange, SyncMessage
 from cortex.memory.erasure import Sample, list_unscrubbed
 from cortex.memory.replication import erasures, intake, outgoing, reasons, validation
 from cortex.ops.context import Context
-from cortex.ops.facts import erase
+from cortex.ops.erasure import received, scrub
 from cortex.ops.sync import compression, follow_ups, private_changes
 from cortex.ops.sync_handle import RoundResult
 
@@ -185,7 +185,7 @@ class ExchangeSide:
             self.result.received += taken.entries
             metrics.SYNC_ENTRIES.labels("received").inc(taken.entries)
             progress(self.result.received, 0, "receiving")
-        erased += await (self._complete_follow_ups() if self._follows_up else erase.complete_removals(ctx, versions))
+        erased += await (self._complete_follow_ups() if self._follows_up else received.complete_removals(ctx, versions))
         ctx.semantic_index.on_commit()
         if erased:
             await _scrub_received(ctx, samples)
@@ -228,7 +228,7 @@ class ExchangeSide:
 async def _scrub_received(ctx: Context, samples: Sequence[Sample]) -> None:
     """Scrub erased facts from the files on disk. If a reader blocks this, `_scrub_leftovers` finishes it later."""
     for _ in range(SCRUB_ATTEMPTS_MAX):
-        cleanup = await erase.scrub_erased(ctx, samples)
+        cleanup = await received.scrub_erased(ctx, samples)
         if cleanup.state == "scrubbed":
             return
         if cleanup.residue:
@@ -243,10 +243,10 @@ async def _scrub_leftovers(ctx: Context, unscrubbed: list[str]) -> None:
     is_due = before is None or (is_same and now - before[1] >= SCRUB_GRACE_SECONDS)
     if is_due or not is_same:
         ctx.sync.unscrubbed = unscrubbed, now
-    if unscrubbed and is_due and await erase.scrub(ctx):
+    if unscrubbed and is_due and await scrub.purge_files(ctx):
         # The erased texts are unknown now, so they cannot be searched for. Rewriting the database removes every copy.
         await asyncio.to_thread(ctx.database.rewrite)
-        await erase.scrub_erased(ctx)
+        await received.scrub_erased(ctx)
 
 
 def _expire_team_sources(ctx: Context) -> None:

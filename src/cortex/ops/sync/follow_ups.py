@@ -6,13 +6,14 @@ from functools import partial
 from cortex.db.connect import Tx, query_value
 from cortex.ledger.exchange.messages import LogRange
 from cortex.memory import versions
+from cortex.memory.erasure import is_forgotten, would_be_forgotten
 from cortex.memory.erasure_plan import plan_erasure
 from cortex.memory.project_access import EVERYWHERE
 from cortex.memory.replication.intake import SliceResult
 from cortex.memory.state_records import FOLLOW_UPS, SyncFollowUp
 from cortex.memory.time_view import compute_effective_now
 from cortex.ops.context import Context
-from cortex.ops.facts import erase
+from cortex.ops.erasure import received
 from cortex.ops.sync import forgotten_imports
 
 _FIRST_REV = "SELECT rev FROM revision WHERE fact_id = ? ORDER BY number LIMIT 1"
@@ -26,7 +27,7 @@ async def record_unlinked(ctx: Context, peer: str, part: LogRange) -> None:
 
     def plan(tx: Tx) -> SyncFollowUp:
         now = compute_effective_now(tx, ctx.now())
-        latest = sorted(one for one in fact_ids if erase.would_be_forgotten(tx, one) and _is_latest(tx, one, now))
+        latest = sorted(one for one in fact_ids if would_be_forgotten(tx, one) and _is_latest(tx, one, now))
         planned = plan_erasure(tx, latest, EVERYWHERE, now)
         erased = [one for one in planned.erased if one not in fact_ids]
         return SyncFollowUp(peer, awaited=latest, erased=erased, ended=planned.shadowed)
@@ -49,8 +50,8 @@ async def complete_follow_ups(ctx: Context, peer: str | None) -> int:
         return 0
     erased = 0
     for follow_up in due.values():
-        erased += await erase.remove_versions(ctx, follow_up.erased, follow_up.ended)
-    erased += await erase.complete_removals(ctx, {one for each in due.values() for one in each.versions})
+        erased += await received.remove_versions(ctx, follow_up.erased, follow_up.ended)
+    erased += await received.complete_removals(ctx, {one for each in due.values() for one in each.versions})
     erased += await forgotten_imports.hold_back(ctx, [one for each in due.values() for one in each.imported])
     await ctx.database.write(partial(_delete, names=list(due)))
     return erased
@@ -71,7 +72,7 @@ def _read_due(tx: Tx, peer: str | None) -> dict[str, SyncFollowUp]:
     return {
         name: each
         for name, each in FOLLOW_UPS.read_all(tx).items()
-        if peer in (None, each.peer) and all(erase.is_forgotten(tx, one) for one in each.awaited)
+        if peer in (None, each.peer) and all(is_forgotten(tx, one) for one in each.awaited)
     }
 
 

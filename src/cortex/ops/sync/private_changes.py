@@ -6,6 +6,7 @@ from cortex.db.connect import Tx
 from cortex.errors import CortexError
 from cortex.memory.state_records import UNCHECKED_QUOTES
 from cortex.ops.context import Context
+from cortex.ops.erasure import received
 from cortex.ops.private import undone_shares
 
 _log = logging.getLogger(__name__)
@@ -39,12 +40,10 @@ async def _remove_quotes(ctx: Context) -> None:
     recorded_at = await ctx.database.read(UNCHECKED_QUOTES.read)
     if recorded_at is None:
         return
-    from cortex.ops.private import learned_quotes, lesson_quotes  # few syncs bring an erasure
 
     def clear(tx: Tx) -> None:
         if UNCHECKED_QUOTES.read(tx) == recorded_at:  # or another erasure has arrived
             UNCHECKED_QUOTES.clear(tx)
 
-    await lesson_quotes.remove_synced_erasures(ctx)
-    await learned_quotes.remove_quotes(await ctx.private.open(), ctx)
+    await received.remove_synced_quotes(ctx)
     await ctx.database.write(clear)

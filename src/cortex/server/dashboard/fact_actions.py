@@ -8,6 +8,7 @@ from typing import Any, Literal
 from cortex.base.ids import shorten_id
 from cortex.errors import Forbidden, Invalid, RevisionConflict
 from cortex.memory.model import Fact, WrittenFact
+from cortex.ops.erasure import operations as erasure
 from cortex.ops.facts import pin, write
 from cortex.ops.facts.pin import PinFact, UnpinFact
 from cortex.ops.facts.read import FactView, ShowFact
@@ -201,7 +202,7 @@ ACTIONS = {
     "share": FactAction(sharing.share_private, _share),
     "share_with_team": FactAction(write.revise, _share_with_team),
     "retract": FactAction(write.retract, _retract),
-    "forget": FactAction(write.forget, _forget),
+    "forget": FactAction(erasure.forget, _forget),
     "vote_for": _make_vote(1, "Voted for the fact."),
     "vote_against": _make_vote(-1, "Voted against the fact."),
     "withdraw": _make_vote(0, "Withdrew your vote."),

@@ -9,9 +9,10 @@ from cortex.base.plurals import format_count
 from cortex.errors import CortexError, Invalid, TooLarge, Unavailable
 from cortex.memory.browsing import FacetCounts
 from cortex.memory.model import Fact
-from cortex.ops.facts import forget_many, retract_many, write
+from cortex.ops.erasure import operations as erasure
+from cortex.ops.erasure.requests import ForgetFacts
+from cortex.ops.facts import retract_many, write
 from cortex.ops.facts.browse import BrowsedFacts, BrowseFacts, browse_facts
-from cortex.ops.facts.forget_many import ForgetFacts
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.retract_many import RetractFacts
 from cortex.ops.transfer.download import DownloadFacts, FactDownload, download_facts
@@ -37,7 +38,7 @@ _PAST_TENSE = {
     "forget": "Erased",
 }
 _NEEDS_CONFIRMATION = {"share", "share_with_team", "vote_against", "retract", "forget"}
-_BULK_REMOVALS = {"retract": retract_many.retract_many, "forget": forget_many.forget_many}
+_BULK_REMOVALS = {"retract": retract_many.retract_many, "forget": erasure.forget_many}
 
 
 async def show(request: PageRequest, fault: CortexError | None = None) -> Response:
@@ -58,7 +59,7 @@ async def show(request: PageRequest, fault: CortexError | None = None) -> Respon
         loss=_find_private_loss(request),
         allowed=fact_actions.list_allowed(request),
         may_add=request.may(write.store),
-        may_remove_many=request.may(forget_many.forget_many),
+        may_remove_many=request.may(erasure.forget_many),
         notice=forms.pop_notice(request),
         fault=fault,
     )

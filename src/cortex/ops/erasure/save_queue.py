@@ -1,8 +1,7 @@
-"""Removes forgotten text from the live files next to the database, as listed in `settings/state_files.py`."""
+"""Removes forgotten text from the rules and agent sessions that wait in the hooks' save queue."""
 
 import json
 import re
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -15,37 +14,27 @@ from cortex.memory.erasure_plan import ForgottenText
 from cortex.settings import Settings, state_files
 from cortex.settings.project_detection import USER
 
-# These are cleaned by fact id, in `erase.py` and by the step that `ingest/following` adds to `forget`.
-CLEANED_BY_ID = ("database", "private database", "vote receipts", "vector graphs", "activity record", "followed state")
 _JSON_ESCAPES = re.compile(r'(?:\\["\\/bfnrt]|\\u[0-9a-fA-F]{4})+')
 
 
-def clean_files(settings: Settings, text: ForgottenText, projects: set[str]) -> list[Path]:
-    """Clean the other files that can hold a fact's text, and return those that may still have it."""
+def list_entries(settings: Settings) -> list[Path]:
+    row = next(row for row in state_files.STATE_FILES if row.name == "save queue")
+    return [path for folder in state_files.list_paths(settings, row) for path in folder.rglob("*") if path.is_file()]
+
+
+def clean_entries(settings: Settings, text: ForgottenText, projects: set[str]) -> list[Path]:
+    """Clean the queue, and return the files that may still have the text."""
     left = []
-    for row in state_files.STATE_FILES:
-        if row.text != "erased" or row.name in CLEANED_BY_ID:
-            continue
-        for path in _list_files(settings, row):
-            try:
-                if row.name == "save queue":
-                    _clean_queue_entry(settings, path, text, projects)
-                if _has_text(path, text):
-                    left.append(path)
-            except FileNotFoundError:
-                continue
-            except (OSError, Unavailable):
+    for path in list_entries(settings):
+        try:
+            _clean_queue_entry(settings, path, text, projects)
+            if _has_text(path, text):
                 left.append(path)
+        except FileNotFoundError:
+            continue
+        except (OSError, Unavailable):
+            left.append(path)
     return left
-
-
-def has_queued_text(settings: Settings) -> bool:
-    return any(any(_list_files(settings, row)) for row in state_files.STATE_FILES if row.name == "save queue")
-
-
-def _list_files(settings: Settings, row: state_files.StateFile) -> Iterator[Path]:
-    for path in state_files.list_paths(settings, row):
-        yield from filter(Path.is_file, [path, *path.rglob("*")])
 
 
 def _has_text(path: Path, text: ForgottenText) -> bool:

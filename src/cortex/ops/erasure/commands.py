@@ -1,0 +1,148 @@
+"""The journal commands and other writes with which an erasure changes one database."""
+
+import asyncio
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import partial
+from typing import ClassVar
+
+from cortex.db.connect import Tx, query_value
+from cortex.errors import NotFound
+from cortex.ledger.chain import LogAppender
+from cortex.ledger.mark_entries import MOVED
+from cortex.memory import erasure, forgotten_lines, histories, marks, moves, versions
+from cortex.memory.changes import bulk_erase
+from cortex.memory.learned.messages import list_learned_ids
+from cortex.memory.state_records import HUB_INFO
+from cortex.ops.context import Context
+from cortex.ops.facts.commands import Erased, FactErased
+from cortex.ops.journal import Command, read_ordering
+from cortex.ops.node_state import hub_state
+from cortex.ops.operation import Order
+from cortex.votes import log as logs
+from cortex.votes.receipts.comparison import drop_reasons
+
+# Facts erased per transaction. Other writers can run between batches.
+ERASE_BATCH_FACTS = 250
+PROJECT_OF_FACT = "SELECT p.name FROM fact AS f JOIN project AS p ON p.id = f.project_id WHERE f.id = ?"
+
+
+class FactsErased(Command[None], frozen=True, kw_only=True, tag="facts_erased"):
+    """The command that deletes the text, salt and index rows of several facts."""
+
+    order: ClassVar[Order] = "gossip"
+
+    fact_ids: tuple[str, ...]
+
+    def apply(self, tx: Tx, log: LogAppender) -> None:
+        bulk_erase.erase_facts(tx, log, self.fact_ids)
+
+
+class VersionsEnded(Command[None], frozen=True, kw_only=True, tag="versions_ended"):
+    """The command that ends earlier versions, so that they do not become the value of their key again."""
+
+    order: ClassVar[Order] = "gossip"
+
+    fact_ids: tuple[str, ...]
+
+    def apply(self, tx: Tx, log: LogAppender) -> None:
+        for fact_id in self.fact_ids:
+            versions.end_version(tx, log, fact_id)
+
+
+class ErasuresNamed(Command[None], frozen=True, kw_only=True, tag="erasures_named"):
+    """The command that tells a hub to extend an erasure to copies that were moved to other projects."""
+
+    order: ClassVar[Order] = "gossip"
+
+    fact_ids: tuple[str, ...]
+
+    def apply(self, tx: Tx, log: LogAppender) -> None:
+        moves.mark_erased_by_name(tx, log, self.fact_ids)
+
+
+class ShareForgotten(Command[None], frozen=True, kw_only=True, tag="share_forgotten"):
+    """The command that records in the private database that a shared statement was forgotten."""
+
+    order: ClassVar[Order] = "local"
+
+    shared_id: str
+
+    def apply(self, tx: Tx, log: LogAppender) -> None:
+        for private_id in histories.list_private_ids(tx, self.shared_id):
+            if project := query_value(tx, PROJECT_OF_FACT, (private_id,)):
+                histories.record_share_forgotten(tx, log, private_id, str(project))
+
+
+async def prepare(ctx: Context, fact_ids: Sequence[str]) -> None:
+    # Drop the vote reasons first. After a crash, the facts then still exist and `forget` can be repeated.
+    await drop_vote_reasons(ctx, fact_ids)
+    for start in range(0, len(fact_ids), ERASE_BATCH_FACTS):
+        batch = fact_ids[start : start + ERASE_BATCH_FACTS]
+        await ctx.database.write(partial(forgotten_lines.mark_forgotten, key=ctx.node_key, fact_ids=batch))
+
+
+async def drop_vote_reasons(ctx: Context, fact_ids: Sequence[str]) -> list[str]:
+    """Remove the reasons of votes on these facts from the local receipts. Return any problems."""
+    votes, hub = await ctx.database.read(lambda tx: (logs.read_state(tx), HUB_INFO.read(tx)))
+    problems: list[str] = []
+    for origin in filter(None, {votes.origin if votes else None, hub.votes_log if hub else None}):
+        problems += await asyncio.to_thread(drop_reasons, ctx.settings.home, origin, *fact_ids)
+    return problems
+
+
+async def end_versions(ctx: Context, fact_ids: Sequence[str]) -> None:
+    for start in range(0, len(fact_ids), ERASE_BATCH_FACTS):
+        batch = tuple(fact_ids[start : start + ERASE_BATCH_FACTS])
+        await ctx.journal.commit(VersionsEnded(actor=ctx.caller.actor, at=ctx.now(), fact_ids=batch))
+
+
+async def announce_names(ctx: Context, selected: Sequence[str]) -> None:
+    """Mark an erasure that follows moves, because a peer may have moved a fact since the last sync."""
+
+    def is_synced(tx: Tx) -> bool:
+        return hub_state.has_peers(tx) or HUB_INFO.read(tx) is not None or read_ordering(tx) != "local"
+
+    if not await ctx.database.read(is_synced):
+        return
+    for start in range(0, len(selected), ERASE_BATCH_FACTS):
+        batch = tuple(selected[start : start + ERASE_BATCH_FACTS])
+        await ctx.journal.commit(ErasuresNamed(actor=ctx.caller.actor, at=ctx.now(), fact_ids=batch))
+
+
+async def erase_batches(ctx: Context, fact_ids: Sequence[str]) -> None:
+    for start in range(0, len(fact_ids), ERASE_BATCH_FACTS):
+        batch = tuple(fact_ids[start : start + ERASE_BATCH_FACTS])
+        await ctx.journal.commit(FactsErased(actor=ctx.caller.actor, at=ctx.now(), fact_ids=batch))
+        ctx.progress(start + len(batch), len(fact_ids), "erasing")
+
+
+async def erase_singly(ctx: Context, fact_ids: Sequence[str]) -> dict[str, Erased]:
+    """Erase one statement's versions in a command each. A hub of any version would take a batch for a bulk removal."""
+    results = {}
+    for fact_id in fact_ids:
+        with suppress(NotFound):  # another process erased it first
+            results[fact_id] = await ctx.journal.commit(
+                FactErased(actor=ctx.caller.actor, at=ctx.now(), fact_id=fact_id)
+            )
+    return results
+
+
+async def erase_remaining(ctx: Context, fact_ids: Sequence[str], *, follows_moves: bool = False) -> dict[str, Erased]:
+    """Erase what is left of the histories of erased facts, such as an edit that another process just imported."""
+
+    def read(tx: Tx) -> list[str]:
+        ids = histories.collect_ids(tx, [*fact_ids, *list_learned_ids(tx, fact_ids)], with_former_names=True)
+        if marks.is_in_use(tx, MOVED):
+            originals = moves.collect_ids(tx, fact_ids, onward=False)
+            named = [one for one in (*fact_ids, *originals) if follows_moves or moves.was_erased_by_name(tx, one)]
+            ids += originals + moves.collect_ids(tx, named, onward=True)
+        return erasure.select_unerased(tx, sorted(set(ids)))
+
+    if remaining := await ctx.database.read(read):
+        await prepare(ctx, remaining)
+    return await erase_singly(ctx, remaining)
+
+
+async def close_share(private: Context, shared_id: str) -> None:
+    await private.journal.commit(ShareForgotten(actor=private.caller.actor, at=private.now(), shared_id=shared_id))

@@ -1,0 +1,127 @@
+"""The four operations that erase facts, and the steps that they share.
+
+They are not routed. Locally, an operation runs once and opens the private database itself. On a server's client,
+`dispatch/erasing.py` calls `erase` with the server as the shared store, and the server then runs the operation.
+"""
+
+from typing import cast
+
+from cortex.errors import CortexError, NotFound, Unavailable
+from cortex.memory.model import ForgetReceipt
+from cortex.ops.context import Context
+from cortex.ops.erasure import places, plan, report, scrub
+from cortex.ops.erasure.requests import DeleteProject, ErasureRequest, ForgetFacts, ForgetTagged, ForgottenFacts
+from cortex.ops.erasure.stores import Stores, open_stores
+from cortex.ops.facts.selection import SELECTOR_OPTIONS, bulk_removal
+from cortex.ops.facts.write import ForgetFact
+from cortex.ops.operation import Cli, Tool, operation
+
+
+async def erase(stores: Stores, request: ErasureRequest) -> ForgetReceipt | ForgottenFacts:
+    """Run an erasure. The former id of a private fact that was shared selects the shared fact."""
+    try:
+        return await _run_steps(stores, request)
+    except NotFound:
+        followed = await plan.follow_shares(stores, request)
+        if followed == request:
+            raise
+    return await _run_steps(stores, followed)
+
+
+async def _run_steps(stores: Stores, request: ErasureRequest) -> ForgetReceipt | ForgottenFacts:
+    erasure = await plan.make_plan(stores, request)
+    if isinstance(request, ForgetFact):
+        await places.apply(erasure)
+        return report.build_receipt(erasure.outcome)
+    if request.yes:
+        await places.apply(erasure)
+    return report.build_bulk_receipt(erasure.outcome, request.to_selector())
+
+
+@operation(
+    "fact.forget",
+    effect="write",
+    order="gossip",
+    file="needed",
+    removes="erase",
+    method="forget",
+    cli=(Cli("forget ID"),),
+    mcp=Tool("all", title="Permanently erase a fact", destructive=True),
+    http=("POST /v1/facts/{id}/forget",),
+    confined=True,
+    slow=True,
+)
+async def forget(ctx: Context, request: ForgetFact) -> ForgetReceipt:
+    """Permanently erase a fact and its history.
+
+    Removes every revision from the database, its indexes and its raw files. The ledger records the erasure, but not the
+    text. This cannot be undone; use `retract` to keep the history.
+    """
+    return cast("ForgetReceipt", await erase(await open_stores(ctx), request))
+
+
+@bulk_removal(
+    "fact.forget_tagged",
+    removes="erase",
+    method="forget_tagged",
+    cli=(Cli("forget-tagged TAGS..."),),
+    http=("POST /v1/forget-tagged",),
+)
+async def forget_tagged(ctx: Context, request: ForgetTagged) -> ForgottenFacts:
+    """Permanently erase all facts with these tags.
+
+    Includes retracted and expired facts. Shows a preview first. This cannot be undone.
+    """
+    return cast("ForgottenFacts", await erase(await open_stores(ctx), request))
+
+
+@bulk_removal(
+    "fact.forget_many",
+    removes="erase",
+    user_scope="write",  # an application must be able to erase a user without an admin's key
+    method="forget_many",
+    cli=(Cli("forget-many [IDS...]", rename=SELECTOR_OPTIONS),),
+    http=("POST /v1/forget",),
+)
+async def forget_many(ctx: Context, request: ForgetFacts) -> ForgottenFacts:
+    """Permanently erase facts by id, filter or project.
+
+    Includes retracted and expired facts. Shows a preview first. This cannot be undone.
+    """
+    if ctx.caller.grant.is_user_view and request.yes:
+        return await _erase_for_user(ctx, request)
+    return cast("ForgottenFacts", await erase(await open_stores(ctx), request))
+
+
+@bulk_removal(
+    "project.delete",
+    removes="erase",
+    method="delete_project",
+    cli=(Cli("project delete NAME"),),
+    http=("POST /v1/projects/{name}/delete",),
+)
+async def delete_project(ctx: Context, request: DeleteProject) -> ForgottenFacts:
+    """Permanently erase a project and all its facts.
+
+    Shows a preview first. This cannot be undone. To keep the facts of a mistyped project, rename it with `join`
+    instead.
+    """
+    return cast("ForgottenFacts", await erase(await open_stores(ctx), request))
+
+
+async def _erase_for_user(ctx: Context, request: ForgetFacts) -> ForgottenFacts:
+    """Erase facts in an application's view of one user. Repeating the call completes and reports an earlier one."""
+    # Sync first, because an erasure names its facts and would miss those that only a peer has.
+    rounds = await ctx.sync.sync_now() if request.whole_project else {}
+    erasure = await plan.make_plan(await open_stores(ctx), request)
+    await places.apply(erasure)
+    await scrub.finish_user_erasure(ctx)
+    if request.whole_project and not erasure.outcome.erased:
+        await places.check_earlier_erasure(ctx, erasure.outcome)
+    for peer, result in rounds.items():
+        if isinstance(result, CortexError):
+            raise Unavailable(
+                f"the user is erased on this machine, but {peer} may have more of their facts: {result.message}",
+                "erase again when syncing works",
+            )
+    return report.build_bulk_receipt(erasure.outcome, request)

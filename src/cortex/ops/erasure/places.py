@@ -1,0 +1,263 @@
+"""The places that hold a fact's text, and the step that applies an erasure to all of them.
+
+To add a place, write a function and list it in `PLACES`. The function finds the erased ids, text and projects in
+`erasure.done`, and adds any file that it could not clean to `erasure.outcome.files_left`. A new file also needs a row
+with `text="erased"` in `settings/state_files.py`.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable
+from contextlib import suppress
+from functools import partial
+from typing import NamedTuple
+
+from cortex.db.connect import Tx
+from cortex.errors import CortexError, NotFound, Unavailable
+from cortex.memory import forgotten_lines, import_marks
+from cortex.memory.activity.record import ActivityRecord
+from cortex.memory.erasure import read_erased_period
+from cortex.memory.project_access import EVERYWHERE
+from cortex.memory.project_location import may_follow_files
+from cortex.memory.state_records import HUB_REFUSAL
+from cortex.ops.consistency import suspend_following
+from cortex.ops.context import Context
+from cortex.ops.erasure import commands, plan, save_queue, scrub
+from cortex.ops.erasure.plan import Erasure
+from cortex.ops.erasure.report import Outcome
+from cortex.ops.erasure.stores import LocalPart, LocalStore, ServerPart
+from cortex.ops.node_state import devices, hub_state
+from cortex.settings import kept_copies
+
+
+class Place(NamedTuple):
+    """One place that can hold a fact's text, or data derived from it."""
+
+    clean: Callable[[Erasure], Awaitable[None]]
+    # The rows of `settings/state_files.py` that it cleans.
+    files: tuple[str, ...] = ()
+    # True if it needs at most the ids in `LocalStore.erased`. It then also runs after a sync, a share or a move.
+    by_id: bool = False
+
+
+async def apply(erasure: Erasure, places: Iterable[Place] | None = None) -> None:
+    """Clean every place, scrub each changed database once, and tell its peers.
+
+    Once a part is erased, a failing place does not stop the others, because a retry would lack the text. Its error is
+    raised at the end.
+    """
+    failures = []
+    for place in places or PLACES:
+        try:
+            await place.clean(erasure)
+        except CortexError as error:
+            if erasure.parts and not erasure.done:
+                raise
+            failures.append(error)
+    for store in _list_changed(erasure):
+        await scrub.scrub(store.ctx, store.erased, store.samples, erasure.outcome)
+    if erasure.parts:  # otherwise a sync may be running this
+        for store in _list_changed(erasure):
+            await _tell_peers(store.ctx, erasure.outcome)
+    if failures:
+        raise failures[0]
+
+
+async def _erase_facts(erasure: Erasure) -> None:
+    """Erase the planned parts in order. First read the sentences that episodes may quote, while they exist."""
+    if erasure.stores.private is not None and erasure.parts:
+        from cortex.ops.erasure import learned_quotes, lesson_quotes  # they concern only a private database
+
+        erasure.quotes = await erasure.stores.private.ctx.database.read(learned_quotes.read_quotes)
+        erasure.lessons = await lesson_quotes.read_lessons(erasure, erasure.stores.private)
+    for part in erasure.parts:
+        try:
+            await erasure.erase_part(part)
+        except NotFound:
+            if part.role == "selected":
+                raise
+
+
+async def _erase_linked(erasure: Erasure) -> None:
+    """Erase the versions on the other side of a share or a move. Only a server's receipt has all the ids to follow."""
+    stores = erasure.stores
+    erased = set(erasure.outcome.erased)
+    if stores.private is None or not erased:
+        return
+    shared, private = await stores.private.ctx.database.read(partial(plan.find_linked, fact_ids=erased))
+    moved = []
+    if isinstance(stores.shared, LocalStore):
+        find_moved = partial(plan.find_moved, erased=erased, onward=erasure.follows_moves)
+        moved = await stores.shared.ctx.database.read(find_moved)
+    for store, linked in ((stores.private, private), (stores.shared, shared)):
+        for fact_id in (one for one in (*linked, *moved) if one not in erased):
+            with suppress(NotFound):  # it was erased with another version
+                part = await store.plan_statement(fact_id, "linked")
+                await plan.find_copies(erasure, part)
+                await erasure.erase_part(part)
+                erasure.outcome.linked.append(fact_id)
+    for shared_id in shared:  # The link is closed last, so that a retry can follow it.
+        await commands.close_share(stores.private.ctx, shared_id)
+
+
+async def _hold_back_server_text(erasure: Erasure) -> None:
+    """Keep a client's private imports from restoring text that its server erased, by storing hashes of the lines.
+
+    They need the private database, so it is created if the text came from a file.
+    """
+    stores = erasure.stores
+    parts = [part for part in erasure.done if isinstance(part, ServerPart)]
+    entries = [entry for part in parts for entry in part.entries]
+    if not entries or stores.client is None:
+        return
+    from cortex.importers.following import sources  # only a client needs it here
+
+    is_imported = any(entry.list_files() for _, entry in entries)
+    if not (stores.private or is_imported or sources.locate_folder(stores.settings).exists()):
+        return
+
+    def store_hashes(tx: Tx, private: Context) -> None:
+        private.node_key.read_seed("")  # a new private database has not created its key yet
+        secret = import_marks.derive_secret(private.node_key)
+        for fact_id, entry in entries:
+            if secret and (entry.source or entry.thread or entry.list_files()):
+                forgotten_lines.store_marks(tx, secret, fact_id, [entry])
+
+    try:
+        private = await stores.client.open_private()
+    except CortexError as error:  # The database is lost, or this machine has no writable folder.
+        erasure.outcome.errors["hashes"] = error
+        return
+    await private.database.write(partial(store_hashes, private=private))
+
+
+async def _remove_lesson_quotes(erasure: Erasure) -> None:
+    """Replace each episode that quotes a forgotten lesson, in either store, by a copy without the quote."""
+    if erasure.stores.private is not None:
+        from cortex.ops.erasure import lesson_quotes  # it concerns only a private database
+
+        await lesson_quotes.remove_quotes(erasure, erasure.stores.private)
+
+
+async def _remove_learned_quotes(erasure: Erasure) -> None:
+    """Remove the words from which a forgotten fact was learned from this machine's episodes and candidates."""
+    if erasure.stores.private is not None:
+        from cortex.ops.erasure import learned_quotes  # it concerns only a private database
+
+        await learned_quotes.remove_quotes(erasure, erasure.stores.private)
+
+
+async def _clean_save_queue(erasure: Erasure) -> None:
+    """Remove the text from the rules and sessions that a hook has captured, but not yet stored."""
+    if not erasure.stores.is_owner:
+        return
+    for part in erasure.done:
+        left = await asyncio.to_thread(save_queue.clean_entries, erasure.stores.settings, part.text, part.projects)
+        erasure.outcome.files_left += left
+
+
+async def _clean_followed_state(erasure: Erasure) -> None:
+    """Drop the reports on team files, whose names repeat their text. Stop following a deleted project's files."""
+    settings = erasure.stores.settings
+    if not may_follow_files(settings):
+        return
+    from cortex.importers.following import sources  # most memories follow no files
+
+    try:
+        with suppress(Unavailable):  # `doctor` reports a damaged list
+            await asyncio.to_thread(sources.erase_team_problems, settings)
+    except OSError:
+        erasure.outcome.files_left.append(sources.locate_folder(settings))
+    if name := erasure.deleted_project:
+        await asyncio.to_thread(sources.change_sources, settings, lambda each: None if each.project == name else each)
+
+
+async def _clean_vote_receipts(erasure: Erasure) -> None:
+    """Drop the reasons of votes again, because one may have arrived meanwhile. Erased facts accept no more votes."""
+    for store in _list_changed(erasure):
+        erasure.outcome.receipt_failures += await commands.drop_vote_reasons(store.ctx, store.erased)
+
+
+async def _clear_caches(erasure: Erasure) -> None:
+    """Clear the cached results, in memory and in Redis, and the vectors in memory."""
+    for store in _list_changed(erasure):
+        ctx = store.ctx
+        ctx.answers.clear()
+        if await ctx.answers.evict() is False:
+            erasure.outcome.gaps.add("redis")
+        ctx.semantic_index.on_forget()
+        await ctx.database.read(ctx.semantic_index.purge)
+
+
+async def _clean_activity(erasure: Erasure) -> None:
+    """Remove the ids from the activity record. A client asks its server which of the recorded facts still exist."""
+    stores = erasure.stores
+    for store in _list_changed(erasure):
+        if not await asyncio.to_thread(scrub.clear_activity, stores.settings, store.erased):
+            erasure.outcome.gaps.add("activity")
+    if stores.client is None or not any(isinstance(part, ServerPart) for part in erasure.done):
+        return
+    from cortex.ops.activity import sessions  # only a client needs it
+
+    record = ActivityRecord.locate(stores.settings)
+    try:
+        with suspend_following():
+            await sessions.remove_forgotten(
+                record, await sessions.read_sessions(record, EVERYWHERE), stores.client.call
+            )
+    except CortexError as error:
+        erasure.outcome.errors["activity"] = error
+
+
+async def _name_backups(erasure: Erasure) -> None:
+    """Name Cortex's own backups and `.bak` files that may have the text. They are never changed."""
+    if stored_at := [part.plan.first_recorded_at for part in erasure.done if isinstance(part, LocalPart)]:
+        await _find_backups(erasure.stores.local[0].ctx, erasure.outcome, min(stored_at))
+
+
+# In order. The places that erase further facts come before those that clean up after all of them.
+PLACES = (
+    Place(_erase_facts, files=("database", "private database")),
+    Place(_erase_linked),
+    Place(_hold_back_server_text),
+    Place(_remove_lesson_quotes),
+    Place(_remove_learned_quotes),
+    Place(_clean_save_queue, files=("save queue",)),
+    Place(_clean_followed_state, files=("followed state",), by_id=True),
+    Place(_clean_vote_receipts, files=("vote receipts",), by_id=True),
+    Place(_clear_caches, by_id=True),
+    Place(_clean_activity, files=("activity record",), by_id=True),
+    Place(_name_backups),
+)
+
+
+async def check_earlier_erasure(ctx: Context, outcome: Outcome) -> None:
+    """Find the backups and machines that may still have the calling user's erased facts."""
+    if period := await ctx.database.read(partial(read_erased_period, project=ctx.caller.project)):
+        outcome.is_repeated = True
+        await _find_backups(ctx, outcome, *period)
+        await _tell_peers(ctx, outcome)
+
+
+def _list_changed(erasure: Erasure) -> list[LocalStore]:
+    return [store for store in erasure.stores.local if store.is_changed]
+
+
+async def _find_backups(ctx: Context, outcome: Outcome, since: str, until: str | None = None) -> None:
+    for copy in await asyncio.to_thread(kept_copies.list_kept_copies, ctx.settings):
+        if copy.made_at is not None and not since <= copy.made_at <= (until or copy.made_at):
+            continue
+        if ctx.caller.grant.is_owner:
+            outcome.backups.append(copy)
+        else:
+            outcome.gaps.add("server backups")
+
+
+async def _tell_peers(ctx: Context, outcome: Outcome) -> None:
+    """Send the erasures to the other nodes now, and record which of them confirmed. A hub cannot call its devices."""
+    peers = await ctx.sync.confirm_changes()
+    outcome.confirmed += peers.confirmed
+    outcome.unconfirmed += [*peers.unconfirmed, *await ctx.database.read(hub_state.list_devices)]
+    outcome.unreached_peers += peers.unconfirmed
+    outcome.devices += await ctx.database.read(partial(devices.list_states, now=ctx.now()))
+    if "hub" in peers.unconfirmed:
+        outcome.hub_refusal = await ctx.database.read(HUB_REFUSAL.read)

@@ -1,0 +1,171 @@
+"""Plans an erasure: which facts of which stores it covers, and in what order. Planning changes nothing."""
+
+import asyncio
+from collections.abc import Collection
+from contextlib import suppress
+from functools import partial
+
+from msgspec import Struct, field, structs
+
+from cortex.db.connect import Tx
+from cortex.errors import CortexError, NotFound
+from cortex.memory import histories, moves
+from cortex.memory.captured import CapturedLesson, SharedLesson
+from cortex.memory.erasure import select_unerased
+from cortex.ops.erasure import report
+from cortex.ops.erasure.requests import BulkErasure, DeleteProject, ErasureRequest, ForgetFacts
+from cortex.ops.erasure.stores import LocalStore, Part, Store, Stores
+from cortex.ops.facts import private_ids, selection
+from cortex.ops.facts.write import ForgetFact
+from cortex.ops.node_state.code_files import list_workspace_names
+from cortex.settings.project_detection import check_name
+
+
+class Erasure(Struct):
+    """The plan and the progress of one erasure. One that happened elsewhere has no `parts`."""
+
+    stores: Stores
+    parts: list[Part] = []
+    # True if the user named the statements. Deleting a project or a tag spares facts that were moved out of it.
+    follows_moves: bool = True
+    deleted_project: str | None = None
+    # What episodes may quote: the lessons (with the link of a shared one), and the quotes of learned facts by id.
+    lessons: dict[CapturedLesson, SharedLesson | None] = {}
+    quotes: dict[str, str] | None = None
+    # The shared lessons that another machine has forgotten.
+    forgotten_lessons: list[SharedLesson] = []
+    # The parts that are erased, including those that a place added.
+    done: list[Part] = []
+    outcome: report.Outcome = field(default_factory=report.Outcome)
+
+    async def erase_part(self, part: Part) -> None:
+        await part.erase(self.outcome)
+        self.done.append(part)
+
+
+async def make_plan(stores: Stores, request: ErasureRequest) -> Erasure:
+    if isinstance(request, ForgetFact):
+        erasure = Erasure(stores, await _plan_statement(stores, request.id))
+    else:
+        erasure = await _plan_bulk(stores, request)
+    for part in erasure.parts:
+        await find_copies(erasure, part)
+    return erasure
+
+
+async def _plan_statement(stores: Stores, name: str) -> list[Part]:
+    private = stores.private
+    if private is None or await private_ids.resolve_private(private.ctx, stores.shared.run, name) is None:
+        return [await stores.shared.plan_statement(name, "selected")]
+    part = await private.plan_statement(name, "selected")
+    return [part, *await _plan_hub_copies(stores.shared, part.ids, follows_moves=True)]
+
+
+async def _plan_bulk(stores: Stores, request: BulkErasure) -> Erasure:
+    selector = request.to_selector()
+    erasure = Erasure(stores, follows_moves=selector.names_statements)
+    outcome = erasure.outcome
+    if selector.whole_project and stores.local:
+        ctx = stores.local[0].ctx
+        project = check_name(selector.project or ctx.caller.project)
+        outcome.workspaces = await asyncio.to_thread(list_workspace_names, ctx.settings, project)
+    hint = report.advise_on_empty_project(outcome)
+    targets = await _split_request(stores, request)
+    for store, own_request in targets:
+        try:
+            erasure.parts.append(await store.plan_bulk(own_request))
+        except NotFound as error:
+            if not isinstance(request, DeleteProject):  # A project may exist in only one store.
+                raise
+            hint = error.hint
+    previews = [part.preview for part in erasure.parts if part.preview is not None]
+    selection.check_digest(request.if_digest, selection.combine_previews(previews).digest)
+    # Skip an empty part, because a device's API key may not be allowed to confirm a bulk removal.
+    erasure.parts = [part for part in erasure.parts if part.ids]
+    if isinstance(request, DeleteProject):
+        erasure.deleted_project = check_name(request.name)
+        if not erasure.parts:
+            raise NotFound(f"unknown project {erasure.deleted_project!r}", hint)
+    ids = [fact_id for part in erasure.parts for fact_id in part.ids]
+    if not request.yes:
+        await _record_preview(erasure, set(ids))
+    elif isinstance(stores.shared, LocalStore) and all(store is stores.private for store, _ in targets):
+        # The copies come first, because only the private facts tell them from other people's `user` facts.
+        copies = await stores.shared.ctx.database.read(partial(select_unerased, fact_ids=ids))
+        erasure.parts[:0] = await _plan_hub_copies(stores.shared, copies, follows_moves=erasure.follows_moves)
+    return erasure
+
+
+async def _split_request(stores: Stores, request: BulkErasure) -> list[tuple[Store, BulkErasure]]:
+    """Split a request by store. The shared part comes first, so nothing changes if it is refused."""
+    if stores.private is None:
+        return [(stores.shared, request)]
+    shared, private = await selection.split_selection(stores.private.ctx, stores.shared.run, request.to_selector())
+    if private and isinstance(stores.shared, LocalStore):
+        hub_copies = await stores.shared.ctx.database.read(partial(select_unerased, fact_ids=private))
+        shared = [*(shared or ()), *hub_copies] or None
+    targets = ((stores.shared, shared), (stores.private, private))
+    return [(store, structs.replace(request, ids=ids) if ids else request) for store, ids in targets if ids is not None]
+
+
+async def _plan_hub_copies(shared: Store, fact_ids: list[str], *, follows_moves: bool) -> list[Part]:
+    """Plan for the facts that reached a hub before they became private. They have the same id in both databases."""
+    if not isinstance(shared, LocalStore):
+        return []
+    parts: list[Part] = []
+    covered: set[str] = set()
+    for fact_id in fact_ids:
+        if fact_id in covered:
+            continue
+        moved = await shared.ctx.database.read(partial(moves.collect_ids, fact_ids=[fact_id], onward=True))
+        with suppress(NotFound):
+            parts.append(await shared.plan_statement(fact_id, "linked", follows_moves=follows_moves or not moved))
+            covered.update(parts[-1].ids)
+    return parts
+
+
+async def _record_preview(erasure: Erasure, fact_ids: set[str]) -> None:
+    for part in erasure.parts:
+        part.record(erasure.outcome)
+    if erasure.stores.private is not None:
+        shared, private = await erasure.stores.private.ctx.database.read(partial(find_linked, fact_ids=fact_ids))
+        erasure.outcome.linked += [fact_id for fact_id in (*shared, *private) if fact_id not in fact_ids]
+
+
+async def find_copies(erasure: Erasure, part: Part) -> None:
+    """Find the independent facts with a part's text in the other local databases. No server is sent private text."""
+    for store in erasure.stores.local:
+        if store is part.store:
+            continue
+        find = partial(part.text.find_facts, reach=store.ctx.reach, excluded=set(part.ids))
+        try:
+            erasure.outcome.copies += await store.ctx.database.read(find)
+        except CortexError as error:  # Damage to one database must not prevent an erasure in the other.
+            erasure.outcome.errors["search"] = error
+
+
+def find_linked(tx: Tx, fact_ids: Collection[str]) -> tuple[list[str], list[str]]:
+    """Return the shared facts, and the private facts with a text, that a share puts in one history with these."""
+    starts = [*fact_ids, *(one for fact_id in fact_ids for one in histories.list_private_ids(tx, fact_id))]
+    private = histories.collect_ids(tx, starts)
+    shared = {shared_id for one in private if (shared_id := histories.find_shared_id(tx, one))}
+    return sorted(shared), select_unerased(tx, [one for one in private if one not in fact_ids])
+
+
+def find_moved(tx: Tx, erased: set[str], *, onward: bool) -> list[str]:
+    """Return the other sides of moves in the shared database. One in the project `user` may be private by now."""
+    if not onward:
+        erased = erased.difference(histories.collect_ids(tx, [one for one in erased if moves.was_moved(tx, one)]))
+    return moves.collect_ids(tx, erased, onward=onward)
+
+
+async def follow_shares(stores: Stores, request: ErasureRequest) -> ErasureRequest:
+    """Replace each erased private id in a request by the id that continues it, if there is one."""
+    if stores.private is None:
+        return request
+    follow = partial(private_ids.follow_share, stores.private.ctx)
+    if isinstance(request, ForgetFact):
+        return ForgetFact(id=await follow(request.id))
+    if isinstance(request, ForgetFacts):
+        return structs.replace(request, ids=[await follow(name) for name in request.ids])
+    return request

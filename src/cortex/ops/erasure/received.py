@@ -1,0 +1,106 @@
+"""Completes erasures that no local `forget` planned: those of a peer or a server, and those of a share or move."""
+
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+from functools import partial
+
+from cortex.base.request_base import Run
+from cortex.base.system.files import stat_or_none
+from cortex.db.connect import Tx
+from cortex.errors import CortexError, NotFound
+from cortex.memory import captured, erasure, forgotten_lines, histories, versions
+from cortex.memory.erasure import is_forgotten
+from cortex.ops.context import Context
+from cortex.ops.erasure import commands, places
+from cortex.ops.erasure.plan import Erasure
+from cortex.ops.erasure.report import Outcome
+from cortex.ops.erasure.stores import LocalStore, ServerStore, Stores
+from cortex.ops.facts.read import ReadHistory
+
+
+async def scrub_erased(ctx: Context, samples: Sequence[erasure.Sample] = ()) -> Outcome:
+    """Clean the places that need only ids, then scrub all facts of a database that await it."""
+    waiting = await ctx.database.read(erasure.list_unscrubbed)
+    pending = Erasure(Stores(ctx.settings, LocalStore(ctx, waiting, list(samples), is_changed=True)))
+    await places.apply(pending, [place for place in places.PLACES if place.by_id])
+    return pending.outcome
+
+
+async def remove_synced_quotes(ctx: Context) -> None:
+    """Clean all places after a sync erased facts, because one may be a shared lesson or learned fact of this user."""
+    private = await ctx.private.open()
+    links = await private.database.read(captured.list_shared_lessons)
+    forgotten = await ctx.database.read(lambda tx: [link for link in links if is_forgotten(tx, link.shared_id)])
+    await places.apply(Erasure(Stores(ctx.settings, LocalStore(ctx), LocalStore(private)), forgotten_lessons=forgotten))
+
+
+async def remove_versions(ctx: Context, erased: Sequence[str], ended: Sequence[str]) -> int:
+    """Erase some versions of a forgotten statement and end others. Return the number erased."""
+    await commands.end_versions(ctx, ended)
+    if erased:
+        await commands.prepare(ctx, erased)
+    return len(await commands.erase_singly(ctx, erased))
+
+
+async def complete_removals(ctx: Context, fact_ids: Collection[str]) -> int:
+    """Apply a peer's erasures and retractions to the rest of their histories. Return the number of facts erased.
+
+    An older device knows no histories, and another device may have imported an edit before it heard of the erasure.
+    A device leaves this to its hub, since its API key may not allow the change.
+    """
+    if not fact_ids or stat_or_none(ctx.settings.hub_file) is not None:
+        return 0
+    forgotten = await ctx.database.read(lambda tx: [one for one in fact_ids if is_forgotten(tx, one)])
+    erased = await commands.erase_remaining(ctx, forgotten)
+    await commands.end_versions(
+        ctx, await ctx.database.read(partial(versions.list_revived, fact_ids=fact_ids, now=ctx.now()))
+    )
+    return len(erased)
+
+
+async def check_shares(ctx: Context, ask: Run) -> None:
+    """Ask a server which shared facts were forgotten or dismissed, so that no edit or episode keeps their text."""
+
+    def read(tx: Tx) -> set[str | None]:
+        rows = tx.execute("SELECT DISTINCT fact_id FROM forgotten_part").fetchall()
+        return {histories.find_shared_id(tx, str(fact_id)) for (fact_id,) in rows}
+
+    lessons = {link.shared_id: link for link in await ctx.database.read(captured.list_shared_lessons)}
+    shared_ids = list(filter(None, lessons.keys() | await ctx.database.read(read)))
+    try:
+        current = await _find_current(ask, shared_ids)
+    except CortexError:  # Private imports work while the server is down.
+        return
+    dismissed = dict.fromkeys(current, False)
+    forgotten = set()
+    for shared_id in set(shared_ids) - current:
+        try:
+            history = await ask(ReadHistory(id=shared_id))
+            latest = [history.revisions[-1]]
+            if history.versions:  # a retraction may have been undone
+                latest.append((await ask(ReadHistory(id=history.versions[-1].id))).revisions[-1])
+            dismissed[shared_id] = all(forgotten_lines.is_dismissed(one, ctx.now()) for one in latest)
+        except NotFound as error:
+            if error.reason == "forgotten":  # rather than unknown to this server or API key
+                await commands.close_share(ctx, shared_id)
+                forgotten.add(shared_id)
+        except CortexError:
+            break
+    if forgotten:
+        stores = Stores(ctx.settings, ServerStore(ask, ctx.settings), LocalStore(ctx))
+        await places.apply(Erasure(stores, forgotten_lessons=[lessons[one] for one in forgotten & lessons.keys()]))
+    if dismissed:
+        await ctx.database.write(partial(forgotten_lines.mark_dismissed_shares, dismissed=dismissed))
+
+
+async def _find_current(ask: Run, fact_ids: list[str]) -> set[str]:
+    """Ask a server in bulk which facts are current, because reading their histories takes a request each."""
+    from cortex.ops.activity.model import LOOKUPS_MAX, LookUpToldFacts, ToldRevision  # `forget` does not need it
+
+    current: set[str] = set()
+    with suppress(NotFound):  # an older server lacks this operation
+        for start in range(0, len(fact_ids), LOOKUPS_MAX):
+            revisions = [ToldRevision(id=fact_id) for fact_id in fact_ids[start : start + LOOKUPS_MAX]]
+            result = await ask(LookUpToldFacts(revisions=revisions))
+            current.update(fact.id for fact in result.facts if fact and fact.state in ("current", "revised"))
+    return current

@@ -1,0 +1,286 @@
+"""The outcome of an erasure, and the receipt that is built from it. No other step writes a receipt's sentences."""
+
+import shlex
+from collections.abc import Iterable, Iterator
+from itertools import chain
+from pathlib import Path
+from typing import Literal, NamedTuple, TypeAlias, TypeVar
+
+from msgspec import Struct, structs
+
+from cortex.base.ids import shorten_id
+from cortex.base.plurals import format_count
+from cortex.errors import CortexError
+from cortex.memory import team
+from cortex.memory.erasure_plan import ErasurePlan
+from cortex.memory.model import ForgetReceipt
+from cortex.ops.erasure.requests import ForgottenFacts
+from cortex.ops.facts.commands import Erased
+from cortex.ops.facts.selection import FactSelector, SelectedFacts, combine_previews
+from cortex.ops.node_state.devices import DeviceState
+from cortex.settings.kept_copies import KeptCopy, format_removals
+
+NAMED_MAX = 20
+
+R = TypeVar("R", ForgetReceipt, ForgottenFacts)
+
+# Something that an erasure could not clean or check.
+Gap: TypeAlias = Literal["truncated prompt", "server episodes", "server backups", "redis", "activity", "log", "residue"]
+_GAPS: dict[Gap, str] = {
+    "truncated prompt": "The session's saved prompt may still end in the first words of the quote.",
+    "server episodes": "The server's episodes were not searched, and an answer in one may repeat your words.",
+    "server backups": (
+        "The server's own backups or .bak files may still contain the text: `cortex doctor` there names them."
+    ),
+    # The secret that encrypted the cached text has been replaced.
+    "redis": "Redis could not be reached: its cached copy of the text is unreadable and will expire.",
+    "activity": "The activity record could not be updated and still has the fact ids: `cortex doctor` tries again.",
+    "log": "A reader is using the write-ahead log: when it is done, run `cortex doctor` to finish erasing.",
+    "residue": "Traces were found in the raw files: `cortex doctor` rewrites the database without them.",
+}
+# A step whose error is reported in the receipt instead of being raised.
+FailedStep: TypeAlias = Literal["search", "hashes", "activity"]
+_ERRORS: dict[FailedStep, str] = {
+    "search": "The other database could not be searched for the text: {}.",
+    "hashes": "A private import on this machine may store the text again: {}.",
+    "activity": "This machine's activity record may still contain fact ids ({}). Run `cortex activity` to clear them.",
+}
+
+
+class RemovedQuote(NamedTuple):
+    """A fact that was erased because it quoted forgotten text, and the id of its clean copy."""
+
+    id: str
+    holder: Literal["episode", "candidate"]
+    quoted: Literal["lesson", "prompt"]
+    replacement: str | None = None
+
+
+class Outcome(Struct):
+    """What an erasure did, or would do, in all stores and places."""
+
+    # The fact that `forget` named, or each store's share of a bulk selection.
+    named: tuple[str, Erased] | None = None
+    selections: list[SelectedFacts] = []
+    plans: list[ErasurePlan] = []
+    # The note of a server's receipt is passed on unchanged. `quote_receipts` are those for its episodes.
+    server_receipts: list[ForgetReceipt | ForgottenFacts] = []
+    quote_receipts: list[ForgetReceipt] = []
+    has_older_server: bool = False
+    is_repeated: bool = False
+
+    # The ids of the erased statements, and those of them that the user did not select.
+    erased: list[str] = []
+    versions: list[str] = []
+    linked: list[str] = []
+    # The other facts that were erased with them.
+    patterns: list[str] = []
+    quoting: list[str] = []
+    removed_quotes: list[RemovedQuote] = []
+
+    # What remains. `copies` may include facts that a later step erased.
+    copies: list[str] = []
+    revived: list[str] = []
+    files_left: list[Path] = []
+    backups: list[KeptCopy] = []
+    workspaces: list[str] = []
+    has_team_file: bool = False
+    residue: int = 0
+    gaps: set[Gap] = set()
+    errors: dict[FailedStep, CortexError] = {}
+    # The error messages for vote receipts that could not be changed.
+    receipt_failures: list[str] = []
+
+    confirmed: list[str] = []
+    unconfirmed: list[str] = []
+    unreached_peers: list[str] = []
+    devices: list[DeviceState] = []
+    hub_refusal: str | None = None
+
+    @property
+    def state(self) -> Literal["erased", "scrubbed"]:
+        """`scrubbed` only if no file of Cortex may still have the text. Independent facts and peers do not count."""
+        may_remain = (
+            self.files_left
+            or self.backups
+            or self.gaps & {"server backups", "activity", "log", "residue"}
+            or "search" in self.errors
+            or self.has_older_server
+            or any(plan.former_places for plan in self.plans)
+            or any(receipt.state == "erased" for receipt in (*self.server_receipts, *self.quote_receipts))
+        )
+        return "erased" if may_remain else "scrubbed"
+
+
+def build_receipt(outcome: Outcome) -> ForgetReceipt:
+    assert outcome.named is not None, "`forget` erases the named fact or raises"
+    fact_id, named = outcome.named
+    receipt = ForgetReceipt(
+        id=fact_id,
+        state=outcome.state,
+        erased_at=named.at,
+        revisions=named.revisions,
+        entry=named.entry,
+        residue=outcome.residue,
+        note="",
+    )
+    return _fill(receipt, outcome, _describe_erasure(outcome))
+
+
+def build_bulk_receipt(outcome: Outcome, selector: FactSelector) -> ForgottenFacts:
+    total = combine_previews(outcome.selections)
+    if selector.yes:
+        receipt = ForgottenFacts(state=outcome.state, facts=total.facts, digest=total.digest)
+        return _fill(receipt, outcome, _describe_erasure(outcome))
+    preview = ForgottenFacts(state="preview", facts=total.facts, digest=total.digest, newest=total.newest)
+    return _fill(preview, outcome, _describe_preview(outcome, selector))
+
+
+def advise_on_empty_project(outcome: Outcome) -> str:
+    return " ".join(_describe_workspaces(outcome)) or "`cortex projects` lists them"
+
+
+def _fill(result: R, outcome: Outcome, sentences: Iterable[str]) -> R:
+    servers: list[ForgetReceipt | ForgottenFacts] = outcome.server_receipts
+    sources: list[ErasurePlan | ForgetReceipt | ForgottenFacts] = [*servers, *outcome.plans]
+    return structs.replace(
+        result,
+        note=" ".join(_merge(filter(None, sentences), _describe_workspaces(outcome))),
+        confirmed=_merge(outcome.confirmed, *(receipt.confirmed for receipt in servers)),
+        unconfirmed=_merge(outcome.unconfirmed, *(receipt.unconfirmed for receipt in servers)),
+        reasons_left=bool(outcome.receipt_failures) or any(receipt.reasons_left for receipt in servers),
+        erased=_merge(outcome.erased),
+        kept=_merge(*(source.kept for source in sources)),
+        copies=_drop_erased(outcome, _merge(*(receipt.copies for receipt in servers), outcome.copies)),
+        files=_merge(*(source.files for source in sources)),
+    )
+
+
+def _describe_preview(outcome: Outcome, selector: FactSelector) -> Iterator[str]:
+    if selector.containing and outcome.plans and not outcome.server_receipts:
+        yield "Earlier revisions, tags, fact keys, sources, metadata and reasons of votes were searched too."
+        yield "A fact is erased completely if any of them matches."
+    yield from _describe_plans(outcome, "This includes")
+    yield from (selected.note for selected in outcome.selections)
+
+
+def _describe_erasure(outcome: Outcome) -> Iterator[str]:
+    yield from map(_describe_quote, outcome.removed_quotes)
+    yield from _describe_peers(outcome)
+    if outcome.patterns:
+        patterns = format_count(len(set(outcome.patterns)), "pattern")
+        yield f"Also erased: {patterns} derived from it; see `cortex pattern draw`."
+    if outcome.has_team_file:
+        yield f"The text was shared in {team.TEAM_FOLDER}, so delete its file too; {team.HISTORY_NOTE}."
+    yield from _describe_plans(outcome, "Also erased:")
+    if revived := _drop_erased(outcome, outcome.revived):
+        yield f"An earlier value of the same key is current again: {_format_ids(revived)}."
+    yield from _describe_traces(outcome)
+    yield from _describe_server(outcome)
+    if (outcome.erased or outcome.is_repeated) and not outcome.server_receipts:  # a server's note says this
+        yield "Earlier backups, exports and copies still contain the text."
+
+
+def _describe_plans(outcome: Outcome, verb: str) -> Iterator[str]:
+    plans = outcome.plans
+    if outcome.linked:
+        yield f"This includes its shared or private versions ({_format_ids(outcome.linked)})."
+    if versions := sorted(set(outcome.versions)):
+        yield f"{verb} {format_count(len(versions), 'other version')} ({_format_ids(versions)})."
+    if kept := _merge(*(plan.kept for plan in plans)):
+        yield f"Versions without the forgotten lines are kept: {_format_ids(kept)}."
+    if files := _merge(*(plan.files for plan in plans)):
+        yield f"The text came from {_format_names(files)}, which Cortex does not change: delete it there too."
+        if not any(receipt.files for receipt in outcome.server_receipts):
+            yield "Imports hold back the forgotten lines."
+    if any(plan.has_headings for plan in plans):
+        yield "A heading is imported again with any new text below it, so reword it if it must go too."
+    if spared := _drop_erased(outcome, _merge(*(plan.spared for plan in plans))):
+        command = " ".join(["cortex forget", *map(shorten_id, spared[:NAMED_MAX])])
+        yield (
+            f"Facts that were moved to another project are kept there ({_format_ids(spared)}): "
+            f"to erase them too, run `{command}`."
+        )
+    if any(plan.has_hidden_spared for plan in plans):
+        yield "A fact was moved to a project that this API key cannot access, and is kept there."
+    if copies := _drop_erased(outcome, outcome.copies):
+        yield f"Other facts still contain some of the text, and are not erased: {_format_ids(copies)}."
+
+
+def _describe_traces(outcome: Outcome) -> Iterator[str]:
+    yield from (_ERRORS[step].format(error.message) for step, error in outcome.errors.items())
+    if former := _merge(*(plan.former_places for plan in outcome.plans)):
+        yield (
+            f"Earlier versions of other entries in the file have the text ({_format_ids(former)}): forgetting them "
+            "also erases their current versions, which `cortex import --restore-forgotten` brings back from the "
+            "cleaned file."
+        )
+    yield from (f"{path} may still contain the text." for path in outcome.files_left)
+    if outcome.backups:
+        yield f"Cortex's own copies may still contain the text; to remove them, run {format_removals(outcome.backups)}."
+    yield from (f"{message}." for message in outcome.receipt_failures)
+    yield from (sentence for gap, sentence in _GAPS.items() if gap in outcome.gaps)
+
+
+def _describe_server(outcome: Outcome) -> Iterator[str]:
+    if outcome.has_older_server:
+        yield (
+            "The server runs an older Cortex, so earlier versions of the text may remain there, and may be current "
+            "again: upgrade it, then search for the text."
+        )
+    yield from (receipt.note for receipt in outcome.server_receipts)
+    copies = _merge(*(receipt.copies for receipt in outcome.server_receipts))
+    if erased_since := sorted(set(copies).difference(_drop_erased(outcome, copies))):
+        yield f"Of the other facts that the server named, these were erased afterwards: {_format_ids(erased_since)}."
+    if all(receipt.state == "scrubbed" for receipt in outcome.server_receipts):
+        yield from (f"As for the quote: {each.note}" for each in outcome.quote_receipts if each.state == "erased")
+
+
+def _describe_quote(quote: RemovedQuote) -> str:
+    reason = f"{shorten_id(quote.id)} quoted {'the lesson' if quote.quoted == 'lesson' else 'your words'}"
+    if quote.holder == "candidate":
+        return f"The candidate {reason}, so it was erased."
+    if quote.replacement is None:
+        return f"The retracted episode {reason}, so it was erased."
+    return f"The episode {reason}, so it was replaced by {shorten_id(quote.replacement)}, which does not."
+
+
+def _describe_peers(outcome: Outcome) -> Iterator[str]:
+    """Say when, if ever, the other nodes and this hub's devices erase the text."""
+    if outcome.confirmed:
+        yield f"Confirmed by {', '.join(outcome.confirmed)}."
+    if not outcome.unconfirmed:
+        return
+    peers = outcome.unreached_peers
+    if (refusal := outcome.hub_refusal) is not None:
+        peers = [name for name in peers if name != "hub"]
+        yield f"Not confirmed by the hub, which keeps the text as long as it refuses this device's sync: {refusal}."
+    if names := [*peers, *(device.name for device in outcome.devices if device.key_valid and not device.refusals)]:
+        yield f"Not confirmed by {', '.join(names)}: erased there at the next sync."
+    if names := [device.name for device in outcome.devices if device.key_valid and device.refusals]:
+        yield f"Not confirmed by {', '.join(names)}: its log is held back, see `cortex hub status`."
+    if names := [device.name for device in outcome.devices if not device.key_valid]:
+        yield f"Not erased on {', '.join(names)}: its API key is revoked or has expired, so it keeps its copy."
+
+
+def _describe_workspaces(outcome: Outcome) -> Iterator[str]:
+    for name in outcome.workspaces:
+        yield f"Stored file versions remain until you run `cortex workspace delete {shlex.quote(name)} --force`."
+
+
+def _drop_erased(outcome: Outcome, fact_ids: list[str]) -> list[str]:
+    erased = {*outcome.erased, *outcome.patterns, *outcome.quoting}
+    return [fact_id for fact_id in fact_ids if fact_id not in erased]
+
+
+def _merge(*lists: Iterable[str]) -> list[str]:
+    return list(dict.fromkeys(chain(*lists)))
+
+
+def _format_ids(fact_ids: list[str]) -> str:
+    return _format_names([shorten_id(fact_id) for fact_id in _merge(fact_ids)])
+
+
+def _format_names(names: list[str]) -> str:
+    more = len(names) - NAMED_MAX
+    return ", ".join(names[:NAMED_MAX]) + (f" and {more:,} more" if more > 0 else "")

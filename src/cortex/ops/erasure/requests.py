@@ -1,0 +1,77 @@
+"""The requests that erase many facts by id, filter or project. They only preview unless confirmed."""
+
+from typing import Annotated, Literal, TypeAlias
+
+from msgspec import Meta, structs
+
+from cortex.base import limits
+from cortex.base.result import Result
+from cortex.memory.model import CopyIds, ErasedIds, Fact, KeptIds, SourceFiles
+from cortex.ops import fields
+from cortex.ops.facts.selection import Digest, FactSelector, Yes
+from cortex.ops.facts.write import ForgetFact
+from cortex.ops.operation import Request
+
+
+class ForgottenFacts(Result, frozen=True, kw_only=True):
+    """The number of facts that were erased, or that would be.
+
+    `state` is `scrubbed` if no traces remain in the raw files, and `erased` if some may. A preview lists the ten
+    `newest` facts. `digest` identifies the complete selection, and `erased` lists it.
+    """
+
+    state: Literal["preview", "erased", "scrubbed"]
+    facts: int
+    digest: str
+    newest: list[Fact] = []
+    note: str = ""
+    confirmed: list[str] = []
+    unconfirmed: list[str] = []
+    reasons_left: Annotated[bool, Meta(description="A receipt file may still contain reasons of votes.")] = False
+    erased: ErasedIds = []
+    kept: KeptIds = []
+    copies: CopyIds = []
+    files: SourceFiles = []
+
+    @property
+    def exit_code(self) -> int:
+        """1 if a receipt file may still contain the reason of a vote."""
+        return 1 if self.reasons_left else 0
+
+
+class ForgetTagged(Request[ForgottenFacts], frozen=True, kw_only=True):
+    """Permanently erase facts by tag."""
+
+    tags: Annotated[
+        list[fields.Tag],
+        Meta(description="Facts that have all of these tags.", min_length=1, max_length=limits.TAGS_MAX),
+    ]
+    project: fields.Project | None = None
+    all_projects: fields.AllProjects = False
+    yes: Yes = False
+    if_digest: Digest | None = None
+
+    def to_selector(self) -> FactSelector:
+        return FactSelector(**structs.asdict(self))
+
+
+class ForgetFacts(FactSelector, Request[ForgottenFacts], frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """Permanently erase many facts."""
+
+    def to_selector(self) -> FactSelector:
+        return self
+
+
+class DeleteProject(Request[ForgottenFacts], frozen=True, kw_only=True):
+    """Permanently delete a project."""
+
+    name: Annotated[str, Meta(description="The project.", min_length=1, max_length=limits.NAME_CHARS_MAX)]
+    yes: Yes = False
+    if_digest: Digest | None = None
+
+    def to_selector(self) -> FactSelector:
+        return FactSelector(whole_project=True, project=self.name, yes=self.yes, if_digest=self.if_digest)
+
+
+BulkErasure: TypeAlias = ForgetFacts | ForgetTagged | DeleteProject
+ErasureRequest: TypeAlias = ForgetFact | BulkErasure

@@ -1,0 +1,318 @@
+"""The stores that hold facts: a database on this machine, or a server. Each plans and erases its part of an erasure."""
+
+from contextlib import suppress
+from functools import partial
+from typing import Literal, TypeAlias, TypeVar, cast
+
+from msgspec import Struct, structs
+
+from cortex.base.ids import to_hex
+from cortex.base.request_base import Run
+from cortex.db.connect import Tx
+from cortex.errors import CortexError, Invalid, NotFound
+from cortex.memory import histories, lookup, moves, slots, team
+from cortex.memory.episodes.queries import find_citing_patterns
+from cortex.memory.erasure import Sample
+from cortex.memory.erasure_plan import ErasurePlan, ForgottenText, plan_erasure
+from cortex.memory.import_marks import FilePart
+from cortex.memory.model import Fact, ForgetReceipt
+from cortex.ops import fields, journal, spelling
+from cortex.ops.calls import Backend
+from cortex.ops.context import Context
+from cortex.ops.erasure import commands, save_queue, scrub
+from cortex.ops.erasure.report import Outcome
+from cortex.ops.erasure.requests import BulkErasure, ErasureRequest, ForgottenFacts
+from cortex.ops.facts import read, selection, write
+from cortex.ops.facts.commands import Erased
+from cortex.ops.facts.read import FactHistory, ReadHistory
+from cortex.ops.facts.write import ForgetFact
+from cortex.ops.operation import Request
+from cortex.settings import Settings
+
+R = TypeVar("R", bound=Struct)
+
+# Why a part is erased: the user selected it, it is the same statement in another store, or it quotes forgotten text.
+Role: TypeAlias = Literal["selected", "linked", "quote"]
+
+
+class LocalStore(Struct, eq=False):
+    """The shared or the private database on this machine. It collects the ids and samples that await scrubbing."""
+
+    ctx: Context
+    erased: list[str] = []
+    samples: list[Sample] = []
+    is_changed: bool = False
+
+    async def run(self, request: Request[R]) -> R:
+        """Read or replace a fact in this database alone. `ctx.call` would involve the other one."""
+        from cortex.ops.facts import pin  # few erasures replace an episode
+
+        operations = {each.request: each for each in (read.show, read.history, read.list_facts, write.store, pin.pin)}
+        return cast("R", await operations[type(request)].run(self.ctx, request))
+
+    async def plan_statement(self, name: str, role: Role, *, follows_moves: bool = True) -> "LocalPart":
+        """Plan to erase a fact and its other versions. Raises NotFound."""
+        ctx = self.ctx
+        try:
+            fact_id = await write.resolve_id(ctx, name)
+        except NotFound:
+            if not (remaining := await ctx.database.read(partial(self._list_remaining, name=name))):
+                raise
+            fact_id = remaining[-1]
+        if len(to_hex(name)) < 32 and await ctx.database.read(journal.read_ordering) != "local":
+            # The short id may come from another member, where it could mean a fact that has not been synced here yet.
+            raise Invalid(
+                f"{name!r} is a shortened id", f"a cluster requires the full id; on this node it matches {fact_id}"
+            )
+        return await ctx.database.read(lambda tx: self._plan(tx, [fact_id], role, follows_moves=follows_moves))
+
+    async def plan_bulk(self, request: BulkErasure) -> "LocalPart":
+        """Plan to erase a selection. Raises Forbidden if this device's hub would refuse it."""
+        ctx = self.ctx
+        selector = structs.replace(request.to_selector(), if_digest=None)  # the digest is that of all stores
+        if selector.types:
+            selector = await spelling.respell_filters(ctx, selector)
+        ids = await selection.select_ids(ctx, selector)
+        part = await ctx.database.read(
+            lambda tx: self._plan(tx, ids, "selected", follows_moves=selector.names_statements)
+        )
+        part.ids = list(dict.fromkeys([*ids, *reversed(part.ids)]))
+        part.preview = await selection.confirm_selection(ctx, selector, part.ids)
+        return part
+
+    def _list_remaining(self, tx: Tx, name: str) -> list[str]:
+        """List the versions that are left of an erased fact, because `forget` was interrupted or was an older one."""
+        fact_id = lookup.resolve(tx, name, self.ctx.reach, forgotten=True)
+        return histories.list_versions(tx, fact_id) or moves.list_copies(tx, [fact_id], self.ctx.reach, onward=True)
+
+    def _plan(self, tx: Tx, selected: list[str], role: Role, *, follows_moves: bool) -> "LocalPart":
+        """Add the versions and moved copies of the selected facts, and the facts that were learned from them."""
+        reach = self.ctx.reach
+        moved = moves.list_copies(tx, selected, reach, onward=True) if follows_moves else []
+        plan = plan_erasure(tx, [*selected, *moved], reach, self.ctx.now())
+        spared = moves.map_spared(tx, plan.erased)
+        visible = [fact_id for fact_id, project in spared.items() if reach.includes(project)]
+        plan = plan._replace(follows_moves=follows_moves, spared=visible, has_hidden_spared=len(visible) < len(spared))
+        patterns = find_citing_patterns(tx, plan.erased, reach)
+        return LocalPart(self, role, plan.erased, plan.text, plan.projects, selected, plan, patterns)
+
+
+class LocalPart(Struct):
+    """The facts to erase in one local database. Only a bulk erasure has a `preview`."""
+
+    store: LocalStore
+    role: Role
+    ids: list[str]
+    text: ForgottenText
+    projects: set[str]
+    selected: list[str]
+    plan: ErasurePlan
+    patterns: list[str]
+    preview: selection.SelectedFacts | None = None
+
+    async def erase(self, outcome: Outcome) -> None:
+        """Erase the rows. The order ensures that a crash revives no text, and that repeating the request finishes."""
+        ctx = self.store.ctx
+        plan = self.plan
+        fact_ids = [*self.patterns, *plan.erased]
+        outcome.has_team_file |= await ctx.database.read(lambda tx: any(map(partial(team.is_team_fact, tx), self.ids)))
+        # While the text exists: drop the reasons of votes, hash the lines for imports, and sample the bytes.
+        await commands.prepare(ctx, fact_ids)
+        samples = await scrub.take_samples(ctx, fact_ids)
+        # End the earlier versions that are kept, or they would become current.
+        await commands.end_versions(ctx, plan.shadowed)
+        if plan.follows_moves:
+            await commands.announce_names(ctx, self.selected)
+        # Patterns come first, because they can be found only through their episodes. Versions go oldest first.
+        results: dict[str, Erased] = {}
+        if self.preview is not None:
+            await commands.erase_batches(ctx, fact_ids)
+        else:
+            await commands.erase_batches(ctx, self.patterns)
+            results = await commands.erase_singly(ctx, plan.erased)
+            if not results:
+                raise NotFound(f"no such fact: {self.selected[0]}", "it may have been forgotten already")
+        # Another process may have imported an edit since the plan.
+        results |= await commands.erase_remaining(ctx, self.selected, follows_moves=plan.follows_moves)
+        self.ids = list(dict.fromkeys([*self.ids, *results]))
+        self.store.erased += [*self.patterns, *self.ids]
+        self.store.samples += samples
+        self.store.is_changed = True
+        self.record(outcome)
+        if self.role == "quote":
+            return
+        holders = await ctx.database.read(lambda tx: [slots.find_current_id(tx, *key, ctx.now()) for key in plan.keys])
+        outcome.revived += filter(None, holders)
+        if self.role == "selected" and self.preview is None:
+            named = results.get(self.selected[0]) or next(reversed(results.values()))
+            revisions = sum(result.revisions for result in results.values())
+            outcome.named = (self.selected[0], structs.replace(named, revisions=revisions))
+
+    def record(self, outcome: Outcome) -> None:
+        outcome.patterns += self.patterns
+        if self.role == "quote":
+            outcome.quoting += self.ids
+            return
+        outcome.erased += self.ids
+        outcome.versions += set(self.ids).difference(self.selected)
+        outcome.copies += self.plan.copies
+        outcome.plans.append(self.plan)
+        if self.preview is not None:
+            outcome.selections.append(self.preview)
+
+
+class ServerStore(Struct, eq=False):
+    """The server of this client.
+
+    It runs a complete erasure of its own, but cannot reach this machine. The plan therefore reads the text beforehand.
+    """
+
+    run: Run
+    settings: Settings
+
+    async def plan_statement(self, name: str, role: Role) -> "ServerPart":
+        history = None
+        revisions = []
+        with suppress(NotFound):  # the erasure reports it, or finds a remaining version
+            history = await self.run(ReadHistory(id=name))
+            revisions = [*history.revisions, *await self._read([version.id for version in history.versions])]
+        part = self._plan(ForgetFact(id=name), role, [fact.id for fact in revisions], revisions)
+        part.history = history
+        return part
+
+    async def plan_bulk(self, request: BulkErasure) -> "ServerPart":
+        preview = await self.run(structs.replace(request, yes=False, if_digest=None))
+        ids = preview.erased or [fact.id for fact in preview.newest]  # an older server names only the newest facts
+        # Reading takes a request for each fact, so a large selection is read only if its text may be on this machine.
+        may_be_here = bool(preview.files or save_queue.list_entries(self.settings))
+        revisions = []
+        if request.yes and (may_be_here or preview.facts <= selection.PREVIEW_FACTS):
+            revisions = await self._read(ids)
+        if may_be_here or request.if_digest is not None:
+            request = structs.replace(request, if_digest=preview.digest)
+        part = self._plan(request, "selected", ids, revisions)
+        part.result = preview
+        return part
+
+    async def _read(self, fact_ids: list[str]) -> list[Fact]:
+        return [fact for fact_id in fact_ids for fact in await read_revisions(self, fact_id)]
+
+    def _plan(self, request: ErasureRequest, role: Role, ids: list[str], revisions: list[Fact]) -> "ServerPart":
+        entries = [(fact.id, _to_entry(fact)) for fact in revisions]
+        text = ForgottenText(entry for _, entry in entries)
+        return ServerPart(self, role, ids, text, {fact.project for fact in revisions}, request, entries)
+
+
+class ServerPart(Struct):
+    """The request that erases facts on a server, with the revisions that were read from it."""
+
+    store: ServerStore
+    role: Role
+    ids: list[str]
+    text: ForgottenText
+    projects: set[str]
+    request: ErasureRequest
+    entries: list[tuple[str, FilePart]]
+    history: FactHistory | None = None
+    # The server's last response to a bulk request.
+    result: ForgottenFacts | None = None
+
+    @property
+    def preview(self) -> selection.SelectedFacts | None:
+        if self.result is None:
+            return None
+        return selection.SelectedFacts(self.result.facts, self.result.digest, self.result.newest, self.result.note)
+
+    async def erase(self, outcome: Outcome) -> None:
+        result = await self.store.run(cast("Request[ForgetReceipt | ForgottenFacts]", self.request))
+        if isinstance(result, ForgottenFacts):
+            outcome.has_older_server |= bool(result.facts and not result.erased)
+            self.result = result
+            self.record(outcome)
+            return
+        if self.role == "quote":
+            outcome.quoting += [result.id, *result.erased]
+            outcome.quote_receipts.append(result)
+            return
+        if self.role == "selected":
+            outcome.named = (result.id, Erased(revisions=result.revisions, entry=result.entry, at=result.erased_at))
+        if not result.erased:
+            outcome.has_older_server = True
+            await self._erase_versions(result.id, outcome)
+        outcome.erased += result.erased or [result.id]
+        outcome.residue += result.residue
+        outcome.server_receipts.append(result)
+
+    def record(self, outcome: Outcome) -> None:
+        if self.result is not None and self.preview is not None:
+            outcome.erased += self.result.erased
+            outcome.selections.append(self.preview)
+            outcome.server_receipts.append(self.result)
+
+    async def _erase_versions(self, erased_id: str, outcome: Outcome) -> None:
+        """Erase the key's other values from the same file, because an older server erases only the named version."""
+        if self.history is None:
+            return
+        _, entry = self.entries[0]
+        files = set(entry.list_files())
+        # A key that the file's author chose can have several values, which are separate statements.
+        is_entry = str(entry.key).startswith(tuple(f"{name}#" for name in files))
+        copies = [value.id for value in self.history.slot if self.text.occurs_in(value.content)]
+        outcome.copies += copies
+        for fact_id in dict.fromkeys(one for one in copies if is_entry and one != erased_id):
+            with suppress(CortexError):  # the receipt names the facts that remain
+                first = (await self.store.run(ReadHistory(id=fact_id))).revisions[0]
+                if files.intersection(_to_entry(first).list_files()):
+                    await self.store.run(ForgetFact(id=fact_id))
+                    outcome.erased.append(fact_id)
+                    outcome.versions.append(fact_id)
+
+
+Store: TypeAlias = LocalStore | ServerStore
+Part: TypeAlias = LocalPart | ServerPart
+
+
+class Stores(Struct):
+    """The stores that one erasure can reach."""
+
+    settings: Settings
+    shared: Store
+    private: LocalStore | None = None
+    # The backend of a server's client. It can create the private database.
+    client: Backend | None = None
+
+    @property
+    def local(self) -> list[LocalStore]:
+        return [store for store in (self.shared, self.private) if isinstance(store, LocalStore)]
+
+    @property
+    def is_owner(self) -> bool:
+        """Whether the caller owns this machine's files. A caller with an API key may not learn their paths."""
+        return all(store.ctx.caller.grant.is_owner for store in self.local)
+
+
+async def open_stores(ctx: Context) -> Stores:
+    """Return the databases on this machine. An API key or a user's view reaches only the shared one."""
+    stores = Stores(ctx.settings, LocalStore(ctx))
+    if ctx.caller.grant.is_owner and ctx.private.exists():
+        stores.private = LocalStore(await ctx.private.open(ctx))
+    return stores
+
+
+async def open_client_stores(client: Backend) -> Stores:
+    stores = Stores(client.settings, ServerStore(client.send, client.settings), client=client)
+    if client.has_private():
+        stores.private = LocalStore(await client.open_private())
+    return stores
+
+
+async def read_revisions(store: Store, fact_id: str) -> list[Fact]:
+    """Read a fact's revisions. It has none if it is erased or not accessible."""
+    try:
+        return (await store.run(ReadHistory(id=fact_id))).revisions
+    except NotFound:
+        return []
+
+
+def _to_entry(fact: Fact) -> FilePart:
+    return FilePart(fact.content, fact.key, fact.source, fields.as_stored(fact)["meta"], fact.thread, fact.seq)
