@@ -285,8 +285,10 @@ def pull_target(shop: Repository, command: str, *, has_own_commit: bool = True) 
     return task, started
 
 
-@pytest.mark.parametrize("way", ["merge", "rebase", "fast-forward", "uncommitted", "target moved"])
+@pytest.mark.parametrize("way", ["merge", "rebase", "fast-forward", "uncommitted", "target moved", "no reflogs"])
 def test_rewritten_pull_is_never_half_merged(shop: Repository, way: str) -> None:
+    if way == "no reflogs":
+        shop.git("config", "core.logAllRefUpdates", "false")
     command = "rebase" if way == "rebase" else "merge --no-edit"
     task, started = pull_target(shop, command, has_own_commit=way != "fast-forward")
     task.git("reset", "-q", "--soft", started)
@@ -327,3 +329,59 @@ def test_ordinary_pulls_merge(shop: Repository, way: str) -> None:
     assert report.merged
     assert ("dropped commits" in str(report.notes)) == (way == "dropped")
     assert read(shop, "list.txt") == "debug\na\nb\nc\nown\nd\ne\nf\nfeature\n"
+
+
+@pytest.mark.parametrize("way", ["committed", "uncommitted", "no commits"])
+def test_edited_squash_is_never_half_merged(shop: Repository, way: str) -> None:
+    task, _ = pull_target(shop, "merge --squash", has_own_commit=way != "no commits")
+    wanted = read(task, "list.txt").removeprefix("debug\n")
+    task.write({"list.txt": wanted})
+    if way == "committed":
+        task.git("commit", "-qa", "--no-edit")
+
+    assert not merge(shop).merged
+    report = merge(shop, commit=True)
+    assert list_conflicts(report) == [("list.txt", "undone")]
+    with pytest.raises(Conflict, match="cannot update"):
+        shop.ask(UpdateSession(session="task"))
+
+    task.git(*report.conflicts[0].reason.split("`")[1].split()[1:])
+    task.commit()
+    assert merge(shop, commit=True).merged
+    assert read(shop, "list.txt") == wanted
+
+
+def test_undo_after_a_squash_with_own_edits_is_a_conflict(shop: Repository) -> None:
+    task, _ = pull_target(shop, "merge --squash", has_own_commit=False)
+    commit(task, "Sync", {"list.txt": read(task, "list.txt").replace("c\n", "c\nown\n")})
+    commit(task, "Undo", {"list.txt": read(task, "list.txt").removeprefix("debug\n")})
+
+    assert list_conflicts(merge(shop)) == [("list.txt", "undone")]
+
+    shop.ask(UpdateSession(session="task"))
+    assert merge(shop).merged
+    assert read(shop, "list.txt") == "a\nb\nc\nown\nd\ne\nf\nfeature\n"
+
+
+@pytest.mark.parametrize("commits", [False, True])
+@pytest.mark.parametrize("way", ["uncommitted", "abandoned", "edited", "undone", "target moved"])
+def test_ordinary_squashes_merge(shop: Repository, way: str, commits: bool) -> None:
+    task, _ = pull_target(shop, "merge --squash")
+    wanted = read(task, "list.txt")
+    if way == "abandoned":
+        task.git("restore", "--staged", "--worktree", ".")
+    elif way != "uncommitted":
+        task.git("commit", "-q", "--no-edit")
+    if way == "edited":
+        wanted = wanted.replace("own", "better")
+        commit(task, "Edit", {"list.txt": wanted})
+    elif way == "undone":
+        wanted = wanted.removeprefix("debug\n")
+        commit(task, "Undo", {"list.txt": wanted})
+    elif way == "target moved":
+        wanted = wanted.replace("\nb\n", "\nlater\nb\n")
+        commit(shop, "Later", {"list.txt": read(shop, "list.txt").replace("\nb\n", "\nlater\nb\n")})
+
+    assert list_conflicts(merge(shop, commit=commits)) == []
+
+    assert read(shop, "list.txt") == wanted

@@ -32,7 +32,19 @@ _GIT_OPTIONS = ("-c", f"core.hooksPath={os.devnull}", "-c", "checkout.workers=0"
 
 
 def add_worktree(git: Git, folder: Path, branch: str, commit: str) -> None:
-    git.run(*_GIT_OPTIONS, "worktree", "add", "--quiet", "-b", branch, str(folder), commit)
+    # A merge finds rewritten commits in the reflogs. Git appends to an existing reflog, whatever the user's setting.
+    git.run(
+        *_GIT_OPTIONS,
+        "-c",
+        "core.logAllRefUpdates=true",
+        "worktree",
+        "add",
+        "--quiet",
+        "-b",
+        branch,
+        str(folder),
+        commit,
+    )
     if find_git_folders(folder) is None:
         raise Unavailable(f"git could not create a worktree in {folder}", "run `git worktree add` to see the error")
 

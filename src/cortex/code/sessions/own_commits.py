@@ -1,5 +1,6 @@
 """Finding the commits that are a session's own, and the pulled commits that its target can fast-forward to."""
 
+import re
 from collections.abc import Sequence
 from functools import lru_cache
 from itertools import pairwise
@@ -19,6 +20,7 @@ from cortex.code.sessions.history import (
 )
 from cortex.code.sessions.landing import read_commit_changes
 from cortex.code.trees.git import Git, GitHead
+from cortex.code.trees.git_layout import find_git_folders, read_text
 from cortex.code.trees.model import PathChange
 from cortex.code.trees.remotes import read_remotes
 from cortex.code.trees.tree import Tree
@@ -34,6 +36,8 @@ _EARLIER_TIPS_MAX = 400
 _LOG = ("log", "-z", "--no-show-signature", "--no-notes", "--encoding=UTF-8", "--date=raw", "--no-merges")
 _CACHED_LOGS = 4
 _FORMAT = "--format=%m%H%n%P%n%an%n%ae%n%ad%n%B"
+# Git does not translate this message. It lists the newest commit first.
+_SQUASH_MESSAGE = re.compile(r"^Squashed commit of the following:\s+commit ([0-9a-f]{40,64})", re.MULTILINE)
 
 
 class OwnCommit(NamedTuple):
@@ -148,6 +152,18 @@ def find_dropped_pull(git: Git, line: WorkLine, tip: str, started: str | None, a
     if is_ancestor(git, pulled, started) or is_ancestor(git, pulled, tip):
         return None
     return pulled
+
+
+def find_squashed_pull(git: Git, tree: Tree, commits: Sequence[OwnCommit], aimed: str) -> str | None:
+    """Return the target's newest commit that `git merge --squash` brought in. Only its message shows that."""
+    messages = [commit.message for commit in commits]
+    if tree.root and (folders := find_git_folders(tree.root)):
+        messages.append(read_text(folders.private / "SQUASH_MSG"))
+    for squashed in reversed(_SQUASH_MESSAGE.findall("\n".join(messages))):
+        pulled = find_shared_commit(git, aimed, squashed)
+        if pulled and not is_ancestor(git, pulled, tree.head.commit):
+            return pulled
+    return None
 
 
 def find_pulled_commit(git: Git, target: GitHead, tip: str | None) -> str | None:

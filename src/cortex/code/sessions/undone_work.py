@@ -29,7 +29,7 @@ class SharedEdits(NamedTuple):
     """The edits that both sides have had. Each is paired with whether the session has undone it."""
 
     edits: list[tuple[PathChange, bool]]
-    # The target's versions of undone edits, if it changed them while it copied them.
+    # The target's versions of undone edits, if they differ from those in the session's commits.
     altered: list[PathChange]
     warnings: list[str]
     # The files with an edit that is shared only by its content, and not by a copy of its commit.
@@ -40,7 +40,7 @@ class SharedEdits(NamedTuple):
     def explain_rewrites(self, base: Tree) -> dict[str, str]:
         """Return a reason for each file with a rewritten edit that a merge from `base` cannot see."""
         return {
-            change.path: f"the session rewrote {commit[:8]}, whose change the target would keep; "
+            change.path: f"the session rewrote or squashed {commit[:8]}, whose change the target would keep; "
             f"run `git reset --soft {commit[:12]}` in the session and commit again"
             for change, commit in self.rewritten.items()
             if not has_edit(base, change)
@@ -79,8 +79,13 @@ def find_shared_edits(workspace: Workspace, session: CodeSession, trees: sides.S
     if base.revision == target.revision and base.head.commit == aimed:
         return shared
     line = sides.make_work_line(workspace, tree.root, tree.head.branch or session.branch)
+    commits: list[OwnCommit] = []
     if tip != started:
+        commits = own_commits.read_session_log(workspace, session, tree, target).own
         _add_own_edits(workspace, session, trees, line, shared)
+        shared.altered.extend(_list_mixed_in(trees, commits, shared))
+    if squashed := own_commits.find_squashed_pull(git, tree, commits, aimed):
+        _add_dropped_pull(workspace, trees, squashed, shared)
     if pulled := own_commits.find_dropped_pull(git, line, tip, started, aimed):
         _add_dropped_pull(workspace, trees, pulled, shared)
     return shared
@@ -134,6 +139,23 @@ def _add_own_edits(
         )
     else:
         _warn_of_kept(trees, {change for commit in dropped for change in commit.changes} - handled, shared)
+
+
+def _list_mixed_in(trees: sides.SessionSides, commits: list[OwnCommit], shared: SharedEdits) -> list[PathChange]:
+    """Return the target's edits that a commit had among its own edits of the file, and that the session then undid."""
+    base, tree, target = trees
+    assert target is not None
+    handled = {change.path for change, is_undone in shared.edits if is_undone}
+    undone = []
+    for commit in commits:
+        for change in filter(_is_file, commit.changes):
+            incoming = PathChange(change.path, base.files.get(change.path), target.files.get(change.path))
+            if change.path in handled or incoming.old == incoming.new or tree.files.get(change.path) == change.new:
+                continue
+            was_included = has_edit(make_tree(tree, change), incoming, (base, target))
+            if was_included and not has_edit(tree, incoming, (base, target)):
+                undone.append(incoming)
+    return undone
 
 
 def _add_dropped_pull(workspace: Workspace, trees: sides.SessionSides, pulled: str, shared: SharedEdits) -> None:
