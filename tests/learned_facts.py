@@ -15,13 +15,13 @@ import apsw
 
 import cortex
 from cortex.memory.state_records import (
+    ASSESSMENTS,
     FACT_ORIGINS,
-    MODEL_MARKS,
     USER_REPEATS,
+    Assessment,
     FactOrigin,
     K,
     KeyedRecords,
-    ModelMark,
     UserRepeat,
     V,
 )
@@ -58,11 +58,11 @@ class LearnedMemory:
         self.write(FACT_ORIGINS, fact.id, FactOrigin(run="run", turn="turn"))
         return fact
 
-    def mark(self, fact: Any, kind: Any, other: Any = None, kept: tuple[tuple[int, int], ...] = ()) -> None:
+    def assess(self, fact: Any, kind: Any, other: Any = None, kept: tuple[tuple[int, int], ...] = ()) -> None:
         self.write(
-            MODEL_MARKS,
+            ASSESSMENTS,
             fact.id,
-            ModelMark(run="run", kind=kind, recorded_at=fact.recorded_at, other=other and other.id, kept=kept),
+            Assessment(run="run", kind=kind, recorded_at=fact.recorded_at, other=other and other.id, kept=kept),
         )
 
     def repeat(self, fact: Any) -> None:

@@ -63,7 +63,7 @@ def test_only_search_finds_a_passing_fact(learned_memory: LearnedMemory) -> None
     fact = memory.store(OLD)
     assert learned_memory.brief() == [OLD]
 
-    learned_memory.mark(fact, "passing")
+    learned_memory.assess(fact, "passing")
 
     assert learned_memory.brief() == []
     assert memory.recall(OLD).facts == []
@@ -74,8 +74,8 @@ def test_only_search_finds_a_passing_fact(learned_memory: LearnedMemory) -> None
 
 def test_a_match_is_replaced_by_the_end_of_its_chain(learned_memory: LearnedMemory) -> None:
     old, middle, new = map(learned_memory.memory.store, (OLD, "Our provider is Mailgun", NEW))
-    learned_memory.mark(old, "outdated", middle)
-    learned_memory.mark(middle, "repeat", new)
+    learned_memory.assess(old, "outdated", middle)
+    learned_memory.assess(middle, "repeat", new)
 
     assert [fact.content for fact in learned_memory.memory.recall(OLD).facts] == [NEW]
     for event in ("SessionStart", "UserPromptSubmit"):
@@ -88,7 +88,7 @@ def test_a_match_is_replaced_by_the_end_of_its_chain(learned_memory: LearnedMemo
 def test_a_mark_lapses(learned_memory: LearnedMemory, change: str) -> None:
     memory = learned_memory.memory
     old, new = map(memory.store, (OLD, NEW))
-    learned_memory.mark(old, "outdated", new)
+    learned_memory.assess(old, "outdated", new)
     assert learned_memory.brief() == [NEW]
 
     {
@@ -97,7 +97,7 @@ def test_a_mark_lapses(learned_memory: LearnedMemory, change: str) -> None:
         "revise": lambda: memory.revise(old.id, tags=["mail"]),
         "retract": lambda: memory.retract(new.id),
         "forget": lambda: memory.forget(new.id),
-        "cycle": lambda: learned_memory.mark(new, "repeat", old),
+        "cycle": lambda: learned_memory.assess(new, "repeat", old),
     }[change]()
 
     assert OLD in learned_memory.brief()
@@ -107,7 +107,7 @@ def test_a_mark_lapses(learned_memory: LearnedMemory, change: str) -> None:
 def test_a_mark_follows_shares_and_replacements(learned_memory: LearnedMemory, is_private: bool) -> None:
     memory = learned_memory.memory
     new = learned_memory.learn(NEW, kind="decision")
-    learned_memory.mark(memory.store(OLD), "outdated", new)
+    learned_memory.assess(memory.store(OLD), "outdated", new)
     [shared] = memory.share_private([new.id]).facts
     last = memory.store("Our provider is Mailgun", replaces=[shared.id], private=is_private)
 
@@ -117,9 +117,9 @@ def test_a_mark_follows_shares_and_replacements(learned_memory: LearnedMemory, i
 @only_locally
 def test_only_a_persons_correction_protects(learned_memory: LearnedMemory) -> None:
     memory = learned_memory.memory
-    learned_memory.mark(memory.revise(memory.store("A first draft").id, content=OLD), "passing")
+    learned_memory.assess(memory.revise(memory.store("A first draft").id, content=OLD), "passing")
     with cortex.open(home=learned_memory.home / ".cortex", agent="codex@laptop", embedder_kind="none") as agent:
-        learned_memory.mark(agent.revise(memory.store("Another sketch").id, content=NEW), "passing")
+        learned_memory.assess(agent.revise(memory.store("Another sketch").id, content=NEW), "passing")
 
     assert learned_memory.brief() == [OLD]
 
@@ -127,7 +127,7 @@ def test_only_a_persons_correction_protects(learned_memory: LearnedMemory) -> No
 def test_a_correction_still_protects_after_sharing(learned_memory: LearnedMemory) -> None:
     memory = learned_memory.memory
     corrected = memory.revise(learned_memory.learn(NEW).id, content=OLD)
-    learned_memory.mark(memory.show(memory.share_private([corrected.id]).facts[0].id), "passing")
+    learned_memory.assess(memory.show(memory.share_private([corrected.id]).facts[0].id), "passing")
 
     assert learned_memory.brief() == [OLD]
 
@@ -144,7 +144,7 @@ def test_a_mark_hides_a_semantic_match(learned_memory: LearnedMemory) -> None:
     with cortex.open(home=learned_memory.home / ".cortex", project=old.project, embedder=Embedder()) as memory:
         memory.embed()
         assert [fact.id for fact in memory.hook_facts(prompt).facts] == [old.id]
-        learned_memory.mark(old, "outdated", new)
+        learned_memory.assess(old, "outdated", new)
         assert [fact.id for fact in memory.hook_facts(prompt).facts] == [new.id]
 
 
@@ -169,7 +169,7 @@ def test_the_id_of_a_fact_that_a_restore_dropped_stays_private(learned_memory: L
 
 def test_a_partly_outdated_fact_comes_with_its_later_fact(learned_memory: LearnedMemory) -> None:
     old, new = map(learned_memory.memory.store, (OLD, NEW))
-    learned_memory.mark(old, "partly outdated", new)
+    learned_memory.assess(old, "partly outdated", new)
 
     first, second = learned_memory.memory.hook_facts(OLD).facts
 
@@ -273,7 +273,7 @@ def test_a_mark_is_decided_and_undone(
     memory = learned_memory.memory
     old = memory.store(OLD, valid_from="2020-01-01")
     new = learned_memory.learn(NEW, kind="decision")
-    learned_memory.mark(old, mark, None if mark == "passing" else new, ((0, 8), (9, 19)) if action == "trim" else ())
+    learned_memory.assess(old, mark, None if mark == "passing" else new, ((0, 8), (9, 19)) if action == "trim" else ())
     before = learned_memory.brief()
 
     learned_memory.decide(kind, action)
@@ -289,7 +289,7 @@ def test_a_mark_is_decided_and_undone(
 def test_marked_and_learned_facts_are_listed_at_any_age(
     learned_memory: LearnedMemory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    learned_memory.mark(learned_memory.memory.store(OLD), "passing")
+    learned_memory.assess(learned_memory.memory.store(OLD), "passing")
     learned_memory.learn(RULE)
     monkeypatch.setattr(waiting, "scan_files", partial(waiting.scan_files, size=1))
     for is_private in (False, True):
@@ -342,7 +342,7 @@ def test_one_key_accepts_and_shares(learned_memory: LearnedMemory) -> None:
 @only_locally
 def test_a_superseded_unsure_fact_is_not_listed(learned_memory: LearnedMemory) -> None:
     sure = learned_memory.learn(RULE)
-    learned_memory.mark(learned_memory.learn("Keep servers out of tests", "it may be a one-off"), "repeat", sure)
+    learned_memory.assess(learned_memory.learn("Keep servers out of tests", "it may be a one-off"), "repeat", sure)
 
     assert [item.facts[0].fact.id for item in learned_memory.memory.review().items] == [sure.id]
 
@@ -350,7 +350,7 @@ def test_a_superseded_unsure_fact_is_not_listed(learned_memory: LearnedMemory) -
 def test_an_api_key_sees_no_records(node: Node, tmp_path: Path) -> None:
     with open_learned(node.db.parents[1]) as owner:
         old, new = map(owner.memory.store, (OLD, NEW))
-        owner.mark(old, "passing")
+        owner.assess(old, "passing")
         owner.repeat(new)
         private = owner.learn(RULE)
 
@@ -364,7 +364,7 @@ def test_an_api_key_sees_no_records(node: Node, tmp_path: Path) -> None:
 def test_a_team_fact_is_protected_and_has_no_quote(learned_memory: LearnedMemory) -> None:
     memory = learned_memory.memory
     fact = memory.show(memory.share_private([learned_memory.learn(RULE).id]).facts[0].id)
-    learned_memory.mark(fact, "passing")
+    learned_memory.assess(fact, "passing")
     assert learned_memory.brief() == []
     learned_memory.home /= "shop"
     subprocess.run(["git", "init", "-q", learned_memory.home], check=True)
@@ -381,7 +381,7 @@ def test_an_older_server_gets_no_private_id_and_loses_no_fact(
     learned_memory: LearnedMemory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     old, new = map(learned_memory.memory.store, (OLD, NEW))
-    learned_memory.mark(old, "outdated", new)
+    learned_memory.assess(old, "outdated", new)
     learned_memory.repeat(learned_memory.learn(RULE))
     learned_memory.memory.forget(learned_memory.learn("Releases wait for Monday").id)
     call = Client.send_request

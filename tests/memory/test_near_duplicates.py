@@ -69,18 +69,18 @@ def test_words_are_extracted_for_comparison(content: str, words: set[str]) -> No
 def test_minhash_marks_are_deterministic() -> None:
     known = (701661016416, 883641890620, 833600142978, 442846749661)
 
-    assert known == near_duplicates.compute_text_marks("Invoices are sent on the third working day")
+    assert known == near_duplicates.compute_text_minhashes("Invoices are sent on the third working day")
 
 
 def test_neither_case_nor_order_nor_stop_words_change_the_marks() -> None:
-    assert near_duplicates.compute_text_marks(
+    assert near_duplicates.compute_text_minhashes(
         "Invoices are sent on the 3rd of the month"
-    ) == near_duplicates.compute_text_marks("the MONTH, 3rd: invoices sent")
+    ) == near_duplicates.compute_text_minhashes("the MONTH, 3rd: invoices sent")
 
 
 @given(st.text(max_size=300))
 def test_marks_are_few_and_fit_a_sqlite_integer_with_the_project_id(content: str) -> None:
-    marks = near_duplicates.compute_text_marks(content)
+    marks = near_duplicates.compute_text_minhashes(content)
 
     assert len(marks) <= 5
     assert all(0 <= mark < 1 << 40 for mark in marks)
@@ -99,8 +99,8 @@ def test_similar_texts_usually_share_a_mark() -> None:
         other = [word for word, left in zip(differing, sides, strict=True) if not left] + union[len(differing) :]
         tried += 1
         found += bool(
-            set(near_duplicates.compute_text_marks(" ".join(one)))
-            & set(near_duplicates.compute_text_marks(" ".join(other)))
+            set(near_duplicates.compute_text_minhashes(" ".join(one)))
+            & set(near_duplicates.compute_text_minhashes(" ".join(other)))
         )
 
     assert found / tried > 0.98
@@ -111,7 +111,7 @@ def test_unrelated_texts_rarely_share_a_mark() -> None:
     vocabulary = [f"word{number}" for number in range(20_000)]
     texts = [" ".join(source.sample(vocabulary, 10)) for _ in range(1_000)]
 
-    marks = [mark for text in texts for mark in near_duplicates.compute_text_marks(text)]
+    marks = [mark for text in texts for mark in near_duplicates.compute_text_minhashes(text)]
 
     assert len(marks) - len(set(marks)) < 20
 
@@ -290,7 +290,7 @@ def test_adding_marks_is_idempotent(memory: Memory) -> None:
     before = rows(memory)
 
     def add_again(tx: Tx) -> None:
-        near_duplicates.add(tx, next(iter(before))[1], 1, near_duplicates.compute_text_marks(BACKUP))
+        near_duplicates.add(tx, next(iter(before))[1], 1, near_duplicates.compute_text_minhashes(BACKUP))
 
     write(memory, add_again)
 

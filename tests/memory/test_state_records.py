@@ -82,8 +82,8 @@ SAMPLES = {
         "learn judged SHARED",
         f'{{"run":"r","recorded_at":"{AT}"}}',
     ),
-    records.MODEL_MARKS: (
-        ["SHARED", records.ModelMark(run="r", kind="partly outdated", recorded_at=AT, other="f", kept=((0, 4),))],
+    records.ASSESSMENTS: (
+        ["SHARED", records.Assessment(run="r", kind="partly outdated", recorded_at=AT, other="f", kept=((0, 4),))],
         "learn mark SHARED",
         f'{{"run":"r","kind":"partly outdated","recorded_at":"{AT}","other":"f","kept":[[0,4]]}}',
     ),

@@ -60,7 +60,7 @@ def read_traits(memory: Memory) -> tuple[set[str], dict[str, reading.Wordings]]:
         view = TimeView(memory.clock.at)
         facts = list(lookup.iter_facts(tx, filters, view))
         sources = [reading.Source(tx, filters)]
-        marks = reading.read_marks(sources, facts)
+        marks = reading.read_traits(sources, facts)
         wordings = reading.read_wordings(sources, view, facts)
     return {fact.content for fact in facts if marks[fact.id]}, {fact.content: wordings[fact.id] for fact in facts}
 

@@ -15,7 +15,7 @@ from tests.promises.test_histories import ILL, import_office, import_text, list_
 import cortex
 from cortex.base import times
 from cortex.importers.following import check
-from cortex.memory import forgotten_lines, import_marks
+from cortex.memory import file_parts, forgotten_lines
 
 pytestmark = pytest.mark.slow
 
@@ -59,7 +59,7 @@ def dismiss(memory: Any, how: str) -> str:
 
 def forget_whole_entry(memory: Any) -> None:
     """Forget as earlier versions of Cortex did."""
-    with mock.patch.object(forgotten_lines, "_compute_marks", import_marks.compute_marks):
+    with mock.patch.object(forgotten_lines, "_compute_hashes", file_parts.compute_hashes):
         memory.forget(*find_ids(memory, "Orlo"))
 
 

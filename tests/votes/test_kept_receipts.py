@@ -16,7 +16,7 @@ from cortex.base import limits, times
 from cortex.base.system import file_lock, files, private_files
 from cortex.errors import Corrupt, TooLarge
 from cortex.ledger.findings import Findings
-from cortex.ledger.verified_state import ReceiptsMark
+from cortex.ledger.verified_state import ReceiptsPosition
 from cortex.ops.agents.agents import AddAgent
 from cortex.ops.facts.write import ForgetFact
 from cortex.ops.verification import receipts, run
@@ -380,7 +380,9 @@ def test_mark_stops_before_receipts_of_unverified_entries(voting_memory: Memory)
     assert held.findings.list == []
     assert whole.checked.compared == 2
     assert whole.findings.list == []
-    assert [[size], [place.stat().st_size]] == [[mark.offset for mark in each.marks or []] for each in (held, whole)]
+    assert [[size], [place.stat().st_size]] == [
+        [position.offset for position in each.positions or []] for each in (held, whole)
+    ]
 
 
 def test_receipt_of_another_log_does_not_block_the_mark(voting_memory: Memory) -> None:
@@ -408,9 +410,9 @@ def test_receipt_is_reread_at_its_offset_after_a_mark_and_an_append(tmp_path: Pa
     begun = ReceiptsReading(path)
     begun.open()
     places = [placed.place for part in iter(begun.read_chunk, []) for placed in part]
-    mark = begun.make_mark(places[1])
+    mark = begun.make_position(places[1])
     begun.close()
-    assert isinstance(mark, ReceiptsMark)
+    assert isinstance(mark, ReceiptsPosition)
     reading = ReceiptsReading(path, mark)
 
     reading.open()

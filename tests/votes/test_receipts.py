@@ -16,7 +16,7 @@ from msgspec import structs
 
 from cortex.base import limits
 from cortex.errors import Corrupt, Invalid, TooLarge, Unavailable
-from cortex.ledger.verified_state import ReceiptsMark
+from cortex.ledger.verified_state import ReceiptsPosition
 from cortex.votes.receipts import reader, receipt_file
 from cortex.votes.receipts.reader import ReceiptsReading
 from cortex.votes.receipts.receipt import AgentReceipt
@@ -359,13 +359,13 @@ def test_torn_receipt_counts_as_missing(path: Path) -> None:
     assert [reader.lacks_ballot(path, name, 0) for name in "ab"] == [False, True]
 
 
-def read_on(path: Path, mark: ReceiptsMark | None = None) -> tuple[list[str], ReceiptsMark | None]:
+def read_on(path: Path, mark: ReceiptsPosition | None = None) -> tuple[list[str], ReceiptsPosition | None]:
     """The ids that a reading gives part by part, and the mark for the next one."""
     reading = ReceiptsReading(path, mark)
     try:
         reading.open()
         parts = list(iter(reading.read_chunk, []))
-        return [placed.receipt.id for part in parts for placed in part], reading.make_mark()
+        return [placed.receipt.id for part in parts for placed in part], reading.make_position()
     finally:
         reading.close()
 

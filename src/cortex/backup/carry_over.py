@@ -243,7 +243,7 @@ class CarryOver:
         later = self._later
         if self._side is later.private:
             if self._side.current is not None:
-                undone_shares.set_marks_aside(self._side.current, tx, later.unshared)
+                undone_shares.set_hashes_aside(self._side.current, tx, later.unshared)
             return
         if later.private.is_restored:
             for private_id in later.unshared:
@@ -297,7 +297,7 @@ class CarryOver:
             )
 
     def _has_erased_texts(self) -> bool:
-        """Check whether the backup has every text that was forgotten since, so that its marks can be computed again."""
+        """Check whether the backup has every text that was forgotten since, so that its hashes can be recomputed."""
         return all(map(self._side.survives, self._erasures)) and not query_value(self._tx, _REVISED_AND_ERASED)
 
     def _keep_other_halves(self, tx: Tx) -> Iterator[CarriedChange]:
@@ -407,19 +407,19 @@ class CarryOver:
         link = partial(undone_shares.record_lost_share, private_id=private_id, shared_id=shared.id, project=project)
         self._record_change(tx, link)
         key = NodeKey(self._settings.node_key_path)
-        forgotten_lines.mark_shared_entries(tx, key, [(private_id, _build_revision(shared))])
+        forgotten_lines.hash_shared_entries(tx, key, [(private_id, _build_revision(shared))])
 
     def _keep_records_of_erasures(self, tx: Tx) -> None:
-        """Copy the marks of forgotten and shared entries, and the links from shared lessons to their episodes."""
+        """Copy the hashes of forgotten and shared entries, and the links from shared lessons to their episodes."""
         if self._side.current is not None:
-            marks: Any = self._side.current.execute("SELECT mark, fact_id FROM forgotten_part")
-            kept = (row for row in marks if row[1] not in self._later.unshared)
+            hashes: Any = self._side.current.execute("SELECT mark, fact_id FROM forgotten_part")
+            kept = (row for row in hashes if row[1] not in self._later.unshared)
             tx.executemany("INSERT OR IGNORE INTO main.forgotten_part VALUES (?, ?)", kept)
             for lesson in captured.list_shared_lessons(self._side.current):
                 if lesson.private_id not in self._later.unshared:
                     captured.add_shared_lesson(tx, lesson)
         if self._side.is_gone or "forgotten_part" in self._side.lost:
-            forgotten_lines.mark_forgotten(tx, NodeKey(self._settings.node_key_path), self._erasures)
+            forgotten_lines.hash_forgotten(tx, NodeKey(self._settings.node_key_path), self._erasures)
 
     def _remove_fact(self, tx: Tx, removal: Removal) -> CarriedChange:
         """Retract or end a fact. An import's change is recorded as such, or it would count as a user's decision."""

@@ -17,8 +17,8 @@ from cortex.ingest.imports import statements
 from cortex.ledger.mark_entries import CONTINUED_BY
 from cortex.memory import (
     captured,
+    file_parts,
     histories,
-    import_marks,
     lookup,
     private_record,
     projects,
@@ -76,8 +76,8 @@ class LaterChanges:
         self.doubtful = self._list_doubtful(switches)
 
     @property
-    def has_foreign_marks(self) -> bool:
-        return self.shared.has_foreign_marks or self.private.has_foreign_marks
+    def has_foreign_hashes(self) -> bool:
+        return self.shared.has_foreign_hashes or self.private.has_foreign_hashes
 
     @cached_property
     def former_projects(self) -> dict[str, str]:
@@ -218,7 +218,7 @@ class LaterChanges:
         if self.shared.current is None:
             return None
         erased_at = str(query_value(private, _ERASED_AT, (old.id,)))
-        stored: Any = self._newer_shared.get((old.valid_from, import_marks.hash_text(old.content)))
+        stored: Any = self._newer_shared.get((old.valid_from, file_parts.hash_text(old.content)))
         if stored is None and old.valid_from in self.shared.starts and old.valid_from == old.recorded_at:
             # The texts are lost, but no other fact starts at the microsecond at which this one was recorded.
             query = "SELECT subject, ts FROM transactions WHERE kind = 'fact' AND ts <= ? ORDER BY ts DESC LIMIT 1"
@@ -233,7 +233,7 @@ class LaterChanges:
         """The id and recorded time of the newer shared facts, by their start and text."""
         found: dict[tuple[str, str], tuple[str, str]] = {}
         for one in self.shared.list_newer():
-            found.setdefault((one.valid_from, import_marks.hash_text(one.content)), (one.id, one.recorded_at))
+            found.setdefault((one.valid_from, file_parts.hash_text(one.content)), (one.id, one.recorded_at))
         return found
 
     @cached_property
@@ -357,7 +357,7 @@ class LaterChanges:
         last = read_version(side.current, last_id)
         if last is None:
             return None
-        is_imported = import_marks.is_import_entry(side.current, last.log, last.idx)
+        is_imported = file_parts.is_import_entry(side.current, last.log, last.idx)
         has_new_entries = any((last.project_id, "document", one) in side.newer_labels for one in last.list_documents())
         if has_new_entries and (is_imported or ("transactions" in side.lost and not last.retired_at)):
             return None  # The whole document returns to its state in the backup.

@@ -118,7 +118,7 @@ class _Database:
     copy: Path | None = None
     is_restored: bool = False
     votes_note: str | None = None
-    has_foreign_marks: bool = False
+    has_foreign_hashes: bool = False
     locked: LockedDatabase | None = None
     current: Salvaged | None = None
 
@@ -318,7 +318,7 @@ def _prepare_copy(staging: Staging, keys: ExitStack, database: _Database, source
             actor = get_default_actor(settings)
             active = chain.find_active_log(copy)
             if active is not None and key.vkey(active.origin) != active.vkey:
-                database.has_foreign_marks = query_value(copy, "SELECT 1 FROM forgotten_part") is not None
+                database.has_foreign_hashes = query_value(copy, "SELECT 1 FROM forgotten_part") is not None
             checkpoint_signing.begin_origin(copy, active, key, at=times.now(), actor=actor)
             member_note = _prepare_member(staging.stack, settings, copy)
             database.votes_note = member_note or _resume_votes(staging, keys, database, copy)
@@ -352,7 +352,7 @@ def _read_current(staging: Staging, database: _Database) -> None:
 
 
 def _open_side(staging: Staging, stack: ExitStack, database: _Database) -> Side:
-    side = Side(None, None, database.is_restored, has_foreign_marks=database.has_foreign_marks)
+    side = Side(None, None, database.is_restored, has_foreign_hashes=database.has_foreign_hashes)
     if database.current is not None:
         side.current = stack.enter_context(staging.connect(database.current.path))
         side.current.execute("BEGIN")

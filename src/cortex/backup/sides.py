@@ -14,8 +14,8 @@ from cortex.ledger.exchange.heads import parse_size
 from cortex.ledger.mark_entries import UNDO_STEP, is_of_kind_sql
 from cortex.memory import (
     captured,
+    file_parts,
     histories,
-    import_marks,
     kept_sessions,
     marks,
     moves,
@@ -39,7 +39,7 @@ _MOVED_PROJECTS = (
 )
 _RETRACTED_BY_PERSON = (
     "SELECT 1 FROM transactions AS r WHERE r.subject = ? AND r.kind = 'retract'"
-    f" AND NOT coalesce(({import_marks.build_is_import_sql('r.log', 'r.idx')}), 0)"
+    f" AND NOT coalesce(({file_parts.build_is_import_sql('r.log', 'r.idx')}), 0)"
 )
 
 
@@ -66,9 +66,9 @@ class Version(NamedTuple):
         return msgspec.json.decode(self.meta or "{}").get(name)
 
     def list_documents(self) -> list[str]:
-        if import_marks.FilePart(self.content, self.key, self.source, self.meta, None, None).is_section:
+        if file_parts.FilePart(self.content, self.key, self.source, self.meta, None, None).is_section:
             return [str(self.source).rpartition("#")[0]]
-        return import_marks.list_files(self.meta)
+        return file_parts.list_files(self.meta)
 
     def list_identities(self, project: str) -> list[tuple[str, str]]:
         """List the values that only this fact and a shared copy of it have in common."""
@@ -78,7 +78,7 @@ class Version(NamedTuple):
         # An entry starts again when its file comes back. Rows with a given date keep it, and may differ only in it.
         date = "" if places else self.valid_from
         places += [repr((project, name, self.key, self.source, date)) for name in self.list_documents()]
-        return [(place, import_marks.hash_text(self.content)) for place in places]
+        return [(place, file_parts.hash_text(self.content)) for place in places]
 
 
 @dataclass(eq=False)
@@ -93,8 +93,8 @@ class Side:
     is_restored: bool
     lost: frozenset[str] = frozenset()
     starts: frozenset[str] = frozenset()  # see `Salvaged`
-    # True if the backup's marks of forgotten lines need a signing key that this machine does not have.
-    has_foreign_marks: bool = False
+    # True if the backup's hashes of forgotten lines need a signing key that this machine does not have.
+    has_foreign_hashes: bool = False
 
     def survives(self, fact_id: str) -> bool:
         return read_version(self.backup if self.is_restored else self.current, fact_id) is not None
@@ -168,7 +168,7 @@ class Side:
         version = read_version(self.current, fact_id)
         if self.current is None or version is None or version.retired_at is None:
             return False
-        if import_marks.is_import_entry(self.current, version.log, version.idx):
+        if file_parts.is_import_entry(self.current, version.log, version.idx):
             return False
         later = self.find_later(fact_id)
         if later is None or 1 in self.list_imported_numbers(later):  # an import may also have ended the undo's copy
@@ -178,7 +178,7 @@ class Side:
 
     def list_imported_numbers(self, fact_id: str) -> list[int]:
         """List the numbers of a fact's revisions that an import wrote."""
-        is_imported = import_marks.build_is_import_sql("r.log", "r.idx")
+        is_imported = file_parts.build_is_import_sql("r.log", "r.idx")
         query = f"SELECT r.number FROM revision AS r WHERE r.fact_id = ? AND ({is_imported}) ORDER BY 1"
         rows: Any = () if self.current is None else self.current.execute(query, (fact_id,))
         return [number for (number,) in rows]
@@ -261,7 +261,7 @@ class Side:
         """The newer facts by their project and their text, key or document."""
         labels = {}
         for version in self.list_newer():
-            labels[version.project_id, "text", import_marks.hash_text(version.content)] = version.id
+            labels[version.project_id, "text", file_parts.hash_text(version.content)] = version.id
             if version.key is not None and version.retired_at is None:
                 labels[version.project_id, "key", version.key] = version.id
             for name in version.list_documents():
@@ -275,14 +275,14 @@ class Side:
         version = read_version(self.current, fact_id)
         if version is None or not (version.retired_at or version.has_ended()):
             return None
-        copy_id = self.newer_labels.get((version.project_id, "text", import_marks.hash_text(version.content)))
+        copy_id = self.newer_labels.get((version.project_id, "text", file_parts.hash_text(version.content)))
         return None if copy_id == fact_id else copy_id
 
 
 def _was_continued_by_person(tx: Tx, fact_id: str) -> bool:
     query = "SELECT log, idx FROM transactions WHERE subject = ? AND kind = 'fact'"
     entries: list[Any] = [row for later in histories.list_later(tx, fact_id) for row in tx.execute(query, (later,))]
-    return any(not import_marks.is_import_entry(tx, *entry) for entry in entries)
+    return any(not file_parts.is_import_entry(tx, *entry) for entry in entries)
 
 
 def read_version(tx: Tx | None, fact_id: str) -> Version | None:

@@ -46,7 +46,7 @@ def stage_following(
     for folder in sorted(folders - {own}):
         if settings.url is None and not folder.exists():  # the lists for servers
             notes += _stage_folder(staging, folder, saved, later)
-    if later.has_foreign_marks:
+    if later.has_foreign_hashes:
         notes.append(
             "forgotten lines cannot be recognized without the old signing key, so an import can bring them back;"
             f" copy that key to {settings.node_key_path} and restore again, or delete those lines from their files"
@@ -85,7 +85,7 @@ def _stage_folder(staging: Staging, folder: Path, saved: Mapping[Path, bytes], l
         if current is not None and not side.is_other_memory:
             yield f"not following {source.path}, which this machine's list does not have; to follow it, {_ADVICE}"
             continue
-        if later.has_foreign_marks:
+        if later.has_foreign_hashes:
             yield f"not following {source.path}, which may still have forgotten lines; to follow it anyway, {_ADVICE}"
             continue
         listed.append(source)

@@ -18,7 +18,7 @@ from cortex.importers.items import Item
 from cortex.importers.sources.collect import SourceFile
 from cortex.ingest.imports.import_request import FileImported, ImportFiles
 from cortex.ledger.node_key import NodeKey
-from cortex.memory import import_marks
+from cortex.memory import file_parts
 from cortex.memory.forgotten_lines import ForgottenLines
 from cortex.memory.model import RevisionContent
 from cortex.ops import fields
@@ -35,7 +35,7 @@ async def refuse_files(
     refused = {}
     try:
         with closing(connect_reader(settings.private_db, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
-            forgotten = await asyncio.to_thread(_read_marks, tx, settings)
+            forgotten = await asyncio.to_thread(_read_hashes, tx, settings)
             for source in sources if forgotten else ():
                 entries = _read_entries(source, request, project)
                 if (where := await _find_forgotten(ask, tx, forgotten, entries)) is not None:
@@ -45,8 +45,8 @@ async def refuse_files(
     return refused
 
 
-def _read_marks(tx: Tx, settings: Settings) -> ForgottenLines:
-    forgotten = ForgottenLines(import_marks.derive_secret(NodeKey(settings.node_key_path)) or b"", times.now())
+def _read_hashes(tx: Tx, settings: Settings) -> ForgottenLines:
+    forgotten = ForgottenLines(file_parts.derive_secret(NodeKey(settings.node_key_path)) or b"", times.now())
     forgotten.read(tx, None)
     forgotten.drop_foreign()
     return forgotten

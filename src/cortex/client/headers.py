@@ -6,7 +6,7 @@ from urllib.parse import quote
 from cortex.base.user_projects import is_user_project
 from cortex.base.version import __version__
 from cortex.errors import Unauthenticated
-from cortex.server.headers import AGENT, FOLDER, FOR_MODEL, FORMER_PROJECTS, PROJECT, SUBFOLDER, USER_VIEW_MARK
+from cortex.server.headers import AGENT, FOLDER, FOR_MODEL, FORMER_PROJECTS, PROJECT, SUBFOLDER, USER_VIEW_PREFIX
 from cortex.settings import Settings, known_folders
 
 
@@ -23,8 +23,8 @@ def build_headers(settings: Settings, project: str, *, for_model: bool = False) 
 
 
 def build_project_header(project: str) -> dict[str, str]:
-    mark = USER_VIEW_MARK if is_user_project(project) else ""
-    return {PROJECT: quote(mark + project, safe="")}
+    prefix = USER_VIEW_PREFIX if is_user_project(project) else ""
+    return {PROJECT: quote(prefix + project, safe="")}
 
 
 def build_folder_header(folder: Path | None) -> dict[str, str]:

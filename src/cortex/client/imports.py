@@ -17,7 +17,7 @@ from cortex.ingest.imports.import_request import FileImported, ImportFiles, Impo
 from cortex.ingest.imports.memory_access import run_import
 from cortex.memory import private_record
 from cortex.ops.client import older_errors
-from cortex.ops.transfer import private_marks
+from cortex.ops.transfer import private_labels
 from cortex.settings import Settings, document_naming
 
 CLIENT_IMPORT_FILES = 200
@@ -68,7 +68,7 @@ class _NodeTarget:
 
     async def _upload(self, sources: Sequence[SourceFile]) -> list[FileImported]:
         for source in sources:
-            if await asyncio.to_thread(private_marks.has_mark, Path(source.path)):
+            if await asyncio.to_thread(private_labels.has_label, Path(source.path)):
                 raise Invalid(
                     f"cannot import into a server: {source.shown} contains private facts",
                     "pass --private, or export and import one shared project at a time",

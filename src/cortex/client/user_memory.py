@@ -25,7 +25,7 @@ from cortex.ops.facts.write import Clearable, ForgetFact, RetractFact, ReviseFac
 from cortex.ops.operation import Request
 from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts
-from cortex.server.headers import USER_VIEW_MARK
+from cortex.server.headers import USER_VIEW_PREFIX
 
 R = TypeVar("R", bound=Struct)
 
@@ -55,7 +55,7 @@ class UserMemory:
         try:
             response: R = await self._call_in(self.project, request)
         except Invalid as error:
-            if not older_errors.rejects_name(error, USER_VIEW_MARK + self.project):
+            if not older_errors.rejects_name(error, USER_VIEW_PREFIX + self.project):
                 raise
             raise Unavailable("the server's version of Cortex cannot keep users apart", "upgrade the server") from None
         return response

@@ -16,17 +16,17 @@ from cortex.ledger.chain import LogAppender
 from cortex.memory.learned.records import SHOWN_CHARS_MAX
 from cortex.memory.model import Fact, RevisionContent
 from cortex.memory.state_records import (
+    ASSESSMENTS,
     FACT_ORIGINS,
     JUDGED_FACTS,
     LEARN_RUNS,
-    MODEL_MARKS,
     READ_TURNS,
     USER_REPEATS,
+    Assessment,
+    AssessmentKind,
     FactOrigin,
     JudgedFact,
     LearnRun,
-    MarkKind,
-    ModelMark,
     ReadTurn,
     RequestLabels,
     UserRepeat,
@@ -43,7 +43,7 @@ class ReplyRecords(Struct):
     origins: dict[str, FactOrigin] = {}
     repeats: dict[tuple[str, str], UserRepeat] = {}
     judged: dict[str, JudgedFact] = {}
-    marks: dict[str, ModelMark] = {}
+    assessments: dict[str, Assessment] = {}
 
 
 class ReplyApplied(Command[None], frozen=True, kw_only=True, tag="reply_applied"):
@@ -63,7 +63,7 @@ class ReplyApplied(Command[None], frozen=True, kw_only=True, tag="reply_applied"
         FACT_ORIGINS.write_all(tx, self.records.origins)
         USER_REPEATS.write_all(tx, self.records.repeats)
         JUDGED_FACTS.write_all(tx, self.records.judged)
-        MODEL_MARKS.write_all(tx, self.records.marks)
+        ASSESSMENTS.write_all(tx, self.records.assessments)
         LEARN_RUNS.write(tx, self.run.run, self.run)
 
 
@@ -87,18 +87,18 @@ class ReplyChanges:
             return None
         return fact
 
-    async def mark_fact(
-        self, fact: Fact, kind: MarkKind, other: str | None = None, kept: tuple[tuple[int, int], ...] = ()
+    async def assess_fact(
+        self, fact: Fact, kind: AssessmentKind, other: str | None = None, kept: tuple[tuple[int, int], ...] = ()
     ) -> None:
-        """Mark a fact, unless it has a mark or a model may not hide it."""
-        earlier = self.known.marks.get(fact.id)
-        if fact.id in self.records.marks or (earlier and earlier.kind == kind):
+        """Record an assessment, unless the fact has one or a model may not hide it."""
+        earlier = self.known.assessments.get(fact.id)
+        if fact.id in self.records.assessments or (earlier and earlier.kind == kind):
             return
         if reason := await self._explain_refusal(fact):
             self.report.notes.append(f"Did not mark {shorten_id(fact.id)} as {kind}: {reason}.")
             return
         run = self.report.run
-        self.records.marks[fact.id] = ModelMark(
+        self.records.assessments[fact.id] = Assessment(
             run=run, kind=kind, recorded_at=fact.recorded_at, other=other, kept=kept
         )
         if fact.id in self.known.current:

@@ -16,7 +16,7 @@ from cortex.db.connect import Tx
 from cortex.errors import Forbidden, NotFound
 from cortex.learning.model import UserTurn
 from cortex.learning.target import LearnTarget
-from cortex.memory import captured, dismissals, forgotten_lines, histories, import_marks, text_lines
+from cortex.memory import captured, dismissals, file_parts, forgotten_lines, histories, text_lines
 from cortex.memory.dismissals import Dismissal, DismissalList
 from cortex.memory.learned.records import read_quote
 from cortex.memory.model import Fact
@@ -81,9 +81,9 @@ class Dismissals:
     async def judge(self, text: str, quote: str, turn: UserTurn) -> DismissalCheck:
         """Compare a statement and its quote with the decisions that were made after its turn."""
         later = [one for one in self._decisions if (one.dismissal.at or turn.at) >= turn.at]
-        marked = await self._find_marked(text, quote) if later else set()
+        hashed = await self._find_by_hash(text, quote) if later else set()
         wordings = _prepare_wordings(text, quote)
-        judgements = await asyncio.to_thread(lambda: [_compare(one, wordings, turn, marked) for one in later])
+        judgements = await asyncio.to_thread(lambda: [_compare(one, wordings, turn, hashed) for one in later])
         if any(one.is_dismissed for one in judgements):
             return DismissalCheck(is_dismissed=True, doubt=None)
         doubts = [one.doubt for one in judgements if one.doubt]
@@ -91,13 +91,13 @@ class Dismissals:
             doubts.append(_UNKNOWN)
         return DismissalCheck(is_dismissed=False, doubt=next(iter(doubts), None))
 
-    async def _find_marked(self, text: str, quote: str) -> set[str]:
-        marked: set[str] = set()
+    async def _find_by_hash(self, text: str, quote: str) -> set[str]:
+        hashed: set[str] = set()
         for ctx in filter(None, (self._target.private, self._target.shared)):
-            if secret := import_marks.derive_secret(ctx.node_key):
-                find = partial(forgotten_lines.find_marked, secret=secret, text=text, quote=quote)
-                marked |= await ctx.database.read(find)
-        return marked
+            if secret := file_parts.derive_secret(ctx.node_key):
+                find = partial(forgotten_lines.find_by_hash, secret=secret, text=text, quote=quote)
+                hashed |= await ctx.database.read(find)
+        return hashed
 
 
 async def read_dismissals(target: LearnTarget, since: str) -> Dismissals:
@@ -166,8 +166,8 @@ def _prepare_wordings(text: str, quote: str) -> list[JudgedText]:
     return [JudgedText(text)]
 
 
-def _compare(decision: _Decision, wordings: list[JudgedText], turn: UserTurn, marked: set[str]) -> DismissalCheck:
-    is_same = turn.id in decision.origins or not marked.isdisjoint(decision.ids)
+def _compare(decision: _Decision, wordings: list[JudgedText], turn: UserTurn, hashed: set[str]) -> DismissalCheck:
+    is_same = turn.id in decision.origins or not hashed.isdisjoint(decision.ids)
     grades = {judge_statements(one, other) for one in wordings for other in decision.wordings}
     if is_same or "identical" in grades:
         if decision.dismissal.at is None:  # the turn may be later than the decision

@@ -20,7 +20,7 @@ from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact
 from cortex.memory.recall import ranks
 from cortex.memory.sources import FactSource
-from cortex.memory.state_records import JUDGED_FACTS, MODEL_MARKS, JudgedFact, ModelMark
+from cortex.memory.state_records import ASSESSMENTS, JUDGED_FACTS, Assessment, JudgedFact
 from cortex.memory.time_view import TimeView
 from cortex.ops.facts.read import FactPage, ListFacts
 from cortex.ops.search.learned import fetch_named
@@ -39,7 +39,7 @@ class SendableFacts:
     current: dict[str, Fact]
     waiting: dict[str, Fact]
     unjudged: list[Fact]
-    marks: dict[str, ModelMark]
+    assessments: dict[str, Assessment]
     is_complete: bool
     # All learned facts, including those that are not sent.
     learned: list[Fact]
@@ -65,13 +65,13 @@ async def read_known_facts(target: LearnTarget) -> SendableFacts:
     tags = [records.LEARNED_TAG, captured.CANDIDATE_TAG]
     page = await target.private.call(ListFacts(project=target.project, tags=tags, every=True, limit=limits.PAGE_MAX))
     unsure = [fact for fact in page.facts if captured.is_candidate(fact) and may_send(fact, secrets)]
-    # A lapsed mark counts too: the user has dismissed the fact that took this one's place.
-    marked = await target.private.database.read(MODEL_MARKS.read_all)
-    waiting = {fact.id: fact for fact in unsure if fact.id not in marked}
+    # A lapsed assessment counts too: the user has dismissed the fact that took this one's place.
+    assessed = await target.private.database.read(ASSESSMENTS.read_all)
+    waiting = {fact.id: fact for fact in unsure if fact.id not in assessed}
 
     judged = await target.private.database.read(JUDGED_FACTS.read_all)
-    active = await _read_active_marks(target, usable)
-    hidden = {fact_id for fact_id, mark in active.items() if mark.kind != "partly outdated"}
+    active = await _read_active_assessments(target, usable)
+    hidden = {fact_id for fact_id, assessment in active.items() if assessment.kind != "partly outdated"}
     current = {fact.id: fact for fact in usable.values() if fact.id not in hidden}
     unjudged = [
         fact
@@ -117,16 +117,16 @@ def count_line_tokens(fact: Fact) -> int:
     return token_count.count(f"K9999 {fact.valid_from[:16]} {shorten_text(fact)}\n")
 
 
-async def _read_active_marks(target: LearnTarget, facts: dict[str, Fact]) -> dict[str, ModelMark]:
-    """Return the marks that briefings apply to these facts."""
+async def _read_active_assessments(target: LearnTarget, facts: dict[str, Fact]) -> dict[str, Assessment]:
+    """Return the assessments that briefings apply to these facts."""
     sources = Sources(
         (target.shared, target.private) if target.shared else (replace(target.private, server=target.call),)
     )
     named = await fetch_named(sources)
 
-    def read(files: list[FactSource], now: str) -> dict[str, ModelMark]:
+    def read(files: list[FactSource], now: str) -> dict[str, Assessment]:
         reader = RecordReader(files, TimeView(now), named)
-        return {fact.id: mark.record for fact in facts.values() if (mark := reader.find_mark(fact))}
+        return {fact.id: assessment.record for fact in facts.values() if (assessment := reader.find_assessment(fact))}
 
     return await sources.read(Filters(projects=(target.project, USER)).without_false(), read)
 

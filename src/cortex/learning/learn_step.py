@@ -219,9 +219,9 @@ class _Checker:
 
     async def _replace_fact(self, older: Fact, newer: RevisionContent) -> None:
         if older.id in self.changes.known.current:
-            await self.changes.mark_fact(older, "outdated", newer.id)
+            await self.changes.assess_fact(older, "outdated", newer.id)
             return
-        await self.changes.mark_fact(older, "repeat", newer.id)
+        await self.changes.assess_fact(older, "repeat", newer.id)
         if turn_id := self.origins.get(older.id):
             repeat = UserRepeat(run=self.changes.report.run, at=older.valid_from)
             self.changes.records.repeats[newer.id, turn_id] = repeat

@@ -8,7 +8,7 @@ from msgspec import Struct
 from cortex.base.result import Result
 from cortex.memory.learned.daily import ModelRoute
 from cortex.memory.model import StoredFact
-from cortex.memory.state_records import MarkKind
+from cortex.memory.state_records import AssessmentKind
 
 # The doubt about a fact of which the model was not sure. Stored facts are recognized by this text.
 MAY_BE_ONE_OFF = "It may have been a one-off request."
@@ -84,7 +84,7 @@ class MarkedFact(Result, frozen=True, kw_only=True):
 
     id: str
     content: str
-    mark: MarkKind
+    mark: AssessmentKind
 
 
 class LearnReport(Result, frozen=False, kw_only=True):  # type: ignore[misc]

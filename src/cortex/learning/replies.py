@@ -47,7 +47,7 @@ class ProposedRepeat(Citation, frozen=True, kw_only=True):
     fact: Label
 
 
-class ProposedMark(Struct, frozen=True, kw_only=True):
+class ProposedAssessment(Struct, frozen=True, kw_only=True):
     fact: Label
     by: Label
     keep: str | None = None

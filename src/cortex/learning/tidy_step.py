@@ -4,7 +4,7 @@ from cortex.base.ids import shorten_id
 from cortex.errors import Invalid
 from cortex.learning import quotes
 from cortex.learning.changes import ReplyChanges
-from cortex.learning.replies import ModelReply, ProposedMark, convert_item, report_rejection
+from cortex.learning.replies import ModelReply, ProposedAssessment, convert_item, report_rejection
 from cortex.memory.model import Fact, has_unknown_date
 from cortex.memory.state_records import JudgedFact
 
@@ -15,13 +15,13 @@ async def check_tidy_reply(changes: ReplyChanges, reply: ModelReply) -> None:
     for name, items, mark_pair in (("outdated", outdated, _mark_outdated), ("repeats", repeats, _mark_repeat)):
         for number, item in enumerate(items, 1):
             with report_rejection(report.problems, name, number):
-                await mark_pair(changes, convert_item(item, ProposedMark))
+                await mark_pair(changes, convert_item(item, ProposedAssessment))
     # A fact that stands in for a hidden one stays, or briefings would have neither.
-    needed = {mark.other for mark in (changes.known.marks | changes.records.marks).values()}
+    needed = {assessment.other for assessment in (changes.known.assessments | changes.records.assessments).values()}
     for number, label in enumerate(passing, 1):
         with report_rejection(report.problems, "passing", number):
             if (fact := changes.find_fact(label)) and fact.id not in needed:
-                await changes.mark_fact(fact, "passing")
+                await changes.assess_fact(fact, "passing")
     if report.problems:
         return  # A later run judges the remaining facts again.
     revisions = dict(changes.labels.facts.values())
@@ -30,7 +30,7 @@ async def check_tidy_reply(changes: ReplyChanges, reply: ModelReply) -> None:
     report.judged = len(changes.labels.subjects)
 
 
-async def _mark_outdated(changes: ReplyChanges, proposed: ProposedMark) -> None:
+async def _mark_outdated(changes: ReplyChanges, proposed: ProposedAssessment) -> None:
     if (pair := _find_pair(changes, proposed)) is None:
         return
     fact, later = pair
@@ -42,29 +42,29 @@ async def _mark_outdated(changes: ReplyChanges, proposed: ProposedMark) -> None:
         changes.report.notes.append(f"Did not mark {shorten_id(fact.id)} as outdated: it is unknown which is older.")
         return
     if not proposed.keep:
-        await changes.mark_fact(fact, "outdated", later.id)
+        await changes.assess_fact(fact, "outdated", later.id)
         return
     kept = quotes.locate_kept_words(fact.content, proposed.keep)
     if not kept:
         changes.report.notes.append(f"Ignored the proposed wording of {shorten_id(fact.id)}, because it adds words.")
-    await changes.mark_fact(fact, "partly outdated", later.id, kept)
+    await changes.assess_fact(fact, "partly outdated", later.id, kept)
 
 
-async def _mark_repeat(changes: ReplyChanges, proposed: ProposedMark) -> None:
+async def _mark_repeat(changes: ReplyChanges, proposed: ProposedAssessment) -> None:
     if pair := _find_pair(changes, proposed):
-        await changes.mark_fact(pair[0], "repeat", pair[1].id)
+        await changes.assess_fact(pair[0], "repeat", pair[1].id)
 
 
-def _find_pair(changes: ReplyChanges, proposed: ProposedMark) -> tuple[Fact, Fact] | None:
+def _find_pair(changes: ReplyChanges, proposed: ProposedAssessment) -> tuple[Fact, Fact] | None:
     fact = changes.find_fact(proposed.fact)
     other = changes.find_fact(proposed.by)
     if fact is None or other is None:
         return None
-    marks = changes.known.marks | changes.records.marks
+    assessments = changes.known.assessments | changes.records.assessments
     successor: str | None = other.id
     while successor is not None:
         if successor == fact.id:
             raise Invalid("it would hide a fact in favour of itself")
-        mark = marks.pop(successor, None)
-        successor = mark.other if mark else None
+        assessment = assessments.pop(successor, None)
+        successor = assessment.other if assessment else None
     return fact, other

@@ -1,4 +1,4 @@
-"""Undoes a run: erases its facts, removes its marks and repeats, and makes its turns unread."""
+"""Undoes a run: erases its facts, removes its assessments and repeats, and makes its turns unread."""
 
 from contextlib import suppress
 from functools import partial
@@ -17,10 +17,10 @@ from cortex.memory.changes import bulk_erase
 from cortex.memory.learned import records
 from cortex.memory.model import Fact
 from cortex.memory.state_records import (
+    ASSESSMENTS,
     FACT_ORIGINS,
     JUDGED_FACTS,
     LEARN_RUNS,
-    MODEL_MARKS,
     READ_TURNS,
     USER_REPEATS,
     FactOrigin,
@@ -64,7 +64,7 @@ class RunUndone(Command[UndoneRun], frozen=True, kw_only=True, tag="run_undone")
             if kept_id := fact.id if fact else histories.find_shared_id(tx, fact_id):
                 kept.append(kept_id)
         bulk_erase.erase_facts(tx, log, erased)
-        marks = len(records.list_run_records(tx, MODEL_MARKS, run_id))
+        marks = len(records.list_run_records(tx, ASSESSMENTS, run_id))
         records.revert_run(tx, self.run)
         return UndoneRun(run=run_id, erased=erased, kept=kept, marks=marks)
 

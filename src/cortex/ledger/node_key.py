@@ -21,10 +21,10 @@ _VOTES_ORIGIN = "cortex/votes/"
 
 @dataclass(frozen=True, slots=True)
 class SeedFile:
-    """A file that holds a key's seed. The file starts with the word `mark`. `what` and the hints appear in errors."""
+    """A file that holds a key's seed. The file starts with the word `prefix`. `what` and the hints appear in errors."""
 
     path: Path
-    mark: str
+    prefix: str
     what: str
     damaged_hint: str
     unwritable_hint: str
@@ -51,15 +51,15 @@ class SeedFile:
             raise Unavailable(f"cannot write {self.path}: {error.strerror}", self.unwritable_hint) from None
 
     def _encode(self, seed: bytes) -> bytes:
-        return f"{self.mark} {base64.b64encode(seed).decode()}\n".encode()
+        return f"{self.prefix} {base64.b64encode(seed).decode()}\n".encode()
 
     def _load(self) -> bytes:
         text = read_start(self.path, SEED_FILE_BYTES_MAX).decode("ascii", "replace").strip()
         try:
-            seed = base64.b64decode(text.removeprefix(f"{self.mark} "), validate=True)
+            seed = base64.b64decode(text.removeprefix(f"{self.prefix} "), validate=True)
         except ValueError:
             seed = b""
-        if not text.startswith(f"{self.mark} ") or len(seed) != SEED_BYTES:
+        if not text.startswith(f"{self.prefix} ") or len(seed) != SEED_BYTES:
             raise Unavailable(f"{self.path} is not a valid {self.what}", self.damaged_hint)
         return seed
 

@@ -48,7 +48,7 @@ class VerifiedLog(Struct, frozen=True, kw_only=True):
             raise ValueError(f"invalid range: {len(self.range)} characters for {self.size} entries")
 
 
-class ReceiptsMark(Struct, frozen=True, kw_only=True):
+class ReceiptsPosition(Struct, frozen=True, kw_only=True):
     """The offset up to which a local receipt file was compared.
 
     `digest` covers the bytes at the start of the file and just before the offset.
@@ -69,7 +69,7 @@ class VerifiedVotesLog(VerifiedLog, frozen=True, kw_only=True):
     # The number of entries whose signatures were checked too. Compare `text_size`.
     signed_size: _Size = 0
     # How far each local receipt file has been compared. A file that is not listed is compared from its start.
-    receipts: list[ReceiptsMark] = []
+    receipts: list[ReceiptsPosition] = []
 
 
 class VerifiedState(Struct, frozen=True, kw_only=True):

@@ -69,9 +69,9 @@ class ActivityRecorder:
         client = identify_client(caller.actor, handshake_name)
         has_key = caller.grant.key is not None
         # A caller with an API key may be on another machine.
-        self._record.mark("used", caller.actor if has_key else client)
+        self._record.set_flag("used", caller.actor if has_key else client)
         if not self._connection.keeps:
-            self._record.mark("remote", caller.actor)
+            self._record.set_flag("remote", caller.actor)
             return
         if not (has_key or keeping.is_recording(self._record, client, caller.project)):
             return

@@ -15,9 +15,9 @@ from cortex.ledger.mark_entries import HELD_BACK
 from cortex.memory import (
     captured,
     change_order,
+    file_parts,
     forgotten_lines,
     histories,
-    import_marks,
     kept_sessions,
     lookup,
     projects,
@@ -42,7 +42,7 @@ _ERASED = (
 _RETIRED = (
     f"SELECT {lookup.COLUMNS} {lookup.FROM} WHERE {_IN_PROJECTS} AND r.retired_at > :since"
     f" AND NOT {kept_sessions.IS_SAVED_SESSION}"
-    f" AND NOT ifnull(({import_marks.build_is_import_sql('r.retired_log', 'r.retired_idx')}), 0)"
+    f" AND NOT ifnull(({file_parts.build_is_import_sql('r.retired_log', 'r.retired_idx')}), 0)"
 )
 _RESOLVED = (
     f"SELECT {lookup.COLUMNS} {lookup.FROM} WHERE +{_IN_PROJECTS} AND r.retired_at IS NULL AND r.fact_id IN"
@@ -53,7 +53,7 @@ _RESOLVED_AT = (
 )
 _WAS_IMPORTED_HERE = (
     "SELECT 1 FROM transactions AS s JOIN ledger_log AS l ON l.id = s.log WHERE s.subject = ? AND s.kind = 'fact'"
-    f" AND l.active AND ({import_marks.build_is_import_sql('s.log', 's.idx')})"
+    f" AND l.active AND ({file_parts.build_is_import_sql('s.log', 's.idx')})"
 )
 
 
@@ -127,16 +127,16 @@ def _apply_carried(tx: Tx, recorded: list[Dismissal]) -> Iterator[Dismissal]:
 
 def _list_forgotten(tx: Tx, bindings: dict[str, str]) -> Iterator[Dismissal]:
     rows: list[Any] = tx.execute(_ERASED, bindings).fetchall()
-    marked = {fact_id for (fact_id,) in tx.execute("SELECT DISTINCT fact_id FROM forgotten_part")}
+    hashed = {fact_id for (fact_id,) in tx.execute("SELECT DISTINCT fact_id FROM forgotten_part")}
     for fact_id, project, erased_at in rows:
         if histories.find_shared_id(tx, fact_id) or was_marked(tx, HELD_BACK, fact_id):
             continue
-        if fact_id in marked or not _would_leave_marks(tx, fact_id):
+        if fact_id in hashed or not _would_leave_hashes(tx, fact_id):
             yield Dismissal(id=fact_id, project=project, at=erased_at)
 
 
-def _would_leave_marks(tx: Tx, fact_id: str) -> bool:
-    """Check whether a fact was captured, learned or imported here. Only `forget` leaves marks when it erases those."""
+def _would_leave_hashes(tx: Tx, fact_id: str) -> bool:
+    """Check whether a fact was captured, learned or imported here. Only `forget` leaves hashes when it erases those."""
     has_derived_id = fact_id.split("-")[2].startswith("8")
     if has_derived_id and not change_order.is_merged(tx):
         return True

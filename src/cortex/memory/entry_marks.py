@@ -4,7 +4,7 @@ from typing import TYPE_CHECKING, Any
 
 from cortex.db.connect import Tx
 from cortex.ledger.mark_entries import ENTRY_GONE, OVERRULES_KEY, RESTATED, is_of_kind_sql
-from cortex.memory import import_marks, lookup, marks
+from cortex.memory import file_parts, lookup, marks
 
 if TYPE_CHECKING:
     from cortex.ledger.chain import LogAppender
@@ -29,7 +29,7 @@ def set_mark(tx: Tx, log: "LogAppender", mark: str, fact_id: str, project: str, 
 
 def hash_document(name: str) -> int:
     """Return the value of the mark ENTRY_GONE for an entry that is now in this document. It is never 0 or 1."""
-    return int(import_marks.hash_text(name), 16) | 2
+    return int(file_parts.hash_text(name), 16) | 2
 
 
 def read_arrivals(tx: Tx) -> dict[str, int]:
@@ -44,8 +44,8 @@ def read_arrivals(tx: Tx) -> dict[str, int]:
 
 def note_restated(tx: Tx, log: "LogAppender", fact: "Fact") -> None:
     """Record that a caller stored a duplicate of this fact. If it is from a file, it no longer ends with its entry."""
-    is_section = import_marks.FilePart(fact.content, fact.key, fact.source, None, None, None).is_section
-    if is_section or not {import_marks.META_KEY, "cortex.team", "memory_note"}.isdisjoint(fact.meta or ()):
+    is_section = file_parts.FilePart(fact.content, fact.key, fact.source, None, None, None).is_section
+    if is_section or not {file_parts.META_KEY, "cortex.team", "memory_note"}.isdisjoint(fact.meta or ()):
         set_mark(tx, log, RESTATED, fact.id, fact.project)
 
 

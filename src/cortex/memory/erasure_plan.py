@@ -9,9 +9,9 @@ from collections.abc import Collection, Iterable, Sequence
 from typing import Any, NamedTuple
 
 from cortex.db.connect import Tx
-from cortex.memory import histories, import_marks, lookup, moves, projects, slots, text_lines, versions
+from cortex.memory import file_parts, histories, lookup, moves, projects, slots, text_lines, versions
+from cortex.memory.file_parts import FilePart
 from cortex.memory.forgotten_lines import list_phrases
-from cortex.memory.import_marks import FilePart
 from cortex.memory.learned.messages import list_learned_ids
 from cortex.memory.project_access import ProjectAccess
 from cortex.memory.state_records import FACT_ORIGINS
@@ -22,7 +22,7 @@ from cortex.retrieval.index import full_text
 # With more phrases than this, one pass over all facts is faster than the full-text index.
 _SEARCHED_PHRASES_MAX = 200
 _REVISIONS = (
-    f"SELECT p.name, r.rev, r.valid_from, r.recorded_at, r.retired_at, {import_marks.COLUMNS} {lookup.FROM}"
+    f"SELECT p.name, r.rev, r.valid_from, r.recorded_at, r.retired_at, {file_parts.COLUMNS} {lookup.FROM}"
     " WHERE r.fact_id = ? ORDER BY r.number"
 )
 
@@ -70,7 +70,7 @@ class ForgottenText:
         if len(phrases) <= _SEARCHED_PHRASES_MAX and all(map(str.isascii, phrases)):
             condition += " AND r.id IN (SELECT rowid FROM revision_fts WHERE revision_fts MATCH :query)"
             bindings["query"] = full_text.match_phrases(phrases, project_ids, full_text.FACTS)
-        rows: Any = tx.execute(f"SELECT r.fact_id, {import_marks.COLUMNS} {lookup.FROM} WHERE {condition}", bindings)
+        rows: Any = tx.execute(f"SELECT r.fact_id, {file_parts.COLUMNS} {lookup.FROM} WHERE {condition}", bindings)
         holders = {row[0] for row in rows if row[0] not in excluded and self._occurs_in_part(FilePart(*row[1:]))}
         # The index lacks the quotes of learned facts.
         for fact_id in FACT_ORIGINS.read_all(tx):

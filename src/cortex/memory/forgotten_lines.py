@@ -1,6 +1,6 @@
 """Keeps forgotten lines out of later imports, although the file still has them.
 
-Forgetting an imported fact leaves keyed hashes (`import_marks.py`) of its lines and of its place in the file. Whether a
+Forgetting an imported fact leaves keyed hashes (`file_parts.py`) of its lines and of its place in the file. Whether a
 line is held back depends on where it turns up:
 
 - In the same entry of the same file: always.
@@ -10,7 +10,7 @@ line is held back depends on where it turns up:
 
 Headings are not lines. These rules keep boilerplate and common cell values in the entries that were not forgotten.
 
-Sharing a private fact erases it too, and leaves the same marks. If a person dismisses the shared fact, they keep its
+Sharing a private fact erases it too, and leaves the same hashes. If a person dismisses the shared fact, they keep its
 lines out of the private database.
 """
 
@@ -27,9 +27,9 @@ from cortex.db.connect import Tx, query_value
 from cortex.ledger.mark_entries import HELD_BACK
 from cortex.memory import (
     captured,
+    file_parts,
     forgotten_quotes,
     histories,
-    import_marks,
     lookup,
     projects,
     record_values,
@@ -37,7 +37,7 @@ from cortex.memory import (
     team,
     text_lines,
 )
-from cortex.memory.import_marks import FilePart, hash_words
+from cortex.memory.file_parts import FilePart, hash_words
 from cortex.memory.learned.messages import LEARNED_FROM
 from cortex.memory.marks import was_marked
 from cortex.memory.model import Fact, RevisionContent
@@ -51,17 +51,17 @@ if TYPE_CHECKING:
 # A phrase of this length is held back even inside a longer sentence of another document.
 _QUOTE_WORDS_MIN = 6
 _RARE_VALUE_MAX = 20
-# A client's mark for a private fact whose shared fact was dismissed on the server.
+# A client's flag for a private fact whose shared fact was dismissed on the server.
 _DISMISSED = b"dismissed"
 # `meta` keys that say where an entry is, rather than what it states.
 _POSITION_KEYS = ("path", "imported")
-DELETE_MARK = "DELETE FROM forgotten_part WHERE mark = ? AND fact_id = ?"
+DELETE_HASH = "DELETE FROM forgotten_part WHERE mark = ? AND fact_id = ?"
 _INSERT = "INSERT OR IGNORE INTO forgotten_part VALUES (?, ?)"
-_REVISIONS = f"SELECT r.log, r.idx, {import_marks.COLUMNS} FROM revision AS r WHERE r.fact_id = ? ORDER BY r.number"
+_REVISIONS = f"SELECT r.log, r.idx, {file_parts.COLUMNS} FROM revision AS r WHERE r.fact_id = ? ORDER BY r.number"
 _BY_PHRASE = "revision_fts CROSS JOIN revision AS r ON r.id = revision_fts.rowid WHERE revision_fts MATCH :wanted"
 # The full-text index splits and folds other scripts differently.
 _NOT_ASCII = "revision AS r WHERE r.project_id = :wanted AND octet_length(r.content) > length(r.content)"
-# A fact that a restore dropped has no project, so its marks apply to every project.
+# A fact that a restore dropped has no project, so its hashes apply to every project.
 _OWNER = (
     "SELECT (SELECT p.name FROM fact AS f JOIN project AS p ON p.id = f.project_id"
     " WHERE f.id = ?1 AND f.erased_at IS NOT NULL),"
@@ -69,16 +69,16 @@ _OWNER = (
 )
 
 
-def mark_forgotten(tx: Tx, key: "NodeKey", fact_ids: Iterable[str]) -> None:
-    """Store marks for facts that are about to be erased, except those that were clearly not imported."""
-    secret = import_marks.derive_secret(key)
+def hash_forgotten(tx: Tx, key: "NodeKey", fact_ids: Iterable[str]) -> None:
+    """Store hashes for facts that are about to be erased, except those that were clearly not imported."""
+    secret = file_parts.derive_secret(key)
     if secret is None:
         return
     for fact_id in fact_ids:
         rows: list[Any] = tx.execute(_REVISIONS, (fact_id,)).fetchall()
         parts = [FilePart(*row[2:]) for row in rows]
         if parts and was_marked(tx, HELD_BACK, fact_id):
-            _mark_held_back(tx, secret, fact_id, parts)
+            _hash_held_back(tx, secret, fact_id, parts)
             continue
         may_return = any(part.list_files() or LEARNED_FROM in (part.meta or "") for part in parts)
         if parts and not may_return and is_user_project(lookup.get_current(tx, fact_id).project):
@@ -88,16 +88,16 @@ def mark_forgotten(tx: Tx, key: "NodeKey", fact_ids: Iterable[str]) -> None:
             texts = {team.normalize_text(part.content) for part in parts}
             entries = [None, *map(team.name_entry, team.list_file_ids(tx, fact_id))]
             parts += [FilePart(text, entry, None, None, None, None) for text in texts for entry in entries]
-        has_origin = any(part.source or part.thread or import_marks.list_files(part.meta) for part in parts)
-        if parts and (is_team_fact or has_origin or import_marks.is_bulk_entry(tx, *rows[0][:2])):
-            store_marks(tx, secret, fact_id, parts)
+        has_origin = any(part.source or part.thread or file_parts.list_files(part.meta) for part in parts)
+        if parts and (is_team_fact or has_origin or file_parts.is_bulk_entry(tx, *rows[0][:2])):
+            store_hashes(tx, secret, fact_id, parts)
 
 
-def mark_shared_entries(tx: Tx, key: "NodeKey", entries: Iterable[tuple[str, RevisionContent]]) -> None:
+def hash_shared_entries(tx: Tx, key: "NodeKey", entries: Iterable[tuple[str, RevisionContent]]) -> None:
     """Record where the entries of shared private facts are now. A moved entry has no fact that says so."""
-    if secret := import_marks.derive_secret(key):
+    if secret := file_parts.derive_secret(key):
         for private_id, new in entries:
-            store_marks(tx, secret, private_id, [FilePart.from_revision(new)])
+            store_hashes(tx, secret, private_id, [FilePart.from_revision(new)])
 
 
 def is_dismissed(fact: Fact, now: str) -> bool:
@@ -106,31 +106,31 @@ def is_dismissed(fact: Fact, now: str) -> bool:
     return has_ended or fact.retired_at is not None
 
 
-def mark_dismissed_shares(tx: Tx, dismissed: dict[str, bool]) -> None:
+def record_dismissed_shares(tx: Tx, dismissed: dict[str, bool]) -> None:
     """Record in a client's private database which of these shared facts are dismissed."""
     for shared_id, is_set in dismissed.items():
         rows = [(_DISMISSED, private_id) for private_id in histories.list_private_ids(tx, shared_id)]
-        tx.executemany(_INSERT if is_set else DELETE_MARK, rows)
+        tx.executemany(_INSERT if is_set else DELETE_HASH, rows)
 
 
-def _mark_held_back(tx: Tx, secret: bytes, fact_id: str, parts: list[FilePart]) -> None:
-    """Mark only the lines that the hub left out when it stored the rest of a fact under a new id."""
+def _hash_held_back(tx: Tx, secret: bytes, fact_id: str, parts: list[FilePart]) -> None:
+    """Hash only the lines that the hub left out when it stored the rest of a fact under a new id."""
     if lookup.get_current(tx, fact_id).valid_until is not None:  # an ended fact has no copy to compare it with
         return
-    store_marks(tx, secret, fact_id, parts)
+    store_hashes(tx, secret, fact_id, parts)
     rows: list[Any] = [row for one in histories.list_later(tx, fact_id) for row in tx.execute(_REVISIONS, (one,))]
     if not rows:
         return
     kept = [hash_words(secret, b"line", words) for row in rows for words in list_phrases(FilePart(*row[2:]))]
     for part in parts:
-        kept += import_marks.compute_marks(secret, part)
+        kept += file_parts.compute_hashes(secret, part)
         kept.append(_hash_cells(secret, record_values.collect_values(part.content)))
-    tx.executemany(DELETE_MARK, [(mark, fact_id) for mark in kept])
+    tx.executemany(DELETE_HASH, [(keyed_hash, fact_id) for keyed_hash in kept])
 
 
-def store_marks(tx: Tx, secret: bytes, fact_id: str, parts: Iterable[FilePart]) -> None:
-    marks = {mark for part in set(parts) for mark in _compute_marks(secret, part)}
-    tx.executemany(_INSERT, [(mark, fact_id) for mark in marks])
+def store_hashes(tx: Tx, secret: bytes, fact_id: str, parts: Iterable[FilePart]) -> None:
+    hashes = {keyed_hash for part in set(parts) for keyed_hash in _compute_hashes(secret, part)}
+    tx.executemany(_INSERT, [(keyed_hash, fact_id) for keyed_hash in hashes])
 
 
 def list_phrases(part: FilePart) -> list[Words]:
@@ -138,22 +138,22 @@ def list_phrases(part: FilePart) -> list[Words]:
     return text_lines.list_phrases(part.split_label()[1], is_record=part.is_record)
 
 
-def find_marked(tx: Tx, secret: bytes, text: str, quote: str) -> set[str]:
+def find_by_hash(tx: Tx, secret: bytes, text: str, quote: str) -> set[str]:
     """Return the erased facts that had this text or quote as a line, or that were learned from this quote."""
     phrases = [text_lines.split_words(text), *filter(text_lines.is_distinctive, text_lines.list_phrases(text))]
-    marks = [(hash_words(secret, b"line", words),) for words in phrases]
+    hashes = [(hash_words(secret, b"line", words),) for words in phrases]
     if text_lines.is_distinctive(words := text_lines.split_words(quote)):
-        marks += [(hash_words(secret, b"line", words),), (forgotten_quotes.hash_quote(secret, quote),)]
-    return {str(fact_id) for (fact_id,) in tx.executemany("SELECT fact_id FROM forgotten_part WHERE mark = ?", marks)}
+        hashes += [(hash_words(secret, b"line", words),), (forgotten_quotes.hash_quote(secret, quote),)]
+    return {str(fact_id) for (fact_id,) in tx.executemany("SELECT fact_id FROM forgotten_part WHERE mark = ?", hashes)}
 
 
-def _compute_marks(secret: bytes, part: FilePart) -> Iterator[bytes]:
-    yield from import_marks.compute_marks(secret, part)
+def _compute_hashes(secret: bytes, part: FilePart) -> Iterator[bytes]:
+    yield from file_parts.compute_hashes(secret, part)
     yield from (hash_words(secret, b"entry", [name]) for name in _name_entry(part))
-    if not import_marks.is_record_key(part.key, part.meta):  # a record with another id is another record
+    if not file_parts.is_record_key(part.key, part.meta):  # a record with another id is another record
         yield from (hash_words(secret, b"nearby", [name]) for name in _name_surroundings(part))
     if quote := part.read_quote():
-        yield from forgotten_quotes.compute_marks(secret, quote)
+        yield from forgotten_quotes.compute_hashes(secret, quote)
     phrases = list_phrases(part)
     for words in phrases:
         yield hash_words(secret, b"line", words)
@@ -183,20 +183,20 @@ def _name_surroundings(part: FilePart) -> list[str]:
         return [file, f"#{headings}"] if headings else [file]
     if part.is_record:  # The rows of a table share values, so only a row with the same title counts.
         return [source + "#" + re.split(r": | \(", part.content, maxsplit=1)[0]]
-    return import_marks.list_files(part.meta) if part.thread is None else []
+    return file_parts.list_files(part.meta) if part.thread is None else []
 
 
 class _Match(NamedTuple):
     """A forgotten phrase in a new text, with the lines that it touches. `is_whole` means that it fills them."""
 
     words: Words
-    mark: bytes
+    keyed_hash: bytes
     lines: list[Line]
     is_whole: bool
 
 
 class ForgottenLines:
-    """A snapshot of the marks in a database and in its shared or private counterpart. It is false if there are none.
+    """A snapshot of the hashes in a database and in its shared or private counterpart. It is false if there are none.
 
     `arrived` has the ids of facts that are checked although they are already stored.
     """
@@ -209,7 +209,7 @@ class ForgottenLines:
         self._projects: dict[str, set[str] | None] = {}
         self._shared: dict[str, set[str]] = {}
         self._dismissed: set[str] = set()
-        # Unsaved marks that `_learn_lines` added, each with its fact and the mark of the whole entry.
+        # Unsaved hashes that `_learn_lines` added, each with its fact and the hash of the whole entry.
         self.learned: list[tuple[bytes, str, bytes]] = []
         self._by_project: dict[tuple[bytes, str], set[str]] = {}
         self._holders: dict[tuple[Words, str], set[str]] = {}
@@ -219,10 +219,10 @@ class ForgottenLines:
         return bool(self._facts)
 
     def read(self, tx: Tx, other: Tx | None) -> None:
-        """Add the marks of the database `tx`. Its counterpart `other` knows about later renames and erasures."""
+        """Add the hashes of the database `tx`. Its counterpart `other` knows about later renames and erasures."""
         rows: list[Any] = tx.execute("SELECT mark, fact_id FROM forgotten_part").fetchall()
-        for mark, fact_id in rows:
-            self._facts[mark].add(fact_id)
+        for keyed_hash, fact_id in rows:
+            self._facts[keyed_hash].add(fact_id)
         names: dict[str, set[str]] = {}
         for fact_id in {fact_id for _, fact_id in rows}:
             owner: Any = tx.execute(_OWNER, (fact_id,)).fetchone()
@@ -244,7 +244,7 @@ class ForgottenLines:
             if shared and shared_id and (ids := histories.list_versions(shared, shared_id)):
                 rows: list[Any] = shared.execute(_REVISIONS, (ids[-1],)).fetchall()
                 last = lookup.get_current(shared, ids[-1])
-                has_lapsed = last.retired_at is None and import_marks.is_import_entry(shared, *rows[-1][:2])
+                has_lapsed = last.retired_at is None and file_parts.is_import_entry(shared, *rows[-1][:2])
                 is_held = is_dismissed(last, self._now) and not has_lapsed
             else:
                 is_held = fact_id in self._facts.get(_DISMISSED, ())
@@ -257,9 +257,11 @@ class ForgottenLines:
         return bool(self._dismissed) and self.list_owners(new) <= self._dismissed
 
     def drop_foreign(self) -> None:
-        """Ignore the marks of facts that these databases never had. On a client, those are the server's."""
+        """Ignore the hashes of facts that these databases never had. On a client, those are the server's."""
         self._projects = {fact_id: names for fact_id, names in self._projects.items() if names is not None}
-        self._facts = {mark: ids for mark, ids in self._facts.items() if not self._projects.keys().isdisjoint(ids)}
+        self._facts = {
+            keyed_hash: ids for keyed_hash, ids in self._facts.items() if not self._projects.keys().isdisjoint(ids)
+        }
 
     def remove_from(self, tx: Tx, new: RevisionContent, earlier: str = "") -> RevisionContent | None:
         """Return an entry without its forgotten lines: `new` itself if it has none, and None if nothing else remains.
@@ -270,8 +272,8 @@ class ForgottenLines:
         if not self._projects:
             return new
         part = FilePart.from_revision(new)
-        whole = import_marks.compute_marks(self._secret, part)
-        if any(self._find(mark, new.project) for mark in whole):
+        whole = file_parts.compute_hashes(self._secret, part)
+        if any(self._find(keyed_hash, new.project) for keyed_hash in whole):
             self._learn_lines(part, whole[0], new.project)
             return None
         label, body = part.split_label()
@@ -298,22 +300,22 @@ class ForgottenLines:
         return structs.replace(new, content=label + rest, tags=msgspec.json.encode(tags).decode(), meta=meta)
 
     def _learn_lines(self, part: FilePart, whole: bytes, project: str) -> None:
-        """Mark the lines of an entry of which an earlier Cortex version marked only the whole text."""
+        """Hash the lines of an entry of which an earlier Cortex version hashed only the whole text."""
         owners = self._find(whole, project)
         for name in _name_entry(part):
             owners = owners - self._find(hash_words(self._secret, b"entry", [name]), project)
         for words in list_phrases(part) if owners else ():
             owners = owners - self._find(hash_words(self._secret, b"line", words), project)
         for fact_id in owners:
-            for mark in _compute_marks(self._secret, part):
-                self._facts.setdefault(mark, set()).add(fact_id)
-                self._find(mark, project).add(fact_id)
-                self.learned.append((mark, fact_id, whole))
+            for keyed_hash in _compute_hashes(self._secret, part):
+                self._facts.setdefault(keyed_hash, set()).add(fact_id)
+                self._find(keyed_hash, project).add(fact_id)
+                self.learned.append((keyed_hash, fact_id, whole))
 
     def has_text(self, new: RevisionContent) -> bool:
         """Check whether a fact with exactly this entry's text was forgotten."""
-        marks = import_marks.compute_marks(self._secret, FilePart.from_revision(new))
-        return any(self._find(mark, new.project) for mark in marks)
+        hashes = file_parts.compute_hashes(self._secret, FilePart.from_revision(new))
+        return any(self._find(keyed_hash, new.project) for keyed_hash in hashes)
 
     def has_entry(self, name: str, project: str) -> bool:
         """Check whether a fact of this entry was forgotten."""
@@ -328,47 +330,47 @@ class ForgottenLines:
         if not self._shared:
             return None
         part = FilePart.from_revision(new)
-        same_text = import_marks.compute_marks(self._secret, part)
-        for mark in (*same_text, *(hash_words(self._secret, b"entry", [name]) for name in _name_entry(part))):
-            if ids := [one for one in self._facts.get(mark, ()) if new.project in self._shared.get(one, ())]:
-                return max(ids), mark in same_text
+        same_text = file_parts.compute_hashes(self._secret, part)
+        for keyed_hash in (*same_text, *(hash_words(self._secret, b"entry", [name]) for name in _name_entry(part))):
+            if ids := [one for one in self._facts.get(keyed_hash, ()) if new.project in self._shared.get(one, ())]:
+                return max(ids), keyed_hash in same_text
         return None
 
     def list_owners(self, new: RevisionContent) -> set[str]:
         """Return the forgotten facts that could hold back any of an entry."""
-        return {fact_id for mark in self._list_marks(new) for fact_id in self._find(mark, new.project)}
+        return {fact_id for keyed_hash in self._list_hashes(new) for fact_id in self._find(keyed_hash, new.project)}
 
-    def _list_marks(self, new: RevisionContent) -> list[bytes]:
+    def _list_hashes(self, new: RevisionContent) -> list[bytes]:
         part = FilePart.from_revision(new)
         matches = self._match(part.split_label()[1], new.project, is_record=part.is_record)
-        marks = [*import_marks.compute_marks(self._secret, part), *(match.mark for match in matches)]
-        return marks + (self._find_cells(part.content, new.project) if part.is_record else [])
+        hashes = [*file_parts.compute_hashes(self._secret, part), *(match.keyed_hash for match in matches)]
+        return hashes + (self._find_cells(part.content, new.project) if part.is_record else [])
 
     def list_rows(self, new: RevisionContent) -> list[tuple[bytes, str]]:
         """Return the rows of `forgotten_part` that could hold back any of an entry."""
-        marks = self._list_marks(new)
-        rows = [(mark, fact_id) for mark in marks for fact_id in self._find(mark, new.project)]
+        hashes = self._list_hashes(new)
+        rows = [(keyed_hash, fact_id) for keyed_hash in hashes for fact_id in self._find(keyed_hash, new.project)]
         # The caller deletes these rows, so each is returned only once.
-        self._by_project.update({(mark, new.project): set() for mark in marks})
+        self._by_project.update({(keyed_hash, new.project): set() for keyed_hash in hashes})
         return rows
 
-    def _find(self, mark: bytes, project: str) -> set[str]:
-        """Return the project's forgotten facts that have this mark."""
-        if mark not in self._facts:
+    def _find(self, keyed_hash: bytes, project: str) -> set[str]:
+        """Return the project's forgotten facts that have this hash."""
+        if keyed_hash not in self._facts:
             return set()
-        if (mark, project) not in self._by_project:
-            forgotten = (one for one in self._facts[mark] if one in self._projects)
-            self._by_project[mark, project] = {
+        if (keyed_hash, project) not in self._by_project:
+            forgotten = (one for one in self._facts[keyed_hash] if one in self._projects)
+            self._by_project[keyed_hash, project] = {
                 one for one in forgotten if project in (self._projects[one] or [project])
             }
-        return self._by_project[mark, project]
+        return self._by_project[keyed_hash, project]
 
     def _match(self, text: str, project: str, *, is_record: bool) -> Iterator[_Match]:
         for sentence in text_lines.split_sentences(text, is_record=is_record):
             for line in sentence:
                 for words in {line.words, line.value, *line.cells, sum(line.cells[:2], ())} - {()}:
-                    if self._find(mark := hash_words(self._secret, b"line", words), project):
-                        yield _Match(words, mark, [line], is_whole=True)
+                    if self._find(keyed_hash := hash_words(self._secret, b"line", words), project):
+                        yield _Match(words, keyed_hash, [line], is_whole=True)
             yield from self._match_inside(sentence, project)
 
     def _match_inside(self, sentence: list[Line], project: str) -> Iterator[_Match]:
@@ -381,22 +383,24 @@ class ForgottenLines:
             for end in range(start + PHRASE_WORDS_MIN, min(start + PHRASE_WORDS_MAX, len(words)) + 1):
                 if len(sentence) == 1 and end - start == len(words):  # `_match` has found the whole line
                     continue
-                if self._find(mark := hash_words(self._secret, b"line", words[start:end]), project):
+                if self._find(keyed_hash := hash_words(self._secret, b"line", words[start:end]), project):
                     lines = sentence[numbers[start] : numbers[end - 1] + 1]
-                    yield _Match(words[start:end], mark, lines, sum(len(one.words) for one in lines) == end - start)
+                    yield _Match(
+                        words[start:end], keyed_hash, lines, sum(len(one.words) for one in lines) == end - start
+                    )
 
     def _find_cells(self, record: str, project: str) -> list[bytes]:
-        """Return the marks of the forgotten records whose values are all in this one, whatever its columns are."""
+        """Return the hashes of the forgotten records whose values are all in this one, whatever its columns are."""
         cells = record_values.collect_cells(record)
         owners = {words: self._find(hash_words(self._secret, b"value", words), project) for words in cells}
         # A value that many rows share, such as a status, would make this quadratic.
         rarest = sorted(filter(None, owners.values()), key=len)
         candidates = set().union(*rarest[:1], *(ids for ids in rarest if len(ids) <= _RARE_VALUE_MAX))
         found = {frozenset(words for words, ids in owners.items() if fact_id in ids) for fact_id in candidates}
-        return [mark for values in found if self._find(mark := _hash_cells(self._secret, values), project)]
+        return [keyed_hash for values in found if self._find(keyed_hash := _hash_cells(self._secret, values), project)]
 
     def _is_held(self, tx: Tx, match: _Match, part: FilePart, project: str) -> bool:
-        owners = self._find(match.mark, project)
+        owners = self._find(match.keyed_hash, project)
 
         def is_at(kind: bytes, names: list[str]) -> bool:
             return any(

@@ -10,11 +10,11 @@ from typing import Any
 
 from cortex.base.sentences import split_sentences
 from cortex.db.connect import Tx
-from cortex.memory.import_marks import hash_words
+from cortex.memory.file_parts import hash_words
 from cortex.memory.kept_sessions import FORGOTTEN
 from cortex.memory.text_lines import PHRASE_WORDS_MAX, PHRASE_WORDS_MIN, Words, count_words, split_words
 
-# These marks are flags: the fact had a quote, and no `forget` has removed the copies of that quote yet.
+# These values are flags: the fact had a quote, and no `forget` has removed the copies of that quote yet.
 HAS_QUOTE = b"quoted"
 HAS_COPIES = b"quoted elsewhere"
 # A truncated copy is recognized if it has this many words.
@@ -28,7 +28,7 @@ _FLAGGED = (
 )
 
 
-def compute_marks(secret: bytes, quote: str) -> Iterator[bytes]:
+def compute_hashes(secret: bytes, quote: str) -> Iterator[bytes]:
     yield from (HAS_QUOTE, HAS_COPIES)
     sentences = [one for one in map(_read_words, split_sentences(quote)) if count_words(one) >= _SENTENCE_WORDS_MIN]
     for words in (_read_words(quote), *sentences):
@@ -45,14 +45,14 @@ def list_flagged(tx: Tx, flag: bytes) -> dict[str, str]:
 
 
 def hash_quote(secret: bytes, quote: str) -> bytes:
-    """Return the mark that a fact with this quote leaves."""
+    """Return the hash that a fact with this quote leaves."""
     return hash_words(secret, b"quote", _read_words(quote)[:PHRASE_WORDS_MAX])
 
 
 def ends_in_opening(truncated: str, quote: str) -> bool:
     """Check whether a text ends in the first few words of a quote, or of one of its sentences.
 
-    This needs the quote's text. Marks for such openings would let the quote be guessed one word at a time.
+    This needs the quote's text. Hashes for such openings would let the quote be guessed one word at a time.
     """
     words = _read_words(truncated)
     parts = map(_read_words, (quote, *split_sentences(quote)))
@@ -64,7 +64,7 @@ class ForgottenQuotes:
 
     def __init__(self, tx: Tx, secret: bytes, fact_ids: Collection[str]) -> None:
         rows = tx.execute("SELECT mark, fact_id FROM forgotten_part")
-        self._marks = {mark for mark, fact_id in rows if fact_id in fact_ids}
+        self._hashes = {keyed_hash for keyed_hash, fact_id in rows if fact_id in fact_ids}
         self._secret = secret
         # The revisions of an episode repeat most of its lines.
         self._cleaned: dict[str, str] = {}
@@ -85,7 +85,7 @@ class ForgottenQuotes:
         """Check for a quote that is too short to remove, because unrelated texts have the same words."""
         words = _read_words(text)
         phrases = {words[start : start + count] for start in range(len(words)) for count in range(1, PHRASE_WORDS_MIN)}
-        return any(hash_words(self._secret, b"quote", phrase) in self._marks for phrase in phrases)
+        return any(hash_words(self._secret, b"quote", phrase) in self._hashes for phrase in phrases)
 
     def _clean_line(self, line: str) -> str:
         located = [(word, token) for token in _TOKEN.finditer(line) for word in split_words(token[0])]
@@ -105,11 +105,11 @@ class ForgottenQuotes:
         """Return the end of the quote that begins at `start`. `cuts` are the ends of truncated text."""
         ends = range(start + PHRASE_WORDS_MIN, min(start + PHRASE_WORDS_MAX, len(words)) + 1)
         opening = words[start : start + _OPENING_WORDS]
-        has_opening = hash_words(self._secret, b"quote opening", opening) in self._marks
+        has_opening = hash_words(self._secret, b"quote opening", opening) in self._hashes
         if not has_opening:
             ends = ends[: _OPENING_WORDS - PHRASE_WORDS_MIN]
         for end in reversed(ends):
-            if hash_words(self._secret, b"quote", words[start:end]) in self._marks:
+            if hash_words(self._secret, b"quote", words[start:end]) in self._hashes:
                 return end
         return min(cuts.intersection(ends), default=None) if has_opening else None
 

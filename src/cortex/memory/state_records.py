@@ -361,7 +361,7 @@ UNDONE_SHARE_HASHES = KeyedRecords(
 
 # The records of `cortex learn`
 
-MarkKind = Literal["passing", "outdated", "partly outdated", "repeat"]
+AssessmentKind = Literal["passing", "outdated", "partly outdated", "repeat"]
 
 
 class LearnRecord(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -398,14 +398,14 @@ class JudgedFact(LearnRecord, frozen=True, kw_only=True):
     recorded_at: str
 
 
-class ModelMark(LearnRecord, frozen=True, kw_only=True):
-    """A model's judgement of the revision with this `recorded_at`.
+class Assessment(LearnRecord, frozen=True, kw_only=True):
+    """A model's assessment of the revision with this `recorded_at`.
 
     `other` is the later fact, or the one that this fact repeats. For a partly outdated fact, `kept` has the character
     ranges of its text that are still true.
     """
 
-    kind: MarkKind
+    kind: AssessmentKind
     recorded_at: str
     other: str | None = None
     kept: tuple[tuple[int, int], ...] = ()
@@ -473,12 +473,12 @@ USER_REPEATS = KeyedRecords(
 JUDGED_FACTS = KeyedRecords(
     "learn judged", _FACT_ID, _make_json_codec(JudgedFact), _REVERTED_PRIVATE, "The revision that a model has seen"
 )
-MODEL_MARKS = KeyedRecords(
+ASSESSMENTS = KeyedRecords(
     "learn mark",
     _FACT_ID,
-    _make_json_codec(ModelMark),
+    _make_json_codec(Assessment),
     _REVERTED_PRIVATE,
-    "A model's judgement of a revision. `kept` has the character ranges that are still true",
+    "A model's assessment of a revision. `kept` has the character ranges that are still true",
 )
 PRINTED_REQUESTS = KeyedRecords(
     "learn request",

@@ -145,7 +145,7 @@ def list_file_ids(tx: Tx, fact_id: str) -> set[str]:
 
 
 def name_entry(file_id: str) -> str:
-    """Name a file in the marks of forgotten lines."""
+    """Name a file in the hashes of forgotten lines."""
     return f"{TEAM_FOLDER}/{file_id}.md"
 
 

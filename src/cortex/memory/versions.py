@@ -5,9 +5,9 @@ from typing import TYPE_CHECKING, Any
 
 from cortex.db.connect import Tx, query_value
 from cortex.ledger.fact_fields import FACT_FIELDS
-from cortex.memory import histories, import_marks, lookup
+from cortex.memory import file_parts, histories, lookup
 from cortex.memory.changes import facts
-from cortex.memory.import_marks import FilePart
+from cortex.memory.file_parts import FilePart
 from cortex.memory.model import RevisionContent
 from cortex.memory.time_view import TimeView, compute_effective_now
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from cortex.ledger.chain import LogAppender
 
 _SAME_KEY = (
-    f"SELECT r.fact_id, r.recorded_at = o.recorded_at, {import_marks.COLUMNS} FROM revision AS o"
+    f"SELECT r.fact_id, r.recorded_at = o.recorded_at, {file_parts.COLUMNS} FROM revision AS o"
     " CROSS JOIN revision AS r INDEXED BY revision_slot ON r.project_id = o.project_id AND r.key = o.key"
     " WHERE o.fact_id = ? AND o.number = 1 AND r.number = 1 AND r.fact_id <> o.fact_id"
 )
@@ -53,7 +53,7 @@ def list_same_entry(tx: Tx, fact_id: str) -> list[str]:
 
     Earlier versions of Cortex recorded no links. A fact that someone stored under the entry's key is not included.
     """
-    query = f"SELECT {import_marks.COLUMNS} FROM revision AS r WHERE r.fact_id = ? AND r.number = 1"
+    query = f"SELECT {file_parts.COLUMNS} FROM revision AS r WHERE r.fact_id = ? AND r.number = 1"
     first: Any = tx.execute(query, (fact_id,)).fetchone()
     files = set(FilePart(*first).list_files()) if first else set()
     if not files:

@@ -14,7 +14,7 @@ from cortex.ops.context import Caller, Context
 from cortex.ops.node.api_key_cache import ApiKeyAccess, ApiKeyCache
 from cortex.ops.node.api_keys import hash_secret
 from cortex.ops.permissions import EVERYTHING
-from cortex.server.headers import AGENT, FOLDER, FOR_MODEL, PROJECT, SUBFOLDER, USER_VIEW_MARK
+from cortex.server.headers import AGENT, FOLDER, FOR_MODEL, PROJECT, SUBFOLDER, USER_VIEW_PREFIX
 from cortex.settings import project_detection
 
 CALLERS_MAX = 1_000
@@ -110,7 +110,7 @@ class Authenticator:
 
     def _choose_project(self, admitted: ApiKeyAccess, requested: str) -> str:
         if requested:
-            return project_detection.check_name(requested.removeprefix(USER_VIEW_MARK))
+            return project_detection.check_name(requested.removeprefix(USER_VIEW_PREFIX))
         patterns = admitted.grant.reach.patterns
         if patterns is not None and len(patterns) == 1 and "*" not in patterns[0]:
             return patterns[0]

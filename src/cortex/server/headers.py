@@ -12,7 +12,7 @@ PROJECT = "cortex-project"
 AGENT = "cortex-agent"
 # Precedes the name of a user's project in PROJECT. An older server would not confine the caller to that project, but it
 # refuses a name that begins with a dash.
-USER_VIEW_MARK = "-user-view-needs-a-newer-server."
+USER_VIEW_PREFIX = "-user-view-needs-a-newer-server."
 # The client's working folder. It is used only if the caller is the database's owner.
 FOLDER = "cortex-folder"
 # The client's folder within its repository, percent-encoded. It selects the rules of a briefing.

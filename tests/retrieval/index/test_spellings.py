@@ -12,7 +12,7 @@ SPELLINGS = [
 ]  # fmt: skip
 
 
-def find_marked(memory, query):
+def find_by_hash(memory, query):
     hits = memory.call(SearchFacts(query=query, mode="text")).hits
     return [hit.snippet[start:end] for hit in hits for start, end in hit.highlights]
 
@@ -22,17 +22,17 @@ def test_special_letters_match_their_ascii_spelling(memory, pairs):
     for stored, _ in pairs:
         memory.store(f"Meet at {stored} soon")
 
-    assert [[stored] for stored, _ in pairs] == [find_marked(memory, asked) for _, asked in pairs]
+    assert [[stored] for stored, _ in pairs] == [find_by_hash(memory, asked) for _, asked in pairs]
 
 
 def test_an_identifier_finds_those_that_start_with_it(memory):
     for name in ("getUserProfile", "getUser", "getUsage", "getKeyName", "UserProfileCache", "username"):
         memory.store(f"Call {name} first")
 
-    assert find_marked(memory, "where is getUser()?") == ["getUser", "getUserProfile"]
-    assert find_marked(memory, "getKey") == ["getKeyName"]
-    assert find_marked(memory, "UserProfile") == ["UserProfileCache"]
-    assert find_marked(memory, "user") == []
+    assert find_by_hash(memory, "where is getUser()?") == ["getUser", "getUserProfile"]
+    assert find_by_hash(memory, "getKey") == ["getKeyName"]
+    assert find_by_hash(memory, "UserProfile") == ["UserProfileCache"]
+    assert find_by_hash(memory, "user") == []
 
 
 def test_new_spelling_invalidates_a_cached_result(memory):

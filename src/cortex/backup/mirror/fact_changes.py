@@ -1,7 +1,7 @@
 """Detection of facts that may differ from their copy in the mirror.
 
 Most changes appear in the ledger. State that changes without a ledger entry for the fact, such as its vote tally, is
-summarized in short strings called marks. A fact is sent again if its marks differ from those last sent.
+summarized in short strings. A fact is sent again if its summaries differ from those last sent.
 """
 
 import heapq
@@ -19,7 +19,7 @@ FACTS = "facts"
 ENTITIES = "entities"
 
 _TALLY = "concat_ws(' ', hex(substr(digest, 1, 8)), verdict, resolved, sigma_e6, tenths)"
-_MARKS = f"""
+_SUMMARIES = f"""
 SELECT fact, mark FROM (
     SELECT fact, concat_ws(' ', 'votes', counted_pro, counted_con, {_TALLY}) AS mark FROM vote_tally
     UNION ALL SELECT fact, 'hub ' || {_TALLY} FROM hub_verdict
@@ -29,8 +29,8 @@ SELECT fact, mark FROM (
     UNION ALL SELECT r.fact_id, concat('superseded ', {SUPERSEDED_AT}) FROM revision AS r {{slot_index}}
         WHERE r.key IS NOT NULL AND r.retired_at IS NULL
 )"""
-_ALL_MARKS = _MARKS.format(slot_index="INDEXED BY revision_slot") + " ORDER BY fact, mark"
-_MARKS_OF_FACT = _MARKS.format(slot_index="") + " WHERE fact = ?"
+_ALL_SUMMARIES = _SUMMARIES.format(slot_index="INDEXED BY revision_slot") + " ORDER BY fact, mark"
+_SUMMARIES_OF_FACT = _SUMMARIES.format(slot_index="") + " WHERE fact = ?"
 
 
 class MemoryPosition(Struct, frozen=True):
@@ -54,8 +54,8 @@ def read_position(tx: Tx) -> MemoryPosition:
     return MemoryPosition(token, commits, epoch, last_vector, {log: (size, head) for log, size, head in logs})
 
 
-def read_marks(tx: Tx, fact_id: str) -> list[tuple[str, str]]:
-    return list(tx.execute(_MARKS_OF_FACT, (fact_id,)))
+def read_summaries(tx: Tx, fact_id: str) -> list[tuple[str, str]]:
+    return list(tx.execute(_SUMMARIES_OF_FACT, (fact_id,)))
 
 
 def is_continuation(tx: Tx, before: MemoryPosition, now: MemoryPosition) -> bool:
@@ -81,7 +81,7 @@ def list_changed_facts(
         vectors = "SELECT r.fact_id FROM vector AS v CROSS JOIN revision AS r ON r.id = v.revision_id WHERE v.id > ?"
         queries = [tx.execute(entries, (log, before.count_entries(log))) for log in now.logs]
         queries.append(tx.execute(vectors, (before.last_vector,)))
-        yield from _compare_marks(tx, manifest)
+        yield from _compare_summaries(tx, manifest)
     yield from (fact_id for rows in queries for (fact_id,) in rows)
 
 
@@ -90,6 +90,6 @@ def _has_renames(tx: Tx, before: MemoryPosition) -> bool:
     return any(index >= before.count_entries(log) for log, index in renames)
 
 
-def _compare_marks(tx: Tx, manifest: MirrorManifest) -> Iterator[str]:
-    merged = heapq.merge(tx.execute(_ALL_MARKS), manifest.db.execute("SELECT * FROM mark ORDER BY fact, mark"))
+def _compare_summaries(tx: Tx, manifest: MirrorManifest) -> Iterator[str]:
+    merged = heapq.merge(tx.execute(_ALL_SUMMARIES), manifest.db.execute("SELECT * FROM mark ORDER BY fact, mark"))
     return (fact_id for (fact_id, _), copies in groupby(merged) if len(list(copies)) == 1)

@@ -33,7 +33,7 @@ def send_facts(memory: Tx, writer: MirrorWriter) -> bool:
     manifest = writer.manifest
     with memory:
         page = _read_page(memory, manifest.list_queued(FACTS, PAGE_OWNERS))
-        marks = [mark for fact_id in page for mark in fact_changes.read_marks(memory, fact_id)]
+        summaries = [summary for fact_id in page for summary in fact_changes.read_summaries(memory, fact_id)]
     records = [record for own in page.values() for record in own]
     old_keys = manifest.list_keys(FACTS, page)
     entities = manifest.list_targets(old_keys) | {record.fields["out"] for record in records if "out" in record.fields}
@@ -41,7 +41,7 @@ def send_facts(memory: Tx, writer: MirrorWriter) -> bool:
     writer.replace(FACTS, old_keys, records)
     with manifest.db:
         manifest.db.executemany("DELETE FROM mark WHERE fact = ?", [(fact_id,) for fact_id in page])
-        manifest.db.executemany("INSERT INTO mark VALUES (?, ?)", marks)
+        manifest.db.executemany("INSERT INTO mark VALUES (?, ?)", summaries)
         manifest.dequeue(FACTS, page)
     return bool(page)
 

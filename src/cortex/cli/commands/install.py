@@ -290,7 +290,7 @@ def _set_recording(plan: Plan, choices: Choices) -> None:
     has_hooks = plan.hooks or (host.hooks is not None and not host.hooks.is_script)
     if choices.no_keep or (plan.hooks and not plan.launch.keep):
         keeping.stop_recording(record, names, project)
-    elif project is None and choices.hooks is None and not record.has_mark("off", host.name):
+    elif project is None and choices.hooks is None and not record.has_flag("off", host.name):
         pass  # a per-project --no-keep stays in effect
     # For a client without hooks, the "off" marker is the only record of an earlier --no-keep.
     elif has_hooks or choices.hooks is not None or host.name not in list_installed(client_settings):

@@ -457,7 +457,7 @@ def _read_headings(fact: Fact) -> str:
     """Return the headings that an import put in front of a section's text."""
     if not fact.meta:
         return ""
-    from cortex.memory.import_marks import FilePart  # only imported facts need it
+    from cortex.memory.file_parts import FilePart  # only imported facts need it
 
     return FilePart(fact.content, fact.key, fact.source, json.dumps(fact.meta), None, None).split_label()[0]
 

@@ -17,14 +17,14 @@ from cortex.db.connect import Tx, connect
 from cortex.importers.document_names import find_document
 from cortex.ingest import privacy, reconcile, sentences
 from cortex.ingest.imports.memory_access import MemoryAccess
-from cortex.memory import import_marks, lookup
+from cortex.memory import file_parts, lookup
 from cortex.memory.replacements import REPLACED_BY
 from cortex.ops.facts.authors import list_own_logs
 from cortex.ops.facts.pin import PinFact
 from cortex.ops.facts.read import ShowFact
 from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact
 from cortex.ops.ledger.ledger import ProveFact
-from cortex.ops.transfer import private_marks
+from cortex.ops.transfer import private_labels
 from cortex.ops.transfer.export import ExportFacts
 from cortex.settings.project_detection import USER
 
@@ -56,7 +56,7 @@ class SectionRevision(Struct, frozen=True):
     def split_label(self) -> tuple[str, str]:
         """Split the text into its headings and the rest."""
         meta = msgspec.json.encode(self.meta or {}).decode()
-        return import_marks.FilePart(self.content, self.key, self.source, meta, None, None).split_label()
+        return file_parts.FilePart(self.content, self.key, self.source, meta, None, None).split_label()
 
 
 History = list[SectionRevision]
@@ -113,7 +113,7 @@ def _is_ended_by_user(tx: Tx, revision: SectionRevision) -> bool:
         return False
     entry = "SELECT log, idx FROM revision WHERE fact_id = ? AND number = ?"
     rows: list[Any] = tx.execute(entry, (revision.id, revision.revision)).fetchall()
-    return not any(import_marks.is_import_entry(tx, *row) for row in rows)
+    return not any(file_parts.is_import_entry(tx, *row) for row in rows)
 
 
 async def _read_server(access: MemoryAccess, project: str) -> list[SectionRevision]:
@@ -126,7 +126,7 @@ async def _read_server(access: MemoryAccess, project: str) -> list[SectionRevisi
             await access.call(ExportFacts(output=str(path), project=project, history=True))
         lines = await asyncio.to_thread(path.read_bytes)
     revisions = msgspec.json.Decoder(SectionRevision).decode_lines(lines)
-    return [one for one in revisions if one.project == project and private_marks.MARK not in (one.meta or {})]
+    return [one for one in revisions if one.project == project and private_labels.LABEL not in (one.meta or {})]
 
 
 async def carry_decisions(access: MemoryAccess, project: str, last: LastImport, name: str, *, to_private: bool) -> bool:

@@ -8,14 +8,14 @@ from cortex.base import limits
 from cortex.base.result import Result
 from cortex.db.connect import Tx
 from cortex.ingest.imports.document_facts import DocumentIndex
-from cortex.memory import import_marks
+from cortex.memory import file_parts
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.operation import Request, operation
 
 _IMPORTS = (
     "SELECT count(*), ifnull(max(r.recorded_at), '') FROM json_each(?) AS j CROSS JOIN revision AS r"
-    f" ON r.fact_id = j.value WHERE ({import_marks.build_is_import_sql('r.log', 'r.idx')})"
+    f" ON r.fact_id = j.value WHERE ({file_parts.build_is_import_sql('r.log', 'r.idx')})"
 )
 
 

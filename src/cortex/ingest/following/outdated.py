@@ -76,7 +76,7 @@ class OutdatedFiles(Struct):
         return value
 
     def mark_briefing(self, briefing: "Briefing", *, has_query: bool) -> "Briefing":
-        """Write a briefing again, since the marks and notes count towards its token budget."""
+        """Write a briefing again, since the caveats and notes count towards its token budget."""
         from cortex.memory.recall import briefings  # other reads do not need them
 
         facts = [self.mark_fact(briefings.restore_fact(fact)) for fact in briefing.facts]
@@ -118,7 +118,7 @@ def _list_edited(settings: Settings, source: FollowedSource) -> list[str]:
 
 def _list_origins(fact: Fact) -> list[str]:
     """List a fact's id and the files that it may come from. TEAM_FOLDER stands for all team files."""
-    from cortex.memory import import_marks  # files are rarely outdated
+    from cortex.memory import file_parts  # files are rarely outdated
 
     source = fact.source or ""
     state = (fact.meta or {}).get(TEAM_META_KEY)
@@ -126,4 +126,4 @@ def _list_origins(fact: Fact) -> list[str]:
     if path.startswith(f"{TEAM_FOLDER}/"):
         return [TEAM_FOLDER, path]
     places = [source.rpartition("#")[0], source.rpartition(":")[0], (fact.key or "").partition("#")[0]]
-    return [fact.id, source, fact.thread or "", *places, *import_marks.list_files(fact.meta)]
+    return [fact.id, source, fact.thread or "", *places, *file_parts.list_files(fact.meta)]

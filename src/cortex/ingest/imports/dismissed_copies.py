@@ -14,8 +14,8 @@ from cortex.ingest import sentences, versions
 from cortex.ingest.imports import statements
 from cortex.ingest.imports.statements import HELD_BACK_KEY, StoredStatement
 from cortex.ledger.chain import LogAppender
-from cortex.memory import histories, import_marks, text_lines
-from cortex.memory.import_marks import FilePart
+from cortex.memory import file_parts, histories, text_lines
+from cortex.memory.file_parts import FilePart
 from cortex.memory.text_lines import Words
 
 # The number of dismissed entries that a new one is compared with.
@@ -24,11 +24,11 @@ _IS_HELD_BACK = f"""instr(n.meta, '"{HELD_BACK_KEY}"')"""
 _PROJECT = "(SELECT id FROM project WHERE name = ?)"
 # The first revisions of the facts that may have dismissed sentences. `n` is the latest revision.
 _DISMISSED = (
-    f"SELECT r.fact_id, {import_marks.COLUMNS} FROM revision AS r INDEXED BY revision_retired CROSS JOIN revision AS n"
+    f"SELECT r.fact_id, {file_parts.COLUMNS} FROM revision AS r INDEXED BY revision_retired CROSS JOIN revision AS n"
     " ON n.fact_id = r.fact_id AND n.number = (SELECT max(number) FROM revision WHERE fact_id = r.fact_id)"
     f" WHERE r.project_id = {_PROJECT} AND r.retired_at IS NOT NULL AND r.number = 1"
     f" AND (n.retired_at IS NOT NULL OR {_IS_HELD_BACK}"
-    f" OR n.valid_until IS NOT NULL AND NOT ({import_marks.build_is_import_sql('n.log', 'n.idx')}))"
+    f" OR n.valid_until IS NOT NULL AND NOT ({file_parts.build_is_import_sql('n.log', 'n.idx')}))"
 )
 _COPIES = (
     f"""SELECT n.meta ->> '$."{HELD_BACK_KEY}"', n.fact_id FROM revision AS r INDEXED BY revision_retired"""

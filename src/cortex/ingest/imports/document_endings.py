@@ -15,9 +15,9 @@ from cortex.ingest.imports import document_facts, import_changes, statements
 from cortex.ingest.imports.document_facts import DocumentIndex
 from cortex.ingest.imports.import_changes import EntriesMarked, FileChangesImported, ImportedChange
 from cortex.ledger.mark_entries import ENTRY_GONE
-from cortex.memory import entry_marks, histories, import_marks, slots
+from cortex.memory import entry_marks, file_parts, histories, slots
 from cortex.memory.changes.import_runs import ImportRun
-from cortex.memory.import_marks import FilePart
+from cortex.memory.file_parts import FilePart
 from cortex.memory.model import Fact, RevisionContent
 from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.ops import fields
@@ -28,7 +28,7 @@ from cortex.ops.facts.write import RetractFact, ReviseFact, retract, revise
 MOVED_REVISIONS_MAX = 5_000
 _TAIL_CHARS_MIN = 8
 _RECENT = (
-    f"SELECT r.fact_id, r.recorded_at, {import_marks.COLUMNS} FROM (SELECT id FROM revision"
+    f"SELECT r.fact_id, r.recorded_at, {file_parts.COLUMNS} FROM (SELECT id FROM revision"
     f" WHERE project_id = (SELECT id FROM project WHERE name = :project) ORDER BY id DESC LIMIT {MOVED_REVISIONS_MAX})"
     f" AS recent CROSS JOIN revision AS r ON r.id = recent.id WHERE r.recorded_at > :since AND r.key IS NOT NULL"
     f" AND substr(r.content, -:chars) IN (SELECT value FROM json_each(:tails))"
@@ -52,7 +52,7 @@ async def end_document(ctx: Context, name: str, project: str, *, dry_run: bool, 
         endings = [
             Ending(fact)
             for is_current, fact in document_facts.read_facts(tx, fact_ids, now, ctx.reach)
-            if (is_current or fact.valid_from > now) and name in (import_marks.list_files(fact.meta) or [name])
+            if (is_current or fact.valid_from > now) and name in (file_parts.list_files(fact.meta) or [name])
         ]
         if not missing:
             return endings, []
@@ -77,7 +77,7 @@ def decide_endings(tx: Tx, endings: Sequence[Ending], now: str) -> tuple[list[En
     kept: list[Fact] = []
     for ending in endings:
         fact = ending.fact
-        if len(import_marks.list_files(fact.meta)) > 1 or not statements.is_live(fact, now):
+        if len(file_parts.list_files(fact.meta)) > 1 or not statements.is_live(fact, now):
             ended.append(ending)
         elif fact.id in copies:
             ended.append(ending._replace(successor=copies[fact.id]))
@@ -156,7 +156,7 @@ async def end_entries(
     changes: list[ImportedChange] = []
     ended: list[Ending] = []
     for ending in endings:
-        others = [one for one in import_marks.list_files(ending.fact.meta) if one != name]
+        others = [one for one in file_parts.list_files(ending.fact.meta) if one != name]
         if others and name is not None:
             changes.append(list_in_files(ctx, ending.fact, others))
         else:
@@ -203,10 +203,10 @@ def list_in_files(ctx: Context, fact: Fact, files: list[str]) -> ImportedChange:
     """Build the revision that names other files as containing a fact. A record's key follows the first of them."""
     meta = fact.meta or {}
     key = fact.key
-    first = import_marks.list_files(fact.meta)[0]
+    first = file_parts.list_files(fact.meta)[0]
     if key is not None and key.startswith(f"{first}#"):
         key = (files[0] + key.removeprefix(first))[: limits.KEY_CHARS_MAX]
-    meta = meta | {import_marks.META_KEY: meta[import_marks.META_KEY] | {"files": files}}
+    meta = meta | {file_parts.META_KEY: meta[file_parts.META_KEY] | {"files": files}}
     source = files[0] if first != files[0] and (fact.source or "").startswith(first) else fact.source
     return ImportedChange(_build_revision(ctx, structs.replace(fact, key=key, source=source, meta=meta)), fact.revision)
 

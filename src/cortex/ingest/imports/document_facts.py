@@ -15,7 +15,7 @@ import msgspec
 from cortex.db.connect import Tx
 from cortex.importers import document_names
 from cortex.ledger.mark_entries import ENTRY_GONE
-from cortex.memory import entry_marks, import_marks, lookup, marks
+from cortex.memory import entry_marks, file_parts, lookup, marks
 from cortex.memory.model import Fact
 from cortex.memory.project_access import EVERYWHERE, ProjectAccess
 from cortex.memory.time_view import TimeView
@@ -34,12 +34,12 @@ _RUNS = (
 )
 _STORED_SINCE = (
     "SELECT r.fact_id, r.idx, r.recorded_at, r.actor, r.source, r.key,"
-    f""" instr(r.meta, '"{import_marks.META_KEY}"') FROM revision AS r INDEXED BY revision_entry"""
+    f""" instr(r.meta, '"{file_parts.META_KEY}"') FROM revision AS r INDEXED BY revision_entry"""
     " WHERE r.log = ? AND r.idx >= ? AND r.number = 1 ORDER BY r.idx"
 )
 _MARKED = (
-    f"SELECT r.fact_id, {import_marks.FILES}, r.key, iif(r.key IS NULL, NULL, r.content) FROM revision AS r"
-    f""" WHERE r.project_id = {_PROJECT} AND instr(r.meta, '"{import_marks.META_KEY}"') ORDER BY r.id"""
+    f"SELECT r.fact_id, {file_parts.FILES}, r.key, iif(r.key IS NULL, NULL, r.content) FROM revision AS r"
+    f""" WHERE r.project_id = {_PROJECT} AND instr(r.meta, '"{file_parts.META_KEY}"') ORDER BY r.id"""
 )
 _SECTIONS = (
     f"SELECT r.fact_id, r.key, r.source FROM revision AS r WHERE r.project_id = {_PROJECT}"
@@ -50,7 +50,7 @@ _BY_IDS = (
     " CROSS JOIN project AS p ON p.id = r.project_id WHERE r.retired_at IS NULL"
 )
 _BATCHES = (
-    f"SELECT t.log, t.batch, ({import_marks.build_is_import_sql('r.log', 'r.idx')}) FROM revision AS r"
+    f"SELECT t.log, t.batch, ({file_parts.build_is_import_sql('r.log', 'r.idx')}) FROM revision AS r"
     " CROSS JOIN transactions AS t ON t.log = r.log AND t.idx = r.idx WHERE r.fact_id = ? ORDER BY r.number"
 )
 
@@ -146,14 +146,14 @@ class DocumentIndex:
 
     def _read_marked(self, tx: Tx) -> dict[str, dict[str, None]]:
         if self._marked is None:
-            # The last revision with a mark counts, because a user who replaces `meta` drops the mark by accident.
+            # The last revision with provenance counts, because a user who replaces `meta` drops it by accident.
             latest: dict[str, list[str]] = {}
             decoded: dict[str, list[str]] = {}
             rows: Any = tx.execute(_MARKED, {"project": self._project})
             for fact_id, files, key, content in rows:
                 if files not in decoded:
-                    mark = {import_marks.META_KEY: {"files": msgspec.json.decode(files or "[]")}}
-                    decoded[files] = import_marks.list_files(mark)
+                    provenance = {file_parts.META_KEY: {"files": msgspec.json.decode(files or "[]")}}
+                    decoded[files] = file_parts.list_files(provenance)
                 names = latest[fact_id] = decoded[files]
                 if key and names and key.startswith(f"{names[0]}#"):
                     self._records[hash((key.removeprefix(names[0]), content))] = key
@@ -165,7 +165,7 @@ class DocumentIndex:
 
 
 def _list_stored(tx: Tx, run: _Run) -> list[tuple[str, bool]]:
-    """Return the facts other than sections that a run stored, and whether each has a mark in `meta`.
+    """Return the facts other than sections that a run stored, and whether each has provenance in `meta`.
 
     Only a run's first batch has a ledger entry. Its author's facts up to the end of the run are its other batches,
     provided that their number fits. If it does not, something else was stored meanwhile, and the source must fit.
@@ -223,7 +223,7 @@ def count_documents(tx: Tx, project: str, now: str) -> dict[str, tuple[int, str]
             times[name][fact_id] = recorded_at
     index = DocumentIndex(project)
     columns = (
-        f"r.fact_id, r.recorded_at, p.name, {import_marks.FILES} IS NULL"
+        f"r.fact_id, r.recorded_at, p.name, {file_parts.FILES} IS NULL"
         " AND ifnull(r.meta -> '$.imported.recorded_at', r.meta -> '$.cortex4') IS NOT NULL"
     )
     for name in index.list_names(tx):

@@ -9,7 +9,7 @@ from cortex.importers import document_names, likeness
 from cortex.importers.items import Item
 from cortex.importers.notes import front_matter
 from cortex.importers.records import columns
-from cortex.memory import import_marks
+from cortex.memory import file_parts
 from cortex.memory.model import Fact
 
 # Only this many new entries and missing facts of a file are compared by their words.
@@ -132,8 +132,8 @@ def _list_fact_identities(fact: Fact, name: str, kept_threads: set[str | None]) 
     if kept_threads or is_undated(fact):
         yield "undated text", fact.content, fact.thread
     yield "text", fact.content, fact.thread, fact.valid_from
-    mark = (fact.meta or {}).get(import_marks.META_KEY)
-    yield ("row", str(mark.get("row"))) if isinstance(mark, dict) else ("former text", fact.content)
+    provenance = (fact.meta or {}).get(file_parts.META_KEY)
+    yield ("row", str(provenance.get("row"))) if isinstance(provenance, dict) else ("former text", fact.content)
 
 
 def is_undated(fact: Fact) -> bool:
@@ -178,7 +178,7 @@ def _can_replace(item: Item, fact: Fact, name: str) -> bool:
         return False
     if fact.key is not None and not has_id and fact.key != item.key:
         return False
-    if item.person and not fact.content.startswith(f"{item.person}: ") and import_marks.list_files(fact.meta):
+    if item.person and not fact.content.startswith(f"{item.person}: ") and file_parts.list_files(fact.meta):
         return False
     return item.valid_from in (None, fact.valid_from) or is_undated(fact)
 

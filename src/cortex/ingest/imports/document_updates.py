@@ -31,7 +31,7 @@ from cortex.ingest.imports.import_task import ImportTask, Part
 from cortex.ingest.imports.known_facts import KnownFact, KnownFacts, hash_details, shorten_source
 from cortex.ingest.imports.statements import HELD_BACK_KEY
 from cortex.ledger.mark_entries import ENTRY_GONE, OVERRULES_KEY
-from cortex.memory import entry_marks, forgotten_lines, import_marks, lookup, projects
+from cortex.memory import entry_marks, file_parts, forgotten_lines, lookup, projects
 from cortex.memory.changes import facts
 from cortex.memory.changes.import_runs import ImportRun
 from cortex.memory.model import GIT_META_KEY, Fact, RevisionContent
@@ -50,7 +50,7 @@ _ENTRY_BYTES = 600
 # votes apply to one revision.
 _COMPARED_META = ("relations", "tags")
 _STANDARD_INPUT = "stdin:"
-_MARK_START = f'"{import_marks.META_KEY}":'
+_PROVENANCE_START = f'"{file_parts.META_KEY}":'
 _TAKEN = (
     f"SELECT fingerprint FROM revision WHERE {facts.FINGERPRINTED} AND fingerprint IN (SELECT value FROM json_each(?))"
 )
@@ -65,7 +65,7 @@ class DocumentUpdate:
         self._now = task.ctx.now()
         self._known = KnownFacts(tx, task)
         self._is_new_project = projects.find_number(tx, task.project) is None
-        self._mark = f'{_MARK_START}{{"files":{fields.encode_tags([task.name])}'
+        self._provenance = f'{_PROVENANCE_START}{{"files":{fields.encode_tags([task.name])}'
         # The ids of the facts that the file still contains.
         self._seen: set[str] = set()
         self._new = NewEntries()
@@ -179,10 +179,10 @@ class DocumentUpdate:
         task = self._task
         part = statements.to_part(item)
         if self._is_marked(item):
-            part = part._replace(meta=self._mark_meta(item, part.meta))
+            part = part._replace(meta=self._append_provenance(item, part.meta))
         if forgotten := task.decisions.read_forgotten(tx, task.ctx):
             with suppress(CortexError):  # `accept` reports it
-                rest = forgotten.remove_from(tx, self._add_mark(item, task.decide(item, self._now)))
+                rest = forgotten.remove_from(tx, self._add_provenance(item, task.decide(item, self._now)))
                 if rest is None:
                     return NewEntry(part, item, is_forgotten=True)
                 part = part._replace(content=rest.content)
@@ -228,7 +228,7 @@ class DocumentUpdate:
             if isinstance(entry, Item) and new is None:
                 self._failed_keys.add(entry.key)
             elif isinstance(entry, Item) and new is not None:
-                parts.append((entry, self._add_mark(entry, new)))
+                parts.append((entry, self._add_provenance(entry, new)))
         return parts
 
     def select(self, tx: Tx, parts: list[Part], now: str) -> tuple[tuple[RevisionContent, ...], tuple[NewVersion, ...]]:
@@ -265,7 +265,7 @@ class DocumentUpdate:
     def _build_version(self, tx: Tx, verdict: Verdict, now: str) -> NewVersion:
         new = verdict.new
         earlier = verdict.earlier
-        if earlier is not None and (len(import_marks.list_files(earlier.meta)) > 1 or earlier.project != new.project):
+        if earlier is not None and (len(file_parts.list_files(earlier.meta)) > 1 or earlier.project != new.project):
             earlier = None  # Another file still has its text, or a history would lead into another project.
         ending = None
         if earlier is not None and earlier.retired_at is None and earlier.id not in self._continued:
@@ -290,11 +290,13 @@ class DocumentUpdate:
         if project_id is None:
             return tuple(new for _, new in parts)
         probes = [(position, probe) for position, part in enumerate(parts) for probe in self._list_probes(tx, *part)]
-        marks = [facts.compute_duplicate_key(project_id, p.type, p.key, p.thread, p.seq, p.content) for _, p in probes]
-        taken = {mark for (mark,) in tx.execute(_TAKEN, (msgspec.json.encode(marks).decode(),))}
+        duplicate_keys = [
+            facts.compute_duplicate_key(project_id, p.type, p.key, p.thread, p.seq, p.content) for _, p in probes
+        ]
+        taken = {key for (key,) in tx.execute(_TAKEN, (msgspec.json.encode(duplicate_keys).decode(),))}
         resolved: dict[int, RevisionContent | None] = {}
-        for (position, probe), mark in zip(probes, marks, strict=True):
-            if mark not in taken or position in resolved:
+        for (position, probe), duplicate_key in zip(probes, duplicate_keys, strict=True):
+            if duplicate_key not in taken or position in resolved:
                 continue
             fact_id = facts.find_duplicate(tx, probe, now, self._task.ctx.caller.actor)
             if fact_id in self._known.by_id:
@@ -315,7 +317,7 @@ class DocumentUpdate:
             await document_endings.mark_gone(task.ctx, list(self._arrived.items()), document=task.name)
             if self._published:
                 key = task.ctx.node_key
-                await task.ctx.database.write(lambda tx: forgotten_lines.mark_shared_entries(tx, key, self._published))
+                await task.ctx.database.write(lambda tx: forgotten_lines.hash_shared_entries(tx, key, self._published))
             await self._mark_retracted_gone()
             if not task.request.restore_forgotten:
                 await task.decisions.save_learned(task.ctx)
@@ -505,26 +507,26 @@ class DocumentUpdate:
     def _note_details(self, known: KnownFact, item: Item) -> None:
         meta = fields.encode_meta(item.meta)
         tags = fields.encode_tags(list(item.tags))
-        meta = self._mark_meta(item, meta) if known.files and item.origin is None else meta
+        meta = self._append_provenance(item, meta) if known.files and item.origin is None else meta
         if known.details != hash_details(self._task.name, tags, item.source, item.confidence, meta):
             self._changed[known.id] = item
 
-    def _add_mark(self, item: Item, new: RevisionContent) -> RevisionContent:
+    def _add_provenance(self, item: Item, new: RevisionContent) -> RevisionContent:
         if not self._is_marked(item) or new.project != self._task.project:
             return new
-        return structs.replace(new, meta=self._mark_meta(item, new.meta))
+        return structs.replace(new, meta=self._append_provenance(item, new.meta))
 
     def _is_marked(self, item: Item) -> bool:
         return item.origin is None and self._task.format != "cortex4" and not is_section(item)
 
-    def _mark_meta(self, item: Item, meta: str | None) -> str | None:
-        """Append the mark to encoded `meta`. This follows the check for secrets, which a file name could trigger."""
-        if meta and _MARK_START in meta:
-            meta = fields.encode_meta(_remove_mark(msgspec.json.decode(meta)))
+    def _append_provenance(self, item: Item, meta: str | None) -> str | None:
+        """Append the provenance to encoded `meta`. This follows the secrets check, which a file name could trigger."""
+        if meta and _PROVENANCE_START in meta:
+            meta = fields.encode_meta(_remove_provenance(msgspec.json.decode(meta)))
         row = f',"row":"{item.row}"' if item.row else ""
         text = f',"text":"{_hash_own_text(item, item.former.content)}"' if item.former else ""
-        mark = f"{self._mark}{row}{text}}}}}"
-        marked = f"{meta[:-1]},{mark}" if meta and meta != "{}" else f"{{{mark}"
+        provenance = f"{self._provenance}{row}{text}}}}}"
+        marked = f"{meta[:-1]},{provenance}" if meta and meta != "{}" else f"{{{provenance}"
         is_short = len(marked) * 4 <= limits.META_BYTES_MAX or len(marked.encode()) <= limits.META_BYTES_MAX
         return marked if is_short else meta
 
@@ -545,7 +547,7 @@ class DocumentUpdate:
     def _adopt(self, tx: Tx, item: Item, fact: Fact) -> bool:
         """Take over a fact that an earlier version imported from this entry, on another device or from another path."""
         if (
-            import_marks.list_files(fact.meta)
+            file_parts.list_files(fact.meta)
             or "recorded_at" in get_origin(fact)
             or not statements.is_from_import(tx, fact.id)
         ):
@@ -558,7 +560,7 @@ class DocumentUpdate:
 
     def _share(self, fact: Fact) -> bool:
         """Check whether a fact from elsewhere can stand for an entry. If it is from a file, add this file to it."""
-        files = import_marks.list_files(fact.meta)
+        files = file_parts.list_files(fact.meta)
         if not files or self._task.name.startswith(_STANDARD_INPUT):
             return True
         if self._task.name in files:
@@ -606,12 +608,12 @@ class DocumentUpdate:
                 f"{item.where} keeps its earlier tags and links, because adding the new ones failed: {refused.reason}"
             )
             return None
-        new = self._add_mark(item, self._task.decide(merged, fact.valid_from))
+        new = self._add_provenance(item, self._task.decide(merged, fact.valid_from))
         if not rewrite and _has_same_details(new, fact, self._task.name):
             return None
-        if item.origin is None and len(files := import_marks.list_files(fact.meta)) > 1:
+        if item.origin is None and len(files := file_parts.list_files(fact.meta)) > 1:
             meta = msgspec.json.decode(new.meta or "{}")
-            meta[import_marks.META_KEY] = {**meta.get(import_marks.META_KEY, {}), "files": files}
+            meta[file_parts.META_KEY] = {**meta.get(file_parts.META_KEY, {}), "files": files}
             new = structs.replace(new, meta=fields.encode_meta(meta))
         return ImportedChange(structs.replace(new, id=fact.id), fact.revision)
 
@@ -664,7 +666,7 @@ class DocumentUpdate:
             ending |= {fact.id for fact in gone if self._is_outdated(fact)}
             if not self._is_damaged and not task.request.sheets and task.ctx.node_key.exists():
                 # The file is unchanged, so these facts are missing only because it is now read differently.
-                digest = import_marks.hide_digest(task.ctx.node_key, task.file_digest)
+                digest = file_parts.hide_digest(task.ctx.node_key, task.file_digest)
                 reread = task.index.list_stored_from(tx, task.name, digest) if self._new.compared else set()
                 ending |= {fact.id for fact in gone if fact.id in reread}
             ending.update(self._new.match_identities(gone, task.name, self._kept_threads), self._earlier.values())
@@ -682,7 +684,7 @@ class DocumentUpdate:
     def _is_declared_over(self, fact: Fact) -> bool:
         """Check whether the file marks a fact's entry as deleted, or has another version under its id."""
         key = fact.key
-        if key and (files := import_marks.list_files(fact.meta)) and key.startswith(f"{files[0]}#"):
+        if key and (files := file_parts.list_files(fact.meta)) and key.startswith(f"{files[0]}#"):
             key = self._task.name + key.removeprefix(files[0])
         if key is not None and key.startswith(f"{self._task.name}#"):
             # A key names its person only while several people share an id, so it can change between imports.
@@ -709,7 +711,7 @@ class DocumentUpdate:
 
 def _has_own_key(fact: Fact) -> bool:
     """Check whether a fact's key is made of its file's name and its headings or record id."""
-    return is_section(fact) or import_marks.is_record_key(fact.key, fact.meta)
+    return is_section(fact) or file_parts.is_record_key(fact.key, fact.meta)
 
 
 def _hash_entry(item: Item) -> int:
@@ -724,16 +726,16 @@ def _measure(entry: Entry) -> int:
 
 
 def _hash_own_text(item: Item, text: str) -> str:
-    return import_marks.hash_text((f"{item.person}: {text}" if item.person else text) + item.distinction)
+    return file_parts.hash_text((f"{item.person}: {text}" if item.person else text) + item.distinction)
 
 
-def _remove_mark(meta: dict[str, Any] | None) -> dict[str, Any]:
-    return {name: value for name, value in (meta or {}).items() if name != import_marks.META_KEY}
+def _remove_provenance(meta: dict[str, Any] | None) -> dict[str, Any]:
+    return {name: value for name, value in (meta or {}).items() if name != file_parts.META_KEY}
 
 
 def _add_file(fact: Fact, name: str) -> list[str]:
     """Return a fact's files with one more. Standard input is never imported again, so it gives way."""
-    return [*(one for one in import_marks.list_files(fact.meta) if not one.startswith(_STANDARD_INPUT)), name]
+    return [*(one for one in file_parts.list_files(fact.meta) if not one.startswith(_STANDARD_INPUT)), name]
 
 
 def _has_votes(fact: Fact) -> bool:
@@ -750,9 +752,9 @@ def _can_rewrite(fact: Fact, item: Item, edits: Sequence[tuple[Fact, Fact]]) -> 
 def _apply_edits(item: Item, fact: Fact, edits: Sequence[tuple[Fact, Fact]]) -> Item:
     """Repeat the user's changes to tags, `meta`, source and confidence on an entry."""
     tags = list(item.tags)
-    meta = _remove_mark(item.meta)
+    meta = _remove_provenance(item.meta)
     values: dict[str, Any] = {}
-    stored = _remove_mark(fact.meta)
+    stored = _remove_provenance(fact.meta)
     if is_section(item) and "imported" in stored:  # It came through an export, which may lack the user's revisions.
         from_file = stored["tags"] if isinstance(stored.get("tags"), list) else []
         tags += [tag for tag in fact.tags if tag not in from_file]
@@ -772,10 +774,12 @@ def _has_same_details(new: RevisionContent, fact: Fact, name: str) -> bool:
     if is_section(fact):
         compared = (*_COMPARED_META, *theirs.keys() & section_origins.COMPLETED_META)  # `complete_facts` adds them
         return all(ours.get(key) == theirs.get(key) for key in compared)
-    if import_marks.META_KEY not in theirs:  # Earlier versions built another `meta`, which is no reason to revise.
+    if file_parts.META_KEY not in theirs:  # Earlier versions built another `meta`, which is no reason to revise.
         return True
     has_same_source = shorten_source(new.source, name) == shorten_source(fact.source, name)
-    return has_same_source and new.confidence == fact.confidence and _remove_mark(ours) == _remove_mark(theirs)
+    return (
+        has_same_source and new.confidence == fact.confidence and _remove_provenance(ours) == _remove_provenance(theirs)
+    )
 
 
 async def begin_update(task: ImportTask) -> DocumentUpdate:

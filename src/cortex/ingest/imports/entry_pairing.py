@@ -19,7 +19,7 @@ from cortex.ingest.imports.document_matching import IMPORT_COMPARED_MAX, NewEntr
 from cortex.ingest.imports.import_task import ImportTask
 from cortex.ingest.imports.statements import StoredStatement
 from cortex.memory import record_values, text_lines
-from cortex.memory.import_marks import FilePart
+from cortex.memory.file_parts import FilePart
 from cortex.memory.text_lines import Words
 
 # A file in which every entry was edited counts as moved only if the other file vanished within this time.

@@ -12,7 +12,7 @@ from cortex.ingest.imports import dismissed_copies, statements
 from cortex.ingest.imports.dismissed_copies import DismissedEntries, Original
 from cortex.ingest.imports.statements import HELD_BACK_KEY, PastEntries, StoredStatement, to_part
 from cortex.ingest.reconcile import OVERRULES_KEY, Outcome, Statement
-from cortex.memory import entry_marks, histories, import_marks, lookup, replacements
+from cortex.memory import entry_marks, file_parts, histories, lookup, replacements
 from cortex.memory.changes import facts, restored_facts
 from cortex.memory.changes.restored_facts import RestoredFact
 from cortex.memory.forgotten_lines import ForgottenLines
@@ -37,9 +37,9 @@ _HAS_DECISIONS = (
     " WHERE r.project_id = (SELECT id FROM project WHERE name = ?) AND r.retired_at IS NOT NULL AND NOT EXISTS"
     " (SELECT 1 FROM revision AS n WHERE n.fact_id = r.fact_id AND n.number = r.number + 1 AND n.content = r.content"
     " AND n.recorded_at > r.recorded_at AND n.valid_until <= n.recorded_at"
-    f" AND ({import_marks.build_is_import_sql('n.log', 'n.idx')})))"
+    f" AND ({file_parts.build_is_import_sql('n.log', 'n.idx')})))"
 )
-_OWN_META = (import_marks.META_KEY, GIT_META_KEY, OVERRULES_KEY, HELD_BACK_KEY, replacements.REPLACED_BY)
+_OWN_META = (file_parts.META_KEY, GIT_META_KEY, OVERRULES_KEY, HELD_BACK_KEY, replacements.REPLACED_BY)
 # The end of the key of an entry whose own key a person has taken for another fact.
 _SECOND_KEY = "~file"
 
@@ -433,6 +433,6 @@ def _has_same_details(new: RevisionContent, entry: Fact) -> bool:
 
 def _is_in_place(new: RevisionContent, entry: Fact) -> bool:
     has_same_labels = (new.content, new.key, new.thread, new.seq) == (entry.content, entry.key, entry.thread, entry.seq)
-    files = import_marks.list_files(entry.meta)
-    is_same_file = not files or set(import_marks.list_files(new.meta)) <= set(files)
+    files = file_parts.list_files(entry.meta)
+    is_same_file = not files or set(file_parts.list_files(new.meta)) <= set(files)
     return has_same_labels and is_same_file and _has_same_details(new, entry)

@@ -17,7 +17,7 @@ from cortex.ingest.imports.import_reviews import ImportedReviews
 from cortex.ingest.imports.import_task import ImportTask
 from cortex.memory.model import RevisionContent
 from cortex.ops.context import Context
-from cortex.ops.transfer import private_marks
+from cortex.ops.transfer import private_labels
 from cortex.settings.project_detection import USER
 
 _NO_API_KEY = "it is private, and an API key cannot store a private fact; import it on your own machine"
@@ -30,7 +30,7 @@ class _WholeTask(ImportTask):
     """An import task that takes every entry of the file."""
 
     def decide(self, item: Item, now: str) -> RevisionContent:
-        return super().decide(private_marks.remove_mark(item), now)
+        return super().decide(private_labels.remove_label(item), now)
 
 
 class _PartTask(_WholeTask):
@@ -54,7 +54,7 @@ class _PartTask(_WholeTask):
     def _is_private(self, item: Item) -> bool:
         return (
             self.is_private_page
-            or private_marks.is_marked(item)
+            or private_labels.is_labelled(item)
             or (self.keeps_user and self.choose_project(item) == USER)
         )
 
@@ -83,9 +83,9 @@ class FileRouter:
             return await import_file(self._create_task(_WholeTask, ctx, source, is_private=True))
         shared = self._create_task(_PartTask, ctx, source, is_private=False)
         shared.keeps_user = await ctx.private.keeps_user()
-        header = await asyncio.to_thread(private_marks.read_page_header, Path(source.path))
+        header = await asyncio.to_thread(private_labels.read_page_header, Path(source.path))
         is_user_page = shared.keeps_user and self._request.project is None and header.get("project") == USER
-        shared.is_private_page = is_user_page or header.get(private_marks.MARK) is True
+        shared.is_private_page = is_user_page or header.get(private_labels.LABEL) is True
         if shared.is_private_page and ctx.caller.grant.key is None:
             return await import_file(
                 self._create_task(_WholeTask, await ctx.private.open(ctx), source, is_private=True)

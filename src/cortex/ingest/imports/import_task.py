@@ -23,7 +23,7 @@ from cortex.ingest.imports.import_request import FileImported, ImportFiles, Skip
 from cortex.ingest.imports.import_reviews import ImportedReviews
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.ledger.mark_entries import PIN_EXPORT_KEY, REVIEW_EXPORT_KEY, VERSIONS_EXPORT_KEY
-from cortex.memory import import_marks
+from cortex.memory import file_parts
 from cortex.memory.changes.import_runs import ImportRun
 from cortex.memory.changes.restored_facts import RestoredFact
 from cortex.memory.model import RevisionContent
@@ -225,7 +225,7 @@ class ImportTask:
                 self.file_digest = self.file_digest or hashlib.file_digest(file, "sha256").digest()
         except OSError as error:
             raise Unavailable(f"cannot read {self.path} ({error.strerror})", "check its permissions") from None
-        digest = b"" if self.request.dry_run else import_marks.hide_digest(self.ctx.node_key, self.file_digest)
+        digest = b"" if self.request.dry_run else file_parts.hide_digest(self.ctx.node_key, self.file_digest)
         ending = OPEN_ENDED if self.open_line else ""
         return ImportRun(
             id=self.ctx.new_id(), project=self.project, name=self.name, digest=digest, salt=self.ctx.new_salt(),

@@ -12,7 +12,7 @@ from cortex.importers.items import Item
 from cortex.importers.notes import markdown
 from cortex.ingest.imports import document_facts, statements
 from cortex.ingest.imports.import_task import EXPORT_KEYS, ImportTask
-from cortex.memory import import_marks, lookup
+from cortex.memory import file_parts, lookup
 from cortex.memory.model import GIT_META_KEY
 from cortex.memory.time_view import compute_effective_now
 from cortex.ops import fields
@@ -82,7 +82,7 @@ class KnownFacts:
         tags, source, confidence, meta, recorded_at = details
         origin = msgspec.json.decode(meta).get("imported") if meta and '"recorded_at"' in meta else None
         is_exported = isinstance(origin, dict) and "recorded_at" in origin
-        files = import_marks.list_files(meta)
+        files = file_parts.list_files(meta)
         history = lookup.read_history(tx, fact_id) if number > 1 else []
         edits = document_facts.list_user_edits(tx, history, restored=not is_exported)
         own_meta, is_from_git = (meta, False) if is_exported else _remove_git_state(meta)

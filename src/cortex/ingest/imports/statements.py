@@ -19,8 +19,8 @@ from cortex.ingest import sentences
 from cortex.ingest.imports import document_facts
 from cortex.ingest.reconcile import Decision, Statement
 from cortex.ledger.mark_entries import ENTRY_GONE, RESTATED
-from cortex.memory import entry_marks, histories, import_marks, lookup, marks, record_values, slots, text_lines
-from cortex.memory.import_marks import FilePart
+from cortex.memory import entry_marks, file_parts, histories, lookup, marks, record_values, slots, text_lines
+from cortex.memory.file_parts import FilePart
 from cortex.memory.model import Fact, RevisionContent, get_git_state
 from cortex.memory.text_lines import Words
 from cortex.ops import fields
@@ -35,7 +35,7 @@ VERSIONS_READ_MAX = 200
 _MARKED_SINCE = "SELECT applied_at FROM migration WHERE number = 15"
 _ENDED_NOW_SECONDS = 300
 _RETIRED = (
-    f"SELECT r.retired_at, r.fact_id, {import_marks.COLUMNS} FROM revision AS r"
+    f"SELECT r.retired_at, r.fact_id, {file_parts.COLUMNS} FROM revision AS r"
     " WHERE r.project_id = (SELECT id FROM project WHERE name = ?) AND r.retired_at > ? ORDER BY r.retired_at"
 )
 _LAST_ENTRY = (
@@ -64,10 +64,10 @@ _HAS_TOUCHED_VERSION = (
     f"{histories.WITH_LINKED} SELECT 1 FROM linked WHERE linked.id <> ?1 AND NOT EXISTS"
     " (SELECT 1 FROM revision AS r CROSS JOIN revision AS n ON n.fact_id = r.fact_id AND n.number = 2"
     " WHERE r.fact_id = linked.id AND r.number = 1 AND r.valid_until IS NOT n.valid_until"
-    f" AND (r.valid_from = r.recorded_at OR ({import_marks.build_is_import_sql('r.log', 'r.idx')}))"
+    f" AND (r.valid_from = r.recorded_at OR ({file_parts.build_is_import_sql('r.log', 'r.idx')}))"
     " AND NOT EXISTS (SELECT 1 FROM revision WHERE fact_id = r.fact_id AND number > 2)"
     " AND n.retired_at IS NULL AND n.valid_until <= n.recorded_at"
-    f" AND ({import_marks.build_is_import_sql('n.log', 'n.idx')})) LIMIT 1"
+    f" AND ({file_parts.build_is_import_sql('n.log', 'n.idx')})) LIMIT 1"
 )
 _UNDOS_MAX = 50
 _CLUE_CHARS = 24
@@ -171,7 +171,7 @@ def split_label(part: FilePart) -> tuple[str, str]:
 
 
 def find_document(part: FilePart) -> str | None:
-    return document_names.find_document(part.key, part.source) or next(iter(import_marks.list_files(part.meta)), None)
+    return document_names.find_document(part.key, part.source) or next(iter(file_parts.list_files(part.meta)), None)
 
 
 def find_anchor(part: FilePart) -> str | None:
@@ -278,7 +278,7 @@ def _list_originals(tx: Tx, first: Fact) -> Iterator[str]:
 
 def is_from_import(tx: Tx, fact_id: str) -> bool:
     place: Any = tx.execute("SELECT log, idx FROM revision WHERE fact_id = ? AND number = 1", (fact_id,)).fetchone()
-    return import_marks.is_bulk_entry(tx, *place)
+    return file_parts.is_bulk_entry(tx, *place)
 
 
 def _is_corrected(tx: Tx, chain: list[list[Fact]], entry: Fact) -> bool:
@@ -319,7 +319,7 @@ def _is_ended_by_import(tx: Tx, last: Fact) -> bool:
         return False
     is_ended_then = last.valid_until is not None and last.valid_until <= last.recorded_at
     place: Any = tx.execute(_LAST_ENTRY, (last.id, last.revision)).fetchone()
-    if import_marks.is_import_entry(tx, *place):
+    if file_parts.is_import_entry(tx, *place):
         return last.retired_at is not None or is_ended_then
     if last.retired_at is not None or not is_ended_then or not to_part(last).is_section:
         return False

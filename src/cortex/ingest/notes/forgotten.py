@@ -48,9 +48,9 @@ class ForgottenNotes(ExitStack):
             return None
         # These are slow to import, and most memories have forgotten nothing.
         from cortex.ledger.node_key import NodeKey
-        from cortex.memory import forgotten_lines, import_marks
+        from cortex.memory import file_parts, forgotten_lines
 
-        secret = import_marks.derive_secret(NodeKey(self._settings.node_key_path))
+        secret = file_parts.derive_secret(NodeKey(self._settings.node_key_path))
         lines = forgotten_lines.ForgottenLines(secret or b"", times.now())
         for tx in self._databases:
             lines.read(tx, next((other for other in self._databases if other is not tx), None))

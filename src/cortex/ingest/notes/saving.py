@@ -24,7 +24,7 @@ from cortex.settings.project_detection import USER
 async def apply_changes(ctx: Context, changes: FolderChanges, name_agent: Callable[[str], str]) -> None:
     """Save the changes, each by its client's agent. A fact that the user changed meanwhile waits for the next run."""
     if changes.shared:
-        await ctx.database.write(lambda tx: forgotten_lines.mark_shared_entries(tx, ctx.node_key, changes.shared))
+        await ctx.database.write(lambda tx: forgotten_lines.hash_shared_entries(tx, ctx.node_key, changes.shared))
     for fact, origin in changes.deleted:
         until = Deadline(max(ctx.now(), times.add_seconds(fact.valid_from, seconds=1e-6)))
         meta = _add_origin(fact, structs.replace(origin, deleted=True))

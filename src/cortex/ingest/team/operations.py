@@ -21,7 +21,7 @@ from cortex.ingest.team.planning import TeamPlan
 from cortex.ledger.chain import LogAppender
 from cortex.memory import captured, lookup, team
 from cortex.memory.changes import facts
-from cortex.memory.state_records import MODEL_MARKS
+from cortex.memory.state_records import ASSESSMENTS
 from cortex.memory.time_view import compute_effective_now
 from cortex.ops import fields
 from cortex.ops.context import Context
@@ -194,13 +194,13 @@ OPERATIONS = (read_team_memory, link_team_files, update_team_memory)
 
 
 async def route_links(both: BothFiles, request: LinkTeamFiles) -> TeamMemory:
-    """Drop a model's marks from facts that go into the team's files. A server's facts do not show that they did."""
+    """Drop the assessments of facts that go into the team's files. A server's facts do not show that they did."""
     linked = await both.shared(request)
 
-    def drop_marks(tx: Tx) -> None:
+    def drop_assessments(tx: Tx) -> None:
         for link in request.links:
-            MODEL_MARKS.delete(tx, link.fact)
+            ASSESSMENTS.delete(tx, link.fact)
 
     if both.is_remote:
-        await both.ctx.database.write(drop_marks)
+        await both.ctx.database.write(drop_assessments)
     return linked

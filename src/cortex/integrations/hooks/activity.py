@@ -19,7 +19,7 @@ _ANCESTORS_MAX = 3
 
 def note_use(config: Settings, event: Event, project: str) -> None:
     record = ActivityRecord.locate(config)
-    record.mark("used", event.host)
+    record.set_flag("used", event.host)
     with suppress(OSError):  # the previous setting stays in effect, so at worst less is recorded
         keeping.apply_hook_option(record, event.host, project, keep=event.keeps)
 

@@ -93,7 +93,7 @@ class HookFiles:
             yield tx if has_record_table(tx) else None
 
     def list_server_ids(self, query: HookQuery) -> tuple[str, ...]:
-        """Return the ids of the server's facts that marks and repeats depend on."""
+        """Return the ids of the server's facts that assessments and repeats depend on."""
         with self._open_sources(query) as sources:
             records = open_records(sources, TimeView(times.now()), {}) if sources else None
             return tuple(records.list_server_ids()[:NAMED_FACTS_MAX]) if records else ()

@@ -22,7 +22,7 @@ from cortex.integrations.hooks import activity, error_log, session_summary, sess
 from cortex.integrations.hooks.save_queue import QueuedCandidate, QueuedFolders, QueuedRule, QueuedSession
 from cortex.integrations.hooks.session_summary import Lesson, SessionSummary
 from cortex.ledger.node_key import NodeKey
-from cortex.memory import captured, forgotten_quotes, import_marks, kept_sessions, lookup, private_record
+from cortex.memory import captured, file_parts, forgotten_quotes, kept_sessions, lookup, private_record
 from cortex.memory.statements.identity import are_identical
 from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.ops.context import Context
@@ -86,7 +86,7 @@ def remove_forgotten_quotes(config: Settings, summary: SessionSummary) -> Sessio
             forgotten = erased.keys() - forgotten_quotes.list_flagged(tx, forgotten_quotes.HAS_COPIES)
             if not forgotten:
                 return summary
-            secret = import_marks.derive_secret(NodeKey(config.node_key_path)) or b""
+            secret = file_parts.derive_secret(NodeKey(config.node_key_path)) or b""
             quotes = forgotten_quotes.ForgottenQuotes(tx, secret, forgotten)
     except (apsw.Error, CortexError) as error:
         error_log.write_line(config.home, f"a session is saved without its prompts: {config.private_db}: {error}")

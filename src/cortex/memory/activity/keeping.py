@@ -3,26 +3,26 @@
 from collections.abc import Collection
 
 from cortex.errors import Unavailable
-from cortex.memory.activity.record import ActivityRecord, make_project_mark_name
+from cortex.memory.activity.record import ActivityRecord, make_project_flag_name
 
 
 def is_recording(record: ActivityRecord, client: str, project: str) -> bool:
-    return not (record.has_mark("off", client) or record.has_mark("off", make_project_mark_name(client, project)))
+    return not (record.has_flag("off", client) or record.has_flag("off", make_project_flag_name(client, project)))
 
 
 def apply_hook_option(record: ActivityRecord, client: str, project: str, *, keep: bool) -> None:
     """Pass a hook's --no-keep option on to the client's MCP server. Older `install` versions set no marker."""
-    name = make_project_mark_name(client, project)
+    name = make_project_flag_name(client, project)
     if not keep:
-        record.mark("off", name)
-    elif record.has_mark("off", name):
-        record.unmark("off", name)
+        record.set_flag("off", name)
+    elif record.has_flag("off", name):
+        record.clear_flag("off", name)
 
 
 def stop_recording(record: ActivityRecord, clients: Collection[str], project: str | None) -> None:
     """Stop recording these clients in one project (None: all), and delete their events. Raises Unavailable."""
-    names = [client if project is None else make_project_mark_name(client, project) for client in clients]
-    if not all(record.mark("off", name) for name in names):
+    names = [client if project is None else make_project_flag_name(client, project) for client in clients]
+    if not all(record.set_flag("off", name) for name in names):
         raise Unavailable(
             f"cannot turn the activity record off: {record.folder} is not writable", "check its permissions"
         )
@@ -38,10 +38,10 @@ def resume_recording(record: ActivityRecord, clients: Collection[str], project: 
     If another project's hooks still use --no-keep, they set their markers again on their next run.
     """
     try:
-        for name in record.read_marks("off"):
+        for name in record.read_flags("off"):
             client = name.partition(".")[0]
-            if client in clients and (project is None or name == make_project_mark_name(client, project)):
-                record.unmark("off", name)
-                record.mark("gap", client)  # an open session may have seen facts while recording was off
+            if client in clients and (project is None or name == make_project_flag_name(client, project)):
+                record.clear_flag("off", name)
+                record.set_flag("gap", client)  # an open session may have seen facts while recording was off
     except OSError as error:
         raise Unavailable(f"cannot change {record.folder}: {error.strerror}", "check its permissions") from None

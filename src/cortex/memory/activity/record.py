@@ -25,10 +25,10 @@ RECORD_BYTES_MAX = 8 << 20
 SEGMENT_BYTES_MAX = 512 << 10
 # A fact that was shown this long ago may still be in the agent's context.
 CONTEXT_SECONDS = 24 * 3_600
-MARKS_MAX = 1_000
-# An append blocks the client. After waiting this long for the lock, drop the event and set the `gap` marker.
+FLAGS_MAX = 1_000
+# An append blocks the client. After waiting this long for the lock, drop the event and set the `gap` flag.
 APPEND_WAIT_SECONDS = 0.05
-# The client name of a marker that applies to every client.
+# The client name of a flag that applies to every client.
 EVERYONE = "all.clients"
 
 # With more ids than this, decoding a file is faster than searching it for each id.
@@ -47,7 +47,7 @@ _Change: TypeAlias = Callable[[RecordedEvent], RecordedEvent | None]
 class ActivityRecord:
     """The activity record of one database on this machine.
 
-    Each day has one file of events, which is renamed when it is full. Markers are empty files that record a time in
+    Each day has one file of events, which is renamed when it is full. Flags are empty files that record a time in
     their mtime. `used` is a client's last use. `gap` means that facts were shown but not recorded. `off` means
     --no-keep. `remote` means that an agent or API key is also shown facts on another machine.
     """
@@ -63,7 +63,7 @@ class ActivityRecord:
         return cls(settings.db.with_name(f"{_get_shared_db_name(settings)}{_SUFFIX}{node}"))
 
     def append(self, event: RecordedEvent) -> None:
-        """Add an event. If it cannot be written, set the `gap` marker instead of raising."""
+        """Add an event. If it cannot be written, set the `gap` flag instead of raising."""
         path = f"{self._prefix}{event.at[:10]}{_SEGMENT}"
         # The newline comes first, so that a line truncated by a full disk does not corrupt the next one.
         line = b"\n" + _encode(event)
@@ -83,7 +83,7 @@ class ActivityRecord:
         except (OSError, Unavailable):
             written = 0
         if written < len(line):
-            self.mark("gap", event.client)
+            self.set_flag("gap", event.client)
 
     def read_events(self) -> list[RecordedEvent]:
         """Return the events of the last KEEP_DAYS days, oldest first. Raises OSError, Unavailable."""
@@ -123,8 +123,8 @@ class ActivityRecord:
         """Remove the events for which `is_unwanted` is true. Raises OSError, Unavailable."""
         self._rewrite(lambda event: None if is_unwanted(event) else event, lambda _data: True)
 
-    def mark(self, kind: str, name: str) -> bool:
-        """Set a marker to the current time. Return False if it cannot be written."""
+    def set_flag(self, kind: str, name: str) -> bool:
+        """Set a flag to the current time. Return False if it cannot be written."""
         path = f"{self._prefix}{name}.{kind}"
         try:
             try:
@@ -135,20 +135,20 @@ class ActivityRecord:
             return False
         return True
 
-    def has_mark(self, kind: str, name: str) -> bool:
+    def has_flag(self, kind: str, name: str) -> bool:
         return os.access(f"{self._prefix}{name}.{kind}", os.F_OK)
 
-    def unmark(self, kind: str, name: str) -> None:
-        """Remove a marker. Raises OSError."""
+    def clear_flag(self, kind: str, name: str) -> None:
+        """Remove a flag. Raises OSError."""
         Path(f"{self._prefix}{name}.{kind}").unlink(missing_ok=True)
 
-    def read_marks(self, kind: str) -> dict[str, float]:
-        """Return the Unix time of each marker of this kind, by name. Raises OSError."""
-        marks = {}
+    def read_flags(self, kind: str) -> dict[str, float]:
+        """Return the Unix time of each flag of this kind, by name. Raises OSError."""
+        flags = {}
         for path in self._list_files(f".{kind}"):
             with suppress(FileNotFoundError):
-                marks[path.stem] = path.stat().st_mtime
-        return marks
+                flags[path.stem] = path.stat().st_mtime
+        return flags
 
     def _list_files(self, suffix: str) -> list[Path]:
         try:
@@ -190,12 +190,12 @@ class ActivityRecord:
                 path.unlink()
             elif total > RECORD_BYTES_MAX:
                 if now - stat.st_mtime < CONTEXT_SECONDS:
-                    self.mark("gap", EVERYONE)
+                    self.set_flag("gap", EVERYONE)
                 path.unlink()
         for kind in ("used", "gap", "remote"):
-            marks = self.read_marks(kind)
-            for name in sorted(marks, key=marks.__getitem__)[:-MARKS_MAX]:
-                self.unmark(kind, name)
+            flags = self.read_flags(kind)
+            for name in sorted(flags, key=flags.__getitem__)[:-FLAGS_MAX]:
+                self.clear_flag(kind, name)
 
     def _rewrite(self, change: _Change, is_affected: Callable[[bytes], bool]) -> None:
         """Apply `change` to every event. The lock is released after each file, so that appends can continue."""
@@ -243,7 +243,7 @@ def list_records(settings: Settings) -> list[ActivityRecord]:
         return []
 
 
-def make_project_mark_name(client: str, project: str) -> str:
+def make_project_flag_name(client: str, project: str) -> str:
     return f"{client}.{_hash_text(project)}"
 
 

@@ -40,9 +40,9 @@ def has_complete_record(settings: Settings, agent: str, api_key: str | None = No
     """
     record = ActivityRecord.locate(settings)
     try:
-        off = record.read_marks("off")
-        gaps = record.read_marks("gap")
-        remote = record.read_marks("remote")
+        off = record.read_flags("off")
+        gaps = record.read_flags("gap")
+        remote = record.read_flags("remote")
         clients = _list_clients(record.read_segments(), agent) if off or gaps else set()
     except (OSError, Unavailable):
         return False

@@ -1,4 +1,4 @@
-"""The mark on a fact whose path or script is gone from the repository, and the record that it is true nevertheless."""
+"""The caveat on a fact whose path or script is gone from the repository, and the record that it is still true."""
 
 from collections.abc import Mapping, Sequence
 from contextvars import ContextVar

@@ -166,14 +166,14 @@ class Linker:
         method = self.choose_method(private)
         if provisional or method != self.shared.choose_method(shared):
             method = LinkMethod(WORDS, embeds=False)
-        marks: dict[str, Any] = {}
+        positions: dict[str, Any] = {}
         if provisional:
             rows = progress.list_latest_uncrossed(shared, private)
         else:
-            rows, marks = progress.choose_crossing(
+            rows, positions = progress.choose_crossing(
                 shared, private, method.model, method.round_facts, embedded=method.embeds
             )
-        if not (marks or any(rows)):
+        if not (positions or any(rows)):
             return None
         linking = _import_linking()
         readers = [
@@ -186,7 +186,7 @@ class Linker:
 
         def write(tx: Tx) -> None:
             linking.write_across(tx, judged, only_adds=provisional)
-            progress.store_marks(tx, marks)
+            progress.store_positions(tx, positions)
 
         return partial(self.database.write, write)
 

@@ -32,22 +32,24 @@ def insert_all(tx: Tx, log: LogAppender, all_new: Sequence[RevisionContent]) -> 
     numbers = {
         name: projects.create(tx, name) if number is None else number for name, number in existing_projects.items()
     }
-    marks = [
+    duplicate_keys = [
         facts.compute_duplicate_key(numbers[new.project], new.type, new.key, new.thread, new.seq, new.content)
         for new in all_new
     ]
-    taken = {mark for (mark,) in tx.execute(_TAKEN_MARKS, (msgspec.json.encode(marks).decode(),))}
+    taken = {
+        duplicate_key for (duplicate_key,) in tx.execute(_TAKEN_KEYS, (msgspec.json.encode(duplicate_keys).decode(),))
+    }
     buffer = _RowBuffer(tx, log)
-    for original, mark in zip(all_new, marks, strict=True):
+    for original, duplicate_key in zip(all_new, duplicate_keys, strict=True):
         new, project_id = facts.date_from_recording(original, log.ts), numbers[original.project]
         existing = None
-        if mark in taken:
+        if duplicate_key in taken:
             # The buffer may still hold the earlier copy, or a later value of its fact key.
             buffer.flush()
-            existing = facts.find_duplicate_row(tx, project_id, mark, new, log.ts, log.actor)
+            existing = facts.find_duplicate_row(tx, project_id, duplicate_key, new, log.ts, log.actor)
         if existing is None:
-            taken.add(mark)
-            buffer.add(new, project_id, mark)
+            taken.add(duplicate_key)
+            buffer.add(new, project_id, duplicate_key)
         yield BulkResult(new, existing, existing_projects[new.project] is None)
     buffer.flush()
 
@@ -62,7 +64,7 @@ def insert_unchecked(tx: Tx, log: LogAppender, new: RevisionContent) -> None:
     buffer.flush()
 
 
-_TAKEN_MARKS = (
+_TAKEN_KEYS = (
     f"SELECT fingerprint FROM revision WHERE {facts.FINGERPRINTED} AND fingerprint IN (SELECT value FROM json_each(?))"
 )
 
@@ -75,10 +77,12 @@ class _RowBuffer:
         self._log = log
         self._revisions: list[tuple[Any, ...]] = []
 
-    def add(self, new: RevisionContent, project_id: int, mark: int) -> None:
+    def add(self, new: RevisionContent, project_id: int, duplicate_key: int) -> None:
         digest = compute_fact_digest(new.salt, get_fact_fields(new))
         placed = self._log.add("fact", subject=new.id, project=new.project, digest=digest, versioned=True)
-        self._revisions.append(facts.make_revision_row(new, project_id, 1, None, placed, self._log.actor, mark))
+        self._revisions.append(
+            facts.make_revision_row(new, project_id, 1, None, placed, self._log.actor, duplicate_key)
+        )
 
     def flush(self) -> None:
         tx = self._tx

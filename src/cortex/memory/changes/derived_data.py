@@ -55,7 +55,7 @@ def store_extracted(tx: Tx, row_ids: Sequence[int], extracted: Sequence[tables.R
     # A revision is skipped if it already has entities. A rebuild may have removed them since that check.
     if skipped := sorted(set(row_ids) - {entities.revision_id for entities in extracted}):
         tables.derive(tx, skipped)
-    near_duplicates.add_missing_marks(tx, row_ids)
+    near_duplicates.add_missing_minhashes(tx, row_ids)
     tx.executemany("DELETE FROM pending WHERE task = ? AND revision_id = ?", [(EXTRACT, row_id) for row_id in row_ids])
 
 

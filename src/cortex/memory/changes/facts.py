@@ -61,8 +61,8 @@ def insert(
     new = date_from_recording(new, log.ts)
     existing_project = projects.find_number(tx, new.project)
     project_id = projects.create(tx, new.project) if existing_project is None else existing_project
-    mark = compute_duplicate_key(project_id, new.type, new.key, new.thread, new.seq, new.content)
-    existing = find_duplicate_row(tx, project_id, mark, new, log.ts, log.actor)
+    duplicate_key = compute_duplicate_key(project_id, new.type, new.key, new.thread, new.seq, new.content)
+    existing = find_duplicate_row(tx, project_id, duplicate_key, new, log.ts, log.actor)
     if existing is not None:
         return Inserted(lookup.get_revision(tx, existing), existing, project_id, duplicate=True, new_project=False)
     tx.execute(INSERT_FACT, (new.id, project_id))
@@ -74,7 +74,7 @@ def insert(
         versioned=True,
     )
     row_id = _write_revision(
-        tx, new, project_id, 1, None, position, log.actor, mark, fingerprint, adds_window=adds_window
+        tx, new, project_id, 1, None, position, log.actor, duplicate_key, fingerprint, adds_window=adds_window
     )
     fact = _make_fact(new, 1, position, log.actor)
     return Inserted(fact, row_id, project_id, duplicate=False, new_project=existing_project is None)
@@ -84,10 +84,10 @@ def find_duplicate(tx: Tx, new: RevisionContent, now: str, actor: str) -> str | 
     project_id = projects.find_number(tx, new.project)
     if project_id is None:
         return None
-    mark = compute_duplicate_key(project_id, new.type, new.key, new.thread, new.seq, new.content)
-    if query_value(tx, _IS_TAKEN, (mark,)) is None:
+    duplicate_key = compute_duplicate_key(project_id, new.type, new.key, new.thread, new.seq, new.content)
+    if query_value(tx, _IS_TAKEN, (duplicate_key,)) is None:
         return None
-    existing = _select_duplicate_row(tx, project_id, mark, new, compute_effective_now(tx, now), actor)
+    existing = _select_duplicate_row(tx, project_id, duplicate_key, new, compute_effective_now(tx, now), actor)
     if existing is None:
         return None
     fact_id = query_value(tx, "SELECT fact_id FROM revision WHERE id = ?", (existing,))
@@ -118,8 +118,8 @@ def add_revision(
     fingerprint = near_duplicates.compute_fingerprint(new.content)
     passes_on = derived_data.can_pass_on(tx, row_id, new)
     _retire(tx, row_id, position, keeps_entities=passes_on)
-    mark = compute_duplicate_key(project_id, new.type, new.key, new.thread, new.seq, new.content)
-    next_id = _write_revision(tx, new, project_id, number + 1, rev, position, log.actor, mark, fingerprint)
+    duplicate_key = compute_duplicate_key(project_id, new.type, new.key, new.thread, new.seq, new.content)
+    next_id = _write_revision(tx, new, project_id, number + 1, rev, position, log.actor, duplicate_key, fingerprint)
     if passes_on:
         derived_data.pass_on(tx, row_id, next_id)
     return new, number + 1, position
@@ -199,17 +199,17 @@ def _write_revision(
     parent: str | None,
     position: EntryPosition,
     actor: str,
-    mark: int,
+    duplicate_key: int,
     fingerprint: near_duplicates.TextFingerprint | None,
     *,
     adds_window: bool = True,
 ) -> int:
-    tx.execute(INSERT_REVISION, make_revision_row(new, project_id, number, parent, position, actor, mark))
+    tx.execute(INSERT_REVISION, make_revision_row(new, project_id, number, parent, position, actor, duplicate_key))
     turn = adds_window and new.thread is not None and new.seq is not None
     row_id = tx.last_insert_rowid()
     derived_data.index_revision(tx, row_id, turn=turn)
     if fingerprint is not None:
-        near_duplicates.add(tx, row_id, project_id, fingerprint.marks)
+        near_duplicates.add(tx, row_id, project_id, fingerprint.minhashes)
     if row_id % SETTLED_TOGETHER == 0:
         flush_recent(tx)
     return row_id
@@ -222,18 +222,18 @@ def make_revision_row(
     parent: str | None,
     position: EntryPosition,
     actor: str,
-    mark: int,
+    duplicate_key: int,
 ) -> tuple[Any, ...]:
     """Return the values for INSERT_REVISION. The first two are also the values for INSERT_FACT."""
     return (
         new.id, project_id, number, position.rev, parent, *get_fact_fields(new), actor, position.ts, new.salt,
-        position.log, position.idx, mark, compute_grams(new.content, new.key, new.tags),
+        position.log, position.idx, duplicate_key, compute_grams(new.content, new.key, new.tags),
     )  # fmt: skip
 
 
 def flush_recent(tx: Tx) -> None:
     """Move the lookup keys of recent facts into the main indexes, in one batch (see db/DESIGN.md)."""
-    near_duplicates.flush_recent_marks(tx)
+    near_duplicates.flush_recent_minhashes(tx)
     tx.execute(
         "UPDATE revision INDEXED BY revision_fingerprint SET is_recent = 0"
         " WHERE (is_recent = 1) = 1 AND retired_at IS NULL"
@@ -286,11 +286,13 @@ def compute_grams(content: str, key: str | None, tags: str) -> str | None:
     return full_text.build_unspaced_grams(f"{content} {key or ''} {tags}")
 
 
-def find_duplicate_row(tx: Tx, project_id: int, mark: int, new: RevisionContent, now: str, actor: str) -> int | None:
-    """Return the row of the revision that `new` duplicates. `mark` is the duplicate key of `new`."""
-    if query_value(tx, _IS_TAKEN, (mark,)) is None:
+def find_duplicate_row(
+    tx: Tx, project_id: int, duplicate_key: int, new: RevisionContent, now: str, actor: str
+) -> int | None:
+    """Return the row of the revision that `new` duplicates."""
+    if query_value(tx, _IS_TAKEN, (duplicate_key,)) is None:
         return None
-    return _select_duplicate_row(tx, project_id, mark, new, now, actor)
+    return _select_duplicate_row(tx, project_id, duplicate_key, new, now, actor)
 
 
 # An application filters a user's facts by `meta`, so a fact is no duplicate of one that lacks its fields.
@@ -302,7 +304,9 @@ _HAS_LABELS = (
 )
 
 
-def _select_duplicate_row(tx: Tx, project_id: int, mark: int, new: RevisionContent, now: str, actor: str) -> int | None:
+def _select_duplicate_row(
+    tx: Tx, project_id: int, duplicate_key: int, new: RevisionContent, now: str, actor: str
+) -> int | None:
     visible, bindings = TimeView(as_of=None if new.dated else now).to_sql()
     dated = "AND r.valid_from = :valid_from" if new.dated else ""
     labelled = f"AND {_HAS_LABELS}" if is_user_project(new.project) else ""
@@ -314,7 +318,7 @@ def _select_duplicate_row(tx: Tx, project_id: int, mark: int, new: RevisionConte
         f"AND r.valid_until IS :valid_until {dated} {labelled} AND {visible} "
         f"AND (NOT {unvouched.APART} OR {unvouched.build_unvouched_sql(':actor')}) ORDER BY r.id LIMIT 1",
         {
-            **bindings, "fingerprint": mark, "project_id": project_id, "content": new.content,
+            **bindings, "fingerprint": duplicate_key, "project_id": project_id, "content": new.content,
             "type": new.type, "key": new.key, "thread": new.thread, "seq": new.seq,
             "valid_until": new.valid_until, "valid_from": new.valid_from, "actor": actor, "meta": new.meta,
         },

@@ -258,10 +258,10 @@ def _check_retired(entry: _Entry) -> tuple[str, str] | None:
 def _compute_derived_columns(entry: _Entry) -> tuple[str | None, int]:
     assert entry.own_project is not None
     fields = entry.said
-    mark = facts.compute_duplicate_key(
+    duplicate_key = facts.compute_duplicate_key(
         entry.own_project, fields["type"], fields["key"], fields["thread"], fields["seq"], fields["content"]
     )
-    return facts.compute_grams(fields["content"], fields["key"], fields["tags"]), mark
+    return facts.compute_grams(fields["content"], fields["key"], fields["tags"]), duplicate_key
 
 
 def _compute_revision_number(entry: _Entry) -> int:

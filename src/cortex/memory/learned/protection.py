@@ -7,7 +7,7 @@ from msgspec import structs
 
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.ledger.mark_entries import DECISION
-from cortex.memory import import_marks, lookup, team
+from cortex.memory import file_parts, lookup, team
 from cortex.memory.activity.client_names import is_client_agent
 from cortex.memory.model import TEAM_META_KEY, Fact
 from cortex.memory.review import decisions
@@ -19,7 +19,7 @@ _KEPT = "a person kept it in the review"
 
 _SALT = "SELECT salt FROM revision WHERE fact_id = ? AND number = ?"
 _IMPORTED = (
-    f"SELECT r.number FROM revision AS r WHERE r.fact_id = ? AND ({import_marks.build_is_import_sql('r.log', 'r.idx')})"
+    f"SELECT r.number FROM revision AS r WHERE r.fact_id = ? AND ({file_parts.build_is_import_sql('r.log', 'r.idx')})"
 )
 
 

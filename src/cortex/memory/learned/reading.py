@@ -1,4 +1,4 @@
-"""The marks and repeats that apply to the facts as they are now. A record stays in place when it lapses."""
+"""The assessments and repeats that apply to the facts as they are now. A record stays in place when it lapses."""
 
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
@@ -16,11 +16,11 @@ from cortex.memory.learned.protection import find_protection
 from cortex.memory.model import USER_REPEATED, Fact
 from cortex.memory.sources import FactSource, narrow_sources
 from cortex.memory.state_records import (
+    ASSESSMENTS,
     FACT_ORIGINS,
     JUDGED_FACTS,
-    MODEL_MARKS,
     USER_REPEATS,
-    ModelMark,
+    Assessment,
     has_learn_records,
 )
 from cortex.memory.time_view import TimeView
@@ -34,10 +34,10 @@ _CAVEATS = {
 }
 
 
-class ActiveMark(NamedTuple):
-    """A mark that has not lapsed. `other` is the fact that now stands for the record's `other`."""
+class ActiveAssessment(NamedTuple):
+    """An assessment that has not lapsed. `other` is the fact that now stands for the record's `other`."""
 
-    record: ModelMark
+    record: Assessment
     other: Fact | None
 
     @property
@@ -121,7 +121,7 @@ class RecordReader:
         self._named = named
         self._databases = [source.tx for source in sources]
         self._private = sources[-1].tx
-        self._marks: dict[tuple[str, int], ActiveMark | None] = {}
+        self._assessments: dict[tuple[str, int], ActiveAssessment | None] = {}
         self.current = CurrentFacts(sources, view, named)
 
     @cached_property
@@ -139,7 +139,7 @@ class RecordReader:
         ordered = []
         for fact_id in reversed(fact_ids):
             ordered.append(fact_id)
-            record = MODEL_MARKS.read(self._private, fact_id)
+            record = ASSESSMENTS.read(self._private, fact_id)
             if record is not None and record.kind == "repeat":
                 ordered += [fact.id for fact in self._replace_hidden(self.current.load([fact_id]))]
         return ordered
@@ -169,19 +169,21 @@ class RecordReader:
             fact_id = moved_id
         return fact_id
 
-    def list_marked(self) -> list[tuple[Fact, ActiveMark]]:
-        marks = MODEL_MARKS.read_all(self._private)
-        self.current.load(record.other for record in marks.values() if record.other)
-        return [(fact, mark) for fact in self.current.load(marks) if (mark := self.find_mark(fact))]
+    def list_assessed(self) -> list[tuple[Fact, ActiveAssessment]]:
+        assessments = ASSESSMENTS.read_all(self._private)
+        self.current.load(record.other for record in assessments.values() if record.other)
+        return [
+            (fact, assessment) for fact in self.current.load(assessments) if (assessment := self.find_assessment(fact))
+        ]
 
-    def find_mark(self, fact: Fact) -> ActiveMark | None:
-        """Return a fact's mark. Marks that form a cycle do not apply, since they would hide every wording."""
-        mark = self._check_mark(fact)
-        following = mark
+    def find_assessment(self, fact: Fact) -> ActiveAssessment | None:
+        """Return a fact's assessment. Those that form a cycle do not apply, since they would hide every wording."""
+        assessment = self._check_assessment(fact)
+        following = assessment
         for _ in range(replacements.CHAIN_MAX):
             if following is None or following.other is None or not following.hides:
-                return mark
-            following = self._check_mark(following.other)
+                return assessment
+            following = self._check_assessment(following.other)
         return None
 
     def has_judged(self, fact: Fact, later: Fact) -> bool:
@@ -194,56 +196,62 @@ class RecordReader:
 
     def find_shown(self, fact: Fact) -> Fact | None:
         """Return the fact itself, or the one to show in its place, or None."""
-        while (mark := self.find_mark(fact)) and mark.hides:
-            if mark.other is None:
+        while (assessment := self.find_assessment(fact)) and assessment.hides:
+            if assessment.other is None:
                 return None
-            fact = mark.other
+            fact = assessment.other
         return fact
 
     def add_caveat(self, fact: Fact) -> Fact:
-        mark = self.find_mark(fact)
-        return fact if mark is None else _add_caveat(fact, mark.caveat)
+        assessment = self.find_assessment(fact)
+        return fact if assessment is None else _add_caveat(fact, assessment.caveat)
 
     def prepare_facts(self, facts: Iterable[Fact]) -> list[Fact]:
         """Replace or drop the hidden facts of a briefing, and add caveats to the others."""
         shown = map(self.add_caveat, self._replace_hidden(facts))
         return [_add_caveat(fact, USER_REPEATED) if fact.id in self.repeated_ids else fact for fact in shown]
 
-    def list_server_ids(self, *, with_marked: bool = False) -> list[str]:
+    def list_server_ids(self, *, with_assessed: bool = False) -> list[str]:
         """Return the ids of the server's facts that the records depend on, the most important first."""
-        marks = dict(sorted(MODEL_MARKS.read_all(self._private).items(), reverse=True))
-        wanted = [*self.repeats, *self.list_learned_ids(), *(mark.other for mark in marks.values() if mark.other)]
+        assessments = dict(sorted(ASSESSMENTS.read_all(self._private).items(), reverse=True))
+        wanted = [
+            *self.repeats,
+            *self.list_learned_ids(),
+            *(assessment.other for assessment in assessments.values() if assessment.other),
+        ]
         self.current.load(wanted)
         for fact_id in dict.fromkeys(wanted):
             self.current.follow(fact_id)
-        marked = [fact_id for fact_id in marks if with_marked and not captured.is_used(self._private, fact_id)]
+        assessed = [
+            fact_id for fact_id in assessments if with_assessed and not captured.is_used(self._private, fact_id)
+        ]
         # A restore can drop a learned fact and keep its origin. That id is unknown here, but still private.
         learned = FACT_ORIGINS.read_all(self._private)
-        return [fact_id for fact_id in dict.fromkeys([*self.current.unknown_ids, *marked]) if fact_id not in learned]
+        return [fact_id for fact_id in dict.fromkeys([*self.current.unknown_ids, *assessed]) if fact_id not in learned]
 
     def _replace_hidden(self, facts: Iterable[Fact]) -> list[Fact]:
         return list({fact.id: fact for fact in map(self.find_shown, facts) if fact}.values())
 
-    def _check_mark(self, fact: Fact) -> ActiveMark | None:
+    def _check_assessment(self, fact: Fact) -> ActiveAssessment | None:
         key = fact.id, fact.revision
-        if key not in self._marks:
-            self._marks[key] = self._read_mark(fact)
-        return self._marks[key]
+        if key not in self._assessments:
+            self._assessments[key] = self._read_assessment(fact)
+        return self._assessments[key]
 
-    def _read_mark(self, fact: Fact) -> ActiveMark | None:
-        record = MODEL_MARKS.read(self._private, fact.id)
+    def _read_assessment(self, fact: Fact) -> ActiveAssessment | None:
+        record = ASSESSMENTS.read(self._private, fact.id)
         if record is None or record.recorded_at != fact.recorded_at or find_protection(self._databases, fact):
             return None
         # The user's own words outrank the model's judgement.
         repeated_at = max(self.repeats.get(fact.id, {}).values(), default="")
         if record.kind == "passing":
-            return None if repeated_at else ActiveMark(record, None)
+            return None if repeated_at else ActiveAssessment(record, None)
         other = self.current.follow(record.other)
         if other is None or other.id == fact.id:
             return None
         if record.kind != "repeat" and repeated_at > other.valid_from:
             return None
-        return ActiveMark(record, other)
+        return ActiveAssessment(record, other)
 
 
 def read_visible(sources: Sequence[FactSource], view: TimeView, fact_ids: Sequence[str]) -> list[Fact]:

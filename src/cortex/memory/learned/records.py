@@ -12,9 +12,9 @@ from cortex.base.result import Result
 from cortex.db.connect import Tx
 from cortex.memory.model import Fact
 from cortex.memory.state_records import (
+    ASSESSMENTS,
     JUDGED_FACTS,
     LEARN_RUNS,
-    MODEL_MARKS,
     READ_TURNS,
     USER_REPEATS,
     KeyedRecords,
@@ -55,9 +55,9 @@ def list_run_records(tx: Tx, kind: KeyedRecords[K, R], run_id: str) -> dict[K, R
 
 
 def revert_run(tx: Tx, run: LearnRun) -> None:
-    """Remove a run's marks and repeats, make its turns unread, and record that it is undone."""
-    for fact_id in list_run_records(tx, MODEL_MARKS, run.run):
-        MODEL_MARKS.delete(tx, fact_id)
+    """Remove a run's assessments and repeats, make its turns unread, and record that it is undone."""
+    for fact_id in list_run_records(tx, ASSESSMENTS, run.run):
+        ASSESSMENTS.delete(tx, fact_id)
     for fact_id in list_run_records(tx, JUDGED_FACTS, run.run):
         JUDGED_FACTS.delete(tx, fact_id)
     for key in list_run_records(tx, USER_REPEATS, run.run):

@@ -50,7 +50,7 @@ def prepare_matches(sources: Sequence[Source], view: TimeView, facts: list[Fact]
 def finish_arrangement(
     sources: Sequence[Source], view: TimeView, arranged: Arrangement, remote: Selection
 ) -> Arrangement:
-    """Add a server's links, then apply a model's marks. This comes last, since a link may lead to a hidden fact."""
+    """Add a server's links, then apply assessments. This comes last, since a link may lead to a hidden fact."""
     arranged = _add_links(arranged, remote)
     records = open_records(sources, view, remote.named)
     if records is None:
@@ -59,9 +59,9 @@ def finish_arrangement(
     guesses = resolve_later(arranged.facts, arranged.later)
     later = {}
     for fact in facts:
-        mark = records.find_mark(fact)
+        assessment = records.find_assessment(fact)
         guessed = [one for one in guesses.get(fact.id, []) if not records.has_judged(fact, one)]
-        linked = [mark.other] if mark and mark.other else guessed
+        linked = [assessment.other] if assessment and assessment.other else guessed
         later[fact.id] = [one for one in records.prepare_facts(linked) if one.id != fact.id]
     links = Arrangement(
         facts=[one for group in later.values() for one in group],
@@ -91,8 +91,8 @@ def arrange_facts(
         latest, total = wordings[fact.id]
         must_stay = _must_stay(fact) or fact.id in apart or latest.id in apart
         is_retyped = fact.type != latest.type
-        is_marked = records is not None and total > 1 and records.find_mark(latest) is not None
-        shown = fact if must_stay or is_retyped or is_marked else verified.get(latest.id, latest)
+        is_assessed = records is not None and total > 1 and records.find_assessment(latest) is not None
+        shown = fact if must_stay or is_retyped or is_assessed else verified.get(latest.id, latest)
         if latest.id not in repeats:
             distinct.setdefault(shown.id, shown)
             repeats[latest.id] = shown.id, total - 1

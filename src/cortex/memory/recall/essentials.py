@@ -105,7 +105,7 @@ def select_essentials(
     stated = find_stated(narrow, view, remote)
     if records := open_records(sources, view, remote.named):
         # Neither kind may use up the candidates of its type.
-        hidden = [fact for fact, mark in records.list_marked() if mark.hides]
+        hidden = [fact for fact, assessment in records.list_assessed() if assessment.hides]
         narrow = narrow_sources(narrow, without_ids=tuple(fact.id for fact in (*hidden, *stated)))
         remote = structs.replace(remote, facts=records.prepare_facts(remote.facts))
     reader = _Reader(narrow, view, max_tokens)

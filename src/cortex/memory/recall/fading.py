@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from datetime import timedelta
 
 from cortex.base import times
-from cortex.memory import import_marks
+from cortex.memory import file_parts
 from cortex.memory.model import Fact
 from cortex.memory.recall import ranks
 from cortex.memory.time_view import TimeView
@@ -19,15 +19,13 @@ TASK_DAYS = 14
 
 
 def build_lasting_condition(view: TimeView) -> tuple[str, dict[str, str]]:
-    is_old_task = (
-        f"r.type = 'task' AND r.valid_from <= :tasks_fade AND (r.key IS NULL OR {import_marks.HAS_RECORD_KEY})"
-    )
+    is_old_task = f"r.type = 'task' AND r.valid_from <= :tasks_fade AND (r.key IS NULL OR {file_parts.HAS_RECORD_KEY})"
     return f"{reading.LASTING} AND NOT ({is_old_task})", {"tasks_fade": subtract_days(view, TASK_DAYS)}
 
 
 def split_faded(sources: Sequence[Source], view: TimeView, facts: Sequence[Fact]) -> tuple[list[Fact], list[Fact]]:
     """Split facts into lasting facts and fallbacks, and drop faded facts. Fallbacks appear if nothing else matches."""
-    marks = reading.read_marks(sources, facts) if facts else {}
+    traits = reading.read_traits(sources, facts) if facts else {}
     status_fades = subtract_days(view, STATUS_DAYS)
     tasks_fade = subtract_days(view, TASK_DAYS)
     lasting = []
@@ -35,11 +33,11 @@ def split_faded(sources: Sequence[Source], view: TimeView, facts: Sequence[Fact]
     for fact in facts:
         if fact.type == "pattern" and not fact.pinned and _is_unsupported(sources, view, fact):
             continue
-        mark = marks.get(fact.id)
+        trait = traits.get(fact.id)
         is_old_task = fact.type == "task" and fact.valid_from <= tasks_fade and not _has_chosen_key(fact)
-        if fact.pinned or ranks.is_learned(fact) or ranks.is_repeated(fact) or not (mark or is_old_task):
+        if fact.pinned or ranks.is_learned(fact) or ranks.is_repeated(fact) or not (trait or is_old_task):
             lasting.append(fact)
-        elif not is_old_task and (mark != reading.STATUS or fact.valid_from > status_fades):
+        elif not is_old_task and (trait != reading.STATUS or fact.valid_from > status_fades):
             passing.append(fact)
     return lasting, passing
 
@@ -53,13 +51,13 @@ def keep_as_later(sources: Sequence[Source], view: TimeView, facts: Sequence[Fac
         return lasting
     from cortex.memory.updates import status  # imported lazily, since few links lead to such facts
 
-    marks = reading.read_marks(sources, others)
+    traits = reading.read_traits(sources, others)
     reports = (fact for fact in others if not (fact.type == "task" and status.is_open_task(fact.content)))
-    return [*lasting, *(fact for fact in reports if marks.get(fact.id) != reading.STATUS)]
+    return [*lasting, *(fact for fact in reports if traits.get(fact.id) != reading.STATUS)]
 
 
 def _has_chosen_key(fact: Fact) -> bool:
-    return fact.key is not None and not import_marks.is_record_key(fact.key, fact.meta)
+    return fact.key is not None and not file_parts.is_record_key(fact.key, fact.meta)
 
 
 def _is_unsupported(sources: Sequence[Source], view: TimeView, pattern: Fact) -> bool:

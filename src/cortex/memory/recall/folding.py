@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from cortex.base import limits
 from cortex.memory import scopes
 from cortex.memory.model import Fact
-from cortex.memory.statements.identity import are_identical, count_fixed_marks, identify_statement
+from cortex.memory.statements.identity import are_identical, count_fixed_signs, identify_statement
 from cortex.settings.project_detection import USER
 
 _DATE_CHARS = len("2026-01-31")
@@ -16,9 +16,9 @@ def find_repeats(facts: Sequence[Fact]) -> dict[str, Fact]:
     """Map the id of each repeat to the earlier fact that it repeats."""
     repeated = {}
     by_identity: dict[str, list[Fact]] = defaultdict(list)
-    marks = [count_fixed_marks(fact.content) for fact in facts]
-    totals = Counter(marks)
-    for fact, own in zip(facts, marks, strict=True):
+    signs = [count_fixed_signs(fact.content) for fact in facts]
+    totals = Counter(signs)
+    for fact, own in zip(facts, signs, strict=True):
         if totals[own] == 1:
             continue
         identical = by_identity[identify_statement(fact.content)]

@@ -190,7 +190,7 @@ class _SliceWriter:
             fact_id = str(leaf.subject)
             self.result.samples = self.result.samples or erasure.take_samples(self._tx, fact_id)
             at = sent.gone.get(place, leaf.ts)
-            forgotten_lines.mark_forgotten(self._tx, self._key, [fact_id])
+            forgotten_lines.hash_forgotten(self._tx, self._key, [fact_id])
             self.result.erased += erasures.make_tombstone(self._tx, fact_id, str(leaf.project), at)
             return True
         if marks.is_mark(leaf.kind, leaf.subject) and leaf.digest:
@@ -237,12 +237,13 @@ class _SliceWriter:
 
 def _insert_revision(tx: Tx, log: int, entry: HashedLeaf, text: WireText, project_id: int, number: int) -> None:
     leaf = entry.leaf
-    mark = facts.compute_duplicate_key(project_id, text.type, text.key, text.thread, text.seq, text.content)
+    duplicate_key = facts.compute_duplicate_key(project_id, text.type, text.key, text.thread, text.seq, text.content)
     tx.execute(
         facts.INSERT_REVISION,
         (
             leaf.subject, project_id, number, leaf.rev, leaf.parent, *text[:-1], leaf.actor, leaf.ts,
-            bytes.fromhex(text.salt), log, entry.idx, mark, facts.compute_grams(text.content, text.key, text.tags),
+            bytes.fromhex(text.salt), log, entry.idx, duplicate_key,
+            facts.compute_grams(text.content, text.key, text.tags),
         ),
     )  # fmt: skip
     row_id = tx.last_insert_rowid()

@@ -106,8 +106,8 @@ def _move_revision(tx: Tx, row_id: int, number: int) -> None:
 
 def _set_project(tx: Tx, row_id: int, number: int) -> None:
     fields: Any = tx.execute("SELECT type, key, thread, seq, content FROM revision WHERE id = ?", (row_id,)).fetchone()
-    mark = facts.compute_duplicate_key(number, *fields)
-    tx.execute("UPDATE revision SET project_id = ?, fingerprint = ? WHERE id = ?", (number, mark, row_id))
+    duplicate_key = facts.compute_duplicate_key(number, *fields)
+    tx.execute("UPDATE revision SET project_id = ?, fingerprint = ? WHERE id = ?", (number, duplicate_key, row_id))
 
 
 def rewrite_vectors(tx: Tx, row_ids: Sequence[int]) -> None:

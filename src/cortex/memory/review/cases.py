@@ -15,7 +15,7 @@ class ReviewCase(NamedTuple):
     """A case in the queue. The fact `subject` identifies it. Its marks are in database `file`, under `topic`.
 
     For an update, the newer fact is last in `rows`. `version` holds the values that must not change between listing and
-    deciding. `base` is the revision before an agent's change. `is_guess` marks a pair that no person has judged.
+    deciding. `base` is the revision before an agent's change. `is_guess` assessments a pair that no person has judged.
     """
 
     kind: ReviewKind
@@ -31,7 +31,7 @@ class ReviewCase(NamedTuple):
     is_guess: bool = False
     is_learned: bool = False
     # Whether a model has marked the subject, and the text that it proposes instead.
-    is_marked: bool = False
+    is_assessed: bool = False
     wording: str | None = None
 
     @property

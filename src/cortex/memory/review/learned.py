@@ -4,14 +4,14 @@ from collections.abc import Iterable, Sequence
 
 from cortex.memory import captured
 from cortex.memory.learned.evidence import find_quote
-from cortex.memory.learned.reading import ActiveMark, RecordReader
+from cortex.memory.learned.reading import ActiveAssessment, RecordReader
 from cortex.memory.model import Fact
 from cortex.memory.recall import ranks
 from cortex.memory.review.cases import ReviewCase, make_case
 from cortex.memory.review.rows import FactRow, RowReader
-from cortex.memory.state_records import MODEL_MARKS
+from cortex.memory.state_records import ASSESSMENTS
 
-_WHY_MARKED = {
+_WHY_ASSESSED = {
     "passing": "A model took it for a passing note, so briefings leave it out.",
     "outdated": "A model judged the older fact to be outdated, so briefings leave it out.",
     "partly outdated": "A model judged a part of the older fact to be outdated.",
@@ -26,18 +26,18 @@ def find_cases(
 ) -> dict[str, ReviewCase | None]:
     """Return the cases of these facts, or of all, by fact id. None means that the fact needs no review at all."""
     private = reader.sources[-1].tx
-    recorded = {*MODEL_MARKS.read_all(private), *applied.list_learned_ids()}
+    recorded = {*ASSESSMENTS.read_all(private), *applied.list_learned_ids()}
     wanted = recorded if fact_ids is None else recorded.intersection(fact_ids)
     reader.load(wanted)
     rows = sorted(filter(None, map(reader.get_anywhere, wanted)), key=lambda row: (row.order, row.id), reverse=True)
     cases: dict[str, ReviewCase | None] = {}
     for row in sorted(rows, key=lambda row: not row.is_candidate):
         fact = reader.read_fact(row)
-        mark = applied.find_mark(fact)
-        if mark and mark.hides and row.is_candidate:
+        assessment = applied.find_assessment(fact)
+        if assessment and assessment.hides and row.is_candidate:
             cases[row.id] = None  # a sure fact has taken its place
-        elif mark and row.holds:
-            cases[row.id] = _make_marked_case(reader, row, fact, mark)
+        elif assessment and row.holds:
+            cases[row.id] = _make_assessed_case(reader, row, fact, assessment)
         elif (row.is_candidate or (row.holds and ranks.is_unaccepted(fact))) and (quote := find_quote(private, fact)):
             why = "A model learned this from your words. Agents already see it."
             if row.is_candidate:
@@ -46,23 +46,25 @@ def find_cases(
     return cases
 
 
-def _make_marked_case(reader: RowReader, row: FactRow, fact: Fact, mark: ActiveMark) -> ReviewCase | None:
-    kind = mark.record.kind
-    # The mark is part of the item's id, so that a decision never applies to a judgement that was not shown.
-    case = ReviewCase("junk", row.file, row.id, (row,), _WHY_MARKED[kind], (row.salt, kind), is_marked=True)
-    if mark.other is None:
+def _make_assessed_case(reader: RowReader, row: FactRow, fact: Fact, assessment: ActiveAssessment) -> ReviewCase | None:
+    kind = assessment.record.kind
+    # The assessment is part of the item's id, so that a decision never applies to one that was not shown.
+    case = ReviewCase("junk", row.file, row.id, (row,), _WHY_ASSESSED[kind], (row.salt, kind), is_assessed=True)
+    if assessment.other is None:
         return case
-    other = reader.get_anywhere(mark.other.id)
+    other = reader.get_anywhere(assessment.other.id)
     if other is None:
         return None
-    case = case._replace(version=(case.version, mark.record.other, mark.record.kept, other.salt), is_guess=True)
+    case = case._replace(
+        version=(case.version, assessment.record.other, assessment.record.kept, other.salt), is_guess=True
+    )
     private = reader.sources[-1].tx
     if captured.is_used(private, other.id) and not captured.is_used(private, row.id):
         case = case._replace(why=f"{case.why} Changing the shared fact affects everyone, but only you see the other.")
     # Retracting the value of a key would bring back the key's previous value.
     if kind == "repeat" and row.key is None:
         return case._replace(kind="duplicates", rows=(other, row))
-    return case._replace(kind="update", rows=(row, other), wording=_join_kept(fact.content, mark.record.kept))
+    return case._replace(kind="update", rows=(row, other), wording=_join_kept(fact.content, assessment.record.kept))
 
 
 def _join_kept(text: str, kept: Sequence[tuple[int, int]]) -> str | None:

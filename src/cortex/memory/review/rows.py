@@ -9,7 +9,7 @@ import msgspec
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Invalid
 from cortex.ledger.mark_entries import DECISION, OVERRULES_KEY
-from cortex.memory import captured, import_marks, kept_sessions, lookup, pins, projects
+from cortex.memory import captured, file_parts, kept_sessions, lookup, pins, projects
 from cortex.memory.anchors.stored import META_KEY
 from cortex.memory.application_data import IS_APPLICATION_DATA
 from cortex.memory.learned.opening import open_records
@@ -41,7 +41,7 @@ _COLUMNS = (
     f""" iif(r.valid_until IS NULL, NULL, r.meta ->> '$."{REPLACED_BY}"'),"""
     " (SELECT trait FROM revision_trait WHERE revision_id = r.id),"
     f" {GROUP_ID},"
-    f" ({import_marks.build_is_import_sql('r.log', 'r.idx')}) IS 1,"
+    f" ({file_parts.build_is_import_sql('r.log', 'r.idx')}) IS 1,"
     f""" ifnull(instr(r.meta, '"{OVERRULES_KEY}"'), 0) > 0"""
 )
 _BY_ROW = "json_each(:wanted) AS j CROSS JOIN revision AS r ON r.id = j.value"

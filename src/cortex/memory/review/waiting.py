@@ -140,12 +140,12 @@ def arrange_cases(cases: Iterable[ReviewCase]) -> list[ReviewCase]:
     pairs: set[tuple[str, str]] = set()
     arranged = []
     # Only a dispute keeps a fact from being listed with the reason why a model hid it.
-    for case in sorted(cases, key=lambda case: (case.kind != "disputed", not case.is_marked, KINDS.index(case.kind))):
+    for case in sorted(cases, key=lambda case: (case.kind != "disputed", not case.is_assessed, KINDS.index(case.kind))):
         # An update never changes its newer fact. The older fact may have several candidate successors.
         is_update = case.kind == "update"
         pair = (case.rows[0].id, case.rows[-1].id)
         affected = [row.id for row in (case.rows[:-1] if is_update else case.rows)]
-        if case.is_marked:
+        if case.is_assessed:
             affected = [case.subject]
         rivals = {taken[fact_id] for fact_id in affected if fact_id in taken}
         is_hidden = (rivals - {"update"} or pair in pairs or updates.is_settled(case)) if is_update else rivals

@@ -96,7 +96,7 @@ _HAS_A_WORD = "SELECT 1 FROM revision_fts WHERE revision_fts MATCH ? AND rowid >
 _ONE_HAS_A_WORD = (
     "SELECT 1 FROM revision_fts WHERE revision_fts MATCH ? AND rowid IN (SELECT value FROM json_each(?)) LIMIT 1"
 )
-# Near-duplicate marks include the project and exist only for current revisions, so no filter is needed.
+# Minhashes include the project and exist only for current revisions, so no filter is needed.
 _ALIKE = (
     "SELECT 1 FROM json_each(?) AS j CROSS JOIN revision AS r ON r.fact_id = j.value CROSS JOIN marked AS own"
     " ON own.revision_id = r.id CROSS JOIN marked AS other ON other.mark = own.mark AND other.revision_id > ? LIMIT 1"

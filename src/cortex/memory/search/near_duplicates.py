@@ -1,4 +1,4 @@
-"""Model-free detection of near duplicates and of conflicting values of a fact key. A "mark" is a MinHash value.
+"""Model-free detection of near duplicates and of conflicting values of a fact key.
 
 Two texts are near duplicates if they share at least ALIKE of their distinct words. Case, stop words and negations are
 ignored, and numbers count as words. Near duplicates are only flagged and never merged, because "deploy on Fridays" and
@@ -28,13 +28,13 @@ SLOT_VALUES_LOOKED = 100
 
 ALIKE = 0.8
 
-# MinHash uses this many of the smallest word hashes. Each adjacent pair forms one mark. With six, only 1% of the text
-# pairs that share 80% of their words have no mark in common.
+# MinHash uses this many of the smallest word hashes. Each adjacent pair forms one minhash. With six, only 1% of the
+# text pairs that share 80% of their words have no minhash in common.
 _MINIMA = 6
-# Texts with fewer words match only if all their words are equal, so a single mark is enough.
+# Texts with fewer words match only if all their words are equal, so a single minhash is enough.
 _WORDS_MIN = 4
-# A stored mark has the project id in its upper bits, so that repeats in another project cannot hide a match.
-_MARK_BITS = 40
+# A stored minhash has the project id in its upper bits, so that repeats in another project cannot hide a match.
+_MINHASH_BITS = 40
 _PROJECT_BITS = 22
 # Fibonacci hashing: multiply by 2^64 divided by the golden ratio, and keep the upper bits.
 _SPREAD = 0x9E3779B97F4A7C15
@@ -53,15 +53,15 @@ _IGNORED_WORDS = STOP_WORDS | NEGATIONS | {"s", "ll", "re", "ve"}
 
 
 class TextFingerprint(NamedTuple):
-    """The words of a text and their MinHash marks."""
+    """The words of a text and their minhashes."""
 
     words: frozenset[str]
-    marks: tuple[int, ...]
+    minhashes: tuple[int, ...]
 
 
 def compute_fingerprint(content: str) -> TextFingerprint:
     distinct = extract_words(content)
-    return TextFingerprint(distinct, compute_marks(distinct))
+    return TextFingerprint(distinct, compute_minhashes(distinct))
 
 
 def extract_words(content: str) -> frozenset[str]:
@@ -96,15 +96,15 @@ def measure_likeness(one: frozenset[str], other: frozenset[str]) -> float:
     return both / (len(one) + len(other) - both) if both else 0.0
 
 
-def compute_text_marks(content: str) -> tuple[int, ...]:
-    """Return a text's MinHash marks. Near duplicates very likely share at least one of them.
+def compute_text_minhashes(content: str) -> tuple[int, ...]:
+    """Return a text's minhashes. Near duplicates very likely share at least one of them.
 
-    The marks are the same on every machine. A text without words has none.
+    The minhashes are the same on every machine. A text without words has none.
     """
-    return compute_marks(extract_words(content))
+    return compute_minhashes(extract_words(content))
 
 
-def compute_marks(distinct: frozenset[str]) -> tuple[int, ...]:
+def compute_minhashes(distinct: frozenset[str]) -> tuple[int, ...]:
     hashes = sorted(set(map(zlib.crc32, " ".join(distinct).encode(errors="replace").split(b" ")))) if distinct else []
     if len(hashes) < _WORDS_MIN:
         return (_hash_pair(zlib.crc32(repr(hashes).encode()), len(hashes)),) if hashes else ()
@@ -113,35 +113,35 @@ def compute_marks(distinct: frozenset[str]) -> tuple[int, ...]:
 
 
 def _hash_pair(one: int, other: int) -> int:
-    return (((one << 32 | other) * _SPREAD) & ((1 << 64) - 1)) >> (64 - _MARK_BITS)
+    return (((one << 32 | other) * _SPREAD) & ((1 << 64) - 1)) >> (64 - _MINHASH_BITS)
 
 
-def add(tx: Tx, revision_id: int, project_id: int, marks: tuple[int, ...]) -> None:
-    _add(tx, "likeness_recent", revision_id, project_id, marks)
+def add(tx: Tx, revision_id: int, project_id: int, minhashes: tuple[int, ...]) -> None:
+    _add(tx, "likeness_recent", revision_id, project_id, minhashes)
 
 
-def flush_recent_marks(tx: Tx) -> None:
-    """Move the recent marks into the main table, in index order."""
+def flush_recent_minhashes(tx: Tx) -> None:
+    """Move the recent minhashes into the main table, in index order."""
     tx.execute(
         "INSERT OR IGNORE INTO likeness SELECT mark, revision_id FROM likeness_recent ORDER BY mark, revision_id"
     )
     tx.execute("DELETE FROM likeness_recent")
 
 
-def _add(tx: Tx, table: str, revision_id: int, project_id: int, marks: tuple[int, ...]) -> None:
-    if marks:
+def _add(tx: Tx, table: str, revision_id: int, project_id: int, minhashes: tuple[int, ...]) -> None:
+    if minhashes:
         # Insert one row at a time. A multi-row statement opens a savepoint, which makes FTS5 flush its buffer.
         tx.executemany(
             f"INSERT OR IGNORE INTO {table} (mark, revision_id) VALUES (?, ?)",
-            [(_add_project_bits(project_id, mark), revision_id) for mark in marks],
+            [(_add_project_bits(project_id, minhash), revision_id) for minhash in minhashes],
         )
 
 
-def _add_project_bits(project_id: int, mark: int) -> int:
-    return (project_id % (1 << _PROJECT_BITS)) << _MARK_BITS | mark
+def _add_project_bits(project_id: int, minhash: int) -> int:
+    return (project_id % (1 << _PROJECT_BITS)) << _MINHASH_BITS | minhash
 
 
-def add_missing_marks(tx: Tx, revision_ids: Sequence[int]) -> None:
+def add_missing_minhashes(tx: Tx, revision_ids: Sequence[int]) -> None:
     rows: list[Any] = tx.execute(
         "SELECT r.id, r.project_id, r.content FROM json_each(?) AS w CROSS JOIN revision AS r ON r.id = w.value"
         " WHERE r.retired_at IS NULL AND NOT EXISTS (SELECT 1 FROM marked AS l WHERE l.revision_id = r.id)",
@@ -149,12 +149,12 @@ def add_missing_marks(tx: Tx, revision_ids: Sequence[int]) -> None:
     ).fetchall()
     if not rows:
         return
-    marks = [
-        (_add_project_bits(project_id, mark), revision_id)
+    minhashes = [
+        (_add_project_bits(project_id, minhash), revision_id)
         for revision_id, project_id, content in rows
-        for mark in compute_text_marks(content)
+        for minhash in compute_text_minhashes(content)
     ]
-    insert_rows(tx, "INSERT OR IGNORE INTO likeness (mark, revision_id) VALUES (?, ?)", sorted(marks))
+    insert_rows(tx, "INSERT OR IGNORE INTO likeness (mark, revision_id) VALUES (?, ?)", sorted(minhashes))
     change_versions.mark_changed_by(tx, [row[0] for row in rows])
 
 
@@ -168,16 +168,16 @@ def rebuild(tx: Tx) -> None:
     tx.execute("DELETE FROM likeness_recent")
     rows = tx.execute("SELECT id, project_id, content FROM revision WHERE retired_at IS NULL ORDER BY id")
     for revision_id, project_id, content in rows:
-        _add(tx, "likeness", revision_id, project_id, compute_text_marks(content))
+        _add(tx, "likeness", revision_id, project_id, compute_text_minhashes(content))
 
 
 def find_similar(tx: Tx, facts: Sequence[Fact], view: TimeView) -> list[list[str]]:
     """Return up to SIMILAR_MAX visible near duplicates of each fact, most similar first, then newest.
 
     Near duplicates are in the same project but may have any type. Only current revisions are compared. If many
-    revisions share a mark, only the latest of them are compared.
+    revisions share a minhash, only the latest of them are compared.
     """
-    # Most facts share no mark with another fact, and need only this query.
+    # Most facts share no minhash with another fact, and need only this query.
     named = msgspec.json.encode([(fact.id, fact.revision) for fact in facts]).decode()
     buckets: dict[str, list[int]] = {}
     rows: Any = tx.execute(_BUCKETS, (named,))
@@ -192,27 +192,31 @@ def find_similar(tx: Tx, facts: Sequence[Fact], view: TimeView) -> list[list[str
 def find_similar_to_stored(
     tx: Tx, fact: Fact, revision_id: int, project_id: int, text_print: TextFingerprint, view: TimeView
 ) -> list[str]:
-    if not text_print.marks:
+    if not text_print.minhashes:
         return []
     shared: Any = tx.execute(
-        _SHARED[len(text_print.marks)],
-        (revision_id, *(_add_project_bits(project_id, mark) for mark in text_print.marks)),
+        _SHARED[len(text_print.minhashes)],
+        (revision_id, *(_add_project_bits(project_id, minhash) for minhash in text_print.minhashes)),
     )
-    shared_marks = tuple(mark for mark, also in zip(text_print.marks, shared.fetchone(), strict=True) if also)
-    sharing = [row[0] for mark in shared_marks for row in tx.execute(_LATEST, (_add_project_bits(project_id, mark),))]
+    shared_minhashes = tuple(
+        minhash for minhash, also in zip(text_print.minhashes, shared.fetchone(), strict=True) if also
+    )
+    sharing = [
+        row[0] for minhash in shared_minhashes for row in tx.execute(_LATEST, (_add_project_bits(project_id, minhash),))
+    ]
     return _rank_similar(tx, fact, text_print.words, sharing, view) if sharing else []
 
 
-# One prepared query per number of marks. For each mark, it tests whether another revision has that mark.
+# One prepared query per number of minhashes. For each minhash, it tests whether another revision has that minhash.
 _SHARED = tuple(
     "SELECT "
     + ", ".join(f"EXISTS (SELECT 1 FROM marked WHERE mark = ?{at} AND revision_id <> ?1)" for at in range(2, count + 2))
     for count in range(_MINIMA)
 )
 
-# Only the latest rows of each mark are read, so very common marks cost no extra time.
+# Only the latest rows of each minhash are read, so very common minhashes cost no extra time.
 _LATEST = f"SELECT revision_id FROM marked WHERE mark = ? ORDER BY revision_id DESC LIMIT {limits.LIKENESS_BUCKET}"
-# Those rows for each mark of the facts that share any mark.
+# Those rows for each minhash of the facts that share any minhash.
 _BUCKETS = (
     f"SELECT r.fact_id, (SELECT json_group_array(revision_id) FROM ({_LATEST.replace('?', 'each.value')}))"
     " FROM json_each(?) AS j CROSS JOIN revision AS r ON r.fact_id = j.value ->> 0 AND r.number = j.value ->> 1"
@@ -228,7 +232,7 @@ _OTHER_TEXTS = (
 
 
 def _rank_similar(tx: Tx, fact: Fact, words: frozenset[str], sharing: list[int], view: TimeView) -> list[str]:
-    """Return the visible near duplicates of a fact. `sharing` lists a revision once for each mark that it shares."""
+    """Return the visible near duplicates of a fact. `sharing` lists a revision once for each minhash that it shares."""
     rows: Any = tx.execute(_OTHER_TEXTS, (str(_choose_candidates(sharing)), fact.id))
     alike = [
         (score, fact_id, row_id)
@@ -246,11 +250,11 @@ def _rank_similar(tx: Tx, fact: Fact, words: frozenset[str], sharing: list[int],
 
 
 def _choose_candidates(sharing: list[int]) -> list[int]:
-    """Return the revisions that share the most marks, the latest first among equals."""
+    """Return the revisions that share the most minhashes, the latest first among equals."""
     hits = Counter(sorted(sharing, reverse=True))
     best = sorted(hits, key=hits.__getitem__, reverse=True)[: limits.LIKENESS_CANDIDATES]
     several = sum(hits[row_id] > 1 for row_id in best)
-    # A single shared mark is usually chance, so only the latest such rows are worth reading.
+    # A single shared minhash is usually chance, so only the latest such rows are worth reading.
     return best[: several + LIKENESS_CHANCES]
 
 

@@ -46,7 +46,7 @@ def identify_statement(text: str) -> str:
     return text
 
 
-def count_fixed_marks(text: str) -> tuple[int, ...]:
+def count_fixed_signs(text: str) -> tuple[int, ...]:
     """Return counts that identical statements share. For long texts, they are much cheaper than the key."""
     return tuple(map(text.strip().count, "\n,-(*/"))
 

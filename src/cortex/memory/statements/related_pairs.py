@@ -41,20 +41,20 @@ def find_related(
 
 
 def _pair_near_duplicates(statements: Sequence[JudgedText]) -> Iterator[tuple[int, int]]:
-    marked: dict[int, list[int]] = defaultdict(list)
+    by_minhash: dict[int, list[int]] = defaultdict(list)
     first_by_digest: dict[str, int] = {}
     for place, each in enumerate(statements):
         first = first_by_digest.setdefault(each.digest, place)
         if first != place:
             yield first, place
             continue
-        marks = near_duplicates.compute_marks(each.words)
-        hits = Counter(before for mark in marks for before in marked[mark][-limits.LIKENESS_BUCKET :])
+        minhashes = near_duplicates.compute_minhashes(each.words)
+        hits = Counter(before for minhash in minhashes for before in by_minhash[minhash][-limits.LIKENESS_BUCKET :])
         for before, _ in hits.most_common(limits.LIKENESS_CANDIDATES):
             if near_duplicates.measure_likeness(each.words, statements[before].words) >= near_duplicates.ALIKE:
                 yield before, place
-        for mark in marks:
-            marked[mark].append(place)
+        for minhash in minhashes:
+            by_minhash[minhash].append(place)
 
 
 def _hash_outline(statement: ParsedStatement) -> int:

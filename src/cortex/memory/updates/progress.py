@@ -34,8 +34,8 @@ class Waiting(NamedTuple):
 def count_waiting(tx: Tx) -> Waiting:
     """Count the waiting facts. Links that follow older rules count as one fresh fact. Takes microseconds."""
     count = f"(SELECT count(*) FROM (SELECT 1 FROM link_queue WHERE task = ? LIMIT {SMALL_BACKLOG + 1}))"
-    mark = "ifnull((SELECT value FROM link_progress WHERE name = '{}'), 0)"
-    in_range = f"max(0, {mark.format('unlinked_up_to')} - {mark.format('unlinked_after')})"
+    value = "ifnull((SELECT value FROM link_progress WHERE name = '{}'), 0)"
+    in_range = f"max(0, {value.format('unlinked_up_to')} - {value.format('unlinked_after')})"
     row: Any = tx.execute(f"SELECT {count} + {tables.HAS_OLD_LINKS}, {count} + {in_range}", (FRESH, BACKLOG)).fetchone()
     return Waiting(*row)
 
@@ -105,23 +105,23 @@ class Crossing(NamedTuple):
     """Each database's next rows to compare with the other database, and the cursors to store afterwards."""
 
     rows: tuple[list[int], list[int]]
-    marks: dict[str, Any]
+    positions: dict[str, Any]
 
 
 def choose_crossing(shared: Tx, private: Tx, model: str, limit: int, *, embedded: bool) -> Crossing:
     """Choose the next rows after each database's cursor. The private database stores both cursors."""
     newest = query_integer(shared, "SELECT ifnull(max(id), 0) FROM revision")
-    starts = [_find_mark(tx, _read(private, name)) for tx, name in ((shared, "shared"), (private, "private"))]
-    marks: dict[str, Any] = {}
+    starts = [_find_position(tx, _read(private, name)) for tx, name in ((shared, "shared"), (private, "private"))]
+    positions: dict[str, Any] = {}
     compared_by = _read(private, "compared_by")
     has_new_model = compared_by != model and (embedded or compared_by is None)
     # Compare all private facts again instead. That finds the same links, and there are far fewer private facts.
     if has_new_model or newest - starts[0] > SMALL_BACKLOG:
         starts = [newest, 0]
-        marks = {"private": None}
-        marks["shared"] = _make_mark(shared, starts[0])
+        positions = {"private": None}
+        positions["shared"] = _make_position(shared, starts[0])
     if compared_by != model:
-        marks["compared_by"] = model
+        positions["compared_by"] = model
     rows: tuple[list[int], list[int]] = [], []
     for tx, name, start, chosen in zip((shared, private), ("shared", "private"), starts, rows, strict=True):
         following: Any = tx.execute(
@@ -133,8 +133,8 @@ def choose_crossing(shared: Tx, private: Tx, model: str, limit: int, *, embedded
                 break
             chosen.append(row_id)
         if chosen:
-            marks[name] = _make_mark(tx, chosen[-1])
-    return Crossing(rows, marks)
+            positions[name] = _make_position(tx, chosen[-1])
+    return Crossing(rows, positions)
 
 
 def is_behind(private: Tx, shared: Tx) -> bool:
@@ -147,23 +147,23 @@ def list_latest_uncrossed(shared: Tx, private: Tx) -> tuple[list[int], list[int]
 
     def list_latest(tx: Tx, name: str) -> list[int]:
         newest = query_integer(tx, "SELECT ifnull(max(id), 0) FROM revision")
-        return [newest] if newest > _find_mark(tx, _read(private, name)) else []
+        return [newest] if newest > _find_position(tx, _read(private, name)) else []
 
     return list_latest(shared, "shared"), list_latest(private, "private")
 
 
-def store_marks(tx: Tx, marks: dict[str, Any]) -> None:
-    for name, mark in marks.items():
-        _write(tx, name, mark)
+def store_positions(tx: Tx, positions: dict[str, Any]) -> None:
+    for name, position in positions.items():
+        _write(tx, name, position)
 
 
-def _make_mark(tx: Tx, row_id: int) -> Any:
+def _make_position(tx: Tx, row_id: int) -> Any:
     return query_value(tx, "SELECT id || ' ' || rev FROM revision WHERE id <= ? ORDER BY id DESC LIMIT 1", (row_id,))
 
 
-def _find_mark(tx: Tx, mark: str | None) -> int:
+def _find_position(tx: Tx, position: str | None) -> int:
     """Return a cursor's row. If its id was reused after a forget or restore, return the last row that is not newer."""
-    row_id, _, rev = (mark or "0").partition(" ")
+    row_id, _, rev = (position or "0").partition(" ")
     query = "SELECT ifnull((SELECT id FROM revision WHERE id <= ? AND +rev <= ? ORDER BY id DESC LIMIT 1), 0)"
     return query_integer(tx, query, (int(row_id), rev))
 
@@ -172,7 +172,7 @@ def _read(tx: Tx, name: str) -> Any:
     return query_value(tx, "SELECT value FROM link_progress WHERE name = ?", (name,))
 
 
-def _write(tx: Tx, name: str, mark: Any) -> None:
+def _write(tx: Tx, name: str, position: Any) -> None:
     tx.execute("DELETE FROM link_progress WHERE name = ?", (name,))
-    if mark is not None:
-        tx.execute("INSERT INTO link_progress VALUES (?, ?)", (name, mark))
+    if position is not None:
+        tx.execute("INSERT INTO link_progress VALUES (?, ?)", (name, position))

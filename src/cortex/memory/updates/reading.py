@@ -174,22 +174,22 @@ def _to_json(values: Iterable[Any]) -> str:
     return msgspec.json.encode(list(values)).decode()
 
 
-def read_marks(sources: Sequence[Source], facts: Sequence[Fact]) -> dict[str, int | None]:
+def read_traits(sources: Sequence[Source], facts: Sequence[Fact]) -> dict[str, int | None]:
     """Return each fact's stored trait. If a text was not checked since an upgrade, check it now."""
     revisions = _to_json((fact.id, fact.revision) for fact in facts)
-    rows: list[Any] = [row for source in sources for row in source.tx.execute(_MARKS, (revisions,))]
-    marks = {fact_id: trait for fact_id, trait, _ in rows}
+    rows: list[Any] = [row for source in sources for row in source.tx.execute(_TRAITS, (revisions,))]
+    traits = {fact_id: trait for fact_id, trait, _ in rows}
     if unread := {fact_id for fact_id, trait, is_unread in rows if is_unread and trait is None}:
         from cortex.memory.updates import status  # imported lazily: its patterns take 1-2 ms to compile
 
         sure = (
             one for one in facts if one.id in unread and status.is_status(one.content, one.type, one.key, one.thread)
         )
-        marks |= {fact.id: STATUS for fact in sure}
-    return marks
+        traits |= {fact.id: STATUS for fact in sure}
+    return traits
 
 
-_MARKS = (
+_TRAITS = (
     "SELECT r.fact_id, t.trait, r.id <= (SELECT value FROM link_progress WHERE name = 'unread_up_to')"
     " FROM json_each(?) AS j CROSS JOIN revision AS r ON r.fact_id = j.value ->> 0 AND r.number = j.value ->> 1"
     " LEFT JOIN revision_trait AS t ON t.revision_id = r.id"

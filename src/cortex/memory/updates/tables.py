@@ -77,10 +77,10 @@ def queue_again(tx: Tx, row_ids: list[int]) -> None:
 
 def queue_range(tx: Tx, after: int, last: int) -> None:
     """Schedule a range of rows for linking. Only the range is stored, so the cost does not depend on its length."""
-    marks: Any = dict(tx.execute("SELECT name, value FROM link_progress").fetchall())  # type: ignore[arg-type]
-    if "unlinked_up_to" in marks:
-        after = min(after, marks.get("unlinked_after", 0))
-        last = max(last, marks["unlinked_up_to"])
+    positions: Any = dict(tx.execute("SELECT name, value FROM link_progress").fetchall())  # type: ignore[arg-type]
+    if "unlinked_up_to" in positions:
+        after = min(after, positions.get("unlinked_after", 0))
+        last = max(last, positions["unlinked_up_to"])
     if after < last:
         rows = [("unlinked_after", after), ("unlinked_up_to", last)]
         tx.executemany("INSERT OR REPLACE INTO link_progress VALUES (?, ?)", rows)

@@ -8,7 +8,7 @@ from typing import Any
 from cortex.base import rule_scopes
 from cortex.db.connect import Tx
 from cortex.ledger.fact_fields import RECORD_META_KEY
-from cortex.memory import captured, import_marks, replacements
+from cortex.memory import captured, file_parts, replacements
 from cortex.memory.team import TEAM_FOLDER
 from cortex.memory.updates.reading import FIRST_REV
 from cortex.memory.updates.tables import GIT_DATE, LINKABLE
@@ -29,7 +29,7 @@ _READ = (
     f" ifnull(({_NEXT_IN_SLOT}), '~'))), substr(r.content, 1, {_READ_CHARS}), r.type, r.key, r.source,"
     f" instr(r.tags, '\"{captured.LESSON_TAG}\"'), iif(instr(r.meta, '\"cortex.replace'), r.meta, NULL), r.number,"
     " (SELECT trait FROM revision_trait WHERE revision_id = r.id),"
-    f" r.valid_from || {FIRST_REV}, {import_marks.FILES} ->> 0, {GIT_DATE}"
+    f" r.valid_from || {FIRST_REV}, {file_parts.FILES} ->> 0, {GIT_DATE}"
     f""", r.meta ->> '$."{RECORD_META_KEY}".part', {rule_scopes.COLUMNS}"""
     " FROM json_each(?) AS j CROSS JOIN revision AS r ON r.id = j.value CROSS JOIN project AS p ON p.id = r.project_id"
     f" WHERE {LINKABLE}"

@@ -15,7 +15,7 @@ def list_clients(settings: Settings) -> list[ClientActivity]:
     record = ActivityRecord.locate(settings)
     installed = list_installed(settings) | list_enabled_plugins().keys()
     try:
-        used, off = record.read_marks("used"), set(record.read_marks("off"))
+        used, off = record.read_flags("used"), set(record.read_flags("off"))
     except OSError:  # `status` must still work. The command that lists sessions reports this error.
         used, off = {}, set()
     return sort_clients(

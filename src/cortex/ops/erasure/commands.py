@@ -79,7 +79,7 @@ async def prepare(ctx: Context, fact_ids: Sequence[str]) -> None:
     await drop_vote_reasons(ctx, fact_ids)
     for start in range(0, len(fact_ids), ERASE_BATCH_FACTS):
         batch = fact_ids[start : start + ERASE_BATCH_FACTS]
-        await ctx.database.write(partial(forgotten_lines.mark_forgotten, key=ctx.node_key, fact_ids=batch))
+        await ctx.database.write(partial(forgotten_lines.hash_forgotten, key=ctx.node_key, fact_ids=batch))
 
 
 async def drop_vote_reasons(ctx: Context, fact_ids: Sequence[str]) -> list[str]:

@@ -10,10 +10,10 @@ from cortex.db.connect import Tx
 from cortex.errors import CortexError
 from cortex.memory import (
     captured,
+    file_parts,
     forgotten_lines,
     forgotten_quotes,
     histories,
-    import_marks,
     kept_sessions,
     lookup,
     projects,
@@ -23,7 +23,7 @@ from cortex.memory.erasure import is_forgotten, select_unerased
 from cortex.memory.forgotten_quotes import ForgottenQuotes
 from cortex.memory.learned.records import QUOTE_KEY, read_quote
 from cortex.memory.model import Fact
-from cortex.memory.state_records import MODEL_MARKS
+from cortex.memory.state_records import ASSESSMENTS
 from cortex.ops.context import Context
 from cortex.ops.erasure import lesson_quotes
 from cortex.ops.erasure.plan import Erasure
@@ -72,7 +72,7 @@ async def remove_quotes(erasure: Erasure, private: LocalStore) -> None:
 
 async def _clean_project(erasure: Erasure, private: Context, project: str, fact_ids: set[str]) -> None:
     outcome = erasure.outcome
-    secret = import_marks.derive_secret(private.node_key) or b""
+    secret = file_parts.derive_secret(private.node_key) or b""
     quotes = await private.database.read(partial(ForgottenQuotes, secret=secret, fact_ids=fact_ids))
     for store in reversed(erasure.stores.local):
         await _clean_database(erasure, store, project, quotes)
@@ -96,13 +96,17 @@ async def _list_due(private: Context, shared: Context | None) -> dict[str, set[s
 
 def _list_rewordings(tx: Tx, fact_ids: set[str]) -> list[str]:
     """List the private facts that a model hid as repeats of these. The user may never have seen them."""
-    marks = MODEL_MARKS.read_all(tx)
-    hidden = [fact_id for fact_id, mark in marks.items() if mark.kind == "repeat" and mark.other in fact_ids]
+    assessments = ASSESSMENTS.read_all(tx)
+    hidden = [
+        fact_id
+        for fact_id, assessment in assessments.items()
+        if assessment.kind == "repeat" and assessment.other in fact_ids
+    ]
     return select_unerased(tx, hidden)
 
 
 def _clear_flags(tx: Tx, fact_ids: set[str]) -> None:
-    tx.executemany(forgotten_lines.DELETE_MARK, [(forgotten_quotes.HAS_COPIES, fact_id) for fact_id in fact_ids])
+    tx.executemany(forgotten_lines.DELETE_HASH, [(forgotten_quotes.HAS_COPIES, fact_id) for fact_id in fact_ids])
 
 
 async def _clean_database(erasure: Erasure, store: LocalStore, project: str, quotes: ForgottenQuotes) -> None:

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from cortex.db.connect import Tx
 from cortex.errors import CortexError, NotFound, Unavailable
-from cortex.memory import forgotten_lines, import_marks
+from cortex.memory import file_parts, forgotten_lines
 from cortex.memory.activity.record import ActivityRecord
 from cortex.memory.erasure import read_erased_period
 from cortex.memory.project_access import EVERYWHERE
@@ -117,10 +117,10 @@ async def _hold_back_server_text(erasure: Erasure) -> None:
 
     def store_hashes(tx: Tx, private: Context) -> None:
         private.node_key.read_seed("")  # a new private database has not created its key yet
-        secret = import_marks.derive_secret(private.node_key)
+        secret = file_parts.derive_secret(private.node_key)
         for fact_id, entry in entries:
             if secret and (entry.source or entry.thread or entry.list_files()):
-                forgotten_lines.store_marks(tx, secret, fact_id, [entry])
+                forgotten_lines.store_hashes(tx, secret, fact_id, [entry])
 
     try:
         private = await stores.client.open_private()

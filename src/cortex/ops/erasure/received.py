@@ -90,7 +90,7 @@ async def check_shares(ctx: Context, ask: Run) -> None:
         stores = Stores(ctx.settings, ServerStore(ask, ctx.settings), LocalStore(ctx))
         await places.apply(Erasure(stores, forgotten_lessons=[lessons[one] for one in forgotten & lessons.keys()]))
     if dismissed:
-        await ctx.database.write(partial(forgotten_lines.mark_dismissed_shares, dismissed=dismissed))
+        await ctx.database.write(partial(forgotten_lines.record_dismissed_shares, dismissed=dismissed))
 
 
 async def _find_current(ask: Run, fact_ids: list[str]) -> set[str]:

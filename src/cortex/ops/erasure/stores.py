@@ -14,7 +14,7 @@ from cortex.memory import histories, lookup, moves, slots, team
 from cortex.memory.episodes.queries import find_citing_patterns
 from cortex.memory.erasure import Sample
 from cortex.memory.erasure_plan import ErasurePlan, ForgottenText, plan_erasure
-from cortex.memory.import_marks import FilePart
+from cortex.memory.file_parts import FilePart
 from cortex.memory.model import Fact, ForgetReceipt
 from cortex.ops import fields, journal, spelling
 from cortex.ops.calls import Backend

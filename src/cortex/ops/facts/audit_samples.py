@@ -14,7 +14,7 @@ from cortex.db.connect import Tx
 from cortex.importers import document_names, readers
 from cortex.importers.detect import detect
 from cortex.importers.items import Item
-from cortex.memory import captured, import_marks, lookup
+from cortex.memory import captured, file_parts, lookup
 from cortex.memory.anchors import stored
 from cortex.memory.checks import audit_rules
 from cortex.memory.checks.audit_rules import AuditedText, Kind
@@ -180,11 +180,11 @@ def _convert_revision(revision: lookup.Revision, reason: str, vector: StoredVect
         confirmed=fact.revision > 1 or revision.voted,
         apart=revision.apart,
         document=document_names.find_document(fact.key, fact.source),
-        is_record=import_marks.is_record_key(fact.key, fact.meta),
+        is_record=file_parts.is_record_key(fact.key, fact.meta),
         standing=fact.consensus_score,
         vector=vector,
     )
-    file = audited.document or next(iter(import_marks.list_files(fact.meta)), None)
+    file = audited.document or next(iter(file_parts.list_files(fact.meta)), None)
     return replace(
         audited,
         imported_from=file,

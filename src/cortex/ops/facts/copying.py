@@ -28,7 +28,7 @@ from cortex.memory import (
     versions,
 )
 from cortex.memory.changes import facts
-from cortex.memory.import_marks import FilePart
+from cortex.memory.file_parts import FilePart
 from cortex.memory.model import Fact, RevisionContent, StoredFact, is_resolved_false
 from cortex.memory.project_access import EVERYWHERE, ProjectAccess
 from cortex.ops import fields, refuse_secrets

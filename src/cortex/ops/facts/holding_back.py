@@ -1,4 +1,4 @@
-"""Loads and lifts the marks of forgotten lines. Text that was forgotten in one database is held back from both."""
+"""Loads and lifts the hashes of forgotten lines. Text that was forgotten in one database is held back from both."""
 
 import asyncio
 from collections.abc import Iterable, Iterator, Sequence
@@ -9,24 +9,24 @@ import apsw
 from cortex.base.system.files import stat_or_none
 from cortex.db.connect import Tx, connect, connect_reader
 from cortex.db.sqlite_errors import translate
-from cortex.memory import import_marks
-from cortex.memory.forgotten_lines import DELETE_MARK, ForgottenLines
+from cortex.memory import file_parts
+from cortex.memory.forgotten_lines import DELETE_HASH, ForgottenLines
 from cortex.memory.model import RevisionContent
 from cortex.ops.context import Context
 from cortex.settings.state_files import locate_shared_database
 
-# A learned mark belongs in the database that has the mark of the whole entry.
+# A learned hash belongs in the database that has the hash of the whole entry.
 _ADD_LEARNED = "INSERT OR IGNORE INTO forgotten_part SELECT ?1, ?2 FROM forgotten_part WHERE mark = ?3 AND fact_id = ?2"
 
 
 async def load(ctx: Context) -> ForgottenLines:
-    """Read the marks, once for a whole import. `ctx` may belong to the shared or the private database."""
+    """Read the hashes, once for a whole import. `ctx` may belong to the shared or the private database."""
     return await ctx.database.read(lambda tx: read(tx, ctx))
 
 
 def read(tx: Tx, ctx: Context) -> ForgottenLines:
     """Like `load`, inside a transaction on the database of `ctx`."""
-    forgotten = ForgottenLines(import_marks.derive_secret(ctx.node_key) or b"", ctx.now())
+    forgotten = ForgottenLines(file_parts.derive_secret(ctx.node_key) or b"", ctx.now())
     with open_counterpart(ctx) as other:
         forgotten.read(tx, other)
         if other is not None:
@@ -39,7 +39,7 @@ def read(tx: Tx, ctx: Context) -> ForgottenLines:
 async def lift(ctx: Context, forgotten: ForgottenLines, entries: Iterable[RevisionContent]) -> None:
     """Stop holding back the lines of these entries, which the user is importing again on purpose."""
     rows = [row for new in entries for row in forgotten.list_rows(new)] if forgotten else []
-    await _write_both(ctx, DELETE_MARK, rows)
+    await _write_both(ctx, DELETE_HASH, rows)
 
 
 async def save_learned(ctx: Context, forgotten: ForgottenLines) -> None:

@@ -10,7 +10,7 @@ from cortex.base.result import Result
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Invalid, RevisionConflict
 from cortex.ledger.chain import LogAppender
-from cortex.memory import import_marks, lookup
+from cortex.memory import file_parts, lookup
 from cortex.memory.application_data import PROGRESS_TYPE
 from cortex.memory.learned import messages
 from cortex.memory.learned.records import LEARNED_TAG
@@ -208,8 +208,8 @@ def _was_dismissed(tx: Tx, ctx: Context, text: str, message: Fact) -> bool:
     """Check whether a fact with this text was forgotten, retracted or corrected after the message was written."""
     from cortex.memory import forgotten_lines  # imported late for fast start-up
 
-    marked = forgotten_lines.find_marked(tx, import_marks.derive_secret(ctx.node_key) or b"", text, "")
-    if any(query_value(tx, _WAS_ERASED, (message.project, message.valid_from, one)) for one in marked):
+    hashed = forgotten_lines.find_by_hash(tx, file_parts.derive_secret(ctx.node_key) or b"", text, "")
+    if any(query_value(tx, _WAS_ERASED, (message.project, message.valid_from, one)) for one in hashed):
         return True
     return bool(query_value(tx, _WAS_RETRACTED, (message.project, message.valid_from, text)))
 

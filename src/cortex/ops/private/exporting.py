@@ -35,17 +35,17 @@ async def export(both: BothFiles, request: ExportFacts) -> ExportReport:
 
 
 def _copy_lines(request: ExportFacts, parts: tuple[Path, Path], write: Callable[[bytes], object]) -> None:
-    from cortex.ops.transfer import private_marks  # imported late: it loads the importers
+    from cortex.ops.transfer import private_labels  # imported late: it loads the importers
 
     write(b"")  # Start the stream even if there are no facts.
-    mark = private_marks.mark_csv_rows if request.choose_format() == "csv" else private_marks.mark_json_lines
+    label = private_labels.label_csv_rows if request.choose_format() == "csv" else private_labels.label_json_lines
     with parts[0].open("rb") as lines:
-        for line in itertools.chain(lines, mark(parts[1])):
+        for line in itertools.chain(lines, label(parts[1])):
             write(line)
 
 
 def _join_exports(both: BothFiles, request: ExportFacts, parts: tuple[Path, Path]) -> str | None:
-    from cortex.ops.transfer import private_marks  # imported late: it loads the importers
+    from cortex.ops.transfer import private_labels  # imported late: it loads the importers
 
     if request.output is None:
         assert both.ctx.emit is not None, "`export` has checked the destination"
@@ -57,7 +57,7 @@ def _join_exports(both: BothFiles, request: ExportFacts, parts: tuple[Path, Path
             for page in parts[0].iterdir():
                 shutil.copy(page, folder)
             for page in parts[1].iterdir():
-                files.write_atomically(folder / f"{page.stem}.private.md", private_marks.mark_page(page.read_bytes()))
+                files.write_atomically(folder / f"{page.stem}.private.md", private_labels.label_page(page.read_bytes()))
     else:
         with files.create_file(target) as file:
             _copy_lines(request, parts, file.write)

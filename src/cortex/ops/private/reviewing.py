@@ -94,7 +94,7 @@ async def _list_queue(both: BothFiles, request: ListReview) -> ReviewQueue:
 async def _decide(both: BothFiles, request: DecideReview | ProposeReview) -> ReviewOutcome:
     """Send each item to its fact's database. The server goes first, so nothing changes if it refuses."""
     own = [one for one in request.items if await both.find_private(parse_item_id(one)[1], forgotten=True)]
-    if len(own) < len(request.items):  # A model's mark on a server's fact is private too.
+    if len(own) < len(request.items):  # A model's assessment on a server's fact is private too.
         cases = await find_named_cases(await open_files(both.ctx), request.items, {})
         own = [one for one in request.items if one in own or one.strip() in cases]
     others = [one for one in request.items if one not in own]

@@ -134,12 +134,12 @@ class FactShared(Command[None], frozen=True, kw_only=True, tag="fact_shared"):
 async def erase_private(ctx: Context, fact: Fact, shared_id: str) -> None:
     from cortex.ops.erasure.received import scrub_erased  # imported late for fast start-up
 
-    def mark(tx: Tx) -> tuple[erasure.Sample, ...]:
-        # These marks hold nothing back unless the shared fact is forgotten. Until then they identify a shared entry.
-        forgotten_lines.mark_forgotten(tx, ctx.node_key, histories.list_versions(tx, fact.id))
+    def store_hashes(tx: Tx) -> tuple[erasure.Sample, ...]:
+        # These hashes hold nothing back unless the shared fact is forgotten. Until then they identify a shared entry.
+        forgotten_lines.hash_forgotten(tx, ctx.node_key, histories.list_versions(tx, fact.id))
         return erasure.take_samples(tx, fact.id)
 
-    samples = await ctx.database.write(mark)
+    samples = await ctx.database.write(store_hashes)
     await ctx.journal.commit(
         FactShared(
             actor=ctx.caller.actor, at=ctx.now(), fact_id=fact.id, if_revision=fact.revision, shared_id=shared_id

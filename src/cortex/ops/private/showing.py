@@ -1,4 +1,4 @@
-"""Showing a fact with the private evidence about it: its quote, the user's repeats and a model's mark."""
+"""Showing a fact with the private evidence about it: its quote, the user's repeats and a model's assessment."""
 
 from contextlib import suppress
 from dataclasses import replace
@@ -11,7 +11,7 @@ from cortex.memory.learned.evidence import find_quote
 from cortex.memory.learned.opening import open_records
 from cortex.memory.lookup import Filters, require_one_match
 from cortex.memory.sources import FactSource
-from cortex.memory.state_records import MODEL_MARKS
+from cortex.memory.state_records import ASSESSMENTS
 from cortex.memory.time_view import TimeView
 from cortex.ops.facts.read import FactView, ShowFact
 from cortex.ops.private import replacing
@@ -28,7 +28,7 @@ async def show(both: BothFiles, request: ShowFact) -> FactView:
     if not await learned.has_learned(sources):
         return fact
     named = {}
-    if both.is_remote and await both.ctx.database.read(lambda tx: MODEL_MARKS.read(tx, fact.id) is not None):
+    if both.is_remote and await both.ctx.database.read(lambda tx: ASSESSMENTS.read(tx, fact.id) is not None):
         with suppress(Unavailable):  # Private facts stay usable while the server is down.
             named = await learned.fetch_named(sources)
 

@@ -14,7 +14,7 @@ from cortex.base.request_base import Deadline
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Conflict, NotFound
 from cortex.ledger.chain import LogAppender
-from cortex.memory import captured, erasure, histories, import_marks, lookup, projects, replacements
+from cortex.memory import captured, erasure, file_parts, histories, lookup, projects, replacements
 from cortex.memory.changes import facts
 from cortex.memory.model import Fact
 from cortex.memory.state_records import UNDONE_REPLACEMENTS, UNDONE_SHARE_HASHES, UNDONE_SHARES
@@ -24,13 +24,13 @@ from cortex.ops.operation import Order
 
 _PROJECT = "SELECT p.name FROM fact AS f JOIN project AS p ON p.id = f.project_id WHERE f.id = ?"
 _STORED_SINCE = (
-    f"SELECT r.fact_id, {import_marks.COLUMNS} FROM revision AS r WHERE r.project_id = ? AND r.recorded_at > ?"
+    f"SELECT r.fact_id, {file_parts.COLUMNS} FROM revision AS r WHERE r.project_id = ? AND r.recorded_at > ?"
     " AND r.retired_at IS NULL AND r.valid_until IS NULL"
 )
 
 
 class ShareCompleted(Command[None], frozen=True, kw_only=True, tag="share_completed"):
-    """The command that puts back the marks of a shared entry, so that no import stores it privately again."""
+    """The command that puts back the hashes of a shared entry, so that no import stores it privately again."""
 
     order: ClassVar[Order] = "local"
 
@@ -43,7 +43,7 @@ class ShareCompleted(Command[None], frozen=True, kw_only=True, tag="share_comple
         if is_lost:
             record_lost_share(tx, log, self.private_id, self.shared_id, self.project)
         if is_lost or histories.find_shared_id(tx, self.private_id) is not None:
-            rows = [(mark, self.private_id) for mark in _read_marks(tx, self.private_id)]
+            rows = [(keyed_hash, self.private_id) for keyed_hash in _read_hashes(tx, self.private_id)]
             tx.executemany("INSERT OR IGNORE INTO forgotten_part VALUES (?, ?)", rows)
         UNDONE_SHARE_HASHES.delete(tx, self.private_id)
 
@@ -56,17 +56,17 @@ def record_lost_share(tx: Tx, log: LogAppender, private_id: str, shared_id: str,
     histories.record_share(tx, log, private_id, shared_id, project)
 
 
-def set_marks_aside(replaced: Tx, restored: Tx, private_ids: Collection[str]) -> None:
-    """Keep the marks that identify the entries of undone shares. They hold nothing back while they are set aside."""
-    marks = defaultdict(list)
+def set_hashes_aside(replaced: Tx, restored: Tx, private_ids: Collection[str]) -> None:
+    """Keep the hashes that identify the entries of undone shares. They hold nothing back while they are set aside."""
+    hashes = defaultdict(list)
     rows: Any = replaced.execute("SELECT mark, fact_id FROM forgotten_part")
-    for mark, fact_id in rows:
+    for keyed_hash, fact_id in rows:
         if fact_id in private_ids:
-            marks[fact_id].append(mark)
-    UNDONE_SHARE_HASHES.write_all(restored, marks)
+            hashes[fact_id].append(keyed_hash)
+    UNDONE_SHARE_HASHES.write_all(restored, hashes)
 
 
-def _read_marks(tx: Tx, private_id: str) -> set[bytes]:
+def _read_hashes(tx: Tx, private_id: str) -> set[bytes]:
     return set(UNDONE_SHARE_HASHES.read(tx, private_id) or ())
 
 
@@ -93,12 +93,12 @@ async def _complete_share(ctx: Context, private_id: str, shared_id: str, at: str
         fact = await private.database.read(partial(lookup.get_current, fact_id=private_id))
         if fact.recorded_at <= at:  # A revision since the restore was never shared, so it must stay.
             await erase_private(private, fact, shared_id)
-    marks = await private.database.read(partial(_read_marks, private_id=private_id))
-    secret = import_marks.derive_secret(private.node_key)
-    if not marks or secret is None:
+    hashes = await private.database.read(partial(_read_hashes, private_id=private_id))
+    secret = file_parts.derive_secret(private.node_key)
+    if not hashes or secret is None:
         return
     project = str(await ctx.database.read(lambda tx: query_value(tx, _PROJECT, (shared_id,))))
-    for fact in await private.database.read(lambda tx: _list_imported_again(tx, project, at, secret, marks)):
+    for fact in await private.database.read(lambda tx: _list_imported_again(tx, project, at, secret, hashes)):
         await erase_private(private, fact, shared_id)
     await private.journal.commit(
         ShareCompleted(
@@ -107,14 +107,14 @@ async def _complete_share(ctx: Context, private_id: str, shared_id: str, at: str
     )
 
 
-def _list_imported_again(tx: Tx, project: str, since: str, secret: bytes, marks: set[bytes]) -> list[Fact]:
-    """List the facts that were made of a shared entry while its marks were set aside."""
+def _list_imported_again(tx: Tx, project: str, since: str, secret: bytes, hashes: set[bytes]) -> list[Fact]:
+    """List the facts that were made of a shared entry while its hashes were set aside."""
     rows: Any = tx.execute(_STORED_SINCE, (projects.find_number(tx, project), since)).fetchall()
     copies = []
     for fact_id, *columns in rows:
-        part = import_marks.FilePart(*columns)
-        is_from_file = part.is_section or import_marks.list_files(part.meta) or captured.ORIGIN_KEY in (part.meta or "")
-        if is_from_file and not marks.isdisjoint(import_marks.compute_marks(secret, part)):
+        part = file_parts.FilePart(*columns)
+        is_from_file = part.is_section or file_parts.list_files(part.meta) or captured.ORIGIN_KEY in (part.meta or "")
+        if is_from_file and not hashes.isdisjoint(file_parts.compute_hashes(secret, part)):
             copies.append(lookup.get_current(tx, fact_id))
     return copies
 

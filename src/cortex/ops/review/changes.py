@@ -113,7 +113,7 @@ class CaseChanges:
         *older, newer = self.case.rows
         if action == "replace":
             return await self._replace(older, newer)
-        if not self.case.is_marked:
+        if not self.case.is_assessed:
             return self._dismiss_link()
         marked = older[0]
         if action == "trim":

@@ -23,7 +23,7 @@ class ReviewFiles:
     """The context of each database, indexed by a row's `file`."""
 
     contexts: tuple[Context, ...]
-    # On a server's client, the server's facts that a model has marked or named in a mark.
+    # On a server's client, the server's facts that a model has assessed or named in an assessment.
     named: Mapping[str, Fact]
 
     @property
@@ -57,5 +57,5 @@ async def open_files(ctx: Context) -> ReviewFiles:
     sources = await open_sources(ctx)
     named = {}
     with suppress(Unavailable):  # Private items can be decided while the server is down. A listing reports the fault.
-        named = await fetch_named(sources, with_marked=True)
+        named = await fetch_named(sources, with_assessed=True)
     return ReviewFiles(sources.contexts, named)

@@ -19,7 +19,7 @@ from cortex.memory.model import Fact
 from cortex.memory.review import decisions, undo_log
 from cortex.memory.review.rows import RowReader
 from cortex.memory.review.undo_log import DECISION_DIGITS, ITEM_DIGITS, ReviewStep, StepKind
-from cortex.memory.state_records import MODEL_MARKS
+from cortex.memory.state_records import ASSESSMENTS
 from cortex.ops.context import Context
 from cortex.ops.facts.copying import RetractionUndone, copy_revision
 from cortex.ops.facts.pin import PinFact, UnpinFact
@@ -148,7 +148,7 @@ async def _undo_step(files: ReviewFiles, ctx: Context, step: ReviewStep, notes: 
     if step.kind == StepKind.RETRACTED:
         await ctx.database.read(partial(_refuse_restored, fact=fact))
         copy = await _store_again(ctx, fact)
-        await _carry_mark(files, fact, copy)
+        await _carry_assessment(files, fact, copy)
         if step.argument:
             await files.ctx.call(PinFact(id=copy.id))
         notes.append(f"{shorten_id(fact.id)} was restored as {shorten_id(copy.id)}.")
@@ -160,7 +160,7 @@ async def _undo_step(files: ReviewFiles, ctx: Context, step: ReviewStep, notes: 
             RevisionRepeated(actor=actor, at=ctx.now(), fact_id=fact.id, number=number, if_revision=fact.revision)
         )
         history = await ctx.database.read(partial(lookup.read_history, fact_id=fact.id))
-        await _carry_mark(files, history[number - 1], restored)
+        await _carry_assessment(files, history[number - 1], restored)
     elif step.kind == StepKind.PINNED:
         await files.ctx.call(UnpinFact(id=fact.id))
     elif step.kind == StepKind.VOTED:
@@ -173,13 +173,13 @@ async def _undo_step(files: ReviewFiles, ctx: Context, step: ReviewStep, notes: 
 
 
 async def _undo_on_server(files: ReviewFiles, step: ReviewStep, notes: list[str]) -> None:
-    """Reverse a step with ordinary requests. A model's marks are private, so the server knows of no decision."""
+    """Reverse a step with ordinary requests. A model's assessments are private, so the server knows of no decision."""
     call = files.ctx.call
     fact = await call(ShowFact(id=step.fact_id, history=True))
     if step.kind == StepKind.RETRACTED:
         values = {name: getattr(fact, name) for name in FACT_FIELDS}
         copy = await call(StoreFact(**values, project=fact.project, compare=False, detect_preference=False))
-        await _carry_mark(files, fact, copy)
+        await _carry_assessment(files, fact, copy)
         notes.append(f"{shorten_id(fact.id)} was restored as {shorten_id(copy.id)}.")
     elif step.kind == StepKind.REVISED:
         number, stamp = divmod(step.argument, 1 << STAMP_BITS)
@@ -188,19 +188,19 @@ async def _undo_on_server(files: ReviewFiles, step: ReviewStep, notes: list[str]
         changes: dict[str, Any] = {"valid_until": earlier.valid_until, "meta": earlier.meta}
         changes["clear"] = [name for name, value in changes.items() if value is None]
         restored = await call(ReviseFact(id=fact.id, if_revision=fact.revision, content=earlier.content, **changes))
-        await _carry_mark(files, earlier, restored)
+        await _carry_assessment(files, earlier, restored)
     else:
         await call(UnpinFact(id=fact.id))
 
 
-async def _carry_mark(files: ReviewFiles, earlier: Fact, restored: Fact) -> None:
-    """Give a restored fact the mark that a model had put on it, so that its item returns to the queue."""
+async def _carry_assessment(files: ReviewFiles, earlier: Fact, restored: Fact) -> None:
+    """Give a restored fact the assessment that a model had put on it, so that its item returns to the queue."""
 
     def carry(tx: Tx) -> None:
-        mark = MODEL_MARKS.read(tx, earlier.id)
-        if mark is not None and mark.recorded_at == earlier.recorded_at:
-            MODEL_MARKS.delete(tx, earlier.id)
-            MODEL_MARKS.write(tx, restored.id, structs.replace(mark, recorded_at=restored.recorded_at))
+        assessment = ASSESSMENTS.read(tx, earlier.id)
+        if assessment is not None and assessment.recorded_at == earlier.recorded_at:
+            ASSESSMENTS.delete(tx, earlier.id)
+            ASSESSMENTS.write(tx, restored.id, structs.replace(assessment, recorded_at=restored.recorded_at))
 
     if files.is_private(-1):
         await files.contexts[-1].database.write(carry)

@@ -48,7 +48,7 @@ async def select_hook_facts(ctx: Context, request: SelectHookFacts) -> HookFacts
     if (api_key := ctx.caller.grant.key) is not None and ctx.caller.face != "dashboard" and request.prompt != "":
         # Only the hook knows which of these facts the agent sees. It records that on its own machine.
         for name in (ctx.caller.actor, api_key):
-            ActivityRecord.locate(ctx.settings).mark("remote", name)
+            ActivityRecord.locate(ctx.settings).set_flag("remote", name)
     names = fields.search_projects(ctx, request.project, every=False)
     assert names, "a session has a project"
     prompt = None if request.prompt is None else terms.shorten_prompt(request.prompt)

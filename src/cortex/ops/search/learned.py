@@ -18,8 +18,8 @@ async def has_learned(sources: Sources) -> bool:
     return await private.database.read(has_learn_records) if exists is None else exists
 
 
-async def fetch_named(sources: Sources, *, with_marked: bool = False) -> dict[str, Fact]:
-    """Fetch the server's facts that the records name. An older server returns none, so their marks hide nothing."""
+async def fetch_named(sources: Sources, *, with_assessed: bool = False) -> dict[str, Fact]:
+    """Fetch the server's facts that the records name. An older server returns none, so assessments hide nothing."""
     server = sources.contexts[-1].server
     if server is None or not await has_learned(sources):
         return {}
@@ -27,7 +27,7 @@ async def fetch_named(sources: Sources, *, with_marked: bool = False) -> dict[st
 
     def list_ids(files: list[FactSource], now: str) -> list[str]:
         records = open_records(files, TimeView(now), {})
-        return records.list_server_ids(with_marked=with_marked) if records else []
+        return records.list_server_ids(with_assessed=with_assessed) if records else []
 
     fact_ids = await sources.read(Filters(projects=None), list_ids)
     hidden = await sources.find_hidden_project()

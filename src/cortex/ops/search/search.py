@@ -121,7 +121,7 @@ async def run_query(ctx: Context, request: SearchFacts, query: OpenQuery) -> Sea
     if may_be_split and (split := await spelling.describe_split(ctx, request.project)):
         result = structs.replace(result, notes=[*result.notes, split])
     if result.hits and await learned.has_learned(query.sources):
-        result = structs.replace(result, hits=await _add_mark_caveats(query, result.hits))
+        result = structs.replace(result, hits=await _add_assessment_caveats(query, result.hits))
     if states := await check_facts(ctx, [hit.fact for hit in result.hits if hit.fact.meta and not hit.fact.anchors]):
         hits = [
             hit if hit.fact.anchors else structs.replace(hit, fact=stored.attach_states(hit.fact, states))
@@ -142,8 +142,8 @@ def depends_only_on_cached_result(ctx: Context, request: object, result: object)
     return result.close and not request.types and any(hit.fact.project == project for hit in result.hits)
 
 
-async def _add_mark_caveats(query: OpenQuery, hits: list[search.Hit]) -> list[search.Hit]:
-    """Add a model's marks to the hits. They do not change the ranking."""
+async def _add_assessment_caveats(query: OpenQuery, hits: list[search.Hit]) -> list[search.Hit]:
+    """Add a model's assessments to the hits. They do not change the ranking."""
     named = await learned.fetch_named(query.sources)
 
     def read(files: list[FactSource], now: str) -> list[search.Hit]:

@@ -12,7 +12,7 @@ from cortex.errors import CortexError
 from cortex.ledger import chain
 from cortex.ledger.exchange import heads
 from cortex.ledger.exchange.messages import SyncMessage
-from cortex.memory import import_marks
+from cortex.memory import file_parts
 from cortex.memory.erasure import is_forgotten
 from cortex.memory.replication import digests
 from cortex.memory.state_records import DEVICES, DeviceRecord, Refusal
@@ -85,7 +85,7 @@ def _find_unseen_erasures(tx: Tx, message: SyncMessage) -> set[str]:
         for place, leaf in enumerate(part.leaves):
             if log is None or place not in part.gone or leaf.kind != "fact" or leaf.project in projects:
                 continue
-            if is_forgotten(tx, str(leaf.subject)) and import_marks.is_bulk_entry(tx, log.id, part.start + place):
+            if is_forgotten(tx, str(leaf.subject)) and file_parts.is_bulk_entry(tx, log.id, part.start + place):
                 projects.add(str(leaf.project))
     return projects
 

@@ -13,10 +13,10 @@ from msgspec import structs
 from cortex.db.connect import Tx, query_value
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.mark_entries import HELD_BACK, RESTATED, RESTORED
-from cortex.memory import entry_marks, histories, import_marks, lookup, marks, pins, team
+from cortex.memory import entry_marks, file_parts, histories, lookup, marks, pins, team
 from cortex.memory.changes import facts
+from cortex.memory.file_parts import FilePart
 from cortex.memory.forgotten_lines import ForgottenLines
-from cortex.memory.import_marks import FilePart
 from cortex.memory.model import Fact, RevisionContent
 from cortex.ops import fields
 from cortex.ops.context import Context
@@ -65,7 +65,7 @@ async def hold_back(ctx: Context, fact_ids: Sequence[str]) -> int:
     if not imported:
         return 0
     arrived = {history[0].id for history in imported}
-    forgotten = ForgottenLines(import_marks.derive_secret(ctx.node_key) or b"", ctx.now(), arrived)
+    forgotten = ForgottenLines(file_parts.derive_secret(ctx.node_key) or b"", ctx.now(), arrived)
     await ctx.database.read(partial(forgotten.read, other=None))
     restored = await ctx.database.read(lambda tx: {one for one in arrived if marks.was_marked(tx, RESTORED, one)})
     await holding_back.lift(ctx, forgotten, [_to_content(first) for first, *_ in imported if first.id in restored])
@@ -87,7 +87,7 @@ def _read_imported(tx: Tx, fact_ids: Sequence[str]) -> Iterator[list[Fact]]:
         if (isinstance(origin, dict) and "recorded_at" in origin) or team.is_team_fact(tx, first.id):
             continue
         entry: Any = tx.execute(_FIRST_ENTRY, (first.id,)).fetchone()
-        if FilePart.from_revision(_to_content(first)).list_files() and import_marks.is_bulk_entry(tx, *entry):
+        if FilePart.from_revision(_to_content(first)).list_files() and file_parts.is_bulk_entry(tx, *entry):
             yield history
 
 

@@ -14,7 +14,7 @@ from cortex.memory.review import exporting
 from cortex.ops.context import Context
 from cortex.ops.facts import browse
 from cortex.ops.facts.read import FactPage
-from cortex.ops.transfer import export, private_marks
+from cortex.ops.transfer import export, private_labels
 
 # A download from the dashboard is built in memory, so that it is either complete or refused.
 DOWNLOAD_BYTES_MAX = 16 << 20
@@ -51,7 +51,7 @@ async def download_facts(ctx: Context, request: DownloadFacts) -> FactDownload:
             fact = exporting.mark_for_export(fact, decisions[row.selection.tx])
             if row.selection.is_private:
                 has_private = True
-                fact = structs.replace(fact, meta=(fact.meta or {}) | {private_marks.MARK: True})
+                fact = structs.replace(fact, meta=(fact.meta or {}) | {private_labels.LABEL: True})
             body.write(export.encode_row(fact) if request.format == "csv" else export.encode_line(fact, None))
             if body.tell() > DOWNLOAD_BYTES_MAX:
                 raise TooLarge(

@@ -11,7 +11,7 @@ from cortex.base import limits
 from cortex.db.connect import Tx
 from cortex.errors import CortexError, NotFound, TooLarge
 from cortex.ledger.findings import Findings, report_unexpected_errors
-from cortex.ledger.verified_state import ReceiptsMark
+from cortex.ledger.verified_state import ReceiptsPosition
 from cortex.ops.context import Context
 from cortex.ops.verification.votes_log import VoteTask, VoteVerification
 from cortex.votes import log as logs
@@ -27,7 +27,7 @@ T = TypeVar("T")
 class ReceiptsOutcome:
     """The result of comparing receipts. `unread` describes the files that could not be read.
 
-    `marks` records how far each local receipt file was compared. It is None if the caller named the files.
+    `positions` records how far each local receipt file was compared. It is None if the caller named the files.
     """
 
     checked: ReceiptsChecked
@@ -36,7 +36,7 @@ class ReceiptsOutcome:
     files: int = 0
     resumed: int = 0
     unread: list[str] = field(default_factory=list)
-    marks: list[ReceiptsMark] | None = None
+    positions: list[ReceiptsPosition] | None = None
 
     @property
     def summary(self) -> list[str]:
@@ -71,7 +71,7 @@ async def compare(
     task: VoteTask,
     report: VoteVerification,
     paths: list[Path] | None,
-    saved_marks: Iterable[ReceiptsMark],
+    saved_positions: Iterable[ReceiptsPosition],
     *,
     wanted: bool,
 ) -> ReceiptsOutcome:
@@ -92,17 +92,17 @@ async def compare(
         for path in paths:
             await _ReceiptFile(ctx, task, path, outcome, verified, is_explicit=True).compare(None)
         return outcome
-    marks = {mark.name: mark for mark in saved_marks}
-    outcome.marks = []
+    positions = {position.name: position for position in saved_positions}
+    outcome.positions = []
     for path in sorted(outcome.own):
         try:
-            mark = await _ReceiptFile(ctx, task, path, outcome, verified, is_explicit=False).compare(
-                marks.get(path.name)
+            position = await _ReceiptFile(ctx, task, path, outcome, verified, is_explicit=False).compare(
+                positions.get(path.name)
             )
         except _UnreadError as error:
             outcome.unread.append(f"receipts {path.name}: cannot be read ({error})")
             continue
-        outcome.marks += [] if mark is None else [mark]
+        outcome.positions += [] if position is None else [position]
     return outcome
 
 
@@ -140,8 +140,8 @@ class _ReceiptFile:
         # Offsets from which receipts must be compared again in the next run.
         self._recheck_offsets: list[int] = []
 
-    async def compare(self, mark: ReceiptsMark | None) -> ReceiptsMark | None:
-        reading = ReceiptsReading(self._path, mark, lenient=not self._is_explicit)
+    async def compare(self, position: ReceiptsPosition | None) -> ReceiptsPosition | None:
+        reading = ReceiptsReading(self._path, position, lenient=not self._is_explicit)
         try:
             if not await self._read(reading.open):
                 self._raise_if_explicit()
@@ -154,7 +154,7 @@ class _ReceiptFile:
                 self._recheck_offsets.append(offsets[0])
             if reading.odd:
                 raise _UnreadError(reading.odd[0].message)
-            return await self._read(lambda: reading.make_mark(min(self._recheck_offsets, default=None)))
+            return await self._read(lambda: reading.make_position(min(self._recheck_offsets, default=None)))
         finally:
             reading.close()
 

@@ -16,7 +16,7 @@ from cortex.db.connect import Tx, query_integer
 from cortex.errors import CortexError
 from cortex.ledger import chain
 from cortex.ledger.findings import Finding, Findings, Verification, report_unexpected_errors
-from cortex.ledger.verified_state import ReceiptsMark
+from cortex.ledger.verified_state import ReceiptsPosition
 from cortex.ledger.witnesses.compare import WitnessNote
 from cortex.ops.context import Context
 from cortex.ops.verification import facts_log, receipts, run_history, runner, votes_log, witness_notes
@@ -147,13 +147,13 @@ async def verify_votes(
     report = VotesReport(**structs.asdict(examined.report), outside=[], unchecked=[])
     to_save = examined.remember
     if report.origin is not None:
-        saved_marks = to_save.receipts if to_save is not None and (task.incremental or report.reused) else []
+        saved_positions = to_save.receipts if to_save is not None and (task.incremental or report.reused) else []
         timer = PassTimer()
-        report, outcome = await _compare_with_evidence(ctx, task, report, paths, saved_marks, set_aside=set_aside)
+        report, outcome = await _compare_with_evidence(ctx, task, report, paths, saved_positions, set_aside=set_aside)
         timer.finish("outside")
         report = structs.replace(report, pass_ms=report.pass_ms | timer.ms)
-        if to_save is not None and outcome.marks is not None:
-            to_save = structs.replace(to_save, receipts=outcome.marks)
+        if to_save is not None and outcome.positions is not None:
+            to_save = structs.replace(to_save, receipts=outcome.positions)
     save_error = None
     if report.ok and to_save is not None:
         save_error = await receipts.run_blocking(task, partial(votes_log.save_verified, task, to_save))
@@ -230,7 +230,7 @@ async def _compare_with_evidence(
     task: VoteTask,
     report: VotesReport,
     paths: list[Path] | None,
-    saved_marks: list[ReceiptsMark],
+    saved_positions: list[ReceiptsPosition],
     *,
     set_aside: bool,
 ) -> tuple[VotesReport, ReceiptsOutcome]:
@@ -246,7 +246,7 @@ async def _compare_with_evidence(
     lines = notes.told
     unread = notes.unread
     await ctx.database.read(lambda tx: _compare_witness_notes(tx, witness_findings, notes.held))
-    outcome = await receipts.compare(ctx, task, report, paths, saved_marks, wanted=set_aside)
+    outcome = await receipts.compare(ctx, task, report, paths, saved_positions, wanted=set_aside)
     lines += outcome.summary
     unread += outcome.unread
     findings = [*report.findings, *witness_findings.list]

@@ -281,13 +281,13 @@ class _RunTimes:
     alarmed: str
 
 
-def _is_due(tx: Tx, ctx: Context, log: LogName, seconds: int, marks: _RunTimes, *, full: bool, unread: bool) -> bool:
+def _is_due(tx: Tx, ctx: Context, log: LogName, seconds: int, runs: _RunTimes, *, full: bool, unread: bool) -> bool:
     """Check whether the last run is at least `seconds` old. With `full`, consider only full runs.
 
     Runs that skipped passes do not count. Runs that could not read some evidence count only if `unread` is true.
     """
     # The saved times use this machine's clock. Do not repeat a recent alarm, whatever the database says.
-    if not seconds or not _has_elapsed(marks.alarmed, times.now(), seconds):
+    if not seconds or not _has_elapsed(runs.alarmed, times.now(), seconds):
         return False
     last = next(
         (run for run in run_history.iter_complete_runs(tx, log, full=full) if unread or not run.unchecked), None
@@ -295,7 +295,7 @@ def _is_due(tx: Tx, ctx: Context, log: LogName, seconds: int, marks: _RunTimes, 
     if last is None or not last.ok or _has_elapsed(last.at, ctx.now(), seconds):
         return True
     # A run in the database can be forged. Every real valid run also saved its time outside the database.
-    return _has_elapsed(marks.good, times.now(), seconds)
+    return _has_elapsed(runs.good, times.now(), seconds)
 
 
 def _has_elapsed(at: str, now: str, seconds: int) -> bool:

@@ -15,7 +15,7 @@ from markdown_it import MarkdownIt
 from markdown_it.token import Token
 from markupsafe import Markup, escape
 
-from cortex.memory.import_marks import FilePart
+from cortex.memory.file_parts import FilePart
 from cortex.memory.model import Fact
 from cortex.server.dashboard.invisible import reveal_invisible
 

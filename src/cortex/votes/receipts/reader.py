@@ -9,7 +9,7 @@ from pathlib import Path
 
 from cortex.base import limits
 from cortex.errors import Corrupt, Unavailable
-from cortex.ledger.verified_state import ReceiptsMark
+from cortex.ledger.verified_state import ReceiptsPosition
 from cortex.votes.receipts import receipt_file
 from cortex.votes.receipts.receipt import AgentReceipt
 from cortex.votes.receipts.receipt_file import ReceiptsFile
@@ -32,13 +32,13 @@ class PlacedReceipt:
 class ReceiptsReading:
     """A chunked reader of one receipt file. Call `close` when done.
 
-    If the file still matches `mark`, reading resumes there. With `lenient`, up to RECEIPTS_ODD_MAX invalid lines are
+    If the file matches `position`, reading resumes there. With `lenient`, up to RECEIPTS_ODD_MAX invalid lines are
     skipped.
     """
 
-    def __init__(self, path: Path, mark: ReceiptsMark | None = None, *, lenient: bool = False) -> None:
+    def __init__(self, path: Path, position: ReceiptsPosition | None = None, *, lenient: bool = False) -> None:
         self.path = path
-        self._mark = mark
+        self._position = position
         # The errors of the lines that were skipped.
         self.odd: list[Corrupt] = []
         self._lenient = lenient
@@ -54,11 +54,11 @@ class ReceiptsReading:
             receipt_file.open_receipts(self.path, self.odd if self._lenient else None)
         )
         if self._file is not None:
-            mark = self._mark
+            position = self._position
             with self._translate_errors():
-                mark_matches = mark is not None and mark == _compute_mark(self._file, mark.offset)
-            if mark is not None and mark_matches:
-                self.start = mark.offset
+                is_unchanged = position is not None and position == _compute_position(self._file, position.offset)
+            if position is not None and is_unchanged:
+                self.start = position.offset
             self._lines = self._file.iter_receipts(self.start)
         return self._file is not None
 
@@ -82,12 +82,12 @@ class ReceiptsReading:
         """Make `read_chunk` return the receipts at these offsets, in order. Call this only after the last chunk."""
         self._lines = iter(()) if self._file is None else self._file.iter_at(places)
 
-    def make_mark(self, offset: int | None = None) -> ReceiptsMark | None:
-        """Return the mark for `offset`, by default the end of the file. Call this only after the last chunk."""
+    def make_position(self, offset: int | None = None) -> ReceiptsPosition | None:
+        """Return the position for `offset`, by default the end of the file. Call this only after the last chunk."""
         if self._file is None:
             return None
         with self._translate_errors():
-            return _compute_mark(self._file, self._file.end if offset is None else min(offset, self._file.end))
+            return _compute_position(self._file, self._file.end if offset is None else min(offset, self._file.end))
 
     @contextmanager
     def _translate_errors(self) -> Iterator[None]:
@@ -97,12 +97,12 @@ class ReceiptsReading:
             raise Unavailable(f"cannot read {self.path}: {error.strerror}", "check the disk") from None
 
 
-def _compute_mark(file: ReceiptsFile, offset: int) -> ReceiptsMark | None:
+def _compute_position(file: ReceiptsFile, offset: int) -> ReceiptsPosition | None:
     if not 0 < offset <= file.end:
         return None
     before = min(offset, _COMPARED_BYTES)
     digest = hashlib.sha256(file.read_bytes(before, 0) + file.read_bytes(before, offset - before))
-    return ReceiptsMark(name=file.path.name, offset=offset, digest=digest.hexdigest())
+    return ReceiptsPosition(name=file.path.name, offset=offset, digest=digest.hexdigest())
 
 
 def lacks_ballot(path: Path, ballot: str, idx: int, leaf: str | None = None) -> bool:

@@ -1,7 +1,7 @@
 """Recognition of previously imported parts of a file, even after the fact was forgotten or the file was moved.
 
-Forgetting a part leaves a mark, which is an HMAC. The HMAC key is derived from the signing key and is not in any
-database, plain backup or export. Reading those is thus not enough to test a guess. Marks never leave the database.
+Forgetting a part leaves a keyed hash (HMAC). The HMAC key is derived from the signing key and is not in any
+database, plain backup or export. Reading those is thus not enough to test a guess. Hashes never leave the database.
 """
 
 from collections.abc import Iterable
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 # A shorter text, such as "ok", is too common to identify a part. Its position is then included.
 DISTINCT_CHARS_MIN = 24
-_MARK_BYTES = 16
+_HASH_BYTES = 16
 _IS_IMPORT = f"e.kind = 'import' AND e.subject NOT LIKE '{MARK_PREFIX}%'"
 # The `meta` key of an imported fact that is not a section. It holds `files`, the names of the files that contain the
 # entry. A record without an id also has `row`, a hash of its values. If a record's status, person or other columns
@@ -99,11 +99,11 @@ class FilePart(NamedTuple):
         """Return an identity that survives changes to a record's status and details, or None for other parts."""
         if not (files := list_files(self.meta)):
             return None
-        mark = msgspec.json.decode(self.meta or "{}")[META_KEY]
+        provenance = msgspec.json.decode(self.meta or "{}")[META_KEY]
         record_id = str(self.key).removeprefix(files[0]) if is_record_key(self.key, self.meta) else self.key
-        if record_id is None and mark.keys().isdisjoint(("row", "text")):
+        if record_id is None and provenance.keys().isdisjoint(("row", "text")):
             return None
-        return msgspec.json.encode([mark.get("text") or hash_text(self.content), record_id])
+        return msgspec.json.encode([provenance.get("text") or hash_text(self.content), record_id])
 
 
 def hash_text(text: str) -> str:
@@ -116,8 +116,8 @@ def list_files(meta: str | dict[str, Any] | None) -> list[str]:
     """Return the files that a fact's `meta` names as containing it. The first one's name is in its fact key."""
     if not meta or META_KEY not in meta:
         return []
-    mark = (msgspec.json.decode(meta) if isinstance(meta, str) else meta).get(META_KEY)
-    names = mark.get("files") if isinstance(mark, dict) else None
+    provenance = (msgspec.json.decode(meta) if isinstance(meta, str) else meta).get(META_KEY)
+    names = provenance.get("files") if isinstance(provenance, dict) else None
     return [name for name in names if isinstance(name, str)] if isinstance(names, list) else []
 
 
@@ -136,17 +136,17 @@ def derive_secret(key: "NodeKey") -> bytes | None:
     return _sign(key.read_seed(""), b"cortex-import-marks/v1") if key.exists() else None
 
 
-def compute_marks(secret: bytes, part: FilePart) -> list[bytes]:
-    """Return all marks by which a forgotten part is recognized."""
+def compute_hashes(secret: bytes, part: FilePart) -> list[bytes]:
+    """Return all hashes by which a forgotten part is recognized."""
     identities = filter(None, (part.identify(), part.identify_record()))
-    return [_sign(secret, identity)[:_MARK_BYTES] for identity in identities]
+    return [_sign(secret, identity)[:_HASH_BYTES] for identity in identities]
 
 
 def hash_words(secret: bytes, kind: bytes, words: Iterable[str]) -> bytes:
     import hashlib  # hooks import this module, and hash nothing with it
 
     text = " ".join(words).encode(errors="replace")
-    return hashlib.blake2b(text, key=secret, person=kind, digest_size=_MARK_BYTES).digest()
+    return hashlib.blake2b(text, key=secret, person=kind, digest_size=_HASH_BYTES).digest()
 
 
 def hide_digest(key: "NodeKey", digest: bytes) -> bytes:

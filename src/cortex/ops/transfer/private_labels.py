@@ -15,25 +15,25 @@ from cortex.importers.items import Item
 from cortex.importers.records import exported_facts
 
 # A key in `meta`, or in the header of a Markdown file. It exists only in exports.
-MARK = "cortex_private"
+LABEL = "cortex_private"
 
 _HEADER = b"<!-- cortex export {"
-_MARKED = re.compile(rb'"%b"+ ?: ?true' % MARK.encode())
+_LABELLED = re.compile(rb'"%b"+ ?: ?true' % LABEL.encode())
 
 
-def mark_json_lines(path: Path) -> Iterator[bytes]:
+def label_json_lines(path: Path) -> Iterator[bytes]:
     with path.open("rb") as lines:
         for line in lines:
             fact = msgspec.json.decode(line)
             for revision in (fact, *fact.get(exported_facts.RETIRED, ())):
-                revision["meta"] = (revision["meta"] or {}) | {MARK: True}
+                revision["meta"] = (revision["meta"] or {}) | {LABEL: True}
             yield msgspec.json.encode(fact) + b"\n"
 
 
-def mark_csv_rows(path: Path) -> Iterator[bytes]:
+def label_csv_rows(path: Path) -> Iterator[bytes]:
     column = exported_facts.CSV_COLUMNS.index("meta")
     for row in _read_rows(path):
-        meta = msgspec.json.decode(exported_facts.unguard_cell(row[column]) or "{}") | {MARK: True}
+        meta = msgspec.json.decode(exported_facts.unguard_cell(row[column]) or "{}") | {LABEL: True}
         row[column] = exported_facts.guard_cell(msgspec.json.encode(meta).decode())
         text = io.StringIO()
         csv.writer(text, quoting=csv.QUOTE_ALL).writerow(row)
@@ -52,8 +52,8 @@ def _read_rows(path: Path) -> Iterator[list[str]]:
                 row = b""
 
 
-def mark_page(page: bytes) -> bytes:
-    return page.replace(_HEADER, b'%b"%b":true,' % (_HEADER, MARK.encode()), 1)
+def label_page(page: bytes) -> bytes:
+    return page.replace(_HEADER, b'%b"%b":true,' % (_HEADER, LABEL.encode()), 1)
 
 
 def read_page_header(path: Path) -> dict[str, Any]:
@@ -65,18 +65,18 @@ def read_page_header(path: Path) -> dict[str, Any]:
         return {}
 
 
-def has_mark(path: Path) -> bool:
+def has_label(path: Path) -> bool:
     try:
         with path.open("rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as data:
-            return _MARKED.search(data) is not None
+            return _LABELLED.search(data) is not None
     except (OSError, ValueError):  # unreadable or empty, which the import reports
         return False
 
 
-def is_marked(item: Item) -> bool:
-    return (item.meta or {}).get(MARK) is True
+def is_labelled(item: Item) -> bool:
+    return (item.meta or {}).get(LABEL) is True
 
 
-def remove_mark(item: Item) -> Item:
-    meta = {key: value for key, value in (item.meta or {}).items() if key != MARK}
-    return structs.replace(item, meta=meta or None) if is_marked(item) else item
+def remove_label(item: Item) -> Item:
+    meta = {key: value for key, value in (item.meta or {}).items() if key != LABEL}
+    return structs.replace(item, meta=meta or None) if is_labelled(item) else item
