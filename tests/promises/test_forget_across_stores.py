@@ -72,3 +72,17 @@ def test_receipt_names_the_files_of_both_stores(ana: Teammate, command: str) -> 
     assert "1. Team.md" in note
     assert "1. Diary.md" in note
     assert note.count("Earlier backups") == 1
+
+
+@pytest.mark.parametrize("was_private", [False, True])
+def test_backup_with_the_text_is_named(ana: Teammate, *, was_private: bool) -> None:
+    ana.store("Lunch is at noon", "--private")  # creates the folder in which a client records its backups
+    fact_id = ana.store(TEXT, *["--private"] * was_private)
+    ana.run("backup", "monday.db")
+    if was_private:
+        fact_id = ana.ask("private", "share", fact_id)["facts"][0]["id"]
+
+    receipt = ana.ask("forget", fact_id)
+
+    assert receipt["state"] == "erased"
+    assert "monday.db" in receipt["note"]

@@ -108,3 +108,18 @@ def test_revision_guard_is_not_ignored_for_several_facts() -> None:
     ask("retract", store("one"), store("two"), "--if-revision", "7", code=2)
 
     assert list_texts() == ["one", "two"]
+
+
+def test_failing_place_does_not_stop_the_others(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def fail(*_arguments: object) -> None:
+        raise cortex.Unavailable("the server is down")
+
+    fact_id = store(TEXT, "--private")
+    queue_rule(home, "rule.json")
+    monkeypatch.setattr("cortex.ops.erasure.lesson_quotes.remove_quotes", fail)
+
+    with cortex.open() as memory:
+        with pytest.raises(cortex.Unavailable, match="server is down"):
+            memory.forget(fact_id)
+
+        assert [path for path, content in read_files(home).items() if b"quokka" in content] == []

@@ -13,6 +13,7 @@ from cortex.db.connect import Tx, query_value
 from cortex.db.sqlite_errors import translate
 from cortex.ledger.fact_fields import list_fields_of_type
 from cortex.ledger.mark_entries import HELD_BACK
+from cortex.memory import histories
 from cortex.memory.search.speakers import SPEAKER
 from cortex.retrieval.index.vector_store import WINDOW
 from cortex.settings.project_detection import USER
@@ -219,3 +220,10 @@ def select_unerased(tx: Tx, fact_ids: Iterable[str]) -> list[str]:
 def read_erased_period(tx: Tx, project: str) -> tuple[str, str] | None:
     stored_at, erased_at = tx.execute(_ERASED_PERIOD, (project,)).get
     return None if erased_at is None else (stored_at, erased_at)
+
+
+def list_private_times(tx: Tx, shared_ids: Iterable[str]) -> list[str]:
+    """Return the times of the ledger entries for the private facts that these shared facts continue."""
+    private_ids = [one for shared_id in shared_ids for one in histories.list_private_ids(tx, shared_id)]
+    subjects = [(fact_id,) for fact_id in histories.collect_ids(tx, private_ids)]
+    return [str(at) for (at,) in tx.executemany("SELECT ts FROM transactions WHERE subject = ?", subjects)]

@@ -117,7 +117,7 @@ async def _erase_for_user(ctx: Context, request: ForgetFacts) -> ForgottenFacts:
     await places.apply(erasure)
     await scrub.finish_user_erasure(ctx)
     if request.whole_project and not erasure.outcome.erased:
-        await places.check_earlier_erasure(ctx, erasure.outcome)
+        await places.check_earlier_erasure(ctx, erasure)
     for peer, result in rounds.items():
         if isinstance(result, CortexError):
             raise Unavailable(

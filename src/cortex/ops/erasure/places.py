@@ -15,7 +15,7 @@ from cortex.db.connect import Tx
 from cortex.errors import CortexError, NotFound, Unavailable
 from cortex.memory import file_parts, forgotten_lines
 from cortex.memory.activity.record import ActivityRecord
-from cortex.memory.erasure import read_erased_period
+from cortex.memory.erasure import list_private_times, read_erased_period
 from cortex.memory.project_access import EVERYWHERE
 from cortex.memory.project_location import may_follow_files
 from cortex.memory.state_records import HUB_REFUSAL
@@ -24,7 +24,7 @@ from cortex.ops.context import Context
 from cortex.ops.erasure import commands, plan, save_queue, scrub
 from cortex.ops.erasure.plan import Erasure
 from cortex.ops.erasure.report import Outcome
-from cortex.ops.erasure.stores import LocalPart, LocalStore, ServerPart
+from cortex.ops.erasure.stores import LocalStore, ServerPart, Stores
 from cortex.ops.node_state import devices, hub_state
 from cortex.settings import kept_copies
 
@@ -209,9 +209,15 @@ async def _clean_activity(erasure: Erasure) -> None:
 
 
 async def _name_backups(erasure: Erasure) -> None:
-    """Name Cortex's own backups and `.bak` files that may have the text. They are never changed."""
-    if stored_at := [part.plan.first_recorded_at for part in erasure.done if isinstance(part, LocalPart)]:
-        await _find_backups(erasure.stores.local[0].ctx, erasure.outcome, min(stored_at))
+    """Name this machine's backups and `.bak` files that may have the text. A client's can hold its server's facts."""
+    stores = erasure.stores
+    stored_at = [part.stored_at for part in erasure.done]
+    if stores.private is not None:  # a shared fact may have begun earlier, as a private one
+        stored_at += await stores.private.ctx.database.read(
+            partial(list_private_times, shared_ids=erasure.outcome.erased)
+        )
+    if stored_at:
+        await _find_backups(stores, erasure.outcome, min(stored_at))
 
 
 # In order. The places that erase further facts come before those that clean up after all of them.
@@ -230,23 +236,23 @@ PLACES = (
 )
 
 
-async def check_earlier_erasure(ctx: Context, outcome: Outcome) -> None:
+async def check_earlier_erasure(ctx: Context, erasure: Erasure) -> None:
     """Find the backups and machines that may still have the calling user's erased facts."""
     if period := await ctx.database.read(partial(read_erased_period, project=ctx.caller.project)):
-        outcome.is_repeated = True
-        await _find_backups(ctx, outcome, *period)
-        await _tell_peers(ctx, outcome)
+        erasure.outcome.is_repeated = True
+        await _find_backups(erasure.stores, erasure.outcome, *period)
+        await _tell_peers(ctx, erasure.outcome)
 
 
 def _list_changed(erasure: Erasure) -> list[LocalStore]:
     return [store for store in erasure.stores.local if store.is_changed]
 
 
-async def _find_backups(ctx: Context, outcome: Outcome, since: str, until: str | None = None) -> None:
-    for copy in await asyncio.to_thread(kept_copies.list_kept_copies, ctx.settings):
+async def _find_backups(stores: Stores, outcome: Outcome, since: str, until: str | None = None) -> None:
+    for copy in await asyncio.to_thread(kept_copies.list_kept_copies, stores.settings):
         if copy.made_at is not None and not since <= copy.made_at <= (until or copy.made_at):
             continue
-        if ctx.caller.grant.is_owner:
+        if stores.is_owner:
             outcome.backups.append(copy)
         else:
             outcome.gaps.add("server backups")

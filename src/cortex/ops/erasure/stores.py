@@ -94,7 +94,9 @@ class LocalStore(Struct, eq=False):
         visible = [fact_id for fact_id, project in spared.items() if reach.includes(project)]
         plan = plan._replace(follows_moves=follows_moves, spared=visible, has_hidden_spared=len(visible) < len(spared))
         patterns = find_citing_patterns(tx, plan.erased, reach)
-        return LocalPart(self, role, plan.erased, plan.text, plan.projects, selected, plan, patterns)
+        return LocalPart(
+            self, role, plan.erased, plan.text, plan.projects, plan.first_recorded_at, selected, plan, patterns
+        )
 
 
 class LocalPart(Struct):
@@ -105,6 +107,7 @@ class LocalPart(Struct):
     ids: list[str]
     text: ForgottenText
     projects: set[str]
+    stored_at: str
     selected: list[str]
     plan: ErasurePlan
     patterns: list[str]
@@ -200,7 +203,8 @@ class ServerStore(Struct, eq=False):
     def _plan(self, request: ErasureRequest, role: Role, ids: list[str], revisions: list[Fact]) -> "ServerPart":
         entries = [(fact.id, _to_entry(fact)) for fact in revisions]
         text = ForgottenText(entry for _, entry in entries)
-        return ServerPart(self, role, ids, text, {fact.project for fact in revisions}, request, entries)
+        stored_at = min((fact.recorded_at for fact in revisions), default="")  # if unknown, any backup may have it
+        return ServerPart(self, role, ids, text, {fact.project for fact in revisions}, stored_at, request, entries)
 
 
 class ServerPart(Struct):
@@ -211,6 +215,7 @@ class ServerPart(Struct):
     ids: list[str]
     text: ForgottenText
     projects: set[str]
+    stored_at: str
     request: ErasureRequest
     entries: list[tuple[str, FilePart]]
     history: FactHistory | None = None
