@@ -66,8 +66,8 @@ def find_runs(text: str) -> list[str]:
 
 
 def drop_thai_grammar(text: str) -> str:
-    # A dash or an arrow must not make a hook compile the pattern.
-    if text.isascii() or not any("\u0e00" <= char <= "\u0e7f" for char in set(text)):
+    # A dash or an arrow must not make a hook compile the pattern. Thai consonants start with these bytes in UTF-8.
+    if text.isascii() or b"\xe0\xb8" not in text.encode(errors="replace"):
         return text
     return _THAI_GRAMMAR().sub(" ", text)
 
