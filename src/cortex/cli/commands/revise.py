@@ -16,6 +16,7 @@ from cortex.dispatch.invoke import decode
 from cortex.errors import CortexError, Invalid
 from cortex.memory.model import Fact
 from cortex.ops.facts.read import ShowFact
+from cortex.ops.facts.write import ReviseFact
 from cortex.settings import Settings
 
 # The fields of a request that change nothing by themselves.
@@ -97,7 +98,7 @@ class ReviseCommand(OperationCommand):
         if not has_changes:
             return print_result(moved, as_json=options.json)
         try:
-            revised = call_operation(settings, decode(self.operation, data | {"id": moved.id}))
+            revised = call_operation(settings, cast("ReviseFact", decode(self.operation, data | {"id": moved.id})))
         except CortexError as error:
             error.message = f"the fact was moved and is now {shorten_id(moved.id)}, but not revised: {error.message}"
             exit_codes.print_error(exit_codes.describe_error(error), as_json=options.json)
