@@ -41,11 +41,11 @@ test-system: programs
 
 # The tests of `test` and `test-system`, with line coverage. TESTS selects tests, and APPEND=1 adds to the last run.
 coverage: programs
-	$(BIN)/python scripts/line_coverage.py $(if $(APPEND),--append) $(PYTEST) -m "not soak" $(TESTS)
+	$(BIN)/python scripts/checks/line_coverage.py $(if $(APPEND),--append) $(PYTEST) -m "not soak" $(TESTS)
 
 # Lint, types, the import contract, unused and missing dependencies, spelling, tidiness.
 check: environment
-	$(BIN)/python scripts/lock_dependencies.py --check
+	$(BIN)/python scripts/generate/lock_dependencies.py --check
 	$(BIN)/ruff check $(LINTED)
 	$(BIN)/ruff format --check $(LINTED)
 	@$(MAKE) --no-print-directory --jobs --output-sync $(TYPE_CHECKS)
@@ -53,11 +53,11 @@ check: environment
 	$(BIN)/deptry src
 	$(BIN)/bandit -q -r src -c pyproject.toml
 	$(BIN)/codespell src tests docs scripts README.md CHANGELOG.md ARCHITECTURE.md CONTRIBUTING.md SECURITY.md
-	$(BIN)/python scripts/generate_methods.py --check
-	$(BIN)/python scripts/generate_lists.py --check
-	$(BIN)/python scripts/generate_commands.py --check
-	$(BIN)/python scripts/generate_reference.py --check
-	$(BIN)/python scripts/generate_python_reference.py --check
+	$(BIN)/python scripts/generate/generate_methods.py --check
+	$(BIN)/python scripts/generate/generate_lists.py --check
+	$(BIN)/python scripts/generate/generate_commands.py --check
+	$(BIN)/python scripts/generate/generate_reference.py --check
+	$(BIN)/python scripts/generate/generate_python_reference.py --check
 	$(BIN)/python -m pytest -q -p no:randomly tests/test_tidy.py
 
 # Each platform needs its own cache, or it would invalidate the others'.
@@ -78,20 +78,20 @@ format: environment
 	$(BIN)/ruff format $(LINTED)
 
 methods: environment
-	$(BIN)/python scripts/generate_methods.py
+	$(BIN)/python scripts/generate/generate_methods.py
 	$(BIN)/ruff check --quiet --select I --fix $(MADE)
 	$(BIN)/ruff format $(MADE)
 
 lists: environment
-	$(BIN)/python scripts/generate_lists.py
-	$(BIN)/python scripts/generate_commands.py
-	$(BIN)/python scripts/generate_reference.py
-	$(BIN)/python scripts/generate_python_reference.py
-	$(BIN)/python scripts/generate_plugins.py
+	$(BIN)/python scripts/generate/generate_lists.py
+	$(BIN)/python scripts/generate/generate_commands.py
+	$(BIN)/python scripts/generate/generate_reference.py
+	$(BIN)/python scripts/generate/generate_python_reference.py
+	$(BIN)/python scripts/generate/generate_plugins.py
 
 # Pin the dependencies in constraints.txt. LOCK_OPTIONS=--upgrade moves every pin to its newest version.
 lock: $(BIN)/uv
-	$(BIN)/python scripts/lock_dependencies.py $(LOCK_OPTIONS)
+	$(BIN)/python scripts/generate/lock_dependencies.py $(LOCK_OPTIONS)
 
 model: test-environment
 	@$(call pull_model,english,91 MB)
@@ -134,7 +134,7 @@ test-environment: .venv/test-ready
 environment: .venv/ready
 
 .venv/test-ready: pyproject.toml constraints.txt | .venv/created
-	$(BIN)/python scripts/lock_dependencies.py --check
+	$(BIN)/python scripts/generate/lock_dependencies.py --check
 	$(INSTALL) --editable . --group test
 	touch $@
 
@@ -159,7 +159,7 @@ pull_model = echo "Checking the $(1) model in the user's cache ($(2) to download
 	$(BIN)/cortex model pull $(1) >/dev/null || echo "warning: the $(1) model is missing, so its tests cannot run" >&2
 
 # $(call unpack_program,PROGRAM,DEBIAN_PACKAGE,SUBJECT)
-unpack_program = command -v $(1) >/dev/null || scripts/unpack_debian.sh $(1) $(2) .venv || \
+unpack_program = command -v $(1) >/dev/null || scripts/unpack/unpack_debian.sh $(1) $(2) .venv || \
 	echo "warning: $(1) is missing: install it to test $(3)" >&2
 
 # $(call conda_create,FOLDER,PACKAGES), tried twice.

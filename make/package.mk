@@ -23,7 +23,7 @@ arm: environment
 	@$(MAKE) --silent .venv/arm64/ready 2>/dev/null || $(MAKE) --silent .venv/arm64/ready || \
 		echo "warning: continuing without ARM: its test needs Debian's packages" >&2
 
-.venv/arm64/ready: scripts/unpack_arm64.sh
+.venv/arm64/ready: scripts/unpack/unpack_arm64.sh
 	echo "Unpacking Debian's Python for arm64 and QEMU into $(@D)"
-	scripts/unpack_arm64.sh $(@D)
+	scripts/unpack/unpack_arm64.sh $(@D)
 	touch $@

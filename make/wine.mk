@@ -7,9 +7,9 @@ wine: environment
 	@$(MAKE) --silent .venv/wine/ready || \
 		echo "warning: continuing without Wine: testing Windows needs x86-64, Debian 12's packages and micromamba" >&2
 
-.venv/wine/ready: scripts/unpack_wine.sh constraints.txt
+.venv/wine/ready: scripts/unpack/unpack_wine.sh constraints.txt
 	echo "Unpacking Wine and Python for Windows into $(@D) (1 GB)"
-	scripts/unpack_wine.sh $(@D) $(BIN)/uv
+	scripts/unpack/unpack_wine.sh $(@D) $(BIN)/uv
 	touch $@
 
 # Most clients run hooks with PowerShell on Windows. Its Linux build parses commands in the same way.

@@ -7,7 +7,7 @@ from pathlib import Path
 import coverage
 import pytest
 
-SCRIPT = Path(__file__).parents[1] / "scripts" / "line_coverage.py"
+SCRIPT = Path(__file__).parents[1] / "scripts" / "checks" / "line_coverage.py"
 CONFIG = """
 [tool.coverage.run]
 source = ["shop"]

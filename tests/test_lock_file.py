@@ -34,7 +34,7 @@ def test_check_notices_changed_dependencies(tmp_path: Path, name: str, old: str,
     shutil.copy(ROOT / "constraints.txt", tmp_path)
     (tmp_path / name).write_text((ROOT / name).read_text().replace(old, new))
 
-    command = [sys.executable, ROOT / "scripts/lock_dependencies.py", "--check"]
+    command = [sys.executable, ROOT / "scripts/generate/lock_dependencies.py", "--check"]
     result = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
 
     assert int(is_outdated) == result.returncode

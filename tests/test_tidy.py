@@ -172,7 +172,7 @@ def test_help_fits_on_one_screen() -> None:
 
 
 def test_generated_pages_are_up_to_date() -> None:
-    subprocess.run([sys.executable, ROOT / "scripts" / "generate_reference.py", "--check"], check=True)
+    subprocess.run([sys.executable, ROOT / "scripts" / "generate" / "generate_reference.py", "--check"], check=True)
 
 
 def test_the_readme_begins_with_the_two_commands() -> None:
@@ -230,6 +230,20 @@ def test_docs_mentioned_in_the_source_exist() -> None:
         for target in mention.findall(path.read_text(encoding="utf-8", errors="replace"))
         if is_broken_link(ROOT, target)
     ] == []
+
+
+def test_the_index_of_scripts_is_complete() -> None:
+    listed = re.findall(r"`(\w+\.(?:py|sh))`", (ROOT / "scripts" / "README.md").read_text())
+    scripts = {path.name for path in (ROOT / "scripts").rglob("*") if path.suffix in {".py", ".sh"}}
+
+    assert set(listed) == scripts
+
+
+def test_scripts_that_make_and_ci_run_exist() -> None:
+    callers = [ROOT / "Makefile", *ROOT.glob("make/*.mk"), *ROOT.glob(".github/workflows/*.yml")]
+    scripts = re.findall(r"scripts/[\w/]+\.\w+", "\n".join(path.read_text() for path in callers))
+
+    assert [script for script in scripts if not (ROOT / script).is_file()] == []
 
 
 def test_the_python_examples_of_the_documents_run(tmp_path: Path) -> None:

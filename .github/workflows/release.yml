@@ -76,7 +76,7 @@ jobs:
       # Without the lock file, to get the versions that a user would get.
       - run: python -m pip install --only-binary ":all:" dist/*.whl
       - id: check
-        run: python scripts/check_install.py cortex
+        run: python scripts/checks/check_install.py cortex
 
   test-images:
     strategy:

@@ -75,5 +75,5 @@ jobs:
           python-version: "3.12"
       - run: python -m pip install --constraint constraints.txt . pytest pytest-timeout hypothesis
       - run: cortex model pull
-      - run: python scripts/check_install.py cortex
+      - run: python scripts/checks/check_install.py cortex
       - run: xargs python -m pytest -q -m "not (system or soak)" <tests/platforms/portable.txt

@@ -12,7 +12,7 @@ import pytest
 pytestmark = pytest.mark.slow
 
 
-SCRIPTS = Path(__file__).parents[2] / "scripts"
+SCRIPTS = Path(__file__).parents[2] / "scripts" / "measure"
 
 # Each project has one direct call of `area`, and one through an interface.
 PROJECTS = {

@@ -44,7 +44,7 @@ def tables() -> dict[str, list[list[str]]]:
 
 @pytest.fixture
 def publish_script(monkeypatch: pytest.MonkeyPatch) -> Iterator[ModuleType]:
-    monkeypatch.syspath_prepend(str(ROOT / "scripts"))
+    monkeypatch.syspath_prepend(str(ROOT / "scripts" / "measure"))
     yield importlib.import_module("publish_run")
     sys.modules.pop("publish_run")
 
@@ -127,7 +127,7 @@ def test_application_figures_fill_columns_and_misses_are_bold(publish_script: Mo
 def test_the_results_page_is_up_to_date(publish_script: ModuleType) -> None:
     page = publish_script.render_page(json.loads(publish_script.FIGURES.read_text()))
 
-    assert page == publish_script.PAGE.read_text(), "run scripts/publish_run.py"
+    assert page == publish_script.PAGE.read_text(), "run scripts/measure/publish_run.py"
 
 
 @pytest.mark.parametrize(("share", "cell"), [(99.96, "99.96 %"), (99.89, "**99.89 %**")])

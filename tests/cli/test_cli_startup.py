@@ -106,7 +106,7 @@ def test_status_counts_the_review_queue_once(monkeypatch: pytest.MonkeyPatch) ->
 
 
 def test_the_command_table_and_the_help_are_current() -> None:
-    subprocess.run([sys.executable, ROOT / "scripts" / "generate_commands.py", "--check"], check=True)
+    subprocess.run([sys.executable, ROOT / "scripts" / "generate" / "generate_commands.py", "--check"], check=True)
 
 
 def test_modules_hold_only_operations_of_the_catalog() -> None:

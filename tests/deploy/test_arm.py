@@ -92,4 +92,4 @@ def test_every_part_of_the_wheel_works_on_arm(packages: Path) -> None:
     compile_natively(packages)
     command = ["env", f"PYTHONPATH={packages}", PYTHON, "-m", "cortex"]
 
-    assert run(sys.executable, ROOT / "scripts" / "check_install.py", *command) == ALL_PARTS_WORK
+    assert run(sys.executable, ROOT / "scripts" / "checks" / "check_install.py", *command) == ALL_PARTS_WORK

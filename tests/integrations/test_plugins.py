@@ -132,7 +132,7 @@ def test_plugin_hooks_run_only_without_installed_hooks(home: Path, client: str, 
 
 
 def test_the_generated_files_are_current() -> None:
-    checked = subprocess.run([sys.executable, ROOT / "scripts/generate_plugins.py", "--check"], check=False)
+    checked = subprocess.run([sys.executable, ROOT / "scripts/generate/generate_plugins.py", "--check"], check=False)
 
     assert checked.returncode == 0
 

@@ -15,7 +15,7 @@ CANDIDATES = 8
 # The minimum log-odds of a link.
 SCORE_MIN = -3.65
 
-# `scripts/fit_update_weights.py` fits a weight to each of these.
+# `scripts/generate/fit_update_weights.py` fits a weight to each of these.
 SIGNALS = (
     "always", "likeness", "margin", "lead over newer", "newer version", "phrasing", "dropped terms",
     "same opening", "change", "other number", "other name",

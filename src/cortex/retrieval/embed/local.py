@@ -116,7 +116,7 @@ def _build_options() -> ort.SessionOptions:
     options = ort.SessionOptions()
     options.intra_op_num_threads = 1
     options.inter_op_num_threads = 1
-    # The graph must not be optimized further. scripts/make_graph.py explains what the optimizer would do to it.
+    # The graph must not be optimized further. scripts/generate/make_graph.py explains what the optimizer would do.
     options.graph_optimization_level = ort.GraphOptimizationLevel.ORT_DISABLE_ALL
     # Both options would permanently reserve memory for the longest text, without speeding up typical texts.
     options.enable_cpu_mem_arena = False

@@ -33,7 +33,7 @@ class LocalModel(Struct, frozen=True, kw_only=True):
     # The files as published in the repository.
     published: PinnedFile
     tokenizer: PinnedFile
-    # `quantize.convert` produces the same weights on every machine. `scripts/make_graph.py` generated the graph.
+    # `quantize.convert` produces the same weights on every machine. `scripts/generate/make_graph.py` wrote the graph.
     weights: PinnedFile
     graph: PinnedFile
     layers: int

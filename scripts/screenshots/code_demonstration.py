@@ -32,7 +32,7 @@ SESSIONS = {
 def populate_workspace(home: Path) -> None:
     """Create the workspace `cortex` with overlapping sessions, a conflict, a lock and a stale fact."""
     root = home / "cortex"
-    subprocess.run(["git", "clone", "-q", str(Path(__file__).parent.parent), str(root)], check=True)
+    subprocess.run(["git", "clone", "-q", str(Path(__file__).parents[2]), str(root)], check=True)
     subprocess.run(["git", "checkout", "-qB", "main"], cwd=root, check=True)
     options = {"home": home / ".cortex", "embedder_kind": "none"}
     for name, (agent, purpose, edits) in SESSIONS.items():

@@ -14,7 +14,7 @@ from cortex.integrations.hooks.options import PLUGIN
 from cortex.mcp.initialize import TITLE
 from cortex.mcp.learn_text import compose_learn_text
 
-ROOT = Path(__file__).parent.parent
+ROOT = Path(__file__).parents[2]
 # Other products also install a command named `cortex`.
 PROGRAM = "cortex-memory"
 REGISTRY_NAME = f"io.github.{DISTRIBUTION}/cortex"

@@ -1,6 +1,6 @@
 """Break tested functions of a Python project one at a time, and run the command that `cortex code tests` prints.
 
-    python scripts/break_functions.py CLONE --suite "python -m pytest" --trace FILE [--count 40] [--seed 1]
+    python scripts/measure/break_functions.py CLONE --suite "python -m pytest" --trace FILE [--count 40] [--seed 1]
 
 Use a throwaway clone whose suite passes, with its environment first on PATH. The script edits the clone's files and
 runs its code. One run of the suite records which tests execute each function, and is cached in FILE. Each drawn

@@ -1,6 +1,6 @@
 """Play a story of the month suite in a folder that is kept, and explain each question that failed.
 
-    python scripts/explain_month.py FOLDER [--story FILE] [--agent KIND] [--all] [--verbose]
+    python scripts/measure/explain_month.py FOLDER [--story FILE] [--agent KIND] [--all] [--verbose]
 
 If FOLDER holds a played month already, only the questions are asked again. That takes seconds, and is enough after a
 change to what hooks select or print. The memory is in FOLDER/month/home/.cortex.

@@ -1,4 +1,4 @@
-"""A smoke test of an installed Cortex in a temporary home: `python scripts/check_install.py cortex`.
+"""A smoke test of an installed Cortex in a temporary home: `python scripts/checks/check_install.py cortex`.
 
 The arguments are the command that starts Cortex. The script needs only the standard library and downloads nothing. It
 tests semantic search if CORTEX_EMBEDDER_FOLDER points to the models. Any Python warning is a failure.

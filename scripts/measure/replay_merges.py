@@ -1,6 +1,6 @@
 """Replay the merge commits of git clones and compare Cortex with git and with what was committed.
 
-    python scripts/replay_merges.py CLONE... [--commits 60] [--output FOLDER]
+    python scripts/measure/replay_merges.py CLONE... [--commits 60] [--output FOLDER]
 
 Takes the newest merge commits of each clone, and every text file that both parents changed differently. The reference
 is git's merge of the two commits (`git merge-tree`, which needs git 2.38). Exits with 1 if Cortex gives other bytes for

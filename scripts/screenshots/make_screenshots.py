@@ -1,4 +1,4 @@
-"""Take the screenshots in docs/images: `.venv/bin/python scripts/make_screenshots.py`. Needs Chromium."""
+"""Take the screenshots in docs/images: `.venv/bin/python scripts/screenshots/make_screenshots.py`. Needs Chromium."""
 
 import asyncio
 import io
@@ -22,7 +22,7 @@ from cortex import settings
 from cortex.app import open_app
 from demonstration import PROJECT, populate_database
 
-IMAGES = Path(__file__).parent.parent / "docs" / "images"
+IMAGES = Path(__file__).parents[2] / "docs" / "images"
 BYTES_MAX = 150_000
 WIDTH = 1160
 HEIGHT = 760

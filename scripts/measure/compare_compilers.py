@@ -1,6 +1,6 @@
 """Compare `cortex code callers` with a compiler, for random functions of a Go, TypeScript or Java clone.
 
-    python scripts/compare_compilers.py CLONE go|typescript|java [--functions 300] [--seed 1] [--verbose]
+    python scripts/measure/compare_compilers.py CLONE go|typescript|java [--functions 300] [--seed 1] [--verbose]
 
 Go needs `go`. TypeScript needs `node`, and TypeScript 5 in the clone's node_modules or in NODE_PATH. Java needs a JDK,
 and reads the project's libraries from CLASSPATH. The clone is only read, and Cortex uses a temporary home folder.

@@ -1,7 +1,7 @@
 """Compare the calls that Cortex finds in a Python project with those that the type checker pyrefly reports.
 
     (cd PROJECT && pyrefly check . --report-glean REPORT)
-    python scripts/compare_pyrefly.py PROJECT REPORT [--verbose]
+    python scripts/measure/compare_pyrefly.py PROJECT REPORT [--verbose]
 
 Compared are pairs of a function and a function or class of the project that it calls, in the files that pyrefly has
 checked. pyrefly reports only calls that are written out, under the name that is written. So a lambda counts as the

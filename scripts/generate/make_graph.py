@@ -137,7 +137,7 @@ def build_model(model: LocalModel) -> ModelProto:
 
 def main() -> int:
     for model in model_files.MODELS.values():
-        target = Path(__file__).parent.parent / "src" / "cortex" / "retrieval" / "embed" / model.graph.name
+        target = Path(__file__).parents[2] / "src" / "cortex" / "retrieval" / "embed" / model.graph.name
         content = build_model(model).SerializeToString(deterministic=True)
         target.write_bytes(content)
         print(f"{target}: {len(content)} bytes, SHA-256 {hashlib.sha256(content).hexdigest()}")
