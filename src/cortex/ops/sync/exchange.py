@@ -43,7 +43,7 @@ async def decode_message(body: bytes, *, compressed: bool = False) -> SyncMessag
             return _DECODER.decode(compression.inflate(body) if compressed else body)
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
             raise Invalid(
-                f"the body is not a valid sync message ({error})", "see docs/guides/devices.md for the format"
+                f"the body is not a valid sync message ({error})", "see docs/reference/stored-formats.md"
             ) from None
 
     message = decode() if len(body) < INLINE_BYTES else await asyncio.to_thread(decode)
