@@ -177,7 +177,7 @@ def filters(
     )
 
 
-class FactFilters(Request[R], frozen=True, kw_only=True):
+class FilteredRequest(Request[R], frozen=True, kw_only=True):
     """The filters that search, recall and list share. A new one needs a field here and a line in `build_filters`.
 
     A subclass without `kw_only` lists its own fields before these in schemas and help texts.

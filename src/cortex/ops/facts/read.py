@@ -269,7 +269,7 @@ class FactPage(Result, frozen=True, kw_only=True):
         return 1 if self.incomplete else 0
 
 
-class ListFacts(fields.FactFilters[FactPage], frozen=True, kw_only=True):
+class ListFacts(fields.FilteredRequest[FactPage], frozen=True, kw_only=True):
     """List facts."""
 
     key: fields.Key | None = None

@@ -26,7 +26,7 @@ Mode = Annotated[
 ]
 
 
-class _QueryWords(fields.FactFilters[R], frozen=True):
+class _QueryWords(fields.FilteredRequest[R], frozen=True):
     query: SearchWords
 
 

@@ -32,7 +32,7 @@ from cortex.ops.search.fact_query import FactQuery, Mode, OpenQuery, get_query_f
 from cortex.ops.search.search_plan import SearchPlan, check_embedder, plan_search, resolve_period
 
 
-class _RecallWords(fields.FactFilters[briefings.Briefing], frozen=True):
+class _RecallWords(fields.FilteredRequest[briefings.Briefing], frozen=True):
     query: Annotated[str, Meta(description="The current task, in plain words. Omit it for the essentials.")] | None = (
         None
     )
