@@ -51,6 +51,11 @@ class RetractionUndone(FactsStored, frozen=True, kw_only=True, tag="retraction_u
         stored = FactsStored.apply(self, tx, log)
         histories.join(tx, log, self.retracted_id, stored[0].id, stored[0].project)
         entry_marks.pass_restated(tx, log, self.retracted_id, stored[0].id, stored[0].project)
+        is_moved = lookup.get_current(tx, self.retracted_id).project != stored[0].project
+        if not (is_moved or stored[0].duplicate or pins.is_pinned(tx, log, self.retracted_id)):
+            # Storing has passed on the pin of the key's previous value, although the user may have removed it since.
+            pins.set_pinned(tx, log, stored[0].id, stored[0].project, pinned=False)
+            return [structs.replace(stored[0], pinned=False)]
         return stored
 
 
