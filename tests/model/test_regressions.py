@@ -220,6 +220,21 @@ SCRIPTS = {
     "a server saves no response that names the file of a forgotten team fact": """
         start(sources=('team',), is_client=True); store(); store(); share_with_team(); forget(); share_with_team()
     """,
+    "a deleted project stays out of the private imports of a new client": """
+        start(is_client=True); import_erased_document_privately(method='delete_project')
+    """,
+    "a client's forgotten private lines stay out after a colleague's rename": """
+        start(sources=('diary',), is_client=True); remove_several(); store(); rename_on_hub(); remove_file_briefly()
+    """,
+    "a client's forgotten private lines stay out after its own rename": """
+        start(sources=('diary',), is_client=True); remove_several(); store(); rename_project(); remove_file_briefly()
+    """,
+    "a client's receipt counts the copies that its restores have kept": """
+        start(is_client=True); store(is_private=True); back_up(); restore(); share_private(); forget()
+    """,
+    "an undone retraction does not bring back a removed pin": """
+        start(sources=('notes',)); pin(); remove_file_briefly(); unpin(); retract_and_undo()
+    """,
 }
 
 
@@ -290,6 +305,20 @@ def test_restore_keeps_a_forgotten_lesson_waiting_to_leave_its_episode() -> None
         world.run_command("hub", "sync", exit_codes=(3,))
 
         world.run_command("restore", world.backup.path)
+
+        sync_and_check(world)
+
+
+@pytest.mark.parametrize("renamer", ["memory", "colleague"])
+@pytest.mark.parametrize("removal", ["forget()", "remove_several()"])
+def test_client_holds_back_forgotten_lines_in_an_import_right_after_a_rename(renamer: str, removal: str) -> None:
+    with closing(Sequence()) as sequence:
+        sequence.replay(f"start(sources=('diary',), is_client=True); {removal}; store()")
+        world = sequence.world
+        getattr(world, renamer).rename_project(world.project, "market")
+        world.use_project("market")
+
+        world.memory.import_files([str(world.sources["diary"].path)], private=True)
 
         sync_and_check(world)
 

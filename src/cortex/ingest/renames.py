@@ -4,18 +4,27 @@ import asyncio
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
+from typing import TYPE_CHECKING
 
 from msgspec import structs
 
 from cortex.db.connect import Tx, query_value
-from cortex.errors import NotFound, Unavailable
+from cortex.errors import CortexError, NotFound, Unavailable
 from cortex.memory import projects
 from cortex.memory.project_location import may_follow_files
 from cortex.memory.projects import ProjectRename
 from cortex.ops.context import Context
 from cortex.settings import Settings
 
+if TYPE_CHECKING:
+    from cortex.ops.private.files import BothFiles
+
 _FIRST_RECORDED = "SELECT min(recorded_at) FROM revision WHERE project_id = ?"
+_FIRST_LOGGED = "SELECT min(ts) FROM transactions WHERE subject IN (SELECT id FROM fact WHERE project_id = ?)"
+_FORGOTTEN_ELSEWHERE = (
+    "SELECT 1 FROM forgotten_part JOIN fact AS f ON f.id = fact_id JOIN project AS p ON p.id = f.project_id"
+    " WHERE p.name <> ? LIMIT 1"
+)
 
 
 async def follow_renames(settings: Settings, private: Context | None, renames: Sequence[ProjectRename]) -> None:
@@ -23,7 +32,9 @@ async def follow_renames(settings: Settings, private: Context | None, renames: S
     for rename in renames:
         since = ""
         if private is not None:
-            since = await private.database.read(partial(_read_first_time, project=rename.old))
+            since = await private.database.read(
+                partial(_read_first_time, project=rename.old, is_client=settings.url is not None)
+            )
         if since and since > rename.at:
             continue  # a new project has the old name
         if private and since:
@@ -47,6 +58,19 @@ async def follow_local_renames(ctx: Context, known: Sequence[ProjectRename] | No
             await follow_renames(ctx.settings, await ctx.private.open(ctx) if ctx.private.exists() else None, renames)
 
 
+async def follow_before_import(both: "BothFiles", project: str) -> None:
+    """Follow a server's renames to `project`, so that the lines forgotten under its former names stay out."""
+    if not await both.ctx.database.read(lambda tx: query_value(tx, _FORGOTTEN_ELSEWHERE, (project,))):
+        return
+    from cortex.ops.facts.projects import ListProjects  # few imports need it
+
+    try:
+        renames = (await both.shared(ListProjects(renamed=True))).renames
+    except CortexError:
+        return  # An older server lists no renames, and a private import must work while the server is down.
+    await follow_renames(both.settings, both.ctx, [rename for rename in renames if rename.new == project])
+
+
 def _has_foreign_facts(tx: Tx, ctx: Context, project: str) -> bool:
     from cortex.ops.facts.authors import list_own_logs  # projects are rarely renamed
 
@@ -55,9 +79,14 @@ def _has_foreign_facts(tx: Tx, ctx: Context, project: str) -> bool:
     return not own.issuperset(log for (log,) in rows.fetchall())
 
 
-def _read_first_time(tx: Tx, project: str) -> str:
+def _read_first_time(tx: Tx, project: str, *, is_client: bool) -> str:
     """Return since when the private database has had facts under this name, or "" if it has none."""
-    first = query_value(tx, _FIRST_RECORDED, (projects.find_number(tx, project),))
+    project_id = projects.find_number(tx, project)
+    first = query_value(tx, _FIRST_RECORDED, (project_id,))
+    if first is None and project_id is not None and is_client:
+        # Erased facts must move too, so that their lines stay out. Only a local shared database can tell an import
+        # the project's new name.
+        first = query_value(tx, _FIRST_LOGGED, (project_id,))
     if first is None:
         return ""
     return max([str(first), *(one.at for one in projects.list_renames(tx) if one.new == project)])

@@ -197,7 +197,7 @@ def import_erased_document_privately(world: World, method: str, *, was_private: 
     path.write_text(write_text(statement.state.markers) + "\n")
     world.memory.import_files([str(path)], project=project, private=was_private)
     fact = list_facts(world.memory)[statement.state.markers]
-    if method == "delete_project" and (world.private_db.exists() or not world.is_client):
+    if method == "delete_project":
         world.memory.delete_project(project, yes=True)
     elif method == "forget":
         world.memory.forget(fact.id)
