@@ -14,7 +14,7 @@ from tests.model.sequences import shorten
 
 from cortex.base import metrics
 
-QUICK_SEEDS = (0, 1, 2, 4, 5, 7)
+QUICK_SEEDS = range(6)
 SEEDED_ACTIONS = 1_000
 SOAK_ACTIONS = 30_000
 SOAK_FAULTS_MAX = 10

@@ -196,7 +196,7 @@ def export(world: World, *, history: bool) -> None:
 
 @action(when=lambda world: world.export and not world.is_client, weight=2)
 def import_own_export(world: World) -> None:
-    """Import an earlier export of the same memory, which must change nothing."""
+    """Import an earlier export of the same memory, which must change nothing. A client cannot upload its private facts."""
     world.memory.import_files([str(world.export)], all_projects=True)
 
 
