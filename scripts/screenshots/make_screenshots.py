@@ -88,6 +88,7 @@ def capture_memory_pages(page: Page, url: str, facts: dict[str, str]) -> None:
     save_screenshot(page, "dashboard-review")
     page.goto(f"{url}/search")
     page.get_by_role("searchbox").fill("when do invoices go out")
+    page.get_by_text("Filters and time").click()
     page.get_by_role("slider", name="What was true on").fill(
         str(int(float(page.get_by_role("slider", name="What was true on").get_attribute("max") or 0)) - 40 * 86_400)
     )

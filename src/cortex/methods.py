@@ -308,10 +308,12 @@ class Methods:
         format: Literal["jsonl", "csv", "markdown"] | None = None,
         history: bool | None = None,
         believed_only: bool | None = None,
+        include_private: bool | None = None,
     ) -> ExportReport:
         """Export facts as JSON lines, CSV or a folder of Markdown.
 
-        Includes all unretracted facts, past and future ones too. `import` can read the result.
+        Includes all unretracted facts, past and future ones too, and marks those that are not current. `import` can
+        read the result.
         """
         return await self.call(ExportFacts(**_drop_unset(locals())))
 
@@ -765,13 +767,14 @@ class Methods:
         return await self.call(FindPath(**_drop_unset(locals())))
 
     async def projects(self, *, renamed: bool | None = None, project_prefix: str | None = None) -> list[ProjectSummary]:
-        """List the projects and their number of facts."""
+        """List the projects and their number of current facts."""
         return (await self.call(ListProjects(**_drop_unset(locals())))).projects
 
     async def rename_project(self, old: str, new: str, *, join: bool | None = None) -> ProjectSummary:
         """Rename a project.
 
-        The project keeps its facts and their history.
+        The project keeps its facts and their history. If it is the current folder's project, the command line saves the
+        new name in .cortex.toml.
         """
         return await self.call(RenameProject(**_drop_unset(locals())))
 

@@ -50,6 +50,7 @@ def test_export_takes_a_file(tmp_path, option):
     ("guess", "advice"),
     [
         ("export notes.md", "`cortex export --format markdown --output notes`"),
+        ("export -o a.xlsx", "end the name in .csv"),
         ("export csv", "--format"),
         ("export -", "standard output"),
         ("project rename shop", "`cortex project rename OLD NEW`"),
@@ -60,18 +61,57 @@ def test_error_gives_the_command(guess, advice):
     assert advice in type_command(guess, 2)
 
 
-def test_renaming_the_folders_project_explains_how_to_keep_using_it(tmp_path, monkeypatch):
-    monkeypatch.delenv("CORTEX_PROJECT", raising=False)
-    (tmp_path / "app").mkdir()
-    monkeypatch.chdir(tmp_path / "app")
+@pytest.mark.parametrize("option", ["", "--private"])
+def test_a_folder_follows_the_rename_of_its_project(monkeypatch, option):
+    monkeypatch.delenv("CORTEX_PROJECT")
+    root = Path.cwd()
+    Path(".git").mkdir()
+    Path("src").mkdir()
+    type_command(f"store 'Deploys run on Monday' {option}")
+
+    for name in ("shop", "store"):
+        monkeypatch.chdir(root / "src")
+        type_command(f"project rename {read_fact()['project']} {name}")
+        monkeypatch.chdir(root)
+        assert read_fact()["project"] == name
+
+
+def test_a_rename_warns_if_a_variable_sets_the_project():
     type_command("store 'Deploys run on Monday'")
 
-    output = type_command(f"project rename {read_fact()['project']} shop")
-    line, file, command = re.search(r"put `(.*)` in (\S+), and run `cortex (.*)`", output).groups()
-    Path(file).write_text(line)
-    type_command(command)
+    assert "change the project in CORTEX_PROJECT" in type_command("project rename here shop")
+    assert not Path(".cortex.toml").exists()
 
-    assert read_fact()["project"] == "shop"
+
+def test_a_rename_does_not_write_through_a_link(tmp_path, monkeypatch):
+    monkeypatch.delenv("CORTEX_PROJECT")
+    Path(".cortex.toml").symlink_to(tmp_path / "other")
+    type_command("store 'Deploys run on Monday'")
+
+    assert "was renamed, but" in type_command(f"project rename {read_fact()['project']} shop", 1)
+    assert not (tmp_path / "other").exists()
+
+
+def test_counts_leave_out_superseded_values():
+    type_command("store 'The port is 1' --key port")
+    type_command("store 'The port is 2' --key port")
+
+    assert type_command("list --every").count("superseded") == 1
+    assert "facts: 1 " in type_command("projects")
+    assert "facts 1 " in " ".join(type_command("status").split())
+
+
+def test_export_says_what_it_left_out():
+    type_command("store 'Deploys run on Monday'")
+    type_command(f"retract {read_fact()['id']}")
+    type_command("store 'The door sticks' --private")
+
+    output = type_command("export")
+
+    assert "1 private fact; add --include-private" in output
+    assert "1 retracted or moved fact; add --history" in output
+    assert "add --all-projects" in output
+    assert "note:" not in type_command("export --include-private --history --project here")
 
 
 def test_the_shell_completes_files_to_import(monkeypatch):

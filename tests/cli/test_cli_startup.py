@@ -112,7 +112,7 @@ def test_the_command_table_and_the_help_are_current() -> None:
 def test_modules_hold_only_operations_of_the_catalog() -> None:
     modules = [name for name in sys.modules if name.startswith(("cortex.ops.", "cortex.ingest."))]
     # The dashboard's listings are copies of `fact.list`, with its permissions, that no other interface offers.
-    listings = (browse.browse_facts, browse.count_by_day, browse.count_by_project, download.download_facts)
+    listings = (browse.browse_facts, browse.count_by_day, download.download_facts)
 
     found = {id(each) for name in modules for each in load_module_operations(name)}
 

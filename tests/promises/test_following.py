@@ -213,6 +213,7 @@ def test_restore_of_a_lost_database_undoes_a_rename_for_followed_files(ana: Team
     ana.run(*FOLDER)
     ana.run("backup", backup)
     ana.run("project", "rename", "acme/shop", "store")
+    (ana.clone / ".cortex.toml").unlink()
     Path(ana.ask("status")["path"]).unlink()
     ana.run("restore", backup)
     assert len(ana.ask("list", "--all-projects")["facts"]) == 1

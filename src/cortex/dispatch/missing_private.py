@@ -81,7 +81,12 @@ def needs_private_database(loss: PrivateLoss, request: Struct, project: str) -> 
     if isinstance(request, _PARTIAL_READS):
         return False
     match request:
-        case SharePrivate() | ImportFiles(all_projects=True) | ExportFacts(all_projects=True):
+        case (
+            SharePrivate()
+            | ImportFiles(all_projects=True)
+            | ExportFacts(all_projects=True)
+            | ExportFacts(include_private=True)
+        ):
             return True
         case RecordEpisode() if loss.record.keeps_episodes:
             return True

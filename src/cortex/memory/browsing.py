@@ -53,6 +53,7 @@ class FactSelection:
     condition: str
     bindings: dict[str, Any]
     is_private: bool
+    now: str
     accepts: Callable[[Fact], bool] | None = None
 
     def narrow(self, condition: str, **bindings: object) -> "FactSelection":
@@ -82,10 +83,10 @@ class FacetCounts:
     is_partial: bool = False
 
 
-def select_facts(tx: Tx, filters: lookup.Filters, view: TimeView, *, is_private: bool) -> FactSelection:
+def select_facts(tx: Tx, filters: lookup.Filters, view: TimeView, now: str, *, is_private: bool) -> FactSelection:
     narrow, parameters = filters.to_sql()
     visible, bindings = view.to_sql()
-    return FactSelection(tx, f"{narrow} AND {visible}", parameters | bindings, is_private)
+    return FactSelection(tx, f"{narrow} AND {visible}", parameters | bindings, is_private, now)
 
 
 def match_sharing(selection: FactSelection, sharing: Sharing) -> FactSelection:
@@ -218,15 +219,6 @@ def count_by_day(selection: FactSelection) -> Counter[str]:
     """Count facts by the day, in UTC, on which they became valid."""
     rows: Any = selection.tx.execute(
         f"SELECT substr(r.valid_from, 1, 10), count(*) {_IN_ROW_ORDER} WHERE {selection.condition} GROUP BY 1",
-        selection.bindings,
-    )
-    return Counter(dict(rows))
-
-
-def count_by_project(selection: FactSelection) -> Counter[str]:
-    rows: Any = selection.tx.execute(
-        "SELECT p.name, count(*) FROM project AS p CROSS JOIN revision AS r INDEXED BY revision_project"
-        f" ON r.project_id = p.id WHERE {selection.condition} GROUP BY p.id",
         selection.bindings,
     )
     return Counter(dict(rows))

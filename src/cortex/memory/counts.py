@@ -11,7 +11,7 @@ from cortex.memory.time_view import TimeView, compute_effective_now
 
 
 class Counts(Struct, frozen=True, kw_only=True):
-    """Counts over all projects and ledger origins. `facts` counts only current facts."""
+    """Counts over all projects and ledger origins. `facts` counts the unretracted facts."""
 
     facts: int
     revisions: int

@@ -27,6 +27,11 @@ def get_fact_number(fact: Fact) -> int:
     return _COMPUTED_FROM + int(to_hex(fact.id)[-_SUFFIX_DIGITS:], 16)
 
 
+def may_be_computed(name: str) -> bool:
+    """Check whether a name without `#` is in the range of computed numbers."""
+    return len(name) == len(str(_COMPUTED_FROM)) and name.isdecimal() and int(name) // _COMPUTED_FROM == 1
+
+
 def expand_number(tx: Tx, name: str, reach: ProjectAccess) -> str:
     """Resolve a fact number to an id or id suffix. Any other name is returned unchanged.
 

@@ -4,6 +4,7 @@ import heapq
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 import msgspec
@@ -189,6 +190,9 @@ def resolve(tx: Tx, name: str, reach: ProjectAccess, *, forgotten: bool = False)
     Only accessible projects are searched. Raises Invalid for a malformed id, Conflict if several facts match, and
     NotFound if none does. A forgotten fact matches only if `forgotten` is true.
     """
+    if fact_numbers.may_be_computed(name):
+        with suppress(NotFound):  # the digits may also be part of an id
+            name = resolve(tx, f"#{name}", reach, forgotten=True)
     digits = to_hex(fact_numbers.expand_number(tx, name.strip(), reach))
     if not _HEX.fullmatch(digits) or len(digits) < limits.ID_PREFIX_CHARS_MIN:
         raise Invalid(
@@ -459,10 +463,11 @@ def iter_facts(tx: Tx, filters: Filters, view: TimeView) -> Iterator[Fact]:
     return (decode_fact(row) for row in rows)
 
 
-def count(tx: Tx, filters: Filters) -> int:
-    """Count the current facts that match, whatever their valid time."""
+def count(tx: Tx, filters: Filters, *, as_of: str | None = None) -> int:
+    """Count the unretracted facts that match. With `as_of`, count only those that are current at that time."""
     narrow, params = filters.to_sql()
-    return query_integer(tx, f"SELECT count(*) {FROM} WHERE {narrow} AND r.retired_at IS NULL", params)
+    visible, bindings = TimeView(as_of).to_sql()
+    return query_integer(tx, f"SELECT count(*) {FROM} WHERE {narrow} AND {visible}", params | bindings)
 
 
 class Revision(msgspec.Struct, frozen=True):

@@ -25,6 +25,7 @@ SHARED_AS_KEY = "cortex.shared_as"
 POSSIBLY_OUTDATED = "possibly outdated"
 DIFFERS_FROM_FILE = "unreviewed: differs from the team's file"
 NOT_IN_CLONE = "not in your clone's team files"
+ENDED = "ended"
 USER_REPEATED = "user repeated"
 KNOWN_TYPES = frozenset({"knowledge", "decision", "error", "preference", "task", "episode", "pattern"})
 
@@ -133,6 +134,9 @@ SimilarTo = Annotated[
 Contradicts = Annotated[list[str], Meta(description="Ids of facts with a different value for the same key and time.")]
 
 
+CurrentFacts = Annotated[
+    int | None, Meta(description="The number of facts that are current; null from an older server.")
+]
 UserRepeats = Annotated[int, Meta(description="How often the user had to say it again.")]
 
 LATER_LABEL = "later, possibly related"

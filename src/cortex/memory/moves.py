@@ -29,15 +29,23 @@ def was_moved(tx: Tx, fact_id: str) -> bool:
     return marks.was_marked(tx, MOVED, fact_id)
 
 
+def find_copy(tx: Tx, fact_id: str, reach: ProjectAccess) -> tuple[str, str] | None:
+    """Return the id and project that a move gave a fact, if the caller may access them."""
+    for later in reversed(histories.list_later(tx, fact_id)):
+        project = query_value(tx, _PROJECT, (later,))
+        if isinstance(project, str) and reach.includes(project):
+            return later, project
+    return None
+
+
 def refuse_moved(tx: Tx, fact_id: str, reach: ProjectAccess) -> None:
     """Raise Conflict for the original of a move. The hint names the copy only if the caller may access it."""
     if not was_moved(tx, fact_id):
         return
     hint = "`cortex list --all-projects` shows the facts that you can access"
-    for later in histories.list_later(tx, fact_id):
-        project = query_value(tx, _PROJECT, (later,))
-        if isinstance(project, str) and reach.includes(project):
-            hint = f"use {shorten_id(later)}, its id in {project!r}"
+    if copy := find_copy(tx, fact_id, reach):
+        copy_id, project = copy
+        hint = f"use {shorten_id(copy_id)}, its id in {project!r}"
     raise Conflict(f"fact {shorten_id(fact_id)} was moved to another project", hint)
 
 

@@ -9,8 +9,7 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from cortex.server.request_info import request_info
 
-# The CORTEX 4 vote route. `CortexEngine` gives new facts 16-digit numbers, which other routes accept only after `#`.
-_LEGACY_VOTE_PATH = re.compile(r"/facts/(?:(?P<number>[0-9]{16})|[^/]+)/vote")
+_LEGACY_VOTE_PATH = re.compile(r"/facts/[^/]+/vote")
 
 
 class PathRouter:
@@ -59,8 +58,7 @@ def _rewrite_legacy_path(scope: Scope) -> None:
     match = _LEGACY_VOTE_PATH.fullmatch(scope["path"])
     if match is None:
         return
-    marker = "#" if match["number"] else ""
-    scope["path"] = f"/v1/facts/{marker}{match[0].removeprefix('/facts/')}"
+    scope["path"] = f"/v1{match[0]}"
     scope["raw_path"] = quote(scope["path"]).encode()
 
 

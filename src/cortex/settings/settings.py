@@ -35,6 +35,7 @@ class Loaded(Struct, frozen=True):
     settings: Settings
     origins: Mapping[str, str]  # by name: "default", "<file>, line 3", "CORTEX_DB", "flag --db"
     warnings: tuple[str, ...]
+    is_project_from_repository: bool = False
 
 
 def load(
@@ -101,6 +102,7 @@ def resolve(
         settings,
         MappingProxyType(origins),
         (*_list_unknown_variables(environ), *_list_variable_warnings(environ, from_environment, folder, user_home)),
+        is_named_by_file,
     )
 
 
@@ -293,6 +295,15 @@ def _find_nearest(name: str, known: Iterable[str], cutoff: float = 0.6) -> str |
 def _suggest_name(name: str, known: Iterable[str]) -> str:
     near = _find_nearest(name, known)
     return f"did you mean {near!r}?" if near else "`cortex config show` lists all settings"
+
+
+def locate_project_file(folder: Path) -> Path:
+    """Return the .cortex.toml that applies in a folder, or else the place for a new one."""
+    user_home = project_detection.find_user_home()
+    if existing := _find_repository_file(folder, user_home):
+        return existing[0]
+    root = project_detection.find_repository_root(folder, home=user_home or Path(folder.anchor))
+    return (root or folder) / REPOSITORY_FILE
 
 
 def _find_repository_file(start: Path, user_home: Path | None) -> tuple[Path, Path] | None:

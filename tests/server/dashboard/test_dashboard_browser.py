@@ -173,6 +173,7 @@ def test_time_slider_shows_past_facts(opened_page: Reader) -> None:
     page.get_by_role("searchbox").fill("returns")
     expect(page.locator("#results")).to_contain_text("30 days")
     expect(page.locator("#results")).not_to_contain_text("14 days")
+    page.get_by_text("Filters and time").click()
     slider = page.get_by_role("slider", name="What was true on")
     slider.focus()
     page.keyboard.press("Home")

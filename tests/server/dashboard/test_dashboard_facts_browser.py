@@ -81,7 +81,7 @@ def test_private_fact_is_shared_and_then_written_to_a_team_file(chromium: Any, t
         page.get_by_label("Private").check()
         click(page, "Store", "Stored")
 
-        click(page, "Share", "Shared the fact")
+        click(page, "Remove private status", "no longer private")
         click(page, "Share with team", "commit .cortex/team")
 
         [file] = (tmp_path / "shop/.cortex/team").glob("*.md")

@@ -35,6 +35,6 @@ def test_one_key_accepts_or_shares_a_quoted_fact(page: Any, tmp_path: Path) -> N
         assert learned.brief() == [unsure.content, sure.content]
 
         page.once("dialog", lambda dialog: dialog.accept())
-        page.get_by_role("button", name="Share").click()
+        page.get_by_role("button", name="Remove private status").click()
 
-        expect(page.get_by_text("Shared the fact, without your quote.")).to_be_visible()
+        expect(page.get_by_text("The fact is no longer private. Your quote was erased.")).to_be_visible()

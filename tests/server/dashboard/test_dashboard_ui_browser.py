@@ -91,6 +91,24 @@ def test_a_link_clicked_in_another_page_signs_in_once(
     other.close()
 
 
+def test_a_repository_opens_its_project(page: Any, tmp_path: Path) -> None:
+    (tmp_path / "shop" / ".git").mkdir(parents=True)
+
+    with start_dashboard(tmp_path, "--no-open") as started:
+        page.goto(started.link)
+
+        expect(page.locator(".switcher > summary")).to_contain_text("shop-")
+
+
+def test_search_folds_its_unused_filters(page: Any, dashboard: LocalDashboard) -> None:
+    page.goto(dashboard.link)
+
+    page.goto(f"{dashboard.url}/search?q=port&tag=&mode=hybrid")
+    assert page.locator("#search").bounding_box()["height"] < 120
+    page.goto(f"{dashboard.url}/search?tag=deploy")
+    expect(page.get_by_label("Tag")).to_be_visible()
+
+
 def test_another_page_can_neither_read_nor_act(
     page: Any, dashboard: LocalDashboard, other_url: str, tmp_path: Path
 ) -> None:

@@ -24,6 +24,8 @@ def test_a_server_takes_a_vote_by_the_engines_number(tmp_path: Path) -> None:
         response = httpx2.post(f"{node.url}/facts/{number}/vote", json={"value": -1}, headers=headers, timeout=60)
 
         assert response.raise_for_status().json()["vote"] == -1
+        for route in (f"vote-ledger/history/{number}", f"facts/{number}", f"facts/{number}/votes"):
+            assert httpx2.get(f"{node.url}/v1/{route}", headers=headers, timeout=60).status_code == 200
 
 
 @pytest.mark.parametrize(

@@ -83,7 +83,7 @@ def set_setting(ctx: click.Context, /, name: str, value: str | None, *, unset: b
         value = Inputs().read_stdin()
     parsed = None if value is None else _to_plain(parse_argument(setting, value))
     file = settings.home() / settings.CONFIG_FILE
-    _write_setting(file, setting.key, parsed)
+    write_setting(file, setting.key, parsed)
     loaded = settings.resolve()
     shown = _describe_setting(setting, loaded)
     if not unset and not shown.origin.startswith(str(file)):
@@ -96,7 +96,7 @@ def set_setting(ctx: click.Context, /, name: str, value: str | None, *, unset: b
     return 0
 
 
-def _write_setting(file: Path, key: str, value: Any) -> None:
+def write_setting(file: Path, key: str, value: Any) -> None:
     """Set or remove one key. Write nothing unless all other values stay the same."""
     from cortex.integrations import toml_edit  # `config show` does not need it
 

@@ -16,6 +16,10 @@ from cortex.errors import Invalid
 if TYPE_CHECKING:
     from cortex.ops.transfer.export import ExportFacts
 
+# A file with one of these extensions would not open in the program that its name suggests.
+_OTHER_FORMATS = ("xlsx", "xls", "ods", "tsv", "parquet", "pdf", "docx", "html", "xml", "yaml", "yml",
+                  "toml", "sql", "sqlite", "db", "zip", "tar", "gz")  # fmt: skip
+
 
 class ExportCommand(OperationCommand):
     """The export operation, plus encryption and storage. Those two steps run on this machine even with --url."""
@@ -45,6 +49,11 @@ class ExportCommand(OperationCommand):
                 f"run `cortex export --format markdown --output {shlex.quote(stem)}`, or pass --format jsonl",
             )
         if not (is_encrypted or passphrase_file or is_url(output)):
+            if stem and extension.lower() in _OTHER_FORMATS and ctx.params["format"] is None:
+                raise Invalid(
+                    f"cannot export to a .{extension} file: the formats are JSON Lines, CSV and Markdown",
+                    "end the name in .csv, which spreadsheets open, or in .jsonl; or pass --format to keep this name",
+                )
             if stem and extension.lower() == "json" and ctx.params["format"] is None and terminal.is_interactive():
                 terminal.note(["note: the format is JSON Lines, with one object per line; `jq -s` makes it one array"])
             return self.send(data, read_globals(ctx))

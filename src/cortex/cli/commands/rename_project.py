@@ -1,30 +1,48 @@
-"""`cortex project rename`, which warns if the current folder no longer finds its facts."""
+"""`cortex project rename`, which keeps the current folder with its facts."""
 
-import json
-
-from cortex.base.system.invocation import get_current_folder
+from cortex import settings
+from cortex.base.system.invocation import get_current_folder, require_own_process
 from cortex.cli import terminal
 from cortex.cli.click_classes import Globals
+from cortex.cli.commands.config import write_setting
 from cortex.cli.load_settings import load
 from cortex.cli.operation_command import OperationCommand
+from cortex.errors import Conflict, CortexError
 from cortex.memory.project_location import locate_project
 from cortex.settings import REPOSITORY_FILE
+from cortex.settings.settings import locate_project_file
 
 
 class RenameCommand(OperationCommand):
-    """A folder's project comes from its settings, git remote or path. A rename changes none of these."""
+    """A folder's project comes from its settings, git remote or path, so a new name has to become a setting."""
 
     def send(self, data: dict[str, object], options: Globals) -> int:
-        code = super().send(data, options)
-        if options.json or options.project is not None:
-            return code
+        require_own_process()
         loaded = load(options)
-        current = locate_project(loaded.settings, get_current_folder()).name
-        if current == data["old"] and current.lower() != str(data["new"]).lower():
-            line = f"project = {json.dumps(data['new'], ensure_ascii=False)}"
-            advice = f"put `{line}` in {REPOSITORY_FILE}, and run `cortex config allow`"
-            if loaded.settings.project is not None:
-                advice = f"change the project in {loaded.origins['project']}"
-            warning = f"warning: this folder still uses the project {current!r}; to use the renamed one here, {advice}"
-            terminal.note([terminal.one_line(warning)])
+        old = locate_project(loaded.settings, get_current_folder()).name
+        code = super().send(data, options)
+        new = str(data["new"])
+        if options.project is not None or old != data["old"]:
+            return code
+        if locate_project(loaded.settings, get_current_folder()).name.lower() != new.lower():
+            terminal.note([terminal.one_line(_switch_folder(loaded, options, old, new))])
         return code
+
+
+def _switch_folder(loaded: settings.Loaded, options: Globals, old: str, new: str) -> str:
+    """Set the folder's project in its settings file, unless something else decides it. Return a note for the user."""
+    problem = f"this folder still uses the project {old!r}"
+    advice = f"set `project` in {REPOSITORY_FILE}, and run `cortex config allow`"
+    file = locate_project_file(get_current_folder())
+    if loaded.settings.project is not None and not loaded.is_project_from_repository:
+        return f"warning: {problem}; change the project in {loaded.origins['project']}"
+    if options.flags.get("db") or options.flags.get("url"):  # the file would also apply to the usual memory
+        return f"warning: {problem}; to use the new name here, {advice}"
+    try:
+        if file.is_symlink():  # cloned code can link to any file
+            raise Conflict(f"{file} is a link")
+        write_setting(file, "project", new)
+        settings.resolve(flags=options.flags, consents=True)
+    except CortexError as error:
+        raise Conflict(f"the project was renamed, but {problem}: {error.message}", advice) from None
+    return f"Saved the new name in {file}. Restart running agents, and commit the file for other clones and worktrees."

@@ -30,6 +30,7 @@ from cortex.memory.anchors.stored import strip_records
 from cortex.memory.captured import is_candidate
 from cortex.memory.learned.records import QUOTE_KEY, Quote
 from cortex.memory.model import (
+    ENDED,
     NAMED_FIELDS,
     ChainFact,
     ChangedFact,
@@ -55,6 +56,7 @@ if TYPE_CHECKING:  # a command imports only the operation that it runs
     from cortex.ops.facts.read import FactHistory, FactPage, FactView
     from cortex.ops.facts.write import StoredFacts
     from cortex.ops.search.search import SearchResult
+    from cortex.ops.transfer.export import ExportReport
 
 _QUOTED = "  | "
 _CHANGES_INDENT = " " * 6
@@ -123,7 +125,10 @@ def _format_tail(fact: Fact, screen: Screen) -> str:
         labels += ", candidate"
     if fact.pinned:
         labels += ", pinned"
-    labels += "".join(f", {one_line(caveat)}" for caveat in scopes.list_caveats(fact))
+    caveats = scopes.list_caveats(fact)
+    if read_link(fact) is not None or is_candidate(fact):  # these labels already say why it has ended
+        caveats = [caveat for caveat in caveats if caveat != ENDED]
+    labels += "".join(f", {one_line(caveat)}" for caveat in caveats)
     if fact.verdict != "none":
         labels += f", {fact.verdict}{' (resolved)' if fact.resolved else ''}"
     if fact.anchors:
@@ -340,6 +345,19 @@ def render_forget_receipt(result: ForgetReceipt, screen: Screen) -> Iterator[str
     yield f"  {one_line(result.note)}"
 
 
+def render_export(report: "ExportReport", screen: Screen) -> Iterator[str]:
+    yield f"facts  {report.facts}"
+    if report.path is not None:
+        yield f"path   {one_line(report.path)}"
+    if report.omitted_private:
+        yield f"note: left out {format_count(report.omitted_private, 'private fact')}; add --include-private"
+    if report.omitted_retracted:
+        retracted = format_count(report.omitted_retracted, "retracted or moved fact")
+        yield f"note: left out {retracted}; add --history (JSON Lines or CSV)"
+    if report.only_project is not None:
+        yield f"note: exported only the project {one_line(report.only_project)}; for the others, add --all-projects"
+
+
 def render_projects(result: "Projects", screen: Screen) -> Iterator[str]:
     yield from (one_line(f"{one.old} is now {one.new}") for one in result.renames)
     for summary in result.projects:
@@ -355,7 +373,8 @@ def render_project(summary: "ProjectSummary", screen: Screen) -> Iterator[str]:
 
 def _format_project(summary: "ProjectSummary", screen: Screen) -> str:
     changed_at = f"  changed {format_age(summary.changed_at, screen.now)} ago" if summary.changed_at else ""
-    return f"{one_line(summary.name)}  facts: {summary.facts}{changed_at}"
+    count = f"{summary.facts} (current or not)" if summary.current_facts is None else summary.current_facts
+    return f"{one_line(summary.name)}  facts: {count}{changed_at}"
 
 
 def _list_details(fact: "FactView") -> list[tuple[str, str]]:

@@ -27,7 +27,7 @@ _RENDERERS_BY_NAME: dict[str, Callable[[Any, Screen], Iterable[str]]] = {
     "ProjectSummary": facts.render_project,
     "BackedUp": plain.render_nonempty_fields,
     "FullBackup": plain.render_nonempty_fields,
-    "ExportReport": plain.render_nonempty_fields,
+    "ExportReport": facts.render_export,
 }
 
 

@@ -18,8 +18,8 @@ if TYPE_CHECKING:  # `status` should not import these operations
     from cortex.ops.node.doctor import Diagnosis
     from cortex.ops.node.health import Health
 
-_PRIVATE = ("private_path", "private_facts")
-_LEADING = ("clients", "facts", "last_activity_at", "review_waiting", "learning")
+_PRIVATE = ("private_path", "private_facts", "current_private_facts")
+_LEADING = ("clients", "facts", "current_facts", "last_activity_at", "review_waiting", "learning")
 
 
 def render_status(result: Status, screen: Screen) -> Iterator[str]:
@@ -43,7 +43,7 @@ def render_status(result: Status, screen: Screen) -> Iterator[str]:
     if result.private_path is not None:
         yield ""
         yield from plain.format_pairs(
-            [("private", f"{format_count(result.private_facts or 0, 'fact')} in {result.private_path}")]
+            [("private", f"{format_count(result.current_private_facts or 0, 'fact')} in {result.private_path}")]
         )
     yield ""
     yield from plain.format_pairs(
@@ -74,8 +74,11 @@ def render_status(result: Status, screen: Screen) -> Iterator[str]:
 
 def _list_summary_rows(result: Status, screen: Screen) -> Iterator[tuple[str, str]]:
     yield from activity.list_client_rows(result.clients, screen)
-    private = f", and {result.private_facts:,} private" if result.private_facts else ""
-    yield "facts", f"{result.facts:,}{private}"
+    private = f", and {result.current_private_facts:,} private" if result.current_private_facts else ""
+    if result.current_facts is None:  # an older server
+        yield "facts", f"{result.facts:,} (current or not){private}"
+    else:
+        yield "facts", f"{result.current_facts:,}{private}"
     last = result.last_activity_at
     yield "last activity", "none yet" if last is None else f"{format_age(last, screen.now)} ago"
     if result.review_waiting >= limits.REVIEW_MENTION_ITEMS:

@@ -18,7 +18,10 @@ IMPORT_HISTORY_CHARS_MAX = 32 << 20
 
 # In a full export, this key of a JSON line holds earlier revisions and retracted facts.
 RETIRED = "retired"
+# This field says why a fact was not current when it was exported. In CSV, it follows the fact's own columns.
+NOT_CURRENT = "not_current"
 CSV_COLUMNS = ("id", "project", *FACT_FIELDS, "recorded_at", "retired_at", "revision", "actor", "verdict")
+CSV_HEADER = (*CSV_COLUMNS, NOT_CURRENT)
 VOTES_STAY = Notice(
     "votes and verdicts are not imported, so disputed facts are no longer marked; use `cortex backup` to keep them"
 )
@@ -36,6 +39,7 @@ _COMPUTED = (
     "anchors",
     "pinned",
     "later",
+    NOT_CURRENT,
 )
 _ID = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 # Matches text that a spreadsheet would run as a formula, or convert to a number, date, boolean or error.

@@ -220,7 +220,7 @@ class _Layout:
         for _, column in columns.parse_choices(options.columns):
             if columns.find_column(names, column) is None:
                 raise UnknownColumns(f"unknown column {column[:40]!r}", f"the columns are {_list_names(names)}")
-        own = {columns.normalize_name(name): name for name in exported_facts.CSV_COLUMNS}
+        own = {columns.normalize_name(name): name for name in exported_facts.CSV_HEADER}
         self._exported = {"id", "content", "recordedat"} <= set(map(columns.normalize_name, names))
         if self._exported:
             names = _name_columns([own.get(columns.normalize_name(name), name) for name in names])

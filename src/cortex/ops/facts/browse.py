@@ -15,7 +15,7 @@ from typing import Annotated, Any, TypeVar, get_type_hints
 from msgspec import Meta, Struct, structs
 
 from cortex.base import limits
-from cortex.memory import browsing, projects
+from cortex.memory import browsing, projects, validity
 from cortex.memory.browsing import FacetCounts, FactSelection, Position, Sharing, Sort, SortedRow
 from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact
@@ -61,12 +61,6 @@ class FactsByDay(Struct, frozen=True):
     days: Counter[str]
 
 
-class FactsByProject(Struct, frozen=True):
-    """The number of facts in each project."""
-
-    projects: Counter[str]
-
-
 def declare_listing(run: Callable[[Context, Any], Awaitable[Struct]]) -> Operation:
     hints = get_type_hints(run)
     return replace(list_facts, request=hints["request"], response=hints["return"], run=run, reads_sources=True)
@@ -74,9 +68,12 @@ def declare_listing(run: Callable[[Context, Any], Awaitable[Struct]]) -> Operati
 
 @declare_listing
 async def browse_facts(ctx: Context, request: BrowseFacts) -> BrowsedFacts:
+    def read_labelled(row: SortedRow) -> Fact:
+        return validity.add_caveat(row.selection.tx, row.read_fact(), TimeView(row.selection.now), ctx.reach)
+
     def read(selections: list[FactSelection], unchecked: int) -> BrowsedFacts:
         rows = list(merge_sorted(selections, request.sort, after=request.after, limit=request.limit + 1))
-        facts = [row.read_fact() for row in rows[: request.limit]]
+        facts = [read_labelled(row) for row in rows[: request.limit]]
         return BrowsedFacts(
             facts=facts,
             next=None,
@@ -94,14 +91,6 @@ async def browse_facts(ctx: Context, request: BrowseFacts) -> BrowsedFacts:
 async def count_by_day(ctx: Context, request: BrowseFacts) -> FactsByDay:
     def read(selections: list[FactSelection], _unchecked: int) -> FactsByDay:
         return FactsByDay(sum(map(browsing.count_by_day, selections), Counter()))
-
-    return await read_selections(ctx, request, read)
-
-
-@declare_listing
-async def count_by_project(ctx: Context, request: BrowseFacts) -> FactsByProject:
-    def read(selections: list[FactSelection], _unchecked: int) -> FactsByProject:
-        return FactsByProject(sum(map(browsing.count_by_project, selections), Counter()))
 
     return await read_selections(ctx, request, read)
 
@@ -128,7 +117,7 @@ async def read_selections(ctx: Context, request: BrowseFacts, read: Callable[[li
         for place, (tx, visible) in enumerate(opened):
             narrowed = stale[place].narrow(visible) if stale else visible
             is_private = sources.contexts[place].settings.is_private_file
-            selection = browsing.select_facts(tx, narrowed, make_view(now), is_private=is_private)
+            selection = browsing.select_facts(tx, narrowed, make_view(now), now, is_private=is_private)
             if stale:
                 selection = replace(selection, accepts=stale[place].includes)
             if request.sharing:

@@ -9,7 +9,10 @@ from cortex.base import limits
 from cortex.base.result import Result
 from cortex.db.connect import Tx
 from cortex.errors import Invalid
+from cortex.memory import lookup
+from cortex.memory.model import CurrentFacts
 from cortex.memory.projects import IN_USE, ProjectRename, find_number, has_facts, list_renames
+from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.ops import fields, refuse_secrets, spelling
 from cortex.ops.context import Context
 from cortex.ops.facts.commands import ProjectRenamed
@@ -24,6 +27,18 @@ class ProjectSummary(Result, frozen=True, kw_only=True):
     name: str
     facts: int
     changed_at: str | None
+    current_facts: CurrentFacts = None
+
+
+def add_summaries(shared: ProjectSummary, private: ProjectSummary) -> ProjectSummary:
+    """Add up a project's figures from both databases."""
+    current = None
+    if shared.current_facts is not None and private.current_facts is not None:
+        current = shared.current_facts + private.current_facts
+    changed_at = max(filter(None, (shared.changed_at, private.changed_at)), default=None)
+    return ProjectSummary(
+        name=shared.name, facts=shared.facts + private.facts, changed_at=changed_at, current_facts=current
+    )
 
 
 class Projects(Result, frozen=True, kw_only=True, omit_defaults=True):
@@ -58,7 +73,7 @@ class ListProjects(Request[Projects], frozen=True, kw_only=True):
     follows_renames=True,
 )
 async def list_projects(ctx: Context, request: ListProjects) -> Projects:
-    """List the projects and their number of facts."""
+    """List the projects and their number of current facts."""
     reach = fields.narrow_reach(ctx.reach, request)
     if request.renamed:
         renames = await ctx.database.read(list_renames)
@@ -67,14 +82,19 @@ async def list_projects(ctx: Context, request: ListProjects) -> Projects:
     within, patterns = reach.to_sql("p.name")
 
     def read(tx: Tx) -> Projects:
+        visible, bindings = TimeView(compute_effective_now(tx, ctx.now())).to_sql()
         rows = tx.execute(
-            "SELECT p.name, count(r.id), max(r.recorded_at) FROM project AS p LEFT JOIN revision AS r"
+            f"SELECT p.name, count(r.id) FILTER (WHERE {visible}), count(r.id), max(r.recorded_at)"
+            " FROM project AS p LEFT JOIN revision AS r"
             f" ON r.project_id = p.id AND r.retired_at IS NULL WHERE {within} AND {IN_USE}"
             " GROUP BY p.name ORDER BY p.name",
-            patterns,
+            patterns | bindings,
         )
         return Projects(
-            projects=[ProjectSummary(name=name, facts=count, changed_at=at) for name, count, at in rows],
+            projects=[
+                ProjectSummary(name=name, facts=total, changed_at=at, current_facts=count)
+                for name, count, total, at in rows
+            ],
             current=ctx.caller.project if ctx.reach.includes(ctx.caller.project) else None,
         )
 
@@ -108,7 +128,8 @@ class RenameProject(Request[ProjectSummary], frozen=True, kw_only=True):
 async def rename(ctx: Context, request: RenameProject) -> ProjectSummary:
     """Rename a project.
 
-    The project keeps its facts and their history.
+    The project keeps its facts and their history. If it is the current folder's project, the command line saves the
+    new name in .cortex.toml.
     """
     old = project_detection.check_name(request.old)
     new = project_detection.check_name(request.new)
@@ -126,4 +147,6 @@ async def rename(ctx: Context, request: RenameProject) -> ProjectSummary:
         ProjectRenamed(actor=ctx.caller.actor, at=ctx.now(), old=old, new=new, join=request.join or is_deleted)
     )
     await asyncio.to_thread(code_files.move_workspaces, ctx.settings, old, new)
-    return ProjectSummary(name=new, facts=facts, changed_at=ctx.now())
+    filters = lookup.Filters(projects=(new,))
+    current = await ctx.database.read(lambda tx: lookup.count(tx, filters, as_of=compute_effective_now(tx, ctx.now())))
+    return ProjectSummary(name=new, facts=facts, changed_at=ctx.now(), current_facts=current)

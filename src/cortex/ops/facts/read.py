@@ -13,7 +13,7 @@ from cortex.base.result import Result
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Invalid, NotFound
 from cortex.ledger import chain
-from cortex.memory import change_order, lookup, pages, replacements, slots
+from cortex.memory import change_order, lookup, pages, replacements, slots, validity
 from cortex.memory.anchors import stored
 from cortex.memory.application_data import PROGRESS_TYPE
 from cortex.memory.checks import fact_texts
@@ -130,7 +130,7 @@ async def show(ctx: Context, request: ShowFact) -> FactView:
         now = compute_effective_now(tx, ctx.now())
         view = fields.view(None, request.known_at, now)
         return FactView(
-            **structs.asdict(fact),
+            **structs.asdict(validity.add_caveat(tx, fact, view, ctx.reach)),
             entry=_read_entry(tx, fact),
             unchanged=fact_texts.is_recorded(tx, fact.id),
             slot_now=slots.find_current_id(tx, fact.project, fact.key, now, request.known_at),
@@ -230,6 +230,7 @@ async def history(ctx: Context, request: ReadHistory) -> FactHistory:
         newest = revisions[-1]
         slot = slots.list_values(tx, newest.project, newest.key) if newest.key else []
         chain = _read_chain(tx, ctx, newest)
+        revisions[-1] = validity.add_caveat(tx, newest, TimeView(compute_effective_now(tx, ctx.now())), ctx.reach)
         return FactHistory(revisions=revisions, slot=slot, changes=list_changes(tx, fact_id), **chain)
 
     result = await ctx.database.read(read)
@@ -388,7 +389,11 @@ async def list_facts(ctx: Context, request: ListFacts) -> FactPage:
             retracted=request.retracted,
         )
         cursor = _encode_cursor(structs.replace(at, before=shown[-1][0])) if more else None
-        return FactPage(facts=[fact for _, fact in shown], next=cursor, unchecked=stale.unchecked if stale else 0)
+        facts = [fact for _, fact in shown]
+        if request.every or request.retracted:
+            current = structs.replace(time_view, as_of=at.as_of)
+            facts = [validity.add_caveat(tx, fact, current, ctx.reach) for fact in facts]
+        return FactPage(facts=facts, next=cursor, unchecked=stale.unchecked if stale else 0)
 
     page = await ctx.database.read(read)
     return structs.replace(page, facts=await attach_to_all(ctx, page.facts))

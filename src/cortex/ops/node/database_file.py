@@ -17,10 +17,12 @@ from cortex.db.connect import Tx, query_integer
 from cortex.errors import ClockAhead
 from cortex.ledger import chain, checkpoint_signing
 from cortex.ledger.node_key import NodeKey
-from cortex.memory import counts
+from cortex.memory import counts, lookup
 from cortex.memory.background import backlog
 from cortex.memory.changes import derived_data
 from cortex.memory.learned.status import LearningStatus
+from cortex.memory.model import CurrentFacts
+from cortex.memory.time_view import compute_effective_now
 from cortex.ops import fields
 from cortex.ops.activity.clients import list_clients
 from cortex.ops.activity.model import ClientActivity
@@ -162,12 +164,14 @@ class Status(Result, frozen=True, kw_only=True):
     trouble: str | None
     votes_log: VotesFigures | None
     verified: list[LastRun]
+    current_facts: CurrentFacts = None
     suggestion: str | None = None
     hub: HubStatus | None = None
     workspaces: list[code_files.WorkspaceFigures] = []
     backup: BackupStatus | None = None
     private_path: Annotated[str | None, Meta(description="The private database; shown only to its owner.")] = None
     private_facts: int | None = None
+    current_private_facts: int | None = None
     learning: Annotated[LearningStatus | None, Meta(description="Shown only to the local owner.")] = None
     clients: list[ClientActivity] = []
     last_activity_at: Annotated[str | None, Meta(description="The last change, or the last use by a client.")] = None
@@ -206,6 +210,7 @@ async def read_figures(ctx: Context) -> Status:
 
     def read(tx: Tx) -> Status:
         head = chain.find_active_log(tx)
+        current = lookup.count(tx, lookup.Filters(projects=None), as_of=compute_effective_now(tx, ctx.now()))
         return Status(
             version=__version__,
             sqlite=apsw.sqlite_lib_version(),
@@ -215,6 +220,7 @@ async def read_figures(ctx: Context) -> Status:
             schema=migrate.read_version(tx),
             project=ctx.caller.project,
             **structs.asdict(counts.count(tx)),
+            current_facts=current,
             origin=head.origin if head else None,
             last_entry_at=head.ts if head else None,
             embedder=backlog.find_stored_embedder(tx),

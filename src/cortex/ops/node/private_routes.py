@@ -25,6 +25,7 @@ async def read_status(both: BothFiles, request: ReadStatus) -> Status:
         shared,
         private_path=private.path,
         private_facts=facts,
+        current_private_facts=private.current_facts,
         last_activity_at=last,
         review_waiting=waiting,
         learning=learning,

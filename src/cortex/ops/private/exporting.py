@@ -11,18 +11,22 @@ from msgspec import structs
 
 from cortex.base.system import files
 from cortex.errors import Invalid
+from cortex.memory import lookup
 from cortex.ops.private.files import BothFiles
-from cortex.ops.transfer.export import ExportFacts, ExportReport
+from cortex.ops.transfer.export import ExportFacts, ExportReport, build_filters, count_retracted
 
 
 async def export(both: BothFiles, request: ExportFacts) -> ExportReport:
-    """Export facts. Only an export of all projects includes both databases.
+    """Export facts. By default, only an export of all projects includes both databases.
 
     An export of one shared project or of a prefix is often meant for other people, so it omits private facts.
     """
-    if not request.all_projects:
-        is_private = request.project_prefix is None and both.is_only_private(request)
-        return await (both.private if is_private else both.shared)(request)
+    if request.project_prefix is None and both.is_only_private(request):
+        return await both.private(request)
+    if not (request.all_projects or request.include_private):
+        omitted = await _count_private(both, request)
+        return structs.replace(await both.shared(request), omitted_private=omitted)
+    request = structs.replace(request, include_private=False)  # an older server rejects the field
     if request.output is None and both.ctx.emit is None:
         raise Invalid("the export has no destination", "pass `output`")
     file_format = request.choose_format()
@@ -31,16 +35,30 @@ async def export(both: BothFiles, request: ExportFacts) -> ExportReport:
         shared = await both.shared(structs.replace(request, output=str(parts[0]), format=file_format))
         private = await both.private(structs.replace(request, output=str(parts[1]), format=file_format))
         path = await asyncio.to_thread(_join_exports, both, request, parts)
-    return structs.replace(shared, facts=shared.facts + private.facts, path=path)
+    retracted = shared.omitted_retracted + private.omitted_retracted
+    return structs.replace(shared, facts=shared.facts + private.facts, path=path, omitted_retracted=retracted)
+
+
+async def _count_private(both: BothFiles, request: ExportFacts) -> int:
+    filters = await build_filters(both.ctx, request)
+    count = await both.ctx.database.read(lambda tx: lookup.count(tx, filters))
+    if request.history:
+        count += await both.ctx.database.read(lambda tx: count_retracted(tx, filters))
+    return count
 
 
 def _copy_lines(request: ExportFacts, parts: tuple[Path, Path], write: Callable[[bytes], object]) -> None:
     from cortex.ops.transfer import private_labels  # imported late: it loads the importers
 
     write(b"")  # Start the stream even if there are no facts.
-    label = private_labels.label_csv_rows if request.choose_format() == "csv" else private_labels.label_json_lines
     with parts[0].open("rb") as lines:
-        for line in itertools.chain(lines, label(parts[1])):
+        if request.choose_format() == "csv":
+            header = lines.readline()
+            write(header)
+            private = private_labels.label_csv_rows(parts[1], header)
+        else:
+            private = private_labels.label_json_lines(parts[1])
+        for line in itertools.chain(lines, private):
             write(line)
 
 

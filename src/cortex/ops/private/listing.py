@@ -8,7 +8,7 @@ from msgspec import structs
 
 from cortex.memory import captured
 from cortex.memory.model import Fact
-from cortex.ops.facts.projects import ListProjects, Projects, ProjectSummary
+from cortex.ops.facts.projects import ListProjects, Projects, add_summaries
 from cortex.ops.facts.read import FactPage, ListFacts
 from cortex.ops.private.files import BothFiles
 
@@ -59,10 +59,8 @@ async def list_projects(both: BothFiles, request: ListProjects) -> Projects:
     for project in (await both.private(request)).projects:
         if project.facts == candidates.get(project.name):
             continue
-        other = by_name.get(project.name) or ProjectSummary(name=project.name, facts=0, changed_at=None)
-        changed_at = max(filter(None, (project.changed_at, other.changed_at)), default=None)
-        facts = project.facts - candidates.get(project.name, 0) + other.facts
-        by_name[project.name] = ProjectSummary(name=project.name, facts=facts, changed_at=changed_at)
+        own = structs.replace(project, facts=project.facts - candidates.get(project.name, 0))
+        by_name[own.name] = add_summaries(by_name[own.name], own) if own.name in by_name else own
     return structs.replace(shared, projects=[by_name[name] for name in sorted(by_name)])
 
 

@@ -119,6 +119,8 @@ async def store_batch(both: BothFiles, request: StoreFacts) -> StoredFacts:
 
 
 async def rename_project(both: BothFiles, request: "RenameProject") -> "ProjectSummary":
+    from cortex.ops.facts.projects import add_summaries  # a store does not need it
+
     if not await both.ctx.database.read(lambda tx: projects.has_facts(tx, request.old)):
         return await both.shared(request)
     try:
@@ -127,4 +129,4 @@ async def rename_project(both: BothFiles, request: "RenameProject") -> "ProjectS
         return await both.private(request)
     is_taken = await both.ctx.database.read(lambda tx: projects.has_facts(tx, request.new))
     private = await both.private(structs.replace(request, join=is_taken))
-    return structs.replace(shared, facts=shared.facts + private.facts)
+    return add_summaries(shared, private)

@@ -8,9 +8,10 @@ from msgspec import structs
 from cortex.base.system import files
 from cortex.errors import TooLarge
 from cortex.importers.records import exported_facts
-from cortex.memory import histories
+from cortex.memory import histories, validity
 from cortex.memory.browsing import FactSelection
 from cortex.memory.review import exporting
+from cortex.memory.time_view import TimeView
 from cortex.ops.context import Context
 from cortex.ops.facts import browse
 from cortex.ops.facts.read import FactPage
@@ -44,7 +45,7 @@ async def download_facts(ctx: Context, request: DownloadFacts) -> FactDownload:
         has_private = False
         body = io.BytesIO()
         if request.format == "csv":
-            body.write(files.BOM + export.join_cells(exported_facts.CSV_COLUMNS))
+            body.write(files.BOM + export.join_cells(exported_facts.CSV_HEADER))
         # Oldest first, because an import makes the last of a key's values with the same date the current one.
         for row in browse.merge_sorted(selections, "oldest"):
             fact = exporting.add_versions(row.read_fact(), neighbours[row.selection.tx])
@@ -52,7 +53,11 @@ async def download_facts(ctx: Context, request: DownloadFacts) -> FactDownload:
             if row.selection.is_private:
                 has_private = True
                 fact = structs.replace(fact, meta=(fact.meta or {}) | {private_labels.LABEL: True})
-            body.write(export.encode_row(fact) if request.format == "csv" else export.encode_line(fact, None))
+            not_current = validity.explain_not_current(row.selection.tx, fact, TimeView(row.selection.now))
+            if request.format == "csv":
+                body.write(export.encode_row(fact, not_current))
+            else:
+                body.write(export.encode_line(fact, not_current, None))
             if body.tell() > DOWNLOAD_BYTES_MAX:
                 raise TooLarge(
                     f"cannot export these facts: the file would exceed {DOWNLOAD_BYTES_MAX >> 20} MiB",

@@ -10,12 +10,13 @@ from msgspec import Meta
 
 from cortex.base.result import Result
 from cortex.base.system import files
-from cortex.db.connect import Tx
+from cortex.db.connect import Tx, query_integer
 from cortex.errors import Invalid
 from cortex.importers.records import exported_facts
-from cortex.memory import histories, lookup, sources
+from cortex.memory import histories, lookup, pages, sources, validity
 from cortex.memory.model import Fact
 from cortex.memory.review import exporting
+from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Request, operation
@@ -33,10 +34,13 @@ _IS_LAST_REVISION = (
 
 
 class ExportReport(Result, frozen=True, kw_only=True):
-    """The number of facts exported, and the output path (null if streamed)."""
+    """The number of facts exported, the output path (null if streamed), and what was left out."""
 
     facts: int
     path: str | None
+    omitted_private: Annotated[int, Meta(description="Facts that `include_private` adds; 0 for an API key.")] = 0
+    omitted_retracted: Annotated[int, Meta(description="Retracted and moved facts, which `history` adds.")] = 0
+    only_project: Annotated[str | None, Meta(description="The exported project, if the request named none.")] = None
 
 
 class ExportFacts(Request[ExportReport], frozen=True, kw_only=True):
@@ -61,6 +65,9 @@ class ExportFacts(Request[ExportReport], frozen=True, kw_only=True):
     history: Annotated[bool, Meta(description="Include earlier revisions and retracted facts.")] = False
     believed_only: Annotated[
         bool, Meta(description="In an export of all projects, omit `retired` (earlier and retracted texts).")
+    ] = False
+    include_private: Annotated[
+        bool, Meta(description="Include your private facts. An export of all projects always does.")
     ] = False
 
     def nests_retired(self) -> bool:
@@ -98,23 +105,42 @@ class ExportFacts(Request[ExportReport], frozen=True, kw_only=True):
 async def export_facts(ctx: Context, request: ExportFacts) -> ExportReport:
     """Export facts as JSON lines, CSV or a folder of Markdown.
 
-    Includes all unretracted facts, past and future ones too. `import` can read the result.
+    Includes all unretracted facts, past and future ones too, and marks those that are not current. `import` can read
+    the result.
     """
+    filters = await build_filters(ctx, request)
+
+    def write(tx: Tx) -> ExportReport:
+        path = None
+        if request.output is not None:
+            count = _write_target(tx, filters, Path(request.output), request, ctx)
+            path = str(Path(request.output).absolute())
+        elif ctx.emit is not None:
+            count = max(_write_facts(tx, filters, request, ctx.emit, ctx.now()), default=0)
+        else:
+            raise Invalid("the export has no destination", "pass `output`")
+        return ExportReport(
+            facts=count,
+            path=path,
+            omitted_retracted=0 if request.history or request.nests_retired() else count_retracted(tx, filters),
+            only_project=filters.projects[0] if filters.projects and request.project is None else None,
+        )
+
+    return await ctx.database.read(write)
+
+
+async def build_filters(ctx: Context, request: ExportFacts) -> lookup.Filters:
     names = fields.list_projects(ctx, request.project, every=request.all_projects or bool(request.project_prefix))
     filters = fields.narrow_filters(fields.filters(ctx, names, request.types, request.tags), request)
     # Omit other people's `user` facts, or an import would treat them as the owner's.
     if names is None and ctx.hides_user:
         filters = await ctx.database.read(partial(sources.hide_user, filters=filters))
-    if request.output is not None:
-        target = Path(request.output)
-        return await ctx.database.read(
-            lambda tx: ExportReport(facts=_write_target(tx, filters, target, request, ctx), path=str(target.absolute()))
-        )
-    emit = ctx.emit
-    if emit is None:
-        raise Invalid("the export has no destination", "pass `output`")
-    count = await ctx.database.read(lambda tx: max(_write_facts(tx, filters, request, emit), default=0))
-    return ExportReport(facts=count, path=None)
+    return filters
+
+
+def count_retracted(tx: Tx, filters: lookup.Filters) -> int:
+    condition, bindings = filters.to_sql()
+    return query_integer(tx, f"SELECT count(*) {lookup.FROM} WHERE {condition} AND {pages.IS_RETRACTED}", bindings)
 
 
 def _write_target(tx: Tx, filters: lookup.Filters, target: Path, request: ExportFacts, ctx: Context) -> int:
@@ -122,24 +148,25 @@ def _write_target(tx: Tx, filters: lookup.Filters, target: Path, request: Export
         return export_markdown.write_folder(tx, filters, target, ctx)
     count = 0
     with files.create_file(target) as file:
-        for count in _write_facts(tx, filters, request, file.write):
+        for count in _write_facts(tx, filters, request, file.write, ctx.now()):
             if count % EXPORT_PROGRESS_FACTS == 0:
                 ctx.progress(count, 0, target.name)
     return count
 
 
 def _write_facts(
-    tx: Tx, filters: lookup.Filters, request: ExportFacts, write: Callable[[bytes], object]
+    tx: Tx, filters: lookup.Filters, request: ExportFacts, write: Callable[[bytes], object], now: str
 ) -> Iterator[int]:
     """Write the facts, yielding the running count after each one."""
     as_csv = request.choose_format() == "csv"
     # Excel needs the byte order mark to read UTF-8. An empty write starts the stream even if there are no facts.
-    write(files.BOM + join_cells(exported_facts.CSV_COLUMNS) if as_csv else b"")
+    write(files.BOM + join_cells(exported_facts.CSV_HEADER) if as_csv else b"")
     condition, bindings = filters.to_sql()
     current = _IS_LAST_REVISION if request.history else "r.retired_at IS NULL"
     retired = RetiredRevisions(tx, filters) if request.nests_retired() else None
     mark = partial(exporting.mark_for_export, decisions=exporting.read_all_decisions(tx))
     neighbours = histories.map_neighbours(tx)
+    view = TimeView(compute_effective_now(tx, now))
     # Order by `rev`, not by arrival. Among a key's values with the same date, `rev` decides which is current.
     rows: Any = tx.execute(
         f"SELECT r.id, r.fact_id {lookup.FROM} WHERE {condition} AND {current} ORDER BY r.rev", bindings
@@ -148,12 +175,14 @@ def _write_facts(
         revisions = lookup.read_history(tx, fact_id) if request.history else [lookup.get_revision(tx, row_id)]
         revisions = [exporting.add_versions(one, neighbours) for one in revisions]
         for revision in sorted(map(mark, revisions), key=lambda one: one.retired_at is None):
-            write(encode_row(revision) if as_csv else encode_line(revision, retired))
+            not_current = validity.explain_not_current(tx, revision, view)
+            write(encode_row(revision, not_current) if as_csv else encode_line(revision, not_current, retired))
         yield count
 
 
-def encode_row(fact: Fact) -> bytes:
-    return join_cells(_format_cell(name, getattr(fact, name)) for name in exported_facts.CSV_COLUMNS)
+def encode_row(fact: Fact, not_current: str | None) -> bytes:
+    cells = [_format_cell(name, getattr(fact, name)) for name in exported_facts.CSV_COLUMNS]
+    return join_cells([*cells, not_current or ""])
 
 
 def _format_cell(column: str, value: object) -> str:
@@ -168,12 +197,14 @@ def join_cells(cells: Iterable[str]) -> bytes:
     return (",".join('"' + cell.replace('"', '""') + '"' for cell in cells) + "\r\n").encode()
 
 
-def encode_line(fact: Fact, retired: RetiredRevisions | None) -> bytes:
+def encode_line(fact: Fact, not_current: str | None, retired: RetiredRevisions | None) -> bytes:
     exported = msgspec.structs.asdict(fact)
     del exported["objection"]  # Votes are exported separately, and older versions skip lines with unknown keys.
     del exported["caveats"]  # determined when the fact is read
     del exported["pinned"]  # stored in `meta`
     del exported["anchors"]  # computed from the records in `meta`
+    if not_current:
+        exported[exported_facts.NOT_CURRENT] = not_current
     if retired is not None and (revisions := retired.take(fact)):
         exported[exported_facts.RETIRED] = revisions
     return msgspec.json.encode(exported) + b"\n"

@@ -32,7 +32,7 @@ _PAST_TENSE = {
     "unpin": "Unpinned",
     "vote_for": "Voted for",
     "vote_against": "Voted against",
-    "share": "Shared",
+    "share": "Removed private status from",
     "share_with_team": "Wrote the team files of",
     "retract": "Retracted",
     "forget": "Erased",

@@ -33,10 +33,19 @@ class LinkLogin:
     secret random name under `localhost`.
     """
 
-    def __init__(self, app: App, port: int, *, checks_user: bool, clock: Callable[[], float] = time.monotonic) -> None:
+    def __init__(
+        self,
+        app: App,
+        port: int,
+        *,
+        checks_user: bool,
+        project: str | None = None,
+        clock: Callable[[], float] = time.monotonic,
+    ) -> None:
         self._app = app
         self._checks_user = checks_user
         self._clock = clock
+        self._start = rendering.build_link(project=project)
         self._hostname = "127.0.0.1" if checks_user else f"cortex-{secrets.token_hex(16)}.localhost"
         # The name includes the port, so that two dashboards do not overwrite each other's cookie.
         self._cookie_name = f"cortex-ui-{port}"
@@ -80,7 +89,7 @@ class LinkLogin:
     async def show(self, request: HttpRequest) -> Response:
         """Start the session if the request has the link's token. Otherwise say how to get a new link."""
         if self._has_session(request):
-            return _go_to_overview(request)
+            return _go_to_overview(request, self._start)
         token = request.query_params.get("token")
         if token is None:
             return _render(request, "no session", 401)
@@ -91,7 +100,7 @@ class LinkLogin:
             return Response(status_code=503)
         self._cookie = secrets.token_urlsafe(32)
         self._deadline = self._clock() + 60 * IDLE_MINUTES
-        answer = _go_to_overview(request)
+        answer = _go_to_overview(request, self._start)
         answer.set_cookie(self._cookie_name, self._cookie, httponly=True, samesite="strict")
         return answer
 
@@ -141,17 +150,17 @@ def _is_prefetch(request: HttpRequest) -> bool:
     return is_announced or request.headers.get("sec-fetch-dest", "document") != "document"
 
 
-def _go_to_overview(request: HttpRequest) -> Response:
+def _go_to_overview(request: HttpRequest, start: str) -> Response:
     # If the link was clicked on another page, such as a web terminal, a redirect would count as cross-site and omit the
     # SameSite cookie. Navigating from our own intermediate page avoids that.
-    answer = _render(request, "entering", 200) if _is_from_other_page(request) else RedirectResponse("/", 303)
+    answer = _render(request, "entering", 200, start) if _is_from_other_page(request) else RedirectResponse(start, 303)
     answer.headers["referrer-policy"] = "no-referrer"
     return answer
 
 
-def _render(request: HttpRequest, state: str, status: int) -> Response:
+def _render(request: HttpRequest, state: str, status: int, start: str = "/") -> Response:
     answer = rendering.render_page(
-        "link.html", status, state=state, link_minutes=LINK_MINUTES, theme=read_theme(request)
+        "link.html", status, state=state, start=start, link_minutes=LINK_MINUTES, theme=read_theme(request)
     )
     answer.headers["referrer-policy"] = "no-referrer"  # the URL may contain the token
     return answer

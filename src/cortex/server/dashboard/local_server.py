@@ -10,6 +10,7 @@ from contextlib import ExitStack
 from msgspec import structs
 
 from cortex.app import App, open_app
+from cortex.base.system.invocation import get_current_folder
 from cortex.errors import Unavailable
 from cortex.server import server
 from cortex.server.dashboard.link_login import Ending, LinkLogin
@@ -18,7 +19,7 @@ from cortex.server.dashboard.request import TeamSharer
 from cortex.server.dashboard.routes import DashboardRoutes
 from cortex.server.observe import node_log
 from cortex.server.router import PathRouter
-from cortex.settings import Settings
+from cortex.settings import Settings, known_folders
 
 ENDING_POLL_SECONDS = 0.5
 
@@ -47,6 +48,14 @@ def _listen_on_ipv6(port: int) -> list[socket.socket]:
         raise Unavailable(f"cannot listen on [::1]:{port} ({error.strerror})", "run `cortex ui` again") from None
 
 
+def _choose_project(app: App) -> str | None:
+    """Return the project to open first: that of the repository or the settings. None opens all projects."""
+    checkout = known_folders.find_checkout(get_current_folder())
+    if app.context.settings.project or (checkout and checkout.git_dir):
+        return app.context.caller.project
+    return None
+
+
 async def _serve(
     app: App,
     sockets: list[socket.socket],
@@ -55,7 +64,7 @@ async def _serve(
     checks_user: bool,
     share_with_team: TeamSharer | None = None,
 ) -> Ending | None:
-    login = LinkLogin(app, sockets[0].getsockname()[1], checks_user=checks_user)
+    login = LinkLogin(app, sockets[0].getsockname()[1], checks_user=checks_user, project=_choose_project(app))
     load = LoadSampler(app.context.database)
     tasks: list[asyncio.Task[None]] = []
 

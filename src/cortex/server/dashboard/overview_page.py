@@ -20,7 +20,7 @@ from cortex.memory.recall.arranging import Arrangement
 from cortex.memory.recall.briefings import Briefing, build_briefing
 from cortex.ops.activity.model import ListActivity
 from cortex.ops.anchors.reading import check_facts, load_code_jobs
-from cortex.ops.facts.browse import BrowseFacts, count_by_day, count_by_project
+from cortex.ops.facts.browse import BrowseFacts, count_by_day
 from cortex.ops.facts.projects import ListProjects, ProjectSummary
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.node.health import ReadHealth
@@ -55,7 +55,7 @@ async def show(request: PageRequest) -> Response:
         # A missing embedder is not an alarm, since search still works. The server page reports it.
         alarms=[check for check in health.checks if check.status != "ok" and check.name != "embeddings"],
         projects=projects,
-        totals=await _count_current(request, version),
+        totals=Counter({project.name: project.current_facts for project in projects if project.current_facts}),
         project=project,
         selected=selected,
         recent=recent.facts,
@@ -77,13 +77,6 @@ async def _read_version(request: PageRequest) -> list[int | None] | None:
     """Return a value that changes with every commit to the caller's databases, or None if it is unknown."""
     versions = [ctx.database.version() for ctx in (await open_files(request.context)).contexts]
     return None if None in versions else versions
-
-
-async def _count_current(request: PageRequest, version: object) -> Counter[str]:
-    """Count each project's facts as the Facts page does. `project.list` also counts replaced and expired ones."""
-    count = partial(request.call_listing, count_by_project)
-    counted: Any = await request.kept.answer(request.context.caller, BrowseFacts(all_projects=True), count, version)
-    return Counter(counted.projects)
 
 
 async def _read_trend(request: PageRequest, project: str | None, version: object) -> dict[str, int]:
