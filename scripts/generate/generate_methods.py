@@ -240,7 +240,7 @@ def render_type(hint: object, used: dict[str, set[str]]) -> str:
     if hint is type(None):
         return "None"
     name = getattr(hint, "__name__", str(hint))
-    if name in {"Instant", "LastInstant", "Deadline"}:
+    if name in {"Instant", "LastInstant", "ViewInstant", "Deadline"}:
         return "Time"
     if isinstance(hint, type) and issubclass(hint, msgspec.Struct):
         record_import(used, hint)

@@ -268,7 +268,9 @@ def format_type(hint: Any) -> str:
     name = getattr(hint, "__name__", "...")
     if name in collect_classes():
         return f"[{name}](#{name.lower()})"
-    return {"NoneType": "None", "Instant": "Time", "LastInstant": "Time", "Deadline": "Time"}.get(name, name)
+    if name in {"Instant", "LastInstant", "ViewInstant", "Deadline"}:
+        return "Time"
+    return "None" if name == "NoneType" else name
 
 
 if __name__ == "__main__":

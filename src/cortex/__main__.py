@@ -34,6 +34,10 @@ def main() -> int:
             return 0
         if sys.argv[1:] in ([], ["--help"], ["-h"], ["help"]) and _print_generated_help():
             return 0
+        if sys.argv[1:2] != ["hook"] or not sys.argv[3:]:  # a client's hook is never an alias
+            from cortex.cli.command_aliases import expand_alias
+
+            sys.argv[1:] = expand_alias(sys.argv[1:])
         _try_resident(sys.argv[1:])
         if sys.argv[1:2] == ["hook"] and sys.argv[2:] and not {"-h", "--help"} & {*sys.argv}:
             _run_hook(sys.argv[2:])

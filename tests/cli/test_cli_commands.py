@@ -120,14 +120,7 @@ def test_mistyped_command_suggests_the_closest() -> None:
     ("words", "meant"),
     [
         ("delete x", "`cortex retract` or `cortex forget`"),
-        ("remember x", "`cortex store`"),
-        ("get x", "`cortex show`"),
-        ("update x", "`cortex revise`"),
-        ("verify", "`cortex ledger verify`"),
-        ("find x", "`cortex search`"),
-        ("ls", "`cortex list`"),
         ("key delete x", "`cortex key revoke`"),
-        ("agent create x", "`cortex agent add`"),
     ],
 )
 def test_command_synonym_suggests_the_command(words: str, meant: str) -> None:

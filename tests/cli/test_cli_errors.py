@@ -47,7 +47,7 @@ def test_error_subclass_inherits_the_exit_code() -> None:
         (["list", "--limit", "0"], 2, "invalid"),
         (["list", "--limit"], 2, "invalid"),
         (["nosuch"], 2, "invalid"),
-        (["project"], 2, "invalid"),
+        (["key"], 2, "invalid"),
         (["--nosuch"], 2, "invalid"),
         (["list", "--all-projects=x"], 2, "invalid"),
         (["list", "--db", ""], 2, "invalid"),
@@ -79,7 +79,7 @@ def test_a_refused_revision_is_a_conflict() -> None:
 
 
 def test_extra_argument_is_quoted_as_typed() -> None:
-    assert drive(["list", "-1"])[2].splitlines()[0] == b"error (invalid): got unexpected extra argument (-1)"
+    assert drive(["list", "-x"])[2].splitlines()[0] == b"error (invalid): got unexpected extra argument (-x)"
 
 
 def test_invalid_request_creates_no_database(home: Path) -> None:
@@ -251,7 +251,7 @@ def test_usage_error_points_to_the_commands_own_help() -> None:
         for line in found.cli:
             words = [word for word in line.usage.split() if word.islower()]
 
-            code, _, err = drive([*words, "--no-such-option-at-all"])
+            code, _, err = drive([*words, "x", "--no-such-option-at-all"])
 
             assert code == 2
             assert f"see `cortex {' '.join(words)} --help`".encode() in err

@@ -498,16 +498,13 @@ def test_completion_offers_stored_values(monkeypatch: pytest.MonkeyPatch) -> Non
 @pytest.mark.parametrize(
     ("guess", "advice"),
     [
-        ("undo", "cortex retract ID --undo"),
-        ("restore 7f3a9c2e", "cortex retract 7f3a9c2e --undo"),
-        ("move 7f3a9c2e other", "cortex revise ID --project NAME"),
-        ("tag 7f3a9c2e ci", "cortex revise ID --add-tag TAG"),
+        ("undo", "cortex undo ID"),
+        ("move 7f3a9c2e", "cortex revise ID --project NAME"),
+        ("tag 7f3a9c2e", "cortex revise ID --add-tag TAG"),
         ("forget Ana Ruiz", "cortex forget --containing 'Ana Ruiz'"),
-        ("search deploys -n 3", "--limit N"),
+        ("search deploys -x 3", "--limit N"),
         ("list billing", "--project NAME"),
         ("store x --pin", "cortex pin ID"),
-        ("config", "cortex config set"),
-        ("project list", "cortex projects"),
         ("revise 7f3a9c2e", 'cortex revise ID "New text"'),
     ],
 )

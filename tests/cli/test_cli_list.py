@@ -1,4 +1,4 @@
-"""`cortex list` wraps facts on a terminal, and keeps each on one line in a pipe."""
+"""`cortex list --full` wraps facts on a terminal, and keeps each on one line in a pipe."""
 
 import pytest
 from tests.cli.argv import drive
@@ -11,7 +11,7 @@ PROSE = "Invoices are sent on the third of each month,\nunless that is a \x1b[2J
 def list_lines(monkeypatch: pytest.MonkeyPatch, width: int) -> list[str]:
     monkeypatch.setattr(terminal, "is_terminal", lambda _: True)
     monkeypatch.setenv("COLUMNS", str(width))
-    return drive(["list"])[1].decode().splitlines()
+    return drive(["list", "--full"])[1].decode().splitlines()
 
 
 @pytest.mark.parametrize("width", [12, 41, 80])

@@ -10,7 +10,7 @@ from tests.cli import argv
 from tests.mcp import client as mcp
 
 from cortex.base import times
-from cortex.base.request_base import Deadline, Instant, LastInstant, decode_custom
+from cortex.base.request_base import Deadline, Instant, LastInstant, ViewInstant, decode_custom
 from cortex.code.versions.moments import parse_moment
 from cortex.dispatch.catalog import OPERATIONS
 from cortex.errors import Invalid
@@ -41,9 +41,14 @@ FORMS = {
     "+1d": ("2026-11-03T03:00",) * 3,
     "now": ("2026-11-02T03:00",) * 3,
 }
-KINDS = {"until": LastInstant, "valid_until": Deadline} | dict.fromkeys(
-    ("as_of", "known_at", "valid_from", "since"), Instant
-)
+KINDS = {
+    "until": LastInstant,
+    "valid_until": Deadline,
+    "as_of": ViewInstant,
+    "known_at": ViewInstant,
+    "valid_from": Instant,
+    "since": Instant,
+}
 DAYS = [f"2026-02-{day:02}" for day in range(1, 10)]
 
 
@@ -157,7 +162,7 @@ def test_rest_takes_dates_and_repeats_a_request_with_a_duration(memory):
     assert again.status_code == 201
     assert first.json() == again.json()
     assert len(web.ask("GET", f"/v1/facts?since={DAYS[7]}&until=2026-02").json()["facts"]) == 2
-    assert len(web.ask("POST", "/v1/search", json={"query": "note", "as_of": DAYS[1]}).json()["hits"]) == 1
+    assert len(web.ask("POST", "/v1/search", json={"query": "note", "as_of": DAYS[1]}).json()["hits"]) == 2
 
 
 def test_the_command_line_and_mcp_take_dates_and_name_the_period(tmp_path):

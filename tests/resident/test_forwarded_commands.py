@@ -212,11 +212,12 @@ def test_an_output_that_cannot_be_written_fails_the_same(resident_machine: Machi
             assert "cortex.app" not in forwarded.modules
 
 
-def test_the_thin_client_imports_five_of_our_modules_and_nothing_slow(resident_machine: Machine) -> None:
+def test_the_thin_client_imports_few_of_our_modules_and_nothing_slow(resident_machine: Machine) -> None:
     ours = {
         "cortex",
         "cortex.__main__",
         "cortex.cli",
+        "cortex.cli.command_aliases",
         "cortex.cli.thin_client",
         "cortex.base",
         "cortex.base.aliases",

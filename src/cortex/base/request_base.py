@@ -87,6 +87,17 @@ class LastInstant(Instant):
         return start if start == end else times.add_seconds(end, seconds=-1e-6)
 
 
+class ViewInstant(Instant):
+    """The time that a read looks at. A date means the end of that day, or now if the day is not over."""
+
+    __slots__ = ()
+
+    @staticmethod
+    def resolve(text: str, now: str) -> str:
+        start, end = times.read_span(text, now)
+        return now if start <= now < end else LastInstant.resolve(text, now)
+
+
 class Deadline(Instant):
     """The time at which something ends. A date includes that day, and a duration counts forward from now."""
 

@@ -2,6 +2,7 @@
 
 import re
 import time
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from functools import lru_cache
 
@@ -32,6 +33,16 @@ _DURATION = (
 _CALENDAR = r"(?a)(\d{4})-(\d\d)(?:-(\d\d)(?:[t ]((?!24)\d\d:\d\d(?::\d\d(?:\.\d{1,9})?)?(?:z|[+-]\d\d:\d\d)?))?)?"
 _UNIT_SECONDS = {"s": 1, "m": 60, "h": 3_600, "d": 86_400, "w": 7 * 86_400, "mo": 30 * 86_400, "y": 365 * 86_400}
 _NAMED_DAYS = {"yesterday": -1, "today": 0, "tomorrow": 1}
+_WEEKDAYS = ("monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday")
+_RESPELLINGS = (
+    (r"(?<=\d[t ])(\d:\d\d)", r"0\1"),  # 9:00
+    (r"(:\d\d(?:\.\d+)?) ?([+-]\d\d):?(\d\d)$", r"\1\2:\3"),  # 09:00 +0100
+    (r"(?<=\d) (utc|gmt)$", "z"),
+    (r"^(\d+)\.([a-z]+)(\.ago)?$", r"\1 \2 ago"),  # 2.weeks.ago
+    (r"^last (hour|week|month|year)$", r"1 \1 ago"),
+    (r"^an? ", "1 "),
+)
+_WORDED_FORMS = ("%a %b %d %H:%M:%S %Y %z", "%a %d %b %Y %H:%M:%S%z", "%d %B %Y", "%d %b %Y", "%B %d %Y", "%b %d %Y")
 
 
 def to_stored(value: str | datetime) -> str:
@@ -69,7 +80,7 @@ def read_span(text: str, now: str, *, ahead: bool = False) -> tuple[str, str]:
             f"ambiguous duration {text.strip()[:40]!r}: M may mean minutes or months", "use the unit min or mo"
         )
     try:
-        span = _read_moments(typed, parse(now), ahead=ahead)
+        span = _read_moments(_respell_time(typed, now, ahead=ahead), parse(now), ahead=ahead)
         if span is not None:
             return _render(span[0]), _render(span[1])
         fault = ""
@@ -78,6 +89,45 @@ def read_span(text: str, now: str, *, ahead: bool = False) -> tuple[str, str]:
     except ValueError as error:
         fault = f" ({error})"
     raise Invalid(f"invalid time {text.strip()[:40]!r}{fault}", f"use {ACCEPTED_FORMS}")
+
+
+def _respell_time(typed: str, now: str, *, ahead: bool) -> str:
+    """Convert git's forms of a time, and a few everyday ones, to the standard forms."""
+    if (weekday := typed.removeprefix("last ")) in _WEEKDAYS:
+        today = parse(now).astimezone().date()
+        days = (today.weekday() - _WEEKDAYS.index(weekday)) % 7
+        if days == 0 and weekday != typed:
+            days = 7
+        elif days and ahead and weekday == typed:
+            days -= 7
+        return str(today - timedelta(days=days))
+    for pattern, replacement in _RESPELLINGS:
+        typed = re.sub(pattern, replacement, typed)
+    if re.search(r"[a-z]{3}.* \d{4}\b", typed):
+        for form in _WORDED_FORMS:
+            with suppress(ValueError):
+                moment = datetime.strptime(typed.replace(",", ""), form)  # noqa: DTZ007  # local unless it has an offset
+                return str(moment if "%H" in form else moment.date())
+    return typed
+
+
+def format_local(stored: str, form: str = "%Y-%m-%d %H:%M:%S %z") -> str:
+    """Format a stored time in the local zone. A time that the zone cannot represent stays as it is."""
+    try:
+        return parse(stored).astimezone().strftime(form)
+    except (ValueError, OverflowError, OSError):
+        return stored
+
+
+def describe_in_words(stored: str, now: str) -> str:
+    """Return a text such as `Wednesday 04 March 2026, 09:00 CET (6 minutes ago)`."""
+    seconds = (parse(now) - parse(stored)).total_seconds()
+    unit = next((name for name in ("day", "hour", "minute") if abs(seconds) >= _UNIT_SECONDS[name[0]]), "second")
+    count = round(abs(seconds) / _UNIT_SECONDS[unit[0]])
+    if count != 1:
+        unit += "s"
+    direction = "ago" if seconds >= 0 else "from now"
+    return f"{format_local(stored, '%A %d %B %Y, %H:%M %Z')} ({count:,} {unit} {direction})"
 
 
 def _read_moments(typed: str, now: datetime, *, ahead: bool) -> tuple[datetime, datetime] | None:

@@ -1,6 +1,6 @@
 """Click classes that accept global options anywhere on the command line and split the help into sections."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Container, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -28,6 +28,9 @@ class Globals:
     flags: Mapping[str, str] = field(default_factory=dict)
     # Set by the commands that have --ids.
     ids_only: bool = False
+    # Set by `list`. They apply only at a terminal.
+    paged: bool = False
+    full: bool = False
 
 
 def read_globals(ctx: click.Context) -> Globals:
@@ -131,8 +134,25 @@ class CommandLine(click.Command):
         self._remote = remote
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        takes_value = {
+            name: not parameter.is_flag
+            for parameter in self.get_params(ctx)
+            if isinstance(parameter, click.Option)
+            for name in (*parameter.opts, *parameter.secondary_opts)
+        }
+        args = self._prepare_args(args, takes_value)
         warn_of_repeated_options(self, ctx, args)
         return super().parse_args(ctx, args)
+
+    def _prepare_args(self, args: list[str], takes_value: Mapping[str, bool]) -> list[str]:
+        return self._respell(args, takes_value, takes_value)
+
+    def _respell(self, args: list[str], takes_value: Mapping[str, bool], allowed: Container[str]) -> list[str]:
+        if all(word.partition("=")[0] in takes_value for word in args if word.startswith("-")):
+            return args
+        from cortex.cli.option_aliases import respell_options  # only an unknown option needs it
+
+        return respell_options(args, takes_value, allowed)
 
     def invoke(self, ctx: click.Context) -> Any:
         if "url" in read_globals(ctx).flags and not self._remote:

@@ -10,6 +10,7 @@ import click
 
 from cortex.base.version import describe_version
 from cortex.cli.click_classes import add_global_options, warn_of_repeated_options, write_options
+from cortex.cli.command_aliases import expand_alias
 from cortex.cli.command_table import OPERATION_COMMANDS
 from cortex.cli.extra_commands import EXTRAS, ExtraCommand
 from cortex.cli.usage import parse_usage
@@ -18,53 +19,55 @@ from cortex.errors import Invalid
 if TYPE_CHECKING:
     from cortex.ops.operation import Cli, Operation
 
-# The most common guesses simply work.
-ALIASES = {"add": "store", "edit": "revise"}
-# Maps other tools' command names to Cortex commands. One is suggested only if the current group has it.
+# Hidden aliases within a group. One runs if the group has exactly one of its commands.
+_GROUP_ALIASES = {
+    "add create new": ("add", "create"),
+    "cat describe get info inspect view": ("show", "read"),
+    "find grep lookup query": ("search",),
+    "all ls": ("list",),
+    "log versions": ("history",),
+    "refs usages": ("references",),
+    "deps": ("dependencies",),
+}
+# Words that are ambiguous or remove something, and so never run. A command is suggested if the current group has it.
 SYNONYMS = {
-    "add create insert memorize new note put record remember save write": ("store", "add", "create"),
-    "cat describe get inspect read view": ("show",),
-    "amend change correct fix modify supersede update": ("revise",),
-    "check verify": ("ledger verify",),
-    "del delete drop erase purge remove rm": ("retract", "forget", "revoke", "end", "delete"),
-    "ask find grep lookup query": ("search",),
-    "all ls memories recent": ("list",),
-    "archive hide": ("retract",),
-    "blame diff log revisions versions": ("history",),
-    "brief briefing context": ("recall",),
-    "browse dashboard gui open web": ("ui",),
-    "clean cleanup dedup dedupe prune tidy": ("review",),
-    "count info stats": ("status",),
-    "dump": ("export",),
-    "ingest load": ("import",),
-    "favorite star": ("pin",),
-    "connect": ("install",),
+    "create insert new note put record save write": ("store", "add", "create"),
+    "check": ("doctor", "ledger verify"),
+    "del delete drop erase purge remove rm": ("retract", "forget", "revoke", "end", "delete", "abandon"),
+    "archive deprecate hide invalidate": ("retract",),
+    "clean cleanup conflicts gc prune tidy": ("review",),
+    "disable disconnect mute off": ("pause", "uninstall"),
+    "kill quit restart shutdown": ("stop",),
 }
 # Guesses that an option or another group covers. For each group, this maps the right command line to the guesses.
 USAGES = {
     "": {
-        "retract ID --undo": "recover revert undelete undo unretract",
-        "review --undo": "undo",
+        "undo ID": "redo revert rollback undo",
         "revise ID --project NAME": "move mv",
         "revise ID --add-tag TAG": "label retag tag",
-        "revise ID --remove-tag TAG": "untag",
-        "list --tag TAG": "tags",
-        "list --pinned": "pinned pins",
-        "list --retracted": "deleted retracted trash",
-        "store TEXT --replaces ID": "replace",
+        "revise ID --remove-tag TAG": "retag tag untag",
+        "revise ID --valid-until TIME": "expire",
+        "store TEXT --replaces ID": "replace supersede",
+        "store TEXT --project NAME": "copy cp switch use",
         "project rename OLD NEW": "rename",
         "forget --all": "clear reset wipe",
-        "config show": "configure settings",
-        "config set NAME VALUE": "configure set settings",
-        "--version": "version",
+        "config show": "configure where whoami",
+        "config set NAME VALUE": "configure set",
+        "pause": "hooks",
+        "resume": "enable hooks on",
+        "install --hooks": "enable hooks",
+        "hub sync": "pull push",
+        "activity": "logs",
+        "vote ID +1": "confirm upvote vouch",
+        "vote ID -1 --reason TEXT": "dispute downvote",
     },
-    "config": {"config show": "list ls", "config set NAME VALUE": "edit", "config set NAME --unset": "reset unset"},
-    "project": {"projects": "list ls show", "store TEXT --project NAME": "add create new switch use"},
+    "config": {"config set NAME VALUE": "edit", "config set NAME --unset": "reset", "config show": "path"},
+    "project": {"store TEXT --project NAME": "add create new switch use"},
 }
 # The commands with steps that run on the user's machine, even if the operation runs on a server.
 _COMMAND_CLASSES = {
     "fact.store": "commands.facts:StoreCommand",
-    "fact.list": "commands.facts:FactsCommand",
+    "fact.list": "commands.facts:ListCommand",
     "fact.show": "commands.facts:ShowCommand",
     "fact.history": "commands.facts:ShowCommand",
     "memory.search": "commands.facts:SearchCommand",
@@ -127,8 +130,8 @@ def find(words: Iterable[str]) -> tuple[click.Context, click.Command]:
     """Return the command that `words` name, with its context. Raise Invalid if there is no such command."""
     command: click.Command = build_root()
     context = click.Context(command, info_name="cortex", **command.context_settings)
-    for word in words:
-        if not isinstance(command, Group):
+    for word in expand_alias([*words, "--help"]):
+        if not isinstance(command, Group) or word.startswith("--"):
             break
         command = command.find(context, word)
         context = click.Context(command, info_name=word, parent=context, **command.context_settings)
@@ -152,12 +155,11 @@ class Group(click.Group):
         return list(dict.fromkeys(spec.words[len(self._prefix)] for spec in list_visible_commands(self._prefix)))
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
-        if not self._prefix:
-            cmd_name = ALIASES.get(cmd_name, cmd_name)
         words = (*self._prefix, cmd_name)
         matches = _filter_by_prefix(words, self._specs)
         if not matches:
-            return None
+            meanings = self._find_synonyms(cmd_name, _GROUP_ALIASES)
+            return self.get_command(ctx, meanings[0]) if self._prefix and len(meanings) == 1 else None
         if matches[0].words == words:
             assert len(matches) == 1, f"{' '.join(words)!r} is both a command and a group"
             return add_global_options(matches[0].load())
@@ -171,7 +173,7 @@ class Group(click.Group):
 
             from cortex.cli import help_texts
 
-            suggestions = self._find_synonyms(word) or difflib.get_close_matches(
+            suggestions = self._find_synonyms(word, SYNONYMS) or difflib.get_close_matches(
                 word, self.list_commands(ctx), 1, _SIMILARITY_MIN
             )
             choices = " or ".join(f"`{ctx.command_path} {name}`" for name in suggestions)
@@ -182,12 +184,14 @@ class Group(click.Group):
                 hint = f"run `cortex help {word}` to list the commands of this area"
             if usages := _find_usages(self._prefix, word):
                 hint = f"did you mean {usages}?"
+            if word in USAGES[""]["undo ID"].split() and not self._prefix:
+                hint += " `cortex log` shows the ids of recent changes. `review` and `learn` have their own --undo"
             raise Invalid(f"no such command: {word[:60]!r}", hint)
         return command
 
-    def _find_synonyms(self, word: str) -> list[str]:
+    def _find_synonyms(self, word: str, table: dict[str, tuple[str, ...]]) -> list[str]:
         available = {" ".join(line.words[len(self._prefix) :]) for line in self._specs}
-        synonyms = [command for words, commands in SYNONYMS.items() if word in words.split() for command in commands]
+        synonyms = [command for words, commands in table.items() if word in words.split() for command in commands]
         return [command for command in synonyms if command in available]
 
     def resolve_command(

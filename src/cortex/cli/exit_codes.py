@@ -36,7 +36,20 @@ _USAGE_HINTS = {
     ("cortex list", "extra argument"): "use `cortex list --project NAME`, --type TYPE or --tag TAG",
     ("cortex store", "option: --pin"): "store the fact, then run `cortex pin ID`",
     ("cortex revise", "option: --pin"): "run `cortex pin ID`",
-    ("cortex config", "Missing command"): "run `cortex config show` or `cortex config set NAME VALUE`",
+    ("cortex store", "option: --global"): "pass --project user for a fact that holds in every project",
+    ("cortex list", "option: --from"): "use --source FILE, --agent NAME or --since TIME",
+    ("cortex list", "option: --grep"): "run `cortex search TEXT`",
+    ("cortex list", "option: --search"): "run `cortex search TEXT`",
+    ("cortex list", "option: --count"): "run `cortex count`, which takes the same filters",
+    ("cortex list", "option: --sort"): "the newest change comes first; for another order, sort the output of --json",
+    ("cortex list", "option: --format"): "use --json, or `cortex export --format FORMAT`",
+    ("cortex forget", "option: --force"): "pass --yes to skip the confirmation",
+    ("cortex retract", "option: --force"): "pass --yes to skip the confirmation",
+    ("cortex forget", "option: --dry-run"): "without --yes, a filter such as --tag shows a preview first",
+    ("cortex retract", "option: --dry-run"): "without --yes, a filter such as --tag shows a preview first",
+    ("cortex install", "extra argument"): "use `cortex install --client NAME`",
+    ("cortex uninstall", "extra argument"): "use `cortex uninstall --client NAME`",
+    ("cortex uninstall", "option: --purge"): "run `cortex uninstall`, which lists the data and how to remove it",
 }
 
 
@@ -60,13 +73,17 @@ def describe_usage_error(error: click.ClickException) -> ErrorText:
     context = error.ctx if isinstance(error, click.UsageError) else None
     hints: list[str] = []
     if isinstance(error, click.NoSuchOption):
-        import difflib  # only a mistyped option needs it
+        import difflib  # only a mistyped option needs these
+
+        from cortex.cli.option_aliases import find_option
 
         message = f"no such option: {error.option_name}"
         # Compare names without their leading dashes, which would make any two short options look similar.
         known = {name.lstrip("-"): name for name in _list_option_names(context)}
         near = difflib.get_close_matches(error.option_name.lstrip("-"), known, 1)
-        if near:
+        if meant := find_option(error.option_name, known.values()):
+            hints = [f"did you mean {meant}?"]
+        elif near:
             hints = [f"did you mean {known[near[0]]}?"]
         elif context is not None and any(isinstance(each, click.Argument) for each in context.command.params):
             hints = ["put -- before an argument that starts with two dashes"]

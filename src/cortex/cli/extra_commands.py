@@ -39,6 +39,7 @@ EXTRAS: tuple[ExtraCommand, ...] = (
     ExtraCommand("uninstall", "cortex.cli.commands.install:uninstall"),
     ExtraCommand("hook", "cortex.cli.commands.hook:hook"),
     ExtraCommand("merge-file", "cortex.cli.commands.merge_file:merge_files", error_code=255),
+    ExtraCommand("pause", "cortex.cli.commands.pause:pause"),
     ExtraCommand("stop", "cortex.cli.commands.stop:stop"),
     ExtraCommand("restore", "cortex.cli.commands.maintenance:restore"),
     ExtraCommand("migrate", "cortex.cli.commands.maintenance:migrate"),

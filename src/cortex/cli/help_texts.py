@@ -58,7 +58,7 @@ AREAS = {
     "setup": Area(
         "Configure, diagnose, back up, upgrade or uninstall Cortex",
         "quickstart install uninstall status doctor config init backup restore migrate model embed reindex stop hook"
-        " benchmark completion help",
+        " pause benchmark completion help",
     ),
 }
 
@@ -103,6 +103,8 @@ HIDDEN = {
 NOTES = {
     "store": "Without CONTENT, piped text is stored. A replacement, or a new value of a key, inherits the old fact's"
     " type and tags unless you pass them.",
+    "list": "At a terminal, up to 1,000 facts are shown, one per line, through $PAGER. `cortex tags` is short for"
+    " --count-by tag, and `cortex log` for --changes.",
     "revise": "With only an ID, the text opens in $VISUAL or $EDITOR. --tag replaces all tags.",
     "retract": "To retract several facts, pass several ids or a filter such as --tag."
     " For scripts, `cortex retract-many` also takes --if-digest, which fails if the selection changed after a preview.",
@@ -123,9 +125,9 @@ EXAMPLES = {
     ),
     "search": ("when do we deploy --limit 3", '"invoices" --all-projects --since 7d'),
     "recall": ('"fix the invoice export" --max-tokens 500',),
-    "list": ("--type decision --since 7d", "--all-projects --json"),
+    "list": ("--type decision --since 7d", "--source README.md --full", "--all-projects --json"),
     "show": ("7f3a9c2e",),
-    "revise": ('7f3a9c2e "We deploy on Thursdays"', "7f3a9c2e", "7f3a9c2e --project billing"),
+    "revise": ('7f3a9c2e "We deploy on Thursdays"', "7f3a9c2e", "7f3a9c2e --project billing", "7f3a9c2e --undo"),
     "history": ("7f3a9c2e",),
     "retract": ("7f3a9c2e", "--agent codex --since 1d", "7f3a9c2e --undo"),
     "forget": ("7f3a9c2e", "--tag scratch --yes", '--containing "Ana Ruiz" --all-projects'),

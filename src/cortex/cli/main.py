@@ -9,6 +9,7 @@ from click.shell_completion import CompletionItem, shell_complete
 
 from cortex.base.system.invocation import get_stream
 from cortex.cli import exit_codes, terminal
+from cortex.cli.command_aliases import expand_alias
 from cortex.cli.completion import VARIABLE
 from cortex.cli.extra_commands import match_extra_command
 from cortex.errors import CortexError
@@ -17,7 +18,7 @@ from cortex.errors import CortexError
 def main(argv: list[str]) -> int:
     """Run the command line `argv`, without the program's name, and return the exit code."""
     try:
-        return _run_and_report_errors(argv)
+        return _run_and_report_errors(expand_alias(argv))
     except BrokenPipeError:
         terminal.discard_stdout()
         return exit_codes.BROKEN_PIPE

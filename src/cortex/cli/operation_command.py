@@ -1,7 +1,8 @@
 """The click commands that are generated from the `Cli` entries of the operation catalog."""
 
-from collections.abc import Container
+from collections.abc import Container, Mapping
 from dataclasses import replace
+from itertools import pairwise
 from typing import Any
 
 import click
@@ -23,6 +24,8 @@ from cortex.ops.operation import Cli, Operation
 _VALUES = "positional_values"
 # The kinds of value that the shell completes from the memory, by request field.
 _COMPLETED_OPTIONS = {"type": "type", "types": "type", "tags": "tag", "replaces": "id"}
+# The arguments of these commands are code, in which a word such as `-p` is text.
+_LITERAL_GROUPS = ("command", "vfs")
 _PATH_FIELDS = {"file", "files", "output", "path", "paths"}
 _COMPLETED_ARGUMENTS = {
     "fact": {"id": "id", "ids": "id"},
@@ -68,14 +71,14 @@ class OperationCommand(CommandLine):
     def format_option(self, name: str) -> str:
         return "--" + self.line.rename.get(name, name).replace("_", "-")
 
-    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        takes_value = {
-            name: isinstance(parameter, click.Option) and not parameter.is_flag
-            for parameter in self.get_params(ctx)
-            for name in (*parameter.opts, *parameter.secondary_opts)
-            if name.startswith("-")
-        }
-        return super().parse_args(ctx, mark_dash_values(args, takes_value))
+    def _prepare_args(self, args: list[str], takes_value: Mapping[str, bool]) -> list[str]:
+        if self.operation.removes:  # nothing is removed on a guess, such as --until for --before
+            args = self._respell(args, takes_value, takes_value.keys() & {"--yes"})
+        elif self.usage.words[0] not in _LITERAL_GROUPS:
+            respelled = self._respell(args, takes_value, takes_value)
+            if not any(place.required for place in self.usage.positionals) or _has_argument(respelled, takes_value):
+                args = respelled  # otherwise the word is the argument, as in `cortex search -1`
+        return mark_dash_values(args, takes_value)
 
     def describe_arguments(self) -> list[tuple[str, str]]:
         return [(place.shown, self._describe_argument(place)) for place in self.usage.positionals]
@@ -199,6 +202,13 @@ class OperationCommand(CommandLine):
         if values.format_metavar(field).endswith("@FILE"):
             sources.append("`@FILE` reads a file.")
         return " ".join([field.about, *sources]).strip()
+
+
+def _has_argument(args: list[str], takes_value: Mapping[str, bool]) -> bool:
+    return any(
+        word.partition("=")[0] not in takes_value and not takes_value.get(previous)
+        for previous, word in pairwise(["", *args])
+    )
 
 
 def _resolve_fields(usage: Usage, fields: dict[str, values.Field], line: Cli) -> Usage:

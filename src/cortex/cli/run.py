@@ -30,10 +30,12 @@ from cortex.ops.node_state.code_files import has_only_code
 from cortex.ops.operation import FileUse, Operation, Request
 from cortex.settings import Settings, known_folders
 from cortex.settings.project_detection import USER
+from cortex.settings.settings import PAUSE_FILE
 from cortex.settings.value_types import Secret
 
 if TYPE_CHECKING:
     from cortex.ingest.imports.import_files import ImportFiles, ImportReport
+    from cortex.ops.facts.read import FactPage
     from cortex.ops.sync.hub import SetHub
 
 R = TypeVar("R", bound=Struct)
@@ -90,18 +92,31 @@ def run_operation(operation: Operation, data: dict[str, object], options: Global
         result = merge_after_warnings(send, request, as_json=options.json)
     else:
         result = _dispatch(settings, operation, request, stream)
-    code = _print_ids(result) if options.ids_only else print_result(result, as_json=options.json, to_stderr=stream.used)
+    code = _print_as_requested(result, options, to_stderr=stream.used)
     if not options.json:
         terminal.note(
             [
                 *_note_searched_project(settings, operation, request, result),
                 *_note_new_project(options, request, result),
                 *note_shared_user_fact(settings, result),
-                *(note_team_memory(settings) if operation.name == "node.status" else ()),
+                *(_note_status(settings) if operation.name == "node.status" else ()),
             ]
         )
     resident.start_if_wanted(settings)
     return code
+
+
+def _print_as_requested(result: Struct, options: Globals, *, to_stderr: bool) -> int:
+    if options.ids_only:
+        return _print_ids(result)
+    return print_result(result, as_json=options.json, to_stderr=to_stderr, paged=options.paged, full=options.full)
+
+
+def _note_status(settings: Settings) -> list[str]:
+    notes = note_team_memory(settings)
+    if (settings.home / PAUSE_FILE).exists():
+        notes.append("warning: the hooks are paused; run `cortex resume` to turn them on again")
+    return notes
 
 
 def _confirm_hub(settings: Settings, request: "SetHub") -> bool:
@@ -240,6 +255,8 @@ def _note_searched_project(
         projects = {hit.fact.project for hit in getattr(result, "hits", ())}
         if len(projects) == 1:  # the hits then leave it out
             return [f"all hits are in the project {terminal.one_line(projects.pop())}"]
+        if list_field == "facts" and len(projects := {fact.project for fact in cast("FactPage", result).facts}) == 1:
+            return [f"these facts are in the project {terminal.one_line(projects.pop())}"]
     is_empty = list_field is not None and not getattr(result, list_field)
     if not is_empty or getattr(request, "all_projects", True):
         return []
@@ -329,7 +346,9 @@ def _open_context(use: FileUse, settings: Settings) -> Iterator[Context]:
         app.close()  # completes a write in progress, even after Ctrl-C
 
 
-def print_result(result: Struct, *, as_json: bool, to_stderr: bool = False) -> int:
+def print_result(
+    result: Struct, *, as_json: bool, to_stderr: bool = False, paged: bool = False, full: bool = False
+) -> int:
     """Print a result and return its exit code. With `to_stderr`, leave standard output to streamed data."""
     screen = terminal.detect_screen()
     if (output := find_output(result)) is not None:
@@ -345,7 +364,7 @@ def print_result(result: Struct, *, as_json: bool, to_stderr: bool = False) -> i
     elif output and output.raw and screen.width is None:
         terminal.emit(output.raw(result))
     else:
-        terminal.say(render_result(result, screen))
+        terminal.say(render_result(result, replace(screen, full=full)), paged=paged)
     return exit_codes.get_exit_code(result)
 
 

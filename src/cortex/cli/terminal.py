@@ -31,6 +31,8 @@ class Screen:
     width: int | None
     color: bool
     now: datetime
+    # True if a list shows whole texts instead of one line for each fact.
+    full: bool = False
 
     def line(self, spans: Spans) -> str:
         fitting = spans if self.width is None else cut(spans, self.width)
@@ -174,8 +176,16 @@ def _take_prefix(text: str, width: int) -> str:
     return text
 
 
-def say(lines: Iterable[str]) -> None:
-    _write(get_stream("stdout"), "".join(f"{line}\n" for line in lines), "standard output")
+def say(lines: Iterable[str], *, paged: bool = False) -> None:
+    stream = get_stream("stdout")
+    text = "".join(f"{line}\n" for line in lines)
+    if paged and stream is not None and is_terminal(stream):
+        from cortex.cli.pager import run_pager  # a pipe does not need it
+
+        data = text.encode(stream.encoding or "utf-8", "backslashreplace")
+        if (invocation.CURRENT.get().send_paged or run_pager)(data):
+            return
+    _write(stream, text, "standard output")
 
 
 def note(lines: Iterable[str]) -> None:

@@ -245,6 +245,11 @@ def _exit_with(code: int, output: list[tuple[str, bytes]], *, is_hook: bool) -> 
         if name == "stderr":
             _write_notes(data)
             continue
+        if name == "pager":
+            from cortex.cli.pager import run_pager  # only a list at a terminal needs it
+
+            if run_pager(data):
+                continue
         try:
             sys.stdout.buffer.write(data)
             sys.stdout.buffer.flush()

@@ -308,6 +308,7 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
     since: str | None = None
     until: str | None = None
     agent: str | None = None
+    source: str | None = None
     stale: Staleness | None = None
     meta: "MetaFilter | None" = None
     viewpoint: rule_scopes.Viewpoint | None = None
@@ -362,6 +363,9 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
         if self.agent is not None:
             bindings["only_agent"] = self.agent
             yield _BY_AGENT
+        if self.source is not None:
+            bindings["only_source"] = self.source
+            yield "instr(lower(r.source), lower(:only_source))"
         if self.vouched:
             yield f"NOT {APART}"
         if self.hide_false:

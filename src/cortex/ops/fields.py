@@ -9,7 +9,7 @@ import msgspec
 from msgspec import Meta
 
 from cortex.base import limits
-from cortex.base.request_base import Deadline, Instant, LastInstant, R, Request
+from cortex.base.request_base import Deadline, Instant, LastInstant, R, Request, ViewInstant
 from cortex.base.system import files
 from cortex.base.user_projects import is_user_project
 from cortex.errors import Forbidden, Invalid, TooLarge
@@ -82,8 +82,10 @@ FactId = Annotated[
 IfRevision = Annotated[
     int, Meta(description="Fail unless the fact is still at this revision.", ge=1, le=limits.SEQ_MAX)
 ]
-AsOf = Annotated[Instant, Meta(description="Show facts true at this date, time or 7d (ago). Default: now.")]
-KnownAt = Annotated[Instant, Meta(description="Show facts as recorded at this date, time or 7d (ago). Default: now.")]
+AsOf = Annotated[ViewInstant, Meta(description="Show facts true at this date, time or 7d (ago). Default: now.")]
+KnownAt = Annotated[
+    ViewInstant, Meta(description="Show facts as recorded at this date, time or 7d (ago). Default: now.")
+]
 Types = Annotated[list[Type], Meta(description="Only these types.", max_length=limits.TAGS_MAX)]
 HasTags = Annotated[list[Tag], Meta(description="Only facts that have all of these tags.", max_length=limits.TAGS_MAX)]
 ByAgent = Annotated[
@@ -92,6 +94,14 @@ ByAgent = Annotated[
         description="Only facts by this agent. `codex` includes `codex@laptop`.",
         min_length=1,
         max_length=limits.AGENT_CHARS_MAX,
+    ),
+]
+FromSource = Annotated[
+    str,
+    Meta(
+        description="Only facts whose source contains this, such as a file name.",
+        min_length=1,
+        max_length=limits.SOURCE_CHARS_MAX,
     ),
 ]
 AllProjects = Annotated[bool, Meta(description="Include all projects.")]
@@ -189,6 +199,7 @@ class FilteredRequest(Request[R], frozen=True, kw_only=True):
     types: Types = []
     tags: HasTags = []
     meta: HasMeta | None = None
+    source: FromSource | None = None
 
     def __post_init__(self) -> None:
         # A request with a prefix is routed like one for all projects. The prefix then narrows it.
@@ -197,11 +208,13 @@ class FilteredRequest(Request[R], frozen=True, kw_only=True):
 
     def check(self) -> None:
         check_filters(self)
+        check_name("source", self.source)
 
     def build_filters(
         self, ctx: Context, projects: tuple[str, ...] | None, key: str | None = None, thread: str | None = None
     ) -> Filters:
-        return narrow_filters(filters(ctx, projects, self.types, self.tags, key, thread), self)
+        narrowed = narrow_filters(filters(ctx, projects, self.types, self.tags, key, thread), self)
+        return msgspec.structs.replace(narrowed, source=self.source and self.source.removeprefix("./"))
 
 
 def check_prefix(prefix: str | None, project: str | None = None) -> None:

@@ -23,6 +23,8 @@ REPOSITORY_SETTINGS_BYTES_MAX = 8 << 10
 
 ResolvedValues: TypeAlias = dict[str, tuple[Value, str]]  # each setting's value and origin, by name
 
+# While this file exists in the Cortex home, the hooks ignore all events.
+PAUSE_FILE = "hooks/paused"
 CONFIG_FILE = "config.toml"
 REPOSITORY_FILE = ".cortex.toml"
 

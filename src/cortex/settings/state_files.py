@@ -221,6 +221,7 @@ STATE_FILES: tuple[StateFile, ...] = (
         "Checksums of the facts and notices that the hooks have shown, and the hooks' errors.",
         "A fact or notice may be shown twice.",
     ),
+    StateFile("hook pause", ("<home>/hooks/paused",), "The marker of `cortex pause`.", "The hooks run again."),
     StateFile(
         "verified state",
         ("<home>/verified",),

@@ -32,6 +32,8 @@ class Invocation:
     is_retry = False
     # Shows progress on the client's terminal. None if this process shows it.
     send_progress: Progress | None = None
+    # Hands output to the client's pager, and returns True. None if this process runs the pager.
+    send_paged: Callable[[bytes], bool] | None = None
     # True once the client of a forwarded command has received its response or disconnected.
     is_over = False
 

@@ -32,6 +32,7 @@ from cortex.ops.operation import Cli, Operation
 from cortex.ops.private.enable import SHARED_FOUND, SHARED_HINT
 from cortex.ops.sync.repair_clock import RepairClock
 from cortex.settings import Settings, get_default_project, project_detection
+from cortex.settings.settings import PAUSE_FILE
 
 _CLIENT_CHECKS_HELP = (
     "If you ran `cortex install` on this machine, it also starts the MCP server and the hooks as your clients do, "
@@ -191,6 +192,9 @@ def _check_clients(settings: Settings) -> list[Check]:
         else find_installed.find_installed(settings.home, config_paths.read_machine_paths())
     )
     checks = asyncio.run(self_test.check(installed))
+    if (settings.home / PAUSE_FILE).exists():
+        hint = "run `cortex resume` to turn them on again"
+        checks.append(Check(name="pause", ok=True, found="the hooks are paused", hint=hint, warning=True))
     if errors := error_log.read_lines(settings.home):
         # The error may be old, so it does not fail the check. The self-test above finds current problems.
         message = f"last error: {errors[-1]}"

@@ -5,19 +5,24 @@ import shlex
 from collections.abc import Container
 from contextlib import suppress
 from dataclasses import replace
-from typing import Any
+from typing import TYPE_CHECKING, Any, cast
 
 import click
 
+from cortex.base import limits
 from cortex.base.ids import is_partial_short_id
 from cortex.base.system import invocation
 from cortex.cli import terminal, values
 from cortex.cli.click_classes import Globals, read_globals
 from cortex.cli.load_settings import load
 from cortex.cli.operation_command import OperationCommand
-from cortex.cli.run import call_operation, is_database_missing
+from cortex.cli.run import call_operation, follow_project, is_database_missing
+from cortex.dispatch.invoke import decode
 from cortex.errors import Invalid, NotFound
 from cortex.memory.model import KNOWN_TYPES
+
+if TYPE_CHECKING:
+    from cortex.ops.facts.read import ListFacts
 
 # A type that is at least this similar to a built-in one is probably a typo.
 _TYPO_SIMILARITY_MIN = 0.75
@@ -34,13 +39,56 @@ class FactsCommand(OperationCommand):
 
     def _run(self, **_options: object) -> int:
         ctx = click.get_current_context()
-        options = replace(read_globals(ctx), ids_only=ctx.params.pop("ids"))
+        return self._print_facts(ctx, read_globals(ctx))
+
+    def _print_facts(self, ctx: click.Context, options: Globals) -> int:
+        options = replace(options, ids_only=ctx.params.pop("ids"))
         if options.ids_only and options.json:
             raise Invalid("cannot combine --ids with --json", "pass only one of them")
         data = self.read(ctx)
         code = self.send(data, options)
         warn_of_labels(data, options)
         return code
+
+
+class ListCommand(FactsCommand):
+    """`cortex list`, which uses the pager and can summarize the facts."""
+
+    def _build_options(self) -> list[click.Parameter]:
+        labels = click.Choice(["tag", "type", "source", "project"])
+        return [
+            *super()._build_options(),
+            click.Option(["--full"], is_flag=True, help="At a terminal, show more than one line of each fact."),
+            click.Option(["--no-pager"], is_flag=True, help="Do not use the pager."),
+            click.Option(["--count-by"], type=labels, help="List these labels, each with its number of facts."),
+            click.Option(["--changes"], is_flag=True, help="Show each fact's last change, including retractions."),
+        ]
+
+    def _run(self, **_options: object) -> int:
+        ctx = click.get_current_context()
+        options = replace(read_globals(ctx), full=ctx.params.pop("full"), paged=not ctx.params.pop("no_pager"))
+        label = ctx.params.pop("count_by")
+        has_changes = ctx.params.pop("changes")
+        if not (label or has_changes):
+            return self._print_facts(ctx, options)
+        if ctx.params.pop("ids") or ctx.params["cursor"] or options.full or (label and has_changes):
+            raise Invalid("--changes and --count-by exclude each other, --ids, --full and --cursor", "omit one of them")
+        invocation.require_own_process()
+        from cortex.cli.commands import list_summaries  # an ordinary list does not need it
+
+        data = self.read(ctx)
+        request = cast("ListFacts", decode(self.operation, data))
+        request.check()
+        if request.project is None:
+            follow_project(load(options).settings)
+        if has_changes:
+            return list_summaries.print_changes(request, options)
+        return list_summaries.print_counts(request, label, request.limit if "limit" in data else None, options)
+
+    def send(self, data: dict[str, object], options: Globals) -> int:
+        if terminal.is_terminal(invocation.get_stream("stdout")) and not (options.json or options.ids_only):
+            data = {"limit": limits.PAGE_MAX, **data}
+        return super().send(data, options)
 
 
 class SearchCommand(FactsCommand):
@@ -60,6 +108,8 @@ class StoreCommand(FactsCommand):
     def _read_arguments(self, words: list[str], inputs: values.Inputs, options: Container[str]) -> dict[str, object]:
         if not words and is_input_piped() and (text := inputs.read_stdin()):
             return {"content": text}
+        if len(words) == 2 and words[0] == "-m":  # as in `git commit -m`
+            words = words[1:]
         if len(words) == 2:
             _refuse_text_as_project(*words)
         return super()._read_arguments(words, inputs, options)

@@ -3,11 +3,13 @@
 import re
 import shlex
 import sys
+from collections.abc import Iterator
 from typing import NamedTuple, cast
 
 import click
-from msgspec import structs
+from msgspec import Struct, structs
 
+from cortex.base import times
 from cortex.base.ids import shorten_id
 from cortex.base.plurals import format_count
 from cortex.cli import exit_codes, terminal
@@ -22,6 +24,7 @@ from cortex.errors import Invalid
 from cortex.ops.erasure.requests import ForgetFacts
 from cortex.ops.facts.read import ShowFact
 from cortex.ops.facts.retract_many import RetractFacts
+from cortex.ops.facts.selection import FactSelector
 from cortex.ops.operation import Operation
 
 SHOWN_TEXT_CHARS = 2_000
@@ -84,6 +87,8 @@ class RemoveCommand(OperationCommand):
         # Empty strings are passed on, so that `--agent "$UNSET"` is rejected instead of ignored.
         selector = {name: value for name in _SELECTORS if (value := ctx.params.pop(name)) not in (None, (), False)}
         ids = [unmark_dash_values(word) for word in ctx.params[str(self.params[0].name)]]
+        if "-f" in ids:
+            raise Invalid("no such option: -f", "pass --yes to skip the confirmation")
         if word := next(filter(_NOT_IN_IDS.search, ids), None):
             command = f"{ctx.command_path} --containing {shlex.quote(' '.join(ids))}"
             raise Invalid(f"{word[:60]!r} is not an id", f"pass an id from `cortex list`, or run `{command}`")
@@ -159,8 +164,12 @@ class RemoveManyCommand(OperationCommand):
 def _remove_many(operation: Operation, data: dict[str, object], options: Globals) -> int:
     request = cast("ForgetFacts", decode(operation, data))  # or any other request type with `yes` and `if_digest`
     settings = load(options).settings
+    if not options.json:
+        terminal.note(_describe_cutoffs(request))
     result = call_operation(settings, request)
     code = print_result(result, as_json=options.json)
+    if data.get("source") and not (result.facts or options.json):
+        terminal.note(["--source must match exactly; to end the facts of a file, run `cortex document end FILE`"])
     if request.yes or not result.facts:
         return code
     removal = _choose_removal(operation)
@@ -173,6 +182,14 @@ def _remove_many(operation: Operation, data: dict[str, object], options: Globals
         return exit_codes.REFUSED
     confirmed = structs.replace(request, yes=True, if_digest=result.digest)
     return print_result(call_operation(settings, confirmed), as_json=False)
+
+
+def _describe_cutoffs(request: Struct) -> Iterator[str]:
+    """Spell out the times of a selection, because `6m` is easily mistaken for six months."""
+    if isinstance(request, FactSelector):
+        for relation, time in (("from", request.since), ("up to", request.until)):
+            if time is not None:
+                yield f"selecting facts dated {relation} {times.describe_in_words(time, times.now())}"
 
 
 def _choose_removal(operation: Operation) -> _Removal:

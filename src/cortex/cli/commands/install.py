@@ -11,6 +11,7 @@ from msgspec import structs
 from cortex import settings
 from cortex.app import App, open_app
 from cortex.base.system.invocation import get_current_folder
+from cortex.base.version import DISTRIBUTION
 from cortex.cli import sandbox, terminal
 from cortex.cli.click_classes import CommandLine, read_globals
 from cortex.cli.commands.install_consent import ask_for_consent, confirm_clients
@@ -54,7 +55,7 @@ from cortex.ops.agents import persons
 from cortex.ops.agents.agents import AddAgent
 from cortex.ops.facts.projects import ListProjects
 from cortex.ops.votes import ballots, client_agents
-from cortex.settings import Loaded, Settings, project_detection
+from cortex.settings import Loaded, Settings, project_detection, state_files
 
 _CLIENTS = click.Choice(list(clients.BY_NAME))
 _SCOPES = click.Choice(["user", "project"])
@@ -311,7 +312,8 @@ def uninstall(
     """Remove Cortex from your AI tools.
 
     Restores each configuration file. If a file has changed since the install, only Cortex's entries are removed.
-    Cortex's background processes are stopped, daily learning ends, and your facts are not deleted.
+    Cortex's background processes are stopped, daily learning ends, and your facts are not deleted. Without options,
+    or with only --dry-run, it ends with a list of what stays and how to remove it.
     """
     options = read_globals(ctx)
     settings = load(options).settings
@@ -346,7 +348,30 @@ def uninstall(
     terminal.note(() if dry_run else stop_background(settings).describe())
     if damaged:
         raise damaged[0]
+    if not (client or scope or git_merge or options.json):
+        terminal.note(map(terminal.printable, _describe_remains(settings)))
     return 0
+
+
+def _describe_remains(current: Settings) -> list[str]:
+    """List what an uninstall leaves. The database's folder may hold the user's own files, so it is not named."""
+    paths = {
+        current.home: "facts, keys, settings, file versions and work sessions",
+        current.embedder_folder: "models",
+    }
+    for row in state_files.STATE_FILES:
+        for path in state_files.list_paths(current, row):
+            if not any(map(path.is_relative_to, paths)):
+                paths[path] = row.name
+    lines = [f"  {path}  ({contents})" for path, contents in paths.items() if path.exists()]
+    if lines:
+        lines.insert(0, "Your data stays. To remove it permanently, close your AI tools and delete:")
+    return [
+        *lines,
+        "Backups, exports, team files in repositories and facts on a server stay where they are.",
+        "If you used `--scope project` in other repositories, first run `cortex uninstall` in each.",
+        f"To remove the program, run `pip uninstall {DISTRIBUTION}`, or the same with `uv tool` or `pipx`.",
+    ]
 
 
 def _release_files(home: Path, staying: dict[Path, list[str]], *, dry_run: bool) -> None:

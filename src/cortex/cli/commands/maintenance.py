@@ -84,7 +84,12 @@ def restore(
 
     options = read_globals(ctx)
     if _FACT_ID.fullmatch(source) and stat_or_none(Path(source)) is None:
-        raise Invalid(f"no such backup: {source}", f"to bring back a fact, run `cortex retract {source} --undo`")
+        if only or workspace or restore_forgotten:
+            raise Invalid(f"no such backup: {source}", f"to bring back a fact, run `cortex retract {source} --undo`")
+        from cortex.cli.run import run_operation
+        from cortex.ops.facts.copying import unretract
+
+        return run_operation(unretract, {"id": source}, options)
     # A server's client can restore only its private facts, and only an existing backup can have those.
     may_be_private = only == "private" or (only is None and (is_url(source) or stat_or_none(Path(source)) is not None))
     settings = load(options, file=workspace is not None or not may_be_private).settings

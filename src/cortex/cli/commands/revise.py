@@ -1,5 +1,6 @@
 """`cortex revise`, which can also open an editor and move a fact to another project."""
 
+import shlex
 from typing import cast
 
 import click
@@ -11,11 +12,15 @@ from cortex.cli.click_classes import Globals, complete_as, read_globals
 from cortex.cli.commands.facts import warn_of_labels
 from cortex.cli.load_settings import load
 from cortex.cli.operation_command import OperationCommand
-from cortex.cli.run import call_operation, note_shared_user_fact, print_result
+from cortex.cli.run import call_operation, note_shared_user_fact, print_result, run_operation
 from cortex.dispatch.invoke import decode
-from cortex.errors import CortexError, Invalid
-from cortex.memory.model import Fact
-from cortex.ops.facts.read import ShowFact
+from cortex.errors import Conflict, CortexError, Invalid, NotFound
+from cortex.ledger.fact_fields import FACT_FIELDS
+from cortex.memory.anchors.stored import read_records, strip_records
+from cortex.memory.model import Fact, get_fact_fields
+from cortex.memory.replacements import strip_links
+from cortex.ops.facts.read import FactHistory, ReadHistory, ShowFact
+from cortex.ops.facts.replacing import describe_undo
 from cortex.ops.facts.write import ReviseFact
 from cortex.settings import Settings
 
@@ -37,7 +42,11 @@ class ReviseCommand(OperationCommand):
             click.Option([name], metavar="TAG", multiple=True, help=text, shell_complete=complete_as("tag"))
             for name, text in _TAG_OPTIONS.items()
         ]
-        return [*super()._build_options(), *tags, project]
+        undo = click.Option(
+            ["--undo"], is_flag=True, help="Undo the last edit or the retraction, as `cortex undo ID` does."
+        )
+        revision = click.Option(["--to-revision"], type=int, metavar="N", help="Go back to this revision.")
+        return [*super()._build_options(), *tags, project, undo, revision]
 
     def _run(self, **_options: object) -> int:
         ctx = click.get_current_context()
@@ -45,7 +54,16 @@ class ReviseCommand(OperationCommand):
         project = ctx.params.pop("project")
         added = ctx.params.pop("add_tag")
         removed = ctx.params.pop("remove_tag")
+        number = ctx.params.pop("to_revision")
+        is_undo = ctx.params.pop("undo") or number is not None
         data = self.read(ctx)
+        if is_undo:
+            if added or removed or project is not None or data.keys() - _CONDITIONS:
+                raise Invalid(
+                    "an undo cannot be combined with other changes",
+                    "run `cortex undo ID`, or `cortex revise ID --to-revision N`",
+                )
+            return self._undo(data, number, options)
         if added or removed:
             data = _change_tags(load(options).settings, data, added, removed)
         if project is not None:
@@ -55,6 +73,34 @@ class ReviseCommand(OperationCommand):
         else:
             code = self._edit(data, options)
         warn_of_labels(data, options)
+        return code
+
+    def _undo(self, data: dict[str, object], number: int | None, options: Globals) -> int:
+        """Store an earlier revision as the next one. A forgotten fact has no history, so it cannot come back."""
+        settings = load(options).settings
+        fact = _read_latest(settings, str(data["id"]))
+        request = {"if_revision": fact.revision, **data, "id": fact.id}
+        if fact.retired_at is not None and number is None:
+            from cortex.ops.facts.copying import unretract  # an ordinary revision does not need it
+
+            return run_operation(unretract, {"id": fact.id, "if_revision": request["if_revision"]}, options)
+        name = shorten_id(fact.id)
+        history = call_operation(settings, ReadHistory(id=fact.id))
+        if number is None and fact.revision == 1:
+            raise Conflict(f"nothing to undo: fact {name} has no earlier revision", _suggest_undo(fact, history))
+        if number is None:
+            number = fact.revision - 1
+        revisions = {revision.revision: revision for revision in history.revisions}
+        if number not in revisions:
+            raise NotFound(f"fact {name} has no revision {number}", f"`cortex history {name}` lists its revisions")
+        if not (changes := _list_differences(revisions[fact.revision], revisions[number])):
+            raise Conflict(
+                f"nothing to undo: fact {name} is the same as its revision {number}",
+                f"find another with `cortex history {name}`, then run `cortex revise {name} --to-revision N`",
+            )
+        code = self.send(request | changes, options)
+        if not options.json:
+            terminal.note([f"restored revision {number}; for another one: `cortex revise {name} --to-revision N`"])
         return code
 
     def _edit(self, data: dict[str, object], options: Globals) -> int:
@@ -104,6 +150,32 @@ class ReviseCommand(OperationCommand):
             exit_codes.print_error(exit_codes.describe_error(error), as_json=options.json)
             return exit_codes.REFUSED
         return print_result(structs.replace(revised, notes=[*moved.notes, *revised.notes]), as_json=options.json)
+
+
+def _suggest_undo(fact: Fact, history: FactHistory) -> str:
+    name = shorten_id(fact.id)
+    if history.versions and (project := history.versions[-1].project) != fact.project:
+        return f"to move it back, run `cortex revise {name} --project {shlex.quote(project)}`"
+    if history.versions:
+        return f'`cortex history {name}` lists its other versions; to use one, run `cortex revise {name} "TEXT"`'
+    steps = [f"`cortex retract {name}`", *(describe_undo(old.id) for old in history.replaced[:1])]
+    return f"to undo storing it, run {', then '.join(steps)}"
+
+
+def _list_differences(current: Fact, earlier: Fact) -> dict[str, object]:
+    """Return the fields of a request that turns one revision into another."""
+    before = _read_editable(current)
+    changes = {name: value for name, value in _read_editable(earlier).items() if value != before[name]}
+    if cleared := [name for name, value in changes.items() if value is None]:
+        changes["clear"] = cleared
+    return changes
+
+
+def _read_editable(fact: Fact) -> dict[str, object]:
+    values: dict[str, object] = dict(zip(FACT_FIELDS, get_fact_fields(fact), strict=True))
+    values["meta"] = strip_links(strip_records(fact.meta))
+    values["at"] = [record.address for record in read_records(fact.meta) if not record.inferred]
+    return values
 
 
 def _change_tags(

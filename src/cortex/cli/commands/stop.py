@@ -29,19 +29,25 @@ class StoppedProcesses(Struct, frozen=True, kw_only=True):
 
 
 @click.command(cls=CommandLine)
+@click.option("--list", "list_only", is_flag=True, help="Only list all your Cortex processes, as `cortex ps` does.")
 @click.pass_context
-def stop(ctx: click.Context) -> None:
+def stop(ctx: click.Context, *, list_only: bool) -> int:
     """Stop Cortex's background processes.
 
     These are the resident process and the code worker. No data is lost, and the next command or hook that needs one of
     them starts it again.
     """
     options = read_globals(ctx)
+    if list_only:
+        from cortex.cli.commands.processes import print_processes  # stopping does not need it
+
+        return print_processes(load(options).settings.home, as_json=options.json)
     stopped = stop_background(load(options).settings)
     if options.json:
         terminal.say_json(msgspec.json.encode(stopped).decode())
     else:
         terminal.say(stopped.describe() or ["no background process was running"])
+    return 0
 
 
 def stop_background(settings: Settings) -> StoppedProcesses:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from msgspec import structs
 
+from cortex.base import limits, times
 from cortex.base.ids import shorten_id
 from cortex.base.plurals import format_count
 from cortex.cli.output.later_facts import format_later_facts
@@ -16,6 +17,7 @@ from cortex.cli.terminal import (
     Screen,
     Spans,
     count_cells,
+    cut,
     format_block,
     join_lines,
     mark_breaks,
@@ -62,7 +64,8 @@ _QUOTED = "  | "
 _CHANGES_INDENT = " " * 6
 _CONTENT_CELLS_MIN = 20
 _BEGINNING_CHARS = 100
-# A list on a terminal shows this much of each fact.
+_SUMMARY_CHARS = 300
+# `list --full` on a terminal shows this much of each fact.
 LISTED_CHARS_MAX = 2_000
 # Wrapped lines are indented past the id column, except on terminals narrower than _NARROW_CELLS.
 _INDENT = " " * 10
@@ -81,6 +84,41 @@ def format_fact_line(fact: Fact, screen: Screen, prefix: str = "", content: Span
     return screen.line([(head, False), *spans, (tail, False)])
 
 
+def summarize_fact(fact: Fact, *, with_project: bool) -> tuple[str, str]:
+    """Return the labels and the start of a fact's text. A section keeps only its innermost heading."""
+    labels = [shorten_id(fact.id)]
+    if with_project:
+        labels.append(fact.project)
+    if fact.type != "knowledge":
+        labels.append(fact.type)
+    headings = _read_headings(fact)
+    text = headings.rpartition(" > ")[2] + fact.content[len(headings) :][:_SUMMARY_CHARS]
+    if len(fact.content) - len(headings) > _SUMMARY_CHARS:
+        text += "…"
+    return "".join(f"{one_line(label)}  " for label in labels), join_lines(text)
+
+
+def _format_compact_line(fact: Fact, screen: Screen, *, with_project: bool) -> str:
+    """Fit a fact on one line of a terminal, with its source, or its author if it has none."""
+    assert screen.width is not None
+    head, text = summarize_fact(fact, with_project=with_project)
+    source = _format_source(fact)
+    source_screen = replace(screen, width=screen.width // 4 + 1)
+    if count_cells(source) > screen.width // 4:
+        source = source_screen.line([(source.rstrip("/").rpartition("/")[2], False)])
+    tail = _format_tail(fact, screen, source)
+    if fact.objection is not None:
+        tail += "  objection"
+    room = max(_CONTENT_CELLS_MIN, screen.width - count_cells(head + tail))
+    return screen.line([(head, False), *cut([(text, False)], room), (tail, False)])
+
+
+def _format_source(fact: Fact) -> str:
+    """Return a fact's source, without the place in a file that follows its name."""
+    source = fact.source or ""
+    return one_line(source.partition("#")[0] if fact.meta else source)
+
+
 def wrap_fact(fact: Fact, screen: Screen, chars_max: int = LISTED_CHARS_MAX) -> Iterator[str]:
     """Yield a fact and any objection to it. Wrap on a terminal, but use a single line in a pipe, for grep."""
     if screen.width is None:
@@ -93,12 +131,13 @@ def wrap_fact(fact: Fact, screen: Screen, chars_max: int = LISTED_CHARS_MAX) -> 
 
 
 def _wrap_with_tail(spans: Spans, fact: Fact, screen: Screen) -> list[str]:
-    """Wrap a fact's text, and append its author, age and objection. Each starts a new line unless it fits."""
+    """Wrap a fact's text, and append its source, author, age and objection. Each starts a new line unless it fits."""
     assert screen.width is not None
     indent = _choose_indent(screen.width)
     lines = screen.wrap(spans, indent)
     used = count_cells(replace(screen, color=False).wrap(spans, indent)[-1])
-    for part in filter(None, (_format_tail(fact, screen), _format_objection(fact))):
+    source = _format_source(fact)
+    for part in filter(None, (source and f"  [{source}]", _format_tail(fact, screen), _format_objection(fact))):
         used += count_cells(part)
         if used <= screen.width:
             lines[-1] += part
@@ -117,7 +156,7 @@ def _format_head(fact: Fact, *, with_project: bool = True) -> str:
     return f"{shorten_id(fact.id)}  {project}{one_line(fact.type)}  "
 
 
-def _format_tail(fact: Fact, screen: Screen) -> str:
+def _format_tail(fact: Fact, screen: Screen, source: str = "") -> str:
     labels = ", retracted" if fact.retired_at is not None else ""
     if read_link(fact) is not None:
         labels += ", replaced"
@@ -136,7 +175,7 @@ def _format_tail(fact: Fact, screen: Screen) -> str:
     author = fact.actor
     if (committer := team.find_author(fact.content, fact.meta)) and not author.startswith(committer):
         author = f"{committer} as read by {author}"
-    return f"  ({one_line(author)}, {format_age(fact.valid_from, screen.now)}{labels})"
+    return f"  ({source or one_line(author)}, {format_age(fact.valid_from, screen.now)}{labels})"
 
 
 def _format_objection(fact: Fact) -> str:
@@ -189,7 +228,7 @@ def _format_replacement_chain(result: "FactView | FactHistory", fact: Fact, scre
     for heading, chain in chains.items():
         yield from [heading] if chain else []
         for linked in chain:
-            span = f"from {linked.valid_from[:10]}" + (f" to {linked.valid_until[:10]}" if linked.valid_until else "")
+            span = f"from {_format_period(linked.valid_from, linked.valid_until, screen, 10)}"
             head = f"  {shorten_id(linked.id)}  {span}{', retracted' if linked.retracted else ''}  "
             yield screen.line([(head + one_line(linked.content), False)])
 
@@ -243,7 +282,7 @@ def render_fact_details(fact: "FactView", screen: Screen) -> Iterator[str]:
     yield from format_evidence(fact.quote, fact.user_repeats)
     if fact.quote and is_candidate(fact) and fact.retired_at is None:
         yield one_line(f"Unsure: {fact.quote.doubt} Agents see it once you accept it in `cortex review`.")
-    yield from format_pairs(_list_details(fact))
+    yield from format_pairs(_list_details(fact, screen))
     yield from format_anchors(fact.anchors)
     yield from _format_replacement_chain(fact, fact, screen)
     yield from format_later_facts(fact.later, screen)
@@ -251,7 +290,7 @@ def render_fact_details(fact: "FactView", screen: Screen) -> Iterator[str]:
     if fact.revisions:
         yield "revisions:"
         yield from _format_revisions(fact.revisions, screen)
-    yield from _format_changes(fact.changes)
+    yield from _format_changes(fact.changes, screen)
     if fact.slot:
         yield f"values of {one_line(fact.key or '')}:"
         yield from _format_key_values(fact.slot, screen)
@@ -279,8 +318,12 @@ def _format_votes(fact: "FactView", screen: Screen) -> Iterator[str]:
 
 
 def render_page(result: "FactPage", screen: Screen) -> Iterator[str]:
+    with_project = len({fact.project for fact in result.facts}) > 1
     for fact in result.facts:
-        yield from wrap_fact(fact, screen)
+        if screen.width is None or screen.full:
+            yield from wrap_fact(fact, screen)
+        else:
+            yield _format_compact_line(fact, screen, with_project=with_project)
     if not result.facts:
         yield "no facts"
     if result.unchecked:
@@ -288,20 +331,22 @@ def render_page(result: "FactPage", screen: Screen) -> Iterator[str]:
             f"note: the code of {format_count(result.unchecked, 'fact')} could not be checked; `cortex list` marks them"
         )
     yield from (f"note: {one_line(note)}" for note in result.notes)
-    if result.next is not None:
+    if result.next is not None and screen.width is not None and len(result.facts) < limits.PAGE_DEFAULT:
+        yield "more: raise --limit"
+    elif result.next is not None:
         yield f"more: --cursor {result.next}"
 
 
 def render_history(result: "FactHistory", screen: Screen) -> Iterator[str]:
     yield from _format_revisions(result.revisions, screen)
-    yield from _format_changes(result.changes)
+    yield from _format_changes(result.changes, screen)
     yield from _format_replacement_chain(result, result.revisions[-1], screen)
     if result.slot:
         yield "values of the fact key:"
         yield from _format_key_values(result.slot, screen)
 
 
-def _format_changes(changes: "list[FactChange]") -> Iterator[str]:
+def _format_changes(changes: "list[FactChange]", screen: Screen) -> Iterator[str]:
     if any(change.api_key for change in changes):
         yield "changes:"
         for change in changes:
@@ -309,7 +354,8 @@ def _format_changes(changes: "list[FactChange]") -> Iterator[str]:
             api_key = (
                 "" if change.api_key is None else f", {change.api_key.describe()} ({shorten_id(change.api_key.id)})"
             )
-            yield f"  {label:<7}  {change.at[:19]}Z  {one_line(change.actor + api_key)}"
+            time = f"{change.at[:19]}Z" if screen.width is None else times.format_local(change.at)
+            yield f"  {label:<7}  {time}  {one_line(change.actor + api_key)}"
 
 
 def render_search_results(result: "SearchResult", screen: Screen) -> Iterator[str]:
@@ -377,11 +423,20 @@ def _format_project(summary: "ProjectSummary", screen: Screen) -> str:
     return f"{one_line(summary.name)}  facts: {count}{changed_at}"
 
 
-def _list_details(fact: "FactView") -> list[tuple[str, str]]:
+def _format_time(stored: str, screen: Screen) -> str:
+    """Return local time for a terminal, and the stored form for scripts."""
+    return stored if screen.width is None else times.format_local(stored)
+
+
+def _format_period(start: str, end: str | None, screen: Screen, chars: int | None = None) -> str:
+    return " to ".join(_format_time(time, screen)[:chars] for time in (start, end) if time)
+
+
+def _list_details(fact: "FactView", screen: Screen) -> list[tuple[str, str]]:
     meta = strip_links(strip_records(fact.meta))
     if meta and fact.quote:
         meta = {name: item for name, item in meta.items() if name != QUOTE_KEY} or None
-    validity = fact.valid_from + (f" to {fact.valid_until}" if fact.valid_until else "")
+    validity = _format_period(fact.valid_from, fact.valid_until, screen)
     return [
         ("id", fact.id),
         ("confidence", fact.confidence),
@@ -389,8 +444,8 @@ def _list_details(fact: "FactView") -> list[tuple[str, str]]:
         *((("tags", ", ".join(fact.tags)),) if fact.tags else ()),
         *((("meta", json.dumps(meta, ensure_ascii=False)),) if meta is not None else ()),
         ("valid from", validity),
-        ("recorded", f"{fact.recorded_at} by {fact.actor}"),
-        *((("retracted", fact.retired_at),) if fact.retired_at is not None else ()),
+        ("recorded", f"{_format_time(fact.recorded_at, screen)} by {fact.actor}"),
+        *((("retracted", _format_time(fact.retired_at, screen)),) if fact.retired_at is not None else ()),
         *(
             (("current value", f"{shorten_id(fact.slot_now)} (not this fact)"),)
             if fact.slot_now not in {None, fact.id}
@@ -442,8 +497,8 @@ def _format_field(value: object) -> str:
 
 def _format_key_values(slot: list[SlotValue], screen: Screen) -> Iterator[str]:
     for span in slot:
-        times = f"  from {span.since}{f' to {span.until}' if span.until else ''}  "
-        yield screen.line([(times, False), (one_line(span.content), False), (f"  ({shorten_id(span.id)})", False)])
+        period = f"  from {_format_period(span.since, span.until, screen)}  "
+        yield screen.line([(period, False), (one_line(span.content), False), (f"  ({shorten_id(span.id)})", False)])
 
 
 def _format_piped_hit(hit: "Hit", screen: Screen) -> Iterator[str]:

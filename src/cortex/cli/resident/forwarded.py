@@ -48,6 +48,7 @@ class ForwardedInvocation(Invocation):
         # How long the client waits for the end of its standard input; -1 for no limit.
         self.input_seconds = -1.0
         self.send_progress = self._send_progress
+        self.send_paged = self._send_paged
         self._connection = connection
         self._folder = Path(folder)
         self._environ = environ
@@ -150,6 +151,10 @@ class ForwardedInvocation(Invocation):
     def read_input(self, bytes_max: int) -> bytes:
         """Return the client's standard input. If it does not end within `input_seconds`, the client never replies."""
         return cast("bytes", self._ask_client("input", bytes_max, self.input_seconds))
+
+    def _send_paged(self, data: bytes) -> bool:
+        self.write("pager", data)
+        return True
 
     def _send_progress(self, done: int, total: int, label: str) -> None:
         # results come after all progress

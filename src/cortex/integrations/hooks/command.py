@@ -25,6 +25,7 @@ from cortex.integrations import clients
 from cortex.integrations.hooks import error_log, events, hub_sync, late_briefing, save_queue, sessions
 from cortex.integrations.hooks.events import Event, get_action
 from cortex.integrations.hooks.options import CODE, FOLLOW_MEMORY, NO_KEEP, PLUGIN, split_options
+from cortex.settings.settings import PAUSE_FILE
 
 # The maximum size of the input from the client.
 HOOK_EVENT_BYTES_MAX = 4 << 20
@@ -114,7 +115,8 @@ def answer_shell(words: list[str], read_input: Callable[[], bytes], seconds: flo
     def save_files() -> None:
         event = _read_event(arguments, read_input)
         hosts.append(event.host)
-        _keep_work(event, flags, deadline)
+        if not _is_paused():
+            _keep_work(event, flags, deadline)
         finished.set()
 
     _run_bounded(words, save_files, seconds)
@@ -189,6 +191,8 @@ def _handle_event(words: list[str]) -> list[str]:
     deadline = started + CODE_SECONDS
     arguments, flags = split_options(words)
     event = _read_event(arguments, _read_standard_input)._replace(keeps=NO_KEEP not in words)
+    if _is_paused():
+        return []
     if PLUGIN in words:
         from cortex.integrations import plugin  # other hooks do not read the client's configuration
 
@@ -216,6 +220,10 @@ def _handle_event(words: list[str]) -> list[str]:
         words, lambda: hub_sync.start_for_event(flags, event.folder, always=action in {"recall", "save", "compact"})
     )
     return [format_reply(event, "\n\n".join(texts), " ".join(notices))] if texts or notices else []
+
+
+def _is_paused() -> bool:
+    return os.access(settings.home() / PAUSE_FILE, os.F_OK)
 
 
 def _read_event(arguments: list[str], read_input: Callable[[], bytes]) -> events.Event:

@@ -151,7 +151,8 @@ class RecordReader:
         filters = self._sources[-1].filters
         for fact in self.current.load(self._named.keys() & fact_ids):
             has_type = not filters.types or fact.type in filters.types
-            if has_type and set(filters.tags).issubset(fact.tags):
+            has_source = (filters.source or "").lower() in (fact.source or "").lower()
+            if has_type and has_source and set(filters.tags).issubset(fact.tags):
                 facts.append(fact)
         places = {fact_id: place for place, fact_id in enumerate(dict.fromkeys(self.repeated_ids))}
         facts.sort(key=lambda fact: (fact.valid_from, fact.id), reverse=True)

@@ -82,9 +82,15 @@ class Wordings(NamedTuple):
 
 
 def widen_filters(source: Source) -> Source:
-    """Drop the type, tag and date filters, which do not apply to later facts. Keep access, trust and verdicts."""
+    """Drop the type, tag, source and date filters, which do not apply to later facts. Keep all others."""
     filters = structs.replace(
-        source.filters.with_dates(None, None), types=(), tags=(), sessions="with", without_documents=(), vouched=True
+        source.filters.with_dates(None, None),
+        types=(),
+        tags=(),
+        source=None,
+        sessions="with",
+        without_documents=(),
+        vouched=True,
     )
     return Source(source.tx, filters)
 

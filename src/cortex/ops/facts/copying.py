@@ -105,8 +105,8 @@ def _check_restorable(tx: Tx, fact: Fact, now: str) -> None:
     if fact.retired_at is None or versions.find_latest(tx, fact.id, now) != fact.id:
         raise Conflict(
             f"nothing to undo: fact {shorten_id(fact.id)} is not retracted",
-            "`cortex list --retracted` lists those that are; to undo a replacement, run "
-            "`cortex revise ID --clear valid_until`",
+            "`cortex list --retracted` lists those that are; to undo an edit or a replacement, run "
+            f"`cortex revise {shorten_id(fact.id)} --undo`",
         )
 
 

@@ -405,7 +405,7 @@ def _hash_request(request: ListFacts, names: tuple[str, ...] | None) -> str:
     del plain["since"], plain["until"]
     if request.agent is None and not request.stale:  # keeps cursors compatible with older servers
         del plain["agent"], plain["stale"]
-    for name in ("retracted", "meta", "project_prefix"):
+    for name in ("retracted", "meta", "project_prefix", "source"):
         if not plain[name]:
             del plain[name]
     plain["projects"] = names

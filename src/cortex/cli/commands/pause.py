@@ -1,0 +1,39 @@
+"""The `cortex pause` command, which turns the hooks off without changing a client's configuration."""
+
+import click
+
+from cortex import settings
+from cortex.base.system import private_files
+from cortex.cli import terminal
+from cortex.cli.click_classes import CommandLine, read_globals
+from cortex.errors import Invalid, Unavailable
+from cortex.settings.settings import PAUSE_FILE
+
+
+@click.command(cls=CommandLine)
+@click.option("--undo", is_flag=True, help="Turn the hooks on again. `cortex resume` does the same.")
+@click.pass_context
+def pause(ctx: click.Context, *, undo: bool) -> None:
+    """Pause the hooks until you run `cortex resume`.
+
+    Paused hooks add nothing to prompts, and save no rules, agent sessions or files. Agents can still call Cortex's
+    tools. A pause hides nothing in a transcript from `cortex learn`, or from the hooks once they resume.
+    """
+    options = read_globals(ctx)
+    if options.flags:
+        raise Invalid("a pause applies to all projects and databases", "omit --project and --db")
+    marker = settings.home() / PAUSE_FILE
+    try:
+        if undo:
+            marker.unlink(missing_ok=True)
+        else:
+            private_files.make_folder(marker.parent)
+            marker.touch(mode=0o600)
+    except OSError as error:
+        raise Unavailable(f"cannot change {marker}: {error.strerror}", "check its folder's permissions") from None
+    if options.json:
+        terminal.say_json('{"paused":false}' if undo else '{"paused":true}')
+    elif undo:
+        terminal.say(["the hooks are not paused any more"])
+    else:
+        terminal.say(["the hooks are paused until you run `cortex resume`; agents can still call Cortex's tools"])
