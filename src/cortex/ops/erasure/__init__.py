@@ -1,1 +1,1 @@
-"""Permanent erasure: plan over the stores, apply to the places that hold text, scrub, report. See DESIGN.md."""
+"""Permanent erasure: plan over the stores, apply to the places that hold text, scrub, report."""

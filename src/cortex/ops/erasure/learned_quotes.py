@@ -27,7 +27,7 @@ from cortex.memory.state_records import ASSESSMENTS
 from cortex.ops.context import Context
 from cortex.ops.erasure import lesson_quotes
 from cortex.ops.erasure.plan import Erasure
-from cortex.ops.erasure.report import Outcome, RemovedQuote
+from cortex.ops.erasure.report import ErasureOutcome, RemovedQuote
 from cortex.ops.erasure.stores import LocalStore, Store
 from cortex.ops.facts import authors
 from cortex.ops.facts.read import ListFacts
@@ -127,7 +127,7 @@ async def _clean_database(erasure: Erasure, store: LocalStore, project: str, quo
             outcome.copies.append(fact.id)
 
 
-def _report_remains(tx: Tx, quotes: ForgottenQuotes, texts: list[str | None], outcome: Outcome) -> None:
+def _report_remains(tx: Tx, quotes: ForgottenQuotes, texts: list[str | None], outcome: ErasureOutcome) -> None:
     """Name the facts with a short quote, or with a prompt that was cut early in a quote. An erased text is None."""
     has_short_quote = cache(quotes.has_short_quote)  # revisions repeat most of their lines
     for _, *row in tx.execute(_CAPTURED):

@@ -23,7 +23,7 @@ from cortex.ops.consistency import suspend_following
 from cortex.ops.context import Context
 from cortex.ops.erasure import commands, plan, save_queue, scrub
 from cortex.ops.erasure.plan import Erasure
-from cortex.ops.erasure.report import Outcome
+from cortex.ops.erasure.report import ErasureOutcome
 from cortex.ops.erasure.stores import LocalStore, ServerPart, Stores
 from cortex.ops.node_state import devices, hub_state
 from cortex.settings import kept_copies
@@ -248,7 +248,7 @@ def _list_changed(erasure: Erasure) -> list[LocalStore]:
     return [store for store in erasure.stores.local if store.is_changed]
 
 
-async def _find_backups(stores: Stores, outcome: Outcome, since: str, until: str | None = None) -> None:
+async def _find_backups(stores: Stores, outcome: ErasureOutcome, since: str, until: str | None = None) -> None:
     for copy in await asyncio.to_thread(kept_copies.list_kept_copies, stores.settings):
         if copy.made_at is not None and not since <= copy.made_at <= (until or copy.made_at):
             continue
@@ -258,7 +258,7 @@ async def _find_backups(stores: Stores, outcome: Outcome, since: str, until: str
             outcome.gaps.add("server backups")
 
 
-async def _tell_peers(ctx: Context, outcome: Outcome) -> None:
+async def _tell_peers(ctx: Context, outcome: ErasureOutcome) -> None:
     """Send the erasures to the other nodes now, and record which of them confirmed. A hub cannot call its devices."""
     peers = await ctx.sync.confirm_changes()
     outcome.confirmed += peers.confirmed

@@ -36,7 +36,7 @@ class Erasure(Struct):
     forgotten_lessons: list[SharedLesson] = []
     # The parts that are erased, including those that a place added.
     done: list[Part] = []
-    outcome: report.Outcome = field(default_factory=report.Outcome)
+    outcome: report.ErasureOutcome = field(default_factory=report.ErasureOutcome)
 
     async def erase_part(self, part: Part) -> None:
         await part.erase(self.outcome)

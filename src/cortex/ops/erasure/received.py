@@ -13,12 +13,12 @@ from cortex.memory.erasure import is_forgotten
 from cortex.ops.context import Context
 from cortex.ops.erasure import commands, places
 from cortex.ops.erasure.plan import Erasure
-from cortex.ops.erasure.report import Outcome
+from cortex.ops.erasure.report import ErasureOutcome
 from cortex.ops.erasure.stores import LocalStore, ServerStore, Stores
 from cortex.ops.facts.read import ReadHistory
 
 
-async def scrub_erased(ctx: Context, samples: Sequence[erasure.Sample] = ()) -> Outcome:
+async def scrub_erased(ctx: Context, samples: Sequence[erasure.Sample] = ()) -> ErasureOutcome:
     """Clean the places that need only ids, then scrub all facts of a database that await it."""
     waiting = await ctx.database.read(erasure.list_unscrubbed)
     pending = Erasure(Stores(ctx.settings, LocalStore(ctx, waiting, list(samples), is_changed=True)))

@@ -56,7 +56,7 @@ class RemovedQuote(NamedTuple):
     replacement: str | None = None
 
 
-class Outcome(Struct):
+class ErasureOutcome(Struct):
     """What an erasure did, or would do, in all stores and places."""
 
     # The fact that `forget` named, or each store's share of a bulk selection.
@@ -112,7 +112,7 @@ class Outcome(Struct):
         return "erased" if may_remain else "scrubbed"
 
 
-def build_receipt(outcome: Outcome) -> ForgetReceipt:
+def build_receipt(outcome: ErasureOutcome) -> ForgetReceipt:
     assert outcome.named is not None, "`forget` erases the named fact or raises"
     fact_id, named = outcome.named
     receipt = ForgetReceipt(
@@ -127,7 +127,7 @@ def build_receipt(outcome: Outcome) -> ForgetReceipt:
     return _fill(receipt, outcome, _describe_erasure(outcome))
 
 
-def build_bulk_receipt(outcome: Outcome, selector: FactSelector) -> ForgottenFacts:
+def build_bulk_receipt(outcome: ErasureOutcome, selector: FactSelector) -> ForgottenFacts:
     total = combine_previews(outcome.selections)
     if selector.yes:
         receipt = ForgottenFacts(state=outcome.state, facts=total.facts, digest=total.digest)
@@ -136,11 +136,11 @@ def build_bulk_receipt(outcome: Outcome, selector: FactSelector) -> ForgottenFac
     return _fill(preview, outcome, _describe_preview(outcome, selector))
 
 
-def advise_on_empty_project(outcome: Outcome) -> str:
+def advise_on_empty_project(outcome: ErasureOutcome) -> str:
     return " ".join(_describe_workspaces(outcome)) or "`cortex projects` lists them"
 
 
-def _fill(result: R, outcome: Outcome, sentences: Iterable[str]) -> R:
+def _fill(result: R, outcome: ErasureOutcome, sentences: Iterable[str]) -> R:
     servers: list[ForgetReceipt | ForgottenFacts] = outcome.server_receipts
     sources: list[ErasurePlan | ForgetReceipt | ForgottenFacts] = [*servers, *outcome.plans]
     return structs.replace(
@@ -156,7 +156,7 @@ def _fill(result: R, outcome: Outcome, sentences: Iterable[str]) -> R:
     )
 
 
-def _describe_preview(outcome: Outcome, selector: FactSelector) -> Iterator[str]:
+def _describe_preview(outcome: ErasureOutcome, selector: FactSelector) -> Iterator[str]:
     if selector.containing and outcome.plans and not outcome.server_receipts:
         yield "Earlier revisions, tags, fact keys, sources, metadata and reasons of votes were searched too."
         yield "A fact is erased completely if any of them matches."
@@ -164,7 +164,7 @@ def _describe_preview(outcome: Outcome, selector: FactSelector) -> Iterator[str]
     yield from (selected.note for selected in outcome.selections)
 
 
-def _describe_erasure(outcome: Outcome) -> Iterator[str]:
+def _describe_erasure(outcome: ErasureOutcome) -> Iterator[str]:
     yield from map(_describe_quote, outcome.removed_quotes)
     yield from _describe_peers(outcome)
     if outcome.patterns:
@@ -181,7 +181,7 @@ def _describe_erasure(outcome: Outcome) -> Iterator[str]:
         yield "Earlier backups, exports and copies still contain the text."
 
 
-def _describe_plans(outcome: Outcome, verb: str) -> Iterator[str]:
+def _describe_plans(outcome: ErasureOutcome, verb: str) -> Iterator[str]:
     plans = outcome.plans
     if outcome.linked:
         yield f"This includes its shared or private versions ({_format_ids(outcome.linked)})."
@@ -207,7 +207,7 @@ def _describe_plans(outcome: Outcome, verb: str) -> Iterator[str]:
         yield f"Other facts still contain some of the text, and are not erased: {_format_ids(copies)}."
 
 
-def _describe_traces(outcome: Outcome) -> Iterator[str]:
+def _describe_traces(outcome: ErasureOutcome) -> Iterator[str]:
     yield from (_ERRORS[step].format(error.message) for step, error in outcome.errors.items())
     if former := _merge(*(plan.former_places for plan in outcome.plans)):
         yield (
@@ -222,7 +222,7 @@ def _describe_traces(outcome: Outcome) -> Iterator[str]:
     yield from (sentence for gap, sentence in _GAPS.items() if gap in outcome.gaps)
 
 
-def _describe_server(outcome: Outcome) -> Iterator[str]:
+def _describe_server(outcome: ErasureOutcome) -> Iterator[str]:
     if outcome.has_older_server:
         yield (
             "The server runs an older Cortex, so earlier versions of the text may remain there, and may be current "
@@ -245,7 +245,7 @@ def _describe_quote(quote: RemovedQuote) -> str:
     return f"The episode {reason}, so it was replaced by {shorten_id(quote.replacement)}, which does not."
 
 
-def _describe_peers(outcome: Outcome) -> Iterator[str]:
+def _describe_peers(outcome: ErasureOutcome) -> Iterator[str]:
     """Say when, if ever, the other nodes and this hub's devices erase the text."""
     if outcome.confirmed:
         yield f"Confirmed by {', '.join(outcome.confirmed)}."
@@ -263,12 +263,12 @@ def _describe_peers(outcome: Outcome) -> Iterator[str]:
         yield f"Not erased on {', '.join(names)}: its API key is revoked or has expired, so it keeps its copy."
 
 
-def _describe_workspaces(outcome: Outcome) -> Iterator[str]:
+def _describe_workspaces(outcome: ErasureOutcome) -> Iterator[str]:
     for name in outcome.workspaces:
         yield f"Stored file versions remain until you run `cortex workspace delete {shlex.quote(name)} --force`."
 
 
-def _drop_erased(outcome: Outcome, fact_ids: list[str]) -> list[str]:
+def _drop_erased(outcome: ErasureOutcome, fact_ids: list[str]) -> list[str]:
     erased = {*outcome.erased, *outcome.patterns, *outcome.quoting}
     return [fact_id for fact_id in fact_ids if fact_id not in erased]
 

@@ -15,7 +15,7 @@ from cortex.memory import erasure
 from cortex.memory.activity.record import list_records
 from cortex.memory.erasure import Sample
 from cortex.ops.context import Context
-from cortex.ops.erasure.report import Outcome
+from cortex.ops.erasure.report import ErasureOutcome
 from cortex.ops.node_state import hub_state
 from cortex.retrieval.index import full_text
 from cortex.settings import Settings
@@ -45,7 +45,7 @@ async def take_samples(ctx: Context, fact_ids: Sequence[str]) -> set[Sample]:
     return await ctx.database.read(read)
 
 
-async def scrub(ctx: Context, fact_ids: Sequence[str], samples: Sequence[Sample], outcome: Outcome) -> None:
+async def scrub(ctx: Context, fact_ids: Sequence[str], samples: Sequence[Sample], outcome: ErasureOutcome) -> None:
     """Purge the raw files and search them for the samples. If nothing is left, record the facts as scrubbed."""
     is_purged = await purge_files(ctx)
     residue = await _count_residue(ctx, samples) if is_purged else 0

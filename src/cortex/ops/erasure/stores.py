@@ -20,7 +20,7 @@ from cortex.ops import fields, journal, spelling
 from cortex.ops.calls import Backend
 from cortex.ops.context import Context
 from cortex.ops.erasure import commands, save_queue, scrub
-from cortex.ops.erasure.report import Outcome
+from cortex.ops.erasure.report import ErasureOutcome
 from cortex.ops.erasure.requests import BulkErasure, ErasureRequest, ForgottenFacts
 from cortex.ops.facts import read, selection, write
 from cortex.ops.facts.commands import Erased
@@ -113,7 +113,7 @@ class LocalPart(Struct):
     patterns: list[str]
     preview: selection.SelectedFacts | None = None
 
-    async def erase(self, outcome: Outcome) -> None:
+    async def erase(self, outcome: ErasureOutcome) -> None:
         """Erase the rows. The order ensures that a crash revives no text, and that repeating the request finishes."""
         ctx = self.store.ctx
         plan = self.plan
@@ -151,7 +151,7 @@ class LocalPart(Struct):
             revisions = sum(result.revisions for result in results.values())
             outcome.named = (self.selected[0], structs.replace(named, revisions=revisions))
 
-    def record(self, outcome: Outcome) -> None:
+    def record(self, outcome: ErasureOutcome) -> None:
         outcome.patterns += self.patterns
         if self.role == "quote":
             outcome.quoting += self.ids
@@ -228,7 +228,7 @@ class ServerPart(Struct):
             return None
         return selection.SelectedFacts(self.result.facts, self.result.digest, self.result.newest, self.result.note)
 
-    async def erase(self, outcome: Outcome) -> None:
+    async def erase(self, outcome: ErasureOutcome) -> None:
         result = await self.store.run(cast("Request[ForgetReceipt | ForgottenFacts]", self.request))
         if isinstance(result, ForgottenFacts):
             outcome.has_older_server |= bool(result.facts and not result.erased)
@@ -248,13 +248,13 @@ class ServerPart(Struct):
         outcome.residue += result.residue
         outcome.server_receipts.append(result)
 
-    def record(self, outcome: Outcome) -> None:
+    def record(self, outcome: ErasureOutcome) -> None:
         if self.result is not None and self.preview is not None:
             outcome.erased += self.result.erased
             outcome.selections.append(self.preview)
             outcome.server_receipts.append(self.result)
 
-    async def _erase_versions(self, erased_id: str, outcome: Outcome) -> None:
+    async def _erase_versions(self, erased_id: str, outcome: ErasureOutcome) -> None:
         """Erase the key's other values from the same file, because an older server erases only the named version."""
         if self.history is None:
             return
