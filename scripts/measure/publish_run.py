@@ -50,8 +50,12 @@ SERVICE_TARGETS: dict[str, tuple[str, Target]] = {
     "p99 under 20 ms at 1,000 requests/s, full-text": ("steady full-text load, 1,000 requests/s: p99", below(20)),
     "p99 under 20 ms at 1,000 requests/s, hybrid": ("steady hybrid load, 1,000 requests/s: p99", below(20)),
     "A million symbols indexed within 110 MB": ("65,000 files, worker's peak memory: after indexing", at_most(110)),
-    "Warm `callers` at most twice as slow with a million symbols": (
+    "Warm `callers` at most twice as slow with a million symbols: p50": (
         "65,000 against 15,000 files, callers, warm: p50",
+        at_most(2),
+    ),
+    "Warm `callers` at most twice as slow with a million symbols: p95": (
+        "65,000 against 15,000 files, callers, warm: p95",
         at_most(2),
     ),
     "Verify 10,000 votes in 100 ms: the hash pass": ("integrity of 10,000 votes: CPU", below(100)),
@@ -83,7 +87,8 @@ PAGE_HEADER = """\
 # Benchmark results
 
 [Benchmarks](benchmarks.md) explains how these figures were measured and how to read them.
-**A bold figure misses its target.**
+**A bold figure misses its target.** These targets are the suites' own budgets, and some are stricter than the
+[service targets](benchmarks.md#service-targets).
 """
 
 

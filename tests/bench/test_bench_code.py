@@ -87,7 +87,7 @@ def test_three_generated_sizes_give_every_published_row() -> None:
     names = run_quickly(files=(6, 60, 90))
 
     rows = {row.replace("65,000", "90").replace("15,000", "60").replace("1,500", "6") for row in list_published_rows()}
-    assert set() == {row for row in rows - names if not row.startswith("calls in")}
+    assert rows - names == set()
 
 
 @pytest.mark.parametrize(
