@@ -3,7 +3,7 @@
 import os
 import re
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any
@@ -33,13 +33,16 @@ def identify_fact(fact: Fact) -> Markers:
     return markers[:1] if fact.type == "episode" else markers  # an episode may go on to quote a lesson
 
 
-def list_facts(memory: Any, *, may_overlap: bool = False) -> dict[Markers, Fact]:
+def list_facts(memory: Any, *, may_overlap: bool = False, may_repeat: Container[str] = ()) -> dict[Markers, Fact]:
     """Return the current facts, except patterns, which only quote episodes."""
     facts = [fact for fact in memory.list_facts(all_projects=True, limit=FACTS_MAX) if fact.type != "pattern"]
     counts = Counter(marker for fact in facts for marker in identify_fact(fact))
     if may_overlap:  # only equal statements count
         counts = Counter(" ".join(identify_fact(fact)) for fact in facts)
-    require_none("DOUBLED", (marker for marker, count in counts.items() if count > 1))
+    require_none(
+        "DOUBLED",
+        (marker for marker, count in counts.items() if count > 1 and marker.partition(" ")[0] not in may_repeat),
+    )
     require_none("FRAGMENT", (fact.content for fact in facts if not identify_fact(fact)))
     return {identify_fact(fact): fact for fact in facts}
 

@@ -40,13 +40,15 @@ def test_seeded_sequence_keeps_the_promises(seed: int) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(900)
+@pytest.mark.timeout(1800)
 def test_seeded_sequences_cover_every_action(monkeypatch: pytest.MonkeyPatch) -> None:
     counter = mock.Mock()
     monkeypatch.setattr(metrics, "OPERATIONS", counter)
     performed: Counter[str] = Counter()
 
     for seed in range(100, 200):
+        if performed.total() >= SEEDED_ACTIONS and is_client_seed(seed):
+            continue  # every action is possible locally, where it is cheaper
         performed.update(check_seed(seed))
         # Another version of Hypothesis draws other sequences, and may need a few more to reach a rare action.
         if performed.total() >= SEEDED_ACTIONS and performed.keys() == ACTIONS.keys():

@@ -87,6 +87,8 @@ class World:
         self.are_episodes_private = False
         # The number of decisions, such as retractions and erasures, whose only record a deleted database would lose.
         self.decisions = 0
+        # The markers that a client has shared from its private database.
+        self.client_shares: set[str] = set()
         # True once Cortex has reported a loss after which the model cannot predict the facts.
         self.is_over = False
         # The bytes of each file at its last scan, and the markers in them.

@@ -140,6 +140,9 @@ def share_private(world: World, statement: Statement) -> None:
     saved = world.backup and world.backup.states.get(statement)
     if not saved or saved.markers != statement.state.markers or saved.ids != statement.state.ids:
         world.decisions += 1  # without the private database, only a version that the backup has can be recognized
+    if world.is_client:  # a restore does not ask the server, so only the private database knows of this share
+        world.decisions += 1
+        world.client_shares.update(statement.state.markers)
     statement.change(is_private=False, is_adopted=True, ids=())
     world.expected.private -= set(statement.state.markers)  # its earlier versions stay private
 

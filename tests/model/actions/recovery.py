@@ -127,7 +127,7 @@ def _resume_work(world: World, *, may_lack_decisions: bool = False, is_private_l
     if may_lack_decisions and backup.decisions != world.decisions:
         unchanged = [each for each in world.expected.list_current() if each.state == backup.states.get(each)]
         # Only the private database knew why a shared text differs from its file. The file's text is private again.
-        facts = list_facts(world.memory, may_overlap=is_private_lost)
+        facts = list_facts(world.memory, may_overlap=is_private_lost, may_repeat=world.client_shares)
         require_none("LOST", {each.state.markers for each in unchanged} - facts.keys())
         world.is_over = True
         return
