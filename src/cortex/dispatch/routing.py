@@ -47,6 +47,7 @@ def load_route(name: str) -> PrivateRoute:
 
 
 async def _route(backend: Backend, private: Context, operation: Operation, request: Request[R]) -> R:
+    assert operation.removes != "erase", "an erasure has no route, and would send a private id to the server"
     if operation.reads_sources and backend.local is None:
         return cast("R", await operation.run(replace(private, server=backend.send), request))
     if operation.reads_sources or operation.route is None:

@@ -25,7 +25,7 @@ from cortex.ops.facts.write import StoreFact
 
 
 async def read_lessons(erasure: Erasure, private: LocalStore) -> dict[CapturedLesson, SharedLesson | None]:
-    """Read the lessons that may be erased. The server is not asked about a private erasure, so it may be down."""
+    """Read the lessons that may be erased. The server is asked only about those in its own parts."""
     lessons: dict[CapturedLesson, SharedLesson | None] = dict.fromkeys(
         await private.ctx.database.read(captured.list_lessons)
     )

@@ -37,24 +37,36 @@ class Place(NamedTuple):
     files: tuple[str, ...] = ()
     # True if it needs at most the ids in `LocalStore.erased`. It then also runs after a sync, a share or a move.
     by_id: bool = False
+    # True if it may wait for a server. It is skipped once the caller has interrupted the erasure.
+    may_wait: bool = False
 
 
 async def apply(erasure: Erasure, places: Iterable[Place] | None = None) -> None:
     """Clean every place, scrub each changed database once, and tell its peers.
 
-    Once a part is erased, a failing place does not stop the others, because a retry would lack the text. Its error is
-    raised at the end.
+    Once a part is erased, neither a failure nor an interruption stops the cleaning of this machine, because a retry
+    would lack the text. The error is raised at the end.
     """
-    failures = []
-    for place in places or PLACES:
+    failures: list[Exception] = []
+    interruptions: list[asyncio.CancelledError] = []
+
+    async def attempt(step: Awaitable[None]) -> None:
         try:
-            await place.clean(erasure)
-        except CortexError as error:
-            if erasure.parts and not erasure.done:
-                raise
+            await step
+        except asyncio.CancelledError as interruption:
+            interruptions.append(interruption)
+        except Exception as error:  # noqa: BLE001 - it is raised below
             failures.append(error)
+
+    for place in places or PLACES:
+        if not (interruptions and place.may_wait):
+            await attempt(place.clean(erasure))
+        if (failures or interruptions) and erasure.parts and not erasure.done:
+            break
     for store in _list_changed(erasure):
-        await scrub.scrub(store.ctx, store.erased, store.samples, erasure.outcome)
+        await attempt(scrub.scrub(store.ctx, store.erased, store.samples, erasure.outcome))
+    if interruptions:
+        raise interruptions[0]
     if erasure.parts:  # otherwise a sync may be running this
         for store in _list_changed(erasure):
             await _tell_peers(store.ctx, erasure.outcome)
@@ -68,7 +80,8 @@ async def _erase_facts(erasure: Erasure) -> None:
         from cortex.ops.erasure import learned_quotes, lesson_quotes  # they concern only a private database
 
         erasure.quotes = await erasure.stores.private.ctx.database.read(learned_quotes.read_quotes)
-        erasure.lessons = await lesson_quotes.read_lessons(erasure, erasure.stores.private)
+        if erasure.deleted_project is None:  # a project's lessons and their episodes are erased together
+            erasure.lessons = await lesson_quotes.read_lessons(erasure, erasure.stores.private)
     for part in erasure.parts:
         try:
             await erasure.erase_part(part)
@@ -105,7 +118,7 @@ async def _hold_back_server_text(erasure: Erasure) -> None:
     They need the private database, so it is created if the text came from a file.
     """
     stores = erasure.stores
-    parts = [part for part in erasure.done if isinstance(part, ServerPart)]
+    parts = [part for part in erasure.done if isinstance(part, ServerPart) and part.role != "quote"]
     entries = [entry for part in parts for entry in part.entries]
     if not entries or stores.client is None:
         return
@@ -128,6 +141,8 @@ async def _hold_back_server_text(erasure: Erasure) -> None:
         erasure.outcome.errors["hashes"] = error
         return
     await private.database.write(partial(store_hashes, private=private))
+    for part in parts:
+        part.entries = []
 
 
 async def _remove_lesson_quotes(erasure: Erasure) -> None:
@@ -152,7 +167,7 @@ async def _clean_save_queue(erasure: Erasure) -> None:
         return
     for part in erasure.done:
         left = await asyncio.to_thread(save_queue.clean_entries, erasure.stores.settings, part.text, part.projects)
-        erasure.outcome.files_left += left
+        erasure.outcome.files_left += [path for path in left if path not in erasure.outcome.files_left]
 
 
 async def _clean_followed_state(erasure: Erasure) -> None:
@@ -166,7 +181,7 @@ async def _clean_followed_state(erasure: Erasure) -> None:
         with suppress(Unavailable):  # `doctor` reports a damaged list
             await asyncio.to_thread(sources.erase_team_problems, settings)
     except OSError:
-        erasure.outcome.files_left.append(sources.locate_folder(settings))
+        erasure.outcome.gaps.add("followed state")
     if name := erasure.deleted_project:
         await asyncio.to_thread(sources.change_sources, settings, lambda each: None if each.project == name else each)
 
@@ -189,11 +204,15 @@ async def _clear_caches(erasure: Erasure) -> None:
 
 
 async def _clean_activity(erasure: Erasure) -> None:
-    """Remove the ids from the activity record. A client asks its server which of the recorded facts still exist."""
-    stores = erasure.stores
+    """Remove the ids from the activity record."""
     for store in _list_changed(erasure):
-        if not await asyncio.to_thread(scrub.clear_activity, stores.settings, store.erased):
+        if not await asyncio.to_thread(scrub.clear_activity, erasure.stores.settings, store.erased):
             erasure.outcome.gaps.add("activity")
+
+
+async def _clean_client_activity(erasure: Erasure) -> None:
+    """Ask a client's server which of the facts in this machine's activity record still exist, and remove the rest."""
+    stores = erasure.stores
     if stores.client is None or not any(isinstance(part, ServerPart) for part in erasure.done):
         return
     from cortex.ops.activity import sessions  # only a client needs it
@@ -220,18 +239,24 @@ async def _name_backups(erasure: Erasure) -> None:
         await _find_backups(stores, erasure.outcome, min(stored_at))
 
 
+# These need the erased text, which a crash would lose. They run at once, and again for the parts that are found later.
+_PLACES_BY_TEXT = (
+    Place(_hold_back_server_text),
+    Place(_clean_save_queue, files=("save queue",)),
+)
 # In order. The places that erase further facts come before those that clean up after all of them.
 PLACES = (
     Place(_erase_facts, files=("database", "private database")),
-    Place(_erase_linked),
-    Place(_hold_back_server_text),
-    Place(_remove_lesson_quotes),
-    Place(_remove_learned_quotes),
-    Place(_clean_save_queue, files=("save queue",)),
+    *_PLACES_BY_TEXT,
+    Place(_erase_linked, may_wait=True),
+    Place(_remove_lesson_quotes, may_wait=True),
+    Place(_remove_learned_quotes, may_wait=True),
+    *_PLACES_BY_TEXT,
     Place(_clean_followed_state, files=("followed state",), by_id=True),
     Place(_clean_vote_receipts, files=("vote receipts",), by_id=True),
     Place(_clear_caches, by_id=True),
     Place(_clean_activity, files=("activity record",), by_id=True),
+    Place(_clean_client_activity, may_wait=True),
     Place(_name_backups),
 )
 

@@ -1,7 +1,6 @@
 """Completes erasures that no local `forget` planned: those of a peer or a server, and those of a share or move."""
 
 from collections.abc import Collection, Sequence
-from contextlib import suppress
 from functools import partial
 
 from cortex.base.request_base import Run
@@ -98,9 +97,12 @@ async def _find_current(ask: Run, fact_ids: list[str]) -> set[str]:
     from cortex.ops.activity.model import LOOKUPS_MAX, LookUpToldFacts, ToldRevision  # `forget` does not need it
 
     current: set[str] = set()
-    with suppress(NotFound):  # an older server lacks this operation
+    try:
         for start in range(0, len(fact_ids), LOOKUPS_MAX):
             revisions = [ToldRevision(id=fact_id) for fact_id in fact_ids[start : start + LOOKUPS_MAX]]
             result = await ask(LookUpToldFacts(revisions=revisions))
             current.update(fact.id for fact in result.facts if fact and fact.state in ("current", "revised"))
+    except CortexError as error:
+        if error.reason != "unsupported_operation":  # an older server is asked about each fact instead
+            raise
     return current

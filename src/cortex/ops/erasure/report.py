@@ -25,13 +25,16 @@ NAMED_MAX = 20
 R = TypeVar("R", ForgetReceipt, ForgottenFacts)
 
 # Something that an erasure could not clean or check.
-Gap: TypeAlias = Literal["truncated prompt", "server episodes", "server backups", "redis", "activity", "log", "residue"]
+Gap: TypeAlias = Literal[
+    "truncated prompt", "server episodes", "server backups", "followed state", "redis", "activity", "log", "residue"
+]
 _GAPS: dict[Gap, str] = {
     "truncated prompt": "The session's saved prompt may still end in the first words of the quote.",
     "server episodes": "The server's episodes were not searched, and an answer in one may repeat your words.",
     "server backups": (
         "The server's own backups or .bak files may still contain the text: `cortex doctor` there names them."
     ),
+    "followed state": "The folder that ends in .followed could not be updated, and may still name the team file.",
     # The secret that encrypted the cached text has been replaced.
     "redis": "Redis could not be reached: its cached copy of the text is unreadable and will expire.",
     "activity": "The activity record could not be updated and still has the fact ids: `cortex doctor` tries again.",
@@ -103,7 +106,7 @@ class ErasureOutcome(Struct):
         may_remain = (
             self.files_left
             or self.backups
-            or self.gaps & {"server backups", "activity", "log", "residue"}
+            or self.gaps & {"server backups", "followed state", "activity", "log", "residue"}
             or "search" in self.errors
             or self.has_older_server
             or any(plan.former_places for plan in self.plans)
