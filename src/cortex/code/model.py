@@ -125,7 +125,7 @@ class SessionMergeRecord(Result, frozen=True, kw_only=True):
     """A completed merge. `overwritten` lists the files in which `force` replaced changes of the target.
 
     A merge with commits put `branch` at `commit`. `merged_commit` is the session's last commit, if none was held back.
-    `tracks_dropped_work` is false for earlier versions, which did not store the user's work that a session dropped.
+    `tracks_dropped_work` says whether the merge kept track of the user's work that the session dropped.
     """
 
     at: str

@@ -42,7 +42,7 @@ _SUFFIX_CHARS = 8
 
 
 class TrustImported(Result, frozen=True, kw_only=True):
-    """The result of importing agents and votes from an earlier Cortex's database.
+    """The result of importing agents and votes from a CORTEX 4 database.
 
     The `_known` counts are those already imported before. `findings` are the checks of its hash-chained tables. `notes`
     lists the first renamed agents, and `skips` the first votes that were left out.
