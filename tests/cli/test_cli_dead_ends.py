@@ -46,7 +46,7 @@ def test_guessed_reads_run(fact_id):
         "fact list -t ci --since 2.weeks.ago",
         "list --as-of today --known-at today",
         "find deploys -n3 --source WIKI",
-        "context --source wiki",
+        "context when deploys run --source wiki",
         f"get {fact_id}",
         f"log {fact_id}",
     ):

@@ -502,7 +502,7 @@ def test_completion_offers_stored_values(monkeypatch: pytest.MonkeyPatch) -> Non
         ("move 7f3a9c2e", "cortex revise ID --project NAME"),
         ("tag 7f3a9c2e", "cortex revise ID --add-tag TAG"),
         ("forget Ana Ruiz", "cortex forget --containing 'Ana Ruiz'"),
-        ("search deploys -x 3", "--limit N"),
+        ("search deploys -x 3", "quote the query"),
         ("list billing", "--project NAME"),
         ("store x --pin", "cortex pin ID"),
         ("revise 7f3a9c2e", 'cortex revise ID "New text"'),

@@ -71,6 +71,7 @@ _COMMAND_CLASSES = {
     "fact.show": "commands.facts:ShowCommand",
     "fact.history": "commands.facts:ShowCommand",
     "memory.search": "commands.facts:SearchCommand",
+    "memory.recall": "commands.facts:QueryCommand",
     "fact.revise": "commands.revise:ReviseCommand",
     "fact.retract": "commands.forget:RetractCommand",
     "fact.forget": "commands.forget:RemoveCommand",

@@ -91,15 +91,19 @@ class ListCommand(FactsCommand):
         return super().send(data, options)
 
 
-class SearchCommand(FactsCommand):
-    """`cortex search`, whose query needs no quotes."""
+class QueryCommand(OperationCommand):
+    """A command whose query needs no quotes."""
 
     def _read_arguments(self, words: list[str], inputs: values.Inputs, options: Container[str]) -> dict[str, object]:
         if len(words) > 1:
             if option := next(filter(_SHORT_OPTION.fullmatch, words), None):
-                raise Invalid(f"no such option: {option}", "use --limit N for the number of hits, or quote the query")
+                raise Invalid(f"no such option: {option}", "omit it, or quote the query")
             words = [" ".join(words)]
         return super()._read_arguments(words, inputs, options)
+
+
+class SearchCommand(QueryCommand, FactsCommand):
+    """`cortex search`."""
 
 
 class StoreCommand(FactsCommand):

@@ -29,6 +29,7 @@ from cortex.ops.operation import Operation
 
 SHOWN_TEXT_CHARS = 2_000
 _NOT_IN_IDS = re.compile(r"[^0-9A-Fa-f#\s-]")
+_SHORT_OPTION = re.compile(r"-[A-Za-z]")
 _SELECTORS = ("containing", "tags", "source", "types", "agent", "since", "until", "whole_project", "all_projects")
 
 
@@ -87,8 +88,8 @@ class RemoveCommand(OperationCommand):
         # Empty strings are passed on, so that `--agent "$UNSET"` is rejected instead of ignored.
         selector = {name: value for name in _SELECTORS if (value := ctx.params.pop(name)) not in (None, (), False)}
         ids = [unmark_dash_values(word) for word in ctx.params[str(self.params[0].name)]]
-        if "-f" in ids:
-            raise Invalid("no such option: -f", "pass --yes to skip the confirmation")
+        if option := next(filter(_SHORT_OPTION.fullmatch, ids), None):
+            raise Invalid(f"no such option: {option}", "spell it out, as in --tag, --project or --yes")
         if word := next(filter(_NOT_IN_IDS.search, ids), None):
             command = f"{ctx.command_path} --containing {shlex.quote(' '.join(ids))}"
             raise Invalid(f"{word[:60]!r} is not an id", f"pass an id from `cortex list`, or run `{command}`")

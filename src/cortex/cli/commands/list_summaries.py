@@ -84,7 +84,9 @@ def _format_changes(result: LatestChanges, *, with_project: bool) -> Iterator[st
             yield format_fact_line(change.fact, screen, f"{change.at}  {change.kind}  ")
         else:
             prefix = f"{times.format_local(change.at, '%Y-%m-%d %H:%M')}  {change.kind:<9}  "
-            yield screen.line([(prefix + "".join(summarize_fact(change.fact, with_project=with_project)), False)])
+            head, text = summarize_fact(change.fact, with_project=with_project)
+            caveats = "".join(f"({terminal.one_line(caveat)}) " for caveat in change.fact.caveats)
+            yield screen.line([(prefix + head + caveats + text, False)])
     if not result.changes:
         yield "no changes"
     if result.more:
@@ -96,6 +98,8 @@ def _describe_change(fact: Fact) -> LatestChange:
         return LatestChange(fact.retired_at, "retracted", fact)
     if read_link(fact) is not None:
         return LatestChange(fact.recorded_at, "replaced", fact)
+    if fact.revision > 1 and fact.valid_until is not None and fact.valid_until <= fact.recorded_at:
+        return LatestChange(fact.recorded_at, "ended", fact)
     return LatestChange(fact.recorded_at, "stored" if fact.revision == 1 else "revised", fact)
 
 
