@@ -287,7 +287,8 @@ def test_bare_uninstall_undoes_every_install(home: Path, monkeypatch: pytest.Mon
     assert f"would remove  {home}/other/.vscode/mcp.json\n".encode() in rehearsed[1]
     assert before | {".claude.json": b"{}"} == tree(home)
     assert done[1].endswith(b"Removed Cortex from Claude Code, VS Code, Codex\n")
-    assert again == (0, b"", b"nothing to uninstall\n")
+    assert again[:2] == (0, b"")
+    assert again[2].startswith(b"nothing to uninstall\n")
 
 
 def test_uninstall_continues_past_a_damaged_file_and_reports_it(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:

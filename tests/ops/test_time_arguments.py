@@ -162,7 +162,7 @@ def test_rest_takes_dates_and_repeats_a_request_with_a_duration(memory):
     assert again.status_code == 201
     assert first.json() == again.json()
     assert len(web.ask("GET", f"/v1/facts?since={DAYS[7]}&until=2026-02").json()["facts"]) == 2
-    assert len(web.ask("POST", "/v1/search", json={"query": "note", "as_of": DAYS[1]}).json()["hits"]) == 2
+    assert len(web.ask("POST", "/v1/search", json={"query": "note", "as_of": DAYS[1]}).json()["hits"]) == 1
 
 
 def test_the_command_line_and_mcp_take_dates_and_name_the_period(tmp_path):

@@ -88,14 +88,14 @@ class LastInstant(Instant):
 
 
 class ViewInstant(Instant):
-    """The time that a read looks at. A date means the end of that day, or now if the day is not over."""
+    """The time that a read looks at. A date means the start of that day, but the current day or month means now."""
 
     __slots__ = ()
 
     @staticmethod
     def resolve(text: str, now: str) -> str:
         start, end = times.read_span(text, now)
-        return now if start <= now < end else LastInstant.resolve(text, now)
+        return now if start <= now < end else start
 
 
 class Deadline(Instant):

@@ -1,6 +1,5 @@
 """`cortex revise`, which can also open an editor and move a fact to another project."""
 
-import shlex
 from typing import cast
 
 import click
@@ -154,12 +153,11 @@ class ReviseCommand(OperationCommand):
 
 def _suggest_undo(fact: Fact, history: FactHistory) -> str:
     name = shorten_id(fact.id)
-    if history.versions and (project := history.versions[-1].project) != fact.project:
-        return f"to move it back, run `cortex revise {name} --project {shlex.quote(project)}`"
     if history.versions:
         return f'`cortex history {name}` lists its other versions; to use one, run `cortex revise {name} "TEXT"`'
-    steps = [f"`cortex retract {name}`", *(describe_undo(old.id) for old in history.replaced[:1])]
-    return f"to undo storing it, run {', then '.join(steps)}"
+    if history.replaced:
+        return f"to undo the replacement, run `cortex retract {name}`, then {describe_undo(history.replaced[0].id)}"
+    return f"to withdraw it, run `cortex retract {name}`; to undo a move, run `cortex revise {name} --project NAME`"
 
 
 def _list_differences(current: Fact, earlier: Fact) -> dict[str, object]:

@@ -9,11 +9,11 @@ from typing import Any
 from starlette.responses import Response
 
 from cortex.base import times
+from cortex.base.request_base import ViewInstant
 from cortex.errors import CortexError
 from cortex.memory.model import Fact
 from cortex.ops.facts.day_counts import CountDays, DayCount
 from cortex.ops.facts.read import ListFacts
-from cortex.ops.operation import Instant
 from cortex.ops.search.search import SearchFacts
 from cortex.server.dashboard import rendering
 from cortex.server.dashboard.charts import TimeScale
@@ -89,7 +89,7 @@ def parse_time(text: str) -> str:
     if plain := _NAIVE.fullmatch(text):
         day, clock, seconds = plain.groups()
         text = f"{day}T{clock or '00:00'}{seconds or ':00'}Z"
-    return Instant.resolve(text, times.now())
+    return ViewInstant.resolve(text, times.now())
 
 
 def _build_filters(request: PageRequest, at: dict[str, str | None]) -> dict[str, Any]:
@@ -101,7 +101,7 @@ def _build_filters(request: PageRequest, at: dict[str, str | None]) -> dict[str,
         "meta": parse_meta(request.get_query_value("meta")),
         "types": split_words(request.get_query_value("type")),
         "tags": split_words(request.get_query_value("tag")),
-        **{name: None if value is None else Instant(value) for name, value in at.items()},
+        **{name: None if value is None else ViewInstant(value) for name, value in at.items()},
     }
 
 
