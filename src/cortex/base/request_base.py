@@ -88,14 +88,13 @@ class LastInstant(Instant):
 
 
 class ViewInstant(Instant):
-    """The time that a read looks at. A date means the start of that day, but the current day or month means now."""
+    """The time that a read looks at. A date means the start of that day, but `today` means now."""
 
     __slots__ = ()
 
     @staticmethod
     def resolve(text: str, now: str) -> str:
-        start, end = times.read_span(text, now)
-        return now if start <= now < end else start
+        return now if text.strip().lower() == "today" else Instant.resolve(text, now)
 
 
 class Deadline(Instant):
