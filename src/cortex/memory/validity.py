@@ -3,6 +3,7 @@
 from msgspec import structs
 
 from cortex.base.ids import shorten_id
+from cortex.base.quoting import format_label
 from cortex.db.connect import Tx, query_value
 from cortex.memory.model import ENDED, Fact
 from cortex.memory.project_access import ProjectAccess
@@ -39,4 +40,4 @@ def _describe_move(tx: Tx, fact: Fact, reach: ProjectAccess) -> str | None:
     if (copy := moves.find_copy(tx, fact.id, reach)) is None:
         return "moved to another project"
     copy_id, project = copy
-    return f"moved to {project} as {shorten_id(copy_id)}"
+    return f"moved to {format_label(project)} as {shorten_id(copy_id)}"

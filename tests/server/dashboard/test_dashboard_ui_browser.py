@@ -97,7 +97,7 @@ def test_a_repository_opens_its_project(page: Any, tmp_path: Path) -> None:
     with start_dashboard(tmp_path, "--no-open") as started:
         page.goto(started.link)
 
-        expect(page.locator(".switcher > summary")).to_contain_text("shop-")
+        expect(page.get_by_role("main")).to_contain_text("0 facts in shop-")
 
 
 def test_search_folds_its_unused_filters(page: Any, dashboard: LocalDashboard) -> None:

@@ -119,10 +119,11 @@ async def export_facts(ctx: Context, request: ExportFacts) -> ExportReport:
             count = max(_write_facts(tx, filters, request, ctx.emit, ctx.now()), default=0)
         else:
             raise Invalid("the export has no destination", "pass `output`")
+        reports_retracted = not (request.history or request.nests_retired() or request.believed_only)
         return ExportReport(
             facts=count,
             path=path,
-            omitted_retracted=0 if request.history or request.nests_retired() else count_retracted(tx, filters),
+            omitted_retracted=count_retracted(tx, filters) if reports_retracted else 0,
             only_project=filters.projects[0] if filters.projects and request.project is None else None,
         )
 
