@@ -76,7 +76,6 @@ def test_receipt_names_the_files_of_both_stores(ana: Teammate, command: str) -> 
 
 @pytest.mark.parametrize("was_private", [False, True])
 def test_backup_with_the_text_is_named(ana: Teammate, *, was_private: bool) -> None:
-    ana.store("Lunch is at noon", "--private")  # creates the folder in which a client records its backups
     fact_id = ana.store(TEXT, *["--private"] * was_private)
     ana.run("backup", "monday.db")
     if was_private:
@@ -86,3 +85,13 @@ def test_backup_with_the_text_is_named(ana: Teammate, *, was_private: bool) -> N
 
     assert receipt["state"] == "erased"
     assert "monday.db" in receipt["note"]
+
+
+def test_the_private_project_is_not_deleted_while_its_database_is_lost(ana: Teammate, tmp_path: Path) -> None:
+    ana.run("private", "enable")
+    ana.store(TEXT, "--project", "user")
+    for path in tmp_path.rglob("cortex.db.private*"):
+        if path.is_file():
+            path.unlink()
+
+    assert "is missing or empty" in ana.run("project", "delete", "user", "--yes", code=3)

@@ -11,7 +11,7 @@ from typing import NamedTuple
 import msgspec
 from msgspec import Struct
 
-from cortex.base.system import file_lock, files
+from cortex.base.system import file_lock, files, private_files
 from cortex.errors import Unavailable
 from cortex.settings import state_files
 from cortex.settings.table import Settings
@@ -74,6 +74,8 @@ def format_removals(copies: Sequence[KeptCopy]) -> str:
 def record_backup(settings: Settings, location: str, made_at: str | None, deleted: Sequence[str] = ()) -> None:
     """Remember a new backup, and drop the deleted ones. A database in a read-only folder has no such record."""
     path = _locate_record(settings)
+    with suppress(Unavailable):
+        private_files.make_folder(path.parent)  # a new client has no folder yet
     with (
         suppress(OSError, Unavailable, UnicodeEncodeError),
         os.fdopen(os.open(path.with_suffix(".lock"), os.O_RDWR | os.O_CREAT, 0o600), "rb") as lock,
