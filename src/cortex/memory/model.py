@@ -135,7 +135,7 @@ Contradicts = Annotated[list[str], Meta(description="Ids of facts with a differe
 
 
 CurrentFacts = Annotated[
-    int | None, Meta(description="The number of facts that are current; null from an older server.")
+    int | None, Meta(description="The number of facts that are current; null if the server omits it.")
 ]
 UserRepeats = Annotated[int, Meta(description="How often the user had to say it again.")]
 
