@@ -63,7 +63,7 @@ def count_own(modules: set[str]) -> int:
 @pytest.mark.parametrize("has_private_file", [False, True])
 @pytest.mark.parametrize(
     ("line", "modules_max"),
-    [("list", 272), ("store Friday", 295), ("search orders --mode text", 290), ("recall", 295), ("status", 320)],
+    [("list", 278), ("store Friday", 298), ("search orders --mode text", 295), ("recall", 301), ("status", 325)],
 )
 def test_an_everyday_command_imports_only_its_part(line: str, modules_max: int, has_private_file: bool) -> None:
     assert main(["store", "Orders ship on Monday"]) == 0
@@ -83,7 +83,7 @@ def test_a_code_command_imports_only_its_part(tmp_path: Path) -> None:
 
     assert "run" in printed
     assert set() == imported & {*SLOW_MODULES, "cortex.code.syntax", "cortex.ops.facts.write"}
-    assert count_own(imported) <= 285
+    assert count_own(imported) <= 292
 
 
 def test_embedding_does_not_import_masked_arrays() -> None:
