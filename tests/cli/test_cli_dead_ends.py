@@ -190,3 +190,9 @@ def test_other_forms_of_a_time(typed, standard):
 
 def test_removal_spells_out_its_cutoff(fact_id):
     assert "(6 minutes ago)" in type_command("forget --until 6m")
+
+
+def test_a_negative_number_stays_in_a_query(fact_id):
+    type_command("store 'The proxy answers with -32601'")
+
+    assert "proxy" in type_command("search error -32601 --mode text")

@@ -36,7 +36,6 @@ ALIASES = {
     "export": "dump",
     "ui": "browse dashboard gui web",
     "ledger verify": "fsck verify",
-    "install": "connect",
     "status": "clients stats hook+list hook+status hooks+list hooks+status",
     "pause": "hook+disable hook+off hook+pause hooks+disable hooks+off hooks+pause disable+hooks pause+hooks",
     "pause --undo": "resume unpause hook+enable hook+on hook+resume hooks+enable hooks+on hooks+resume enable+hooks"

@@ -37,6 +37,7 @@ SYNONYMS = {
     "archive deprecate hide invalidate": ("retract",),
     "clean cleanup conflicts gc prune tidy": ("review",),
     "disable disconnect mute off": ("pause", "uninstall"),
+    "connect": ("install",),
     "kill quit restart shutdown": ("stop",),
 }
 # Guesses that an option or another group covers. For each group, this maps the right command line to the guesses.

@@ -77,7 +77,7 @@ class OperationCommand(CommandLine):
         elif self.usage.words[0] not in _LITERAL_GROUPS:
             respelled = self._respell(args, takes_value, takes_value)
             if not any(place.required for place in self.usage.positionals) or _has_argument(respelled, takes_value):
-                args = respelled  # otherwise the word is the argument, as in `cortex search -1`
+                args = respelled  # otherwise the word is the argument, as in `cortex search -a`
         return mark_dash_values(args, takes_value)
 
     def describe_arguments(self) -> list[tuple[str, str]]:

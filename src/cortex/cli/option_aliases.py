@@ -56,8 +56,8 @@ def _respell_option(word: str, rest: list[str], takes_value: Mapping[str, bool],
     """Return the words that replace an unknown option. Its value is removed from `rest`."""
     if word in _IGNORED:
         return []
-    if "--limit" in allowed and re.fullmatch(r"-n?[1-9][0-9]*", word):
-        return ["--limit", word.lstrip("-n")]
+    if "--limit" in allowed and re.fullmatch(r"-n[1-9][0-9]*", word):
+        return ["--limit", word.removeprefix("-n")]
     name, equals, value = word.partition("=")
     if name in ("--format", "--output") and (value == "json" or (not equals and rest[:1] == ["json"])):
         if not equals:

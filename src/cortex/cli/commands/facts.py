@@ -2,9 +2,10 @@
 
 import re
 import shlex
-from collections.abc import Container
+from collections.abc import Container, Mapping
 from contextlib import suppress
 from dataclasses import replace
+from itertools import pairwise
 from typing import TYPE_CHECKING, Any, cast
 
 import click
@@ -53,6 +54,14 @@ class FactsCommand(OperationCommand):
 
 class ListCommand(FactsCommand):
     """`cortex list`, which uses the pager and can summarize the facts."""
+
+    def _prepare_args(self, args: list[str], takes_value: Mapping[str, bool]) -> list[str]:
+        """Read `-5` as a limit, as `git log` does. In the other commands it may be text."""
+        words = [
+            f"--limit={word[1:]}" if re.fullmatch("-[0-9]+", word) and not takes_value.get(previous) else word
+            for previous, word in pairwise(["", *args])
+        ]
+        return super()._prepare_args(words, takes_value)
 
     def _build_options(self) -> list[click.Parameter]:
         labels = click.Choice(["tag", "type", "source", "project"])
