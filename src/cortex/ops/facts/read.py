@@ -13,7 +13,7 @@ from cortex.base.result import Result
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Invalid, NotFound
 from cortex.ledger import chain
-from cortex.memory import change_order, lookup, pages, replacements, slots, validity
+from cortex.memory import change_order, lookup, pages, replacements, slots
 from cortex.memory.anchors import stored
 from cortex.memory.application_data import PROGRESS_TYPE
 from cortex.memory.checks import fact_texts
@@ -122,6 +122,7 @@ async def show(ctx: Context, request: ShowFact) -> FactView:
     Includes its ledger entry, near duplicates, and conflicting values for its key. `history` adds its revisions and its
     key's other values.
     """
+    from cortex.memory import validity  # imported late: a plain list does not need it
 
     def read(tx: Tx) -> FactView:
         resolve = lookup.resolve_displayed_prefix if request.by_prefix else lookup.resolve
@@ -223,6 +224,7 @@ async def history(ctx: Context, request: ReadHistory) -> FactHistory:
 
     Includes the author and API key of each change, the other values of the fact's key, and the facts that it replaced.
     """
+    from cortex.memory import validity  # imported late: a plain list does not need it
 
     def read(tx: Tx) -> FactHistory:
         fact_id = _resolve_or_name_eraser(tx, ctx, request.id)
@@ -391,6 +393,8 @@ async def list_facts(ctx: Context, request: ListFacts) -> FactPage:
         cursor = _encode_cursor(structs.replace(at, before=shown[-1][0])) if more else None
         facts = [fact for _, fact in shown]
         if request.every or request.retracted:
+            from cortex.memory import validity  # imported late: a plain list does not need it
+
             current = structs.replace(time_view, as_of=at.as_of)
             facts = [validity.add_caveat(tx, fact, current, ctx.reach) for fact in facts]
         return FactPage(facts=facts, next=cursor, unchecked=stale.unchecked if stale else 0)
