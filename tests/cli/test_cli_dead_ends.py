@@ -196,3 +196,10 @@ def test_a_negative_number_stays_in_a_query(fact_id):
     type_command("store 'The proxy answers with -32601'")
 
     assert "proxy" in type_command("search error -32601 --mode text")
+
+
+def test_an_export_of_all_projects_can_leave_out_private_facts(fact_id):
+    type_command("store --private 'The door code is in the drawer'")
+
+    assert "drawer" in type_command("export --all-projects")
+    assert "drawer" not in type_command("export --all-projects --no-include-private")

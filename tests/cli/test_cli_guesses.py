@@ -110,7 +110,7 @@ def test_export_says_what_it_left_out():
 
     assert "1 private fact; add --include-private" in output
     assert "1 retracted or moved fact; add --history" in output
-    assert "add --all-projects" in output
+    assert "--all-projects adds" in output
     assert "note:" not in type_command("export --include-private --history --project here")
 
 

@@ -47,6 +47,7 @@ _USAGE_HINTS = {
     ("cortex retract", "option: --force"): "pass --yes to skip the confirmation",
     ("cortex forget", "option: --dry-run"): "without --yes, a filter such as --tag shows a preview first",
     ("cortex retract", "option: --dry-run"): "without --yes, a filter such as --tag shows a preview first",
+    ("cortex review", "option: --dry-run"): "to only list the items, run `cortex review --limit 50`",
     ("cortex install", "extra argument"): "use `cortex install --client NAME`",
     ("cortex uninstall", "extra argument"): "use `cortex uninstall --client NAME`",
     ("cortex uninstall", "option: --purge"): "run `cortex uninstall`, which lists the data and how to remove it",

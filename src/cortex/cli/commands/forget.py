@@ -170,7 +170,7 @@ def _remove_many(operation: Operation, data: dict[str, object], options: Globals
     result = call_operation(settings, request)
     code = print_result(result, as_json=options.json)
     if data.get("source") and not (result.facts or options.json):
-        terminal.note(["--source must match exactly; to end the facts of a file, run `cortex document end FILE`"])
+        terminal.note(["--source must match exactly; `cortex list --source TEXT --ids` lists the ids for part of one"])
     if request.yes or not result.facts:
         return code
     removal = _choose_removal(operation)

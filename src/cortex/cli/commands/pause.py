@@ -34,6 +34,6 @@ def pause(ctx: click.Context, *, undo: bool) -> None:
     if options.json:
         terminal.say_json('{"paused":false}' if undo else '{"paused":true}')
     elif undo:
-        terminal.say(["the hooks are not paused any more"])
+        terminal.say(["the hooks are on"])
     else:
         terminal.say(["the hooks are paused until you run `cortex resume`; agents can still call Cortex's tools"])

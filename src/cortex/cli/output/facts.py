@@ -85,14 +85,18 @@ def format_fact_line(fact: Fact, screen: Screen, prefix: str = "", content: Span
 
 
 def summarize_fact(fact: Fact, *, with_project: bool) -> tuple[str, str]:
-    """Return the labels and the start of a fact's text. A section keeps only its innermost heading."""
+    """Return the labels and the start of a fact's text, with a section's innermost heading or a decision's title."""
     labels = [shorten_id(fact.id)]
     if with_project:
         labels.append(fact.project)
     if fact.type != "knowledge":
         labels.append(fact.type)
     headings = _read_headings(fact)
-    text = headings.rpartition(" > ")[2] + fact.content[len(headings) :][:_SUMMARY_CHARS]
+    title, separator, _ = headings.partition(" > ")
+    heading = headings.rpartition(" > ")[2]
+    if fact.type == "decision" and separator:
+        heading = f"{title}: "
+    text = heading + fact.content[len(headings) :][:_SUMMARY_CHARS]
     if len(fact.content) - len(headings) > _SUMMARY_CHARS:
         text += "…"
     return "".join(f"{one_line(label)}  " for label in labels), join_lines(text)
@@ -401,7 +405,8 @@ def render_export(report: "ExportReport", screen: Screen) -> Iterator[str]:
         retracted = format_count(report.omitted_retracted, "retracted or moved fact")
         yield f"note: left out {retracted}; add --history (JSON Lines or CSV)"
     if report.only_project is not None:
-        yield f"note: exported only the project {one_line(report.only_project)}; for the others, add --all-projects"
+        project = one_line(report.only_project)
+        yield f"note: exported only the project {project}; --all-projects adds the others and your private facts"
 
 
 def render_projects(result: "Projects", screen: Screen) -> Iterator[str]:

@@ -22,11 +22,14 @@ async def export(both: BothFiles, request: ExportFacts) -> ExportReport:
     An export of one shared project or of a prefix is often meant for other people, so it omits private facts.
     """
     if request.project_prefix is None and both.is_only_private(request):
+        if request.include_private is False:
+            raise Invalid("cannot leave out private facts: the project `user` is private", "omit --no-include-private")
         return await both.private(request)
-    if not (request.all_projects or request.include_private):
+    has_private = request.all_projects if request.include_private is None else request.include_private
+    request = structs.replace(request, include_private=None)  # an older server rejects the field
+    if not has_private:
         omitted = await _count_private(both, request)
         return structs.replace(await both.shared(request), omitted_private=omitted)
-    request = structs.replace(request, include_private=False)  # an older server rejects the field
     if request.output is None and both.ctx.emit is None:
         raise Invalid("the export has no destination", "pass `output`")
     file_format = request.choose_format()

@@ -66,9 +66,13 @@ class ExportFacts(Request[ExportReport], frozen=True, kw_only=True):
     believed_only: Annotated[
         bool, Meta(description="In an export of all projects, omit `retired` (earlier and retracted texts).")
     ] = False
-    include_private: Annotated[
-        bool, Meta(description="Include your private facts. An export of all projects always does.")
-    ] = False
+    include_private: (
+        Annotated[
+            bool,
+            Meta(description="Include your private facts. Default: only in an export of all projects or of `user`."),
+        ]
+        | None
+    ) = None
 
     def nests_retired(self) -> bool:
         """Check whether this is a complete JSON lines export. Such an export nests retired revisions in its lines."""
