@@ -15,6 +15,7 @@ from cortex.importers.sources.collect import SourceFile
 from cortex.ingest.imports.documents import EndDocuments, list_all
 from cortex.ingest.imports.import_request import FileImported, ImportFiles, ImportReport
 from cortex.ingest.imports.memory_access import run_import
+from cortex.ingest.imports.renamed_folders import refuse_second_names
 from cortex.memory import private_record
 from cortex.ops.client import older_errors
 from cortex.ops.transfer import private_labels
@@ -38,6 +39,7 @@ async def import_into_node(
     naming = await asyncio.to_thread(
         document_naming.build_naming_context, get_current_folder(), request.project or project, shared=True
     )
+    await refuse_second_names(ask, request, naming)
     node = _NodeTarget(ask, request, progress, request.project or project, settings)
     report = await run_import(request, node, naming, {})
     last = node.last_report or report

@@ -14,7 +14,8 @@ from cortex.memory import projects
 from cortex.memory.project_location import may_follow_files
 from cortex.memory.projects import ProjectRename
 from cortex.ops.context import Context
-from cortex.settings import Settings
+from cortex.settings import Settings, get_default_project
+from cortex.settings.project_detection import USER
 
 if TYPE_CHECKING:
     from cortex.ops.private.files import BothFiles
@@ -58,9 +59,13 @@ async def follow_local_renames(ctx: Context, known: Sequence[ProjectRename] | No
             await follow_renames(ctx.settings, await ctx.private.open(ctx) if ctx.private.exists() else None, renames)
 
 
-async def follow_before_import(both: "BothFiles", project: str) -> None:
-    """Follow a server's renames to `project`, so that the lines forgotten under its former names stay out."""
-    if not await both.ctx.database.read(lambda tx: query_value(tx, _FORGOTTEN_ELSEWHERE, (project,))):
+async def follow_before_import(both: "BothFiles", project: str, *, is_private: bool) -> None:
+    """Follow a server's renames to `project`, so that private documents continue and forgotten lines stay out."""
+    detected = await asyncio.to_thread(get_default_project, structs.replace(both.settings, project=None), None)
+    may_be_renamed = is_private and project not in (detected, USER)
+    if not may_be_renamed and not await both.ctx.database.read(
+        lambda tx: query_value(tx, _FORGOTTEN_ELSEWHERE, (project,))
+    ):
         return
     from cortex.ops.facts.projects import ListProjects  # few imports need it
 

@@ -4,6 +4,8 @@ A file is named by its path in its repository. If it is imported into a differen
 repository's project: `owner/repo:AGENTS.md`. Outside repositories, the name is the path in the project's folder, or
 else the absolute path. A path in a home folder begins with `~/`. In a shared memory, its owner comes first:
 `ann@laptop:~/.claude/CLAUDE.md`.
+
+A renamed project is still the repository's own if its settings file records the rename.
 """
 
 import re
@@ -11,8 +13,9 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from cortex.base.system import machine
+from cortex.base.system import files, machine
 from cortex.settings import project_detection
+from cortex.settings.settings import REPOSITORY_FILE, REPOSITORY_SETTINGS_BYTES_MAX
 
 _NOT_PLAIN = re.compile(r"[^\w.-]+")
 
@@ -90,4 +93,21 @@ def _format_relative_path(root: Path, folder: Path) -> str:
 
 def get_project_prefix(root: Path, context: NamingContext) -> str:
     root_project = context.own if root == context.root else project_detection.detect(root, home=context.home)
-    return "" if root_project == context.project else f"{root_project}:"
+    is_own = root_project == context.project or _has_rename(root, root_project, context.project)
+    return "" if is_own else f"{root_project}:"
+
+
+def format_rename(own: str, project: str) -> str:
+    """Return the line of a settings file that records a rename. It is a comment, since 0.2.0 rejects unknown keys.
+
+    It names the repository, so that a copy of the file has no effect in another one.
+    """
+    return f'# cortex: keep the document names of "{own}" in "{project}"'
+
+
+def _has_rename(root: Path, own: str, project: str) -> bool:
+    try:
+        content = files.read_start(root / REPOSITORY_FILE, REPOSITORY_SETTINGS_BYTES_MAX)
+    except (OSError, ValueError):
+        return False
+    return format_rename(own, project).casefold() in content.decode("utf-8", "replace").casefold()

@@ -22,6 +22,7 @@ _TAGS = ("tags", "tag", "keywords")
 _SETTINGS = frozenset({
     *GLOB_PROPERTIES, "alwaysapply", "trigger", "inclusion", "permalink", "slug", "layout", "cssclass", "cssclasses",
     "publish", "draft", "nav_order", "sidebar_position", "created", "modified", "updated", "lastmod", "originsessionid",
+    "has_children", "has_toc", "nav_exclude", "search_exclude",
 })  # fmt: skip
 _NOT_TEXT = re.compile("[\\x00\\ud800-\\udfff]")
 

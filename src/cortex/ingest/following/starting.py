@@ -16,6 +16,7 @@ from cortex.ingest.following import files, moves, refresh
 from cortex.ingest.imports.import_request import ImportFiles, ImportReport
 from cortex.ingest.imports.import_sources import sum_reports
 from cortex.ingest.imports.memory_access import MemoryAccess
+from cortex.ingest.imports.renamed_folders import refuse_second_names
 from cortex.settings import document_naming
 from cortex.settings.document_naming import NamingContext, escape_name
 from cortex.settings.project_detection import USER, find_repository_root, resolve_path
@@ -38,6 +39,7 @@ _OPTIONS = (
 async def follow_paths(access: MemoryAccess, request: ImportFiles, project: str, actor: str) -> ImportReport:
     """Import the request's paths, and follow them from now on."""
     naming = document_naming.build_naming_context(get_current_folder(), project, shared=False)
+    await refuse_second_names(access.call, request, naming)
     options = {name: value for name in _OPTIONS if (value := getattr(request, name))}
     described = [_describe_path(argument, naming, actor) for argument in request.paths]
     reports = [await follow_source(access, structs.replace(source, options=options)) for source in described]
@@ -96,7 +98,7 @@ def describe_source(
     places = (
         document_naming.build_naming_context(place, naming.project, shared=False) for place in (folder, naming.folder)
     )
-    base = next((place.root for place in places if place.own == naming.project), None)
+    roots = (place.root for place in places if place.root and not document_naming.get_project_prefix(place.root, place))
     return FollowedSource(
         kind=kind,
         path=str(path),
@@ -104,7 +106,7 @@ def describe_source(
         actor=actor,
         repository=str(root or ""),
         branch=(checkouts.read_branch(checkouts.find_main_checkout(root)) or "") if root else "",
-        base=str(base or ""),
+        base=str(next(roots, "")),
         first_project=naming.project,
     )
 

@@ -3,11 +3,13 @@
 import asyncio
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
 from typing import cast
 
 import msgspec
 from msgspec import structs
 
+from cortex.base.request_base import R, Request
 from cortex.base.system.invocation import get_current_folder
 from cortex.db.connect import Tx, query_value
 from cortex.errors import CortexError, Invalid
@@ -16,6 +18,7 @@ from cortex.ingest.imports import document_endings, documents
 from cortex.ingest.imports.import_private import FileRouter
 from cortex.ingest.imports.import_request import FileImported, ImportFiles, ImportReport, Skipped
 from cortex.ingest.imports.memory_access import run_import
+from cortex.ingest.imports.renamed_folders import refuse_second_names
 from cortex.memory import projects
 from cortex.ops import fields
 from cortex.ops.context import Context
@@ -58,8 +61,17 @@ async def import_files(ctx: Context, request: ImportFiles) -> ImportReport:
     request = structs.replace(request, private=ctx.settings.is_private_file)
     project = fields.project_name(ctx, request.project)
     naming = await asyncio.to_thread(document_naming.build_naming_context, get_current_folder(), project, shared=False)
+    if not ctx.called:  # A client checks its files before it uploads them.
+        await refuse_second_names(partial(_read_locally, ctx), request, naming)
     report = await run_import(request, _LocalTarget(ctx, project, request), naming, ctx.called)
     return report if request.dry_run else structs.replace(report, pending=await embed_imported(ctx))
+
+
+async def _read_locally(ctx: Context, request: Request[R]) -> R:
+    from cortex.ops.facts.projects import ListProjects, list_projects  # few imports need it
+
+    reader = list_projects if isinstance(request, ListProjects) else documents.list_documents
+    return cast("R", await reader.run(ctx, request))
 
 
 async def embed_imported(ctx: Context) -> int:

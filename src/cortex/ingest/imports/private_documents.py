@@ -13,7 +13,7 @@ async def import_files(both: BothFiles, request: ImportFiles) -> ImportReport:
     if both.is_remote:
         from cortex.ingest import renames  # only a server's client needs it
 
-        await renames.follow_before_import(both, request.project or both.ctx.caller.project)
+        await renames.follow_before_import(both, request.project or both.ctx.caller.project, is_private=request.private)
     if request.private:
         if both.is_remote and not request.dry_run:
             from cortex.ops.erasure.received import check_shares  # imported late for fast start-up

@@ -1,0 +1,62 @@
+"""The check that keeps a folder's documents from being stored twice after its project was renamed elsewhere."""
+
+import asyncio
+import os
+from collections.abc import Sequence
+from pathlib import Path
+
+from cortex.base.request_base import Run
+from cortex.errors import Conflict, Forbidden, Invalid, Unavailable
+from cortex.ingest.imports.documents import list_all
+from cortex.ingest.imports.import_request import ImportFiles
+from cortex.ingest.imports.memory_access import IMPORT_ADAPTER
+from cortex.settings import REPOSITORY_FILE, document_naming, project_detection
+from cortex.settings.document_naming import NamingContext
+
+
+async def refuse_second_names(call: Run, request: ImportFiles, naming: NamingContext) -> None:
+    """Raise Conflict if the project may have a folder's files under the names that they had before a rename.
+
+    Only the user can tell: after a merge of projects, `README.md` may be another repository's.
+    """
+    if request.name or naming.project == project_detection.USER or IMPORT_ADAPTER.get():
+        return
+    roots = await asyncio.to_thread(_find_prefixed_roots, request.paths, naming)
+    if not roots:
+        return
+    from cortex.ops.facts.projects import ListProjects  # few imports need it
+
+    try:
+        renames = (await call(ListProjects(renamed=True))).renames
+    except (Forbidden, Invalid, Unavailable):
+        return  # An older server lists no renames, and a private import must work while the server is down.
+    former = {rename.old for rename in renames if rename.new == naming.project}
+    for root, own in roots.items():
+        if own in former:
+            names = [document.name for document in await list_all(call, naming.project)]
+            await asyncio.to_thread(_check_names, root, own, names, naming)
+
+
+def _find_prefixed_roots(paths: Sequence[str], naming: NamingContext) -> dict[Path, str]:
+    """Return the roots of the paths whose document names have a prefix, each with its own project."""
+    resolved = (project_detection.resolve_path(Path(path)) for path in paths)
+    roots = {}
+    for folder in {path if os.path.isdir(path) else path.parent for path in resolved}:  # noqa: PTH112 - never raises
+        root = project_detection.find_repository_root(folder, home=naming.home) or naming.root
+        if root and folder.is_relative_to(root) and document_naming.get_project_prefix(root, naming):
+            roots[root] = project_detection.detect(root, home=naming.home)
+    return roots
+
+
+def _check_names(root: Path, own: str, names: Sequence[str], naming: NamingContext) -> None:
+    prefixes = tuple(document_naming.list_folder_prefixes(root, naming))
+    if any(name.startswith(prefixes) for name in names):
+        return  # the folder's documents already have these names, and keep them
+    for name in names:
+        if not Path(name).is_absolute() and os.access(root / name, os.F_OK):
+            line = document_naming.format_rename(own, naming.project)
+            raise Conflict(
+                f"cannot import: {own!r} was renamed to {naming.project!r}, which already has a document {name!r}",
+                f"if it came from this folder, add the line `{line}` to {root / REPOSITORY_FILE}; "
+                f"otherwise import that file once with --name {prefixes[0] + name!r}",
+            )
