@@ -232,6 +232,10 @@ SCRIPTS = {
     "a client's receipt counts the copies that its restores have kept": """
         start(is_client=True); store(is_private=True); back_up(); restore(); share_private(); forget()
     """,
+    "a client's undone review keeps a fact that was also stored by hand": """
+        start(sources=('table', 'notes'), is_client=True); restate_and_delete_entry(pick=8); tidy(undo=False)
+        review(undo=True, decision='retract', pick=8); remove_file_briefly(pick=1)
+    """,
     "an undone retraction does not bring back a removed pin": """
         start(sources=('notes',)); pin(); remove_file_briefly(); unpin(); retract_and_undo()
     """,

@@ -21,7 +21,7 @@ from cortex.memory.review.rows import RowReader
 from cortex.memory.review.undo_log import DECISION_DIGITS, ITEM_DIGITS, ReviewStep, StepKind
 from cortex.memory.state_records import ASSESSMENTS
 from cortex.ops.context import Context
-from cortex.ops.facts.copying import RetractionUndone, copy_revision
+from cortex.ops.facts.copying import RetractionUndone, UnretractFact, copy_revision
 from cortex.ops.facts.pin import PinFact, UnpinFact
 from cortex.ops.facts.read import ShowFact
 from cortex.ops.facts.write import ReviseFact, StoreFact
@@ -177,8 +177,7 @@ async def _undo_on_server(files: ReviewFiles, step: ReviewStep, notes: list[str]
     call = files.ctx.call
     fact = await call(ShowFact(id=step.fact_id, history=True))
     if step.kind == StepKind.RETRACTED:
-        values = {name: getattr(fact, name) for name in FACT_FIELDS}
-        copy = await call(StoreFact(**values, project=fact.project, compare=False, detect_preference=False))
+        copy = await _restore_on_server(files, fact)
         await _carry_assessment(files, fact, copy)
         notes.append(f"{shorten_id(fact.id)} was restored as {shorten_id(copy.id)}.")
     elif step.kind == StepKind.REVISED:
@@ -191,6 +190,17 @@ async def _undo_on_server(files: ReviewFiles, step: ReviewStep, notes: list[str]
         await _carry_assessment(files, earlier, restored)
     else:
         await call(UnpinFact(id=fact.id))
+
+
+async def _restore_on_server(files: ReviewFiles, fact: Fact) -> Fact:
+    """Continue a retracted fact's history. An older server cannot do that, so it gets an unlinked copy."""
+    try:
+        return await files.ctx.call(UnretractFact(id=fact.id))
+    except CortexError as error:
+        if error.reason != "unsupported_operation":
+            raise
+    values = {name: getattr(fact, name) for name in FACT_FIELDS}
+    return await files.ctx.call(StoreFact(**values, project=fact.project, compare=False, detect_preference=False))
 
 
 async def _carry_assessment(files: ReviewFiles, earlier: Fact, restored: Fact) -> None:
