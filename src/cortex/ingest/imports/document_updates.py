@@ -201,7 +201,7 @@ class DocumentUpdate:
         missing = [one.statement.entry for one in old if one not in paired and not one.is_loose]
         if known is not None and known.is_edited:
             return
-        compared = structs.replace(new.item, content=new.part.content) if new else last
+        compared = suspect_files.omit_forgotten(new) if new else last
         is_cut_off = suspect_files.is_cut_off(self._task.open_line, compared, own, missing)
         if not is_cut_off and own is None and isinstance(last, Item):
             unpaired = self._describe_new(tx, last)

@@ -5,6 +5,8 @@ import re
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
+from msgspec import structs
+
 from cortex.base import times
 from cortex.db.connect import Tx
 from cortex.importers import decoding, likeness
@@ -97,6 +99,15 @@ def ends_in_removed_text(tx: Tx, task: ImportTask, last: NewEntry, now: str) -> 
     return is_same_entry or any(
         forgotten.has_opening(words, task.project) for words in (lines[-1].words, lines[-1].value)
     )
+
+
+def omit_forgotten(entry: NewEntry) -> Item:
+    """Return an entry's item as it would be stored, without its forgotten sentences."""
+    item = structs.replace(entry.item, content=entry.part.content)
+    added = _find_added_cells(entry.item)
+    if not added or item.previous is None:
+        return item
+    return structs.replace(item, previous=structs.replace(item.previous, content=item.content.removesuffix(added)))
 
 
 def _find_added_cells(row: Item) -> str:
