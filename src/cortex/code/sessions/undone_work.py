@@ -152,6 +152,9 @@ def _list_mixed_in(trees: sides.SessionSides, commits: list[OwnCommit], shared: 
             incoming = PathChange(change.path, base.files.get(change.path), target.files.get(change.path))
             if change.path in handled or incoming.old == incoming.new or tree.files.get(change.path) == change.new:
                 continue
+            parent = make_tree(tree, PathChange(change.path, change.new, change.old))
+            if has_edit(parent, incoming, (base, target)):  # this commit did not bring it in
+                continue
             was_included = has_edit(make_tree(tree, change), incoming, (base, target))
             if was_included and not has_edit(tree, incoming, (base, target)):
                 undone.append(incoming)
