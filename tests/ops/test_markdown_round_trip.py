@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from cortex.ingest.imports.import_files import ImportFiles, ImportReport
@@ -78,6 +78,7 @@ def list_current(memory: Memory) -> list[str]:
 
 
 @settings(derandomize=PROFILE == "quick")
+@example([("", "", {"key": "a", "valid_from": "2001-01-01T00:00:00Z"})] * 2)
 @given(st.lists(st.tuples(TEXT, TEXT, SHAPE), min_size=1, max_size=6))
 def test_all_facts_round_trip_and_one_edit_is_one_revision(shapes: list[tuple[str, str, Any]]) -> None:
     allowed = {"all_projects": True, "allow_secret": True}
@@ -100,7 +101,8 @@ def test_all_facts_round_trip_and_one_edit_is_one_revision(shapes: list[tuple[st
         for each in (memory, other):
             unedited = all_facts(each)
             report = edit(each, folder, "statement 0", "edited", **allowed)
-            (new,) = (fact for fact in all_facts(each) if fact not in unedited)
+            revisions = {(fact.id, fact.revision) for fact in unedited}
+            (new,) = (fact for fact in all_facts(each) if (fact.id, fact.revision) not in revisions)
             (old,) = (fact for fact in unedited if fact.id == new.id)
             assert report.revised == 1
             assert report.stored == 0
