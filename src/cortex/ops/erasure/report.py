@@ -60,7 +60,7 @@ class RemovedQuote(NamedTuple):
 
 
 class ErasureOutcome(Struct):
-    """What an erasure did, or would do, in all stores and places."""
+    """The results of an erasure or its preview, in all stores and places."""
 
     # The fact that `forget` named, or each store's share of a bulk selection.
     named: tuple[str, Erased] | None = None
