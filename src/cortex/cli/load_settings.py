@@ -3,6 +3,8 @@
 from collections.abc import Mapping
 from types import MappingProxyType
 
+from msgspec import structs
+
 from cortex import settings
 from cortex.cli import terminal
 from cortex.cli.click_classes import Globals
@@ -10,12 +12,17 @@ from cortex.errors import Forbidden, Invalid
 
 
 def load(
-    global_options: Globals, options: Mapping[str, tuple[str, object]] = MappingProxyType({}), *, file: bool = False
+    global_options: Globals,
+    options: Mapping[str, tuple[str, object]] = MappingProxyType({}),
+    *,
+    file: bool = False,
+    is_installed: bool = False,
 ) -> settings.Loaded:
     """Load the settings and print any warnings to standard error.
 
     `options` maps setting names to the command's own option and its value. With `file`, the command needs a local
-    database, so raise Invalid if the settings specify a server.
+    database, so raise Invalid if the settings specify a server. `--db` turns connections off, unless the command
+    `is_installed` in an AI tool, where the flag only locates the user's memory.
     """
     if "url" in global_options.flags and "db" in global_options.flags:
         raise Invalid("cannot combine --db with --url", "pass only one of them")
@@ -28,6 +35,8 @@ def load(
         if global_options.json or not (terminal.is_interactive() and terminal.confirm(question)):
             raise
         loaded = settings.resolve(flags=flags, written=origins, consents=True)
+    if "db" in flags and not is_installed:
+        loaded = structs.replace(loaded, settings=structs.replace(loaded.settings, follows_connections=False))
     if file:
         require_file(loaded)
     terminal.note(f"warning: {terminal.one_line(warning)}" for warning in loaded.warnings)

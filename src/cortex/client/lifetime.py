@@ -10,6 +10,8 @@ from concurrent.futures import CancelledError, Future
 from contextlib import ExitStack, suppress
 from typing import TYPE_CHECKING, Any, NoReturn, TypeVar
 
+from msgspec import structs
+
 from cortex import settings as settings_module
 from cortex.app import App, open_app
 from cortex.base.progress import Progress
@@ -150,7 +152,8 @@ class MemoryLifetime:
     def _load_settings(self) -> Settings:
         if self._is_temporary:
             return temporary_memory.make_settings(self._flags, _ARGUMENT_LABELS, self._cleanup)
-        return settings_module.load(flags=self._flags, written=_ARGUMENT_LABELS)
+        settings = settings_module.load(flags=self._flags, written=_ARGUMENT_LABELS)
+        return structs.replace(settings, follows_connections="db" not in self._flags)
 
     def _open_local(self, settings: Settings) -> App:
         if isinstance(self._parent, App):

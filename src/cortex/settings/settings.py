@@ -174,7 +174,7 @@ _BY_KEY = {setting.key: setting for setting in SETTINGS if setting.scope != "env
 _BY_VARIABLE = dict.fromkeys(HOME_VARIABLES, _BY_NAME["home"]) | {setting.environment: setting for setting in SETTINGS}
 _TABLES = {key.partition(".")[0] for key in _BY_KEY if "." in key}
 
-assert tuple(_BY_NAME) == Settings.__struct_fields__, "SETTINGS and Settings list the same names"
+assert tuple(_BY_NAME) == Settings.__struct_fields__[: len(SETTINGS)], "SETTINGS and Settings list the same names"
 
 
 def _parse_value(setting: Setting, raw: RawSetting) -> tuple[Value, str]:

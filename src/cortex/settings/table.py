@@ -142,6 +142,18 @@ class Settings(Struct, frozen=True, kw_only=True):
     code_commit_merges: Literal["on", "off"] = "off"
     resident: Literal["auto", "on", "off"] = "auto"
 
+    # The remaining fields are not settings. They say how `settings/connections` applies.
+    # False if the caller named a database, which then has all projects.
+    follows_connections: bool = True
+    # True if `url` and `key` come from a connection, so that only its projects may use them.
+    is_connection: bool = False
+
+    @property
+    def has_connections(self) -> bool:
+        """Whether some projects are bound to servers. Every request checks it, so it builds no Path."""
+        is_followed = self.follows_connections and (self.url is None or self.is_connection)
+        return is_followed and os.access(f"{self.db}.connections", os.F_OK)
+
     @property
     def node_key_path(self) -> Path:
         return self.node_key or self.db.with_name(self.db.name + ".key")
@@ -171,7 +183,9 @@ class Settings(Struct, frozen=True, kw_only=True):
     def for_private_file(self) -> "Settings":
         """Return the settings for the private database, which shares the signing key and uses no external service."""
         unused = dict.fromkeys(("url", "redis_url", "timestamp_url", "alert_webhook", "backup_target", "hub_url"))
-        return structs.replace(self, db=self.private_db, node_key=self.node_key_path, witnesses=(), **unused)
+        return structs.replace(
+            self, db=self.private_db, node_key=self.node_key_path, witnesses=(), is_connection=False, **unused
+        )
 
     @property
     def hub_folder(self) -> Path:
