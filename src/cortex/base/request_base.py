@@ -34,6 +34,25 @@ class Request(Struct, Generic[R_co], frozen=True, kw_only=True, forbid_unknown_f
         """Check whether this request needs its operation's `following` step even if no file is followed."""
         return False
 
+    # The remaining methods tell `client/connected` whether this machine or a server has the request's facts.
+    def list_projects(self) -> list[str | None]:
+        """List the projects that this request reads or changes. None stands for the caller's project."""
+        project = get_project(self)
+        return [project] if project else []
+
+    def list_fact_ids(self) -> list[str]:
+        """List the facts that this request is about, as the caller wrote their ids."""
+        name = get_fact_id(self)
+        return [name] if name else list(getattr(self, "ids", ()))
+
+    def spans_projects(self) -> bool:
+        """Check whether this request covers all projects, or all that have a prefix."""
+        return get_project(self) is None and (spans_all_projects(self) or get_project_prefix(self) is not None)
+
+    def get_new_project_name(self) -> str | None:
+        """Return the name that this request gives to its project, if it renames one."""
+        return None
+
 
 class Run(Protocol):
     """A function that runs any request and returns its response."""
@@ -42,7 +61,7 @@ class Run(Protocol):
         """Run the request."""
 
 
-# The fields `project`, `all_projects` and `private` mean the same in every request that has them.
+# The fields `project`, `project_prefix`, `all_projects` and `private` mean the same in every request that has them.
 def has_project(request: Struct) -> bool:
     return "project" in request.__struct_fields__
 
@@ -50,6 +69,15 @@ def has_project(request: Struct) -> bool:
 def get_project(request: Struct) -> str | None:
     """Return the project that a request names. None means the caller's project, or that it has no such field."""
     return getattr(request, "project", None)
+
+
+def get_project_prefix(request: Struct) -> str | None:
+    return getattr(request, "project_prefix", None)
+
+
+def get_fact_id(request: Struct) -> str | None:
+    """Return the fact that a request is about. The ledgers' histories call the field `fact`."""
+    return getattr(request, "id", None) or getattr(request, "fact", None)
 
 
 def spans_all_projects(request: Struct) -> bool:

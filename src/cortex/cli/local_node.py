@@ -30,6 +30,8 @@ def find_node_settings(settings: Settings) -> Settings | None:
     node = node_file.find_node(settings.db)
     if node is None or node.behaviour != node_file.digest_behaviour(settings):
         return None
+    if structs.replace(settings, follows_connections=True).has_connections:
+        return None  # It would follow them despite --db, and save a team's responses in this database for retries.
     return structs.replace(settings, url=node.url, key=Secret(node.secret), agent=get_default_actor(settings))
 
 

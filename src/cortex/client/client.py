@@ -47,6 +47,7 @@ from cortex.ops.operation import Operation, Request
 from cortex.ops.verification import offline_verifier
 from cortex.server.multipart import MultipartWriter
 from cortex.settings import Settings, get_default_project
+from cortex.settings.connections import refuse_unbound
 from cortex.settings.project_detection import USER, find_subfolder
 
 # A request may take long, provided that the server keeps responding to health checks.
@@ -210,6 +211,8 @@ class Client:
         uploads: Sequence[SourceFile] = (),
     ) -> R:
         operation = BY_REQUEST[type(request)]
+        if self._settings.is_connection:  # Routing has chosen the server, but the pipeline's steps make requests too.
+            refuse_unbound(self._settings, {self._project, *filter(None, request.list_projects())})
         http_call = http.to_http(operation, request)
         if any(field.use != "private" for field in file_fields.file_fields(operation.request)):
             status, body = await self._wait_for_response(

@@ -1,6 +1,7 @@
 """The entry point of local calls: it checks permission, validates the request, then runs the pipeline."""
 
 import asyncio
+import importlib
 import os
 import typing
 
@@ -18,6 +19,8 @@ from cortex.ops import consistency, spelling, validation_errors
 from cortex.ops.context import Context
 from cortex.ops.operation import Operation, Request, decode_custom, encode_custom
 from cortex.ops.permissions import ACTING_KEY, Permissions
+
+R = typing.TypeVar("R", bound=Struct)
 
 
 async def invoke(ctx: Context, operation: Operation, request: Struct, *, decoded: bool = False) -> Struct:
@@ -39,12 +42,12 @@ async def invoke(ctx: Context, operation: Operation, request: Struct, *, decoded
         with tracing.start_span(operation.name):
             checked = validate(operation, request, decoded=decoded)
             await consistency.catch_up_if_needed(ctx, operation, checked)
-            # A context from `create_context_without_database` has none.
-            if ctx.database and checked.opens(operation.file) not in {"unused", "beside"}:
-                ctx.database.refuse_replaced()
-                if not ctx.caller.grant.is_user_view:
-                    ctx, checked = await spelling.respell_projects(ctx, checked)
-            answer = await run_pipeline(LocalBackend(ctx), operation, checked)
+            if _follows_connections(ctx, operation, checked):
+                # Loaded by name, like the routes, because the client is in a higher layer.
+                connected = importlib.import_module("cortex.client.connected.routing")
+                answer: Struct = await connected.route_request(ctx, operation, checked)
+            else:
+                answer = await run_locally(ctx, operation, checked)
         result = "ok"
         return answer
     except CortexError as error:
@@ -53,6 +56,25 @@ async def invoke(ctx: Context, operation: Operation, request: Struct, *, decoded
     finally:
         ACTING_KEY.reset(acting)
         metrics.OPERATIONS.labels(operation.name, ctx.caller.face, result).inc()
+
+
+def _follows_connections(ctx: Context, operation: Operation, request: Request[Struct]) -> bool:
+    is_routed = operation.follows_connections and ctx.caller.grant.is_owner and ctx.settings.has_connections
+    return is_routed and _uses_database(ctx, operation, request)
+
+
+def _uses_database(ctx: Context, operation: Operation, request: Request[Struct]) -> bool:
+    # A context from `create_context_without_database` has none.
+    return bool(ctx.database) and request.opens(operation.file) not in {"unused", "beside"}
+
+
+async def run_locally(ctx: Context, operation: Operation, request: Request[R]) -> R:
+    """Run a permitted and valid request through the pipeline, on this machine's databases."""
+    if _uses_database(ctx, operation, request):
+        ctx.database.refuse_replaced()
+        if not ctx.caller.grant.is_user_view:
+            ctx, request = await spelling.respell_projects(ctx, request)
+    return await run_pipeline(LocalBackend(ctx), operation, request)
 
 
 async def invoke_request(ctx: Context, request: Request[Struct], *, decoded: bool = False) -> Struct:

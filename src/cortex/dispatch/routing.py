@@ -8,7 +8,7 @@ from typing import Protocol, TypeVar, cast
 
 from msgspec import Struct
 
-from cortex.base.request_base import Request
+from cortex.base.request_base import Request, get_fact_id
 from cortex.dispatch.catalog import BY_REQUEST
 from cortex.dispatch.local_backend import LocalBackend, run_on_database
 from cortex.errors import Corrupt, Internal, Invalid, NotFound
@@ -59,8 +59,7 @@ async def _route(backend: Backend, private: Context, operation: Operation, reque
     except NotFound as error:
         if operation.shared_ids is None:
             raise
-        from cortex.ops.private.routes import get_fact_id  # few requests name a fact that was shared
-        from cortex.ops.private.sharing import follow_shares
+        from cortex.ops.private.sharing import follow_shares  # few requests name a fact that was shared
 
         followed = await follow_shares(both, request)
         if followed == request:

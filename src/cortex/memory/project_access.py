@@ -3,6 +3,8 @@
 import unicodedata
 from typing import Any
 
+import msgspec
+
 from cortex.base.project_patterns import match_globs, to_glob
 
 # Sorts after every character, because no UTF-8 text has this byte.
@@ -12,30 +14,35 @@ _PAST = "CAST(x'ff' AS TEXT)"
 class ProjectAccess:
     """A set of project name patterns, in which `*` is the only wildcard. None allows all projects.
 
-    A request may narrow the set to the names that begin with a literal `prefix`.
+    A request may narrow the set to the names that begin with a literal `prefix`, and leave out `hidden` names.
     """
 
-    def __init__(self, patterns: tuple[str, ...] | None = None, prefix: str = "") -> None:
+    def __init__(self, patterns: tuple[str, ...] | None = None, prefix: str = "", hidden: tuple[str, ...] = ()) -> None:
         # Project names are stored in NFC, but some systems produce decomposed input.
         self.patterns = patterns and tuple(unicodedata.normalize("NFC", pattern) for pattern in patterns)
         self.prefix = unicodedata.normalize("NFC", prefix)
+        self.hidden = hidden
 
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, ProjectAccess) and (other.patterns, other.prefix) == (self.patterns, self.prefix)
+        return isinstance(other, ProjectAccess) and vars(other) == vars(self)
 
     def __hash__(self) -> int:
-        return hash((self.patterns, self.prefix))
+        return hash((self.patterns, self.prefix, self.hidden))
 
     def __repr__(self) -> str:
-        return f"ProjectAccess({self.patterns!r}, {self.prefix!r})"
+        return f"ProjectAccess({self.patterns!r}, {self.prefix!r}, {self.hidden!r})"
 
     @property
     def limited(self) -> bool:
-        return self.patterns is not None or bool(self.prefix)
+        return self.patterns is not None or bool(self.prefix or self.hidden)
+
+    def hide(self, names: tuple[str, ...]) -> "ProjectAccess":
+        """Return this access with exactly these names hidden."""
+        return self if names == self.hidden else ProjectAccess(self.patterns, self.prefix, names)
 
     def includes(self, project: str) -> bool:
         """Check whether a project name is accessible. The project need not exist."""
-        if not project.startswith(self.prefix):
+        if not project.startswith(self.prefix) or project in self.hidden:
             return False
         return self.patterns is None or match_globs(map(to_glob, self.patterns), project)
 
@@ -55,7 +62,11 @@ class ProjectAccess:
                 bindings[name] = max(start, self.prefix, key=len)
                 bindings[f"{name}_glob"] = to_glob(pattern)
                 tests.append(f"{column} >= :{name} AND {column} < :{name} || {_PAST} AND {column} GLOB :{name}_glob")
-        return f"({' OR '.join(tests) or '0'})", bindings
+        condition = f"({' OR '.join(tests) or '0'})"
+        if self.hidden:
+            bindings["reach_hidden"] = msgspec.json.encode(self.hidden).decode()
+            condition = f"({condition} AND {column} NOT IN (SELECT value FROM json_each(:reach_hidden)))"
+        return condition, bindings
 
 
 EVERYWHERE = ProjectAccess()

@@ -36,6 +36,8 @@ def build_sources(shared: Tx | None, private: Tx | None, filters: Filters) -> li
             visible = hide_user(shared, visible)
         sources.append(FactSource(shared, visible))
     if private is not None:
+        if filters.reach.hidden:  # A connected project's private facts are not copies.
+            filters = structs.replace(filters, reach=filters.reach.hide(()))
         sources.append(FactSource(private, filters))
     return sources
 

@@ -201,6 +201,10 @@ class Context:
     server: Run | None = None
     # True if the `user` facts in this database belong to other people, so searches must exclude them.
     hides_user: bool = False
+    # The projects of this database that are connected to a server, so that a read of all projects must exclude them.
+    hidden_projects: tuple[str, ...] = ()
+    # The database of the unconnected projects. Set only next to `server`, for a read of all projects.
+    local_projects: "Context | None" = None
     code: CodeHandle = field(default_factory=CodeHandle)
     # None unless this process runs a cluster member.
     cluster: "RunningMember | None" = None
@@ -210,7 +214,7 @@ class Context:
     @property
     def reach(self) -> ProjectAccess:
         """The projects that the caller may access."""
-        return self.caller.grant.reach
+        return self.caller.grant.reach.hide(self.hidden_projects)
 
     async def call(self, request: Request[R], *, decoded: bool = False) -> R:
         """Run another operation as the same caller, with the usual permission check and private routing."""

@@ -235,7 +235,7 @@ def check_filters(request: Any) -> None:
 def narrow_reach(reach: ProjectAccess, request: object) -> ProjectAccess:
     """Return the accessible projects under the request's prefix, if it has one."""
     prefix = getattr(request, "project_prefix", None)
-    return reach if prefix is None else ProjectAccess(reach.patterns, prefix)
+    return reach if prefix is None else ProjectAccess(reach.patterns, prefix, reach.hidden)
 
 
 def narrow_filters(wide: Filters, request: Any) -> Filters:

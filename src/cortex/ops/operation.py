@@ -173,6 +173,8 @@ class Operation:
     # The remaining fields drive the request pipeline (dispatch/DESIGN.md), in the order of its steps.
     # The changes that must have arrived first: the other cluster members', or the hub's after a restore.
     waits_for: WaitsFor = "nothing"
+    # True if it runs on the server that its project is connected to. Other operations concern this machine.
+    follows_connections: bool = False
     # True if other machines' renames of projects are applied to private facts and followed files first.
     follows_renames: bool = False
     # The step of `repository/steps` that checks its facts against the caller's clone.
@@ -228,6 +230,7 @@ def operation(
     user_scope: Scope | None = None,
     removes: Removal | None = None,
     waits_for: WaitsFor | None = None,
+    follows_connections: bool | None = None,
     follows_renames: bool = False,
     repository: RepositoryStep | None = None,
     following: FollowingStep | None = None,
@@ -242,7 +245,8 @@ def operation(
 
     By default, a write creates the database and a read requires it (`file`), and the required scope equals the effect
     (`scope`). A read of the database imports changed files first (`following`), and a change by consensus catches up
-    with the cluster (`waits_for`). The fields of `Operation` document the other options.
+    with the cluster (`waits_for`). An operation that is `confined` to projects follows their connections, unless it
+    belongs to code memory. The fields of `Operation` document the other options.
     """
 
     def declare(run: Callable[[Context, Q], Awaitable[R]]) -> Operation:
@@ -273,6 +277,7 @@ def operation(
             user_scope=user_scope,
             removes=removes,
             waits_for=waits_for or ("cluster" if order == "consensus" else "nothing"),
+            follows_connections=confined and order != "home" if follows_connections is None else follows_connections,
             follows_renames=follows_renames,
             repository=repository,
             following=following or ("facts" if effect == "read" and file in (None, "needed") else "none"),

@@ -4,6 +4,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TypeVar
 
+from msgspec import structs
+
 from cortex.db.connect import Tx
 from cortex.memory.lookup import Filters
 from cortex.memory.sources import FactSource, build_sources, compute_now, has_private_user_project
@@ -32,6 +34,8 @@ class Sources:
     async def read(self, filters: Filters, read: Callable[[list[FactSource], str], T]) -> T:
         """Call `read` with a snapshot of each database, in the order of `contexts`, and the effective current time."""
         first = self.contexts[0]
+        if first.hidden_projects:
+            filters = structs.replace(filters, reach=filters.reach.hide(first.hidden_projects))
 
         def run(private: Tx | None, shared: Tx | None) -> T:
             sources = build_sources(shared, private, filters)
@@ -54,6 +58,8 @@ class Sources:
 
 async def open_sources(ctx: Context) -> Sources:
     """Open the databases that the caller may read. An API key never gets the private one."""
+    if ctx.local_projects is not None:
+        return Sources((ctx.local_projects, ctx))
     if ctx.caller.grant.key is None and not ctx.settings.is_private_file and ctx.private.exists():
         return Sources((ctx, await ctx.private.open(ctx)))
     return Sources((ctx,))

@@ -5,7 +5,7 @@ Callers that must start quickly check `Settings.has_connections` before they imp
 
 import os
 import unicodedata
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from pathlib import Path
 
 import msgspec
@@ -14,7 +14,7 @@ from msgspec import Struct, structs
 from cortex.base.project_patterns import match_globs, to_glob
 from cortex.base.system import file_lock, files
 from cortex.base.user_projects import is_user_project
-from cortex.errors import Corrupt, TooLarge, Unavailable
+from cortex.errors import Corrupt, Forbidden, TooLarge, Unavailable
 from cortex.settings.project_detection import USER
 from cortex.settings.table import Settings
 from cortex.settings.value_types import Secret
@@ -43,6 +43,10 @@ class Connection(Struct, frozen=True, kw_only=True, omit_defaults=True):
         if name == USER or is_user_project(project):
             return False
         return match_globs((to_glob(_fold(pattern)) for pattern in self.projects), name)
+
+    def binds_prefix(self, prefix: str) -> bool:
+        """Check whether a bound project's name may begin with `prefix`. Any other prefix must not reach the server."""
+        return self.binds(prefix) or any(_fold(pattern).startswith(_fold(prefix)) for pattern in self.projects)
 
 
 def _fold(name: str) -> str:
@@ -128,3 +132,14 @@ def unbind_settings(settings: Settings) -> Settings:
 def ignore_connections(settings: Settings) -> Settings:
     """Return settings with which every project is in the local database, including the copies of uploaded facts."""
     return structs.replace(unbind_settings(settings), follows_connections=False)
+
+
+def refuse_unbound(settings: Settings, projects: Iterable[str]) -> None:
+    """Raise Forbidden unless these projects are bound to the server of a connection's settings."""
+    connections = [connection for connection in read_connections(settings) if connection.url == settings.url]
+    for project in projects:
+        if not any(connection.binds(project) for connection in connections):
+            raise Forbidden(
+                f"nothing was sent: the project {project!r} is not connected to {settings.url}",
+                "`cortex status` lists the connected projects",
+            )

@@ -49,7 +49,7 @@ def start(
         "edge_mode": ("--edge-mode", "on" if edge_mode else None),
     }
     is_stdio = transport == "stdio"
-    settings = load(read_globals(ctx), options, file=not is_stdio).settings
+    settings = load(read_globals(ctx), options, file=not is_stdio, is_installed=True).settings
     if is_stdio and plugin is not None:
         from cortex.integrations.clients import get_agent_name
         from cortex.integrations.plugin import has_installed_server

@@ -189,3 +189,6 @@ class ImportFiles(Request[ImportReport], frozen=True, kw_only=True):
 
     def needs_following(self) -> bool:
         return self.follow
+
+    def spans_projects(self) -> bool:
+        return False  # `all_projects` applies to the files here

@@ -178,6 +178,7 @@ class ListAgents(Request[AgentList], frozen=True, kw_only=True):
     confined=True,
     following="none",
     on_device="ask_hub",
+    follows_connections=False,
 )
 async def list_agents(ctx: Context, request: ListAgents) -> AgentList:
     """List agents with their trust, reputation and vote weight."""

@@ -76,6 +76,7 @@ class ListConflicts(Request[ConflictList], frozen=True, kw_only=True):
     http=("GET /v1/cluster/conflicts",),
     confined=True,
     following="none",
+    follows_connections=False,
 )
 async def list_conflicts(ctx: Context, request: ListConflicts) -> ConflictList:
     """List facts that two nodes or devices changed concurrently, with both texts."""
@@ -239,6 +240,7 @@ class ConflictSettled(Command[SettledConflict], frozen=True, kw_only=True, tag="
     http=("POST /v1/cluster/conflicts/{id}/settle",),
     confined=True,
     example={"id": "4f3a9c2e", "keep": "other"},
+    follows_connections=False,
 )
 async def settle_conflict(ctx: Context, request: SettleConflict) -> SettledConflict:
     """Resolve a conflict on all nodes by choosing one side. Both texts stay in the fact's history."""

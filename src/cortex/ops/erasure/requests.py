@@ -72,6 +72,9 @@ class DeleteProject(Request[ForgottenFacts], frozen=True, kw_only=True):
     def to_selector(self) -> FactSelector:
         return FactSelector(whole_project=True, project=self.name, yes=self.yes, if_digest=self.if_digest)
 
+    def list_projects(self) -> list[str | None]:
+        return [self.name]
+
 
 BulkErasure: TypeAlias = ForgetFacts | ForgetTagged | DeleteProject
 ErasureRequest: TypeAlias = ForgetFact | BulkErasure

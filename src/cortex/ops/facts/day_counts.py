@@ -52,7 +52,7 @@ async def count_days(ctx: Context, request: CountDays) -> DayCounts:
     In a large database, the counts are estimated from a sample.
     """
     names = fields.list_projects(ctx, request.project, every=request.all_projects)
-    within, bindings = ctx.caller.grant.reach.to_sql("name")
+    within, bindings = ctx.reach.to_sql("name")
     parameters = {**bindings, "name": names and names[0], "days": request.limit}
     scope = f"project_id IN (SELECT id FROM project WHERE (:name IS NULL OR name = :name) AND {within})"
 

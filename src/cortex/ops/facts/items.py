@@ -81,6 +81,9 @@ class SearchItems(Request[ItemPage], frozen=True, kw_only=True):
             query=self.query or "", all_projects=True, types=[ITEM_TYPE], top_k=top_k, use_cache=False
         )
 
+    def list_projects(self) -> list[str | None]:
+        return [f"{self.prefix}/"]
+
 
 @operation(
     "item.search",
@@ -157,6 +160,9 @@ class ListItemNamespaces(Request[ItemNamespaces], frozen=True, kw_only=True):
 
     def check(self) -> None:
         _check_scope(self)
+
+    def list_projects(self) -> list[str | None]:
+        return [f"{self.prefix}/"]
 
 
 @operation(

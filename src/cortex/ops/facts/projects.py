@@ -58,6 +58,9 @@ class ListProjects(Request[Projects], frozen=True, kw_only=True):
     def check(self) -> None:
         fields.check_prefix(self.project_prefix)
 
+    def spans_projects(self) -> bool:
+        return True
+
 
 @operation(
     "project.list",
@@ -109,6 +112,12 @@ class RenameProject(Request[ProjectSummary], frozen=True, kw_only=True):
     join: Annotated[
         bool, Meta(description="If a project with the new name exists, merge the two. This cannot be undone.")
     ] = False
+
+    def list_projects(self) -> list[str | None]:
+        return [self.old]
+
+    def get_new_project_name(self) -> str:
+        return self.new
 
 
 @operation(

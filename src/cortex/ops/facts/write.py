@@ -191,6 +191,9 @@ class StoreFacts(Request["StoredFacts"], frozen=True, kw_only=True):
         if size > limits.BATCH_BYTES_MAX:
             raise TooLarge(f"the batch has {size} bytes of content", f"at most {limits.BATCH_BYTES_MAX} are accepted")
 
+    def list_projects(self) -> list[str | None]:
+        return [fact.project for fact in self.facts]
+
 
 class StoredFacts(Result, frozen=True, kw_only=True):
     """The facts of a batch, in request order."""

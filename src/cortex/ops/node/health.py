@@ -55,6 +55,7 @@ class ReadHealth(Request[Health], frozen=True, kw_only=True):
     http=("GET /health",),
     confined=True,
     following="none",
+    follows_connections=False,
 )
 async def health(ctx: Context, request: ReadHealth) -> Health:
     """Check the health of the database and the server.

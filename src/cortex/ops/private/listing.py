@@ -6,11 +6,13 @@ from typing import TYPE_CHECKING
 
 from msgspec import structs
 
+from cortex.base.request_base import Run
 from cortex.memory import captured
 from cortex.memory.model import Fact
 from cortex.ops.facts.projects import ListProjects, Projects, add_summaries
 from cortex.ops.facts.read import FactPage, ListFacts
 from cortex.ops.private.files import BothFiles
+from cortex.settings.project_detection import USER
 
 if TYPE_CHECKING:
     from cortex.ops.episodes.messages import DrawPatterns, EpisodeList, ListEpisodes, ListPatterns, PatternList
@@ -23,7 +25,11 @@ _DONE = "-"
 async def list_facts(both: BothFiles, request: ListFacts) -> FactPage:
     if both.is_only_private(request):
         return await both.private(request)
-    runs = (both.shared, both.private)
+    return await merge_pages((both.shared, both.private), request, hidden=USER if both.keeps_user else None)
+
+
+async def merge_pages(runs: tuple[Run, Run], request: ListFacts, hidden: str | None = None) -> FactPage:
+    """Interleave two listings by date, without the first one's project `hidden`. The second may be merged itself."""
     cursors = list((request.cursor or "").partition(_SEPARATOR)[::2])
 
     async def read(side: int, limit: int) -> FactPage:
@@ -33,10 +39,14 @@ async def list_facts(both: BothFiles, request: ListFacts) -> FactPage:
 
     shown: list[Fact] = []
     unchecked = 0
+    notes: dict[str, None] = {}
+    incomplete = False
     while len(shown) < request.limit and cursors != [_DONE, _DONE]:
         room = request.limit - len(shown)
         pages = [await read(side, room) for side in (0, 1)]
         unchecked = max(unchecked, sum(page.unchecked for page in pages))
+        notes |= dict.fromkeys(note for page in pages for note in page.notes)
+        incomplete |= any(page.incomplete for page in pages)
         sides = ([(side, fact) for fact in page.facts] for side, page in enumerate(pages))
         taken = list(heapq.merge(*sides, key=lambda one: one[1].recorded_at, reverse=True))[:room]
         counts = Counter(side for side, _ in taken)
@@ -45,9 +55,9 @@ async def list_facts(both: BothFiles, request: ListFacts) -> FactPage:
                 cursors[side] = page.next or _DONE
             elif counts[side]:
                 cursors[side] = (await read(side, counts[side])).next or _DONE
-        shown += [fact for side, fact in taken if side or not both.is_hidden(fact.project)]
+        shown += [fact for side, fact in taken if side or fact.project != hidden]
     cursor = None if cursors == [_DONE, _DONE] else _SEPARATOR.join(cursors)
-    return FactPage(facts=shown, next=cursor, unchecked=unchecked)
+    return FactPage(facts=shown, next=cursor, unchecked=unchecked, notes=list(notes), incomplete=incomplete)
 
 
 async def list_projects(both: BothFiles, request: ListProjects) -> Projects:
@@ -68,9 +78,13 @@ async def list_episodes(both: BothFiles, request: "ListEpisodes") -> "EpisodeLis
     private = await both.private(request)
     if both.is_only_private(request):
         return private
-    by_id = {one.id: one for one in (*(await both.shared(request)).episodes, *private.episodes)}
+    return merge_episodes(await both.shared(request), private, request.limit)
+
+
+def merge_episodes(first: "EpisodeList", second: "EpisodeList", limit: int) -> "EpisodeList":
+    by_id = {one.id: one for one in (*first.episodes, *second.episodes)}
     episodes = sorted(by_id.values(), key=lambda one: one.happened_at, reverse=True)
-    return structs.replace(private, episodes=episodes[: request.limit])
+    return structs.replace(second, episodes=episodes[:limit])
 
 
 async def list_patterns(both: BothFiles, request: "ListPatterns | DrawPatterns") -> "PatternList":
@@ -78,6 +92,10 @@ async def list_patterns(both: BothFiles, request: "ListPatterns | DrawPatterns")
     private = await both.private(request)
     if both.is_only_private(request):
         return private
-    by_id = {one.id: one for one in (*(await both.shared(request)).patterns, *private.patterns)}
+    return merge_patterns(await both.shared(request), private, getattr(request, "limit", None))
+
+
+def merge_patterns(first: "PatternList", second: "PatternList", limit: int | None) -> "PatternList":
+    by_id = {one.id: one for one in (*first.patterns, *second.patterns)}
     patterns = sorted(by_id.values(), key=lambda one: -one.rank)
-    return structs.replace(private, patterns=patterns[: getattr(request, "limit", None)])
+    return structs.replace(second, patterns=patterns[:limit])

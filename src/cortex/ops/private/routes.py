@@ -4,7 +4,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from msgspec import Struct, structs
 
-from cortex.base.request_base import Request
+from cortex.base.request_base import Request, get_fact_id
 from cortex.errors import CortexError, Invalid
 from cortex.memory import private_record
 from cortex.ops.private.files import BothFiles
@@ -17,11 +17,6 @@ if TYPE_CHECKING:
     from cortex.ops.votes.ballots import CastVotes, CountedVotes
 
 R = TypeVar("R", bound=Struct)
-
-
-def get_fact_id(request: Struct) -> str | None:
-    """Return the fact that a request is about. The ledgers' histories call the field `fact`."""
-    return getattr(request, "id", None) or getattr(request, "fact", None)
 
 
 async def route_by_id(both: BothFiles, request: Request[R]) -> R:

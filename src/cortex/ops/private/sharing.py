@@ -7,7 +7,7 @@ from typing import ClassVar, NoReturn, TypeVar
 from msgspec import Struct, structs
 
 from cortex.base.ids import shorten_id
-from cortex.base.request_base import Request
+from cortex.base.request_base import Request, get_fact_id
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, CortexError, Forbidden, NotFound, RevisionConflict
 from cortex.ledger.chain import LogAppender
@@ -43,7 +43,6 @@ from cortex.ops.facts.write import ReviseFact, StoreFact
 from cortex.ops.journal import Command
 from cortex.ops.operation import Cli, Order, operation
 from cortex.ops.private.files import BothFiles
-from cortex.ops.private.routes import get_fact_id
 from cortex.ops.review.carrying import DecidedFact, PlacedFact, carry_decisions
 
 R = TypeVar("R", bound=Struct)
@@ -71,6 +70,7 @@ _PRIVATE_META = (
     slow=True,
     route="ops.private.sharing:share_facts",
     on_client="share",
+    follows_connections=True,
 )
 async def share_private(ctx: Context, request: SharePrivate) -> SharedFacts:
     """Move private facts to the shared database.

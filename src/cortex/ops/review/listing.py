@@ -1,6 +1,5 @@
 """The operation that lists the review queue, and the lookup of cases by item id."""
 
-import re
 from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
@@ -24,6 +23,7 @@ from cortex.ops.operation import Tool, operation
 from cortex.ops.review.actions import ACTION_NAMES, TITLES, list_actions
 from cortex.ops.review.files import ReviewFiles, open_files
 from cortex.ops.review.model import (
+    ITEM_ID,
     GoneNames,
     ListReview,
     ReviewFact,
@@ -34,8 +34,6 @@ from cortex.ops.review.model import (
 )
 from cortex.ops.votes.person import is_person
 from cortex.settings.project_detection import USER
-
-_ITEM_ID = re.compile(rf"({'|'.join(KINDS)})-([0-9a-f]{{12}})-[0-9a-f]{{6}}")
 
 
 @operation(
@@ -132,7 +130,7 @@ async def find_named_cases(files: ReviewFiles, item_ids: Sequence[str], gone_nam
 
 
 def parse_item_id(item_id: str) -> tuple[str, str]:
-    match = _ITEM_ID.fullmatch(item_id.strip())
+    match = ITEM_ID.fullmatch(item_id.strip())
     if match is None:
         raise Invalid(f"{item_id[:60]!r} is not the id of a review item", "`cortex review --json` lists the ids")
     return match[1], match[2]

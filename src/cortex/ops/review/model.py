@@ -1,5 +1,6 @@
 """The requests and responses of the review queue."""
 
+import re
 from typing import Annotated, Literal
 
 from msgspec import Meta, structs
@@ -10,6 +11,7 @@ from cortex.errors import Invalid
 from cortex.memory.anchors.gone import GONE_NAMES_MAX
 from cortex.memory.learned.records import Quote
 from cortex.memory.model import Fact, UserRepeats
+from cortex.memory.review.cases import KINDS
 from cortex.memory.review.cases import ReviewKind as ReviewKind  # noqa: PLC0414  # re-exported from this module
 from cortex.ops import fields
 from cortex.ops.operation import Request
@@ -27,6 +29,8 @@ ActionName = Literal[
     "true", "false", "replace", "both", "confirm", "accept", "discard", "merge", "keep", "edit", "pin", "retract",
     "revert", "trim", "share",
 ]  # fmt: skip
+ITEM_ID = re.compile(rf"({'|'.join(KINDS)})-([0-9a-f]{{12}})-[0-9a-f]{{6}}")
+
 ItemId = Annotated[
     str, Meta(description="The `id` of a review item. It changes when its facts change.", min_length=1, max_length=200)
 ]
@@ -162,12 +166,19 @@ class ReviewOutcome(Result, frozen=True, kw_only=True):
 ItemIds = Annotated[list[ItemId], Meta(description="Ids of review items.", min_length=1, max_length=REVIEW_ITEMS_MAX)]
 
 
+def _list_item_facts(items: list[str]) -> list[str]:
+    return [match[2] for item in items if (match := ITEM_ID.fullmatch(item.strip()))]
+
+
 class ProposeReview(Request[ReviewOutcome], frozen=True, kw_only=True):
     """Suggest one action for items of the queue."""
 
     items: ItemIds
     action: Annotated[ActionName, Meta(description="One of the items' `actions`, other than `edit`.")]
     gone: GoneNames | None = None
+
+    def list_fact_ids(self) -> list[str]:
+        return _list_item_facts(self.items)
 
 
 class DecideReview(Request[ReviewOutcome], frozen=True, kw_only=True):
@@ -186,6 +197,9 @@ class DecideReview(Request[ReviewOutcome], frozen=True, kw_only=True):
             fields.check_content(self.text)
             if len(self.items) > 1:
                 raise Invalid("cannot give several facts the same text", "edit one item at a time")
+
+    def list_fact_ids(self) -> list[str]:
+        return _list_item_facts(self.items)
 
 
 class UndoReview(Request[ReviewOutcome], frozen=True, kw_only=True):

@@ -41,7 +41,8 @@ class CacheSlot:
         # The key has everything that a result depends on, other than the cache's own database and the time.
         folder = query.filters.viewpoint and query.filters.viewpoint.folder
         asked = (type(request).__name__, structs.replace(self._request, project=None), query.phrase, folder)
-        visible = (self._projects, query.filters.without_tag if others else None, ctx.reach.patterns, keeps_user)
+        reach = ctx.reach.patterns, ctx.reach.hidden
+        visible = (self._projects, query.filters.without_tag if others else None, reach, keeps_user)
         environment = (ctx.semantic_index.embedder.name, embedder_problem, ctx.settings.search_fusion)
         self._key = msgspec.msgpack.encode((asked, visible, versions, environment), enc_hook=encode_custom)
 

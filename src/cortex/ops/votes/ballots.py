@@ -134,6 +134,9 @@ class CastVotes(Request["CountedVotes"], frozen=True, kw_only=True):
                     )
                 seen.add(vote_id)
 
+    def list_fact_ids(self) -> list[str]:
+        return [vote.id for vote in self.votes if vote.id]
+
 
 class CountedVotes(Result, frozen=True, kw_only=True):
     """The votes of a batch, in the order of the request."""

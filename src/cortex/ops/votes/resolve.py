@@ -61,6 +61,7 @@ _WORDS: dict[bool, Literal["true", "false"]] = {True: "true", False: "false"}
     scope="admin",
     route="ops.private.routes:route_vote",
     on_device="refuse",
+    follows_connections=True,
 )
 async def resolve(ctx: Context, request: ResolveFact) -> Resolution:
     """Declare a fact true or false, or reopen it for voting.

@@ -1,0 +1,1 @@
+"""Requests on a machine whose projects are connected to servers."""

@@ -1,0 +1,62 @@
+"""Calls from an open local database to the server of a connection."""
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from dataclasses import replace
+from typing import TYPE_CHECKING, TypeVar
+
+from msgspec import Struct, structs
+
+from cortex.app import get_default_actor
+from cortex.base.request_base import Request
+from cortex.base.system.invocation import require_own_process
+from cortex.errors import CortexError
+from cortex.ops.context import Context
+from cortex.settings.connections import Connection, apply_connection
+
+if TYPE_CHECKING:
+    from cortex.client.client import Client
+
+R = TypeVar("R", bound=Struct)
+
+
+class ConnectedCaller:
+    """The caller of a local database, as the client of one server."""
+
+    def __init__(self, ctx: Context, client: "Client", private: Context | None) -> None:
+        self.client = client
+        self.private = private
+        self._ctx = ctx
+
+    async def call(self, request: Request[R], /) -> R:
+        """Run a request on the server and the private database."""
+        return await self.client.call(request, progress=self._ctx.progress, emit=self._ctx.emit, private=self.private)
+
+
+@asynccontextmanager
+async def open_caller(ctx: Context, connection: Connection, project: str) -> AsyncIterator[ConnectedCaller]:
+    """Open a client for one request about `project`. It is not reused, because callers have different event loops."""
+    require_own_process()  # the resident process does not have the caller's proxies and certificates
+    from cortex.client.client import Client  # slow to import, and a personal project does not need it
+
+    caller = ctx.caller
+    settings = ctx.settings
+    if not connection.binds(caller.project):
+        # The headers name the caller's project and subfolder, which this server must not learn.
+        caller = replace(caller, project=project, folder=None, subfolder=None)
+    if caller.actor != get_default_actor(settings):
+        settings = structs.replace(settings, agent=caller.actor)
+    ctx = replace(ctx, caller=caller)
+    folder = caller.folder or settings.home
+    async with Client(
+        apply_connection(settings, connection), folder, face=caller.face, project=caller.project
+    ) as client:
+        yield ConnectedCaller(ctx, client, await find_private(ctx))
+
+
+async def find_private(ctx: Context) -> Context | None:
+    """Open the private database if it is intact. The pipeline reports one that is lost or damaged."""
+    with suppress(CortexError):
+        if ctx.private.exists():
+            return await ctx.private.open(ctx)
+    return None

@@ -1,0 +1,89 @@
+"""Runs the owner's request where its project's facts are: on this machine, or on the server of a connection."""
+
+from collections.abc import Sequence
+from contextlib import suppress
+
+from msgspec import Struct
+
+from cortex.base.ids import shorten_id, to_hex
+from cortex.base.request_base import Request
+from cortex.client.connected.calling import ConnectedCaller, find_private, open_caller
+from cortex.client.connected.destinations import (
+    LocatedFact,
+    RequestDestination,
+    choose_destination,
+    find_destination,
+    locate_facts,
+)
+from cortex.dispatch.invoke import run_locally
+from cortex.errors import Conflict, Invalid, NotFound
+from cortex.ops.context import Context
+from cortex.ops.operation import Operation
+from cortex.settings.connections import Connection, list_connections
+
+
+async def route_request(ctx: Context, operation: Operation, request: Request[Struct]) -> Struct:
+    connections = list_connections(ctx.settings)
+    names = request.list_fact_ids()
+    if request.spans_projects() and not names:
+        from cortex.client.connected.all_projects import run_everywhere  # it imports many operations
+
+        return await run_everywhere(ctx, connections, operation, request)
+    located = await locate_facts(ctx, await find_private(ctx), names) if names else {}
+    destination = choose_destination(connections, request, located, ctx.caller.project)
+    _check_new_name(connections, request, destination)
+    current = find_destination(connections, ctx.caller.project)
+    if current.connection not in (None, destination.connection):
+        await _refuse_ambiguous_ids(ctx, current, located)
+    unknown = [name for name in names if name not in located]
+    try:
+        if destination.connection is None:
+            return await run_locally(ctx, operation, request)
+        async with open_caller(ctx, destination.connection, destination.project) as server:
+            if operation.effect == "write" and operation.removes is None:
+                await _require_on_server(server, unknown)
+            return await server.call(request)
+    except NotFound as error:
+        if unknown and error.reason == "unknown_fact" and connections != [destination.connection]:
+            error.hint = "if it belongs to a connected project, run the command in that project's folder"
+        raise
+
+
+def _check_new_name(connections: Sequence[Connection], request: Request[Struct], old: RequestDestination) -> None:
+    """Refuse a rename into another connection's projects, which would hide the facts."""
+    name = request.get_new_project_name()
+    if name is None:
+        return
+    new = find_destination(connections, name)
+    if new.connection not in (None, old.connection):
+        raise Invalid(
+            f"cannot rename the project: {old.describe()}, but {new.describe()}",
+            "disconnect the new name, rename the project, then connect it again",
+        )
+
+
+async def _refuse_ambiguous_ids(ctx: Context, current: RequestDestination, located: dict[str, LocatedFact]) -> None:
+    """Raise Conflict if a few digits match a fact on this machine, and another on the current project's server."""
+    assert current.connection is not None, "the current project is connected"
+    for name, fact in located.items():
+        if to_hex(name).endswith(shorten_id(fact.id)):
+            continue
+        from cortex.ops.facts.read import ShowFact  # ids are usually complete, or as Cortex shows them
+
+        async with open_caller(ctx, current.connection, current.project) as server:
+            with suppress(NotFound):
+                other = await server.call(ShowFact(id=name))
+                if other.id != fact.id:
+                    raise Conflict(f"ambiguous id {name!r}: it matches {fact.id} and {other.id}", "pass more digits")
+
+
+async def _require_on_server(server: ConnectedCaller, names: Sequence[str]) -> None:
+    """Raise NotFound for an id of another server, before this one receives the text that was meant for it."""
+    for name in names:
+        from cortex.ops.facts.read import ShowFact  # a store names no fact
+
+        try:
+            await server.client.send_request(ShowFact(id=name))
+        except NotFound as error:
+            if error.reason != "forgotten":
+                raise
