@@ -9,7 +9,9 @@ from typing import ClassVar, Literal, TypeVar
 
 T = TypeVar("T")
 
-Reason = Literal["forgotten", "unknown_fact", "unsupported_operation", "unreadable_database", "unsaved_response"]
+Reason = Literal[
+    "forgotten", "outage", "unknown_fact", "unsupported_operation", "unreadable_database", "unsaved_response"
+]
 
 
 class CortexError(Exception):

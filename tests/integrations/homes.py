@@ -11,6 +11,8 @@ from unittest import mock
 import cortex
 from cortex.integrations.hooks import background, command, error_log
 from cortex.memory.model import Fact
+from cortex.settings import load
+from cortex.settings.connections import Connection, update_connections
 from hook_timeouts import PATIENT_CORTEX
 
 _TIMEOUT_SECONDS = 60
@@ -66,6 +68,13 @@ class Home:
         """Store a fact of the project."""
         with self.open() as memory:
             memory.store(content, **fields)
+
+    def bind(self, url: str, key: str) -> None:
+        """Bind the project to a server, without uploading its facts."""
+        with self.open() as memory:
+            memory.enable_private()
+        connection = Connection(url=url, key=key, projects=("here",))
+        update_connections(load(environ=self.environ, cwd=self.work), lambda _: [connection])
 
     def save(self) -> None:
         """Save the data that hooks have queued. Wait first if another process is saving it."""

@@ -45,10 +45,10 @@ def test_agent_bound_key_saves_the_session_under_that_agent(home: Home, node: No
     assert home.read_error_log() == ""
 
 
-def test_unreachable_server_is_logged_silently(home: Home) -> None:
+def test_unreachable_server_is_reported_and_logged(home: Home) -> None:
     home.environ["CORTEX_URL"] = "http://127.0.0.1:9"
 
-    assert home.hook("codex", "SessionStart", session_id="1") == ""
+    assert "Tell the user" in home.hook("codex", "SessionStart", session_id="1")
     assert "127.0.0.1:9" in home.read_error_log()
 
 

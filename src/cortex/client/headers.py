@@ -45,4 +45,12 @@ def make_missing_key_error(node: str) -> Unauthenticated:
     return Unauthenticated(
         f"{node} needs an API key, and none is set",
         "set CORTEX_KEY (the setting `key`); to create a key, run `cortex key create --name NAME` on the server",
+        reason="outage",
     )
+
+
+def make_rejection_error(settings: Settings, host: str, cause: str) -> Unauthenticated:
+    step = (
+        f"run `cortex connect {settings.url}`" if settings.is_connection else "set it as CORTEX_KEY (the setting `key`)"
+    )
+    return Unauthenticated(f"{host} denied access: {cause}", f"ask for a new API key, then {step}", reason="outage")

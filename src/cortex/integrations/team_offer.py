@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 
 from cortex.base import ids
 from cortex.errors import Forbidden, Unavailable
-from cortex.integrations.hooks import folders
+from cortex.integrations.hooks import events, folders
 from cortex.memory.team import TEAM_FOLDER
-from cortex.settings import Settings, known_folders, load, project_detection
+from cortex.settings import Settings, known_folders, project_detection
 
 if TYPE_CHECKING:
     from cortex.importers.following.sources import FollowedSource
@@ -46,7 +46,7 @@ def list_weekly_offers(flags: dict[str, str], folder: Path) -> list[str]:
     if not _has_team_files(folder):
         return []
     try:
-        settings = load(flags=flags, cwd=folder)
+        settings = events.load_settings(flags, folder)
     except Forbidden:  # the briefing explains this
         return []
     if not (offers := list_offers(settings, folder)):

@@ -275,6 +275,7 @@ STATE_FILES: tuple[StateFile, ...] = (
             "<home>/*.lock",
             "<home>/.resident",
             "<home>/hooks/saving",
+            "<home>/hooks/hanging",
             "<home>/notices.txt",
         ),
         "Locks, sockets, a server's address and reserved disk space, and the notices that were shown once.",

@@ -22,6 +22,10 @@ class RunLocally(BaseException):
     """Raised to make the client run a command itself. Like KeyboardInterrupt, it bypasses `except Exception`."""
 
 
+class RunLocallyUnstarted(RunLocally):
+    """Hands back an accepted command that has changed nothing, so that its next run does not count as a retry."""
+
+
 class Invocation:
     """A command that runs in a process of its own."""
 

@@ -172,6 +172,8 @@ class ResidentServer(DaemonServer):
         try:
             if not self.stopping.is_set():
                 code = _run_hook(forwarded, argv[1:]) if argv[0] == "hook" else _run_command(argv)
+        except invocation.RunLocallyUnstarted:
+            forwarded.is_accepted = False
         except invocation.RunLocally:
             pass
         finally:

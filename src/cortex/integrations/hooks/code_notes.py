@@ -46,7 +46,7 @@ def _record(event: Event, flags: dict[str, str], kind: "EventKind", text: str, f
     if text:
         from cortex.integrations.hooks import recall  # already imported by any hook that has a reply
 
-        recall.record_code_note(settings.load(flags=flags, cwd=event.folder), event, kind, text, facts)
+        recall.record_code_note(events.load_settings(flags, event.folder), event, kind, text, facts)
 
 
 def _recall_for_edit(
@@ -55,7 +55,7 @@ def _recall_for_edit(
     """Return the first few facts about the changed code. Skip those that the model has seen in their current state."""
     from cortex.integrations.hooks import anchored_facts, recall  # only an edit needs the memory here
 
-    anchored = recall.read_anchored(settings.load(flags=flags, cwd=edit.folder), edit.folder)
+    anchored = recall.read_anchored(events.load_settings(flags, edit.folder), edit.folder)
     candidates = list(anchored_facts.list_edit_lines(questions, anchored, edit.paths))
     if not candidates:
         return "", []

@@ -71,8 +71,7 @@ def answer(words: list[str]) -> int:
     if home := flags.get("home"):
         current.environ["CORTEX_HOME"] = home  # applies to this hook and to the background save process
     is_shell = any(events.get_action(word) == "shell" for word in arguments[1:2])
-    if current.is_forwarded:
-        _admit(flags, is_shell=is_shell)
+    may_hand_back = current.is_forwarded and _admit(flags, is_shell=is_shell).has_connections
     if words[:2] == ["--waiting", save_queue.FOLLOWED]:
         from cortex.integrations.hooks import followed_files  # only this background process needs it
 
@@ -88,11 +87,11 @@ def answer(words: list[str]) -> int:
     elif is_shell:
         return answer_shell(words, _read_standard_input)
     else:
-        _print_reply(words)
+        _print_reply(words, may_hand_back=may_hand_back)
     return 0
 
 
-def _admit(flags: dict[str, str], *, is_shell: bool) -> None:
+def _admit(flags: dict[str, str], *, is_shell: bool) -> settings.Settings:
     from cortex.base import resident  # only the resident process calls this
 
     # The temporary folder must never become a workspace. Python caches its path, so the client's TMPDIR must match
@@ -100,9 +99,18 @@ def _admit(flags: dict[str, str], *, is_shell: bool) -> None:
     if is_shell and invocation.ENVIRON.get("TMPDIR") != os.environ.get("TMPDIR"):
         raise invocation.RunLocally
     try:
-        resident.admit(settings.load(flags=flags))
+        config = settings.load(flags=flags)
+        resident.admit(config)
     except CortexError:
         raise invocation.RunLocally from None
+    return config
+
+
+def _hand_back_if_connected(flags: dict[str, str], folder: Path) -> None:
+    """Leave a connected project to the hook's own process, before the session's state changes."""
+    with suppress(CortexError):  # the hook's action reports it
+        if events.bind_folder(settings.load(flags=flags, cwd=folder), folder).is_connection:
+            raise invocation.RunLocallyUnstarted
 
 
 def answer_shell(words: list[str], read_input: Callable[[], bytes], seconds: float = limits.HOOK_SECONDS) -> int:
@@ -125,9 +133,9 @@ def answer_shell(words: list[str], read_input: Callable[[], bytes], seconds: flo
     return _CURSOR_NO_DECISION if "cursor" in hosts else 0
 
 
-def _print_reply(words: list[str]) -> None:
+def _print_reply(words: list[str], *, may_hand_back: bool = False) -> None:
     replies: list[str] = []
-    _run_bounded(words, lambda: replies.extend(_handle_event(words)), limits.HOOK_SECONDS)
+    _run_bounded(words, lambda: replies.extend(_handle_event(words, may_hand_back=may_hand_back)), limits.HOOK_SECONDS)
     if replies and (stdout := invocation.get_stream("stdout")) is not None:
         with suppress(OSError):  # the client has exited
             stdout.buffer.write(replies[0].encode("utf-8", "replace") + b"\n")
@@ -136,19 +144,19 @@ def _print_reply(words: list[str]) -> None:
 
 def _run_bounded(words: list[str], work: Callable[[], None], seconds: float) -> None:
     """Run `work` in a thread with a time limit, since standard input, a lock or a disk may block forever."""
-    is_handed_back = threading.Event()
+    handed_back: list[invocation.RunLocally] = []
 
     def attempt() -> None:
         try:
             _run_logging_errors(words, work)
-        except invocation.RunLocally:
-            is_handed_back.set()
+        except invocation.RunLocally as signal:
+            handed_back.append(signal)
 
     thread = threading.Thread(target=contextvars.copy_context().run, args=(attempt,), daemon=True)
     thread.start()
     thread.join(seconds)
-    if is_handed_back.is_set():
-        raise invocation.RunLocally
+    if handed_back:
+        raise handed_back[0]
     if thread.is_alive():
         _log_error(words, f"timed out after {seconds} s")
 
@@ -186,13 +194,16 @@ def _save_waiting(*, patient: bool) -> None:
         has_more = bool(save_queue.list_queued_paths(home) - failed)
 
 
-def _handle_event(words: list[str]) -> list[str]:
-    started = time.monotonic()
+def _handle_event(words: list[str], *, may_hand_back: bool = False) -> list[str]:
+    events.RUN.set(events.HookRun())
+    started = events.RUN.get().started
     deadline = started + CODE_SECONDS
     arguments, flags = split_options(words)
     event = _read_event(arguments, _read_standard_input)._replace(keeps=NO_KEEP not in words)
     if _is_paused():
         return []
+    if may_hand_back:
+        _hand_back_if_connected(flags, event.folder)
     if PLUGIN in words:
         from cortex.integrations import plugin  # other hooks do not read the client's configuration
 
@@ -215,6 +226,7 @@ def _handle_event(words: list[str]) -> list[str]:
         from cortex.integrations.hooks import code_notes  # imported only if code memory is in use
 
         _run_logging_errors(words, lambda: texts.extend(code_notes.answer_event(event, flags, deadline)))
+    _run_logging_errors(words, lambda: _mention_outage(event, texts, notices))
     # Do this last, so that the new process does not slow down the reply.
     _run_logging_errors(
         words, lambda: hub_sync.start_for_event(flags, event.folder, always=action in {"recall", "save", "compact"})
@@ -297,7 +309,7 @@ def _answer_start(
     from cortex.integrations.hooks import recall, recall_from_file, review_notice  # most hooks only queue entries
 
     try:
-        config = settings.load(flags=flags, cwd=event.folder)
+        config = events.load_settings(flags, event.folder)
     except Forbidden:
         return [_NO_CONSENT]
     if event.subagent or get_action(event.name) == "subagent":
@@ -320,6 +332,21 @@ def _mention_team_memory(event: events.Event, flags: dict[str, str], notes: list
 
     for line in team_offer.list_weekly_offers(flags, event.folder):
         _tell_user(event, f"Cortex: {line}", notes, notices)
+
+
+def _mention_outage(event: events.Event, texts: list[str], notices: list[str]) -> None:
+    """Tell the user and the model, once a session, that the server's facts are missing."""
+    outage = events.RUN.get().outage
+    if outage is None or event.subagent or get_action(event.name) == "subagent":
+        return
+    with sessions.open_session_state(settings.home(), event.session) as state:
+        if state.knows_outage:
+            return
+        state.knows_outage = True
+    line = f"Cortex: the memory is incomplete, and has only your private facts: {outage}."
+    _tell_user(event, line, texts, notices)
+    if event.host in NOTICE_HOSTS and get_action(event.name) != "recall":  # a briefing has its own note
+        texts.append(line)
 
 
 def _tell_user(event: events.Event, line: str, notes: list[str], notices: list[str]) -> None:

@@ -14,7 +14,7 @@ from cortex.base.system.child_process import start_process
 from cortex.base.system.folder_identity import identify_folder
 from cortex.base.system.python_command import build_python_command
 from cortex.errors import CortexError, Forbidden, Unavailable
-from cortex.integrations.hooks import error_log
+from cortex.integrations.hooks import error_log, events
 from cortex.learning import daily_environment
 from cortex.learning.model import LanguageModel
 from cortex.memory.learned import daily
@@ -62,7 +62,7 @@ async def _learn(consent: DailyConsent, project: str) -> str | None:
         raise Forbidden(f"the folder {str(folder)!r} was moved or replaced", _AGREE_AGAIN)
     if lost := daily_environment.list_lost_variables(consent):
         raise Forbidden(f"{lost[0]} is missing in the hooks, or has changed since you agreed", _AGREE_AGAIN)
-    config = settings.load(flags={**consent.memory, "project": project}, cwd=folder)
+    config = events.load_settings({**consent.memory, "project": project}, folder)
     choice = choose_models(config, folder, consent.recipients, consent.via)
     for client, model in choice.models.items():
         if model.recipient != consent.recipients[client]:

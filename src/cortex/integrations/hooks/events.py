@@ -1,7 +1,9 @@
-"""Parsing of a hook's input, and detection of the calling client. Several clients run Claude Code's hooks."""
+"""A hook's input, its calling client and its settings. Several clients run Claude Code's hooks."""
 
 import re
+import time
 from collections.abc import Mapping
+from contextvars import ContextVar
 from pathlib import Path
 from typing import Any, Literal, NamedTuple, TypeAlias
 
@@ -10,9 +12,10 @@ import msgspec
 from cortex.base.surrogates import replace_lone_surrogates
 from cortex.base.system.client_folders import locate_client_folders
 from cortex.base.system.files import BOM
-from cortex.base.system.invocation import make_absolute
-from cortex.errors import Invalid
+from cortex.base.system.invocation import make_absolute, require_own_process
+from cortex.errors import CortexError, Invalid
 from cortex.integrations.hooks.sessions import SUBAGENT_PREFIX
+from cortex.settings import Settings, get_default_project, load
 from cortex.settings.project_detection import find_user_home
 
 # The action for an event:
@@ -158,3 +161,32 @@ def _find_folder(payload: Mapping[str, Any], environ: Mapping[str, str]) -> Path
 
 def get_first_text(payload: Mapping[str, Any], *names: str) -> str:
     return next((value for name in names if isinstance(value := payload.get(name), str) and value), "")
+
+
+class HookRun:
+    """The start of the running hook, on the monotonic clock, and what it has found out about its server."""
+
+    def __init__(self) -> None:
+        self.started = time.monotonic()
+        self.outage: CortexError | None = None
+        # The URLs of the servers that this hook may wait for.
+        self.admitted: set[str] = set()
+
+
+RUN: ContextVar[HookRun] = ContextVar("hook_run")
+
+
+def load_settings(flags: Mapping[str, str], folder: Path) -> Settings:
+    """Return the settings that reach the facts of a folder's project. Code memory uses the local settings instead."""
+    config = bind_folder(load(flags=flags, cwd=folder), folder)
+    if config.is_connection:
+        require_own_process()  # The resident process never calls other machines.
+    return config
+
+
+def bind_folder(config: Settings, folder: Path) -> Settings:
+    if not config.has_connections:
+        return config
+    from cortex.settings.connections import bind_settings  # most machines have no connections
+
+    return bind_settings(config, get_default_project(config, folder))

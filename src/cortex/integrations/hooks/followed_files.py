@@ -5,14 +5,13 @@ import threading
 import time
 from pathlib import Path
 
-from cortex import settings
 from cortex.base import limits
 from cortex.base.system import invocation
 from cortex.errors import CortexError
 from cortex.importers.following import check, sources
 from cortex.importers.following.sources import FollowedSource
 from cortex.ingest.following import outdated
-from cortex.integrations.hooks import error_log, save_queue
+from cortex.integrations.hooks import error_log, events, save_queue
 from cortex.memory.project_location import locate_project
 from cortex.settings import Settings
 from cortex.settings.project_detection import USER
@@ -27,19 +26,42 @@ def refresh_for_briefing(
     config: Settings, flags: dict[str, str], project: str, folder: Path, started: float | None
 ) -> list[str]:
     """Import the project's changed files. Return notes for the briefing if that failed or has not finished."""
-    projects = (project, USER)
-    left = check.list_changed_sources(config, projects)
     notes = []
-    if due := check.select_due(config, left, folder):
-        notes = _wait_for_import(config, flags, due, folder, started)
-    found = outdated.find_outdated(config, projects, left)
-    return [*notes, *(note for note in found.notes if not (notes and note == outdated.UNFINISHED_NOTE))]
+    for own, projects in _group_projects(config, project):
+        left = check.list_changed_sources(own, projects)
+        unfinished = []
+        if (due := check.select_due(own, left, folder)) and not _is_hanging(own):
+            unfinished = _wait_for_import(own, flags, due, folder, started)
+        found = outdated.find_outdated(own, projects, left)
+        notes += [*unfinished, *(note for note in found.notes if not (unfinished and note == outdated.UNFINISHED_NOTE))]
+    return list(dict.fromkeys(notes))
 
 
 def find_outdated(config: Settings, project: str) -> outdated.OutdatedFiles:
     """Find the outdated files without importing any, which would delay a prompt."""
-    projects = (project, USER)
-    return outdated.find_outdated(config, projects, check.list_changed_sources(config, projects))
+    first, *others = (
+        outdated.find_outdated(own, projects, check.list_changed_sources(own, projects))
+        for own, projects in _group_projects(config, project)
+    )
+    first.documents.update(*(other.documents for other in others))
+    return first
+
+
+def _group_projects(config: Settings, project: str) -> list[tuple[Settings, tuple[str, ...]]]:
+    """Pair a briefing's projects with the settings that follow their files. `user` is never connected."""
+    if not config.is_connection:
+        return [(config, (project, USER))]
+    from cortex.settings.connections import unbind_settings  # only a connected project needs it
+
+    return [(config, (project,)), (unbind_settings(config), (USER,))]
+
+
+def _is_hanging(config: Settings) -> bool:
+    if config.url is None:
+        return False
+    from cortex.integrations.hooks import hanging_servers  # only a server's client needs it
+
+    return hanging_servers.is_hanging(config)
 
 
 def read_last_results(config: Settings, project: str) -> outdated.OutdatedFiles:
@@ -79,9 +101,11 @@ def _wait_for_import(
 def import_changed(flags: dict[str, str], *, is_awaited: bool = False) -> None:
     """Import the changed files of the current project, however long that takes."""
     folder = invocation.get_current_folder()
-    config = settings.load(flags=flags, cwd=folder)
-    due = check.list_due_sources(config, (locate_project(config, folder).name, USER), folder)
-    _import(config, due, folder, is_awaited)
+    config = events.load_settings(flags, folder)
+    # The local files come first, because a server may hang.
+    for own, projects in reversed(_group_projects(config, locate_project(config, folder).name)):
+        if (due := check.list_due_sources(own, projects, folder)) and not _is_hanging(own):
+            _import(own, due, folder, is_awaited)
 
 
 def _import(config: Settings, due: list[FollowedSource], folder: Path, is_awaited: bool) -> None:

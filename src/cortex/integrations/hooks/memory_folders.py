@@ -1,10 +1,9 @@
 """Queues the memory folders of Claude Code and Codex for saving. `ingest/notes` has their rules."""
 
-from cortex import settings
 from cortex.errors import Forbidden
 from cortex.ingest.notes.folders import are_saved, find_folders, find_root
 from cortex.integrations.hooks import save_queue
-from cortex.integrations.hooks.events import Event
+from cortex.integrations.hooks.events import Event, load_settings
 from cortex.integrations.hooks.save_queue import QueuedFolders
 
 
@@ -14,7 +13,7 @@ def queue_changes(event: Event, flags: dict[str, str], *, always: bool) -> Queue
     if not memory_folders:
         return None
     try:
-        config = settings.load(flags=flags, cwd=event.folder)
+        config = load_settings(flags, event.folder)
     except Forbidden:
         return None  # Cortex is off in this folder, which the session start hook reports.
     root = find_root(event.folder)

@@ -13,7 +13,7 @@ from cortex.errors import Corrupt, CortexError, Invalid
 from cortex.importers.transcripts import rules
 from cortex.importers.transcripts.private_text import PrivateWords, split_private, strip_client_text
 from cortex.integrations.hooks import activity, error_log, save_queue, sessions
-from cortex.integrations.hooks.events import Event
+from cortex.integrations.hooks.events import Event, load_settings
 from cortex.integrations.hooks.save_queue import QueuedCandidate, QueuedRule
 from cortex.settings import Settings
 from cortex.settings.project_detection import USER
@@ -47,7 +47,7 @@ def answer_prompt(event: Event, flags: dict[str, str]) -> RuleReply:
     typed = strip_client_text(public)
     if not rules.hints_at_rule(typed):
         return RuleReply()
-    config = settings.load(flags=flags, cwd=event.folder)
+    config = load_settings(flags, event.folder)
     stated = rules.find_explicit(typed)
     certain = rules.find_rules(typed) if stated else []
     may_store = partial(_may_store, config, prompt=event.prompt, private=PrivateWords([private], [typed]))

@@ -18,7 +18,7 @@ from cortex.base.system.files import stat_or_none
 from cortex.errors import Corrupt, CortexError, Invalid
 from cortex.integrations.hooks import activity, error_log, late_briefing, save_queue, sessions
 from cortex.integrations.hooks.conversation import Conversation
-from cortex.integrations.hooks.events import Event
+from cortex.integrations.hooks.events import RUN, Event, load_settings
 from cortex.integrations.hooks.instruction_files import InstructionFiles
 from cortex.integrations.hooks.recall_from_file import HookFiles
 from cortex.integrations.hooks.save_queue import QueuedFolders
@@ -159,16 +159,17 @@ def answer_subagent(event: Event, config: Settings) -> list[str]:
     found = _add_caveats(config, event, project, structs.replace(found, facts=arranging.insert_later(facts, found)))
     by_id = {fact.id: fact for fact in found.facts}
     budget = min(config.recall_tokens, SUBAGENT_TOKENS_MAX)
+    notes = found.notes if RUN.get().outage else []
     with sessions.open_session_state(home, event.context) as state:
         facts = found.facts
         if event.host == "codex":  # It names the subagent's own transcript, which may begin with the parent's.
             conversation = Conversation(event, state)
             facts = [fact for fact in facts if not conversation.has_line(fact)]
         briefing = briefings.build_briefing(
-            facts, max_tokens=budget, now=times.now(), apart=found.unvouched, links=found, unread=0
+            facts, max_tokens=budget, now=times.now(), apart=found.unvouched, notes=notes, links=found, unread=0
         )
         sessions.mark_shown(state, [_compute_checksum(by_id[fact.id]) for fact in briefing.facts if not fact.abridged])
-    if not briefing.facts:
+    if not (briefing.facts or notes):
         return []
     activity.record_reply(config, event, project, "briefing", briefing.text, briefing.facts)
     return [briefing.text]
@@ -217,7 +218,7 @@ def answer_prompt(event: Event, flags: dict[str, str]) -> list[str]:
     """Return the facts that are relevant to a prompt and that the session has not seen. Usually there are none."""
     from cortex.memory.prompts import terms  # the start hook does not need it
 
-    config = settings.load(flags=flags, cwd=event.folder)
+    config = load_settings(flags, event.folder)
     prompt = terms.shorten_prompt(_strip_markup(_drop_own_briefing(event)))
     if not (config.recall_prompt_tokens and _has_memory(config) and terms.extract_request(prompt)):
         return []
@@ -432,7 +433,7 @@ def _ask_sources(config: Settings, files: HookFiles, query: HookQuery) -> HookFa
 
         sent = structs.replace(query, without_tag=None, raw_scores=query.prompt is not None and files.has_private())
         sent = structs.replace(sent, named=files.list_server_ids(query))
-        return files.select_facts(query, recall_from_node.select_facts(config, sent, None))
+        return files.select_facts(query, recall_from_node.select_shared_facts(config, sent))
     if query.prompt and stat_or_none(config.db) is not None:
         try:
             if selected := _select_semantically(config, files, query):

@@ -3,6 +3,8 @@
 It sends one small request itself, because importing the usual REST client takes longer than a server takes to respond.
 """
 
+import time
+
 import msgspec
 from msgspec import structs
 
@@ -10,8 +12,9 @@ from cortex.base import limits
 from cortex.base.rule_scopes import Viewpoint, extract_words, is_label
 from cortex.base.system import http_post
 from cortex.client.certificates import load_ssl_context
-from cortex.client.headers import build_headers, build_subfolder_header
-from cortex.errors import Invalid, NotFound, Unavailable
+from cortex.client.headers import build_headers, build_subfolder_header, make_missing_key_error, make_rejection_error
+from cortex.errors import CortexError, Forbidden, Invalid, NotFound, Unavailable
+from cortex.integrations.hooks import error_log, events, hanging_servers
 from cortex.memory import scopes
 from cortex.memory.prompts.hook_query import HookFacts, HookQuery
 from cortex.memory.recall.briefings import Briefing, restore_fact
@@ -22,6 +25,40 @@ from cortex.settings import Settings
 LOCAL_NODE_SECONDS = 1.0
 # Facts about code and the review queue are optional, and must leave time for the rest of the reply.
 ANCHORED_SECONDS = 0.4
+# The wait for a server ends with this part of the hook's time. The rest is for the private facts and the reply.
+_WAITING_SHARE = 0.75
+
+
+def select_shared_facts(settings: Settings, query: HookQuery) -> HookFacts:
+    """Query the configured server. If that fails, return no facts, and record the outage for the hook's reply."""
+    run = events.RUN.get()
+    if settings.is_connection:
+        query = _omit_other_projects(settings, query)
+    if run.outage is None:
+        is_optional = _is_optional(settings, query)
+        try:
+            return select_facts(settings, query, None)
+        except CortexError as error:
+            if is_optional or (query.anchored and isinstance(error, Invalid)):  # an older server has no anchors
+                raise
+            error_log.write_line(settings.home, f"the shared facts were left out: {error.message}")
+            run.outage = error
+    notes = [] if query.anchored else [f"This briefing is incomplete, and has no shared facts: {run.outage.message}."]
+    return HookFacts(facts=[], notes=notes)
+
+
+def _omit_other_projects(settings: Settings, query: HookQuery) -> HookQuery:
+    from cortex.settings.connections import bind_settings  # only a connected project needs it
+
+    def is_bound(project: str) -> bool:
+        return bind_settings(settings, project).url == settings.url
+
+    if not is_bound(query.project):
+        raise Forbidden(f"the project {query.project!r} is not connected to {settings.url}", "run `cortex status`")
+    # The name of a document from outside the repository begins with its project or its owner, and a colon.
+    documents = tuple(name for name in query.without_documents if ":" not in name)
+    former = tuple(filter(is_bound, query.former_projects))
+    return structs.replace(query, without_documents=documents, former_projects=former)
 
 
 def select_facts(settings: Settings, query: HookQuery, local: NodeAddress | None) -> HookFacts:
@@ -74,34 +111,72 @@ def count_review(settings: Settings, project: str) -> int:
     return msgspec.json.decode(_post(settings, None, project, "review", _ReviewQuery()), type=_ReviewCount).waiting
 
 
-def _choose_seconds(local: NodeAddress | None, body: object) -> float:
-    if isinstance(body, _ReviewQuery) or (isinstance(body, HookQuery) and body.anchored):
-        return ANCHORED_SECONDS
-    return limits.HOOK_SECONDS if local is None else LOCAL_NODE_SECONDS
+def _is_optional(settings: Settings, body: object) -> bool:
+    """Check whether a request only accompanies another one. After an edit, the anchored facts are the only request."""
+    if isinstance(body, HookQuery):
+        return body.anchored and settings.url in events.RUN.get().admitted
+    return isinstance(body, _ReviewQuery)
 
 
 def _post(settings: Settings, local: NodeAddress | None, project: str, route: str, body: object) -> bytes:
-    url = settings.url if local is None else local.url
-    assert url is not None, "a server URL is required"
+    if local is not None:
+        response = _send(settings, local, project, route, body, LOCAL_NODE_SECONDS)
+        return _read_response(settings, local.url, route, response)
+    assert settings.url is not None, "a server URL is required"
+    run = events.RUN.get()
+    is_optional = _is_optional(settings, body)
+    if settings.url not in run.admitted and not hanging_servers.claim_attempt(settings):
+        return _read_response(settings, settings.url, route, http_post.HttpFailure("slow"))
+    run.admitted.add(settings.url)
+    sent_at = time.monotonic()
+    seconds = ANCHORED_SECONDS
+    if not is_optional:
+        seconds = max(seconds, run.started + _WAITING_SHARE * limits.HOOK_SECONDS - sent_at)
+    response = _send(settings, None, project, route, body, seconds)
+    has_failed = isinstance(response, http_post.HttpFailure) or response.status >= 500
+    # A quick failure delays nobody, so the next hook asks again.
+    if not has_failed or time.monotonic() - sent_at < ANCHORED_SECONDS:
+        hanging_servers.clear_hang(settings)
+    elif not is_optional:
+        hanging_servers.record_hang(settings)
+    return _read_response(settings, settings.url, route, response)
+
+
+def _send(
+    settings: Settings, local: NodeAddress | None, project: str, route: str, body: object, seconds: float
+) -> http_post.HttpReply | http_post.HttpFailure:
+    url = str(settings.url) if local is None else local.url
     # Send no agent name. The response is the same for all agents, and the API key may belong to another agent.
     request_headers = build_headers(structs.replace(settings, agent=None), project)
     if isinstance(body, HookQuery):
         request_headers |= build_subfolder_header(body.folder)
         body = structs.replace(body, folder="")
-    response = http_post.post(
+    return http_post.post(
         f"{url.rstrip('/')}/v1/{route}",
         msgspec.json.encode(body),
         kind=http_post.JSON,
         max_bytes=limits.CLIENT_ANSWER_BYTES_MAX,
-        seconds=_choose_seconds(local, body),
+        seconds=seconds,
         headers=request_headers if local is None else request_headers | {"authorization": f"Bearer {local.secret}"},
         trust=None if settings.url_ca is None else load_ssl_context(settings.url_ca),
     )
-    host = http_post.parse_host(url)
+
+
+def _read_response(
+    settings: Settings, url: str, route: str, response: http_post.HttpReply | http_post.HttpFailure
+) -> bytes:
+    host = str(http_post.parse_host(url))
+    hint = "check the network and that the server is running"
     if isinstance(response, http_post.HttpFailure):
-        raise Unavailable(
-            f"the request to {host} failed ({response.kind}) {response.why}".rstrip(), "check the setting `url`"
-        )
+        if response.kind == "slow":
+            raise Unavailable(f"{host} did not respond in time", hint)
+        raise Unavailable(f"the request to {host} failed ({response.kind}) {response.why}".rstrip(), hint)
+    if response.status == 401:
+        if settings.key is None:
+            raise make_missing_key_error(host)
+        raise make_rejection_error(settings, host, "the API key has expired or is not valid")
+    if response.status == 403:
+        raise make_rejection_error(settings, host, "the API key may not read this project")
     if response.status == 404:
         raise NotFound(f"{host} has no /v1/{route}: it may run an earlier version", "upgrade and restart the server")
     if response.status in {400, 422}:
@@ -109,8 +184,7 @@ def _post(settings: Settings, local: NodeAddress | None, project: str, route: st
             f"{host} refused the hook's request: {response.format_body_excerpt()}", "upgrade and restart the server"
         )
     if response.status != 200:
-        raise Unavailable(
-            f"{host} responded with status {response.status}: {response.format_body_excerpt()}",
-            "check the setting `url`",
-        )
+        raise Unavailable(f"{host} responded with status {response.status}", hint)
+    if not response.body.startswith(b"{"):  # such as the sign-in page of a public network
+        raise Unavailable(f"the response of {host} is not from a Cortex server", hint)
     return response.body

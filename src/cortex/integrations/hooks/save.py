@@ -18,6 +18,7 @@ from cortex.integrations.hooks import (
     activity,
     daily_learning,
     error_log,
+    events,
     gone_names,
     hub_sync,
     save_private,
@@ -108,6 +109,7 @@ async def _finish(config: Settings) -> None:
 async def _save_entry(home: Path, entry: QueueEntry) -> Settings:
     folder = Path(entry.folder) if isinstance(entry, QueuedSession) else home
     config = settings.load(flags=entry.flags, environ=_build_environment(entry), cwd=folder)
+    config = events.bind_folder(config, folder)
     if isinstance(entry, QueuedRule):
         await save_private.save_rule(config, entry)
     elif isinstance(entry, QueuedCandidate):
@@ -147,7 +149,7 @@ async def _save_episode(
     home: Path, config: Settings, session: QueuedSession, log: SessionLog, summary: SessionSummary
 ) -> None:
     folder = Path(session.folder)
-    place = config.url or str(config.db)
+    place = str(config.db) if config.url is None or config.is_connection else config.url
     with sessions.open_session_state(home, session.session) as state:
         known_id = state.episode if state.place == place else None
     await save_private.place_episodes(config)
@@ -175,7 +177,7 @@ async def _save_episode(
 
 async def _is_shared(config: Settings, memory: _Memory) -> bool:
     """Check whether facts leave this machine, because the memory is on a server, hub, device or cluster member."""
-    if isinstance(memory, Client) or config.hub_url or config.cluster_peers:
+    if isinstance(memory, Client) or config.is_connection or config.hub_url or config.cluster_peers:
         return True
     if config.hub_file.exists() or config.roster_path.exists():
         return True
@@ -240,6 +242,10 @@ async def _store_or_revise(
 
 @asynccontextmanager
 async def _open_memory(config: Settings, folder: Path) -> AsyncIterator[_Memory]:
+    if config.is_connection:  # Episodes are private, so the server is not involved.
+        with closing(open_private_app(config, face="cli", cwd=folder)) as private:
+            yield private
+        return
     if config.url is not None:
         async with Client(await _choose_permitted_agent(config, folder), folder) as node:
             yield node
@@ -264,4 +270,7 @@ async def _choose_permitted_agent(config: Settings, folder: Path) -> Settings:
         with suppress(Forbidden):  # A private episode gets the same author, if the API key may ask for it.
             async with Client(config, folder) as node:
                 return structs.replace(config, agent=(await node.call(ReadHubInfo())).agent)
+    except CortexError as error:
+        if error.reason != "outage":  # A private episode is saved without the server, and a shared one fails later.
+            raise
     return config

@@ -13,7 +13,6 @@ from typing import TypeAlias
 import msgspec
 from msgspec import Struct
 
-from cortex import settings
 from cortex.base import ids, times
 from cortex.base.system import file_lock, files
 from cortex.errors import CortexError, Unavailable
@@ -21,7 +20,7 @@ from cortex.importers.transcripts import cues
 from cortex.ingest.notes import MemoryFolder
 from cortex.integrations import clients
 from cortex.integrations.hooks import folders, sessions
-from cortex.integrations.hooks.events import Event
+from cortex.integrations.hooks.events import Event, load_settings
 
 # The interval at which a running session is saved.
 HOOK_SAVE_SECONDS = 600
@@ -170,10 +169,11 @@ def resolve_flags(event: Event, flags: dict[str, str]) -> dict[str, str]:
 
     agent = clients.get_agent_name(event.host)
     try:
-        config = settings.load(flags=flags, cwd=event.folder)
+        config = load_settings(flags, event.folder)
     except CortexError:
         return {**flags, "agent": agent}  # the saving process gets the same error and logs it
-    memory = {"db": str(config.db)} if config.url is None else {"url": config.url}
+    # An entry never names a connection's server. Its project may be bound elsewhere by the time that it is saved.
+    memory = {"db": str(config.db)} if config.url is None or config.is_connection else {"url": config.url}
     return {**memory, "project": locate_project(config, event.folder).name, "agent": config.agent or agent}
 
 

@@ -77,7 +77,7 @@ class DailyConsent(Struct, frozen=True, kw_only=True):
 
 
 def name_memory(settings: Settings) -> dict[str, str]:
-    return {"db": str(settings.db)} if settings.url is None else {"url": settings.url}
+    return {"db": str(settings.db)} if settings.url is None or settings.is_connection else {"url": settings.url}
 
 
 def locate_daily_lock(home: Path) -> Path:
