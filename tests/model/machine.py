@@ -16,12 +16,10 @@ from hypothesis.stateful import (
     rule,
     run_state_machine_as_test,
 )
-from tests.model import invariants
-from tests.model.actions.registry import ACTIONS, Action
+from tests.model.actions.registry import Action
 from tests.model.sequences import Sequence
 from tests.model.sources import SOURCES
 
-STEPS = 50
 # Most faults need several actions on one statement, so the most recently used ones are preferred.
 PICKS = (0, 0, 0, 0, 0, 1, 1, 2, 3, 5, 8)
 
@@ -29,7 +27,6 @@ _SOURCE = st.sampled_from([None, *SOURCES])
 _ONE_IN_THREE = st.sampled_from([False, False, True])
 _ONE_SEQUENCE = hypothesis.settings(
     max_examples=1,
-    stateful_step_count=STEPS,
     phases=[hypothesis.Phase.generate],
     database=None,
     print_blob=False,
@@ -40,13 +37,39 @@ _ONE_SEQUENCE = hypothesis.settings(
 )
 
 
-class MemoryMachine(RuleBasedStateMachine):
+class SequenceMachine(RuleBasedStateMachine):
     """Every action is a rule. Hypothesis enables a random subset for each sequence."""
 
-    def __init__(self, sequence: Sequence, *, is_client: bool) -> None:
+    sequence_type: type[Sequence]
+    steps: int
+    # The seeds take turns through these roles.
+    roles: tuple[str, ...]
+
+    def __init__(self, sequence: Sequence, role: str) -> None:
         super().__init__()
         self.sequence = sequence
-        self.is_client = is_client
+        self.role = role
+
+    @classmethod
+    def choose_role(cls, seed: int) -> str:
+        return cls.roles[seed % len(cls.roles)]
+
+    @invariant()
+    def promises_hold(self) -> None:
+        self.sequence.check_step()
+
+    def teardown(self) -> None:
+        try:
+            if sys.exception() is None:
+                self.sequence.check_end()
+        finally:
+            self.sequence.close()
+
+
+class MemoryMachine(SequenceMachine):
+    sequence_type = Sequence
+    steps = 50
+    roles = ("local", "client")
 
     @initialize(first=_SOURCE, second=_SOURCE, has_hub=_ONE_IN_THREE, is_new=_ONE_IN_THREE)
     def start(self, first: str | None, second: str | None, *, has_hub: bool, is_new: bool) -> None:
@@ -54,30 +77,19 @@ class MemoryMachine(RuleBasedStateMachine):
         # This rejects the simplest example, with which Hypothesis begins whatever the seed.
         hypothesis.assume(first != second)
         sources = tuple(filter(None, (first, second)))
-        if self.is_client:
+        if self.role == "client":
             self.sequence.start(sources=() if is_new else sources, is_client=True)
         else:
             self.sequence.start(sources=sources, has_hub=has_hub)
-        invariants.check_laptop(self.sequence.world)
+        self.sequence.check_step()
         self.sequence.perform("back_up")  # so that every sequence can restore
-
-    @invariant()
-    def promises_hold(self) -> None:
-        invariants.check_laptop(self.sequence.world)
-
-    def teardown(self) -> None:
-        try:
-            if sys.exception() is None:
-                invariants.check_at_end(self.sequence.world)
-        finally:
-            self.sequence.close()
 
 
 def _build_rule(name: str, action: Action, rule_name: str) -> Callable[..., None]:
-    def perform(machine: MemoryMachine, arguments: dict[str, Any]) -> None:
+    def perform(machine: SequenceMachine, arguments: dict[str, Any]) -> None:
         machine.sequence.perform(name, **arguments)
 
-    def is_possible(machine: MemoryMachine) -> bool:
+    def is_possible(machine: SequenceMachine) -> bool:
         return action.is_possible(machine.sequence.world)
 
     perform.__name__ = rule_name
@@ -86,32 +98,29 @@ def _build_rule(name: str, action: Action, rule_name: str) -> Callable[..., None
     return precondition(is_possible)(rule(arguments=arguments)(perform))
 
 
-def _add_rules() -> None:
-    for name, action in ACTIONS.items():
+def add_rules(machine: type[SequenceMachine]) -> None:
+    for name, action in machine.sequence_type.actions.items():
         for copy in range(action.weight):  # Hypothesis has no weights
-            setattr(MemoryMachine, f"{name}_{copy}", _build_rule(name, action, f"{name}_{copy}"))
+            setattr(machine, f"{name}_{copy}", _build_rule(name, action, f"{name}_{copy}"))
 
 
-_add_rules()
+add_rules(MemoryMachine)
 
 
-def is_client_seed(seed: int) -> bool:
-    return seed % 2 == 1
-
-
-def run_seed(seed: int) -> tuple[list[str], Exception | None]:
+def run_seed(seed: int, machine: type[SequenceMachine] = MemoryMachine) -> tuple[list[str], Exception | None]:
     """Run the sequence of one seed. Return the steps that were performed, and the fault if there was one."""
     sequences: list[Sequence] = []
+    settings = hypothesis.settings(_ONE_SEQUENCE, stateful_step_count=machine.steps)
 
     @hypothesis.seed(seed)
-    def create_machine() -> MemoryMachine:
-        sequences.append(Sequence())
-        return MemoryMachine(sequences[-1], is_client=is_client_seed(seed))
+    def create_machine() -> SequenceMachine:
+        sequences.append(machine.sequence_type())
+        return machine(sequences[-1], machine.choose_role(seed))
 
     # Hypothesis mixes constants from all loaded modules into its draws. A seed would then depend on other tests.
     with mock.patch.object(HypothesisProvider, "_maybe_draw_constant", return_value=None):
         try:
-            run_state_machine_as_test(create_machine, settings=_ONE_SEQUENCE)
+            run_state_machine_as_test(create_machine, settings=settings)
         except Exception as error:  # noqa: BLE001 - a crash is a fault too
             return sequences[-1].steps, error
     return sequences[-1].steps, None

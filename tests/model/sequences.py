@@ -21,6 +21,8 @@ def format_step(name: str, arguments: dict[str, Any]) -> str:
 class Sequence:
     """A world, and the steps that were performed in it."""
 
+    actions = ACTIONS
+
     def __init__(self) -> None:
         self.steps: list[str] = []
         self.world: World | None = None
@@ -46,7 +48,7 @@ class Sequence:
     def perform(self, name: str, **arguments: Any) -> None:
         self.steps.append(format_step(name, arguments))
         try:
-            ACTIONS[name].perform(self.world, **arguments)
+            self.actions[name].perform(self.world, **arguments)
         except NothingToDoError:
             self.steps.pop()
         if self.world.is_over:
@@ -60,10 +62,16 @@ class Sequence:
             count = len(self.steps)
             if name == "start":
                 self.start(**arguments)
-            elif ACTIONS[name].is_possible(self.world):
+            elif self.actions[name].is_possible(self.world):
                 self.perform(name, **arguments)
             assert len(self.steps) > count or not is_strict, f"{name} is impossible at this point"
-            invariants.check_laptop(self.world)
+            self.check_step()
+        self.check_end()
+
+    def check_step(self) -> None:
+        invariants.check_laptop(self.world)
+
+    def check_end(self) -> None:
         invariants.check_at_end(self.world)
 
     def close(self) -> None:
@@ -72,8 +80,8 @@ class Sequence:
             self.world = None
 
 
-def replay(script: str) -> None:
-    with closing(Sequence()) as sequence:
+def replay(script: str, kind: type[Sequence] = Sequence) -> None:
+    with closing(kind()) as sequence:
         sequence.replay(script)
 
 
@@ -83,7 +91,7 @@ def name_fault(error: BaseException) -> str:
     return type(error).__name__
 
 
-def shorten(steps: list[str], error: Exception) -> tuple[list[str], Exception]:
+def shorten(steps: list[str], error: Exception, kind: type[Sequence]) -> tuple[list[str], Exception]:
     """Remove steps while the same kind of fault remains. Hypothesis would need thousands of replays for this."""
     replays = 0
     for size in (16, 8, 4, 2, 1, 1):
@@ -91,7 +99,7 @@ def shorten(steps: list[str], error: Exception) -> tuple[list[str], Exception]:
         while end > 1 and size < len(steps) and replays < REPLAYS_MAX:
             start = max(1, end - size)
             replays += 1
-            with closing(Sequence()) as sequence:
+            with closing(kind()) as sequence:
                 try:
                     sequence.replay("\n".join(steps[:start] + steps[end:]), is_strict=False)
                 except Exception as other:  # noqa: BLE001 - a crash is a fault too

@@ -11,6 +11,7 @@ from typing import Any, TypeVar
 import uvicorn
 from msgspec import Struct
 from starlette.responses import Response
+from starlette.types import ASGIApp
 
 from cortex import settings
 from cortex.app import open_app
@@ -49,8 +50,11 @@ class Site:
         self.dropped_path = ""
         self._server: tuple[uvicorn.Server, threading.Thread] | None = None
 
-    def serve(self, **tls: Any) -> "Site":
-        site = RequestObserver(Rest(self.app, Authenticator(self.app)), AccessLog())
+    def build_handler(self) -> ASGIApp:
+        return RequestObserver(Rest(self.app, Authenticator(self.app)), AccessLog())
+
+    def serve(self, port: int = 0, **tls: Any) -> "Site":
+        site = self.build_handler()
 
         async def proxy(scope: Any, receive: Any, send: Any) -> None:
             if self.online and scope["path"] != self.dropped_path:
@@ -59,7 +63,7 @@ class Site:
                 await site(scope, receive, lambda _: asyncio.sleep(0))
             return await Response(status_code=502)(scope, receive, send)
 
-        listener = socket.create_server(("127.0.0.1", 0))
+        listener = socket.create_server(("127.0.0.1", port))
         listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.url = f"{'https' if tls else 'http'}://127.0.0.1:{listener.getsockname()[1]}"
         config = uvicorn.Config(proxy, lifespan="off", ws="none", log_config=None, timeout_keep_alive=600, **tls)
@@ -91,10 +95,13 @@ class Site:
     def texts(self) -> list[str]:
         return self.column("SELECT content FROM revision WHERE retired_at IS NULL ORDER BY 1")
 
-    def close(self) -> None:
+    def stop_serving(self) -> None:
         if self._server is not None:
             self._server[0].should_exit = True
             self._server[1].join(60)
+
+    def close(self) -> None:
+        self.stop_serving()
         self.app.close()
 
 

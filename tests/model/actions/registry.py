@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 from tests.model.expected import Statement
@@ -38,19 +39,28 @@ class Action:
 
 
 ACTIONS: dict[str, Action] = {}
+TEAM_ACTIONS: dict[str, Action] = {}
 
 
 def action(
-    on: Targets | None = None, *, when: Callable[[World], object] = bool, weight: int = 1, **choices: Sequence[object]
+    on: Targets | None = None,
+    *,
+    when: Callable[[World], object] = bool,
+    weight: int = 1,
+    registry: dict[str, Action] = ACTIONS,
+    **choices: Sequence[object],
 ) -> Callable[[Callable[..., None]], Callable[..., None]]:
     """Declare an action. It receives the world, one of the targets that `on` lists, and one value of each choice."""
 
     def register(run: Callable[..., None]) -> Callable[..., None]:
-        assert run.__name__ not in ACTIONS
-        ACTIONS[run.__name__] = Action(run, on, when, weight, choices)
+        assert run.__name__ not in registry
+        registry[run.__name__] = Action(run, on, when, weight, choices)
         return run
 
     return register
+
+
+team_action = partial(action, registry=TEAM_ACTIONS)
 
 
 def select_statements(condition: Callable[[Statement], object]) -> Targets:
