@@ -91,20 +91,21 @@ def open_app(
     *,
     face: str,
     cwd: Path | None = None,
+    project: str | None = None,
     create: bool = True,
     progress: Progress = ignore_progress,
     embedder: "Embedder | None" = None,
 ) -> App:
     """Open the configured database for a caller in the folder `cwd`, creating it if needed.
 
-    `embedder` overrides the configured embedder.
+    `project` is that folder's project, if the caller has located it. `embedder` overrides the configured embedder.
     """
     if create and not os.access(settings.db, os.F_OK) and may_follow_files(settings):
         from cortex.importers.following import sources  # a database is rarely created
 
         sources.expire_imports(settings)
     database = _open_database(settings, create=create)
-    project = settings.project or locate_project(settings, cwd or get_current_folder()).name
+    project = settings.project or project or locate_project(settings, cwd or get_current_folder()).name
     folder = None if face == "node" else cwd or locate_folder()
     caller = Caller(actor=get_default_actor(settings), face=face, project=project, alone=face == "cli", folder=folder)
     app = create_app(database, settings, caller, progress=progress, embedder=embedder)

@@ -77,8 +77,7 @@ def run_operation(operation: Operation, data: dict[str, object], options: Global
         from cortex.settings import project_consent  # most commands name no project
 
         project_consent.release_project(structs.replace(settings, project=named), get_current_folder())
-    if _uses_current_project(operation, request):
-        follow_project(settings)
+    project = follow_project(settings) if _uses_current_project(operation, request) else None
     if operation.name in ("node.status", "activity.list"):
         require_memory(settings, options)
     if operation.name == "hub.set" and not options.json and not _confirm_hub(settings, cast("SetHub", request)):
@@ -91,7 +90,7 @@ def run_operation(operation: Operation, data: dict[str, object], options: Global
         send = partial(_dispatch, settings, operation, stream=stream)
         result = merge_after_warnings(send, request, as_json=options.json)
     else:
-        result = _dispatch(settings, operation, request, stream)
+        result = _dispatch(settings, operation, request, stream, project)
     code = _print_as_requested(result, options, to_stderr=stream.used)
     if not options.json:
         terminal.note(
@@ -204,7 +203,9 @@ def _uses_current_project(operation: Operation, request: Request[Any]) -> bool:
     return is_project_omitted and request.opens(operation.file) != "unused"
 
 
-def _dispatch(settings: Settings, operation: Operation, request: Request[Any], stream: _Stream) -> Struct:
+def _dispatch(
+    settings: Settings, operation: Operation, request: Request[Any], stream: _Stream, project: str | None = None
+) -> Struct:
     """Run a request on the configured server, on a local server for the same database, or directly on the database."""
     if request.opens(operation.file) == "unused":
         return _run_on_database(settings, operation, request, stream)
@@ -218,8 +219,8 @@ def _dispatch(settings: Settings, operation: Operation, request: Request[Any], s
     if node is not None and operation.name == "transfer.import" and settings.embedder_kind != "none":
         return _import_with_local_server(settings, operation, cast("ImportFiles", request), stream)
     if node is None or (forwarded := local_node.prepare_forwarded_request(settings, request)) is None:
-        return _run_on_database(settings, operation, request, stream)
-    node = structs.replace(node, project=locate_project(settings, get_current_folder()).name)
+        return _run_on_database(settings, operation, request, stream, project)
+    node = structs.replace(node, project=project or locate_project(settings, get_current_folder()).name)
     try:
         return _run_on_server(node, operation, forwarded, stream, same_machine=True)
     except (Unavailable, Unauthenticated, TooLarge) as error:
@@ -285,10 +286,12 @@ def note_shared_user_fact(settings: Settings, result: Struct) -> list[str]:
     return [f"warning: the server's project `user` is shared, so your whole team can read this fact; {advice}"]
 
 
-def _run_on_database(settings: Settings, operation: Operation, request: Request[Any], stream: _Stream) -> Struct:
+def _run_on_database(
+    settings: Settings, operation: Operation, request: Request[Any], stream: _Stream, project: str | None = None
+) -> Struct:
     if request.opens(operation.file) != "unused":  # the database works in threads
         sandbox.check_event_loop()
-    with _open_context(request.opens(operation.file), settings) as opened:
+    with _open_context(request.opens(operation.file), settings, project) as opened:
         caller = replace(opened.caller, at_terminal=terminal.is_interactive())
         context = replace(opened, emit=stream.emit, caller=caller)
         try:
@@ -329,7 +332,7 @@ def _prompt_for_passphrase(context: Context, error: Locked) -> Context:
 
 
 @contextmanager
-def _open_context(use: FileUse, settings: Settings) -> Iterator[Context]:
+def _open_context(use: FileUse, settings: Settings, project: str | None) -> Iterator[Context]:
     if use in ("unused", "beside"):
         context = create_context_without_database(settings)
         try:
@@ -339,7 +342,7 @@ def _open_context(use: FileUse, settings: Settings) -> Iterator[Context]:
                 end()
         return
     # Only some commands create the database. For the others, creating it would hide a mistyped --db.
-    app = open_app(settings, face="cli", create=use == "made" or has_only_code(settings))
+    app = open_app(settings, face="cli", project=project, create=use == "made" or has_only_code(settings))
     try:
         yield app.context
     finally:

@@ -3,7 +3,7 @@
 import asyncio
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, nullcontext, suppress
+from contextlib import ExitStack, closing, contextmanager, nullcontext, suppress
 from functools import partial
 from pathlib import Path
 from typing import TypeVar
@@ -51,6 +51,7 @@ class Database:
         writer: Writer,
         readers: Readers,
         schema_backup: Path | None,
+        watch: apsw.Connection | None,
     ) -> None:
         self.path = path
         # The backup taken before a schema migration, or None if no migration ran.
@@ -60,7 +61,7 @@ class Database:
         self._writer = writer
         self._readers = readers
         # This connection never writes, so its `data_version` changes with every commit.
-        self._watch: apsw.Connection | None = self._open_watch()
+        self._watch: apsw.Connection | None = self._open_watch(watch)
         # Each new connection counts from the start, so this offset keeps a version from being repeated.
         self._version_offset = 0
         self._watch_lock = threading.Lock()
@@ -98,12 +99,15 @@ class Database:
             return connect_reader(path, busy_timeout_ms=busy_timeout_ms, vfs=vfs, pages_kib=pages_kib)
 
         try:
-            schema_backup = _prepare_schema(open_connection, open_reader, path, known, busy_timeout_ms)
+            # Each connection parses the schema, which takes milliseconds, so the first one is used again.
+            watch = _open_if_current(open_reader, path, known, busy_timeout_ms)
+            schema_backup = None if watch else _prepare_schema(open_connection, path, known, busy_timeout_ms)
         except apsw.Error as error:
             raise translate(error, str(path)) from error
         writer = Writer(str(path), open_connection, len(known), batch_ops)
         writer.start()
-        return cls(path, open_connection, open_reader, writer, Readers(str(path), open_reader, readers), schema_backup)
+        pool = Readers(str(path), open_reader, readers)
+        return cls(path, open_connection, open_reader, writer, pool, schema_backup, watch)
 
     async def write(self, run: Callable[[Tx], T]) -> T:
         """Run `run` in the writer's next transaction, and return its result after COMMIT.
@@ -288,8 +292,8 @@ class Database:
                     self._version_offset += _VERSIONS_PER_CONNECTION
                     self._watch = watch
 
-    def _open_watch(self) -> apsw.Connection:
-        watch = self._open_reader()
+    def _open_watch(self, reused: apsw.Connection | None = None) -> apsw.Connection:
+        watch = reused or self._open_reader()
         watch.set_busy_timeout(0)
         return watch
 
@@ -300,9 +304,25 @@ class Database:
                 self._watch = None
 
 
+def _open_if_current(
+    open_reader: Callable[[], apsw.Connection], path: Path, known: tuple[migrate.Migration, ...], busy_timeout_ms: int
+) -> apsw.Connection | None:
+    """Return a connection, or None if the database must be migrated first."""
+    with ExitStack() as cleanup:
+        connection = cleanup.enter_context(closing(open_reader()))
+        connection.execute("BEGIN")  # one snapshot, as another process may be creating the database
+        pending = migrate.list_pending_migrations(connection, str(path), known)
+        connection.execute("COMMIT")
+        if pending:
+            return None
+        if not connection.readonly("main"):
+            enable_wal(connection, busy_timeout_ms)
+        cleanup.pop_all()
+        return connection
+
+
 def _prepare_schema(
     open_connection: Callable[[], apsw.Connection],
-    open_reader: Callable[[], apsw.Connection],
     path: Path,
     known: tuple[migrate.Migration, ...],
     busy_timeout_ms: int,
@@ -311,21 +331,10 @@ def _prepare_schema(
 
     Several processes may call this at once.
     """
-    connection = open_reader()
+    connection = open_connection()
     backup = None
     try:
-        connection.execute("BEGIN")  # one snapshot, as another process may be creating the database
-        pending = migrate.list_pending_migrations(connection, str(path), known)
-        connection.execute("COMMIT")
-        if connection.readonly("main"):
-            if not pending:
-                return None
-            # A full disk must be reported as such, and not as a read-only file.
-            connection.close()
-            connection = open_connection()
         enable_wal(connection, busy_timeout_ms)
-        if not pending:
-            return None
         connection.execute("BEGIN IMMEDIATE")
         # Check again under the write lock, because another process may have migrated first.
         pending = migrate.list_pending_migrations(connection, str(path), known)

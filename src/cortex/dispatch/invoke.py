@@ -15,7 +15,7 @@ from cortex.dispatch.confinement import confine
 from cortex.dispatch.local_backend import LocalBackend
 from cortex.dispatch.pipeline import run_pipeline
 from cortex.errors import CortexError, Forbidden, Invalid
-from cortex.ops import consistency, spelling, validation_errors
+from cortex.ops import consistency, spelling
 from cortex.ops.context import Context
 from cortex.ops.operation import Operation, Request, decode_custom, encode_custom
 from cortex.ops.permissions import ACTING_KEY, Permissions
@@ -122,6 +122,8 @@ def decode(operation: Operation, data: object, *, lax: bool = False, caller: str
     try:
         request = msgspec.convert(data, operation.request, strict=not lax, dec_hook=decode_custom)
     except msgspec.ValidationError as error:
+        from cortex.ops import validation_errors  # slow to import, and most requests are valid
+
         raise validation_errors.explain(operation, data, error, caller or operation.name) from None
     except UnicodeEncodeError as error:
         raise Invalid(f"{error.object[:60]!r} contains a lone surrogate", "use valid Unicode text") from None

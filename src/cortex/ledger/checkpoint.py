@@ -3,7 +3,6 @@
 import base64
 import binascii
 import hashlib
-import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 from functools import cached_property
@@ -12,6 +11,7 @@ from nacl.exceptions import CryptoError
 from nacl.signing import SigningKey, VerifyKey
 
 from cortex.base import limits
+from cortex.base.sensitive.lazy_pattern import compile_lazily
 from cortex.errors import Corrupt, Invalid
 
 SEED_BYTES = 32
@@ -27,12 +27,13 @@ _SIGNATURE_BYTES = 64
 _ROOT_BYTES = 32
 _KEY_ID_BYTES = 4
 
-_CONTROL = re.compile("[\x00-\x09\x0b-\x1f\x7f-\x9f]")
-_KEY_NAME = re.compile("[^\\s+\x00-\x1f\x7f-\x9f\ud800-\udfff]+")
+_CONTROL = compile_lazily("[\x00-\x09\x0b-\x1f\x7f-\x9f]")
+_KEY_NAME_PATTERN = "[^\\s+\x00-\x1f\x7f-\x9f\ud800-\udfff]+"
+_KEY_NAME = compile_lazily(_KEY_NAME_PATTERN)
 # Extension lines may follow the root. The signature covers them, but Cortex ignores them.
-_BODY = re.compile("([^\n]+)\n(0|[1-9][0-9]{0,15})\n([A-Za-z0-9+/=]+)\n(?:[^\n]+\n)*")
-_SIGNATURE = re.compile(f"— ({_KEY_NAME.pattern}) ([A-Za-z0-9+/=]+)")
-_VKEY = re.compile(f"({_KEY_NAME.pattern})\\+([0-9a-f]{{8}})\\+([A-Za-z0-9+/=]+)")
+_BODY = compile_lazily("([^\n]+)\n(0|[1-9][0-9]{0,15})\n([A-Za-z0-9+/=]+)\n(?:[^\n]+\n)*")
+_SIGNATURE = compile_lazily(f"— ({_KEY_NAME_PATTERN}) ([A-Za-z0-9+/=]+)")
+_VKEY = compile_lazily(f"({_KEY_NAME_PATTERN})\\+([0-9a-f]{{8}})\\+([A-Za-z0-9+/=]+)")
 
 _hint = "use the text exactly as the log or the witness returned it"
 
@@ -84,7 +85,7 @@ class Signer:
     seed: bytes
 
     def __post_init__(self) -> None:
-        if _KEY_NAME.fullmatch(self.name) is None:
+        if _KEY_NAME().fullmatch(self.name) is None:
             raise Invalid(
                 f"invalid key name {ascii(self.name)[:80]}", "remove spaces, plus signs and control characters"
             )
@@ -110,7 +111,7 @@ class Signer:
 
 def parse_vkey(vkey: str, kind: int = LOG) -> Key:
     """Parse `<name>+<hex key id>+<base64>`. Raises Invalid unless it is an Ed25519 key of this kind."""
-    matched = _VKEY.fullmatch(vkey)
+    matched = _VKEY().fullmatch(vkey)
     if matched is None:
         raise Invalid(f"invalid verifier key {ascii(vkey)[:80]}", "use the form <name>+<key id>+<base64>")
     name, key_id, encoded = matched.groups()
@@ -232,13 +233,13 @@ def _check_characters(note: str) -> None:
         raise Corrupt("the note contains a lone surrogate", _hint) from None
     if size > limits.NOTE_BYTES_MAX:
         raise Corrupt(f"the note is too large: {size} bytes", f"the limit is {limits.NOTE_BYTES_MAX}")
-    control = _CONTROL.search(note)
+    control = _CONTROL().search(note)
     if control is not None:
         raise Corrupt(f"the note contains the control character U+{ord(control[0]):04X}", _hint)
 
 
 def parse_signature(line: str) -> Signature:
-    matched = _SIGNATURE.fullmatch(line)
+    matched = _SIGNATURE().fullmatch(line)
     if matched is None:
         raise Corrupt(f"malformed signature line {ascii(line)[:80]}", _hint)
     raw = decode_base64(matched[2])
@@ -248,7 +249,7 @@ def parse_signature(line: str) -> Signature:
 
 
 def _parse_body(text: str) -> Checkpoint:
-    matched = _BODY.fullmatch(text)
+    matched = _BODY().fullmatch(text)
     if matched is None:
         raise Corrupt("malformed checkpoint: expected an origin, a size and a root", _hint)
     _check_characters(matched[1])

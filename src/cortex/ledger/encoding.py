@@ -3,12 +3,12 @@
 import hashlib
 import hmac
 import json
-import re
 from collections.abc import Collection
 from json.encoder import encode_basestring
 from typing import Any, TypedDict
 
 from cortex.base import limits, times
+from cortex.base.sensitive.lazy_pattern import compile_lazily
 from cortex.errors import Invalid, TooLarge
 from cortex.ledger.fact_fields import FACT_FIELDS, FACT_PREFIX
 
@@ -17,8 +17,8 @@ KINDS = frozenset({"origin", "fact", "revise", "retract", "erase", "rename", "im
 
 _NULL_LENGTH = b"\xff" * 8
 _INTEGER_MAX = limits.SEQ_MAX
-_HASH = re.compile("[0-9a-f]{64}")
-_FORBIDDEN = re.compile("[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
+_HASH = compile_lazily("[0-9a-f]{64}")
+_FORBIDDEN = compile_lazily("[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
 
 # The json module's C escaper matches RFC 8785: it escapes only quotes, backslashes and U+0000 to U+001F.
 _text = encode_basestring
@@ -158,7 +158,7 @@ def check_text(name: str, text: object) -> None:
     """Raise Invalid if the text contains control characters or lone surrogates, which a leaf cannot hold."""
     if not isinstance(text, str):
         raise Invalid(f"invalid {name}: {ascii(text)[:40]}", "pass a string")
-    forbidden = None if text.isprintable() else _FORBIDDEN.search(text)
+    forbidden = None if text.isprintable() else _FORBIDDEN().search(text)
     if forbidden is not None:
         raise Invalid(
             f"{name} contains the character U+{ord(forbidden[0]):04X}", "remove control characters and lone surrogates"
@@ -175,7 +175,7 @@ def _check_version_and_kind(idx: int, kind: str, v: int) -> None:
 
 
 def _check_link(prev: str, ts: str) -> None:
-    if _HASH.fullmatch(prev) is None:
+    if _HASH().fullmatch(prev) is None:
         raise Invalid(f"invalid prev: {prev[:70]!r}", "pass 64 lowercase hex digits")
     stored = times.to_stored(ts)
     if stored != ts:

@@ -5,7 +5,6 @@ explains the fields.
 """
 
 import hmac
-import re
 from typing import Annotated, Literal
 
 import msgspec
@@ -14,6 +13,7 @@ from nacl.bindings import crypto_sign_open
 from nacl.exceptions import CryptoError
 
 from cortex.base import limits, times
+from cortex.base.sensitive.lazy_pattern import compile_lazily
 from cortex.errors import BadSignature, Invalid
 from cortex.settings.value_types import AGENT_PATTERN
 from cortex.votes.policy import Level, Policy
@@ -215,13 +215,13 @@ def check(event: Event) -> None:
     _check_text(event)
 
 
-_SURROGATE = re.compile("[\ud800-\udfff]")
+_SURROGATE = compile_lazily("[\ud800-\udfff]")
 _HINT = "see DESIGN.md in cortex.votes for the fields of each kind"
 
 
 def _check_text(event: Event) -> None:
     text = event.author if isinstance(event, Ballot) else event.log
-    if _SURROGATE.search(text):
+    if _SURROGATE().search(text):
         raise Invalid("the event contains a lone surrogate", "pass valid Unicode text")
 
 

@@ -4,21 +4,23 @@ import re
 from functools import lru_cache
 from typing import Literal, TypeAlias
 
+from cortex.base.sensitive.lazy_pattern import compile_lazily
+
 Role: TypeAlias = Literal["user", "assistant", "program"]
 
 _MODELS = "chatgpt|gpt|claude|gemini|bard|copilot|codex|grok|llama|mistral|deepseek|qwen|openai|anthropic"
 _ASSISTANTS = "assistant|ai|model|bot|chatbot|llm"
 # These patterns match a lowercase name with punctuation replaced by spaces: `gpt 4o mini`, `user agent`.
-_USER = re.compile(r"(?:end ?|human )?(?:user|human|prompter)(?: ?(?:message|agent|input|prompt|query|said))?")
-_ASSISTANT = re.compile(
+_USER = compile_lazily(r"(?:end ?|human )?(?:user|human|prompter)(?: ?(?:message|agent|input|prompt|query|said))?")
+_ASSISTANT = compile_lazily(
     rf"(?:ai ?|virtual |coding |github |google )?(?:{_ASSISTANTS}|agent)(?: ?(?:message|response|answer|reply|said))?"
     rf"|(?:github |google |meta |openai |anthropic )?(?:{_MODELS}|chat gpt)"
     r"(?: ?\d.*| (?:ai|code|cli|chat|said|opus|sonnet|haiku|pro|flash)\b.*)?"
 )
-_PROGRAM = re.compile(r"(?:system|tool|function)(?: ?(?:message|prompt|call|result|output))?")
-_SEPARATORS = re.compile(r"\s*\(.*\)|[\W_]+")
+_PROGRAM = compile_lazily(r"(?:system|tool|function)(?: ?(?:message|prompt|call|result|output))?")
+_SEPARATORS = compile_lazily(r"\s*\(.*\)|[\W_]+")
 # Matches a speaker label: `user: `, `**User:** `, `[user] `, or `## User` on a line of its own.
-_LABEL = re.compile(r"\s*(?:[\[<]([^\]>\n]{1,40})[\]>]|([^:：\n]{1,40})[:：\n])")
+_LABEL = compile_lazily(r"\s*(?:[\[<]([^\]>\n]{1,40})[\]>]|([^:：\n]{1,40})[:：\n])")
 
 _VERBS = (
     "sa(?:y|id)|tell|told|mention|recommend|suggest|advis|propos|explain|describ|answer|repl[yi]|list|g[ia]ve|provid"
@@ -46,18 +48,18 @@ _ABOUT_USER = (
 
 @lru_cache(maxsize=1_024)
 def classify_speaker(name: str) -> Role | None:
-    words = " ".join(_SEPARATORS.sub(" ", name.lower()).split())
-    if _USER.fullmatch(words):
+    words = " ".join(_SEPARATORS().sub(" ", name.lower()).split())
+    if _USER().fullmatch(words):
         return "user"
-    if _ASSISTANT.fullmatch(words):
+    if _ASSISTANT().fullmatch(words):
         return "assistant"
-    return "program" if _PROGRAM.fullmatch(words) else None
+    return "program" if _PROGRAM().fullmatch(words) else None
 
 
 def read_role(start: str, stated: object) -> Role | None:
     if isinstance(stated, str) and (role := classify_speaker(stated[:64])):
         return role
-    label = _LABEL.match(start)
+    label = _LABEL().match(start)
     return classify_speaker(label[1] or label[2]) if label else None
 
 

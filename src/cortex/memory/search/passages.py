@@ -1,7 +1,6 @@
 """Splitting of long texts into passages that fit an embedder's input. Each passage gets the text's heading."""
 
-import re
-
+from cortex.base.sensitive.lazy_pattern import compile_lazily
 from cortex.base.sentences import CUT_POINT
 
 # The size of an embedder's input.
@@ -11,14 +10,14 @@ HEADING_CHARS_MAX = 200
 
 Span = tuple[int, int]
 
-_NON_SPACE = re.compile(r"\S")
-_PARAGRAPH = re.compile(r"\n[^\S\n]*\n")
-_SENTENCE = re.compile(rf"{CUT_POINT}|\n")
-_SPACE = re.compile(r"\s")
+_NON_SPACE = compile_lazily(r"\S")
+_PARAGRAPH = compile_lazily(r"\n[^\S\n]*\n")
+_SENTENCE = compile_lazily(rf"{CUT_POINT}|\n")
+_SPACE = compile_lazily(r"\s")
 # Do not end a passage at a paragraph or sentence boundary within its first third.
 _LEAST_PART = 3
 
-_MARKDOWN_HEADING = re.compile(r"\s*#{1,6}[ \t]([^\n]*)\n")
+_MARKDOWN_HEADING = compile_lazily(r"\s*#{1,6}[ \t]([^\n]*)\n")
 _HEADINGS_MAX = 6
 
 
@@ -59,7 +58,7 @@ def extract_heading(content: str) -> str:
 def _parse_markdown_headings(start: str) -> str:
     names: list[str] = []
     at = 0
-    while len(names) < _HEADINGS_MAX and (match := _MARKDOWN_HEADING.match(start, at)):
+    while len(names) < _HEADINGS_MAX and (match := _MARKDOWN_HEADING().match(start, at)):
         names.append(match[1].strip(" \t#"))
         at = match.end()
     return " > ".join(name for name in names if name)
@@ -77,14 +76,14 @@ def _parse_heading_path(start: str) -> str:
 def _cut(content: str, size: int) -> list[Span] | None:
     """Split into passages of at most `size` characters, or return None if that gives more than PASSAGES_MAX."""
     spans: list[Span] = []
-    next_char = _NON_SPACE.search(content)
+    next_char = _NON_SPACE().search(content)
     while next_char is not None:
         if len(spans) == PASSAGES_MAX:
             return None
         start = next_char.start()
         end = _find_end(content, start, size)
         spans.append((start, start + len(content[start:end].rstrip())))
-        next_char = _NON_SPACE.search(content, end)
+        next_char = _NON_SPACE().search(content, end)
     return spans
 
 
@@ -95,7 +94,7 @@ def _find_end(content: str, start: int, size: int) -> int:
     length_min = size // _LEAST_PART
     # Leave enough text so that the last passage is not tiny.
     end_max = min(start + size, len(content) - length_min)
-    for boundary, soonest in ((_PARAGRAPH, start + length_min), (_SENTENCE, start + length_min), (_SPACE, start)):
+    for boundary, soonest in ((_PARAGRAPH(), start + length_min), (_SENTENCE(), start + length_min), (_SPACE(), start)):
         ends = [match.end() for match in boundary.finditer(content, soonest, end_max)]
         if ends:
             return ends[-1]

@@ -2,6 +2,7 @@
 
 import re
 
+from cortex.base.sensitive.lazy_pattern import compile_lazily
 from cortex.memory.search.calendar_words import DAYS_AGO
 from cortex.retrieval.index import full_text
 
@@ -20,7 +21,7 @@ _DONE = frozenset(
     вчера делал делали изменили исправили работали сделал сделали сессии сессию сессия
     """.split()  # noqa: SIM905  # easier to read than a list of quoted words
 )
-_DONE_UNSPACED = re.compile(
+_DONE_UNSPACED = compile_lazily(
     "昨天|上次|做了|改了|修了|修改了|修复了|会话|昨日|前回|変更した|直した|修正した|セッション|어제|지난번|했|고쳤|세션"
 )
 # Words that do not name a subject.
@@ -37,39 +38,41 @@ _VAGUE = frozenset(
     в за и мы на над о прошлой прошлый раз с что чем я последний последней
     """.split()  # noqa: SIM905 - as above
 )
-_VAGUE_UNSPACED = re.compile(
+_VAGUE_UNSPACED = compile_lazily(
     "什么|什麼|哪些|我们|我們|今天|今日|何|[\u3041-\u309f]+|무엇을?|뭐|뭘|우리|오늘|어요|나요|습니까"
 )
 # These count only before "where" or "what". Alone they may be a subject: "what did we do about resume".
-_CONTINUE = re.compile(
+_CONTINUE = compile_lazily(
     r"\b(?:let.?s |please )?(?:continue|resume|pick up|carry on)(?= (?:from )?(?:where|what)\b)", re.IGNORECASE
 )
 _NON_SUBJECT_WORDS = _DONE | _VAGUE | DAYS_AGO.keys() | full_text.STOP_WORDS
 # Matches "have we renewed", "who built" and "recent work". Also file names and commit hashes, as sessions list them.
-_DONE_PHRASE = re.compile(
+_DONE_PHRASE = compile_lazily(
     r"\b(?:have|has|had|was|were|who|we|i|you)\b[^.?!]{0,60}"
     r"\b(?:\w{2,30}[^\We]ed|written|built|made|found|set up|left off|working on|doing)\b"
     r"|\b(?:last time|(?:recent|latest|earlier|previous) (?:work|changes)|haben wir|hast du|wer hat|wurden?|hemos)\b"
     r"|\w\w\.[a-z]{1,4}\b|\b(?=[a-f]*\d)[0-9a-f]{7,40}\b"
 )
 # The present tense asks about the current state: "when are sessions removed", "which files do we commit".
-_PRESENT = re.compile(r"\W*(?:\w+ ){0,3}?(?:(is|are|does|do|should|can|must)|did|was|were|have|has)\b")
+_PRESENT = compile_lazily(r"\W*(?:\w+ ){0,3}?(?:(is|are|does|do|should|can|must)|did|was|were|have|has)\b")
 # Without other cues, these words are an ordinary subject and do not ask about saved sessions.
 _AMBIGUOUS = frozenset({"commit", "commits", "session", "sessions", "sitzung", "sitzungen", "sesión", "sesiones"})
 
 
 def asks_what_was_done(query: str) -> bool:
     text = query[:QUESTION_CHARS_MAX].lower()
-    return not _DONE.isdisjoint(_split_words(text)) or bool(_DONE_UNSPACED.search(text) or _DONE_PHRASE.search(text))
+    return not _DONE.isdisjoint(_split_words(text)) or bool(
+        _DONE_UNSPACED().search(text) or _DONE_PHRASE().search(text)
+    )
 
 
 def asks_only_for_sessions(query: str) -> bool:
-    tense = _PRESENT.match(query[:QUESTION_CHARS_MAX].lower())
+    tense = _PRESENT().match(query[:QUESTION_CHARS_MAX].lower())
     return not (find_subject(query) or (tense and tense[1]) or _AMBIGUOUS.issuperset(_split_words(query)))
 
 
 def find_subject(query: str) -> list[str]:
-    text = _VAGUE_UNSPACED.sub(" ", _DONE_UNSPACED.sub(" ", _CONTINUE.sub(" ", query)))
+    text = _VAGUE_UNSPACED().sub(" ", _DONE_UNSPACED().sub(" ", _CONTINUE().sub(" ", query)))
     words = (word for word in _split_words(text) if word not in _NON_SUBJECT_WORDS)
     return [word for word in words if len(word) > 1 or word.isdigit()]
 

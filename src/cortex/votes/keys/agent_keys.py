@@ -6,7 +6,6 @@ server signs with on its behalf, and `admin/<log>.key` is the admin key. Only a 
 
 import base64
 import os
-import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -15,6 +14,7 @@ from typing import Literal
 
 from nacl.signing import SigningKey
 
+from cortex.base.sensitive.lazy_pattern import compile_lazily
 from cortex.base.system import files, private_files
 from cortex.errors import Conflict, Corrupt, CortexError, Invalid, Unavailable
 from cortex.ledger.checkpoint import SEED_BYTES
@@ -24,14 +24,14 @@ Custody = Literal["agent", "server"]
 
 SEED_PATTERN = "[A-Za-z0-9+/]{43}="
 
-_NAME = re.compile(AGENT_PATTERN)
-_ORIGIN = re.compile("cortex/votes/([0-9a-f]{16})/([0-9a-f]{16})")
-_KEY = re.compile(f"cortex-agent-key/v1 ([^ ]+) ([^ ]+) ({SEED_PATTERN})")
-_SEED = re.compile(SEED_PATTERN)
-_SEED_HEX = re.compile("[0-9a-fA-F]{64}")
+_NAME = compile_lazily(AGENT_PATTERN)
+_ORIGIN = compile_lazily("cortex/votes/([0-9a-f]{16})/([0-9a-f]{16})")
+_KEY = compile_lazily(f"cortex-agent-key/v1 ([^ ]+) ([^ ]+) ({SEED_PATTERN})")
+_SEED = compile_lazily(SEED_PATTERN)
+_SEED_HEX = compile_lazily("[0-9a-fA-F]{64}")
 # Windows treats these names as devices, whatever their extension.
-_DEVICES = re.compile("(?:con|prn|aux|nul|com[0-9]|lpt[0-9])(?=\\.|$)")
-_UPPER = re.compile("[A-Z]")
+_DEVICES = compile_lazily("(?:con|prn|aux|nul|com[0-9]|lpt[0-9])(?=\\.|$)")
+_UPPER = compile_lazily("[A-Z]")
 
 _hint = "restore the correct file, or register the agent with another key"
 _MISSING_HINT = "create one with `cortex agent add NAME`, or pass the file with `--key FILE`"
@@ -66,14 +66,14 @@ class FoundKey:
 
 
 def check_name(name: str) -> None:
-    if _NAME.fullmatch(name) is None or name in {".", ".."}:
+    if _NAME().fullmatch(name) is None or name in {".", ".."}:
         raise Invalid(
             f"invalid agent name {ascii(name)[:80]}", "use 1 to 64 letters, digits, dots, dashes, '_' and '@'"
         )
 
 
 def get_log_folder(origin: str) -> str:
-    matched = _ORIGIN.fullmatch(origin)
+    matched = _ORIGIN().fullmatch(origin)
     if matched is None:
         raise Corrupt(
             f"invalid votes log origin {ascii(origin)[:80]}",
@@ -180,7 +180,7 @@ def put_back(path: Path, old: Path) -> Path:
 
 def decode_seed(text: str) -> bytes | None:
     """Decode a base64 seed. Return None unless the text is the canonical encoding."""
-    if _SEED.fullmatch(text) is None:
+    if _SEED().fullmatch(text) is None:
         return None
     seed = base64.b64decode(text)
     return seed if base64.b64encode(seed).decode() == text else None
@@ -194,8 +194,10 @@ def _to_file_stem(name: str) -> str:
     names cannot contain a plus sign. A Windows device name gets a plus sign appended.
     """
     check_name(name)
-    lowercase = _UPPER.sub(lambda letter: f"+{letter[0].lower()}", name)
-    return _DEVICES.sub(lambda device: f"{device[0]}+", lowercase, count=1) if _DEVICES.match(lowercase) else lowercase
+    lowercase = _UPPER().sub(lambda letter: f"+{letter[0].lower()}", name)
+    return (
+        _DEVICES().sub(lambda device: f"{device[0]}+", lowercase, count=1) if _DEVICES().match(lowercase) else lowercase
+    )
 
 
 def _encode(key: AgentKey, origin: str) -> str:
@@ -207,7 +209,7 @@ def _read(path: Path) -> tuple[AgentKey, str]:
 
 
 def _parse(path: Path, text: str) -> tuple[AgentKey, str]:
-    matched = _KEY.fullmatch(text)
+    matched = _KEY().fullmatch(text)
     seed = decode_seed(matched[3]) if matched else None
     if matched is None or seed is None:
         raise Unavailable(f"{path} is not an agent key file", _hint)
@@ -226,7 +228,7 @@ def _check_owner(path: Path, has_name: str, has_origin: str, name: str | None, o
 
 
 def _parse_bare_seed(text: str) -> bytes | None:
-    return bytes.fromhex(text) if _SEED_HEX.fullmatch(text) else decode_seed(text)
+    return bytes.fromhex(text) if _SEED_HEX().fullmatch(text) else decode_seed(text)
 
 
 def _load_next(path: Path, name: str, origin: str) -> AgentKey:
