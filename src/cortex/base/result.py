@@ -1,8 +1,10 @@
 """The base class of responses and their parts."""
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
 import msgspec
+
+Incomplete = Annotated[bool, msgspec.Meta(description="True if facts may be missing. `notes` says why.")]
 
 
 class Result(msgspec.Struct, frozen=True):

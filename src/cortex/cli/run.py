@@ -21,7 +21,7 @@ from cortex.cli.load_settings import load
 from cortex.cli.output.renderers import render_result
 from cortex.cli.progress import show_progress
 from cortex.dispatch.catalog import BY_REQUEST, find_output
-from cortex.dispatch.invoke import decode, invoke
+from cortex.dispatch.invoke import PartialRead, decode, invoke
 from cortex.errors import CortexError, Locked, TooLarge, Unauthenticated, Unavailable
 from cortex.memory.model import KNOWN_TYPES, PRIVATE_NOTE, StoredFact
 from cortex.memory.project_location import ProjectLocation, locate_project
@@ -84,13 +84,15 @@ def run_operation(operation: Operation, data: dict[str, object], options: Global
         return 1
     if operation.name in _EMPTY_RESULTS and loaded.origins["db"] == "default" and is_new_memory(settings):
         return _print_empty(settings, operation, options)
+    reading = PartialRead(operation)
     if operation.name == "session.merge":
         from cortex.cli.session_merge import merge_after_warnings  # no other command needs it
 
         send = partial(_dispatch, settings, operation, stream=stream)
         result = merge_after_warnings(send, request, as_json=options.json)
     else:
-        result = _dispatch(settings, operation, request, stream, project)
+        with reading:
+            result = reading.mark(request, _dispatch(settings, operation, request, stream, project))
     code = _print_as_requested(result, options, to_stderr=stream.used)
     if not options.json:
         terminal.note(
@@ -102,7 +104,7 @@ def run_operation(operation: Operation, data: dict[str, object], options: Global
             ]
         )
     resident.start_if_wanted(settings)
-    return code
+    return exit_codes.REFUSED if reading.outage else code
 
 
 def _print_as_requested(result: Struct, options: Globals, *, to_stderr: bool) -> int:

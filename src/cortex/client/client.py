@@ -30,7 +30,7 @@ from cortex.client.files import Emit, RequestFiles, ResponseFiles
 from cortex.client.retries import StatusAndBody
 from cortex.client.server_backend import ServerBackend
 from cortex.dispatch.catalog import BY_REQUEST
-from cortex.dispatch.invoke import invoke, require_operation, validate
+from cortex.dispatch.invoke import PARTIAL_READ, invoke, require_operation, validate
 from cortex.dispatch.pipeline import run_pipeline
 from cortex.errors import CortexError, TooLarge, Unauthenticated, Unavailable
 from cortex.importers.following import sources
@@ -40,6 +40,7 @@ from cortex.memory import private_record
 from cortex.ops import file_fields
 from cortex.ops.client import http
 from cortex.ops.client.http import HttpCall
+from cortex.ops.consistency import is_following_suspended
 from cortex.ops.context import Caller, Context
 from cortex.ops.facts.projects import ListProjects
 from cortex.ops.node.health import health
@@ -54,6 +55,10 @@ from cortex.settings.project_detection import USER, find_subfolder
 CLIENT_CONNECT_SECONDS = 10
 CLIENT_WAIT_SECONDS = 3_600
 CLIENT_SILENCE_SECONDS = 20
+# A person or an agent waits for a read, so its health checks come sooner and must be answered sooner.
+CLIENT_READ_SILENCE_SECONDS = 5
+# After a server has stopped responding, their requests fail at once for this long.
+CLIENT_PAUSE_SECONDS = 30
 CLIENT_CONNECTIONS_MAX = 32
 # The delay before a "waiting for" message is shown.
 CLIENT_QUIET_SECONDS = 1
@@ -61,6 +66,12 @@ CLIENT_QUIET_SECONDS = 1
 CLIENT_RENAMES_SECONDS = 60
 
 R = TypeVar("R", bound=Struct)
+
+_CHECK_SERVER = "check that the server is running and that the URL is correct"
+_CHECK_EFFECT = "check whether the request took effect before retrying"
+
+# The end of the pause for each server URL, on the monotonic clock. One command or session uses many clients.
+_paused_until: dict[str, float] = {}
 
 
 class Client:
@@ -88,6 +99,7 @@ class Client:
         # the same database does that itself, and a user's view has none of them.
         self.has_own_state = not (same_machine or is_user_project(self._project))
         self._same_machine = same_machine
+        self._is_interactive = face != "python" and not same_machine
         self._private_app: App | None = None
         self._private_inode: int | None = None
         self._opening = asyncio.Lock()
@@ -170,7 +182,7 @@ class Client:
         backend = ServerBackend(self, self._caller, progress, emit, private)
         if not self.has_own_state:
             return cast("R", await backend.run_shared(operation, checked))
-        return cast("R", await run_pipeline(backend, operation, checked))
+        return cast("R", await _run_with_fallback(backend, operation, checked))
 
     async def follow_renames(self, project: str, private: Context | None) -> None:
         """Apply the server's renames to this machine's private facts and followed sources."""
@@ -213,13 +225,17 @@ class Client:
         operation = BY_REQUEST[type(request)]
         if self._settings.is_connection:  # Routing has chosen the server, but the pipeline's steps make requests too.
             refuse_unbound(self._settings, {self._project, *filter(None, request.list_projects())})
+        if self._is_interactive and time.monotonic() < _paused_until.get(self._url, 0):
+            raise Unavailable(f"{self._host} is not responding", _CHECK_SERVER, reason="outage")
         http_call = http.to_http(operation, request)
         if any(field.use != "private" for field in file_fields.file_fields(operation.request)):
             status, body = await self._wait_for_response(
-                self._send_with_files(operation, http_call, progress, emit, uploads), progress
+                operation, self._send_with_files(operation, http_call, progress, emit, uploads), progress
             )
         else:
-            status, body = await self._wait_for_response(self._send_with_retries(operation, http_call), progress)
+            status, body = await self._wait_for_response(
+                operation, self._send_with_retries(operation, http_call), progress
+            )
         # An unhealthy server still returns a health report, with status 503.
         is_unhealthy = operation is health and status == httpx2.codes.SERVICE_UNAVAILABLE
         if not httpx2.codes.is_success(status) and not is_unhealthy:
@@ -232,41 +248,49 @@ class Client:
                 "use the same version on both sides",
             ) from None
 
-    async def _wait_for_response(self, work: Awaitable[StatusAndBody], progress: Progress) -> StatusAndBody:
+    async def _wait_for_response(
+        self, operation: Operation, work: Awaitable[StatusAndBody], progress: Progress
+    ) -> StatusAndBody:
         label = f"waiting for {self._host}"
         progress_timer = asyncio.get_running_loop().call_later(CLIENT_QUIET_SECONDS, progress, 0, 0, label)
         request_task = asyncio.ensure_future(work)
-        watchdog = asyncio.ensure_future(self._wait_until_unresponsive())
+        watchdog = asyncio.ensure_future(self._wait_until_unresponsive(operation))
         try:
             await asyncio.wait({request_task, watchdog}, return_when=asyncio.FIRST_COMPLETED)
             if request_task.done():
                 return request_task.result()
-            raise Unavailable(
-                f"{self._host} stopped responding", "check whether the request took effect before retrying"
-            )
+            _paused_until[self._url] = time.monotonic() + CLIENT_PAUSE_SECONDS
+            raise Unavailable(f"{self._host} stopped responding", _advise_on_silence(operation), reason="outage")
         finally:
             progress_timer.cancel()
             watchdog.cancel()
             request_task.cancel()
             await asyncio.wait({request_task, watchdog})
 
-    async def _wait_until_unresponsive(self) -> None:
+    async def _wait_until_unresponsive(self, operation: Operation) -> None:
+        is_awaited = self._is_interactive and operation.effect == "read" and not operation.slow
+        seconds = CLIENT_READ_SILENCE_SECONDS if is_awaited else CLIENT_SILENCE_SECONDS
         with contextlib.suppress(httpx2.HTTPError):
             while True:
-                await asyncio.sleep(CLIENT_SILENCE_SECONDS)
-                await self._http.get(f"{self._url}/health", timeout=CLIENT_SILENCE_SECONDS)
+                await asyncio.sleep(seconds)
+                await self._http.get(f"{self._url}/health", timeout=seconds)
 
     def _make_response_error(self, operation: Operation, status: int, body: bytes) -> CortexError:
         if httpx2.codes.is_redirect(status):
-            return Unavailable(f"{self._host} redirects to another address", "use the URL that it redirects to")
+            return Unavailable(
+                f"{self._host} redirects to another address", "use the URL that it redirects to", reason="outage"
+            )
         if retries.is_gateway_error(status, body):
             return Unavailable(
                 f"the proxy at {self._host} got no response from a Cortex server (status {status})",
                 "check that the server is running, and whether the request took effect",
+                reason="outage",
             )
         error = http.decode_error(body, self._host)
         if isinstance(error, Unauthenticated) and self._settings.key is None:
             return headers.make_missing_key_error(self._host)
+        if type(error) is Unauthenticated and not self._same_machine:  # a bad signature is the request's own fault
+            return headers.make_rejection_error(self._settings, self._host, error.message)
         if error.reason == "unsupported_operation":
             return Unavailable(
                 f"{self._host} does not support {operation.name}",
@@ -291,7 +315,7 @@ class Client:
                 return await retries.send_with_retries(send, retry_responses=False)
             return await send()
         except httpx2.HTTPError as error:
-            raise self._make_connection_error(error) from None
+            raise self._make_connection_error(operation, error) from None
 
     async def _send_once(self, http_call: HttpCall, headers: dict[str, str]) -> StatusAndBody:
         address = self._url + http_call.path
@@ -324,7 +348,7 @@ class Client:
                     is_multipart = response.headers.get("content-type", "").startswith("multipart/")
                     return response.status_code, await (received.read if is_multipart else self._read_body)(response)
             except httpx2.HTTPError as error:
-                raise self._make_connection_error(error) from None
+                raise self._make_connection_error(operation, error) from None
 
     async def _read_body(self, response: httpx2.Response) -> bytes:
         try:
@@ -333,18 +357,37 @@ class Client:
             problem = f"the response of {self._host} exceeds {limits.CLIENT_ANSWER_BYTES_MAX} bytes"
             raise Unavailable(problem, "request fewer results") from None
 
-    def _make_connection_error(self, error: httpx2.HTTPError) -> Unavailable:
+    def _make_connection_error(self, operation: Operation, error: httpx2.HTTPError) -> Unavailable:
+        if isinstance(error, httpx2.ConnectTimeout):
+            _paused_until[self._url] = time.monotonic() + CLIENT_PAUSE_SECONDS
         if isinstance(error, retries.UNSENT_ERRORS):
             why = str(error).partition("] ")[2] or str(error) or "no answer"  # drop the "[Errno N]" prefix
-            return Unavailable(
-                f"cannot connect to {self._host} ({why})",
-                "check that the server is running and that the URL is correct",
-            )
-        # The request may or may not have taken effect.
+            return Unavailable(f"cannot connect to {self._host} ({why})", _CHECK_SERVER, reason="outage")
         why = "in time" if isinstance(error, httpx2.TimeoutException) else "completely"
-        return Unavailable(
-            f"{self._host} did not respond {why}", "check whether the request took effect before retrying"
-        )
+        return Unavailable(f"{self._host} did not respond {why}", _advise_on_silence(operation), reason="outage")
+
+
+def _advise_on_silence(operation: Operation) -> str:
+    return _CHECK_SERVER if operation.effect == "read" else _CHECK_EFFECT
+
+
+async def _run_with_fallback(backend: ServerBackend, operation: Operation, request: Request[R]) -> R:
+    """Run the pipeline. In an outage, answer from this machine if the caller accepts a partial result."""
+    reading = PARTIAL_READ.get()
+    if reading is None or not reading.is_open:
+        return await run_pipeline(backend, operation, request)
+    token = PARTIAL_READ.set(None)  # the requests of the pipeline's own steps need complete results
+    try:
+        return await run_pipeline(backend, operation, request)
+    except CortexError as error:
+        if error.reason != "outage" or reading.operation is not operation or is_following_suspended():
+            raise
+        from cortex.dispatch import outages  # a server is rarely away
+
+        reading.outage = error
+        return await outages.read_locally(backend, operation, request, error)
+    finally:
+        PARTIAL_READ.reset(token)
 
 
 def _build_request_options(http_call: HttpCall) -> dict[str, Any]:

@@ -4,6 +4,7 @@ import asyncio
 import importlib
 import os
 import typing
+from contextvars import ContextVar
 
 import msgspec
 from msgspec import Struct
@@ -148,3 +149,34 @@ def _to_plain_data(request: Struct) -> object:
     except (TypeError, ValueError, RecursionError) as error:
         message = f"the {type(request).__name__} contains a value of an unsupported type ({error})"
         raise Invalid(message, "use only text, numbers, booleans, lists and objects") from None
+
+
+class PartialRead:
+    """A block in which `operation` may answer without its server. Only code that shows the result may enter one.
+
+    All other callers get the outage as an error, so that they never act on a part of the facts.
+    """
+
+    def __init__(self, operation: Operation) -> None:
+        self.operation = operation
+        self.outage: CortexError | None = None
+        self.is_open = operation.outage_flag is not None
+
+    def __enter__(self) -> typing.Self:
+        self._token = PARTIAL_READ.set(self)
+        return self
+
+    def __exit__(self, *_error: object) -> None:
+        self.is_open = False  # a background task that started in the block still sees this object
+        PARTIAL_READ.reset(self._token)
+
+    def mark(self, request: Struct, response: R) -> R:
+        """Mark the response as incomplete if the server was left out."""
+        if self.outage is None:
+            return response
+        from cortex.dispatch import outages  # a server is rarely away
+
+        return outages.mark_incomplete(self.operation, request, response, self.outage)
+
+
+PARTIAL_READ: ContextVar[PartialRead | None] = ContextVar("partial_read", default=None)

@@ -14,6 +14,7 @@ from msgspec import Struct, structs
 from cortex.base import limits, times, token_count
 from cortex.base.quoting import abridge
 from cortex.dispatch.catalog import BY_REQUEST
+from cortex.dispatch.invoke import PartialRead
 from cortex.errors import CortexError, Forbidden, Internal
 from cortex.mcp import arguments, lists, roots, tools
 from cortex.mcp.arguments import MCP_ASKED_TOKENS_MIN
@@ -130,7 +131,8 @@ def _choose_format(session: ClientSession, calling: Calling, max_tokens: int | N
 
 
 async def _run(session: ClientSession, calling: Calling, request: Request[Any]) -> Struct:
-    return redact.redact_response(await session.run(calling, request))
+    with PartialRead(BY_REQUEST[type(request)]) as reading:
+        return redact.redact_response(reading.mark(request, await session.run(calling, request)))
 
 
 async def _build_batch_result(

@@ -39,6 +39,7 @@ Removal = Literal["erase", "retract"]
 SharedIds = Literal["follow", "report"]
 Labels = Literal["new", "revised", "filter"]
 WaitsFor = Literal["nothing", "cluster", "hub"]
+OutageFlag = Literal["incomplete", "partial"]
 DeviceStep = Literal["run", "ask_hub", "refuse"]
 RepositoryStep = Literal[
     "facts", "briefing", "hook_facts", "audit", "listing", "revision", "review_queue", "review_decision"
@@ -191,6 +192,8 @@ class Operation:
     shared_ids: SharedIds | None = None
     # The step of `client/server_backend` that a server's client runs instead of only sending the request.
     on_client: ClientStep | None = None
+    # If it can answer from this machine while its server is away: the response's field that is then true.
+    outage_flag: OutageFlag | None = None
     # The role of the request's fact keys, types and tags, which get the spelling of existing ones.
     labels: Labels | None = None
     # A device has no votes log. It asks its hub for reads of that log, and refuses changes that would reach no one.
@@ -238,6 +241,7 @@ def operation(
     reads_sources: bool = False,
     shared_ids: SharedIds | None = None,
     on_client: ClientStep | None = None,
+    outage_flag: OutageFlag | None = None,
     labels: Labels | None = None,
     on_device: DeviceStep = "run",
 ) -> Callable[[Callable[[Context, Q], Awaitable[R]]], Operation]:
@@ -285,6 +289,7 @@ def operation(
             reads_sources=reads_sources,
             shared_ids=shared_ids,
             on_client=on_client,
+            outage_flag=outage_flag,
             labels=labels,
             on_device=on_device,
         )

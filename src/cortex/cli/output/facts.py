@@ -407,6 +407,7 @@ def render_export(report: "ExportReport", screen: Screen) -> Iterator[str]:
     if report.only_project is not None:
         project = one_line(report.only_project)
         yield f"note: exported only the project {project}; --all-projects adds the others and your private facts"
+    yield from (f"note: {one_line(note)}" for note in report.notes)
 
 
 def render_projects(result: "Projects", screen: Screen) -> Iterator[str]:
@@ -416,6 +417,7 @@ def render_projects(result: "Projects", screen: Screen) -> Iterator[str]:
         yield mark + _format_project(summary, screen)
     if result.current is not None and not any(summary.name == result.current for summary in result.projects):
         yield f"* {one_line(result.current)}  facts: 0"
+    yield from (f"note: {one_line(note)}" for note in result.notes)
 
 
 def render_project(summary: "ProjectSummary", screen: Screen) -> Iterator[str]:

@@ -16,7 +16,7 @@ from cortex.client.connected.destinations import (
     locate_facts,
 )
 from cortex.dispatch.invoke import run_locally
-from cortex.errors import Conflict, Invalid, NotFound
+from cortex.errors import Conflict, Invalid, NotFound, Unauthenticated, Unavailable
 from cortex.ops.context import Context
 from cortex.ops.operation import Operation
 from cortex.settings.connections import Connection, list_connections
@@ -71,7 +71,7 @@ async def _refuse_ambiguous_ids(ctx: Context, current: RequestDestination, locat
         from cortex.ops.facts.read import ShowFact  # ids are usually complete, or as Cortex shows them
 
         async with open_caller(ctx, current.connection, current.project) as server:
-            with suppress(NotFound):
+            with suppress(NotFound, Unauthenticated, Unavailable):  # local facts stay usable in an outage
                 other = await server.call(ShowFact(id=name))
                 if other.id != fact.id:
                     raise Conflict(f"ambiguous id {name!r}: it matches {fact.id} and {other.id}", "pass more digits")

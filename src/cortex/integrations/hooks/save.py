@@ -259,7 +259,7 @@ async def _open_memory(config: Settings, folder: Path) -> AsyncIterator[_Memory]
 
 async def _choose_permitted_agent(config: Settings, folder: Path) -> Settings:
     try:
-        async with Client(config, folder) as node:
+        async with Client(config, folder, face="cli") as node:
             await node.call(ListProjects())
     except Forbidden:
         # The API key belongs to another agent, or this agent has its own keys. Without a name, the server uses the
@@ -268,7 +268,7 @@ async def _choose_permitted_agent(config: Settings, folder: Path) -> Settings:
 
         config = structs.replace(config, agent=None)
         with suppress(Forbidden):  # A private episode gets the same author, if the API key may ask for it.
-            async with Client(config, folder) as node:
+            async with Client(config, folder, face="cli") as node:
                 return structs.replace(config, agent=(await node.call(ReadHubInfo())).agent)
     except CortexError as error:
         if error.reason != "outage":  # A private episode is saved without the server, and a shared one fails later.

@@ -190,7 +190,7 @@ async def _check_shares(config: Settings, ctx: Context) -> None:
     from cortex.ops.erasure import received  # only a server's client needs it
 
     try:
-        async with Client(config, config.home) as client:
+        async with Client(config, config.home, face="cli") as client:
             await received.check_shares(ctx, partial(client.call, private=ctx))
     except CortexError as error:  # Notes are saved even if the server cannot be used.
         error_log.write_line(config.home, f"cannot check which shared lessons were forgotten: {error.message}")

@@ -61,7 +61,7 @@ def _keep_code_worker(settings: Settings) -> ExitStack:
 def _serve(settings: Settings, lines: Lines, outgoing: int, first: bytes, *, answered: bool) -> None:
     """Serve through the configured server or a local one that has the database open. Otherwise serve in-process.
 
-    Raises Unavailable if the configured server does not respond.
+    If the configured server is away, each call tries it again, and private facts remain usable.
     """
     source: LineSource = lines
 
@@ -89,12 +89,8 @@ def _serve(settings: Settings, lines: Lines, outgoing: int, first: bytes, *, ans
         source = remaining
         first = next_line
         answered = remaining.answered
-    if settings.url is not None and not must_route_locally():
-        if source is not lines and source.wait_for_close(0):
-            return  # the client has disconnected too, so there is no one to report to
-        raise Unavailable(
-            f"cannot connect to the server at {settings.url}", "check that it is running and that the API key is valid"
-        )
+    if settings.url is not None and not must_route_locally() and source is not lines and source.wait_for_close(0):
+        return  # the client has disconnected too
     if (
         source is lines
         and answered

@@ -38,7 +38,7 @@ from cortex.server.node_file import NodeAddress
 from cortex.settings import Settings, project_detection
 
 # How long to wait for a server. The first MCP client has to wait while the server loads the SDK.
-MCP_ATTACH_SECONDS = 30
+MCP_ATTACH_SECONDS = 5
 MCP_ATTACH_PAUSE_SECONDS = 0.2
 
 # Requests that change nothing, so they can be repeated if their outcome is unknown.

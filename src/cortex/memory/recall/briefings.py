@@ -11,7 +11,7 @@ from cortex.base import limits, times, token_count
 from cortex.base.anchors import Anchor
 from cortex.base.plurals import format_count
 from cortex.base.quoting import flatten
-from cortex.base.result import Result
+from cortex.base.result import Incomplete, Result
 from cortex.ledger.fact_fields import RECORD_META_KEY
 from cortex.memory import unvouched
 from cortex.memory.model import Confidence, Contradicts, Fact, Objection, RecordPart, read_record_part
@@ -81,6 +81,7 @@ class Briefing(Result, frozen=True, kw_only=True):
     folded: int
     notes: list[str] = []
     period: Period | None = None
+    incomplete: Incomplete = False
 
 
 def estimate_capacity(max_tokens: int) -> int:

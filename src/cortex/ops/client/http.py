@@ -98,6 +98,7 @@ def decode_error(body: bytes, place: str) -> CortexError:
         return Unavailable(
             f"unexpected response from {place}: it is not a Cortex server of this version",
             "check what runs at that address",
+            reason="outage",
         )
     error.reason = cast("Reason | None", problem.reason) or older_errors.infer_reason(problem.detail)
     if older_errors.rejects_any_field(error):  # the client has validated the request

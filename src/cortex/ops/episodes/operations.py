@@ -91,6 +91,7 @@ async def store_episode(ctx: Context, request: messages.RecordEpisode, basis: Ou
     http=("GET /v1/episodes",),
     confined=True,
     route="ops.private.listing:list_episodes",
+    outage_flag="incomplete",
     output=Output(text=messages.format_episodes),
 )
 async def list_episodes(ctx: Context, request: messages.ListEpisodes) -> messages.EpisodeList:
@@ -116,6 +117,7 @@ async def list_episodes(ctx: Context, request: messages.ListEpisodes) -> message
     http=("GET /v1/patterns",),
     confined=True,
     route="ops.private.listing:list_patterns",
+    outage_flag="incomplete",
     output=Output(text=messages.format_patterns),
 )
 async def list_patterns(ctx: Context, request: messages.ListPatterns) -> messages.PatternList:

@@ -163,6 +163,7 @@ class AuditFacts(Request[AuditReport], frozen=True, kw_only=True):
     confined=True,
     heavy=True,
     reads_sources=True,
+    outage_flag="incomplete",
     repository="audit",
     following="audit",
 )

@@ -100,6 +100,7 @@ class ListEntities(Request[EntityList], frozen=True, kw_only=True):
     mcp=Tool("all", title="List entities"),
     http=("GET /v1/entities",),
     reads_sources=True,
+    outage_flag="partial",
     confined=True,
 )
 async def entities(ctx: Context, request: ListEntities) -> EntityList:
@@ -161,6 +162,7 @@ class ShowGraph(Request[Neighbourhood], frozen=True, kw_only=True):
     mcp=Tool("all", title="Show the graph around an entity"),
     http=("GET /v1/graph",),
     reads_sources=True,
+    outage_flag="partial",
     confined=True,
     example={"entity": "billing"},
 )
@@ -228,6 +230,7 @@ class FindPath(Request[EntityPath], frozen=True, kw_only=True):
     mcp=Tool("all", title="Find a path between entities"),
     http=("GET /v1/graph/path",),
     reads_sources=True,
+    outage_flag="partial",
     confined=True,
 )
 async def path(ctx: Context, request: FindPath) -> EntityPath:

@@ -6,7 +6,7 @@ from functools import partial
 from cortex.base.ids import to_hex
 from cortex.base.request_base import Run
 from cortex.db.connect import Tx
-from cortex.errors import Conflict, NotFound, Unavailable
+from cortex.errors import Conflict, NotFound, Unauthenticated, Unavailable
 from cortex.memory import histories, lookup
 from cortex.ops.context import Context
 
@@ -22,7 +22,7 @@ async def resolve_private(private: Context, shared: Run, name: str) -> str | Non
     if len(to_hex(name)) < _FULL_ID_DIGITS:
         from cortex.ops.facts.read import ShowFact  # imported late for fast start-up
 
-        with suppress(NotFound, Unavailable):  # Private facts stay usable while the server is down.
+        with suppress(NotFound, Unauthenticated, Unavailable):  # Private facts stay usable while the server is down.
             if (other := (await shared(ShowFact(id=name))).id) != fact_id:
                 raise Conflict(f"ambiguous id {name!r}: it matches {fact_id} and {other}", "pass more digits")
     return fact_id

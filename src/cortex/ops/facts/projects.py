@@ -6,7 +6,7 @@ from typing import Annotated
 from msgspec import Meta
 
 from cortex.base import limits
-from cortex.base.result import Result
+from cortex.base.result import Incomplete, Result
 from cortex.db.connect import Tx
 from cortex.errors import Invalid
 from cortex.memory import lookup
@@ -47,6 +47,8 @@ class Projects(Result, frozen=True, kw_only=True, omit_defaults=True):
     projects: list[ProjectSummary]
     current: str | None
     renames: list[ProjectRename] = []
+    notes: list[str] = []
+    incomplete: Incomplete = False
 
 
 class ListProjects(Request[Projects], frozen=True, kw_only=True):
@@ -73,6 +75,7 @@ class ListProjects(Request[Projects], frozen=True, kw_only=True):
     http=("GET /v1/projects",),
     confined=True,
     route="ops.private.listing:list_projects",
+    outage_flag="incomplete",
     follows_renames=True,
 )
 async def list_projects(ctx: Context, request: ListProjects) -> Projects:

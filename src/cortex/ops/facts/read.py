@@ -9,7 +9,7 @@ import msgspec
 from msgspec import Meta, Struct, structs
 
 from cortex.base import limits, times
-from cortex.base.result import Result
+from cortex.base.result import Incomplete, Result
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Invalid, NotFound
 from cortex.ledger import chain
@@ -262,13 +262,11 @@ class FactPage(Result, frozen=True, kw_only=True):
         int, Meta(description="With `stale`: the number of facts whose code could not be checked.")
     ] = 0
     notes: list[str] = []
-    incomplete: Annotated[bool, Meta(description="With `stale`: true if facts may be missing. `notes` says why.")] = (
-        False
-    )
+    incomplete: Incomplete = False
 
     @property
     def exit_code(self) -> int:
-        """1 if stale facts may be missing."""
+        """1 if facts may be missing."""
         return 1 if self.incomplete else 0
 
 
@@ -341,6 +339,7 @@ class _CursorState(Struct, frozen=True, array_like=True, omit_defaults=True):
     ),
     confined=True,
     route="ops.private.listing:list_facts",
+    outage_flag="incomplete",
     follows_renames=True,
     repository="listing",
     labels="filter",

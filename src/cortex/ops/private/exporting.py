@@ -6,14 +6,16 @@ import shutil
 import tempfile
 from collections.abc import Callable
 from pathlib import Path
+from typing import cast
 
 from msgspec import structs
 
 from cortex.base.system import files
 from cortex.errors import Invalid
 from cortex.memory import lookup
+from cortex.ops.context import Context
 from cortex.ops.private.files import BothFiles
-from cortex.ops.transfer.export import ExportFacts, ExportReport, build_filters, count_retracted
+from cortex.ops.transfer.export import ExportFacts, ExportReport, build_filters, count_retracted, export_facts
 
 
 async def export(both: BothFiles, request: ExportFacts) -> ExportReport:
@@ -25,7 +27,7 @@ async def export(both: BothFiles, request: ExportFacts) -> ExportReport:
         if request.include_private is False:
             raise Invalid("cannot leave out private facts: the project `user` is private", "omit --no-include-private")
         return await both.private(request)
-    has_private = request.all_projects if request.include_private is None else request.include_private
+    has_private = includes_private(request)
     request = structs.replace(request, include_private=None)  # an older server rejects the field
     if not has_private:
         omitted = await _count_private(both, request)
@@ -37,9 +39,32 @@ async def export(both: BothFiles, request: ExportFacts) -> ExportReport:
         parts = Path(folder, "shared"), Path(folder, "private")
         shared = await both.shared(structs.replace(request, output=str(parts[0]), format=file_format))
         private = await both.private(structs.replace(request, output=str(parts[1]), format=file_format))
-        path = await asyncio.to_thread(_join_exports, both, request, parts)
+        path = await asyncio.to_thread(_join_exports, both.ctx, request, parts)
     retracted = shared.omitted_retracted + private.omitted_retracted
     return structs.replace(shared, facts=shared.facts + private.facts, path=path, omitted_retracted=retracted)
+
+
+def includes_private(request: ExportFacts) -> bool:
+    return request.all_projects if request.include_private is None else request.include_private
+
+
+async def export_private(private: Context, request: ExportFacts) -> ExportReport:
+    """Export only the private facts. They are labelled as in a complete export, so an import keeps them private."""
+    file_format = request.choose_format()
+    with tempfile.TemporaryDirectory(prefix=".export-", dir=private.settings.db.parent) as folder:
+        parts = Path(folder, "shared"), Path(folder, "private")
+        own = structs.replace(request, output=str(parts[1]), format=file_format)
+        report = cast("ExportReport", await export_facts.run(private, own))
+        await asyncio.to_thread(_write_empty_part, file_format, parts)
+        return structs.replace(report, path=await asyncio.to_thread(_join_exports, private, request, parts))
+
+
+def _write_empty_part(file_format: str, parts: tuple[Path, Path]) -> None:
+    if file_format == "markdown":
+        parts[0].mkdir()
+        return
+    with parts[1].open("rb") as private:
+        parts[0].write_bytes(private.readline() if file_format == "csv" else b"")
 
 
 async def _count_private(both: BothFiles, request: ExportFacts) -> int:
@@ -65,12 +90,12 @@ def _copy_lines(request: ExportFacts, parts: tuple[Path, Path], write: Callable[
             write(line)
 
 
-def _join_exports(both: BothFiles, request: ExportFacts, parts: tuple[Path, Path]) -> str | None:
+def _join_exports(ctx: Context, request: ExportFacts, parts: tuple[Path, Path]) -> str | None:
     from cortex.ops.transfer import private_labels  # imported late: it loads the importers
 
     if request.output is None:
-        assert both.ctx.emit is not None, "`export` has checked the destination"
-        _copy_lines(request, parts, both.ctx.emit)
+        assert ctx.emit is not None, "`export` has checked the destination"
+        _copy_lines(request, parts, ctx.emit)
         return None
     target = Path(request.output)
     if request.format == "markdown":

@@ -17,9 +17,9 @@ from cortex.settings.project_detection import USER
 if TYPE_CHECKING:
     from cortex.ops.episodes.messages import DrawPatterns, EpisodeList, ListEpisodes, ListPatterns, PatternList
 
-# A cursor has one part per database. `_DONE` marks a database with no more pages.
-_SEPARATOR = "~"
-_DONE = "-"
+# A cursor has one part per database. `DONE` marks a database with no more pages.
+SEPARATOR = "~"
+DONE = "-"
 
 
 async def list_facts(both: BothFiles, request: ListFacts) -> FactPage:
@@ -30,10 +30,10 @@ async def list_facts(both: BothFiles, request: ListFacts) -> FactPage:
 
 async def merge_pages(runs: tuple[Run, Run], request: ListFacts, hidden: str | None = None) -> FactPage:
     """Interleave two listings by date, without the first one's project `hidden`. The second may be merged itself."""
-    cursors = list((request.cursor or "").partition(_SEPARATOR)[::2])
+    cursors = list((request.cursor or "").partition(SEPARATOR)[::2])
 
     async def read(side: int, limit: int) -> FactPage:
-        if cursors[side] == _DONE:
+        if cursors[side] == DONE:
             return FactPage(facts=[], next=None)
         return await runs[side](structs.replace(request, cursor=cursors[side] or None, limit=limit))
 
@@ -41,7 +41,7 @@ async def merge_pages(runs: tuple[Run, Run], request: ListFacts, hidden: str | N
     unchecked = 0
     notes: dict[str, None] = {}
     incomplete = False
-    while len(shown) < request.limit and cursors != [_DONE, _DONE]:
+    while len(shown) < request.limit and cursors != [DONE, DONE]:
         room = request.limit - len(shown)
         pages = [await read(side, room) for side in (0, 1)]
         unchecked = max(unchecked, sum(page.unchecked for page in pages))
@@ -52,11 +52,11 @@ async def merge_pages(runs: tuple[Run, Run], request: ListFacts, hidden: str | N
         counts = Counter(side for side, _ in taken)
         for side, page in enumerate(pages):
             if counts[side] == len(page.facts):
-                cursors[side] = page.next or _DONE
+                cursors[side] = page.next or DONE
             elif counts[side]:
-                cursors[side] = (await read(side, counts[side])).next or _DONE
+                cursors[side] = (await read(side, counts[side])).next or DONE
         shown += [fact for side, fact in taken if side or fact.project != hidden]
-    cursor = None if cursors == [_DONE, _DONE] else _SEPARATOR.join(cursors)
+    cursor = None if cursors == [DONE, DONE] else SEPARATOR.join(cursors)
     return FactPage(facts=shown, next=cursor, unchecked=unchecked, notes=list(notes), incomplete=incomplete)
 
 

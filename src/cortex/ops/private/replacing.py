@@ -12,7 +12,7 @@ from msgspec import structs
 
 from cortex.base.ids import shorten_id
 from cortex.base.request_base import Deadline, Run
-from cortex.errors import Conflict, CortexError, Invalid, NotFound, Unavailable
+from cortex.errors import Conflict, CortexError, Invalid, NotFound, Unauthenticated, Unavailable
 from cortex.memory import replacements
 from cortex.memory.model import ChainFact, Fact, WrittenFact
 from cortex.memory.replacements import CHAIN_MAX, PRIVATE, REPLACED_BY, REPLACES_SHARED
@@ -140,7 +140,7 @@ def _choose_target(both: BothFiles, *, shared: bool) -> Run:
 
 async def _find_fact(both: BothFiles, fact_id: str) -> FactView | None:
     """Find a fact in either database. Return None if it was forgotten or its server is down."""
-    with suppress(NotFound, Unavailable, Invalid, Conflict):
+    with suppress(NotFound, Unauthenticated, Unavailable, Invalid, Conflict):
         run = _choose_target(both, shared=not await both.find_private(fact_id, forgotten=both.is_remote))
         return await run(ShowFact(id=fact_id))
     return None

@@ -6,7 +6,7 @@ from typing import cast
 
 from msgspec import structs
 
-from cortex.errors import NotFound, Unavailable
+from cortex.errors import CortexError, NotFound, Unauthenticated, Unavailable
 from cortex.memory.learned.evidence import find_quote
 from cortex.memory.learned.opening import open_records
 from cortex.memory.lookup import Filters, require_one_match
@@ -29,7 +29,7 @@ async def show(both: BothFiles, request: ShowFact) -> FactView:
         return fact
     named = {}
     if both.is_remote and await both.ctx.database.read(lambda tx: ASSESSMENTS.read(tx, fact.id) is not None):
-        with suppress(Unavailable):  # Private facts stay usable while the server is down.
+        with suppress(Unauthenticated, Unavailable):  # Private facts stay usable while the server is down.
             named = await learned.fetch_named(sources)
 
     def add_evidence(files: list[FactSource], now: str) -> FactView:
@@ -49,6 +49,10 @@ async def show(both: BothFiles, request: ShowFact) -> FactView:
 async def _resolve_prefix(both: BothFiles, request: ShowFact) -> str:
     matches = set()
     for run in (both.private, both.shared):
-        with suppress(NotFound):
-            matches.add((await run(request)).id)
+        try:
+            with suppress(NotFound):
+                matches.add((await run(request)).id)
+        except CortexError as error:
+            if not (matches and error.reason == "outage"):
+                raise
     return require_one_match(request.id, sorted(matches))

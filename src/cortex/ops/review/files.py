@@ -5,7 +5,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import TypeVar
 
-from cortex.errors import Unavailable
+from cortex.errors import Unauthenticated, Unavailable
 from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact
 from cortex.memory.review import waiting
@@ -56,6 +56,6 @@ async def open_files(ctx: Context) -> ReviewFiles:
     """Open the databases that the caller may review. An API key never gets the private one."""
     sources = await open_sources(ctx)
     named = {}
-    with suppress(Unavailable):  # Private items can be decided while the server is down. A listing reports the fault.
+    with suppress(Unauthenticated, Unavailable):  # Private items can be decided in an outage, which a listing reports.
         named = await fetch_named(sources, with_assessed=True)
     return ReviewFiles(sources.contexts, named)

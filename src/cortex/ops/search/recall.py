@@ -74,6 +74,7 @@ class Recall(_RecallWords, frozen=True, kw_only=True):
     http=("POST /v1/recall",),
     confined=True,
     reads_sources=True,
+    outage_flag="incomplete",
     follows_renames=True,
     repository="briefing",
     following="briefing",

@@ -8,7 +8,7 @@ from msgspec import Meta, structs
 
 from cortex.base import limits, times
 from cortex.base.plurals import format_count
-from cortex.base.result import Result
+from cortex.base.result import Incomplete, Result
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx
 from cortex.errors import Invalid
@@ -56,6 +56,7 @@ class SearchResult(Result, frozen=True, kw_only=True):
     notes: list[str]
     close: Annotated[bool, Meta(description="False if no fact matches well, so any hits are only the nearest.")] = True
     period: Annotated[Period | None, Meta(description="The period that a time phrase in the query refers to.")] = None
+    incomplete: Incomplete = False
 
     def describe_pending(self) -> str:
         more = " or more" if self.pending >= limits.PENDING_COUNTED_MAX else ""
@@ -98,6 +99,7 @@ class SearchFacts(FactQuery[SearchResult], frozen=True, kw_only=True):
     ),
     confined=True,
     reads_sources=True,
+    outage_flag="incomplete",
     follows_renames=True,
     repository="facts",
     example={"query": "when do invoices go out", "top_k": 5},

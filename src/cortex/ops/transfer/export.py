@@ -8,7 +8,7 @@ from typing import Annotated, Any, Literal
 import msgspec
 from msgspec import Meta
 
-from cortex.base.result import Result
+from cortex.base.result import Incomplete, Result
 from cortex.base.system import files
 from cortex.db.connect import Tx, query_integer
 from cortex.errors import Invalid
@@ -41,6 +41,8 @@ class ExportReport(Result, frozen=True, kw_only=True):
     omitted_private: Annotated[int, Meta(description="Facts that `include_private` adds; 0 for an API key.")] = 0
     omitted_retracted: Annotated[int, Meta(description="Retracted and moved facts, which `history` adds.")] = 0
     only_project: Annotated[str | None, Meta(description="The exported project, if the request named none.")] = None
+    notes: list[str] = []
+    incomplete: Incomplete = False
 
 
 class ExportFacts(Request[ExportReport], frozen=True, kw_only=True):
@@ -104,6 +106,7 @@ class ExportFacts(Request[ExportReport], frozen=True, kw_only=True):
     confined=True,
     heavy=True,
     route="ops.private.exporting:export",
+    outage_flag="incomplete",
     follows_renames=True,
 )
 async def export_facts(ctx: Context, request: ExportFacts) -> ExportReport:
