@@ -136,7 +136,7 @@ def test_mcp_starts_and_serves_private_facts(home: Home, team: Team, is_connecti
         home.environ |= {"CORTEX_URL": team.url, "CORTEX_KEY": team.key.secret}
     team.fail("refuse")
 
-    with home.start("mcp") as process:
+    with home.start("mcp", "start") as process:
 
         def ask(method: str, **params: object) -> dict:
             process.stdin.write(

@@ -193,7 +193,10 @@ def follow_project(settings: Settings) -> str:
     elif location.elsewhere and settings.url and (entry := known_folders.record_folder(settings, get_current_folder())):
         from cortex.ops.facts.projects import ListProjects
 
-        in_use = {project.name for project in call_operation(settings, ListProjects()).projects if project.facts}
+        try:
+            in_use = {project.name for project in call_operation(settings, ListProjects()).projects if project.facts}
+        except (Unauthenticated, Unavailable):  # the command reports it, unless it needs no server
+            return location.name
         location = ProjectLocation(location.name, elsewhere=known_folders.prune_former_names(settings, entry, in_use))
     if location.notice is not None:
         terminal.note([terminal.one_line(location.notice)])
