@@ -124,10 +124,15 @@ def restart_node(node: Node, port: str) -> Iterator[None]:
             process.kill()
 
 
-@pytest.mark.parametrize(
-    ("url", "told"),
-    [("http://127.0.0.1:1", b"http://127.0.0.1:1"), ("https://127.0.0.1:1", b"cannot load certificates")],
-)
+def test_missing_certificate_file_is_reported(tmp_path: Path) -> None:
+    command = [sys.executable, "-m", "cortex", "mcp", "start", "--url", "https://127.0.0.1:1"]
+    given = environment(tmp_path, CORTEX_KEY="ctx_unused", CORTEX_URL_CA=str(tmp_path / "nothing.pem"))
+    done = subprocess.run(command, input=b"{}\n", capture_output=True, env=given, timeout=60, check=False)
+
+    assert done.returncode == 3
+    assert b"cannot load certificates" in done.stderr
+
+
 def test_api_key_for_a_local_server_bypasses_http_proxies(tmp_path: Path) -> None:
     with run_server(tmp_path) as node, socket.create_server(("127.0.0.1", 0)) as proxy:
         place = f"http://127.0.0.1:{proxy.getsockname()[1]}"
