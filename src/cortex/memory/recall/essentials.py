@@ -181,19 +181,19 @@ def _find_verified(tx: Tx, filters: Filters, view: TimeView) -> list[Fact]:
     return [fact for fact in map(lookup.decode_fact, rows) if fact.verdict == "verified"]
 
 
-def _build_lasting_sql(filters: Filters, view: TimeView) -> tuple[str, dict[str, Any]]:
-    parts = (
-        filters.to_sql(),
-        view.to_sql(),
-        fading.build_lasting_condition(view),
-        reading.build_latest_wording_sql(filters, view),
-    )
+def _build_lasting_sql(tx: Tx, filters: Filters, view: TimeView) -> tuple[str, dict[str, Any]]:
+    # Preparing these conditions takes longer than running them, so leave out those that cannot exclude a fact.
+    if query_value(tx, "SELECT 1 FROM vote_tally UNION ALL SELECT 1 FROM hub_verdict LIMIT 1") is None:
+        filters = structs.replace(filters, hide_false=False)
+    parts = [filters.to_sql(), view.to_sql(), fading.build_lasting_condition(view)]
+    if query_value(tx, "SELECT 1 FROM fact_repeat LIMIT 1") is not None:
+        parts.append(reading.build_latest_wording_sql(filters, view))
     return " AND ".join(sql for sql, _ in parts), {name: each for _, named in parts for name, each in named.items()}
 
 
 def _count_others(tx: Tx, filters: Filters, view: TimeView, read: Sequence[Fact]) -> int:
     """Count the lasting facts that are not in `read`, up to _COUNTED_ROWS_MAX."""
-    condition, bindings = _build_lasting_sql(filters, view)
+    condition, bindings = _build_lasting_sql(tx, filters, view)
     rows = (
         f"SELECT 1 {lookup.FROM} WHERE {condition} AND r.fact_id NOT IN (SELECT value FROM json_each(:read))"
         f" LIMIT {_COUNTED_ROWS_MAX}"
@@ -322,7 +322,7 @@ class _Reader:
     def _read_rows(self, kind: str, project: _Project, *, is_section: bool, excluded: list[str | None]) -> list[Any]:
         (tx, filters), place = project
         # Collapse repeats per type, so that a preference keeps its rank even if it is repeated as knowledge.
-        condition, bindings = _build_lasting_sql(structs.replace(filters, types=(kind,)), self._view)
+        condition, bindings = _build_lasting_sql(tx, structs.replace(filters, types=(kind,)), self._view)
         document = "substr(r.key, 1, instr(r.key, '#') - 1)" if is_section else "NULL"
         others = "".join(f" AND {document} <> :but_{number}" for number in range(len(excluded)))
         since = "r.valid_from"
