@@ -154,3 +154,17 @@ def test_mcp_starts_and_serves_private_facts(home: Home, team: Team, is_connecti
             assert "sandbox" in text
             assert "is incomplete" in text
     assert shared["isError"]
+
+
+def test_private_episode_needs_no_server_and_never_reaches_it(private_id: str, home: Home, team: Team) -> None:
+    def end_session() -> list[str]:
+        answer = "Blank lines were taken for comments, and count now."
+        home.answer("codex", "SessionEnd", prompt="Count blank lines too", last_assistant_message=answer)
+        return [fact.id for fact in home.private_facts() if fact.type == "episode"]
+
+    team.fail("revoke")
+    (episode_id,) = end_session()
+    drive(["forget", episode_id, "--yes"])
+
+    assert end_session() == []
+    assert b"Blank lines" not in team.received

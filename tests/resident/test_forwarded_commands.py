@@ -12,6 +12,7 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
+from tests.integrations.teams import TEAM_FACT, Team
 from tests.resident.conftest import FACT
 from tests.resident.machines import Machine, Outcome, has_open, wait_until
 
@@ -22,6 +23,8 @@ from cortex.cli.thin_client import FORWARDED, is_forwardable
 from cortex.cli.usage import parse_usage
 from cortex.dispatch.catalog import OPERATIONS
 from cortex.ops.file_fields import file_fields
+from cortex.settings import load
+from cortex.settings.connections import Connection, update_connections
 
 pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("forwarded")]
 
@@ -324,6 +327,23 @@ def test_hooks_answer_the_same(resident_machine: Machine) -> None:
         )
         assert_same(forwarded, alone)
         assert FACT.encode() in forwarded.out
+
+
+def test_connected_projects_hook_runs_once_in_its_own_process(machine: Machine, tmp_path: Path) -> None:
+    machine.run("store", FACT)
+    machine.start_resident()
+    with closing(Team(tmp_path / "server")) as team:
+        connection = Connection(url=team.url, key=team.key.secret, projects=("here",))
+        update_connections(load(environ=machine.environ, cwd=machine.work), lambda _: [connection])
+        options = ("UserPromptSubmit", "--project=here")
+        prompt = "which service numbers the invoices?"
+
+        assert TEAM_FACT.encode() in wait_until(lambda: machine.hook(*options, prompt=prompt).out)
+        repeated = machine.hook(*options, prompt=prompt)
+
+    assert not repeated.was_forwarded
+    assert TEAM_FACT.encode() not in repeated.out
+    assert machine.hook_in_time("SessionStart").was_forwarded
 
 
 def test_hook_uses_the_resident_process_of_its_home(resident_machine: Machine, tmp_path: Path) -> None:

@@ -87,6 +87,9 @@ async def end_in_other_file(both: BothFiles, new: W, olds: list[FactView], *, si
 
 async def revise(both: BothFiles, request: ReviseFact) -> WrittenFact:
     is_private = await both.resolve_private(request.id) is not None
+    if both.is_remote and not is_private and len(request.id) >= replacements.ENDING_DIGITS:
+        # The new text of a forgotten private fact, such as a resumed session's episode, must not reach the server.
+        is_private = await both.find_private(request.id, forgotten=True) is not None
     run = _choose_target(both, shared=not is_private)
     private, shared = await split_names(both, request.replaces)
     near, far = (private, shared) if is_private else (shared, private)
