@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
 from msgspec import Struct
 
+from cortex.base.anchors import AnchorRecord
 from cortex.base.rule_scopes import RuleScope
 from cortex.base.system.blocking import make_blocking
 from cortex.dispatch.catalog import BY_NAME
@@ -588,6 +589,7 @@ class Methods:
         valid_from: Time | None = None,
         valid_until: Time | None = None,
         at: list[str] | None = None,
+        cited: list[AnchorRecord] | None = None,
         confirm: bool | None = None,
         replaces: list[str] | None = None,
         clear: list[Literal["tags", "key", "source", "meta", "thread", "seq", "valid_until", "anchors"]] | None = None,

@@ -1,6 +1,7 @@
 """Recording of an MCP connection's replies in the activity record."""
 
 from collections.abc import Iterable
+from contextlib import suppress
 from typing import Any, NamedTuple
 
 import msgspec
@@ -8,6 +9,8 @@ from msgspec import Struct, structs
 
 from cortex.base import times, token_count
 from cortex.base.anchors import CodeFact
+from cortex.base.request_base import get_project
+from cortex.errors import CortexError
 from cortex.mcp.connection import McpConnection
 from cortex.memory.activity import keeping
 from cortex.memory.activity.client_names import identify_client
@@ -60,20 +63,32 @@ class ActivityRecorder:
 
     def __init__(self, settings: Settings, connection: McpConnection) -> None:
         self._record = ActivityRecord.locate(settings)
+        self._settings = settings
         self._connection = connection
 
+    def _choose_record(self, caller: Caller, request: Struct) -> ActivityRecord:
+        """Use the record of the server that answered, as hooks do. Its ids are looked up only there."""
+        if not (caller.grant.is_owner and self._settings.has_connections):
+            return self._record
+        from cortex.settings.connections import bind_settings  # most machines have no connection
+
+        with suppress(CortexError):  # requests report a damaged list of connections
+            return ActivityRecord.locate(bind_settings(self._settings, get_project(request) or caller.project))
+        return self._record
+
     def add_reply(
-        self, caller: Caller, handshake_name: str, tool: str, response: Struct, result: dict[str, Any]
+        self, caller: Caller, handshake_name: str, tool: str, request: Struct, response: Struct, result: dict[str, Any]
     ) -> None:
         """Record a reply before sending it, so that a later store that repeats it is detected. Never raises."""
+        record = self._choose_record(caller, request)
         client = identify_client(caller.actor, handshake_name)
         has_key = caller.grant.key is not None
         # A caller with an API key may be on another machine.
-        self._record.set_flag("used", caller.actor if has_key else client)
+        record.set_flag("used", caller.actor if has_key else client)
         if not self._connection.keeps:
-            self._record.set_flag("remote", caller.actor)
+            record.set_flag("remote", caller.actor)
             return
-        if not (has_key or keeping.is_recording(self._record, client, caller.project)):
+        if not (has_key or keeping.is_recording(record, client, caller.project)):
             return
         at = times.now()
         summary = _recent.summarize(response, result, second=at[: len("2026-03-01T09:00:00")])
@@ -91,7 +106,7 @@ class ActivityRecorder:
             shown=summary.shown,
             changed=summary.changed,
         )
-        self._record.append(event)
+        record.append(event)
 
 
 def _list_changed(response: Struct) -> list[FactRef]:

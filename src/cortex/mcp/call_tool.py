@@ -108,7 +108,7 @@ async def _answer(
         result = await _build_result(session, calling, request, response, form)
     if notice is not None:
         result = result | {"content": [{"type": "text", "text": f"{result['content'][0]['text']}\n{notice}"}]}
-    session.record_reply(calling, tool.tool_name, response, result)
+    session.record_reply(calling, tool.tool_name, request, response, result)
     return result
 
 

@@ -112,9 +112,11 @@ class ClientSession:
         """The default project of the latest request."""
         return None if self._last is None else self._last.caller.project
 
-    def record_reply(self, calling: Calling, tool: str, response: Struct, result: dict[str, Any]) -> None:
+    def record_reply(
+        self, calling: Calling, tool: str, request: Struct, response: Struct, result: dict[str, Any]
+    ) -> None:
         assert self._last is not None, "a request was run"
-        self._recorder.add_reply(self._last.caller, get_client_name(calling), tool, response, result)
+        self._recorder.add_reply(self._last.caller, get_client_name(calling), tool, request, response, result)
 
     def gets_structured(self, calling: Calling) -> bool:
         if calling.meta and calling.meta.get(hosts.STRUCTURED_META) is True:

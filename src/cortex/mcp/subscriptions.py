@@ -5,6 +5,7 @@ subscriber's permissions, only after that version changes.
 """
 
 import asyncio
+import time
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
@@ -25,6 +26,8 @@ from cortex.mcp.session import ClientSession, to_protocol_error
 # The maximum number of subscriptions per client, and the polling interval.
 MCP_WATCHED_MAX = 100
 MCP_WATCH_MS = 200
+# A connected server does not report changes, so subscribed resources are also reread this often.
+MCP_WATCH_SERVER_SECONDS = 10
 
 
 # Called with the URI of a changed resource.
@@ -47,6 +50,8 @@ class Subscriptions:
 
         def read_version() -> int | None:
             shared = app.context.database.version()
+            if shared is not None and self._session.settings.has_connections:
+                shared += int(time.monotonic() / MCP_WATCH_SERVER_SECONDS)
             return None if shared is None else shared + (app.context.private.version() or 0)
 
         version = read_version()

@@ -224,6 +224,11 @@ def count_by_day(selection: FactSelection) -> Counter[str]:
     return Counter(dict(rows))
 
 
+def has_team_file(fact: Fact) -> bool:
+    state = (fact.meta or {}).get(TEAM_META_KEY)
+    return isinstance(state, dict) and not state.get("deleted")
+
+
 def read_sharing(tx: Tx, facts: Iterable[Fact], *, is_private: bool) -> dict[str, Sharing]:
     """Return the ids of those facts that are private or team facts in this database."""
     rows: Any = tx.execute(

@@ -62,6 +62,10 @@ class Caller:
     # The caller's folder within its repository, if the caller sent it.
     subfolder: str | None = None
 
+    def check_id(self, name: str) -> None:
+        if self.full_ids and len(ids.to_hex(name)) < 32:
+            raise Invalid(f"{name!r} is a shortened id", "pass the full id, which `cortex_show` returns")
+
     def find_subfolder(self) -> str:
         """Return the folder whose rules apply to the caller. A caller without a folder is at the root."""
         if self.subfolder is not None or self.folder is None:

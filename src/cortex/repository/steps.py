@@ -180,14 +180,18 @@ async def _recall(call: CheckedCall, request: "Recall") -> "Briefing":
     return briefings.rebuild_briefing(briefing, facts, call.notes, has_query=has_query)
 
 
-async def _scan_projects(call: CheckedCall, request: "ListFacts | AuditFacts | ListReview") -> dict[str, list[str]]:
+async def scan_projects(call: CheckedCall, request: "ListFacts | AuditFacts | ListReview") -> dict[str, list[str]]:
     """Return the gone names of all facts in a request's projects. Stale facts are old, so no short window will do."""
     from cortex.ops.facts.read import ListFacts  # a search does not need it
 
     projects = {request.project or call.caller.project}
     if request.all_projects:
         projects.update(entry.project for entry in known_folders.list_folders(call.settings))
-    names: dict[str, list[str]] = {}
+    if call.settings.has_connections:
+        from cortex.settings.connections import bind_settings  # most machines have no connection
+
+        projects = {name for name in projects if bind_settings(call.settings, name).url == call.settings.url}
+    names = dict(gone.UNCONNECTED.get())
     for project in sorted(projects):
         if not await call.open_clone(project):
             continue
@@ -224,7 +228,7 @@ async def _audit(call: CheckedCall, request: "AuditFacts") -> "AuditReport":
 
 async def _report_stale(call: CheckedCall, request: "ListFacts | AuditFacts", run: Callable[[], Awaitable[R]]) -> R:
     """Run `audit` or `list`, which add the facts in `gone.FOUND` to those that are stale for other reasons."""
-    token = gone.FOUND.set(await _scan_projects(call, request))
+    token = gone.FOUND.set(await scan_projects(call, request))
     try:
         result = add_notes(await run(), call.notes)
         return structs.replace(result, incomplete=True) if call.notes else result
@@ -257,7 +261,7 @@ async def _audit_stale(call: CheckedCall, request: "AuditFacts") -> "AuditReport
 async def _list_review(call: CheckedCall, request: "ListReview") -> "ReviewQueue":
     from cortex.ops.review.model import GONE_FACTS_MAX  # only the review needs it
 
-    names = await _scan_projects(call, request) if request.before is None else {}
+    names = await scan_projects(call, request) if request.before is None else {}
     if len(names) > GONE_FACTS_MAX:
         call.notes.append(
             f"{len(names):,} facts name something that is gone. The newest {GONE_FACTS_MAX:,} are listed."

@@ -115,7 +115,8 @@ def learn(
     options = LearnOptions(**shared, as_json=read_globals(ctx).json)
     if options.since is not None:
         times.read_span(options.since, times.now())  # an invalid time must not create a database
-    settings = load(read_globals(ctx)).settings
+    # The prompt and the skill pass --db to these two steps, only to locate the memory.
+    settings = load(read_globals(ctx), is_installed=print_only or apply is not None).settings
     if is_daily is False:
         # Ending consent must work even if the memory cannot be opened.
         project = locate_project(settings, get_current_folder()).name

@@ -1,11 +1,13 @@
 """The `cortex review` command. It runs an interactive review, lists the queue, or applies scripted decisions."""
 
 import sys
+from contextlib import chdir
 from typing import TYPE_CHECKING, Any, cast
 
 import click
 
 from cortex.base.plurals import format_count
+from cortex.base.system.invocation import require_own_process
 from cortex.cli import terminal
 from cortex.cli.click_classes import CommandLine, read_globals
 from cortex.cli.load_settings import load
@@ -71,6 +73,8 @@ def review(
         return print_result(call_operation(settings, decision), as_json=options.json)
     request = cast("ListReview", decode(listing.list_queue, selection))
     follow_project(settings)
+    if request.project and settings.has_connections:
+        settings = _enter_project(ctx, settings, request.project)
     if action is not None:
         outcome = _decide_kinds(settings, request, action, yes=yes)
         return print_result(outcome, as_json=options.json)
@@ -94,6 +98,20 @@ def _check_options(
         raise Invalid("--text needs an item", "run `cortex review ITEM --decide edit --text TEXT`")
     if action is not None and not items and (set(selection) - {"all_projects", "before"}) != {"kinds"}:
         raise Invalid("no items selected", "pass item ids, or --kind without --limit and --offset")
+
+
+def _enter_project(ctx: click.Context, settings: "Settings", project: str) -> "Settings":
+    """Make a project of another server the caller's. A decision names only ids, which go to the caller's server."""
+    from msgspec import structs
+
+    from cortex.settings import get_default_project
+    from cortex.settings.connections import find_connection
+
+    if find_connection(settings, project) == find_connection(settings, get_default_project(settings, None)):
+        return settings
+    require_own_process()
+    ctx.with_resource(chdir(settings.db.parent))  # This folder's clone and subfolder belong to another project.
+    return structs.replace(settings, project=project)
 
 
 def _decide_kinds(settings: "Settings", request: "ListReview", action: str, *, yes: bool) -> "ReviewOutcome":

@@ -6,6 +6,7 @@ import shutil
 import tempfile
 from collections import Counter
 from collections.abc import Callable, Sequence
+from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
 from typing import TypeVar
@@ -20,11 +21,13 @@ from cortex.db.connect import Tx
 from cortex.dispatch.invoke import require_operation, run_locally
 from cortex.dispatch.local_backend import LocalBackend
 from cortex.errors import CortexError, Invalid
+from cortex.memory.anchors import gone
 from cortex.memory.recall import briefings
-from cortex.ops.calls import add_notes
+from cortex.ops.calls import OperationCall, add_notes
 from cortex.ops.context import Context, PrivateHandle
 from cortex.ops.episodes.messages import ListEpisodes, ListPatterns
 from cortex.ops.erasure.requests import ForgetFacts, ForgetTagged, ForgottenFacts
+from cortex.ops.facts.audit import AuditFacts
 from cortex.ops.facts.day_counts import CountDays, DayCount, DayCounts
 from cortex.ops.facts.projects import ListProjects, Projects, add_summaries
 from cortex.ops.facts.read import ListFacts
@@ -32,8 +35,10 @@ from cortex.ops.facts.retract_many import RetractedFacts, RetractFacts
 from cortex.ops.facts.selection import SelectedFacts, check_digest, combine_previews
 from cortex.ops.operation import Operation
 from cortex.ops.private import listing
+from cortex.ops.review.model import ListReview, UndoReview
 from cortex.ops.search.recall import Recall
 from cortex.ops.transfer.export import ExportFacts, ExportReport
+from cortex.repository import steps
 from cortex.settings.connections import Connection, ignore_connections
 
 R = TypeVar("R", bound=Struct)
@@ -50,7 +55,7 @@ async def run_everywhere(
         response = await run_locally(ctx, operation, request)
     else:
         async with open_caller(ctx, current, ctx.caller.project) as server:
-            response = await _join(ctx, server, request)
+            response = await _join_checked(ctx, server, operation, request)
     left_out = [connection.url for connection in relevant if connection != current]
     return _name_servers(request, response, left_out) if left_out else response
 
@@ -66,6 +71,8 @@ async def hide_local_copies(ctx: Context, connections: Sequence[Connection]) -> 
 
 
 def _name_servers(request: Struct, response: Struct, urls: Sequence[str]) -> Struct:
+    if isinstance(request, UndoReview):
+        return response
     note = f"The projects on {', '.join(dict.fromkeys(urls))} are left out. Use one of their folders to include them."
     if isinstance(request, Recall) and isinstance(response, briefings.Briefing):
         facts = [briefings.restore_fact(fact) for fact in response.facts]
@@ -88,6 +95,20 @@ def _make_database_runner(ctx: Context) -> Run:
     """Return a function that runs a request on the local database alone, because the client has the private one."""
     ctx = replace(ctx, private=PrivateHandle(), settings=ignore_connections(ctx.settings))
     return LocalBackend(ctx).send
+
+
+async def _join_checked(
+    ctx: Context, server: ConnectedCaller, operation: Operation, request: Request[Struct]
+) -> Struct:
+    """Check the local projects against their clones first, because the client checks only the server's."""
+    if not (isinstance(request, ListReview | AuditFacts) or (isinstance(request, ListFacts) and request.stale)):
+        return await _join(ctx, server, request)
+    call = steps.CheckedCall(OperationCall(LocalBackend(ctx), operation, ()))
+    names = await steps.scan_projects(call, request)
+    with ExitStack() as stack:
+        stack.callback(gone.FOUND.reset, gone.FOUND.set(names))
+        stack.callback(gone.UNCONNECTED.reset, gone.UNCONNECTED.set(names))
+        return add_notes(await _join(ctx, server, request), call.notes)
 
 
 async def _join(ctx: Context, server: ConnectedCaller, request: Request[Struct]) -> Struct:

@@ -5,14 +5,13 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, TypeVar
 
-from msgspec import Struct, structs
+from msgspec import Struct
 
-from cortex.app import get_default_actor
 from cortex.base.request_base import Request
 from cortex.base.system.invocation import require_own_process
 from cortex.errors import CortexError
 from cortex.ops.context import Context
-from cortex.settings.connections import Connection, apply_connection
+from cortex.settings.connections import Connection
 
 if TYPE_CHECKING:
     from cortex.client.client import Client
@@ -37,20 +36,14 @@ class ConnectedCaller:
 async def open_caller(ctx: Context, connection: Connection, project: str) -> AsyncIterator[ConnectedCaller]:
     """Open a client for one request about `project`. It is not reused, because callers have different event loops."""
     require_own_process()  # the resident process does not have the caller's proxies and certificates
-    from cortex.client.client import Client  # slow to import, and a personal project does not need it
+    from cortex.client.connected.connected_client import ConnectedClient  # a personal project does not need it
 
     caller = ctx.caller
-    settings = ctx.settings
     if not connection.binds(caller.project):
         # The headers name the caller's project and subfolder, which this server must not learn.
         caller = replace(caller, project=project, folder=None, subfolder=None)
-    if caller.actor != get_default_actor(settings):
-        settings = structs.replace(settings, agent=caller.actor)
     ctx = replace(ctx, caller=caller)
-    folder = caller.folder or settings.home
-    async with Client(
-        apply_connection(settings, connection), folder, face=caller.face, project=caller.project
-    ) as client:
+    async with ConnectedClient(ctx, connection) as client:
         yield ConnectedCaller(ctx, client, await find_private(ctx))
 
 

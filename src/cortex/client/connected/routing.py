@@ -25,17 +25,34 @@ from cortex.settings.connections import Connection, list_connections
 async def route_request(ctx: Context, operation: Operation, request: Request[Struct]) -> Struct:
     connections = list_connections(ctx.settings)
     names = request.list_fact_ids()
+    for name in names:
+        ctx.caller.check_id(name)
     if request.spans_projects() and not names:
         from cortex.client.connected.all_projects import run_everywhere  # it imports many operations
 
         return await run_everywhere(ctx, connections, operation, request)
     located = await locate_facts(ctx, await find_private(ctx), names) if names else {}
+    if operation.repository == "review_decision":
+        from cortex.client.connected.decisions import decide_in_parts  # only the review needs it
+
+        if outcome := await decide_in_parts(ctx, connections, request, located):
+            return outcome
+    return await _run_at_destination(ctx, connections, operation, request, located)
+
+
+async def _run_at_destination(
+    ctx: Context,
+    connections: list[Connection],
+    operation: Operation,
+    request: Request[Struct],
+    located: dict[str, LocatedFact],
+) -> Struct:
     destination = choose_destination(connections, request, located, ctx.caller.project)
     _check_new_name(connections, request, destination)
     current = find_destination(connections, ctx.caller.project)
     if current.connection not in (None, destination.connection):
         await _refuse_ambiguous_ids(ctx, current, located)
-    unknown = [name for name in names if name not in located]
+    unknown = [name for name in request.list_fact_ids() if name not in located]
     try:
         if destination.connection is None:
             return await run_locally(ctx, operation, request)

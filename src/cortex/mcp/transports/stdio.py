@@ -68,7 +68,7 @@ def _serve(settings: Settings, lines: Lines, outgoing: int, first: bytes, *, ans
     def must_route_locally() -> bool:
         """Check for a private database. If one exists, calls must be routed here. A hook may create one at any time."""
         if settings.url is None:
-            return False
+            return settings.has_connections  # A local server that was started with --db ignores them.
         if settings.private_db.exists():
             return True
         if not (os.access(f"{settings.db}.privacy", os.F_OK) or settings.node_key_path.exists()):

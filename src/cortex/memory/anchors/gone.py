@@ -16,6 +16,8 @@ GONE_NAMES_MAX = 100
 SHOWN_NAMES_MAX = 3
 # While `list --stale` or `audit` runs, this holds the gone names by fact id. `cortex.repository` sets it.
 FOUND: ContextVar[Mapping[str, list[str]]] = ContextVar("gone_names", default=MappingProxyType({}))
+# The gone names of this machine's own projects, while a request for all projects runs on the client of a connection.
+UNCONNECTED: ContextVar[Mapping[str, list[str]]] = ContextVar("unconnected_gone_names", default=MappingProxyType({}))
 
 _CAVEAT = "gone from the repository: "
 _SHOWN_CHARS_MAX = 120

@@ -1,6 +1,7 @@
 """Operations of code memory that show facts: `code show`, and the list of anchored facts."""
 
 import asyncio
+import importlib
 from collections.abc import Iterator, Sequence
 from contextlib import closing
 from typing import Annotated
@@ -17,6 +18,7 @@ from cortex.code.answers.budget import fit_listing
 from cortex.code.answers.questions import ShowCode
 from cortex.code.answers.results import UnitDetails, UnitListing
 from cortex.code.jobs import TreeField, WorkspaceField
+from cortex.code.workspaces import registry
 from cortex.db.connect import Tx, connect, query_value
 from cortex.db.sqlite_errors import translate
 from cortex.errors import CortexError
@@ -24,7 +26,7 @@ from cortex.memory.anchors import stored
 from cortex.memory.anchors.lines import format_anchors
 from cortex.memory.anchors.with_later import group_lines
 from cortex.memory.lookup import Filters
-from cortex.memory.model import Fact
+from cortex.memory.model import Fact, is_resolved_false
 from cortex.memory.recall import arranging
 from cortex.memory.recall.arranging import Arrangement
 from cortex.memory.time_view import TimeView, compute_effective_now
@@ -33,17 +35,23 @@ from cortex.ops import fields
 from cortex.ops.code_jobs import run_job
 from cortex.ops.context import Context
 from cortex.ops.facts.anchoring import UnitAddress
+from cortex.ops.facts.read import ListFacts
+from cortex.ops.facts.server_facts import fetch_facts
 from cortex.ops.operation import Cli, Output, Request, Tool, operation
+from cortex.ops.search.hook_request import SelectHookFacts
+from cortex.settings.connections import Connection, find_connection, list_connections
 
 # Facts may use at most 1/FACTS_PART of the token budget of `code show`.
 FACTS_PART = 4
+# In a connected project, `code facts` reads this many of the most recently changed facts.
+CODE_FACTS_FETCHED_MAX = 20_000
 _SHOWN_CHARS_MAX = 400
 
 
 async def show_with_facts(ctx: Context, request: ShowCode) -> UnitListing:
     listing = await run_job(ctx, request)
     try:
-        links = await _read_anchored_facts(ctx)
+        links = await _read_workspace_facts(ctx, listing.tree.workspace)
     except CortexError as error:
         return structs.replace(listing, notes=[*listing.notes, f"Facts are not shown: {error.message}."])
     if not ((facts := links.facts) and listing.units):
@@ -75,6 +83,27 @@ def _fit_facts(facts: Sequence[Fact], links: Arrangement, budget: int, now: str)
             shown.add(fact.id)
             later_ids = links.later.get(fact.id, [])
             yield CodeFact(id=fact.id, content=fact.content, anchors=fact.anchors, text=text, later=later_ids)
+
+
+def _list_connections(ctx: Context) -> list[Connection]:
+    return list_connections(ctx.settings) if ctx.caller.grant.is_owner else []
+
+
+async def _read_workspace_facts(ctx: Context, workspace: str) -> Arrangement:
+    connections = _list_connections(ctx)
+    if not connections:
+        return await _read_anchored_facts(ctx)
+    records = await asyncio.to_thread(registry.recall_records, ctx.settings.code_folder)
+    project = next((record.project for record in records if record.name == workspace), ctx.caller.project)
+    if connection := find_connection(ctx.settings, project):
+        # `ctx.call` would need an open database. The client is loaded by name, because it is in a higher layer.
+        calling = importlib.import_module("cortex.client.connected.calling")
+        async with calling.open_caller(ctx, connection, project) as server:
+            selected: Arrangement = await server.call(SelectHookFacts(project=project, anchored=True))
+        return selected
+    local = await _read_anchored_facts(ctx)
+    unbound = [fact for fact in local.facts if not any(each.binds(fact.project) for each in connections)]
+    return structs.replace(local, facts=unbound)
 
 
 async def _read_anchored_facts(ctx: Context) -> Arrangement:
@@ -114,6 +143,7 @@ class AnchoredFacts(Result, frozen=True, kw_only=True):
     facts: list[Fact]
     total: int
     later: dict[str, list[Fact]] = {}
+    notes: list[str] = []
 
 
 class ListAnchoredFacts(Request[AnchoredFacts], frozen=True, kw_only=True):
@@ -144,6 +174,7 @@ def _format_anchored(result: AnchoredFacts) -> Iterator[str]:
             yield from format_anchors(anchors.get(fact.id, []))
     if result.total > len(result.facts):
         yield f"{len(result.facts):,} of {result.total:,} shown."
+    yield from result.notes
 
 
 @operation(
@@ -163,9 +194,14 @@ async def list_anchored_facts(ctx: Context, request: ListAnchoredFacts) -> Ancho
     """List facts anchored to code, and whether that code changed."""
     names = fields.search_projects(ctx, request.project, every=request.all_projects)
     filters = fields.filters(ctx, names, [], []).without_false()
-    facts = await ctx.database.read(
-        lambda tx: stored.find_anchored(tx, filters, TimeView(compute_effective_now(tx, ctx.now())))
-    )
+    is_connected = any(names is None or connection.binds(names[0]) for connection in _list_connections(ctx))
+    notes: list[str] = []
+    if is_connected:
+        facts, notes = await _fetch_anchored(ctx, request)
+    else:
+        facts = await ctx.database.read(
+            lambda tx: stored.find_anchored(tx, filters, TimeView(compute_effective_now(tx, ctx.now())))
+        )
     job = CheckAnchors(records=stored.collect_records(facts), wait=True, workspace=request.workspace, tree=request.tree)
     wanted = {
         record: anchor
@@ -175,6 +211,8 @@ async def list_anchored_facts(ctx: Context, request: ListAnchoredFacts) -> Ancho
     }
     citing = stored.select_citing(facts, wanted)
     page = citing[: request.limit]
+    if is_connected:
+        return AnchoredFacts(facts=page, total=len(citing), notes=notes)
 
     def read_later(tx: Tx) -> dict[str, list[Fact]]:
         links = arranging.attach_later(
@@ -183,3 +221,13 @@ async def list_anchored_facts(ctx: Context, request: ListAnchoredFacts) -> Ancho
         return arranging.resolve_later(links.facts, links.later)
 
     return AnchoredFacts(facts=page, total=len(citing), later=await ctx.database.read(read_later))
+
+
+async def _fetch_anchored(ctx: Context, request: ListAnchoredFacts) -> tuple[list[Fact], list[str]]:
+    """List the anchored facts wherever their projects are connected to, with notes on any that are missing."""
+    listing = ListFacts(project=request.project, all_projects=request.all_projects)
+    page = await fetch_facts(ctx.call, listing, CODE_FACTS_FETCHED_MAX)
+    facts = [fact for fact in page.facts if fact.anchors and not is_resolved_false(fact)]
+    if page.next is None:
+        return facts, page.notes
+    return facts, [*page.notes, f"Only the newest {CODE_FACTS_FETCHED_MAX:,} facts were read."]

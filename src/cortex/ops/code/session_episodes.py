@@ -13,6 +13,7 @@ from cortex.ops.code_jobs import run_job
 from cortex.ops.context import Context
 from cortex.ops.episodes.messages import RecordEpisode
 from cortex.ops.episodes.operations import store_episode
+from cortex.settings.connections import find_connection
 
 
 async def end_with_episode(ctx: Context, job: MergeSession | AbandonSession) -> SessionMerge | SessionDetails:
@@ -32,6 +33,8 @@ async def end_with_episode(ctx: Context, job: MergeSession | AbandonSession) -> 
         )
         episode.check()
         is_tested = isinstance(result, SessionMerge) and result.check is not None and result.check.passed
+        if ctx.caller.grant.is_owner and find_connection(ctx.settings, status.project):
+            ctx = await ctx.private.open(ctx)  # The local database would hide it.
         await store_episode(ctx, episode, "tested" if is_tested else "assumed")
     except CortexError as error:  # The session has already ended, so report the error as a note.
         return replace(result, notes=[*result.notes, f"No episode was recorded: {error.message}."])

@@ -27,6 +27,10 @@ At = Annotated[
         max_length=ANCHORS_MAX,
     ),
 ]
+Cited = Annotated[
+    list[AnchorRecord],
+    Meta(description="Anchor records that a client resolved in its own worktree.", max_length=ANCHORS_MAX),
+]
 Confirm = Annotated[bool, Meta(description="Confirm that the fact is still true of the current code.")]
 
 
@@ -89,6 +93,12 @@ async def anchor_revised(
             mentioned = []  # Correcting a text must not depend on code memory.
         records = [*records, *(record for record in mentioned if record.address not in cited)][:ANCHORS_MAX]
     return _add_records(after, records)
+
+
+def set_cited(fact: RevisionContent, records: list[AnchorRecord]) -> RevisionContent:
+    if not all(map(_is_storable, records)):
+        raise Invalid("the name or path of an anchor looks like a secret", "choose another symbol")
+    return _add_records(fact, records)
 
 
 async def _renew_records(ctx: Context, records: list[AnchorRecord], *, confirm: bool) -> list[AnchorRecord]:

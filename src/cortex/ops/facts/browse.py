@@ -151,6 +151,8 @@ async def read_sharing(ctx: Context, facts: Sequence[Fact]) -> dict[str, Sharing
 
     def read(opened: list[FactSource], _now: str) -> dict[str, Sharing]:
         sharing: dict[str, Sharing] = {}
+        if ctx.settings.has_connections:  # A server's facts are in neither database.
+            sharing = {fact.id: "team" for fact in facts if browsing.has_team_file(fact)}
         for one, source in zip(sources.contexts, opened, strict=True):
             sharing |= browsing.read_sharing(source.tx, facts, is_private=one.settings.is_private_file)
         return sharing

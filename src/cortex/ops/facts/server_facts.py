@@ -24,9 +24,9 @@ async def find_server(ctx: Context, project: str | None) -> Server | None:
 async def fetch_facts(server: Server, request: ListFacts, facts_max: int) -> FactPage:
     """Fetch the newest facts, in whole pages until there are `facts_max`. If `next` is set, the server has more."""
     request = structs.replace(request, limit=min(facts_max, limits.PAGE_MAX))
-    page = await server(request)
+    page: FactPage = await server(request)
     facts = list(page.facts)
     while page.next is not None and len(facts) < facts_max:
         page = await server(structs.replace(request, cursor=page.next))
         facts += page.facts
-    return FactPage(facts=facts, next=page.next)
+    return structs.replace(page, facts=facts)

@@ -8,7 +8,7 @@ from typing import Annotated, Any, Literal
 from msgspec import Meta, Struct, structs
 
 from cortex.base import limits
-from cortex.base.ids import shorten_id, to_hex
+from cortex.base.ids import shorten_id
 from cortex.base.result import Result
 from cortex.base.sensitive.match import redact
 from cortex.base.user_projects import is_user_project
@@ -273,6 +273,7 @@ class ReviseFact(Request[WrittenFact], frozen=True, kw_only=True):
     valid_from: fields.ValidFrom | None = None
     valid_until: fields.ValidUntil | None = None
     at: anchoring.At | None = None
+    cited: anchoring.Cited | None = None
     confirm: anchoring.Confirm = False
     replaces: replacing.Replaces = []
     clear: Annotated[list[Clearable], Meta(description="Fields to clear.")] = []
@@ -281,7 +282,10 @@ class ReviseFact(Request[WrittenFact], frozen=True, kw_only=True):
 
     def check(self) -> None:
         """Raise Invalid or TooLarge for errors that the field types cannot express."""
-        changed = self.changes() | ({"anchors": self.at} if self.at is not None or self.confirm else {})
+        if self.at is not None and self.cited is not None:
+            raise Invalid("cannot combine `at` with `cited`", "choose one")
+        sets_anchors = self.at is not None or self.cited is not None or self.confirm
+        changed = self.changes() | ({"anchors": self.at} if sets_anchors else {})
         if not (changed or self.clear or self.replaces):
             raise Invalid("nothing to revise", "pass the fields to change or clear")
         both = sorted(set(self.clear) & changed.keys())
@@ -306,7 +310,7 @@ class ReviseFact(Request[WrittenFact], frozen=True, kw_only=True):
     method="revise",
     positional=("id",),
     cli=(Cli("revise ID [CONTENT]", rename={"tags": "tag"}, stdin="content", also=("content",)),),
-    mcp=Tool("memory", title="Revise a fact", hidden=("allow_secret",)),
+    mcp=Tool("memory", title="Revise a fact", hidden=("allow_secret", "cited")),
     http=("PATCH /v1/facts/{id}",),
     confined=True,
     growing=True,
@@ -338,7 +342,10 @@ async def _revise_version(ctx: Context, request: ReviseFact) -> WrittenFact:
         after = await refuse_secrets.in_thread_if_long(request, decide_revision, ctx, request, before)
         at = [] if "anchors" in request.clear else request.at
         restated = request.content is not None
-        after = await anchoring.anchor_revised(ctx, before, after, at, restated=restated, confirm=request.confirm)
+        if request.cited is not None:
+            after = anchoring.set_cited(after, request.cited)
+        else:
+            after = await anchoring.anchor_revised(ctx, before, after, at, restated=restated, confirm=request.confirm)
         is_same = request.if_revision in {None, before.revision} and is_unchanged(after, before)
         if request.confirm and ctx.settings.is_private_file and before.revision == 1:
             is_same = False  # A private fact takes no votes, so only a revision records that it is still true.
@@ -411,8 +418,7 @@ class ForgetFact(Request[ForgetReceipt], frozen=True, kw_only=True):
 
 async def resolve_id(ctx: Context, name: str) -> str:
     """Resolve an id to the full id. Raises Invalid for a short id if the caller must use full ids."""
-    if ctx.caller.full_ids and len(to_hex(name)) < 32:
-        raise Invalid(f"{name!r} is a shortened id", "pass the full id, which `cortex_show` returns")
+    ctx.caller.check_id(name)
     return await ctx.database.read(lambda tx: lookup.resolve(tx, name, ctx.reach))
 
 

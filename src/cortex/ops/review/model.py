@@ -210,6 +210,9 @@ class UndoReview(Request[ReviewOutcome], frozen=True, kw_only=True):
         Meta(description="The `undo` values of decisions. Default: the latest decision.", max_length=REVIEW_ITEMS_MAX),
     ] = []
 
+    def spans_projects(self) -> bool:
+        return True
+
 
 def describe_left_items(count: int, action: str) -> str:
     if action == "share":

@@ -1,11 +1,12 @@
 """The fact list page, with search, facets, export, a form to add a fact, and bulk actions."""
 
-from typing import Any
+from typing import Any, cast
 
 from msgspec import structs
 from starlette.responses import Response
 
 from cortex.base.plurals import format_count
+from cortex.dispatch.invoke import validate
 from cortex.errors import CortexError, Invalid, TooLarge, Unavailable
 from cortex.memory.browsing import FacetCounts
 from cortex.memory.model import Fact
@@ -13,6 +14,7 @@ from cortex.ops.erasure import operations as erasure
 from cortex.ops.erasure.requests import ForgetFacts
 from cortex.ops.facts import retract_many, write
 from cortex.ops.facts.browse import BrowsedFacts, BrowseFacts, browse_facts
+from cortex.ops.facts.browse_fetched import browse_fetched
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.retract_many import RetractFacts
 from cortex.ops.transfer.download import DownloadFacts, FactDownload, download_facts
@@ -79,6 +81,8 @@ async def download(request: PageRequest) -> Response:
     """Export the facts of all pages, or refuse if some may be missing."""
     if loss := _find_private_loss(request):
         raise loss
+    if request.connection is not None:
+        raise Invalid("cannot export a server's facts from this page", "run `cortex export` in the project's folder")
     file_format: Any = request.path["format"]
     query = DownloadFacts(**read_filters(request).to_browse_fields(), format=file_format)
     file: FactDownload = await request.call_listing(download_facts, query)
@@ -98,7 +102,10 @@ def _find_private_loss(request: PageRequest) -> CortexError | None:
 
 async def _read_page(request: PageRequest, filters: FactFilters) -> BrowsedFacts:
     query = BrowseFacts(**filters.to_browse_fields(), after=read_position(request), limit=FACTS_PER_PAGE)
-    listed: BrowsedFacts = await request.call_listing(browse_facts, query)
+    if request.connection is None:
+        listed: BrowsedFacts = await request.call_listing(browse_facts, query)
+    else:
+        listed = await browse_fetched(request.context, cast("BrowseFacts", validate(browse_facts, query)))
     cursor = request.get_query_value("cursor")
     if cursor is None:
         return listed

@@ -52,6 +52,7 @@ async def show(request: PageRequest, fault: CortexError | None = None) -> Respon
     fact = await request.call(ShowFact(id=request.path["id"], history=True))
     history = await request.call(ReadLedgerHistory(fact=fact.id)) if request.may(ledger.ledger_history) else None
     sharing = (await request.read_sharing([fact])).get(fact.id)
+    is_remote = request.find_connection(fact.project) is not None
     votes = None
     if sharing != "private" and request.may(fact_votes.read):
         votes = await request.call(ReadVotes(id=fact.id))
@@ -64,8 +65,8 @@ async def show(request: PageRequest, fault: CortexError | None = None) -> Respon
         sharing=sharing,
         entries=history.entries if history else [],
         timeline=_build_timeline(fact, request.context.now()),
-        may_verify=request.may(ledger.verify),
-        may_see_agents=request.may(agents.show),
+        may_verify=request.may(ledger.verify) and not is_remote,
+        may_see_agents=request.may(agents.show) and not is_remote,
         may_prove=request.may(ledger.prove),
         may_prove_votes=request.may(history_and_proofs.prove),
         offered=_list_offered(request, fact, votes, sharing),

@@ -11,6 +11,7 @@ from cortex.ops.node import api_keys, health
 from cortex.ops.node_state import hub_state
 from cortex.ops.operation import Operation
 from cortex.ops.search import search
+from cortex.server.dashboard.connected import list_connected_projects
 from cortex.server.dashboard.rendering import build_link
 from cortex.server.dashboard.request import Menu, PageRequest
 
@@ -76,11 +77,18 @@ async def build_menu(request: PageRequest, current_path: str) -> Menu:
     if section not in _PROJECT_SECTIONS or not request.may(read.list_facts):
         return Menu(main, more)
     names = await browse.list_project_names(confine(request.context), SWITCHER_PROJECTS_MAX + 1)
+    names = sorted({*names, *await list_connected_projects(request)})
     filters = {name: request.query.getlist(name) for name in request.query if name not in _RESET_BY_SWITCH}
+
+    def link(project: str | None) -> str:
+        # A query must not follow the user to another server.
+        connection = request.find_connection(project or request.app.context.caller.project)
+        return build_link(section, **(filters if connection in (None, request.connection) else {}), project=project)
+
     return Menu(
         main,
         more,
-        projects=[(build_link(section, **filters, project=name), name) for name in names[:SWITCHER_PROJECTS_MAX]],
-        all_projects_link=build_link(section, **filters),
+        projects=[(link(name), name) for name in names[:SWITCHER_PROJECTS_MAX]],
+        all_projects_link=link(None),
         has_unlisted_projects=len(names) > SWITCHER_PROJECTS_MAX,
     )

@@ -21,6 +21,7 @@ from cortex.memory.recall.briefings import Briefing, build_briefing
 from cortex.ops.activity.model import ListActivity
 from cortex.ops.anchors.reading import check_facts, load_code_jobs
 from cortex.ops.facts.browse import BrowseFacts, count_by_day
+from cortex.ops.facts.day_counts import CountDays
 from cortex.ops.facts.projects import ListProjects, ProjectSummary
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.node.health import ReadHealth
@@ -75,6 +76,8 @@ def _choose_project(projects: list[ProjectSummary], current: str) -> str:
 
 async def _read_version(request: PageRequest) -> list[int | None] | None:
     """Return a value that changes with every commit to the caller's databases, or None if it is unknown."""
+    if request.connections:
+        return None
     versions = [ctx.database.version() for ctx in (await open_files(request.context)).contexts]
     return None if None in versions else versions
 
@@ -83,6 +86,10 @@ async def _read_trend(request: PageRequest, project: str | None, version: object
     """Count the current facts that became valid on each of the last days, oldest first."""
     today = times.parse(request.context.now()).date()
     days = [str(today - timedelta(days=back)) for back in reversed(range(_TREND_DAYS))]
+    if request.connection is not None:
+        listed = await request.call_cached(CountDays(project=project, all_projects=project is None))
+        totals = {count.day: count.facts for count in listed.days}
+        return {day: totals.get(day, 0) for day in days}
     query = BrowseFacts(project=project, all_projects=project is None, since=Instant(f"{days[0]}T00:00:00Z"))
     count = partial(request.call_listing, count_by_day)
     counted: Any = await request.kept.answer(request.context.caller, query, count, version)

@@ -20,6 +20,7 @@ from cortex.ops.facts import browse
 from cortex.ops.operation import Operation, Request
 from cortex.server.dashboard.notices import NoticeStore
 from cortex.server.dashboard.slow_query_cache import SlowQueryCache
+from cortex.settings.connections import Connection
 
 FORM_BYTES_MAX = 64 << 10
 # Room for the longest fact. A browser sends a newline as six bytes: %0D%0A.
@@ -55,6 +56,15 @@ class PageRequest:
     menu: Menu = field(default_factory=Menu)
     share_with_team: TeamSharer | None = None
     notices: NoticeStore = field(default_factory=NoticeStore)
+    connections: Sequence[Connection] = ()
+
+    def find_connection(self, project: str) -> Connection | None:
+        return next((connection for connection in self.connections if connection.binds(project)), None)
+
+    @property
+    def connection(self) -> Connection | None:
+        """The server that this page reads, if any."""
+        return self.find_connection(self.context.caller.project)
 
     async def call(self, request: Request[R]) -> R:
         return await self.app.call(request, context=self.context)

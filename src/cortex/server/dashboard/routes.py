@@ -22,6 +22,7 @@ from cortex.server.dashboard import (
     activity_page,
     agent_pages,
     cluster_pages,
+    connected,
     fact_list_page,
     fact_page,
     graph_page,
@@ -174,6 +175,7 @@ class DashboardRoutes:
                 notices=self._notices,
                 share_with_team=self._share_with_team,
             )
+            page_request = connected.follow_connections(page_request)
             page_request = replace(page_request, menu=await menu.build_menu(page_request, request.url.path))
             request.state.page_request = page_request
             answer = await page(page_request)

@@ -1,0 +1,133 @@
+"""Anchors in a connected project. The server stores their records, but only this machine has the code."""
+
+from collections.abc import Callable, Sequence
+from typing import TypeVar, cast
+
+import msgspec
+from msgspec import Struct, structs
+
+from cortex.base.anchors import AnchorRecord
+from cortex.base.request_base import Request, Run
+from cortex.errors import Invalid, Unavailable
+from cortex.memory.anchors import stored
+from cortex.memory.model import Fact, RevisionContent, WrittenFact
+from cortex.memory.recall.briefings import Briefing
+from cortex.ops.anchors.reading import attach_to_all, check_facts
+from cortex.ops.calls import add_notes
+from cortex.ops.client import older_errors
+from cortex.ops.context import Context
+from cortex.ops.facts import anchoring, write
+from cortex.ops.facts.read import FactPage, ShowFact
+from cortex.ops.facts.write import NewFact, ReviseFact, StoreFact, StoreFacts
+from cortex.ops.review.model import ReviewQueue
+from cortex.ops.search.hook_request import SelectHookFacts
+
+R = TypeVar("R", bound=Struct)
+N = TypeVar("N", bound=NewFact)
+
+_STALE_NOTE = "The server cannot see your code. `cortex code facts --state stale` lists the facts whose code changed."
+
+
+async def send_with_anchors(ctx: Context, send: Run, request: Request[R]) -> R:
+    """Resolve a request's anchors in the caller's worktree, send it, and check the response's anchors there."""
+    response: Struct
+    match request:
+        case StoreFact():
+            (cited,), notes = await _cite_new(ctx, [request], allow_secret=request.allow_secret)
+            response = add_notes(await send(cited), notes[0])
+        case StoreFacts():
+            facts, notes = await _cite_new(
+                ctx, request.facts, allow_secret=request.allow_secret or request.mask_secrets
+            )
+            batch = await send(structs.replace(request, facts=facts))
+            response = structs.replace(batch, facts=list(map(add_notes, batch.facts, notes)))
+        case ReviseFact():
+            response = await _revise(ctx, send, request)
+        case _:
+            response = await send(request)
+    if not ctx.code.has_workspaces(ctx.settings):
+        return cast("R", response)
+    if (isinstance(response, FactPage) and response.unchecked) or (
+        isinstance(response, ReviewQueue) and response.notes
+    ):
+        response = add_notes(response, [_STALE_NOTE])
+    if isinstance(response, Briefing):
+        return cast("R", await _check_briefing(ctx, send, response))
+    return cast("R", await _check_response(ctx, response))
+
+
+async def _cite_new(ctx: Context, facts: Sequence[N], *, allow_secret: bool) -> tuple[list[N], list[list[str]]]:
+    """Return the facts with anchor records in their `meta`, and the notes for each."""
+    named = [fact.at for fact in facts]
+    if not (any(named) or ctx.code.has_workspaces(ctx.settings)):
+        return list(facts), [[] for _ in facts]
+    command, notes = await anchoring.anchor_new(ctx, write.decide_all(ctx, list(facts), allow_secret), named)
+    cited = list(facts)
+    for number, new in enumerate(command.facts):
+        if records := _read_records(new):
+            meta = stored.write_records(facts[number].meta, records)
+            cited[number] = structs.replace(facts[number], at=None, meta=meta)
+    return cited, [[notes[number]] if number in notes else [] for number in range(len(facts))]
+
+
+def _read_records(revision: RevisionContent) -> list[AnchorRecord]:
+    return stored.read_records(msgspec.json.decode(revision.meta or "null"))
+
+
+async def _revise(ctx: Context, send: Run, request: ReviseFact) -> WrittenFact:
+    is_restated = request.content is not None
+    is_explicit = bool(request.at) or request.confirm
+    is_decided = "anchors" in request.clear or request.at == [] or request.cited is not None
+    if is_decided or not (is_explicit or (is_restated and ctx.code.has_workspaces(ctx.settings))):
+        return await send(request)
+    before = await send(ShowFact(id=request.id))
+    after = write.decide_revision(ctx, request, before)
+    after = await anchoring.anchor_revised(
+        ctx, before, after, request.at, restated=is_restated, confirm=request.confirm
+    )
+    records = _read_records(after)
+    if not (records or before.anchors):
+        return await send(request)
+    revision = request.if_revision or before.revision
+    try:
+        return await send(structs.replace(request, at=None, cited=records, if_revision=revision))
+    except Invalid as error:
+        if not older_errors.rejects_name(error, "cited"):
+            raise
+    if is_explicit:
+        raise Unavailable("cannot change the anchors: the server runs an older Cortex", "upgrade the server")
+    return add_notes(await send(request), ["The anchors were not updated, because the server runs an older Cortex."])
+
+
+async def _check_briefing(ctx: Context, send: Run, briefing: Briefing) -> Briefing:
+    """Check a briefing's facts, which come without records. Its text is written again with the private facts."""
+    ids = [fact.id for fact in briefing.facts if fact.anchors]
+    if not ids:
+        return briefing
+    named = (await send(SelectHookFacts(prompt="", named=ids))).named
+    anchors = {fact.id: fact.anchors for fact in await attach_to_all(ctx, list(named.values()))}
+    facts = [structs.replace(fact, anchors=anchors.get(fact.id, fact.anchors)) for fact in briefing.facts]
+    return structs.replace(briefing, facts=facts)
+
+
+async def _check_response(ctx: Context, response: Struct) -> object:
+    anchored: list[Fact] = []
+
+    def collect(fact: Fact) -> Fact:
+        anchored.append(fact)
+        return fact
+
+    _map_anchored(response, collect)
+    states = await check_facts(ctx, anchored)
+    return _map_anchored(response, lambda fact: stored.attach_states(fact, states)) if states else response
+
+
+def _map_anchored(value: object, change: Callable[[Fact], Fact]) -> object:
+    """Apply `change` to each fact for which the server reported anchor states, at any depth."""
+    if isinstance(value, list):
+        return [_map_anchored(item, change) for item in value]
+    if isinstance(value, Fact) and value.anchors:
+        value = change(value)
+    if not isinstance(value, Struct) or type(value) is Fact:
+        return value
+    return structs.replace(value, **{name: _map_anchored(part, change) for name, part in structs.asdict(value).items()})

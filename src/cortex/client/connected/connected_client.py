@@ -1,0 +1,66 @@
+"""The client of a connection. It supplies what its server cannot know: this machine's code and unconnected facts."""
+
+from collections.abc import Sequence
+from functools import partial
+from typing import TypeVar, cast
+from urllib.parse import quote
+
+from msgspec import Struct, structs
+
+from cortex.app import get_default_actor
+from cortex.base.progress import Progress, ignore_progress
+from cortex.base.request_base import Request, Run
+from cortex.client.client import Client
+from cortex.client.connected import anchors
+from cortex.client.files import Emit
+from cortex.dispatch.local_backend import LocalBackend
+from cortex.importers.sources.collect import SourceFile
+from cortex.memory.anchors import gone
+from cortex.ops.activity.model import LookUpToldFacts, ToldFacts
+from cortex.ops.context import Context
+from cortex.ops.review.model import ListReview
+from cortex.server.headers import AGENT
+from cortex.settings.connections import Connection, apply_connection
+
+R = TypeVar("R", bound=Struct)
+
+
+class ConnectedClient(Client):
+    """A client for the caller of `ctx`, which is the context of the local database."""
+
+    def __init__(self, ctx: Context, connection: Connection) -> None:
+        caller = ctx.caller
+        settings = ctx.settings
+        if caller.actor != get_default_actor(settings) and not caller.claimed:
+            settings = structs.replace(settings, agent=caller.actor)
+        folder = caller.folder or settings.home
+        super().__init__(apply_connection(settings, connection), folder, face=caller.face, project=caller.project)
+        if caller.claimed and connection.agent is None:
+            # As the setting `agent`, a name that the caller chose would unlock that agent's signing key.
+            self._headers[AGENT] = quote(caller.actor, safe="")
+        self._ctx = ctx
+        self._connection = connection
+
+    async def send_request(
+        self,
+        request: Request[R],
+        *,
+        progress: Progress = ignore_progress,
+        emit: Emit | None = None,
+        uploads: Sequence[SourceFile] = (),
+    ) -> R:
+        send = cast("Run", partial(super().send_request, progress=progress, emit=emit, uploads=uploads))
+        if isinstance(request, LookUpToldFacts):
+            return cast("R", await self._look_up(send, request))
+        if isinstance(request, ListReview) and request.gone:
+            theirs = {one: names for one, names in request.gone.items() if one not in gone.UNCONNECTED.get()}
+            request = structs.replace(request, gone=theirs or None)
+        return await anchors.send_with_anchors(self._ctx, send, request)
+
+    async def _look_up(self, send: Run, request: LookUpToldFacts) -> ToldFacts:
+        """Keep the ids of unconnected projects from the server. An agent sees them if it searches all projects."""
+        local = await LocalBackend(self._ctx).send(request)
+        own = [None if fact is None or self._connection.binds(fact.project) else fact for fact in local.facts]
+        rest = [revision for revision, fact in zip(request.revisions, own, strict=True) if fact is None]
+        remote = iter((await send(LookUpToldFacts(revisions=rest))).facts)
+        return ToldFacts(facts=[fact or next(remote) for fact in own])
