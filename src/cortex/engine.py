@@ -148,6 +148,8 @@ class CortexEngine:
                 "CortexEngine cannot connect to a server, but the setting url is set",
                 "pass db_path, or use cortex.Cortex",
             )
+        if self._settings is not None and db_path is not None:
+            self._settings = structs.replace(self._settings, follows_connections=False)
         self.call_style = _CallStyle()
         self._lock = threading.Lock()
         self._running: tuple[App, BlockingPortal] | None = None

@@ -25,11 +25,13 @@ from cortex.ingest.team import clone, refresh, sharing
 from cortex.ingest.team.model import TEAM_SHARE_MAX, TeamUpdate
 from cortex.ingest.team.sharing import SharedFiles
 from cortex.integrations import team_offer
+from cortex.integrations.hooks.events import bind_folder
 from cortex.memory.team import TEAM_FOLDER
 from cortex.ops import refuse_secrets
 from cortex.ops.node.database_file import InitNode
 from cortex.ops.operation import Request
 from cortex.settings import Settings, project_detection
+from cortex.settings.connections import bind_settings, ignore_connections
 
 _PREVIEW_CHARS = 200
 
@@ -134,8 +136,8 @@ def follow_clone(settings: Settings, remote_name: str | None, *, as_json: bool) 
     )
     update = _update(settings, source)
     if before is not None:
-        sources.remove_source(settings, before)
-    sources.add_source(settings, source)
+        sources.remove_source(bind_settings(settings, project), before)
+    sources.add_source(bind_settings(settings, project), source)
     name = branch and branch.reference.removeprefix("refs/remotes/")
     lines = [
         f"following {TEAM_FOLDER} on {name or f'the default branch of {remote.name}'} into {project}",
@@ -150,8 +152,13 @@ def follow_clone(settings: Settings, remote_name: str | None, *, as_json: bool) 
 
 
 def unfollow_clone(settings: Settings, *, as_json: bool) -> int:
-    if source := team_offer.find_followed(settings, get_current_folder()):
-        sources.remove_source(settings, source)
+    folder = get_current_folder()
+    source = None
+    # An agreement from before the project was connected would apply again after `disconnect`.
+    for memory in (ignore_connections(settings), bind_folder(settings, folder)):
+        if followed := team_offer.find_followed(memory, folder):
+            sources.remove_source(memory, followed)
+            source = followed
     line = "no longer following this clone; the facts that were read remain" if source else "this clone is not followed"
     project = source.project if source else follow_project(settings)
     return _print_clone(TeamClone(project=project, followed=False), [line], as_json=as_json)
@@ -190,7 +197,8 @@ def _update(settings: Settings, source: FollowedSource) -> TeamUpdate:
     async def call(request: Request[Any]) -> Any:
         return await asyncio.to_thread(call_operation, settings, request)
 
-    return asyncio.run(refresh.update_from_clone(call, source, sources.read_state(settings, source)))
+    state = sources.read_state(bind_settings(settings, source.project), source)
+    return asyncio.run(refresh.update_from_clone(call, source, state))
 
 
 def _catch_up(settings: Settings, source: FollowedSource | None) -> list[str]:

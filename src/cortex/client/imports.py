@@ -32,10 +32,15 @@ async def import_into_node(
 ) -> ImportReport:
     """Run an import with `ask`, which sends one request. `project` is the client's current project.
 
-    With `settings`, files are first checked for text that was forgotten in this machine's private database.
+    With `settings`, files are first checked for unconnected projects, and for text that was privately forgotten.
     """
     if request.private:
         raise Invalid("cannot upload private files to a server", "import them with `cortex import --private`")
+    if request.user_prefix is not None and settings is not None and settings.is_connection:
+        raise Invalid(
+            "cannot import an application's users in a connected project: their memories stay on this machine",
+            "import them in a folder that is not connected, or pass the application's --db or --url",
+        )
     naming = await asyncio.to_thread(
         document_naming.build_naming_context, get_current_folder(), request.project or project, shared=True
     )
@@ -59,14 +64,22 @@ class _NodeTarget:
         self.last_report: ImportReport | None = None
 
     async def import_files(self, sources: Sequence[SourceFile]) -> list[FileImported]:
-        settings = self._settings
-        if settings is None or self._request.restore_forgotten or not private_record.has_content(settings.private_db):
-            return await self._upload(sources)
-        from cortex.client import forgotten_uploads  # it loads the readers of all formats
-
-        refused = await forgotten_uploads.refuse_files(self._ask, settings, self._request, self._project, sources)
+        refused = await self._refuse_files(self._settings, sources) if self._settings else {}
         uploaded = iter(await self._upload([source for source in sources if source.path not in refused]))
         return [refused.get(source.path) or next(uploaded) for source in sources]
+
+    async def _refuse_files(self, settings: Settings, sources: Sequence[SourceFile]) -> dict[str, FileImported]:
+        refused = {}
+        if settings.is_connection:
+            from cortex.client.connected import named_projects  # it loads the readers of documents
+
+            refused = await asyncio.to_thread(named_projects.refuse_files, settings, self._request, sources)
+        if self._request.restore_forgotten or not private_record.has_content(settings.private_db):
+            return refused
+        from cortex.client import forgotten_uploads  # it loads the readers of all formats
+
+        others = [source for source in sources if source.path not in refused]
+        return refused | await forgotten_uploads.refuse_files(self._ask, settings, self._request, self._project, others)
 
     async def _upload(self, sources: Sequence[SourceFile]) -> list[FileImported]:
         for source in sources:

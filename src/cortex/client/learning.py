@@ -3,6 +3,8 @@
 import asyncio
 from collections.abc import AsyncIterator, Callable, Collection
 from contextlib import asynccontextmanager
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -18,10 +20,12 @@ from cortex.learning.models.function import FunctionModel
 from cortex.learning.target import LearnTarget
 from cortex.memory.project_location import locate_project
 from cortex.settings import Settings
+from cortex.settings.connections import bind_settings, is_on_server, unbind_settings
 
 
 @asynccontextmanager
 async def open_target(settings: Settings, folder: Path) -> AsyncIterator[LearnTarget]:
+    settings = unbind_settings(settings)
     if settings.url is not None:
         async with Client(settings, folder, face="cli") as client:
             yield await make_target(client)
@@ -35,9 +39,11 @@ async def open_target(settings: Settings, folder: Path) -> AsyncIterator[LearnTa
 
 async def make_target(app: App | Client) -> LearnTarget:
     if isinstance(app, Client):
-        return LearnTarget(app.settings, app.call, await app.open_private(), shared=None)
+        return LearnTarget(app.settings, app.call, await app.open_private(), local=None)
     ctx = app.current_context()
-    return LearnTarget(ctx.settings, app.call, await ctx.private.open(ctx), shared=ctx)
+    settings = bind_settings(ctx.settings, ctx.caller.project)
+    private = replace(await ctx.private.open(ctx), is_on_server=partial(is_on_server, settings))
+    return LearnTarget(settings, app.call, private, local=ctx)
 
 
 async def learn_in_view(app: App | Client, call: Run, function: Callable[[str], Any] | None) -> UserLearnReport:

@@ -5,6 +5,7 @@ Each step imports its own code, because a command uses at most one of them.
 
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING, Protocol, TypeVar, cast
 
 from msgspec import Struct, structs
@@ -20,6 +21,7 @@ from cortex.ops.client import older_errors
 from cortex.ops.context import Caller, Context
 from cortex.ops.operation import ClientStep, Operation
 from cortex.settings import Settings
+from cortex.settings.connections import is_on_server
 
 if TYPE_CHECKING:
     from cortex.ingest.imports.documents import EndDocuments, ImportedDocuments
@@ -103,6 +105,8 @@ class ServerBackend:
 
     async def open_private(self) -> Context:
         private = self._private or await self.client.open_private()
+        if self.settings.is_connection:
+            private = replace(private, is_on_server=partial(is_on_server, self.settings))
         return replace(private, progress=self.progress, emit=self._emit)
 
     def follow_renames(self, project: str) -> Awaitable[None]:

@@ -30,7 +30,8 @@ def find_followed(settings: Settings, folder: Path) -> "FollowedSource | None":
     from cortex.importers.following import sources  # most repositories have no team files
 
     root = str(find_main_root(folder))
-    return next((one for one in sources.list_sources(settings) if (one.kind, one.path) == ("team", root)), None)
+    followed = sources.list_sources(events.bind_folder(settings, folder))
+    return next((one for one in followed if (one.kind, one.path) == ("team", root)), None)
 
 
 def list_offers(settings: Settings, folder: Path) -> list[str]:

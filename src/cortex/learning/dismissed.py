@@ -93,7 +93,7 @@ class Dismissals:
 
     async def _find_by_hash(self, text: str, quote: str) -> set[str]:
         hashed: set[str] = set()
-        for ctx in filter(None, (self._target.private, self._target.shared)):
+        for ctx in filter(None, (self._target.private, self._target.local)):
             if secret := file_parts.derive_secret(ctx.node_key):
                 find = partial(forgotten_lines.find_by_hash, secret=secret, text=text, quote=quote)
                 hashed |= await ctx.database.read(find)
@@ -111,8 +111,11 @@ async def read_dismissals(target: LearnTarget, since: str) -> Dismissals:
     for name in sorted(names):
         if name != USER or not keeps_user:
             shared.append(await _read_shared(target, name, since))
-        elif target.shared is not None:
-            shared.append(await _read_former_user(target.shared, since))
+        elif target.local is not None:
+            shared.append(await _read_former_user(target.local, since))
+    if target.local is not None and target.settings.is_connection:  # the decisions from before it was connected
+        earlier = names - {USER}
+        shared.append(await target.local.database.read(lambda tx: dismissals.list_dismissals(tx, earlier, since, now)))
     names.update(name for listed in shared for name in listed.former_names)
 
     def read(tx: Tx) -> Dismissals:

@@ -84,9 +84,9 @@ async def read_known_facts(target: LearnTarget) -> SendableFacts:
 
 async def read_secrets(target: LearnTarget) -> dict[str, str]:
     """Return the kind of each secret in the local databases, and in a server's facts of this project and `user`."""
-    await target.private.database.read(target.secrets.scan_database)
+    for ctx in filter(None, (target.private, target.local)):
+        await ctx.database.read(target.secrets.scan_database)
     if target.shared is not None:
-        await target.shared.database.read(target.secrets.scan_database)
         return target.secrets.kinds
     facts: list[Fact] = []
     for project in (target.project, USER):

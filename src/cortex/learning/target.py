@@ -10,13 +10,22 @@ from cortex.settings import Settings
 
 @dataclass(frozen=True)
 class LearnTarget:
-    """`call` runs a request as the user would, on both databases or a server. `shared` is None for a server."""
+    """`call` runs a request as the user would, on both databases or a server.
+
+    `local` is None if all projects are on a server. For a connected project, it still knows the user's secrets and
+    earlier decisions.
+    """
 
     settings: Settings
     call: Run
     private: Context
-    shared: Context | None
+    local: Context | None
     secrets: StoredSecrets = field(default_factory=StoredSecrets)
+
+    @property
+    def shared(self) -> Context | None:
+        """The database with the project's shared facts, or None if they are on a server."""
+        return None if self.settings.is_connection else self.local
 
     @property
     def project(self) -> str:

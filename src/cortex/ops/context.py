@@ -203,6 +203,8 @@ class Context:
     private: PrivateHandle = field(default_factory=PrivateHandle)
     # Sends a request to the server that has the shared facts. Set only on the private database of a server's client.
     server: Run | None = None
+    # Checks whether that server has a project. None if it has all of them.
+    is_on_server: Callable[[str], bool] | None = None
     # True if the `user` facts in this database belong to other people, so searches must exclude them.
     hides_user: bool = False
     # The projects of this database that are connected to a server, so that a read of all projects must exclude them.

@@ -134,6 +134,11 @@ def ignore_connections(settings: Settings) -> Settings:
     return structs.replace(unbind_settings(settings), follows_connections=False)
 
 
+def is_on_server(settings: Settings, project: str) -> bool:
+    """Check whether a client's server has a project. Without a connection, it has all of them."""
+    return bind_settings(settings, project).url == settings.url
+
+
 def refuse_unbound(settings: Settings, projects: Iterable[str]) -> None:
     """Raise Forbidden unless these projects are bound to the server of a connection's settings."""
     connections = [connection for connection in read_connections(settings) if connection.url == settings.url]

@@ -54,6 +54,7 @@ class _Merge:
             first_id = next((entry.id for entry in file.entries if isinstance(entry, ExportedItem)), "-")
             self._project = task.follow_rename(tx, file.header.project, first_id)
             task.spellings[file.header.project] = self._project
+            task.refuse_connected(self._project)
         # The facts that have an item in the file, even if the user deleted its id comment.
         self._present: set[str] = set()
         # The facts whose text this merge changes.

@@ -17,7 +17,6 @@ from cortex.errors import CortexError
 from cortex.importers import files
 from cortex.importers.cortex4 import facts as cortex4_facts
 from cortex.importers.cortex4 import votes as cortex4_votes
-from cortex.importers.detect import detect
 from cortex.importers.items import Entry, Item, Skip
 from cortex.importers.notes import exported, markdown
 from cortex.ingest.imports import (
@@ -61,7 +60,9 @@ async def import_file(task: ImportTask) -> FileImported:
             )
             if task.ended:
                 return task.report()
-        task.format = await asyncio.to_thread(_choose_format, task)
+        task.format = await asyncio.to_thread(
+            exported.choose_format, task.path, task.format, task.request.read_options()
+        )
         await (import_edits.import_edits if task.format == exported.FORMAT else _import_entries)(task)
     except CortexError as error:
         return task.report(str(error))
@@ -70,14 +71,6 @@ async def import_file(task: ImportTask) -> FileImported:
     if not task.report().parts:
         task.notice("the file contains no text")
     return task.report()
-
-
-def _choose_format(task: ImportTask) -> str:
-    files.check_size(task.path)
-    file_format = task.format or detect(task.path, task.request.read_options())
-    # An export made with `--format markdown` is likely to be imported with the same option.
-    may_be_export = file_format in {"markdown", "obsidian"} or (file_format == "text" and not task.format)
-    return exported.FORMAT if may_be_export and exported.is_export(task.path) else file_format
 
 
 def _spell_projects(task: ImportTask, loop: asyncio.AbstractEventLoop) -> Iterator[Entry]:

@@ -186,6 +186,17 @@ class ImportTask:
         named = item.project if self.request.project is None else None
         return self.spellings.get(named, named) if named else self.project
 
+    def refuse_connected(self, project: str) -> None:
+        """Raise Invalid for a project that is bound to a server, since its facts would be hidden in this database."""
+        if self.ctx.caller.grant.is_owner and self.ctx.settings.has_connections:
+            from cortex.settings.connections import find_connection  # most machines have no connections
+
+            if connection := find_connection(self.ctx.settings, project):
+                raise Invalid(
+                    f"the project {project!r} is on {connection.url}: "
+                    "import a file with only that project in its folder"
+                )
+
     def decide(self, item: Item, now: str) -> RevisionContent:
         """Build the fact for an item. Raises CortexError if it cannot be stored."""
         if not item.meta or EXPORT_KEYS.isdisjoint(item.meta):
@@ -197,6 +208,8 @@ class ImportTask:
 
     def _decide(self, item: Item, now: str) -> RevisionContent:
         project = self.choose_project(item)
+        if project != self.project and project not in self.projects:
+            self.refuse_connected(project)
         if project == USER != self.project and not self.request.all_projects:
             # Facts in `user` appear in every project, so a file cannot choose that project by itself.
             raise Invalid(

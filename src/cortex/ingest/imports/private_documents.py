@@ -20,8 +20,8 @@ async def import_files(both: BothFiles, request: ImportFiles) -> ImportReport:
 
             await check_shares(both.ctx, both.shared)
         return await both.private(request)
-    if request.all_projects and both.is_remote and both.keeps_user:
-        # The server reads the files, so `user` facts in them could not be kept private.
+    if request.all_projects and both.is_remote and both.keeps_user and not both.settings.is_connection:
+        # The server reads the files, so `user` facts in them could not be kept private. A connection checks each file.
         raise Invalid(
             "cannot import all projects into a server: the files may contain private `user` facts",
             "export and import one project at a time, or import on the server's machine",

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -94,9 +95,14 @@ class HookFiles:
 
     def list_server_ids(self, query: HookQuery) -> tuple[str, ...]:
         """Return the ids of the server's facts that assessments and repeats depend on."""
+        is_sent = None
+        if self.settings.is_connection:
+            from cortex.settings.connections import is_on_server  # only a connected project needs it
+
+            is_sent = partial(is_on_server, self.settings)
         with self._open_sources(query) as sources:
             records = open_records(sources, TimeView(times.now()), {}) if sources else None
-            return tuple(records.list_server_ids()[:NAMED_FACTS_MAX]) if records else ()
+            return tuple(records.list_server_ids(is_sent)[:NAMED_FACTS_MAX]) if records else ()
 
     def select_facts(self, query: HookQuery, remote: HookFacts = NO_FACTS) -> HookFacts:
         """Select facts from the databases and from a server's result. Raises quickly if a database is locked."""

@@ -1,8 +1,8 @@
 """The assessments and repeats that apply to the facts as they are now. A record stays in place when it lapses."""
 
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
-from functools import cached_property
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import cache, cached_property
 from typing import NamedTuple
 
 import msgspec
@@ -10,7 +10,7 @@ from msgspec import structs
 
 from cortex.base.ids import shorten_id
 from cortex.db.connect import Tx, query_value
-from cortex.memory import captured, histories, lookup, replacements, slots
+from cortex.memory import captured, histories, lookup, projects, replacements, slots
 from cortex.memory.learned import records
 from cortex.memory.learned.protection import find_protection
 from cortex.memory.model import USER_REPEATED, Fact
@@ -19,13 +19,16 @@ from cortex.memory.state_records import (
     ASSESSMENTS,
     FACT_ORIGINS,
     JUDGED_FACTS,
+    LEARN_RUNS,
     USER_REPEATS,
     Assessment,
+    LearnRecord,
     has_learn_records,
 )
 from cortex.memory.time_view import TimeView
 from cortex.memory.updates.reading import widen_filters
 
+_PROJECT_OF_FACT = "SELECT p.name FROM fact AS f JOIN project AS p ON p.id = f.project_id WHERE f.id = ?"
 _CAVEATS = {
     "passing": "probably a passing note",
     "outdated": "probably outdated by {}",
@@ -212,14 +215,22 @@ class RecordReader:
         shown = map(self.add_caveat, self._replace_hidden(facts))
         return [_add_caveat(fact, USER_REPEATED) if fact.id in self.repeated_ids else fact for fact in shown]
 
-    def list_server_ids(self, *, with_assessed: bool = False) -> list[str]:
-        """Return the ids of the server's facts that the records depend on, the most important first."""
-        assessments = dict(sorted(ASSESSMENTS.read_all(self._private).items(), reverse=True))
+    def list_server_ids(self, is_on_server: Callable[[str], bool] | None, *, with_assessed: bool = False) -> list[str]:
+        """Return the ids of the server's facts that the records depend on, the most important first.
+
+        A connection passes `is_on_server`, which leaves out the records of other projects.
+        """
+        is_relevant = _make_record_filter(self._private, is_on_server)
+        learned = FACT_ORIGINS.read_all(self._private)
+        repeats = [(fact_id, repeat) for (fact_id, _), repeat in USER_REPEATS.read_all(self._private).items()]
+        newest = sorted(ASSESSMENTS.read_all(self._private).items(), reverse=True)
+        assessments = {fact_id: record for fact_id, record in newest if is_relevant(fact_id, record)}
         wanted = [
-            *self.repeats,
-            *self.list_learned_ids(),
-            *(assessment.other for assessment in assessments.values() if assessment.other),
+            self.find_latest_id(fact_id)
+            for fact_id, record in (*repeats, *learned.items())
+            if is_relevant(fact_id, record)
         ]
+        wanted += [record.other for record in assessments.values() if record.other]
         self.current.load(wanted)
         for fact_id in dict.fromkeys(wanted):
             self.current.follow(fact_id)
@@ -227,7 +238,6 @@ class RecordReader:
             fact_id for fact_id in assessments if with_assessed and not captured.is_used(self._private, fact_id)
         ]
         # A restore can drop a learned fact and keep its origin. That id is unknown here, but still private.
-        learned = FACT_ORIGINS.read_all(self._private)
         return [fact_id for fact_id in dict.fromkeys([*self.current.unknown_ids, *assessed]) if fact_id not in learned]
 
     def _replace_hidden(self, facts: Iterable[Fact]) -> list[Fact]:
@@ -268,6 +278,20 @@ def read_visible(sources: Sequence[FactSource], view: TimeView, fact_ids: Sequen
         )
         facts += map(lookup.decode_fact, rows)
     return facts
+
+
+def _make_record_filter(private: Tx, is_wanted: Callable[[str], bool] | None) -> Callable[[str, LearnRecord], bool]:
+    """Return a check of a record's project. That is the project of its fact if this is private, or else of its run."""
+    if is_wanted is None:
+        return lambda _fact_id, _record: True
+    runs = {run.run: run.project for run in LEARN_RUNS.read_all(private).values()}
+    check_project = cache(lambda name: is_wanted(projects.follow_renames(private, name)))
+
+    def check_record(fact_id: str, record: LearnRecord) -> bool:
+        project = query_value(private, _PROJECT_OF_FACT, (fact_id,)) or runs.get(record.run)
+        return project is not None and check_project(project)
+
+    return check_record
 
 
 def _find_moved_id(tx: Tx, fact_id: str) -> str | None:

@@ -27,7 +27,9 @@ async def fetch_named(sources: Sources, *, with_assessed: bool = False) -> dict[
 
     def list_ids(files: list[FactSource], now: str) -> list[str]:
         records = open_records(files, TimeView(now), {})
-        return records.list_server_ids(with_assessed=with_assessed) if records else []
+        return (
+            records.list_server_ids(sources.contexts[-1].is_on_server, with_assessed=with_assessed) if records else []
+        )
 
     fact_ids = await sources.read(Filters(projects=None), list_ids)
     hidden = await sources.find_hidden_project()

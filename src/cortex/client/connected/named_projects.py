@@ -1,0 +1,62 @@
+"""Keeps files with other projects' facts from a connection's server, which would receive every byte of them."""
+
+from collections.abc import Sequence
+from pathlib import Path
+
+from msgspec import structs
+
+from cortex.errors import CortexError, Forbidden
+from cortex.importers import files, readers
+from cortex.importers.items import Item, ReadOptions, Skip
+from cortex.importers.notes import exported, markdown
+from cortex.importers.sources.collect import SourceFile
+from cortex.ingest.imports.import_request import FileImported, ImportFiles, report_unread
+from cortex.settings import Settings
+from cortex.settings.connections import is_on_server
+
+_HINT = (
+    "import it in a folder that is not connected; to share facts from it, import it with a temporary `--db`, "
+    "export the team's project from there, and import that export"
+)
+
+
+def refuse_files(settings: Settings, request: ImportFiles, sources: Sequence[SourceFile]) -> dict[str, FileImported]:
+    """Return a report, by path, for each file that must not be uploaded, or that could not be checked to its end."""
+    # A table's project column is usually imported as text. It counts here, unless the caller chose the project.
+    options = structs.replace(request.read_options(), all_projects=request.project is None, sheets=())
+    refused = {}
+    for source in sources:
+        try:
+            _check_file(settings, source, options)
+        except (CortexError, OSError) as error:
+            refused[source.path] = report_unread(source.shown, source.format or "", error=str(error))
+    return refused
+
+
+def _check_file(settings: Settings, source: SourceFile, options: ReadOptions) -> None:
+    path = Path(source.path)
+    if files.is_missing(path):
+        return  # only its name is sent, to end its facts
+    form = exported.choose_format(path, source.format, options)
+    if form == "claude-mem" or files.read_head(path).startswith(files.SQLITE_MAGIC):
+        raise Forbidden("cannot upload a database, which may hold other projects and deleted text", _HINT)
+    for project in sorted(_list_projects(source, form, options)):
+        if not is_on_server(settings, project):
+            raise Forbidden(f"cannot upload the file: its project {project!r} is not on {settings.url}", _HINT)
+
+
+def _list_projects(source: SourceFile, form: str, options: ReadOptions) -> set[str]:
+    if form in markdown.FORMATS:
+        return set()
+    if form == exported.FORMAT:
+        return {exported.parse_file(Path(source.path), options).header.project}
+    projects = set()
+    skip = None
+    for entry in readers.read(Path(source.path), form, name=source.name, options=options):
+        if isinstance(entry, Item) and entry.project:
+            projects.add(entry.project)
+        elif isinstance(entry, Skip):
+            skip = skip or entry
+    if projects and skip:
+        raise Forbidden(f"cannot upload the file: the project of {skip.where} is unknown ({skip.reason})", _HINT)
+    return projects
