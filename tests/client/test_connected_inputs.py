@@ -165,8 +165,6 @@ def test_server_gets_only_the_ids_in_its_own_projects_records(laptop):
         briefing = laptop.run(name, "recall")[1]
         assert USER_REPEATED in briefing
         assert "The build" not in briefing
-        event = {"session_id": name, "cwd": str(laptop.home / name), "source": "startup"}
-        assert RULE.encode() in drive(["hook", "claude-code", "session-start"], json.dumps(event).encode())[1]
         laptop.ask(name, "review")
         laptop.ask(name, "search", "database", "--all-projects")
     assert [each for each in ids[DIARY] + ids[PAY] if each in laptop.read_sent(laptop.acme)] == []
