@@ -71,7 +71,7 @@ class _NodeTarget:
     async def _refuse_files(self, settings: Settings, sources: Sequence[SourceFile]) -> dict[str, FileImported]:
         refused = {}
         if settings.is_connection:
-            from cortex.client.connected import named_projects  # it loads the readers of documents
+            from cortex.client import named_projects  # only a connection needs it
 
             refused = await asyncio.to_thread(named_projects.refuse_files, settings, self._request, sources)
         if self._request.restore_forgotten or not private_record.has_content(settings.private_db):

@@ -16,7 +16,6 @@ from msgspec import Struct, structs
 from cortex.base import limits, times
 from cortex.errors import Invalid
 from cortex.importers import files
-from cortex.importers.detect import detect
 from cortex.importers.items import Entry, Item, Passage, ReadOptions, Skip, check_item, sanitize_label
 from cortex.importers.notes.properties import FACT_TYPES
 from cortex.ledger.fact_fields import FACT_FIELDS, list_fields_of_type
@@ -100,15 +99,6 @@ def is_export(path: Path) -> bool:
     head = files.read_head(path).replace(b"\0", b"").decode("ascii", "ignore").replace("\r", "\n")
     match = _HEADER.search(head) or re.search(rf"^- .*{_MARK.pattern}", head, re.MULTILINE)
     return match is not None and "```" not in head[: match.start()]
-
-
-def choose_format(path: Path, requested: str | None, options: ReadOptions) -> str:
-    """Return the format in which a file is imported."""
-    files.check_size(path)
-    file_format = requested or detect(path, options)
-    # An export made with `--format markdown` is likely to be imported with the same option.
-    may_be_export = file_format in {"markdown", "obsidian"} or (file_format == "text" and not requested)
-    return FORMAT if may_be_export and is_export(path) else file_format
 
 
 def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:

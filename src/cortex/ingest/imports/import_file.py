@@ -35,6 +35,7 @@ from cortex.ingest.imports.document_updates import DocumentUpdate
 from cortex.ingest.imports.import_changes import NewVersion, VersionsImported
 from cortex.ingest.imports.import_cortex4_votes import VotesImport
 from cortex.ingest.imports.import_request import FileImported
+from cortex.ingest.imports.import_screening import choose_format
 from cortex.ingest.imports.import_task import ImportTask
 from cortex.memory import spellings
 from cortex.memory.changes import facts, import_runs, restored_facts
@@ -60,9 +61,7 @@ async def import_file(task: ImportTask) -> FileImported:
             )
             if task.ended:
                 return task.report()
-        task.format = await asyncio.to_thread(
-            exported.choose_format, task.path, task.format, task.request.read_options()
-        )
+        task.format = await asyncio.to_thread(choose_format, task.path, task.format, task.request.read_options())
         await (import_edits.import_edits if task.format == exported.FORMAT else _import_entries)(task)
     except CortexError as error:
         return task.report(str(error))

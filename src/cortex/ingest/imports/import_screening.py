@@ -12,6 +12,7 @@ from cortex.base import limits
 from cortex.errors import CortexError
 from cortex.importers import decoding, file_kinds, files
 from cortex.importers.detect import detect
+from cortex.importers.items import ReadOptions
 from cortex.importers.notes import exported, markdown
 from cortex.importers.sources.collect import SourceFile
 from cortex.ingest import privacy
@@ -19,6 +20,15 @@ from cortex.ingest.imports.import_request import FileImported, ImportFiles, Skip
 from cortex.ingest.imports.import_sources import ImportTarget
 
 _UNMATCHED = Skipped(where="a <private> tag", reason="it has no matching tag, so the text on that side is left out")
+
+
+def choose_format(path: Path, requested: str | None, options: ReadOptions) -> str:
+    """Return the format in which a file is imported."""
+    files.check_size(path)
+    file_format = requested or detect(path, options)
+    # An export made with `--format markdown` is likely to be imported with the same option.
+    may_be_export = file_format in {"markdown", "obsidian"} or (file_format == "text" and not requested)
+    return exported.FORMAT if may_be_export and exported.is_export(path) else file_format
 
 
 class ScreenedTarget:

@@ -11,6 +11,7 @@ from cortex.importers.items import Item, ReadOptions, Skip
 from cortex.importers.notes import exported, markdown
 from cortex.importers.sources.collect import SourceFile
 from cortex.ingest.imports.import_request import FileImported, ImportFiles, report_unread
+from cortex.ingest.imports.import_screening import choose_format
 from cortex.settings import Settings
 from cortex.settings.connections import is_on_server
 
@@ -37,7 +38,7 @@ def _check_file(settings: Settings, source: SourceFile, options: ReadOptions) ->
     path = Path(source.path)
     if files.is_missing(path):
         return  # only its name is sent, to end its facts
-    form = exported.choose_format(path, source.format, options)
+    form = choose_format(path, source.format, options)
     if form == "claude-mem" or files.read_head(path).startswith(files.SQLITE_MAGIC):
         raise Forbidden("cannot upload a database, which may hold other projects and deleted text", _HINT)
     for project in sorted(_list_projects(source, form, options)):
