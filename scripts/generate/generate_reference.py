@@ -52,7 +52,7 @@ SETTING_SECTIONS = {
     "Code memory": "code",
     "Ledgers and verification": "checkpoint_leaves checkpoint_seconds admin witnesses timestamp verify alert",
     "Backups": "backup s3",
-    "Using a server": "url key url_ca",
+    "Using a server": "url key url_ca suggested_server",
     "Running a server": "serve log",
     "Caches and memory": "edge query_cache_size cache_ttl redis max_memory_mb",
     "Devices and clusters": "hub sync cluster etcd",

@@ -23,13 +23,13 @@ from cortex.base.plurals import format_count
 from cortex.base.progress import Progress
 from cortex.base.system.files import stat_or_none
 from cortex.db import backup, migrate
-from cortex.db.connect import Tx, connect, query_value
+from cortex.db.connect import Tx, connect, connect_reader, query_value
 from cortex.db.sqlite_errors import translate
 from cortex.errors import Conflict, Corrupt, CortexError, Invalid, Unavailable
 from cortex.ledger import chain, checkpoint_signing, verified_state
 from cortex.ledger.findings import Verification
 from cortex.ledger.node_key import NodeKey
-from cortex.memory import counts, private_record
+from cortex.memory import counts, hidden_facts, private_record
 from cortex.memory.state_records import has_record_table
 from cortex.ops import journal
 from cortex.ops.agents import signing
@@ -39,6 +39,7 @@ from cortex.ops.verification import facts_log, runner, votes_log
 from cortex.ops.votes import log
 from cortex.retrieval.index import hnsw
 from cortex.settings import Settings, kept_copies
+from cortex.settings.uploads import locate_uploads
 from cortex.votes import log as logs
 
 # One of the two databases.
@@ -150,6 +151,16 @@ def commit_restore(staging: Staging, settings: Settings, restored: Restored, loc
         kept_copies.record_backup(settings, location, None)
     for part in filter(None, (restored, restored.private)):
         hnsw.delete(Path(part.path))  # A graph that remains is never used, because the vector epoch has changed.
+    if (
+        settings.url is None
+        and settings.db.exists()
+        and (settings.has_connections or locate_uploads(settings).exists())
+    ):
+        try:
+            with closing(connect_reader(settings.db, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
+                restored.warnings.extend(hidden_facts.describe_hidden(tx, settings, times.now()))
+        except (CortexError, apsw.Error) as error:  # The restore itself has succeeded.
+            restored.warnings.append(f"cannot tell whether a connection hides restored facts: {error}")
 
 
 def stage_restore(

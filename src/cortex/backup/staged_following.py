@@ -15,6 +15,7 @@ from cortex.db.connect import query_value
 from cortex.importers.following import check, sources
 from cortex.importers.following.sources import FollowedFile, FollowedSource, SourceState
 from cortex.settings import Settings, state_files
+from cortex.settings.connections import apply_connection, list_connections
 
 IMPORT_WAIT_SECONDS = 60
 # Each lock takes a file descriptor, and macOS allows only 256.
@@ -25,11 +26,17 @@ _ADVICE = "run `cortex import PATH --follow`"
 
 def lock_sources(staging: Staging, settings: Settings) -> None:
     """Wait for the running imports, which would otherwise record files as imported into the restored database."""
-    for path in sorted(sources.locate_folder(settings).glob("*.lock"))[:SOURCES_LOCKED_MAX]:
+    folders = {sources.locate_folder(settings), *_list_connected_folders(settings)}
+    for path in sorted(path for folder in folders for path in folder.glob("*.lock"))[:SOURCES_LOCKED_MAX]:
         if path.with_suffix(".json").name != _LIST:
             with suppress(FileNotFoundError):
                 lock = staging.stack.enter_context(path.open("rb+"))
                 staging.stack.enter_context(file_lock.hold_lock(lock.fileno(), path, seconds=IMPORT_WAIT_SECONDS))
+
+
+def _list_connected_folders(settings: Settings) -> set[Path]:
+    """Return the lists of the connected servers. Their private files feed the restored private database."""
+    return {sources.locate_folder(apply_connection(settings, each)) for each in list_connections(settings)}
 
 
 def stage_following(
@@ -38,13 +45,14 @@ def stage_following(
     """Stage a backup's state files, and return notes for the user. Without `entries`, no source is added."""
     saved = {state_files.locate_entry(settings, name): content for name, content in (entries or {}).items()}
     own = sources.locate_folder(settings)
-    folders = {own, *(path.parent for path in saved if path.name == _LIST)}
+    connected = _list_connected_folders(settings)
+    folders = {own, *connected, *(path.parent for path in saved if path.name == _LIST)}
     for path, content in saved.items():
         if path.parent not in folders and not path.exists():
             staging.add_content(path, content)
     notes = list(_stage_folder(staging, own, saved, later))
     for folder in sorted(folders - {own}):
-        if settings.url is None and not folder.exists():  # the lists for servers
+        if folder in connected or (settings.url is None and not folder.exists()):  # the lists for servers
             notes += _stage_folder(staging, folder, saved, later)
     if later.has_foreign_hashes:
         notes.append(

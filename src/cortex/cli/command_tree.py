@@ -36,8 +36,7 @@ SYNONYMS = {
     "del delete drop erase purge remove rm": ("retract", "forget", "revoke", "end", "delete", "abandon"),
     "archive deprecate hide invalidate": ("retract",),
     "clean cleanup conflicts gc prune tidy": ("review",),
-    "disable disconnect mute off": ("pause", "uninstall"),
-    "connect": ("install",),
+    "disable mute off": ("pause", "uninstall"),
     "kill quit restart shutdown": ("stop",),
 }
 # Guesses that an option or another group covers. For each group, this maps the right command line to the guesses.

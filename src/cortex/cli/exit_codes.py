@@ -48,6 +48,8 @@ _USAGE_HINTS = {
     ("cortex forget", "option: --dry-run"): "without --yes, a filter such as --tag shows a preview first",
     ("cortex retract", "option: --dry-run"): "without --yes, a filter such as --tag shows a preview first",
     ("cortex review", "option: --dry-run"): "to only list the items, run `cortex review --limit 50`",
+    ("cortex connect", "extra argument"): "pass one URL; to connect an AI tool, run `cortex install`",
+    ("cortex disconnect", "extra argument"): "use --projects; for an AI tool, run `cortex uninstall` or `cortex pause`",
     ("cortex install", "extra argument"): "use `cortex install --client NAME`",
     ("cortex uninstall", "extra argument"): "use `cortex uninstall --client NAME`",
     ("cortex uninstall", "option: --purge"): "run `cortex uninstall`, which lists the data and how to remove it",

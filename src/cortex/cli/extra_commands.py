@@ -32,6 +32,8 @@ EXTRAS: tuple[ExtraCommand, ...] = (
     ExtraCommand("serve", "cortex.cli.commands.serve:serve"),
     ExtraCommand("quickstart", "cortex.cli.commands.quickstart:quickstart"),
     ExtraCommand("install", "cortex.cli.commands.install:install"),
+    ExtraCommand("connect", "cortex.cli.commands.connect:connect"),
+    ExtraCommand("disconnect", "cortex.cli.commands.connect:disconnect"),
     ExtraCommand("learn", "cortex.cli.commands.learn:learn"),
     ExtraCommand("ui", "cortex.cli.commands.ui:ui"),
     ExtraCommand("review", "cortex.cli.commands.review:review"),

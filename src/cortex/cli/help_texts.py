@@ -53,7 +53,10 @@ AREAS = {
         "Verify the ledger, vote on facts, and manage agents",
         "ledger vote vote-batch votes resolve agent admin vote-ledger witness",
     ),
-    "server": Area("Run a team server, and manage its API keys", "serve key mcp health edge mirror"),
+    "server": Area(
+        "Connect to a team server, or run one and manage its API keys",
+        "connect disconnect serve key mcp health edge mirror",
+    ),
     "sync": Area("Sync devices, keep facts private, or run a cluster", "hub private cluster"),
     "setup": Area(
         "Configure, diagnose, back up, upgrade or uninstall Cortex",
@@ -118,6 +121,7 @@ EXAMPLES = {
     "quickstart": ("", "README.md"),
     "install": ("", "--client claude-code --hooks", "--client codex --dry-run"),
     "learn": ("", "--since 7d --client codex", "--print", "--daily", "--undo"),
+    "connect": ("https://cortex.example.org", "https://cortex.example.org --projects 'acme/*' --no-upload"),
     "uninstall": ("--client cursor",),
     "store": (
         '"We deploy on Tuesdays" --type decision --key deploy-day',

@@ -1,10 +1,10 @@
-"""Refuses to upload a file with text that was forgotten in the private database, which a server cannot recognize."""
+"""Refuses to upload a file with text that was removed on this machine, which a server cannot recognize."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import closing, suppress
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal
 
 import apsw
 
@@ -16,14 +16,19 @@ from cortex.importers import readers
 from cortex.importers.detect import detect
 from cortex.importers.items import Item
 from cortex.importers.sources.collect import SourceFile
+from cortex.ingest import sentences
+from cortex.ingest.imports import statements
+from cortex.ingest.imports.dismissed_copies import list_dismissed_sentences
 from cortex.ingest.imports.import_request import FileImported, ImportFiles
 from cortex.ledger.node_key import NodeKey
-from cortex.memory import file_parts
+from cortex.memory import file_parts, histories, text_lines
+from cortex.memory.erasure import is_forgotten
 from cortex.memory.forgotten_lines import ForgottenLines
 from cortex.memory.model import RevisionContent
 from cortex.ops import fields
 from cortex.ops.facts.read import ListFacts
 from cortex.settings import Settings
+from cortex.settings.uploads import ServerUploads, read_uploads
 
 Ask = Callable[..., Awaitable[Any]]
 
@@ -32,24 +37,63 @@ async def refuse_files(
     ask: Ask, settings: Settings, request: ImportFiles, project: str, sources: Sequence[SourceFile]
 ) -> dict[str, FileImported]:
     """Return a report, by path, for each file that must not be uploaded."""
+    uploads = read_uploads(settings).get(str(settings.url))
+    databases = {settings.private_db: "private"}
+    if uploads is not None and settings.db.exists():  # the project was local before it was connected
+        databases[settings.db] = "local"
     refused = {}
-    try:
-        with closing(connect_reader(settings.private_db, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
-            forgotten = await asyncio.to_thread(_read_hashes, tx, settings)
-            for source in sources if forgotten else ():
-                entries = _read_entries(source, request, project)
-                if (where := await _find_forgotten(ask, tx, forgotten, entries)) is not None:
-                    refused[source.path] = _report_refusal(source, where)
-    except apsw.Error as error:
-        raise translate(error, str(settings.private_db)) from error
+    for path, name in databases.items():
+        try:
+            with closing(connect_reader(path, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
+                removed = await asyncio.to_thread(_RemovedText, tx, settings, project, uploads)
+                for source in sources if removed.exists else ():
+                    if problem := await removed.find_in(ask, _read_entries(source, request, project)):
+                        refused[source.path] = _report_refusal(source, f"{problem} in your {name} database")
+        except apsw.Error as error:
+            raise translate(error, str(path)) from error
     return refused
 
 
-def _read_hashes(tx: Tx, settings: Settings) -> ForgottenLines:
-    forgotten = ForgottenLines(file_parts.derive_secret(NodeKey(settings.node_key_path)) or b"", times.now())
-    forgotten.read(tx, None)
-    forgotten.drop_foreign()
-    return forgotten
+class _RemovedText:
+    """The text that was forgotten in one database and, for a connected server, the entries that were retracted."""
+
+    def __init__(self, tx: Tx, settings: Settings, project: str, uploads: ServerUploads | None) -> None:
+        self._tx = tx
+        self._now = times.now()
+        self._forgotten = ForgottenLines(file_parts.derive_secret(NodeKey(settings.node_key_path)) or b"", self._now)
+        self._forgotten.read(tx, None)
+        links = uploads.links if uploads and self._forgotten else {}
+        uploaded = [fact_id for fact_id, link in links.items() if link.server_id and is_forgotten(tx, fact_id)]
+        self._forgotten.drop_foreign(set(histories.collect_ids(tx, uploaded)))
+        self._dismissed = list_dismissed_sentences(tx, project, self._now) if uploads else {}
+        self.exists = bool(self._forgotten or self._dismissed)
+
+    async def find_in(self, ask: Ask, entries: Iterator[tuple[str, RevisionContent]]) -> str | None:
+        """Describe the first entry with removed text that the server's facts for it do not have yet."""
+        held = await asyncio.to_thread(lambda: [(where, new) for where, new in entries if self._find_removal(new, "")])
+        for where, new in held:
+            stored = (await ask(ListFacts(project=new.project, key=new.key))).facts if new.key else []
+            if new.key and not stored:
+                stored = (await ask(ListFacts(project=new.project, key=new.key, retracted=True))).facts
+            if all(one.content != new.content and self._find_removal(new, one.content) for one in stored):
+                return f"{where} has text that you {self._find_removal(new, '')}"
+        return None
+
+    def _find_removal(self, new: RevisionContent, known: str) -> Literal["forgot", "retracted"] | None:
+        if self._forgotten.remove_from(self._tx, new, known) is not new:
+            return "forgot"
+        if not self._dismissed:
+            return None
+        part = statements.to_part(new)
+        added = sentences.collect(statements.split_label(part)[1])
+        added -= sentences.collect(statements.split_label(part._replace(content=known))[1])
+        for words in added & self._dismissed.keys():
+            if new.key in self._dismissed[words]:
+                return "retracted"
+            # In another entry, a short sentence or one that is still current elsewhere is boilerplate.
+            if text_lines.is_distinctive(words) and not self._forgotten.find_holders(self._tx, words, new.project):
+                return "retracted"
+        return None
 
 
 def _read_entries(source: SourceFile, request: ImportFiles, project: str) -> Iterator[tuple[str, RevisionContent]]:
@@ -68,25 +112,8 @@ def _read_entries(source: SourceFile, request: ImportFiles, project: str) -> Ite
                     )
 
 
-async def _find_forgotten(
-    ask: Ask, tx: Tx, forgotten: ForgottenLines, entries: Iterator[tuple[str, RevisionContent]]
-) -> str | None:
-    """Return the place of the first entry with a forgotten line that the server's fact for it does not have yet."""
-    held = await asyncio.to_thread(
-        lambda: [(where, new) for where, new in entries if forgotten.remove_from(tx, new) is not new]
-    )
-    for where, new in held:
-        stored = (await ask(ListFacts(project=new.project, key=new.key))).facts if new.key else []
-        if not any(one.content == new.content or forgotten.remove_from(tx, new, one.content) is new for one in stored):
-            return where
-    return None
-
-
-def _report_refusal(source: SourceFile, where: str) -> FileImported:
-    error = (
-        f"cannot upload the file: {where} has text that you forgot in your private database; "
-        "delete it from the file, or pass --restore-forgotten"
-    )
+def _report_refusal(source: SourceFile, problem: str) -> FileImported:
+    error = f"cannot upload the file: {problem}; delete it from the file, or import it with --restore-forgotten"
     return FileImported(
         path=source.shown, format=source.format or "", stored=0, duplicates=0, skipped=0, skips=[], resumed_at=0,
         projects=[], error=error,

@@ -3,13 +3,15 @@
 Each step imports its own code, because a command uses at most one of them.
 """
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import closing, contextmanager
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Protocol, TypeVar, cast
 
 from msgspec import Struct, structs
 
+from cortex.app import open_app
 from cortex.base.progress import Progress
 from cortex.base.request_base import Request
 from cortex.client.files import Emit
@@ -108,6 +110,17 @@ class ServerBackend:
         if self.settings.is_connection:
             private = replace(private, is_on_server=partial(is_on_server, self.settings))
         return replace(private, progress=self.progress, emit=self._emit)
+
+    @contextmanager
+    def open_copies(self) -> Iterator[Context | None]:
+        if not (self.settings.is_connection and self.settings.db.exists()):
+            yield None
+            return
+        from cortex.settings.connections import ignore_connections  # only a connected project needs it
+
+        settings = structs.replace(ignore_connections(self.settings), project=self.caller.project)
+        with closing(open_app(settings, face="cli", create=False, progress=self.progress)) as app:
+            yield app.context
 
     def follow_renames(self, project: str) -> Awaitable[None]:
         return self.client.follow_renames(project, self._private)

@@ -21,7 +21,8 @@ async def run_erasure(backend: Backend, request: ErasureRequest) -> Struct:
             raise loss.make_error()
     try:
         if backend.local is None:
-            return await erase(await open_client_stores(backend), request)
+            with backend.open_copies() as copies:
+                return await erase(await open_client_stores(backend, copies), request)
         return await backend.send(cast("Request[Struct]", request))
     except (Corrupt, Internal, Invalid) as error:
         if backend.has_private():

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable
+from contextlib import AbstractContextManager, nullcontext
 from typing import TypeVar, cast
 
 from msgspec import Struct
@@ -46,6 +47,9 @@ class LocalBackend:
 
     def open_private(self) -> Awaitable[Context]:
         return self._ctx.private.open(self._ctx)
+
+    def open_copies(self) -> AbstractContextManager[None]:
+        return nullcontext()
 
     async def follow_renames(self, project: str) -> None:
         if not (self.has_private() and self._ctx.database.try_read_now(projects.has_renames)):

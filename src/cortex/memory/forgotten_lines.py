@@ -256,9 +256,11 @@ class ForgottenLines:
         """Check whether an entry is held back for dismissed shares alone."""
         return bool(self._dismissed) and self.list_owners(new) <= self._dismissed
 
-    def drop_foreign(self) -> None:
-        """Ignore the hashes of facts that these databases never had. On a client, those are the server's."""
-        self._projects = {fact_id: names for fact_id, names in self._projects.items() if names is not None}
+    def drop_foreign(self, uploaded: Collection[str]) -> None:
+        """Ignore the hashes of a client's server's facts: those that these databases never had, and uploaded ones."""
+        self._projects = {
+            fact_id: names for fact_id, names in self._projects.items() if names is not None and fact_id not in uploaded
+        }
         self._facts = {
             keyed_hash: ids for keyed_hash, ids in self._facts.items() if not self._projects.keys().isdisjoint(ids)
         }

@@ -235,6 +235,7 @@ class SlotValue(Result, frozen=True, kw_only=True):
 ErasedIds = Annotated[list[str], Meta(description="Ids of all erased facts, including other versions.")]
 KeptIds = Annotated[list[str], Meta(description="Ids of inferred versions that have none of the forgotten lines.")]
 CopyIds = Annotated[list[str], Meta(description="Ids of independent facts that still contain some of the text.")]
+ServersLeft = Annotated[list[str], Meta(description="Servers that may still have an uploaded copy.")]
 SourceFiles = Annotated[list[str], Meta(description="Imported files that the text came from. They are unchanged.")]
 
 
@@ -260,11 +261,12 @@ class ForgetReceipt(Result, frozen=True, kw_only=True):
     kept: KeptIds = []
     copies: CopyIds = []
     files: SourceFiles = []
+    servers_left: ServersLeft = []
 
     @property
     def exit_code(self) -> int:
-        """1 if a receipt file may still contain the reason of a vote."""
-        return 1 if self.reasons_left else 0
+        """1 if a server may still have an uploaded copy, or a receipt file the reason of a vote."""
+        return 1 if self.reasons_left or self.servers_left else 0
 
 
 # The class's former name, which programs still import.

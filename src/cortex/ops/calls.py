@@ -1,6 +1,7 @@
 """A call on its way through the request pipeline, and the backend at the pipeline's end."""
 
 from collections.abc import Awaitable, Sequence
+from contextlib import AbstractContextManager
 from typing import Protocol, TypeVar
 
 from msgspec import Struct, structs
@@ -42,6 +43,9 @@ class Backend(Protocol):
 
     def open_private(self) -> Awaitable[Context]:
         """Open the private database. Create it if there never was one."""
+
+    def open_copies(self) -> AbstractContextManager[Context | None]:
+        """Open the local database if the shared facts are on a connected server. It has copies of the uploaded ones."""
 
     def follow_renames(self, project: str) -> Awaitable[None]:
         """Apply other machines' renames to this one's private facts and followed files, before a read of `project`."""

@@ -66,7 +66,7 @@ def require_consent(settings: Settings, file: Path, root: Path) -> None:
     is_allowed = any(not each.is_provisional for each in related) or own.identity in identities
     if not is_allowed and not (has_facts and _query(settings, _WAS_IN_USE, own.project, _read_change_time(file))):
         is_taken = _is_taken(own, [] if related else consents, folders)
-        if is_taken or (has_facts and not related):
+        if is_taken or (has_facts and not related) or _is_bound(settings):
             raise Forbidden(
                 f"{file} names the existing project {own.project!r}, which this folder has not used before",
                 "if you trust this repository with that project, run `cortex config allow` in it",
@@ -94,6 +94,15 @@ def record_consent(settings: Settings, root: Path) -> None:
             release_project(settings, root)
         except OSError as error:
             raise Unavailable(f"cannot write {_locate_record(settings)}: {error.strerror}") from None
+
+
+def _is_bound(settings: Settings) -> bool:
+    """Check whether the project is on a team's server, where it may exist without any trace on this machine."""
+    if not settings.has_connections:
+        return False
+    from cortex.settings.connections import find_connection  # most machines have no connections
+
+    return find_connection(settings, settings.project or "") is not None
 
 
 def _is_configured(settings: Settings, name: str) -> bool:

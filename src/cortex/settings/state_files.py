@@ -125,6 +125,19 @@ STATE_FILES: tuple[StateFile, ...] = (
         "Cortex asks again.",
     ),
     StateFile(
+        "connections",
+        ("<db>.connections",),
+        "The server and API key of each connected project. A restore never changes them.",
+        "The projects are local until you run `cortex connect` again.",
+    ),
+    StateFile(
+        "upload record",
+        ("<db>.uploads",),
+        "The servers' ids for the facts that `cortex connect` uploaded. A restore only replaces a missing record.",
+        "`forget` misses the local copies until you connect again, which can upload facts that the team forgot.",
+        backup="every",
+    ),
+    StateFile(
         "daily learning",
         ("<home>/daily-learning.json",),
         "Your consent to daily runs of `cortex learn`, and the outcome of each project's last attempt.",

@@ -90,6 +90,7 @@ class Settings(Struct, frozen=True, kw_only=True):
     url: str | None
     key: value_types.Secret | None
     url_ca: Path | None
+    suggested_server: str | None = None
     serve_host: str
     serve_port: int
     serve_names: tuple[str, ...]
@@ -297,6 +298,8 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("key", "config", value_types.KEY, None, "The API key for the server at `url`.", secret=True),
     Setting("url_ca", "config", value_types.PATH, None,
             "A PEM file with the certificate authority of the server at `url`.", fallback="the system's"),
+    Setting("suggested_server", "repository", value_types.ENDPOINT, None,
+            "The URL that `cortex connect` suggests. Nothing is sent there until you pass it to that command."),
     Setting("serve.host", "config", value_types.HOST, "127.0.0.1", "The address that `cortex serve` listens on."),
     Setting("serve.port", "config", value_types.PORT, limits.SERVE_PORT,
             "The port of `cortex serve`. 0 picks a free port."),

@@ -4,6 +4,7 @@ import re
 import shlex
 import sys
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import NamedTuple, cast
 
 import click
@@ -20,12 +21,13 @@ from cortex.cli.run import call_operation, print_result, run_operation
 from cortex.cli.usage import unmark_dash_values
 from cortex.dispatch.catalog import BY_REQUEST
 from cortex.dispatch.invoke import decode
-from cortex.errors import Invalid
+from cortex.errors import Invalid, NotFound
 from cortex.ops.erasure.requests import ForgetFacts
-from cortex.ops.facts.read import ShowFact
+from cortex.ops.facts.read import FactView, ShowFact
 from cortex.ops.facts.retract_many import RetractFacts
 from cortex.ops.facts.selection import FactSelector
 from cortex.ops.operation import Operation
+from cortex.settings import Settings
 
 SHOWN_TEXT_CHARS = 2_000
 _NOT_IN_IDS = re.compile(r"[^0-9A-Fa-f#\s-]")
@@ -118,7 +120,7 @@ class RemoveCommand(OperationCommand):
 
     def _remove_one(self, data: dict[str, object], options: Globals) -> int:
         settings = load(options).settings
-        fact = call_operation(settings, ShowFact(id=str(data["id"])))
+        fact = _show_fact(settings, str(data["id"]), includes_copies=_choose_removal(self.operation) is _ERASE)
         text = fact.content[:SHOWN_TEXT_CHARS] + "…" * (len(fact.content) > SHOWN_TEXT_CHARS)
         heading = f"{shorten_id(fact.id)}  {terminal.one_line(fact.project)}  {format_count(fact.revision, 'revision')}"
         terminal.say([heading, *terminal.format_block(text, "  | ")])
@@ -160,6 +162,21 @@ class RemoveManyCommand(OperationCommand):
     def _run(self, **_options: object) -> int:
         ctx = click.get_current_context()
         return _remove_many(self.operation, self.read(ctx), read_globals(ctx))
+
+
+def _show_fact(settings: Settings, name: str, *, includes_copies: bool) -> FactView:
+    """Show a fact. If a connected server does not have it, show the local copy that remains to be erased."""
+    try:
+        return call_operation(settings, ShowFact(id=name))
+    except NotFound:
+        if not (includes_copies and settings.has_connections):
+            raise
+        from cortex.settings import connections, uploads  # most machines have no connections
+
+        for fact_id in (name, *uploads.find_links(settings, name)):
+            with suppress(NotFound):
+                return call_operation(connections.ignore_connections(settings), ShowFact(id=fact_id))
+        raise
 
 
 def _remove_many(operation: Operation, data: dict[str, object], options: Globals) -> int:

@@ -75,7 +75,7 @@ class DismissedEntries:
         clues = {words for words in added if words in self._by_sentence and not is_current(words)}
         counts = Counter(one for words in sorted(clues) for one in self._by_sentence[words][-_CANDIDATES_MAX:])
         for fact_id, _ in counts.most_common(_CANDIDATES_MAX):
-            original = self._read_latest(tx, fact_id)
+            original = self.read_latest(tx, fact_id)
             if original is None or clues.isdisjoint(original.dismissed):
                 continue
             if _resembles(part, sentences.remove(body, known), original.statement):
@@ -83,7 +83,7 @@ class DismissedEntries:
                 return original._replace(dismissed=frozenset(held))
         return None
 
-    def _read_latest(self, tx: Tx, fact_id: str) -> Original | None:
+    def read_latest(self, tx: Tx, fact_id: str) -> Original | None:
         latest_id = (histories.list_versions(tx, fact_id) or [fact_id])[-1]
         statement = statements.read_statement(tx, latest_id, self._now)
         if statement is not None and statement.has_lapsed and HELD_BACK_KEY in (statement.fact.meta or ()):
@@ -94,6 +94,18 @@ class DismissedEntries:
         described = statement.describe()
         kept = sentences.collect("" if statement.dismissal else described.text)
         return Original(statement, sentences.collect(described.last_read) - kept)
+
+
+def list_dismissed_sentences(tx: Tx, project: str, now: str) -> dict[Words, set[str | None]]:
+    """Map the sentences that a person dismissed in a project's files to the keys of their entries."""
+    entries = DismissedEntries(tx, project, now)
+    keys = defaultdict(set)
+    rows: list[Any] = tx.execute(_DISMISSED, (project,)).fetchall()
+    for fact_id, *values in rows:
+        if FilePart(*values).list_files() and (original := entries.read_latest(tx, fact_id)):
+            for words in original.dismissed:
+                keys[words].add(original.statement.entry.key)
+    return dict(keys)
 
 
 def is_prose(part: FilePart) -> bool:

@@ -18,6 +18,12 @@ def infer_reason(message: str) -> Reason | None:
     return next((reason for reason, pattern in _REASONS.items() if re.match(pattern, message)), None)
 
 
+def find_bound_agent(error: CortexError) -> str | None:
+    """Return the agent that an API key is bound to, from its refusal of another name."""
+    match = re.search(r"this API key is bound to the agent '([\w.@-]+)'", error.message)
+    return match[1] if match else None
+
+
 def rejects_any_field(error: CortexError) -> bool:
     return isinstance(error, Invalid) and " has no field '" in error.message
 

@@ -27,6 +27,7 @@ from cortex.ops.erasure.report import ErasureOutcome
 from cortex.ops.erasure.stores import LocalStore, ServerPart, Stores
 from cortex.ops.node_state import devices, hub_state
 from cortex.settings import kept_copies
+from cortex.settings.uploads import locate_uploads
 
 
 class Place(NamedTuple):
@@ -110,6 +111,27 @@ async def _erase_linked(erasure: Erasure) -> None:
                 erasure.outcome.linked.append(fact_id)
     for shared_id in shared:  # The link is closed last, so that a retry can follow it.
         await commands.close_share(stores.private.ctx, shared_id)
+
+
+async def _erase_uploads(erasure: Erasure) -> None:
+    """Erase the server's side of uploaded facts. A filter by labels spares those that it did not select there."""
+    stores = erasure.stores
+    if stores.is_owner and erasure.done and locate_uploads(stores.settings).exists():
+        from cortex.ops.erasure import uploaded_copies  # most machines have never connected
+
+        erase_part = erasure.erase_part if erasure.follows_moves else None
+        await uploaded_copies.erase_server_sides(stores, erasure.outcome, erase_part)
+
+
+async def _erase_local_copies(erasure: Erasure) -> None:
+    """Erase the local copies of a connected server's erased facts, with their histories."""
+    if erasure.stores.copies is not None:
+        from cortex.ops.erasure import uploaded_copies  # only a connected project needs it
+
+        erased = set(erasure.outcome.erased)
+        for part in await uploaded_copies.plan_local_sides(erasure.stores, erased, follows_moves=erasure.follows_moves):
+            await erasure.erase_part(part)
+            erasure.outcome.local_copies += part.ids
 
 
 async def _hold_back_server_text(erasure: Erasure) -> None:
@@ -249,6 +271,8 @@ PLACES = (
     Place(_erase_facts, files=("database", "private database")),
     *_PLACES_BY_TEXT,
     Place(_erase_linked, may_wait=True),
+    Place(_erase_uploads, may_wait=True),
+    Place(_erase_local_copies),
     Place(_remove_lesson_quotes, may_wait=True),
     Place(_remove_learned_quotes, may_wait=True),
     *_PLACES_BY_TEXT,

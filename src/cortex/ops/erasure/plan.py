@@ -56,6 +56,8 @@ async def make_plan(stores: Stores, request: ErasureRequest) -> Erasure:
 async def _plan_statement(stores: Stores, name: str) -> list[Part]:
     private = stores.private
     if private is None or await private_ids.resolve_private(private.ctx, stores.shared.run, name) is None:
+        if stores.copies and await private_ids.resolve_private(stores.copies.ctx, stores.shared.run, name):
+            return [await stores.copies.plan_statement(name, "selected")]
         return [await stores.shared.plan_statement(name, "selected")]
     part = await private.plan_statement(name, "selected")
     return [part, *await _plan_hub_copies(stores.shared, part.ids, follows_moves=True)]
@@ -78,6 +80,10 @@ async def _plan_bulk(stores: Stores, request: BulkErasure) -> Erasure:
             if not isinstance(request, DeleteProject):  # A project may exist in only one store.
                 raise
             hint = error.hint
+    if stores.copies is not None and not selector.ids:
+        from cortex.ops.erasure import uploaded_copies  # only a connected project needs it
+
+        erasure.parts += await uploaded_copies.plan_filtered(stores, stores.copies, selector, erasure.parts)
     previews = [part.preview for part in erasure.parts if part.preview is not None]
     selection.check_digest(request.if_digest, selection.combine_previews(previews).digest)
     # Skip an empty part, because a device's API key may not be allowed to confirm a bulk removal.
@@ -104,7 +110,11 @@ async def _split_request(stores: Stores, request: BulkErasure) -> list[tuple[Sto
     if private and isinstance(stores.shared, LocalStore):
         hub_copies = await stores.shared.ctx.database.read(partial(select_unerased, fact_ids=private))
         shared = [*(shared or ()), *hub_copies] or None
-    targets = ((stores.shared, shared), (stores.private, private))
+    targets: list[tuple[Store, list[str] | None]] = [(stores.private, private)]
+    if shared and stores.copies is not None:
+        shared, copies = await selection.split_selection(stores.copies.ctx, stores.shared.run, ForgetFacts(ids=shared))
+        targets.append((stores.copies, copies))
+    targets.insert(0, (stores.shared, shared))
     return [(store, structs.replace(request, ids=ids) if ids else request) for store, ids in targets if ids is not None]
 
 
@@ -160,10 +170,17 @@ def find_moved(tx: Tx, erased: set[str], *, onward: bool) -> list[str]:
 
 
 async def follow_shares(stores: Stores, request: ErasureRequest) -> ErasureRequest:
-    """Replace each erased private id in a request by the id that continues it, if there is one."""
-    if stores.private is None:
-        return request
-    follow = partial(private_ids.follow_share, stores.private.ctx)
+    """Replace each erased id in a request by the other side of its share or upload, if there is one."""
+
+    async def follow(name: str) -> str:
+        if stores.private is not None:
+            name = await private_ids.follow_share(stores.private.ctx, name)
+        if stores.copies is None:
+            return name
+        from cortex.ops.erasure import uploaded_copies  # only a connected project needs it
+
+        return await uploaded_copies.follow_upload(stores, name)
+
     if isinstance(request, ForgetFact):
         return ForgetFact(id=await follow(request.id))
     if isinstance(request, ForgetFacts):

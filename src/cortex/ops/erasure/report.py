@@ -42,9 +42,10 @@ _GAPS: dict[Gap, str] = {
     "residue": "Traces were found in the raw files: `cortex doctor` rewrites the database without them.",
 }
 # A step whose error is reported in the receipt instead of being raised.
-FailedStep: TypeAlias = Literal["search", "hashes", "activity"]
+FailedStep: TypeAlias = Literal["search", "hashes", "activity", "upload"]
 _ERRORS: dict[FailedStep, str] = {
     "search": "The other database could not be searched for the text: {}.",
+    "upload": "The server did not erase the uploaded fact: {}.",
     "hashes": "A private import on this machine may store the text again: {}.",
     "activity": "This machine's activity record may still contain fact ids ({}). Run `cortex activity` to clear them.",
 }
@@ -76,6 +77,7 @@ class ErasureOutcome(Struct):
     erased: list[str] = []
     versions: list[str] = []
     linked: list[str] = []
+    local_copies: list[str] = []
     # The other facts that were erased with them.
     patterns: list[str] = []
     quoting: list[str] = []
@@ -87,6 +89,8 @@ class ErasureOutcome(Struct):
     files_left: list[Path] = []
     backups: list[KeptCopy] = []
     workspaces: list[str] = []
+    # The ids of uploaded facts by server URL. An interrupted upload has left none.
+    uploads_left: dict[str, list[str]] = {}
     has_team_file: bool = False
     residue: int = 0
     gaps: set[Gap] = set()
@@ -106,6 +110,7 @@ class ErasureOutcome(Struct):
         may_remain = (
             self.files_left
             or self.backups
+            or self.uploads_left
             or self.gaps & {"server backups", "followed state", "activity", "log", "residue"}
             or "search" in self.errors
             or self.has_older_server
@@ -152,6 +157,7 @@ def _fill(result: R, outcome: ErasureOutcome, sentences: Iterable[str]) -> R:
         confirmed=_merge(outcome.confirmed, *(receipt.confirmed for receipt in servers)),
         unconfirmed=_merge(outcome.unconfirmed, *(receipt.unconfirmed for receipt in servers)),
         reasons_left=bool(outcome.receipt_failures) or any(receipt.reasons_left for receipt in servers),
+        servers_left=list(outcome.uploads_left),
         erased=_merge(outcome.erased),
         kept=_merge(*(source.kept for source in sources)),
         copies=_drop_erased(outcome, _merge(*(receipt.copies for receipt in servers), outcome.copies)),
@@ -226,6 +232,11 @@ def _describe_traces(outcome: ErasureOutcome) -> Iterator[str]:
 
 
 def _describe_server(outcome: ErasureOutcome) -> Iterator[str]:
+    if outcome.local_copies:
+        yield f"This includes the local copies from before the upload ({_format_ids(outcome.local_copies)})."
+    for url, fact_ids in outcome.uploads_left.items():
+        named = f" as {_format_ids(fact_ids)}" if fact_ids else ""
+        yield f"The server {url} may still have the uploaded text{named}: forget it while the project is connected."
     if outcome.has_older_server:
         yield (
             "The server runs an older Cortex, so earlier versions of the text may remain there, and may be current "

@@ -6,7 +6,7 @@ from msgspec import Meta, structs
 
 from cortex.base import limits
 from cortex.base.result import Result
-from cortex.memory.model import CopyIds, ErasedIds, Fact, KeptIds, SourceFiles
+from cortex.memory.model import CopyIds, ErasedIds, Fact, KeptIds, ServersLeft, SourceFiles
 from cortex.ops import fields
 from cortex.ops.facts.selection import Digest, FactSelector, Yes
 from cortex.ops.facts.write import ForgetFact
@@ -32,11 +32,12 @@ class ForgottenFacts(Result, frozen=True, kw_only=True):
     kept: KeptIds = []
     copies: CopyIds = []
     files: SourceFiles = []
+    servers_left: ServersLeft = []
 
     @property
     def exit_code(self) -> int:
-        """1 if a receipt file may still contain the reason of a vote."""
-        return 1 if self.reasons_left else 0
+        """1 if a server may still have an uploaded copy, or a receipt file the reason of a vote."""
+        return 1 if self.reasons_left or self.servers_left else 0
 
 
 class ForgetTagged(Request[ForgottenFacts], frozen=True, kw_only=True):

@@ -69,15 +69,25 @@ class LocalStore(Struct, eq=False):
     async def plan_bulk(self, request: BulkErasure) -> "LocalPart":
         """Plan to erase a selection. Raises Forbidden if this device's hub would refuse it."""
         ctx = self.ctx
-        selector = structs.replace(request.to_selector(), if_digest=None)  # the digest is that of all stores
+        selector = request.to_selector()
         if selector.types:
             selector = await spelling.respell_filters(ctx, selector)
-        ids = await selection.select_ids(ctx, selector)
+        return await self.plan_selected(selector, await selection.select_ids(ctx, selector))
+
+    async def plan_selected(self, selector: selection.FactSelector, ids: list[str]) -> "LocalPart":
+        ctx = self.ctx
+        selector = structs.replace(selector, if_digest=None)  # the digest is that of all stores
         part = await ctx.database.read(
             lambda tx: self._plan(tx, ids, "selected", follows_moves=selector.names_statements)
         )
         part.ids = list(dict.fromkeys([*ids, *reversed(part.ids)]))
         part.preview = await selection.confirm_selection(ctx, selector, part.ids)
+        return part
+
+    async def plan_copies(self, ids: list[str], *, follows_moves: bool) -> "LocalPart":
+        """Plan to erase the copies of a server's facts in batches. The empty preview keeps them out of the count."""
+        part = await self.ctx.database.read(lambda tx: self._plan(tx, ids, "linked", follows_moves=follows_moves))
+        part.preview = selection.SelectedFacts(0, "", [])
         return part
 
     def _list_remaining(self, tx: Tx, name: str) -> list[str]:
@@ -285,10 +295,12 @@ class Stores(Struct):
     private: LocalStore | None = None
     # The backend of a server's client. It can create the private database.
     client: Backend | None = None
+    # Under a connection, the local database. It has the hidden copies of uploaded facts.
+    copies: LocalStore | None = None
 
     @property
     def local(self) -> list[LocalStore]:
-        return [store for store in (self.shared, self.private) if isinstance(store, LocalStore)]
+        return [store for store in (self.shared, self.private, self.copies) if isinstance(store, LocalStore)]
 
     @property
     def is_owner(self) -> bool:
@@ -304,8 +316,10 @@ async def open_stores(ctx: Context) -> Stores:
     return stores
 
 
-async def open_client_stores(client: Backend) -> Stores:
+async def open_client_stores(client: Backend, copies: Context | None) -> Stores:
     stores = Stores(client.settings, ServerStore(client.send, client.settings), client=client)
+    if copies is not None:
+        stores.copies = LocalStore(copies)
     if client.has_private():
         stores.private = LocalStore(await client.open_private())
     return stores

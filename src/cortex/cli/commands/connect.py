@@ -1,0 +1,51 @@
+"""The `cortex connect` and `cortex disconnect` commands."""
+
+import click
+
+from cortex.cli.click_classes import CommandLine, read_globals
+
+_PROJECTS_HELP = "Names or patterns such as 'acme/*', separated by commas. Default: the current project."
+
+
+@click.command(cls=CommandLine)
+@click.argument("address", metavar="[URL]", required=False)
+@click.option("--key", metavar="KEY", help="The API key. Default: CORTEX_KEY, this server's saved key, or a prompt.")
+@click.option("--projects", metavar="PATTERNS", multiple=True, help=_PROJECTS_HELP)
+@click.option("--ca", metavar="FILE", help="PEM file of the CA that signed the server's certificate.")
+@click.option("--no-upload", is_flag=True, help="Upload none of your existing facts, and keep them private.")
+@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
+@click.pass_context
+def connect(
+    ctx: click.Context,
+    address: str | None,
+    key: str | None,
+    projects: tuple[str, ...],
+    ca: str | None,
+    *,
+    no_upload: bool,
+    yes: bool,
+) -> int:
+    """Share this project's memory through a team's server.
+
+    Shows which of your facts it would upload, and asks. Other projects, personal facts and episodes stay on this
+    machine. Run it again to finish an interrupted upload, or to replace an expired API key.
+
+    To connect an AI tool, use `cortex install`.
+    """
+    from cortex.cli import connecting  # imported here, so that the help starts fast
+
+    request = connecting.ConnectOptions(address, key, projects, ca, uploads=not no_upload, is_confirmed=yes)
+    return connecting.connect(read_globals(ctx), request)
+
+
+@click.command(cls=CommandLine)
+@click.option("--projects", metavar="PATTERNS", multiple=True, help=_PROJECTS_HELP)
+@click.pass_context
+def disconnect(ctx: click.Context, projects: tuple[str, ...]) -> None:
+    """Keep this project's memory on this machine again.
+
+    Deletes nothing. The server keeps the team's facts, and you see those that you had before you connected.
+    """
+    from cortex.cli import connecting  # imported here, so that the help starts fast
+
+    connecting.disconnect(read_globals(ctx), projects)

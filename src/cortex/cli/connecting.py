@@ -1,0 +1,240 @@
+"""The questions and the output of `cortex connect` and `cortex disconnect`."""
+
+import asyncio
+import shlex
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from typing import NoReturn
+from urllib.parse import urlsplit
+
+import click
+import msgspec
+from msgspec import Struct, structs
+
+from cortex.base.ids import shorten_id
+from cortex.base.plurals import format_count
+from cortex.base.system.invocation import get_current_folder
+from cortex.cli import exit_codes, terminal
+from cortex.cli.click_classes import Globals
+from cortex.cli.load_settings import load
+from cortex.cli.progress import show_progress
+from cortex.cli.run import follow_project
+from cortex.client.connecting import binding, checks
+from cortex.client.connecting.upload import ConnectedFact, ProjectReport
+from cortex.errors import Conflict, Forbidden, Invalid, Unauthenticated
+from cortex.settings import Loaded, Settings, get_default_project, resolve
+from cortex.settings.connections import Connection, find_connection, ignore_connections, read_connections
+from cortex.settings.project_detection import check_name
+from cortex.settings.settings import find_setting, parse_argument
+
+CONNECT_FACTS_SHOWN = 20
+_TEXT_CHARS = 100
+
+
+class ConnectOptions(Struct, frozen=True):
+    """The command line of `connect`."""
+
+    url: str | None
+    key: str | None
+    projects: tuple[str, ...]
+    ca: str | None
+    uploads: bool
+    is_confirmed: bool
+
+
+def connect(options: Globals, request: ConnectOptions) -> int:
+    loaded = _load_local(options)
+    url = _parse_url(request.url or _suggest_command(loaded.settings))
+    settings = ignore_connections(loaded.settings)
+    patterns = _parse_patterns(settings, request.projects)
+    checks.check_machine(settings)
+    checks.check_projects(settings, url, patterns)
+    may_ask = terminal.is_interactive() and not options.json
+    connection = _sign_in(loaded, request, Connection(url=url, key="", projects=patterns), may_ask=may_ask)
+    can_write = asyncio.run(_check_access(settings, connection))
+    uploads = request.uploads and can_write
+    if (request.is_confirmed or may_ask) and not request.projects:
+        follow_project(loaded.settings)  # the facts may still be under the folder's former name
+    approved = None
+    if not request.is_confirmed:
+        reports = asyncio.run(binding.preview_connection(settings, connection, uploads=uploads))
+        _print_reports(options, connection, reports, is_done=False, can_write=can_write)
+        answer = _ask(connection, reports) if may_ask else None
+        if answer is None:
+            terminal.note(["nothing was changed" if may_ask else "nothing was changed; to connect, pass --yes"])
+            return exit_codes.REFUSED
+        uploads = uploads and answer
+        approved = {fact.id: fact.recorded_at for report in reports for fact in report.uploaded}
+    if loaded.is_project_from_repository and not request.projects:
+        resolve(consents=True)
+    with show_progress() as progress:
+        reports = asyncio.run(binding.connect_projects(settings, connection, approved, progress, uploads=uploads))
+    _print_reports(options, connection, reports, is_done=True, can_write=can_write)
+    return exit_codes.REFUSED if any(report.problems for report in reports) else exit_codes.DONE
+
+
+def disconnect(options: Globals, projects: tuple[str, ...]) -> None:
+    settings = ignore_connections(_load_local(options).settings)
+    removed = asyncio.run(binding.disconnect_projects(settings, _parse_patterns(settings, projects)))
+    if options.json:
+        servers = [{"url": each.url, "projects": each.projects} for each in removed]
+        terminal.say_json(msgspec.json.encode({"disconnected": servers, "path": str(settings.db)}).decode())
+        return
+    lines = [f"disconnected {', '.join(each.projects)} from {each.url}" for each in removed]
+    lines.append("nothing was deleted: the server keeps the team's facts, including those that you stored or uploaded")
+    lines.append(f"you see your private facts and those from before you connected; new facts go to {settings.db}")
+    terminal.say(map(terminal.one_line, lines))
+
+
+def _load_local(options: Globals) -> Loaded:
+    if "db" in options.flags:
+        raise Invalid("connections do not apply to a database that is named with --db", "omit --db")
+    loaded = load(options)
+    if loaded.settings.url is not None:
+        raise Conflict(
+            f"connections do not apply: {loaded.origins['url']} sends all projects to {loaded.settings.url}",
+            "unset CORTEX_URL, or run `cortex config set url --unset`",
+        )
+    return loaded
+
+
+def _suggest_command(settings: Settings) -> NoReturn:
+    """Ask for the URL. A repository's suggestion is only shown, because its server would get the API key."""
+    hint = "run `cortex connect URL`; to connect an AI tool, run `cortex install`"
+    if connection := find_connection(settings, get_default_project(settings, get_current_folder())):
+        hint = f"this project is connected; to replace its key, run `cortex connect {shlex.quote(connection.url)}`"
+    elif settings.suggested_server is not None:
+        command = shlex.join(["cortex", "connect", settings.suggested_server])
+        hint = f"this repository suggests a server; if it is your team's, run `{command}`"
+    raise Invalid("the server's URL is missing", hint)
+
+
+def _parse_url(text: str) -> str:
+    if "://" not in text or "?" in text or "#" in text:
+        raise Invalid(
+            "invalid server URL",
+            "use a URL such as https://cortex.example.org; to connect an AI tool, run `cortex install`",
+        )
+    parts = urlsplit(_parse_value("url", text))
+    return parts._replace(netloc=parts.netloc.lower()).geturl().rstrip("/")
+
+
+def _parse_value(setting: str, text: str) -> str:
+    return str(parse_argument(find_setting(setting), text.strip()))
+
+
+def _parse_patterns(settings: Settings, values: Sequence[str]) -> tuple[str, ...]:
+    if values:
+        return tuple(dict.fromkeys(check_name(name.strip()) for value in values for name in value.split(",")))
+    project = get_default_project(settings, get_current_folder())
+    if "*" in project:  # A repository chooses its name, and must not bind other projects with it.
+        raise Invalid(f"the project name {project!r} would be read as a pattern", "rename it, or pass --projects")
+    return (project,)
+
+
+def _sign_in(loaded: Loaded, request: ConnectOptions, wanted: Connection, *, may_ask: bool) -> Connection:
+    """Choose the API key and the CA, and check them with the server."""
+    settings = loaded.settings
+    saved = [each for each in read_connections(settings) if each.url == wanted.url]
+    earlier = max(saved, key=lambda each: each.binds(wanted.projects[0]), default=wanted)
+    if request.ca is not None and not wanted.url.startswith("https:"):
+        raise Invalid("a CA cannot be used with a URL without TLS", "use a URL that starts with https://")
+    ca = earlier.ca if request.ca is None else _parse_value("url_ca", request.ca)
+
+    def check(key: str) -> Connection:
+        return asyncio.run(checks.check_key(settings, structs.replace(wanted, key=_parse_value("key", key), ca=ca)))
+
+    if key := request.key or _read_environment_key(loaded, wanted.url):
+        return check(key)
+    problem = f"{wanted.url} needs an API key"
+    if earlier.key:
+        try:
+            return check(earlier.key)
+        except (Unauthenticated, Forbidden) as error:
+            problem = f"the saved API key was refused: {error.message}"
+    if not may_ask:
+        raise Unauthenticated(problem, "ask the server's admin for a key, then pass --key or set CORTEX_KEY")
+    terminal.note([terminal.one_line(problem)])
+    return check(click.prompt("API key", hide_input=True, err=True))
+
+
+def _read_environment_key(loaded: Loaded, url: str) -> str | None:
+    """Return CORTEX_KEY, unless another server issued it. A key in the config file belongs to an unknown server."""
+    if loaded.settings.key is None or loaded.origins["key"] != find_setting("key").environment:
+        return None
+    key = str(loaded.settings.key)
+    issuers = {each.url for each in read_connections(loaded.settings) if each.key == key}
+    if issuers and url not in issuers:
+        terminal.note([f"warning: CORTEX_KEY is not used, because it belongs to {min(issuers)}"])
+        return None
+    return key
+
+
+async def _check_access(settings: Settings, connection: Connection) -> bool:
+    """Warn of an unencrypted connection and of a read-only key. Return whether the key may write."""
+    async with checks.open_client(settings, connection, connection.projects[0]) as client:
+        can_write = await checks.can_write(client)
+    if client.warning is not None:
+        terminal.note([f"warning: {client.warning}"])
+    if not can_write:
+        terminal.note(["warning: this API key is read-only, so nothing is uploaded, and new facts need --private"])
+    return can_write
+
+
+def _ask(connection: Connection, reports: list[ProjectReport]) -> bool | None:
+    """Return whether to upload, or None if the user does not want to connect."""
+    target = terminal.one_line(f"{', '.join(connection.projects)} to {connection.url}")
+    if not any(report.uploaded or report.files for report in reports):
+        return terminal.confirm(f"Connect {target}?") or None
+    if terminal.confirm(f"Upload these, and connect {target}?"):
+        return True
+    return False if terminal.confirm("Connect without uploading, and keep them private?") else None
+
+
+def _print_reports(
+    options: Globals, connection: Connection, reports: list[ProjectReport], *, is_done: bool, can_write: bool
+) -> None:
+    if options.json:
+        result = {
+            "state": "connected" if is_done else "preview",
+            "url": connection.url,
+            "projects": connection.projects,
+            "agent": connection.agent,
+            "read_only": not can_write,
+            "reports": reports,
+        }
+        terminal.say_json(msgspec.json.encode(result).decode())
+        return
+    lines = [line for report in reports for line in _describe_project(report, is_done=is_done)]
+    if is_done:
+        lines.append(f"connected {', '.join(connection.projects)} to {connection.url}")
+    lines.append("other projects, `user` facts and episodes stay on this machine")
+    terminal.say(map(terminal.printable, lines))
+
+
+def _describe_project(report: ProjectReport, *, is_done: bool) -> Iterator[str]:
+    verb = "uploaded" if is_done else "to upload"
+    yield f"{report.project}: {format_count(len(report.uploaded), 'fact')} {verb}"
+    if not is_done:
+        yield from _list_facts(report.uploaded)
+    if report.files:
+        yield f"  followed files {verb}, as published: {', '.join(report.files)}"
+    if report.known:
+        yield f"  already known to the server: {format_count(report.known, 'fact')}"
+    if report.private:
+        yield f"  kept private: {format_count(len(report.private), 'fact')} (`cortex private share ID` uploads one)"
+        yield from _list_facts(report.private)
+    yield from (f"  {note}" for note in report.notes)
+    yield from (f"  problem: {problem}" for problem in report.problems)
+
+
+def _list_facts(facts: list[ConnectedFact]) -> Iterator[str]:
+    """List facts, with the rarest reasons first, so that a conflict is not lost among a file's many sections."""
+    counts = Counter(fact.reason for fact in facts)
+    for fact in sorted(facts, key=lambda fact: counts[fact.reason])[:CONNECT_FACTS_SHOWN]:
+        text = terminal.join_lines(fact.content)
+        if len(text) > _TEXT_CHARS:
+            text = f"{text[:_TEXT_CHARS]}…"
+        yield f"    {shorten_id(fact.id)}  {text}" + (f" ({fact.reason})" if fact.reason else "")
+    if len(facts) > CONNECT_FACTS_SHOWN:
+        yield f"    and {len(facts) - CONNECT_FACTS_SHOWN:,} more, which --json lists"

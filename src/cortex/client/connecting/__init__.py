@@ -1,0 +1,1 @@
+"""Connects projects to a server, uploads their facts, and disconnects them."""

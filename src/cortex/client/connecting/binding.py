@@ -1,0 +1,151 @@
+"""The steps of `connect` and `disconnect`. All `settings` are those of the local database, without its connections."""
+
+import os
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import AsyncExitStack, closing, contextmanager, suppress
+from functools import partial
+
+from msgspec import structs
+
+from cortex.app import open_app
+from cortex.base.progress import Progress
+from cortex.base.system import file_lock
+from cortex.client.connecting import checks, handover
+from cortex.client.connecting.upload import ProjectReport, ProjectUpload
+from cortex.errors import Conflict, Forbidden, NotFound
+from cortex.importers.following import sources
+from cortex.memory import hidden_facts, projects
+from cortex.ops.context import Context
+from cortex.ops.private import enable
+from cortex.settings import Settings
+from cortex.settings.connections import Connection, apply_connection, read_connections, update_connections
+from cortex.settings.uploads import ServerUploads, read_uploads, write_uploads
+
+
+async def preview_connection(settings: Settings, connection: Connection, *, uploads: bool) -> list[ProjectReport]:
+    if not settings.db.exists():
+        return []
+    async with AsyncExitStack() as stack:
+        ctx = stack.enter_context(closing(open_app(settings, face="cli"))).context
+        opened = await _open_uploads(stack, ctx, connection, read_uploads(settings))
+        return [await upload.preview(uploads=uploads) for upload in opened]
+
+
+async def connect_projects(
+    settings: Settings, connection: Connection, approved: Mapping[str, str] | None, progress: Progress, *, uploads: bool
+) -> list[ProjectReport]:
+    """Upload, and then bind. `approved` has the `recorded_at` of the facts that the user saw, or is None for all."""
+    async with AsyncExitStack() as stack:
+        ctx = stack.enter_context(closing(open_app(settings, face="cli", progress=progress))).context
+        stack.enter_context(_lock_connecting(settings))
+        checks.check_machine(settings)
+        checks.check_projects(settings, connection.url, connection.projects)
+        record = read_uploads(settings)
+        await enable.make_user_private(ctx, None)
+        await enable.place_episodes(ctx, "private", None)
+        opened = await _open_uploads(stack, ctx, connection, record)
+        for upload in opened:
+            await upload.begin(approved, uploads=uploads)
+        renewed = await _include_renewed(settings, connection)
+        update_connections(settings, lambda listed: [renewed, *_remove_patterns(listed, renewed.projects)])
+        record.setdefault(connection.url, ServerUploads()).is_connected = True
+        write_uploads(settings, record)
+        reports = [await upload.finish() for upload in opened]
+        # Another process may have started a project meanwhile.
+        for upload in await _open_uploads(stack, ctx, connection, record, [report.project for report in reports]):
+            await upload.begin(approved, uploads=uploads and approved is None)
+            reports.append(await upload.finish())
+        return reports
+
+
+async def _open_uploads(
+    stack: AsyncExitStack,
+    ctx: Context,
+    connection: Connection,
+    record: dict[str, ServerUploads],
+    done: Sequence[str] = (),
+) -> list[ProjectUpload]:
+    bound = await ctx.database.read(partial(hidden_facts.list_bound_projects, connection=connection))
+    names = set(await ctx.database.read(partial(projects.keep_with_facts, names=bound)))
+    names.update(source.project for source in sources.list_sources(ctx.settings) if connection.binds(source.project))
+    opened = []
+    for name in sorted(names.difference(done)):
+        client = await stack.enter_async_context(checks.open_client(ctx.settings, connection, name))
+        opened.append(ProjectUpload(ctx, client, record))
+    return opened
+
+
+async def _include_renewed(settings: Settings, connection: Connection) -> Connection:
+    """Add the projects that share the replaced API key, as far as the new one reaches them."""
+    listed = [each for each in read_connections(settings) if each.url == connection.url]
+    keys = {connection.key, *(each.key for each in listed if any(map(each.binds, connection.projects)))}
+    patterns = list(connection.projects)
+    for pattern in (pattern for each in listed if each.key in keys for pattern in each.projects):
+        if not connection.binds(pattern):
+            with suppress(Forbidden):
+                await checks.check_key(settings, structs.replace(connection, projects=(pattern,)))
+                patterns = [*(each for each in patterns if not checks.is_covered(each, pattern)), pattern]
+    return structs.replace(connection, projects=tuple(patterns))
+
+
+async def disconnect_projects(settings: Settings, patterns: Sequence[str]) -> list[Connection]:
+    """Unbind the projects that the patterns cover, and follow their files locally. Return the removed bindings."""
+    with _lock_connecting(settings):
+        record = read_uploads(settings)
+        listed = read_connections(settings)
+        _refuse_partial(_remove_patterns(listed, patterns), patterns)
+        removed = [structs.replace(each, projects=_select_covered(each, patterns)) for each in listed]
+        removed = [each for each in removed if each.projects]
+        for connection in removed:
+            remote = apply_connection(settings, connection)
+            for source in sources.list_sources(remote):
+                if connection.binds(source.project):
+                    handover.resume_source(settings, remote, source, record.get(connection.url, ServerUploads()))
+                    await handover.remove_source(remote, source)
+        update_connections(settings, partial(_remove_patterns, patterns=patterns))
+        if not _record_connected(settings, record) and not removed:
+            raise NotFound(f"{patterns[0]!r} is not connected", "`cortex status` says where a project's facts go")
+        return removed
+
+
+def _refuse_partial(remaining: list[Connection], patterns: Sequence[str]) -> None:
+    for wider in (pattern for connection in remaining for pattern in connection.projects):
+        if any(checks.may_overlap(pattern, wider) for pattern in patterns):
+            raise Conflict(
+                f"cannot disconnect only a part of the pattern {wider!r}",
+                f"run `cortex disconnect --projects '{wider}'`, then connect the other projects again",
+            )
+
+
+def _select_covered(connection: Connection, patterns: Sequence[str]) -> tuple[str, ...]:
+    return tuple(name for name in connection.projects if any(checks.is_covered(name, each) for each in patterns))
+
+
+def _remove_patterns(listed: list[Connection], patterns: Sequence[str]) -> list[Connection]:
+    remaining = []
+    for connection in listed:
+        covered = _select_covered(connection, patterns)
+        if rest := tuple(name for name in connection.projects if name not in covered):
+            remaining.append(structs.replace(connection, projects=rest))
+    return remaining
+
+
+def _record_connected(settings: Settings, record: dict[str, ServerUploads]) -> bool:
+    """Record which servers are connected, so that a restore can name them. Return whether that has changed."""
+    connected = {connection.url for connection in read_connections(settings)}
+    changed = connected ^ {url for url, server in record.items() if server.is_connected}
+    for url in changed:
+        record.setdefault(url, ServerUploads()).is_connected = url in connected
+    if changed:
+        write_uploads(settings, record)
+    return bool(changed)
+
+
+@contextmanager
+def _lock_connecting(settings: Settings) -> Iterator[None]:
+    settings.db.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+    lock = os.open(f"{settings.db}.uploads.lock", os.O_RDWR | os.O_CREAT, 0o600)
+    with os.fdopen(lock, "rb"), file_lock.try_lock(lock) as is_locked:
+        if not is_locked:
+            raise Conflict("another `cortex connect` or `disconnect` is running", "try again when it has finished")
+        yield

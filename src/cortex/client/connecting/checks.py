@@ -1,0 +1,105 @@
+"""The checks before a connection is made: of this machine, of the projects, and of the server and its API key."""
+
+import secrets
+import uuid
+from collections.abc import Sequence
+from contextlib import closing, suppress
+
+from msgspec import structs
+
+from cortex.base.user_projects import is_user_project
+from cortex.client.client import Client
+from cortex.db.connect import connect_reader
+from cortex.errors import Conflict, Forbidden, Invalid, NotFound
+from cortex.memory import private_record
+from cortex.memory.state_records import has_record_table
+from cortex.ops.client import older_errors
+from cortex.ops.facts.pin import UnpinFact
+from cortex.ops.facts.read import ListFacts
+from cortex.ops.node_state import hub_state
+from cortex.settings import Settings
+from cortex.settings.connections import Connection, apply_connection, read_connections
+from cortex.settings.project_detection import USER
+
+
+def check_machine(settings: Settings) -> None:
+    """Raise Conflict if the database syncs. Moving a fact out of it would erase that fact on the other machines."""
+    if settings.hub_file.exists() or settings.hub_url is not None:
+        raise Conflict(
+            "cannot connect a project on a device: it syncs all projects with its hub",
+            "keep using the hub, or connect with another CORTEX_HOME",
+        )
+    if settings.roster_path.exists():
+        raise Conflict("cannot connect a project on a cluster member", "connect with another CORTEX_HOME")
+    private_record.refuse_loss(settings)
+    if not settings.db.exists():
+        return
+    with closing(connect_reader(settings.db, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
+        if has_record_table(tx) and hub_state.list_devices(tx):
+            raise Conflict("cannot connect a project on a hub that has devices", "connect with another CORTEX_HOME")
+
+
+def check_projects(settings: Settings, url: str, patterns: Sequence[str]) -> None:
+    others = [connection for connection in read_connections(settings) if connection.url != url]
+    for pattern in patterns:
+        if pattern.lower() == USER or is_user_project(pattern):
+            raise Invalid(
+                f"cannot connect the project {pattern!r}: it is personal, and stays on this machine",
+                "run this in a team's repository, or pass --projects",
+            )
+        for other in others:
+            if taken := next((each for each in other.projects if may_overlap(pattern, each)), None):
+                raise Conflict(
+                    f"cannot connect {pattern!r} to a second server: {taken!r} is connected to {other.url}",
+                    f"run `cortex disconnect --projects '{taken}'` first, or name other projects",
+                )
+
+
+def is_covered(name: str, pattern: str) -> bool:
+    """Check whether a pattern includes a project, or all projects of another pattern."""
+    return Connection(url="", key="", projects=(pattern,)).binds(name)
+
+
+def may_overlap(one: str, other: str) -> bool:
+    if "*" not in one or "*" not in other:
+        return is_covered(one, other) or is_covered(other, one)
+    # A name can contain the middle parts of both patterns, so only their ends can exclude each other.
+    parts = [pattern.lower().split("*") for pattern in (one, other)]
+    short_start, long_start = sorted((each[0] for each in parts), key=len)
+    short_end, long_end = sorted((each[-1] for each in parts), key=len)
+    return long_start.startswith(short_start) and long_end.endswith(short_end)
+
+
+def open_client(settings: Settings, connection: Connection, project: str) -> Client:
+    """Open a client for a project that may not be bound yet. The current folder may be another's, so it is not used."""
+    bound = structs.replace(apply_connection(settings, connection), is_connection=False, project=project)
+    return Client(bound, settings.home, face="cli")
+
+
+async def check_key(settings: Settings, connection: Connection) -> Connection:
+    """Raise an error unless the API key reaches all the projects. Return the connection with the key's agent."""
+    first = connection.projects[0]
+    # A key that is bound to an agent refuses any other name, and the refusal names the agent.
+    stranger = structs.replace(connection, agent=f"connect-{secrets.token_hex(4)}")
+    agent = None
+    async with open_client(settings, stranger, first) as client:
+        try:
+            await client.send_request(ListFacts(project=first, limit=1))
+        except Forbidden as error:
+            if (agent := older_errors.find_bound_agent(error)) is None:
+                raise
+    connection = structs.replace(connection, agent=agent)
+    async with open_client(settings, connection, first) as client:
+        for pattern in connection.projects:
+            await client.send_request(ListFacts(project=pattern, limit=1))
+    return connection
+
+
+async def can_write(client: Client) -> bool:
+    """Find out the API key's scope with a write that has no effect."""
+    try:
+        with suppress(NotFound):
+            await client.send_request(UnpinFact(id=str(uuid.uuid4())))
+    except Forbidden:
+        return False
+    return True
