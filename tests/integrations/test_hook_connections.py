@@ -101,6 +101,30 @@ def test_outage_leaves_private_rules_and_is_reported_once(
     assert "incomplete" in other["hookSpecificOutput"]["additionalContext"]
 
 
+@pytest.mark.slow
+def test_followed_files_are_refreshed_where_they_belong(
+    home: Home, team: Team, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    personal = home.folder / "me.md"
+    notes = home.work / "notes.md"
+    for path, project in ((personal, "user"), (notes, "here")):
+        path.write_text("# Notes\n\nNothing has been decided so far.\n")
+        home.start("import", "--follow", str(path), "--project", project).communicate(timeout=60)
+    personal.write_text("# Notes\n\nAlways answer me in Finnish.\n")
+    notes.write_text("# Notes\n\nWe deploy on Mondays only.\n")
+
+    briefing = home.answer("codex", "SessionStart")
+
+    assert "Finnish" in briefing
+    assert "Mondays" in briefing
+    assert b"Finnish" not in team.received
+
+    notes.write_text("# Notes\n\nWe deploy on Tuesdays only.\n")
+    team.fail("refuse")
+    monkeypatch.setattr("cortex.base.system.child_process.start_process", pytest.fail)
+    assert RULE in home.answer("codex", "SessionStart", session_id="2")
+
+
 def end_pause(home: Home) -> None:
     (record,) = (home.cortex_home / "hooks" / "hanging").iterdir()
     earlier = record.stat().st_mtime - hanging_servers.HOOK_SERVER_PAUSE_SECONDS

@@ -14,6 +14,7 @@ from tests.cli.argv import drive
 from tests.cli.argv import run as run_cli
 from tests.cli.conftest import CLIENT_FOLDER_VARIABLES
 from tests.integrations.model_apis import ScriptedModel, serve_model
+from tests.integrations.teams import TEAM_FACT, Team
 
 from cortex.base import token_count
 from cortex.mcp.initialize import INSTRUCTIONS
@@ -58,9 +59,7 @@ def ask(home: Path, *words: str, **variables: str) -> str:
         **quiet,
         **variables,
     }
-    done = subprocess.run(
-        words, cwd=home / "shop", env=environ, stdin=subprocess.DEVNULL, capture_output=True, timeout=120, check=False
-    )
+    done = subprocess.run(words, env=environ, stdin=subprocess.DEVNULL, capture_output=True, timeout=120, check=False)
     assert done.returncode == 0, done.stderr.decode()
     return (done.stdout or done.stderr).decode()
 
@@ -378,3 +377,30 @@ def test_the_inspector_calls_every_tool(home: Path) -> None:
 
     assert sorted(offered) == sorted(answers)
     assert set(answers) == {name for name, answer in answers.items() if fact in str(answer)}
+
+
+@needs_client("claude")
+def test_claude_code_gets_a_colleagues_fact_only_in_the_connected_repository(
+    home: Path, team: Team, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for folder, project in (("shop", "acme/shop"), ("diary", "ana/diary")):
+        subprocess.run(["git", "init", "-q", home / folder], check=True)
+        subprocess.run(
+            ["git", "remote", "add", "origin", f"git@git.invalid:{project}.git"], cwd=home / folder, check=True
+        )
+    team.site.store(TEAM_FACT, type="decision", project="acme/shop")
+    install(home, "claude-code", "--hooks", "--allow-tools")
+    cortex("store", "My own invoices are in the drawer.", "--project", "ana/diary")
+    cortex("connect", team.url, "--key", team.key.secret, "--yes")
+
+    work = talk(home, "claude-code", ("cortex_search", {"query": "invoices"}))
+    monkeypatch.chdir(home / "diary")
+    personal = talk(home, "claude-code", ("cortex_search", {"query": "invoices drawer"}))
+
+    assert TEAM_FACT in work.first_request
+    assert TEAM_FACT in work.results[0]
+    assert "in the drawer" in personal.first_request
+    assert "in the drawer" in personal.results[0]
+    assert TEAM_FACT not in "".join(personal.requests)
+    assert b"drawer" not in team.received
+    assert b"diary" not in team.received

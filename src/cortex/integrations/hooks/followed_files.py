@@ -13,6 +13,7 @@ from cortex.importers.following.sources import FollowedSource
 from cortex.ingest.following import outdated
 from cortex.integrations.hooks import error_log, events, save_queue
 from cortex.memory.project_location import locate_project
+from cortex.memory.prompts.hook_query import HookQuery
 from cortex.settings import Settings
 from cortex.settings.project_detection import USER
 
@@ -30,7 +31,7 @@ def refresh_for_briefing(
     for own, projects in _group_projects(config, project):
         left = check.list_changed_sources(own, projects)
         unfinished = []
-        if (due := check.select_due(own, left, folder)) and not _is_hanging(own):
+        if (due := check.select_due(own, left, folder)) and _is_reachable(own, project):
             unfinished = _wait_for_import(own, flags, due, folder, started)
         found = outdated.find_outdated(own, projects, left)
         notes += [*unfinished, *(note for note in found.notes if not (unfinished and note == outdated.UNFINISHED_NOTE))]
@@ -54,6 +55,16 @@ def _group_projects(config: Settings, project: str) -> list[tuple[Settings, tupl
     from cortex.settings.connections import unbind_settings  # only a connected project needs it
 
     return [(config, (project,)), (unbind_settings(config), (USER,))]
+
+
+def _is_reachable(config: Settings, project: str) -> bool:
+    """Ask the server first. Waiting for an import that hangs would leave no time to brief from the private facts."""
+    if config.url is None:
+        return True
+    from cortex.integrations.hooks import recall_from_node  # only a server's client needs it
+
+    recall_from_node.select_shared_facts(config, HookQuery(project=project, max_tokens=limits.RECALL_TOKENS_MIN))
+    return events.RUN.get().outage is None
 
 
 def _is_hanging(config: Settings) -> bool:
