@@ -2,6 +2,7 @@
 
 import json
 import os
+import shlex
 import shutil
 import subprocess
 import sys
@@ -17,8 +18,10 @@ from tests.integrations.model_apis import ScriptedModel, serve_model
 from tests.integrations.teams import TEAM_FACT, Team
 
 from cortex.base import token_count
+from cortex.integrations import launcher
 from cortex.mcp.initialize import INSTRUCTIONS
 from cortex.mcp.tool_texts import TOOL_TEXTS
+from hook_timeouts import PATIENT_CORTEX
 from repositories import CodeHome, Repository
 from suites import needs
 
@@ -157,6 +160,14 @@ def install(home: Path, client: str, *options: str) -> None:
         settings.parent.mkdir()
         settings.write_text(json.dumps({"security": auth, "privacy": {"usageStatisticsEnabled": False}}))
     cortex("install", "--client", client, *options)
+
+
+def use_patient_hooks(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    # A busy machine must not reach the hook's time limit.
+    program = home / "cortex"
+    program.write_text(f'#!/bin/sh\nexec {shlex.join(PATIENT_CORTEX)} "$@"\n')
+    program.chmod(0o755)
+    monkeypatch.setattr(launcher, "find_command", lambda _home: (str(program),))
 
 
 def run_claude(home: Path, url: str, *options: str, **variables: str) -> None:
@@ -389,6 +400,7 @@ def test_claude_code_gets_a_colleagues_fact_only_in_the_connected_repository(
             ["git", "remote", "add", "origin", f"git@git.invalid:{project}.git"], cwd=home / folder, check=True
         )
     team.site.store(TEAM_FACT, type="decision", project="acme/shop")
+    use_patient_hooks(home, monkeypatch)
     install(home, "claude-code", "--hooks", "--allow-tools")
     cortex("store", "My own invoices are in the drawer.", "--project", "ana/diary")
     cortex("connect", team.url, "--key", team.key.secret, "--yes")

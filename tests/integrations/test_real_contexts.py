@@ -1,7 +1,6 @@
 """Subagents, forks and OpenCode get the memory in the real clients, and only the user can start the skill."""
 
 import json
-import shlex
 from pathlib import Path
 from typing import Any
 
@@ -12,9 +11,7 @@ from tests.integrations.model_apis import SUBAGENT_TASK, ScriptedModel, is_from_
 from tests.integrations.test_real_clients import cortex, needs_client
 from tests.integrations.test_real_clients_more import run_copilot, run_opencode
 
-from cortex.integrations import launcher
 from cortex.mcp import learn_text
-from hook_timeouts import PATIENT_CORTEX
 
 RULE = "Invoices need two approvals"
 FACT = "Refunds take a week"
@@ -34,11 +31,7 @@ def _with_memory(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("CORTEX_PROJECT", raising=False)
     cortex("pin", run_cli(["store", RULE, "--json"]).body["id"])
     cortex("store", FACT)
-    # A busy machine must not reach the hook's time limit.
-    program = home / "cortex"
-    program.write_text(f'#!/bin/sh\nexec {shlex.join(PATIENT_CORTEX)} "$@"\n')
-    program.chmod(0o755)
-    monkeypatch.setattr(launcher, "find_command", lambda _home: (str(program),))
+    real.use_patient_hooks(home, monkeypatch)
 
 
 def talk(home: Path, client: str, calls: list[Any], *options: str, **more: Any) -> ScriptedModel:
