@@ -4,10 +4,12 @@ import json
 import shutil
 import subprocess
 from contextlib import contextmanager
+from functools import partial
 
 import pytest
 from tests.cli.argv import drive
 from tests.client.connected import DIARY, PAY, SHOP, laptop
+from tests.client.joining import ana, server
 from tests.learning.scripted_model import LearningProject, cite, is_tidy_request, propose, write_reply
 
 import cortex
@@ -15,7 +17,7 @@ from cortex import settings
 from cortex.engine import CortexEngine
 from cortex.memory.model import USER_REPEATED
 
-__all__ = ["laptop"]
+__all__ = ["ana", "laptop", "server"]
 
 pytestmark = pytest.mark.slow
 
@@ -146,9 +148,9 @@ def test_learn_respects_a_retraction_from_before_the_connection(laptop):
         assert project.learn(propose(RULE, QUOTE)).learned == []
 
 
-def mark_facts(prompt):
+def mark_facts(prompt, **marks):
     if is_tidy_request(prompt):
-        return write_reply(prompt, passing=["K:The build"])
+        return write_reply(prompt, passing=["K:The build"], **marks)
     return write_reply(prompt, repeats=[cite(QUOTE, fact="K:Never boot")])
 
 
@@ -169,3 +171,31 @@ def test_server_gets_only_the_ids_in_its_own_projects_records(laptop):
         laptop.ask(name, "search", "database", "--all-projects")
     assert [each for each in ids[DIARY] + ids[PAY] if each in laptop.read_sent(laptop.acme)] == []
     assert [each for each in ids[DIARY] + ids[SHOP] if each in laptop.read_sent(laptop.bank)] == []
+
+
+def test_marks_and_repeats_outlast_connect_and_disconnect(ana):
+    ana.enter()
+    with cortex.open() as memory:
+        for text in (RULE, "The build is running now.", "Parcels ship on Friday"):
+            memory.store(text, valid_from="2026-01-01")
+        memory.store(TEAM)
+        project = LearningProject(memory, ana.home, ana.clone)
+        project.say(QUOTE)
+        report = project.run(partial(mark_facts, outdated=[{"fact": "K:on Friday", "by": "K:on Monday"}]))
+        assert report.problems == []
+    for change in (ana.connect, ana.connect, partial(ana.ask, "disconnect")):
+        change()
+        briefing = ana.run("recall")[1]
+        assert USER_REPEATED in briefing
+        assert "The build" not in briefing
+        assert "Friday" not in briefing
+        assert ana.ask("status")["learning"]["repeats"] == 1
+
+
+def test_model_cannot_hide_a_correction_from_before_the_upload(ana):
+    ana.ask("revise", ana.store("The build is green."), "The build is running now.")
+    ana.connect()
+    with cortex.open() as memory:
+        report = LearningProject(memory, ana.home, ana.clone).tidy(passing=["K:The build"])
+    assert report.judged == 1
+    assert report.marked == []

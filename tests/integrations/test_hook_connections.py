@@ -3,13 +3,16 @@
 import json
 import os
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 
 import pytest
 from homes import Home
 from teams import FAULTS, TEAM_FACT, Team
 
-from cortex.base import limits
+from cortex.base import limits, times
+from cortex.db.connect import connect
 from cortex.integrations.hooks import hanging_servers, save_queue
+from cortex.memory.state_records import LEARN_RUNS, USER_REPEATS, LearnRun, UserRepeat
 from cortex.settings import load
 
 RULE = "Always run the linter before a commit."
@@ -60,6 +63,19 @@ def test_files_outside_the_repository_are_not_named_to_the_server(home: Home, te
 
     assert TEAM_FACT in home.answer("claude-code", "SessionStart")
     assert b"garden" not in team.received
+
+
+def test_ids_that_learn_recorded_go_only_to_their_server(home: Home, team: Team) -> None:
+    personal = "01900000-0000-7000-8000-000000000001"
+    with closing(connect(load(environ=home.environ).private_db, busy_timeout_ms=1_000)) as tx:
+        for project, fact_id in (("garden", personal), ("here", team.fact.id)):
+            LEARN_RUNS.write(tx, project, LearnRun(run=project, project=project, started_at=times.now()))
+            USER_REPEATS.write(tx, (fact_id, "turn"), UserRepeat(run=project, at=times.now()))
+
+    home.answer("codex", "SessionStart")
+
+    assert team.fact.id.encode() in team.received
+    assert personal.encode() not in team.received
 
 
 def test_rules_and_episodes_are_saved_without_the_server(home: Home, team: Team) -> None:

@@ -135,7 +135,7 @@ def _confirm_hub(settings: Settings, request: "SetHub") -> bool:
 
 
 def note_team_memory(settings: Settings) -> list[str]:
-    from cortex.integrations import team_offer  # everyday commands do not need it
+    from cortex.integrations.hooks import team_offer  # everyday commands do not need it
 
     return team_offer.list_offers(settings, get_current_folder())
 

@@ -24,7 +24,7 @@ from cortex.importers.following.sources import FollowedSource
 from cortex.ingest.team import clone, refresh, sharing
 from cortex.ingest.team.model import TEAM_SHARE_MAX, TeamUpdate
 from cortex.ingest.team.sharing import SharedFiles
-from cortex.integrations import team_offer
+from cortex.integrations.hooks import team_offer
 from cortex.integrations.hooks.events import bind_folder
 from cortex.memory.team import TEAM_FOLDER
 from cortex.ops import refuse_secrets

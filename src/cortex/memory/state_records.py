@@ -385,11 +385,13 @@ class FactOrigin(LearnRecord, frozen=True, kw_only=True):
 class UserRepeat(LearnRecord, frozen=True, kw_only=True):
     """A turn in which the user said a fact again.
 
-    `was_shown` is true if the agent had been shown the fact earlier in that session.
+    `was_shown` is true if the agent had been shown the fact earlier in that session. `is_copy` is true if
+    `connect` copied the record to an uploaded fact.
     """
 
     at: str
     was_shown: bool = False
+    is_copy: bool = False
 
 
 class JudgedFact(LearnRecord, frozen=True, kw_only=True):

@@ -52,6 +52,7 @@ class ServerRevision(Struct, frozen=True):
     id: str
     content: str
     recorded_at: str
+    revision: int = 1
     key: str | None = None
     source: str | None = None
     meta: dict[str, object] | None = None
@@ -64,6 +65,7 @@ class ServerIndex:
 
     def __init__(self, revisions: Iterable[ServerRevision], now: str) -> None:
         self.ids: set[str] = set()
+        self.current: dict[str | None, ServerRevision] = {}
         self.documents: set[str | None] = set()
         # Facts with different keys are different statements. The key None stands for any.
         self.current_texts: dict[tuple[str, str | None], str] = {}
@@ -74,6 +76,8 @@ class ServerIndex:
             is_current = each.retired_at is None and (each.valid_until is None or each.valid_until > now)
             meta = msgspec.json.encode(each.meta or {}).decode()
             self.ids.add(each.id)
+            if is_current:
+                self.current[each.id] = each
             self.documents.add(statements.find_document(FilePart("", each.key, each.source, meta, None, None)))
             for key in (None, each.key or ""):
                 self.all_texts[normalize(each.content), key] = each.id

@@ -8,7 +8,7 @@ import msgspec
 from cortex.base.ids import shorten_id
 from cortex.base.result import Result
 from cortex.client.client import Client
-from cortex.client.connecting import handover, sorting
+from cortex.client.connecting import handover, learned, sorting
 from cortex.client.connecting.sorting import FactSorter, ServerIndex, ServerRevision, SortedFacts
 from cortex.errors import Conflict, Forbidden, Invalid, NotFound, TooLarge, Unavailable
 from cortex.importers.following import sources
@@ -89,6 +89,9 @@ class ProjectUpload:
         for each in self._handovers:
             await handover.remove_source(self._ctx.settings, each.local)
         facts = await self._place_facts()
+        pairs = [(fact, self._index.current.get(link.server_id)) for fact, link in facts.copies]
+        same = [(fact, upload) for fact, upload in pairs if upload and upload.content == fact.content]
+        await learned.copy_records(self._ctx, same)
         private = {sorting.find_document(fact) for fact, _ in self._private} - self._index.documents
         return self._report(facts, [name for name in self._list_awaited() if name not in private])
 

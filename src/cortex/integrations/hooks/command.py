@@ -328,7 +328,7 @@ def _answer_start(
 
 
 def _mention_team_memory(event: events.Event, flags: dict[str, str], notes: list[str], notices: list[str]) -> None:
-    from cortex.integrations import team_offer  # only the start of a session needs it
+    from cortex.integrations.hooks import team_offer  # only the start of a session needs it
 
     for line in team_offer.list_weekly_offers(flags, event.folder):
         _tell_user(event, f"Cortex: {line}", notes, notices)

@@ -59,7 +59,7 @@ def read_learning_status(tx: Tx, settings: Settings, project: str) -> LearningSt
     daily_learning = read_daily_learning(settings, project)
     if not runs and daily_learning is None:
         return None
-    repeats = [repeat for repeat in USER_REPEATS.read_all(tx).values() if repeat.run in runs]
+    repeats = [repeat for repeat in USER_REPEATS.read_all(tx).values() if repeat.run in runs and not repeat.is_copy]
     last = max(runs.values(), key=lambda run: run.started_at, default=None)
     return LearningStatus(
         last_run=None if last is None else _describe_run(settings, last),
