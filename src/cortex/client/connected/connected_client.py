@@ -54,7 +54,7 @@ class ConnectedClient(Client):
             return cast("R", await self._look_up(send, request))
         if isinstance(request, ListReview) and request.gone:
             theirs = {one: names for one, names in request.gone.items() if one not in gone.UNCONNECTED.get()}
-            request = structs.replace(request, gone=theirs or None)
+            request = cast("Request[R]", structs.replace(request, gone=theirs or None))
         return await anchors.send_with_anchors(self._ctx, send, request)
 
     async def _look_up(self, send: Run, request: LookUpToldFacts) -> ToldFacts:
