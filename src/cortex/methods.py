@@ -264,6 +264,7 @@ class Methods:
         replace: bool | None = None,
         user_prefix: str | None = None,
         scopes: dict[str, list[RuleScope]] | None = None,
+        published: dict[str, str] | None = None,
     ) -> ImportReport:
         """Import facts from files, folders and zip archives.
 
@@ -289,6 +290,7 @@ class Methods:
         keep_facts: bool | None = None,
         private: bool | None = None,
         forget_shared: bool | None = None,
+        published: dict[str, str] | None = None,
     ) -> ImportedDocuments:
         """Mark the facts from imported documents as no longer true, and stop following them.
 

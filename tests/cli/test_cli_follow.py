@@ -375,42 +375,6 @@ def test_server_follows_only_its_own_files(home: Path) -> None:
     assert len(sources.list_sources(load(flags={"db": str(node.db)}))) == 1
 
 
-def test_older_checkout_does_not_revert_a_team_server(shop: Path, home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    def become(name: str) -> Path:
-        monkeypatch.setenv("CORTEX_HOME", str(home / f"{name}-home"))
-        monkeypatch.chdir(home / name)
-        return home / name
-
-    with run_server(home) as node:
-        monkeypatch.setenv("CORTEX_URL", node.url)
-        monkeypatch.setenv("CORTEX_KEY", node.key)
-        for name in ("ann", "bob"):
-            git(home, "clone", str(shop), name)
-            become(name)
-            ask("import", "--discover", "--yes")
-        commit(shop, "Use Node 21.\n")
-        git(home / "bob", "pull")
-        commit(shop, "Use Node 22.\n")
-        commit(shop, "Pin Node.\n", "GEMINI.md")
-        git(become("ann"), "pull")
-        assert search() == ["Pin Node.", "Use Node 22."]
-
-        become("bob")
-        assert search() == ["Pin Node.", "Use Node 22."]
-        assert run(["import", "--discover", "--yes", "--json"]).exit_code == 1
-        assert search() == ["Pin Node.", "Use Node 22."]
-        assert len(list_problems()) == 1
-        commit(shop, "Use Node 20.\n")
-        git(home / "bob", "pull")
-        assert search() == ["Pin Node.", "Use Node 20."]
-        assert list_problems() == []
-
-        monkeypatch.setenv("CORTEX_KEY", ask("key", "create", "--name", "reader")["secret"])
-        write(home / "bob/AGENTS.md", "Use Node 24.\n")
-        assert search() == ["Pin Node.", "Use Node 20."]
-        assert list_problems() == []
-
-
 def test_file_named_by_an_at_line_is_followed(shop: Path) -> None:
     write(shop / "CLAUDE.md", "@docs/rules.md\n")
     ask("import", "--discover", "--yes")

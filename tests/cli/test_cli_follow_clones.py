@@ -120,7 +120,7 @@ def test_unclosed_front_matter_is_reported(ana: Teammate) -> None:
 def test_discovery_fails_with_a_key_that_cannot_write(team: Team, home: Path) -> None:
     ben = team.join("ben", follow=False)
     write_rules(ben, "Use Node 20.")
-    ben.commit()
+    ben.push()
     with run_server(home) as node:
         key = ben.ask("key", "create", "--name", "reader", "--db", str(node.db))["secret"]
         ben.variables |= {"CORTEX_URL": node.url, "CORTEX_KEY": key}

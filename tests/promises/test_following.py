@@ -311,11 +311,13 @@ def test_own_decision_on_a_server_does_not_stop_following(ana: Teammate, home: P
         key = ana.ask("key", "create", "--name", "ana", "--scopes", "read,write", "--db", str(node.db))["secret"]
         ana.variables |= {"CORTEX_URL": node.url, "CORTEX_KEY": key}
         write(ana, RULES, "# Keys\n\nOrlo has the keys.")
+        ana.push()
         ana.run(*FOLDER)
         (fact,) = ana.ask("list")["facts"]
         corrected = ["Keys: Mia has the keys."] if decision == "revise" else []
         ana.run(decision, fact["id"], *corrected)
         write(ana, RULES, f"# Keys\n\nOrlo has the keys.\n\n# Build\n\n{NEW}")
+        ana.push()
         assert list_texts(ana) == [f"Build: {NEW}", *corrected]
         assert MARK not in ana.run("list")
 

@@ -5,7 +5,6 @@ from collections.abc import Iterator, Sequence
 from contextlib import closing
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 from msgspec import Struct, structs
 
@@ -17,10 +16,12 @@ from cortex.base.system.folder_identity import identify_folder
 from cortex.base.system.invocation import get_current_folder
 from cortex.cli import exit_codes, terminal
 from cortex.cli.run import call_operation, follow_project, print_result
+from cortex.client.following import open_access
 from cortex.code.trees.git import Git
 from cortex.errors import CortexError, Forbidden, NotFound, TooLarge
 from cortex.importers.following import sources
 from cortex.importers.following.sources import FollowedSource
+from cortex.ingest.following import sharing as shared_memory
 from cortex.ingest.team import clone, refresh, sharing
 from cortex.ingest.team.model import TEAM_SHARE_MAX, TeamUpdate
 from cortex.ingest.team.sharing import SharedFiles
@@ -29,7 +30,6 @@ from cortex.integrations.hooks.events import bind_folder
 from cortex.memory.team import TEAM_FOLDER
 from cortex.ops import refuse_secrets
 from cortex.ops.node.database_file import InitNode
-from cortex.ops.operation import Request
 from cortex.settings import Settings, project_detection
 from cortex.settings.connections import bind_settings, ignore_connections
 
@@ -113,7 +113,7 @@ def preview_clone(settings: Settings, remote_name: str | None, *, as_json: bool)
     return _print_clone(result, lines, as_json=as_json)
 
 
-def follow_clone(settings: Settings, remote_name: str | None, *, as_json: bool) -> int:
+def follow_clone(settings: Settings, remote_name: str | None, *, as_json: bool, replace: bool = False) -> int:
     with closing(_open_clone()) as git:
         project = _name_project(settings)
         before = team_offer.find_followed(settings, git.root)
@@ -134,7 +134,7 @@ def follow_clone(settings: Settings, remote_name: str | None, *, as_json: bool) 
         base=str(root),
         identity=identify_folder(root),
     )
-    update = _update(settings, source)
+    update = _update(settings, source, replace=replace)
     if before is not None:
         sources.remove_source(bind_settings(settings, project), before)
     sources.add_source(bind_settings(settings, project), source)
@@ -193,12 +193,21 @@ def _choose_remote(git: Git, source: FollowedSource | None, name: str | None) ->
     return clone.find_agreed_remote(git, refresh.read_agreed_remote(source))
 
 
-def _update(settings: Settings, source: FollowedSource) -> TeamUpdate:
-    async def call(request: Request[Any]) -> Any:
-        return await asyncio.to_thread(call_operation, settings, request)
+def _update(settings: Settings, source: FollowedSource, *, replace: bool = False) -> TeamUpdate:
+    settings = bind_settings(settings, source.project)
 
-    state = sources.read_state(bind_settings(settings, source.project), source)
-    return asyncio.run(refresh.update_from_clone(call, source, state))
+    async def update() -> TeamUpdate:
+        async with open_access(settings, get_current_folder()) as access:
+            mode: refresh.UpdateMode = "shared" if await shared_memory.is_shared(access) else "alone"
+            if not await shared_memory.sync_device(access, is_requested=True):
+                mode = "offline"
+            elif replace:
+                mode = "replace"
+            result = await refresh.update_from_clone(access.call, source, sources.read_state(settings, source), mode)
+            await shared_memory.sync_device(access)
+            return result
+
+    return asyncio.run(update())
 
 
 def _catch_up(settings: Settings, source: FollowedSource | None) -> list[str]:

@@ -132,8 +132,8 @@ class _NodeTarget:
     async def end_document(self, name: str) -> int:
         request = EndDocuments(names=[name], project=self._request.project, dry_run=self._request.dry_run)
         try:
-            ended = await self._ask(structs.replace(request, missing=True))
-        except Invalid:  # an older server does not know this field
+            ended = await self._ask(structs.replace(request, missing=True, published=self._request.published))
+        except Invalid:  # an older server does not know these fields
             ended = await self._ask(request)
         return int(ended.documents[0].facts)
 

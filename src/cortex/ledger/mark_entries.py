@@ -32,9 +32,10 @@ OVERRULES_KEY = "cortex.overrules"
 # The marks of a fact from a file (`ingest/DESIGN.md`).
 RESTATED = f"{PREFIX}20"  #: A fact from a file was also stored by hand
 ENTRY_GONE = f"{PREFIX}21"  #: The fact has outlived its entry in the file
+FROM_COMMIT = f"{PREFIX}22"  #: The other entries of its batch were imported from a published commit
 # The marks of `ops/sync/forgotten_imports.py`.
 RESTORED = f"{PREFIX}28"  #: A device imported the fact with `--restore-forgotten`
-HELD_BACK = f"{PREFIX}29"  #: The hub erased an imported fact for its forgotten lines, but not its other versions
+HELD_BACK = f"{PREFIX}29"  #: An imported fact was erased as forgotten text or a draft, but not its other versions
 # The `meta` key for the ids of the previous and the next version of a fact in an export. Either can be null.
 VERSIONS_EXPORT_KEY = "cortex.versions"
 

@@ -48,6 +48,7 @@ FollowingStep = Literal[
     "none",
     "facts",
     "briefing",
+    "sync",
     "audit",
     "doctor",
     "import",

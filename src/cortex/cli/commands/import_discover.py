@@ -1,5 +1,6 @@
 """The `cortex import --discover` command, which finds notes on this machine, previews, imports and follows them."""
 
+import asyncio
 import itertools
 import tempfile
 from collections.abc import Collection, Iterator, Sequence
@@ -25,8 +26,9 @@ from cortex.importers import discovery
 from cortex.importers.discovery import Discovered
 from cortex.importers.sources.folders import SkippedFile
 from cortex.ingest import privacy
+from cortex.ingest.following.source_run import SourceRun
 from cortex.ingest.imports.documents import EndDocuments, ImportedDocument, ListDocuments
-from cortex.ingest.imports.import_request import FileImported, ImportFiles, report_unread
+from cortex.ingest.imports.import_request import FileImported, ImportFiles, ImportReport, report_unread
 from cortex.memory import private_record
 from cortex.ops.consistency import suspend_following
 from cortex.settings import Settings, document_naming, project_detection
@@ -68,7 +70,7 @@ class Discovery(Struct, frozen=True, kw_only=True):
         return 1 if (self.changes and not self.imported) or lost else 0
 
 
-def discover(options: Globals, *, yes: bool | None, watch: bool, allow_secret: bool) -> int:
+def discover(options: Globals, *, yes: bool | None, watch: bool, allow_secret: bool, replace: bool) -> int:
     """Preview the discovered files, import them after a confirmation, and optionally watch them for changes.
 
     `yes` skips the confirmation. If it is None, only print the preview.
@@ -80,9 +82,10 @@ def discover(options: Globals, *, yes: bool | None, watch: bool, allow_secret: b
     terminal.note([] if options.json else note_team_memory(settings))
     discovered, skipped = privacy.discover_files(naming)
     stamps = watch_files.read_stamps(each.path for each in discovered)
-    followed = DiscoveredSources(settings, naming, allow_secret=allow_secret)
+    followed = DiscoveredSources(settings, naming, allow_secret=allow_secret, replaces=replace)
     run = partial(_import_discovered, settings, naming=naming, followed=followed, allow_secret=allow_secret)
     result = run(discovered, skipped, dry_run=True)
+    terminal.note([] if options.json else map(one_line, followed.notes))
     if yes is None:
         _print_discovery(result, as_json=options.json)
         return 0
@@ -92,7 +95,7 @@ def discover(options: Globals, *, yes: bool | None, watch: bool, allow_secret: b
             terminal.note(["nothing was imported: run `cortex import --discover --yes` to import these files"])
             return result.exit_code
     was_previewed = result.changes and not yes
-    if result.changes:
+    if result.changes or (yes and followed.is_published):
         result = run(discovered, skipped, dry_run=False)
     _print_discovery(structs.replace(result, passed_over=[]) if was_previewed else result, as_json=options.json)
     imported = {each.file.path for each in result.files}
@@ -132,8 +135,16 @@ def _import_discovered(
     In the current project and in `user`, also expire the facts from files that were deleted or are now skipped.
     """
     files: list[DiscoveredImport] = []
+    all_skipped = list(skipped)
+    preview = None
+    if followed.is_published:
+        tracked = [each for each in discovered if not each.is_private]
+        with _report_forbidden(tracked, all_skipped):
+            preview = asyncio.run(followed.preview_published())
+        published = preview[0].discovered if preview else {}
+        discovered = [each for each in discovered if each.is_private and escape_name(str(each.path)) not in published]
     held = followed.hold_back(discovered)
-    all_skipped = [*skipped, *held]
+    all_skipped += held
     held_paths = {each.path for each in held}
     discovered = [each for each in discovered if str(each.path) not in held_paths]
     for _, group in itertools.groupby(sorted(discovered, key=_get_batch_key), key=_get_batch_key):
@@ -146,8 +157,37 @@ def _import_discovered(
         for project in dict.fromkeys((naming.project, project_detection.USER)):
             in_project = structs.replace(naming, project=project)
             files += _end_missing_documents(settings, skipped, in_project, followed, dry_run=dry_run)
+    if preview is not None:
+        run, report = preview
+        with _report_forbidden(list(run.discovered.values()), all_skipped):
+            report = report if dry_run else asyncio.run(followed.import_published())
+            listed = {each.file.path for each in files} | {each.path for each in all_skipped}
+            all_skipped += [each for each in report.passed_over if each.path not in listed]
+            files += _describe_published(run, report, all_skipped)
     files.sort(key=lambda each: (each.project == project_detection.USER, each.project, each.private))
     return Discovery(imported=not dry_run, files=files, passed_over=all_skipped)
+
+
+def _describe_published(
+    preview: SourceRun, report: ImportReport, skipped: list[SkippedFile]
+) -> Iterator[DiscoveredImport]:
+    for file in report.files:
+        if found := preview.discovered.get(file.path):
+            yield from _describe_file(
+                found, file, preview.previews.get(file.path, []) if report.dry_run else [], skipped
+            )
+        elif file.ended:
+            yield DiscoveredImport(kind="gone", project=report.project, file=file)
+
+
+@contextmanager
+def _report_forbidden(batch: Sequence[Discovered], skipped: list[SkippedFile]) -> Iterator[None]:
+    try:
+        yield
+    except Forbidden as error:
+        for each in batch:
+            is_loss = each.project != project_detection.USER  # an API key is often limited to the team's projects
+            skipped.append(SkippedFile(path=str(each.path), reason=error.message, unread=is_loss))
 
 
 def _get_batch_key(file: Discovered) -> tuple[bool, str, bool, str]:
@@ -186,25 +226,24 @@ def _import_batch(
         dry_run=dry_run,
         allow_secret=allow_secret,
     )
-    try:
-        report = call_operation(settings, request)
-    except Forbidden as error:
-        is_loss = batch[0].project != project_detection.USER  # an API key is often limited to the team's projects
-        skipped += [SkippedFile(path=str(each.path), reason=error.message, unread=is_loss) for each in batch]
-        return
-    for each, file in zip(batch, report.files, strict=True):
-        if file.stored or file.revised or file.duplicates or file.lost or file.ended or file.error:
+    with _report_forbidden(batch, skipped):
+        for each, file in zip(batch, call_operation(settings, request).files, strict=True):
             is_shown = dry_run and (file.stored or file.revised)
             facts = discovery.preview_facts(each, {skip.where for skip in file.skips}) if is_shown else []
-            yield DiscoveredImport(
-                kind=each.kind, project=each.project, file=file, facts=facts, private=each.is_private
-            )
-        else:
-            default_reason = (
-                "it has no heading about decisions" if each.format == "decisions" else "it contains no facts"
-            )
-            reason = file.skips[0].reason if file.skips and each.format != "decisions" else default_reason
-            skipped.append(SkippedFile(path=str(each.path), reason=reason))
+            yield from _describe_file(each, file, facts, skipped)
+
+
+def _describe_file(
+    found: Discovered, file: FileImported, facts: list[str], skipped: list[SkippedFile]
+) -> Iterator[DiscoveredImport]:
+    """Yield a file's result, or add the file to `skipped` if it has no facts."""
+    if file.stored or file.revised or file.duplicates or file.lost or file.ended or file.error:
+        yield DiscoveredImport(kind=found.kind, project=found.project, file=file, facts=facts, private=found.is_private)
+        return
+    reason = file.skips[0].reason if file.skips else "it contains no facts"
+    if file.format == "decisions":
+        reason = "it has no heading about decisions"
+    skipped.append(SkippedFile(path=str(found.path), reason=reason))
 
 
 def _end_missing_documents(

@@ -53,12 +53,18 @@ class ImportCommand(OperationCommand):
                 return import_folders.watch_paths(request, read_globals(ctx))
             return super()._run(**arguments)
         options = {name for name, value in ctx.params.items() if value}
-        if options - {"dry_run", "allow_secret", "follow"}:
+        if options - {"dry_run", "allow_secret", "follow", "replace"}:
             raise Invalid("cannot combine --discover with paths or file options", "omit the paths and their options")
         from cortex.cli.commands.import_discover import discover  # only --discover needs it
 
         yes = None if "dry_run" in options else "--yes" in flags
-        return discover(read_globals(ctx), yes=yes, watch="--watch" in flags, allow_secret="allow_secret" in options)
+        return discover(
+            read_globals(ctx),
+            yes=yes,
+            watch="--watch" in flags,
+            allow_secret="allow_secret" in options,
+            replace="replace" in options,
+        )
 
 
 def _make_flag(name: str, about: str) -> click.Option:

@@ -1,7 +1,8 @@
 """The part of `import --discover` that follows what it imported, and keeps other checkouts from changing it."""
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from functools import cached_property
 from pathlib import Path
 
@@ -15,11 +16,14 @@ from cortex.importers.following import checkouts, sources
 from cortex.importers.following.sources import FollowedSource
 from cortex.importers.sources.collect import SourceFile
 from cortex.importers.sources.folders import SkippedFile
-from cortex.ingest.following import destinations, shared_versions, starting
+from cortex.ingest.following import destinations, shared_versions, sharing, starting
 from cortex.ingest.following.files import EXPORT_REFUSAL, is_export
-from cortex.ingest.imports.import_request import ImportFiles
+from cortex.ingest.following.source_run import SourceRun
+from cortex.ingest.imports.import_request import ImportFiles, ImportReport
+from cortex.ingest.imports.memory_access import MemoryAccess
 from cortex.ops.consistency import suspend_following
 from cortex.settings import Settings, document_naming
+from cortex.settings.connections import bind_settings
 from cortex.settings.document_naming import NamingContext
 from cortex.settings.project_detection import USER
 
@@ -27,13 +31,33 @@ from cortex.settings.project_detection import USER
 class DiscoveredSources:
     """The sources that one discovery leads to: the project's rules, a client's notes on it, and the user's rules."""
 
-    def __init__(self, settings: Settings, naming: NamingContext, *, allow_secret: bool) -> None:
-        self._settings = settings
+    def __init__(self, settings: Settings, naming: NamingContext, *, allow_secret: bool, replaces: bool) -> None:
+        self._settings = bind_settings(settings, naming.project)
+        self._replaces = replaces
         self._naming = naming
         self._allow_secret = allow_secret
         self._own = None if naming.root is None or naming.project == USER else self._describe(naming.root)
+        # If true, the repository's tracked files are read from the remote's default branch, by `import_published`.
+        self.is_published = self._ask(sharing.is_published)
         self._wrong_checkout = self._own and starting.explain_wrong_checkout(self._own)
-        self._followed = self._own and sources.find_source(settings, starting.locate_in_main(self._own))
+        self._is_imported = False
+        self.notes: list[str] = []
+        self._followed = self._own and sources.find_source(self._settings, starting.locate_in_main(self._own))
+
+    async def preview_published(self) -> tuple[SourceRun, ImportReport]:
+        assert self._own is not None
+        async with open_access(self._settings, self._naming.folder) as access:
+            run, report = await starting.preview_source(access, self._own, replaces=self._replaces)
+        self.notes = run.state.notes
+        return run, report
+
+    async def import_published(self) -> ImportReport:
+        assert self._own is not None
+        async with open_access(self._settings, self._naming.folder) as access:
+            report = await starting.follow_source(access, self._own, replaces=self._replaces)
+        self._is_imported = True
+        self._replaces = False  # it does not extend to later changes under --watch
+        return report
 
     def hold_back(self, discovered: Sequence[Discovered]) -> list[SkippedFile]:
         """Return the files that must not be imported."""
@@ -44,7 +68,7 @@ class DiscoveredSources:
     def _hold_back_own(self, discovered: Sequence[Discovered]) -> list[SkippedFile]:
         """Return the repository's files that must not be imported, such as those of a branch that does not count."""
         own = [each for each in discovered if self._is_in_repository(each.path)]
-        if self._wrong_checkout and self._followed:
+        if self._wrong_checkout and (self._followed or self.is_published):
             return [SkippedFile(path=str(each.path), reason=self._wrong_checkout) for each in own]
         exports = [
             SkippedFile(path=str(each.path), reason=EXPORT_REFUSAL, unread=True)
@@ -58,7 +82,7 @@ class DiscoveredSources:
         """Check whether the facts of a missing or skipped file may end. It may exist in the checkout that counts."""
         if not self._is_in_repository(path):
             return True
-        if self._wrong_checkout:
+        if self._wrong_checkout or (self.is_published and not is_private):
             return False
         assert self._own is not None
         history = ("--literal-pathspecs", "rev-list", "-1", "HEAD", "--", str(path))
@@ -77,10 +101,10 @@ class DiscoveredSources:
         for each in imported:
             if self._own and each.project != USER and not each.path.is_relative_to(self._own.path):
                 wanted += [source for source in [self._describe(each.path.parent)] if source not in wanted]
-        if not (wanted and self._has_memory and asyncio.run(self._follow_all(wanted))):
+        if not (wanted and asyncio.run(self._follow_all(wanted))):
             return []
         notes = ["these files are followed, and so are rule files that appear later; see `cortex document list`"]
-        if self._wrong_checkout and not self._followed:
+        if self._wrong_checkout and not (self._followed or self.is_published):
             notes.append(starting.describe_replacement(self._wrong_checkout))
         return notes
 
@@ -107,10 +131,6 @@ class DiscoveredSources:
             notes += [f"skipped {path}: {reason}" for path, reason in problems.items()]
         return notes
 
-    @property
-    def _has_memory(self) -> bool:
-        return self._settings.url is not None or self._settings.db.exists()
-
     def _is_in_repository(self, path: Path) -> bool:
         return self._own is not None and bool(self._own.repository) and path.is_relative_to(self._own.repository)
 
@@ -124,11 +144,14 @@ class DiscoveredSources:
 
     @cached_property
     def _is_shared(self) -> bool:
+        return self._ask(shared_versions.has_other_checkouts)
+
+    def _ask(self, question: Callable[[MemoryAccess, FollowedSource], Awaitable[bool]]) -> bool:
         async def ask(source: FollowedSource) -> bool:
             async with open_access(self._settings, self._naming.folder) as access:
-                return await shared_versions.has_other_checkouts(access, starting.locate_in_main(source))
+                return await question(access, starting.locate_in_main(source))
 
-        return self._own is not None and self._has_memory and asyncio.run(ask(self._own))
+        return self._own is not None and _has_memory(self._settings) and asyncio.run(ask(self._own))
 
     async def _find_outdated(self, own: Sequence[Discovered]) -> list[SkippedFile]:
         known = sources.read_state(self._settings, self._followed).files if self._followed else {}
@@ -150,11 +173,17 @@ class DiscoveredSources:
 
     async def _follow_all(self, wanted: Sequence[FollowedSource]) -> int:
         count = 0
-        async with open_access(self._settings, self._naming.folder) as access:
-            for source in wanted:
-                try:
-                    await starting.follow_source(access, source)
-                except Forbidden:
-                    continue  # the import has reported that this API key cannot write to the project
+        for source in wanted:
+            settings = bind_settings(self._settings, source.project)
+            if source is self._own and self._is_imported:
                 count += 1
+            elif _has_memory(settings):
+                with suppress(Forbidden):  # the import has reported that this API key cannot write to the project
+                    async with open_access(settings, self._naming.folder) as access:
+                        await starting.follow_source(access, source)
+                    count += 1
         return count
+
+
+def _has_memory(settings: Settings) -> bool:
+    return settings.url is not None or settings.db.exists()

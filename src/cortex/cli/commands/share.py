@@ -11,11 +11,20 @@ from cortex.errors import Invalid
 @click.argument("ids", nargs=-1, metavar="[ID...]")
 @click.option("--follow", is_flag=True, help="Agree to read the team's facts from this clone, now and after each pull.")
 @click.option("--remote", metavar="NAME", help="The remote to --follow.  [default: upstream, else origin]")
+@click.option("--replace", is_flag=True, help="With --follow, replace facts from a commit that this clone lacks.")
 @click.option("--unfollow", is_flag=True, help="Stop reading the team's facts. Those that were read remain.")
 @click.option("--remove", is_flag=True, help="Take shared facts back: delete their files, for you to commit.")
 @click.pass_context
 def share(
-    ctx: click.Context, /, ids: tuple[str, ...], remote: str | None, *, follow: bool, unfollow: bool, remove: bool
+    ctx: click.Context,
+    /,
+    ids: tuple[str, ...],
+    remote: str | None,
+    *,
+    follow: bool,
+    replace: bool,
+    unfollow: bool,
+    remove: bool,
 ) -> int:
     """Share facts with your team, as Markdown files in the git repository.
 
@@ -31,6 +40,8 @@ def share(
         raise Invalid("cannot combine --unfollow with other arguments", "run `cortex share --unfollow` alone")
     if ids and (follow or remote):
         raise Invalid("cannot combine ids with --follow or --remote", "run `cortex share --follow` first")
+    if replace and not follow:
+        raise Invalid("--replace needs --follow", "run `cortex share --follow --replace`")
     if remove and not ids:
         raise Invalid("--remove needs the ids of facts", "run `cortex share --remove ID`")
     options = read_globals(ctx)
@@ -40,4 +51,6 @@ def share(
         return team.print_shared(change_files(settings, ids), as_json=options.json)
     if unfollow:
         return team.unfollow_clone(settings, as_json=options.json)
-    return (team.follow_clone if follow else team.preview_clone)(settings, remote, as_json=options.json)
+    if follow:
+        return team.follow_clone(settings, remote, as_json=options.json, replace=replace)
+    return team.preview_clone(settings, remote, as_json=options.json)

@@ -135,6 +135,7 @@ class DeviceLoop(SyncLoop):
             from cortex.ingest.following import exposed  # most memories follow no files
 
             await exposed.withhold_unsent(ctx, info.have)
+            await exposed.withhold_drafts(ctx, round_.connection.call, info.have)
         is_restored = await is_behind_hub(ctx)
         known_renames = await ctx.database.read(projects.list_renames)
         try:

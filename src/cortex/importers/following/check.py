@@ -28,7 +28,17 @@ def list_changed_sources(settings: Settings, projects: Collection[str] | None) -
         listed = select_sources(sources.list_sources(settings), projects)
     except Unavailable:  # `document list` and `doctor` report a damaged list
         return []
-    return [source for source in listed if source.kind != "notes" and not is_current(settings, source)]
+    changed = [source for source in listed if source.kind != "notes" and not is_current(settings, source)]
+    return [source for source in changed if is_bound_here(settings, source.project)]
+
+
+def is_bound_here(settings: Settings, project: str) -> bool:
+    """Check that a project's facts go to this memory. A list keeps its other sources for when a binding changes."""
+    if not (settings.is_connection or settings.has_connections):
+        return True
+    from cortex.settings import connections  # most machines have none
+
+    return connections.bind_settings(settings, project).url == settings.url
 
 
 def select_due(settings: Settings, changed: list[FollowedSource], folder: Path | None) -> list[FollowedSource]:

@@ -176,9 +176,13 @@ def find_default_branch(git_dir: Path, first_branch: str, retired: Collection[st
     return next((name for name in names if name and _has_ref(git_dir, _BRANCHES + name)), None)
 
 
+def list_remotes(git_dir: Path) -> set[str]:
+    return set(re.findall(r'(?im)^\s*\[remote "([^"\n]+)"\]', _read_text(git_dir / "config", GIT_CONFIG_BYTES_MAX)))
+
+
 def find_remote(git_dir: Path) -> str | None:
     """Return `origin`, or else the only remote."""
-    names = set(re.findall(r'(?im)^\s*\[remote "([^"\n]+)"\]', _read_text(git_dir / "config", GIT_CONFIG_BYTES_MAX)))
+    names = list_remotes(git_dir)
     return "origin" if "origin" in names else names.pop() if len(names) == 1 else None
 
 

@@ -97,6 +97,15 @@ class SourceState(Struct):
     file_identity: str = ""
     # The checksums of the texts of a clone's team files, or None if they were not read.
     team_sums: list[str] | None = None
+    # The repository, as owner/name, whose published files feed a shared memory.
+    remote: str = ""
+    # The number and commit of the memory's version when this clone last had that commit.
+    version: tuple[int, str] | None = None
+    # Notes for each read on why the shared memory differs from the files.
+    notes: list[str] = []
+    # True once a device has made sure that it sends no drafts that it imported earlier.
+    is_screened: bool = False
+    awaits_hub: bool = False
 
 
 def locate_folder(settings: Settings) -> Path:

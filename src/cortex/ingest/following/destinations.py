@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from cortex.importers.discovery import NOTES_KIND, Discovered
 from cortex.importers.following import checkouts, sources
@@ -12,12 +13,16 @@ from cortex.importers.sources.folders import SkippedFile
 from cortex.ingest import privacy
 from cortex.ingest.following import document_copies, exposed
 from cortex.ingest.following.source_run import SourceRun
+from cortex.ingest.imports.commit_fence import Published
 from cortex.ingest.imports.documents import EndDocuments, ImportedDocument
 from cortex.ingest.imports.import_request import FileImported, ImportFiles
 from cortex.memory import private_record
 from cortex.settings import Settings
 from cortex.settings.document_naming import escape_name
 from cortex.settings.project_detection import USER
+
+if TYPE_CHECKING:
+    from cortex.ingest.following.publication import Publication
 
 _FOLLOWED_BY_NAME = "you follow it with `cortex import --follow`"
 
@@ -65,18 +70,20 @@ def _stamp_index(run: SourceRun, discovered: Sequence[Discovered]) -> None:
         run.stamps.add_file(checkouts.locate_git_folders(root)[0] / "index")
 
 
-async def leave_other_database(run: SourceRun, file: SourceFile, report: FileImported, request: ImportFiles) -> bool:
+async def leave_other_database(
+    run: SourceRun, file: SourceFile, report: FileImported, request: ImportFiles, publication: "Publication | None"
+) -> bool:
     """End the facts that an imported file has in the database that it no longer belongs to.
 
-    Return False if they must stay, because the import failed.
+    Return False if they must stay, because the import failed or the clone is behind.
     """
     # On a server, the shared name of a file in a home folder begins with its owner.
     names = (file.name, exposed.add_owner(file.name)) if request.private and run.access.local is None else (file.name,)
     known = run.state.files
     old_name = next((name for name in names if name in known and bool(known[name].is_private) != request.private), None)
-    if old_name is None:
+    if old_name is None or run.is_preview:
         return True
-    if report.error:
+    if report.error or (request.private and publication and not await publication.claim()):
         return False
     if run.source.project == USER:
         # If all of `user` is private, both imports went to the same database.
@@ -90,18 +97,25 @@ async def leave_other_database(run: SourceRun, file: SourceFile, report: FileImp
         project = run.source.project
         if await document_copies.carry_decisions(run.access, project, last, file.name, to_private=request.private):
             exposed.record_held_back(run.access.settings, run.source, known[old_name].path)
-    await end_documents(run, [old_name])
+    await end_documents(run, [old_name], publication.fence if publication else None)
     del known[old_name]
     if not request.private:
         exposed.drop_names(run.access.settings, run.source.project, [old_name])
     return True
 
 
-async def end_documents(run: SourceRun, names: Sequence[str]) -> list[ImportedDocument]:
+async def end_documents(run: SourceRun, names: Sequence[str], fence: Published | None) -> list[ImportedDocument]:
     """End a source's documents, each in the database that it was imported into."""
     ended: list[ImportedDocument] = []
     for is_private in (False, True):
         if some := [name for name in names if bool(run.state.files[name].is_private) == is_private]:
-            request = EndDocuments(names=some, project=run.source.project, missing=True, private=is_private)
+            request = EndDocuments(
+                names=some,
+                project=run.source.project,
+                missing=True,
+                private=is_private,
+                dry_run=run.is_preview,
+                published=None if is_private else fence,
+            )
             ended += (await run.access.call(request)).documents
     return ended

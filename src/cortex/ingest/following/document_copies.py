@@ -18,6 +18,7 @@ from cortex.importers.document_names import find_document
 from cortex.ingest import privacy, reconcile, sentences
 from cortex.ingest.imports.memory_access import MemoryAccess
 from cortex.memory import file_parts, lookup
+from cortex.memory.model import get_git_state
 from cortex.memory.replacements import REPLACED_BY
 from cortex.ops.facts.authors import list_own_logs
 from cortex.ops.facts.pin import PinFact
@@ -178,7 +179,8 @@ async def _has_erasures(access: MemoryAccess, version: str, sections: Sections) 
             return True
     first = min(revisions, key=lambda one: one.recorded_at)
     remaining = sum(one.recorded_at == first.recorded_at for one in revisions)
-    return remaining < await _count_batch(access, first) - 1
+    has_commit_mark = "commit" in get_git_state(first.meta)
+    return remaining < await _count_batch(access, first) - 1 - has_commit_mark
 
 
 async def _count_batch(access: MemoryAccess, revision: SectionRevision) -> int:

@@ -21,7 +21,7 @@ from cortex.errors import Conflict, CortexError, Invalid, NotFound, Unavailable
 from cortex.importers.following import checkouts, sources
 from cortex.importers.following.sources import FollowedSource, SourceState
 from cortex.ingest import privacy
-from cortex.ingest.following import document_copies, refresh
+from cortex.ingest.following import document_copies, refresh, sharing
 from cortex.ingest.following.document_copies import History
 from cortex.ingest.imports.documents import EndDocuments, ImportedDocument, ImportedDocuments, list_all
 from cortex.ingest.imports.memory_access import MemoryAccess
@@ -85,7 +85,7 @@ def _find_personal(source: FollowedSource, paths: Mapping[str, Path]) -> set[str
     return personal
 
 
-async def _list_exposed(access: MemoryAccess) -> dict[str, set[str]]:
+async def _list_exposed(access: MemoryAccess, *, may_sync: bool = True) -> dict[str, set[str]]:
     """Bring the sources of an earlier release under the privacy rule. Return their exposed documents by project."""
     settings = access.settings
     try:
@@ -97,7 +97,7 @@ async def _list_exposed(access: MemoryAccess) -> dict[str, set[str]]:
             continue
         if await asyncio.to_thread(judge_earlier_imports, settings, source, sources.read_state(settings, source)):
             sources.expire_source(settings, source)
-            await refresh.refresh_sources(access, [source])
+            await refresh.refresh_sources(access, [source], may_sync=may_sync)
     names: dict[str, set[str]] = defaultdict(set)
     for source in sources.list_sources(settings):
         if source.exposed:
@@ -317,7 +317,7 @@ def _plan_copies(tx: Tx, private: Context, facts: list[list[Fact]]) -> tuple[lis
 async def withhold_unsent(ctx: Context, hub_heads: Mapping[str, str]) -> None:
     """Before a device syncs, erase the shared copies that have not reached the hub."""
     access = MemoryAccess(ctx.settings, ctx.call, ctx)
-    for project, names in (await _list_exposed(access)).items():
+    for project, names in (await _list_exposed(access, may_sync=False)).items():
         copies = await _read_copies(access, project, names)
         histories = [one for facts in copies.values() for one in facts]
         ids = ", ".join(f"'{history[0].id}'" for history in histories)
@@ -332,3 +332,19 @@ async def withhold_unsent(ctx: Context, hub_heads: Mapping[str, str]) -> None:
             if any(one[-1].valid_until and is_sent.get(one[0].id) is False for one in facts):
                 with suspend_following():
                     await access.call(EndDocuments(names=[name], project=project, missing=True, private=False))
+
+
+async def withhold_drafts(ctx: Context, ask_hub: Run, hub_heads: Mapping[str, str]) -> None:
+    """Before a device syncs, withhold the drafts that it imported alone, and wake the sources that await the hub."""
+    try:
+        listed = sources.list_sources(ctx.settings)
+    except Unavailable:
+        return  # `doctor` reports a damaged list
+    for source in listed:
+        state = sources.read_state(ctx.settings, source)
+        if state.awaits_hub:
+            sources.expire_source(ctx.settings, source)
+        if not state.is_screened and await asyncio.to_thread(sharing.can_be_pushed, source):
+            from cortex.ingest.following import unsent_drafts  # each source needs it only once
+
+            await unsent_drafts.screen_source(ctx, source, ask_hub, hub_heads)

@@ -13,7 +13,8 @@ from msgspec import structs
 
 from cortex.base import limits
 from cortex.base.rule_scopes import AGENT_FOLDERS
-from cortex.errors import Conflict, Unavailable
+from cortex.base.system import files
+from cortex.errors import Conflict, RevisionConflict, Unavailable
 from cortex.importers import discovery
 from cortex.importers.discovery import Discovered
 from cortex.importers.following import check, checkouts
@@ -28,11 +29,11 @@ from cortex.settings.project_detection import resolve_path
 
 if TYPE_CHECKING:
     from cortex.code.trees.git import Git
+    from cortex.ingest.following.publication import Publication
 
 _LINK = "120000"
 # Git stores these instead of a file's text if it uses Git LFS or git-crypt.
 _PLACEHOLDERS = (b"version https://git-lfs.", b"\0GITCRYPT")
-_NOT_STORED = "its text cannot be read from the default branch: check that branch out"
 # These folders show that the notes next to them are an Obsidian vault or a Logseq graph.
 _APP_FOLDERS = (".obsidian", "logseq", "pages", "journals")
 
@@ -41,6 +42,7 @@ class DiskView:
     """The files where they are. `commit` is empty."""
 
     commit = ""
+    publication: "Publication | None" = None
 
     def __init__(self, run: SourceRun) -> None:
         self._run = run
@@ -66,6 +68,8 @@ class BranchView(DiskView):
 
     The copy looks like a worktree of the repository, so that names and ignore rules are those of the checkout.
     """
+
+    _unreadable = "its text cannot be read from the default branch: check that branch out"
 
     def __init__(self, run: SourceRun, root: Path, tip: BranchTip, copy: Path) -> None:
         super().__init__(run)
@@ -149,7 +153,7 @@ class BranchView(DiskView):
             name = privacy.find_linked_folder(path, self._copy).relative_to(self._copy).as_posix()
             if name in self._blobs and name not in self._edited:
                 return True
-            return name in self._indexed and escape_name(str(self._root / name)) not in private
+            return not self.publication and name in self._indexed and escape_name(str(self._root / name)) not in private
 
         return [
             structs.replace(each, is_private=not (is_tracked(each.path) and is_tracked(resolve_path(each.path))))
@@ -206,7 +210,7 @@ class BranchView(DiskView):
         path = self._root / name
         data = git.read_blob(blob) if size is not None and size <= limits.IMPORT_FILE_BYTES_MAX else None
         if data is None or data.startswith(_PLACEHOLDERS):
-            self._run.state.problems[escape_name(str(path))] = _NOT_STORED
+            self._run.state.problems[escape_name(str(path))] = self._unreadable
         elif mode == _LINK:
             with suppress(OSError, ValueError):  # git makes no links on such a system either
                 target.symlink_to(os.fsdecode(data))
@@ -214,7 +218,9 @@ class BranchView(DiskView):
             target.write_bytes(data)
             # A file that both branches share keeps its stamp, so that switching branches does not import it again.
             stamp = self._run.stamps.add_file(path)
-            self._stamps[str(target)] = stamp if _has_content(path, data) else int(blob[:15], 16)
+            self._stamps[str(target)] = (
+                stamp if not self.publication and _has_content(path, data) else int(blob[:15], 16)
+            )
 
     def _prepare(self, name: str) -> Path | None:
         """Create the folder of a copy and return its path, or None if it exists or would lie behind a link or `..`."""
@@ -227,6 +233,35 @@ class BranchView(DiskView):
 
     def _name(self, path: Path) -> str:
         return path.relative_to(self._root).as_posix()
+
+
+class PublishedView(BranchView):
+    """A copy of a source's files on the remote's default branch. Only private rule files come from the disk."""
+
+    _unreadable = (
+        "git does not have its pushed text, as with Git LFS or a partial clone: pull, or run `cortex import FILE`"
+    )
+
+    def __init__(self, run: SourceRun, root: Path, publication: "Publication", copy: Path) -> None:
+        super().__init__(run, root, BranchTip(publication.commit, is_checked_out=False), copy)
+        self.publication = publication
+        self._private = {file.path for file in run.state.files.values() if file.is_private}
+
+    def select_differing(self, paths: Iterable[Path]) -> list[str]:
+        """Return the names of the files whose text on disk is not the published one."""
+        return [self._name(path) for path in paths if _read_lines(path) != _read_lines(self.locate(path))]
+
+    def _is_local(self, path: Path, known: Collection[str]) -> bool:
+        if self._run.source.kind != "rules":
+            return False
+        return super()._is_local(path, self._private)
+
+
+def _read_lines(path: Path) -> list[bytes] | None:
+    try:
+        return files.read_start(path, limits.IMPORT_MARKDOWN_BYTES_MAX).splitlines() if path.is_file() else None
+    except OSError:
+        return None
 
 
 def _has_content(path: Path, data: bytes) -> bool:
@@ -249,8 +284,12 @@ def _open_git(root: Path) -> Iterator["Git"]:
 
 @asynccontextmanager
 async def open_view(run: SourceRun) -> AsyncIterator[DiskView]:
-    """Yield the files that count. An import that the user asked for reads the disk, and the next run the branch."""
+    """Yield the files that count. Unless they are published, a requested import reads the disk on any branch."""
     root = check.locate_repository(run.source)
+    if root is not None and run.is_published:
+        async with _open_published(run, root) as view:
+            yield view
+        return
     tip = None
     try:
         tip = await asyncio.to_thread(branches.choose_tip, run, root) if root else None
@@ -265,3 +304,26 @@ async def open_view(run: SourceRun) -> AsyncIterator[DiskView]:
     run.state.commit = tip.commit
     with tempfile.TemporaryDirectory(prefix="cortex-import-") as folder:
         yield await asyncio.to_thread(BranchView, run, root, tip, resolve_path(Path(folder)))
+
+
+@asynccontextmanager
+async def _open_published(run: SourceRun, root: Path) -> AsyncIterator[PublishedView]:
+    from cortex.ingest.following.publication import Publication, describe_drafts  # only a shared memory needs them
+    from cortex.ingest.team import clone
+    from cortex.ingest.team.refresh import run_git_work
+
+    git = await run_git_work(clone.open_git, root)
+    with closing(git), tempfile.TemporaryDirectory(prefix="cortex-import-") as folder:
+        publication = Publication(run, git)
+        await publication.open()
+        run.state.commit = publication.commit if publication.has_branch else ""
+        view = await asyncio.to_thread(PublishedView, run, root, publication, resolve_path(Path(folder)))
+        try:
+            yield view
+        except RevisionConflict:
+            run.is_complete = False
+            raise
+        if run.state.problems and await publication.is_overtaken():
+            run.is_complete = False
+        if drafts := await run_git_work(lambda: view.select_differing(publication.list_drafts())):
+            run.state.notes.append(describe_drafts(drafts))

@@ -23,7 +23,7 @@ from cortex.importers import discovery, files, readers, rule_imports
 from cortex.importers.detect import detect
 from cortex.importers.discovery import Discovered
 from cortex.importers.following import check, sources
-from cortex.importers.following.sources import FollowedFile, FollowedSource
+from cortex.importers.following.sources import FollowedFile
 from cortex.importers.following.stamps import UNSETTLED, Stamps
 from cortex.importers.items import Item
 from cortex.importers.notes import exported, markdown
@@ -34,8 +34,9 @@ from cortex.importers.sources.folders import FolderListing, SkippedFile
 from cortex.ingest import privacy
 from cortex.ingest.following import destinations, moves, shared_versions
 from cortex.ingest.following.file_views import BranchView, DiskView, open_view
+from cortex.ingest.following.import_counts import ImportCount
 from cortex.ingest.following.refresh import RETRY_SECONDS
-from cortex.ingest.following.source_run import SourceRun
+from cortex.ingest.following.source_run import SourceRun, build_naming
 from cortex.ingest.imports.import_request import FileImported, ImportFiles, ImportReport, Skipped, report_unread
 from cortex.ingest.imports.import_sources import ImportTarget, sum_reports
 from cortex.ingest.imports.memory_access import IMPORT_ADAPTER
@@ -57,6 +58,8 @@ _CHECKOUT_SECONDS = 0.05
 _SYMLINK = "it is a symbolic link, and a followed file of a repository cannot be one"
 _NESTED = "it is in a repository of its own: follow it there"
 _MISSING = "it was deleted, or moved to an unknown place: follow its new path, or run `cortex document end` on this one"
+_UNPUBLISHED = "it is not shared until it is pushed to the default branch"
+_UNORDERED = "the shared text is not from this clone's history: run `git fetch`, or replace it with `{}`"
 EXPORT_REFUSAL = "it is an export of Cortex, which can carry pins and review decisions: import it without following it"
 
 
@@ -64,12 +67,16 @@ async def import_path(run: SourceRun) -> ImportReport:
     """Import what changed in a followed file or folder."""
     async with open_view(run) as view:
         fate = await asyncio.to_thread(_locate_source, run, view)
-        return await _import_path(run, view, fate)
+        report = await _import_path(run, view, fate)
+    if run.state.notes and report.files:
+        notices = [*report.files[0].notices, *run.state.notes]
+        report.files[0] = structs.replace(report.files[0], notices=notices)
+    return report
 
 
 def _locate_source(run: SourceRun, view: DiskView) -> moves.Fate | None:
     """Make a source's files available in the view. If it has none, return what became of them."""
-    if _prepare_files(run, view) or run.is_requested:
+    if _prepare_files(run, view) or run.is_requested or (view.publication and view.publication.hold):
         return None
     if (fate := moves.follow_move(run, view.commit)) == "moved":
         _prepare_files(run, view)
@@ -103,6 +110,9 @@ async def _import_path(run: SourceRun, view: DiskView, fate: moves.Fate | None) 
         run.state.file_identity = moves.identify_file(source.path) or run.state.file_identity
     if source.repository and any(resolve_path(each) != each for each in (path, Path(source.path))):
         return await target.finish([report_unread(shown, "", error=_SYMLINK)], [])
+    is_new = all(file.is_private for file in run.state.files.values())
+    if run.is_published and is_new and files.is_missing(path) and not files.is_missing(Path(source.path)):
+        return await target.finish([report_skipped(shown, _UNPUBLISHED)], [])
     if files.is_missing(path) or fate == "scattered":
         if source.kind == "folder" and fate != "deleted":  # its facts stay until git confirms the deletion
             run.state.problems[shown] = _MISSING
@@ -124,6 +134,8 @@ async def import_rules(run: SourceRun) -> ImportReport:
 async def _import_rules(run: SourceRun, view: DiskView) -> ImportReport:
     discovered, skipped = await asyncio.to_thread(_discover_rules, run, view)
     discovered = destinations.select_importable(run, discovered, skipped)
+    discovered = [each for each in discovered if not (run.is_preview and each.is_private)]
+    run.discovered = {escape_name(str(each.path)): each for each in discovered}
     target = _ChangedFiles(run, view)
     reports = []
     target.included = {str(view.locate(each.path)) for each in discovered if each.imported_by}
@@ -140,7 +152,13 @@ async def _import_rules(run: SourceRun, view: DiskView) -> ImportReport:
                 allow_secret="allow_secret" in run.source.options,
             )
             reports += (await target.import_changes(request)).files
-    return await target.finish(reports, skipped)
+    result = await target.finish(reports, skipped)
+    for report in result.files:
+        if run.is_preview and (report.stored or report.revised):
+            file = run.discovered[report.path]
+            copy = structs.replace(file, path=view.locate(file.path))
+            run.previews[report.path] = discovery.preview_facts(copy, {skip.where for skip in report.skips})
+    return result
 
 
 class _ChangedFiles:
@@ -148,14 +166,17 @@ class _ChangedFiles:
 
     def __init__(self, run: SourceRun, view: DiskView) -> None:
         self._view = view
+        self._publication = view.publication
+        # The imports that the shared documents had before this run, if they are published.
+        self._counts: dict[str, ImportCount] = {}
         self._endings: list[FileImported] = []
         self.included: Collection[str] = ()
         self._run = run
         self._source = run.source
         self._seen: set[str] = set()
-        # The unchanged files that are read after an upgrade, or for their dates.
+        # The unchanged files that are read after an upgrade or another clone's import, or for their dates.
         self._read_again: set[str] = set()
-        self._is_shared: bool | None = None
+        self._is_shared = True if run.is_published else None
         # A file that is followed more specifically is imported with that source's options.
         self._others = [
             view.locate(Path(other.path))
@@ -187,6 +208,11 @@ class _ChangedFiles:
             IMPORT_ADAPTER.set(None)  # the dry runs that compare versions are ordinary imports
             return self, self._view.adapt_naming(build_naming(self._source, shared=bool(naming.whose)))
 
+        if self._publication and not request.private:
+            run = self._run
+            request = structs.replace(
+                request, published=self._publication.fence, dry_run=run.is_preview, replace=run.replaces
+            )
         token = IMPORT_ADAPTER.set(adapt)
         try:
             # The project is always passed, so that a file cannot name another one.
@@ -197,11 +223,17 @@ class _ChangedFiles:
     async def import_files(self, sources: Sequence[SourceFile]) -> list[FileImported]:
         reports = {file.name: report_unread(file.path, file.format or "") for file in sources}
         self._seen.update(reports)
+        is_published = self._run.is_published and not self._request.private
+        if is_published:
+            self._counts |= await self._count_imports(sources)
         changed = await asyncio.to_thread(self._select_changed, sources)
         changed = await self._postpone_unsynced(changed)
         nested = await asyncio.to_thread(self._find_nested, changed)
         reports |= {file.name: report_skipped(file.path, _NESTED) for file in changed if file.name in nested}
         changed = [file for file in changed if file.name not in nested]
+        if changed and is_published and not await self._claim():
+            reports |= await self._hold_back(changed)
+            changed = []
         if changed:
             paths = {self._view.show(file.shown) for file in changed}
             # A moved file continues its history only if its former document has ended.
@@ -229,25 +261,62 @@ class _ChangedFiles:
         return await self._target.list_documents() if self._run.is_requested and not await self._check_shared() else ()
 
     async def end_document(self, name: str) -> int:
-        return (
-            await self._target.end_document(name)
-            if name not in self._source.excluded and self._run.may_continue()
-            else 0
-        )
+        if name in self._source.excluded or not self._run.may_continue():
+            return 0
+        return await self._target.end_document(name) if self._request.private or await self._claim() else 0
+
+    async def _claim(self) -> bool:
+        return self._publication is None or await self._publication.claim()
+
+    async def _hold_back(self, changed: Sequence[SourceFile]) -> dict[str, FileImported]:
+        """Report the files that this clone may not import. That is no failure if a newer clone has imported them."""
+        assert self._publication is not None
+        assert self._publication.hold is not None
+        reason, is_behind = self._publication.hold
+        known = self._run.state.files
+        self._run.stamps.expire_after(RETRY_SECONDS)
+        reports = {}
+        for file in changed:
+            if is_behind:
+                reports[file.name] = report_skipped(file.path, reason)
+            elif file.name not in self._read_again:
+                reports[file.name] = report_unread(file.path, file.format or "", error=reason)
+            is_stored = file.name in self._counts and self._counts[file.name].revisions
+            if is_stored and file.name in known and known[file.name].is_private:
+                await destinations.end_documents(self._run, [file.name], None)
+                del known[file.name]
+            if file.name not in self._read_again:
+                self._note_hold()
+        return reports
+
+    def _note_hold(self) -> None:
+        hold = self._publication.hold if self._publication else None
+        if hold and hold.reason not in self._run.state.notes:
+            self._run.state.notes.append(hold.reason)
+
+    async def _count_imports(self, listed: Sequence[SourceFile]) -> dict[str, ImportCount]:
+        names = [file.name for file in listed]
+        return await shared_versions.count_imports(self._run.access.call, self._source.project, names)
 
     async def finish(self, reports: list[FileImported], skipped: list[SkippedFile]) -> ImportReport:
         """Record the failures, and end the documents whose files were deleted or are skipped now."""
         state = self._run.state
         show = self._view.show
-        state.problems |= {show(each.path): show(each.reason) for each in skipped if each.unread}
-        state.problems |= {show(report.path): show(_describe_failure(report)) for report in reports if report.failed}
+        skipped = [structs.replace(each, path=show(each.path), reason=show(each.reason)) for each in skipped]
+        reports = [
+            structs.replace(each, path=show(each.path), error=each.error and show(each.error)) for each in reports
+        ]
+        if self._publication:  # these files could not be copied
+            skipped += [SkippedFile(path=path, reason=reason, unread=True) for path, reason in state.problems.items()]
+        state.problems |= {each.path: each.reason for each in skipped if each.unread}
+        state.problems |= {report.path: show(_describe_failure(report)) for report in reports if report.failed}
         await self._end_gone(lambda _path: True)
         for name, file in state.files.items():
             if self._run.postpones_blame and file.read_with != check.STAMPS_VERSION:
                 self._run.stamps.expire_after(0)
             if file.path in state.problems:
                 state.files[name] = structs.replace(file, stamp=UNSETTLED)
-        return sum_reports(self._source.project, [*reports, *self._endings], skipped, dry_run=False)
+        return sum_reports(self._source.project, [*reports, *self._endings], skipped, dry_run=self._run.is_preview)
 
     async def _end_gone(self, is_gone: Callable[[str], bool]) -> None:
         state = self._run.state
@@ -257,12 +326,17 @@ class _ChangedFiles:
             for name, file in state.files.items()
             if name not in self._seen and name not in self._source.excluded and not self._is_in_other_worktree(file)
             if failed.isdisjoint((Path(file.path), *Path(file.path).parents))
-            if is_gone(file.path)
+            if is_gone(file.path) and not (file.is_private and self._run.is_preview)
         ]
+        private = [name for name in gone if state.files[name].is_private]
+        if gone != private and not await self._claim():
+            self._note_hold()
+            gone = private
+        fence = self._publication.fence if self._publication else None
         for start in range(0, len(gone), _STEP_FILES):
             if not self._run.may_continue():
                 break
-            for ended in await destinations.end_documents(self._run, gone[start : start + _STEP_FILES]):
+            for ended in await destinations.end_documents(self._run, gone[start : start + _STEP_FILES], fence):
                 path = state.files.pop(ended.name).path
                 if ended.facts:
                     self._endings.append(report_unread(path, "markdown", ended=ended.facts))
@@ -275,6 +349,8 @@ class _ChangedFiles:
     def _is_in_other_worktree(self, file: FollowedFile) -> bool:
         """Check whether the first import took the file from a linked worktree, which still has it."""
         path = Path(file.path)
+        if self._publication and not file.is_private:
+            return False
         if not self._source.repository or path.is_relative_to(self._source.repository):
             return False
         self._run.stamps.add_file(path)
@@ -294,6 +370,9 @@ class _ChangedFiles:
             known = self._run.state.files
             unchanged = (file.name for file in own if file.name not in changed)
             self._read_again.update(name for name in unchanged if known[name].read_with != check.STAMPS_VERSION)
+        for name in {file.name for file in own} & self._counts.keys() - changed:
+            if not shared_versions.is_last_importer(self._run.state.files[name], self._counts[name]):
+                self._read_again.add(name)
         commit = self._view.commit or "HEAD"
         return [
             structs.replace(file, commit=commit, postpones_blame=self._run.postpones_blame)
@@ -305,7 +384,7 @@ class _ChangedFiles:
         """Leave out the unchanged files while a device cannot reach its hub."""
         local = self._run.access.local
         edited = [file for file in selected if file.name not in self._read_again]
-        if edited == selected or local is None or await consistency.try_sync(local):
+        if edited == selected or local is None or self._publication or await consistency.try_sync(local):
             return selected
         self._run.stamps.expire_after(RETRY_SECONDS)
         return edited
@@ -341,7 +420,9 @@ class _ChangedFiles:
         run = self._run
         known = self._run.state.files
         stamps = {file.name: self._stamp(file) for file in step}
-        refused = await asyncio.to_thread(self._find_exports, step) if self._source.repository else {}
+        refused = (
+            await asyncio.to_thread(self._find_exports, step) if self._source.repository or self._publication else {}
+        )
         allowed = [file for file in step if file.name not in refused]
         if is_shared := await self._check_shared():
             refused |= await self._find_outdated(allowed)
@@ -349,7 +430,8 @@ class _ChangedFiles:
         if (reports := await self._import_allowed(allowed)) is None:
             return {}
         documents = await shared_versions.read_documents(run.access.call, self._source.project) if is_shared else {}
-        imports = await shared_versions.count_imports(run.access, self._source.project, allowed) if is_shared else {}
+        counts = await self._count_imports(allowed) if is_shared else {}
+        imports = {name: (count.revisions, count.last_at) for name, count in counts.items()}
         lacks_dates = run.postpones_blame and check.locate_repository(self._source) is not None
         for file in step:
             if file.name in refused and file.name in self._read_again:  # another checkout imported a newer version
@@ -358,7 +440,9 @@ class _ChangedFiles:
             if file.name in refused:
                 reports[file.name] = report_unread(file.path, file.format or "", error=refused[file.name])
                 continue
-            if not await destinations.leave_other_database(run, file, reports[file.name], self._request):
+            if not await destinations.leave_other_database(
+                run, file, reports[file.name], self._request, self._publication
+            ):
                 continue
             if (outdated := reports[file.name].outdated) is not None:
                 run.outdated_facts[file.name] = outdated
@@ -376,21 +460,24 @@ class _ChangedFiles:
         return reports
 
     async def _find_outdated(self, listed: Sequence[SourceFile]) -> dict[str, str]:
-        access = self._run.access
         known = self._run.state.files
-        imports = await shared_versions.count_imports(access, self._source.project, listed)
+        counts = self._counts if self._publication else await self._count_imports(listed)
         suspects = [
-            file
-            for file in listed
-            if not shared_versions.is_last_importer(known.get(file.name), imports.get(file.name))
+            file for file in listed if not shared_versions.is_last_importer(known.get(file.name), counts.get(file.name))
         ]
-        if not suspects:
-            return {}
         versions = {file.name: known[file.name].version for file in suspects if file.name in known}
+        if self._publication:  # the recorded commit has already ordered the other documents
+            ordered = {name for name, count in counts.items() if count.is_published or not count.revisions}
+            suspects = [file for file in suspects if file.name not in ordered]
+            versions |= dict.fromkeys(counts, "changed")
+        if not suspects or self._run.replaces:
+            return {}
         request = structs.replace(self._request, project=self._source.project, scopes=None)
-        return await shared_versions.find_outdated(
-            access.call, request, suspects, versions, self._view.commit or "HEAD"
-        )
+        commit = self._view.commit or "HEAD"
+        outdated = await shared_versions.find_outdated(self._run.access.call, request, suspects, versions, commit)
+        if self._publication:
+            return dict.fromkeys(outdated, _UNORDERED.format(self._publication.describe_override()))
+        return outdated
 
     async def _import_allowed(self, allowed: Sequence[SourceFile]) -> dict[str, FileImported] | None:
         """Import files, or return None if the run must stop.
@@ -458,11 +545,6 @@ def _copy_documents(listed: Sequence[SourceFile], folder: Path) -> list[SourceFi
 def report_skipped(path: str, reason: str) -> FileImported:
     skip = Skipped(where="the whole file", reason=reason, loss=False)
     return structs.replace(report_unread(path, ""), parts=1, skipped=1, skips=[skip])
-
-
-def build_naming(source: FollowedSource, *, shared: bool) -> NamingContext:
-    naming = document_naming.build_naming_context(Path(source.base or source.path), source.first_project, shared=shared)
-    return structs.replace(naming, project=naming.own) if source.base else naming
 
 
 def is_export(file: SourceFile, request: ImportFiles) -> bool:

@@ -27,6 +27,7 @@ class _Failures(Struct):
 
     outdated: list[str] = []
     team_sums: list[str] | None = None
+    notes: list[str] = []
 
 
 class OutdatedFiles(Struct):
@@ -96,9 +97,12 @@ def find_outdated(
     outdated = OutdatedFiles()
     left_ids = {source.id for source in left}
     for source in listed:
+        if not check.is_bound_here(settings, source.project):
+            continue
         note = TEAM_NOTE if source.kind == "team" else FAILED_NOTE
         failures = sources.read_record(sources.locate_record(settings, source, "state"), _Failures) or _Failures()
         outdated.add(source, failures.outdated, note)
+        outdated.notes += [each for each in failures.notes if each not in outdated.notes]
         if failures.team_sums is not None and (settings.url or settings.hub_file.exists()):
             outdated.team_sums.setdefault(source.project, set()).update(failures.team_sums)
         if source.id not in left_ids:
@@ -113,7 +117,10 @@ def find_outdated(
 
 def _list_edited(settings: Settings, source: FollowedSource) -> list[str]:
     stamps = sources.read_record(sources.locate_record(settings, source, "stamps"), Stamps) or Stamps()
-    return [name for name, file in sources.read_state(settings, source).files.items() if stamps.has_changed(file.path)]
+    state = sources.read_state(settings, source)
+    # Editing a published file does not outdate its facts.
+    local = {name: file for name, file in state.files.items() if file.is_private or not state.remote}
+    return [name for name, file in local.items() if stamps.has_changed(file.path)]
 
 
 def _list_origins(fact: Fact) -> list[str]:

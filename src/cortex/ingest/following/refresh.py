@@ -18,6 +18,7 @@ from cortex.errors import CortexError, Forbidden, Unauthenticated, Unavailable
 from cortex.importers.following import check, sources
 from cortex.importers.following.sources import FollowedSource
 from cortex.importers.following.stamps import Stamps
+from cortex.ingest.following import sharing
 from cortex.ingest.following.source_run import SourceRun
 from cortex.ingest.imports.memory_access import MemoryAccess
 from cortex.memory.team import TEAM_FOLDER
@@ -43,7 +44,12 @@ _log = logging.getLogger(__name__)
 
 
 async def refresh_sources(
-    access: MemoryAccess, due: Sequence[FollowedSource], seconds: float = math.inf, *, is_for_hook: bool = False
+    access: MemoryAccess,
+    due: Sequence[FollowedSource],
+    seconds: float = math.inf,
+    *,
+    is_for_hook: bool = False,
+    may_sync: bool = True,
 ) -> list[FollowedSource]:
     """Import sources again. Return those that stay due, because time ran out or the memory could not be written."""
     deadline = time.monotonic() + seconds
@@ -52,20 +58,26 @@ async def refresh_sources(
             await sync_after_restore(access.local)
         except Unavailable:
             return list(due)
+    published = [source for source in due if await sharing.is_published(access, source)]
+    is_synced = bool(published) and may_sync and await sharing.sync_device(access)
     left = []
     for source in due:
         try:
-            is_complete = await _refresh_source(access, source, deadline, is_for_hook=is_for_hook)
+            is_complete = await _refresh_source(access, source, deadline, is_for_hook=is_for_hook, is_synced=is_synced)
         except (Forbidden, Unauthenticated):
             is_complete = source.kind == "team"  # the teammates who may write keep a server's team memory current
         except (Unavailable, OSError):
             is_complete = False
         if not is_complete:
             left.append(source)
+    if is_synced:  # text that waited here could arrive after a newer clone's
+        await sharing.sync_device(access)
     return left
 
 
-async def _refresh_source(access: MemoryAccess, source: FollowedSource, deadline: float, *, is_for_hook: bool) -> bool:
+async def _refresh_source(
+    access: MemoryAccess, source: FollowedSource, deadline: float, *, is_for_hook: bool, is_synced: bool
+) -> bool:
     settings = access.settings
     async with lock_source(settings, source, deadline) as is_locked:
         if not is_locked:
@@ -74,7 +86,11 @@ async def _refresh_source(access: MemoryAccess, source: FollowedSource, deadline
         latest = next((each for each in sources.list_sources(settings) if each.id == source.id), None)
         if latest is None or check.is_current(settings, latest) or check.explain_pause(latest):
             return True
+        if not check.is_bound_here(settings, latest.project):
+            return True
         with begin_run(access, latest, deadline, is_for_hook=is_for_hook) as run:
+            run.is_published = await sharing.is_published(access, latest)
+            run.is_synced = is_synced
             try:
                 await pkgutil.resolve_name(_IMPORTERS[latest.kind])(run)
             except (Forbidden, Unauthenticated, Unavailable):
@@ -108,7 +124,7 @@ def begin_run(
     settings = access.settings
     if access.local is not None:
         access = build_local_access(access.local, source)
-    state = structs.replace(sources.read_state(settings, source), problems={}, outdated=[])
+    state = structs.replace(sources.read_state(settings, source), problems={}, outdated=[], notes=[])
     run = SourceRun(access, source, state, Stamps(only_rules=source.kind == "rules"), deadline)
     run.postpones_blame = is_for_hook
     # A hook does not wait behind a run with this marker. If the run is killed, the next one removes it.
@@ -121,6 +137,10 @@ def begin_run(
     finally:
         marker.unlink(missing_ok=True)
     state.outdated += [one for name in _list_failed(run) for one in run.outdated_facts.get(name, [name])]
+    state.awaits_hub = run.is_published and not run.is_synced
+    if not run.is_published:
+        state.remote = ""
+        state.is_screened = False
     run.save_state()
     # The files of a commit never change, so only a failure of a team memory as a whole is worth retrying.
     if state.problems and (source.kind != "team" or escape_name(source.path) in state.problems):

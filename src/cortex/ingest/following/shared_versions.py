@@ -1,22 +1,26 @@
-"""Protects a memory that several checkouts import into, so that an older checkout does not revert newer facts."""
+"""Orders a file against stored text that has no recorded commit, by comparing that text with the file's history.
+
+Such text comes from another working tree, a plain import or an earlier release.
+"""
 
 import asyncio
 import os
 import tempfile
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
 
 from msgspec import structs
 
-from cortex.base import times
+from cortex.base import limits, times
 from cortex.base.request_base import Run
-from cortex.db.connect import query_value
-from cortex.errors import NotFound, Unavailable
+from cortex.errors import NotFound
 from cortex.importers.following import checkouts, sources
 from cortex.importers.following.sources import FollowedFile, FollowedSource
 from cortex.importers.sources.collect import SourceFile
-from cortex.ingest.following.import_counts import CountImports
+from cortex.ingest.following import sharing
+from cortex.ingest.following.import_counts import CountImports, ImportCount
 from cortex.ingest.imports import documents
 from cortex.ingest.imports.documents import ImportedDocument
 from cortex.ingest.imports.import_request import ImportFiles
@@ -28,20 +32,15 @@ VERSIONS_COMPARED_MAX = 20
 
 OUTDATED = "the memory has a version from another checkout: pull, or run `cortex import FILE` to replace it"
 
-_HAS_KEY_USERS = "SELECT 1 FROM api_key WHERE revoked_at IS NULL AND last_used_at IS NOT NULL AND scope != 'read'"
-
 
 async def has_other_checkouts(access: MemoryAccess, source: FollowedSource) -> bool:
     """Check whether another clone of the source's repository may import into the same project."""
     if not source.repository:
         return False
-    settings = access.settings
-    if access.local is None or settings.hub_file.exists() or settings.roster_path.exists():
-        return True
-    others = {each.repository for each in sources.list_sources(settings) if each.project == source.project}
+    others = {each.repository for each in sources.list_sources(access.settings) if each.project == source.project}
     if any(os.access(other, os.F_OK) for other in others - {"", source.repository}):
         return True
-    return await access.local.database.read(lambda tx: query_value(tx, _HAS_KEY_USERS) is not None)
+    return await sharing.is_shared(access)
 
 
 async def read_documents(call: Run, project: str | None) -> dict[str, ImportedDocument]:
@@ -52,20 +51,21 @@ def format_version(document: ImportedDocument | None) -> str:
     return "" if document is None else f"{document.facts} {document.changed_at}"
 
 
-async def count_imports(access: MemoryAccess, project: str, files: Sequence[SourceFile]) -> dict[str, tuple[int, str]]:
-    """Return `FollowedFile.imports` by document name. An older server does not report it."""
-    try:
-        counts = await access.call(CountImports(names=[file.name for file in files], project=project))
-    except (NotFound, Unavailable):  # git then decides alone, and the next request reports any other fault
-        return {}
-    return {one.name: (one.revisions, one.last_at) for one in counts.documents}
+async def count_imports(call: Run, project: str, names: Sequence[str]) -> dict[str, ImportCount]:
+    """Return the counts by document name. An older server does not report them, so git then decides alone."""
+    counts: list[ImportCount] = []
+    with suppress(NotFound):
+        for start in range(0, len(names), limits.IMPORT_FILES_MAX):
+            batch = list(names[start : start + limits.IMPORT_FILES_MAX])
+            counts += (await call(CountImports(names=batch, project=project))).documents
+    return {count.name: count for count in counts}
 
 
-def is_last_importer(file: FollowedFile | None, imports: tuple[int, str] | None) -> bool:
+def is_last_importer(file: FollowedFile | None, count: ImportCount | None) -> bool:
     """Check that no other checkout has imported a file since. A person's corrections and removals do not count."""
-    if file is None or file.imports is None or imports is None:
+    if file is None or file.imports is None or count is None:
         return False
-    return imports[0] <= file.imports[0] and imports[1] <= file.imports[1]
+    return count.revisions <= file.imports[0] and count.last_at <= file.imports[1]
 
 
 async def find_outdated(

@@ -4,10 +4,15 @@ import time
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from msgspec import structs
+
+from cortex.importers.discovery import Discovered
 from cortex.importers.following import check, checkouts, sources
 from cortex.importers.following.sources import FollowedSource, SourceState
 from cortex.importers.following.stamps import Stamps
 from cortex.ingest.imports.memory_access import MemoryAccess
+from cortex.settings import document_naming
+from cortex.settings.document_naming import NamingContext
 
 
 @dataclass
@@ -24,6 +29,17 @@ class SourceRun:
     is_requested: bool = False
     # True if a hook waits for the import. It then reads only edited files, and the next run adds git's dates.
     postpones_blame: bool = False
+    # True if the memory is shared, so that only the remote's default branch counts.
+    is_published: bool = False
+    # False on a device that could not sync first, and so cannot know whether its clone is behind.
+    is_synced: bool = True
+    # True if the user asked to replace the shared text, whichever commit it came from.
+    replaces: bool = False
+    # True for a dry run of the published files.
+    is_preview: bool = False
+    # The rule files that were found, by the path in their reports. In a preview, also the start of their facts.
+    discovered: dict[str, Discovered] = field(default_factory=dict)
+    previews: dict[str, list[str]] = field(default_factory=dict)
     # The ids of the outdated facts of each document that was imported except for single entries.
     outdated_facts: dict[str, list[str]] = field(default_factory=dict)
 
@@ -39,7 +55,13 @@ class SourceRun:
         return self.is_complete
 
     def save_state(self) -> None:
-        sources.write_state(self.access.settings, self.source, self.state)
+        if not self.is_preview:
+            sources.write_state(self.access.settings, self.source, self.state)
 
     def _stamp_head(self) -> object:
         return checkouts.stamp_head(Path(self.source.repository)) if self.source.repository else None
+
+
+def build_naming(source: FollowedSource, *, shared: bool) -> NamingContext:
+    naming = document_naming.build_naming_context(Path(source.base or source.path), source.first_project, shared=shared)
+    return structs.replace(naming, project=naming.own) if source.base else naming

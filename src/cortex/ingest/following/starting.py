@@ -11,12 +11,15 @@ from cortex.base.system.folder_identity import identify_folder
 from cortex.base.system.invocation import get_current_folder, make_absolute
 from cortex.errors import Invalid, NotFound
 from cortex.importers.following import check, checkouts, sources
-from cortex.importers.following.sources import FollowedSource
-from cortex.ingest.following import files, moves, refresh
+from cortex.importers.following.sources import FollowedSource, SourceState
+from cortex.importers.following.stamps import Stamps
+from cortex.ingest.following import files, moves, refresh, sharing
+from cortex.ingest.following.source_run import SourceRun
 from cortex.ingest.imports.import_request import ImportFiles, ImportReport
 from cortex.ingest.imports.import_sources import sum_reports
 from cortex.ingest.imports.memory_access import MemoryAccess
 from cortex.ingest.imports.renamed_folders import refuse_second_names
+from cortex.ops.consistency import suspend_following
 from cortex.settings import document_naming
 from cortex.settings.document_naming import NamingContext, escape_name
 from cortex.settings.project_detection import USER, find_repository_root, resolve_path
@@ -42,21 +45,67 @@ async def follow_paths(access: MemoryAccess, request: ImportFiles, project: str,
     await refuse_second_names(access.call, request, naming)
     options = {name: value for name in _OPTIONS if (value := getattr(request, name))}
     described = [_describe_path(argument, naming, actor) for argument in request.paths]
-    reports = [await follow_source(access, structs.replace(source, options=options)) for source in described]
+    reports = []
+    for argument, plain in zip(request.paths, described, strict=True):
+        source = structs.replace(plain, options=options)
+        if not request.dry_run:
+            reports.append(await follow_source(access, source, replaces=request.replace))
+        elif await sharing.is_published(access, source):
+            reports.append((await preview_source(access, source, replaces=request.replace))[1])
+        else:
+            reports.append(
+                await access.call(
+                    structs.replace(request, paths=[argument], follow=False, end_missing=True, project=project)
+                )
+            )
     listed = [file for report in reports for file in report.files]
     skipped = [each for report in reports for each in report.passed_over]
-    return structs.replace(sum_reports(naming.project, listed, skipped, dry_run=False), pending=reports[-1].pending)
+    return structs.replace(
+        sum_reports(naming.project, listed, skipped, dry_run=request.dry_run), pending=reports[-1].pending
+    )
 
 
-async def follow_source(access: MemoryAccess, source: FollowedSource) -> ImportReport:
+async def preview_source(
+    access: MemoryAccess, source: FollowedSource, *, replaces: bool
+) -> tuple[SourceRun, ImportReport]:
+    """Report what following a source's published files would change in the shared memory."""
+    main = locate_in_main(source)
+    state = SourceState()
+    if followed := sources.find_source(access.settings, main):
+        main = structs.replace(main, id=followed.id)
+        state = structs.replace(sources.read_state(access.settings, main), problems={}, notes=[])
+    run = SourceRun(
+        access,
+        main,
+        state,
+        Stamps(),
+        math.inf,
+        is_requested=True,
+        is_published=True,
+        is_preview=True,
+        replaces=replaces,
+    )
+    with suspend_following():
+        return run, await _import_source(run)
+
+
+async def _import_source(run: SourceRun) -> ImportReport:
+    return await (files.import_rules if run.source.kind == "rules" else files.import_path)(run)
+
+
+async def follow_source(access: MemoryAccess, source: FollowedSource, *, replaces: bool = False) -> ImportReport:
     """Follow a source, and import all its files now.
 
     A source in a linked worktree is followed in the main checkout. Its first import reads it where it is, on any
-    branch. Once it is followed, only the default branch changes its facts.
+    branch. Once it is followed, only the default branch changes its facts. A shared memory gets only the
+    published files, from the start. With `replaces`, they replace its text whichever commit that came from.
     """
     settings = access.settings
     main = locate_in_main(source)
-    reason = explain_wrong_checkout(source)
+    if replaces and (before := sources.find_source(settings, main)):
+        main = structs.replace(main, options=before.options | main.options, excluded=before.excluded)
+    is_published = await sharing.is_published(access, main)
+    reason = None if is_published else explain_wrong_checkout(source)
     if source.kind == "file" and not reason:
         # A moved file continues its history only if its former document has ended.
         await refresh.refresh_sources(access, moves.list_missing_files(settings, main.project))
@@ -69,16 +118,22 @@ async def follow_source(access: MemoryAccess, source: FollowedSource) -> ImportR
     if reason and is_followed:
         return sum_reports(source.project, [files.report_skipped(escape_name(source.path), reason)], [], dry_run=False)
     try:
+        is_synced = is_published and await sharing.sync_device(access, is_requested=True)
         async with refresh.lock_source(settings, main, math.inf):
-            with refresh.begin_run(access, structs.replace(source, id=main.id)) as run:
+            with refresh.begin_run(access, main if is_published else structs.replace(source, id=main.id)) as run:
                 run.is_requested = True
-                report = await (files.import_rules if source.kind == "rules" else files.import_path)(run)
+                run.is_published = is_published
+                run.is_synced = is_synced
+                run.replaces = replaces
+                report = await _import_source(run)
             if reason:
                 sources.expire_source(settings, main)
     except Exception:  # the user is told that the import failed, so nothing may stay followed
         if not is_followed:
             sources.remove_source(settings, main)
         raise
+    if is_synced:
+        await sharing.sync_device(access)
     if source.kind == "file":
         moves.drop_former_file(settings, main)
     if reason and report.files:

@@ -13,7 +13,7 @@ from msgspec import Struct, structs
 
 from cortex.base.request_base import Request, get_project, has_project, spans_all_projects
 from cortex.base.system.invocation import make_absolute
-from cortex.errors import CortexError, Invalid
+from cortex.errors import CortexError, Invalid, Unavailable
 from cortex.importers.following import check, sources
 from cortex.importers.following.sources import FollowedSource
 from cortex.ingest.following.outdated import UNFINISHED_NOTE, OutdatedFiles, find_outdated
@@ -109,6 +109,17 @@ async def _read_facts(call: FollowedCall, request: Request[R]) -> R:
     return add_notes(result, found.notes)
 
 
+async def _sync(call: FollowedCall, request: Request[R]) -> R:
+    """Sync with the hub, then import and send the published files that had to wait for that."""
+    result = await call.proceed(request)
+    with suppress(Unavailable):  # `doctor` reports a damaged list
+        listed = sources.list_sources(call.settings)
+        await _refresh(
+            call, {source.project for source in listed if sources.read_state(call.settings, source).awaits_hub}
+        )
+    return result
+
+
 async def _recall(call: FollowedCall, request: "Recall") -> "Briefing":
     # A server cannot tell a start hook from its other clients.
     found = await _refresh(call, call.list_projects(request), is_for_hook=call.caller.face == "rest")
@@ -162,11 +173,11 @@ async def _find_changed_files(call: FollowedCall, project: str) -> list[str]:
 async def _import(call: FollowedCall, request: "ImportFiles") -> "ImportReport":
     if request.follow and (call.folder is None or call.caller.face in {"rest", "dashboard"}):
         raise Invalid("a server cannot follow a client's files", "run `cortex import --follow` where the files are")
-    if request.follow and not request.dry_run:
-        from cortex.ingest.following import starting
-
-        return await starting.follow_paths(call.access, request, call.name_project(request), call.caller.actor)
     if request.follow:
+        from cortex.ingest.following import sharing, starting
+
+        if not request.dry_run or await sharing.is_shared(call.access):
+            return await starting.follow_paths(call.access, request, call.name_project(request), call.caller.actor)
         return await call.proceed(
             structs.replace(request, follow=False, end_missing=True, project=call.name_project(request))
         )
@@ -211,6 +222,7 @@ async def _rename_project(call: FollowedCall, request: "RenameProject") -> "Proj
 _STEPS: dict[FollowingStep, Callable[..., Awaitable[Struct]]] = {
     "facts": _read_facts,
     "briefing": _recall,
+    "sync": _sync,
     "audit": _audit,
     "doctor": _diagnose,
     "import": _import,

@@ -6,8 +6,11 @@ from cortex.ingest.team import refresh
 
 
 async def import_team_memory(run: SourceRun) -> None:
+    mode: refresh.UpdateMode = "alone"
+    if run.is_published:
+        mode = "shared" if run.is_synced else "offline"
     try:
-        update = await refresh.update_from_clone(run.access.call, run.source, run.state, run.stamps.add_file)
+        update = await refresh.update_from_clone(run.access.call, run.source, run.state, mode, run.stamps.add_file)
     except Forbidden:
         run.save_state()  # a reader that may not write still compares the server's facts with its clone
         raise

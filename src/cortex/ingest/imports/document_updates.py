@@ -245,6 +245,7 @@ class DocumentUpdate:
                 self._note_dismissed(tx, verdict.dismissed)
             if not verdict.reason:
                 verdict = section_origins.date_version(tx, verdict, task.origins.get(item.key))
+                verdict = section_origins.add_commit(verdict, task.request.published)
                 accepted.append((item, verdict.new))
             elif verdict.shared_id is not None:
                 self._published.append((verdict.shared_id, new))

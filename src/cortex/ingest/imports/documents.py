@@ -10,6 +10,7 @@ from cortex.base.result import Result
 from cortex.db.connect import Tx
 from cortex.errors import Invalid, NotFound
 from cortex.ingest.imports import document_endings, document_facts
+from cortex.ingest.imports.commit_fence import Published, fence_writes
 from cortex.memory.time_view import compute_effective_now
 from cortex.ops import fields
 from cortex.ops.context import Context
@@ -125,6 +126,7 @@ class EndDocuments(Request[ImportedDocuments], frozen=True, kw_only=True):
     forget_shared: Annotated[
         bool, Meta(description="Only erase the shared copies of private documents, with all their versions.")
     ] = False
+    published: Published | None = None
 
     def check(self) -> None:
         if self.forget_shared and (self.keep_facts or self.missing or self.private):
@@ -165,6 +167,7 @@ async def end_documents(ctx: Context, request: EndDocuments) -> ImportedDocument
         raise Invalid("an API key cannot end a private document", "end it with Cortex on your own machine")
     if request.keep_facts:  # `ingest/following` handles the request if anything is followed
         raise make_unfollowed_error(request.names[0])
+    ctx = fence_writes(ctx, project, request.published)
     now = ctx.now()
     ended = [
         ImportedDocument(

@@ -15,6 +15,7 @@ from cortex.db.connect import Tx, query_value
 from cortex.errors import CortexError, Invalid
 from cortex.importers.sources.collect import Blame, SourceFile
 from cortex.ingest.imports import document_endings, documents
+from cortex.ingest.imports.commit_fence import fence_writes
 from cortex.ingest.imports.import_private import FileRouter
 from cortex.ingest.imports.import_request import FileImported, ImportFiles, ImportReport, Skipped
 from cortex.ingest.imports.memory_access import run_import
@@ -86,7 +87,7 @@ async def embed_imported(ctx: Context) -> int:
 
 class _LocalTarget:
     def __init__(self, ctx: Context, project: str, request: ImportFiles) -> None:
-        self._ctx = ctx
+        self._ctx = fence_writes(ctx, project, request.published)
         self._project = project
         self._request = request
         try:

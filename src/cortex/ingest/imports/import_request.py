@@ -13,6 +13,7 @@ from cortex.importers import readers
 from cortex.importers.items import ReadOptions
 from cortex.importers.sources.collect import STANDARD_INPUT
 from cortex.importers.sources.folders import SkippedFile
+from cortex.ingest.imports.commit_fence import Published
 from cortex.ingest.imports.import_cortex4_votes import TrustImported
 from cortex.ops import fields
 from cortex.ops.operation import Request
@@ -144,7 +145,11 @@ class ImportFiles(Request[ImportReport], frozen=True, kw_only=True):
     ] = False
     private: Annotated[bool, Meta(description="Keep the facts on this machine, in the private database.")] = False
     replace: Annotated[
-        bool, Meta(description="Replace a file's records even if the new ones have only their ids in common with them.")
+        bool,
+        Meta(
+            description="Replace records that have only their ids in common with the new ones. When following, also"
+            " replace shared text from a commit that this clone lacks."
+        ),
     ] = False
     user_prefix: (
         Annotated[_Option, Meta(description="Keep mem0's users apart, under this prefix. `for_user` reads `users`.")]
@@ -160,6 +165,7 @@ class ImportFiles(Request[ImportReport], frozen=True, kw_only=True):
         ]
         | None
     ) = None
+    published: Published | None = None
 
     def check(self) -> None:
         if self.user_prefix is not None:

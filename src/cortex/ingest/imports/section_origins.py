@@ -95,6 +95,20 @@ def date_version(tx: Tx, verdict: Verdict, origin: LineOrigin | None) -> Verdict
     return verdict._replace(new=first, revisions=tuple(rest))
 
 
+def add_commit(verdict: Verdict, published: Mapping[str, str] | None) -> Verdict:
+    """Record the published commit that a new fact is read from, unless its `meta` has no room for that."""
+    if not published:
+        return verdict
+    (commit,) = published.values()
+
+    def add(new: RevisionContent) -> RevisionContent:
+        state = get_git_state(msgspec.json.decode(new.meta or "{}"))
+        marked = _change_meta(new, GIT_META_KEY, state | {"commit": commit})
+        return marked if len(str(marked.meta).encode()) <= limits.META_BYTES_MAX else new
+
+    return verdict._replace(new=add(verdict.new), revisions=tuple(map(add, verdict.revisions)))
+
+
 def _find_yielding(verdict: Verdict) -> str | None:
     """Return the earlier version if it may give up its key: git never dated it, or only its label or type differs."""
     earlier = verdict.earlier
@@ -195,4 +209,5 @@ def _complete_origin(tx: Tx, new: RevisionContent, history: list[Fact], origin: 
     if any(before.content != after.content for before, after in edits):
         return new
     since, state = _choose_start(tx, new, origin)
+    state = get_git_state(history[-1].meta) | state
     return _change_meta(structs.replace(new, valid_from=since), GIT_META_KEY, state)

@@ -193,8 +193,11 @@ def is_up_to_date(git: Git, branch: ReviewedBranch, version: TeamVersion) -> boo
                 return True  # the branch was rewritten after this clone had the version
     # The clone is behind, or it is shallow, or the branch was rewritten before it was cloned.
     header = git.run("cat-file", "commit", branch.commit).partition("\n\n")[0]
-    seconds = int(git.run(*LOG, "-1", "-s", "--format=%ct", branch.commit, "--"))
-    return f"\nparent {version.commit}" in header or seconds > version.seconds
+    return f"\nparent {version.commit}" in header or read_seconds(git, branch.commit) > version.seconds
+
+
+def read_seconds(git: Git, commit: str) -> int:
+    return max(0, int(git.run(*LOG, "-1", "-s", "--format=%ct", commit, "--")))
 
 
 def _require_refspec(git: Git, remote: TeamRemote) -> None:

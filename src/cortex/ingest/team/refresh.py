@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import closing
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, Literal, TypeVar
 
 from msgspec import structs
 
@@ -12,77 +12,112 @@ from cortex.code.trees.git import Git
 from cortex.errors import Conflict, RevisionConflict, Unavailable
 from cortex.importers.following import checkouts
 from cortex.importers.following.sources import FollowedSource, SourceState
-from cortex.ingest.team import clone, origins
+from cortex.ingest.team import clone, ordering, origins
 from cortex.ingest.team.clone import ReviewedBranch, TeamRemote
 from cortex.ingest.team.files import TEAM_FILES_MAX
-from cortex.ingest.team.model import TEAM_REPOSITORIES_MAX, ReadTeamMemory, TeamMemory, TeamUpdate, UpdateTeamMemory
+from cortex.ingest.team.model import (
+    TEAM_REPOSITORIES_MAX,
+    ReadTeamMemory,
+    TeamMemory,
+    TeamUpdate,
+    TeamVersion,
+    UpdateTeamMemory,
+)
 from cortex.memory.team import TEAM_FOLDER, compute_sum, normalize_text
 from cortex.ops.operation import Request
 
 T = TypeVar("T")
 Call = Callable[[Request[Any]], Awaitable[Any]]
 Watch = Callable[[Path], object]
+# A memory that is not `shared` follows a rewritten branch by itself. `replace` accepts any commit.
+UpdateMode = Literal["alone", "shared", "offline", "replace"]
 
 _ATTEMPTS_MAX = 3
 _BEHIND = "the facts were already updated from a newer clone, or one that claims to be; run `git fetch`"
 
 
 async def update_from_clone(
-    call: Call, source: FollowedSource, state: SourceState, watch: Watch = lambda _path: None
+    call: Call, source: FollowedSource, state: SourceState, mode: UpdateMode, watch: Watch = lambda _path: None
 ) -> TeamUpdate:
     """Update the facts of a followed clone. `watch` gets each path whose change calls for another update."""
     for _ in range(_ATTEMPTS_MAX - 1):
         try:
-            return await _update_once(call, source, state, watch)
+            return await _update_once(call, source, state, mode, watch)
         except Conflict as error:
             if not (isinstance(error, RevisionConflict) or error.reason == "unsaved_response"):
                 raise
-    return await _update_once(call, source, state, watch)
+    return await _update_once(call, source, state, mode, watch)
 
 
 def read_agreed_remote(source: FollowedSource) -> TeamRemote:
     return TeamRemote(str(source.options.get("name")), str(source.options.get("repository")))
 
 
-async def _update_once(call: Call, source: FollowedSource, state: SourceState, watch: Watch) -> TeamUpdate:
+async def _update_once(
+    call: Call, source: FollowedSource, state: SourceState, mode: UpdateMode, watch: Watch
+) -> TeamUpdate:
     with closing(clone.open_git(Path(source.path))) as git:
-        common = git.folders.common
-        for name in ("config", "packed-refs", "shallow", "reftable/tables.list"):
-            watch(common / name)
-        remote = await _run_git(clone.find_agreed_remote, git, read_agreed_remote(source))
-        # Git changes a reference by renaming a file, which changes its folder.
-        watch(common / "refs/remotes" / remote.name)
-        state.retired = await _run_git(checkouts.list_retired, common, remote.name, state.retired)
-        if (branch := await _run_git(clone.find_default_branch, git, remote, state.retired)) is None:
+        watch(git.folders.common / "config")
+        remote = await run_git_work(clone.find_agreed_remote, git, read_agreed_remote(source))
+        if (branch := await run_git_work(watch_branch, git, remote, state, watch)) is None:
             return TeamUpdate()
-        watch(common / branch.reference)
-        if clone.is_partial(git):  # it downloads trees and files after it has moved the branch
-            watch(common / "objects/pack")
         memory: TeamMemory = await call(ReadTeamMemory(repository=remote.repository, project=source.project))
-        tree = await _run_git(clone.read_tree, git, branch.commit)
+        tree = await run_git_work(clone.read_tree, git, branch.commit)
         state.team_sums = [compute_sum(normalize_text(file.content)) for file in tree.files]
-        request, problems = await _run_git(_build_request, git, remote, branch, tree, memory, source.project)
+        version = next((one for one in memory.versions if one.repository == remote.repository), None)
+        if reason := await run_git_work(_explain_hold, git, branch, version, state, mode):
+            return TeamUpdate(problems={TEAM_FOLDER: reason})
+        request, problems = await run_git_work(_build_request, git, remote, branch, tree, memory, source.project)
     if request is None:
         return TeamUpdate(problems=problems)
+    if mode == "offline":
+        return TeamUpdate(
+            problems=problems if request.commit == request.if_commit else {TEAM_FOLDER: ordering.OFFLINE.reason}
+        )
     update: TeamUpdate = await call(request)
+    if request.commit != request.if_commit:
+        state.version = version.number + 1 if version else 1, request.commit
     # Problems are stored, and a file's name repeats the start of its text.
     problems = {path: reason for path, reason in problems.items() if path not in update.forgotten}
     return structs.replace(update, problems=problems | update.problems)
 
 
-async def _run_git(work: Callable[..., T], *arguments: object) -> T:
+def watch_branch(git: Git, remote: TeamRemote, state: SourceState, watch: Watch) -> ReviewedBranch | None:
+    """Return the remote's default branch, and pass the paths that change with it to `watch`."""
+    common = git.folders.common
+    # Git changes a reference by renaming a file, which changes its folder.
+    for name in ("packed-refs", "shallow", "reftable/tables.list", f"refs/remotes/{remote.name}"):
+        watch(common / name)
+    state.retired = checkouts.list_retired(common, remote.name, state.retired)
+    if branch := clone.find_default_branch(git, remote, state.retired):
+        watch(common / branch.reference)
+    if clone.is_partial(git):  # it downloads trees and files after it has moved the branch
+        watch(common / "objects/pack")
+    return branch
+
+
+async def run_git_work(work: Callable[..., T], *arguments: object) -> T:
     try:
         return await asyncio.to_thread(work, *arguments)
     except Unavailable as error:  # the caller takes this kind for an unreachable memory, which it does not report
         raise Conflict(error.message, error.hint) from None
 
 
+def _explain_hold(
+    git: Git, branch: ReviewedBranch, version: TeamVersion | None, state: SourceState, mode: UpdateMode
+) -> str | None:
+    if version is None or mode == "replace":
+        return None
+    if mode == "alone":
+        return None if clone.is_up_to_date(git, branch, version) else _BEHIND
+    hold = ordering.find_hold(git, branch.commit, version, state, "cortex share --follow --replace")
+    return hold.reason if hold else None
+
+
 def _build_request(
     git: Git, remote: TeamRemote, branch: ReviewedBranch, tree: clone.TeamTree, memory: TeamMemory, project: str
 ) -> tuple[UpdateTeamMemory | None, dict[str, str]]:
     version = next((one for one in memory.versions if one.repository == remote.repository), None)
-    if version is not None and not clone.is_up_to_date(git, branch, version):
-        return None, {TEAM_FOLDER: _BEHIND}
     # A file may have been added and deleted again since the last update. An unreadable file may be the awaited one.
     absent = set() if tree.unread else set(memory.awaited) - {file.id for file in tree.files}
     deleted = absent and absent & clone.list_deleted_ids(git, branch.commit)

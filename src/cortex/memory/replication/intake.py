@@ -15,7 +15,7 @@ from cortex.ledger.attribution import KeySpan, UsedKey
 from cortex.ledger.exchange import foreign_log
 from cortex.ledger.exchange.foreign_log import CheckedRange, HashedLeaf, require
 from cortex.ledger.exchange.messages import LogRange, WireText
-from cortex.ledger.mark_entries import CONTINUED_BY, TEAM_VERSION
+from cortex.ledger.mark_entries import CONTINUED_BY, FROM_COMMIT, TEAM_VERSION
 from cortex.ledger.node_key import NodeKey
 from cortex.memory import change_versions, erasure, forgotten_lines, marks, projects
 from cortex.memory.changes import bulk_erase, derived_data, facts
@@ -194,7 +194,7 @@ class _SliceWriter:
             self.result.erased += erasures.make_tombstone(self._tx, fact_id, str(leaf.project), at)
             return True
         if marks.is_mark(leaf.kind, leaf.subject) and leaf.digest:
-            self.result.has_team_version |= str(leaf.subject).startswith(TEAM_VERSION)
+            self.result.has_team_version |= str(leaf.subject).startswith((TEAM_VERSION, FROM_COMMIT))
             marked = marks.read_fact_id(bytes.fromhex(leaf.digest))
             if str(leaf.subject).startswith(CONTINUED_BY):
                 self.result.versions.add(marked)

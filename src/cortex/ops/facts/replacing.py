@@ -183,6 +183,7 @@ def carry_git_state(before: Fact, after: Fact) -> dict[str, Any]:
         return meta
     if after.content != before.content:
         state.pop("author", None)
+        state.pop("commit", None)
     if str(after.valid_from) != before.valid_from:
         state["date"] = "stated"
     return meta | {GIT_META_KEY: state}

@@ -255,5 +255,5 @@ def _expire_team_sources(ctx: Context) -> None:
 
     with suppress(OSError, Unavailable):  # the clones are read again after the next pull
         for source in sources.list_sources(ctx.settings):
-            if source.kind == "team":
+            if source.kind == "team" or source.repository:
                 sources.expire_source(ctx.settings, source)

@@ -340,6 +340,7 @@ class SyncHub(Request[HubSynced], frozen=True, kw_only=True):
     method="sync_hub",
     cli=(Cli("hub sync"),),
     http=("POST /v1/hub/sync",),
+    following="sync",
     slow=True,
 )
 async def sync_hub(ctx: Context, request: SyncHub) -> HubSynced:
