@@ -303,3 +303,33 @@ def test_first_sync_of_a_lagging_clone_rolls_nothing_back(office: Office, ana: T
     office.attach(cy).run("hub", "sync")
     assert office.list_texts() == ["Use Node 22."]
     assert shorten(cy.list_texts()) == ["Use Node 22."]
+
+
+@as_device
+def test_first_sync_with_older_team_files_waits_for_a_fetch(office: Office, ana: Teammate) -> None:
+    ana.write("node.md", "Use Node 18.")
+    ana.push()
+    cy = office.team.join("cy", follow=False)
+    ana.edit("18", "22")
+    ana.push()
+    for mate in (ana, cy):
+        mate.run("share", "--follow")
+    assert "git fetch" in office.attach(cy).run("hub", "sync", code=1)
+    cy.git("fetch")
+    cy.run("hub", "sync")
+    assert office.list_texts() == ["Use Node 22."]
+
+
+def test_connection_gets_only_the_published_files_of_its_projects(office: Office, ana: Teammate) -> None:
+    bo = office.team.join("bo", follow=False)
+    write(bo, OLD + DRAFT)
+    write(bo, "Be brief.\n", "../.claude/CLAUDE.md")
+    bo.run("connect", office.server.url, "--key", office.server.make_key(), "--yes")
+    bo.run(*DISCOVER)
+    write(bo, "Call me quokka.\n", "../.claude/CLAUDE.md")
+    assert "Call me quokka" in bo.run("recall")
+    bo.run("disconnect")
+    bo.push()
+    bo.run("search", "Node", "--all-projects")
+    assert office.list_texts() == OLD_TEXTS
+    assert not office.has_draft()

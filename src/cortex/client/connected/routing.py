@@ -16,7 +16,11 @@ from cortex.client.connected.destinations import (
     locate_facts,
 )
 from cortex.dispatch.invoke import run_locally
+from cortex.dispatch.local_backend import LocalBackend
 from cortex.errors import Conflict, Invalid, NotFound, Unauthenticated, Unavailable
+from cortex.memory.project_location import may_follow_files
+from cortex.ops.calls import OperationCall
+from cortex.ops.consistency import is_following_suspended
 from cortex.ops.context import Context
 from cortex.ops.operation import Operation
 from cortex.settings.connections import Connection, list_connections
@@ -56,6 +60,14 @@ async def _run_at_destination(
     try:
         if destination.connection is None:
             return await run_locally(ctx, operation, request)
+        if (
+            operation.following in {"facts", "briefing"}
+            and may_follow_files(ctx.settings)
+            and not is_following_suspended()
+        ):
+            from cortex.ingest.following.steps import refresh_user_files  # only followed files need it
+
+            await refresh_user_files(OperationCall(LocalBackend(ctx), operation, ()))
         async with open_caller(ctx, destination.connection, destination.project) as server:
             if operation.effect == "write" and operation.removes is None:
                 await _require_on_server(server, unknown)

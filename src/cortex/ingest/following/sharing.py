@@ -27,13 +27,15 @@ async def is_shared(access: MemoryAccess) -> bool:
 async def is_published(access: MemoryAccess, source: FollowedSource) -> bool:
     if source.kind != "team" and check.locate_repository(source) is None:
         return False
-    return await is_shared(access) and (source.kind == "team" or await asyncio.to_thread(can_be_pushed, source))
+    return await is_shared(access) and await asyncio.to_thread(can_be_pushed, source)
 
 
 def can_be_pushed(source: FollowedSource) -> bool:
     """Check whether a source has a remote. A path that the user named although git ignores it never gets there."""
+    if source.kind == "team":
+        return True
     root = check.locate_repository(source)
-    if root is None or source.kind in {"team", "notes"} or source.options.get("private"):
+    if root is None or source.kind == "notes" or source.options.get("private"):
         return False
     had_remote = "/" in source.clone_project
     if not (had_remote or checkouts.list_remotes(checkouts.locate_git_folders(root)[1])):

@@ -101,6 +101,11 @@ async def _refresh(
     return found
 
 
+async def refresh_user_files(call: OperationCall) -> None:
+    """Import the changed files of `user` before a read goes to a connected server, whose list does not have them."""
+    await _refresh(FollowedCall(call), (USER,))
+
+
 async def _read_facts(call: FollowedCall, request: Request[R]) -> R:
     is_prompt_hook = getattr(request, "prompt", None) is not None
     found = await _refresh(call, call.list_projects(request), may_wait=not is_prompt_hook)

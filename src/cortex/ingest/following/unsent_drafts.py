@@ -9,7 +9,6 @@ import re
 import time
 from collections.abc import Mapping
 from contextlib import closing, suppress
-from functools import partial
 from pathlib import Path
 from typing import ClassVar
 
@@ -18,7 +17,7 @@ from msgspec import structs
 from cortex.base import limits
 from cortex.base.request_base import Run
 from cortex.db.connect import Tx
-from cortex.errors import CortexError, Forbidden, NotFound, Unavailable
+from cortex.errors import Conflict, CortexError, Forbidden, NotFound, Unavailable
 from cortex.importers import document_names
 from cortex.importers.following import check, sources
 from cortex.importers.following.sources import FollowedSource, SourceState
@@ -26,17 +25,19 @@ from cortex.importers.following.stamps import UNSETTLED
 from cortex.ingest.following import publication, refresh, shared_versions
 from cortex.ingest.imports import document_facts, statements
 from cortex.ingest.imports.document_facts import DocumentIndex
-from cortex.ingest.team import clone
-from cortex.ingest.team.model import ReadTeamMemory
+from cortex.ingest.team import clone, ordering
+from cortex.ingest.team.model import ReadTeamMemory, TeamVersion
+from cortex.ingest.team.refresh import read_agreed_remote
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.mark_entries import HELD_BACK
-from cortex.memory import lookup, marks, projects
+from cortex.memory import lookup, marks, projects, team
 from cortex.memory.model import Fact, get_git_state
 from cortex.ops.consistency import suspend_following
 from cortex.ops.context import Context
 from cortex.ops.journal import Command
 from cortex.ops.operation import Order
 from cortex.ops.private import moving
+from cortex.settings.document_naming import escape_name
 
 _LOCK_SECONDS = 30
 _PLACES = "SELECT DISTINCT key, source FROM revision WHERE project_id = ? AND instr(key, '#') > 1"
@@ -58,29 +59,71 @@ class DraftsHeldBack(Command[None], frozen=True, kw_only=True, tag="drafts_held_
 
 async def screen_source(ctx: Context, source: FollowedSource, ask_hub: Run, hub_heads: Mapping[str, str]) -> None:
     """Withhold a source's unsent drafts. Every step can be repeated, and the sync fails unless all are done."""
-    root = check.locate_repository(source)
-    assert root is not None, "only a source in a repository can be pushed"
     async with refresh.lock_source(ctx.settings, source, time.monotonic() + _LOCK_SECONDS) as is_locked:
         if not is_locked:
             raise Unavailable("cannot sync while followed files are being imported", "try again")
         state = sources.read_state(ctx.settings, source)
         if state.is_screened:
             return
-        if unsent := await ctx.database.read(
-            partial(_read_unsent, ctx=ctx, source=source, root=root, state=state, hub_heads=hub_heads)
-        ):
-            unopposed = await _select_unopposed(ask_hub, source, root, list(unsent))
-            leaving = await asyncio.to_thread(
-                _select_published, source, root, state, {name: unsent[name] for name in unopposed}
-            )
-            await _update_files(ctx, source, state, leaving, unsent.keys() - leaving)
-            await _make_private(
-                ctx, source.project, sorted({fact.id for name in unsent.keys() - leaving for fact in unsent[name]})
-            )
+        await (_check_team_files if source.kind == "team" else _withhold_documents)(
+            ctx, source, state, ask_hub, hub_heads
+        )
         state.is_screened = True
         state.awaits_hub = True
         sources.write_state(ctx.settings, source, state)
         sources.expire_source(ctx.settings, source)
+
+
+async def _withhold_documents(
+    ctx: Context, source: FollowedSource, state: SourceState, ask_hub: Run, hub_heads: Mapping[str, str]
+) -> None:
+    root = check.locate_repository(source)
+    assert root is not None, "only a source in a repository can be pushed"
+    unsent = await ctx.database.read(lambda tx: _read_unsent(tx, ctx, source, root, state, hub_heads))
+    if not unsent:
+        return
+    unopposed = {name: unsent[name] for name in await _select_unopposed(ask_hub, source, root, list(unsent))}
+    staying = unsent.keys() - await asyncio.to_thread(_select_published, source, root, state, unopposed)
+    for name in staying & state.files.keys():
+        state.files[name] = structs.replace(state.files[name], is_private=True, stamp=UNSETTLED)
+    sources.write_state(ctx.settings, source, state)
+    await _make_private(ctx, source.project, sorted({fact.id for name in staying for fact in unsent[name]}))
+    # The remaining text is this clone's own, so the next import may replace it.
+    with suspend_following():
+        counts = await shared_versions.count_imports(
+            ctx.call, source.project, sorted(unsent.keys() & state.files.keys())
+        )
+    for name, count in counts.items():
+        state.files[name] = structs.replace(state.files[name], imports=(count.revisions, count.last_at))
+
+
+async def _check_team_files(
+    ctx: Context, source: FollowedSource, state: SourceState, ask_hub: Run, hub_heads: Mapping[str, str]
+) -> None:
+    """Refuse to send team facts that this clone could not bring up to date afterwards.
+
+    They cannot be withheld: their ids are the same on every machine, so erasing one would erase it for the team.
+    """
+
+    def has_unsent(tx: Tx) -> bool:
+        condition = f"p.id = {projects.find_number(tx, source.project) or 0} AND {team.HAS_STATE}"
+        return not all(moving.list_own_facts(tx, ctx, condition, hub_heads).values())
+
+    def is_behind(version: TeamVersion) -> bool:
+        with closing(clone.open_git(Path(source.path))) as git:
+            branch = clone.find_default_branch(git, clone.find_agreed_remote(git, remote), state.retired)
+            return branch is None or not ordering.contains_commit(git, branch.commit, version.commit)
+
+    if not await ctx.database.read(has_unsent):
+        return
+    remote = read_agreed_remote(source)
+    with suppress(NotFound, Forbidden):  # an older hub, a limited API key, or a clone that is gone
+        for version in (await ask_hub(ReadTeamMemory(repository=remote.repository, project=source.project))).versions:
+            if version.repository == remote.repository and await asyncio.to_thread(is_behind, version):
+                raise Conflict(
+                    f"cannot sync: the hub has team files from a commit that {escape_name(source.path)} lacks",
+                    "run `git fetch` there, or `cortex share --unfollow` to send this machine's versions anyway",
+                )
 
 
 def _read_unsent(
@@ -146,19 +189,6 @@ def _has_all_lines(history: str, facts: list[Fact]) -> bool:
         if not (words.issuperset(_WORD.findall(labels)) and lines.issuperset(map(str.strip, text.split("\n")))):
             return False
     return True
-
-
-async def _update_files(
-    ctx: Context, source: FollowedSource, state: SourceState, leaving: set[str], staying: set[str]
-) -> None:
-    """Record where the documents are, so that the next import replaces them without asking."""
-    with suspend_following():
-        counts = await shared_versions.count_imports(ctx.call, source.project, sorted(leaving & state.files.keys()))
-    for name, count in counts.items():
-        state.files[name] = structs.replace(state.files[name], imports=(count.revisions, count.last_at))
-    for name in staying & state.files.keys():
-        state.files[name] = structs.replace(state.files[name], is_private=True, stamp=UNSETTLED)
-    sources.write_state(ctx.settings, source, state)
 
 
 async def _make_private(ctx: Context, project: str, fact_ids: list[str]) -> None:

@@ -23,7 +23,7 @@ def find_hold(git: Git, commit: str, version: TeamVersion, state: SourceState, o
     """Return None if `commit` descends from the recorded one. Dates only choose the message."""
     advice = f"after a force-push, run `{override}`"
     short = version.commit[:8]
-    if _contains(git, commit, version.commit):
+    if contains_commit(git, commit, version.commit):
         if _has_dropped_commit(git, commit, version, state):
             return ImportHold(f"the shared text was reset to commit {short}: run `git fetch`; {advice}", is_behind=True)
         state.version = version.number, version.commit
@@ -34,7 +34,7 @@ def find_hold(git: Git, commit: str, version: TeamVersion, state: SourceState, o
     return ImportHold(f"{reason}: run `{fetch}`; {advice}", is_behind)
 
 
-def _contains(git: Git, commit: str, ancestor: str) -> bool:
+def contains_commit(git: Git, commit: str, ancestor: str) -> bool:
     if commit.startswith(ancestor) or clone.has_ancestor(git, commit, ancestor):
         return True
     # The first commit of a shallow clone still names its parents.

@@ -49,7 +49,13 @@ async def complete_removals(ctx: Context, fact_ids: Collection[str]) -> int:
     """
     if not fact_ids or stat_or_none(ctx.settings.hub_file) is not None:
         return 0
-    forgotten = await ctx.database.read(lambda tx: [one for one in fact_ids if is_forgotten(tx, one)])
+
+    def list_forgotten(tx: Tx) -> list[str]:
+        # Wait for the `erase` entry. A mark that limits the erasure to one version may still arrive before it.
+        awaited = {fact_id for (fact_id,) in tx.execute("SELECT fact_id FROM awaited_erase")}
+        return [one for one in fact_ids if one not in awaited and is_forgotten(tx, one)]
+
+    forgotten = await ctx.database.read(list_forgotten)
     erased = await commands.erase_remaining(ctx, forgotten)
     await commands.end_versions(
         ctx, await ctx.database.read(partial(versions.list_revived, fact_ids=fact_ids, now=ctx.now()))
