@@ -1,10 +1,10 @@
 """The base class of requests. It is separate from the operations so that the code worker need not import them."""
 
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Mapping
 from datetime import date
 from typing import Generic, Literal, Protocol, TypeVar
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from cortex.base import times
 from cortex.errors import Invalid
@@ -78,6 +78,15 @@ def get_project_prefix(request: Struct) -> str | None:
 def get_fact_id(request: Struct) -> str | None:
     """Return the fact that a request is about. The ledgers' histories call the field `fact`."""
     return getattr(request, "id", None) or getattr(request, "fact", None)
+
+
+def replace_projects(request: R, names: Mapping[str, str]) -> R:
+    """Replace these project names in a request, and in the facts of a batch."""
+    facts = getattr(request, "facts", None) or ()
+    if any(get_project(fact) in names for fact in facts):
+        request = structs.replace(request, facts=[replace_projects(fact, names) for fact in facts])
+    project = get_project(request)
+    return structs.replace(request, project=names[project]) if project in names else request
 
 
 def spans_all_projects(request: Struct) -> bool:

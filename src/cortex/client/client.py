@@ -20,6 +20,7 @@ from msgspec import Struct, structs
 from cortex.app import App, create_context_without_database, get_default_actor, open_private_app
 from cortex.base import limits
 from cortex.base.progress import Progress, ignore_progress
+from cortex.base.request_base import asks_for_private, get_project
 from cortex.base.system.http_client import open_client, read_body
 from cortex.base.system.http_post import is_loopback_url
 from cortex.base.user_projects import is_user_project
@@ -36,13 +37,13 @@ from cortex.errors import CortexError, TooLarge, Unauthenticated, Unavailable
 from cortex.importers.following import sources
 from cortex.importers.sources.collect import SourceFile
 from cortex.ingest import renames
-from cortex.memory import private_record
+from cortex.memory import private_record, project_aliases
 from cortex.ops import file_fields
 from cortex.ops.client import http
 from cortex.ops.client.http import HttpCall
 from cortex.ops.consistency import is_following_suspended
 from cortex.ops.context import Caller, Context
-from cortex.ops.facts.projects import ListProjects
+from cortex.ops.facts.projects import ListProjects, RenameProject
 from cortex.ops.node.health import health
 from cortex.ops.operation import Operation, Request
 from cortex.ops.verification import offline_verifier
@@ -179,10 +180,35 @@ class Client:
             )
         # Validate before sending, so that an invalid request is reported even if the server is down.
         checked = validate(operation, request)
-        backend = ServerBackend(self, self._caller, progress, emit, private)
+        caller = self._caller
+        if self.has_own_state:
+            caller, checked = await self._resolve_aliases(operation, checked, private)
+        backend = ServerBackend(self, caller, progress, emit, private)
         if not self.has_own_state:
             return cast("R", await backend.run_shared(operation, checked))
+        if isinstance(checked, RenameProject):
+            from cortex.client.renaming import rename_project  # a project is rarely renamed
+
+            return cast("R", await rename_project(backend, operation, checked))
         return cast("R", await _run_with_fallback(backend, operation, checked))
+
+    async def _resolve_aliases(
+        self, operation: Operation, request: Request[R], private: Context | None
+    ) -> tuple[Caller, Request[R]]:
+        """Use a renamed project's new name, to which its private facts and followed sources have moved."""
+        project = get_project(request) or self._project
+        aliases = project_aliases.load_server_aliases(self._settings)
+        # Another project may have taken an alias since it was saved.
+        if operation.follows_renames or (project in aliases and operation.growing and not asks_for_private(request)):
+            await self.follow_renames(project, private)
+            aliases = project_aliases.load_server_aliases(self._settings)
+        names = (self._project, *filter(None, request.list_projects()))
+        present = {name: new for name in names if (new := project_aliases.resolve_alias(aliases, name)) != name}
+        if not present:
+            return self._caller, request
+        from cortex.ops.renamed import redirect_request  # few projects were renamed
+
+        return redirect_request(self._caller, operation, request, present)
 
     async def follow_renames(self, project: str, private: Context | None) -> None:
         """Apply the server's renames to this machine's private facts and followed sources."""
@@ -190,14 +216,15 @@ class Client:
         if project == USER or (project == last_project and time.monotonic() < last_time + CLIENT_RENAMES_SECONDS):
             return
         has_private = private_record.has_content(self._settings.private_db)
-        if not (has_private or sources.locate_folder(self._settings).exists()):
+        has_sources = sources.locate_folder(self._settings).exists()
+        if not (has_private or has_sources or project_aliases.load_server_aliases(self._settings)):
             return
         self._renames_checked = (project, time.monotonic())
         # An older server does not list its renames. The request that follows reports any other fault.
         with contextlib.suppress(CortexError):
-            if listed := (await self.send_request(ListProjects(renamed=True))).renames:
-                own = (private or await self.open_private()) if has_private else None
-                await renames.follow_renames(self._settings, own, listed)
+            listed = (await self.send_request(ListProjects(renamed=True))).renames
+            own = (private or await self.open_private()) if listed and has_private else None
+            await renames.follow_server_renames(self._settings, own, listed)
 
     async def open_private(self) -> Context:
         async with self._opening:

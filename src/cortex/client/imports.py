@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -15,7 +16,7 @@ from cortex.importers.sources.collect import SourceFile
 from cortex.ingest.imports.documents import EndDocuments, list_all
 from cortex.ingest.imports.import_request import FileImported, ImportFiles, ImportReport
 from cortex.ingest.imports.memory_access import run_import
-from cortex.ingest.imports.renamed_folders import refuse_second_names
+from cortex.ingest.imports.renamed_folders import build_folder_naming, refuse_second_names
 from cortex.memory import private_record
 from cortex.ops.client import older_errors
 from cortex.ops.transfer import private_labels
@@ -41,9 +42,8 @@ async def import_into_node(
             "cannot import an application's users in a connected project: their memories stay on this machine",
             "import them in a folder that is not connected, or pass the application's --db or --url",
         )
-    naming = await asyncio.to_thread(
-        document_naming.build_naming_context, get_current_folder(), request.project or project, shared=True
-    )
+    build_naming = partial(build_folder_naming, settings) if settings else document_naming.build_naming_context
+    naming = await asyncio.to_thread(build_naming, get_current_folder(), request.project or project, shared=True)
     await refuse_second_names(ask, request, naming)
     node = _NodeTarget(ask, request, progress, request.project or project, settings)
     report = await run_import(request, node, naming, {})

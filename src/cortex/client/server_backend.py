@@ -66,9 +66,6 @@ class ServerClient(Protocol):
     async def open_private(self) -> Context:
         """Open the private database."""
 
-    async def follow_renames(self, project: str, private: Context | None) -> None:
-        """Apply the server's renames to this machine."""
-
 
 class ServerBackend:
     """The `Backend` for one call of a client. `private` is the private database, if the caller has it open."""
@@ -109,6 +106,8 @@ class ServerBackend:
         private = self._private or await self.client.open_private()
         if self.settings.is_connection:
             private = replace(private, is_on_server=partial(is_on_server, self.settings))
+        if self.caller.alias is not None:
+            private = replace(private, caller=replace(private.caller, project=self.caller.project))
         return replace(private, progress=self.progress, emit=self._emit)
 
     @contextmanager
@@ -122,8 +121,8 @@ class ServerBackend:
         with closing(open_app(settings, face="cli", create=False, progress=self.progress)) as app:
             yield app.context
 
-    def follow_renames(self, project: str) -> Awaitable[None]:
-        return self.client.follow_renames(project, self._private)
+    async def follow_renames(self, project: str) -> None:
+        """Do nothing. The client has followed them already, because they decide the request's project."""
 
 
 async def _list_activity(backend: ServerBackend, request: "ListActivity") -> "Activity":

@@ -75,6 +75,7 @@ async def run_locally(ctx: Context, operation: Operation, request: Request[R]) -
         ctx.database.refuse_replaced()
         if not ctx.caller.grant.is_user_view:
             ctx, request = await spelling.respell_projects(ctx, request)
+            ctx, request = await spelling.resolve_aliases(ctx, operation, request)
     return await run_pipeline(LocalBackend(ctx), operation, request)
 
 

@@ -10,7 +10,7 @@ from msgspec import structs
 
 from cortex.db.connect import Tx, query_value
 from cortex.errors import CortexError, NotFound, Unavailable
-from cortex.memory import projects
+from cortex.memory import project_aliases, projects
 from cortex.memory.project_location import may_follow_files
 from cortex.memory.projects import ProjectRename
 from cortex.ops.context import Context
@@ -22,6 +22,7 @@ if TYPE_CHECKING:
 
 _FIRST_RECORDED = "SELECT min(recorded_at) FROM revision WHERE project_id = ?"
 _FIRST_LOGGED = "SELECT min(ts) FROM transactions WHERE subject IN (SELECT id FROM fact WHERE project_id = ?)"
+_HAS_ONLY_OTHERS = "SELECT min(name <> ?) FROM project WHERE name <> ?"
 _FORGOTTEN_ELSEWHERE = (
     "SELECT 1 FROM forgotten_part JOIN fact AS f ON f.id = fact_id JOIN project AS p ON p.id = f.project_id"
     " WHERE p.name <> ? LIMIT 1"
@@ -31,12 +32,14 @@ _FORGOTTEN_ELSEWHERE = (
 async def follow_renames(settings: Settings, private: Context | None, renames: Sequence[ProjectRename]) -> None:
     """Move the private facts and the sources of renamed projects. It is safe to repeat."""
     for rename in renames:
+        if not project_aliases.holds_projects(settings, rename.old, rename.new):
+            continue
         since = ""
         if private is not None:
             since = await private.database.read(
                 partial(_read_first_time, project=rename.old, is_client=settings.url is not None)
             )
-        if since and since > rename.at:
+        if since > rename.at and not rename.is_alias:
             continue  # a new project has the old name
         if private and since:
             await _rename_private(private, rename)
@@ -44,9 +47,16 @@ async def follow_renames(settings: Settings, private: Context | None, renames: S
             await asyncio.to_thread(_rename_sources, settings, rename)
 
 
+async def follow_server_renames(settings: Settings, private: Context | None, renames: Sequence[ProjectRename]) -> None:
+    """Follow a server's renames, and keep its aliases, through which the former names reach what has moved."""
+    aliases = project_aliases.map_aliases(settings, renames)
+    await asyncio.to_thread(project_aliases.save_server_aliases, settings, aliases)
+    await follow_renames(settings, private, renames)
+
+
 async def follow_local_renames(ctx: Context, known: Sequence[ProjectRename] | None = None) -> None:
     """Follow the renames in the shared database. Any that are not `known` just arrived, and count from now."""
-    renames = await ctx.database.read(projects.list_renames)
+    renames = await ctx.database.read(partial(project_aliases.read_renames, settings=ctx.settings))
     if known is not None:
         times = {(one.old, one.at) for one in known}
         for position, rename in enumerate(renames):
@@ -62,7 +72,8 @@ async def follow_local_renames(ctx: Context, known: Sequence[ProjectRename] | No
 async def follow_before_import(both: "BothFiles", project: str, *, is_private: bool) -> None:
     """Follow a server's renames to `project`, so that private documents continue and forgotten lines stay out."""
     detected = await asyncio.to_thread(get_default_project, structs.replace(both.settings, project=None), None)
-    may_be_renamed = is_private and project not in (detected, USER)
+    is_new = await both.ctx.database.read(lambda tx: query_value(tx, _HAS_ONLY_OTHERS, (project, USER)))
+    may_be_renamed = is_private and project != USER and (project != detected or is_new)
     if not may_be_renamed and not await both.ctx.database.read(
         lambda tx: query_value(tx, _FORGOTTEN_ELSEWHERE, (project,))
     ):
@@ -73,7 +84,8 @@ async def follow_before_import(both: "BothFiles", project: str, *, is_private: b
         renames = (await both.shared(ListProjects(renamed=True))).renames
     except CortexError:
         return  # An older server lists no renames, and a private import must work while the server is down.
-    await follow_renames(both.settings, both.ctx, [rename for rename in renames if rename.new == project])
+    if any(rename.new == project for rename in renames):
+        await follow_server_renames(both.settings, both.ctx, renames)
 
 
 def _has_foreign_facts(tx: Tx, ctx: Context, project: str) -> bool:

@@ -9,10 +9,9 @@ from pathlib import Path
 import apsw
 from msgspec import Struct
 
-from cortex.db.connect import Tx, connect_reader, query_value
+from cortex.db.connect import Tx, connect_reader
 from cortex.errors import CortexError
-from cortex.memory import change_order, projects
-from cortex.memory.state_records import DEVICES, LAST_SYNC, has_record_table
+from cortex.memory import project_aliases, projects
 from cortex.settings import Settings, get_default_project, known_folders
 from cortex.settings.known_folders import KnownFolder
 from cortex.settings.project_detection import USER, Checkout
@@ -26,16 +25,20 @@ class ProjectLocation(Struct, frozen=True):
     """The project that holds a folder's facts.
 
     `name` is the project to use. If `rename_to` is set, `name` is a former name and the project should be renamed.
-    `elsewhere` lists projects that hold earlier facts of the folder but cannot safely be renamed.
+    `elsewhere` lists projects that hold earlier facts of the folder but cannot safely be renamed. `unconnected`
+    is the folder's new name, if it keeps the former one in order to stay connected.
     """
 
     name: str
     rename_to: str | None = None
     elsewhere: tuple[str, ...] = ()
+    unconnected: str | None = None
 
     @property
     def notice(self) -> str | None:
         """A message that says which projects still hold the folder's earlier facts, or None."""
+        if self.unconnected is not None:
+            return known_folders.describe_kept_connection(self.name, self.unconnected)
         return known_folders.describe_former_names(self.name, self.elsewhere)
 
 
@@ -46,9 +49,13 @@ def locate_project(settings: Settings, folder: Path, tx: Tx | None = None) -> Pr
     """
     checkout = known_folders.find_checkout(folder) if settings.project is None else None
     name = checkout.project if checkout else get_default_project(settings, folder)
+    if settings.has_connections:
+        from cortex.settings.connections import bind_settings  # most machines have no connections
+
+        name = get_default_project(settings, folder)
+        settings = bind_settings(settings, name)
     if settings.url is not None:
-        entry = known_folders.record_checkout(settings, checkout) if checkout else None
-        return ProjectLocation(name, elsewhere=entry.former if entry else ())
+        return _locate_on_server(settings, name, checkout)
     if name == USER:
         return ProjectLocation(name)
     if tx is not None:
@@ -102,9 +109,22 @@ class RenameWatcher:
         return status.st_ino, status.st_mtime_ns, status.st_size
 
 
+def _locate_on_server(settings: Settings, name: str, checkout: Checkout | None) -> ProjectLocation:
+    aliases = project_aliases.load_server_aliases(settings)
+    present = project_aliases.resolve_alias(aliases, name)
+    entry = known_folders.record_checkout(settings, checkout) if checkout else None
+    if entry is None:
+        return ProjectLocation(present)
+    if entry.project != name:
+        return ProjectLocation(present, unconnected=entry.project)
+    # The former names are sent to the server, which must not learn those of personal projects.
+    former = (old for old in entry.former if project_aliases.holds_projects(settings, old))
+    return ProjectLocation(present, elsewhere=tuple(old for old in former if aliases.get(old, old) != present))
+
+
 def _locate(tx: Tx, settings: Settings, name: str, checkout: Checkout | None) -> ProjectLocation:
     if is_empty := not projects.has_facts(tx, name):
-        name = _spell_project(tx, settings, name)
+        name = project_aliases.find_present_name(tx, settings, _spell_project(tx, settings, name))
         is_empty = not projects.has_facts(tx, name)
     if checkout is None or (entry := known_folders.record_checkout(settings, checkout)) is None:
         return ProjectLocation(name)
@@ -122,6 +142,7 @@ def _locate(tx: Tx, settings: Settings, name: str, checkout: Checkout | None) ->
 
 def _keep_with_facts(tx: Tx, settings: Settings, names: Sequence[str]) -> tuple[str, ...]:
     """Return the projects that have shared or private facts. After `cortex learn`, all may be private."""
+    names = [name for name in names if project_aliases.holds_projects(settings, name)]  # others are hidden copies
     used = set(projects.keep_with_facts(tx, names))
     if used != set(names):
         with (
@@ -151,18 +172,8 @@ def _is_name_of_a_folder(settings: Settings, name: str) -> bool:
     return any(os.path.lexists(path) and get_default_project(settings, path) == name for path in paths)
 
 
-def _is_replicated(tx: Tx, settings: Settings) -> bool:
-    """Check whether a rename would reach other machines: this is a device, a hub or a cluster member, or was one."""
-    if not has_record_table(tx):  # an old database is read here before it is migrated
-        return False
-    if settings.has_hub_file or settings.hub_url or change_order.is_merged(tx):
-        return True
-    has_synced = LAST_SYNC.exists(tx) or DEVICES.exists(tx)
-    return bool(has_synced or query_value(tx, "SELECT cluster FROM member"))
-
-
 def _can_rename_safely(tx: Tx, settings: Settings, checkout: Checkout, entry: KnownFolder, old: str) -> bool:
-    if _is_replicated(tx, settings):
+    if project_aliases.is_replicated(tx, settings):
         return False
     if not entry.identity.created_ns or projects.would_change_access(tx, old, checkout.project):
         return False
@@ -172,10 +183,7 @@ def _can_rename_safely(tx: Tx, settings: Settings, checkout: Checkout, entry: Kn
     if checkout.git_dir.name != ".git":
         return False
     # Users of API keys may have clones on other machines that still use the old remote's name.
-    is_shared = (
-        query_value(tx, "SELECT 1 FROM api_key WHERE revoked_at IS NULL AND last_used_at IS NOT NULL") is not None
-    )
-    return "/" not in old or not is_shared
+    return "/" not in old or not project_aliases.has_clients(tx)
 
 
 def _guess_names(tx: Tx, settings: Settings, checkout: Checkout) -> list[str]:

@@ -20,12 +20,16 @@ IN_USE = "EXISTS (SELECT 1 FROM revision WHERE project_id = p.id)"
 
 
 class ProjectRename(Result, frozen=True):
-    """A former name, the project's present name, and when it changed. `is_reused` if the old name has facts again."""
+    """A former name, the project's present name, and when it changed.
+
+    `is_reused` if the old name has facts again. `is_alias` if requests for the old name reach the renamed project.
+    """
 
     old: str
     new: str
     at: str
     is_reused: bool = False
+    is_alias: bool = False
 
 
 def has_renames(tx: Tx) -> bool:

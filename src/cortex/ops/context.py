@@ -61,6 +61,8 @@ class Caller:
     for_model: bool = False
     # The caller's folder within its repository, if the caller sent it.
     subfolder: str | None = None
+    # The former name of `project`, if the caller asked for it by that name.
+    alias: str | None = None
 
     def check_id(self, name: str) -> None:
         if self.full_ids and len(ids.to_hex(name)) < 32:
@@ -205,6 +207,8 @@ class Context:
     server: Run | None = None
     # Checks whether that server has a project. None if it has all of them.
     is_on_server: Callable[[str], bool] | None = None
+    # The settings that reach the shared facts. Set only on the private database, for an import.
+    shared_settings: Settings | None = None
     # True if the `user` facts in this database belong to other people, so searches must exclude them.
     hides_user: bool = False
     # The projects of this database that are connected to a server, so that a read of all projects must exclude them.

@@ -10,10 +10,10 @@ from typing import TypeVar, cast
 
 from msgspec import Struct, structs
 
-from cortex.base.request_base import get_project, spans_all_projects
+from cortex.base.request_base import Request, get_project, replace_projects, spans_all_projects
 from cortex.db.connect import Tx
 from cortex.errors import CortexError
-from cortex.memory import application_data, projects
+from cortex.memory import application_data, project_aliases, projects
 from cortex.memory.model import KNOWN_TYPES
 from cortex.ops.context import Context
 from cortex.ops.operation import Operation
@@ -40,15 +40,31 @@ async def respell_projects(ctx: Context, request: Q) -> tuple[Context, Q]:
             first.setdefault(name.lower(), name)
     if not changed:
         return ctx, request
-
-    def respell(part: Q) -> Q:
-        project = get_project(part)
-        return structs.replace(part, project=changed[project]) if project in changed else part
-
-    if batch:
-        request = structs.replace(request, facts=[respell(fact) for fact in facts])
     caller = replace(ctx.caller, project=changed.get(ctx.caller.project, ctx.caller.project))
-    return replace(ctx, caller=caller), respell(request) if named else request
+    return replace(ctx, caller=caller), replace_projects(request, changed)
+
+
+async def resolve_aliases(ctx: Context, operation: Operation, request: Request[Q]) -> tuple[Context, Request[Q]]:
+    """Direct a request for a former name to the renamed project."""
+    names = {ctx.caller.project, *filter(None, request.list_projects())}
+
+    def read(tx: Tx) -> dict[str, str]:
+        if not projects.has_renames(tx):
+            return {}
+        find = partial(project_aliases.find_present_name, tx, ctx.settings, has_key=ctx.caller.grant.key is not None)
+        stored = {name: project_detection.check_name(name) for name in names}
+        return {name: new for name, old in stored.items() if (new := find(old)) != old}
+
+    try:
+        present = await _read(ctx, read)
+    except CortexError:
+        return ctx, request  # as in `spell_project`
+    if not present:
+        return ctx, request
+    from cortex.ops.renamed import redirect_request
+
+    caller, request = redirect_request(ctx.caller, operation, request, present)
+    return replace(ctx, caller=caller), request
 
 
 async def spell_project(ctx: Context, name: str, pending: str | None = None) -> str:

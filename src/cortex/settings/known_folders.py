@@ -29,12 +29,14 @@ class KnownFolder(Struct, frozen=True):
     """A folder as it was last seen, with its former project names (latest first).
 
     A repository is identified by its git directory. The path is in bytes because it may not be UTF-8.
+    `connected` is the former name that was bound to a server when the folder got a name that is not.
     """
 
     identity: FolderIdentity
     raw_path: bytes
     project: str
     former: tuple[str, ...] = ()
+    connected: str | None = None
 
     @property
     def path(self) -> Path:
@@ -66,9 +68,34 @@ def record_checkout(settings: Settings, checkout: Checkout) -> KnownFolder | Non
     names = () if before is None else (before.project, *before.former)
     former = tuple(name for name in names if name != checkout.project)[:FORMER_NAMES_MAX]
     entry = KnownFolder(identity, os.fsencode(checkout.root), checkout.project, former)
+    if before is not None:
+        entry = structs.replace(entry, connected=_keep_connection(settings, before, checkout.project))
     if entry != before:
         _save(settings, entry, replaces=before or entry)
     return entry
+
+
+def _keep_connection(settings: Settings, before: KnownFolder, project: str) -> str | None:
+    """Return the bound name that a folder keeps, so that a changed remote does not make its new facts local."""
+    name = before.connected or before.project
+    if name == project or (settings.url is not None and not settings.is_connection):
+        return None
+    from cortex.settings.connections import read_connections  # a folder's name rarely changes
+
+    connections = read_connections(settings)
+    if any(connection.binds(project) for connection in connections):
+        return None
+    return name if any(connection.binds(name) for connection in connections) else None
+
+
+def list_names(settings: Settings, folder: Path) -> tuple[str, ...]:
+    """Return the recorded names of a folder's checkout, latest first."""
+    checkout = find_checkout(folder)
+    identity = identify_folder(checkout.git_dir or checkout.root) if checkout else None
+    for entry in list_folders(settings):
+        if entry.identity == identity:
+            return tuple(filter(None, (entry.project, entry.connected, *entry.former)))
+    return ()
 
 
 def record_folder(settings: Settings, folder: Path) -> KnownFolder | None:
@@ -99,8 +126,19 @@ def describe_former_names(project: str, former: Sequence[str]) -> str | None:
     )
 
 
+def describe_kept_connection(project: str, unconnected: str) -> str:
+    import shlex  # imported lazily, since hooks rarely need it
+
+    return (
+        f"This folder's remote or path now gives it the name {unconnected!r}, but its facts still go to the server "
+        f"of the connected project {project!r}. To keep that, set `project` in .cortex.toml. If the team renamed the "
+        f"project, a person can run `cortex connect URL --projects {shlex.quote(unconnected)}`. To keep new facts on "
+        "this machine, a person can run `cortex disconnect`."
+    )
+
+
 def locate_record(settings: Settings) -> Path:
-    if settings.url is not None:
+    if settings.url is not None and not settings.is_connection:
         return settings.home / "remote.folders"
     return settings.db.with_name(f"{settings.db.name}.folders")
 

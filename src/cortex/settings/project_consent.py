@@ -25,8 +25,11 @@ CONSENTS_MAX = 1_000
 CONSENTS_BYTES_MAX = 8 << 20
 CONSENT_LOCK_SECONDS = 2.0
 
-# A name reaches an existing project even if its letter case differs.
-_HAS_FACTS = "SELECT 1 FROM project p JOIN fact f ON f.project_id = p.id WHERE p.name GLOB ?1 LIMIT 1"
+# A name reaches an existing project even if its letter case differs, and so can a former name.
+_HAS_FACTS = """
+SELECT 1 FROM project p JOIN fact f ON f.project_id = p.id WHERE p.name GLOB ?1
+UNION ALL SELECT 1 FROM transactions WHERE kind = 'rename' AND subject GLOB ?1 LIMIT 1
+"""
 # Versions before schema 15 did not ask for consent. A project stays allowed if it was used while the file set it.
 _WAS_IN_USE = """
 SELECT 1 FROM project p JOIN fact f ON f.project_id = p.id JOIN revision r ON r.fact_id = f.id
@@ -59,6 +62,8 @@ def require_consent(settings: Settings, file: Path, root: Path) -> None:
     consents = [consent for consent in _list_consents(settings) if is_own(consent.project)]
     if own in consents:
         return
+    if settings.has_connections:
+        _refuse_leaving_connection(settings, file, checkout, own)
     folders = [each for each in known_folders.list_folders(settings) if any(map(is_own, (each.project, *each.former)))]
     has_facts = settings.url is None and _query(settings, _HAS_FACTS)
     related = [each for each in consents if each.project == own.project and _is_same_repository(own, each)]
@@ -75,6 +80,22 @@ def require_consent(settings: Settings, file: Path, root: Path) -> None:
     if own not in consents:
         with suppress(OSError, Unavailable):  # a read-only memory must stay usable, and the next command retries
             _save(settings, own)
+
+
+def _refuse_leaving_connection(settings: Settings, file: Path, checkout: Checkout, own: ProjectConsent) -> None:
+    """Raise Forbidden if a pulled file, as a colleague's rename writes it, would make a connected folder local."""
+    from cortex.settings.connections import find_connection  # most machines have no connections
+
+    earlier = [each.project for each in _list_consents(settings) if _is_same_repository(own, each)]
+    if own.project in earlier or find_connection(settings, own.project):
+        return
+    for name in (checkout.project, *earlier, *known_folders.list_names(settings, checkout.root)):
+        if connection := find_connection(settings, name):
+            raise Forbidden(
+                f"{file} names the project {own.project!r}, but this folder is connected as {name!r}",
+                f"run `cortex config allow`; then, unless new facts should stay on this machine, "
+                f"run `cortex connect {connection.url}`",
+            )
 
 
 def release_project(settings: Settings, folder: Path) -> None:

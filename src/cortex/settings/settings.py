@@ -125,6 +125,11 @@ def _check_consent(settings: Settings, folder: Path, named_by: tuple[Path, Path]
 
 
 def get_default_project(settings: Settings, cwd: Path | None) -> str:
+    if settings.project is None and settings.has_connections:
+        from cortex.settings import known_folders  # most machines have no connections
+
+        if entry := known_folders.record_folder(settings, cwd or get_current_folder()):
+            return entry.connected or entry.project
     return settings.project or project_detection.detect(
         cwd or get_current_folder(), home=project_detection.find_user_home() or Path("/")
     )

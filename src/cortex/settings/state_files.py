@@ -112,6 +112,12 @@ STATE_FILES: tuple[StateFile, ...] = (
         "Those settings stop working.",
     ),
     StateFile(
+        "project aliases",
+        ("<home>/remote-*.aliases",),
+        "The former names of a server's projects.",
+        "Private facts are missing under a former name until a search reaches the server.",
+    ),
+    StateFile(
         "known folders",
         ("<db>.folders", "<home>/remote.folders"),
         "The folders in which each project was used.",

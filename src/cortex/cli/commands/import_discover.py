@@ -29,9 +29,10 @@ from cortex.ingest import privacy
 from cortex.ingest.following.source_run import SourceRun
 from cortex.ingest.imports.documents import EndDocuments, ImportedDocument, ListDocuments
 from cortex.ingest.imports.import_request import FileImported, ImportFiles, ImportReport, report_unread
+from cortex.ingest.imports.renamed_folders import build_folder_naming
 from cortex.memory import private_record
 from cortex.ops.consistency import suspend_following
-from cortex.settings import Settings, document_naming, project_detection
+from cortex.settings import Settings, project_detection
 from cortex.settings.document_naming import NamingContext, escape_name
 
 # The plan shows this many facts of each file.
@@ -76,8 +77,8 @@ def discover(options: Globals, *, yes: bool | None, watch: bool, allow_secret: b
     `yes` skips the confirmation. If it is None, only print the preview.
     """
     settings = load(options).settings
-    naming = document_naming.build_naming_context(
-        get_current_folder(), follow_project(settings), shared=settings.url is not None
+    naming = build_folder_naming(
+        settings, get_current_folder(), follow_project(settings), shared=settings.url is not None
     )
     terminal.note([] if options.json else note_team_memory(settings))
     discovered, skipped = privacy.discover_files(naming)

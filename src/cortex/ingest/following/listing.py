@@ -14,8 +14,9 @@ from cortex.ingest.imports import documents
 from cortex.ingest.imports.documents import FollowedPath, ImportedDocument
 from cortex.ingest.imports.import_request import ImportFiles
 from cortex.ingest.imports.memory_access import MemoryAccess
+from cortex.ingest.imports.renamed_folders import build_folder_naming
 from cortex.ops.node.doctor import Check
-from cortex.settings import Settings, document_naming
+from cortex.settings import Settings
 from cortex.settings.document_naming import NamingContext, escape_name
 from cortex.settings.project_detection import USER
 
@@ -79,7 +80,7 @@ def diagnose_changed(paths: list[str]) -> list[Check]:
 
 async def find_changed_files(access: MemoryAccess, project: str, folder: Path) -> list[str]:
     """Return the paths of a project's documents that are not followed, and that changed after their import."""
-    naming = document_naming.build_naming_context(folder, project, shared=access.local is None)
+    naming = build_folder_naming(access.settings, folder, project, shared=access.local is None)
     if naming.root and (naming.root / ".git").exists() and checkouts.explain_wrong_state(naming.root, ""):
         return []  # files differ between branches
     followed = list_followed(access.settings, project)[1]

@@ -18,7 +18,7 @@ from cortex.ingest.following.source_run import SourceRun
 from cortex.ingest.imports.import_request import ImportFiles, ImportReport
 from cortex.ingest.imports.import_sources import sum_reports
 from cortex.ingest.imports.memory_access import MemoryAccess
-from cortex.ingest.imports.renamed_folders import refuse_second_names
+from cortex.ingest.imports.renamed_folders import build_folder_naming, refuse_second_names
 from cortex.ops.consistency import suspend_following
 from cortex.settings import document_naming
 from cortex.settings.document_naming import NamingContext, escape_name
@@ -41,7 +41,7 @@ _OPTIONS = (
 
 async def follow_paths(access: MemoryAccess, request: ImportFiles, project: str, actor: str) -> ImportReport:
     """Import the request's paths, and follow them from now on."""
-    naming = document_naming.build_naming_context(get_current_folder(), project, shared=False)
+    naming = build_folder_naming(access.settings, get_current_folder(), project, shared=False)
     await refuse_second_names(access.call, request, naming)
     options = {name: value for name in _OPTIONS if (value := getattr(request, name))}
     described = [_describe_path(argument, naming, actor) for argument in request.paths]
@@ -153,7 +153,9 @@ def describe_source(
     places = (
         document_naming.build_naming_context(place, naming.project, shared=False) for place in (folder, naming.folder)
     )
-    roots = (place.root for place in places if place.root and not document_naming.get_project_prefix(place.root, place))
+    roots = (
+        place.root for place in places if place.root and not document_naming.get_project_prefix(place.root, naming)
+    )
     return FollowedSource(
         kind=kind,
         path=str(path),

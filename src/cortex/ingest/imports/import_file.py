@@ -88,6 +88,8 @@ def _spell_projects(task: ImportTask, loop: asyncio.AbstractEventLoop) -> Iterat
             if isinstance(entry, Item) and entry.origin is not None:
                 follow = partial(task.follow_rename, name=task.spellings[name], origin_id=entry.origin.id)
                 task.spellings[name] = asyncio.run_coroutine_threadsafe(task.ctx.database.read(follow), loop).result()
+            resolve = partial(task.resolve_alias, name=task.spellings[name])
+            task.spellings[name] = asyncio.run_coroutine_threadsafe(task.ctx.database.read(resolve), loop).result()
         yield entry
 
 

@@ -1,7 +1,7 @@
 """The operation that imports files: exports of other memories, documents, conversations and Cortex 4 databases."""
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import cast
@@ -19,12 +19,11 @@ from cortex.ingest.imports.commit_fence import fence_writes
 from cortex.ingest.imports.import_private import FileRouter
 from cortex.ingest.imports.import_request import FileImported, ImportFiles, ImportReport, Skipped
 from cortex.ingest.imports.memory_access import run_import
-from cortex.ingest.imports.renamed_folders import refuse_second_names
+from cortex.ingest.imports.renamed_folders import build_folder_naming, find_own_prefix, refuse_second_names
 from cortex.memory import projects
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, operation
-from cortex.settings import document_naming
 
 __all__ = ["FileImported", "ImportFiles", "ImportReport", "Skipped", "import_files"]
 
@@ -61,10 +60,12 @@ async def import_files(ctx: Context, request: ImportFiles) -> ImportReport:
         raise Invalid("an API key cannot import private facts", "import the files with Cortex on your own machine")
     request = structs.replace(request, private=ctx.settings.is_private_file)
     project = fields.project_name(ctx, request.project)
-    naming = await asyncio.to_thread(document_naming.build_naming_context, get_current_folder(), project, shared=False)
+    settings = ctx.shared_settings or ctx.settings
+    naming = await asyncio.to_thread(build_folder_naming, settings, get_current_folder(), project, shared=False)
     if not ctx.called:  # A client checks its files before it uploads them.
         await refuse_second_names(partial(_read_locally, ctx), request, naming)
-    report = await run_import(request, _LocalTarget(ctx, project, request), naming, ctx.called)
+    target = _LocalTarget(ctx, project, request)
+    report = await run_import(request, target, naming, await target.name_uploads())
     return report if request.dry_run else structs.replace(report, pending=await embed_imported(ctx))
 
 
@@ -114,6 +115,17 @@ class _LocalTarget:
             failure = f"cannot import the review decisions: {error}"
             reports[-1] = structs.replace(reports[-1], error=reports[-1].error or failure)
         return reports
+
+    async def name_uploads(self) -> Mapping[str, str]:
+        """Name the uploaded files. To an older client, a renamed project is no longer its repository's own."""
+        names = self._ctx.called
+        if not any(":" in name for name in names.values()):
+            return names
+        prefix = await self._ctx.database.read(partial(find_own_prefix, project=self._project))
+        if not prefix or any(name.startswith(prefix) for name in await self.list_documents()):
+            return names
+        self._blames = {name.removeprefix(prefix): blame for name, blame in self._blames.items()}
+        return {path: name.removeprefix(prefix) for path, name in names.items()}
 
     async def find_names(self, names: Sequence[str]) -> set[str]:
         def read(tx: Tx) -> set[str]:

@@ -23,13 +23,14 @@ from cortex.ingest.imports.import_request import FileImported, ImportFiles, Skip
 from cortex.ingest.imports.import_reviews import ImportedReviews
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.ledger.mark_entries import PIN_EXPORT_KEY, REVIEW_EXPORT_KEY, VERSIONS_EXPORT_KEY
-from cortex.memory import file_parts
+from cortex.memory import file_parts, project_aliases
 from cortex.memory.changes.import_runs import ImportRun
 from cortex.memory.changes.restored_facts import RestoredFact
 from cortex.memory.model import RevisionContent
 from cortex.ops import refuse_secrets
 from cortex.ops.context import Context
 from cortex.ops.facts.write import NewFact, decide
+from cortex.ops.renamed import refuse_recreating
 from cortex.settings.project_detection import USER
 
 EXPORT_KEYS = frozenset({PIN_EXPORT_KEY, REVIEW_EXPORT_KEY, VERSIONS_EXPORT_KEY})
@@ -180,6 +181,13 @@ class ImportTask:
         if present != name:
             self.notice(f"the project {name!r} is now called {present!r}")
         return present
+
+    def resolve_alias(self, tx: Tx, name: str) -> str:
+        """Return the project that a name in the file leads to. Raises Forbidden if only the alias is accessible."""
+        ctx = self.ctx
+        present = project_aliases.find_present_name(tx, ctx.settings, name, has_key=ctx.caller.grant.key is not None)
+        refuse_recreating(ctx.caller, name, present)
+        return present if ctx.reach.includes(present) else name
 
     def choose_project(self, item: Item) -> str:
         """Return an item's project. A project in the request overrides the one in the file."""

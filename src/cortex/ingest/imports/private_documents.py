@@ -1,5 +1,7 @@
 """The routes that import, list and end the documents of both the shared and the private database."""
 
+from dataclasses import replace
+
 from msgspec import structs
 
 from cortex.errors import Invalid
@@ -15,6 +17,7 @@ async def import_files(both: BothFiles, request: ImportFiles) -> ImportReport:
 
         await renames.follow_before_import(both, request.project or both.ctx.caller.project, is_private=request.private)
     if request.private:
+        both = replace(both, ctx=replace(both.ctx, shared_settings=both.settings))
         if both.is_remote and not request.dry_run:
             from cortex.ops.erasure.received import check_shares  # imported late for fast start-up
 

@@ -1,17 +1,50 @@
-"""The check that keeps a folder's documents from being stored twice after its project was renamed elsewhere."""
+"""Keeps a folder's documents from being stored twice after its project was renamed, or its remote has changed."""
 
 import asyncio
 import os
 from collections.abc import Sequence
 from pathlib import Path
 
+from msgspec import structs
+
 from cortex.base.request_base import Run
+from cortex.db.connect import Tx, query_value
 from cortex.errors import Conflict, Forbidden, Invalid, Unavailable
 from cortex.ingest.imports.documents import list_all
 from cortex.ingest.imports.import_request import ImportFiles
 from cortex.ingest.imports.memory_access import IMPORT_ADAPTER
-from cortex.settings import REPOSITORY_FILE, document_naming, project_detection
+from cortex.memory import projects
+from cortex.memory.project_location import locate_project
+from cortex.settings import REPOSITORY_FILE, Settings, document_naming, known_folders, project_detection
 from cortex.settings.document_naming import NamingContext
+
+_HAS_FACT_BEFORE = "SELECT 1 FROM transactions WHERE kind = 'fact' AND project = ? AND ts < ? LIMIT 1"
+
+
+def build_folder_naming(settings: Settings, folder: Path, project: str, *, shared: bool) -> NamingContext:
+    """Return a naming context in which a project stays the folder's own after either has got another name."""
+    naming = document_naming.build_naming_context(folder, project, shared=shared)
+    if naming.root is None or not document_naming.get_project_prefix(naming.root, naming):
+        return naming
+    earlier = (structs.replace(naming, own=name) for name in known_folders.list_names(settings, folder))
+    was_own = any(not document_naming.get_project_prefix(naming.root, context) for context in earlier)
+    # A setting may name the project into which this one was merged, and whose `README.md` is another file.
+    may_be_alias = settings.project in (None, naming.own) and project.lower() != naming.own.lower()
+    if was_own or (may_be_alias and locate_project(settings, folder).name == project):
+        return structs.replace(naming, own=project)
+    return naming
+
+
+def find_own_prefix(tx: Tx, project: str) -> str:
+    """Return the name prefix of a clone that still has the project's first name. After a merge, there is none."""
+    renames = [rename for rename in projects.list_renames(tx) if rename.new == project and not rename.is_reused]
+    if not renames:
+        return ""
+    first = renames[0]
+    later_names = {project, *(rename.old for rename in renames)} - {first.old}
+    if any(query_value(tx, _HAS_FACT_BEFORE, (name, first.at)) for name in later_names):
+        return ""
+    return f"{first.old}:"
 
 
 async def refuse_second_names(call: Run, request: ImportFiles, naming: NamingContext) -> None:

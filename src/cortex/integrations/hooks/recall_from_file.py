@@ -1,6 +1,6 @@
 """Fact selection for hooks, directly from the databases. For speed, each database gets a single connection."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
 from functools import partial
 from pathlib import Path
@@ -17,6 +17,7 @@ from cortex.db.sqlite_errors import translate
 from cortex.errors import CortexError
 from cortex.memory.learned.opening import NAMED_FACTS_MAX, open_records
 from cortex.memory.lookup import Filters
+from cortex.memory.project_aliases import holds_projects
 from cortex.memory.project_location import ProjectLocation, locate_project
 from cortex.memory.prompts import selection
 from cortex.memory.prompts.hook_query import NO_FACTS, HookFacts, HookQuery
@@ -108,7 +109,8 @@ class HookFiles:
         """Select facts from the databases and from a server's result. Raises quickly if a database is locked."""
         if (remote.facts or remote.named) and self.keeps_user():
             remote = remote.hide_project(project_detection.USER)
-        with self._open_sources(query) as sources:
+        aliases = [name for name in remote.aliases if holds_projects(self.settings, name)]
+        with self._open_sources(query, aliases) as sources:
             if sources and is_cortex4(sources[0].tx):
                 refusal = make_migration_error(str(self.settings.db))
                 if query.prompt is not None:
@@ -129,8 +131,8 @@ class HookFiles:
                 yield None
 
     @contextmanager
-    def _open_sources(self, query: HookQuery) -> Iterator[list[FactSource]]:
-        names = dict.fromkeys((query.project, project_detection.USER))
+    def _open_sources(self, query: HookQuery, aliases: Sequence[str] = ()) -> Iterator[list[FactSource]]:
+        names = dict.fromkeys((query.project, *aliases, project_detection.USER))
         if is_user_project(query.project) or (self._lost is not None and self._lost.keeps_user):
             del names[project_detection.USER]
         with ExitStack() as stack:

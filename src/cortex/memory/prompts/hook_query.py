@@ -69,11 +69,13 @@ class HookFacts(Selection, frozen=True, kw_only=True):
     other facts that say the same. `passages` holds the part of a long fact that matches the prompt. `unvouched` lists
     the ids to set apart. `unread` is the number of further facts that did not fit. `scores` is set on request.
     For a briefing, `loaded` holds the sections of `without_documents`. The hook checks them, but does not show them.
+    `aliases` are the project's former names, under which a client may still have private facts.
     """
 
     passages: dict[str, str] = {}
     scores: PromptScores | None = None
     loaded: list[Fact] = []
+    aliases: list[str] = []
 
     def hide_project(self, project: str | None) -> "HookFacts":
         named = {fact_id: fact for fact_id, fact in self.named.items() if fact.project != project}

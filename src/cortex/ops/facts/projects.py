@@ -1,6 +1,7 @@
 """Operations on projects: list and rename."""
 
 import asyncio
+from functools import partial
 from typing import Annotated
 
 from msgspec import Meta
@@ -11,7 +12,8 @@ from cortex.db.connect import Tx
 from cortex.errors import Invalid
 from cortex.memory import lookup
 from cortex.memory.model import CurrentFacts
-from cortex.memory.projects import IN_USE, ProjectRename, find_number, has_facts, list_renames
+from cortex.memory.project_aliases import read_renames
+from cortex.memory.projects import IN_USE, ProjectRename, find_number, has_facts
 from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.ops import fields, refuse_secrets, spelling
 from cortex.ops.context import Context
@@ -82,8 +84,10 @@ async def list_projects(ctx: Context, request: ListProjects) -> Projects:
     """List the projects and their number of current facts."""
     reach = fields.narrow_reach(ctx.reach, request)
     if request.renamed:
-        renames = await ctx.database.read(list_renames)
-        visible = [one for one in renames if ctx.reach.includes(one.old) and reach.includes(one.new)]
+        has_key = ctx.caller.grant.key is not None
+        renames = await ctx.database.read(partial(read_renames, settings=ctx.settings, has_key=has_key))
+        known = [one for one in renames if ctx.reach.includes(one.old) or one.old == ctx.caller.alias]
+        visible = [one for one in known if reach.includes(one.new)]
         return Projects(projects=[], current=None, renames=visible)
     within, patterns = reach.to_sql("p.name")
 

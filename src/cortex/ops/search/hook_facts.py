@@ -1,5 +1,7 @@
 """The operation through which hooks get facts from a server."""
 
+from functools import partial
+
 import msgspec
 from msgspec import structs
 
@@ -8,6 +10,7 @@ from cortex.memory.activity.record import ActivityRecord
 from cortex.memory.learned.reading import CurrentFacts
 from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact
+from cortex.memory.project_aliases import read_aliases
 from cortex.memory.prompts import meaning_match, selection, terms
 from cortex.memory.prompts.hook_query import NO_FACTS, HookFacts, HookQuery, PromptEmbedding
 from cortex.memory.prompts.meaning_match import PromptSearches
@@ -73,6 +76,10 @@ async def select_hook_facts(ctx: Context, request: SelectHookFacts) -> HookFacts
     selected = await sources.read(query.narrow(fields.filters(ctx, names, [], [])), read)
     if request.named:
         selected = structs.replace(selected, named=await _read_named(ctx, sources, request.named, remote))
+    if api_key is not None:
+        aliases = await ctx.database.read(partial(read_aliases, settings=ctx.settings, has_key=True))
+        former = [old for old, new in aliases.items() if new == names[0] and ctx.reach.includes(old)]
+        selected = structs.replace(selected, aliases=former)
     scores = selected.scores
     if scores is not None and searches is not None and not searches.is_foreign:
         scores = structs.replace(scores, embedding=await _export_embedding(ctx, subject, searches.score_min))

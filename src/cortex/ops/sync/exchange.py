@@ -21,7 +21,7 @@ from cortex.memory.erasure import Sample, list_unscrubbed
 from cortex.memory.replication import erasures, intake, outgoing, reasons, validation
 from cortex.ops.context import Context
 from cortex.ops.erasure import received, scrub
-from cortex.ops.sync import compression, follow_ups, private_changes
+from cortex.ops.sync import compression, follow_ups, late_writes, private_changes
 from cortex.ops.sync_handle import RoundResult
 
 SCRUB_ATTEMPTS_MAX = 3
@@ -171,6 +171,8 @@ class ExchangeSide:
         if self._follows_up:
             for checked in rest:
                 await follow_ups.record_unlinked(ctx, self._peer, checked.sent)
+        valid = [checked.sent for checked in rest]
+        watched = await ctx.database.read(partial(late_writes.watch_names, settings=ctx.settings, ranges=valid))
         while rest:
             taken = await ctx.database.write(partial(self._take_slice, ranges=rest, at=ctx.now()))
             rest = taken.rest
@@ -185,6 +187,7 @@ class ExchangeSide:
             self.result.received += taken.entries
             metrics.SYNC_ENTRIES.labels("received").inc(taken.entries)
             progress(self.result.received, 0, "receiving")
+        await late_writes.repeat_renames(ctx, watched)
         erased += await (self._complete_follow_ups() if self._follows_up else received.complete_removals(ctx, versions))
         ctx.semantic_index.on_commit()
         if erased:

@@ -1,0 +1,51 @@
+"""Directs a request for an alias (`memory/project_aliases.py`) to the renamed project."""
+
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import TypeVar
+
+from msgspec import Struct
+
+from cortex.base.request_base import Request, has_project, replace_projects
+from cortex.errors import Conflict, Forbidden
+from cortex.ops.context import Caller
+from cortex.ops.operation import Operation
+
+R = TypeVar("R", bound=Struct)
+
+
+def redirect_request(
+    caller: Caller, operation: Operation, request: Request[R], present: Mapping[str, str]
+) -> tuple[Caller, Request[R]]:
+    """Replace the aliases in `present` by the names that they lead to, if the caller may access those."""
+    reach = caller.grant.reach
+    visible = {old: new for old, new in present.items() if reach.includes(new)}
+    for name in _list_targets(caller, request):
+        if name in visible and (operation.removes or request.get_new_project_name()):
+            raise Conflict(
+                f"nothing was changed: the project {name!r} was renamed to {visible[name]!r}",
+                "if you mean that project, specify its new name",
+            )
+        if name in present and operation.growing:
+            refuse_recreating(caller, name, present[name])
+    if caller.project in visible:
+        caller = replace(caller, project=visible[caller.project], alias=caller.project)
+    return caller, replace_projects(request, visible)
+
+
+def refuse_recreating(caller: Caller, alias: str, present: str) -> None:
+    """Raise Forbidden if the caller's store would create a project, which would end the alias for everyone."""
+    reach = caller.grant.reach
+    if reach.includes(alias) and not reach.includes(present):
+        raise Forbidden(
+            f"the project {alias!r} was renamed, and this API key has no access to its new name",
+            "ask for a new API key",
+        )
+
+
+def _list_targets(caller: Caller, request: Request[Struct]) -> list[str]:
+    """List the projects that a request selects by name, rather than through a fact's id."""
+    names = request.list_projects()
+    if not names and has_project(request) and not (request.list_fact_ids() or request.spans_projects()):
+        return [caller.project]
+    return [name or caller.project for name in names]
