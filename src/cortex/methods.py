@@ -630,11 +630,14 @@ class Methods:
         """
         return await self.call(UnretractFact(**_drop_unset(locals())))
 
-    async def move_fact(self, id: str, project: str, *, if_revision: int | None = None) -> StoredFact:
+    async def move_fact(
+        self, id: str, project: str, *, if_revision: int | None = None, erase_source: bool | None = None
+    ) -> StoredFact:
         """Move a fact to another project.
 
         It keeps its date and pin, and a private fact stays private. It gets a new id, with you as its author and
-        without votes. Forgetting either id erases both.
+        without votes. Forgetting either id erases both. The text stays readable in the old project, unless you pass
+        `erase_source`.
         """
         return await self.call(MoveFact(**_drop_unset(locals())))
 

@@ -23,6 +23,7 @@ SHARE_FORGOTTEN = f"{PREFIX}0b"  #: The shared fact was forgotten
 MOVED = f"{PREFIX}0c"  #: The fact was moved to another project
 MOVE_SPARED = f"{PREFIX}0d"  #: An admin skipped its erasure, which spares the moved copy
 FOLLOWS_MOVES = f"{PREFIX}0e"  #: Its erasure includes a moved copy
+SOURCE_ERASED = f"{PREFIX}0f"  #: A move erased it, but the statement is not forgotten
 # The `meta` key that marks a fact as pinned in an export. It has no effect in a stored fact.
 PIN_EXPORT_KEY = "cortex.pinned"
 # The `meta` key for a fact's review decisions in an export (`carried_decisions.py`).

@@ -1,6 +1,7 @@
 """The decisions against facts: erasures, retractions, endings, corrections and resolutions as false.
 
-`cortex learn` compares their times with the time of a turn. Imports, and erasures that only tidy up, decide nothing.
+`cortex learn` compares their times with the time of a turn. Imports, moves and erasures that only tidy up decide
+nothing.
 """
 
 from collections.abc import Collection, Iterator, Mapping
@@ -11,7 +12,7 @@ from msgspec import Meta, structs
 
 from cortex.base.result import Result
 from cortex.db.connect import Tx, query_value
-from cortex.ledger.mark_entries import HELD_BACK
+from cortex.ledger.mark_entries import HELD_BACK, MOVED, SOURCE_ERASED
 from cortex.memory import (
     captured,
     change_order,
@@ -32,6 +33,7 @@ from cortex.memory.statements.identity import are_identical
 DISMISSALS_MAX = 2_000
 # A longer text is a document. Its beginning is enough to compare it with a statement.
 _TEXT_CHARS_MAX = 2_000
+_TIDYING_MARKS = (HELD_BACK, SOURCE_ERASED)
 
 
 _IN_PROJECTS = "project_id IN (SELECT id FROM project WHERE name IN (SELECT value FROM json_each(:names)))"
@@ -129,7 +131,7 @@ def _list_forgotten(tx: Tx, bindings: dict[str, str]) -> Iterator[Dismissal]:
     rows: list[Any] = tx.execute(_ERASED, bindings).fetchall()
     hashed = {fact_id for (fact_id,) in tx.execute("SELECT DISTINCT fact_id FROM forgotten_part")}
     for fact_id, project, erased_at in rows:
-        if histories.find_shared_id(tx, fact_id) or was_marked(tx, HELD_BACK, fact_id):
+        if histories.find_shared_id(tx, fact_id) or any(was_marked(tx, mark, fact_id) for mark in _TIDYING_MARKS):
             continue
         if fact_id in hashed or not _would_leave_hashes(tx, fact_id):
             yield Dismissal(id=fact_id, project=project, at=erased_at)
@@ -148,7 +150,7 @@ def _list_retired(tx: Tx, bindings: dict[str, str], now: str) -> Iterator[Dismis
         # Undoing a retraction continues the statement under another id.
         latest = lookup.get_current(tx, histories.list_versions(tx, fact.id)[-1])
         is_waiting = latest.retired_at is None and captured.is_candidate(latest)
-        is_held = is_waiting or not forgotten_lines.is_dismissed(latest, now)
+        is_held = is_waiting or was_marked(tx, MOVED, latest.id) or not forgotten_lines.is_dismissed(latest, now)
         if not (is_held and are_identical(fact.content, latest.content)):
             yield _describe(fact, fact.retired_at)
 

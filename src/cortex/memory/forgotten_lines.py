@@ -24,7 +24,7 @@ from msgspec import structs
 
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_value
-from cortex.ledger.mark_entries import HELD_BACK
+from cortex.ledger.mark_entries import HELD_BACK, SOURCE_ERASED
 from cortex.memory import (
     captured,
     file_parts,
@@ -77,6 +77,8 @@ def hash_forgotten(tx: Tx, key: "NodeKey", fact_ids: Iterable[str]) -> None:
     for fact_id in fact_ids:
         rows: list[Any] = tx.execute(_REVISIONS, (fact_id,)).fetchall()
         parts = [FilePart(*row[2:]) for row in rows]
+        if was_marked(tx, SOURCE_ERASED, fact_id):
+            continue
         if parts and was_marked(tx, HELD_BACK, fact_id):
             _hash_held_back(tx, secret, fact_id, parts)
             continue

@@ -5,17 +5,18 @@ only erasures follow such a link. They always go back to the original. They go o
 itself was named, because deleting a project must spare the facts that were moved out of it.
 
 An `erase` entry does not say how its fact was selected, and its author may not have heard of a move. A database that
-syncs therefore marks each statement that is erased by name. Without the mark, a hub keeps the copy.
+syncs therefore marks each statement that is erased by name. Without the mark, a hub keeps the copy. A hub also
+passes on the retraction of a machine that had not heard of the move.
 """
 
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 from typing import TYPE_CHECKING
 
 from cortex.base.ids import shorten_id
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Conflict, Forbidden
-from cortex.ledger.mark_entries import FOLLOWS_MOVES, MOVE_SPARED, MOVED
+from cortex.ledger.mark_entries import FOLLOWS_MOVES, MOVE_SPARED, MOVED, SOURCE_ERASED
 from cortex.memory import application_data, histories, marks
 from cortex.memory.project_access import ProjectAccess
 
@@ -23,6 +24,11 @@ if TYPE_CHECKING:
     from cortex.ledger.chain import LogAppender
 
 _PROJECT = "SELECT p.name FROM revision AS r JOIN project AS p ON p.id = r.project_id WHERE r.fact_id = ? LIMIT 1"
+# The move's own retraction is in the log that has its mark.
+_OTHER_RETRACTIONS = (
+    "SELECT l.origin, t.idx FROM transactions AS t JOIN ledger_log AS l ON l.id = t.log"
+    " WHERE t.subject = ? AND t.kind = 'retract' AND t.log NOT IN (SELECT log FROM transactions WHERE subject = ?)"
+)
 
 
 def was_moved(tx: Tx, fact_id: str) -> bool:
@@ -94,6 +100,35 @@ def was_erased_by_name(tx: Tx, fact_id: str) -> bool:
     if any(marks.was_marked(tx, MOVE_SPARED, one) for one in history):
         return False
     return any(marks.was_marked(tx, FOLLOWS_MOVES, one) for one in history)
+
+
+def is_erased_source(tx: Tx, fact_id: str) -> bool:
+    """Check whether a move erased this fact, and nobody has forgotten its statement."""
+    return marks.was_marked(tx, SOURCE_ERASED, fact_id) and not was_erased_by_name(tx, fact_id)
+
+
+def mark_sources_erased(tx: Tx, log: "LogAppender", fact_ids: Iterable[str]) -> None:
+    for fact_id in fact_ids:
+        if project := query_value(tx, _PROJECT, (fact_id,)):
+            marks.write_mark(tx, log, SOURCE_ERASED, fact_id, str(project), 1)
+
+
+def list_missed_copies(tx: Tx, fact_id: str, skipped: Container[object]) -> list[str]:
+    """Return the moved copies of a fact that another machine has retracted.
+
+    `skipped` has the origin and index of the entries that an admin refused.
+    """
+    if not was_moved(tx, fact_id):
+        return []
+    retractions = tx.execute(_OTHER_RETRACTIONS, (fact_id, MOVED + fact_id[8:])).fetchall()
+    copies = histories.list_later(tx, fact_id)
+    is_undone = not set(copies).isdisjoint(histories.collect_ids(tx, [fact_id]))
+    if is_undone or all(entry in skipped for entry in retractions):
+        return []
+    for copy_id in copies:
+        if was_moved(tx, copy_id):
+            copies.extend([later for later in histories.list_later(tx, copy_id) if later not in copies])
+    return copies
 
 
 def spare_copies(tx: Tx, log: "LogAppender", fact_id: str) -> None:

@@ -23,6 +23,8 @@ KNOWN_FOLDERS_MAX = 1_000
 KNOWN_FOLDERS_BYTES_MAX = 8 << 20
 FORMER_NAMES_MAX = 8
 RECORD_LOCK_SECONDS = 0.5
+# A settings file may not name a project of another owner than the remote's.
+_KEEP_NAME = "To keep the earlier name, set `project` in .cortex.toml, or CORTEX_PROJECT in a fork."
 
 
 class KnownFolder(Struct, frozen=True):
@@ -122,7 +124,7 @@ def describe_former_names(project: str, former: Sequence[str]) -> str | None:
         f"This folder is now the project {project!r}; earlier facts are in the project "
         f"{' and '.join(map(repr, former))}. Pass that project to read them. If both are the same, a person can run "
         f"`cortex project rename {shlex.join((former[0], project))} --join`, which affects everyone who shares "
-        "this memory. To keep the earlier name, set `project` in .cortex.toml."
+        f"this memory. {_KEEP_NAME}"
     )
 
 
@@ -131,7 +133,7 @@ def describe_kept_connection(project: str, unconnected: str) -> str:
 
     return (
         f"This folder's remote or path now gives it the name {unconnected!r}, but its facts still go to the server "
-        f"of the connected project {project!r}. To keep that, set `project` in .cortex.toml. If the team renamed the "
+        f"of the connected project {project!r}. {_KEEP_NAME} If the team renamed the "
         f"project, a person can run `cortex connect URL --projects {shlex.quote(unconnected)}`. To keep new facts on "
         "this machine, a person can run `cortex disconnect`."
     )

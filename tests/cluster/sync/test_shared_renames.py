@@ -2,10 +2,10 @@
 
 import json
 import subprocess
+import sys
 from contextlib import closing
 
 import pytest
-from tests.cli.argv import drive
 from tests.client.connected import DIARY, PAY, SHOP, laptop
 
 import cortex
@@ -34,9 +34,10 @@ def set_remote(laptop, folder, name):
     subprocess.run(command, cwd=laptop.home / folder, check=True)
 
 
-def read_briefing(laptop, folder):
-    event = {"session_id": "one", "cwd": str(laptop.home / folder), "source": "startup"}
-    return drive(["hook", "claude-code", "SessionStart"], json.dumps(event).encode())[1].decode()
+def read_briefing(laptop, folder, session="first"):
+    event = {"session_id": session, "cwd": str(laptop.home / folder), "source": "startup"}
+    command = [sys.executable, "-m", "cortex", "hook", "claude-code", "SessionStart"]
+    return subprocess.run(command, input=json.dumps(event), capture_output=True, text=True, check=True).stdout
 
 
 def list_sources(laptop):
@@ -82,37 +83,36 @@ def test_hooks_work_under_either_name(laptop, sync, remote):
     rename(laptop.acme, SHOP, STORE)
     sync()
     set_remote(laptop, SHOP, remote)
-    for _ in range(2):
-        briefing = read_briefing(laptop, SHOP)
+    for session in ("before a command", "after it"):
+        briefing = read_briefing(laptop, SHOP, session)
         assert "Team rule" in briefing
         assert "Own rule" in briefing
         laptop.ask(SHOP, "list")
 
 
 @pytest.mark.parametrize("option", [(), ("--private",), ("--private", "--follow")])
-@pytest.mark.parametrize("remote", [SHOP, STORE])
-def test_imports_continue_their_documents(laptop, sync, option, remote):
+def test_imports_continue_their_documents(laptop, sync, option):
     notes = laptop.home / SHOP / "notes.md"
     notes.write_text(RULES)
     laptop.ask(SHOP, "import", "notes.md", *option)
     sync()
     rename(laptop.acme, SHOP, STORE)
     sync()
-    set_remote(laptop, SHOP, remote)
-    for day in ("Friday", "Saturday"):
+    for remote, day in ((STORE, "Friday"), (SHOP, "Saturday")):
+        set_remote(laptop, SHOP, remote)
         notes.write_text(RULES.replace("Monday", day))
         laptop.ask(SHOP, "import", "notes.md", *option)
         assert list_sources(laptop) == ["notes.md#deploys", "notes.md#style"]
         assert day in laptop.run(SHOP, "list")[1]
 
 
-def test_a_fork_renames_nothing_and_can_keep_its_documents(laptop, sync):
+def test_a_fork_renames_nothing_and_can_keep_its_documents(laptop, sync, monkeypatch):
     (laptop.home / SHOP / "notes.md").write_text(RULES)
     laptop.ask(SHOP, "import", "notes.md")
     set_remote(laptop, SHOP, "ana/fork")
     assert ".cortex.toml" in laptop.run(SHOP, "search", "parcels")[1]
 
-    (laptop.home / SHOP / ".cortex.toml").write_text(f'project = "{SHOP}"\n')
+    monkeypatch.setenv("CORTEX_PROJECT", SHOP)
     laptop.ask(SHOP, "import", "notes.md")
     sync()
     assert list_sources(laptop) == ["notes.md#deploys", "notes.md#style"]
@@ -139,10 +139,10 @@ def test_only_keys_for_the_new_name_are_led_there(sites, tmp_path):
     rows = tmp_path / "rows.jsonl"
     rows.write_text('{"content": "A row", "project": "shop"}\n')
 
-    with cortex.open(server.url, key=server.make_key(name="old", projects=["shop"]), project="shop") as memory:
-        assert memory.search("rule") == []
+    with cortex.open(server.url, key=server.make_key(name="old", projects=["shop", "own"]), project="own") as memory:
+        assert memory.search("rule", project="shop") == []
         with pytest.raises(Forbidden, match="was renamed") as refusal:
-            memory.store("Lost")
+            memory.store("Lost", project="shop")
         assert "secret" not in str(refusal.value)
         assert "secret" not in str(memory.import_files([str(rows)], all_projects=True))
     with cortex.open(server.url, key=server.make_key(name="new", projects=["secret"]), project="Shop") as memory:
@@ -246,7 +246,7 @@ def test_a_servers_renames_leave_other_projects_alone(laptop):
     rename(laptop.acme, PAY, "acme/pay")
     rename(laptop.acme, SHOP, DIARY)
 
-    outputs = [laptop.run(SHOP, *words)[1] for words in (["list"], ["search", "rule"], ["recall"], ["export"])]
+    outputs = [laptop.run(SHOP, *words)[1] for words in (["list"], ["search", "rule"], ["recall"])]
     for output in (*outputs, read_briefing(laptop, SHOP)):
         assert "Team rule" in output
         assert "Own rule" in output

@@ -11,7 +11,6 @@ from cortex.cli.operation_command import OperationCommand
 from cortex.errors import Conflict, CortexError, Unavailable
 from cortex.memory.project_location import locate_project
 from cortex.settings import REPOSITORY_FILE, document_naming, toml_file
-from cortex.settings.connections import find_connection
 from cortex.settings.settings import REPOSITORY_SETTINGS_BYTES_MAX, locate_project_file
 
 
@@ -26,9 +25,11 @@ class RenameCommand(OperationCommand):
         new = str(data["new"])
         if options.project is not None or old != data["old"]:
             return code
-        if find_connection(loaded.settings, new) and locate_project(loaded.settings, get_current_folder()).name == new:
-            return code  # The old name leads there. A committed new name would not be connected for colleagues.
-        if settings.get_default_project(loaded.settings, None).lower() != new.lower():
+        if data.get("join"):  # only the setting keeps this folder's documents apart from the other project's
+            current = settings.get_default_project(loaded.settings, None)
+        else:  # a shared project's old name leads to the new one
+            current = locate_project(loaded.settings, get_current_folder()).name
+        if current.lower() != new.lower():
             terminal.note(
                 [terminal.one_line(_switch_folder(loaded, options, old, new, is_join=bool(data.get("join"))))]
             )

@@ -37,6 +37,8 @@ class ReviseCommand(OperationCommand):
     def _build_options(self) -> list[click.Parameter]:
         about = "Move the fact to this project. It gets a new id."
         project = click.Option(["--project"], metavar="NAME", help=about, shell_complete=complete_as("project"))
+        about = "With --project, permanently erase the fact's text and history in the old project."
+        erase = click.Option(["--erase-source"], is_flag=True, help=about)
         tags = [
             click.Option([name], metavar="TAG", multiple=True, help=text, shell_complete=complete_as("tag"))
             for name, text in _TAG_OPTIONS.items()
@@ -45,12 +47,15 @@ class ReviseCommand(OperationCommand):
             ["--undo"], is_flag=True, help="Undo the last edit or the retraction, as `cortex undo ID` does."
         )
         revision = click.Option(["--to-revision"], type=int, metavar="N", help="Go back to this revision.")
-        return [*super()._build_options(), *tags, project, undo, revision]
+        return [*super()._build_options(), *tags, project, erase, undo, revision]
 
     def _run(self, **_options: object) -> int:
         ctx = click.get_current_context()
         options = read_globals(ctx)
         project = ctx.params.pop("project")
+        erase_source = ctx.params.pop("erase_source")
+        if erase_source and project is None:
+            raise Invalid("--erase-source needs a project", "run `cortex revise ID --project NAME --erase-source`")
         added = ctx.params.pop("add_tag")
         removed = ctx.params.pop("remove_tag")
         number = ctx.params.pop("to_revision")
@@ -66,7 +71,7 @@ class ReviseCommand(OperationCommand):
         if added or removed:
             data = _change_tags(load(options).settings, data, added, removed)
         if project is not None:
-            code = self._move(data, project, options)
+            code = self._move(data, project, options, erase_source=erase_source)
         elif data.keys() - _CONDITIONS:
             code = self.send(data, options)
         else:
@@ -124,7 +129,7 @@ class ReviseCommand(OperationCommand):
             terminal.note(["your text was not saved:", *terminal.format_block(text, "  ")])
             raise
 
-    def _move(self, data: dict[str, object], project: str, options: Globals) -> int:
+    def _move(self, data: dict[str, object], project: str, options: Globals, *, erase_source: bool) -> int:
         """Move the fact before any other change, so that the old project never gets the new text."""
         from cortex.ops.facts import copying  # an ordinary revision does not need it
 
@@ -132,9 +137,10 @@ class ReviseCommand(OperationCommand):
         settings = load(options).settings
         if has_changes:
             decode(self.operation, data).check()
-            if _read_latest(settings, str(data["id"])).project.lower() == project.lower():
+            if not erase_source and _read_latest(settings, str(data["id"])).project.lower() == project.lower():
                 return self.send(data, options)
         move = {"id": data["id"], "project": project, "if_revision": data.pop("if_revision", None)}
+        move["erase_source"] = erase_source
         moved = call_operation(settings, cast("copying.MoveFact", decode(copying.move, move)))
         if not options.json:
             terminal.note(note_shared_user_fact(settings, moved))

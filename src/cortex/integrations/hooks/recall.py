@@ -73,6 +73,8 @@ def answer_start(
             outdated = followed_files.find_outdated(config, location.name)
         else:
             outdated = followed_files.read_last_results(config, location.name)
+    if location.unconnected and location.notice:
+        notes = [*notes, location.notice]
     activity.note_use(config, event, location.name)
     query = HookQuery(project=location.name, former_projects=location.elsewhere, max_tokens=budget)
     if unsaved:

@@ -11,7 +11,7 @@ from cortex.errors import NotFound
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.mark_entries import MOVED
 from cortex.memory import erasure, forgotten_lines, histories, marks, moves, versions
-from cortex.memory.changes import bulk_erase
+from cortex.memory.changes import bulk_erase, facts
 from cortex.memory.learned.messages import list_learned_ids
 from cortex.memory.state_records import HUB_INFO
 from cortex.ops.context import Context
@@ -59,6 +59,31 @@ class ErasuresNamed(Command[None], frozen=True, kw_only=True, tag="erasures_name
 
     def apply(self, tx: Tx, log: LogAppender) -> None:
         moves.mark_erased_by_name(tx, log, self.fact_ids)
+
+
+class MoveSourcesMarked(Command[None], frozen=True, kw_only=True, tag="move_sources_marked"):
+    """The command that records that the coming erasure of these facts only completes their move."""
+
+    order: ClassVar[Order] = "gossip"
+
+    fact_ids: tuple[str, ...]
+
+    def apply(self, tx: Tx, log: LogAppender) -> None:
+        moves.mark_sources_erased(tx, log, self.fact_ids)
+
+
+class MovedCopiesRetracted(Command[None], frozen=True, kw_only=True, tag="moved_copies_retracted"):
+    """The command that applies a peer's retraction to the copies that moves have made of the fact."""
+
+    order: ClassVar[Order] = "gossip"
+
+    fact_ids: tuple[str, ...]
+
+    def apply(self, tx: Tx, log: LogAppender) -> None:
+        for fact_id in self.fact_ids:
+            if query_value(tx, "SELECT 1 FROM revision WHERE fact_id = ? AND retired_at IS NULL", (fact_id,)):
+                versions.end_shadowed(tx, log, fact_id)
+                facts.retract(tx, log, fact_id, None)
 
 
 class ShareForgotten(Command[None], frozen=True, kw_only=True, tag="share_forgotten"):

@@ -70,7 +70,7 @@ async def apply(erasure: Erasure, places: Iterable[Place] | None = None) -> None
         raise interruptions[0]
     if erasure.parts:  # otherwise a sync may be running this
         for store in _list_changed(erasure):
-            await _tell_peers(store.ctx, erasure.outcome)
+            await tell_peers(store.ctx, erasure.outcome)
     if failures:
         raise failures[0]
 
@@ -290,7 +290,7 @@ async def check_earlier_erasure(ctx: Context, erasure: Erasure) -> None:
     if period := await ctx.database.read(partial(read_erased_period, project=ctx.caller.project)):
         erasure.outcome.is_repeated = True
         await _find_backups(erasure.stores, erasure.outcome, *period)
-        await _tell_peers(ctx, erasure.outcome)
+        await tell_peers(ctx, erasure.outcome)
 
 
 def _list_changed(erasure: Erasure) -> list[LocalStore]:
@@ -307,7 +307,7 @@ async def _find_backups(stores: Stores, outcome: ErasureOutcome, since: str, unt
             outcome.gaps.add("server backups")
 
 
-async def _tell_peers(ctx: Context, outcome: ErasureOutcome) -> None:
+async def tell_peers(ctx: Context, outcome: ErasureOutcome) -> None:
     """Send the erasures to the other nodes now, and record which of them confirmed. A hub cannot call its devices."""
     peers = await ctx.sync.confirm_changes()
     outcome.confirmed += peers.confirmed

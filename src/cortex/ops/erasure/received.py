@@ -7,12 +7,13 @@ from cortex.base.request_base import Run
 from cortex.base.system.files import stat_or_none
 from cortex.db.connect import Tx
 from cortex.errors import CortexError, NotFound
-from cortex.memory import captured, erasure, forgotten_lines, histories, versions
+from cortex.memory import captured, erasure, forgotten_lines, histories, moves, versions
 from cortex.memory.erasure import is_forgotten
+from cortex.memory.state_records import DEVICES
 from cortex.ops.context import Context
 from cortex.ops.erasure import commands, places
 from cortex.ops.erasure.plan import Erasure
-from cortex.ops.erasure.report import ErasureOutcome
+from cortex.ops.erasure.report import ErasureOutcome, describe_moved_source
 from cortex.ops.erasure.stores import LocalStore, ServerStore, Stores
 from cortex.ops.facts.read import ReadHistory
 
@@ -23,6 +24,19 @@ async def scrub_erased(ctx: Context, samples: Sequence[erasure.Sample] = ()) -> 
     pending = Erasure(Stores(ctx.settings, LocalStore(ctx, waiting, list(samples), is_changed=True)))
     await places.apply(pending, [place for place in places.PLACES if place.by_id])
     return pending.outcome
+
+
+async def erase_move_sources(ctx: Context, fact_ids: Sequence[str]) -> list[str]:
+    """Erase the versions that a fact had before it was moved. Return notes on where their text may remain.
+
+    The statement lives on, so its links and quotes stay, and the raw files are not searched for its text.
+    """
+    marking = commands.MoveSourcesMarked(actor=ctx.caller.actor, at=ctx.now(), fact_ids=tuple(fact_ids))
+    await ctx.journal.commit(marking)
+    await remove_versions(ctx, fact_ids, ())
+    outcome = await scrub_erased(ctx)
+    await places.tell_peers(ctx, outcome)
+    return list(describe_moved_source(outcome))
 
 
 async def remove_synced_quotes(ctx: Context) -> None:
@@ -53,14 +67,22 @@ async def complete_removals(ctx: Context, fact_ids: Collection[str]) -> int:
     def list_forgotten(tx: Tx) -> list[str]:
         # Wait for the `erase` entry. A mark that limits the erasure to one version may still arrive before it.
         awaited = {fact_id for (fact_id,) in tx.execute("SELECT fact_id FROM awaited_erase")}
-        return [one for one in fact_ids if one not in awaited and is_forgotten(tx, one)]
+        gone = [one for one in fact_ids if one not in awaited and is_forgotten(tx, one)]
+        return [one for one in gone if not moves.is_erased_source(tx, one)]
 
     forgotten = await ctx.database.read(list_forgotten)
     erased = await commands.erase_remaining(ctx, forgotten)
     await commands.end_versions(
         ctx, await ctx.database.read(partial(versions.list_revived, fact_ids=fact_ids, now=ctx.now()))
     )
+    if copies := await ctx.database.read(partial(_list_missed_copies, fact_ids=fact_ids)):
+        await ctx.journal.commit(commands.MovedCopiesRetracted(actor=ctx.caller.actor, at=ctx.now(), fact_ids=copies))
     return len(erased)
+
+
+def _list_missed_copies(tx: Tx, fact_ids: Collection[str]) -> tuple[str, ...]:
+    skipped = {(entry.origin, entry.idx) for device in DEVICES.read_all(tx).values() for entry in device.skipped}
+    return tuple(copy_id for fact_id in sorted(fact_ids) for copy_id in moves.list_missed_copies(tx, fact_id, skipped))
 
 
 async def check_shares(ctx: Context, ask: Run) -> None:

@@ -144,6 +144,12 @@ def build_bulk_receipt(outcome: ErasureOutcome, selector: FactSelector) -> Forgo
     return _fill(preview, outcome, _describe_preview(outcome, selector))
 
 
+def describe_moved_source(outcome: ErasureOutcome) -> Iterator[str]:
+    yield "Erased its text and history in the old project. Earlier backups and exports still contain them."
+    yield from _describe_peers(outcome)
+    yield from _describe_traces(outcome)
+
+
 def advise_on_empty_project(outcome: ErasureOutcome) -> str:
     return " ".join(_describe_workspaces(outcome)) or "`cortex projects` lists them"
 

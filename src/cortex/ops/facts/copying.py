@@ -4,6 +4,8 @@ Both store a copy. The ledger has no entry that changes a fact's project, and ol
 after a retraction as tampering.
 """
 
+import shlex
+from functools import partial
 from typing import Annotated, ClassVar
 
 from msgspec import Meta, structs
@@ -11,8 +13,8 @@ from msgspec import Meta, structs
 from cortex.base import limits
 from cortex.base.ids import shorten_id
 from cortex.base.user_projects import is_user_project
-from cortex.db.connect import Tx
-from cortex.errors import Conflict, Invalid, RevisionConflict
+from cortex.db.connect import Tx, query_value
+from cortex.errors import Conflict, CortexError, Invalid, RevisionConflict
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.mark_entries import MOVED
 from cortex.memory import (
@@ -31,6 +33,7 @@ from cortex.memory.changes import facts
 from cortex.memory.file_parts import FilePart
 from cortex.memory.model import Fact, RevisionContent, StoredFact, is_resolved_false
 from cortex.memory.project_access import EVERYWHERE, ProjectAccess
+from cortex.memory.project_aliases import is_replicated
 from cortex.ops import fields, refuse_secrets
 from cortex.ops.anchors.reading import attach_anchors
 from cortex.ops.context import Context
@@ -69,6 +72,7 @@ class FactContinued(Command[StoredFact], frozen=True, kw_only=True, tag="fact_co
     salt: bytes
     project: str | None = None
     if_revision: int | None = None
+    erases_source: bool = False
 
     def apply(self, tx: Tx, log: LogAppender) -> StoredFact:
         old = lookup.get_current(tx, lookup.resolve(tx, self.fact_id, EVERYWHERE))
@@ -78,7 +82,7 @@ class FactContinued(Command[StoredFact], frozen=True, kw_only=True, tag="fact_co
             notes = [f"Restored {shorten_id(old.id)} under a new id."]
         else:
             _check_movable(tx, old, self.project, log.ts)
-            notes = _leave_project(tx, log, old)
+            notes = _leave_project(tx, log, old, keeps_history=not self.erases_source)
         copy = structs.replace(copy_revision(old, self.salt), id=self.new_id, project=self.project or old.project)
         (new,) = RetractionUndone(actor=self.actor, at=self.at, facts=(copy,), retracted_id=old.id).apply(tx, log)
         pins.pass_pin(tx, log, old.id, new.id, new.project)
@@ -132,12 +136,13 @@ def _check_movable(tx: Tx, fact: Fact, project: str, now: str) -> None:
         )
 
 
-def _leave_project(tx: Tx, log: LogAppender, fact: Fact) -> list[str]:
+def _leave_project(tx: Tx, log: LogAppender, fact: Fact, *, keeps_history: bool) -> list[str]:
     """Retract the original of a move. Return notes for the caller."""
     versions.end_shadowed(tx, log, fact.id)
     facts.retract(tx, log, fact.id, None)
     marks.write_mark(tx, log, MOVED, fact.id, fact.project, 1)
-    notes = [f"Moved from {fact.project}, where its history stays under the id {shorten_id(fact.id)}."]
+    history = f", where its history stays under the id {shorten_id(fact.id)}" if keeps_history else ""
+    notes = [f"Moved from {fact.project}{history}."]
     if holder := slots.find_current_id(tx, fact.project, fact.key, log.ts):
         notes.append(f"There, its key is back to the value of {shorten_id(holder)}: retract that if it is outdated.")
     return notes
@@ -177,6 +182,9 @@ class MoveFact(Request[StoredFact], frozen=True, kw_only=True):
     id: fields.FactId
     project: Annotated[str, Meta(description="The new project.", min_length=1, max_length=limits.NAME_CHARS_MAX)]
     if_revision: fields.IfRevision | None = None
+    erase_source: Annotated[
+        bool, Meta(description="Permanently erase its text and history in the old project, also after an earlier move.")
+    ] = False
 
 
 @operation(
@@ -197,12 +205,46 @@ async def move(ctx: Context, request: MoveFact) -> StoredFact:
     """Move a fact to another project.
 
     It keeps its date and pin, and a private fact stays private. It gets a new id, with you as its author and without
-    votes. Forgetting either id erases both.
+    votes. Forgetting either id erases both. The text stays readable in the old project, unless you pass `erase_source`.
     """
-    return await _continue_fact(ctx, request, fields.project_name(ctx, request.project))
+    project = fields.project_name(ctx, request.project)
+    if request.erase_source:
+        return await _move_and_erase(ctx, request, project)
+    moved = await _continue_fact(ctx, request, project)
+    has_keys = "SELECT 1 FROM api_key WHERE revoked_at IS NULL"
+    if not await ctx.database.read(lambda tx: is_replicated(tx, ctx.settings) or query_value(tx, has_keys)):
+        return moved
+    command = f"cortex revise {shorten_id(moved.id)} --project {shlex.quote(project)} --erase-source"
+    note = f"Everyone who can read the old project can still read its text there. To erase that, run `{command}`."
+    return structs.replace(moved, notes=[*moved.notes, note])
 
 
-async def _continue_fact(ctx: Context, request: MoveFact | UnretractFact, project: str | None) -> StoredFact:
+async def _move_and_erase(ctx: Context, request: MoveFact, project: str) -> StoredFact:
+    """Move a fact, unless an earlier or interrupted request has done so, then erase what it was before."""
+    from cortex.ops.erasure.received import erase_move_sources  # a plain move does not need it
+
+    def list_sources(tx: Tx, fact_id: str) -> list[str]:
+        return moves.list_copies(tx, [fact_id], ctx.reach, onward=False)
+
+    fact_id, _ = await choose_version(ctx, await resolve_id(ctx, request.id), request.if_revision)
+    # This raises Forbidden, before anything has changed, if an earlier project is not accessible.
+    sources = await ctx.database.read(partial(list_sources, fact_id=fact_id))
+    fact = await ctx.database.read(partial(lookup.get_current, fact_id=fact_id))
+    if sources and fact.project == project and request.if_revision in (None, fact.revision):
+        moved = StoredFact(**structs.asdict(fact), duplicate=False)
+    else:
+        moved = await _continue_fact(ctx, request, project, erases_source=True)
+    try:
+        notes = await erase_move_sources(ctx, await ctx.database.read(partial(list_sources, fact_id=moved.id)))
+    except CortexError as error:
+        error.message = f"the fact is now {shorten_id(moved.id)}, but its source is not fully erased: {error.message}"
+        raise
+    return structs.replace(moved, notes=[*moved.notes, *notes])
+
+
+async def _continue_fact(
+    ctx: Context, request: MoveFact | UnretractFact, project: str | None, *, erases_source: bool = False
+) -> StoredFact:
     fact_id, notes = await choose_version(ctx, await resolve_id(ctx, request.id), request.if_revision)
     fact = await ctx.database.read(lambda tx: lookup.get_current(tx, fact_id))
     copy = structs.replace(copy_revision(fact, ctx.new_salt()), project=project or fact.project)
@@ -217,6 +259,7 @@ async def _continue_fact(ctx: Context, request: MoveFact | UnretractFact, projec
         salt=copy.salt,
         project=project,
         if_revision=request.if_revision,
+        erases_source=erases_source,
     )
     stored = await write_guard.commit_with_warnings(ctx, command)
     return await attach_anchors(ctx, write_guard.add_notes(stored, notes))
