@@ -100,7 +100,10 @@ def open_app(
 
     `project` is that folder's project, if the caller has located it. `embedder` overrides the configured embedder.
     """
-    if create and not os.access(settings.db, os.F_OK) and may_follow_files(settings):
+    is_new = create and not os.access(settings.db, os.F_OK)
+    if is_new:
+        project = None  # Locating it again records the folder, which needs the database.
+    if is_new and may_follow_files(settings):
         from cortex.importers.following import sources  # a database is rarely created
 
         sources.expire_imports(settings)

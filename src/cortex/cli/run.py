@@ -24,6 +24,7 @@ from cortex.dispatch.catalog import BY_REQUEST, find_output
 from cortex.dispatch.invoke import PartialRead, decode, invoke
 from cortex.errors import CortexError, Locked, TooLarge, Unauthenticated, Unavailable
 from cortex.memory.model import KNOWN_TYPES, PRIVATE_NOTE, StoredFact
+from cortex.memory.project_aliases import holds_projects
 from cortex.memory.project_location import ProjectLocation, locate_project
 from cortex.ops.context import Context
 from cortex.ops.node_state.code_files import has_only_code
@@ -190,7 +191,11 @@ def follow_project(settings: Settings) -> str:
         note = f"this folder is now the project {location.rename_to!r}; {outcome}"
         terminal.note([terminal.one_line(note)])
         location = locate_project(settings, get_current_folder())
-    elif location.elsewhere and settings.url and (entry := known_folders.record_folder(settings, get_current_folder())):
+    elif (
+        location.elsewhere
+        and _is_on_server(settings, location.name)
+        and (entry := known_folders.record_folder(settings, get_current_folder()))
+    ):
         from cortex.ops.facts.projects import ListProjects
 
         try:
@@ -201,6 +206,10 @@ def follow_project(settings: Settings) -> str:
     if location.notice is not None:
         terminal.note([terminal.one_line(location.notice)])
     return location.name
+
+
+def _is_on_server(settings: Settings, project: str) -> bool:
+    return settings.url is not None or not holds_projects(settings, project)
 
 
 def _uses_current_project(operation: Operation, request: Request[Any]) -> bool:

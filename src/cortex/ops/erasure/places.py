@@ -187,8 +187,12 @@ async def _clean_save_queue(erasure: Erasure) -> None:
     """Remove the text from the rules and sessions that a hook has captured, but not yet stored."""
     if not erasure.stores.is_owner:
         return
+    client = erasure.stores.client
     for part in erasure.done:
-        left = await asyncio.to_thread(save_queue.clean_entries, erasure.stores.settings, part.text, part.projects)
+        projects = part.projects
+        if client is not None and isinstance(part, ServerPart):  # the hooks may still use a project's former name
+            projects = projects | {client.caller.alias or client.caller.project}
+        left = await asyncio.to_thread(save_queue.clean_entries, erasure.stores.settings, part.text, projects)
         erasure.outcome.files_left += [path for path in left if path not in erasure.outcome.files_left]
 
 
