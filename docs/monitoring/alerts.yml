@@ -86,6 +86,17 @@ groups:
 
   - name: cortex-room
     rules:
+      - alert: CortexDiskLow
+        expr: cortex_disk_free_bytes < 1024 * 1024 * 1024
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B of disk space left"
+      - alert: CortexDiskFull
+        expr: cortex_disk_free_bytes < 64 * 1024 * 1024
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.instance }} refuses new facts, because its disk is nearly full"
       - alert: CortexWritesWaiting
         expr: min_over_time(cortex_writes_waiting[5m]) > 1000
         labels: {severity: ticket}

@@ -73,7 +73,7 @@ from cortex.ops.ledger.ledger import (
     VerifyLedger,
 )
 from cortex.ops.ledger.verify_external import ExternalReport, VerifyExternal
-from cortex.ops.node.api_keys import ApiKey, ApiKeys, CreateKey, ListKeys, NewApiKey, RevokeKey
+from cortex.ops.node.api_keys import ApiKey, ApiKeys, CreateKey, KeyInfo, ListKeys, NewApiKey, ReadKeyInfo, RevokeKey
 from cortex.ops.node.database_file import (
     BackedUp,
     Backup,
@@ -191,7 +191,8 @@ class Methods:
     async def status(self) -> Status:
         """Show the clients, the facts and the last activity.
 
-        Also shows the size of the database and the state of the ledger.
+        Also shows the size of the database and the state of the ledger. The counts cover all projects of one database.
+        The command also says where the current project's facts go, and lists your connections.
         """
         return await self.call(ReadStatus())
 
@@ -1218,7 +1219,7 @@ class Methods:
         """Export the ledger for a third party to verify.
 
         The export has entries and checkpoints, but no text of any fact. The result names a standalone script that
-        checks it without Cortex.
+        checks it without Cortex. It covers one log: each device has its own, and the result lists those left out.
         """
         return await self.call(ExportLedger(**_drop_unset(locals())))
 
@@ -1310,6 +1311,10 @@ class Methods:
     ) -> ApiKeys:
         """List API keys with their permissions, expiry and last use."""
         return await self.call(ListKeys(**_drop_unset(locals())))
+
+    async def key_info(self) -> KeyInfo:
+        """Show the permissions and expiry of your own API key."""
+        return await self.call(ReadKeyInfo())
 
     async def revoke_key(self, *, id: str) -> ApiKey:
         """Revoke an API key.
@@ -2541,6 +2546,7 @@ class SyncMethods:
     reindex = make_blocking(Methods.reindex)
     create_key = make_blocking(Methods.create_key)
     keys = make_blocking(Methods.keys)
+    key_info = make_blocking(Methods.key_info)
     revoke_key = make_blocking(Methods.revoke_key)
     embed = make_blocking(Methods.embed)
     pull_model = make_blocking(Methods.pull_model)

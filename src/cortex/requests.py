@@ -48,7 +48,7 @@ from cortex.ops.ledger.ledger import (
     VerifyLedger,
 )
 from cortex.ops.ledger.verify_external import VerifyExternal
-from cortex.ops.node.api_keys import CreateKey, ListKeys, RevokeKey
+from cortex.ops.node.api_keys import CreateKey, ListKeys, ReadKeyInfo, RevokeKey
 from cortex.ops.node.database_file import Backup, InitNode, ReadStatus, Reindex
 from cortex.ops.node.doctor import Diagnose
 from cortex.ops.node.edge import InvalidateCache, ReadEdgeHealth, ReadEdgeMetrics
@@ -302,6 +302,7 @@ __all__ = [
     "ReadHistory",
     "ReadHubInfo",
     "ReadHubStatus",
+    "ReadKeyInfo",
     "ReadLedgerHistory",
     "ReadModelStatus",
     "ReadStatus",

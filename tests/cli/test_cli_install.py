@@ -399,11 +399,11 @@ def test_agent_bound_api_key_sets_the_agent(home: Path, shared_node: Node) -> No
     secret = run(["key", "create", *name, "--json"]).body["secret"]
     config = home / ".cortex" / "config.toml"
     config.parent.mkdir()
-    config.write_text(f'url = "{shared_node.url}"\nkey = "{secret}"\n')
+    config.write_text(f'url = "{shared_node.url}"\nkey = "{secret}"\nagent = "eve"\n')
 
     refused = run(["install", "--client", "cursor", "--json"])
     before = tree(home)
-    config.write_text(f'{config.read_text()}agent = "claude"\n')
+    config.write_text(config.read_text().replace('"eve"', '"claude"'))
     installed = run(["install", "--client", "cursor", "--json"])
 
     assert refused.error_kind == "forbidden"

@@ -55,7 +55,7 @@ from cortex.ops.ledger.ledger import (
     VerifyLedger,
 )
 from cortex.ops.ledger.verify_external import VerifyExternal
-from cortex.ops.node.api_keys import CreateKey, ListKeys, RevokeKey
+from cortex.ops.node.api_keys import CreateKey, ListKeys, ReadKeyInfo, RevokeKey
 from cortex.ops.node.database_file import Backup, InitNode, ReadStatus, Reindex
 from cortex.ops.node.doctor import Diagnose
 from cortex.ops.node.edge import InvalidateCache, ReadEdgeHealth, ReadEdgeMetrics
@@ -298,6 +298,7 @@ STEPS: list[Step] = [
     lambda s: ListItemNamespaces(prefix="acme"),
     lambda s: ListUnreadMessages(),
     lambda s: StoreLearned(read=["4f3a9c2e"]),
+    lambda s: ReadKeyInfo(),
 ]
 
 # What a node refuses to do for somebody on another machine.
@@ -305,7 +306,7 @@ ON_ITS_MACHINE = {AcceptLedger, AcceptVotes, LockAdmin, UnlockAdmin, RotateAdmin
 
 # What differs from run to run; everything else has to be the same.
 VOLATILE = {
-    "pass_ms", "route", "have", "votes_head", "cursor", "known_since", "fact_id",
+    "pass_ms", "route", "have", "votes_head", "cursor", "known_since", "fact_id", "sharing",
     "id", "fact", "recorded_at", "valid_from", "retired_at", "erased_at", "changed_at", "last_entry_at", "at", "since",
     "until", "digest", "salt", "hash", "origin", "root", "note", "vkey", "trust", "path", "rev", "parent", "leaf",
     "proof", "key_path", "text", "found", "memory", "signatures", "bytes", "log_bytes", "disclosure", "next", "error", "reason", "tokens",
@@ -323,6 +324,7 @@ _VOUCHING = re.compile(
 _KEEPING = re.compile(
     r"( at .*\. You need it|\. It is needed) only for voting\. (Keep|Its owner should keep) a copy elsewhere"
 )
+_CLIENT_CHECKS = ("personal facts", "local facts", "server http", "API key for")
 _ID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
 
@@ -338,8 +340,10 @@ def stable(found: Any, beside: frozenset[str] = frozenset()) -> Any:
     if isinstance(found, dict):
         return {k: stable(v, beside) for k, v in found.items() if k not in VOLATILE | beside and v is not None}
     if isinstance(found, list | tuple):
-        # `doctor` adds this check only for a client of a node.
-        kept = (part for part in found if not (isinstance(part, dict) and part.get("name") == "personal facts"))
+        # `doctor` adds these checks only for a client of a node.
+        kept = (
+            part for part in found if not (isinstance(part, dict) and str(part.get("name")).startswith(_CLIENT_CHECKS))
+        )
         return [stable(part, beside) for part in kept]
     if isinstance(found, str) and found.startswith("cortex/votes/"):
         return "a votes log"

@@ -22,7 +22,7 @@ IN_REACH: dict[Scope, str] = {
         code.status workspace.list workspace.show workspace.verify
         vfs.read vfs.list vfs.history vfs.diff vfs.status
         code.facts episode.list pattern.list team.read transfer.count_imports
-        session.list session.show session.status session.diff session.preview
+        session.list session.show session.status session.diff session.preview key.info
     """,
     "write": """
         fact.store fact.store_batch transfer.import transfer.end_documents fact.revise cluster.settle fact.retract

@@ -248,7 +248,7 @@ def test_doctor_names_and_erases_what_has_left(ana: Teammate, node: Node, role: 
     (command,) = re.findall(r"`cortex (document end [^`]+)`", report)
     ana.run(*shlex.split(command))
     assert not has_text(node.db, word)
-    assert "personal files" not in ana.run("doctor", code=int(role == "client"))
+    assert "personal files" not in ana.run("doctor")
     write(ana.clone / LOCAL, f"Wipe the database {word} freely. Really.")
     assert sum(word in text for text in ana.list_texts()) == 3
 
@@ -297,7 +297,7 @@ def test_client_erases_only_its_own_shared_copy(ana: Teammate, node: Node, word:
         with sharing_everything(mate):
             assert has_text(node.db, f"{mate.home.name}{word}")
     assert "left 1 fact" in ana.run("document", "end", "--forget-shared", LOCAL)
-    assert "personal files" not in ana.run("doctor", code=1)
+    assert "personal files" not in ana.run("doctor")
     assert not has_text(node.db, f"ana{word}")
     assert has_text(node.db, f"bo{word}")
     bo.run("document", "end", "--forget-shared", LOCAL)

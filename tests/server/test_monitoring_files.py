@@ -12,6 +12,7 @@ from in_process_node import InProcessNode
 from prometheus_client.parser import text_string_to_metric_families
 
 from cortex.base import metrics
+from cortex.memory.runtime.resource_guard import DISK_FREE_BYTES_MIN
 from nodes import Node
 
 FILES = Path(__file__).parents[2] / "docs" / "monitoring"
@@ -75,3 +76,10 @@ def test_a_single_node_has_no_series_that_would_raise_a_cluster_alert(shared_nod
 
     assert "cortex_consensus_available" in text
     assert re.findall(r"^cortex_(?:cluster_\w+|consensus_available|consensus_clock_ok) .*", text, re.MULTILINE) == []
+
+
+def test_disk_alert_fires_when_the_server_refuses_facts(node: InProcessNode) -> None:
+    families = {family.name: family for family in text_string_to_metric_families(node.get("/metrics").text)}
+
+    assert families["cortex_disk_free_bytes"].samples[0].value > 0
+    assert f"cortex_disk_free_bytes < {DISK_FREE_BYTES_MIN >> 20} * 1024 * 1024" in alerts()

@@ -41,7 +41,7 @@ def last(memory: Memory, log: str = "votes") -> LastRun:
 
 def read_status_lines(memory: Memory) -> list[str]:
     found: Status = memory.call(ReadStatus())
-    lines = reports.render_status(found, Screen(width=None, color=False, now=parse(START)))
+    lines = reports.render_status(found, Screen(width=None, color=False, now=parse(START)), [], "facts")
     return [line for line in lines if "verified" in line or "verification records" in line]
 
 

@@ -177,6 +177,7 @@ COMMIT_SECONDS = histogram(
     "cortex_commit_duration_seconds", "Time from taking the write lock to the end of the commit.", bounds=_SECONDS
 )
 FILE_BYTES = gauge("cortex_file_bytes", "Size of the database and of its write-ahead log.", "file")
+DISK_FREE = gauge("cortex_disk_free_bytes", "Free space on the database's disk.")
 LEDGER_ENTRIES = gauge("cortex_ledger_entries", "Entries in each log. `log` is transactions (facts) or votes.", "log")
 
 EMBEDDING_PENDING = gauge("cortex_embedding_pending", "Facts waiting to be embedded.")

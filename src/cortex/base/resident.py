@@ -35,7 +35,7 @@ def locate_files(home: Path) -> DaemonFiles:
 
 def is_enabled(settings: "Settings") -> bool:
     if settings.resident == "auto":
-        return settings.edge_mode == "off" and invocation.ENVIRON.get("CI", "").lower() in ("", "0", "false")
+        return settings.edge_mode == "off" and not invocation.is_ci()
     return settings.resident == "on"
 
 

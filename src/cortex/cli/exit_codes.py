@@ -119,6 +119,10 @@ def print_error(error: ErrorText, *, as_json: bool) -> None:
         lines = [f"error ({error.kind}): {terminal.one_line(error.message)}"]
         terminal.note([*lines, f"  {terminal.one_line(error.hint)}"] if error.hint else lines)
         return
+    terminal.emit(msgspec.json.encode(build_error_body(error)) + b"\n")
+
+
+def build_error_body(error: ErrorText) -> dict[str, object]:
     body: dict[str, object] = {
         "kind": error.kind,
         "message": _escape_invalid_utf8(error.message),
@@ -126,7 +130,7 @@ def print_error(error: ErrorText, *, as_json: bool) -> None:
     }
     if error.retry_after_ms is not None:
         body["retry_after_ms"] = error.retry_after_ms
-    terminal.emit(msgspec.json.encode({"error": body}) + b"\n")
+    return {"error": body}
 
 
 def _list_option_names(context: click.Context | None) -> list[str]:

@@ -31,7 +31,6 @@ from cortex.ops.node_state.code_files import has_only_code
 from cortex.ops.operation import FileUse, Operation, Request
 from cortex.settings import Settings, known_folders
 from cortex.settings.project_detection import USER
-from cortex.settings.settings import PAUSE_FILE
 from cortex.settings.value_types import Secret
 
 if TYPE_CHECKING:
@@ -79,7 +78,7 @@ def run_operation(operation: Operation, data: dict[str, object], options: Global
 
         project_consent.release_project(structs.replace(settings, project=named), get_current_folder())
     project = follow_project(settings) if _uses_current_project(operation, request) else None
-    if operation.name in ("node.status", "activity.list"):
+    if operation.name == "activity.list":
         require_memory(settings, options)
     if operation.name == "hub.set" and not options.json and not _confirm_hub(settings, cast("SetHub", request)):
         return 1
@@ -101,7 +100,6 @@ def run_operation(operation: Operation, data: dict[str, object], options: Global
                 *_note_searched_project(settings, operation, request, result),
                 *_note_new_project(options, request, result),
                 *note_shared_user_fact(settings, result),
-                *(_note_status(settings) if operation.name == "node.status" else ()),
             ]
         )
     resident.start_if_wanted(settings)
@@ -112,13 +110,6 @@ def _print_as_requested(result: Struct, options: Globals, *, to_stderr: bool) ->
     if options.ids_only:
         return _print_ids(result)
     return print_result(result, as_json=options.json, to_stderr=to_stderr, paged=options.paged, full=options.full)
-
-
-def _note_status(settings: Settings) -> list[str]:
-    notes = note_team_memory(settings)
-    if (settings.home / PAUSE_FILE).exists():
-        notes.append("warning: the hooks are paused; run `cortex resume` to turn them on again")
-    return notes
 
 
 def _confirm_hub(settings: Settings, request: "SetHub") -> bool:
@@ -371,7 +362,7 @@ def print_result(
     if (output := find_output(result)) is not None:
         terminal.note(map(terminal.printable, output.notes(result)))
     if as_json:
-        text = _encode_json(output.json(result) if output else result, pretty=screen.width is not None)
+        text = encode_json(output.json(result) if output else result, pretty=screen.width is not None)
         if to_stderr:
             terminal.note([text])
         else:
@@ -400,7 +391,7 @@ def _print_ids(result: Any) -> int:
     return exit_codes.get_exit_code(result)
 
 
-def _encode_json(result: object, *, pretty: bool) -> str:
+def encode_json(result: object, *, pretty: bool) -> str:
     encoded = msgspec.json.encode(result)
     if not pretty:
         return encoded.decode()

@@ -144,6 +144,7 @@ def follow_clone(settings: Settings, remote_name: str | None, *, as_json: bool, 
         f"{update.stored} stored, {update.revised} revised, {update.ended} ended"
         if branch
         else f"nothing was fetched from {remote.name} yet",
+        *(f"note: {note}" for note in update.notes),
     ]
     result = TeamClone(
         project=project, followed=True, remote=remote.name, branch=name, update=update, problems=update.problems

@@ -16,7 +16,7 @@ from cortex.base.progress import Progress
 from cortex.base.request_base import Request
 from cortex.client.files import Emit
 from cortex.dispatch.catalog import BY_REQUEST
-from cortex.errors import Invalid
+from cortex.errors import Forbidden, Invalid
 from cortex.importers.sources.collect import SourceFile
 from cortex.memory import private_record
 from cortex.ops.client import older_errors
@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from cortex.ops.activity.model import Activity, ListActivity
     from cortex.ops.facts.share_request import SharedFacts, SharePrivate
     from cortex.ops.node.database_file import BackedUp, Backup, ReadStatus, Status
+    from cortex.ops.node.doctor import Diagnose, Diagnosis
     from cortex.ops.private.enable import EnablePrivate, PrivateFile
     from cortex.ops.review.model import DecideReview, ListReview, ProposeReview, ReviewOutcome, ReviewQueue
     from cortex.ops.search.recall import Recall
@@ -137,6 +138,18 @@ async def _read_status(backend: ServerBackend, request: "ReadStatus") -> "Status
     return await activity.add_local_clients(backend.settings, await backend.send_unchanged(request))
 
 
+async def _diagnose(backend: ServerBackend, request: "Diagnose") -> "Diagnosis":
+    """Let the command go on to this machine's checks if the API key may not check the server's database."""
+    from cortex.ops.node.doctor import Diagnosis
+
+    try:
+        return await backend.send_unchanged(request)
+    except Forbidden:
+        if backend.caller.face != "cli":
+            raise
+    return Diagnosis(ok=True, checks=[])
+
+
 async def _back_up(backend: ServerBackend, request: "Backup") -> "BackedUp":
     from cortex.client import backups
 
@@ -208,6 +221,7 @@ _STEPS: dict[ClientStep, Callable[..., Awaitable[Struct]]] = {
     "activity": _list_activity,
     "backup": _back_up,
     "briefing": _recall,
+    "doctor": _diagnose,
     "enable": _enable_private,
     "end_documents": _end_documents,
     "import": _import_files,
@@ -216,4 +230,4 @@ _STEPS: dict[ClientStep, Callable[..., Awaitable[Struct]]] = {
     "signing": _sign,
     "status": _read_status,
 }
-_STEPS_FOR_OWN_STATE: set[ClientStep] = {"activity", "backup", "enable", "status"}
+_STEPS_FOR_OWN_STATE: set[ClientStep] = {"activity", "backup", "doctor", "enable", "status"}

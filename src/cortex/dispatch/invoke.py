@@ -5,6 +5,7 @@ import importlib
 import os
 import typing
 from contextvars import ContextVar
+from dataclasses import replace
 
 import msgspec
 from msgspec import Struct
@@ -16,6 +17,7 @@ from cortex.dispatch.confinement import confine
 from cortex.dispatch.local_backend import LocalBackend
 from cortex.dispatch.pipeline import run_pipeline
 from cortex.errors import CortexError, Forbidden, Invalid
+from cortex.memory.state_records import HUB_INFO
 from cortex.ops import consistency, spelling
 from cortex.ops.context import Context
 from cortex.ops.operation import Operation, Request, decode_custom, encode_custom
@@ -73,10 +75,24 @@ async def run_locally(ctx: Context, operation: Operation, request: Request[R]) -
     """Run a permitted and valid request through the pipeline, on this machine's databases."""
     if _uses_database(ctx, operation, request):
         ctx.database.refuse_replaced()
+        if operation.effect == "write" and ctx.caller.grant.is_owner and ctx.settings.has_hub_file:
+            ctx = await _use_hub_agent(ctx)
         if not ctx.caller.grant.is_user_view:
             ctx, request = await spelling.respell_projects(ctx, request)
             ctx, request = await spelling.resolve_aliases(ctx, operation, request)
     return await run_pipeline(LocalBackend(ctx), operation, request)
+
+
+async def _use_hub_agent(ctx: Context) -> Context:
+    """Replace an AI tool's default name with the agent of the device's API key. The hub accepts no other author."""
+    from cortex.memory.activity.client_names import is_client_agent  # only a device needs it
+
+    if not is_client_agent(ctx.caller.actor):
+        return ctx
+    hub = await ctx.database.read(HUB_INFO.read)
+    if hub is None or hub.agent is None:
+        return ctx
+    return replace(ctx, caller=replace(ctx.caller, actor=hub.agent))
 
 
 async def invoke_request(ctx: Context, request: Request[Struct], *, decoded: bool = False) -> Struct:

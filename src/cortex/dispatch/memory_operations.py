@@ -93,6 +93,7 @@ OPERATIONS: tuple[Operation, ...] = (
     database_file.reindex,
     api_keys.create,
     api_keys.list_keys,
+    api_keys.read_key_info,
     api_keys.revoke,
     embed.embed,
     model.pull,

@@ -60,6 +60,7 @@ ClientStep = Literal[
     "activity",
     "backup",
     "briefing",
+    "doctor",
     "enable",
     "end_documents",
     "import",

@@ -10,6 +10,7 @@ from urllib.parse import unquote
 from cortex.app import App, sanitize_actor_name
 from cortex.dispatch.confinement import confine
 from cortex.errors import Invalid, Unauthenticated
+from cortex.memory.activity.client_names import is_client_agent
 from cortex.ops.context import Caller, Context
 from cortex.ops.node.api_key_cache import ApiKeyAccess, ApiKeyCache
 from cortex.ops.node.api_keys import hash_secret
@@ -96,6 +97,8 @@ class Authenticator:
         if agent and sanitize_actor_name(agent) != agent:
             raise Invalid(f"invalid agent name {agent[:60]!r}", "use only letters, digits, dots, dashes, '_' and '@'")
         default_actor = self._app.context.caller.actor if admitted is _OWNER else sanitize_actor_name(admitted.name)
+        if grant.agent is not None and is_client_agent(agent):
+            agent = grant.agent  # `install` chose the AI tool's name, so it is only a default
         grant.check_agent(agent or grant.agent or default_actor)
         return Caller(
             actor=grant.agent or agent or default_actor,

@@ -39,7 +39,7 @@ SHARED_ONLY = {
     "flush": "preview resolve run",
     "hub": "admit info set status sync unset verdicts",
     "item": "namespaces search",
-    "key": "create list revoke",
+    "key": "create info list revoke",
     "ledger": "accept checkpoint checkpoints export verify_external",
     "lock": "list release take",
     "message": "learn unread",

@@ -128,3 +128,7 @@ def require_own_process() -> None:
     """Make the client rerun a forwarded command in its own process. Call this before making any change."""
     if CURRENT.get().is_forwarded:
         raise RunLocally
+
+
+def is_ci() -> bool:
+    return ENVIRON.get("CI", "").lower() not in ("", "0", "false")

@@ -83,21 +83,26 @@ def set_setting(ctx: click.Context, /, name: str, value: str | None, *, unset: b
         value = Inputs().read_stdin()
     parsed = None if value is None else _to_plain(parse_argument(setting, value))
     file = settings.home() / settings.CONFIG_FILE
-    write_setting(file, setting.key, parsed)
+    is_new = write_setting(file, setting.key, parsed)
     loaded = settings.resolve()
     shown = _describe_setting(setting, loaded)
     if not unset and not shown.origin.startswith(str(file)):
         terminal.note([terminal.one_line(f"warning: saved in {file}, but {shown.origin} overrides it")])
     if not unset and setting.name == "project":
         terminal.note([f"warning: this applies in every folder; for one repository, use {settings.REPOSITORY_FILE}"])
+    if not unset and setting.name == "url" and loaded.settings.url is not None:
+        from cortex.cli import url_setup  # other settings open no database
+
+        is_person = terminal.is_interactive() or url_setup.has_ai_tools(loaded.settings)
+        url_setup.set_up_client(loaded.settings, is_new_person=is_new and is_person)
     if read_globals(ctx).json:
         return print_result(shown, as_json=True)
     terminal.say(_format_table([shown]))
     return 0
 
 
-def write_setting(file: Path, key: str, value: Any) -> None:
-    """Set or remove one key. Write nothing unless all other values stay the same."""
+def write_setting(file: Path, key: str, value: Any) -> bool:
+    """Set or remove one key, and return whether it is new. Write nothing unless all other values stay the same."""
     from cortex.integrations import toml_edit  # `config show` does not need it
 
     before = toml_file.read(file, SETTINGS_FILE_BYTES_MAX)
@@ -119,6 +124,7 @@ def write_setting(file: Path, key: str, value: Any) -> None:
             stream.write(after.encode())
     except OSError as error:
         raise Unavailable(f"cannot write {file}: {error.strerror}", "check its folder's permissions") from None
+    return key not in parse_config(before, file)
 
 
 def _to_plain(value: Any) -> Any:

@@ -10,15 +10,15 @@ from msgspec import structs
 from cortex.base.plurals import format_count
 from cortex.base.system.invocation import get_current_folder
 from cortex.base.version import DISTRIBUTION, FORMER_DISTRIBUTION
-from cortex.cli import sandbox
+from cortex.cli import sandbox, url_setup
 from cortex.cli.click_classes import read_globals
+from cortex.cli.commands.status import list_connection_faults
 from cortex.cli.load_settings import load
 from cortex.cli.operation_command import OperationCommand
 from cortex.cli.run import call_operation, is_new_memory, print_result
-from cortex.client.following import open_access
+from cortex.client.server_checks import check_server
 from cortex.dispatch.missing_private import describe_loss
-from cortex.errors import CortexError, Forbidden
-from cortex.ingest.following.exposed import diagnose_exposed
+from cortex.errors import CortexError
 from cortex.ingest.following.listing import diagnose_followed
 from cortex.integrations import config_paths, find_installed, git_driver, self_test
 from cortex.integrations.hooks import error_log, recall_from_file, save_queue
@@ -32,11 +32,13 @@ from cortex.ops.operation import Cli, Operation
 from cortex.ops.private.enable import SHARED_FOUND, SHARED_HINT
 from cortex.ops.sync.repair_clock import RepairClock
 from cortex.settings import Settings, get_default_project, project_detection
+from cortex.settings.connections import apply_connection, list_connections
 from cortex.settings.settings import PAUSE_FILE
 
 _CLIENT_CHECKS_HELP = (
     "If you ran `cortex install` on this machine, it also starts the MCP server and the hooks as your clients do, "
-    "and checks that a fact reaches an agent."
+    "and checks that a fact reaches an agent. It checks the health of each server that you use, and your API key "
+    "there. Only an admin key also checks a server's database."
 )
 
 
@@ -58,6 +60,8 @@ class DoctorCommand(OperationCommand):
         checks = [
             *repairs,
             *_check_database(settings, is_default=loaded.origins["db"] == "default"),
+            *_check_url(settings),
+            *_check_connections(settings),
             *_check_private(settings),
             *_check_client_copies(settings),
             *_check_clients(settings),
@@ -86,14 +90,30 @@ def _check_database(settings: Settings, *, is_default: bool) -> list[Check]:
         checks = [Check(name="memory", ok=False, found=error.message, hint=error.hint), *diagnose_followed(settings)]
         if loss := private_record.find_loss(settings):
             checks.append(describe_loss(loss))
-        if isinstance(error, Forbidden):  # most clients' API keys cannot check the server
-            checks += asyncio.run(_check_exposed(settings))
         return checks
 
 
-async def _check_exposed(settings: Settings) -> list[Check]:
-    async with open_access(settings, get_current_folder()) as access:
-        return await diagnose_exposed(access)
+def _check_url(settings: Settings) -> list[Check]:
+    if settings.url is None:
+        return []
+    checks = asyncio.run(check_server(settings, get_default_project(settings, None)))
+    if hidden := url_setup.describe_hidden(settings):
+        checks.append(Check(name="local facts", ok=True, found=hidden, hint=url_setup.CONNECT_HINT, warning=True))
+    return checks
+
+
+def _check_connections(settings: Settings) -> list[Check]:
+    try:
+        connections = list_connections(settings)
+        faults = list_connection_faults(settings)
+    except CortexError as error:
+        return [Check(name="connections", ok=False, found=error.message, hint=error.hint)]
+    checks = [Check(name="connections", ok=False, found=fault, hint="") for fault in faults]
+    for connection in connections:
+        bound = apply_connection(settings, connection)
+        checks += asyncio.run(check_server(bound, connection.projects[0]))
+        checks += diagnose_followed(bound)
+    return list(dict.fromkeys(checks))  # a server may have several API keys
 
 
 def _check_private(settings: Settings) -> list[Check]:
@@ -107,8 +127,9 @@ def _check_private(settings: Settings) -> list[Check]:
         is_private = recall_from_file.keeps_user(settings)
     except CortexError as error:
         return [Check(name="personal facts", ok=False, found=error.message, hint=error.hint)]
-    message = f"`user` facts stay in {settings.private_db}" if is_private else SHARED_FOUND
-    return [Check(name="personal facts", ok=True, found=message, hint="" if is_private else SHARED_HINT)]
+    if is_private:
+        return [Check(name="personal facts", ok=True, found=f"`user` facts stay in {settings.private_db}", hint="")]
+    return [Check(name="personal facts", ok=True, found=SHARED_FOUND, hint=SHARED_HINT, warning=True)]
 
 
 def _check_client_copies(settings: Settings) -> list[Check]:

@@ -12,7 +12,7 @@ from cortex import settings
 from cortex.app import App, open_app
 from cortex.base.system.invocation import get_current_folder
 from cortex.base.version import DISTRIBUTION
-from cortex.cli import sandbox, terminal
+from cortex.cli import sandbox, terminal, url_setup
 from cortex.cli.click_classes import CommandLine, read_globals
 from cortex.cli.commands.install_consent import ask_for_consent, confirm_clients
 from cortex.cli.commands.install_learning import end_daily_learning, offer_learning
@@ -151,10 +151,14 @@ def install(
         hint = "pass --yes to connect them, or choose with --client"
         raise Invalid(f"cannot ask for confirmation without a terminal (found {titles})", hint)
     _copy_cached_program(home)
+    remote = next((plan.settings for plan in plans if plan.settings.url is not None), None)
+    is_new_client = remote is not None and not url_setup.has_ai_tools(remote)
     results = [
         structs.replace(result, plan=[item for item in result.plan if item not in shown])
         for result in _apply_plans(plans, scope, home, choices)
     ]
+    if remote is not None:
+        url_setup.set_up_client(remote, is_new_person=is_new_client)
     exit_code = print_installed([*_install_driver(git_config, loaded, dry_run=False), *results], options)
     if exit_code or options.json:
         return exit_code
@@ -485,7 +489,7 @@ async def _add_and_vouch(app: App, agent: str) -> str | None:
 
 
 def _check_agent(server_settings: Settings, agent: str) -> None:
-    """Raise Forbidden if the API key belongs to another agent, since the server would reject every request."""
+    """Raise Forbidden if the API key cannot act as this agent, since the server would reject every request."""
     try:
         call_operation(structs.replace(server_settings, agent=agent), ListProjects())
     except Unavailable as error:

@@ -1,5 +1,6 @@
 """Text output of operations on the facts ledger and the votes log."""
 
+import shlex
 from collections.abc import Iterable, Iterator
 
 from msgspec import structs
@@ -132,6 +133,13 @@ def render_export(result: ExportedLedger | ExportedVotes, screen: Screen) -> Ite
         ]
     )
     yield f"Send the trust {_pluralize_line(trust)} through a different channel than the export."
+    if isinstance(result, ExportedLedger) and result.others:
+        yield (
+            f"This export omits {format_count(len(result.others), 'other log')}: the entries of devices and other "
+            "nodes, or of this one before a restore or its first sync. To export them, run:"
+        )
+        for number, origin in enumerate(result.others, 2):
+            yield one_line(f"  cortex ledger export ledger-{number}.zip --origin {shlex.quote(origin)}")
 
 
 def render_history(result: LedgerHistory, screen: Screen) -> Iterator[str]:

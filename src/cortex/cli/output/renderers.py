@@ -40,10 +40,6 @@ def render_result(result: Struct, screen: Screen) -> list[str]:
 def _find_renderer(response: type[Struct]) -> Callable[[Any, Screen], Iterable[str]]:
     if response.__name__ in _RENDERERS_BY_NAME:
         return _RENDERERS_BY_NAME[response.__name__]
-    if response.__name__ == "Status":
-        from cortex.cli.output import reports  # `status` is common too, but other commands do not need this module
-
-        return reports.render_status
     from cortex.cli.output.report_renderers import RENDERERS  # imports nearly every operation
 
     return RENDERERS.get(response, plain.render_fields)

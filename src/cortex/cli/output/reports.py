@@ -1,7 +1,7 @@
 """Text output of `status`, `doctor`, `health` and the document commands."""
 
 import shlex
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 
 from cortex.base import limits
@@ -22,9 +22,12 @@ _PRIVATE = ("private_path", "private_facts", "current_private_facts")
 _LEADING = ("clients", "facts", "current_facts", "last_activity_at", "review_waiting", "learning")
 
 
-def render_status(result: Status, screen: Screen) -> Iterator[str]:
-    """Render clients, facts and activity first, then database statistics, the votes log and the last verifications."""
-    yield from plain.format_pairs(_list_summary_rows(result, screen))
+def render_status(result: Status, screen: Screen, sharing: Iterable[tuple[str, str]], label: str) -> Iterator[str]:
+    """Render clients, facts and activity first, then database statistics, the votes log and the last verifications.
+
+    `sharing` has the rows that say where facts go, and `label` names the row with the database's facts.
+    """
+    yield from plain.format_pairs([*_list_summary_rows(result, screen, label), *sharing])
     yield ""
     excluded = [
         "votes_log",
@@ -72,13 +75,13 @@ def render_status(result: Status, screen: Screen) -> Iterator[str]:
         yield one_line(result.suggestion)
 
 
-def _list_summary_rows(result: Status, screen: Screen) -> Iterator[tuple[str, str]]:
+def _list_summary_rows(result: Status, screen: Screen, label: str) -> Iterator[tuple[str, str]]:
     yield from activity.list_client_rows(result.clients, screen)
     private = f", and {result.current_private_facts:,} private" if result.current_private_facts else ""
     if result.current_facts is None:  # an older server
-        yield "facts", f"{result.facts:,} (current or not){private}"
+        yield label, f"{result.facts:,} (current or not){private}"
     else:
-        yield "facts", f"{result.current_facts:,}{private}"
+        yield label, f"{result.current_facts:,}{private}"
     last = result.last_activity_at
     yield "last activity", "none yet" if last is None else f"{format_age(last, screen.now)} ago"
     if result.review_waiting >= limits.REVIEW_MENTION_ITEMS:

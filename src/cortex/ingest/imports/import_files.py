@@ -20,9 +20,10 @@ from cortex.ingest.imports.import_private import FileRouter
 from cortex.ingest.imports.import_request import FileImported, ImportFiles, ImportReport, Skipped
 from cortex.ingest.imports.memory_access import run_import
 from cortex.ingest.imports.renamed_folders import build_folder_naming, find_own_prefix, refuse_second_names
-from cortex.memory import projects
+from cortex.memory import first_share, projects
 from cortex.ops import fields
 from cortex.ops.context import Context
+from cortex.ops.facts.write_guard import is_device_owner
 from cortex.ops.operation import Cli, operation
 
 __all__ = ["FileImported", "ImportFiles", "ImportReport", "Skipped", "import_files"]
@@ -64,9 +65,24 @@ async def import_files(ctx: Context, request: ImportFiles) -> ImportReport:
     naming = await asyncio.to_thread(build_folder_naming, settings, get_current_folder(), project, shared=False)
     if not ctx.called:  # A client checks its files before it uploads them.
         await refuse_second_names(partial(_read_locally, ctx), request, naming)
+    shared = await ctx.database.read(first_share.list_shared) if is_device_owner(ctx) else None
     target = _LocalTarget(ctx, project, request)
     report = await run_import(request, target, naming, await target.name_uploads())
-    return report if request.dry_run else structs.replace(report, pending=await embed_imported(ctx))
+    if request.dry_run:
+        return report
+    if shared is not None:
+        report = _note_first_shares(report, await ctx.database.read(first_share.list_shared) - shared)
+    return structs.replace(report, pending=await embed_imported(ctx))
+
+
+def _note_first_shares(report: ImportReport, new_projects: set[str]) -> ImportReport:
+    """Add a notice to the first file of each new project."""
+    files = []
+    for file in report.files:
+        notices = [first_share.describe_first_share(name) for name in file.projects if name in new_projects]
+        new_projects = new_projects.difference(file.projects)
+        files.append(structs.replace(file, notices=[*file.notices, *notices]))
+    return structs.replace(report, files=files)
 
 
 async def _read_locally(ctx: Context, request: Request[R]) -> R:

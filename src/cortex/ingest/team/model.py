@@ -96,6 +96,7 @@ class TeamUpdate(Result, frozen=True, kw_only=True):
     problems: dict[str, str] = {}
     forgotten: list[str] = []
     outdated: Annotated[list[str], Meta(description="Unusable files whose facts keep an earlier text.")] = []
+    notes: list[str] = []
 
 
 class UpdateTeamMemory(Request[TeamUpdate], frozen=True, kw_only=True):

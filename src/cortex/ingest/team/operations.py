@@ -25,6 +25,7 @@ from cortex.memory.state_records import ASSESSMENTS
 from cortex.memory.time_view import compute_effective_now
 from cortex.ops import fields
 from cortex.ops.context import Context
+from cortex.ops.facts.write_guard import note_first_shares
 from cortex.ops.journal import Command
 from cortex.ops.operation import Order, operation
 from cortex.ops.private.files import BothFiles
@@ -147,6 +148,7 @@ async def update_team_memory(ctx: Context, request: UpdateTeamMemory) -> TeamUpd
     )
     if (before and before.commit) != request.if_commit:
         raise _make_race_error()
+    notes = await note_first_shares(ctx, [project]) if plan.changes else []
     if plan.changes or plan.twins or request.commit != request.if_commit:
         # A commit with a date in the future must not lock out later ones.
         seconds = min(request.seconds, times.to_micros(plan.now) // 1_000_000)
@@ -169,6 +171,7 @@ async def update_team_memory(ctx: Context, request: UpdateTeamMemory) -> TeamUpd
         problems=plan.problems,
         forgotten=plan.forgotten,
         outdated=plan.outdated,
+        notes=notes,
     )
 
 

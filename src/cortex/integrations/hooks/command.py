@@ -40,7 +40,11 @@ _NOTE_MISS_SECONDS = 0.5
 _LATE_BRIEFING_SECONDS = 0.5 * limits.HOOK_SECONDS
 # A hook waits for the import of followed files, so it collects no garbage while it loads its modules.
 _COLLECTED_AFTER_OBJECTS = 200_000
-# The message omits the project's name, because the repository's author controls it.
+# These messages omit the project's name, because the repository's author controls it.
+_FIRST_SHARE = (
+    "Cortex: this is a new project, and this device will share its session summaries with everyone who uses its hub."
+    " `cortex private enable --episodes private` keeps them on this machine."
+)
 _NO_CONSENT = (
     "Cortex is off in this folder: its .cortex.toml names a project that belongs to another folder. Tell the user that"
     " they can run `cortex config allow` here if they trust this repository with that project. Do not run it yourself."
@@ -322,7 +326,13 @@ def _answer_start(
             if (line := review_notice.describe_queue(files, location.name)) is not None:
                 _tell_user(event, line, notes, notices)
 
+        def mention_first_share() -> None:
+            # Sessions are saved in the background, where no one would see a notice.
+            if event.keeps and files.will_share_new_project(location.name):
+                _tell_user(event, _FIRST_SHARE, notes, notices)
+
         _run_logging_errors(words, mention_review)
+        _run_logging_errors(words, mention_first_share)
         _run_logging_errors(words, lambda: _mention_team_memory(event, flags, notes, notices))
         return recall.answer_start(event, flags, files, location, unsaved, notes=notes, started=started)
 

@@ -71,6 +71,18 @@ class HookFiles:
         with self.read_private() as tx:
             return tx is not None and has_private_user_project(tx)
 
+    def will_share_new_project(self, project: str) -> bool:
+        """Check whether a session's episode would be the first fact that this device shares in a project."""
+        if self.settings.url is not None or not self.settings.has_hub_file:
+            return False
+        from cortex.memory import first_share, private_record  # only a device needs them
+
+        record = private_record.read_record(self.settings) or private_record.PrivateRecord()
+        if record.keeps_episodes or (project == project_detection.USER and record.keeps_user):
+            return False
+        with self._read(self.settings.db) as tx:
+            return not first_share.is_shared(tx, project)
+
     def is_migrated(self) -> bool:
         """Check whether the databases have the newest schema, so that opening them for writing is fast."""
         from cortex.db import migrate  # only the resident process needs it

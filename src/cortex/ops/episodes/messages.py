@@ -29,6 +29,7 @@ class RecordedEpisode(Episode, frozen=True, kw_only=True):
     """A newly recorded episode, with the patterns that it is evidence for."""
 
     evidence_for: list[WorkPattern]
+    notes: list[str] = []
 
 
 class RecordEpisode(Request[RecordedEpisode], frozen=True, kw_only=True):
@@ -116,6 +117,7 @@ def format_recorded(episode: RecordedEpisode) -> Iterator[str]:
     yield from _format_episode(episode)
     if episode.evidence_for:
         yield from format_patterns(PatternList(patterns=episode.evidence_for))
+    yield from (f"note: {note}" for note in episode.notes)
 
 
 def format_episodes(listing: EpisodeList) -> Iterator[str]:

@@ -25,7 +25,7 @@ from cortex.ops.anchors.reading import load_code_jobs
 from cortex.ops.context import Context
 from cortex.ops.episodes import messages
 from cortex.ops.episodes.drawing import read_evidence, update_patterns
-from cortex.ops.facts import write
+from cortex.ops.facts import write, write_guard
 from cortex.ops.operation import Cli, Output, Tool, operation
 
 
@@ -74,10 +74,11 @@ async def store_episode(ctx: Context, request: messages.RecordEpisode, basis: Ou
         allow_secret=request.allow_secret,
     )
     new.check()
+    notes = await write_guard.note_first_shares(ctx, [project])
     fact = cast("Fact", await write.store.run(ctx, new))
     await update_patterns(ctx, project)
     supported = [pattern for pattern in await _read_patterns(ctx, (project,)) if fact.id in pattern.evidence]
-    return messages.RecordedEpisode(**structs.asdict(model.read_episode(fact)), evidence_for=supported)
+    return messages.RecordedEpisode(**structs.asdict(model.read_episode(fact)), evidence_for=supported, notes=notes)
 
 
 @operation(

@@ -251,6 +251,7 @@ async def _continue_fact(
     # Only the names of the project and the agent are new.
     refuse_secrets.check_secrets(ctx, copy, allow_secret=False, names=())
     await refuse_user_facts(ctx, [copy])
+    notes += await write_guard.note_first_shares(ctx, [copy.project])
     command = FactContinued(
         actor=ctx.caller.actor,
         at=ctx.now(),

@@ -144,6 +144,7 @@ async def store(ctx: Context, request: StoreFact) -> StoredFact:
     compare = nearest.should_compare(ctx, command.facts[0], command.at) if request.compare is None else request.compare
     method = nearest.choose_method(ctx, request.content) if compare else None
     warnings = await write_guard.read_warnings(ctx)
+    warnings += await write_guard.note_first_shares(ctx, (new.project for new in command.facts))
     if method or note or anchor_notes or warnings:
         notes = tuple(filter(None, (note, *anchor_notes.values(), *warnings)))
         command = structs.replace(command, compared_by=method, notes=notes)
@@ -230,6 +231,7 @@ async def store_batch(ctx: Context, request: StoreFacts) -> StoredFacts:
     command = await resolve_replaced(ctx, command, [fact.replaces for fact in request.facts])
     command = await _inherit_labels(ctx, command, request.facts)
     warnings = await write_guard.read_warnings(ctx)
+    warnings += await write_guard.note_first_shares(ctx, (new.project for new in command.facts))
     stored = await attach_to_all(ctx, await ctx.journal.commit(command))
     for number, note in anchor_notes.items():
         stored[number] = write_guard.add_notes(stored[number], [note])

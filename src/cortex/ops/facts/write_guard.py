@@ -1,5 +1,6 @@
-"""Warnings that accompany a write: the clock has jumped, or the write will not reach the hub."""
+"""Warnings that accompany a write: the clock has jumped, the hub will not get it, or it shares a new project."""
 
+from collections.abc import Iterable
 from functools import partial
 from typing import TypeVar
 
@@ -22,6 +23,20 @@ async def read_warnings(ctx: Context) -> list[str]:
     find = partial(_find_warnings, settings=ctx.settings, now=ctx.now())
     warnings = ctx.database.try_read_now(find)
     return await ctx.database.read(find) if warnings is None else warnings
+
+
+def is_device_owner(ctx: Context) -> bool:
+    return ctx.caller.grant.is_owner and ctx.settings.has_hub_file
+
+
+async def note_first_shares(ctx: Context, projects: Iterable[str]) -> list[str]:
+    """Return a note for each of these projects that the next write would share with a hub for the first time."""
+    if not is_device_owner(ctx):
+        return []
+    from cortex.memory.first_share import describe_first_share, is_shared  # only a device needs it
+
+    names = sorted(set(projects))
+    return await ctx.database.read(lambda tx: [describe_first_share(name) for name in names if not is_shared(tx, name)])
 
 
 def add_notes(fact: F, notes: list[str]) -> F:

@@ -282,7 +282,7 @@ async def export_ledger(ctx: Context, request: ExportLedger) -> ExportedLedger:
     """Export the ledger for a third party to verify.
 
     The export has entries and checkpoints, but no text of any fact. The result names a standalone script
-    that checks it without Cortex.
+    that checks it without Cortex. It covers one log: each device has its own, and the result lists those left out.
     """
     target = fields.parse_path(request.path)
     form = request.format or export.detect_format(target)

@@ -234,6 +234,36 @@ async def list_keys(ctx: Context, request: ListKeys) -> ApiKeys:
     return await ctx.database.read(read)
 
 
+class KeyInfo(Result, frozen=True, kw_only=True):
+    """The permissions of the caller's API key. A database's owner has all permissions."""
+
+    scope: Scope
+    projects: Annotated[list[str] | None, Meta(description="Patterns of the projects it may access; null for all.")]
+    agent: str | None
+    expires_at: str | None
+
+
+class ReadKeyInfo(Request[KeyInfo], frozen=True, kw_only=True):
+    """Get the permissions of your own API key."""
+
+
+@operation(
+    "key.info",
+    effect="read",
+    order="local",
+    method="key_info",
+    http=("GET /v1/key",),
+    confined=True,
+    following="none",
+    follows_connections=False,
+)
+async def read_key_info(ctx: Context, request: ReadKeyInfo) -> KeyInfo:
+    """Show the permissions and expiry of your own API key."""
+    grant = ctx.caller.grant
+    projects = None if grant.reach.patterns is None else list(grant.reach.patterns)
+    return KeyInfo(scope=grant.scope, projects=projects, agent=grant.agent, expires_at=grant.expires_at)
+
+
 class RevokeKey(Request[ApiKey], frozen=True, kw_only=True):
     """Revoke an API key."""
 

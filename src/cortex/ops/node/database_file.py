@@ -197,7 +197,8 @@ class ReadStatus(Request[Status], frozen=True, kw_only=True):
 async def status(ctx: Context, request: ReadStatus) -> Status:
     """Show the clients, the facts and the last activity.
 
-    Also shows the size of the database and the state of the ledger.
+    Also shows the size of the database and the state of the ledger. The counts cover all projects of one database. The
+    command also says where the current project's facts go, and lists your connections.
     """
     figures = await read_figures(ctx)
     # A damaged timestamp must not break this command. `doctor` and `ledger verify` report it.

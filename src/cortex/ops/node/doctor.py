@@ -92,6 +92,7 @@ class Diagnose(Request[Diagnosis], frozen=True, kw_only=True):
     slow=True,
     route="ops.node.private_routes:diagnose",
     following="doctor",
+    on_client="doctor",
 )
 async def doctor(ctx: Context, request: Diagnose) -> Diagnosis:
     """Check for problems and suggest how to fix them.

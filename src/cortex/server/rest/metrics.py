@@ -2,6 +2,7 @@
 
 import asyncio
 import platform
+import shutil
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
@@ -73,6 +74,10 @@ class MetricsPart:
         path = self._app.context.database.path
         for name, file in (("database", path), ("log", Path(f"{path}-wal"))):
             metrics.FILE_BYTES.labels(name).set(getattr(stat_or_none(file), "st_size", 0))
+        try:
+            metrics.DISK_FREE.labels().set(shutil.disk_usage(path.parent).free)
+        except OSError:
+            metrics.DISK_FREE.clear()
         try:
             async with asyncio.timeout(METRICS_READ_SECONDS):
                 entries, verified, pending = await self._app.context.database.read(_read_statistics)

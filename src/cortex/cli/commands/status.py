@@ -1,0 +1,230 @@
+"""The `cortex status` command: the database's statistics, and where the current project's facts go."""
+
+import asyncio
+import shlex
+from collections.abc import Iterator, Sequence
+from contextlib import closing, contextmanager
+from pathlib import Path
+from typing import TYPE_CHECKING, Literal
+
+import apsw
+from msgspec import Struct, structs
+
+from cortex.base import resident, times
+from cortex.base.plurals import format_count
+from cortex.base.system.invocation import get_current_folder, require_own_process
+from cortex.cli import exit_codes, terminal
+from cortex.cli.click_classes import Globals
+from cortex.cli.forwarding import admit_operation
+from cortex.cli.load_settings import load
+from cortex.cli.operation_command import OperationCommand
+from cortex.cli.output import plain, reports
+from cortex.cli.run import call_operation, encode_json, note_team_memory, require_memory
+from cortex.db.connect import Tx, connect_reader
+from cortex.db.sqlite_errors import translate
+from cortex.errors import CortexError, Forbidden
+from cortex.memory import lookup, private_record
+from cortex.memory.state_records import DEVICES
+from cortex.memory.time_view import compute_effective_now
+from cortex.ops.node.database_file import ReadStatus, Status
+from cortex.settings import Settings, get_default_project
+from cortex.settings.project_detection import USER
+from cortex.settings.settings import PAUSE_FILE
+
+if TYPE_CHECKING:
+    from cortex.settings.connections import Connection
+
+_DESTINATIONS = {
+    "local": "are stored on this machine",
+    "connection": "go to the server {url} (`cortex connect`)",
+    "url": "go to the server {url} (the setting `url`)",
+    "hub": "are stored here, and synced with the hub {url}",
+    "node": "are stored here, and synced with this server's devices or cluster",
+}
+
+
+class ShownConnection(Struct, frozen=True):
+    """A connection without its API key."""
+
+    url: str
+    projects: tuple[str, ...]
+
+
+class ProjectSharing(Struct, kw_only=True):
+    """Where a project's facts go, unless they are private.
+
+    `server_facts` counts the project's facts on its server, and `problem` says why that failed. `hidden_facts` counts
+    the local copies in all connected projects.
+    """
+
+    project: str
+    destination: Literal["local", "connection", "url", "hub", "node"] = "local"
+    url: str | None = None
+    server_facts: int | None = None
+    problem: str | None = None
+    hidden_facts: int = 0
+    connections: list[ShownConnection] = []
+    suggested_server: str | None = None
+    warnings: list[str] = []
+
+
+class StatusCommand(OperationCommand):
+    """The status operation, plus the servers that this machine uses. It contacts only the current project's."""
+
+    def send(self, data: dict[str, object], options: Globals) -> int:
+        settings = load(options).settings
+        admit_operation(settings, self.operation, ReadStatus())
+        require_memory(settings, options)
+        status: Status | CortexError | None
+        if settings.url is None:
+            status, sharing = _read_local(settings)
+        else:
+            status, sharing = _read_remote(settings)
+        if sharing.project == USER and (record := private_record.read_record(settings)) and record.keeps_user:
+            sharing = structs.replace(sharing, destination="local", url=None, server_facts=None)
+        if options.json:
+            _print_json(status, sharing)
+        else:
+            _print_text(status, sharing)
+            terminal.note(map(terminal.one_line, _list_notes(settings)))
+        resident.start_if_wanted(settings)
+        # Scripts use `status --url` to check a server.
+        return exit_codes.describe_error(status).exit_code if isinstance(status, CortexError) else exit_codes.DONE
+
+
+def _read_remote(settings: Settings) -> tuple[Status | CortexError | None, ProjectSharing]:
+    """Return the server's statistics, or its error, or None if the API key is limited to some projects."""
+    project = get_default_project(settings, get_current_folder())
+    sharing = ProjectSharing(project=project, destination="url", url=settings.url)
+    try:
+        return call_operation(settings, ReadStatus()), sharing
+    except Forbidden:
+        return _count_on_server(settings, sharing), sharing
+    except CortexError as error:
+        return error, sharing
+
+
+def _count_on_server(settings: Settings, sharing: ProjectSharing) -> CortexError | None:
+    require_own_process()  # the resident process does not have the caller's proxies and certificates
+    from cortex.client.server_checks import count_server_facts  # slow to import
+
+    try:
+        sharing.server_facts = asyncio.run(count_server_facts(settings, sharing.project))
+    except CortexError as error:
+        sharing.problem = str(error)
+        return error
+    return None
+
+
+def _read_local(settings: Settings) -> tuple[Status, ProjectSharing]:
+    status = call_operation(settings, ReadStatus())
+    sharing = ProjectSharing(project=status.project, suggested_server=settings.suggested_server)
+    if status.hub is not None:
+        sharing.destination = "hub"
+        sharing.url = status.hub.url
+    elif settings.roster_path.exists() or _has_devices(settings):
+        sharing.destination = "node"
+    sharing.warnings = list_connection_faults(settings)
+    if settings.has_connections:
+        status = _add_connections(settings, status, sharing)
+    return status, sharing
+
+
+def list_connection_faults(settings: Settings) -> list[str]:
+    """Describe lost connections, and facts that a connection hides although its server may lack them."""
+    was_connected = settings.has_connections or Path(f"{settings.db}.uploads").exists()
+    if not (was_connected and settings.url is None and private_record.has_content(settings.db)):
+        return []
+    from cortex.memory.hidden_facts import describe_hidden  # most machines have no connections
+
+    with _read_database(settings) as tx:
+        return describe_hidden(tx, settings, times.now())
+
+
+@contextmanager
+def _read_database(settings: Settings) -> Iterator[Tx]:
+    try:
+        with closing(connect_reader(settings.db, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
+            yield tx
+    except apsw.Error as error:
+        raise translate(error, str(settings.db)) from error
+
+
+def _has_devices(settings: Settings) -> bool:
+    with _read_database(settings) as tx:
+        return DEVICES.exists(tx)
+
+
+def _add_connections(settings: Settings, status: Status, sharing: ProjectSharing) -> Status:
+    """Fill in `sharing`. Return the status with counts that leave out the hidden local copies."""
+    from cortex.ops.review.model import ListReview  # most machines have no connections
+    from cortex.settings.connections import bind_settings, list_connections
+
+    connections = list_connections(settings)
+    sharing.connections = [ShownConnection(each.url, each.projects) for each in connections]
+    sharing.hidden_facts = _count_hidden(settings, connections)
+    status = structs.replace(status, current_facts=max(0, (status.current_facts or 0) - sharing.hidden_facts))
+    bound = bind_settings(settings, sharing.project)
+    if not bound.is_connection:
+        return status
+    sharing.destination = "connection"
+    sharing.url = bound.url
+    if _count_on_server(bound, sharing) is not None:
+        return structs.replace(status, review_waiting=0)
+    return structs.replace(status, review_waiting=call_operation(settings, ListReview(limit=1)).waiting)
+
+
+def _count_hidden(settings: Settings, connections: Sequence["Connection"]) -> int:
+    with _read_database(settings) as tx:
+        names = [str(name) for (name,) in tx.execute("SELECT name FROM project")]
+        bound = tuple(name for name in names if any(connection.binds(name) for connection in connections))
+        if not bound:
+            return 0
+        return lookup.count(tx, lookup.Filters(projects=bound), as_of=compute_effective_now(tx, times.now()))
+
+
+def _print_json(status: Status | CortexError | None, sharing: ProjectSharing) -> None:
+    body: dict[str, object] = {}
+    if isinstance(status, CortexError):
+        body = exit_codes.build_error_body(exit_codes.describe_error(status))
+    elif status is not None:
+        body = structs.asdict(status)
+    terminal.say_json(encode_json(body | {"sharing": sharing}, pretty=terminal.detect_screen().width is not None))
+
+
+def _print_text(status: Status | CortexError | None, sharing: ProjectSharing) -> None:
+    rows = list(_list_rows(sharing))
+    if isinstance(status, Status):
+        label = "local facts" if sharing.connections else "facts"
+        terminal.say(reports.render_status(status, terminal.detect_screen(), rows, label))
+        return
+    terminal.say(plain.format_pairs(rows))
+    if status is not None:
+        exit_codes.print_error(exit_codes.describe_error(status), as_json=False)
+
+
+def _list_rows(sharing: ProjectSharing) -> Iterator[tuple[str, str]]:
+    yield "sharing", f"the facts of {sharing.project} {_DESTINATIONS[sharing.destination].format(url=sharing.url)}"
+    if sharing.problem is not None:
+        yield "server", f"UNAVAILABLE: {sharing.problem}"
+    elif sharing.server_facts is not None:
+        yield "server", f"{format_count(sharing.server_facts, 'fact')} in this project"
+    for connection in sharing.connections:
+        yield "connection", f"{', '.join(connection.projects)} to {connection.url}"
+    if sharing.hidden_facts:
+        yield "local copies", f"{format_count(sharing.hidden_facts, 'fact')} of connected projects, hidden"
+    yield from (("warning", warning) for warning in sharing.warnings)
+    if sharing.suggested_server is not None and sharing.destination == "local":
+        command = shlex.join(["cortex", "connect", sharing.suggested_server])
+        yield "suggested", f"this repository names a server; if it is your team's, run `{command}`"
+
+
+def _list_notes(settings: Settings) -> Iterator[str]:
+    yield from note_team_memory(settings)
+    if (settings.home / PAUSE_FILE).exists():
+        yield "warning: the hooks are paused; run `cortex resume` to turn them on again"
+    if settings.url is not None:
+        from cortex.cli import url_setup  # only a client needs it
+
+        if hidden := url_setup.describe_hidden(settings):
+            yield f"warning: {hidden}; {url_setup.CONNECT_HINT}"

@@ -1,0 +1,84 @@
+"""The checks of a server that any API key may make, for `cortex doctor` and `cortex status`."""
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+from cortex.base import times
+from cortex.client.client import Client
+from cortex.errors import CortexError, Unavailable
+from cortex.memory.project_access import ProjectAccess
+from cortex.ops.facts.projects import ListProjects
+from cortex.ops.facts.read import ListFacts
+from cortex.ops.node.api_keys import ReadKeyInfo
+from cortex.ops.node.doctor import Check
+from cortex.ops.node.health import Health, ReadHealth
+from cortex.ops.node_state.api_key_expiry import expires_soon
+from cortex.settings import Settings
+
+SERVER_CHECK_SECONDS = 10
+
+
+@asynccontextmanager
+async def _open_client(settings: Settings, project: str) -> AsyncIterator[Client]:
+    # The current folder may belong to another team, so its name is not sent.
+    async with Client(settings, settings.home, face="cli", project=project) as client:
+        try:
+            async with asyncio.timeout(SERVER_CHECK_SECONDS):
+                yield client
+        except TimeoutError:
+            message = f"{settings.url} did not respond within {SERVER_CHECK_SECONDS} s"
+            raise Unavailable(message, "check that the server is running", reason="outage") from None
+
+
+async def count_server_facts(settings: Settings, project: str) -> int:
+    """Count a project's current facts on the server, without the private ones."""
+    async with _open_client(settings, project) as client:
+        listed = await client.send_request(ListProjects())
+        for each in listed.projects:
+            if each.name == listed.current:
+                return each.facts if each.current_facts is None else each.current_facts
+        await client.send_request(ListFacts(project=project, limit=1))  # refused if the API key lacks the project
+        return 0
+
+
+async def check_server(settings: Settings, project: str) -> list[Check]:
+    """Check the server's health, and the API key. `project` is a name or pattern that the server may learn."""
+    name = f"server {settings.url}"
+    try:
+        async with _open_client(settings, project) as client:
+            key = await _check_key(client)
+            checks = [_describe_health(name, await client.send_request(ReadHealth())), key]
+    except CortexError as error:
+        return [Check(name=name, ok=False, found=error.message, hint=error.hint)]
+    if client.warning is not None:
+        checks.append(Check(name="encryption", ok=True, found=client.warning, hint="", warning=True))
+    return checks
+
+
+def _describe_health(name: str, health: Health) -> Check:
+    faults = "; ".join(f"{check.name}: {check.found}" for check in health.checks if check.status != "ok")
+    if not faults:
+        return Check(name=name, ok=True, found="healthy", hint="")
+    return Check(name=name, ok=health.ok, found=faults, hint="tell the server's operator", warning=True)
+
+
+async def _check_key(client: Client) -> Check:
+    settings = client.settings
+    name = f"API key for {settings.url}"
+    try:
+        key = await client.send_request(ReadKeyInfo())
+    except CortexError as error:
+        if error.reason != "unsupported_operation":
+            raise
+        await client.send_request(ListProjects())
+        return Check(name=name, ok=True, found="accepted; this older server does not report its expiry", hint="")
+    expiry = "never expires" if key.expires_at is None else f"expires at {key.expires_at[:19]}Z"
+    finding = f"scope {key.scope} in {', '.join(key.projects or ['all projects'])}; {expiry}"
+    hint = ""
+    if expires_soon(key.expires_at, times.now()):
+        command = f"connect {settings.url} --key KEY" if settings.is_connection else "config set key KEY"
+        hint = f"ask for a new API key, then run `cortex {command}`"
+    elif key.projects and not ProjectAccess(tuple(key.projects)).includes(client.project):
+        hint = f"it has no access to the current project, {client.project!r}"
+    return Check(name=name, ok=True, found=finding, hint=hint, warning=bool(hint))
