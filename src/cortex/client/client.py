@@ -199,7 +199,10 @@ class Client:
         project = get_project(request) or self._project
         aliases = project_aliases.load_server_aliases(self._settings)
         # Another project may have taken an alias since it was saved.
-        if operation.follows_renames or (project in aliases and operation.growing and not asks_for_private(request)):
+        may_be_outdated = project in aliases and operation.growing
+        # A removal by the new name must include the private facts that still have the old one.
+        is_filtered_removal = operation.removes is not None and not request.list_fact_ids()
+        if operation.follows_renames or ((may_be_outdated or is_filtered_removal) and not asks_for_private(request)):
             await self.follow_renames(project, private)
             aliases = project_aliases.load_server_aliases(self._settings)
         names = (self._project, *filter(None, request.list_projects()))

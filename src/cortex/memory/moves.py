@@ -107,6 +107,10 @@ def is_erased_source(tx: Tx, fact_id: str) -> bool:
     return marks.was_marked(tx, SOURCE_ERASED, fact_id) and not was_erased_by_name(tx, fact_id)
 
 
+def list_erased_sources(tx: Tx, fact_ids: Iterable[str]) -> list[str]:
+    return [one for one in collect_ids(tx, fact_ids, onward=False) if marks.was_marked(tx, SOURCE_ERASED, one)]
+
+
 def mark_sources_erased(tx: Tx, log: "LogAppender", fact_ids: Iterable[str]) -> None:
     for fact_id in fact_ids:
         if project := query_value(tx, _PROJECT, (fact_id,)):

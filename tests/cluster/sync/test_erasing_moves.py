@@ -4,6 +4,7 @@ import pytest
 from tests.client.connected import DIARY, SHOP, laptop
 
 import cortex
+from cortex import settings
 from cortex.errors import Forbidden
 from cortex.requests import (
     ForgetFact,
@@ -109,3 +110,15 @@ def test_an_unsynced_removal_reaches_the_copy(sites, removal, erase_source, orde
         device.sync()
 
     assert [site.texts() for site in (hub, ana, bo)] == [[]] * 3
+
+
+def test_forgetting_the_copy_erases_what_was_uploaded_as_its_source(laptop):
+    laptop.ask(DIARY, "store", TEXT)
+    laptop.ask(
+        DIARY, "connect", laptop.acme.url, "--key", laptop.acme.make_key(name="ana"), "--projects=ana/*", "--yes"
+    )
+    (fact,) = laptop.ask(DIARY, "list")["facts"]
+    moved = laptop.ask(DIARY, "revise", fact["id"], "--project", "ana/hr", "--erase-source")
+    laptop.ask(DIARY, "forget", moved["id"], "--yes")
+
+    assert TEXT.encode() not in settings.load().db.read_bytes()

@@ -259,3 +259,13 @@ def test_a_servers_renames_leave_other_projects_alone(laptop):
     assert [fact["content"] for fact in laptop.ask(DIARY, "list")["facts"]] == ["Dear diary"]
     assert "Bank rule" in laptop.run(PAY, "list")[1]
     assert DIARY not in laptop.read_sent(laptop.acme)
+
+
+def test_deleting_the_new_name_includes_private_facts_and_local_copies(laptop):
+    laptop.ask(SHOP, "store", "Team rule")
+    laptop.ask(SHOP, "store", "Own rule", "--private")
+    rename(laptop.acme, SHOP, STORE)
+    laptop.ask(SHOP, "project", "delete", STORE, "--yes")
+
+    update_connections(settings.load(), lambda _: [])
+    assert laptop.ask(SHOP, "list", "--all-projects")["facts"] == []

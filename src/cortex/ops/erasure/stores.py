@@ -154,6 +154,8 @@ class LocalPart(Struct):
         self.record(outcome)
         if self.role == "quote":
             return
+        # An upload or a share may link a copy of the text to an id that a move has erased.
+        outcome.erased += await ctx.database.read(partial(moves.list_erased_sources, fact_ids=self.ids))
         holders = await ctx.database.read(lambda tx: [slots.find_current_id(tx, *key, ctx.now()) for key in plan.keys])
         outcome.revived += filter(None, holders)
         if self.role == "selected" and self.preview is None:

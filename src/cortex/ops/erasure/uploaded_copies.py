@@ -4,10 +4,13 @@ import asyncio
 from collections.abc import Awaitable, Callable, Collection
 from functools import partial
 
+from msgspec import structs
+
 from cortex.db.connect import Tx, query_value
 from cortex.errors import CortexError, NotFound
 from cortex.memory import histories, moves
 from cortex.memory.erasure import select_unerased
+from cortex.memory.project_aliases import load_server_aliases
 from cortex.ops import spelling
 from cortex.ops.erasure.commands import PROJECT_OF_FACT
 from cortex.ops.erasure.report import ErasureOutcome
@@ -45,6 +48,9 @@ async def plan_filtered(
     if selector.types:
         selector = await spelling.respell_filters(copies.ctx, selector)
     selected = await selection.select_ids(copies.ctx, selector)
+    for old, new in load_server_aliases(stores.settings).items():  # the copies keep a renamed project's old name
+        if not selector.all_projects and new == (selector.project or copies.ctx.caller.project):
+            selected += await selection.select_ids(copies.ctx, structs.replace(selector, project=old))
     linked = await map_copies(stores, {fact_id for part in planned for fact_id in part.ids})
     connections = [each for each in list_connections(stores.settings) if each.url == stores.settings.url]
 
