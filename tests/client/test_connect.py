@@ -214,6 +214,57 @@ def test_following_moves_to_the_server_and_back(ana, server, options):
     assert ana.texts() == [text.replace("22", "24").replace("open", "closed") for text in before]
 
 
+def test_drafts_and_unpublished_files_stay_on_this_machine(ana, server):
+    (ana.clone / "AGENTS.md").write_text(RULES.replace("Node 22", "a zebra"))
+    (ana.clone / "CLAUDE.md").write_text("# Style\n\nName every test after a zebra.\n")
+    (ana.clone / "plan.md").write_text("# Plan\n\nThe zebra launch is in May.\n")
+    ana.git("add", "CLAUDE.md", "plan.md")
+    ana.git("commit", "-qm", "Add a style and a plan")
+    ana.ask("import", "--discover", "--yes")
+    ana.ask("import", "--follow", "plan.md")
+    expected = [text.replace("on a zebra", "on Node 22") for text in ana.texts()]
+
+    ana.connect()
+    assert ana.texts() == expected
+    (ana.clone / "AGENTS.md").write_text(RULES)
+    assert ana.texts() == expected
+    assert find_files(server.folder, "zebra") == []
+
+    ana.git("update-ref", "refs/remotes/origin/main", "HEAD")
+    assert ana.texts() == expected
+    assert server.texts() == expected
+
+
+def test_a_lagging_clone_gets_the_teams_version(ana, bo, server):
+    ana.publish(RULES.replace("22", "24"))
+    for person in (ana, bo):
+        person.ask("import", "--discover", "--yes")
+        person.connect()
+    assert bo.texts() == server.texts()
+    assert "Node 24" in bo.find("Node")["content"]
+
+
+def test_the_pin_of_a_section_is_uploaded(ana):
+    ana.ask("import", "--discover", "--yes")
+    ana.ask("pin", ana.find("Node")["id"])
+    ana.connect()
+    assert ana.find("Node")["pinned"]
+
+
+@pytest.mark.parametrize("is_retracted", [False, True])
+def test_team_files_are_uploaded_unless_one_was_retracted(ana, server, is_retracted):
+    ana.ask("share", ana.store(DEPLOY), ana.store(INVOICES))
+    ana.git("add", ".")
+    ana.publish(RULES)
+    ana.ask("share", "--follow")
+    if is_retracted:
+        ana.ask("retract", ana.find(INVOICES)["id"])
+    before = ana.texts()
+    ana.connect()
+    assert ana.texts() == before
+    assert server.texts() == ([] if is_retracted else before)
+
+
 @pytest.mark.parametrize("removal", ["forget", "retract"])
 def test_removed_lines_of_a_file_are_not_uploaded(ana, server, removal):
     ana.ask("import", "--discover", "--yes")

@@ -27,7 +27,8 @@ from cortex.settings.connections import Connection, find_connection, ignore_conn
 from cortex.settings.project_detection import check_name
 from cortex.settings.settings import find_setting, parse_argument
 
-CONNECT_FACTS_SHOWN = 20
+UPLOADS_SHOWN_MAX = 1_000
+PRIVATE_SHOWN_MAX = 20
 _TEXT_CHARS = 100
 
 
@@ -216,25 +217,25 @@ def _describe_project(report: ProjectReport, *, is_done: bool) -> Iterator[str]:
     verb = "uploaded" if is_done else "to upload"
     yield f"{report.project}: {format_count(len(report.uploaded), 'fact')} {verb}"
     if not is_done:
-        yield from _list_facts(report.uploaded)
+        yield from _list_facts(report.uploaded, UPLOADS_SHOWN_MAX)
     if report.files:
         yield f"  followed files {verb}, as published: {', '.join(report.files)}"
     if report.known:
         yield f"  already known to the server: {format_count(report.known, 'fact')}"
     if report.private:
         yield f"  kept private: {format_count(len(report.private), 'fact')} (`cortex private share ID` uploads one)"
-        yield from _list_facts(report.private)
+        yield from _list_facts(report.private, PRIVATE_SHOWN_MAX)
     yield from (f"  {note}" for note in report.notes)
     yield from (f"  problem: {problem}" for problem in report.problems)
 
 
-def _list_facts(facts: list[ConnectedFact]) -> Iterator[str]:
+def _list_facts(facts: list[ConnectedFact], limit: int) -> Iterator[str]:
     """List facts, with the rarest reasons first, so that a conflict is not lost among a file's many sections."""
     counts = Counter(fact.reason for fact in facts)
-    for fact in sorted(facts, key=lambda fact: counts[fact.reason])[:CONNECT_FACTS_SHOWN]:
+    for fact in sorted(facts, key=lambda fact: counts[fact.reason])[:limit]:
         text = terminal.join_lines(fact.content)
         if len(text) > _TEXT_CHARS:
             text = f"{text[:_TEXT_CHARS]}…"
         yield f"    {shorten_id(fact.id)}  {text}" + (f" ({fact.reason})" if fact.reason else "")
-    if len(facts) > CONNECT_FACTS_SHOWN:
-        yield f"    and {len(facts) - CONNECT_FACTS_SHOWN:,} more, which --json lists"
+    if len(facts) > limit:
+        yield f"    and {len(facts) - limit:,} more, which --json lists"

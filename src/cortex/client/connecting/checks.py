@@ -10,7 +10,7 @@ from msgspec import structs
 from cortex.base.user_projects import is_user_project
 from cortex.client.client import Client
 from cortex.db.connect import connect_reader
-from cortex.errors import Conflict, Forbidden, Invalid, NotFound
+from cortex.errors import Conflict, Forbidden, Invalid, NotFound, Unavailable
 from cortex.memory import private_record
 from cortex.memory.state_records import has_record_table
 from cortex.ops.client import older_errors
@@ -88,6 +88,10 @@ async def check_key(settings: Settings, connection: Connection) -> Connection:
         except Forbidden as error:
             if (agent := older_errors.find_bound_agent(error)) is None:
                 raise
+        except Unavailable as error:
+            if connection.url.startswith("https:") and connection.ca is None:
+                error.hint = f"{error.hint}; if it has a private CA, pass --ca FILE"
+            raise
     connection = structs.replace(connection, agent=agent)
     async with open_client(settings, connection, first) as client:
         for pattern in connection.projects:
