@@ -225,8 +225,9 @@ def test_drafts_and_unpublished_files_stay_on_this_machine(ana, server):
     expected = [text.replace("on a zebra", "on Node 22") for text in ana.texts()]
 
     ana.connect()
-    assert ana.texts() == expected
+    assert ana.texts("--every") == expected
     (ana.clone / "AGENTS.md").write_text(RULES)
+    (ana.clone / "plan.md").touch()
     assert ana.texts() == expected
     assert find_files(server.folder, "zebra") == []
 

@@ -2,15 +2,22 @@
 
 import math
 from collections.abc import Collection
+from contextlib import closing, suppress
 from pathlib import Path
 
 from msgspec import Struct, structs
 
 from cortex.db.connect import Tx
+from cortex.errors import Invalid, NotFound
 from cortex.importers.following import check, sources
 from cortex.importers.following.sources import FollowedFile, FollowedSource, SourceState
+from cortex.importers.following.stamps import Stamps
 from cortex.ingest import privacy
+from cortex.ingest.following import sharing
+from cortex.ingest.following.publication import choose_remote
 from cortex.ingest.following.refresh import lock_source
+from cortex.ingest.team import clone
+from cortex.ingest.team.refresh import watch_branch
 from cortex.memory import lookup, team
 from cortex.settings import Settings
 from cortex.settings.uploads import HandedSource, ServerUploads
@@ -56,10 +63,21 @@ def _plan_files(settings: Settings, source: FollowedSource, *, uploads: bool) ->
     if not tracked and source.kind != "rules":
         private = structs.replace(source, options=source.options | {"private": True})
         return SourceHandover(source, private, HandedSource(paths))
-    awaited = tuple(name for name, path in paths.items() if uploads and Path(path) in tracked)
-    withheld = tuple(sorted(paths.keys() - awaited))
+    allowed = {name: Path(path) for name, path in paths.items() if uploads and Path(path) in tracked}
+    published = _list_published(source, root) if root and allowed and sharing.can_be_pushed(source) else tracked
+    awaited = tuple(name for name, path in allowed.items() if path in published)
+    withheld = tuple(sorted(paths.keys() - allowed.keys()))
     continued = structs.replace(source, excluded=(*source.excluded, *withheld))
     return SourceHandover(source, continued, HandedSource(paths, withheld), awaited)
+
+
+def _list_published(source: FollowedSource, root: Path) -> set[Path]:
+    """List the files on the remote's default branch. The import says why if there is none."""
+    with suppress(NotFound, Invalid), closing(clone.open_git(root)) as git:
+        remote = choose_remote(git, source, SourceState())
+        if remote and (branch := watch_branch(git, remote, SourceState(), Stamps().add_file)):
+            return {root / name for name in git.run("ls-tree", "-r", "-z", "--name-only", branch.commit).split("\0")}
+    return set()
 
 
 def name_source(source: FollowedSource) -> str:

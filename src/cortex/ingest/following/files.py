@@ -326,7 +326,7 @@ class _ChangedFiles:
             for name, file in state.files.items()
             if name not in self._seen and name not in self._source.excluded and not self._is_in_other_worktree(file)
             if failed.isdisjoint((Path(file.path), *Path(file.path).parents))
-            if is_gone(file.path) and not (file.is_private and self._run.is_preview)
+            if is_gone(file.path) and not (file.is_private and (self._run.is_preview or self._awaits_push(file)))
         ]
         private = [name for name in gone if state.files[name].is_private]
         if gone != private and not await self._claim():
@@ -340,6 +340,10 @@ class _ChangedFiles:
                 path = state.files.pop(ended.name).path
                 if ended.facts:
                     self._endings.append(report_unread(path, "markdown", ended=ended.facts))
+
+    def _awaits_push(self, file: FollowedFile) -> bool:
+        """Check whether the view lacks a file only because it is not published. Its private facts stay until then."""
+        return self._run.is_published and self._source.kind != "rules" and not files.is_missing(Path(file.path))
 
     def _is_missing(self, path: Path) -> bool:
         # After the whole project has moved, a later batch may still bring the document. Archives have no member paths.
