@@ -56,7 +56,7 @@ async def show(request: PageRequest) -> Response:
         # A missing embedder is not an alarm, since search still works. The server page reports it.
         alarms=[check for check in health.checks if check.status != "ok" and check.name != "embeddings"],
         projects=projects,
-        totals=Counter({project.name: project.current_facts for project in projects if project.current_facts}),
+        totals=Counter({project.name: count for project in projects if (count := _count_current(project))}),
         project=project,
         selected=selected,
         recent=recent.facts,
@@ -66,6 +66,11 @@ async def show(request: PageRequest) -> Response:
         queue=await _read_panel(_count_waiting(request, selected, version)) if projects else None,
         activity=await _read_panel(request.call_cached(ListActivity(limit=1))),
     )
+
+
+def _count_current(project: ProjectSummary) -> int:
+    """Count a project's current facts. An older server reports only the unretracted ones."""
+    return project.facts if project.current_facts is None else project.current_facts
 
 
 def _choose_project(projects: list[ProjectSummary], current: str) -> str:
