@@ -55,7 +55,7 @@ def test_file_with_another_project_is_not_uploaded(laptop, tmp_path):
         for options in ([], ["--all-projects"], ["--project", SHOP], ["--dry-run"], ["--user-prefix", "users"]):
             assert laptop.run(SHOP, "import", path, *options)[0] != 0, (path, options)
     table = f"project,content\n{SHOP},{TEAM}\n{DIARY},{PERSONAL}\n"
-    assert drive(["import", "-", "--format", "csv"], table.encode())[0] == 1
+    assert drive(["import", "-", "--format", "csv", "--project", SHOP], table.encode())[0] == 1
     laptop.ask(SHOP, "audit", tmp_path / "files" / "all.jsonl")
     for text in (PERSONAL, ABOUT_ME, DIARY):
         assert text not in laptop.read_sent(laptop.acme)
@@ -65,7 +65,7 @@ def test_advice_shares_the_teams_part_of_a_file(laptop, tmp_path):
     mixed = tmp_path / "mixed.json"
     mixed.write_text(json.dumps([{"content": TEAM, "project": SHOP}, {"content": PERSONAL, "project": DIARY}]))
     assert "a temporary `--db`" in laptop.run(SHOP, "import", mixed)[1]
-    laptop.ask(SHOP, "import", mixed, "--db", tmp_path / "scratch" / "memory.db")
+    laptop.ask(SHOP, "import", mixed, "--all-projects", "--db", tmp_path / "scratch" / "memory.db")
     laptop.ask(SHOP, "export", "--db", tmp_path / "scratch" / "memory.db", "--output", "team.jsonl")
     laptop.ask(SHOP, "import", "team.jsonl", "--all-projects")
     assert list_texts(laptop, SHOP) == [TEAM]
@@ -98,6 +98,20 @@ def publish(folder):
     subprocess.run([*git, "add", "."], check=True)
     subprocess.run([*git, "commit", "-qm", "Publish"], check=True)
     subprocess.run([*git, "update-ref", "refs/remotes/origin/main", "HEAD"], check=True)
+
+
+def test_followed_files_of_the_project_and_of_user_are_listed_and_stopped(laptop):
+    own = laptop.home / "me.md"
+    own.write_text(ABOUT_ME)
+    (laptop.home / SHOP / "notes.md").write_text(TEAM)
+    publish(laptop.home / SHOP)
+    laptop.ask(SHOP, "import", "--follow", "notes.md")
+    laptop.ask(SHOP, "import", "--follow", own, "--project", "user")
+    assert [each["project"] for each in laptop.ask(SHOP, "document", "list")["followed"]] == [SHOP, "user"]
+    laptop.ask(SHOP, "document", "end", "notes.md")
+    laptop.ask(SHOP, "document", "end", own, "--project", "user")
+    assert laptop.ask(SHOP, "document", "list")["followed"] == []
+    assert "me.md" not in laptop.read_sent(laptop.acme)
 
 
 def test_team_files_are_followed_into_the_server(laptop):

@@ -16,15 +16,15 @@ from cortex.settings import Settings
 from cortex.settings.connections import is_on_server
 
 _HINT = (
-    "import it in a folder that is not connected; to share facts from it, import it with a temporary `--db`, "
-    "export the team's project from there, and import that export"
+    "import it in a folder that is not connected; to share a part, import it here with `--all-projects` and "
+    "a temporary `--db`, export this project from there, check that export, and import it"
 )
 
 
 def refuse_files(settings: Settings, request: ImportFiles, sources: Sequence[SourceFile]) -> dict[str, FileImported]:
     """Return a report, by path, for each file that must not be uploaded, or that could not be checked to its end."""
-    # A table's project column is usually imported as text. It counts here, unless the caller chose the project.
-    options = structs.replace(request.read_options(), all_projects=request.project is None, sheets=())
+    # A table's project column counts even if it is imported as text, and so does a sheet that is not selected.
+    options = structs.replace(request.read_options(), all_projects=True, sheets=())
     refused = {}
     for source in sources:
         try:

@@ -17,6 +17,7 @@ from cortex.ingest.imports.memory_access import MemoryAccess
 from cortex.ingest.imports.renamed_folders import build_folder_naming
 from cortex.ops.node.doctor import Check
 from cortex.settings import Settings
+from cortex.settings.connections import unbind_settings
 from cortex.settings.document_naming import NamingContext, escape_name
 from cortex.settings.project_detection import USER
 
@@ -46,6 +47,8 @@ def list_followed(settings: Settings, project: str | None) -> tuple[list[Followe
                 problems=state.problems,
             )
         )
+    if settings.is_connection and project is not None:  # the files of `user` are on the local list
+        paths += list_followed(unbind_settings(settings), USER)[0]
     return paths, names
 
 
