@@ -86,6 +86,20 @@ def test_dashboard_shows_each_project_from_its_own_place(laptop):
     assert not re.search(f"{SHOP}|{DIARY}", laptop.read_sent(laptop.bank))
 
 
+def test_dashboard_shows_local_facts_while_the_server_is_away(laptop, ids, monkeypatch):
+    monkeypatch.setattr("cortex.client.retries.RETRY_PAUSES_SECONDS", ())
+    laptop.acme.online = False
+    with open_dashboard(laptop, SHOP) as visit:
+        for page in ("/", "/facts", "/search?q=parcels"):
+            text = visit(page)
+            assert list_shown(text) == {PRIVATE, PERSONAL}
+            assert "This page is incomplete" in text
+        assert "This page is incomplete" in visit("/graph")
+        assert PRIVATE in visit(f"/facts/{ids[PRIVATE]}")
+        laptop.acme.online = True
+        assert "incomplete" not in visit("/")
+
+
 @pytest.mark.usefixtures("ids")
 def test_dashboard_filters_and_pages_a_servers_facts(laptop, monkeypatch):
     monkeypatch.setattr(fact_list_page, "FACTS_PER_PAGE", 2)

@@ -6,6 +6,7 @@ from msgspec import structs
 
 from cortex.base.ids import shorten_id
 from cortex.base.letter_case import fold_case
+from cortex.base.request_base import Run
 from cortex.memory.browsing import DESCENDING, FacetCounts, Sort
 from cortex.memory.model import Fact
 from cortex.ops.context import Context
@@ -17,9 +18,9 @@ from cortex.ops.facts.server_facts import fetch_facts
 BROWSED_FACTS_MAX = 5_000
 
 
-async def browse_fetched(ctx: Context, request: BrowseFacts) -> BrowsedFacts:
+async def browse_fetched(ctx: Context, call: Run, request: BrowseFacts) -> BrowsedFacts:
     filters = {name: value for name, value in structs.asdict(request).items() if name in ListFacts.__struct_fields__}
-    fetched = await fetch_facts(ctx.call, ListFacts(**filters), BROWSED_FACTS_MAX)
+    fetched = await fetch_facts(call, ListFacts(**filters), BROWSED_FACTS_MAX)
     sharing = await read_sharing(ctx, fetched.facts)
     words = fold_case(request.words or "").split()
     facts = [

@@ -105,14 +105,16 @@ async def _read_page(request: PageRequest, filters: FactFilters) -> BrowsedFacts
     if request.connection is None:
         listed: BrowsedFacts = await request.call_listing(browse_facts, query)
     else:
-        listed = await browse_fetched(request.context, cast("BrowseFacts", validate(browse_facts, query)))
+        listed = await browse_fetched(
+            request.context, request.call_for_display, cast("BrowseFacts", validate(browse_facts, query))
+        )
     cursor = request.get_query_value("cursor")
     if cursor is None:
         return listed
     # A saved link may have a cursor of `fact.list`.
     if query.words or query.sharing or query.sort != "newest":
         raise Invalid("`cursor` cannot be combined with `q`, `sharing` or `sort`", "go to the first page")
-    page = await request.call(ListFacts(**filters.to_list_fields(), cursor=cursor, limit=FACTS_PER_PAGE))
+    page = await request.call_for_display(ListFacts(**filters.to_list_fields(), cursor=cursor, limit=FACTS_PER_PAGE))
     return structs.replace(listed, facts=page.facts, next=page.next, next_position=None)
 
 

@@ -15,16 +15,19 @@ _LISTED = 60
 
 
 async def show(request: PageRequest) -> Response:
-    projects = (await request.call_cached(ListProjects())).projects
+    call = request.call_cached if request.connection is None else request.call_for_display
+    projects = (await call(ListProjects())).projects
     project = request.get_query_value("project") or _find_largest_project(projects)
-    entities = (await request.call(ListEntities(project=project, limit=_LISTED))).entities if project else []
+    entities = (
+        (await request.call_for_display(ListEntities(project=project, limit=_LISTED))).entities if project else []
+    )
     wanted = request.get_query_value("entity") or _choose_default_entity(entities)
     depth = int(request.get_choice("depth", "2", *(str(hops) for hops in range(1, limits.GRAPH_DEPTH_MAX + 1))))
     found: Neighbourhood | None = None
     missing: NotFound | None = None
     if wanted is not None:
         try:
-            found = await request.call(ShowGraph(entity=wanted, project=project, depth=depth, limit=_NODES))
+            found = await request.call_for_display(ShowGraph(entity=wanted, project=project, depth=depth, limit=_NODES))
         except NotFound as error:
             missing = error
     return rendering.render_page(

@@ -43,12 +43,17 @@ T = TypeVar("T")
 
 async def show(request: PageRequest) -> Response:
     version = await _read_version(request)
-    listed = await request.kept.answer(request.context.caller, ListProjects(), request.call, version)
+    if request.connection is None:
+        listed = await request.kept.answer(request.context.caller, ListProjects(), request.call, version)
+    else:
+        listed = await request.call_for_display(ListProjects())
     projects = [project for project in listed.projects if project.facts]
     project = request.get_query_value("project") or _choose_project(projects, request.context.caller.project)
     # For an inaccessible project, the briefing's panel shows the error.
     selected = request.project if request.context.reach.includes(project) else None
-    recent = await request.call(ListFacts(project=selected, all_projects=selected is None, limit=RECENT_FACTS))
+    recent = await request.call_for_display(
+        ListFacts(project=selected, all_projects=selected is None, limit=RECENT_FACTS)
+    )
     health = await request.call(ReadHealth())
     return rendering.render_page(
         "overview.html",

@@ -11,8 +11,8 @@ from starlette.requests import Request as HttpRequest
 
 from cortex.app import App
 from cortex.base import limits
-from cortex.dispatch.invoke import invoke, is_permitted, permit
-from cortex.errors import Forbidden, Invalid, TooLarge
+from cortex.dispatch.invoke import PartialRead, invoke, is_permitted, permit, require_operation
+from cortex.errors import CortexError, Forbidden, Invalid, TooLarge
 from cortex.memory.browsing import Sharing
 from cortex.memory.model import Fact
 from cortex.ops.context import Context
@@ -57,6 +57,8 @@ class PageRequest:
     share_with_team: TeamSharer | None = None
     notices: NoticeStore = field(default_factory=NoticeStore)
     connections: Sequence[Connection] = ()
+    # The faults of the server whose facts the page lacks.
+    outages: list[CortexError] = field(default_factory=list)
 
     def find_connection(self, project: str) -> Connection | None:
         return next((connection for connection in self.connections if connection.binds(project)), None)
@@ -68,6 +70,14 @@ class PageRequest:
 
     async def call(self, request: Request[R]) -> R:
         return await self.app.call(request, context=self.context)
+
+    async def call_for_display(self, request: Request[R]) -> R:
+        """Call a read that may leave out an absent server. The page then says so. Never cache the result."""
+        with PartialRead(require_operation(request)) as reading:
+            response = await self.call(request)
+        if reading.outage is not None:
+            self.outages.append(reading.outage)
+        return response
 
     async def call_cached(self, request: Request[R]) -> R:
         """Call an operation through the slow query cache. Never use this for fact texts: `forget` does not clear it."""

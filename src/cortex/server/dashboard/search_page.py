@@ -108,10 +108,12 @@ def _build_filters(request: PageRequest, at: dict[str, str | None]) -> dict[str,
 async def _find_facts(request: PageRequest, filters: dict[str, Any]) -> Listing:
     query = request.get_query_value("q")
     if query is None:
-        page = await request.call(ListFacts(limit=_SHOWN, cursor=request.get_query_value("cursor"), **filters))
+        page = await request.call_for_display(
+            ListFacts(limit=_SHOWN, cursor=request.get_query_value("cursor"), **filters)
+        )
         return Listing([Excerpt(fact) for fact in page.facts], [], page.next)
     mode: Any = request.get_choice("mode", "hybrid", "text", "semantic", "deep")
-    result = await request.call(SearchFacts(query=query, mode=mode, top_k=_SHOWN, **filters))
+    result = await request.call_for_display(SearchFacts(query=query, mode=mode, top_k=_SHOWN, **filters))
     rows = [
         Excerpt(hit.fact, [hit.snippet[start:end] for start, end in hit.highlights], hit.later, hit.snippet)
         for hit in result.hits
