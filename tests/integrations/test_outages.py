@@ -14,6 +14,8 @@ import cortex
 from cortex.client import client
 from cortex.errors import Unauthenticated
 
+pytestmark = pytest.mark.slow
+
 PRIVATE = "My invoices go to the sandbox in `src/sandbox.py`."
 READS = (
     "search invoices",
@@ -127,7 +129,6 @@ def test_programs_get_an_exception(private_id: str, team: Team) -> None:
             memory.search("invoices")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("is_connection", [True, False])
 def test_mcp_starts_and_serves_private_facts(home: Home, team: Team, is_connection: bool) -> None:
     if is_connection:

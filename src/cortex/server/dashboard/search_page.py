@@ -72,13 +72,16 @@ async def show(request: PageRequest) -> Response:
         fault = error  # shown next to the form
         at = dict.fromkeys(at)
     every = request.get_query_value("project") is None
-    days = await request.call_cached(CountDays(project=request.get_query_value("project"), all_projects=every))
+    slider = None
+    if not request.outages:
+        days = await request.call_cached(CountDays(project=request.get_query_value("project"), all_projects=every))
+        slider = _build_slider(days.days, request.context.now())
     return rendering.render_page(
         "search.html",
         400 if fault else 200,
         request=request,
         sharing=await request.read_sharing([row.fact for row in found.rows]),
-        slider=_build_slider(days.days, request.context.now()),
+        slider=slider,
         at=at,
         found=found,
         fault=fault,
