@@ -125,10 +125,11 @@ def test_pages_and_exports_join_all_sources(laptop, tmp_path):
 
 
 @pytest.mark.usefixtures("ids")
-@pytest.mark.parametrize("command", ["retract", "forget"])
-def test_bulk_removal_covers_this_machine_and_the_current_server(laptop, command):
-    receipt = laptop.ask(SHOP, command, "--containing", "parcels ", "--all-projects", "--yes")
-    assert laptop.bank.url in receipt["note"]
+@pytest.mark.parametrize(("command", "exit_code"), [("retract", 0), ("forget", 1)])
+def test_bulk_removal_covers_this_machine_and_the_current_server(laptop, command, exit_code):
+    code, output = laptop.run(SHOP, command, "--containing", "parcels ", "--all-projects", "--yes")
+    assert code == exit_code
+    assert laptop.bank.url in output
     assert search(laptop, SHOP, "--all-projects") == []
     assert laptop.bank.texts() == [OTHER_TEAM]
 

@@ -235,7 +235,7 @@ class SlotValue(Result, frozen=True, kw_only=True):
 ErasedIds = Annotated[list[str], Meta(description="Ids of all erased facts, including other versions.")]
 KeptIds = Annotated[list[str], Meta(description="Ids of inferred versions that have none of the forgotten lines.")]
 CopyIds = Annotated[list[str], Meta(description="Ids of independent facts that still contain some of the text.")]
-ServersLeft = Annotated[list[str], Meta(description="Servers that may still have an uploaded copy.")]
+ServersLeft = Annotated[list[str], Meta(description="Servers that may still have the text.")]
 SourceFiles = Annotated[list[str], Meta(description="Imported files that the text came from. They are unchanged.")]
 
 

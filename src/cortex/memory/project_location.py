@@ -173,17 +173,14 @@ def _is_name_of_a_folder(settings: Settings, name: str) -> bool:
 
 
 def _can_rename_safely(tx: Tx, settings: Settings, checkout: Checkout, entry: KnownFolder, old: str) -> bool:
-    if project_aliases.is_replicated(tx, settings):
+    if project_aliases.is_replicated(tx, settings) or project_aliases.has_clients(tx):
         return False
     if not entry.identity.created_ns or projects.would_change_access(tx, old, checkout.project):
         return False
     if checkout.git_dir is None:
         return "/" not in old
     # Cloned code can contain a bare repository or set a submodule's remote, but it cannot write into `.git`.
-    if checkout.git_dir.name != ".git":
-        return False
-    # Users of API keys may have clones on other machines that still use the old remote's name.
-    return "/" not in old or not project_aliases.has_clients(tx)
+    return checkout.git_dir.name == ".git"
 
 
 def _guess_names(tx: Tx, settings: Settings, checkout: Checkout) -> list[str]:

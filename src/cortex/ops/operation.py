@@ -149,10 +149,11 @@ class Operation:
     mcp: Tool | None
     # True if it changes or removes data irreversibly.
     destructive: bool
+    # By default, a write creates the database and a read requires it.
     file: FileUse
     # Routes as `METHOD /path/{field}`, with request fields in braces. Cortex's own clients use the first.
     http: tuple[str, ...]
-    # The scope that a caller needs.
+    # The scope that a caller needs. By default it equals the effect.
     scope: Scope
     # True if it enforces project access. Other operations are refused to callers limited to some projects.
     confined: bool
@@ -175,14 +176,16 @@ class Operation:
 
     # The remaining fields drive the request pipeline (dispatch/DESIGN.md), in the order of its steps.
     # The changes that must have arrived first: the other cluster members', or the hub's after a restore.
+    # By default, a change by consensus waits for the cluster.
     waits_for: WaitsFor = "nothing"
     # True if it runs on the server that its project is connected to. Other operations concern this machine.
+    # By default, `confined` operations do, except those of code memory.
     follows_connections: bool = False
     # True if other machines' renames of projects are applied to private facts and followed files first.
     follows_renames: bool = False
     # The step of `repository/steps` that checks its facts against the caller's clone.
     repository: RepositoryStep | None = None
-    # The step of `ingest/following/steps` that keeps followed files up to date.
+    # The step of `ingest/following/steps` that keeps followed files up to date. Reads default to "facts".
     following: FollowingStep = "none"
     # The function that divides a request between the two databases, as "module:function" within Cortex. It is imported
     # on first use. Without a route or `reads_sources`, the operation uses only the shared database.
@@ -247,13 +250,7 @@ def operation(
     labels: Labels | None = None,
     on_device: DeviceStep = "run",
 ) -> Callable[[Callable[[Context, Q], Awaitable[R]]], Operation]:
-    """Declare an operation. The request and response types come from the function's annotations.
-
-    By default, a write creates the database and a read requires it (`file`), and the required scope equals the effect
-    (`scope`). A read of the database imports changed files first (`following`), and a change by consensus catches up
-    with the cluster (`waits_for`). An operation that is `confined` to projects follows their connections, unless it
-    belongs to code memory. The fields of `Operation` document the other options.
-    """
+    """Declare an operation, whose types are the function's annotations. `Operation` documents the options."""
 
     def declare(run: Callable[[Context, Q], Awaitable[R]]) -> Operation:
         hints = typing.get_type_hints(run)

@@ -25,7 +25,7 @@ _NOTHING = "nothing"
 _TOO_LARGE = b"HTTP/1.1 431 Request Header Fields Too Large\r\ncontent-length: 0\r\nconnection: close\r\n\r\n"
 
 
-class Connection(HttpToolsProtocol):
+class Http1Connection(HttpToolsProtocol):
     """A client connection. Timeouts are polled through `is_overdue`, so they add no cost per request."""
 
     # The bytes received so far for an incomplete request head, and in total.

@@ -26,7 +26,7 @@ from cortex.cluster.membership.routes import JOIN_TOPICS, MemberRoutes
 from cortex.errors import Conflict, CortexError, Unavailable
 from cortex.ops.sync.answer import answer_encoded
 from cortex.server import problems, server
-from cortex.server.http1 import Connection
+from cortex.server.http1 import Http1Connection
 
 CONNECTIONS_MAX = 100
 JOIN_BYTES_MAX = 8 << 10
@@ -89,7 +89,7 @@ async def serve_in_background(
             await serving
 
 
-class _MemberConnection(Connection):
+class _MemberConnection(Http1Connection):
     """A connection that exposes the member ID from the client's verified certificate."""
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]

@@ -18,7 +18,7 @@ from starlette.types import ASGIApp
 from cortex.base import limits, metrics
 from cortex.errors import Unavailable
 from cortex.server import tls
-from cortex.server.http1 import Connection
+from cortex.server.http1 import Http1Connection
 from cortex.server.websocket import Socket
 from cortex.settings import Settings
 
@@ -69,7 +69,7 @@ async def serve(
     config = make_config(
         site,
         secure,
-        http=Connection,
+        http=Http1Connection,
         ws=Socket,
         # Compression is off, because a small message can expand enormously.
         ws_per_message_deflate=False,

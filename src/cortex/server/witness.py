@@ -20,7 +20,7 @@ from cortex.ledger.witness_server.protocol import AcceptedLogs, Reply
 from cortex.ledger.witness_server.state import WitnessState, open_witness
 from cortex.ledger.witnesses.cosignature import WitnessSigner
 from cortex.server import server
-from cortex.server.http1 import Connection
+from cortex.server.http1 import Http1Connection
 
 WITNESS_HEAD_BYTES_MAX = 16 << 10
 WITNESS_CONNECTIONS_MAX = 32
@@ -61,7 +61,7 @@ def serve(
             asyncio.run(server.MainServer(config, lambda: ready(target)).serve([listening]))
 
 
-class _WitnessConnection(Connection):
+class _WitnessConnection(Http1Connection):
     """A connection with fixed deadlines. A witness serves anonymous clients, and their requests are small."""
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]

@@ -77,6 +77,8 @@ def _name_servers(request: Struct, response: Struct, urls: Sequence[str]) -> Str
     if isinstance(request, Recall) and isinstance(response, briefings.Briefing):
         facts = [briefings.restore_fact(fact) for fact in response.facts]
         return briefings.rebuild_briefing(response, facts, [note], has_query=bool((request.query or "").strip()))
+    if isinstance(response, ForgottenFacts) and response.state != "preview":
+        response = structs.replace(response, servers_left=list(dict.fromkeys((*response.servers_left, *urls))))
     if isinstance(response, ForgottenFacts | RetractedFacts):
         return structs.replace(response, note=f"{response.note} {note}".strip())
     return add_notes(response, [note])
