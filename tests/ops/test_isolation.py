@@ -49,6 +49,7 @@ from cortex.ops.facts.read import ListFacts, ReadHistory, ShowFact
 from cortex.ops.facts.retract_many import RetractFacts
 from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFact, StoreFacts
 from cortex.ops.ledger.ledger import ProveFact, ReadLedgerHistory
+from cortex.ops.node.api_keys import ReadKeyInfo
 from cortex.ops.node.health import ReadHealth
 from cortex.ops.operation import Request
 from cortex.ops.permissions import Permissions
@@ -365,6 +366,7 @@ ASKED: dict[str, list[Request[Any]]] = {
     "memory.days": [CountDays(**EVERY), *(CountDays(project=project) for project in PROJECTS)],
     # Whoever has no key may ask for it too.
     "node.health": [ReadHealth()],
+    "key.info": [ReadKeyInfo()],
     "project.delete": [
         DeleteProject(name=name, yes=yes) for yes in (False, True) for name in ("secret", "nowhere", "billing-eu")
     ],

@@ -82,7 +82,7 @@ _COMMAND_CLASSES = {
     "project.rename": "commands.rename_project:RenameCommand",
     "transfer.import": "commands.import_files:ImportCommand",
     "transfer.export": "commands.export:ExportCommand",
-    "node.status": "commands.status:StatusCommand",
+    "node.status": "status:StatusCommand",
     "node.doctor": "commands.doctor:DoctorCommand",
     "node.backup": "commands.backup:BackupCommand",
 }

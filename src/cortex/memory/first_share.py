@@ -19,6 +19,6 @@ def list_shared(tx: Tx) -> set[str]:
 
 def describe_first_share(project: str) -> str:
     return (
-        f"this device now shares the new project {project!r} with everyone who uses its hub; if it is personal, "
-        "erase its facts with `cortex forget`, and store or import them with --private"
+        f"this device now shares the new project {project!r} with everyone who uses its hub; "
+        "`cortex forget` erases a fact there too, and --private keeps new ones on this machine"
     )

@@ -12,10 +12,10 @@ from cortex.base.system.invocation import get_current_folder
 from cortex.base.version import DISTRIBUTION, FORMER_DISTRIBUTION
 from cortex.cli import sandbox, url_setup
 from cortex.cli.click_classes import read_globals
-from cortex.cli.commands.status import list_connection_faults
 from cortex.cli.load_settings import load
 from cortex.cli.operation_command import OperationCommand
 from cortex.cli.run import call_operation, is_new_memory, print_result
+from cortex.cli.status import list_connection_faults
 from cortex.client.server_checks import check_server
 from cortex.dispatch.missing_private import describe_loss
 from cortex.errors import CortexError

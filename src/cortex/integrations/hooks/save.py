@@ -39,6 +39,7 @@ from cortex.ops.episodes.messages import DrawPatterns
 from cortex.ops.facts.projects import ListProjects
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.write import ReviseFact, StoreFact
+from cortex.ops.node.api_keys import ReadKeyInfo
 from cortex.ops.node_state import hub_state
 from cortex.ops.operation import Instant
 from cortex.ops.search.catch_up import catch_up
@@ -257,10 +258,20 @@ async def _open_memory(config: Settings, folder: Path) -> AsyncIterator[_Memory]
         app.close()
 
 
+async def _read_key_agent(node: Client) -> str | None:
+    try:
+        return (await node.call(ReadKeyInfo())).agent
+    except Unavailable as error:
+        if error.reason != "unsupported_operation":
+            raise
+    await node.call(ListProjects())  # an older server only refuses a wrong name
+    return None
+
+
 async def _choose_permitted_agent(config: Settings, folder: Path) -> Settings:
     try:
         async with Client(config, folder, face="cli") as node:
-            await node.call(ListProjects())
+            return structs.replace(config, agent=await _read_key_agent(node) or config.agent)
     except Forbidden:
         # The API key belongs to another agent, or this agent has its own keys. Without a name, the server uses the
         # key's agent.

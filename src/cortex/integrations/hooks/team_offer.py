@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from cortex.base import ids
 from cortex.errors import Forbidden, Unavailable
-from cortex.integrations.hooks import events, folders
+from cortex.integrations.hooks import folders
 from cortex.memory.team import TEAM_FOLDER
 from cortex.settings import Settings, known_folders, project_detection
 
@@ -28,6 +28,7 @@ def find_main_root(folder: Path) -> Path:
 
 def find_followed(settings: Settings, folder: Path) -> "FollowedSource | None":
     from cortex.importers.following import sources  # most repositories have no team files
+    from cortex.integrations.hooks import events
 
     root = str(find_main_root(folder))
     followed = sources.list_sources(events.bind_folder(settings, folder))
@@ -46,6 +47,8 @@ def list_weekly_offers(flags: dict[str, str], folder: Path) -> list[str]:
     """Return the notice at most once a week for each clone."""
     if not _has_team_files(folder):
         return []
+    from cortex.integrations.hooks import events  # `status` does not need it
+
     try:
         settings = events.load_settings(flags, folder)
     except Forbidden:  # the briefing explains this
