@@ -110,7 +110,7 @@ class _MemberServer(server.BoundedServer):
         config = server.make_config(
             site,
             tls,
-            http=Connection if tls is None else _MemberConnection,
+            http=Http1Connection if tls is None else _MemberConnection,
             ws="none",
             limit_concurrency=CONNECTIONS_MAX,
             timeout_graceful_shutdown=STOP_SECONDS,

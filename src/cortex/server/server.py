@@ -106,7 +106,7 @@ class BoundedServer(uvicorn.Server):
             limit = self.config.limit_concurrency
             crowded = limit is not None and len(connections) >= limit
             for connection in connections:
-                if isinstance(connection, Connection | Socket) and connection.is_overdue(now, crowded=crowded):
+                if isinstance(connection, Http1Connection | Socket) and connection.is_overdue(now, crowded=crowded):
                     connection.transport.abort()
         return await super().on_tick(counter)
 
