@@ -101,7 +101,7 @@ class DiscoveredSources:
         for each in imported:
             if self._own and each.project != USER and not each.path.is_relative_to(self._own.path):
                 wanted += [source for source in [self._describe(each.path.parent)] if source not in wanted]
-        if not (wanted and asyncio.run(self._follow_all(wanted))):
+        if asyncio.run(self._follow_all(wanted)) == 0:
             return []
         notes = ["these files are followed, and so are rule files that appear later; see `cortex document list`"]
         if self._wrong_checkout and not (self._followed or self.is_published):
