@@ -75,8 +75,10 @@ def _is_hanging(config: Settings) -> bool:
     return hanging_servers.is_hanging(config)
 
 
-def read_last_results(config: Settings, project: str) -> outdated.OutdatedFiles:
-    """Read what the last imports recorded, without looking at the followed files again."""
+def read_results(config: Settings, project: str, *, has_doubts: bool) -> outdated.OutdatedFiles:
+    """Read what the last imports recorded. Look at the followed files again only if the refresh left doubts."""
+    if has_doubts:
+        return find_outdated(config, project)
     return outdated.find_outdated(config, (project,), [])
 
 

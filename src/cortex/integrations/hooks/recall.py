@@ -68,11 +68,9 @@ def answer_start(
         from cortex.integrations.hooks import followed_files  # most memories follow no files
 
         files.close()  # the briefing must include the imported changes
-        if doubts := followed_files.refresh_for_briefing(config, flags, location.name, event.folder, started):
-            notes = [*notes, *doubts]
-            outdated = followed_files.find_outdated(config, location.name)
-        else:
-            outdated = followed_files.read_last_results(config, location.name)
+        doubts = followed_files.refresh_for_briefing(config, flags, location.name, event.folder, started)
+        notes = [*notes, *doubts]
+        outdated = followed_files.read_results(config, location.name, has_doubts=bool(doubts))
     if location.unconnected and location.notice:
         notes = [*notes, location.notice]
     activity.note_use(config, event, location.name)
