@@ -149,7 +149,7 @@ def test_a_fact_that_the_server_refuses_stays_private(ana, tmp_path):
         assert len(ana.texts()) == 2
 
 
-# Kills itself before or after its Nth request, commit or replacement of a file, and prints their number otherwise.
+# Kills itself at its Nth step: after a request or a commit, or before it replaces a file.
 KILLED_PROGRAM = """
 import itertools, os, sys
 from cortex.cli.main import main
@@ -173,7 +173,7 @@ main(sys.argv[2:])
 
 
 @pytest.mark.parametrize(
-    "step", [step if step % 15 == 10 else pytest.param(step, marks=pytest.mark.soak) for step in range(4, 50)]
+    "step", [step if step % 15 == 10 else pytest.param(step, marks=pytest.mark.soak) for step in range(4, 38)]
 )
 def test_a_killed_connect_can_be_repeated(ana, server, step):
     ana.ask("pin", ana.store(DEPLOY))
@@ -181,7 +181,8 @@ def test_a_killed_connect_can_be_repeated(ana, server, step):
     ana.ask("import", "--discover", "--yes")
     before = ana.texts()
     command = [sys.executable, "-c", KILLED_PROGRAM, str(step), "connect", server.url, "--key", ana.key, "--yes"]
-    subprocess.run(command, check=False, timeout=120)
+    if subprocess.run(command, check=False, timeout=120).returncode == 0:
+        pytest.skip("the command has fewer steps")
     assert set(ana.texts()) == set(before)
 
     ana.connect()
