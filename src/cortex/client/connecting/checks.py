@@ -16,6 +16,7 @@ from cortex.memory.state_records import has_record_table
 from cortex.ops.client import older_errors
 from cortex.ops.facts.pin import UnpinFact
 from cortex.ops.facts.read import ListFacts
+from cortex.ops.node.api_keys import ReadKeyInfo
 from cortex.ops.node_state import hub_state
 from cortex.settings import Settings
 from cortex.settings.connections import Connection, apply_connection, read_connections
@@ -78,29 +79,35 @@ def open_client(settings: Settings, connection: Connection, project: str) -> Cli
 
 async def check_key(settings: Settings, connection: Connection) -> Connection:
     """Raise an error unless the API key reaches all the projects. Return the connection with the key's agent."""
-    first = connection.projects[0]
-    # A key that is bound to an agent refuses any other name, and the refusal names the agent.
-    stranger = structs.replace(connection, agent=f"connect-{secrets.token_hex(4)}")
-    agent = None
-    async with open_client(settings, stranger, first) as client:
-        try:
-            await client.send_request(ListFacts(project=first, limit=1))
-        except Forbidden as error:
-            if (agent := older_errors.find_bound_agent(error)) is None:
-                raise
-        except Unavailable as error:
-            if connection.url.startswith("https:") and connection.ca is None:
-                error.hint = f"{error.hint}; if it has a private CA, pass --ca FILE"
-            raise
-    connection = structs.replace(connection, agent=agent)
-    async with open_client(settings, connection, first) as client:
+    connection = structs.replace(connection, agent=await _find_agent(settings, connection))
+    async with open_client(settings, connection, connection.projects[0]) as client:
         for pattern in connection.projects:
             await client.send_request(ListFacts(project=pattern, limit=1))
     return connection
 
 
+async def _find_agent(settings: Settings, connection: Connection) -> str | None:
+    project = connection.projects[0]
+    try:
+        async with open_client(structs.replace(settings, agent=None), connection, project) as client:
+            return (await client.send_request(ReadKeyInfo())).agent
+    except Unavailable as error:
+        if connection.url.startswith("https:") and connection.ca is None:
+            error.hint = f"{error.hint}; if it has a private CA, pass --ca FILE"
+        if error.reason != "unsupported_operation":
+            raise
+    # An older server names the agent only when it refuses another name. Any other refusal recurs in the next check.
+    stranger = structs.replace(connection, agent=f"connect-{secrets.token_hex(4)}")
+    try:
+        async with open_client(settings, stranger, project) as client:
+            await client.send_request(ListFacts(project=project, limit=1))
+    except Forbidden as error:
+        return older_errors.find_bound_agent(error)
+    return None
+
+
 async def can_write(client: Client) -> bool:
-    """Find out the API key's scope with a write that has no effect."""
+    """Find out the API key's scope with a write that has no effect, which works with an older server too."""
     try:
         with suppress(NotFound):
             await client.send_request(UnpinFact(id=str(uuid.uuid4())))
