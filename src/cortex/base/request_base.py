@@ -86,7 +86,7 @@ def replace_projects(request: R, names: Mapping[str, str]) -> R:
     if any(get_project(fact) in names for fact in facts):
         request = structs.replace(request, facts=[replace_projects(fact, names) for fact in facts])
     project = get_project(request)
-    return structs.replace(request, project=names[project]) if project in names else request
+    return structs.replace(request, project=names[project]) if project and project in names else request
 
 
 def spans_all_projects(request: Struct) -> bool:

@@ -7,6 +7,7 @@ from cortex.ops.activity import operations as activity
 from cortex.ops.agents import operations as agents
 from cortex.ops.cluster import check, conflicts, membership, rejoin, status
 from cortex.ops.erasure import operations as erasure
+from cortex.ops.erasure.moving import move
 from cortex.ops.facts import (
     audit,
     copying,
@@ -62,7 +63,7 @@ OPERATIONS: tuple[Operation, ...] = (
     pin.unpin,
     write.retract,
     copying.unretract,
-    copying.move,
+    move,
     retract_many.retract_many,
     erasure.forget,
     erasure.forget_many,

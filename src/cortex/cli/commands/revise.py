@@ -5,7 +5,9 @@ from typing import cast
 import click
 from msgspec import structs
 
+from cortex.dispatch.catalog import BY_REQUEST
 from cortex.base.ids import shorten_id
+from cortex.base.request_base import Request
 from cortex.cli import exit_codes, terminal
 from cortex.cli.click_classes import Globals, complete_as, read_globals
 from cortex.cli.commands.facts import warn_of_labels
@@ -16,7 +18,7 @@ from cortex.dispatch.invoke import decode
 from cortex.errors import Conflict, CortexError, Invalid, NotFound
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory.anchors.stored import read_records, strip_records
-from cortex.memory.model import Fact, get_fact_fields
+from cortex.memory.model import Fact, StoredFact, get_fact_fields
 from cortex.memory.replacements import strip_links
 from cortex.ops.facts.read import FactHistory, ReadHistory, ShowFact
 from cortex.ops.facts.replacing import describe_undo
@@ -131,7 +133,7 @@ class ReviseCommand(OperationCommand):
 
     def _move(self, data: dict[str, object], project: str, options: Globals, *, erase_source: bool) -> int:
         """Move the fact before any other change, so that the old project never gets the new text."""
-        from cortex.ops.facts import copying  # an ordinary revision does not need it
+        from cortex.ops.erasure import moving  # an ordinary revision does not need it
 
         has_changes = bool(data.keys() - _CONDITIONS)
         settings = load(options).settings
@@ -141,7 +143,8 @@ class ReviseCommand(OperationCommand):
                 return self.send(data, options)
         move = {"id": data["id"], "project": project, "if_revision": data.pop("if_revision", None)}
         move["erase_source"] = erase_source
-        moved = call_operation(settings, cast("copying.MoveFact", decode(copying.move, move)))
+        BY_REQUEST.add((moving.move,))  # so that finding it loads no other operations
+        moved = call_operation(settings, cast("Request[StoredFact]", decode(moving.move, move)))
         if not options.json:
             terminal.note(note_shared_user_fact(settings, moved))
             if moved.new_project:

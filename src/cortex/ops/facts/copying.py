@@ -1,11 +1,9 @@
 """Operations that continue a statement under a new id: undoing a retraction, and moving it to another project.
 
 Both store a copy. The ledger has no entry that changes a fact's project, and older Cortex versions treat a revision
-after a retraction as tampering.
+after a retraction as tampering. A move may erase its source, so its operation is in `ops/erasure/moving.py`.
 """
 
-import shlex
-from functools import partial
 from typing import Annotated, ClassVar
 
 from msgspec import Meta, structs
@@ -13,8 +11,8 @@ from msgspec import Meta, structs
 from cortex.base import limits
 from cortex.base.ids import shorten_id
 from cortex.base.user_projects import is_user_project
-from cortex.db.connect import Tx, query_value
-from cortex.errors import Conflict, CortexError, Invalid, RevisionConflict
+from cortex.db.connect import Tx
+from cortex.errors import Conflict, Invalid, RevisionConflict
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.mark_entries import MOVED
 from cortex.memory import (
@@ -33,7 +31,6 @@ from cortex.memory.changes import facts
 from cortex.memory.file_parts import FilePart
 from cortex.memory.model import Fact, RevisionContent, StoredFact, is_resolved_false
 from cortex.memory.project_access import EVERYWHERE, ProjectAccess
-from cortex.memory.project_aliases import is_replicated
 from cortex.ops import fields, refuse_secrets
 from cortex.ops.anchors.reading import attach_anchors
 from cortex.ops.context import Context
@@ -173,7 +170,7 @@ async def unretract(ctx: Context, request: UnretractFact) -> StoredFact:
 
     It keeps its date and pin. It gets a new id, with you as its author and without votes.
     """
-    return await _continue_fact(ctx, request, None)
+    return await continue_fact(ctx, request, None)
 
 
 class MoveFact(Request[StoredFact], frozen=True, kw_only=True):
@@ -187,62 +184,7 @@ class MoveFact(Request[StoredFact], frozen=True, kw_only=True):
     ] = False
 
 
-@operation(
-    "fact.move",
-    effect="write",
-    order="gossip",
-    file="needed",
-    method="move_fact",
-    positional=("id", "project"),
-    http=("POST /v1/facts/{id}/move",),
-    confined=True,
-    growing=True,
-    route="ops.private.writing:move",
-    shared_ids="report",
-    example={"id": "4f3a9c2e", "project": "billing"},
-)
-async def move(ctx: Context, request: MoveFact) -> StoredFact:
-    """Move a fact to another project.
-
-    It keeps its date and pin, and a private fact stays private. It gets a new id, with you as its author and without
-    votes. Forgetting either id erases both. The text stays readable in the old project, unless you pass `erase_source`.
-    """
-    project = fields.project_name(ctx, request.project)
-    if request.erase_source:
-        return await _move_and_erase(ctx, request, project)
-    moved = await _continue_fact(ctx, request, project)
-    has_keys = "SELECT 1 FROM api_key WHERE revoked_at IS NULL"
-    if not await ctx.database.read(lambda tx: is_replicated(tx, ctx.settings) or query_value(tx, has_keys)):
-        return moved
-    command = f"cortex revise {shorten_id(moved.id)} --project {shlex.quote(project)} --erase-source"
-    note = f"Everyone who can read the old project can still read its text there. To erase that, run `{command}`."
-    return structs.replace(moved, notes=[*moved.notes, note])
-
-
-async def _move_and_erase(ctx: Context, request: MoveFact, project: str) -> StoredFact:
-    """Move a fact, unless an earlier or interrupted request has done so, then erase what it was before."""
-    from cortex.ops.erasure.received import erase_move_sources  # a plain move does not need it
-
-    def list_sources(tx: Tx, fact_id: str) -> list[str]:
-        return moves.list_copies(tx, [fact_id], ctx.reach, onward=False)
-
-    fact_id, _ = await choose_version(ctx, await resolve_id(ctx, request.id), request.if_revision)
-    # This raises Forbidden, before anything has changed, if an earlier project is not accessible.
-    sources = await ctx.database.read(partial(list_sources, fact_id=fact_id))
-    fact = await ctx.database.read(partial(lookup.get_current, fact_id=fact_id))
-    if sources and fact.project == project and request.if_revision in (None, fact.revision):
-        moved = StoredFact(**structs.asdict(fact), duplicate=False)
-    else:
-        moved = await _continue_fact(ctx, request, project, erases_source=True)
-    try:
-        notes = await erase_move_sources(ctx, await ctx.database.read(partial(list_sources, fact_id=moved.id)))
-    except CortexError as error:
-        error.message = f"the fact is now {shorten_id(moved.id)}, but its source is not fully erased: {error.message}"
-        raise
-    return structs.replace(moved, notes=[*moved.notes, *notes])
-
-
-async def _continue_fact(
+async def continue_fact(
     ctx: Context, request: MoveFact | UnretractFact, project: str | None, *, erases_source: bool = False
 ) -> StoredFact:
     fact_id, notes = await choose_version(ctx, await resolve_id(ctx, request.id), request.if_revision)

@@ -1,0 +1,76 @@
+"""The operation that moves a fact to another project, and may erase it in the old one."""
+
+import shlex
+from functools import partial
+
+from msgspec import structs
+
+from cortex.base.ids import shorten_id
+from cortex.db.connect import Tx, query_value
+from cortex.errors import CortexError
+from cortex.memory import (
+    lookup,
+    moves,
+)
+from cortex.memory.model import StoredFact
+from cortex.memory.project_aliases import is_replicated
+from cortex.ops import fields
+from cortex.ops.context import Context
+from cortex.ops.facts.copying import MoveFact, continue_fact
+from cortex.ops.facts.write import choose_version, resolve_id
+from cortex.ops.operation import operation
+
+
+@operation(
+    "fact.move",
+    effect="write",
+    order="gossip",
+    file="needed",
+    method="move_fact",
+    positional=("id", "project"),
+    http=("POST /v1/facts/{id}/move",),
+    confined=True,
+    growing=True,
+    route="ops.private.writing:move",
+    shared_ids="report",
+    example={"id": "4f3a9c2e", "project": "billing"},
+)
+async def move(ctx: Context, request: MoveFact) -> StoredFact:
+    """Move a fact to another project.
+
+    It keeps its date and pin, and a private fact stays private. It gets a new id, with you as its author and without
+    votes. Forgetting either id erases both. The text stays readable in the old project, unless you pass `erase_source`.
+    """
+    project = fields.project_name(ctx, request.project)
+    if request.erase_source:
+        return await _move_and_erase(ctx, request, project)
+    moved = await continue_fact(ctx, request, project)
+    has_keys = "SELECT 1 FROM api_key WHERE revoked_at IS NULL"
+    if not await ctx.database.read(lambda tx: is_replicated(tx, ctx.settings) or query_value(tx, has_keys)):
+        return moved
+    command = f"cortex revise {shorten_id(moved.id)} --project {shlex.quote(project)} --erase-source"
+    note = f"Everyone who can read the old project can still read its text there. To erase that, run `{command}`."
+    return structs.replace(moved, notes=[*moved.notes, note])
+
+
+async def _move_and_erase(ctx: Context, request: MoveFact, project: str) -> StoredFact:
+    """Move a fact, unless an earlier or interrupted request has done so, then erase what it was before."""
+    from cortex.ops.erasure.received import erase_move_sources  # a plain move does not need it
+
+    def list_sources(tx: Tx, fact_id: str) -> list[str]:
+        return moves.list_copies(tx, [fact_id], ctx.reach, onward=False)
+
+    fact_id, _ = await choose_version(ctx, await resolve_id(ctx, request.id), request.if_revision)
+    # This raises Forbidden, before anything has changed, if an earlier project is not accessible.
+    sources = await ctx.database.read(partial(list_sources, fact_id=fact_id))
+    fact = await ctx.database.read(partial(lookup.get_current, fact_id=fact_id))
+    if sources and fact.project == project and request.if_revision in (None, fact.revision):
+        moved = StoredFact(**structs.asdict(fact), duplicate=False)
+    else:
+        moved = await continue_fact(ctx, request, project, erases_source=True)
+    try:
+        notes = await erase_move_sources(ctx, await ctx.database.read(partial(list_sources, fact_id=moved.id)))
+    except CortexError as error:
+        error.message = f"the fact is now {shorten_id(moved.id)}, but its source is not fully erased: {error.message}"
+        raise
+    return structs.replace(moved, notes=[*moved.notes, *notes])
