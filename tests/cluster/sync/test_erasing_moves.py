@@ -42,6 +42,7 @@ def test_a_client_erases_the_source(laptop, is_later):
 
 @pytest.mark.parametrize("option", [(), ("--private",)])
 def test_a_restore_keeps_the_copy_and_the_erasure(laptop, tmp_path, option):
+    laptop.ask(SHOP, "project", "delete", SHOP, "--yes")  # a restore would warn of its hidden fact
     fact_id = laptop.ask(DIARY, "store", TEXT, *option)["id"]
     laptop.ask(DIARY, "backup", tmp_path / "backup.db")
     laptop.ask(DIARY, "revise", fact_id, "--project", "hr", "--erase-source")

@@ -5,7 +5,6 @@ from typing import cast
 import click
 from msgspec import structs
 
-from cortex.dispatch.catalog import BY_REQUEST
 from cortex.base.ids import shorten_id
 from cortex.base.request_base import Request
 from cortex.cli import exit_codes, terminal
@@ -14,6 +13,7 @@ from cortex.cli.commands.facts import warn_of_labels
 from cortex.cli.load_settings import load
 from cortex.cli.operation_command import OperationCommand
 from cortex.cli.run import call_operation, note_shared_user_fact, print_result, run_operation
+from cortex.dispatch.catalog import BY_REQUEST
 from cortex.dispatch.invoke import decode
 from cortex.errors import Conflict, CortexError, Invalid, NotFound
 from cortex.ledger.fact_fields import FACT_FIELDS
