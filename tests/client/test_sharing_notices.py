@@ -1,6 +1,5 @@
 """What `status`, `doctor`, `install` and a device's writes tell a person about sharing."""
 
-import asyncio
 import json
 from contextlib import closing
 
@@ -10,11 +9,9 @@ from tests.client.connected import DIARY, PAY, SHOP, laptop  # noqa: F401
 from tests.cluster.sync.sites import Site
 
 from cortex import settings
-from cortex.app import open_app
 from cortex.cli import terminal
-from cortex.client.private_app import NodeApp
 from cortex.integrations.hooks import command, hub_sync
-from cortex.requests import CastVote, ExportLedger, RevokeKey, StoreFact
+from cortex.requests import ExportLedger, RevokeKey
 
 pytestmark = pytest.mark.slow
 
@@ -217,20 +214,18 @@ def test_start_hook_announces_shared_episodes(server, episodes, tmp_path, monkey
 
 
 @pytest.mark.parametrize("join", [become_client, become_device])
-def test_installed_tool_writes_as_the_agent_of_the_key(server, join):
+def test_installed_tool_writes_as_the_agent_of_the_key(server, join, monkeypatch):
     other = server.store("Returns are free", project="shop")
     agent = json.loads(drive(["install", "--client", "claude-code", "--json"])[1])["agent"]
     join(server, agent="ana")
     if join is become_device:
         succeed("hub", "sync")
-    config = settings.load(flags={"agent": agent})
+    monkeypatch.setenv("CORTEX_AGENT", agent)
 
-    async def store_and_vote(app):
-        await app.call(CastVote(id=other.id, vote=1))
-        return await app.call(StoreFact(content="Orders ship on Monday"))
+    succeed("vote", other.id, "1")
+    stored = succeed("store", "Orders ship on Monday")
 
-    with closing(NodeApp(config) if config.url else open_app(config, face="mcp")) as app:
-        assert asyncio.run(store_and_vote(app)).actor == "ana"
+    assert "(ana, " in stored
 
 
 def test_hub_export_names_the_logs_of_devices(server, tmp_path):
