@@ -15,6 +15,7 @@ import cortex
 from cortex import settings
 from cortex.cli import terminal
 from cortex.client.client import Client
+from cortex.ops.facts.projects import RenameProject
 from cortex.ops.facts.write import ForgetFact, StoreFacts
 from cortex.ops.node.api_keys import ListKeys, RevokeKey
 from cortex.settings.connections import read_connections
@@ -460,3 +461,56 @@ def test_a_restore_on_a_new_machine_names_the_server(ana, bo, server, tmp_path):
     assert list_bindings() == []
     bo.connect()
     assert server.texts() == []
+
+
+def test_connecting_a_former_name_moves_no_private_facts(ana, server):
+    for old, new in ((SHOP, "acme/store"), ("diary", "journal")):
+        server.store(DEPLOY, project=old)
+        server.call(RenameProject(old=old, new=new))
+        ana.store("A private note", "--private", "--project", old)
+    ana.ask("import", "--discover", "--yes")
+
+    ana.connect()
+
+    assert "A private note" in ana.texts()
+    assert ana.texts("--project", "diary") == ["A private note"]
+    ana.publish(RULES.replace("22", "24"))
+    assert ana.find("Node 24")["project"] == "acme/store"
+
+
+def test_disconnect_says_how_to_reunite_a_renamed_project(ana, server):
+    ana.store(DEPLOY)
+    ana.store("A private note", "--private")
+    ana.ask("import", "--discover", "--yes")
+    before = ana.texts()
+    ana.connect("--projects", "acme/*")
+    server.call(RenameProject(old=SHOP, new="acme/store"))
+    assert ana.texts() == before
+
+    command = f"project rename acme/store {SHOP} --join"
+    assert command in ana.run("disconnect", "--projects", "acme/*")[1]
+    ana.ask(*command.split())
+    assert ana.texts() == before
+
+
+def test_a_followed_table_with_other_projects_is_not_uploaded(ana, server):
+    (ana.clone / "notes.csv").write_text("content,project\nDear diary,ana/diary\n")
+    ana.git("add", "notes.csv")
+    ana.publish(RULES)
+    ana.ask("import", "notes.csv", "--follow", "--project", SHOP)
+
+    ana.connect(code=1)
+
+    assert server.texts() == []
+    assert len(ana.texts()) == 1
+
+
+def test_a_server_cannot_connect_to_itself(ana, bo, server, monkeypatch):
+    bo.connect()
+    fact_id = bo.store(DEPLOY)
+    bo.ask("retract", fact_id)
+    with monkeypatch.context() as patch:
+        patch.setenv("CORTEX_DB", str(server.db))
+        output = ana.run("connect", server.url, "--key", ana.key, "--yes")[1]
+    assert bo.ask("show", fact_id)["content"] == DEPLOY
+    assert "its own server" in output

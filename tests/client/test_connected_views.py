@@ -209,3 +209,11 @@ def test_mcp_follows_a_connection_that_is_made_while_it_runs(laptop, ids):
         assert client.receive()["method"] == "notifications/resources/updated"
     assert list_shown(str(laptop.ask(SHOP, "activity", "--full"))) == {TEAM, PRIVATE, PERSONAL}
     assert [text for text in ids if ids[text] in laptop.read_sent(laptop.acme)] == [TEAM]
+
+
+def test_mcp_says_that_a_fork_is_still_connected(laptop):
+    command = ["git", "remote", "set-url", "origin", "git@git.invalid:ana/fork.git"]
+    subprocess.run(command, cwd=laptop.home / SHOP, check=True)
+    variables = {"HOME": str(laptop.home), "CORTEX_DB": str(settings.load().db), "CORTEX_EMBEDDER_KIND": "none"}
+    with connect_client(laptop.home / SHOP, **variables) as client:
+        assert "still go to the server" in client.text("cortex_search", {"query": "parcels"})

@@ -22,8 +22,15 @@ from cortex.cli.run import follow_project
 from cortex.client.connecting import binding, checks
 from cortex.client.connecting.upload import ConnectedFact, ProjectReport
 from cortex.errors import Conflict, Forbidden, Invalid, Unauthenticated
+from cortex.memory.project_aliases import load_server_aliases
 from cortex.settings import Loaded, Settings, get_default_project, resolve
-from cortex.settings.connections import Connection, find_connection, ignore_connections, read_connections
+from cortex.settings.connections import (
+    Connection,
+    apply_connection,
+    find_connection,
+    ignore_connections,
+    read_connections,
+)
 from cortex.settings.project_detection import check_name
 from cortex.settings.settings import find_setting, parse_argument
 
@@ -52,6 +59,7 @@ def connect(options: Globals, request: ConnectOptions) -> int:
     checks.check_projects(settings, url, patterns)
     may_ask = terminal.is_interactive() and not options.json
     connection = _sign_in(loaded, request, Connection(url=url, key="", projects=patterns), may_ask=may_ask)
+    checks.refuse_own_key(settings, connection.key)
     can_write = asyncio.run(_check_access(settings, connection))
     uploads = request.uploads and can_write
     if (request.is_confirmed or may_ask) and not request.projects:
@@ -76,15 +84,29 @@ def connect(options: Globals, request: ConnectOptions) -> int:
 
 def disconnect(options: Globals, projects: tuple[str, ...]) -> None:
     settings = ignore_connections(_load_local(options).settings)
+    # Only the aliases of bound projects are loaded, so this comes first.
+    aliases = {each.url: load_server_aliases(apply_connection(settings, each)) for each in read_connections(settings)}
     removed = asyncio.run(binding.disconnect_projects(settings, _parse_patterns(settings, projects)))
+    notes = [note for each in removed for note in _describe_renames(each, aliases.get(each.url, {}))]
     if options.json:
         servers = [{"url": each.url, "projects": each.projects} for each in removed]
-        terminal.say_json(msgspec.json.encode({"disconnected": servers, "path": str(settings.db)}).decode())
+        result = {"disconnected": servers, "path": str(settings.db), "notes": notes}
+        terminal.say_json(msgspec.json.encode(result).decode())
         return
     lines = [f"disconnected {', '.join(each.projects)} from {each.url}" for each in removed]
     lines.append("nothing was deleted: the server keeps the team's facts, including those that you stored or uploaded")
     lines.append(f"you see your private facts and those from before you connected; new facts go to {settings.db}")
-    terminal.say(map(terminal.one_line, lines))
+    terminal.say(map(terminal.one_line, [*lines, *notes]))
+
+
+def _describe_renames(removed: Connection, aliases: dict[str, str]) -> Iterator[str]:
+    for old, new in aliases.items():
+        if removed.binds(old) or removed.binds(new):
+            yield (
+                f"the server renamed {old!r} to {new!r}: your private facts and followed files have the new name, "
+                "and your earlier facts the old one; once both names are disconnected, "
+                f"run `cortex project rename {shlex.join((new, old))} --join`, or swap the names to keep the new one"
+            )
 
 
 def _load_local(options: Globals) -> Loaded:

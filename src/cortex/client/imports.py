@@ -70,7 +70,7 @@ class _NodeTarget:
 
     async def _refuse_files(self, settings: Settings, sources: Sequence[SourceFile]) -> dict[str, FileImported]:
         refused = {}
-        if settings.is_connection:
+        if settings.is_connection or settings.is_connecting:
             from cortex.client import named_projects  # only a connection needs it
 
             refused = await asyncio.to_thread(named_projects.refuse_files, settings, self._request, sources)

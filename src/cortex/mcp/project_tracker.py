@@ -78,6 +78,8 @@ class ProjectTracker:
         location = ProjectLocation(
             location.name if reach.includes(location.name) else caller.project,
             elsewhere=tuple(filter(reach.includes, location.elsewhere)),
+            unconnected=location.unconnected if caller.grant.is_owner else None,
+            left_local=location.left_local if caller.grant.is_owner else (),
         )
         if location != self._location:
             self._notice = location.notice

@@ -76,11 +76,11 @@ def holds_projects(settings: Settings, *names: str) -> bool:
 
     A rename says nothing about a project of the same name elsewhere, such as a personal one.
     """
-    if not settings.has_connections:
+    if not (settings.has_connections or settings.is_connecting):
         return True
-    from cortex.settings.connections import bind_settings  # most machines have no connections
+    from cortex.settings.connections import is_on_server  # most machines have no connections
 
-    return all(bind_settings(settings, name).url == settings.url for name in names)
+    return all(is_on_server(settings, name) for name in names)
 
 
 def load_server_aliases(settings: Settings) -> dict[str, str]:

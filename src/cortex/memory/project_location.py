@@ -26,19 +26,23 @@ class ProjectLocation(Struct, frozen=True):
 
     `name` is the project to use. If `rename_to` is set, `name` is a former name and the project should be renamed.
     `elsewhere` lists projects that hold earlier facts of the folder but cannot safely be renamed. `unconnected`
-    is the folder's new name, if it keeps the former one in order to stay connected.
+    is the folder's new name, if it keeps the former one in order to stay connected. `left_local` lists the
+    former names of a connected folder whose facts are on this machine.
     """
 
     name: str
     rename_to: str | None = None
     elsewhere: tuple[str, ...] = ()
     unconnected: str | None = None
+    left_local: tuple[str, ...] = ()
 
     @property
     def notice(self) -> str | None:
         """A message that says which projects still hold the folder's earlier facts, or None."""
         if self.unconnected is not None:
             return known_folders.describe_kept_connection(self.name, self.unconnected)
+        if self.left_local:
+            return known_folders.describe_left_facts(self.name, self.left_local)
         return known_folders.describe_former_names(self.name, self.elsewhere)
 
 
@@ -118,8 +122,23 @@ def _locate_on_server(settings: Settings, name: str, checkout: Checkout | None) 
     if entry.project != name:
         return ProjectLocation(present, unconnected=entry.project)
     # The former names are sent to the server, which must not learn those of personal projects.
-    former = (old for old in entry.former if project_aliases.holds_projects(settings, old))
-    return ProjectLocation(present, elsewhere=tuple(old for old in former if aliases.get(old, old) != present))
+    former = [old for old in entry.former if project_aliases.holds_projects(settings, old)]
+    return ProjectLocation(
+        present,
+        elsewhere=tuple(old for old in former if aliases.get(old, old) != present),
+        left_local=_keep_local(settings, entry.former) if settings.is_connection and entry.former else (),
+    )
+
+
+def _keep_local(settings: Settings, names: Sequence[str]) -> tuple[str, ...]:
+    from cortex.settings.connections import unbind_settings  # most machines have no connections
+
+    with (
+        suppress(CortexError, apsw.Error),  # a connected project works without the local database
+        closing(connect_reader(settings.db, busy_timeout_ms=LOCATION_BUSY_MS)) as tx,
+    ):
+        return _keep_with_facts(tx, unbind_settings(settings), names)
+    return ()
 
 
 def _locate(tx: Tx, settings: Settings, name: str, checkout: Checkout | None) -> ProjectLocation:

@@ -24,7 +24,7 @@ def redirect_request(
         if name in visible and (operation.removes or request.get_new_project_name()):
             raise Conflict(
                 f"nothing was changed: the project {name!r} was renamed to {visible[name]!r}",
-                "if you mean that project, specify its new name",
+                "if you mean that project, specify its new name; if you connected only the old one, connect it first",
             )
         if name in present and operation.growing:
             refuse_recreating(caller, name, present[name])

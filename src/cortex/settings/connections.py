@@ -136,6 +136,8 @@ def ignore_connections(settings: Settings) -> Settings:
 
 def is_on_server(settings: Settings, project: str) -> bool:
     """Check whether a client's server has a project. Without a connection, it has all of them."""
+    if settings.is_connecting:
+        return project == settings.project
     return bind_settings(settings, project).url == settings.url
 
 

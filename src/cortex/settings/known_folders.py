@@ -139,6 +139,17 @@ def describe_kept_connection(project: str, unconnected: str) -> str:
     )
 
 
+def describe_left_facts(project: str, former: Sequence[str]) -> str:
+    import shlex  # imported lazily, since hooks rarely need it
+
+    return (
+        f"This folder is now the connected project {project!r}, so new facts go to its server. Earlier facts stay on "
+        f"this machine, in the project {' and '.join(map(repr, former))}. Pass that project to read them. To share "
+        f"them, a person can disconnect, run `cortex project rename {shlex.join((former[0], project))} --join`, "
+        "and connect again."
+    )
+
+
 def locate_record(settings: Settings) -> Path:
     if settings.url is not None and not settings.is_connection:
         return settings.home / "remote.folders"

@@ -148,6 +148,8 @@ class Settings(Struct, frozen=True, kw_only=True):
     follows_connections: bool = True
     # True if `url` and `key` come from a connection, so that only its projects may use them.
     is_connection: bool = False
+    # True while `connect` uploads `project`, which is not bound yet. The server has no other project of this machine.
+    is_connecting: bool = False
 
     @property
     def has_connections(self) -> bool:

@@ -217,8 +217,8 @@ def test_a_pulled_name_does_not_disconnect_silently(laptop):
 def test_a_personal_project_stays_when_its_folder_gets_a_bound_name(laptop):
     laptop.ask(DIARY, "store", "Dear diary")
     set_remote(laptop, DIARY, "acme/tool")
-    laptop.ask(DIARY, "list")
-    read_briefing(laptop, DIARY)
+    assert "Earlier facts stay" in laptop.run(DIARY, "list")[1]
+    assert "Earlier facts stay" in read_briefing(laptop, DIARY)
     assert "Dear diary" in laptop.run(DIARY, "list", "--project", DIARY)[1]
     assert DIARY not in laptop.read_sent(laptop.acme)
 

@@ -9,14 +9,14 @@ from msgspec import structs
 
 from cortex.base.user_projects import is_user_project
 from cortex.client.client import Client
-from cortex.db.connect import connect_reader
+from cortex.db.connect import connect_reader, query_value
 from cortex.errors import Conflict, Forbidden, Invalid, NotFound, Unavailable
 from cortex.memory import private_record
 from cortex.memory.state_records import has_record_table
 from cortex.ops.client import older_errors
 from cortex.ops.facts.pin import UnpinFact
 from cortex.ops.facts.read import ListFacts
-from cortex.ops.node.api_keys import ReadKeyInfo
+from cortex.ops.node.api_keys import ReadKeyInfo, hash_secret
 from cortex.ops.node_state import hub_state
 from cortex.settings import Settings
 from cortex.settings.connections import Connection, apply_connection, read_connections
@@ -38,6 +38,18 @@ def check_machine(settings: Settings) -> None:
     with closing(connect_reader(settings.db, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
         if has_record_table(tx) and hub_state.list_devices(tx):
             raise Conflict("cannot connect a project on a hub that has devices", "connect with another CORTEX_HOME")
+
+
+def refuse_own_key(settings: Settings, key: str) -> None:
+    """Raise Conflict if the server may be this database. Facts that became private would be erased for the team."""
+    if not settings.db.exists():
+        return
+    with closing(connect_reader(settings.db, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
+        if has_record_table(tx) and query_value(tx, "SELECT 1 FROM api_key WHERE hash = ?", (hash_secret(key),)):
+            raise Conflict(
+                f"cannot connect a database to its own server: this API key was created in {settings.db}",
+                "that database needs no connection; if the server only has a copy of it, create a new key there",
+            )
 
 
 def check_projects(settings: Settings, url: str, patterns: Sequence[str]) -> None:
@@ -73,8 +85,9 @@ def may_overlap(one: str, other: str) -> bool:
 
 def open_client(settings: Settings, connection: Connection, project: str) -> Client:
     """Open a client for a project that may not be bound yet. The current folder may be another's, so it is not used."""
-    bound = structs.replace(apply_connection(settings, connection), is_connection=False, project=project)
-    return Client(bound, settings.home, face="cli")
+    bound = apply_connection(settings, connection)
+    uploading = structs.replace(bound, is_connection=False, is_connecting=True, project=project)
+    return Client(uploading, settings.home, face="cli")
 
 
 async def check_key(settings: Settings, connection: Connection) -> Connection:

@@ -38,7 +38,7 @@ def is_bound_here(settings: Settings, project: str) -> bool:
         return True
     from cortex.settings import connections  # most machines have none
 
-    return connections.bind_settings(settings, project).url == settings.url
+    return connections.is_on_server(settings, project)
 
 
 def select_due(settings: Settings, changed: list[FollowedSource], folder: Path | None) -> list[FollowedSource]:

@@ -71,7 +71,7 @@ def answer_start(
         doubts = followed_files.refresh_for_briefing(config, flags, location.name, event.folder, started)
         notes = [*notes, *doubts]
         outdated = followed_files.read_results(config, location.name, has_doubts=bool(doubts))
-    if location.unconnected and location.notice:
+    if (location.unconnected or location.left_local) and location.notice:
         notes = [*notes, location.notice]
     activity.note_use(config, event, location.name)
     query = HookQuery(project=location.name, former_projects=location.elsewhere, max_tokens=budget)

@@ -13,7 +13,7 @@ from cortex.base.rule_scopes import Viewpoint, extract_words, is_label
 from cortex.base.system import http_post
 from cortex.client.certificates import load_ssl_context
 from cortex.client.headers import build_headers, build_subfolder_header, make_missing_key_error, make_rejection_error
-from cortex.errors import CortexError, Forbidden, Invalid, NotFound, Unavailable
+from cortex.errors import CortexError, Invalid, NotFound, Unavailable
 from cortex.integrations.hooks import error_log, events, hanging_servers
 from cortex.memory import scopes
 from cortex.memory.prompts.hook_query import HookFacts, HookQuery
@@ -48,16 +48,12 @@ def select_shared_facts(settings: Settings, query: HookQuery) -> HookFacts:
 
 
 def _omit_other_projects(settings: Settings, query: HookQuery) -> HookQuery:
-    from cortex.settings.connections import bind_settings  # only a connected project needs it
+    from cortex.settings.connections import is_on_server, refuse_unbound  # only a connected project needs them
 
-    def is_bound(project: str) -> bool:
-        return bind_settings(settings, project).url == settings.url
-
-    if not is_bound(query.project):
-        raise Forbidden(f"the project {query.project!r} is not connected to {settings.url}", "run `cortex status`")
+    refuse_unbound(settings, [query.project])
     # The name of a document from outside the repository begins with its project or its owner, and a colon.
     documents = tuple(name for name in query.without_documents if ":" not in name)
-    former = tuple(filter(is_bound, query.former_projects))
+    former = tuple(name for name in query.former_projects if is_on_server(settings, name))
     return structs.replace(query, without_documents=documents, former_projects=former)
 
 
