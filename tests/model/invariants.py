@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.model.expected import MARKER, MARKER_CHARS, Markers, State, Statement, find_markers
+from tests.model.sandbox import Sandbox
 from tests.model.world import World
 
 import cortex
@@ -60,7 +61,7 @@ def compare_facts(world: World, facts: dict[Markers, Fact], statements: list[Sta
         assert fact.project == project, f"STRANDED{place}: {markers} is in {fact.project}, not in {project}"
 
 
-def _scan_file(world: World, path: Path) -> set[str]:
+def _scan_file(world: Sandbox, path: Path) -> set[str]:
     """Read a whole file, but search only its end if it starts with the bytes of the last scan. Comparing is faster."""
     content = path.read_bytes()
     scanned, markers = world.scans.get(path, (b"", set()))
@@ -73,7 +74,7 @@ def _scan_file(world: World, path: Path) -> set[str]:
     return markers
 
 
-def scan_folder(world: World, folder: Path, *, with_copies: bool = False) -> dict[Path, set[str]]:
+def scan_folder(world: Sandbox, folder: Path, *, with_copies: bool = False) -> dict[Path, set[str]]:
     """Return the markers in the raw bytes of every file. It does not ask Cortex which files it has."""
     markers = {}
     for parent, _, names in os.walk(folder):

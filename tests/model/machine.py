@@ -16,7 +16,7 @@ from hypothesis.stateful import (
     rule,
     run_state_machine_as_test,
 )
-from tests.model.actions.registry import Action
+from tests.model.actions.registry import ACTIONS, Action
 from tests.model.sequences import Sequence
 from tests.model.sources import SOURCES
 
@@ -38,7 +38,7 @@ _ONE_SEQUENCE = hypothesis.settings(
 
 
 class SequenceMachine(RuleBasedStateMachine):
-    """Every action is a rule. Hypothesis enables a random subset for each sequence."""
+    """Runs one sequence, and checks it after every step."""
 
     sequence_type: type[Sequence]
     steps: int
@@ -67,6 +67,8 @@ class SequenceMachine(RuleBasedStateMachine):
 
 
 class MemoryMachine(SequenceMachine):
+    """Every action is a rule. Hypothesis enables a random subset for each sequence."""
+
     sequence_type = Sequence
     steps = 50
     roles = ("local", "client")
@@ -85,6 +87,11 @@ class MemoryMachine(SequenceMachine):
         self.sequence.perform("back_up")  # so that every sequence can restore
 
 
+def build_arguments(action: Action) -> st.SearchStrategy[dict[str, Any]]:
+    choices = {"pick": PICKS, **action.choices} if action.on else action.choices
+    return st.fixed_dictionaries({key: st.sampled_from(values) for key, values in choices.items()})
+
+
 def _build_rule(name: str, action: Action, rule_name: str) -> Callable[..., None]:
     def perform(machine: SequenceMachine, arguments: dict[str, Any]) -> None:
         machine.sequence.perform(name, **arguments)
@@ -93,18 +100,16 @@ def _build_rule(name: str, action: Action, rule_name: str) -> Callable[..., None
         return action.is_possible(machine.sequence.world)
 
     perform.__name__ = rule_name
-    choices = {"pick": PICKS, **action.choices} if action.on else action.choices
-    arguments = st.fixed_dictionaries({key: st.sampled_from(values) for key, values in choices.items()})
-    return precondition(is_possible)(rule(arguments=arguments)(perform))
+    return precondition(is_possible)(rule(arguments=build_arguments(action))(perform))
 
 
-def add_rules(machine: type[SequenceMachine]) -> None:
-    for name, action in machine.sequence_type.actions.items():
+def _add_rules() -> None:
+    for name, action in ACTIONS.items():
         for copy in range(action.weight):  # Hypothesis has no weights
-            setattr(machine, f"{name}_{copy}", _build_rule(name, action, f"{name}_{copy}"))
+            setattr(MemoryMachine, f"{name}_{copy}", _build_rule(name, action, f"{name}_{copy}"))
 
 
-add_rules(MemoryMachine)
+_add_rules()
 
 
 def run_seed(seed: int, machine: type[SequenceMachine] = MemoryMachine) -> tuple[list[str], Exception | None]:

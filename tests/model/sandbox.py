@@ -52,6 +52,8 @@ class Sandbox:
         self.expected = Expected()
         # True once Cortex has reported a loss after which the model cannot predict the facts.
         self.is_over = False
+        # The bytes of each file at its last scan, and the markers in them.
+        self.scans: dict[Path, tuple[bytes, set[str]]] = {}
         self._background: list[list[str]] = []
         self._patch = self._cleanup.enter_context(pytest.MonkeyPatch.context())
         self.work.mkdir(parents=True)

@@ -53,8 +53,6 @@ class World(Sandbox):
         self.decisions = 0
         # The markers that a client has shared from its private database.
         self.client_shares: set[str] = set()
-        # The bytes of each file at its last scan, and the markers in them.
-        self.scans: dict[Path, tuple[bytes, set[str]]] = {}
         self._memory: Any = None
         self._opened = ExitStack()
         self._patch.setenv("CORTEX_PROJECT", self.project)
