@@ -2,10 +2,18 @@
 
 import pytest
 from tests.model.runs import check_fresh_seeds, check_seed
-from tests.model.team.machine import TeamMachine
+from tests.model.sequences import replay
+from tests.model.team.machine import TeamMachine, TeamSequence
 
 QUICK_SEEDS = range(3)
 SOAK_ACTIONS = 10_000
+
+SCRIPTS = {
+    "a device's read follows a rename that arrives during its import": """
+        start(bo='device'); follow(at='bo/shop'); store(at='bo/shop'); store(at='bo/shop', is_private=True); sync()
+        push(at='bo/shop'); rename_on_server(); read_rules(at='bo/shop')
+    """,
+}
 
 
 class ShortTeamMachine(TeamMachine):
@@ -15,6 +23,12 @@ class ShortTeamMachine(TeamMachine):
 @pytest.mark.parametrize("seed", QUICK_SEEDS, ids=lambda seed: f"{TeamMachine.choose_role(seed)}-{seed}")
 def test_seeded_team_sequence_keeps_the_promises(seed: int) -> None:
     check_seed(seed, ShortTeamMachine)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", SCRIPTS)
+def test_team_script_keeps_the_promises(name: str) -> None:
+    replay(SCRIPTS[name], TeamSequence)
 
 
 @pytest.mark.soak

@@ -17,6 +17,7 @@ from cortex.errors import CortexError, Invalid, Unavailable
 from cortex.importers.following import check, sources
 from cortex.importers.following.sources import FollowedSource
 from cortex.ingest.following.outdated import UNFINISHED_NOTE, OutdatedFiles, find_outdated
+from cortex.memory.projects import has_renames
 from cortex.ops.calls import OperationCall, add_notes
 from cortex.ops.consistency import suspend_following
 from cortex.ops.operation import FollowingStep
@@ -45,7 +46,16 @@ class FollowedCall:
         self.backend = call.backend
         self.settings = call.backend.settings
         self.caller = call.backend.caller
-        self.proceed = call.proceed
+        self.has_imported = False
+        self._call = call
+
+    async def proceed(self, request: Request[R]) -> R:
+        """Run the next steps. A device syncs when it imports, so its project may have a new name by now."""
+        local = self.backend.local
+        if self.has_imported and local and self.settings.has_hub_file and await local.database.read(has_renames):
+            with suspend_following():
+                return await self.backend.call(request)
+        return await self._call.proceed(request)
 
     @property
     def access(self) -> "MemoryAccess":
@@ -91,6 +101,7 @@ async def _refresh(
         from cortex.ingest.following import refresh
 
         unfinished = await refresh.refresh_sources(call.access, due, REFRESH_SECONDS, is_for_hook=is_for_hook)
+        call.has_imported = True
         done = {source.id for source in due if source not in unfinished}
         left = [source for source in left if source.id not in done]
     found = await asyncio.to_thread(find_outdated, call.settings, projects, left)
