@@ -447,6 +447,7 @@ def test_a_restore_names_the_facts_that_a_connection_hides(ana, bo, tmp_path):
     bo.ask("backup", tmp_path / "backup.db")
     ana.connect()
     assert "hides 1 local fact" in ana.run("restore", tmp_path / "backup.db")[1]
+    assert "hides 1 local fact" in ana.run("doctor")[1]
     ana.connect()
     assert ana.texts() == [DEPLOY]
 
