@@ -269,3 +269,12 @@ def test_deleting_the_new_name_includes_private_facts_and_local_copies(laptop):
 
     update_connections(settings.load(), lambda _: [])
     assert laptop.ask(SHOP, "list", "--all-projects")["facts"] == []
+
+
+def test_disconnect_ends_the_connection_of_a_renamed_project(laptop):
+    laptop.ask(DIARY, "connect", laptop.acme.url, "--key", laptop.acme.make_key(name="ana", scopes=["admin"]), "--yes")
+    laptop.ask(DIARY, "store", "Team rule")
+    laptop.ask(DIARY, "project", "rename", DIARY, "journal")
+    laptop.ask(DIARY, "disconnect")
+    laptop.ask(DIARY, "store", "Own rule")
+    assert laptop.acme.texts() == ["Team rule"]
