@@ -333,3 +333,15 @@ def test_connection_gets_only_the_published_files_of_its_projects(office: Office
     bo.run("search", "Node", "--all-projects")
     assert office.list_texts() == OLD_TEXTS
     assert not office.has_draft()
+
+
+def test_hook_shares_only_the_pushed_rows_of_a_table(office: Office, ana: Teammate) -> None:
+    rows = "id,text\n1,Use tabs.\n"
+    publish(ana, rows, "rules.csv")
+    ana.run("import", "--follow", "rules.csv")
+    publish(ana, f"{rows}2,Use make.\n", "rules.csv")
+    write(ana, f"{rows}2,Use a quokka.\n", "rules.csv")
+    ana.start_session("first")
+    assert [fact["revision"] for fact in ana.list_facts()] == [1, 1]
+    assert office.list_texts() == ["Use make.", "Use tabs."]
+    assert not office.has_draft()

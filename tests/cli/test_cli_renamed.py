@@ -232,6 +232,7 @@ def test_reads_on_a_device_or_hub_rename_nothing(
     (shop / "AGENTS.md").write_text("# Tests\n\nRun the tests with make before each commit.\n")
     git(shop, "add AGENTS.md")
     git(shop, "commit -qm rules")
+    git(shop, "update-ref refs/remotes/origin/main HEAD")
     with chdir(shop):
         assert drive(["import", "--discover", "--yes"])[0] == 0
     assert drive(["hub", "set", own_node.url, "--key", own_node.key])[0] == 0

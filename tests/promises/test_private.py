@@ -29,6 +29,7 @@ from cortex.cli import terminal
 from cortex.client.private_app import NodeApp
 from cortex.importers.following.sources import SourceState
 from cortex.ingest import privacy
+from cortex.ingest.following import sharing
 from cortex.integrations.hooks import events, hub_sync, memory_folders, save, save_queue, sessions
 from cortex.ops.facts.write import StoreFact
 from cortex.ops.sync.hub import apply_hub_settings
@@ -68,6 +69,12 @@ def write(path: Path, text: str) -> Path:
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_text(text, encoding="utf-8")
     return path
+
+
+def publish(mate: Teammate) -> None:
+    """Commit the staged files, and leave the clone as a push would."""
+    mate.git("commit", "--allow-empty", "-m", "Publish")
+    mate.git("update-ref", "refs/remotes/origin/main", "HEAD")
 
 
 def write_note(mate: Teammate, name: str, text: str) -> Path:
@@ -115,6 +122,7 @@ def sharing_everything(mate: Teammate) -> Iterator[None]:
         patch.setattr(
             privacy, "_mark_tracked", lambda found, _: [structs.replace(one, is_private=False) for one in found]
         )
+        patch.setattr(sharing, "can_be_pushed", lambda _: False)
         discover(mate)
         yield
         if (mate.home / ".cortex/cortex.db.hub").exists():
@@ -140,6 +148,7 @@ def test_discovery_shares_only_tracked_files(ana: Teammate, node: Node, role: st
     for name in (LOCAL, "mine.md", f"{word}/AGENTS.md", "../.claude/CLAUDE.md"):
         write(ana.clone / name, f"The {word} lives in {name}.")
     write_note(ana, "first.md", f"First {word}.")
+    publish(ana)
     connect(ana, node, role)
     discover(ana)
     write_note(ana, "later.md", f"Later {word}.")
@@ -518,6 +527,8 @@ def test_hub_set_lists_projects_and_keeps_episodes(ana: Teammate, node: Node, wo
 def test_rename_on_the_hub_moves_private_facts_and_sources(ana: Teammate, node: Node, role: str, word: str) -> None:
     connect(ana, node, role)
     write(ana.clone / "notes.md", "Use Node 20.")
+    ana.commit()
+    publish(ana)
     ana.run("import", "notes.md", "--follow")
     ana.store("My account is ana-dev", "--private")
     sync(ana)
@@ -526,6 +537,8 @@ def test_rename_on_the_hub_moves_private_facts_and_sources(ana: Teammate, node: 
         hub.rename_project(old, word)
     sync(ana)
     write(ana.clone / "notes.md", "Use Node 22.")
+    ana.commit()
+    publish(ana)
     ana.variables["CORTEX_PROJECT"] = word
     assert ana.list_texts() == ["My account is ana-dev", "Use Node 22."]
 

@@ -83,8 +83,12 @@ async def leave_other_database(
     old_name = next((name for name in names if name in known and bool(known[name].is_private) != request.private), None)
     if old_name is None or run.is_preview:
         return True
-    if report.error or (request.private and publication and not await publication.claim()):
+    if report.error:
         return False
+    if request.private and publication and not await publication.claim():
+        latest = sources.find_source(run.access.settings, run.source) or run.source
+        if old_name not in latest.exposed:  # a personal file belongs to no commit
+            return False
     if run.source.project == USER:
         # If all of `user` is private, both imports went to the same database.
         record = private_record.read_record(run.access.settings)
