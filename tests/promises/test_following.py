@@ -264,10 +264,13 @@ def test_cached_responses_hide_no_change(ana: Teammate, home: Path) -> None:
         search_until_cached(OLD)
         ana.run(*FOLDER, "--project", "shop")
         write(ana, RULES, NEW)
+        ana.push()
         search_until_cached(NEW)
         write(ana, "docs/more.md", "Node runs in Docker.")
+        ana.push()
         search_until_cached("Docker")
         write(ana, RULES, "Use Node 22 with ghp_" + "aB3dE5gH7jK9mN1pQ3sT5vW7yZ9bC1dF3hJ5")
+        ana.push()
         ana.run("list", "--project", "shop")
         search_until_cached(MARK)
 
