@@ -13,6 +13,21 @@ SCRIPTS = {
         start(bo='device'); follow(at='bo/shop'); store(at='bo/shop'); store(at='bo/shop', is_private=True); sync()
         push(at='bo/shop'); rename_on_server(); read_rules(at='bo/shop')
     """,
+    "a folder stays shared if it was never read between two connections": """
+        start(layout='docs'); connect(); follow(); disconnect(); push(change='delete'); connect()
+    """,
+    "a file that was untracked while connecting is shared once it is pushed": """
+        start(layout='docs'); draft(change='add'); follow(); connect(); push(); read_rules()
+    """,
+    "a file that was deleted just before connecting ends on the server": """
+        start(bo='url', layout='docs'); follow(at='bo/shop'); follow(); push(change='delete'); connect()
+    """,
+    "a file that was deleted just before connecting does not stay as a private fact": """
+        start(layout='docs'); follow(); push(change='delete'); connect()
+    """,
+    "a rule that was edited just before connecting does not stay as a private fact": """
+        start(); follow(); push(); connect()
+    """,
 }
 
 

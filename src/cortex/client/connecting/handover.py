@@ -60,11 +60,16 @@ def _plan_files(settings: Settings, source: FollowedSource, *, uploads: bool) ->
     }
     root = check.locate_repository(source)
     tracked = (root and privacy.find_tracked(root, [Path(path) for path in paths.values()])) or set()
-    if not tracked and source.kind != "rules":
+    needs_push = uploads and sharing.can_be_pushed(source)
+    published = _list_published(source, root) if root and needs_push else tracked
+    # The local state may be outdated, or empty after a `disconnect`.
+    is_in_git = tracked or any(path.is_relative_to(source.path) for path in published)
+    if not is_in_git and source.kind != "rules":
         private = structs.replace(source, options=source.options | {"private": True})
         return SourceHandover(source, private, HandedSource(paths))
     allowed = {name: Path(path) for name, path in paths.items() if uploads and Path(path) in tracked}
-    published = _list_published(source, root) if root and allowed and sharing.can_be_pushed(source) else tracked
+    if needs_push and source.kind != "rules":  # a file that is new or deleted here counts once that is pushed
+        allowed = {name: Path(path) for name, path in paths.items()}
     awaited = tuple(name for name, path in allowed.items() if path in published)
     withheld = tuple(sorted(paths.keys() - allowed.keys()))
     continued = structs.replace(source, excluded=(*source.excluded, *withheld))
@@ -104,6 +109,8 @@ def record_private_documents(remote: Settings, handover: SourceHandover, shared:
         for name, path in handover.handed.paths.items():
             if name not in shared:
                 state.files[name] = FollowedFile(path=path, is_private=True)
+                if not Path(path).exists():  # the next read must end its facts
+                    sources.locate_record(remote, source, "stamps").unlink(missing_ok=True)
         sources.write_state(remote, source, state)
 
 
