@@ -390,6 +390,8 @@ def test_refusals(ana, server, monkeypatch):
         f"connect {server.url} --project *": "pattern",
         f"connect {server.url} --db other.db": "omit --db",
         f"hub set {server.url}": "cortex disconnect",
+        "cluster init": "cortex disconnect",
+        f"cluster join --peers {server.url.removeprefix('http://')}": "cortex disconnect",
         "disconnect": "part of the pattern",
         "disconnect --projects bank/pay": "not connected",
     }

@@ -14,7 +14,7 @@ from msgspec import Struct, structs
 from cortex.base.project_patterns import match_globs, to_glob
 from cortex.base.system import file_lock, files
 from cortex.base.user_projects import is_user_project
-from cortex.errors import Corrupt, Forbidden, TooLarge, Unavailable
+from cortex.errors import Conflict, Corrupt, Forbidden, TooLarge, Unavailable
 from cortex.settings.project_detection import USER
 from cortex.settings.table import Settings
 from cortex.settings.value_types import Secret
@@ -139,6 +139,14 @@ def is_on_server(settings: Settings, project: str) -> bool:
     if settings.is_connecting:
         return project == settings.project
     return bind_settings(settings, project).url == settings.url
+
+
+def refuse_replication(settings: Settings, action: str) -> None:
+    if files.stat_or_none(locate_connections(settings)) is not None:
+        raise Conflict(
+            f"cannot {action} while projects are connected to a server: other machines would get their local copies",
+            "run `cortex disconnect --projects '*'` first",
+        )
 
 
 def refuse_unbound(settings: Settings, projects: Iterable[str]) -> None:

@@ -10,6 +10,7 @@ from cortex.ops.context import Context
 from cortex.ops.fields import KeyPath, pattern
 from cortex.ops.node_state.cluster import ClusterStatus, JoinToken, MembershipChange
 from cortex.ops.operation import Cli, Request, operation
+from cortex.settings.connections import refuse_replication
 
 TOKEN_SECONDS = 86_400
 TOKEN_SECONDS_MAX = 30 * 86_400
@@ -123,6 +124,7 @@ async def init_cluster(ctx: Context, request: InitCluster) -> JoinToken:
 
     The facts, votes, agents and API keys in this database become the cluster's.
     """
+    refuse_replication(ctx.settings, "create a cluster")
     return await load_commands(ctx).init_cluster(ctx, request)
 
 
@@ -158,6 +160,7 @@ async def join_cluster(ctx: Context, request: JoinCluster) -> MembershipChange:
 
     Its facts and API keys are merged with the cluster's.
     """
+    refuse_replication(ctx.settings, "join a cluster")
     token = request.token or ctx.settings.cluster_token
     if not token:
         member = request.peers[0][:80] if request.peers else "a member"

@@ -29,7 +29,7 @@ from cortex.ops.private import enable, moving, sharing
 from cortex.ops.sync import admit, hub_file, leaving, private_changes, repair_clock, verdicts
 from cortex.ops.sync.hub_file import HubAddress
 from cortex.ops.sync.hub_status import HUB, HubStatus, describe_lag, describe_problems, read_device_status
-from cortex.settings.connections import locate_connections
+from cortex.settings.connections import refuse_replication
 from cortex.votes import log as votes_log
 
 PROBE_SECONDS = 5
@@ -86,11 +86,7 @@ async def set_hub(ctx: Context, request: SetHub) -> HubStatus:
 async def _connect(ctx: Context, request: SetHub, *, makes_private: bool) -> HubStatus:
     if await ctx.database.read(lambda tx: query_value(tx, "SELECT cluster FROM member")) is not None:
         raise Conflict("a cluster member cannot have a hub", "on the other machine, set this node as the hub instead")
-    if files.stat_or_none(locate_connections(ctx.settings)) is not None:
-        raise Conflict(
-            "cannot set a hub while projects are connected to a server: the hub would get their local copies",
-            "run `cortex disconnect --projects '*'` first",
-        )
+    refuse_replication(ctx.settings, "set a hub")
     ca = None if request.ca is None else await asyncio.to_thread(_read_ca, request.ca)
     address = HubAddress(url=request.url.rstrip("/"), key=_choose_key(ctx, request), ca=ca)
     answer = await asyncio.to_thread(_fetch_hub_info, address)
