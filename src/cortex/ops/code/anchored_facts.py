@@ -18,7 +18,6 @@ from cortex.code.answers.budget import fit_listing
 from cortex.code.answers.questions import ShowCode
 from cortex.code.answers.results import UnitDetails, UnitListing
 from cortex.code.jobs import TreeField, WorkspaceField
-from cortex.code.workspaces import registry
 from cortex.db.connect import Tx, connect, query_value
 from cortex.db.sqlite_errors import translate
 from cortex.errors import CortexError
@@ -35,10 +34,7 @@ from cortex.ops import fields
 from cortex.ops.code_jobs import run_job
 from cortex.ops.context import Context
 from cortex.ops.facts.anchoring import UnitAddress
-from cortex.ops.facts.read import ListFacts
-from cortex.ops.facts.server_facts import fetch_facts
 from cortex.ops.operation import Cli, Output, Request, Tool, operation
-from cortex.ops.search.hook_request import SelectHookFacts
 from cortex.settings.connections import Connection, find_connection, list_connections
 
 # Facts may use at most 1/FACTS_PART of the token budget of `code show`.
@@ -93,6 +89,9 @@ async def _read_workspace_facts(ctx: Context, workspace: str) -> Arrangement:
     connections = _list_connections(ctx)
     if not connections:
         return await _read_anchored_facts(ctx)
+    from cortex.code.workspaces import registry  # it loads the parsers, and most machines have no connections
+    from cortex.ops.search.hook_request import SelectHookFacts
+
     records = await asyncio.to_thread(registry.recall_records, ctx.settings.code_folder)
     project = next((record.project for record in records if record.name == workspace), ctx.caller.project)
     if connection := find_connection(ctx.settings, project):
@@ -225,6 +224,9 @@ async def list_anchored_facts(ctx: Context, request: ListAnchoredFacts) -> Ancho
 
 async def _fetch_anchored(ctx: Context, request: ListAnchoredFacts) -> tuple[list[Fact], list[str]]:
     """List the anchored facts wherever their projects are connected to, with notes on any that are missing."""
+    from cortex.ops.facts.read import ListFacts  # only a connected project needs them
+    from cortex.ops.facts.server_facts import fetch_facts
+
     listing = ListFacts(project=request.project, all_projects=request.all_projects)
     page = await fetch_facts(ctx.call, listing, CODE_FACTS_FETCHED_MAX)
     facts = [fact for fact in page.facts if fact.anchors and not is_resolved_false(fact)]
