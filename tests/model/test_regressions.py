@@ -12,6 +12,9 @@ from cortex.client import retries
 pytestmark = pytest.mark.slow
 
 SCRIPTS = {
+    "a client's next session removes the quote of a lesson that a colleague forgot": """
+        start(is_client=True); end_session(has_lesson=True); share_private(); forget_on_hub()
+    """,
     "forget reaches the restored version of a section whose file was moved and mostly rewritten": """
         start(sources=('diary',)); back_up(); delete_entry(); edit_entry(); add_entry(sentences=1); move_file()
         add_entry(sentences=1); restore(); forget(pick=2)

@@ -1,5 +1,6 @@
 """A colleague's actions on the server. A device may meanwhile have changes that it has not sent."""
 
+from tests.model.actions.agents import end_session
 from tests.model.actions.registry import action, select_current
 from tests.model.expected import Statement, write_text
 from tests.model.invariants import list_facts, sync_and_check, sync_hub
@@ -47,6 +48,8 @@ def forget_on_hub(world: World, statement: Statement) -> None:
         sync_hub(world)
     world.colleague.forget(known[0] if known else statement.id)
     world.expected.forget(statement)
+    if world.is_client and statement.quoted_by:  # a client hears of it when it saves its next session
+        end_session(world, has_lesson=False)
     world.decisions += 1
     sync_and_check(world)
 
