@@ -28,6 +28,10 @@ SCRIPTS = {
     "a rule that was edited just before connecting does not stay as a private fact": """
         start(); follow(); push(); connect()
     """,
+    "private facts stay with their folder through a rename and a disconnect": """
+        start(); connect(has_pattern=True); follow(); store(is_private=True); rename_on_server(); read_rules()
+        disconnect(); store(is_private=True); push(); connect(has_pattern=True); disconnect(); push(); connect()
+    """,
 }
 
 

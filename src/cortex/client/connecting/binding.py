@@ -12,12 +12,13 @@ from cortex.base.progress import Progress
 from cortex.base.system import file_lock
 from cortex.client.connecting import checks, handover
 from cortex.client.connecting.upload import ProjectReport, ProjectUpload
-from cortex.errors import Conflict, Forbidden, NotFound
+from cortex.errors import Conflict, Forbidden, Invalid, NotFound
 from cortex.importers.following import sources
-from cortex.memory import hidden_facts, projects
+from cortex.ingest import renames
+from cortex.memory import hidden_facts, project_aliases, projects
 from cortex.ops.context import Context
 from cortex.ops.private import enable
-from cortex.settings import Settings
+from cortex.settings import Settings, known_folders, load
 from cortex.settings.connections import Connection, apply_connection, read_connections, update_connections
 from cortex.settings.uploads import ServerUploads, read_uploads, write_uploads
 
@@ -98,6 +99,7 @@ async def disconnect_projects(settings: Settings, patterns: Sequence[str]) -> li
         removed = [each for each in removed if each.projects]
         for connection in removed:
             remote = apply_connection(settings, connection)
+            await _restore_former_names(settings, remote, connection)
             for source in sources.list_sources(remote):
                 if connection.binds(source.project):
                     handover.resume_source(settings, remote, source, record.get(connection.url, ServerUploads()))
@@ -106,6 +108,25 @@ async def disconnect_projects(settings: Settings, patterns: Sequence[str]) -> li
         if not _record_connected(settings, record) and not removed:
             raise NotFound(f"{patterns[0]!r} is not connected", "`cortex status` says where a project's facts go")
         return removed
+
+
+async def _restore_former_names(settings: Settings, remote: Settings, connection: Connection) -> None:
+    """Move private facts and sources back to the name that their folder uses. Only the server knows its new name."""
+    aliases = project_aliases.load_server_aliases(remote)
+    if not aliases:
+        return
+    used = set()
+    for folder in known_folders.list_folders(settings):
+        if folder.path.is_dir():
+            with suppress(Forbidden, Invalid):  # no command can run in this folder
+                used.add(load(cwd=folder.path).project or folder.project)
+    for name in sorted(filter(connection.binds, used)):
+        present = project_aliases.resolve_alias(aliases, name)
+        if present not in used and connection.binds(present):
+            with closing(open_app(settings, face="cli")) as app:
+                private = await app.context.private.open() if app.context.private.exists() else None
+                rename = projects.ProjectRename(old=present, new=name, at=app.context.now(), is_alias=True)
+                await renames.follow_renames(remote, private, [rename])
 
 
 def _refuse_partial(remaining: list[Connection], patterns: Sequence[str]) -> None:
