@@ -19,8 +19,8 @@ from cortex.learning.models.choosing import choose_application_model
 from cortex.learning.models.function import FunctionModel
 from cortex.learning.target import LearnTarget
 from cortex.memory.project_location import locate_project
-from cortex.settings import Settings
-from cortex.settings.connections import bind_settings, is_on_server, unbind_settings
+from cortex.settings import Settings, holds_projects
+from cortex.settings.connections import bind_settings, unbind_settings
 
 
 @asynccontextmanager
@@ -42,7 +42,7 @@ async def make_target(app: App | Client) -> LearnTarget:
         return LearnTarget(app.settings, app.call, await app.open_private(), local=None)
     ctx = app.current_context()
     settings = bind_settings(ctx.settings, ctx.caller.project)
-    private = replace(await ctx.private.open(ctx), is_on_server=partial(is_on_server, settings))
+    private = replace(await ctx.private.open(ctx), is_on_server=partial(holds_projects, settings))
     return LearnTarget(settings, app.call, private, local=ctx)
 
 

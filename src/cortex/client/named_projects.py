@@ -12,8 +12,7 @@ from cortex.importers.notes import exported, markdown
 from cortex.importers.sources.collect import SourceFile
 from cortex.ingest.imports.import_request import FileImported, ImportFiles, report_unread
 from cortex.ingest.imports.import_screening import choose_format
-from cortex.settings import Settings
-from cortex.settings.connections import is_on_server
+from cortex.settings import Settings, holds_projects
 
 _HINT = (
     "import it in a folder that is not connected; to share a part, import it here with `--all-projects` and "
@@ -42,7 +41,7 @@ def _check_file(settings: Settings, source: SourceFile, options: ReadOptions) ->
     if form == "claude-mem" or files.read_head(path).startswith(files.SQLITE_MAGIC):
         raise Forbidden("cannot upload a database, which may hold other projects and deleted text", _HINT)
     for project in sorted(_list_projects(source, form, options)):
-        if not is_on_server(settings, project):
+        if not holds_projects(settings, project):
             raise Forbidden(f"cannot upload the file: its project {project!r} is not on {settings.url}", _HINT)
 
 

@@ -11,11 +11,11 @@ from cortex.dispatch.pipeline import run_pipeline
 from cortex.errors import Conflict, CortexError, Invalid
 from cortex.importers.following import sources
 from cortex.ingest.renames import follow_server_renames
-from cortex.memory import private_record, project_aliases, spellings
+from cortex.memory import private_record, spellings
 from cortex.ops.calls import Backend
 from cortex.ops.facts.projects import ListProjects, ProjectSummary, RenameProject
 from cortex.ops.operation import Operation
-from cortex.settings import Settings, connections
+from cortex.settings import Settings, connections, holds_projects
 from cortex.settings.connections import Connection
 from cortex.settings.project_detection import check_name
 
@@ -24,7 +24,7 @@ async def rename_project(backend: Backend, operation: Operation, request: Rename
     """Rename a project on the server. The old name stays bound, for other clones and the hidden local copies."""
     settings = backend.settings
     new = check_name(request.new)
-    needs_binding = not project_aliases.holds_projects(settings, new)
+    needs_binding = not holds_projects(settings, new)
     if needs_binding:
         await asyncio.to_thread(_refuse_personal_name, settings, new)
         # Bind first. After a crash, the private facts could otherwise be in a project that is not connected.

@@ -22,8 +22,7 @@ from cortex.memory import private_record
 from cortex.ops.client import older_errors
 from cortex.ops.context import Caller, Context
 from cortex.ops.operation import ClientStep, Operation
-from cortex.settings import Settings
-from cortex.settings.connections import is_on_server
+from cortex.settings import Settings, holds_projects
 
 if TYPE_CHECKING:
     from cortex.ingest.imports.documents import EndDocuments, ImportedDocuments
@@ -106,7 +105,7 @@ class ServerBackend:
     async def open_private(self) -> Context:
         private = self._private or await self.client.open_private()
         if self.settings.is_connection:
-            private = replace(private, is_on_server=partial(is_on_server, self.settings))
+            private = replace(private, is_on_server=partial(holds_projects, self.settings))
         if self.caller.alias is not None:
             private = replace(private, caller=replace(private.caller, project=self.caller.project))
         return replace(private, progress=self.progress, emit=self._emit)

@@ -14,7 +14,7 @@ from cortex.memory import project_aliases, projects
 from cortex.memory.project_location import may_follow_files
 from cortex.memory.projects import ProjectRename
 from cortex.ops.context import Context
-from cortex.settings import Settings, get_default_project
+from cortex.settings import Settings, get_default_project, holds_projects
 from cortex.settings.project_detection import USER
 
 if TYPE_CHECKING:
@@ -32,7 +32,7 @@ _FORGOTTEN_ELSEWHERE = (
 async def follow_renames(settings: Settings, private: Context | None, renames: Sequence[ProjectRename]) -> None:
     """Move the private facts and the sources of renamed projects. It is safe to repeat."""
     for rename in renames:
-        if not project_aliases.holds_projects(settings, rename.old, rename.new):
+        if not holds_projects(settings, rename.old, rename.new):
             continue
         since = ""
         if private is not None:

@@ -30,6 +30,7 @@ if TYPE_CHECKING:
 OBJECTION_CHARS_MAX = 200
 NEARBY_CHARS_MAX = 160
 
+PROJECT_OF_FACT = "SELECT p.name FROM fact AS f JOIN project AS p ON p.id = f.project_id WHERE f.id = ?"
 _HEX = re.compile(r"[0-9a-f]{1,32}")
 
 _SUMS = "v.verdict || ' ' || v.resolved || ' ' || v.sigma_e6 || ' ' || ifnull(v.tenths, '')"

@@ -16,7 +16,7 @@ from cortex.errors import Unavailable
 from cortex.memory import change_order, projects
 from cortex.memory.projects import ProjectRename
 from cortex.memory.state_records import DEVICES, LAST_SYNC, has_record_table
-from cortex.settings import Settings
+from cortex.settings import Settings, holds_projects
 
 ALIASES_BYTES_MAX = 8 << 20
 
@@ -69,18 +69,6 @@ def find_present_name(tx: Tx, settings: Settings, name: str, *, has_key: bool = 
     if projects.find_number(tx, name) is not None or not has_record_table(tx):
         return name
     return resolve_alias(read_aliases(tx, settings, has_key=has_key), name)
-
-
-def holds_projects(settings: Settings, *names: str) -> bool:
-    """Check that connections assign these projects to the database or server that `settings` reach.
-
-    A rename says nothing about a project of the same name elsewhere, such as a personal one.
-    """
-    if not (settings.has_connections or settings.is_connecting):
-        return True
-    from cortex.settings.connections import is_on_server  # most machines have no connections
-
-    return all(is_on_server(settings, name) for name in names)
 
 
 def load_server_aliases(settings: Settings) -> dict[str, str]:

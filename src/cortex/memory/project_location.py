@@ -12,7 +12,7 @@ from msgspec import Struct
 from cortex.db.connect import Tx, connect_reader
 from cortex.errors import CortexError
 from cortex.memory import project_aliases, projects
-from cortex.settings import Settings, get_default_project, known_folders
+from cortex.settings import Settings, get_default_project, holds_projects, known_folders
 from cortex.settings.known_folders import KnownFolder
 from cortex.settings.project_detection import USER, Checkout
 
@@ -122,7 +122,7 @@ def _locate_on_server(settings: Settings, name: str, checkout: Checkout | None) 
     if entry.project != name:
         return ProjectLocation(present, unconnected=entry.project)
     # The former names are sent to the server, which must not learn those of personal projects.
-    former = [old for old in entry.former if project_aliases.holds_projects(settings, old)]
+    former = [old for old in entry.former if holds_projects(settings, old)]
     return ProjectLocation(
         present,
         elsewhere=tuple(old for old in former if aliases.get(old, old) != present),
@@ -161,7 +161,7 @@ def _locate(tx: Tx, settings: Settings, name: str, checkout: Checkout | None) ->
 
 def _keep_with_facts(tx: Tx, settings: Settings, names: Sequence[str]) -> tuple[str, ...]:
     """Return the projects that have shared or private facts. After `cortex learn`, all may be private."""
-    names = [name for name in names if project_aliases.holds_projects(settings, name)]  # others are hidden copies
+    names = [name for name in names if holds_projects(settings, name)]  # others are hidden copies
     used = set(projects.keep_with_facts(tx, names))
     if used != set(names):
         with (

@@ -21,7 +21,7 @@ from cortex.ops.calls import OperationCall, add_notes
 from cortex.ops.consistency import suspend_following
 from cortex.ops.operation import RepositoryStep
 from cortex.repository import is_checkable, may_have_mentions
-from cortex.settings import known_folders
+from cortex.settings import holds_projects, known_folders
 from cortex.settings.project_detection import USER
 
 if TYPE_CHECKING:
@@ -187,10 +187,7 @@ async def scan_projects(call: CheckedCall, request: "ListFacts | AuditFacts | Li
     projects = {request.project or call.caller.project}
     if request.all_projects:
         projects.update(entry.project for entry in known_folders.list_folders(call.settings))
-    if call.settings.has_connections:
-        from cortex.settings.connections import bind_settings  # most machines have no connection
-
-        projects = {name for name in projects if bind_settings(call.settings, name).url == call.settings.url}
+    projects = {name for name in projects if holds_projects(call.settings, name)}
     names = dict(gone.UNCONNECTED.get())
     for project in sorted(projects):
         if not await call.open_clone(project):

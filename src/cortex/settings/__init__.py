@@ -1,6 +1,15 @@
 """The frozen `Settings`, read from files, environment and flags, and detection of a folder's project."""
 
-from cortex.settings.settings import CONFIG_FILE, REPOSITORY_FILE, Loaded, get_default_project, home, load, resolve
+from cortex.settings.settings import (
+    CONFIG_FILE,
+    REPOSITORY_FILE,
+    Loaded,
+    get_default_project,
+    holds_projects,
+    home,
+    load,
+    resolve,
+)
 from cortex.settings.table import ENVIRONMENT_PREFIX, HOME_VARIABLES, SETTINGS, Setting, Settings
 
 __all__ = [
@@ -13,6 +22,7 @@ __all__ = [
     "Setting",
     "Settings",
     "get_default_project",
+    "holds_projects",
     "home",
     "load",
     "resolve",

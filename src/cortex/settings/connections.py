@@ -134,13 +134,6 @@ def ignore_connections(settings: Settings) -> Settings:
     return structs.replace(unbind_settings(settings), follows_connections=False)
 
 
-def is_on_server(settings: Settings, project: str) -> bool:
-    """Check whether a client's server has a project. Without a connection, it has all of them."""
-    if settings.is_connecting:
-        return project == settings.project
-    return bind_settings(settings, project).url == settings.url
-
-
 def refuse_replication(settings: Settings, action: str) -> None:
     if files.stat_or_none(locate_connections(settings)) is not None:
         raise Conflict(

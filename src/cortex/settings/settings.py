@@ -135,6 +135,15 @@ def get_default_project(settings: Settings, cwd: Path | None) -> str:
     )
 
 
+def holds_projects(settings: Settings, *names: str) -> bool:
+    """Check that the connections assign these projects to the database or server that `settings` reach."""
+    if not (settings.is_connection or settings.has_connections):
+        return True
+    from cortex.settings.connections import bind_settings  # most machines have no connections
+
+    return all(bind_settings(settings, name).url == settings.url for name in names)
+
+
 def home(environ: Mapping[str, str] = ENVIRON) -> Path:
     """Return the Cortex home from the environment alone, so that it is known even if other settings are invalid."""
     folder = _resolve_working_folder(None)

@@ -11,11 +11,10 @@ from cortex.base.request_base import Request
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Invalid, NotFound
 from cortex.memory import lookup
+from cortex.memory.lookup import PROJECT_OF_FACT
 from cortex.memory.project_access import EVERYWHERE
 from cortex.ops.context import Context
 from cortex.settings.connections import Connection
-
-_PROJECT_OF_FACT = "SELECT p.name FROM fact AS f JOIN project AS p ON p.id = f.project_id WHERE f.id = ?"
 
 
 class LocatedFact(NamedTuple):
@@ -57,7 +56,7 @@ def _read_projects(tx: Tx, names: Sequence[str], *, forgotten: bool, is_private:
     for name in names:
         with suppress(NotFound):
             fact_id = lookup.resolve(tx, name, EVERYWHERE, forgotten=forgotten)
-            located[name] = LocatedFact(fact_id, str(query_value(tx, _PROJECT_OF_FACT, (fact_id,))), is_private)
+            located[name] = LocatedFact(fact_id, str(query_value(tx, PROJECT_OF_FACT, (fact_id,))), is_private)
     return located
 
 

@@ -15,7 +15,7 @@ from cortex.importers.following import sources
 from cortex.importers.following.sources import FollowedSource
 from cortex.importers.following.stamps import STAMPS_VERSION as STAMPS_VERSION  # noqa: PLC0414 - imports record it
 from cortex.importers.following.stamps import Stamps
-from cortex.settings import Settings
+from cortex.settings import Settings, holds_projects
 from cortex.settings.project_detection import USER
 
 
@@ -29,16 +29,7 @@ def list_changed_sources(settings: Settings, projects: Collection[str] | None) -
     except Unavailable:  # `document list` and `doctor` report a damaged list
         return []
     changed = [source for source in listed if source.kind != "notes" and not is_current(settings, source)]
-    return [source for source in changed if is_bound_here(settings, source.project)]
-
-
-def is_bound_here(settings: Settings, project: str) -> bool:
-    """Check that a project's facts go to this memory. A list keeps its other sources for when a binding changes."""
-    if not (settings.is_connection or settings.has_connections):
-        return True
-    from cortex.settings import connections  # most machines have none
-
-    return connections.is_on_server(settings, project)
+    return [source for source in changed if holds_projects(settings, source.project)]
 
 
 def select_due(settings: Settings, changed: list[FollowedSource], folder: Path | None) -> list[FollowedSource]:

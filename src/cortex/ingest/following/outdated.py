@@ -12,7 +12,7 @@ from cortex.importers.following.sources import FollowedSource
 from cortex.importers.following.stamps import Stamps
 from cortex.memory.model import DIFFERS_FROM_FILE, NOT_IN_CLONE, POSSIBLY_OUTDATED, TEAM_META_KEY, Fact
 from cortex.memory.team import TEAM_FOLDER, compute_sum, normalize_text
-from cortex.settings import Settings
+from cortex.settings import Settings, holds_projects
 
 if TYPE_CHECKING:
     from cortex.memory.recall.briefings import Briefing
@@ -97,7 +97,7 @@ def find_outdated(
     outdated = OutdatedFiles()
     left_ids = {source.id for source in left}
     for source in listed:
-        if not check.is_bound_here(settings, source.project):
+        if not holds_projects(settings, source.project):
             continue
         note = TEAM_NOTE if source.kind == "team" else FAILED_NOTE
         failures = sources.read_record(sources.locate_record(settings, source, "state"), _Failures) or _Failures()

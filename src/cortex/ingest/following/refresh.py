@@ -25,7 +25,7 @@ from cortex.memory.team import TEAM_FOLDER
 from cortex.ops.consistency import suspend_following, sync_after_restore
 from cortex.ops.context import Context
 from cortex.ops.permissions import EVERYTHING
-from cortex.settings import Settings
+from cortex.settings import Settings, holds_projects
 from cortex.settings.document_naming import escape_name
 
 # A failure may have a passing cause, such as a full disk, so unchanged files are tried again after this time.
@@ -86,7 +86,7 @@ async def _refresh_source(
         latest = next((each for each in sources.list_sources(settings) if each.id == source.id), None)
         if latest is None or check.is_current(settings, latest) or check.explain_pause(latest):
             return True
-        if not check.is_bound_here(settings, latest.project):
+        if not holds_projects(settings, latest.project):
             return True
         with begin_run(access, latest, deadline, is_for_hook=is_for_hook) as run:
             run.is_published = await sharing.is_published(access, latest)

@@ -17,7 +17,6 @@ from cortex.db.sqlite_errors import translate
 from cortex.errors import CortexError
 from cortex.memory.learned.opening import NAMED_FACTS_MAX, open_records
 from cortex.memory.lookup import Filters
-from cortex.memory.project_aliases import holds_projects
 from cortex.memory.project_location import ProjectLocation, locate_project
 from cortex.memory.prompts import selection
 from cortex.memory.prompts.hook_query import NO_FACTS, HookFacts, HookQuery
@@ -25,7 +24,7 @@ from cortex.memory.sources import FactSource, build_sources, compute_now, has_pr
 from cortex.memory.state_records import has_record_table
 from cortex.memory.time_view import TimeView
 from cortex.memory.updates import reading
-from cortex.settings import Settings, get_default_project, project_detection
+from cortex.settings import Settings, get_default_project, holds_projects, project_detection
 
 if TYPE_CHECKING:
     from cortex.memory.private_record import PrivateRecord
@@ -110,9 +109,7 @@ class HookFiles:
         """Return the ids of the server's facts that assessments and repeats depend on."""
         is_sent = None
         if self.settings.is_connection:
-            from cortex.settings.connections import is_on_server  # only a connected project needs it
-
-            is_sent = partial(is_on_server, self.settings)
+            is_sent = partial(holds_projects, self.settings)
         with self._open_sources(query) as sources:
             records = open_records(sources, TimeView(times.now()), {}) if sources else None
             return tuple(records.list_server_ids(is_sent)[:NAMED_FACTS_MAX]) if records else ()

@@ -19,7 +19,7 @@ from cortex.memory import scopes
 from cortex.memory.prompts.hook_query import HookFacts, HookQuery
 from cortex.memory.recall.briefings import Briefing, restore_fact
 from cortex.server.node_file import NodeAddress
-from cortex.settings import Settings
+from cortex.settings import Settings, holds_projects
 
 # If the local server takes longer than this, the hook reads the database itself.
 LOCAL_NODE_SECONDS = 1.0
@@ -48,12 +48,12 @@ def select_shared_facts(settings: Settings, query: HookQuery) -> HookFacts:
 
 
 def _omit_other_projects(settings: Settings, query: HookQuery) -> HookQuery:
-    from cortex.settings.connections import is_on_server, refuse_unbound  # only a connected project needs them
+    from cortex.settings.connections import refuse_unbound  # only a connected project needs it
 
     refuse_unbound(settings, [query.project])
     # The name of a document from outside the repository begins with its project or its owner, and a colon.
     documents = tuple(name for name in query.without_documents if ":" not in name)
-    former = tuple(name for name in query.former_projects if is_on_server(settings, name))
+    former = tuple(name for name in query.former_projects if holds_projects(settings, name))
     return structs.replace(query, without_documents=documents, former_projects=former)
 
 

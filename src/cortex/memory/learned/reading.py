@@ -13,6 +13,7 @@ from cortex.db.connect import Tx, query_value
 from cortex.memory import captured, histories, lookup, projects, replacements, slots
 from cortex.memory.learned import records
 from cortex.memory.learned.protection import find_protection
+from cortex.memory.lookup import PROJECT_OF_FACT
 from cortex.memory.model import USER_REPEATED, Fact
 from cortex.memory.sources import FactSource, narrow_sources
 from cortex.memory.state_records import (
@@ -28,7 +29,6 @@ from cortex.memory.state_records import (
 from cortex.memory.time_view import TimeView
 from cortex.memory.updates.reading import widen_filters
 
-_PROJECT_OF_FACT = "SELECT p.name FROM fact AS f JOIN project AS p ON p.id = f.project_id WHERE f.id = ?"
 _CAVEATS = {
     "passing": "probably a passing note",
     "outdated": "probably outdated by {}",
@@ -288,7 +288,7 @@ def _make_record_filter(private: Tx, is_wanted: Callable[[str], bool] | None) ->
     check_project = cache(lambda name: is_wanted(projects.follow_renames(private, name)))
 
     def check_record(fact_id: str, record: LearnRecord) -> bool:
-        project = query_value(private, _PROJECT_OF_FACT, (fact_id,)) or runs.get(record.run)
+        project = query_value(private, PROJECT_OF_FACT, (fact_id,)) or runs.get(record.run)
         return project is not None and check_project(project)
 
     return check_record

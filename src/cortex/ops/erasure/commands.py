@@ -13,6 +13,7 @@ from cortex.ledger.mark_entries import MOVED
 from cortex.memory import erasure, forgotten_lines, histories, marks, moves, versions
 from cortex.memory.changes import bulk_erase, facts
 from cortex.memory.learned.messages import list_learned_ids
+from cortex.memory.lookup import PROJECT_OF_FACT
 from cortex.memory.state_records import HUB_INFO
 from cortex.ops.context import Context
 from cortex.ops.facts.commands import Erased, FactErased
@@ -24,7 +25,6 @@ from cortex.votes.receipts.comparison import drop_reasons
 
 # Facts erased per transaction. Other writers can run between batches.
 ERASE_BATCH_FACTS = 250
-PROJECT_OF_FACT = "SELECT p.name FROM fact AS f JOIN project AS p ON p.id = f.project_id WHERE f.id = ?"
 
 
 class FactsErased(Command[None], frozen=True, kw_only=True, tag="facts_erased"):

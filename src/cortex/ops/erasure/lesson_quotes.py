@@ -13,9 +13,9 @@ from cortex.importers.transcripts.outcomes import find_former_lessons, find_less
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory import captured, kept_sessions
 from cortex.memory.captured import CapturedLesson, SharedLesson
+from cortex.memory.lookup import PROJECT_OF_FACT
 from cortex.memory.model import Fact
 from cortex.ops.context import Context
-from cortex.ops.erasure.commands import PROJECT_OF_FACT
 from cortex.ops.erasure.plan import Erasure
 from cortex.ops.erasure.report import RemovedQuote
 from cortex.ops.erasure.stores import LocalStore, Store, read_revisions

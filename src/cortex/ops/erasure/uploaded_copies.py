@@ -10,9 +10,9 @@ from cortex.db.connect import Tx, query_value
 from cortex.errors import CortexError, NotFound
 from cortex.memory import histories, moves
 from cortex.memory.erasure import select_unerased
+from cortex.memory.lookup import PROJECT_OF_FACT
 from cortex.memory.project_aliases import load_server_aliases
 from cortex.ops import spelling
-from cortex.ops.erasure.commands import PROJECT_OF_FACT
 from cortex.ops.erasure.report import ErasureOutcome
 from cortex.ops.erasure.stores import LocalStore, Part, Stores
 from cortex.ops.facts import selection

@@ -16,8 +16,8 @@ from cortex.ledger.chain import LogAppender
 from cortex.ledger.exchange.messages import LogRange
 from cortex.memory import project_aliases, projects
 from cortex.memory.changes import merge_projects
+from cortex.memory.lookup import PROJECT_OF_FACT
 from cortex.ops.context import Context
-from cortex.ops.erasure.commands import PROJECT_OF_FACT
 from cortex.ops.journal import Command
 from cortex.ops.operation import Order
 from cortex.settings import Settings
