@@ -163,3 +163,29 @@ def test_damaged_connections_are_not_taken_for_none(laptop):
     code, output = laptop.run(SHOP, "store", TEAM)
     assert code != 0
     assert "is damaged" in output
+
+
+def test_removal_in_an_unconnected_project_of_a_server_fails(laptop):
+    laptop.bank.store("Loans need a signature", project="bank/loans")
+    code, output = laptop.run(PAY, "forget", "--containing", "signature", "--project", "bank/loans", "--yes")
+    assert code != 0, output
+    assert "neither on this machine nor connected" in output
+    laptop.ask(DIARY, "store", PERSONAL)
+    assert laptop.ask(PAY, "forget", "--containing", "attic", "--project", DIARY, "--yes")["facts"] == 1
+
+
+def test_personal_fact_replaces_one_on_the_server(laptop):
+    shared = laptop.ask(SHOP, "store", TEAM)["id"]
+    laptop.ask(SHOP, "store", "I ship parcels whenever", "--project", "user", "--replaces", shared)
+    assert search(laptop, SHOP) == ["I ship parcels whenever"]
+    assert "whenever" not in laptop.read_sent(laptop.acme)
+
+
+def test_import_does_not_name_an_unconnected_repository(laptop):
+    (laptop.home / DIARY / "plan.md").write_text(f"{TEAM}\n")
+    for options in ([], ["--follow"]):
+        code, output = laptop.run(DIARY, "import", "plan.md", "--project", SHOP, *options)
+        assert code != 0
+        assert "--name" in output
+    assert laptop.ask(DIARY, "import", "plan.md", "--project", SHOP, "--name", "plan.md")["stored"] == 1
+    assert "diary" not in laptop.read_sent(laptop.acme)

@@ -16,7 +16,7 @@ from cortex.importers.sources.collect import SourceFile
 from cortex.ingest.imports.documents import EndDocuments, list_all
 from cortex.ingest.imports.import_request import FileImported, ImportFiles, ImportReport
 from cortex.ingest.imports.memory_access import run_import
-from cortex.ingest.imports.renamed_folders import build_folder_naming, refuse_second_names
+from cortex.ingest.imports.renamed_folders import build_folder_naming, refuse_other_repositories, refuse_second_names
 from cortex.memory import private_record
 from cortex.ops.client import older_errors
 from cortex.ops.transfer import private_labels
@@ -44,6 +44,8 @@ async def import_into_node(
         )
     build_naming = partial(build_folder_naming, settings) if settings else document_naming.build_naming_context
     naming = await asyncio.to_thread(build_naming, get_current_folder(), request.project or project, shared=True)
+    if settings is not None:
+        refuse_other_repositories(settings, request, naming)
     await refuse_second_names(ask, request, naming)
     node = _NodeTarget(ask, request, progress, request.project or project, settings)
     report = await run_import(request, node, naming, {})

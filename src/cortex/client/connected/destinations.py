@@ -15,6 +15,7 @@ from cortex.memory.lookup import PROJECT_OF_FACT
 from cortex.memory.project_access import EVERYWHERE
 from cortex.ops.context import Context
 from cortex.settings.connections import Connection
+from cortex.settings.project_detection import USER
 
 
 class LocatedFact(NamedTuple):
@@ -65,6 +66,8 @@ def choose_destination(
 ) -> RequestDestination:
     """Return the only destination of a request from the project `current`. Raises Invalid if it needs several."""
     projects = [project or current for project in request.list_projects()]
+    if projects == [USER] and request.list_fact_ids():
+        projects = []  # `user` is private, so the facts that are to be replaced or moved decide.
     is_unknown = any(name not in located for name in request.list_fact_ids())
     if is_unknown and not any(find_destination(connections, project).connection for project in projects):
         projects.append(current)  # Only this project's server is asked for the id.

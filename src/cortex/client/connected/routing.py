@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from contextlib import suppress
+from functools import partial
 
 from msgspec import Struct
 
@@ -18,12 +19,15 @@ from cortex.client.connected.destinations import (
 from cortex.dispatch.invoke import run_locally
 from cortex.dispatch.local_backend import LocalBackend
 from cortex.errors import Conflict, Invalid, NotFound, Unauthenticated, Unavailable
+from cortex.memory import projects
 from cortex.memory.project_location import may_follow_files
 from cortex.ops.calls import OperationCall
 from cortex.ops.consistency import is_following_suspended
 from cortex.ops.context import Context
 from cortex.ops.operation import Operation
+from cortex.ops.spelling import spell_project
 from cortex.settings.connections import Connection, list_connections
+from cortex.settings.project_detection import USER
 
 
 async def route_request(ctx: Context, operation: Operation, request: Request[Struct]) -> Struct:
@@ -59,6 +63,8 @@ async def _run_at_destination(
     unknown = [name for name in request.list_fact_ids() if name not in located]
     try:
         if destination.connection is None:
+            if operation.removes and not request.list_fact_ids():
+                await _require_local_project(ctx, destination.project)
             return await run_locally(ctx, operation, request)
         if (
             operation.following in {"facts", "briefing"}
@@ -76,6 +82,20 @@ async def _run_at_destination(
         if unknown and error.reason == "unknown_fact" and connections != [destination.connection]:
             error.hint = "if it belongs to a connected project, run the command in that project's folder"
         raise
+
+
+async def _require_local_project(ctx: Context, name: str) -> None:
+    """Refuse a removal in a project that only a server can have. It would find nothing, and seem to succeed."""
+    if name == USER or (name == ctx.caller.project and ctx.settings.project is None):
+        return
+    name = await spell_project(ctx, name)
+    for source in filter(None, (ctx, await find_private(ctx))):
+        if await source.database.read(partial(projects.find_number, name=name)) is not None:
+            return
+    raise NotFound(
+        f"nothing was removed: the project {name!r} is neither on this machine nor connected",
+        "if a server has it, run `cortex connect URL --projects NAME` first",
+    )
 
 
 def _check_new_name(connections: Sequence[Connection], request: Request[Struct], old: RequestDestination) -> None:

@@ -18,7 +18,7 @@ from cortex.ingest.following.source_run import SourceRun
 from cortex.ingest.imports.import_request import ImportFiles, ImportReport
 from cortex.ingest.imports.import_sources import sum_reports
 from cortex.ingest.imports.memory_access import MemoryAccess
-from cortex.ingest.imports.renamed_folders import build_folder_naming, refuse_second_names
+from cortex.ingest.imports.renamed_folders import build_folder_naming, refuse_other_repositories, refuse_second_names
 from cortex.ops.consistency import suspend_following
 from cortex.settings import document_naming
 from cortex.settings.document_naming import NamingContext, escape_name
@@ -42,6 +42,7 @@ _OPTIONS = (
 async def follow_paths(access: MemoryAccess, request: ImportFiles, project: str, actor: str) -> ImportReport:
     """Import the request's paths, and follow them from now on."""
     naming = build_folder_naming(access.settings, get_current_folder(), project, shared=False)
+    refuse_other_repositories(access.settings, request, naming)
     await refuse_second_names(access.call, request, naming)
     options = {name: value for name in _OPTIONS if (value := getattr(request, name))}
     described = [_describe_path(argument, naming, actor) for argument in request.paths]

@@ -15,7 +15,16 @@ from cortex.ingest.imports.import_request import ImportFiles
 from cortex.ingest.imports.memory_access import IMPORT_ADAPTER
 from cortex.memory import projects
 from cortex.memory.project_location import locate_project
-from cortex.settings import REPOSITORY_FILE, Settings, document_naming, known_folders, project_detection
+from cortex.settings import (
+    REPOSITORY_FILE,
+    Settings,
+    document_naming,
+    get_default_project,
+    holds_projects,
+    known_folders,
+    load,
+    project_detection,
+)
 from cortex.settings.document_naming import NamingContext
 
 _HAS_FACT_BEFORE = "SELECT 1 FROM transactions WHERE kind = 'fact' AND project = ? AND ts < ? LIMIT 1"
@@ -68,6 +77,19 @@ async def refuse_second_names(call: Run, request: ImportFiles, naming: NamingCon
         if own in former:
             names = [document.name for document in await list_all(call, naming.project)]
             await asyncio.to_thread(_check_names, root, own, names, naming)
+
+
+def refuse_other_repositories(settings: Settings, request: ImportFiles, naming: NamingContext) -> None:
+    """Raise Forbidden if the document names would tell a connected server the name of an unconnected repository."""
+    if not settings.is_connection or request.private or request.name or IMPORT_ADAPTER.get():
+        return
+    for root in _find_prefixed_roots(request.paths, naming):
+        project = get_default_project(load(flags={"home": settings.home, "db": settings.db}, cwd=root), root)
+        if (root / ".git").exists() and not holds_projects(settings, project):
+            raise Forbidden(
+                f"cannot upload files of {project!r}, which is not connected to {settings.url}",
+                "pass --private, or share one file under a name of your choice with --name",
+            )
 
 
 def _find_prefixed_roots(paths: Sequence[str], naming: NamingContext) -> dict[Path, str]:

@@ -102,6 +102,10 @@ class StoreFact(NewFact, Request[StoredFact], frozen=True, kw_only=True, forbid_
     detect_preference: DetectPreference | None = None
     private: Annotated[bool, Meta(description="Store it only on this machine, in the private database.")] = False
 
+    def list_fact_ids(self) -> list[str]:
+        """List the replaced facts if they may be in another project, which only a `user` fact allows."""
+        return self.replaces if self.project == USER else []
+
 
 @operation(
     "fact.store",
