@@ -247,6 +247,37 @@ def test_a_lagging_clone_gets_the_teams_version(ana, bo, server):
     assert "Node 24" in bo.find("Node")["content"]
 
 
+def test_a_problem_of_several_files_is_reported_once(ana, bo):
+    for person, version in ((ana, "24"), (bo, "26")):
+        (person.clone / "CLAUDE.md").write_text("# Style\n\nName every test after its promise.\n")
+        person.git("add", "CLAUDE.md")
+        person.publish(RULES.replace("22", version))
+        person.ask("import", "--discover", "--yes")
+    bo.git("fetch", "-q", str(ana.clone), "main")
+    ana.connect()
+
+    (report,) = bo.connect(code=1)["reports"]
+    (problem,) = report["problems"]
+    assert "and 1 other file: the shared text is kept" in problem
+
+
+def test_a_private_fact_is_not_shared_if_the_teams_newer_value_would_hide_it(ana, bo, server):
+    older = bo.store("Staging runs on the blue host", "--key", "staging")
+    ana.store("Staging runs on the green host", "--key", "staging")
+    ana.connect()
+    bo.connect()
+
+    code, output = bo.run("private", "share", older)
+    assert code == 1
+    assert "newer value" in output
+    assert bo.find("blue")["id"] == older
+
+    bo.ask("revise", bo.find("green")["id"], "Staging runs on the blue host")
+    bo.ask("retract", older)
+    assert server.texts() == ["Staging runs on the blue host"]
+    assert bo.texts() == server.texts()
+
+
 def test_the_pin_of_a_section_is_uploaded(ana):
     ana.ask("import", "--discover", "--yes")
     ana.ask("pin", ana.find("Node")["id"])

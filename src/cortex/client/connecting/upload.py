@@ -6,6 +6,7 @@ from functools import partial
 import msgspec
 
 from cortex.base.ids import shorten_id
+from cortex.base.plurals import format_count
 from cortex.base.result import Result
 from cortex.client.client import Client
 from cortex.client.connecting import handover, learned, sorting
@@ -222,7 +223,7 @@ class ProjectUpload:
                 continue
             if await refresh_sources(MemoryAccess(remote, self._client.call), [source]):
                 raise Unavailable(f"cannot finish importing {source.path}", "run `cortex connect` again")
-            self._problems += [f"{path}: {why}" for path, why in sources.read_state(remote, source).problems.items()]
+            self._problems += _group_problems(sources.read_state(remote, source).problems)
         await self._read_server()
         for each in self._handovers:
             handover.record_private_documents(remote, each, self._index.documents)
@@ -263,6 +264,16 @@ class ProjectUpload:
             notes=notes,
             problems=self._problems,
         )
+
+
+def _group_problems(problems: Mapping[str, str]) -> list[str]:
+    """Give each reason once, because a problem with the clone affects all of its files."""
+    lines = []
+    for reason in dict.fromkeys(problems.values()):
+        first, *others = (path for path in problems if problems[path] == reason)
+        files = f"{first} and {format_count(len(others), 'other file')}" if others else first
+        lines.append(f"{files}: {reason}")
+    return lines
 
 
 def _describe(fact: Fact, reason: str | None) -> ConnectedFact:

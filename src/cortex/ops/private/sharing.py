@@ -37,7 +37,7 @@ from cortex.ops.agents.persons import is_person
 from cortex.ops.context import Context
 from cortex.ops.facts.pin import PinFact
 from cortex.ops.facts.private_ids import follow_share
-from cortex.ops.facts.read import ShowFact
+from cortex.ops.facts.read import ListFacts, ShowFact
 from cortex.ops.facts.share_request import SharedFact, SharedFacts, SharePrivate
 from cortex.ops.facts.write import ReviseFact, StoreFact
 from cortex.ops.journal import Command
@@ -198,7 +198,20 @@ async def _read_shareable(both: BothFiles, name: str) -> Fact:
             f"cannot share {name}: the project `user` is private",
             "store its text in another project, or use `cortex hub set URL --share-user`",
         )
+    await _check_key(both, fact, name)
     return fact
+
+
+async def _check_key(both: BothFiles, fact: Fact, name: str) -> None:
+    """Refuse a fact that a newer value of its key would supersede at once, so that nobody would find it any more."""
+    if fact.key is None:
+        return
+    for rival in (await both.shared(ListFacts(project=fact.project, key=fact.key))).facts:
+        if rival.valid_from > fact.valid_from and rival.content != fact.content:
+            raise Conflict(
+                f"cannot share {name}: the shared fact {shorten_id(rival.id)} is a newer value of its key",
+                f"to replace that value, run `cortex revise {shorten_id(rival.id)} TEXT`, and retract {name}",
+            )
 
 
 def _make_store(fact: Fact) -> StoreFact:
