@@ -126,6 +126,8 @@ class ProjectUpload:
         ids = await self._ctx.database.read(partial(sorting.list_fact_ids, project=self._client.project))
         links = {}
         for server in self._record.values():
+            if server is not self._server and not await self._was_this_server(server, ids):
+                continue
             for fact_id in server.links.keys() & ids:
                 link = server.links[fact_id]
                 if link.server_id is not None and await self._is_on_server(link.server_id):
@@ -133,6 +135,11 @@ class ProjectUpload:
                 elif link.state == "sending" and server is self._server:
                     links.setdefault(fact_id, link)
         return links
+
+    async def _was_this_server(self, server: ServerUploads, fact_ids: Sequence[str]) -> bool:
+        """Check whether another URL led to this server, without a request for each of a project's uploads."""
+        uploads = [link.server_id for link in map(server.links.get, fact_ids) if link and link.server_id]
+        return bool(uploads) and (not self._index.ids.isdisjoint(uploads) or await self._is_on_server(uploads[0]))
 
     async def _is_on_server(self, server_id: str) -> bool:
         """Check whether the server has a fact, or has forgotten it."""
