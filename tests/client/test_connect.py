@@ -512,7 +512,7 @@ def test_connecting_a_former_name_moves_no_private_facts(ana, server):
     assert ana.find("Node 24")["project"] == "acme/store"
 
 
-def test_disconnect_says_how_to_reunite_a_renamed_project(ana, server):
+def test_disconnect_reunites_a_renamed_project(ana, server):
     ana.store(DEPLOY)
     ana.store("A private note", "--private")
     ana.ask("import", "--discover", "--yes")
@@ -521,10 +521,21 @@ def test_disconnect_says_how_to_reunite_a_renamed_project(ana, server):
     server.call(RenameProject(old=SHOP, new="acme/store"))
     assert ana.texts() == before
 
-    command = f"project rename acme/store {SHOP} --join"
+    assert ana.ask("disconnect", "--projects", "acme/*")["notes"] == []
+    assert ana.texts() == before
+
+
+def test_disconnect_says_how_to_reunite_a_project_without_a_folder(ana, server):
+    ana.store(DEPLOY, "--project", "acme/tools")
+    ana.store("A private note", "--private", "--project", "acme/tools")
+    ana.connect("--projects", "acme/*")
+    server.call(RenameProject(old="acme/tools", new="acme/kit"))
+    ana.ask("list", "--project", "acme/tools")
+
+    command = "project rename acme/kit acme/tools --join"
     assert command in ana.run("disconnect", "--projects", "acme/*")[1]
     ana.ask(*command.split())
-    assert ana.texts() == before
+    assert len(ana.ask("list", "--project", "acme/tools")["facts"]) == 2
 
 
 def test_a_followed_table_with_other_projects_is_not_uploaded(ana, server):

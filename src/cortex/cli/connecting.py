@@ -22,11 +22,9 @@ from cortex.cli.run import follow_project
 from cortex.client.connecting import binding, checks
 from cortex.client.connecting.upload import ConnectedFact, ProjectReport
 from cortex.errors import Conflict, Forbidden, Invalid, Unauthenticated
-from cortex.memory.project_aliases import load_server_aliases
 from cortex.settings import Loaded, Settings, get_default_project, resolve
 from cortex.settings.connections import (
     Connection,
-    apply_connection,
     find_connection,
     ignore_connections,
     read_connections,
@@ -84,10 +82,8 @@ def connect(options: Globals, request: ConnectOptions) -> int:
 
 def disconnect(options: Globals, projects: tuple[str, ...]) -> None:
     settings = ignore_connections(_load_local(options).settings)
-    # Only the aliases of bound projects are loaded, so this comes first.
-    aliases = {each.url: load_server_aliases(apply_connection(settings, each)) for each in read_connections(settings)}
     removed = asyncio.run(binding.disconnect_projects(settings, _parse_patterns(settings, projects)))
-    notes = [note for each in removed for note in _describe_renames(each, aliases.get(each.url, {}))]
+    notes = [note for each, aliases in removed.items() for note in _describe_renames(each, aliases)]
     if options.json:
         servers = [{"url": each.url, "projects": each.projects} for each in removed]
         result = {"disconnected": servers, "path": str(settings.db), "notes": notes}

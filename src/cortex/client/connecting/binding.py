@@ -89,8 +89,12 @@ async def _include_renewed(settings: Settings, connection: Connection) -> Connec
     return structs.replace(connection, projects=tuple(patterns))
 
 
-async def disconnect_projects(settings: Settings, patterns: Sequence[str]) -> list[Connection]:
-    """Unbind the projects that the patterns cover, and follow their files locally. Return the removed bindings."""
+async def disconnect_projects(settings: Settings, patterns: Sequence[str]) -> dict[Connection, dict[str, str]]:
+    """Unbind the projects that the patterns cover, and follow their files locally.
+
+    Return the removed bindings, each with the aliases of the projects that keep their new name.
+    """
+    aliases = {}
     with _lock_connecting(settings):
         record = read_uploads(settings)
         listed = read_connections(settings)
@@ -99,7 +103,7 @@ async def disconnect_projects(settings: Settings, patterns: Sequence[str]) -> li
         removed = [each for each in removed if each.projects]
         for connection in removed:
             remote = apply_connection(settings, connection)
-            await _restore_former_names(settings, remote, connection)
+            aliases[connection] = await _restore_former_names(settings, remote, connection)
             for source in sources.list_sources(remote):
                 if connection.binds(source.project):
                     handover.resume_source(settings, remote, source, record.get(connection.url, ServerUploads()))
@@ -107,14 +111,14 @@ async def disconnect_projects(settings: Settings, patterns: Sequence[str]) -> li
         update_connections(settings, partial(_remove_patterns, patterns=patterns))
         if not _record_connected(settings, record) and not removed:
             raise NotFound(f"{patterns[0]!r} is not connected", "`cortex status` says where a project's facts go")
-        return removed
+        return aliases
 
 
-async def _restore_former_names(settings: Settings, remote: Settings, connection: Connection) -> None:
-    """Move private facts and sources back to the name that their folder uses. Only the server knows its new name."""
+async def _restore_former_names(settings: Settings, remote: Settings, connection: Connection) -> dict[str, str]:
+    """Move private facts and sources back to the name that their folder still uses. Return the other aliases."""
     aliases = project_aliases.load_server_aliases(remote)
     if not aliases:
-        return
+        return {}
     used = set()
     for folder in known_folders.list_folders(settings):
         if folder.path.is_dir():
@@ -127,6 +131,9 @@ async def _restore_former_names(settings: Settings, remote: Settings, connection
                 private = await app.context.private.open() if app.context.private.exists() else None
                 rename = projects.ProjectRename(old=present, new=name, at=app.context.now(), is_alias=True)
                 await renames.follow_renames(remote, private, [rename])
+            aliases = {old: new for old, new in aliases.items() if new != present}
+            project_aliases.save_server_aliases(remote, aliases)
+    return aliases
 
 
 def _refuse_partial(remaining: list[Connection], patterns: Sequence[str]) -> None:
