@@ -137,6 +137,8 @@ def get_default_project(settings: Settings, cwd: Path | None) -> str:
 
 def holds_projects(settings: Settings, *names: str) -> bool:
     """Check that the connections assign these projects to the database or server that `settings` reach."""
+    if settings.is_connecting:
+        return all(name == settings.project for name in names)
     if not (settings.is_connection or settings.has_connections):
         return True
     from cortex.settings.connections import bind_settings  # most machines have no connections
