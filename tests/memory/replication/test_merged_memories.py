@@ -155,7 +155,7 @@ def test_other_process_sees_merged_entries_despite_its_caches(memory_factory: Me
     assert search("work") == ["blue kayak"]
     assert search("new") == []
     ana.call(r.RenameProject(old="work", new="new", join=True))
-    assert search("work") == []
+    assert search("work") == ["blue kayak"]  # the old name leads to the new one
     assert search("new") == ["blue kayak"]
     ana.call(r.ForgetFact(id=fact_id))
     assert search("new") == []
