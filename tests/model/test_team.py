@@ -32,6 +32,10 @@ SCRIPTS = {
         start(); connect(has_pattern=True); follow(); store(is_private=True); rename_on_server(); read_rules()
         disconnect(); store(is_private=True); push(); connect(has_pattern=True); disconnect(); push(); connect()
     """,
+    "all projects include a local project and the server's project of the same name": """
+        start(bo='url'); connect(); store(project='stock'); store(at='bo/shop', project='stock')
+        list_facts(scope='all'); export(scope='all')
+    """,
 }
 
 

@@ -99,6 +99,11 @@ def check_rows(world: TeamWorld, rows: list[Row], projects: list[Project], place
     check_requests(world)
     person = world.person
     rows = [row for row in rows if any(row[1] in project.names for project in projects)]
+    if len(projects) > 1 and (asked := person.find_server(projects[0])):
+        # A read of all projects also covers those on the current server that this person has not connected.
+        unbound = {project.name for project in projects if project not in person.bindings}
+        foreign = {fact_id for fact_id, name, _ in asked.list_facts() if name in unbound}
+        rows = [row for row in rows if row[0] not in foreign]
     ids = {marker: fact_id for fact_id, _, text in rows for marker in find_markers(text)}
     wanted = {}
     for note in world.list_visible(projects):
