@@ -28,6 +28,15 @@ SCRIPTS = {
     "a rule that was edited just before connecting does not stay as a private fact": """
         start(); follow(); push(); connect()
     """,
+    "a team file that was edited just before connecting does not stay as a private fact": """
+        start(layout='.cortex/team'); follow(); push(); connect()
+    """,
+    "a team file that was deleted just before connecting does not stay as a private fact": """
+        start(layout='.cortex/team'); follow(); push(change='delete'); connect()
+    """,
+    "the server's version of a team file replaces that of a clone that is behind": """
+        start(bo='url', layout='.cortex/team'); follow(); push(at='bo/shop'); follow(at='bo/shop'); connect()
+    """,
     "private facts stay with their folder through a rename and a disconnect": """
         start(); connect(has_pattern=True); follow(); store(is_private=True); rename_on_server(); read_rules()
         disconnect(); store(is_private=True); push(); connect(has_pattern=True); disconnect(); push(); connect()

@@ -237,7 +237,7 @@ def _describe_project(report: ProjectReport, *, is_done: bool) -> Iterator[str]:
     if not is_done:
         yield from _list_facts(report.uploaded, UPLOADS_SHOWN_MAX)
     if report.files:
-        yield f"  followed files {verb}, as published: {', '.join(report.files)}"
+        yield f"  followed files that the team gets as published: {', '.join(report.files)}"
     if report.known:
         yield f"  already known to the server: {format_count(report.known, 'fact')}"
     if report.private:

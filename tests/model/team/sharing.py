@@ -107,7 +107,9 @@ def connect(world: TeamWorld, at: str, *, has_pattern: bool) -> None:
     server = desk.project.server
     require(person.role == "connected" and desk.project not in person.bindings and not server.outage)
     options = ["--projects", f"{server.name}/*"] if has_pattern else []
-    world.run_command("connect", server.url, "--key", person.keys[server], "--yes", *options)
+    # A clone that is behind connects, but may report that its files were not imported.
+    exit_codes = (0, 1) if desk.clone.fetched < desk.clone.remote.newest else (0,)
+    world.run_command("connect", server.url, "--key", person.keys[server], "--yes", *options, exit_codes=exit_codes)
     for project in person.projects.values():
         if project is desk.project or (has_pattern and project.server is server):
             _upload(world, project)

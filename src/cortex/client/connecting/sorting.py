@@ -157,6 +157,8 @@ class FactSorter(Struct, kw_only=True):
             if link is None and document is None:
                 return "the team has revised or retracted this text"
             return UploadLink("same", fact.recorded_at, server_id)
+        if fact.id in self.server.ids and team.matches_file(fact):  # A team file's fact has one id everywhere.
+            return UploadLink("file", fact.recorded_at, fact.id)
         if document is not None:
             return self._match_entry(tx, fact) if document in self.server.documents else None
         versions = histories.collect_ids(tx, [fact.id]) if self.links else []

@@ -12,7 +12,7 @@ from cortex.client.client import Client
 from cortex.client.connecting import handover, learned, sorting
 from cortex.client.connecting.sorting import FactSorter, ServerIndex, ServerRevision, SortedFacts
 from cortex.errors import Conflict, Forbidden, Invalid, NotFound, TooLarge, Unavailable
-from cortex.importers.following import sources
+from cortex.importers.following import check, sources
 from cortex.ingest.following.refresh import refresh_sources
 from cortex.ingest.imports.memory_access import MemoryAccess
 from cortex.memory.model import Fact
@@ -79,6 +79,10 @@ class ProjectUpload:
 
     async def begin(self, approved: Mapping[str, str] | None, *, uploads: bool) -> None:
         """Do all the work that hides nothing. The project is still local meanwhile."""
+        # The fact of a team file that has changed since it was last read would stay, as a private fact.
+        due = check.list_changed_sources(self._ctx.settings, [self._client.project])
+        access = MemoryAccess(self._ctx.settings, self._ctx.call, self._ctx)
+        await refresh_sources(access, [source for source in due if source.kind == "team"])
         await self._prepare(approved, uploads=uploads)
         await self._copy_forgotten_hashes()
         await self._place_facts(awaits_files=True)
