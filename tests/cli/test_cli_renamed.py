@@ -158,9 +158,10 @@ def test_a_hook_finds_the_memory_or_says_where_it_is(home: Path, process: Proces
 
 @pytest.mark.parametrize("name", ["alone", "beside-node"])
 def test_memory_follows_during_an_mcp_session(
-    home: Path, shared_node: Node, monkeypatch: pytest.MonkeyPatch, name: str
+    home: Path, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch, name: str
 ) -> None:
-    database = str(home / "memory.db" if name == "alone" else shared_node.db)
+    # Nobody has used an API key of this server, so its projects are not shared.
+    database = str(home / "memory.db" if name == "alone" else request.getfixturevalue("own_node").db)
     monkeypatch.setenv("CORTEX_DB", database)
     shop = make_repository(home / name)
 

@@ -37,6 +37,11 @@ SCRIPTS = {
     "the server's version of a team file replaces that of a clone that is behind": """
         start(bo='url', layout='.cortex/team'); follow(); push(at='bo/shop'); follow(at='bo/shop'); connect()
     """,
+    "a client's read keeps its private facts if the project is renamed again before its import": """
+        start(bo='url', layout='docs'); follow(at='bo/shop'); store(at='bo/shop'); push(); rename_on_server()
+        list_facts(at='bo/personal', scope='all'); revise(at='bo/shop'); store(at='bo/shop', is_private=True)
+        rename_on_server()
+    """,
     "private facts stay with their folder through a rename and a disconnect": """
         start(); connect(has_pattern=True); follow(); store(is_private=True); rename_on_server(); read_rules()
         disconnect(); store(is_private=True); push(); connect(has_pattern=True); disconnect(); push(); connect()

@@ -215,6 +215,8 @@ class Client:
 
     async def follow_renames(self, project: str, private: Context | None) -> None:
         """Apply the server's renames to this machine's private facts and followed sources."""
+        if is_following_suspended():
+            return  # The read that started this import would miss the private facts that moved.
         last_project, last_time = self._renames_checked
         if project == USER or (project == last_project and time.monotonic() < last_time + CLIENT_RENAMES_SECONDS):
             return
