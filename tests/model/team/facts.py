@@ -10,7 +10,7 @@ from tests.model.actions.agents import write_turn
 from tests.model.actions.registry import team_action
 from tests.model.expected import find_markers, write_sentence
 from tests.model.invariants import FACTS_MAX, require_absent, require_none, scan_folder
-from tests.model.team.invariants import check_project, check_rows, sync_device
+from tests.model.team.invariants import check_project, check_requests, check_rows, sync_device
 from tests.model.team.sharing import CLONES, require
 from tests.model.team.world import Note, Project, TeamWorld
 
@@ -262,6 +262,7 @@ def _run_hook(world: TeamWorld, event: str, **fields: str) -> str:
 
 
 def _check_quotes(world: TeamWorld, reply: str) -> None:
+    check_requests(world)  # a device's hook syncs before it imports
     notes = world.list_visible([world.desk.project, world.user])
     visible = {note.copies[world.person.locate(note)] for note in notes}
     require_none("REVIVED in a hook", set(find_markers(reply)) - visible - world.rules)
