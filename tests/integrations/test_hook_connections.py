@@ -121,6 +121,7 @@ def test_outage_leaves_private_rules_and_is_reported_once(
 def test_followed_files_are_refreshed_where_they_belong(
     home: Home, team: Team, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr(limits, "HOOK_SECONDS", 120)  # the hook waits for another process
     personal = home.folder / "me.md"
     notes = home.work / "notes.md"
     for path, project in ((personal, "user"), (notes, "here")):

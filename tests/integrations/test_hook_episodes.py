@@ -404,8 +404,9 @@ def test_one_process_saves_all_sessions_queued_meanwhile(home: Home) -> None:
 
     at_work.communicate(timeout=60)
     with home.open() as memory:
-        (episode,) = memory.list_facts(types=["episode"])
-    assert "comments. 2" in episode.content
+        second, first = memory.list_facts(types=["episode"])
+    assert "comments. 1" in first.content  # it is private, so it needs no server
+    assert "comments. 2" in second.content
 
 
 def test_failed_save_is_retried_later(home: Home) -> None:

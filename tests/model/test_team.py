@@ -42,6 +42,10 @@ SCRIPTS = {
         list_facts(at='bo/personal', scope='all'); revise(at='bo/shop'); store(at='bo/shop', is_private=True)
         rename_on_server()
     """,
+    "private facts return to a folder that pointed to a fork when it was last used": """
+        start(); connect(has_pattern=True); store(); store(is_private=True); rename_on_server(); search_in_fork()
+        disconnect()
+    """,
     "private facts stay with their folder through a rename and a disconnect": """
         start(); connect(has_pattern=True); follow(); store(is_private=True); rename_on_server(); read_rules()
         disconnect(); store(is_private=True); push(); connect(has_pattern=True); disconnect(); push(); connect()

@@ -134,6 +134,7 @@ def _send_change(world: TeamWorld, note: Note, database: str) -> None:
         note.copies.pop(world.servers[0].name, None)
         note.was_uploaded = False
         sync_device(world)
+        note.was_uploaded = True  # also if it is gone, so that nobody uploads their local copy again
 
 
 @team_action(weight=4, at=DESKS, recent=RECENT)
@@ -250,7 +251,9 @@ def search(world: TeamWorld, at: str, scope: str | None, method: str) -> None:
         result = _read_json(world, projects[0], method, query, *options)
     else:
         result = getattr(world.memory, method)(query, project=_name_project(world, scope), all_projects=scope == "all")
-    require_none(f"LOST in a {method}", set(markers) - set(find_markers(repr(result))))
+    check_requests(world)  # a device's read may sync, and learn that the note was changed
+    visible = {note.copies[person.locate(note)] for note in world.list_visible(projects)}
+    require_none(f"LOST in a {method}", visible.intersection(markers) - set(find_markers(repr(result))))
 
 
 def _run_hook(world: TeamWorld, event: str, **fields: str) -> str:

@@ -18,7 +18,7 @@ from cortex.ingest import renames
 from cortex.memory import hidden_facts, project_aliases, projects
 from cortex.ops.context import Context
 from cortex.ops.private import enable
-from cortex.settings import Settings, known_folders, load
+from cortex.settings import Settings, get_default_project, known_folders, load
 from cortex.settings.connections import Connection, apply_connection, read_connections, update_connections
 from cortex.settings.uploads import ServerUploads, read_uploads, write_uploads
 
@@ -123,7 +123,7 @@ async def _restore_former_names(settings: Settings, remote: Settings, connection
     for folder in known_folders.list_folders(settings):
         if folder.path.is_dir():
             with suppress(Forbidden, Invalid):  # no command can run in this folder
-                used.add(load(cwd=folder.path).project or folder.project)
+                used.add(get_default_project(load(cwd=folder.path), folder.path))
     for name in sorted(filter(connection.binds, used)):
         present = project_aliases.resolve_alias(aliases, name)
         if present not in used and connection.binds(present):
