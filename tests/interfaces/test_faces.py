@@ -161,11 +161,11 @@ STEPS: list[Step] = [
     lambda s: AcceptLedger(),
     lambda s: ReadStatus(),
     lambda s: ReadHealth(),
-    lambda s: ImportFiles(paths=[note(s)], project="billing"),
+    lambda s: ImportFiles(paths=[note(s)], project="mail"),
     lambda s: ImportFiles(paths=[str(s.folder / "missing.md")]),
     lambda s: ListDocuments(),
     lambda s: CountImports(names=["notes.md"]),
-    lambda s: EndDocuments(names=["none.md"], project="billing", dry_run=True),
+    lambda s: EndDocuments(names=["none.md"], project="mail", dry_run=True),
     lambda s: ReadTeamMemory(),
     lambda s: LinkTeamFiles(links=[]),
     lambda s: UpdateTeamMemory(repository="acme/shop", commit="a" * 40, seconds=0, files=[], project="user"),
@@ -272,7 +272,7 @@ STEPS: list[Step] = [
     lambda s: ForgetFacts(tags=["draft"], all_projects=True),
     lambda s: DeleteProject(name="acme/shoq", yes=True),
     lambda s: UnretractFact(id=s.id_of(2)),
-    lambda s: MoveFact(id=s.id_of(2), project="billing"),
+    lambda s: MoveFact(id=s.id_of(2), project="mail"),
     lambda s: SetHub(url="no URL"),
     lambda s: SyncHub(),
     lambda s: ReadHubStatus(),
@@ -500,6 +500,10 @@ def test_python_and_mcp_agree(folder: Path) -> None:
 
     expected = perform("python", folder / "one", only=shared)
     found = perform("mcp", folder / "two")
+    for response in filter(None, found):
+        if "current" in response and "projects" in response:  # only MCP writes out this result's defaults
+            assert response.pop("notes") == []
+            assert not response.pop("incomplete")
 
     # The status lists the MCP client itself, and a model may only propose. It cannot list renames.
     assert_same_responses(expected, found, frozenset({"clients", "may_decide", "renames"}))
