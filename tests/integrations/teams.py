@@ -1,6 +1,6 @@
 """A team's server behind a relay that records all requests, and that can hang or refuse connections."""
 
-import select
+import selectors
 import socket
 import socketserver
 import threading
@@ -22,11 +22,18 @@ class _Relay(socketserver.BaseRequestHandler):
     def handle(self) -> None:
         team = self.server
         team.connections += 1
-        with suppress(OSError), socket.create_connection(("127.0.0.1", urlsplit(team.site.url).port)) as upstream:
-            while ready := select.select([self.request, upstream], [], [], 60)[0]:
-                if not (data := ready[0].recv(1 << 16)):
+        with (
+            suppress(OSError),
+            socket.create_connection(("127.0.0.1", urlsplit(team.site.url).port)) as upstream,
+            selectors.DefaultSelector() as selector,  # `select` fails in a process with many open files
+        ):
+            selector.register(self.request, selectors.EVENT_READ)
+            selector.register(upstream, selectors.EVENT_READ)
+            while ready := selector.select(60):
+                sender = ready[0][0].fileobj
+                if not (data := sender.recv(1 << 16)):
                     return
-                if ready[0] is upstream:
+                if sender is upstream:
                     self.request.sendall(data)
                 elif not team.is_hanging:
                     team.received += data
