@@ -150,7 +150,15 @@ class TrackedRules(Source):
 
     def start(self) -> None:
         commit_all(self.world)
+        self.publish()
         self.world.run_command("import", "--discover", "--yes")
+
+    def publish(self) -> None:
+        """Push the file if the team's files have brought a remote, because a server gets only published text."""
+        if not self.is_private and "team" in self.world.sources:
+            run_git(self.world.work, "add", "--all", "--", ".", ":!.cortex")
+            run_git(self.world.work, "-c", "maintenance.auto=false", "commit", "--allow-empty", "-m", "Edit the rules")
+            run_git(self.world.work, "push", "origin", "main")
 
 
 class IgnoredRules(TrackedRules):

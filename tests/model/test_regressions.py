@@ -12,6 +12,9 @@ from cortex.client import retries
 pytestmark = pytest.mark.slow
 
 SCRIPTS = {
+    "a client's followed files return to the name that its restored private facts have": """
+        start(sources=('diary',), is_client=True); back_up(); rename_project(); restore_deleted_database()
+    """,
     "a client's next session removes the quote of a lesson that a colleague forgot": """
         start(is_client=True); end_session(has_lesson=True); share_private(); forget_on_hub()
     """,

@@ -108,6 +108,11 @@ class LaterChanges:
         is_deleted = any(side.is_restored and side.current is None for side in (self.shared, self.private))
         return self.shared.is_restored and is_deleted
 
+    @property
+    def may_lack_private_renames(self) -> bool:
+        """True if a client has lost its private database, which alone records the rename of a private project."""
+        return self._is_remote and self.private.is_restored and self.private.current is None
+
     @cached_property
     def kept_private_renames(self) -> list[tuple[str, str]]:
         """The renames to repeat in the private database. No sync would, if the project had no shared facts yet."""

@@ -72,7 +72,7 @@ def _stage_folder(staging: Staging, folder: Path, saved: Mapping[Path, bytes], l
     side = later.shared if later.shared.is_restored else later.private
     in_backup = _decode_list(saved.get(folder / _LIST, b"[]"))
     former_names = later.former_projects
-    if later.may_lack_renames:  # only the two lists still show them
+    if later.may_lack_renames or later.may_lack_private_renames:  # only the two lists still show them
         projects = {one.id: one.project for one in in_backup or ()}
         former_names = former_names | {one.project: projects[one.id] for one in current or () if one.id in projects}
     listed = [structs.replace(one, project=former_names.get(one.project, one.project)) for one in current or ()]
