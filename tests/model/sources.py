@@ -114,11 +114,23 @@ class Table(Source):
         return "".join(",".join(row) + "\n" for row in rows)
 
 
-class Handbook(Source):
+class RepositorySource(Source):
+    """A file in the repository."""
+
+    is_synced_folder = False
+
+    def publish(self) -> None:
+        """Push the file if the team's files have brought a remote, because a server gets only published text."""
+        if not self.is_private and "team" in self.world.sources:
+            run_git(self.world.work, "add", "--all", "--", ".", ":!.cortex")
+            run_git(self.world.work, "-c", "maintenance.auto=false", "commit", "--allow-empty", "-m", "Edit the rules")
+            run_git(self.world.work, "push", "origin", "main")
+
+
+class Handbook(RepositorySource):
     """A followed folder in the repository. It moves as a whole, with `git mv`."""
 
     name = "handbook"
-    is_synced_folder = False
 
     def locate(self) -> Path:
         create_repository(self.world)
@@ -126,6 +138,7 @@ class Handbook(Source):
 
     def start(self) -> None:
         commit_all(self.world)
+        self.publish()
         super().start()
 
     def move(self) -> None:
@@ -136,13 +149,12 @@ class Handbook(Source):
         self.path = folder / self.path.name
 
 
-class TrackedRules(Source):
+class TrackedRules(RepositorySource):
     """A rule file that `import --discover` finds, and that git tracks."""
 
     name = "tracked"
     file_name = "AGENTS.md"
     can_move = False
-    is_synced_folder = False
 
     def locate(self) -> Path:
         create_repository(self.world)
@@ -152,13 +164,6 @@ class TrackedRules(Source):
         commit_all(self.world)
         self.publish()
         self.world.run_command("import", "--discover", "--yes")
-
-    def publish(self) -> None:
-        """Push the file if the team's files have brought a remote, because a server gets only published text."""
-        if not self.is_private and "team" in self.world.sources:
-            run_git(self.world.work, "add", "--all", "--", ".", ":!.cortex")
-            run_git(self.world.work, "-c", "maintenance.auto=false", "commit", "--allow-empty", "-m", "Edit the rules")
-            run_git(self.world.work, "push", "origin", "main")
 
 
 class IgnoredRules(TrackedRules):
