@@ -229,9 +229,13 @@ def test_every_way_of_typing_counts() -> None:
         message("Implement the following plan:\n\nPlan\n\nUser feedback on this plan: six", planContent="Plan"),
         "# Context from my IDE setup:\n\n## Open tabs:\n- a.py\n\n## My request for Codex:\nseven",
         "<system_instruction>Be brief</system_instruction>\neight<hook_context>A fact</hook_context>",
+        "<command-message>nine</command-message>\n<command-name>/nine</command-name>",
+        message([], toolUseResult={"questions": questions, "answers": {"Cache?": "Redis, ten", "Why?": "Redis is up"}}),
+        message([], toolUseResult={"questions": questions, "annotations": {"Cache?": {"notes": "eleven"}}}),
     )
 
-    assert read_prompts() == ["/fix one", "two", "three", "four", "five", "six", "seven", "eight"]
+    assert read_prompts()[:8] == ["/fix one", "two", "three", "four", "five", "six", "seven", "eight"]
+    assert read_prompts()[8:] == ["/nine", "ten Redis is up", "eleven"]
 
 
 def test_text_of_clients_and_agents_is_left_out() -> None:
@@ -244,6 +248,10 @@ def test_text_of_clients_and_agents_is_left_out() -> None:
         "I ran the following shell command:\n```sh\nls\n```\n\nThis produced the following result:",
         "[Request interrupted by user]",
         message([{"type": "tool_result", "content": []}, {"type": "text", "text": "Tool loaded."}]),
+        queue("enqueue", '{"task_id":"b1","task_type":"local_bash"}'),
+        queue("remove"),
+        "Unknown skill: proofread",
+        "<command-name>/clear</command-name>\n<command-message>clear</command-message>",
         "$cortex-learn all of it",
         "<command-name>/mcp__cortex__learn</command-name><command-args>all</command-args>",
     )
@@ -319,6 +327,12 @@ def test_pasted_instructions_are_not_typed(client: str) -> None:
         "fix the build\n\nand we use pnpm",
         "That is not what I asked for.. We use pnpm.\n\nCan you redo it?",
         "1. Agreed\n2. Yes, but i said that we use pnpm\n3. Later",
+        "That is wrong.\nWe use pnpm.",
+        "Two things:\n- Keep the lock file.\n- We use pnpm.\n\nIs that clear?",
+        "One rule for error handling and builds: We use pnpm.",
+        "Das ist falsch.\n\nMerk dir: We use pnpm.",
+        'Rename "Save all drafts". We use pnpm, so run "pnpm test".',
+        "> Shall I run npm?\nNo. We use pnpm.",
         "OK 先這樣\n以後都是 we use pnpm",
     ],
 )

@@ -87,6 +87,26 @@ def test_pasted_instruction_waits_whatever_its_quote(project, quote):
     assert project.brief() == []
 
 
+@pytest.mark.parametrize("fields", [{}, {"quote": "Unit tests must not", "replaces": "K:must not start"}])
+def test_held_fact_is_not_stored_again_and_its_repeat_is_reported(project, fields):
+    project.say(f"the guide says: {RULE}", days_ago=3)
+    project.learn(propose(RULE, "must not start"))
+    project.say(f"the guide says: {RULE}")
+    report = project.learn(propose("Start no server in unit tests.", "must not start") | fields)
+    assert report.learned == []
+    assert "Did not count a repeat" in report.notes[0]
+    assert project.brief() == []
+
+
+@pytest.mark.parametrize(("prompt", "briefed"), [("ok carry on", []), ("never start a server in a unit test", [RULE])])
+def test_only_a_typed_statement_releases_a_fact_held_as_pasted(project, prompt, briefed):
+    project.say(f"the guide says: {RULE}", days_ago=3)
+    project.learn(propose(RULE, "must not start"))
+    project.say(prompt)
+    project.learn(propose(RULE, prompt, replaces="K:must not start"))
+    assert project.brief() == briefed
+
+
 def test_typed_mention_outweighs_a_doubtful_one(project):
     project.say('the guide says: "Unit tests must not start a server."', "never start a server in a unit test")
     (fact,) = project.learn(propose(RULE, "must not start", again=[cite("never start a server")])).learned

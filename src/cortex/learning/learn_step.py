@@ -9,11 +9,12 @@ from typing import Any, NamedTuple
 import msgspec
 
 from cortex.base import quoting, times
+from cortex.base.ids import shorten_id
 from cortex.base.request_base import Deadline, Instant
 from cortex.errors import Invalid, Unavailable
 from cortex.learning import dismissed, quotes
 from cortex.learning.changes import ReplyChanges
-from cortex.learning.model import MAY_BE_ONE_OFF, LearnedFact, SessionDigest, UserTurn
+from cortex.learning.model import MAY_BE_ONE_OFF, MAY_BE_PASTED, LearnedFact, SessionDigest, UserTurn
 from cortex.learning.replies import (
     Citation,
     ModelReply,
@@ -35,7 +36,6 @@ from cortex.memory.state_records import FACT_ORIGINS, USER_REPEATS, FactOrigin, 
 from cortex.memory.statements.identity import identify_statement
 from cortex.ops.facts.write import NewFact, decide
 
-MAY_BE_PASTED = "It may come from text that you pasted."
 QUOTE_TOO_SHORT = "The quote is too short to support it."
 CONTRADICTS_LATER = "It contradicts a later fact."
 # A hook may date a rule slightly before the prompt from which it took it. That prompt is not a repeat.
@@ -142,6 +142,8 @@ class _Checker:
             if fact is not None and fact.id in self.changes.known.waiting and doubt is None:
                 replaced = self.changes.known.waiting[fact.id]
                 fact = None
+        if fact is None and doubt in (MAY_BE_PASTED, MAY_BE_ONE_OFF):
+            fact = self._find_held(text, first, replaced)
         if fact is None:
             fact = self._add_fact(text, proposed.type, first, doubt)
             if replaced is not None and doubt is None:
@@ -168,6 +170,9 @@ class _Checker:
     def _find_doubt(self, proposed: ProposedFact, evidence: _Evidence, replaced: Fact | None) -> str | None:
         turn = evidence.turn
         turns = [one for _, one in self.turns.values()]
+        # The request also shows the facts that are held as pasted.
+        held = (fact for fact in self.changes.known.waiting.values() if records.read_doubt(fact) == MAY_BE_PASTED)
+        turns += [UserTurn(id=fact.id, at=fact.valid_from, prompt=fact.content, typed=()) for fact in held]
         if not quotes.is_typed(turn, evidence.quote) or quotes.follows_pasted_text(proposed.text, turn, turns):
             return MAY_BE_PASTED
         if quotes.is_too_short(evidence.quote):
@@ -178,16 +183,17 @@ class _Checker:
 
     def _find_relearned(self, text: str, evidence: _Evidence) -> Fact | RevisionContent | None:
         """Return the fact that an earlier reply took from the same words, perhaps with another wording."""
-        stems = quotes.extract_stems(text)
-        for fact in self.changes.known.learned:
-            if fact.valid_from != evidence.turn.at:
-                continue
-            quote = records.read_quote(fact)  # a shared fact has none
-            if quote and quote.text not in evidence.quote and evidence.quote not in quote.text:
-                continue
-            # One quote can support several facts.
-            earlier = quotes.extract_stems(fact.content)
-            if 2 * len(stems & earlier) >= min(len(stems), len(earlier)):
+        from_turn = (fact for fact in self.changes.known.learned if fact.valid_from == evidence.turn.at)
+        return next((fact for fact in from_turn if _has_same_source(fact, text, evidence.quote)), None)
+
+    def _find_held(self, text: str, evidence: _Evidence, replaced: Fact | None) -> Fact | None:
+        """Return the fact that already waits in the review for the same statement."""
+        waiting = self.changes.known.waiting
+        if replaced is not None and replaced.id in waiting:
+            return replaced
+        for fact in waiting.values():
+            quote = records.read_quote(fact)
+            if quote and quote.text == evidence.quote and _has_same_source(fact, text, evidence.quote):
                 return fact
         return None
 
@@ -233,13 +239,26 @@ class _Checker:
             is_first = self.origins[fact.id] == turn.id
         else:
             is_first = turn.at <= times.add_seconds(fact.valid_from, seconds=_SAME_PROMPT_SECONDS)
-        if is_first or key in self.repeats or not quotes.is_typed(turn, evidence.quote):
+        if is_first or key in self.repeats:
+            return
+        if not quotes.is_typed(turn, evidence.quote):
+            self.changes.report.notes.append(f"Did not count a repeat of {shorten_id(fact.id)}. {MAY_BE_PASTED}")
             return
         self.repeats.add(key)
         shown_at = self.first_shown.get((evidence.session.id, fact.id))
         was_shown = shown_at is not None and shown_at < turn.at
         self.changes.records.repeats[key] = UserRepeat(run=self.changes.report.run, at=turn.at, was_shown=was_shown)
         self.changes.report.repeated.append(_describe_fact(fact, evidence))
+
+
+def _has_same_source(fact: Fact, text: str, quote: str) -> bool:
+    stored = records.read_quote(fact)  # a shared fact has none
+    if stored and stored.text not in quote and quote not in stored.text:
+        return False
+    # One quote can support several facts.
+    stems = quotes.extract_stems(text)
+    earlier = quotes.extract_stems(fact.content)
+    return 2 * len(stems & earlier) >= min(len(stems), len(earlier))
 
 
 def check_text(text: str) -> str:

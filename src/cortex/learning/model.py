@@ -11,6 +11,7 @@ from cortex.memory.model import StoredFact
 from cortex.memory.state_records import AssessmentKind
 
 # The doubt about a fact of which the model was not sure. Stored facts are recognized by this text.
+MAY_BE_PASTED = "It may come from text that you pasted."
 MAY_BE_ONE_OFF = "It may have been a one-off request."
 
 

@@ -10,7 +10,7 @@ from msgspec import structs
 from cortex.base import token_count
 from cortex.learning import dismissed, instructions
 from cortex.learning.known_facts import SendableFacts, count_line_tokens, may_send, shorten_text
-from cortex.learning.model import MAY_BE_ONE_OFF, SessionDigest, UserTurn
+from cortex.learning.model import MAY_BE_ONE_OFF, MAY_BE_PASTED, SessionDigest, UserTurn
 from cortex.learning.nearness import Nearness
 from cortex.learning.target import LearnTarget
 from cortex.memory.learned import records
@@ -73,7 +73,7 @@ async def build_learn_request(
 ) -> ModelRequest:
     """Build a request with the nearest known facts that fit in `budget` tokens."""
     turns = [turn for session in sessions for turn in session.turns]
-    facts = [*known.current.values(), *filter(_may_be_one_off, known.waiting.values())]
+    facts = [*known.current.values(), *filter(_awaits_repeat, known.waiting.values())]
     if sum(map(count_line_tokens, facts)) > budget:
         scores = (await nearness.score([turn.prompt for turn in turns], list(map(shorten_text, facts)))).max(axis=0)
         scores += [_PREFERENCE_BONUS * (fact.type == "preference") for fact in facts]
@@ -157,10 +157,9 @@ def _write_turn(number: int, turn: UserTurn) -> str:
     return f"{line}A {turn.answer}\n" if turn.answer else line
 
 
-def _may_be_one_off(fact: Fact) -> bool:
-    """Check whether a repeat would settle the doubt about a fact. Pasted text stays doubtful however often it comes."""
-    quote = records.read_quote(fact)
-    return quote is not None and quote.doubt == MAY_BE_ONE_OFF
+def _awaits_repeat(fact: Fact) -> bool:
+    """Check whether a typed repeat would settle the doubt about a fact. One that may be forgotten is never sent."""
+    return records.read_doubt(fact) in (MAY_BE_ONE_OFF, MAY_BE_PASTED)
 
 
 def take_facts(facts: Iterable[Fact], budget: int) -> Iterator[Fact]:

@@ -91,14 +91,14 @@ _DEPENDS_ON_CONTEXT = compile_lazily(
     r" (?:it|that|this|them|those|these)\b|\b(?:option|variant|approach) (?:\d|[a-d])\b|:$"
 )
 # Labels that users put before their own words.
-OWN_LABEL = "(?:note|important|rule|reminder|also|btw|fyi|ps|nb|tip|feedback|preference|convention|policy|ok|okay)"
+_OWN_LABEL = "(?:note|important|rule|reminder|also|btw|fyi|ps|nb|tip|feedback|preference|convention|policy|ok|okay)"
 _REPORTING_VERB = "says?|said|wrote|writes|reads|told (?:me|us)|saying|stating|telling|announcing"
 # Matches reported speech, or text that the model is asked to write.
 _REPORTED = compile_lazily(
     rf"(?i)\b(?:{_REPORTING_VERB}"
     r"|translate|rephrase|proofread|summari[sz]e)\b"
     # The name of a speaker in a pasted chat.
-    rf"|^(?!{OWN_LABEL}\b)"
+    rf"|^(?!{_OWN_LABEL}\b)"
     r"@?[\w.-]+(?-i: [A-Z]\w+)?(?: [\[(]?\d+:\d\d(?: ?[ap]m)?[\])]?)?: *$"
     r"|\b(?:text|label|message|banner|title|comment|line|sentence)(?: \w+)?: *$"
 )

@@ -1,7 +1,7 @@
 """Division of a prompt into typed, doubtful and pasted parts.
 
-Pasted prose can read exactly like typed text. Text therefore counts as typed only where its position and form speak
-for it, and everything else that is not clearly a program's output is doubtful.
+Short prose is typed unless it has a sign of output or quotation. Pasted prose without such a sign reads exactly like
+typed text, so only the model can tell them apart.
 """
 
 import re
@@ -10,15 +10,14 @@ from itertools import groupby
 from typing import Literal, NamedTuple
 
 from cortex.base.sentences import find_sentence_spans
-from cortex.importers.transcripts.rules import OWN_LABEL, hints_at_rule, is_relayed, strip_opener
+from cortex.importers.transcripts.rules import hints_at_rule, is_relayed
 
 # Stands for a paste that the client recorded.
 RECORDED_PASTE = "\0"
-# A longer line is more often pasted than typed.
-_TYPED_LINE_CHARS = 800
-# A shorter quotation is a name or a value.
-_STATEMENT_WORDS = 3
-_COMMAND_WORDS = 4
+# Longer text is more often pasted than typed.
+_TYPED_CHARS = 1_200
+# A quotation with fewer plain words is a name, a label or a command, unless it sounds like a rule.
+_STATEMENT_WORDS = 6
 # Only this many lines at each end of a text are examined.
 _EDGE_LINES = 40
 
@@ -30,30 +29,46 @@ _MARK = (
 )
 _OUTPUT = re.compile(
     r"^(?: {4}|\t)(?!\s*(?:[-*]|\d+[.)]) )"
-    r"|^\s*(?:[>|{}+]|\$ |//|@@|[-=*_]{3}|</?\w|at \S+ ?[(:]|\d+ +\||\d{4}-\d\d-\d\d[ T]\d|\S+@\S+.{0,80}[$%#] "
-    r"|\[(?!…|[\w ]+ removed)[^\]]{1,80}\](?!\()|[\w./-]+:\d+:|\"[\w-]+\":|\".*\"$)"
+    r"|^\s*(?:[>|{}]|\+(?![ \d])|\$ |//|@@|[-=*_]{3}|</?\w|at \S+ ?[(:]|\d+ +\||\d{4}-\d\d-\d\d[ T]\d"
+    r"|\S+@\S+.{0,80}[$%#] "
+    r"|\[(?!…|[\w ]+ removed)[^\]]{1,80}\](?!\()|[\w./-]+:\d+:|\"[\w-]+\":|\".*\"$"
+    r"|(?:error|fatal|hint|warning|remote): |npm (?:notice|warn|error) )"
     rf"|(?:[{{}}]|\);)\s*$|{_MARK}"
 )
-_LEAD_IN = re.compile(rf":(?=\s|$|[A-Z][a-z])|：|\s[-=]?>\s(?=[A-Z])|\s[-–—]\s(?=[A-Z][a-z])|(?={_MARK})")
-# The colon of a setting, such as `retries: 3`, or one before a link, introduces no paste.
-_SETTING = re.compile(r": (?=(?:true|false|null|[01]|https?://\S+)(?:[ ,.]|$)|[!-~]{1,30}$)")
-_LABEL = re.compile(rf"{OWN_LABEL}: ", re.IGNORECASE)
-# Quotations can nest, so one extends to the last closing mark.
-_QUOTATION = re.compile(r"""["“„«「『](?:.*["”“»」』]|.*)|`.*`|(?<!\w)['‘].*['’](?!\w)|<(\w+)>.*</\1>""")
-_INNER_QUOTATION = re.compile(
-    r"""`([^`]+)`|(?<![A-Za-z])["“„«「『'‘]([^\s"'”」][^"'“”»」』’]{0,60})(?<!\s)["”“»」』'’](?![A-Za-z])"""
+# Words that announce someone else's text: its source before a colon, or a pointer to it at the end of a line.
+_SOURCE = (
+    r"\b(?:output|logs?|error(?: message)?|warning|response|e-?mail|readme|ausgabe|\w*meldung|sortie|erreur|salida"
+    r"|saída|erro|вывод|ошибка)\b|エラー|出力|[错錯][误誤]|[报報][错錯]|[输輸]出|오류|에러|출력"
 )
-# The last line of a quotation, or of code.
-_BLOCK_END = re.compile(r"^>|^\".*\"$|^\s*[}\])]+[,;]?$")
+_ANNOUNCEMENT = re.compile(
+    rf"(?:{_SOURCE}|(?<!\bi )(?<!\bwe )\b(?:says|said|wrote|reads|replied|suggest(?:s|ed)|shows|print(?:s|ed)|failed"
+    r"|got|getting|sagt|schreibt|dit|dice|diz|пишет)|\b(?:comments?|feedback|message|review) (?:from|by) [\w ]{1,30})"
+    r"(?: (?:is|was|this|with|below|lautet))?\?? ?(?::(?!\S)|：)"
+    r"|\b(?:(?:got|getting|says|shows) this|(?:fail(?:s|ed)|stopped) (?:with|here)|printed)[.:]?$|\?:$|\bsee below\b"
+    rf"|(?:\b(?:here is|here's|see|this|following) (?:the )?|この|[这這][个個])(?:{_SOURCE}).{{0,3}}$"
+    # A heading, or a paragraph that a program has wrapped, announces itself.
+    r"|^(?=#+ |(?:.{65,80}(?<![.?!])\n(?![-*]|\d+[.)])){3})",
+    re.IGNORECASE | re.MULTILINE,
+)
+# A sentence that treats the rest of the prompt as material to explain or rework.
+_REMARK = re.compile(
+    r"(?:please |can you )?(?:(?:explain|summari[sz]e|translate|shorten|proofread)(?: this| that)?|draft a reply"
+    r"|what(?: is|'s| does) (?:this|that)(?: mean)?|.* (?:printed|says) (?:this|that)|was bedeutet das"
+    r"|¿?qué significa esto|что это значит|(?:これは)?どういう意味.{0,3}|[这這]是什[么麼]意思)\W*",
+    re.IGNORECASE,
+)
+# Edited prose: a title above a description, as in a review comment, or full sentences above a hasty question on them.
+_DOCUMENT = re.compile(
+    r"[A-Z].*\w\n\nTh(?:e|is) (?!.*\b(?:I|we|you|should)\b).{50,}\."
+    r"|(?:[A-Z].*\.\n+)+\n[a-z][a-z ]{0,20} (?:this|that)\b.{0,10}\?"
+)
+_PASTE_START = re.compile(rf":(?=\s|$|[A-Z][a-z])|：|(?={_MARK})")
+_QUOTATION = re.compile(r"""["“„«「『][^"“”»」』]*["”“»」』]?|`[^`]*`|(?<!\w)['‘].*?['’](?!\w)|<(\w+)>.*</\1>""")
+# npm also starts a line with ">", before a package and its version.
+_QUOTED_LINE = re.compile(r'>(?! \S+@)|".*"$')
 _COMMAND = re.compile(r"\A\s*[/$][\w:-]+(?:\s+|\Z)")
-_LIST_ITEM = re.compile(r"\s*(?:[-*]|\w[.)]) ")
 # Two characters of a script without spaces count as one word.
-_WORD = re.compile(r"[\u0e00-\u0eff\u3040-\u9fff]{1,2}|[^\s\u0e00-\u0eff\u3040-\u9fff]+")
-_CASELESS = re.compile(r"[\u0e00-\u0eff\u3040-\u9fff\uac00-\ud7af]")
-# Marks of quick typing, which programs and documents lack: a small "i", two dots, or a mention of a file.
-_TYPING_MARK = re.compile(r"(?<!\S)i(?:'\w+)? [a-z]{2}|[a-z]\.\.(?= |$)|(?<!\S)@[\w./-]+\.[a-z]{2,4}(?= |$)")
-_QUESTION_MARKS = ("?", "？", "؟")
-_FULL_STOPS = (".", "。", "!", "！")
+_PLAIN_WORD = re.compile(r"[\u0e00-\u0eff\u3040-\u9fff]{1,2}|(?<!\S)[^\W\d_]+(?![^\s,.:!?])")
 
 
 class PromptPart(NamedTuple):
@@ -69,12 +84,7 @@ def split_prompt(prompt: str) -> list[PromptPart]:
     parts = []
     if command := _COMMAND.match(prompt):
         prompt = prompt[command.end() :]
-        if not prompt:
-            return []
         parts.append(PromptPart("typed", command[0]))
-    if "\n" not in prompt and (label := _LABEL.match(prompt)):
-        parts.append(PromptPart("typed", label[0]))
-        prompt = prompt[label.end() :]
     parts += _split_blocks(prompt)
     groups = groupby((part for part in parts if part.text.strip() or part == _PASTE), key=lambda part: part.kind)
     return [PromptPart(kind, "".join(part.text for part in group)) for kind, group in groups]
@@ -93,139 +103,68 @@ def _split_blocks(prompt: str) -> Iterator[PromptPart]:
         for position, text in enumerate(block.split(RECORDED_PASTE)):
             if position:
                 yield _PASTE
-            parts = list(_split_lines(text, is_trusted=is_trusted and is_outside))
-            if is_outside and any(part.kind != "typed" and part.text.strip() for part in parts):
+            parts = [part for part in _split_at_output(text) if part.text.strip() or part == _PASTE]
+            yield from parts if is_trusted and is_outside else doubt_parts(parts)
+            if is_outside and any(part.kind != "typed" for part in parts):
                 is_trusted = False  # the next fence may belong to an unfenced paste
-            yield from parts
 
 
-def _split_lines(text: str, *, is_trusted: bool) -> Iterator[PromptPart]:
+def doubt_parts(parts: list[PromptPart]) -> list[PromptPart]:
+    return [part._replace(kind="doubtful") if part.kind == "typed" else part for part in parts]
+
+
+def _split_at_output(text: str) -> Iterator[PromptPart]:
+    """Split at lines that a program printed. The prose around them may be more of the same paste."""
     lines = [line.rstrip(" \\") for line in text.strip().splitlines()]
     if len(lines) > 2 * _EDGE_LINES:
         lines[_EDGE_LINES:-_EDGE_LINES] = ["---"]
-    output = [number for number, line in enumerate(lines) if _OUTPUT.search(line[:_TYPED_LINE_CHARS])]
-    is_typed = is_trusted and bool(lines) and _opens_with_typing(lines)
-    hasty = _find_hasty_lines(lines[: min(output, default=None)]) if is_trusted else set()
-    for number, line in enumerate(lines):
-        if not line:
-            continue
-        if number:
-            is_typed = is_typed and not output and _continues_typing(lines, number)
-        if is_trusted and output and output[-1] < number == len(lines) - 1:
-            is_typed = _closes_with_typing(lines, output[-1])
-        if is_typed or number in hasty:
-            own, rest = _split_at_lead_in(line)
-            yield from _split_sentences(f" {own}")
-            yield _PASTE if rest and len(output) > 1 and number in output else PromptPart("doubtful", rest)
-            is_typed = not (rest or own.count('"') % 2 or _LEAD_IN.search(_SETTING.sub("", own)))
-        elif not number and not _OUTPUT.match(line):
-            yield PromptPart("doubtful", f" {line}")  # a paste may begin in the middle of the line
-        elif len(output) > 1 and output[0] <= number <= output[-1]:
-            yield _PASTE
-        else:
-            yield PromptPart("doubtful", f" {line}")
+    output = [number for number, line in enumerate(lines) if _OUTPUT.search(line[:_TYPED_CHARS])]
+    if not output:
+        yield from _split_prose("\n".join(lines))
+        return
+    before = "\n".join(lines[: output[0]])
+    printed = "\n".join(lines[output[0] : output[-1] + 1])
+    after = "\n".join(lines[output[-1] + 1 :])
+    if not (before or _OUTPUT.match(lines[0])):  # the paste begins in the middle of the first line
+        before = lines[0][: _find_paste_start(lines[0]) or None]
+        printed = printed[len(before) :]
+    is_quoted = all(_QUOTED_LINE.match(lines[number]) for number in output)
+    yield from _split_prose(before, own_chars=len(before) if is_quoted else _find_paste_start("\n".join(lines)))
+    yield _PASTE if len(output) > 1 else PromptPart("doubtful", "\n" * bool(output[0]) + printed)
+    is_question = re.fullmatch(r"\n[^A-Z\n].*[?？]", after) is not None
+    yield from _split_prose(after, own_chars=len(after) if is_quoted or is_question else 0)
 
 
-def _find_hasty_lines(lines: list[str]) -> set[int]:
-    """Find the lines with a mark of quick typing, up to the first that may introduce someone else's words."""
-    hasty = set()
-    for number, line in enumerate(lines):
-        own, rest = _split_at_lead_in(line)
-        if len(own) <= _TYPED_LINE_CHARS and _TYPING_MARK.search(own):
-            hasty.add(number)
-        if rest or own.count('"') % 2 or _LEAD_IN.search(own):
-            break
-    return hasty
+def _find_paste_start(text: str) -> int:
+    """Return the length of the user's introduction to a paste: up to a colon or a mark, or else a first paragraph."""
+    first, _, rest = text[:_TYPED_CHARS].partition("\n")
+    if start := _PASTE_START.search(first):
+        return start.end()
+    return len(first) if rest.startswith("\n") or first.endswith(("?", "？")) else 0
 
 
-def _is_informal(line: str) -> bool:
-    """Check for text that no document would have: it lacks both a leading capital and a full stop."""
-    # In a script without capitals, a line may begin with a name or "OK".
-    has_capital = line[:1].isupper() and not _CASELESS.search(line)
-    return line[:1].isalpha() and not has_capital and not line.removesuffix("...").endswith(_FULL_STOPS)
-
-
-def _opens_with_typing(lines: list[str]) -> bool:
-    """Check that the first line is not the start of a paste."""
-    first = lines[0]
-    if _OUTPUT.match(first) or first.startswith(("# ", "##")) or len(_split_at_lead_in(first)[0]) > _TYPED_LINE_CHARS:
-        return False
-    if len(lines) == 1 or first.endswith(_QUESTION_MARKS):
-        return True
-    if first.split()[:1] == lines[1].split()[:1]:
-        return False  # a log's prefix, or a list
-    # A paste that opens the prompt is followed by a remark about it.
-    last = lines[-1]
-    if _is_informal(first) or (first[0].islower() and not lines[1] and last[:1].islower()):
-        has_remark = last.endswith(_QUESTION_MARKS) and any(lines[1:-1])
-        return bool(_LEAD_IN.search(first)) or not (has_remark or _OUTPUT.search(lines[1][:_TYPED_LINE_CHARS]))
-    if lines[1] and not _LIST_ITEM.match(lines[1]):
-        return False
-    return bool(_LIST_ITEM.match(last) or _OUTPUT.search(last[:_TYPED_LINE_CHARS]))
-
-
-def _continues_typing(lines: list[str], number: int) -> bool:
-    """Check whether a line after typed text is one more informal remark. Adjacent lines are more often output."""
-    line = lines[number]
-    is_alone = not any(lines[number + 1 : number + 2])
-    return is_alone and _is_informal(line) and len(line) <= _TYPED_LINE_CHARS and not _LEAD_IN.search(line)
-
-
-def _closes_with_typing(lines: list[str], last_output: int) -> bool:
-    """Check that the last line is an informal remark, set apart from the output before it."""
-    last = lines[-1]
-    if lines[-2] or not _is_informal(last) or len(last) > _TYPED_LINE_CHARS:
-        return False
-    is_closed = _BLOCK_END.search(lines[last_output]) is not None and not any(lines[last_output + 1 : -1])
-    return is_closed or last.endswith(_QUESTION_MARKS)
-
-
-def _split_at_lead_in(line: str) -> tuple[str, str]:
-    """Split a line where a paste may begin. The colon of "Remember:" does not introduce one."""
-    masked = _mask_names(line[: _TYPED_LINE_CHARS + 1])
-    masked = _QUOTATION.sub(lambda match: "_" * len(match[0]), masked)
-    lead_in = _LEAD_IN.search(_SETTING.sub("_ ", masked), len(masked) - len(strip_opener(masked)))
-    if lead_in is None:
-        return line, ""
-    return line[: lead_in.end()], line[lead_in.end() :]
-
-
-def _mask_names(line: str) -> str:
-    """Overwrite quoted names and commands, which belong to the sentence around them."""
-    return _INNER_QUOTATION.sub(lambda match: "_" * len(match[0]) if _is_name(match[0][1:-1]) else match[0], line)
-
-
-def _split_sentences(line: str) -> Iterator[PromptPart]:
-    """Doubt quotations, relayed rules, and well-formed sentences next to an informal one."""
-    masked = _mask_names(line)
-    spans = [match.span() for match in _QUOTATION.finditer(masked)]
-    sentences = {span: masked[span[0] : span[1]].strip() for span in find_sentence_spans(masked)}
-    spans += [span for span, text in sentences.items() if is_relayed(text)]
-    if any(text[:1].islower() and _is_informal(text) for text in sentences.values()):
-        spans += [span for span, text in sentences.items() if _is_well_formed(text)]
+def _split_prose(text: str, own_chars: int = _TYPED_CHARS) -> Iterator[PromptPart]:
+    """Doubt quotations, relayed rules, announced text, and everything after `own_chars`."""
+    if len(text) > _TYPED_CHARS:
+        own_chars = min(own_chars, _find_paste_start(text))
+    text = f"\n{text}"  # sets it apart from the previous part
+    own = text[: own_chars + 1]
+    if announcement := _ANNOUNCEMENT.search(own):
+        own = own[: announcement.end()]
+    sentences = {span: own[span[0] : span[1]].strip() for span in find_sentence_spans(own)}
+    doubted = [span for span, sentence in sentences.items() if is_relayed(sentence)]
+    doubted += [match.span() for match in _QUOTATION.finditer(own) if _is_statement(match[0][1:-1])]
+    if _DOCUMENT.fullmatch(own.strip()) or any(map(_REMARK.fullmatch, sentences.values())):
+        doubted += [span for span, sentence in sentences.items() if not _REMARK.fullmatch(sentence)]
     position = 0
-    for start, end in sorted(spans):
-        yield PromptPart("typed", line[position:start])
-        yield PromptPart("doubtful", line[max(start, position) : end])
+    for start, end in sorted([*doubted, (len(own), len(text))]):
+        if text[position:start].strip():
+            yield PromptPart("typed", text[position:start])
+            position = start
+        yield PromptPart("doubtful", text[position:end])
         position = max(end, position)
-    yield PromptPart("typed", line[position:])
 
 
-def _is_statement(text: str) -> bool:
-    return len(_WORD.findall(text)) >= _STATEMENT_WORDS
-
-
-def _is_name(quoted: str) -> bool:
-    """Tell a name or a command, which has few plain words, from a sentence."""
-    if not _is_statement(quoted):
-        return True
-    is_plain = quoted.isascii() and not quoted[0].isupper()
-    return is_plain and sum(map(str.isalpha, quoted.split())) <= _COMMAND_WORDS and not hints_at_rule(quoted)
-
-
-def _is_well_formed(sentence: str) -> bool:
-    if _TYPING_MARK.search(sentence):
-        return False
-    return (
-        sentence[:2].isalpha() and sentence[0].isupper() and sentence.endswith(_FULL_STOPS) and _is_statement(sentence)
-    )
+def _is_statement(quoted: str) -> bool:
+    words = len(_PLAIN_WORD.findall(quoted))
+    return words >= _STATEMENT_WORDS or (words > 2 and (hints_at_rule(quoted) or not quoted.isascii()))

@@ -17,7 +17,7 @@ from cortex.learning.model import UserTurn
 from cortex.learning.transcripts import user_text
 from cortex.learning.transcripts.finding import UNRECOGNIZED, TranscriptFile, name_provider
 from cortex.learning.transcripts.paste_records import mark_displayed_pastes
-from cortex.learning.transcripts.pastes import PromptPart, split_prompt
+from cortex.learning.transcripts.pastes import PromptPart, doubt_parts, split_prompt
 from cortex.learning.transcripts.project_folders import ProjectFolders
 from cortex.learning.transcripts.screening import SessionScreen
 from cortex.learning.transcripts.shortening import shorten_answer, shorten_prompt
@@ -224,7 +224,7 @@ class SessionReader:
         ]
         parts = split_prompt(mark_displayed_pastes(text, displays))
         if self._is_headless and ("\n" in text or len(text) > _HEADLESS_TYPED_CHARS):
-            parts = [part._replace(kind="doubtful") if part.kind == "typed" else part for part in parts]
+            parts = doubt_parts(parts)
         return [part._replace(text=self.screen.remove_quotes(remove_sensitive(part.text))) for part in parts]
 
     def _finish_turn(self) -> None:

@@ -50,6 +50,11 @@ def read_quote(fact: Fact) -> Quote | None:
         return None
 
 
+def read_doubt(fact: Fact) -> str | None:
+    quote = read_quote(fact)
+    return quote.doubt if quote else None
+
+
 def list_run_records(tx: Tx, kind: KeyedRecords[K, R], run_id: str) -> dict[K, R]:
     return {key: record for key, record in kind.read_all(tx).items() if record.run == run_id}
 
