@@ -301,8 +301,12 @@ def logins() -> dict[str, list[str | None]]:
 def hub(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, logins: dict[str, list[str | None]]
 ) -> Iterator[dict[str, bytes]]:
-    """The files that the model's repository has there, by their names."""
+    """The files that the model's repository has there, by their names. Those of a branch start with its name."""
     repository: dict[str, bytes] = {}
+
+    def find_file(path: str) -> bytes | None:
+        name = path.removeprefix("/sentence-transformers/all-MiniLM-L6-v2/resolve/")
+        return repository.get(name.removeprefix(f"{model_files.ENGLISH.revision}/"))
 
     class Hub(BaseHTTPRequestHandler):
         def do_HEAD(self) -> None:
@@ -310,8 +314,7 @@ def hub(
             if self.headers["Authorization"] not in logins["accepted"]:
                 self.send_error(401)
                 return
-            at, _, name = self.path.rpartition("/")
-            content = repository.get(name) if at == "/sentence-transformers/all-MiniLM-L6-v2/resolve/main" else None
+            content = find_file(self.path)
             self.send_response(404 if content is None else 200)
             if content is None:
                 self.send_header("X-Error-Code", "EntryNotFound")
@@ -322,7 +325,7 @@ def hub(
 
         def do_GET(self) -> None:
             self.do_HEAD()
-            self.wfile.write(repository.get(self.path.rpartition("/")[2], b""))
+            self.wfile.write(find_file(self.path) or b"")
 
         def log_message(self, *told: object) -> None:
             pass
@@ -365,6 +368,13 @@ def test_credentials_are_sent_only_when_required(
         download.pull(target)
 
     assert set(logins["sent"]) == {None, accepted}
+
+
+def test_main_branch_is_used_only_if_the_pinned_revision_is_missing(target: Path, hub: dict[str, bytes]) -> None:
+    hub.update({"model.safetensors": b"weights", "main/model.safetensors": b"new", "main/tokenizer.json": b"{}"})
+
+    with pytest.raises(Corrupt, match="has 7 bytes"):  # so both files came
+        download.pull(target)
 
 
 def test_file_missing_from_the_hub_is_reported(target: Path, hub: dict[str, bytes]) -> None:

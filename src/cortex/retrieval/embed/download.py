@@ -39,27 +39,37 @@ MODEL_ERROR_CHARS = 200
 
 # Send a login only to a mirror that requires one. The models are public, and an expired login would be rejected. The
 # script reports an error's underlying cause: "connection refused" is more useful than "check your connection".
+# Some mirrors and caches have only the main branch. Its files will do if their hashes match.
 _FROM_HUB = """
 import hashlib, os, shutil, sys
 from huggingface_hub import hf_hub_download, try_to_load_from_cache
 def is_right(path, digest):
     with open(path, "rb") as file:
         return hashlib.file_digest(file, "sha256").hexdigest() == digest
-def fetch(name):
+def has_status(error, *statuses):
+    return any(getattr(getattr(e, "response", None), "status_code", 0) in statuses for e in (error, error.__cause__))
+def fetch(name, revision):
     try:
-        hf_hub_download(sys.argv[1], name, local_dir=sys.argv[2], token=False)
+        hf_hub_download(repository, name, revision=revision, local_dir=folder, token=False)
     except Exception as error:
-        statuses = {getattr(getattr(e, "response", None), "status_code", 0) for e in (error, error.__cause__)}
-        if not (os.environ.get("HF_ENDPOINT") and statuses & {401, 403}):
+        if not (os.environ.get("HF_ENDPOINT") and has_status(error, 401, 403)):
             raise
-        hf_hub_download(sys.argv[1], name, local_dir=sys.argv[2])
-try:
-    for name, digest in zip(sys.argv[3::2], sys.argv[4::2]):
-        cached = try_to_load_from_cache(sys.argv[1], name)
+        hf_hub_download(repository, name, revision=revision, local_dir=folder)
+def copy_or_fetch(name, digest):
+    for revision in (commit, "main"):
+        cached = try_to_load_from_cache(repository, name, revision=revision)
         if isinstance(cached, str) and is_right(cached, digest):
-            shutil.copyfile(cached, f"{sys.argv[2]}/{name}")
-        else:
-            fetch(name)
+            return shutil.copyfile(cached, f"{folder}/{name}")
+    try:
+        fetch(name, commit)
+    except Exception as error:
+        if not has_status(error, 403, 404):
+            raise
+        fetch(name, "main")
+repository, commit, folder, *wanted = sys.argv[1:]
+try:
+    for name, digest in zip(wanted[::2], wanted[1::2]):
+        copy_or_fetch(name, digest)
 except Exception as error:
     sys.exit(" ".join(str(error.__cause__ or error).split()))
 """
@@ -81,7 +91,7 @@ def _make_hub_source(model: LocalModel) -> Source:
     wanted = [part for file in (model.published, model.tokenizer) for part in (file.name, file.sha256)]
     return Source(
         f"{model.repository} on Hugging Face",
-        lambda folder: build_python_command("-c", _FROM_HUB, model.repository, str(folder), *wanted),
+        lambda folder: build_python_command("-c", _FROM_HUB, model.repository, model.revision, str(folder), *wanted),
     )
 
 

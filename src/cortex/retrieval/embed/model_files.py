@@ -30,6 +30,8 @@ class LocalModel(Struct, frozen=True, kw_only=True):
 
     choice: ModelChoice
     repository: str
+    # A commit, because a later one on the main branch may change the files.
+    revision: str
     # The files as published in the repository.
     published: PinnedFile
     tokenizer: PinnedFile
@@ -78,6 +80,7 @@ class LocalModel(Struct, frozen=True, kw_only=True):
 ENGLISH = LocalModel(
     choice="english",
     repository="sentence-transformers/all-MiniLM-L6-v2",
+    revision="1110a243fdf4706b3f48f1d95db1a4f5529b4d41",
     published=PinnedFile(
         "model.safetensors", 90_868_376, "53aa51172d142c89d9012cce15ae4d6cc0ca6895895114379cacb4fab128d9db"
     ),
@@ -93,6 +96,7 @@ ENGLISH = LocalModel(
 MULTILINGUAL = LocalModel(
     choice="multilingual",
     repository="sentence-transformers/paraphrase-multilingual-MiniLM-L12-v2",
+    revision="e8f8c211226b894fcb81acc59f3b34ba3efd5f42",
     published=PinnedFile(
         "model.safetensors", 470_641_600, "eaa086f0ffee582aeb45b36e34cdd1fe2d6de2bef61f8a559a1bbc9bd955917b"
     ),
@@ -112,6 +116,7 @@ MULTILINGUAL = LocalModel(
 RERANKER = LocalModel(
     choice="reranker",
     repository="cross-encoder/ms-marco-MiniLM-L6-v2",
+    revision="233902d25c440f23af6f7d6e94d2946bac0bee0a",
     published=PinnedFile(
         "model.safetensors", 90_870_598, "821d1aa69520101d6e0737f78a042ae25b19e5cb9160701909d10434f4aeb0ae"
     ),
