@@ -58,7 +58,7 @@ def post(url: str, *, max_bytes: int = 100, seconds: float = 20, body: bytes = b
 
 def test_a_response_that_is_cut_short_is_a_failure() -> None:
     with serve_http(make_responder(409, b"1", ("Content-Length", "3"))) as url:
-        assert HttpFailure("unreachable", "IncompleteRead") == post(url)
+        assert post(url) == HttpFailure("unreachable", "IncompleteRead", was_dropped=True)
 
 
 def test_body_content_type_and_headers_are_sent() -> None:

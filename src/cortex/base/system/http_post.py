@@ -34,6 +34,8 @@ JSON = "application/json"
 _VISIBLE = re.compile(r"[!-~]+")
 _SECONDS = re.compile(r"[0-9]+(\.[0-9]+)?")
 _PART_BYTES = 1 << 16
+_POLL_SECONDS = 0.1
+_DROPS = (ConnectionResetError, ConnectionAbortedError, BrokenPipeError, ssl.SSLEOFError, http.client.IncompleteRead)
 _free_slots = threading.BoundedSemaphore(POSTS_MAX)
 
 
@@ -55,6 +57,8 @@ class HttpFailure(Struct, frozen=True):
 
     kind: Literal["slow", "unreachable", "large"]
     why: str = ""
+    # Whether the server accepted the connection, and ended it before its response was complete.
+    was_dropped: bool = False
 
 
 def parse_host(url: str) -> str | None:
@@ -80,10 +84,12 @@ def post(
     seconds: float,
     headers: Mapping[str, str] | None = None,
     trust: ssl.SSLContext | None = None,
+    cancelled: threading.Event | None = None,
 ) -> HttpReply | HttpFailure:
     """Send `body` with the content type `kind`, and read at most `max_bytes` of the response within `seconds`.
 
-    The URL must pass `parse_host`. `trust` replaces the system's trusted certificates.
+    The URL must pass `parse_host`. `trust` replaces the system's trusted certificates. Setting `cancelled` ends the
+    request as the deadline does.
 
     Socket timeouts apply to each step separately, so a thread sends the request and its connection is aborted at the
     deadline. A DNS lookup cannot be aborted and may take longer, so at most POSTS_MAX threads run at once.
@@ -110,7 +116,8 @@ def post(
         _free_slots.release()
         return HttpFailure("unreachable", "no thread could be started")
     try:
-        thread.join(max(0.0, deadline - time.monotonic()))
+        while thread.is_alive() and time.monotonic() < deadline and not (cancelled and cancelled.is_set()):
+            thread.join(min(_POLL_SECONDS, deadline - time.monotonic()))
         # Read the outcome before aborting, because the abort itself makes the thread report a failure.
         return outcomes[0] if outcomes else HttpFailure("slow")
     finally:
@@ -174,7 +181,7 @@ def _send(
 ) -> HttpReply | HttpFailure:
     # Avoid `build_opener`: it follows redirects, opens file and FTP URLs, and raises on error statuses.
     opener = urllib.request.OpenerDirector()
-    proxies = urllib.request.ProxyHandler({} if is_loopback_url(request.full_url) else None)
+    proxies = urllib.request.ProxyHandler(_find_proxies(request.full_url))
     for each in (proxies, handler, urllib.request.UnknownHandler()):
         opener.add_handler(each)
     try:
@@ -185,10 +192,20 @@ def _send(
     except TimeoutError:
         return HttpFailure("slow")
     except URLError as error:
-        slow = isinstance(error.reason, TimeoutError)
-        return HttpFailure("slow") if slow else HttpFailure("unreachable", str(error.reason)[:100])
+        if isinstance(error.reason, TimeoutError):
+            return HttpFailure("slow")
+        return HttpFailure("unreachable", str(error.reason)[:100], isinstance(error.reason, _DROPS))
     except (OSError, http.client.HTTPException, ValueError) as error:
-        return HttpFailure("unreachable", type(error).__name__)
+        return HttpFailure("unreachable", type(error).__name__, isinstance(error, _DROPS))
+
+
+def _find_proxies(url: str) -> dict[str, str]:
+    if is_loopback_url(url):
+        return {}
+    proxies = urllib.request.getproxies()
+    if proxies.get("all", "").startswith("http://"):  # urllib ignores ALL_PROXY, unlike `http_client`
+        return {"http": proxies["all"], "https": proxies["all"], **proxies}
+    return proxies
 
 
 def _read_retry_after(headers: http.client.HTTPMessage) -> float | None:
