@@ -234,3 +234,19 @@ def test_install_succeeds_with_incomplete_model_settings(model, monkeypatch):
 
     assert code == 0
     assert "learn.model" in err
+
+
+def test_session_that_ends_during_a_run_is_read_next(model):
+    read_json("learn", "--auto", "--yes")
+    say(PNPM)
+    with hold_request(model, 1) as arrived:
+        first = start_daily()
+        assert arrived.wait(WAIT_SECONDS)
+        assert read_learning()["daily"]["tokens_today"] > 0
+        say(TABS)
+        second = start_daily()
+    first.wait(WAIT_SECONDS)
+    second.wait(WAIT_SECONDS)
+
+    assert list_learned() == [TABS, PNPM]
+    assert len(model.requests) == 2

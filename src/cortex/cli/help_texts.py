@@ -120,7 +120,7 @@ NOTES = {
 EXAMPLES = {
     "quickstart": ("", "README.md"),
     "install": ("", "--client claude-code --hooks", "--client codex --dry-run"),
-    "learn": ("", "--since 7d --client codex", "--print", "--daily", "--undo"),
+    "learn": ("", "--since 7d --client codex", "--print", "--auto", "--undo"),
     "connect": ("https://cortex.example.org", "https://cortex.example.org --projects 'acme/*' --no-upload"),
     "uninstall": ("--client cursor",),
     "store": (

@@ -64,7 +64,13 @@ def choose_models(settings: Settings, folder: Path, clients: Collection[str], vi
 
 
 async def plan_for_models(
-    target: LearnTarget, digests: Digests, choice: ModelChoice, max_tokens: int | None, *, is_daily: bool = False
+    target: LearnTarget,
+    digests: Digests,
+    choice: ModelChoice,
+    max_tokens: int | None,
+    *,
+    is_daily: bool = False,
+    tokens_left: int | None = None,
 ) -> tuple[RunPlan, dict[str | None, ConfiguredModel]]:
     """Plan the work that has a model, and return the model of each step. Other work becomes a problem of the run."""
     counts = Counter(session.client for session in digests.sessions)
@@ -78,7 +84,7 @@ async def plan_for_models(
     digests = structs.replace(digests, sessions=sessions, problems=[*digests.problems, *skipped])
     digests, mismatches = skip_other_providers(digests, choice.providers, "to choose a recipient yourself, pass --via")
     digests.problems.extend(mismatches)
-    plan = await plan_run(target, digests, max_tokens, is_daily=is_daily)
+    plan = await plan_run(target, digests, max_tokens, is_daily=is_daily, tokens_left=tokens_left)
     models: dict[str | None, ConfiguredModel] = {client: choice.models[client] for client in plan.sizes if client}
     if mismatches and not models:
         return plan, models  # the stored facts may come from the skipped sessions
@@ -151,10 +157,10 @@ def restrict_to_caller(clients: Collection[str]) -> Collection[str]:
 def draft_daily_consent(
     target: LearnTarget, folder: Path, models: Mapping[str, ConfiguredModel], via: str | None, max_tokens: int | None
 ) -> DailyConsent:
-    """Describe the daily runs to which the user is asked to agree. This records nothing."""
+    """Describe the background runs to which the user is asked to agree. This records nothing."""
     if callers := list_calling_clients():
         raise Forbidden(
-            f"cannot turn on daily learning inside {callers[0]}: a repository's settings may have set its environment",
+            f"cannot turn on auto learning inside {callers[0]}: a repository's settings may have set its environment",
             "run the command in your own terminal",
         )
     settings = target.settings

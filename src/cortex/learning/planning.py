@@ -15,12 +15,16 @@ from cortex.learning.nearness import Nearness
 from cortex.learning.progress import list_read_turns, list_runs
 from cortex.learning.target import LearnTarget
 from cortex.learning.transcripts.digests import read_digests
+from cortex.memory.captured import LESSON_TAG
+from cortex.memory.learned.daily import RUN_TOKENS_MIN, to_local_date
 
 DEFAULT_DAYS = 30
 # The tidy step gets what the learn step leaves of this budget.
 TOKENS_PER_SESSION = 2_000
 # The budget of a run that has no new sessions.
 TIDY_ONLY_TOKENS = 30_000
+# The tidy step gets at least this much if a captured lesson is unjudged, because briefings omit it until then.
+LESSON_TIDY_TOKENS = 1_200
 
 
 class PlannedSize(NamedTuple):
@@ -77,13 +81,27 @@ async def read_sessions(
 
 
 async def plan_run(
-    target: LearnTarget, digests: Digests, max_tokens: int | None = None, is_daily: bool = False
+    target: LearnTarget,
+    digests: Digests,
+    max_tokens: int | None = None,
+    is_daily: bool = False,
+    tokens_left: int | None = None,
 ) -> RunPlan:
-    """Divide the work into requests, oldest sessions first, up to `max_tokens`. This sends nothing."""
+    """Divide the work into requests, oldest sessions first, up to `max_tokens`. This sends nothing.
+
+    With `tokens_left`, several runs share `max_tokens` as the budget of a day, and the newest sessions come first.
+    """
     if max_tokens is not None and max_tokens < TOKENS_PER_SESSION:
         raise Invalid(f"a limit of {max_tokens:,} tokens is too low", f"allow at least {TOKENS_PER_SESSION:,}")
     known = await read_known_facts(target)
-    batches = await _plan_batches(target, digests.sessions, known, max_tokens)
+    reserve = 0
+    if max_tokens is None or tokens_left is None:
+        batches = await _plan_batches(target, digests.sessions, known, max_tokens)
+    else:
+        # Earlier days' sessions and the tidy step leave half of the budget to the sessions that are still to come.
+        reserve = min(max_tokens // 2, max_tokens - TOKENS_PER_SESSION)
+        batches = await _plan_today_first(target, digests.sessions, known, max_tokens, tokens_left, reserve)
+        max_tokens = tokens_left
     sizes: dict[str | None, PlannedSize] = {}
     for client in dict.fromkeys(batch.client for batch in batches):
         own = [batch for batch in batches if batch.client == client]
@@ -96,14 +114,46 @@ async def plan_run(
         budget += max(0, sum(TOKENS_PER_SESSION * run.sessions - run.tokens for run in earlier))
     elif not batches:
         budget = max_tokens or TIDY_ONLY_TOKENS
-    room = min(budget, max_tokens or budget) - sum(batch.tokens for batch in batches)
+    planned = sum(batch.tokens for batch in batches)
+    room = budget - planned
+    if max_tokens is not None:
+        room = min(room, max_tokens - reserve - planned)
+    if any(LESSON_TAG in fact.tags for fact in known.unjudged):
+        room = max(room, LESSON_TIDY_TOKENS)
+    if max_tokens is not None:
+        room = min(room, max_tokens - planned)
     if (batches or not is_daily) and (size := await _plan_tidying(target, known, room)):
         sizes[None] = size
     return RunPlan(digests, batches, sizes, is_daily)
 
 
+async def _plan_today_first(
+    target: LearnTarget, sessions: Sequence[SessionDigest], known: SendableFacts, budget: int, left: int, reserve: int
+) -> list[PlannedBatch]:
+    """Plan within the tokens that are `left` of a day's `budget`. Only today's sessions may use the `reserve`."""
+    today = to_local_date(target.private.now())
+    newest = sorted(sessions, key=lambda session: session.turns[-1].at, reverse=True)
+    count = sum(to_local_date(session.turns[-1].at) >= today for session in newest)
+    batches: list[PlannedBatch] = []
+    for group, limit in ((newest[:count], left), (newest[count:], left - reserve)):
+        room = limit - sum(batch.tokens for batch in batches)
+        if room < RUN_TOKENS_MIN:
+            break
+        try:
+            batches += await _plan_batches(target, group, known, room, is_newest_first=True)
+        except Invalid:
+            if room == budget:  # the request would not fit tomorrow either
+                raise
+    return batches
+
+
 async def _plan_batches(
-    target: LearnTarget, sessions: Sequence[SessionDigest], known: SendableFacts, max_tokens: int | None
+    target: LearnTarget,
+    sessions: Sequence[SessionDigest],
+    known: SendableFacts,
+    max_tokens: int | None,
+    *,
+    is_newest_first: bool = False,
 ) -> list[PlannedBatch]:
     if not sessions:
         return []
@@ -116,7 +166,11 @@ async def _plan_batches(
     for client in dict.fromkeys(session.client for session in sessions):
         groups += prompts.split_batches((one for one in sessions if one.client == client), digest_max)
     batches: list[PlannedBatch] = []
-    for group in sorted(groups, key=lambda one: one[0].turns[0].at):
+    groups.sort(key=lambda group: group[0].turns[0].at)
+    if is_newest_first:
+        groups.sort(key=lambda group: max(session.turns[-1].at for session in group), reverse=True)
+    for group in groups:
+        group.sort(key=lambda session: session.turns[0].at)
         needed = overhead + prompts.count_digest_tokens(group)
         known_tokens = prompts.choose_known_budget(group)
         if not batches:  # Later requests also have the facts that this run learns.

@@ -25,6 +25,7 @@ ResolvedValues: TypeAlias = dict[str, tuple[Value, str]]  # each setting's value
 
 # While this file exists in the Cortex home, the hooks ignore all events.
 PAUSE_FILE = "hooks/paused"
+LEARN_CONSENTS_FILE = "daily-learning.json"
 CONFIG_FILE = "config.toml"
 REPOSITORY_FILE = ".cortex.toml"
 

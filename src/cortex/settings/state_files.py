@@ -146,8 +146,8 @@ STATE_FILES: tuple[StateFile, ...] = (
     StateFile(
         "daily learning",
         ("<home>/daily-learning.json",),
-        "Your consent to daily runs of `cortex learn`, and the outcome of each project's last attempt.",
-        "Daily learning is off until you run `cortex learn --daily`.",
+        "Your consent to background runs of `cortex learn`, with each project's spent budget and last attempt.",
+        "Background learning is off until you run `cortex learn --auto`.",
     ),
     StateFile(
         "privacy record",
@@ -236,7 +236,13 @@ STATE_FILES: tuple[StateFile, ...] = (
     ),
     StateFile(
         "hook state",
-        ("<home>/hooks/sessions", "<home>/hooks/review*", "<home>/hooks/team-offers", "<home>/hooks/trouble.log"),
+        (
+            "<home>/hooks/sessions",
+            "<home>/hooks/review*",
+            "<home>/hooks/learned",
+            "<home>/hooks/team-offers",
+            "<home>/hooks/trouble.log",
+        ),
         "Checksums of the facts and notices that the hooks have shown, and the hooks' errors.",
         "A fact or notice may be shown twice.",
     ),

@@ -180,6 +180,11 @@ class Settings(Struct, frozen=True, kw_only=True):
         return self.db.with_name(self.db.name + ".private")
 
     @property
+    def learn_lock(self) -> str:
+        """The path of the lock that keeps runs of `cortex learn` apart. The file stays after the first run."""
+        return f"{self.private_db}.learn.lock"
+
+    @property
     def is_private_file(self) -> bool:
         return self.db.suffix == ".private"
 

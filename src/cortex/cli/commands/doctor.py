@@ -149,7 +149,8 @@ def _check_daily_learning(settings: Settings) -> list[Check]:
         return [Check(name="daily learning", ok=False, found=error.message, hint=error.hint)]
     if daily is None or daily.failure is None:
         return []
-    hint = "Cortex tries again after a day; to try now, run `cortex learn`"
+    when = "with a later session" if daily.is_auto else "after a day"
+    hint = f"Cortex tries again {when}; to try now, run `cortex learn`"
     return [Check(name="daily learning", ok=True, found=daily.failure, hint=hint, warning=True)]
 
 

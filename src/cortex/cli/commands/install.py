@@ -316,7 +316,7 @@ def uninstall(
     """Remove Cortex from your AI tools.
 
     Restores each configuration file. If a file has changed since the install, only Cortex's entries are removed.
-    Cortex's background processes are stopped, daily learning ends, and your facts are not deleted. Without options,
+    Cortex's background processes are stopped, auto learning ends, and your facts are not deleted. Without options,
     or with only --dry-run, it ends with a list of what stays and how to remove it.
     """
     options = read_globals(ctx)

@@ -1,4 +1,4 @@
-"""The offer of `cortex learn` after `install`, and the end of daily runs at `uninstall`."""
+"""The offer of `cortex learn` after `install`, and the end of background runs at `uninstall`."""
 
 from collections.abc import Collection
 from contextlib import suppress
@@ -13,9 +13,9 @@ from cortex.settings import Settings, known_folders
 
 
 def offer_learning(settings: Settings, plans: list[Plan], *, may_ask: bool) -> int:
-    """Offer a first run and daily runs, each with its own question. Return the exit code."""
+    """Offer a first run and a run after each session, each with its own question. Return the exit code."""
     # Imported late, so that `uninstall` and the help start fast.
-    from cortex.cli.commands.learn import Declined, LearnOptions, enable_daily, run_once
+    from cortex.cli.commands.learn import Declined, LearnOptions, enable_background_runs, run_once
     from cortex.learning import consent
     from cortex.learning.transcripts.digests import CLIENTS
 
@@ -43,16 +43,18 @@ def offer_learning(settings: Settings, plans: list[Plan], *, may_ask: bool) -> i
     if has_hooks and daily.find_consent(settings, locate_project(settings, folder).name) is None:
         terminal.note([""])
         with suppress(Declined):
-            enable_daily(settings, options)
+            enable_background_runs(settings, options, is_auto=True)
     return code
 
 
 def end_daily_learning(settings: Settings, clients: Collection[str], *, is_project_only: bool) -> None:
-    """End the daily runs that read from these clients or send to them. No clients means all."""
+    """End the background runs that read from these clients or send to them. No clients means all."""
     for consent in daily.list_consents(settings.home):
         if is_project_only and not consent.covers(settings, locate_project(settings, get_current_folder()).name):
             continue
         ended = [name for name, to in consent.recipients.items() if not clients or name in clients or to in clients]
         if ended:
             daily.withdraw_clients(settings.home, consent.id, ended)
-            terminal.note([terminal.one_line(f"ended daily learning from {', '.join(ended)} in {consent.project}")])
+            terminal.note(
+                [terminal.one_line(f"ended background learning from {', '.join(ended)} in {consent.project}")]
+            )

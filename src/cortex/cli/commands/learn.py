@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import click
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from cortex.base import times
 from cortex.base.system.invocation import get_current_folder
@@ -35,6 +35,8 @@ _ACTIONS = {
     "--print": {"--client", "--since", "--max-tokens", "--yes"},
     "--apply": {"--client", "--yes"},
     "--undo": {"--yes"},
+    "--auto": {"--client", "--via", "--max-tokens", "--yes"},
+    "--no-auto": {"--yes"},
     "--daily": {"--client", "--via", "--max-tokens", "--yes"},
     "--no-daily": {"--yes"},
 }
@@ -65,7 +67,7 @@ class NextRequest(Struct, frozen=True):
 
 
 class DailyChoice(Struct, frozen=True):
-    """The result of --daily and --no-daily."""
+    """The result of turning background learning on or off."""
 
     project: str
     daily: DailyLearning | None
@@ -85,15 +87,16 @@ class DailyChoice(Struct, frozen=True):
     "--max-tokens",
     metavar="N",
     type=click.IntRange(min=planning.TOKENS_PER_SESSION),
-    help=f"Send or print at most this many tokens. The default for --daily is {consent.DAILY_TOKENS:,}.",
+    help=f"Send or print at most this many tokens. Background runs default to {consent.DAILY_TOKENS:,} a day.",
 )
 @click.option("--yes", is_flag=True, help="Agree without asking. With --print, show an agent other clients' sessions.")
 @click.option("--print", "print_only", is_flag=True, help="Print the next request, and send nothing.")
 @click.option("--apply", metavar="FILE", help="Store a model's reply to a printed request. `-` reads standard input.")
 @click.option("--undo", metavar="[RUN]", is_flag=False, flag_value=_LAST_RUN, help="Undo a run, by default the last.")
 @click.option(
-    "--daily/--no-daily", "is_daily", default=None, help="Turn this project's daily background run on or off."
+    "--auto/--no-auto", "is_auto", default=None, help="Turn learning after each of this project's sessions on or off."
 )
+@click.option("--daily/--no-daily", "is_daily", default=None, help="Like --auto, but with at most one run a day.")
 @click.pass_context
 def learn(
     ctx: click.Context,
@@ -102,6 +105,7 @@ def learn(
     print_only: bool,
     apply: str | None,
     undo: str | None,
+    is_auto: bool | None,
     is_daily: bool | None,
     **shared: Any,
 ) -> int:
@@ -117,15 +121,15 @@ def learn(
         times.read_span(options.since, times.now())  # an invalid time must not create a database
     # The prompt and the skill pass --db to these two steps, only to locate the memory.
     settings = load(read_globals(ctx), is_installed=print_only or apply is not None).settings
-    if is_daily is False:
+    if is_auto is False or is_daily is False:
         # Ending consent must work even if the memory cannot be opened.
         project = locate_project(settings, get_current_folder()).name
         daily.replace_consent(settings, project, None)
         return _print_daily(settings, project, options)
     sandbox.check_event_loop()
     follow_project(settings)
-    if is_daily:
-        return enable_daily(settings, options)
+    if is_auto or is_daily:
+        return enable_background_runs(settings, options, is_auto=bool(is_auto))
     if print_only:
         return asyncio.run(_print_request(settings, options))
     if apply is not None:
@@ -138,7 +142,7 @@ def learn(
 def _check_options(ctx: click.Context) -> None:
     explicit = read_explicit_options(ctx)
     passed = [
-        "--no-daily" if explicit[option.name] is False else option.opts[0]
+        option.secondary_opts[0] if explicit[option.name] is False else option.opts[0]
         for option in ctx.command.params
         if option.name in explicit
     ]
@@ -197,8 +201,8 @@ def run_once(settings: Settings, options: LearnOptions) -> int:
     return _print_summary(asyncio.run(execute()), options)
 
 
-def enable_daily(settings: Settings, options: LearnOptions) -> int:
-    """Ask for consent to daily runs, and record it. Return the exit code."""
+def enable_background_runs(settings: Settings, options: LearnOptions, *, is_auto: bool) -> int:
+    """Ask for consent to a run after each session or once a day, and record it. Return the exit code."""
     folder = get_current_folder()
     choice = consent.choose_models(settings, folder, options.clients, options.via)
     if choice.errors and (options.clients or not choice.models):
@@ -208,9 +212,9 @@ def enable_daily(settings: Settings, options: LearnOptions) -> int:
         async with open_target(settings, folder) as target:
             return consent.draft_daily_consent(target, folder, choice.models, options.via, options.max_tokens)
 
-    drafted = asyncio.run(draft())
+    drafted = structs.replace(asyncio.run(draft()), is_auto=is_auto)
     terminal.note(output.describe_daily(drafted, choice.models))
-    _ask_for_consent("Learn once a day in the background?", options)
+    _ask_for_consent(f"Learn {'after each session' if is_auto else 'once a day'} in the background?", options)
     daily.replace_consent(settings, drafted.project, drafted)
     return _print_daily(settings, drafted.project, options)
 
@@ -219,9 +223,12 @@ def _print_daily(settings: Settings, project: str, options: LearnOptions) -> int
     result = DailyChoice(project, read_daily_learning(settings, project))
     if options.as_json:
         return print_result(result, as_json=True)
-    terminal.say([f"Daily learning is {'on' if result.daily else 'off'} for {terminal.one_line(project)}."])
-    if result.daily:
-        terminal.say(["The hooks of `cortex install --hooks` start it.", "To end it, run `cortex learn --no-daily`."])
+    if result.daily is None:
+        terminal.say([f"Background learning is off for {terminal.one_line(project)}."])
+        return exit_codes.DONE
+    name = "Learning after each session" if result.daily.is_auto else "Daily learning"
+    terminal.say([f"{name} is on for {terminal.one_line(project)}."])
+    terminal.say(["The hooks of `cortex install --hooks` start it.", "To end it, run `cortex learn --no-auto`."])
     return exit_codes.DONE
 
 

@@ -101,10 +101,15 @@ def _list_learning_rows(learning: LearningStatus, screen: Screen) -> Iterator[tu
             f"{learning.repeats:,}, of which the agent had been shown {learning.repeats_after_shown:,}",
         )
     if (daily := learning.daily) is None:
-        yield "daily learning", "off: turn it on with `cortex learn --daily`"
+        yield "auto learning", "off: turn it on with `cortex learn --auto`"
         return
     routes = ", ".join(f"{client} to {recipient}" for client, recipient in daily.recipients.items())
-    yield "daily learning", f"up to {daily.max_tokens:,} tokens; {routes}"
+    if daily.is_auto:
+        yield "auto learning", f"{daily.tokens_today:,} of {daily.max_tokens:,} tokens today; {routes}"
+    else:
+        yield "daily learning", f"up to {daily.max_tokens:,} tokens; {routes}"
+    if daily.is_budget_spent:
+        yield "", "today's budget is spent; unread prompts wait until tomorrow"
     if daily.attempted_at is None:
         yield "", "starts when the hooks next save a session"
     elif daily.failure:

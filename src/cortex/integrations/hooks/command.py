@@ -25,7 +25,7 @@ from cortex.integrations import clients
 from cortex.integrations.hooks import error_log, events, hub_sync, late_briefing, save_queue, sessions
 from cortex.integrations.hooks.events import Event, get_action
 from cortex.integrations.hooks.options import CODE, FOLLOW_MEMORY, NO_KEEP, PLUGIN, split_options
-from cortex.settings.settings import PAUSE_FILE
+from cortex.settings.settings import LEARN_CONSENTS_FILE, PAUSE_FILE
 
 # The maximum size of the input from the client.
 HOOK_EVENT_BYTES_MAX = 4 << 20
@@ -277,7 +277,12 @@ def _run_action(
     if action == "prompt":
         from cortex.integrations.hooks import recall  # reads the database, while other hooks only queue entries
 
-        return recall.answer_prompt(event, flags)
+        config = events.load_settings(flags, event.folder)
+        texts: list[str] = []
+        if not event.subagent and recall.has_run_learn(config):
+            _run_logging_errors(words, lambda: texts.extend(recall.deliver_learned(event, config)))
+        _run_logging_errors(words, lambda: texts.extend(recall.answer_prompt(event, config)))
+        return texts
     home = settings.home()
     if action == "compact":
         with sessions.open_session_state(home, event.context) as state:
@@ -331,10 +336,27 @@ def _answer_start(
             if event.keeps and files.will_share_new_project(location.name):
                 _tell_user(event, _FIRST_SHARE, notes, notices)
 
+        def mention_learned() -> None:
+            if (line := recall.announce_learned(event, files, location.name)) is not None:
+                _tell_user(event, line, notes, notices)
+
+        if recall.has_run_learn(config):
+            _run_logging_errors(words, mention_learned)
         _run_logging_errors(words, mention_review)
         _run_logging_errors(words, mention_first_share)
         _run_logging_errors(words, lambda: _mention_team_memory(event, flags, notes, notices))
+        if event.keeps and os.access(config.home / LEARN_CONSENTS_FILE, os.F_OK):
+            _run_logging_errors(words, lambda: _queue_learning(event, config, location.name))
         return recall.answer_start(event, flags, files, location, unsaved, notes=notes, started=started)
+
+
+def _queue_learning(event: Event, config: settings.Settings, project: str) -> None:
+    from cortex.memory.learned import daily  # only users of background learning need it
+
+    consent = daily.find_consent(config, project)
+    if consent is not None and consent.is_auto:
+        start = save_queue.QueuedStart(session=event.session, flags={**consent.memory, "project": project})
+        save_queue.enqueue_start(config.home, start)
 
 
 def _mention_team_memory(event: events.Event, flags: dict[str, str], notes: list[str], notices: list[str]) -> None:

@@ -1,14 +1,17 @@
-"""The daily run of `cortex learn`. The saving process starts this module as a process, and does not wait for it."""
+"""The background run of `cortex learn`. The saving process starts this module as a process, and does not wait."""
 
 import asyncio
 import os
 import sys
-from contextlib import ExitStack
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
+from typing import NamedTuple, cast
 
 from cortex import settings
-from cortex.base import times
+from cortex.base import times, token_count
+from cortex.base.providers.causes import ProviderError
 from cortex.base.system import file_lock
 from cortex.base.system.child_process import start_process
 from cortex.base.system.folder_identity import identify_folder
@@ -18,68 +21,110 @@ from cortex.integrations.hooks import error_log, events
 from cortex.learning import daily_environment
 from cortex.learning.model import LanguageModel
 from cortex.memory.learned import daily
-from cortex.memory.learned.daily import DailyConsent
+from cortex.memory.learned.daily import DailyConsent, RunTrigger
 from cortex.settings import Settings
 
-_AGREE_AGAIN = "nothing was sent; to agree again, run `cortex learn --daily` in the project"
+# A run waits this long for another one. After that, its prompts are left to the next session's start or end.
+RUN_WAIT_SECONDS = 1_800
+# Unless a session has ended, a run starts only while the day's sessions have cost less than this on average.
+SESSION_AVERAGE_TOKENS = 2_500
 
 
-def start_if_due(config: Settings, folder: Path) -> None:
+class _RunOutcome(NamedTuple):
+    """A run's last problem. One that did not stop the run, such as a skipped session, must not delay the next."""
+
+    problem: str | None
+    has_failed: bool
+
+
+def start_if_due(config: Settings, folder: Path, trigger: RunTrigger = "end", session: str = "") -> None:
     try:
         project = settings.get_default_project(config, folder)
         consent = daily.find_consent(config, project)
-        if consent is not None and consent.is_due:
+        if consent is None:
+            return
+        # An active run may have missed this session's last prompts. The new process waits for it, and then decides.
+        if consent.is_due(trigger) or (consent.is_auto and consent.is_unfinished and trigger != "turn"):
             environ = daily_environment.build_environment(consent) | {"CORTEX_HOME": str(config.home)}
-            start_process(build_python_command("-m", __name__, consent.id, project), cwd=config.home, env=environ)
-    except (CortexError, OSError) as error:  # the session is saved, and must not be queued again
-        error_log.write_line(config.home, f"cannot start the daily run of `cortex learn`: {error}")
+            command = build_python_command("-m", __name__, consent.id, project, trigger, session)
+            start_process(command, cwd=config.home, env=environ)
+    except (CortexError, OSError, ValueError) as error:  # the session is saved, and must not be queued again
+        error_log.write_line(config.home, f"cannot start `cortex learn` in the background: {error}")
 
 
-def _attempt_run(home: Path, consent_id: str, project: str) -> None:
+def _attempt_run(home: Path, consent_id: str, project: str, trigger: RunTrigger, session: str) -> None:
     consent = daily.read_consent(home, consent_id)
-    if consent is None or not consent.is_due:
+    if consent is None or not consent.is_due(trigger):
         return
-    # Recording the attempt first keeps a failed or killed run from being repeated on the same day.
-    daily.update_consent(home, consent_id, attempted_at=times.now(), is_unfinished=True, failure=None)
+    # The attempt counts as failed until it ends, so that a killed run also backs off.
+    failures = consent.failures + 1
+    daily.update_consent(
+        home, consent_id, attempted_at=times.now(), is_unfinished=True, failure=None, failures=failures
+    )
     try:
-        failure = asyncio.run(_learn(consent, project))
+        outcome = asyncio.run(_learn(consent, project, trigger, session))
     except CortexError as error:
-        failure = str(error)
+        outcome = _RunOutcome(str(error), has_failed=True)
     except Exception as error:  # noqa: BLE001  # this process has no terminal, so `status` reports the error
-        failure = f"internal error ({type(error).__name__}); run `cortex learn` for details"
-    daily.update_consent(home, consent_id, is_unfinished=False, failure=failure)
+        outcome = _RunOutcome(
+            f"internal error ({type(error).__name__}); run `cortex learn` for details", has_failed=True
+        )
+    if not outcome.has_failed:
+        failures = 0
+    daily.update_consent(home, consent_id, is_unfinished=False, failure=outcome.problem, failures=failures)
 
 
-async def _learn(consent: DailyConsent, project: str) -> str | None:
-    """Run within the consent, and return the last problem."""
+async def _learn(consent: DailyConsent, project: str, trigger: RunTrigger, session: str) -> _RunOutcome:
     # The saving process does not need these.
     from cortex.client.learning import open_target
     from cortex.learning import planning, runs
     from cortex.learning.consent import choose_models, covers_route, plan_for_models
+    from cortex.memory.learned.status import locate_run_lock
 
+    option = "--auto" if consent.is_auto else "--daily"
+    hint = f"nothing was sent; to agree again, run `cortex learn {option}` in the project"
     folder = consent.folder
     if identify_folder(folder) != consent.folder_identity:
-        raise Forbidden(f"the folder {str(folder)!r} was moved or replaced", _AGREE_AGAIN)
+        raise Forbidden(f"the folder {str(folder)!r} was moved or replaced", hint)
     if lost := daily_environment.list_lost_variables(consent):
-        raise Forbidden(f"{lost[0]} is missing in the hooks, or has changed since you agreed", _AGREE_AGAIN)
+        raise Forbidden(f"{lost[0]} is missing in the hooks, or has changed since you agreed", hint)
     config = events.load_settings({**consent.memory, "project": project}, folder)
     choice = choose_models(config, folder, consent.recipients, consent.via)
     for client, model in choice.models.items():
         if model.recipient != consent.recipients[client]:
-            raise Forbidden(f"the model changed from {consent.recipients[client]} to {model.recipient}", _AGREE_AGAIN)
+            raise Forbidden(f"the model changed from {consent.recipients[client]} to {model.recipient}", hint)
         if not covers_route(consent, model):
-            raise Forbidden(f"your consent does not cover {model.describe()}", _AGREE_AGAIN)
+            raise Forbidden(f"your consent does not cover {model.describe()}", hint)
     async with open_target(config, folder) as target:
+        with _hold_lock(locate_run_lock(target.settings), RUN_WAIT_SECONDS):
+            pass  # Wait for a run that the user started.
         digests = await planning.read_unread(target, folder, clients=list(consent.recipients), is_daily=True)
-        plan, models = await plan_for_models(target, digests, choice, consent.max_tokens, is_daily=True)
-        revocable = {step: _RevocableModel(model, config.home, consent) for step, model in models.items()}
-        report = await runs.execute_run(target, plan, revocable)
-    return next(reversed(report.problems), None)
+        left = consent.tokens_left if consent.is_auto else None
+        plan, models = await plan_for_models(
+            target, digests, choice, consent.max_tokens, is_daily=True, tokens_left=left
+        )
+        planned = {digest.id for batch in plan.batches for digest in batch.sessions}
+        if consent.is_auto and not _is_worth_sending(consent, planned, trigger, session):
+            return _RunOutcome(next(reversed(plan.digests.problems), None), has_failed=False)
+        limited = {step: _ConsentedModel(model, config.home, consent) for step, model in models.items()}
+        report = await runs.execute_run(target, plan, limited)
+    daily.add_usage(config.home, consent.id, sessions=planned)
+    return _RunOutcome(next(reversed(report.problems), None), has_failed=bool(report.problems) and not report.sessions)
+
+
+def _is_worth_sending(consent: DailyConsent, planned: set[str], trigger: RunTrigger, session: str) -> bool:
+    """Check whether to read the planned sessions now. Each request for an open one repeats the instructions."""
+    if not planned or (trigger == "start" and planned == {session}):
+        return False
+    if trigger == "end" or consent.failures:
+        return True
+    usage = consent.usage_today
+    return usage.tokens < SESSION_AVERAGE_TOKENS * len(usage.sessions | planned)
 
 
 @dataclass(frozen=True)
-class _RevocableModel:
-    """A model that receives no further request once the user has ended or narrowed the consent."""
+class _ConsentedModel:
+    """A model that receives no request beyond the budget, or after the user has ended or narrowed the consent."""
 
     model: LanguageModel
     home: Path
@@ -92,23 +137,39 @@ class _RevocableModel:
     async def ask(self, prompt: str) -> str:
         current = daily.read_consent(self.home, self.consent.id)
         if current is None or current.recipients != self.consent.recipients:
-            raise Forbidden("the run stopped because daily learning was turned off or changed")
-        return await self.model.ask(prompt)
+            raise Forbidden("the run stopped because background learning was turned off or changed")
+        tokens = token_count.count(prompt)
+        if current.is_auto and tokens > current.tokens_left:
+            raise Forbidden("the run stopped because today's budget is spent")
+        daily.add_usage(self.home, current.id, tokens)  # first, because the process may be killed while it waits
+        try:
+            return await self.model.ask(prompt)
+        except ProviderError as error:
+            if not error.is_refusal and error.cause not in {"timeout", "bad_response"}:  # no model read the request
+                daily.add_usage(self.home, current.id, -tokens)
+            raise
 
 
-def main(consent_id: str, project: str) -> None:
+@contextmanager
+def _hold_lock(path: Path, seconds: float) -> Iterator[None]:
+    handle = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
+    with os.fdopen(handle, "rb"), file_lock.hold_lock(handle, path, seconds=seconds):
+        yield
+
+
+def main(consent_id: str, project: str, trigger: str = "end", session: str = "") -> None:
     home = settings.home()
     try:
-        lock = os.open(daily.locate_daily_lock(home), os.O_RDWR | os.O_CREAT, 0o600)
-        with os.fdopen(lock, "rb"), ExitStack() as stack:
+        with ExitStack() as stack:
             try:
-                # `status` holds the lock for a moment, to tell a live run from a killed one.
-                stack.enter_context(file_lock.hold_lock(lock, "the daily run", seconds=1))
+                # One waiting process is enough, because it reads the transcripts only when its turn comes.
+                with _hold_lock(home / f"daily-{consent_id}-{trigger}.lock", 0):
+                    stack.enter_context(_hold_lock(daily.locate_daily_lock(home), RUN_WAIT_SECONDS))
             except Unavailable:
-                return  # Another project's run is active. A later save starts this one.
-            _attempt_run(home, consent_id, project)
+                return
+            _attempt_run(home, consent_id, project, cast("RunTrigger", trigger), session)
     except (CortexError, OSError) as error:
-        error_log.write_line(home, f"cannot record the daily run of `cortex learn`: {error}")
+        error_log.write_line(home, f"cannot record the background run of `cortex learn`: {error}")
 
 
 if __name__ == "__main__":

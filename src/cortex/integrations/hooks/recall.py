@@ -1,5 +1,6 @@
 """Hook replies for the model: a briefing at the start of a session, and a few relevant facts with each prompt."""
 
+import os
 import time
 import zlib
 from collections.abc import Iterable
@@ -18,7 +19,7 @@ from cortex.base.system.files import stat_or_none
 from cortex.errors import Corrupt, CortexError, Invalid
 from cortex.integrations.hooks import activity, error_log, late_briefing, save_queue, sessions
 from cortex.integrations.hooks.conversation import Conversation
-from cortex.integrations.hooks.events import RUN, Event, load_settings
+from cortex.integrations.hooks.events import RUN, Event
 from cortex.integrations.hooks.instruction_files import InstructionFiles
 from cortex.integrations.hooks.recall_from_file import HookFiles
 from cortex.integrations.hooks.save_queue import QueuedFolders
@@ -214,11 +215,54 @@ def _begin_session(home: Path, event: Event) -> bool:
     return True
 
 
-def answer_prompt(event: Event, flags: dict[str, str]) -> list[str]:
+def has_run_learn(config: Settings) -> bool:
+    """Check, without opening a database, whether `cortex learn` has run on this memory."""
+    return os.access(config.learn_lock, os.F_OK)
+
+
+def announce_learned(event: Event, files: HookFiles, project: str) -> str | None:
+    """Record which learned facts the coming briefing considers, and return the user's notice about the new ones."""
+    from cortex.integrations.hooks import learned_news  # only users of `cortex learn` need it
+
+    facts = learned_news.list_learned(files, project, "")
+    if not facts or late_briefing.lacks_inherited_text(event.source, event.transcript):
+        return None
+    with sessions.open_session_state(settings.home(), event.context) as state:
+        if sessions.is_duplicate_event(structs.replace(state), f"start {event.source}"):
+            return None  # no briefing follows
+        state.learned_until = max(fact.recorded_at for fact in facts)
+    if event.source == "compact":
+        return None  # the user may not be watching
+    return learned_news.take_notice(files, project, facts)
+
+
+def deliver_learned(event: Event, config: Settings) -> list[str]:
+    """Return the facts that were learned since the session's briefing, once, whatever the prompt is about."""
+    from cortex.integrations.hooks import learned_news  # only users of `cortex learn` need it
+
+    if not (event.context and config.recall_prompt_tokens):
+        return []
+    with closing(HookFiles(config)) as files, sessions.open_session_state(settings.home(), event.context) as state:
+        if state.pending_start:
+            return []
+        project = files.locate_project(event.folder).name
+        facts = learned_news.list_learned(files, project, state.learned_until)
+        state.learned_until = max((fact.recorded_at for fact in facts), default=state.learned_until)
+        unseen = {fact.id: fact for fact in facts if _compute_checksum(fact) not in state.told}
+        if not unseen:
+            return []
+        budget = min(config.recall_tokens, limits.HOOK_RECALL_TOKENS)
+        briefing = briefings.build_briefing(list(unseen.values()), max_tokens=budget, now=times.now())
+        shown = [unseen[fact.id] for fact in briefing.facts]
+        sessions.mark_shown(state, list(map(_compute_checksum, shown)))
+    activity.record_reply(config, event, project, "prompt", briefing.text, shown)
+    return [briefing.text]
+
+
+def answer_prompt(event: Event, config: Settings) -> list[str]:
     """Return the facts that are relevant to a prompt and that the session has not seen. Usually there are none."""
     from cortex.memory.prompts import terms  # the start hook does not need it
 
-    config = load_settings(flags, event.folder)
     prompt = terms.shorten_prompt(_strip_markup(_drop_own_briefing(event)))
     if not (config.recall_prompt_tokens and _has_memory(config) and terms.extract_request(prompt)):
         return []

@@ -27,7 +27,14 @@ from cortex.integrations.hooks import (
     sessions,
     transcripts,
 )
-from cortex.integrations.hooks.save_queue import QueuedCandidate, QueuedFolders, QueuedRule, QueuedSession, QueueEntry
+from cortex.integrations.hooks.save_queue import (
+    QueuedCandidate,
+    QueuedFolders,
+    QueuedRule,
+    QueuedSession,
+    QueuedStart,
+    QueueEntry,
+)
 from cortex.integrations.hooks.session_episode import describe_episode, uses_code_memory
 from cortex.integrations.hooks.session_summary import SessionSummary
 from cortex.integrations.hooks.transcripts import SessionLog
@@ -66,7 +73,8 @@ def save_waiting(home: Path) -> set[Path]:
             with save_queue.claim_entry(path) as entry:
                 if entry is not None:
                     config = asyncio.run(_save_entry(home, entry))
-                    memories[config.db, config.url] = config
+                    if not isinstance(entry, QueuedStart):
+                        memories[config.db, config.url] = config
         # one entry must not block the others, and `cortex doctor` reports the error
         except Exception as error:  # noqa: BLE001
             failed.add(path)
@@ -117,10 +125,12 @@ async def _save_entry(home: Path, entry: QueueEntry) -> Settings:
         await save_private.save_candidate(config, entry)
     elif isinstance(entry, QueuedFolders):
         await save_private.save_folders(config, entry)
+    elif isinstance(entry, QueuedStart):
+        daily_learning.start_if_due(config, folder, "start", entry.session)
     else:
         await _save_session(home, config, entry)
         await asyncio.to_thread(gone_names.prepare_next_session, config, folder)
-        daily_learning.start_if_due(config, folder)
+        daily_learning.start_if_due(config, folder, "end" if entry.has_ended else "turn")
     return config
 
 

@@ -20,7 +20,7 @@ from cortex.importers.transcripts import cues
 from cortex.ingest.notes import MemoryFolder
 from cortex.integrations import clients
 from cortex.integrations.hooks import folders, sessions
-from cortex.integrations.hooks.events import Event, load_settings
+from cortex.integrations.hooks.events import Event, get_action, load_settings
 
 # The interval at which a running session is saved.
 HOOK_SAVE_SECONDS = 600
@@ -40,6 +40,7 @@ _TAKEN = ".taken"
 _RULE = "rule-"
 _CANDIDATE = "candidate-"
 _FOLDERS = "notes-"
+_START = "start-"
 
 
 class QueuedSession(Struct, frozen=True, kw_only=True):
@@ -54,6 +55,14 @@ class QueuedSession(Struct, frozen=True, kw_only=True):
     flags: dict[str, str]
     # The time at which it was queued.
     at: str | None = None
+    has_ended: bool = False
+
+
+class QueuedStart(Struct, frozen=True, kw_only=True):
+    """A session's start, at which `cortex learn` may read the sessions that sent no end event."""
+
+    session: str
+    flags: dict[str, str]
 
 
 class QueuedRule(Struct, frozen=True, kw_only=True):
@@ -85,7 +94,7 @@ class QueuedFolders(Struct, frozen=True, kw_only=True):
     flags: dict[str, str]
 
 
-QueueEntry: TypeAlias = QueuedSession | QueuedRule | QueuedCandidate | QueuedFolders
+QueueEntry: TypeAlias = QueuedSession | QueuedStart | QueuedRule | QueuedCandidate | QueuedFolders
 
 
 def enqueue_rules(home: Path, rules: list[QueuedRule]) -> None:
@@ -104,6 +113,10 @@ def enqueue_candidate(home: Path, candidate: QueuedCandidate) -> None:
 
 def enqueue_folders(home: Path, queued: QueuedFolders) -> None:
     _write(home, _FOLDERS + ids.uuid8(ascii(queued)), queued)
+
+
+def enqueue_start(home: Path, start: QueuedStart) -> None:
+    _write(home, _START + ids.uuid8(ascii(start.flags)), start)
 
 
 def _write(home: Path, name: str, entry: QueueEntry) -> None:
@@ -146,6 +159,7 @@ def enqueue(home: Path, event: Event, flags: dict[str, str], *, always: bool) ->
         answer=answer,
         flags=resolve_flags(event, flags),
         at=times.now(),
+        has_ended=get_action(event.name) == "save",
     )
     _write(home, ids.uuid8(event.session), entry)  # replaces the session's earlier entry
     return True
@@ -249,6 +263,8 @@ def _read(path: Path) -> QueueEntry | None:
             return msgspec.json.decode(path.read_bytes(), type=QueuedRule)
         if path.name.startswith(_CANDIDATE):
             return msgspec.json.decode(path.read_bytes(), type=QueuedCandidate)
+        if path.name.startswith(_START):
+            return msgspec.json.decode(path.read_bytes(), type=QueuedStart)
         if path.name.startswith(_FOLDERS):
             return msgspec.json.decode(path.read_bytes(), type=QueuedFolders)
         return msgspec.json.decode(path.read_bytes(), type=QueuedSession)

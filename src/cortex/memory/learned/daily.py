@@ -1,6 +1,6 @@
-"""The user's consent to daily runs of `cortex learn`, with the outcome of each project's last attempt.
+"""The user's consent to background runs of `cortex learn`, with each project's spent budget and last attempt.
 
-It is a file in Cortex's home and in no backup, so a restore cannot bring back consent that was withdrawn.
+It is a file in Cortex's home and in no backup, so a restore brings back neither withdrawn consent nor spent tokens.
 """
 
 import os
@@ -17,9 +17,20 @@ from cortex.base.system import file_lock, files
 from cortex.base.system.folder_identity import FolderIdentity, identify_folder
 from cortex.errors import Unavailable
 from cortex.settings import Settings, get_default_project
+from cortex.settings.settings import LEARN_CONSENTS_FILE
 
 DAILY_INTERVAL_SECONDS = 86_400
 DAILY_CONSENTS_BYTES_MAX = 16 << 20
+# With fewer tokens left, the day's budget counts as spent: a request would hold little more than the instructions.
+RUN_TOKENS_MIN = 2_000
+# While no session starts or ends, the open ones are read at this interval.
+OPEN_SESSION_SECONDS = 4 * 3_600
+# The pause after a failed run. It doubles with each further failure.
+RUN_BACKOFF_SECONDS = 120
+RUN_BACKOFF_SECONDS_MAX = 3_600
+
+# The event of an agent session that may start a run.
+RunTrigger = Literal["start", "turn", "end"]
 
 
 class ModelRoute(Struct, frozen=True):
@@ -28,6 +39,14 @@ class ModelRoute(Struct, frozen=True):
     host: str
     account: Literal["sign-in", "API key", "no API key", "cloud account", "provider settings"]
     model: str | None = None
+
+
+class DailyUsage(Struct, frozen=True):
+    """The tokens that background runs sent on one local date, and the ids of the sessions that they read."""
+
+    date: str = ""
+    tokens: int = 0
+    sessions: frozenset[str] = frozenset()
 
 
 class DailyConsent(Struct, frozen=True, kw_only=True):
@@ -47,6 +66,8 @@ class DailyConsent(Struct, frozen=True, kw_only=True):
     routes: dict[str, ModelRoute] = {}
     via: str | None
     max_tokens: int
+    # True if the user agreed to a run after each session. Otherwise there is one run a day.
+    is_auto: bool = False
     # The environment in which the user agreed: the values of some variables, and checksums of the others.
     variables: dict[str, bytes]
     salt: str
@@ -54,18 +75,39 @@ class DailyConsent(Struct, frozen=True, kw_only=True):
     attempted_at: str | None = None
     is_unfinished: bool = False
     failure: str | None = None
+    # The number of consecutive attempts that failed or were killed.
+    failures: int = 0
+    usage: DailyUsage = DailyUsage()
 
     @property
     def folder(self) -> Path:
         return Path(os.fsdecode(self.raw_folder))
 
     @property
-    def is_due(self) -> bool:
+    def usage_today(self) -> DailyUsage:
+        today = to_local_date(times.now())
+        return self.usage if self.usage.date == today else DailyUsage(today)
+
+    @property
+    def tokens_left(self) -> int:
+        return self.max_tokens - self.usage_today.tokens
+
+    @property
+    def is_budget_spent(self) -> bool:
+        return self.is_auto and self.tokens_left < RUN_TOKENS_MIN
+
+    def is_due(self, trigger: RunTrigger) -> bool:
+        if self.is_budget_spent or (trigger == "start" and not self.is_auto):
+            return False
         if self.attempted_at is None:
             return True
         # An attempt far in the future comes from a wrong clock, and must not stop the runs until then.
-        elapsed = abs(times.parse(times.now()) - times.parse(self.attempted_at))
-        return elapsed.total_seconds() >= DAILY_INTERVAL_SECONDS
+        elapsed = abs(times.parse(times.now()) - times.parse(self.attempted_at)).total_seconds()
+        if not self.is_auto:
+            return elapsed >= DAILY_INTERVAL_SECONDS
+        if self.failures:
+            return elapsed >= min(RUN_BACKOFF_SECONDS << (self.failures - 1), RUN_BACKOFF_SECONDS_MAX)
+        return trigger != "turn" or elapsed >= OPEN_SESSION_SECONDS
 
     def covers(self, settings: Settings, project: str) -> bool:
         if self.memory != name_memory(settings):
@@ -74,6 +116,10 @@ class DailyConsent(Struct, frozen=True, kw_only=True):
             return True
         unnamed = structs.replace(settings, project=None)
         return not self.is_named and project == get_default_project(unnamed, self.folder)
+
+
+def to_local_date(time: str) -> str:
+    return times.parse(time).astimezone().date().isoformat()
 
 
 def name_memory(settings: Settings) -> dict[str, str]:
@@ -114,7 +160,8 @@ def replace_consent(settings: Settings, project: str, consent: DailyConsent | No
         others = [each for each in consents if not each.covers(settings, project)]
         if consent is None:
             return others
-        return [*others, structs.replace(consent, home_identity=identify_folder(settings.home))]
+        usage = next((each.usage for each in consents if each not in others), consent.usage)
+        return [*others, structs.replace(consent, usage=usage, home_identity=identify_folder(settings.home))]
 
     _update(settings.home, replace)
 
@@ -135,8 +182,19 @@ def update_consent(home: Path, consent_id: str, **fields: object) -> None:
     _update(home, lambda consents: [change(each) if each.id == consent_id else each for each in consents])
 
 
+def add_usage(home: Path, consent_id: str, tokens: int = 0, sessions: Collection[str] = ()) -> None:
+    """Add to today's usage. Negative `tokens` are a refund."""
+
+    def add(consent: DailyConsent) -> DailyConsent:
+        today = consent.usage_today
+        usage = DailyUsage(today.date, max(0, today.tokens + tokens), today.sessions.union(sessions))
+        return structs.replace(consent, usage=usage)
+
+    _update(home, lambda consents: [add(each) if each.id == consent_id else each for each in consents])
+
+
 def _locate_consents(home: Path) -> Path:
-    return home / "daily-learning.json"
+    return home / LEARN_CONSENTS_FILE
 
 
 def _update(home: Path, change: Callable[[list[DailyConsent]], list[DailyConsent]]) -> None:

@@ -8,6 +8,7 @@ from typing import NamedTuple
 import msgspec
 from msgspec import structs
 
+from cortex.base import times
 from cortex.base.ids import shorten_id
 from cortex.db.connect import Tx, query_value
 from cortex.memory import captured, histories, lookup, projects, replacements, slots
@@ -28,6 +29,9 @@ from cortex.memory.state_records import (
 )
 from cortex.memory.time_view import TimeView
 from cortex.memory.updates.reading import widen_filters
+
+# Captured lessons wait for a model's judgement only in a project that had a run within this time.
+LEARNING_ACTIVE_SECONDS = 7 * 86_400
 
 _CAVEATS = {
     "passing": "probably a passing note",
@@ -164,6 +168,16 @@ class RecordReader:
     def list_learned_ids(self) -> list[str]:
         return list(map(self.find_latest_id, FACT_ORIGINS.read_all(self._private)))
 
+    def list_learned_after(self, time: str) -> list[Fact]:
+        """Return the private learned facts that were recorded after a time, and that a briefing may show."""
+        rows = self._private.execute(
+            "SELECT DISTINCT r.fact_id FROM json_each(?) AS j CROSS JOIN revision AS r ON r.fact_id = j.value"
+            " WHERE r.recorded_at > ?",
+            (msgspec.json.encode(list(FACT_ORIGINS.read_all(self._private))).decode(), time),
+        )
+        facts = self.current.load([str(fact_id) for (fact_id,) in rows])
+        return self.prepare_facts(fact for fact in facts if self.find_shown(fact) is fact)
+
     def find_latest_id(self, fact_id: str) -> str:
         """Return the id that a statement has now. Unlike a share, a replacement starts another statement."""
         for _ in range(replacements.CHAIN_MAX):
@@ -200,6 +214,8 @@ class RecordReader:
 
     def find_shown(self, fact: Fact) -> Fact | None:
         """Return the fact itself, or the one to show in its place, or None."""
+        if self._awaits_judgement(fact):
+            return None
         while (assessment := self.find_assessment(fact)) and assessment.hides:
             if assessment.other is None:
                 return None
@@ -239,6 +255,22 @@ class RecordReader:
         ]
         # A restore can drop a learned fact and keep its origin. That id is unknown here, but still private.
         return [fact_id for fact_id in dict.fromkeys([*self.current.unknown_ids, *assessed]) if fact_id not in learned]
+
+    def _awaits_judgement(self, fact: Fact) -> bool:
+        """Check whether a fact is a captured lesson that nobody has confirmed, and that a run will judge soon."""
+        if captured.LESSON_TAG not in fact.tags or fact.revision > 1 or fact.project not in self._learning_projects:
+            return False
+        if JUDGED_FACTS.read(self._private, fact.id) or ASSESSMENTS.read(self._private, fact.id):
+            return False
+        is_private = captured.is_used(self._private, fact.id)
+        return is_private and fact.id not in self.repeats and not find_protection(self._databases, fact)
+
+    @cached_property
+    def _learning_projects(self) -> set[str]:
+        since = times.add_seconds(self._view.as_of or times.now(), seconds=-LEARNING_ACTIVE_SECONDS)
+        runs = LEARN_RUNS.read_all(self._private).values()
+        names = {run.project for run in runs if run.started_at > since and not run.is_undone}
+        return {projects.follow_renames(self._private, name) for name in names}
 
     def _replace_hidden(self, facts: Iterable[Fact]) -> list[Fact]:
         return list({fact.id: fact for fact in map(self.find_shown, facts) if fact}.values())

@@ -31,13 +31,19 @@ class LastLearnRun(Result, frozen=True, kw_only=True):
 
 
 class DailyLearning(Result, frozen=True, kw_only=True):
-    """The agreed daily run, with the recipient of each client's sessions, and its last attempt."""
+    """The agreed background runs, with the recipient of each client's sessions, and the last attempt.
+
+    With `is_auto`, a run follows each session. Otherwise there is one a day. `max_tokens` is the budget of a day.
+    """
 
     recipients: dict[str, str]
     max_tokens: int
     attempted_at: str | None
     is_running: bool
     failure: str | None
+    is_auto: bool = False
+    tokens_today: int = 0
+    is_budget_spent: bool = False
 
 
 class LearningStatus(Result, frozen=True, kw_only=True):
@@ -90,11 +96,14 @@ def read_daily_learning(settings: Settings, project: str) -> DailyLearning | Non
         attempted_at=consent.attempted_at,
         is_running=is_running,
         failure=_INTERRUPTED if consent.is_unfinished and not is_running else consent.failure,
+        is_auto=consent.is_auto,
+        tokens_today=consent.usage_today.tokens,
+        is_budget_spent=consent.is_budget_spent,
     )
 
 
 def locate_run_lock(settings: Settings) -> Path:
-    return Path(f"{settings.private_db}.learn.lock")
+    return Path(settings.learn_lock)
 
 
 def _describe_run(settings: Settings, run: LearnRun) -> LastLearnRun:

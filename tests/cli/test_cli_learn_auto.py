@@ -1,0 +1,224 @@
+"""Learning after each session, and how its results reach the user and the running sessions."""
+
+import io
+import json
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+
+import pytest
+from msgspec import structs
+from tests.cli import learners
+from tests.cli.learners import PNPM, TABS, cortex, list_learned, read_json, read_learning
+from tests.learning.mock_model import RawResponse
+
+from cortex import settings
+from cortex.base import times, token_count
+from cortex.integrations.hooks import command, daily_learning, save, save_queue
+from cortex.memory.learned import daily, reading
+
+model = learners.model
+pytestmark = pytest.mark.usefixtures("model")
+
+LONG_PROMPT = "explain why the totals differ in the report " * 12
+LESSON = "The root cause was that the parser in `reader.py` caches the header row between files."
+
+
+def hook(name, session, **fields):
+    """Run a hook and return its reply. The background work waits for `finish_work`."""
+    event = {"session_id": session, "cwd": str(Path.cwd()), "transcript_path": "", **fields}
+    output = io.TextIOWrapper(io.BytesIO())
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(save_queue, "start_saving", lambda _home: None)
+        patch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(json.dumps(event).encode())))
+        patch.setattr("sys.stdout", output)
+        patch.setattr("cortex.base.limits.HOOK_SECONDS", learners.WAIT_SECONDS)
+        command.answer(["claude-code", name])
+    return json.loads(output.buffer.getvalue() or "{}")
+
+
+def finish_work():
+    commands = []
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(daily_learning, "start_process", lambda words, **_: commands.append(words))
+        save.save_waiting(settings.home())
+    for words in commands:
+        daily_learning.main(*words[words.index(daily_learning.__name__) + 1 :])
+    assert not (settings.home() / "hooks" / "trouble.log").exists()
+
+
+def say(session, *turns, days_ago=0):
+    return str(learners.say(*turns, session=session, at=datetime.now(UTC) - timedelta(days=days_ago)))
+
+
+def end_session(session, *turns):
+    hook("SessionEnd", session, transcript_path=say(session, *turns))
+    finish_work()
+
+
+def read_context(name, session, **fields):
+    return hook(name, session, **fields).get("hookSpecificOutput", {}).get("additionalContext", "").lower()
+
+
+def agree(*options):
+    read_json("learn", "--auto", "--yes", *options)
+
+
+def pass_time(seconds):
+    (consent,) = daily.list_consents(settings.home())
+    earlier = times.add_seconds(times.now(), seconds=-seconds)
+    usage = structs.replace(consent.usage, date=daily.to_local_date(earlier))
+    daily.update_consent(settings.home(), consent.id, attempted_at=earlier, usage=usage)
+
+
+@pytest.mark.parametrize(("option", "expected"), [("--auto", [TABS, PNPM]), ("--daily", [PNPM])])
+def test_only_auto_learns_after_each_session(option, expected):
+    read_json("learn", option, "--yes")
+
+    end_session("one", PNPM)
+    end_session("two", TABS)
+
+    assert list_learned() == expected
+
+
+def test_session_without_new_prompts_sends_nothing(model):
+    agree()
+    end_session("one", PNPM)
+    read_json("store", "The staging server is down today.")
+
+    hook("SessionStart", "two")
+    end_session("two")
+
+    assert len(model.requests) == 1
+
+
+def test_start_reads_other_sessions_but_turns_do_not(model):
+    agree()
+    hook("SessionStart", "open")
+    hook("Stop", "open", transcript_path=say("open", PNPM))
+    finish_work()
+    assert model.requests == []
+
+    hook("SessionStart", "next")
+    finish_work()
+
+    assert list_learned() == [PNPM]
+
+
+def test_open_session_is_read_after_some_hours():
+    agree()
+    pass_time(daily.OPEN_SESSION_SECONDS)
+
+    hook("Stop", "open", transcript_path=say("open", PNPM))
+    finish_work()
+
+    assert list_learned() == [PNPM]
+
+
+def test_starts_do_not_read_an_open_session_turn_by_turn(model):
+    agree()
+    for number in range(6):
+        say("open", f"{number} {LONG_PROMPT}")
+        hook("SessionStart", f"empty-{number}")
+        finish_work()
+
+    assert sum(map(token_count.count, model.prompts[:-1])) < daily_learning.SESSION_AVERAGE_TOKENS
+
+
+def test_spent_budget_holds_until_the_next_day(model):
+    agree("--max-tokens", "2400")
+    end_session("one", PNPM)
+    read_json("learn", "--undo", "--yes")
+    agree("--max-tokens", "2400")
+
+    end_session("two", TABS)
+
+    assert len(model.requests) == 1
+    assert read_learning()["daily"]["failure"] is None
+    assert "budget is spent" in cortex("status")[1]
+    pass_time(2 * 86_400)
+    hook("SessionStart", "three")
+    finish_work()
+    assert list_learned() == [TABS]
+
+
+def test_backlog_leaves_room_for_todays_sessions():
+    agree("--max-tokens", "8000")
+    for number in range(20):
+        say(f"old-{number}", *(f"{number} {turn} {LONG_PROMPT}" for turn in range(5)), days_ago=3)
+    hook("SessionStart", "one")
+    finish_work()
+    assert 0 < read_learning()["daily"]["tokens_today"] <= 4000
+
+    end_session("one", PNPM)
+    end_session("two", TABS)
+
+    assert list_learned() == [TABS, PNPM]
+
+
+def test_failure_backs_off_for_minutes(model):
+    agree()
+    model.reply = RawResponse(401)
+    end_session("one", PNPM)
+    end_session("two", TABS)
+    assert len(model.requests) == 1
+
+    model.reply = learners.answer
+    pass_time(daily.RUN_BACKOFF_SECONDS)
+    hook("Stop", "three", transcript_path=say("three", "go on"))
+    finish_work()
+
+    assert list_learned() == [TABS, PNPM]
+
+
+def test_fact_reaches_a_running_session_once():
+    agree()
+    end_session("one", TABS)
+    hook("SessionEnd", "two", transcript_path=say("two", PNPM))
+    hook("SessionStart", "three", source="clear")
+    finish_work()
+
+    context = read_context("UserPromptSubmit", "three", prompt="yes")
+
+    assert PNPM in context
+    assert TABS not in context
+    assert read_context("UserPromptSubmit", "three", prompt="install the packages with pnpm") == ""
+
+
+def test_user_is_told_once():
+    agree()
+    end_session("one", PNPM)
+
+    (line,) = hook("SessionStart", "two")["systemMessage"].splitlines()
+
+    assert PNPM in line.lower()
+    assert "cortex revise" in line
+    assert "systemMessage" not in hook("SessionStart", "three")
+
+
+@pytest.mark.parametrize("removal", ["forget {} --yes", "retract {}", "learn --undo --yes"])
+def test_removed_fact_is_not_announced(removal):
+    agree()
+    hook("SessionStart", "running")
+    end_session("one", PNPM)
+    (fact,) = read_json("list", "--tag", "learned")["facts"]
+
+    read_json(*removal.format(fact["id"]).split())
+
+    assert "systemMessage" not in hook("SessionStart", "two")
+    assert read_context("UserPromptSubmit", "running", prompt="yes") == ""
+
+
+def test_lesson_waits_for_the_model_while_learn_is_in_use(monkeypatch):
+    say("one", PNPM)
+    read_json("learn", "--yes")
+    end_session("two", ("why does the import fail?", LESSON))
+    assert len(read_json("list", "--tag", "unconfirmed")["facts"]) == 1
+    assert "header row" not in read_context("SessionStart", "three")
+    with monkeypatch.context() as patch:
+        patch.setattr(reading, "LEARNING_ACTIVE_SECONDS", 0)
+        assert "header row" in read_context("SessionStart", "four")
+
+    agree()
+    end_session("five", *(f"{turn} {LONG_PROMPT}" for turn in range(50)))
+
+    assert "header row" in read_context("SessionStart", "six")
