@@ -1327,7 +1327,7 @@ class Methods:
         """Embed pending facts so that semantic search finds them.
 
         A long-running process does this automatically. Vectors from a different embedder are recomputed. An interrupted
-        run resumes where it stopped.
+        run resumes where it stopped. If a fact is still pending at the end, the command says why and exits with 1.
         """
         return await self.call(EmbedFacts(**_drop_unset(locals())))
 

@@ -16,6 +16,7 @@ from cortex.code.worker.embedding import TreeEmbedder
 from cortex.code.workspaces.jobs import CreateWorkspace, DeleteWorkspace
 from cortex.db.database import Database
 from cortex.memory.background.embedder_handle import EmbedderHandle
+from cortex.retrieval.embed.batches import BatchEmbedder
 from cortex.retrieval.embed.stub import WordEmbedder
 from repositories import Repository
 from sampling import mark_cases
@@ -50,7 +51,8 @@ def test_the_documented_queries_agree_with_cortex(
 ) -> None:
     embedder = WordEmbedder(64)
     monkeypatch.setattr(commands, "EmbedderHandle", lambda settings: EmbedderHandle(settings, embedder))
-    TreeEmbedder(ExchangeVectors(space=VectorSpace("words", 64)), repository.ask, embedder.embed).embed_all()
+    batches = BatchEmbedder(embedder.embed, "")
+    TreeEmbedder(ExchangeVectors(space=VectorSpace("words", 64)), repository.ask, batches.embed_each).embed_all()
 
     mirror.run("sync")
 

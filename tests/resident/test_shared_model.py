@@ -18,6 +18,7 @@ from cortex import settings
 from cortex.base import resident
 from cortex.errors import Corrupt
 from cortex.retrieval.embed import choose, model_files, shared
+from embedding_server import Server
 
 pytestmark = [pytest.mark.slow, local_model.needs_model]
 
@@ -53,6 +54,17 @@ def search(client: Client, query: str) -> list[str]:
 def has_model(client: Client) -> bool:
     """Whether the server has imported the runtime. Its first argument names the record of its imports."""
     return "onnxruntime" in Path(client.process.args[4]).read_text().split()
+
+
+def test_prompt_hook_calls_an_http_embedder_from_its_own_process(machine: Machine) -> None:
+    with closing(Server()) as server:
+        env = {"CORTEX_EMBEDDER_KIND": "http", "CORTEX_EMBEDDER_URL": server.url, "CORTEX_EMBEDDER_MODEL": "small"}
+        machine.run_alone("embed", env=env)
+        machine.start_resident()
+
+        outcome = machine.hook("UserPromptSubmit", env=env, prompt="when are bills sent?")
+
+    assert not outcome.was_forwarded
 
 
 def test_two_servers_share_one_model_and_outlive_its_process(machine: Machine) -> None:

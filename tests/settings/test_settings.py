@@ -208,6 +208,9 @@ def test_settings_can_be_set_in_the_config_file(person: Path, repo: Path) -> Non
         model = "a model"
         key = "sk-1"
         timeout_ms = 888
+        query_prefix = "query: "
+        document_prefix = "passage: "
+        hooks_consent = "http://host/e"
         [vectors]
         sidecar_from = 999
         [search]
@@ -311,7 +314,7 @@ def test_settings_can_be_set_in_the_config_file(person: Path, repo: Path) -> Non
     cluster = (*member, home / "etcd", ("http://host:2379",), home / "ca", home / "cert", home / "key", *hub, 11)
     surreal = (("ws://one", "wss://two"), "ns", "db", "ann", "word", "database", 160, 0, "off")
     code = ("off", "off", 12, 53, 14, 15, 15, "on")
-    models = (*embedder, "http://host/v1", "small", "sk-2", 16)
+    models = (*embedder, "query: ", "passage: ", "http://host/e", "http://host/v1", "small", "sk-2", 16)
     expected = (*paths_and_names, *figures, *models, 999, "rrf", *votes, *node, *cluster, *surreal, *code, "on")
     assert msgspec.structs.astuple(loaded.settings)[: len(SETTINGS)] == expected
     assert {name for name, origin in loaded.origins.items() if origin == "default"} == {
@@ -334,6 +337,7 @@ def test_every_setting_has_an_environment_variable(person: Path, repo: Path) -> 
         "mcp_tool_names": "dotted",
         "embedder_kind": "none",
         "embedder_url": "https://host/v1",
+        "embedder_hooks_consent": "https://host/v1",
         "learn_url": "https://host/v1",
         "search_fusion": "rrf",
         "store_personal": "refuse",

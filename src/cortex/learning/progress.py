@@ -17,6 +17,7 @@ from cortex.memory.learned.status import locate_run_lock
 from cortex.memory.projects import ProjectRename
 from cortex.memory.state_records import LEARN_RUNS, READ_TURNS, LearnRun
 from cortex.ops.facts.projects import ListProjects
+from cortex.settings.embedder_consent import restrict_embedder
 
 
 def make_run(target: LearnTarget) -> LearnRun:
@@ -31,7 +32,7 @@ async def save_run(target: LearnTarget, run: LearnRun) -> None:
 async def finish_run(target: LearnTarget, run: LearnRun, report: LearnReport) -> None:
     failure = report.problems[-1] if report.problems else None
     await save_run(target, structs.replace(run, ended_at=target.private.now(), failure=failure))
-    if report.learned and target.settings.embedder_kind == "local":
+    if report.learned and restrict_embedder(target.settings).embedder_kind != "none":
         await target.private.semantic_index.try_embed_pending()  # Hooks find facts by meaning, but embed none.
 
 

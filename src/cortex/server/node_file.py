@@ -42,7 +42,8 @@ class NodeAddress(Struct, frozen=True):
 def digest_behaviour(settings: Settings) -> str:
     """Hash the version and the settings that affect search results and which facts can be stored."""
     embedder = (settings.embedder_kind, settings.embedder_local_model, settings.embedder_url, settings.embedder_model)
-    deciding = (__version__, embedder, settings.search_fusion, settings.store_personal)
+    prefixes = (settings.embedder_query_prefix, settings.embedder_document_prefix)
+    deciding = (__version__, embedder, prefixes, settings.search_fusion, settings.store_personal)
     return compute_sha256(msgspec.json.encode(deciding)).hex()
 
 

@@ -62,6 +62,9 @@ class Settings(Struct, frozen=True, kw_only=True):
     embedder_model: str | None
     embedder_key: value_types.Secret | None
     embedder_timeout_ms: int
+    embedder_query_prefix: str | None = None
+    embedder_document_prefix: str | None = None
+    embedder_hooks_consent: str | None = None
     learn_url: str | None = None
     learn_model: str | None = None
     learn_key: value_types.Secret | None = None
@@ -256,6 +259,12 @@ SETTINGS: tuple[Setting, ...] = (
             "The API key for the HTTP embedding service.", secret=True),
     Setting("embedder.timeout_ms", "config", value_types.ENDPOINT_WAIT, limits.ENDPOINT_TIMEOUT_MS,
             "The timeout for a request to the HTTP embedding service."),
+    Setting("embedder.query_prefix", "config", value_types.TEXT_PREFIX, None,
+            "The text that the HTTP embedding model expects before a query."),
+    Setting("embedder.document_prefix", "config", value_types.TEXT_PREFIX, None,
+            "The text that the HTTP embedding model expects before a stored text. After a change, run `cortex embed`."),
+    Setting("embedder.hooks_consent", "config", value_types.ENDPOINT, None,
+            "The URL of an embedder on another machine that hooks may send prompts to. Only your config file counts."),
     Setting("learn.url", "config", value_types.ENDPOINT, None,
             "An OpenAI-compatible API for `cortex learn`, such as `http://localhost:11434/v1`.",
             fallback="the client that wrote each transcript"),

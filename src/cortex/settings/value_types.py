@@ -21,6 +21,7 @@ ENDPOINT_TIMEOUT_MS_MIN = 100
 ENDPOINT_TIMEOUT_MS_MAX = 600_000
 ENDPOINT_KEY_CHARS_MAX = 4_096
 ENDPOINT_MODEL_CHARS_MAX = 256
+TEXT_PREFIX_CHARS_MAX = 256
 ANSWERS_MOST = 1_000_000
 TOOL_RESULT_TOKENS_MIN = 512
 WITNESSES_MAX = 16
@@ -293,6 +294,9 @@ ENDPOINT = SettingType("a URL that begins with http:// or https://", _read_endpo
 MODEL = _make_pattern_type(
     rf"[!-~](?:[ -~]{{0,{ENDPOINT_MODEL_CHARS_MAX - 2}}}[!-~])?",
     f"1 to {ENDPOINT_MODEL_CHARS_MAX} ASCII characters",
+)
+TEXT_PREFIX = _make_pattern_type(
+    rf"[^\x00\ud800-\udfff]{{1,{TEXT_PREFIX_CHARS_MAX}}}", f"1 to {TEXT_PREFIX_CHARS_MAX} characters"
 )
 KEY = SettingType(f"1 to {ENDPOINT_KEY_CHARS_MAX} ASCII characters without spaces", _read_secret)
 PASSPHRASE = SettingType(f"1 to {limits.PASSPHRASE_CHARS_MAX} printable characters", _read_passphrase)

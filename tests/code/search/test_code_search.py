@@ -179,6 +179,20 @@ def test_search_without_a_model_is_full_text_with_a_note(shop: Repository) -> No
         find(shop, "take money", mode="meaning")
 
 
+def test_refused_symbol_does_not_block_the_others(
+    shop: Repository, embedder: RecordingEmbedder, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    embed = embedder.embed
+    monkeypatch.setattr(embedder, "embed", lambda texts: None if "poison" in str(texts) else embed(texts))
+    shop.write({"pill.py": "def poison(): pass\n"})
+
+    with pytest.raises(Unavailable, match="cannot embed 1 symbol"):
+        shop.ask(EmbedCode())
+
+    assert len(set(embedder.texts)) >= SHOP_TEXTS
+    assert find(shop, "take money", mode="meaning")[0] == "charge"
+
+
 def test_failing_embedder_falls_back_to_full_text(shop: Repository, embedder: RecordingEmbedder) -> None:
     embedder.fails = True
 

@@ -63,7 +63,7 @@ def test_opening_an_http_embedder_sends_no_request(tmp_path: Path) -> None:
 
     assert choose.explain_unavailable(given) is None
     assert "m" == choose.get_embedder_name(given) == choose.open_embedder(given).name
-    assert "cannot connect to the embedder" in (choose.try_embedder(given) or "")
+    assert "cannot be reached" in (choose.try_embedder(given) or "")
 
 
 def test_kind_none_disables_the_embedder(tmp_path: Path) -> None:

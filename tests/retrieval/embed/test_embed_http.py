@@ -4,13 +4,11 @@ import json
 import threading
 import time
 from collections.abc import Callable, Iterator
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 
 import numpy as np
 import pytest
 
-from cortex.base import limits
 from cortex.errors import Invalid, Unavailable
 from cortex.ops.facts.write import NewFact, StoreFacts
 from cortex.ops.search.embed import EmbedFacts
@@ -18,60 +16,11 @@ from cortex.ops.search.search import SearchFacts
 from cortex.retrieval.embed import http
 from cortex.retrieval.embed.embedder import embed_texts
 from cortex.retrieval.embed.http import EndpointEmbedder
+from embedding_server import Server, vectors
 from memory_harness import Memory
 
 KEY = "sk-very-secret-0123456789"
-
-
-class Server:
-    """Answers with what `reply` makes of the request's JSON: bytes, or a status and bytes; keeps what was asked."""
-
-    def __init__(self) -> None:
-        self.reply: Callable[[dict[str, Any]], Any] = vectors
-        self.asked: list[dict[str, Any]] = []
-        self.headers: list[dict[str, str]] = []
-        self.released = threading.Event()
-        self.extra: dict[str, str] = {}
-        outer = self
-
-        class Handler(BaseHTTPRequestHandler):
-            def do_POST(self) -> None:
-                body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-                outer.asked.append(body)
-                outer.headers.append(dict(self.headers))
-                answer = outer.reply(body)
-                status, data = answer if isinstance(answer, tuple) else (200, answer)
-                self.send_response_only(status)
-                for name, value in outer.extra.items():
-                    self.send_header(name, value)
-                self.end_headers()
-                try:
-                    for part in data if isinstance(data, Iterator) else [data]:
-                        self.wfile.write(part)
-                        self.wfile.flush()
-                except OSError:
-                    pass  # the client has gone
-
-            def log_message(self, *told: object) -> None:
-                pass
-
-        self._server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
-        self._server.daemon_threads = True
-        self.url = f"http://127.0.0.1:{self._server.server_port}/v1/embeddings"
-        self._thread = threading.Thread(target=self._server.serve_forever, args=(0.01,))
-        self._thread.start()
-
-    def close(self) -> None:
-        self.released.set()
-        self._server.shutdown()
-        self._thread.join()
-        self._server.server_close()
-
-
-def vectors(body: dict[str, Any]) -> bytes:
-    """An answer as it should be, in the opposite order: the index says which is which."""
-    rows = [{"object": "embedding", "index": i, "embedding": [len(t), 1.0] * 4} for i, t in enumerate(body["input"])]
-    return json.dumps({"object": "list", "data": rows[::-1], "model": "m", "usage": {"total_tokens": 3}}).encode()
+QUICK_RETRIES = http.RETRIES._replace(first_pause_seconds=0, pause_seconds_max=0.2)
 
 
 @pytest.fixture
@@ -83,13 +32,13 @@ def server(monkeypatch: pytest.MonkeyPatch) -> Iterator[Server]:
 
 
 def open_embedder(server: Server, timeout_ms: int = 5_000) -> EndpointEmbedder:
-    return EndpointEmbedder(server.url, "small-model", KEY, timeout_ms=timeout_ms)
+    return EndpointEmbedder(server.url, "small-model", KEY, timeout_ms=timeout_ms, retries=QUICK_RETRIES)
 
 
 def test_request_uses_the_openai_format_and_preserves_order(server: Server) -> None:
     found = open_embedder(server).embed(["a", "bbb", "é"])
 
-    assert found[:, 0].tolist() == [1.0, 3.0, 1.0]
+    assert [row[0] for row in found] == [1.0, 3.0, 1.0]
     assert server.asked == [{"model": "small-model", "input": ["a", "bbb", "é"], "encoding_format": "float"}]
     assert server.headers[0]["Authorization"] == f"Bearer {KEY}"
 
@@ -100,15 +49,8 @@ def test_without_a_key_no_authorization_is_sent(server: Server) -> None:
     assert "Authorization" not in server.headers[0]
 
 
-def test_many_texts_go_in_several_requests(server: Server) -> None:
-    found = open_embedder(server).embed(["x" * n for n in range(2 * limits.EMBED_BATCH + 1)])
-
-    assert list(range(2 * limits.EMBED_BATCH + 1)) == found[:, 0].tolist()
-    assert len(server.asked) == 3
-
-
 def test_empty_and_invalid_texts_are_still_sent(server: Server) -> None:
-    assert open_embedder(server).embed(["", "\ud800"]).shape == (2, 8)
+    assert embed_texts(open_embedder(server), ["", "\ud800"]).shape == (2, 8)
 
 
 def test_the_model_is_the_embedders_name(server: Server) -> None:
@@ -116,13 +58,14 @@ def test_the_model_is_the_embedders_name(server: Server) -> None:
 
 
 REFUSALS = {
-    400: "check embedder.model",
+    400: "check embedder.url and embedder.model",
     401: "check embedder.key",
-    403: "check embedder.key",
+    402: "add credit",
+    403: "check the account's access",
     404: "check embedder.url and embedder.model",
     429: "try again later",
-    500: "the server's log",
-    599: "the server's log",
+    500: "try again later",
+    599: "try again later",
 }
 
 
@@ -156,7 +99,7 @@ def test_index_may_be_omitted_if_zero_or_for_all_items(
     data = [{"embedding": [at] * 8} | ({"index": index} if index else {}) for at, index in enumerate(indexes)]
     server.reply = lambda body: json.dumps({"data": data}).encode()
 
-    assert order == open_embedder(server).embed(["a"] * len(indexes))[:, 0].tolist()
+    assert [row[0] for row in open_embedder(server).embed(["a"] * len(indexes))] == order
 
 
 @pytest.mark.parametrize("status", [429, 503])
@@ -165,7 +108,7 @@ def test_a_short_pause_is_waited_out(server: Server, status: int) -> None:
     server.extra = {"Retry-After": "0.1"}
     server.reply = lambda body: times.append(time.monotonic()) or (vectors(body) if times[1:] else (status, b""))
 
-    assert open_embedder(server, 60_000).embed(["a"]).shape == (1, 8)
+    assert len(open_embedder(server, 60_000).embed(["a"])) == 1
     assert times[1] - times[0] >= 0.1
 
 
@@ -187,21 +130,19 @@ def test_no_request_is_sent_during_a_long_pause(server: Server, value: str, seco
     assert 1000 * seconds == pytest.approx(caught.value.retry_after_ms, abs=300_000)
 
 
-@pytest.mark.parametrize(
-    ("value", "requests"), [("soon", 1), ("-5", 1), ("nan", 1), ("é", 1), ("0", http.ATTEMPTS_MAX)]
-)
-def test_invalid_or_zero_pause_causes_no_request_flood(server: Server, value: str, requests: int) -> None:
+@pytest.mark.parametrize("value", ["soon", "-5", "nan", "é", "0"])
+def test_invalid_or_zero_pause_causes_no_request_flood(server: Server, value: str) -> None:
     server.extra = {"Retry-After": value}
     server.reply = lambda body: (429, b"")
 
     with pytest.raises(Unavailable, match="429"):
         open_embedder(server, 60_000).embed(["a"])
 
-    assert requests == len(server.asked)
+    assert len(server.asked) == http.RETRIES.attempts
 
 
 def test_embedding_resumes_after_a_pause(server: Server, memory_factory: Callable[..., Memory]) -> None:
-    server.extra = {"Retry-After": str(http.SHORT_WAIT_SECONDS + 0.5)}
+    server.extra = {"Retry-After": str(QUICK_RETRIES.pause_seconds_max + 0.5)}
     server.reply = lambda body: (429, b"") if len(server.asked) == 3 else vectors(body)
     memory = memory_factory(embedder=open_embedder(server, 60_000))
     memory.call(StoreFacts(facts=[NewFact(content=f"Box {n} is full") for n in range(70)]))
@@ -273,7 +214,7 @@ def test_silent_server_times_out(server: Server) -> None:
     waited: list[bool] = []
     server.reply = lambda body: (waited.append(server.released.wait(60)), b"")[1]
 
-    with pytest.raises(Unavailable, match="did not respond within 200 ms"):
+    with pytest.raises(Unavailable, match="did not reply in time"):
         open_embedder(server, 200).embed(["a"])
 
     assert waited == []
@@ -286,14 +227,14 @@ def test_slow_response_times_out(server: Server) -> None:
 
     server.reply = lambda body: drops()
 
-    with pytest.raises(Unavailable, match="did not respond within 300 ms"):
+    with pytest.raises(Unavailable, match="did not reply in time"):
         open_embedder(server, 300).embed(["a"])
 
 
 def test_unreachable_server_is_reported(server: Server) -> None:
     server.close()
 
-    with pytest.raises(Unavailable, match=r"cannot connect to the embedder at 127\.0\.0\.1:\d+") as caught:
+    with pytest.raises(Unavailable, match=r"the embedder at 127\.0\.0\.1:\d+ cannot be reached") as caught:
         open_embedder(server).embed(["a"])
 
     assert KEY not in str(caught.value)
@@ -302,7 +243,7 @@ def test_unreachable_server_is_reported(server: Server) -> None:
 def test_concurrent_threads_can_embed(server: Server) -> None:
     embedder = open_embedder(server)
     found = []
-    threads = [threading.Thread(target=lambda n=n: found.append(embedder.embed(["x" * n])[0, 0])) for n in range(8)]
+    threads = [threading.Thread(target=lambda n=n: found.append(embedder.embed(["x" * n])[0][0])) for n in range(8)]
 
     for thread in threads:
         thread.start()

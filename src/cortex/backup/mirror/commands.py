@@ -46,7 +46,7 @@ def open_deriver(settings: Settings, progress: Progress = ignore_progress) -> It
 
 def embed_parameters(settings: Settings, texts: Mapping[str, str]) -> dict[str, list[float]]:
     embedder = EmbedderHandle(settings)
-    return {name: embedder.embed_texts([text])[0].tolist() for name, text in texts.items()}
+    return {name: embedder.embed_texts([embedder.prefixes.query + text])[0].tolist() for name, text in texts.items()}
 
 
 def query_mirror(settings: Settings, text: str, parameters: Mapping[str, Any]) -> Any:

@@ -2,6 +2,7 @@
 
 import asyncio
 import shlex
+import time
 from pathlib import Path
 
 import click
@@ -33,6 +34,7 @@ from cortex.ops.private.enable import SHARED_FOUND, SHARED_HINT
 from cortex.ops.sync.repair_clock import RepairClock
 from cortex.settings import Settings, get_default_project, project_detection
 from cortex.settings.connections import apply_connection, list_connections
+from cortex.settings.embedder_consent import CONSENT_KEY, lacks_hook_consent
 from cortex.settings.settings import PAUSE_FILE
 
 _CLIENT_CHECKS_HELP = (
@@ -65,6 +67,7 @@ class DoctorCommand(OperationCommand):
             *_check_private(settings),
             *_check_client_copies(settings),
             *_check_clients(settings),
+            *_check_hook_embedder(settings),
             *_check_daily_learning(settings),
             *_check_renamed_project(settings),
             *_check_former_distribution(),
@@ -205,6 +208,24 @@ def _check_renamed_project(settings: Settings) -> list[Check]:
     rename_command = f"`cortex project rename {shlex.join((old, current))}{join_option}`"
     message = f"the project is {current!r}, but its earlier name {old!r} still has {format_count(facts[old], 'fact')}"
     return [Check(name="project", ok=True, found=message, hint=rename_command)]
+
+
+def _check_hook_embedder(settings: Settings) -> list[Check]:
+    """Check that hooks may call an HTTP embedder, and that it responds in their time. A client uses its server's."""
+    if settings.embedder_kind != "http" or settings.url is not None:
+        return []
+    name = "semantic matching in hooks"
+    if lacks_hook_consent(settings):
+        command = f"cortex config set {CONSENT_KEY} {shlex.quote(str(settings.embedder_url))}"
+        hint = f"to let hooks send your prompts there, run `{command}`"
+        return [Check(name=name, ok=True, found="off: the embedder is on another machine", hint=hint, warning=True)]
+    from cortex.integrations.hooks import recall_by_endpoint  # most memories use the local model
+
+    try:
+        recall_by_endpoint.embed_prompt(settings, "a test prompt", time.monotonic())
+    except CortexError as error:
+        return [Check(name=name, ok=True, found=f"off: {error.message}", hint=error.hint, warning=True)]
+    return [Check(name=name, ok=True, found=f"on, with {settings.embedder_model}", hint="")]
 
 
 def _check_clients(settings: Settings) -> list[Check]:

@@ -26,6 +26,7 @@ _RENDERERS_BY_NAME: dict[str, Callable[[Any, Screen], Iterable[str]]] = {
     "Projects": facts.render_projects,
     "ProjectSummary": facts.render_project,
     "BackedUp": plain.render_nonempty_fields,
+    "Embedded": plain.render_nonempty_fields,
     "FullBackup": plain.render_nonempty_fields,
     "ExportReport": facts.render_export,
 }

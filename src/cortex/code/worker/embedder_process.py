@@ -13,7 +13,8 @@ from cortex.code.worker.client import CodeClient
 from cortex.code.worker.embedding import TreeEmbedder, is_worker_running
 from cortex.code.worker.files import WorkerFiles
 from cortex.errors import CortexError
-from cortex.retrieval.embed.choose import open_embedder, share_resident_model
+from cortex.retrieval.embed.batches import BatchEmbedder
+from cortex.retrieval.embed.choose import get_prefixes, open_embedder, share_resident_model
 from cortex.retrieval.embed.embedder import embed_texts
 from cortex.settings import Settings
 
@@ -35,8 +36,9 @@ def embed_tree(settings: Settings, caller: JobCaller, job: ExchangeVectors) -> N
     if is_worker_running(files):
         # Given several texts, the local model uses a second thread, which takes 9 MB more.
         texts_per_call = 1 if settings.embedder_kind == "local" else limits.EMBED_BATCH
-        embedder = TreeEmbedder(job, exchange, lambda texts: embed_texts(load_embedder(), texts), texts_per_call)
-        embedder.embed_unless_busy(files)
+        prefix = get_prefixes(settings).document
+        batches = BatchEmbedder(lambda texts: embed_texts(load_embedder(), texts), prefix, texts_per_call)
+        TreeEmbedder(job, exchange, batches.embed_each).embed_unless_busy(files)
 
 
 if __name__ == "__main__":

@@ -1,13 +1,13 @@
 """Embedding a tree's symbols in the process that has the embedder. The worker supplies texts and stores vectors."""
 
 import pickle  # nosec B403
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from cortex.base import channel, limits
+from cortex.base import channel
 from cortex.base.progress import Progress, ignore_progress
 from cortex.base.system.daemon.launch import spawn_detached
 from cortex.base.system.file_lock import try_lock
@@ -15,6 +15,7 @@ from cortex.base.system.python_command import build_python_command
 from cortex.code.jobs import JobCaller
 from cortex.code.search.jobs import ExchangeVectors, SearchCode, TextBatch
 from cortex.code.worker.files import WorkerFiles
+from cortex.errors import CortexError
 from cortex.settings import Settings
 
 if TYPE_CHECKING:
@@ -34,8 +35,8 @@ class TreeEmbedder:
 
     job: ExchangeVectors
     exchange: Callable[[ExchangeVectors], TextBatch]
-    embed: Callable[[Sequence[str]], "Vectors"]
-    texts_per_call: int = limits.EMBED_BATCH
+    embed: Callable[[Sequence[str]], Iterable[tuple[str, "Vectors | CortexError"]]]
+    refused: dict[int, CortexError] = field(default_factory=dict)
 
     def embed_urgent(self, search: SearchCode) -> TextBatch:
         """Embed the symbols that a search needs most. If only a few are missing, embed them all."""
@@ -45,9 +46,9 @@ class TreeEmbedder:
         return batch
 
     def embed_all(self, progress: Progress = ignore_progress) -> TextBatch:
-        """Embed until nothing is missing. Each batch is stored, so an interrupted run resumes."""
+        """Embed until only refused texts are missing. Each batch is stored, so an interrupted run resumes."""
         batch = self.exchange(replace(self.job, limit=BATCH_TEXTS))
-        while batch.texts:
+        while batch.texts and batch.vectors.pending > len(self.refused):
             progress(batch.vectors.embedded, batch.vectors.total, "symbols embedded")
             batch = self.exchange(replace(self.job, limit=BATCH_TEXTS, vectors=self._embed_batch(batch)))
         return batch
@@ -59,10 +60,16 @@ class TreeEmbedder:
                 self.embed_all()
 
     def _embed_batch(self, batch: TextBatch) -> dict[int, bytes]:
-        texts = list(batch.texts.values())
-        size = self.texts_per_call
-        parts = (self.embed(texts[start : start + size]) for start in range(0, len(texts), size))
-        return dict(zip(batch.texts, (quantize_vector(vector) for part in parts for vector in part), strict=True))
+        texts = {key: text for key, text in batch.texts.items() if key not in self.refused}
+        outcomes = dict(self.embed(list(texts.values())))
+        vectors = {}
+        for key, text in texts.items():
+            outcome = outcomes[text]
+            if isinstance(outcome, CortexError):
+                self.refused[key] = outcome
+            else:
+                vectors[key] = quantize_vector(outcome)
+        return vectors
 
 
 def start_embedder_process(settings: Settings, caller: JobCaller, job: ExchangeVectors) -> bool:

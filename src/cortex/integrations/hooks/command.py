@@ -74,8 +74,8 @@ def answer(words: list[str]) -> int:
     arguments, flags = split_options(words)
     if home := flags.get("home"):
         current.environ["CORTEX_HOME"] = home  # applies to this hook and to the background save process
-    is_shell = any(events.get_action(word) == "shell" for word in arguments[1:2])
-    may_hand_back = current.is_forwarded and _admit(flags, is_shell=is_shell).has_connections
+    action = events.get_action("".join(arguments[1:2]))
+    may_hand_back = current.is_forwarded and _admit(flags, action).has_connections
     if words[:2] == ["--waiting", save_queue.FOLLOWED]:
         from cortex.integrations.hooks import followed_files  # only this background process needs it
 
@@ -88,22 +88,25 @@ def answer(words: list[str]) -> int:
         _run_logging_errors(words[:2], lambda: gone_names.update_cache(*words[2:]))
     elif words[:1] == ["--waiting"]:
         _run_logging_errors(words, lambda: _save_waiting(patient="--unless-busy" not in words))
-    elif is_shell:
+    elif action == "shell":
         return answer_shell(words, _read_standard_input)
     else:
         _print_reply(words, may_hand_back=may_hand_back)
     return 0
 
 
-def _admit(flags: dict[str, str], *, is_shell: bool) -> settings.Settings:
+def _admit(flags: dict[str, str], action: str | None) -> settings.Settings:
     from cortex.base import resident  # only the resident process calls this
+    from cortex.settings.embedder_consent import lacks_hook_consent
 
     # The temporary folder must never become a workspace. Python caches its path, so the client's TMPDIR must match
     # ours.
-    if is_shell and invocation.ENVIRON.get("TMPDIR") != os.environ.get("TMPDIR"):
+    if action == "shell" and invocation.ENVIRON.get("TMPDIR") != os.environ.get("TMPDIR"):
         raise invocation.RunLocally
     try:
         config = settings.load(flags=flags)
+        if action == "prompt" and config.embedder_kind == "http" and not lacks_hook_consent(config):
+            raise invocation.RunLocally  # the resident process must not use the network
         resident.admit(config)
     except CortexError:
         raise invocation.RunLocally from None

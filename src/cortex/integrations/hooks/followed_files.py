@@ -126,9 +126,10 @@ def _import(config: Settings, due: list[FollowedSource], folder: Path, is_awaite
 
     from cortex.client.following import open_access
     from cortex.ingest.following import refresh
+    from cortex.settings.embedder_consent import restrict_embedder
 
     async def refresh_all() -> None:
-        async with open_access(config, folder) as access:
+        async with open_access(restrict_embedder(config), folder) as access:
             if await refresh.refresh_sources(access, due, is_for_hook=is_awaited):
                 error_log.write_line(config.home, "some followed files were not imported; the next search tries again")
 

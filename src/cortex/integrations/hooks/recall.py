@@ -488,7 +488,15 @@ def _ask_sources(config: Settings, files: HookFiles, query: HookQuery) -> HookFa
 
 
 def _select_semantically(config: Settings, files: HookFiles, query: HookQuery) -> HookFacts | None:
-    """Select facts with the model of the resident process or of a local server. Return None if there is neither."""
+    """Select facts with an HTTP embedder, or the model of the resident process or a local server, if there is one."""
+    if config.embedder_kind == "http":
+        from cortex.settings.embedder_consent import lacks_hook_consent  # most memories use the local model
+
+        if lacks_hook_consent(config):
+            return None
+        from cortex.integrations.hooks import recall_by_endpoint
+
+        return recall_by_endpoint.select_facts(files, query)
     if invocation.CURRENT.get().is_forwarded:
         from cortex.integrations.hooks import recall_by_meaning
         from cortex.retrieval.embed import choose  # the resident process has already imported both

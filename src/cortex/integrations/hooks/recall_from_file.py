@@ -28,6 +28,7 @@ from cortex.settings import Settings, get_default_project, holds_projects, proje
 
 if TYPE_CHECKING:
     from cortex.memory.private_record import PrivateRecord
+    from cortex.memory.prompts.meaning_match import PromptSearches
 
 # The wait for a locked database. It is short because the client is waiting for the hook.
 HOOK_BUSY_MS = 200
@@ -114,7 +115,9 @@ class HookFiles:
             records = open_records(sources, TimeView(times.now()), {}) if sources else None
             return tuple(records.list_server_ids(is_sent)[:NAMED_FACTS_MAX]) if records else ()
 
-    def select_facts(self, query: HookQuery, remote: HookFacts = NO_FACTS) -> HookFacts:
+    def select_facts(
+        self, query: HookQuery, remote: HookFacts = NO_FACTS, searches: "PromptSearches | None" = None
+    ) -> HookFacts:
         """Select facts from the databases and from a server's result. Raises quickly if a database is locked."""
         if (remote.facts or remote.named) and self.keeps_user():
             remote = remote.hide_project(project_detection.USER)
@@ -128,7 +131,7 @@ class HookFiles:
                 del sources[0]
             if not sources:
                 return remote
-            return selection.select_facts(sources, query, compute_now(sources, times.now()), remote)
+            return selection.select_facts(sources, query, compute_now(sources, times.now()), remote, searches)
 
     @contextmanager
     def read_sources(self, query: HookQuery) -> Iterator[tuple[list[FactSource], str] | None]:

@@ -51,6 +51,7 @@ from cortex.ops.node_state import hub_state
 from cortex.ops.operation import Instant
 from cortex.ops.search.catch_up import catch_up
 from cortex.settings import Settings
+from cortex.settings.embedder_consent import restrict_embedder
 
 CATCH_UP_MS = 3_000
 
@@ -118,7 +119,7 @@ async def _finish(config: Settings) -> None:
 async def _save_entry(home: Path, entry: QueueEntry) -> Settings:
     folder = Path(entry.folder) if isinstance(entry, QueuedSession) else home
     config = settings.load(flags=entry.flags, environ=_build_environment(entry), cwd=folder)
-    config = events.bind_folder(config, folder)
+    config = restrict_embedder(events.bind_folder(config, folder))
     if isinstance(entry, QueuedRule):
         await save_private.save_rule(config, entry)
     elif isinstance(entry, QueuedCandidate):

@@ -209,7 +209,8 @@ def choose_batch(
         low, high = span
         if high is None:
             continue
-        is_large = high - low > 4 * limits.EMBED_BATCH
+        # Below a random start, only excluded revisions might remain, which would look like the end of the backlog.
+        is_large = high - low > 4 * limits.EMBED_BATCH and (task, low) not in excluded
         pivot = random.randint(low, high) if is_large and random.random() < _RANDOM_START_RATE else high  # noqa: S311
         excluded_ids = json.dumps([row_id for other, row_id in excluded if other == task])
         rows: Any = tx.execute(_NEXT, (task, pivot, excluded_ids, bytes_max, limit))

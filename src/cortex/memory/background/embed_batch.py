@@ -1,14 +1,16 @@
 """Embedding of a batch of pending tasks, outside any transaction."""
 
 import importlib
-from collections.abc import Callable, Iterator, Sequence
-from typing import Any
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, Any
 
 from msgspec import Struct
 
-from cortex.base import limits
 from cortex.errors import CortexError
 from cortex.memory.background.embedder_handle import EmbedderHandle
+
+if TYPE_CHECKING:
+    from cortex.retrieval.embed.embedder import Vectors
 
 
 class TextSpan(Struct, frozen=True):
@@ -45,69 +47,35 @@ class EmbedResult(Struct, frozen=True):
 def embed_tasks(units: Sequence[EmbedTask], embedder: EmbedderHandle, stopped: Callable[[], bool]) -> EmbedResult:
     """Embed the tasks, shortest first. Return early with fewer results once `stopped` returns True.
 
-    If a group fails, a test text is embedded. If that works, one of the group's texts is at fault, so each task is
-    retried separately. Raises the embedder's error if the embedder is down and nothing was embedded.
+    Raises the embedder's error if the embedder is down and no task has an outcome.
     """
+    units = sorted(units, key=lambda unit: len(unit.parts))
+    vectors: dict[str, Vectors] = {}
+    refusals: dict[str, CortexError] = {}
+    failure = None
+    try:
+        for text, outcome in embedder.embed_documents([part.text for unit in units for part in unit.parts], stopped):
+            if isinstance(outcome, CortexError):
+                refusals[text] = outcome
+            else:
+                vectors[text] = outcome
+    except CortexError as error:
+        failure = error
+    stored = _quantise(vectors)
     result = EmbedResult([], [])
-    for group in _split_into_groups(sorted(units, key=lambda unit: len(unit.parts))):
-        if stopped():
-            break
-        try:
-            result.done.extend(_embed_group(group, embedder, stopped))
-        except CortexError:
-            if not _embed_one_by_one(group, embedder, stopped, result):
-                break
+    for unit in units:
+        if all(part.text in stored for part in unit.parts):
+            result.done.append((unit, [(part.start, part.end, *stored[part.text]) for part in unit.parts]))
+        elif errors := [refusals[part.text] for part in unit.parts if part.text in refusals]:
+            result.refused.append((unit, errors[0]))
+    if failure is not None and not (result.done or result.refused):
+        raise failure
     return result
 
 
-def _embed_one_by_one(
-    group: list[EmbedTask], embedder: EmbedderHandle, stopped: Callable[[], bool], result: EmbedResult
-) -> bool:
-    """Add the outcome of each task to `result`. Return False if stopped, or if the embedder went down partway."""
-    for unit in group:
-        if stopped():
-            return False
-        error = embedder.probe()
-        if error is not None:
-            if result.done or result.refused:
-                return False
-            raise error
-        try:
-            result.done.extend(_embed_group([unit], embedder, stopped))
-        except CortexError as refusal:
-            result.refused.append((unit, refusal))
-    outage = embedder.probe()
-    if outage is not None and not result.done:
-        raise outage
-    return outage is None
-
-
-def _split_into_groups(units: Sequence[EmbedTask]) -> Iterator[list[EmbedTask]]:
-    group: list[EmbedTask] = []
-    texts = 0
-    for unit in units:
-        if group and texts + len(unit.parts) > limits.EMBED_BATCH:
-            yield group
-            group = []
-            texts = 0
-        group.append(unit)
-        texts += len(unit.parts)
-    if group:
-        yield group
-
-
-def _embed_group(units: list[EmbedTask], embedder: EmbedderHandle, stopped: Callable[[], bool]) -> list[Vectored]:
+def _quantise(vectors: dict[str, "Vectors"]) -> dict[str, tuple[float, bytes]]:
+    if not vectors:
+        return {}
     quantise = importlib.import_module("cortex.retrieval.index.vector_segments").quantise
-    parts = [part for unit in units for part in unit.parts]
-    rows: list[Any] = []
-    for at in range(0, len(parts), limits.EMBED_BATCH):
-        if stopped():
-            return []
-        batch = parts[at : at + limits.EMBED_BATCH]
-        quantised = quantise(embedder.embed_reusing_queries([part.text for part in batch]))
-        rows += [(part.start, part.end, *one) for part, one in zip(batch, quantised, strict=True)]
-    done: list[Vectored] = []
-    for unit in units:
-        done.append((unit, rows[: len(unit.parts)]))
-        rows = rows[len(unit.parts) :]
-    return done
+    stacked = importlib.import_module("numpy").stack(list(vectors.values()))
+    return dict(zip(vectors, quantise(stacked), strict=True))

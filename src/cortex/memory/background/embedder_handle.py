@@ -4,8 +4,9 @@ import importlib
 import threading
 import time
 from collections import OrderedDict
-from collections.abc import Sequence
-from contextlib import nullcontext
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, nullcontext
+from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
 from cortex.base import limits, metrics, tracing
@@ -17,6 +18,7 @@ from cortex.retrieval.embed import choose
 from cortex.settings import Settings
 
 if TYPE_CHECKING:
+    from cortex.retrieval.embed.batches import BatchEmbedder
     from cortex.retrieval.embed.embedder import Embedder, Vectors
 
 QUERY_VECTORS_MAX = 512
@@ -32,8 +34,9 @@ class EmbedderHandle:
         self._embedder = embedder
         self._in_process = embedder is not None or settings.embedder_kind == "local"
         self._name = None if embedder is None else str(_import_protocol().check_name(embedder))
+        self.prefixes = choose.get_prefixes(settings) if embedder is None else choose.TextPrefixes()
         self._open_lock = threading.Lock()
-        self._last_error: CortexError | None = None
+        self.last_error: CortexError | None = None
         # Full-text search is a good fallback, so one failure is enough to stop waiting for the embedder.
         self.breaker = Breaker(failures=1, pause_seconds=1, pause_seconds_max=limits.EMBEDDER_PAUSE_SECONDS_MAX)
         self._dimension: int | None = None
@@ -49,8 +52,8 @@ class EmbedderHandle:
 
     def explain_unavailable(self) -> str | None:
         """Return why nothing can be embedded right now, or None if no problem is known. This check is cheap."""
-        if self._last_error is not None and self.breaker.state == "open":
-            return str(self._last_error)
+        if self.last_error is not None and self.breaker.state == "open":
+            return str(self.last_error)
         return self.explain_absence()
 
     def explain_absence(self) -> str | None:
@@ -65,7 +68,11 @@ class EmbedderHandle:
     @property
     def loaded(self) -> bool:
         """True if a model is loaded in this process and ready. Always False for an HTTP embedder."""
-        return self._in_process and self._embedder is not None and self._last_error is None
+        return self._in_process and self._embedder is not None and self.last_error is None
+
+    @property
+    def is_http(self) -> bool:
+        return not self._in_process and self._settings.embedder_kind == "http"
 
     @property
     def local_model(self) -> "Embedder | None":
@@ -81,37 +88,57 @@ class EmbedderHandle:
         return self._dimension
 
     def embed_texts(self, texts: Sequence[str]) -> "Vectors":
-        """Embed the texts, blocking. Raises a CortexError if the embedder is unavailable or fails."""
-        if self._last_error is not None and not self.breaker.allow_request():
-            raise self._last_error
-        try:
-            # A child would inherit a half-loaded model, or the locks that the model holds.
-            with forks.GATE.delay_fork() if self._in_process else nullcontext():
-                embedder = self._open_embedder()
-                started = time.perf_counter()
-                with tracing.start_span("embedder.embed", texts=len(texts)):
-                    embeddings: Vectors = _import_protocol().embed_texts(embedder, texts)
-            metrics.EMBEDDING_SECONDS.labels().observe(time.perf_counter() - started)
-            self._check_dimension(embeddings.shape[1])
-        except CortexError as error:
-            self._pause(error)
-            raise
-        self._last_error = None
-        self.breaker.record_success()
-        return embeddings
+        """Embed the texts as they are, in one blocking call. Raises a CortexError if that fails."""
+        with self._pause_on_failure():
+            return self._call_embedder(texts)
 
-    def embed_reusing_queries(self, texts: Sequence[str]) -> "Vectors":
-        """Embed the texts, reusing cached query vectors. A newly stored fact's text is already in that cache."""
+    def embed_documents(
+        self, texts: Sequence[str], stopped: Callable[[], bool] = lambda: False
+    ) -> Iterator[tuple[str, "Vectors | CortexError"]]:
+        """Yield each text with its vector, or with the error that refused it. Raises if the embedder is at fault."""
+        cached = self._find_cached(texts)
+        yield from cached.items()
+        if missing := [text for text in texts if text not in cached]:
+            with self._pause_on_failure():
+                yield from self._batches.embed_each(missing, stopped)
+
+    @cached_property
+    def _batches(self) -> "BatchEmbedder[Vectors]":
+        from cortex.retrieval.embed.batches import BatchEmbedder  # most commands embed no documents
+
+        return BatchEmbedder(self._call_embedder, self.prefixes.document)
+
+    def _find_cached(self, texts: Sequence[str]) -> dict[str, "Vectors"]:
+        """Return the query vectors that can serve for these documents. A newly stored fact's text has one."""
+        if self.prefixes.query != self.prefixes.document:
+            return {}
         for in_flight in filter(None, map(self._in_flight.get, texts)):
             in_flight.wait(_REUSE_WAIT_SECONDS)
         with self._queries_lock:
-            cached = {text: self._queries[text] for text in texts if text in self._queries}
-        if not cached:
-            return self.embed_texts(texts)
-        if missing := [text for text in texts if text not in cached]:
-            cached |= zip(missing, self.embed_texts(missing), strict=True)
-        stacked: Vectors = importlib.import_module("numpy").stack([cached[text] for text in texts])
-        return stacked
+            return {text: self._queries[text] for text in texts if text in self._queries}
+
+    @contextmanager
+    def _pause_on_failure(self) -> Iterator[None]:
+        if self.last_error is not None and not self.breaker.allow_request():
+            raise self.last_error
+        try:
+            yield
+        except CortexError as error:
+            self._pause(error)
+            raise
+
+    def _call_embedder(self, texts: Sequence[str]) -> "Vectors":
+        # A child would inherit a half-loaded model, or the locks that the model holds.
+        with forks.GATE.delay_fork() if self._in_process else nullcontext():
+            embedder = self._open_embedder()
+            started = time.perf_counter()
+            with tracing.start_span("embedder.embed", texts=len(texts)):
+                embeddings: Vectors = _import_protocol().embed_texts(embedder, texts)
+        metrics.EMBEDDING_SECONDS.labels().observe(time.perf_counter() - started)
+        self._check_dimension(embeddings.shape[1])
+        self.last_error = None
+        self.breaker.record_success()
+        return embeddings
 
     async def embed_query(self, text: str) -> Any:
         """Return the vector of a query. The last QUERY_VECTORS_MAX vectors are cached.
@@ -129,7 +156,7 @@ class EmbedderHandle:
             if self.local_model is not None and blocking.is_blocking_call():
                 vector = self.embed_texts([text])[0]
             else:
-                vector = (await self.embed_in_thread([text]))[0]
+                vector = (await self.embed_in_thread([self.prefixes.query + text]))[0]
             if len(text) <= QUERY_REMEMBERED_CHARS_MAX:
                 with self._queries_lock:
                     self._queries[text] = vector
@@ -144,14 +171,14 @@ class EmbedderHandle:
         try:
             return await call_with_timeout(lambda: self.embed_texts(texts), self._settings.embedder_timeout_ms / 1000)
         except Unavailable as error:
-            if self._last_error is None and error.retry_after_ms is None:
+            if self.last_error is None and error.retry_after_ms is None:
                 self._pause(error)
             raise
 
     def _pause(self, error: CortexError) -> None:
         """Pause a failed embedder. The pause doubles with each failure."""
         self.breaker.record_failure()
-        self._last_error = error
+        self.last_error = error
 
     def _check_dimension(self, dimension: int) -> None:
         if self._dimension not in {None, dimension}:
@@ -159,18 +186,9 @@ class EmbedderHandle:
             raise Unavailable(message, "fix or replace the embedder; see docs/concepts/search.md")
         self._dimension = dimension
 
-    def probe(self) -> CortexError | None:
-        """Embed a test text, ignoring any pause. Return the error, or None if the embedder works."""
-        self._last_error = None
-        try:
-            self.embed_texts(["is there an embedder?"])
-        except CortexError as error:
-            return error
-        return None
-
     @property
     def paused(self) -> bool:
-        return self._last_error is not None
+        return self.last_error is not None
 
     @property
     def retry_after_seconds(self) -> float:

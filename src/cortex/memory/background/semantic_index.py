@@ -95,7 +95,7 @@ class SemanticIndex:
         self._embed_lock = EmbedLock(database.path)
         self._index: VectorIndex | None = None
         self._index_lock = threading.Lock()
-        # The (task, revision) pairs that the embedder rejected. The next process tries them again.
+        # The (task, revision) pairs that the embedder rejected. `cortex embed` and the next process try them again.
         self._refused: OrderedDict[tuple[int, int], None] = OrderedDict()
         self.trouble: str | None = None
         self._home = home
@@ -350,6 +350,7 @@ class SemanticIndex:
             vector_store.delete_segments(tx, vector_store.find_damaged_segments(tx))  # rebuilt by later rounds
 
         await self._database.write(write)
+        self._refused = OrderedDict()
         self._may_have_gaps = True
 
     def count_pending(self, tx: Tx, reach: ProjectAccess = EVERYWHERE) -> int:
@@ -441,7 +442,7 @@ class SemanticIndex:
         finally:
             await self._store_round(extracted, result)  # the entities do not depend on the embedder
         if units and (stopped or has_more_tasks or len(result.done) < len(units)):
-            return bool(result.done or result.refused)
+            return bool(result.done or (result.refused and len(self._refused) < REFUSED_MAX))
         if name and await self._pack_segments():
             return True
         if name and stopped is None:

@@ -40,12 +40,16 @@ class TermCounts(Result, frozen=True):
 
 
 class PromptEmbedding(Result, frozen=True, kw_only=True):
-    """The vectors of a prompt and of a neutral one, and the score from which their model's matches count."""
+    """The vectors of a prompt and of a neutral one, and the score from which their model's matches count.
+
+    `unrelated_cosine` is the cosine that the model gives to two unrelated texts.
+    """
 
     embedder: str
     prompt: list[float]
     neutral: list[float]
     score_min: float
+    unrelated_cosine: float = 0.0
 
 
 class PromptScores(Result, frozen=True, kw_only=True):

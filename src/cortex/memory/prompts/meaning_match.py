@@ -8,10 +8,10 @@ two cosines: the fact's with a neutral prompt, and that of the last of NEIGHBOUR
 from collections.abc import Sequence
 from functools import partial
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from cortex.memory import projects
-from cortex.memory.prompts import word_match
+from cortex.memory.prompts import terms, word_match
 from cortex.memory.prompts.hook_query import HookFacts, PromptEmbedding
 from cortex.memory.prompts.word_match import PromptMatch
 from cortex.memory.recall import ranks
@@ -19,14 +19,21 @@ from cortex.memory.search.vector_filter import build_vector_filter
 from cortex.memory.sources import FactSource, narrow_sources
 from cortex.memory.time_view import TimeView
 from cortex.retrieval.index import small_search
-from cortex.retrieval.index.vector_query import PASSAGE, VectorSearch
+from cortex.retrieval.index.vector_query import PASSAGE, VectorHit, VectorSearch
 
 NEUTRAL_PROMPT = "Please look at the code and change it"
+# Its cosine with the neutral prompt is about 0 for the local models, and about 0.7 for e5.
+UNRELATED_PROMPT = "The river froze early that winter"
 NEIGHBOURS = 20
 # Tuned on half of tests/memory/labelled_prompts.json.
 ENGLISH_SCORE_MIN = 0.33
 # For the multilingual model, and for embedders that were not measured.
 SCORE_MIN = 0.45
+# A model with high cosines for unrelated texts also gives its matches lower scores. Fitted to MiniLM and e5-small-v2.
+_UNRELATED_WEIGHT = 0.12
+
+# A hook reads at most the shared database and the private one.
+_DATABASES = 2
 
 
 class PromptSearches(Struct, frozen=True, kw_only=True):
@@ -36,6 +43,11 @@ class PromptSearches(Struct, frozen=True, kw_only=True):
     neutral: Sequence[VectorSearch]
     score_min: float
     is_foreign: bool = False
+    unrelated_cosine: float = 0.0
+
+    def rescale_hit(self, hit: VectorHit) -> VectorHit:
+        """Put a hit's cosine on the scale of the local models, on which unrelated texts have 0."""
+        return structs.replace(hit, cosine=_rescale(hit.cosine, max(0.0, self.unrelated_cosine)))
 
 
 class MeaningMatches(Struct, frozen=True):
@@ -46,12 +58,21 @@ class MeaningMatches(Struct, frozen=True):
     cosines: list[float]
 
 
-def borrow_searches(embedding: PromptEmbedding) -> PromptSearches:
-    """Search the private database with the vectors that a server computed, since a hook cannot load a model."""
+def estimate_score_min(prompt: str, unrelated_cosine: float) -> float:
+    """Return the threshold for an HTTP embedder. It is strict for other languages, which the model may not know."""
+    if not terms.is_english(prompt):
+        return SCORE_MIN
+    return ENGLISH_SCORE_MIN - _UNRELATED_WEIGHT * max(0.0, unrelated_cosine)
+
+
+def borrow_searches(embedding: PromptEmbedding, vectors_max: int = small_search.VECTORS_MAX) -> PromptSearches:
+    """Search the local databases with the vectors that a server computed, since a hook cannot load a model."""
+    search = partial(small_search.find_nearest, embedding.embedder, vectors_max=vectors_max)
     return PromptSearches(
-        prompt=[partial(small_search.find_nearest, embedding.embedder, embedding.prompt)],
-        neutral=[partial(small_search.find_nearest, embedding.embedder, embedding.neutral)],
+        prompt=[partial(search, embedding.prompt)] * _DATABASES,
+        neutral=[partial(search, embedding.neutral)] * _DATABASES,
         score_min=embedding.score_min,
+        unrelated_cosine=embedding.unrelated_cosine,
     )
 
 

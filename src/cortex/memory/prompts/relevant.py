@@ -65,8 +65,7 @@ def find_relevant(
     episodes = []
     lasting = _prefer_later_versions(turn_match.keep_close_lessons(prompt, lasting))
     if all(map(ranks.is_unconfirmed, lasting)):
-        vectors = turn_match.PromptVectors(searches.prompt, searches.is_foreign) if searches else None
-        episodes = turn_match.match_turns(sources, view, prompt, vectors)
+        episodes = turn_match.match_turns(sources, view, prompt, searches)
         episodes += [match for match in unscored if ranks.is_episode(match.fact)]
     passing += [match.fact for match in others]
     best = _prefer_period([*lasting, *(match.fact for match in episodes)], prompt, now) or passing[:1]

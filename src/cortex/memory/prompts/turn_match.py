@@ -9,7 +9,7 @@ import math
 import unicodedata
 from collections.abc import Sequence
 from functools import cached_property
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from cortex.base import limits, times
 from cortex.base.sensitive.lazy_pattern import compile_lazily
@@ -24,7 +24,10 @@ from cortex.memory.search.vector_filter import build_vector_filter
 from cortex.memory.session_turns import SavedTurn
 from cortex.memory.sources import FactSource
 from cortex.memory.time_view import TimeView
-from cortex.retrieval.index.vector_query import PASSAGE, VectorHit, VectorSearch
+from cortex.retrieval.index.vector_query import PASSAGE, VectorHit
+
+if TYPE_CHECKING:
+    from cortex.memory.prompts.meaning_match import PromptSearches
 
 # Only this many of the latest episodes are compared, which bounds the work. A search finds the older ones.
 EPISODES_MAX = 200
@@ -76,13 +79,6 @@ _LATEST = (
 _TEXT = f"SELECT substr(content, 1, {limits.RECALL_FACT_CHARS}) FROM revision WHERE id = ?"
 
 
-class PromptVectors(NamedTuple):
-    """The search for a prompt in each source. `is_foreign` if the model does not know the prompt's language."""
-
-    searches: Sequence[VectorSearch]
-    is_foreign: bool = False
-
-
 class _Episode(NamedTuple):
     tx: Tx
     row: int
@@ -92,7 +88,7 @@ class _Episode(NamedTuple):
 
 
 def match_turns(
-    sources: Sequence[FactSource], view: TimeView, prompt: str, vectors: PromptVectors | None
+    sources: Sequence[FactSource], view: TimeView, prompt: str, vectors: "PromptSearches | None"
 ) -> list[PromptMatch]:
     """Return the matching episodes, best first, each with one turn. A hook shows the first that its session lacks."""
     request = terms.extract_request(prompt)
@@ -104,11 +100,11 @@ def match_turns(
     if vectors is not None:
         matches = [match for match in matches if match.score >= IDENTIFIER_SCORE_MIN]
         hits = []
-        for (tx, filters), search in zip(sources, vectors.searches, strict=True):
+        for (tx, filters), search in zip(sources, vectors.prompt, strict=False):
             if rows := [episode.row for episode in episodes if episode.tx is tx]:
                 narrow = build_vector_filter(filters, view, None)
                 nearest = search(tx, PASSAGE, _SEARCH_DEPTH, narrow, among=rows, each_passage=True)
-                hits += [(hit, _Episode(tx, hit.revision_id)) for hit in nearest]
+                hits += [(vectors.rescale_hit(hit), _Episode(tx, hit.revision_id)) for hit in nearest]
         hits.sort(key=lambda pair: -pair[0].cosine)
         matches += matcher.match_nearest(hits, is_foreign=vectors.is_foreign)
     best: dict[str, PromptMatch] = {}

@@ -2,7 +2,7 @@
 
 import logging
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, TypeVar
 
 from msgspec.structs import replace
@@ -43,7 +43,7 @@ async def find_space(embedder: EmbedderHandle) -> VectorSpace:
 async def embed_now(
     ctx: Context, embedder: EmbedderHandle, job: ExchangeVectors, work: Callable[[TreeEmbedder], T]
 ) -> T:
-    return await run_jobs(ctx, lambda run: work(TreeEmbedder(job, run, embedder.embed_texts)))
+    return await run_jobs(ctx, lambda run: work(TreeEmbedder(job, run, embedder.embed_documents)))
 
 
 def embed_later(ctx: Context, embedder: EmbedderHandle, job: ExchangeVectors) -> bool:
@@ -74,9 +74,10 @@ def _start_thread(ctx: Context, embedder: EmbedderHandle, caller: JobCaller, job
         check_allowed()
         return client.run(job, caller, is_cancelled=stopping.is_set)
 
-    def embed(texts: Sequence[str]) -> "Vectors":
-        check_allowed()
-        return embedder.embed_texts(texts)
+    def embed(texts: Sequence[str]) -> Iterator[tuple[str, "Vectors | CortexError"]]:
+        for outcome in embedder.embed_documents(texts):
+            check_allowed()
+            yield outcome
 
     def embed_in_background() -> None:
         try:

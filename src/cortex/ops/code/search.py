@@ -4,6 +4,7 @@ from functools import partial
 
 from msgspec.structs import asdict, replace
 
+from cortex.base.plurals import format_count
 from cortex.code.search.jobs import (
     SYNTAX_MODES,
     CodeHits,
@@ -17,7 +18,7 @@ from cortex.code.search.jobs import (
 )
 from cortex.code.search.text import format_embedded, format_hits
 from cortex.code.worker.embedding import quantize_vector
-from cortex.errors import CortexError
+from cortex.errors import CortexError, Unavailable
 from cortex.memory.background.embedder_handle import EmbedderHandle
 from cortex.ops.code.embedding import embed_later, embed_now, find_space, get_embedder
 from cortex.ops.code_jobs import run_job
@@ -92,7 +93,9 @@ async def embed_code(ctx: Context, request: EmbedCode) -> EmbeddedTree:
     """
     embedder = get_embedder(ctx)
     job = ExchangeVectors(**asdict(request), space=await find_space(embedder))
-    batch = await embed_now(ctx, embedder, job, lambda tree: tree.embed_all(ctx.progress))
+    batch, refused = await embed_now(ctx, embedder, job, lambda tree: (tree.embed_all(ctx.progress), tree.refused))
+    if error := next(iter(refused.values()), None):
+        raise Unavailable(f"cannot embed {format_count(len(refused), 'symbol')}: {error.message}", error.hint)
     return EmbeddedTree(tree=batch.tree, vectors=batch.vectors)
 
 

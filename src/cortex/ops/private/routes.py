@@ -72,12 +72,12 @@ async def verify(both: BothFiles, request: "VerifyLedger") -> "Verification":
 
 
 async def run_on_both(both: BothFiles, request: Request[R]) -> R:
-    """Run a request on each database, and add up the counts in the responses."""
+    """Run a request on each database, and add up the counts and notes in the responses."""
     shared = await both.shared(request)
     try:
         private = structs.asdict(await both.private(request))
     except CortexError as error:
         error.message = f"the private database: {error.message}"
         raise
-    sums = {name: getattr(shared, name) + count for name, count in private.items() if type(count) is int}
+    sums = {name: getattr(shared, name) + count for name, count in private.items() if type(count) in {int, list}}
     return structs.replace(shared, **sums)

@@ -6,6 +6,7 @@ from typing import Annotated
 
 from msgspec import Meta
 
+from cortex.base.plurals import format_count
 from cortex.base.result import Result
 from cortex.db.connect import Tx, query_integer
 from cortex.errors import Unavailable
@@ -18,11 +19,19 @@ FRUITLESS_PAUSES_MAX = 3
 
 
 class Embedded(Result, frozen=True, kw_only=True):
-    """The embedder in use, the number of stored vectors, and the number of facts that have none yet."""
+    """The embedder in use, the number of stored vectors, and the number of facts that have none yet.
+
+    If facts are pending, `notes` says why.
+    """
 
     embedder: str
     vectors: int
     pending: int
+    notes: list[str] = []
+
+    @property
+    def exit_code(self) -> int:
+        return 1 if self.pending else 0
 
 
 class EmbedFacts(Request[Embedded], frozen=True, kw_only=True):
@@ -48,20 +57,34 @@ async def embed(ctx: Context, request: EmbedFacts) -> Embedded:
     """Embed pending facts so that semantic search finds them.
 
     A long-running process does this automatically. Vectors from a different embedder are recomputed. An interrupted run
-    resumes where it stopped.
+    resumes where it stopped. If a fact is still pending at the end, the command says why and exits with 1.
     """
     reason = ctx.semantic_index.embedder.explain_unavailable()
     if reason is not None and not ctx.semantic_index.embedder.retry_after_seconds:
         raise Unavailable(reason)
     await _run_with_pauses(ctx, lambda: ctx.semantic_index.adopt(delete_all=request.anew))
-    await _run_with_pauses(ctx, lambda: ctx.semantic_index.embed_pending(ctx.progress))
+    cause = await _embed_backlog(ctx)
     await ctx.semantic_index.link_backlog()
 
     def read(tx: Tx) -> tuple[int, int]:
         return query_integer(tx, "SELECT count(*) FROM vector"), ctx.semantic_index.count_pending(tx)
 
     vectors, pending = await ctx.database.read(read)
-    return Embedded(embedder=ctx.semantic_index.embedder.name or "", vectors=vectors, pending=pending)
+    notes = [f"{format_count(pending, 'fact')} not embedded: {cause}"] if pending else []
+    return Embedded(embedder=ctx.semantic_index.embedder.name or "", vectors=vectors, pending=pending, notes=notes)
+
+
+async def _embed_backlog(ctx: Context) -> str:
+    """Return the reason for any facts that remain. Raises Unavailable if the embedder fails before the first fact."""
+    index = ctx.semantic_index
+    pending_before = await ctx.database.read(index.count_pending)
+    try:
+        await _run_with_pauses(ctx, lambda: index.embed_pending(ctx.progress))
+    except Unavailable as error:
+        if not 0 < await ctx.database.read(index.count_pending) < pending_before:
+            raise
+        return str(error)
+    return str(index.embedder.last_error or index.trouble or "stored during this run; run `cortex embed` again")
 
 
 async def _run_with_pauses(ctx: Context, step: Callable[[], Awaitable[int | None]]) -> None:

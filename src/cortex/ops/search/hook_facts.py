@@ -5,7 +5,9 @@ from functools import partial
 import msgspec
 from msgspec import structs
 
-from cortex.errors import CortexError, Invalid
+from cortex.base.sensitive import credentials
+from cortex.base.sensitive.match import redact
+from cortex.errors import CortexError, Forbidden, Invalid
 from cortex.memory.activity.record import ActivityRecord
 from cortex.memory.learned.reading import CurrentFacts
 from cortex.memory.lookup import Filters
@@ -24,6 +26,7 @@ from cortex.ops.search.hook_request import SelectHookFacts
 from cortex.ops.search.search_plan import prepare_searches
 from cortex.ops.sources import Sources, open_sources
 from cortex.retrieval.embed import model_files
+from cortex.settings.embedder_consent import lacks_hook_consent
 
 # Stored vectors have 8 bits per number, so more digits would only lengthen the response.
 _VECTOR_DIGITS = 4
@@ -59,7 +62,7 @@ async def select_hook_facts(ctx: Context, request: SelectHookFacts) -> HookFacts
     query = structs.replace(query, folder=ctx.caller.find_subfolder())
     sources = await open_sources(ctx)
     remote = await _ask_server(ctx, request, sources)
-    subject = terms.extract_request(prompt or "")
+    subject = _extract_subject(ctx, prompt or "")
     searches = None
     notes = []
     try:
@@ -82,7 +85,7 @@ async def select_hook_facts(ctx: Context, request: SelectHookFacts) -> HookFacts
         selected = structs.replace(selected, aliases=former)
     scores = selected.scores
     if scores is not None and searches is not None and not searches.is_foreign:
-        scores = structs.replace(scores, embedding=await _export_embedding(ctx, subject, searches.score_min))
+        scores = structs.replace(scores, embedding=await _export_embedding(ctx, subject, searches))
     return structs.replace(selected, scores=scores, notes=list(dict.fromkeys([*selected.notes, *notes])))
 
 
@@ -107,26 +110,47 @@ async def _ask_server(ctx: Context, request: SelectHookFacts, sources: Sources) 
     return remote.hide_project(await sources.find_hidden_project())
 
 
+def _extract_subject(ctx: Context, prompt: str) -> str:
+    if ctx.semantic_index.embedder.is_http:
+        prompt = redact(prompt, credentials.find(prompt))
+    return terms.extract_request(prompt)
+
+
+async def _measure_unrelated_cosine(ctx: Context) -> float:
+    embedder = ctx.semantic_index.embedder
+    neutral = await embedder.embed_query(meaning_match.NEUTRAL_PROMPT)
+    return float(neutral @ await embedder.embed_query(meaning_match.UNRELATED_PROMPT))
+
+
 async def _embed_prompt(ctx: Context, sources: Sources, subject: str) -> PromptSearches | None:
     """Return semantic searches for the prompt and for a neutral baseline. None without an embedder or a subject."""
     if ctx.semantic_index.embedder.unwanted or not subject:
         return None
+    # A client with an API key has entrusted its prompts to this server, whose operator chose the embedder.
+    if ctx.caller.grant.key is None and ctx.semantic_index.embedder.is_http and lacks_hook_consent(ctx.settings):
+        raise Forbidden("hooks have no consent to call the embedder", "see `cortex doctor`")
     near = await prepare_searches(sources, subject, alike=False)
     neutral = []
     for each in sources.contexts:
         each.semantic_index.on_pending_work()  # Another process may have stored facts without embedding them.
         neutral.append(await each.semantic_index.prepare_search(meaning_match.NEUTRAL_PROMPT, alike=False))
     has_english_model = ctx.semantic_index.embedder.name == model_files.ENGLISH.version
+    score_min = meaning_match.ENGLISH_SCORE_MIN if has_english_model else meaning_match.SCORE_MIN
+    unrelated_cosine = 0.0
+    if ctx.semantic_index.embedder.is_http:
+        unrelated_cosine = await _measure_unrelated_cosine(ctx)
+        score_min = meaning_match.estimate_score_min(subject, unrelated_cosine)
     return PromptSearches(
         prompt=list(near.values()),
         neutral=neutral,
-        score_min=meaning_match.ENGLISH_SCORE_MIN if has_english_model else meaning_match.SCORE_MIN,
+        score_min=score_min,
         # The English model rates all texts in other languages as similar.
         is_foreign=has_english_model and not terms.is_english(subject),
+        unrelated_cosine=unrelated_cosine,
     )
 
 
-async def _export_embedding(ctx: Context, subject: str, score_min: float) -> PromptEmbedding:
+async def _export_embedding(ctx: Context, subject: str, searches: PromptSearches) -> PromptEmbedding:
     embedder = ctx.semantic_index.embedder
 
     async def embed(text: str) -> list[float]:
@@ -136,5 +160,6 @@ async def _export_embedding(ctx: Context, subject: str, score_min: float) -> Pro
         embedder=embedder.name or "",
         prompt=await embed(subject),
         neutral=await embed(meaning_match.NEUTRAL_PROMPT),
-        score_min=score_min,
+        score_min=searches.score_min,
+        unrelated_cosine=searches.unrelated_cosine,
     )

@@ -1,10 +1,13 @@
 """Selection of the configured embedder, and availability checks. Heavy imports happen only when it is opened."""
 
 import importlib
+import zlib
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, cast
+
+from msgspec import Struct
 
 from cortex.base.system.invocation import require_own_process
 from cortex.errors import CortexError, Unavailable
@@ -25,10 +28,28 @@ ModelSource = Callable[[Settings, Path, LocalModel], "Embedder"]
 _open_model: ModelSource = lambda _settings, folder, model: load_model(folder, model)  # noqa: E731
 
 
+class TextPrefixes(Struct, frozen=True):
+    """The texts that a model such as e5 expects before a query and before a stored text."""
+
+    query: str = ""
+    document: str = ""
+
+
 def get_embedder_name(settings: Settings) -> str | None:
-    return {"local": model_files.get_configured_model(settings).version, "http": settings.embedder_model}.get(
-        settings.embedder_kind
-    )
+    """Return the name that is stored with each vector. A document prefix changes the vectors, and so the name."""
+    if settings.embedder_kind == "local":
+        return model_files.get_configured_model(settings).version
+    if settings.embedder_kind == "none" or settings.embedder_model is None:
+        return None
+    if prefix := settings.embedder_document_prefix:
+        return f"{settings.embedder_model}+prefix-{zlib.crc32(prefix.encode()):08x}"
+    return settings.embedder_model
+
+
+def get_prefixes(settings: Settings) -> TextPrefixes:
+    if settings.embedder_kind != "http":
+        return TextPrefixes()
+    return TextPrefixes(settings.embedder_query_prefix or "", settings.embedder_document_prefix or "")
 
 
 def explain_unavailable(settings: Settings) -> str | None:
@@ -62,6 +83,7 @@ def open_embedder(settings: Settings) -> "Embedder":
         settings.embedder_url,
         settings.embedder_model,
         settings.embedder_key,
+        name=get_embedder_name(settings),
         timeout_ms=settings.embedder_timeout_ms,
     )
     return cast("Embedder", opened)

@@ -64,7 +64,8 @@ def _to_array(output: object) -> Vectors | None:
     if "numpy.ma" in sys.modules and np.ma.isMaskedArray(output):
         return None
     array = np.asarray(output)
-    return array.astype(np.float32) if array.dtype.kind in "fiu" else None
+    with np.errstate(over="ignore"):  # overflows become infinite, which `embed_texts` rejects
+        return array.astype(np.float32) if array.dtype.kind in "fiu" else None
 
 
 def check_name(embedder: Embedder) -> str:

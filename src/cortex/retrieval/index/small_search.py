@@ -8,13 +8,18 @@ import operator
 from collections.abc import Sequence
 from typing import Any
 
-from cortex.db.connect import Tx
+from cortex.db.connect import Tx, query_value
 from cortex.retrieval.index.vector_query import VectorFilter, VectorHit
 
 # Only this many of the newest vectors that pass the filter are compared.
 VECTORS_MAX = 1_000
 _EXACT_PER_RESULT = 2
 _SIGN = 0x80
+
+
+def has_vectors(tx: Tx, embedder: str | None) -> bool:
+    sql = "SELECT 1 FROM embedder WHERE name = ? AND id IN (SELECT embedder_id FROM vector LIMIT 1)"
+    return query_value(tx, sql, (embedder,)) is not None
 
 
 def find_nearest(
@@ -28,6 +33,7 @@ def find_nearest(
     among: Sequence[int] | None = None,
     *,
     each_passage: bool = False,
+    vectors_max: int = VECTORS_MAX,
 ) -> list[VectorHit]:
     """With its first two arguments bound, this is a VectorSearch. It skips the vectors of other embedders."""
     within = "1" if among is None else f"r.id IN ({', '.join(map(str, among))})"
@@ -35,7 +41,7 @@ def find_nearest(
         "SELECT v.codes, v.scale, r.id, v.part_start, v.part_end FROM project AS p"
         " CROSS JOIN revision AS r ON r.project_id = p.id CROSS JOIN vector AS v ON v.revision_id = r.id"
         f" WHERE {within} AND {narrow.sql} AND v.kind = :kind AND length(v.codes) = :dimension"
-        f" AND v.embedder_id = (SELECT id FROM embedder WHERE name = :embedder) ORDER BY r.id DESC LIMIT {VECTORS_MAX}",
+        f" AND v.embedder_id = (SELECT id FROM embedder WHERE name = :embedder) ORDER BY r.id DESC LIMIT {vectors_max}",
         narrow.bindings | {"kind": kind, "dimension": len(vector), "embedder": embedder},
     )
     mask = int.from_bytes(bytes([_SIGN]) * len(vector))
