@@ -77,7 +77,11 @@ def test_earlier_consent_does_not_cover_the_next_run(model, monkeypatch):
 
 @pytest.mark.parametrize(
     ("reply", "message"),
-    [(RawResponse(429), "rate limit"), (RawResponse(401), "not signed in"), (CutOff('{"facts": ['), "cut off")],
+    [
+        (RawResponse(429), "rate limit"),
+        (RawResponse(401), "rejected the credentials"),
+        (CutOff('{"facts": ['), "cut off"),
+    ],
 )
 def test_failure_is_reported_and_loses_nothing(model, process, reply, message):
     say(PNPM)

@@ -7,6 +7,9 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
+from unittest.mock import patch
+
+from cortex.learning.models import failures
 
 Json = dict[str, Any]
 
@@ -142,7 +145,8 @@ def serve_replies(reply: Reply | Callable[[str], Reply] = "{}") -> Iterator[Mock
         def log_message(self, *_: Any) -> None:
             pass
 
-    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+    without_pauses = patch.object(failures, "RETRIES", failures.RETRIES._replace(first_pause_seconds=0))
+    with without_pauses, ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
         model.origin = f"http://127.0.0.1:{server.server_port}"
         threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
         try:

@@ -15,13 +15,14 @@ import pytest
 from tests.cli.argv import drive
 from tests.integrations import test_real_clients as real
 from tests.integrations.test_plugins import CLIENTS, install_plugin
-from tests.learning.mock_model import CutOff, MockModel, RawResponse, Reply, serve_replies
+from tests.learning.mock_model import CutOff, MockModel, RawResponse, Reply, build_anthropic_events, serve_replies
 from tests.learning.scripted_model import is_tidy_request, propose, write_reply
 from tests.learning.transcript_files import write_transcript
 
 from cortex import settings
 from cortex.base import token_count
-from cortex.errors import CortexError, Unauthenticated
+from cortex.base.providers.causes import ProviderError
+from cortex.errors import CortexError
 from cortex.learning.models.choosing import choose_model
 from cortex.memory.learned.daily import ModelRoute
 
@@ -169,7 +170,7 @@ def test_client_expands_nothing_and_adds_little(home: Path, api: MockModel, clie
 @pytest.mark.parametrize("client", CLIENTS)
 @pytest.mark.parametrize(
     ("reply", "message"),
-    [(RawResponse(401, ECHO), "not signed in"), (RawResponse(429, ECHO), "rate limit"), (CutOff('{"zebra'), "cut off")],
+    [(RawResponse(401, ECHO), "not signed in"), (CutOff('{"zebra'), "cut off")],
 )
 def test_failure_is_clear_and_quotes_nothing(api: MockModel, client: str, reply: Reply, message: str) -> None:
     api.reply = reply
@@ -180,13 +181,50 @@ def test_failure_is_clear_and_quotes_nothing(api: MockModel, client: str, reply:
     assert "zebra" not in str(failure.value)
 
 
+def build_failures(client: str) -> dict[str, RawResponse]:
+    if client == "codex":
+        codes = {
+            "no_credit": "insufficient_quota",
+            "too_large": "context_length_exceeded",
+            "content_refused": "cyber_policy",
+        }
+        return {
+            cause: RawResponse(200, [{"type": "response.failed", "response": {"error": {"code": code}}}])
+            for cause, code in codes.items()
+        }
+    refusal = build_anthropic_events("", is_cut_off=False)
+    refusal[-2]["delta"]["stop_reason"] = "refusal"
+    return {
+        "no_credit": RawResponse(400, {"error": {"message": "Your credit balance is too low"}}),
+        "too_large": RawResponse(400, {"error": {"message": "prompt is too long: 9 tokens > 8 maximum"}}),
+        "content_refused": RawResponse(200, refusal),
+    }
+
+
+@pytest.mark.parametrize("client", CLIENTS)
+def test_failure_has_its_cause(api: MockModel, client: str) -> None:
+    for cause, response in build_failures(client).items():
+        api.reply = response
+        with pytest.raises(ProviderError) as failure:
+            ask(client)
+        assert failure.value.cause == cause
+
+
+@pytest.mark.parametrize("client", CLIENTS)
+def test_outage_and_rate_limit_are_retried(api: MockModel, client: str) -> None:
+    replies: list[Reply] = [RawResponse(529, ECHO), RawResponse(429, ECHO), "{}"]
+    api.reply = lambda _: replies.pop(0)
+
+    assert ask(client) == "{}"
+
+
 @pytest.mark.parametrize("client", CLIENTS)
 def test_signed_out_client_says_how_to_sign_in(home: Path, api: MockModel, client: str) -> None:
     (home / ".claude/.credentials.json").unlink()
     (home / ".codex/auth.json").unlink()
     api.reply = RawResponse(401, ECHO)
 
-    with pytest.raises(Unauthenticated, match="login`"):
+    with pytest.raises(CortexError, match="login`"):
         ask(client)
 
 

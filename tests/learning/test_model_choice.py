@@ -87,13 +87,10 @@ def test_key_goes_only_to_the_configured_url() -> None:
     ("reply", "message"),
     [
         (RawResponse(401, ECHO), "check learn.key"),
-        (RawResponse(429, ECHO), "rate limit"),
-        (RawResponse(500, ECHO), "status 500"),
         (RawResponse(307, ECHO, {"location": "/zebra/chat/completions"}), "redirects"),
         (RawResponse(400, {"error": "zebra exceeds the context size"}), "too long"),
-        (RawResponse(200, ECHO), "did not return a chat completion"),
-        (RawResponse(200, {"choices": []}), "did not return a chat completion"),
-        (RawResponse(200, ECHO, {"content-length": "999"}), "connection .* failed"),
+        (RawResponse(200, ECHO), "unknown reason"),
+        (RawResponse(200, {"choices": []}), "not a chat completion"),
         (lambda _: "zebra" * 2_000_000, "more than 8 MiB"),
         (report_tokens(1_500), "only part of the request"),
         (report_tokens(2_048, "fp_ollama"), "only part of the request"),
@@ -113,7 +110,7 @@ def test_url_failure_is_clear_and_quotes_nothing(reply: Reply, message: str) -> 
 def test_silent_url_times_out() -> None:
     over = threading.Event()
     with serve_replies(lambda _: str(over.wait(60))) as server:
-        with pytest.raises(TimedOut, match=r"learn\.timeout_seconds"):
+        with pytest.raises(Unavailable, match=r"learn\.timeout_seconds"):
             ask(choose(via=server.url, learn_timeout_seconds=1))
         over.set()
 

@@ -57,7 +57,7 @@ class LanguageModel(Protocol):
         """The name under which the user agrees to send text: a client's name, or a URL without credentials."""
 
     async def ask(self, prompt: str) -> str:
-        """Return the complete reply, or raise a CortexError. It never retries."""
+        """Return the complete reply, or raise a CortexError. A provider's failure is a ProviderError."""
 
 
 class ConfiguredModel(LanguageModel, Protocol):

@@ -1,6 +1,7 @@
 """Checks a model's quotes and wordings against the original text."""
 
 import re
+import unicodedata
 from collections.abc import Sequence
 
 from cortex.base import quoting
@@ -11,18 +12,46 @@ from cortex.retrieval.index.stemming import stem_word
 
 # A fact counts as taken from pasted text if it has this many words that only such text has.
 _BORROWED_WORDS_MIN = 2
-_STRAIGHT_QUOTES = str.maketrans("\u2018\u2019\u201c\u201d", "''\"\"")
+_PLAIN_DASHES = str.maketrans("\u2010\u2013\u2014", "---")
+_MARKUP = frozenset("`*'\"\u2018\u2019\u201c\u201d\u201e\u00ab\u00bb")
 _WORD = re.compile(r"[A-Za-z0-9_]+|\w")
 
 
 def find_quote(turn: UserTurn, quote: str) -> str | None:
-    """Return the user's own spelling of a quote. A model may change only its case, spacing and quotation marks."""
-    quote = quoting.flatten(quote)
-    if len(quote) > len(turn.prompt) or not _WORD.search(quote):
+    """Return the user's own spelling of a quote.
+
+    A model may change only its case, spacing, dashes, quotation marks, Markdown marks and Unicode form.
+    """
+    quote = quoting.flatten(quote).strip()
+    if not _WORD.search(quote):
         return None
-    pattern = r"\s+".join(map(re.escape, quote.translate(_STRAIGHT_QUOTES).split()))
-    match = re.search(pattern, turn.prompt.translate(_STRAIGHT_QUOTES), re.IGNORECASE)
-    return None if match is None else turn.prompt[match.start() : match.end()]
+    if quote in turn.prompt:
+        return quote
+    wanted, _ = _fold_spelling(quote)
+    folded, positions = _fold_spelling(turn.prompt)
+    at = folded.find(wanted)
+    if at < 0:
+        return None
+    start = positions[at]
+    end = positions[at + len(wanted) - 1] + 1
+    while start and turn.prompt[start - 1] in _MARKUP:
+        start -= 1
+    while turn.prompt[end : end + 1] in _MARKUP:
+        end += 1
+    return turn.prompt[start:end]
+
+
+def _fold_spelling(text: str) -> tuple[str, list[int]]:
+    """Return the text in the form in which quotes are compared, and the original position of each character."""
+    characters: list[str] = []
+    positions = []
+    for position, original in enumerate(text):
+        for character in unicodedata.normalize("NFKD", original).casefold().translate(_PLAIN_DASHES):
+            is_extra_space = character == " " and characters[-1:] in ([], [" "])
+            if character not in _MARKUP and not is_extra_space:
+                characters.append(character)
+                positions.append(position)
+    return "".join(characters).rstrip(), positions
 
 
 def is_typed(turn: UserTurn, quote: str) -> bool:

@@ -3,7 +3,7 @@
 import json
 import re
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any, Literal, NamedTuple, TypeVar
 
 import msgspec
@@ -15,7 +15,8 @@ from cortex.learning import instructions
 REPLY_CHARS_MAX = 200_000
 REPLY_ITEMS_MAX = 500
 _REPLY_START = re.compile(r'\{\s*"(?:request|facts|repeats|passing|outdated)"\s*:')
-_THINKING = re.compile(r"\A\s*<think>.*?</think>", re.DOTALL)
+_THINKING_END = re.compile(r"</(?:think|thinking|thought)>|\[/THINK\]")
+_STRING_OR_TRAILING_COMMA = re.compile(r'("(?:[^"\\]|\\.)*"?)|,(?=\s*[\]}])', re.DOTALL)
 _FENCE = re.compile(r"```(?:json)?", re.IGNORECASE)
 _LABEL = re.compile(r"[A-Z]?[0-9.]{1,6}")
 _NOTHING_STORED = "nothing from it was stored; try again, or use a more capable model"
@@ -76,25 +77,44 @@ class ModelReply(NamedTuple):
 def parse_reply(text: str) -> ModelReply:
     if len(text) > REPLY_CHARS_MAX:
         raise TooLarge(f"the model's reply has more than {REPLY_CHARS_MAX:,} characters", _NOTHING_STORED)
-    text = _THINKING.sub("", text).strip()
-    match = re.match(r'\{\s*"', text) or _REPLY_START.search(text)
-    if match is None:
-        raise Invalid("the model's reply does not contain the requested JSON object", _NOTHING_STORED)
-    try:
-        fields, end = json.JSONDecoder(strict=False).raw_decode(text, match.start())
-        msgspec.json.encode(fields)  # rejects halves of surrogate pairs
-    except (ValueError, RecursionError, OverflowError):
-        fault = "is cut off" if text.count("{") > text.count("}") else "is not valid JSON"
-        raise Invalid(f"the model's reply {fault}", _NOTHING_STORED) from None
+    before, fields, after = _split_at_object(_remove_thinking(text))
     # The example's labels exist in most requests, so it would pass as a judgement.
     is_example = msgspec.json.encode(fields | {"request": "CODE"}).decode() in instructions.LEARN + instructions.TIDY
     if is_example or msgspec.json.encode(fields).decode() in instructions.LEARN_USER:
         raise Invalid(
             "the reply is only the example from the request", "pass a model's reply, or use a more capable model"
         )
-    if _REPLY_START.search(text, end):
+    if _REPLY_START.search(after):
         raise Invalid("the model's reply has more than one JSON object", _NOTHING_STORED)
-    return ModelReply(fields, has_prose=bool(_FENCE.sub("", text[: match.start()] + text[end:]).strip()))
+    return ModelReply(fields, has_prose=bool(_FENCE.sub("", before + after).strip()))
+
+
+def _remove_thinking(text: str) -> str:
+    """Remove a model's reasoning. Some chat templates put the opening tag in the prompt, so only its end appears."""
+    end = _THINKING_END.search(text)
+    if end is None:
+        return text
+    with suppress(Invalid):
+        before, _, after = _split_at_object(text)
+        if not _THINKING_END.search(before):  # a tag inside the object is only quoted
+            return _THINKING_END.split(after, maxsplit=1)[1] if _THINKING_END.search(after) else text
+    return text[end.end() :]
+
+
+def _split_at_object(text: str) -> tuple[str, dict[str, object], str]:
+    """Return the first JSON object of a reply, with the text before and after it."""
+    text = text.strip()
+    match = re.match(r'\{\s*"', text) or _REPLY_START.search(text)
+    if match is None:
+        raise Invalid("the model's reply does not contain the requested JSON object", _NOTHING_STORED)
+    rest = _STRING_OR_TRAILING_COMMA.sub(r"\1", text[match.start() :])
+    try:
+        fields, end = json.JSONDecoder(strict=False).raw_decode(rest)
+        msgspec.json.encode(fields)  # rejects halves of surrogate pairs
+    except (ValueError, RecursionError, OverflowError):
+        fault = "is cut off" if text.count("{") > text.count("}") else "is not valid JSON"
+        raise Invalid(f"the model's reply {fault}", _NOTHING_STORED) from None
+    return text[: match.start()], fields, rest[end:]
 
 
 def convert_item(item: object, kind: type[T]) -> T:

@@ -92,7 +92,7 @@ _WORDINGS: tuple[tuple[Cause, str, tuple[int, ...]], ...] = (
     ),
     # A request that exceeds the allowance for a whole minute never succeeds.
     ("too_large", r"request.too.large", (429,)),
-    ("rate_limit", r"(rate|usage).limit|too many requests", (403,)),
+    ("rate_limit", r"(rate|usage).limit|too many requests|throttl", (403,)),
     # llama.cpp and Ollama report some of these with status 500.
     (
         "too_large",
@@ -120,7 +120,7 @@ _WORDINGS: tuple[tuple[Cause, str, tuple[int, ...]], ...] = (
         ),
         (500,),
     ),
-    ("outage", r"overloaded|server_error", ()),
+    ("outage", r"overloaded|server_error|high demand|at capacity", ()),
 )
 # Other fields, such as `input` and `failed_generation`, repeat the request or the reply.
 _ERROR_FIELDS = ("error", "errors", "detail", "message", "msg", "code", "type", "param", "loc", "metadata", "raw")

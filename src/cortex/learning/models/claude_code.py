@@ -1,11 +1,11 @@
 """Claude Code as a model, through `claude --print`."""
 
-from http import HTTPStatus
 from pathlib import Path
 
 import msgspec
 from msgspec import Struct
 
+from cortex.base.providers.causes import Cause, identify_cause
 from cortex.learning.models import failures
 from cortex.learning.models.program import SYSTEM_PROMPT, ClientModel
 from cortex.learning.models.providers import ClaudeProvider
@@ -31,7 +31,13 @@ _VARIABLES = {
     "CLAUDE_CODE_DISABLE_NONESSENTIAL_TRAFFIC": "1",
     "CLAUDE_CODE_MAX_RETRIES": "0",
 }
-_STATUS_BY_ERROR = {"authentication_failed": HTTPStatus.UNAUTHORIZED, "rate_limit": HTTPStatus.TOO_MANY_REQUESTS}
+_CAUSE_BY_ERROR: dict[str, Cause] = {
+    "authentication_failed": "bad_key",
+    "billing_error": "no_credit",
+    "model_not_found": "unknown_model",
+    "rate_limit": "rate_limit",
+    "server_error": "outage",
+}
 
 
 class _Event(Struct):
@@ -68,10 +74,19 @@ class ClaudeCodeModel(ClientModel):
         end = next((event for event in events if event.type == "result"), None)
         if end is None:
             raise self._make_error(output)
+        if end.stop_reason == "refusal":
+            raise self._make_error(output, "content_refused")
         # At the output limit, Claude Code continues in another turn, and its result has only the last part.
         if end.num_turns > 1 or end.stop_reason == "max_tokens":
             raise failures.make_cut_off_error(self.title)
         if end.is_error or output.exit_code:
-            statuses = (_STATUS_BY_ERROR[event.error] for event in events if event.error in _STATUS_BY_ERROR)
-            raise self._make_error(output, next(statuses, end.api_error_status))
+            raise self._make_error(output, _identify_failure(events, end))
         return end.result
+
+
+def _identify_failure(events: list[_Event], end: _Event) -> Cause:
+    """Prefer the status and the message. Claude Code's own codes merge causes, such as statuses 401 and 403."""
+    cause = identify_cause(end.api_error_status, end.result or "")
+    if cause not in {"unknown", "wrong_url"}:
+        return cause
+    return next((_CAUSE_BY_ERROR[event.error] for event in events if event.error in _CAUSE_BY_ERROR), cause)

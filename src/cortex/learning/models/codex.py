@@ -9,13 +9,12 @@ import asyncio
 import json
 import re
 from contextlib import closing, suppress
-from http import HTTPStatus
 from pathlib import Path
 
 import msgspec
 from msgspec import Struct
 
-from cortex.errors import CortexError, Unavailable
+from cortex.errors import CortexError
 from cortex.learning.models import failures
 from cortex.learning.models.program import SYSTEM_PROMPT, ClientModel, ClientOutput
 from cortex.learning.models.providers import CodexProvider
@@ -48,7 +47,6 @@ _MODEL_WITHOUT_TOOLS: dict[str, object] = {
 _ENABLED_FEATURE = re.compile(r"^([\w.]+) +(?!removed)\S.* true\s*$", re.MULTILINE)
 # These features decide how Codex signs in and reaches its provider, so they stay as the user has them.
 _CONNECTION_FEATURE = re.compile(r"auth_storage|system_proxy|identity|model_discovery|^use_xaa$|^psp$")
-_HTTP_STATUS = re.compile(r"\bstatus:? ([45]\d\d)\b")
 _TRIAL_RESPONSE = b"HTTP/1.1 400 Bad Request\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
 
 
@@ -164,10 +162,14 @@ class CodexModel(ClientModel):
         if "max_output_tokens" in text:
             return failures.make_cut_off_error(self.title)
         if re.search(r"(?i)not logged in|sign in again|refresh token", text):
-            return self._make_error(output, HTTPStatus.UNAUTHORIZED)
-        if re.search(r"(?i)(usage|rate) limit|quota", text):
-            return self._make_error(output, HTTPStatus.TOO_MANY_REQUESTS)
-        if re.search(r"error sending request|stream disconnected", text):
-            return Unavailable("the connection from Codex to its provider failed", "check the network, then try again")
-        status = _HTTP_STATUS.search(text)
-        return self._make_error(output, int(status[1]) if status else None)
+            return self._make_error(output, "bad_key")
+        if not messages:
+            return self._make_error(output)
+        if text.startswith("Quota exceeded"):
+            return self._make_error(output, "no_credit")
+        if "hit your usage limit" in text:  # it goes on to offer more credits
+            return self._make_error(output, "rate_limit")
+        cause = failures.identify_reported_cause(text)
+        if cause == "unknown" and re.search(r"error sending request|stream disconnected", text):
+            cause = "unreachable"  # Codex has already tried to reconnect
+        return self._make_error(output, cause)

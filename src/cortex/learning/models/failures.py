@@ -4,19 +4,24 @@ A run's record stores these messages, and `forget` does not erase it. They there
 whose output may repeat the prompt, the reply or an API key.
 """
 
-from http import HTTPStatus
+import re
 
-from cortex.errors import CortexError, RateLimited, TimedOut, TooLarge, Unauthenticated, Unavailable
+from cortex.base.providers.causes import Cause, ProviderLabel, identify_cause
+from cortex.base.providers.retries import RetryPolicy
+from cortex.errors import TimedOut, TooLarge, Unavailable
 
 OUTPUT_BYTES_MAX = 8 << 20
+# Most rate limits end within a minute.
+RETRIES = RetryPolicy(attempts=4, first_pause_seconds=2, pause_seconds_max=65)
+
+_HTTP_STATUS = re.compile(r"\b(?:status|error code|status.code):? ([45]\d\d)\b", re.IGNORECASE)
+_DECLINED = re.compile(r"[^{]{0,60}\bI(.m| am)? (can.?t|cannot|won.t|unable to) (help|assist|comply)[^{]*")
 
 
-def make_status_error(name: str, status: int, *, sign_in_hint: str, other_hint: str) -> CortexError:
-    if status == HTTPStatus.UNAUTHORIZED:
-        return Unauthenticated(f"not signed in to {name}, or the credentials were rejected", sign_in_hint)
-    if status == HTTPStatus.TOO_MANY_REQUESTS:
-        return RateLimited(f"{name} has reached a rate limit or usage limit", "run `cortex learn` again later")
-    return Unavailable(f"the request to {name} failed with HTTP status {status}", other_hint)
+def identify_reported_cause(message: str) -> Cause:
+    """Return the cause of a failure that a client or an SDK reports only as text."""
+    status = _HTTP_STATUS.search(message)
+    return identify_cause(int(status[1]) if status else None, message)
 
 
 def make_timeout_error(name: str, seconds: float) -> TimedOut:
@@ -35,4 +40,6 @@ def make_output_error(name: str) -> TooLarge:
 def require_text(name: str, reply: object) -> str:
     if not isinstance(reply, str) or not reply.strip():
         raise Unavailable(f"{name} returned no text", "try again, or use another model")
+    if _DECLINED.fullmatch(reply):
+        raise ProviderLabel(name, {}).make_error("content_refused")
     return reply

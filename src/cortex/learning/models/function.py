@@ -5,12 +5,13 @@ from collections.abc import Awaitable, Callable
 
 from anyio import to_thread
 
+from cortex.base.providers.causes import ProviderLabel
 from cortex.errors import Invalid, Unavailable
-from cortex.learning.models.failures import require_text
+from cortex.learning.models.failures import identify_reported_cause, require_text
 
 
 class FunctionModel:
-    """A synchronous or asynchronous function from the prompt to the reply. It sets its own time limit."""
+    """A synchronous or asynchronous function from the prompt to the reply. It sets its own time limit and retries."""
 
     recipient = "function"
 
@@ -27,5 +28,8 @@ class FunctionModel:
                 reply = await reply
         except Exception as error:
             hint = "catch the exception inside the function to see its details"
+            if (cause := identify_reported_cause(str(error))) != "unknown":
+                label = ProviderLabel("the model", {"unknown": hint})
+                raise label.make_error(cause, f"the model function raised {type(error).__name__}") from error
             raise Unavailable(f"the model function raised {type(error).__name__}", hint) from error
         return require_text("the model function", reply)

@@ -14,6 +14,7 @@ from typing import IO, NamedTuple, TypeVar
 
 import msgspec
 
+from cortex.base.providers.causes import Cause, ProviderError, ProviderLabel
 from cortex.base.system.child_main import write_frame
 from cortex.base.system.child_process import kill_process_group, start_process
 from cortex.base.system.git_program import list_program_folders, read_neutral_environment
@@ -82,6 +83,18 @@ class ClientModel(ABC):
         return f"{self.route.host} through {self.recipient} ({self.route.account}, {model})"
 
     async def ask(self, prompt: str) -> str:
+        attempt = 0
+        while True:
+            try:
+                return await self._ask_once(prompt)
+            except ProviderError as error:
+                attempt += 1
+                pause = failures.RETRIES.choose_pause(error, attempt)
+                if pause is None:
+                    raise
+            await asyncio.sleep(pause)
+
+    async def _ask_once(self, prompt: str) -> str:
         if self.provider_type().route != self.provider.route:
             raise Unavailable(f"the provider or account of {self.title} has changed", "run `cortex learn` again")
         escaped = _EXPANDED_SIGN.sub(lambda sign: f"\\u{ord(sign[0]):04x}", prompt.lstrip())
@@ -141,11 +154,16 @@ class ClientModel(ABC):
             return f"check that {self.title} offers {self.route.model}, which learn.model names, or {OTHER_MODEL_HINT}"
         return f"check that `{self.command}` answers a prompt in a terminal, or {OTHER_MODEL_HINT}"
 
-    def _make_error(self, output: ClientOutput, http_status: int | None = None) -> CortexError:
+    def _make_error(self, output: ClientOutput, cause: Cause | None = None) -> CortexError:
         hint = self._advise_check()
-        if http_status is None:
+        if cause is None:
             return Unavailable(f"{self.title} ended without a reply (exit code {output.exit_code})", hint)
-        return failures.make_status_error(self.title, http_status, sign_in_hint=self.sign_in_hint, other_hint=hint)
+        hints: dict[Cause, str] = {
+            "bad_key": f"if you are not signed in, {self.sign_in_hint}",
+            "unreachable": "check the network, then try again",
+            "unknown": hint,
+        }
+        return ProviderLabel(f"the provider of {self.title}", hints).make_error(cause)
 
     def _make_tools_error(self) -> Unavailable:
         message = f"cannot turn off the tools and hooks of {self.title} in its installed version and configuration"
