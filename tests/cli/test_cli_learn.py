@@ -78,7 +78,7 @@ def test_earlier_consent_does_not_cover_the_next_run(model, monkeypatch):
 @pytest.mark.parametrize(
     ("reply", "message"),
     [
-        (RawResponse(429), "rate limit"),
+        (RawResponse(429, headers={"retry-after": "900"}), "rate limit"),
         (RawResponse(401), "rejected the credentials"),
         (CutOff('{"facts": ['), "cut off"),
     ],

@@ -78,7 +78,7 @@ def test_hook_starts_the_run_and_nothing_waits(model, process):
 def test_failed_run_is_not_repeated_on_the_same_day(model):
     agree()
     say(PNPM)
-    model.reply = RawResponse(429)
+    model.reply = RawResponse(429, headers={"retry-after": "900"})
 
     for running in filter(None, [start_daily(), start_daily()]):
         running.wait(WAIT_SECONDS)

@@ -90,6 +90,7 @@ _WORDINGS: tuple[tuple[Cause, str, tuple[int, ...]], ...] = (
         ),
         (403, 451),
     ),
+    ("content_refused", r"unsupported value: NaN", (500,)),  # Ollama cannot embed some texts
     # A request that exceeds the allowance for a whole minute never succeeds.
     ("too_large", r"request.too.large", (429,)),
     ("rate_limit", r"(rate|usage).limit|too many requests|throttl", (403,)),
