@@ -220,7 +220,7 @@ def test_large_memory_stays_within_the_budget_and_sends_the_nearest_fact(project
     project.say(QUESTION)
     report = project.learn()
     assert RULE in project.prompts[0]
-    assert sum(map(token_count.count, project.prompts)) == report.tokens <= 2_000
+    assert sum(map(token_count.count, project.prompts)) == report.tokens <= 2_400
     assert 0 < report.judged == 101 - report.facts_left
 
 

@@ -20,7 +20,7 @@ from cortex.memory.learned.daily import RUN_TOKENS_MIN, to_local_date
 
 DEFAULT_DAYS = 30
 # The tidy step gets what the learn step leaves of this budget.
-TOKENS_PER_SESSION = 2_000
+TOKENS_PER_SESSION = 2_400
 # The budget of a run that has no new sessions.
 TIDY_ONLY_TOKENS = 30_000
 # The tidy step gets at least this much if a captured lesson is unjudged, because briefings omit it until then.
@@ -91,15 +91,15 @@ async def plan_run(
 
     With `tokens_left`, several runs share `max_tokens` as the budget of a day, and the newest sessions come first.
     """
-    if max_tokens is not None and max_tokens < TOKENS_PER_SESSION:
-        raise Invalid(f"a limit of {max_tokens:,} tokens is too low", f"allow at least {TOKENS_PER_SESSION:,}")
+    if max_tokens is not None and max_tokens < RUN_TOKENS_MIN:
+        raise Invalid(f"a limit of {max_tokens:,} tokens is too low", f"allow at least {RUN_TOKENS_MIN:,}")
     known = await read_known_facts(target)
     reserve = 0
     if max_tokens is None or tokens_left is None:
         batches = await _plan_batches(target, digests.sessions, known, max_tokens)
     else:
         # Earlier days' sessions and the tidy step leave half of the budget to the sessions that are still to come.
-        reserve = min(max_tokens // 2, max_tokens - TOKENS_PER_SESSION)
+        reserve = min(max_tokens // 2, max_tokens - RUN_TOKENS_MIN)
         batches = await _plan_today_first(target, digests.sessions, known, max_tokens, tokens_left, reserve)
         max_tokens = tokens_left
     sizes: dict[str | None, PlannedSize] = {}

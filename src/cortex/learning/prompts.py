@@ -1,7 +1,7 @@
 """Builds the requests of the learn step and the tidy step, within a token budget."""
 
 import hashlib
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 import msgspec
@@ -19,6 +19,8 @@ from cortex.memory.state_records import RequestLabels
 
 BATCH_SESSIONS_MAX = 10
 DIGEST_TOKENS_MAX = 6_500
+# Even a single session gets about as many known facts as a briefing holds, so that the model recognizes repeats.
+KNOWN_TOKENS_MIN = 900
 KNOWN_TOKENS_MAX = 2_400
 TIDY_REQUEST_TOKENS_MAX = 9_000
 KNOWN_TOKENS_PER_SESSION = 400
@@ -57,7 +59,8 @@ def count_digest_tokens(sessions: Sequence[SessionDigest]) -> int:
 
 
 def choose_known_budget(sessions: Sequence[SessionDigest]) -> int:
-    return min(KNOWN_TOKENS_MAX, max(KNOWN_TOKENS_PER_SESSION * len(sessions), count_digest_tokens(sessions) // 4))
+    wanted = max(KNOWN_TOKENS_MIN, KNOWN_TOKENS_PER_SESSION * len(sessions), count_digest_tokens(sessions) // 4)
+    return min(KNOWN_TOKENS_MAX, wanted)
 
 
 async def list_rejected(target: LearnTarget, sessions: Sequence[SessionDigest], known: SendableFacts) -> list[Fact]:
@@ -74,10 +77,11 @@ async def build_learn_request(
     """Build a request with the nearest known facts that fit in `budget` tokens."""
     turns = [turn for session in sessions for turn in session.turns]
     facts = [*known.current.values(), *filter(_awaits_repeat, known.waiting.values())]
-    if sum(map(count_line_tokens, facts)) > budget:
+    if sum(map(_count_undated_tokens, facts)) > budget:
         scores = (await nearness.score([turn.prompt for turn in turns], list(map(shorten_text, facts)))).max(axis=0)
         scores += [_PREFERENCE_BONUS * (fact.type == "preference") for fact in facts]
-        facts = list(take_facts((facts[column] for column in (-scores).argsort(kind="stable")), budget))
+        nearest = [facts[column] for column in (-scores).argsort(kind="stable")]
+        facts = list(take_facts(nearest, budget, _count_undated_tokens))
     labelled = label_facts(facts)
     groups = (
         [f"{label} {shorten_text(fact)}" for label, fact in labelled.items() if fact.id in known.current],
@@ -162,9 +166,13 @@ def _awaits_repeat(fact: Fact) -> bool:
     return records.read_doubt(fact) in (MAY_BE_ONE_OFF, MAY_BE_PASTED)
 
 
-def take_facts(facts: Iterable[Fact], budget: int) -> Iterator[Fact]:
+def _count_undated_tokens(fact: Fact) -> int:
+    return token_count.count(f"K9999 {shorten_text(fact)}\n")
+
+
+def take_facts(facts: Iterable[Fact], budget: int, count: Callable[[Fact], int] = count_line_tokens) -> Iterator[Fact]:
     for fact in facts:
-        budget -= count_line_tokens(fact)
+        budget -= count(fact)
         if budget < 0:
             return
         yield fact

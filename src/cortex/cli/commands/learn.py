@@ -86,7 +86,7 @@ class DailyChoice(Struct, frozen=True):
 @click.option(
     "--max-tokens",
     metavar="N",
-    type=click.IntRange(min=planning.TOKENS_PER_SESSION),
+    type=click.IntRange(min=daily.RUN_TOKENS_MIN),
     help=f"Send or print at most this many tokens. Background runs default to {consent.DAILY_TOKENS:,} a day.",
 )
 @click.option("--yes", is_flag=True, help="Agree without asking. With --print, show an agent other clients' sessions.")
