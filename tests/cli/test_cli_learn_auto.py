@@ -104,6 +104,17 @@ def test_start_reads_other_sessions_but_turns_do_not(model):
     assert list_learned() == [PNPM]
 
 
+def test_delayed_run_leaves_the_next_sessions_first_prompt(model):
+    agree()
+    end_session("one", PNPM)
+    say("two", "go on")
+    (consent,) = daily.list_consents(settings.home())
+
+    daily_learning.main(consent.id, consent.project, "end")
+
+    assert len(model.requests) == 1
+
+
 def test_open_session_is_read_after_some_hours():
     agree()
     pass_time(daily.OPEN_SESSION_SECONDS)
@@ -161,6 +172,7 @@ def test_failure_backs_off_for_minutes(model):
     end_session("one", PNPM)
     end_session("two", TABS)
     assert len(model.requests) == 1
+    assert read_learning()["daily"]["tokens_today"] == 0
 
     model.reply = learners.answer
     pass_time(daily.RUN_BACKOFF_SECONDS)

@@ -19,7 +19,7 @@ from cortex.base.system.python_command import build_python_command
 from cortex.errors import CortexError, Forbidden, Unavailable
 from cortex.integrations.hooks import error_log, events
 from cortex.learning import daily_environment
-from cortex.learning.model import LanguageModel
+from cortex.learning.model import LanguageModel, SessionDigest
 from cortex.memory.learned import daily
 from cortex.memory.learned.daily import DailyConsent, RunTrigger
 from cortex.settings import Settings
@@ -43,6 +43,8 @@ def start_if_due(config: Settings, folder: Path, trigger: RunTrigger = "end", se
         consent = daily.find_consent(config, project)
         if consent is None:
             return
+        if consent.is_auto and trigger == "end":
+            daily.update_consent(config.home, consent.id, session_ended_at=times.now())
         # An active run may have missed this session's last prompts. The new process waits for it, and then decides.
         if consent.is_due(trigger) or (consent.is_auto and consent.is_unfinished and trigger != "turn"):
             environ = daily_environment.build_environment(consent) | {"CORTEX_HOME": str(config.home)}
@@ -103,23 +105,27 @@ async def _learn(consent: DailyConsent, project: str, trigger: RunTrigger, sessi
         plan, models = await plan_for_models(
             target, digests, choice, consent.max_tokens, is_daily=True, tokens_left=left
         )
-        planned = {digest.id for batch in plan.batches for digest in batch.sessions}
+        planned = [digest for batch in plan.batches for digest in batch.sessions]
         if consent.is_auto and not _is_worth_sending(consent, planned, trigger, session):
             return _RunOutcome(next(reversed(plan.digests.problems), None), has_failed=False)
         limited = {step: _ConsentedModel(model, config.home, consent) for step, model in models.items()}
         report = await runs.execute_run(target, plan, limited)
-    daily.add_usage(config.home, consent.id, sessions=planned)
+    daily.add_usage(config.home, consent.id, sessions={digest.id for digest in planned})
     return _RunOutcome(next(reversed(report.problems), None), has_failed=bool(report.problems) and not report.sessions)
 
 
-def _is_worth_sending(consent: DailyConsent, planned: set[str], trigger: RunTrigger, session: str) -> bool:
+def _is_worth_sending(consent: DailyConsent, planned: list[SessionDigest], trigger: RunTrigger, session: str) -> bool:
     """Check whether to read the planned sessions now. Each request for an open one repeats the instructions."""
-    if not planned or (trigger == "start" and planned == {session}):
+    if trigger == "end":
+        # After `/clear`, another run may have read the ended session, and left only the next one's first prompt.
+        return any(digest.turns[0].at <= consent.session_ended_at for digest in planned)
+    session_ids = {digest.id for digest in planned}
+    if not planned or (trigger == "start" and session_ids == {session}):
         return False
-    if trigger == "end" or consent.failures:
+    if consent.failures:
         return True
     usage = consent.usage_today
-    return usage.tokens < SESSION_AVERAGE_TOKENS * len(usage.sessions | planned)
+    return usage.tokens < SESSION_AVERAGE_TOKENS * len(usage.sessions | session_ids)
 
 
 @dataclass(frozen=True)

@@ -120,6 +120,7 @@ def forget_answers(home: Path, session: str, subagent: str) -> None:
             state.told = []
             state.source = ""
             state.last_cue = (0, 0.0)
+            state.learned_until = ""
 
 
 def name_code_session(session: str, subagent: str) -> str:

@@ -25,7 +25,7 @@ DAILY_CONSENTS_BYTES_MAX = 16 << 20
 RUN_TOKENS_MIN = 2_000
 # While no session starts or ends, the open ones are read at this interval.
 OPEN_SESSION_SECONDS = 4 * 3_600
-# The pause after a failed run. It doubles with each further failure.
+# The pause after a failed run. It quadruples with each further failure, because a timeout is charged to the budget.
 RUN_BACKOFF_SECONDS = 120
 RUN_BACKOFF_SECONDS_MAX = 3_600
 
@@ -77,6 +77,8 @@ class DailyConsent(Struct, frozen=True, kw_only=True):
     failure: str | None = None
     # The number of consecutive attempts that failed or were killed.
     failures: int = 0
+    # The time at which the project's latest session end was saved.
+    session_ended_at: str = ""
     usage: DailyUsage = DailyUsage()
 
     @property
@@ -106,7 +108,7 @@ class DailyConsent(Struct, frozen=True, kw_only=True):
         if not self.is_auto:
             return elapsed >= DAILY_INTERVAL_SECONDS
         if self.failures:
-            return elapsed >= min(RUN_BACKOFF_SECONDS << (self.failures - 1), RUN_BACKOFF_SECONDS_MAX)
+            return elapsed >= min(RUN_BACKOFF_SECONDS << 2 * (self.failures - 1), RUN_BACKOFF_SECONDS_MAX)
         return trigger != "turn" or elapsed >= OPEN_SESSION_SECONDS
 
     def covers(self, settings: Settings, project: str) -> bool:
