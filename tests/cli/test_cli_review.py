@@ -81,16 +81,18 @@ def start_review(columns: int = 80, lines: int = 24, words: tuple[str, ...] = ("
 def test_keys_decide_undo_and_edit() -> None:
     fill(OLD, NEW, *JUNK, "Invoices are \x1b[31m numbered per customer")
     with start_review() as sitting:
-        first = sitting.press("")
+        assert "Junk and old tasks: 3  (3 items pending, 3 optional)" in sitting.press("")
+        # Typed ahead: keep the second junk, and retract the rest of the page.
+        first = sitting.press("2kR", screens=3)
+        assert "needs no decision" in first
         assert "Possibly related: 1" in first
         assert any("older: The nightly" in line and "│ newer: The nightly" in line for line in first.splitlines())
         assert "Left 1 pair to decide one at a time" in sitting.press("R")
-        assert "Junk and old tasks: 3" in sitting.press("r")
+        assert "New facts: 2" in sitting.press("r")
         assert "Undid the decision" in sitting.press("u")
         assert OLD in list_current()
         assert "A capital letter decides" in sitting.press("?")
-        # Typed ahead: leave the help, replace, keep the second junk, retract the rest of the page.
-        page = sitting.press("xr2kR", screens=5)
+        page = sitting.press("xr", screens=2)
         assert "New facts: 2" in page
         assert "\\x1b[31m" in page
         assert "does nothing" in sitting.press("z")
@@ -192,9 +194,9 @@ def test_status_and_weekly_hook_notice_mention_five_items(home: Path, process) -
         event = {"session_id": session, "cwd": str(Path.cwd()), "source": "startup", "transcript_path": "none.jsonl"}
         return process("hook", client, "SessionStart", input=json.dumps(event).encode()).stdout.decode()
 
-    fill(*JUNK, OLD)
+    fill(*JUNK, "Got it, thanks", OLD, NEW)
     assert "review" not in run("status") + start("claude-code", "one")
-    fill("Invoices are numbered per customer")
+    fill("All 40 tests pass")
     assert "5 items pending" in run("status")
     assert (
         json.loads(start("claude-code", "two"))["systemMessage"] == "Cortex: 5 items are waiting for `cortex review`."
@@ -236,7 +238,8 @@ def test_client_of_a_node_reviews_its_private_facts_too(home: Path, monkeypatch:
             ("update", False), ("junk", False), ("junk", False), ("junk", True),
         ]  # fmt: skip
         assert list_items("--offset", "2", "--limit", "2") == items[2:4]
-        assert "5 items pending" in run("status")
+        assert json.loads(drive(["status", "--json"])[1])["review_pending"] == 3
+        assert "3 items pending, 2 optional" in run("review")
         with monkeypatch.context() as patch:
             patch.setenv("CORTEX_KEY", json.loads(drive(["key", "create", "--name", "reader", "--json"])[1])["secret"])
             run("review", items[3]["id"], items[2]["id"], "--decide", "retract", code=1)

@@ -99,7 +99,9 @@ def test_embedding_does_not_import_masked_arrays() -> None:
 def test_status_counts_the_review_queue_once(monkeypatch: pytest.MonkeyPatch) -> None:
     assert 0 == main(["store", "Orders ship on Monday"]) == main(["store", "--private", "The code is in the drawer"])
     files_counted: list[int] = []
-    monkeypatch.setattr(waiting, "count_cases", lambda sources, *_, **__: files_counted.append(len(sources)) or 0)
+    monkeypatch.setattr(
+        waiting, "count_cases", lambda sources, *_, **__: files_counted.append(len(sources)) or waiting.CaseCounts(0, 0)
+    )
 
     assert main(["status"]) == 0
     assert files_counted == [2]

@@ -311,7 +311,7 @@ VOLATILE = {
     "until", "digest", "salt", "hash", "origin", "root", "note", "vkey", "trust", "path", "rev", "parent", "leaf",
     "proof", "key_path", "text", "found", "memory", "signatures", "bytes", "log_bytes", "disclosure", "next", "error", "reason", "tokens",
     "promise", "public", "admin", "settle", "log", "registered", "votes_origin", "votes_vkey", "admin_key_path", "genesis",
-    "api_key", "secret", "created_at", "revoked_at", "last_used_at", "last_activity_at", "review_waiting", "memory_mb", "connections", "connections_max",
+    "api_key", "secret", "created_at", "revoked_at", "last_used_at", "last_activity_at", "review_waiting", "review_pending", "memory_mb", "connections", "connections_max",
     "answers", "cache_hits", "cache_misses", "cache_hit_rate", "requests_in_flight", "shared_hits", "shared_misses", "shared_failures", "latency_ms_p50", "latency_ms_p99",
 }  # fmt: skip
 

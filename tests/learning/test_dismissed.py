@@ -17,6 +17,7 @@ from cortex import settings
 from cortex.client.client import Client
 from cortex.client.learning import open_target
 from cortex.errors import NotFound, Unavailable
+from cortex.learning.releasing import list_held, release_facts
 from cortex.learning.undoing import undo_run
 from cortex.ops.erasure import lesson_quotes
 from cortex.requests import ListDismissals
@@ -125,6 +126,13 @@ def test_fact_waits_after_an_unknown_one_was_forgotten(world):
     sync(world)
 
     assert "cannot tell" in learn(world, REWORDED).doubt
+
+    async def release():
+        async with open_target(settings.load(), world.work) as target:
+            await release_facts(target, await list_held(target))
+
+    asyncio.run(release())
+    assert REWORDED in [fact.content for fact in world.memory.recall().facts]
 
 
 @pytest.mark.parametrize("decision", ["retract", "correct", "replace", "resolve"])

@@ -117,6 +117,10 @@ def test_most_harmful_first_and_each_fact_once(recent: Memory) -> None:
     assert listed.items[0].facts[0].fact.objection.reason == "per year, says the contract"
     assert listed.items[2].facts[0].private
     assert listed.waiting == memory.call(ReadStatus()).review_waiting == 6
+    assert [item.kind for item in listed.items if item.optional] == ["update", "unconfirmed", "new"]
+    assert listed.pending == 3
+    memory.call(ProposeReview(items=[listed.items[1].id], action="replace"))
+    assert memory.call(ReadStatus()).review_pending == 4
     assert memory.call(ListReview(offset=4, limit=1)).items == listed.items[4:5]
     for item in listed.items:
         keys = [action.key for action in item.actions]

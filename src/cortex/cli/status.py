@@ -170,8 +170,9 @@ def _add_connections(settings: Settings, status: Status, sharing: ProjectSharing
     sharing.destination = "connection"
     sharing.url = bound.url
     if _count_on_server(bound, sharing) is not None:
-        return structs.replace(status, review_waiting=0)
-    return structs.replace(status, review_waiting=call_operation(settings, ListReview(limit=1)).waiting)
+        return structs.replace(status, review_waiting=0, review_pending=0)
+    queue = call_operation(settings, ListReview(limit=1))
+    return structs.replace(status, review_waiting=queue.waiting, review_pending=queue.count_pending())
 
 
 def _count_hidden(settings: Settings, connections: Sequence["Connection"]) -> int:

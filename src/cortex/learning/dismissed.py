@@ -1,7 +1,7 @@
 """Keeps a run from learning what the user forgot or retracted after saying it.
 
 A forgotten fact leaves at most keyed hashes, and a model may reword it. So whatever does not match such a fact, but was
-said before its erasure, waits in the review. All comparisons are local: a server is only asked for its decisions.
+said before its erasure, is held for `releasing`. All comparisons are local: a server only lists its decisions.
 """
 
 import asyncio
@@ -14,7 +14,7 @@ from msgspec import structs
 from cortex.base.request_base import Instant
 from cortex.db.connect import Tx
 from cortex.errors import Forbidden, NotFound
-from cortex.learning.model import UserTurn
+from cortex.learning.model import MAY_BE_ERASED, UserTurn
 from cortex.learning.target import LearnTarget
 from cortex.memory import captured, dismissals, file_parts, forgotten_lines, histories, text_lines
 from cortex.memory.dismissals import Dismissal, DismissalList
@@ -31,9 +31,8 @@ from cortex.settings.project_detection import USER
 # A request shows this many retracted facts to the model, which recognizes them in other words.
 RETRACTED_SHOWN_MAX = 20
 
-_MAY_BE_FORGOTTEN = "A fact was erased after you said this, and Cortex cannot tell whether it was this one."
+_REPEATS_ERASED = "In the same prompt, you repeated a fact that was erased later."
 _RESEMBLES = "It resembles a fact that was retracted or corrected."
-_UNKNOWN = "Cortex cannot tell which facts were forgotten or retracted after you said this."
 
 
 class DismissalCheck(NamedTuple):
@@ -88,7 +87,8 @@ class Dismissals:
             return DismissalCheck(is_dismissed=True, doubt=None)
         doubts = [one.doubt for one in judgements if one.doubt]
         if turn.at <= self._unknown_before:
-            doubts.append(_UNKNOWN)
+            doubts.append(MAY_BE_ERASED)
+        doubts.sort(key=lambda doubt: doubt == MAY_BE_ERASED)
         return DismissalCheck(is_dismissed=False, doubt=next(iter(doubts), None))
 
     async def _find_by_hash(self, text: str, quote: str) -> set[str]:
@@ -177,7 +177,9 @@ def _compare(decision: _Decision, wordings: list[JudgedText], turn: UserTurn, ha
             return DismissalCheck(is_dismissed=False, doubt=_RESEMBLES)
         return DismissalCheck(is_dismissed=True, doubt=None)
     if decision.dismissal.fact is None:
-        return DismissalCheck(is_dismissed=False, doubt=_MAY_BE_FORGOTTEN)
+        return DismissalCheck(
+            is_dismissed=False, doubt=_REPEATS_ERASED if turn.id in decision.repeats else MAY_BE_ERASED
+        )
     overlaps = any(_share_words(one, other) for one in wordings for other in decision.wordings)
     if any(grades) or overlaps or turn.id in decision.repeats:
         return DismissalCheck(is_dismissed=False, doubt=_RESEMBLES)

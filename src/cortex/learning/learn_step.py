@@ -14,7 +14,7 @@ from cortex.base.request_base import Deadline, Instant
 from cortex.errors import Invalid, Unavailable
 from cortex.learning import dismissed, quotes
 from cortex.learning.changes import ReplyChanges
-from cortex.learning.model import MAY_BE_ONE_OFF, MAY_BE_PASTED, LearnedFact, SessionDigest, UserTurn
+from cortex.learning.model import MAY_BE_ERASED, MAY_BE_ONE_OFF, MAY_BE_PASTED, LearnedFact, SessionDigest, UserTurn
 from cortex.learning.replies import (
     Citation,
     ModelReply,
@@ -74,6 +74,10 @@ async def check_learn_reply(changes: ReplyChanges, reply: ModelReply, sessions: 
                 await check(item)
             if len(problems) > count:
                 rejected.update(_list_cited_turns(changes, item))
+    marks = len(changes.report.marked)
+    for older, held_id in checker.deferred:
+        await changes.assess_fact(older, "outdated", held_id)
+    del changes.report.marked[marks:]  # these apply only once the held fact is current
     for turn_id in turns:
         state = ReadTurn(run=changes.report.run, state="rejected" if turn_id in rejected else "read")
         changes.records.turns[turn_id] = state
@@ -117,6 +121,8 @@ class _Checker:
     # The fact id and turn id of each recorded repeat.
     repeats: set[tuple[str, str]]
     statements: dict[str, Fact | RevisionContent] = field(default_factory=dict)
+    # Facts that become outdated when a held fact is released, each with that fact's id.
+    deferred: list[tuple[Fact, str]] = field(default_factory=list)
 
     async def check_fact(self, item: Any) -> None:
         proposed = convert_item(item, ProposedFact)
@@ -131,23 +137,24 @@ class _Checker:
         for mention in sorted([evidence, *again], key=lambda one: one.turn.at):
             check = await self.dismissals.judge(text, mention.quote, mention.turn)
             if not check.is_dismissed:
-                mentions.append((mention, check.doubt or self._find_doubt(proposed, mention, replaced)))
+                doubts = filter(None, (check.doubt, self._find_doubt(proposed, mention, replaced)))
+                mentions.append((mention, " ".join(doubts) or None))
         if not mentions:
             self.changes.report.notes.append("Skipped a statement that you had forgotten or retracted.")
             return
-        first, doubt = min(mentions, key=lambda pair: pair[1] is not None)
+        first, doubt = min(mentions, key=lambda pair: (pair[1] is not None, pair[1] != MAY_BE_ERASED))
         fact = self._find_relearned(text, first)
         if fact is None:
             fact = self.statements.get(identify_statement(text))
             if fact is not None and fact.id in self.changes.known.waiting and doubt is None:
                 replaced = self.changes.known.waiting[fact.id]
                 fact = None
-        if fact is None and doubt in (MAY_BE_PASTED, MAY_BE_ONE_OFF):
-            fact = self._find_held(text, first, replaced)
+        if fact is None and doubt is not None:
+            fact = self._find_held(text, first, None if doubt == MAY_BE_ERASED else replaced)
         if fact is None:
             fact = self._add_fact(text, proposed.type, first, doubt)
-            if replaced is not None and doubt is None:
-                await self._replace_fact(replaced, fact)
+            if replaced is not None:
+                await self._replace_fact(replaced, fact, doubt)
         for mention, _ in mentions:
             self._add_repeat(fact, mention)
 
@@ -223,7 +230,12 @@ class _Checker:
         self.changes.report.learned.append(_describe_fact(fact, evidence, doubt))
         return fact
 
-    async def _replace_fact(self, older: Fact, newer: RevisionContent) -> None:
+    async def _replace_fact(self, older: Fact, newer: RevisionContent, doubt: str | None) -> None:
+        known = self.changes.known
+        if doubt == MAY_BE_ERASED and older.id in known.current and older.id not in known.assessments:
+            self.deferred.append((older, newer.id))
+        if doubt is not None:
+            return
         if older.id in self.changes.known.current:
             await self.changes.assess_fact(older, "outdated", newer.id)
             return

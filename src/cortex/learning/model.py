@@ -11,6 +11,8 @@ from cortex.memory.model import StoredFact
 from cortex.memory.state_records import AssessmentKind
 
 # The doubt about a fact of which the model was not sure. Stored facts are recognized by this text.
+# A fact has exactly this doubt only if it has no other.
+MAY_BE_ERASED = "Cortex cannot tell whether this was erased or retracted after you said it."
 MAY_BE_PASTED = "It may come from text that you pasted."
 MAY_BE_ONE_OFF = "It may have been a one-off request."
 

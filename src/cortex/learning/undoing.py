@@ -9,6 +9,7 @@ from msgspec import Struct, structs
 from cortex.db.connect import Tx
 from cortex.errors import NotFound
 from cortex.learning import progress
+from cortex.learning.model import MAY_BE_ERASED
 from cortex.learning.protection import explain_protection
 from cortex.learning.target import LearnTarget
 from cortex.ledger.chain import LogAppender
@@ -55,7 +56,7 @@ class RunUndone(Command[UndoneRun], frozen=True, kw_only=True, tag="run_undone")
         kept = []
         for fact_id, origin in records.list_run_records(tx, FACT_ORIGINS, run_id).items():
             fact = _find_fact(tx, fact_id)
-            if fact is not None and fact.revision == 1 and not fact.pinned and fact_id not in self.protected:
+            if fact is not None and _is_as_learned(tx, fact) and not fact.pinned and fact_id not in self.protected:
                 erased.append(fact_id)
                 _release_turns(tx, fact_id, origin)
                 continue
@@ -105,6 +106,15 @@ def _release_turns(tx: Tx, fact_id: str, origin: FactOrigin) -> None:
         turn_ids.append(turn_id)
     for turn_id in turn_ids:
         READ_TURNS.write(tx, turn_id, ReadTurn(run=origin.run, state="undone"))
+
+
+def _is_as_learned(tx: Tx, fact: Fact) -> bool:
+    """Check that a fact has no revision, other than its release after an erasure."""
+    if fact.revision != 2:
+        return fact.revision == 1
+    first = lookup.read_history(tx, fact.id)[0]
+    is_released = records.read_doubt(first) == MAY_BE_ERASED and fact.valid_until is None
+    return is_released and (fact.content, fact.confidence) == (first.content, first.confidence)
 
 
 def _find_fact(tx: Tx, fact_id: str) -> Fact | None:

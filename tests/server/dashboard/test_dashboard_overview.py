@@ -126,7 +126,7 @@ def test_fact_forgotten_elsewhere_leaves_the_overview_cache(visitor: Visitor, mo
 
 
 def test_overview_counts_pending_review_items(visitor: Visitor) -> None:
-    for content in ("Salaries are paid on the 25th", "Parcels take nine days"):
+    for content in ("Salaries are paid on the 25th", "212 passed", "Thanks, looks good"):
         visitor.memory.call(r.StoreFact(content=content))
     queue = visitor.memory.call(ListReview(all_projects=True))
 
@@ -148,10 +148,10 @@ def test_the_queue_is_counted_again_only_after_a_change_or_a_minute(
     visitor.get("/")
 
     with mock.patch.object(ReviewFiles, "read", autospec=True, side_effect=ReviewFiles.read) as read:
-        assert "Review 1 item" in read_panel(visitor.get("/").text, "waiting")
+        assert "See 1 optional item" in read_panel(visitor.get("/").text, "waiting")
         assert not read.called
         memory.store("Parcels take nine days")
-        assert "Review 2 items" in read_panel(visitor.get("/").text, "waiting")
+        assert "See 2 optional items" in read_panel(visitor.get("/").text, "waiting")
         read.reset_mock()
         monkeypatch.setattr(slow_query_cache, "UNCHANGED_SECONDS", 0)
         visitor.get("/")

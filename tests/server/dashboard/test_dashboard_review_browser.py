@@ -90,7 +90,7 @@ def test_each_typed_ahead_key_decides_one_item(desk: Desk) -> None:
     held[0].continue_()
     wait_until_idle(page)
 
-    expect(page.locator("#queue")).to_contain_text("1 item still needs review")
+    expect(page.locator("#queue")).to_contain_text("0 items pending, 1 optional")
     assert list_waiting(desk) == [TEXTS[3]]
     assert {*TEXTS, f"{TEXTS[4]} rude"} - {TEXTS[2], TEXTS[4], TEXTS[10]} == desk.list_texts()
     assert desk.list_texts("pinned=true") == {TEXTS[1], TEXTS[11]}

@@ -15,6 +15,7 @@ from cortex.cli import exit_codes, sandbox, terminal
 from cortex.cli.click_classes import CommandLine, read_explicit_options, read_globals
 from cortex.cli.load_settings import load
 from cortex.cli.output import learning as output
+from cortex.cli.review.held import ask_about_held
 from cortex.cli.run import follow_project, print_result
 from cortex.client.learning import open_target
 from cortex.errors import Invalid, TooLarge
@@ -198,7 +199,10 @@ def run_once(settings: Settings, options: LearnOptions) -> int:
     if models:
         _ask_for_consent("Send this now?", options)
         terminal.note(["Waiting for the model. If you stop with Ctrl-C, the next run continues from there."])
-    return _print_summary(asyncio.run(execute()), options)
+    exit_code = _print_summary(asyncio.run(execute()), options)
+    if terminal.is_interactive() and not (options.yes or options.as_json):
+        ask_about_held(settings)
+    return exit_code
 
 
 def enable_background_runs(settings: Settings, options: LearnOptions, *, is_auto: bool) -> int:

@@ -19,7 +19,7 @@ if TYPE_CHECKING:  # `status` should not import these operations
     from cortex.ops.node.health import Health
 
 _PRIVATE = ("private_path", "private_facts", "current_private_facts")
-_LEADING = ("clients", "facts", "current_facts", "last_activity_at", "review_waiting", "learning")
+_LEADING = ("clients", "facts", "current_facts", "last_activity_at", "review_waiting", "review_pending", "learning")
 
 
 def render_status(result: Status, screen: Screen, sharing: Iterable[tuple[str, str]], label: str) -> Iterator[str]:
@@ -84,8 +84,9 @@ def _list_summary_rows(result: Status, screen: Screen, label: str) -> Iterator[t
         yield label, f"{result.current_facts:,}{private}"
     last = result.last_activity_at
     yield "last activity", "none yet" if last is None else f"{format_age(last, screen.now)} ago"
-    if result.review_waiting >= limits.REVIEW_MENTION_ITEMS:
-        yield "review", f"{result.review_waiting:,} items pending: run `cortex review`"
+    pending = result.review_waiting if result.review_pending is None else result.review_pending
+    if pending >= limits.REVIEW_MENTION_ITEMS:
+        yield "review", f"{pending:,} items pending: run `cortex review`"
     if result.learning is not None:
         yield from _list_learning_rows(result.learning, screen)
 

@@ -4,7 +4,6 @@ from collections.abc import Iterator
 from itertools import zip_longest
 
 from cortex.base.ids import shorten_id
-from cortex.base.plurals import format_count
 from cortex.cli import terminal
 from cortex.cli.output.facts import format_evidence
 from cortex.cli.terminal import Screen
@@ -83,7 +82,7 @@ def format_queue(queue: ReviewQueue, screen: Screen) -> Iterator[str]:
     for item in queue.items:
         if item.kind in titles:
             yield titles.pop(item.kind)
-        yield f"  {item.id}  {' | '.join(action.name for action in item.actions)}"
+        yield f"  {item.id}  {' | '.join(action.name for action in item.actions)}{'  (optional)' * item.optional}"
         yield from (
             f"    {line}" for line in format_item(item, screen, (screen.width or _PIPE_WIDTH) - 4, in_full=True)
         )
@@ -91,7 +90,7 @@ def format_queue(queue: ReviewQueue, screen: Screen) -> Iterator[str]:
         yield NO_ITEMS_BUT_INCOMPLETE if queue.incomplete else "Nothing to review."
     else:
         yield (
-            f"Listed {len(queue.items)} of {format_count(queue.waiting, 'item')}. To decide, run `cortex review ITEM "
+            f"{queue.describe_counts()}; {len(queue.items)} listed. To decide, run `cortex review ITEM "
             "--decide ACTION`, or `cortex review` at a terminal."
         )
     if queue.older is not None:

@@ -44,8 +44,8 @@ def draw_page(session: ReviewSession, screen: Screen) -> list[str]:
         return _wrap([*session.messages, "", "You have reached the end. u undo · q quit"], width)
     current = session.page[session.current]
     group = next(group for group in queue.groups if group.kind == current.kind)
-    heading = f"{group.title}: {group.count}  ({queue.waiting}{'+' if queue.older else ''} in total)"
-    lines = [screen.line([(heading, True)]), ""]
+    heading = f"{group.title}: {group.count}  ({queue.describe_counts()}{', and older facts' * bool(queue.older)})"
+    lines = [screen.line([(heading, True)]), "This item needs no decision." if current.optional else ""]
     for position, item in enumerate(session.page):
         is_current = position == session.current
         result = None if is_current else session.results.get(position)

@@ -69,10 +69,21 @@ class ReviewSession:
                 request = structs.replace(request, before=self.queue.older, offset=0)
             else:
                 break
+        if items and items[0].optional:
+            items = self._list_pending() or items
         same_kind = [item for item in items if item.kind == items[0].kind][:REVIEW_PAGE_ITEMS]
         self.page = same_kind[: self.fit(same_kind)]
         self.current = 0
         self.results = {}
+
+    def _list_pending(self) -> list[ReviewItem]:
+        """List the items that need a decision, so that the user can stop before the optional ones."""
+        wanted = self.request.kinds
+        kinds = [group.kind for group in self.queue.groups if group.pending and (not wanted or group.kind in wanted)]
+        if not kinds or self.request.offset:
+            return []
+        queue = self.call(structs.replace(self.request, kinds=kinds, limit=REVIEW_ITEMS_MAX))
+        return [item for item in queue.items if not item.optional and item.id not in self._passed]
 
     def press(self, key: str) -> None:
         """Handle one key. A capital letter applies to all undecided items on the page."""

@@ -10,8 +10,9 @@ from cortex.cli import exit_codes, terminal
 from cortex.cli.review import keyboard, page
 from cortex.cli.review.session import ReviewSession
 from cortex.cli.run import call_operation
+from cortex.learning.model import MAY_BE_ERASED
 from cortex.ops.operation import Request
-from cortex.ops.review.model import NO_ITEMS_BUT_INCOMPLETE, ListReview, ReviewItem
+from cortex.ops.review.model import NO_ITEMS_BUT_INCOMPLETE, REVIEW_ITEMS_MAX, ListReview, ReviewItem
 from cortex.settings import Settings, known_folders
 
 _ALTERNATE_SCREEN = b"\x1b[?1049h"
@@ -41,6 +42,11 @@ def review_at_terminal(settings: Settings, request: ListReview) -> int:
     checkout = known_folders.find_checkout(get_current_folder())
     session = ReviewSession(call, request, keyboard.edit_text, fit, share if checkout and checkout.git_dir else None)
     session.load_page()
+    if _has_held_facts(session):
+        from cortex.cli.review.held import ask_about_held  # few reviews need the learning package
+
+        ask_about_held(settings)
+        session.load_page()
     if not session.page and session.unchecked:
         terminal.say([NO_ITEMS_BUT_INCOMPLETE, *map(terminal.one_line, session.unchecked)])
         return exit_codes.REFUSED
@@ -59,6 +65,14 @@ def review_at_terminal(settings: Settings, request: ListReview) -> int:
         terminal.say([f"{verb} {format_count(session.decided, 'item')}."])
         terminal.note(map(terminal.one_line, dict.fromkeys([*shared, *session.failures, *session.unchecked])))
     return exit_codes.REFUSED if session.failures or session.unchecked else exit_codes.DONE
+
+
+def _has_held_facts(session: ReviewSession) -> bool:
+    has_candidates = any(group.kind == "unconfirmed" and group.pending for group in session.queue.groups)
+    if session.request.kinds or not has_candidates:
+        return False
+    items = session.call(ListReview(kinds=["unconfirmed"], limit=REVIEW_ITEMS_MAX)).items
+    return any(shown.quote and shown.quote.doubt == MAY_BE_ERASED for item in items for shown in item.facts)
 
 
 def _read_keys(session: ReviewSession) -> None:

@@ -101,10 +101,12 @@ class _ReviewQuery(msgspec.Struct):
 
 class _ReviewCount(msgspec.Struct):
     waiting: int
+    pending: int | None = None  # an older server lacks it
 
 
 def count_review(settings: Settings, project: str) -> int:
-    return msgspec.json.decode(_post(settings, None, project, "review", _ReviewQuery()), type=_ReviewCount).waiting
+    count = msgspec.json.decode(_post(settings, None, project, "review", _ReviewQuery()), type=_ReviewCount)
+    return count.waiting if count.pending is None else count.pending
 
 
 def _is_optional(settings: Settings, body: object) -> bool:

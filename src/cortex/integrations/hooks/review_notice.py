@@ -82,7 +82,7 @@ def _count_in_files(sources: list[Source], now: str, reviewer: str, on_node: int
     from cortex.memory.review import waiting  # most sessions do not count
     from cortex.memory.review.rows import REVIEW_REVISIONS_MAX
 
-    count = waiting.count_cases(sources, now, reviewer=reviewer, size=QUICK_REVISIONS)
+    count = waiting.count_cases(sources, now, reviewer=reviewer, size=QUICK_REVISIONS).pending
     if on_node + count < limits.REVIEW_MENTION_ITEMS:
         return count
-    return waiting.count_cases(sources, now, reviewer=reviewer, size=REVIEW_REVISIONS_MAX)
+    return waiting.count_cases(sources, now, reviewer=reviewer, size=REVIEW_REVISIONS_MAX).pending

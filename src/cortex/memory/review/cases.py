@@ -1,4 +1,4 @@
-"""Review cases: the items that need a decision, before their facts are read in full."""
+"""Review cases: the items of the queue, before their facts are read in full."""
 
 import hashlib
 from typing import Literal, NamedTuple, get_args
@@ -15,7 +15,7 @@ class ReviewCase(NamedTuple):
     """A case in the queue. The fact `subject` identifies it. Its marks are in database `file`, under `topic`.
 
     For an update, the newer fact is last in `rows`. `version` holds the values that must not change between listing and
-    deciding. `base` is the revision before an agent's change. `is_guess` assessments a pair that no person has judged.
+    deciding. `base` is the revision before an agent's change. `is_guess` marks a pair that no person has judged.
     """
 
     kind: ReviewKind
@@ -42,6 +42,17 @@ class ReviewCase(NamedTuple):
     @property
     def id(self) -> str:
         return f"{self.kind}-{self.subject[-ENDING_DIGITS:]}-{self.check}"
+
+    @property
+    def proposal_topic(self) -> str:
+        """The topic under which a proposal is stored. It identifies one version of one item."""
+        return f"{KINDS.index(self.kind):06x}{self.check}"
+
+    @property
+    def is_optional(self) -> bool:
+        """Whether nothing waits for a decision: the fact or assessment is already in use, or the pair is a guess."""
+        is_in_use = self.kind in ("new", "unconfirmed") and not self.rows[0].is_candidate
+        return is_in_use or self.is_assessed or self.is_guess
 
 
 def make_case(kind: ReviewKind, row: FactRow, why: str, base: int = 0) -> ReviewCase:

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from cortex.base import times
+from cortex.ledger.mark_entries import PROPOSAL
 from cortex.memory import captured, lookup
 from cortex.memory.checks import junk
 from cortex.memory.recall import fading
@@ -61,9 +62,28 @@ def scan_files(
     return WaitingCases(cases, [row for row in rows if may_be_stale(row)], older)
 
 
-def count_cases(sources: Sequence[Source], now: str, *, reviewer: str, size: int = REVIEW_REVISIONS_MAX) -> int:
+class CaseCounts(NamedTuple):
+    total: int
+    pending: int
+
+
+def count_cases(sources: Sequence[Source], now: str, *, reviewer: str, size: int = REVIEW_REVISIONS_MAX) -> CaseCounts:
     """Count the items in the queue. Omit stale facts, because checking their code would take too long."""
-    return len(arrange_cases(scan_files(RowReader(sources, now), reviewer, size=size).cases))
+    reader = RowReader(sources, now)
+    cases = arrange_cases(scan_files(reader, reviewer, size=size).cases)
+    return CaseCounts(len(cases), len(select_pending(reader, cases)))
+
+
+def select_pending(reader: RowReader, cases: Sequence[ReviewCase]) -> list[ReviewCase]:
+    """Return the cases that need a decision. An optional one does if an agent has proposed an action for it."""
+    subjects = {case.subject for case in cases}
+    proposals = [decisions.read_marks(source.tx, PROPOSAL, subjects) for source in reader.sources]
+
+    def has_proposal(case: ReviewCase) -> bool:
+        topics = proposals[case.file].get(case.subject)
+        return topics is not None and case.proposal_topic in topics
+
+    return [case for case in cases if not case.is_optional or has_proposal(case)]
 
 
 def find_cases(

@@ -176,6 +176,7 @@ class Status(Result, frozen=True, kw_only=True):
     clients: list[ClientActivity] = []
     last_activity_at: Annotated[str | None, Meta(description="The last change, or the last use by a client.")] = None
     review_waiting: Annotated[int, Meta(description="Items awaiting review in the current project.")] = 0
+    review_pending: Annotated[int | None, Meta(description="Those of them that need a decision.")] = None
     resident_pid: Annotated[int | None, Meta(description="The id of the resident process (command line only).")] = None
 
 
@@ -202,8 +203,8 @@ async def status(ctx: Context, request: ReadStatus) -> Status:
     """
     figures = await read_figures(ctx)
     # A damaged timestamp must not break this command. `doctor` and `ledger verify` report it.
-    waiting = await count_waiting(ctx) if times.is_stored(figures.last_entry_at or "") else 0
-    return structs.replace(figures, review_waiting=waiting)
+    waiting, pending = await count_waiting(ctx) if times.is_stored(figures.last_entry_at or "") else (0, 0)
+    return structs.replace(figures, review_waiting=waiting, review_pending=pending)
 
 
 async def read_figures(ctx: Context) -> Status:

@@ -20,6 +20,8 @@ async def read_status(both: BothFiles, request: ReadStatus) -> Status:
     shared = await both.shared(request)
     last = max(filter(None, (private.last_activity_at, shared.last_activity_at)), default=None)
     waiting = shared.review_waiting + private.review_waiting
+    # An older server does not say which items are optional.
+    pending = sum(one.review_waiting if one.review_pending is None else one.review_pending for one in (shared, private))
     learning = await both.ctx.database.read(lambda tx: read_learning_status(tx, both.settings, private.project))
     return structs.replace(
         shared,
@@ -28,6 +30,7 @@ async def read_status(both: BothFiles, request: ReadStatus) -> Status:
         current_private_facts=private.current_facts,
         last_activity_at=last,
         review_waiting=waiting,
+        review_pending=pending,
         learning=learning,
     )
 

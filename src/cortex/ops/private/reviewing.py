@@ -11,16 +11,14 @@ from cortex.errors import CortexError, NotFound
 from cortex.memory.review.cases import KINDS
 from cortex.ops.context import Context
 from cortex.ops.private.files import BothFiles
-from cortex.ops.review.actions import TITLES
 from cortex.ops.review.deciding import describe_failure
 from cortex.ops.review.files import open_files
-from cortex.ops.review.listing import find_named_cases, parse_item_id
+from cortex.ops.review.listing import find_named_cases, make_groups, parse_item_id
 from cortex.ops.review.model import (
     DecideReview,
     GoneNames,
     ListReview,
     ProposeReview,
-    ReviewGroup,
     ReviewItem,
     ReviewOutcome,
     ReviewQueue,
@@ -68,8 +66,10 @@ async def _list_queue(both: BothFiles, request: ListReview) -> ReviewQueue:
     items: list[ReviewItem] = []
     skip = request.offset
     totals = Counter[str]()
+    pending = Counter[str]()
     for _, side, group in parts:
         totals[group.kind] += group.count
+        pending[group.kind] += group.count_pending()
         if request.kinds and group.kind not in request.kinds:
             continue
         if skip < group.count and len(items) < request.limit:
@@ -82,7 +82,8 @@ async def _list_queue(both: BothFiles, request: ListReview) -> ReviewQueue:
     return ReviewQueue(
         items=items,
         waiting=totals.total(),
-        groups=[ReviewGroup(kind=kind, title=TITLES[kind], count=totals[kind]) for kind in KINDS if totals[kind]],
+        pending=pending.total(),
+        groups=make_groups(totals, pending),
         older=_SEPARATOR.join(older) if any(older) else None,
         may_decide=all(one.may_decide for one in queues),
         latest_decision=max(filter(None, (one.latest_decision for one in queues)), default=None),

@@ -131,7 +131,7 @@ async def _propose(ctx: Context, request: DecideReview | ProposeReview) -> Revie
     state = ACTION_NAMES.index(action) + 1
     for file, own in enumerate(files.contexts):
         marks = tuple(
-            NewMark(PROPOSAL, case.subject, case.rows[-1].project, listing.name_proposal_topic(case), state)
+            NewMark(PROPOSAL, case.subject, case.rows[-1].project, case.proposal_topic, state)
             for case in cases.values()
             if case.file == file
         )

@@ -43,10 +43,10 @@ class ReviewFiles:
         return await sources.read(filters, lambda files, now: read(RowReader(files, now, self.named)))
 
 
-async def count_waiting(ctx: Context) -> int:
+async def count_waiting(ctx: Context) -> waiting.CaseCounts:
     """Count the review items in the caller's project, excluding stale facts."""
 
-    def count(reader: RowReader) -> int:
+    def count(reader: RowReader) -> waiting.CaseCounts:
         return waiting.count_cases(reader.sources, reader.now, reviewer=ctx.caller.actor)
 
     return await (await open_files(ctx)).read(fields.search_projects(ctx, None, every=False), count)

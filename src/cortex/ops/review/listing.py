@@ -70,26 +70,37 @@ async def list_queue(ctx: Context, request: ListReview) -> ReviewQueue:
     scanned, anchored = await files.read(projects, scan)
     stale, states, notes = await _find_stale(ctx, anchored, request.gone or {})
     cases = waiting.arrange_cases([*scanned.cases, *stale])
-    counts = Counter(case.kind for case in cases)
+    counts = Counter[str](case.kind for case in cases)
     page = [case for case in cases if not request.kinds or case.kind in request.kinds][request.offset :][
         : request.limit
     ]
 
-    def read_page(reader: RowReader) -> tuple[list[ReviewItem], str | None]:
+    def read_page(reader: RowReader) -> tuple[list[ReviewItem], Counter[str], str | None]:
         # Another process may have forgotten a fact since the scan.
         unchanged = [case for case in page if all(reader.get_anywhere(row.id) == row for row in case.rows)]
-        return [_make_item(files, reader, case, states) for case in unchanged], find_latest_decision(reader, ctx)
+        pending = Counter[str](case.kind for case in waiting.select_pending(reader, cases))
+        return (
+            [_make_item(files, reader, case, states) for case in unchanged],
+            pending,
+            find_latest_decision(reader, ctx),
+        )
 
-    items, latest = await files.read(projects, read_page)
+    items, pending, latest = await files.read(projects, read_page)
     return ReviewQueue(
         items=items,
         waiting=len(cases),
-        groups=[ReviewGroup(kind=kind, title=TITLES[kind], count=counts[kind]) for kind in KINDS if counts[kind]],
+        pending=pending.total(),
+        groups=make_groups(counts, pending),
         older=scanned.older,
         may_decide=is_person(ctx),
         latest_decision=latest,
         notes=notes,
     )
+
+
+def make_groups(counts: Counter[str], pending: Counter[str]) -> list[ReviewGroup]:
+    kinds = (kind for kind in KINDS if counts[kind])
+    return [ReviewGroup(kind=kind, title=TITLES[kind], count=counts[kind], pending=pending[kind]) for kind in kinds]
 
 
 def find_latest_decision(reader: RowReader, ctx: Context) -> str | None:
@@ -208,25 +219,22 @@ def _make_item(files: ReviewFiles, reader: RowReader, case: ReviewCase, states: 
     else:
         successor = reader.get(first.successor) if first.successor else None
         facts = [describe("ended", first), *([describe("replaced by", successor)] if successor else [])]
+    proposal = _read_proposal(reader, case)
     return ReviewItem(
         id=case.id,
         kind=case.kind,
         why=case.why,
         facts=facts,
         actions=list_actions(case),
-        proposal=_read_proposal(reader, case),
+        proposal=proposal,
+        optional=case.is_optional and proposal is None,
         wording=case.wording,
     )
 
 
-def name_proposal_topic(case: ReviewCase) -> str:
-    """Return the topic under which a proposal is stored. The topic identifies one version of one item."""
-    return f"{KINDS.index(case.kind):06x}{case.check}"
-
-
 def _read_proposal(reader: RowReader, case: ReviewCase) -> ReviewProposal | None:
     marks = decisions.read_marks(reader.sources[case.file].tx, PROPOSAL, [case.subject])
-    mark = marks[case.subject].get(name_proposal_topic(case))
+    mark = marks[case.subject].get(case.proposal_topic)
     action = ACTION_NAMES[mark.state - 1] if mark and mark.state <= len(ACTION_NAMES) else None
     if mark is None or action is None or all(one.name != action or one.needs_text for one in list_actions(case)):
         return None

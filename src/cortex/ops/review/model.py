@@ -34,6 +34,9 @@ ITEM_ID = re.compile(rf"({'|'.join(KINDS)})-([0-9a-f]{{12}})-[0-9a-f]{{6}}")
 ItemId = Annotated[
     str, Meta(description="The `id` of a review item. It changes when its facts change.", min_length=1, max_length=200)
 ]
+PendingCount = Annotated[
+    int | None, Meta(description="The number of items that need a decision. Null from an older server.")
+]
 GoneNames = Annotated[
     dict[str, Annotated[list[Annotated[str, Meta(max_length=300)]], Meta(max_length=GONE_NAMES_MAX)]],
     Meta(
@@ -82,6 +85,7 @@ class ReviewItem(Result, frozen=True, kw_only=True):
     actions: list[ReviewAction]
     proposal: ReviewProposal | None = None
     wording: Annotated[str | None, Meta(description="The text that `trim` gives the older fact.")] = None
+    optional: Annotated[bool, Meta(description="True if the item needs no decision.")] = False
 
     def allows_bulk(self, action: str) -> bool:
         offered = next((one for one in self.actions if one.name == action), None)
@@ -97,6 +101,10 @@ class ReviewGroup(Result, frozen=True, kw_only=True):
     kind: ReviewKind
     title: str
     count: int
+    pending: PendingCount = None
+
+    def count_pending(self) -> int:
+        return self.count if self.pending is None else self.pending
 
 
 class ReviewQueue(Result, frozen=True, kw_only=True):
@@ -104,6 +112,7 @@ class ReviewQueue(Result, frozen=True, kw_only=True):
 
     items: list[ReviewItem]
     waiting: Annotated[int, Meta(description="The total number of items, on all pages.")]
+    pending: PendingCount = None
     groups: list[ReviewGroup]
     older: Annotated[
         str | None, Meta(description="Pass it as `before` for older facts. Null if all facts were examined.")
@@ -120,6 +129,14 @@ class ReviewQueue(Result, frozen=True, kw_only=True):
     @property
     def exit_code(self) -> int:
         return 1 if self.incomplete else 0
+
+    def count_pending(self) -> int:
+        return self.waiting if self.pending is None else self.pending
+
+    def describe_counts(self) -> str:
+        pending = self.count_pending()
+        text = f"{format_count(pending, 'item')} pending"
+        return text if pending == self.waiting else f"{text}, {self.waiting - pending:,} optional"
 
 
 class ListReview(Request[ReviewQueue], frozen=True, kw_only=True):
