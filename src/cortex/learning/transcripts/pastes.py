@@ -63,7 +63,7 @@ _DOCUMENT = re.compile(
     r"|(?:[A-Z].*\.\n+)+\n[a-z][a-z ]{0,20} (?:this|that)\b.{0,10}\?"
 )
 _PASTE_START = re.compile(rf":(?=\s|$|[A-Z][a-z])|：|(?={_MARK})")
-_QUOTATION = re.compile(r"""["“„«「『][^"“”»」』]*["”“»」』]?|`[^`]*`|(?<!\w)['‘].*?['’](?!\w)|<(\w+)>.*</\1>""")
+_QUOTATION = re.compile(r"""(?:"[^"]*"?)|[“„«「『][^“”»」』]*.?|`[^`]*`|(?<!\w)['‘].*?['’](?!\w)|<(\w+)>.*</\1>""")
 # npm also starts a line with ">", before a package and its version.
 _QUOTED_LINE = re.compile(r'>(?! \S+@)|".*"$')
 _COMMAND = re.compile(r"\A\s*[/$][\w:-]+(?:\s+|\Z)")
