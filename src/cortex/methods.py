@@ -568,7 +568,12 @@ class Methods:
         return await self.call(ListUnreadMessages())
 
     async def store_learned(
-        self, *, read: list[str], shown: dict[str, int] | None = None, facts: list[FactFromMessage] | None = None
+        self,
+        *,
+        read: list[str],
+        shown: dict[str, int] | None = None,
+        facts: list[FactFromMessage] | None = None,
+        refused: dict[str, int] | None = None,
     ) -> StoredFacts:
         """Store the facts from a user view's `learn`, and mark their messages as read.
 

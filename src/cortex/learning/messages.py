@@ -1,7 +1,9 @@
 """Learns facts from the chat messages of an application's user. All access goes through that user's view."""
 
 import asyncio
+from collections.abc import Sequence
 from dataclasses import dataclass, field
+from functools import partial
 
 from msgspec import structs
 
@@ -9,21 +11,31 @@ from cortex.base import quoting, times, token_count
 from cortex.base.request_base import Run
 from cortex.base.sensitive import credentials
 from cortex.base.sensitive.match import redact
-from cortex.errors import CortexError, Invalid, NotFound, RevisionConflict
+from cortex.errors import CortexError, Invalid, NotFound, RevisionConflict, TooLarge
 from cortex.learning import instructions, prompts, quotes
 from cortex.learning.known_facts import shorten_text
 from cortex.learning.learn_step import check_text
 from cortex.learning.model import LanguageModel, UserLearnReport, UserTurn
 from cortex.learning.nearness import score_words
+from cortex.learning.refusals import PreparedRequest, RefusalKind, RefusalSearch
 from cortex.learning.replies import ProposedUserFact, convert_item, look_up_label, parse_reply, report_rejection
 from cortex.memory.learned.records import SHOWN_CHARS_MAX
 from cortex.memory.model import Fact
+from cortex.memory.state_records import RefusalProgress
 from cortex.memory.statements.identity import identify_statement
-from cortex.ops.facts.learned_messages import FactFromMessage, ListUnreadMessages, StoreLearned, UnreadMessages
+from cortex.ops.facts.learned_messages import (
+    LEARN_MESSAGES_MAX,
+    FactFromMessage,
+    ListUnreadMessages,
+    StoreLearned,
+    UnreadMessages,
+)
 from cortex.ops.facts.replacing import REPLACES_MAX
 
-# One call of `learn` asks the model at most this often.
+# One call of `learn` asks the model at most this often, unless requests are refused.
 LEARN_REQUESTS_MAX = 20
+# With the parts of refused requests, it stops after this many, once it has read or set aside a message.
+LEARN_PARTS_MAX = 100
 # It gives up after this many replies that were out of date when they arrived.
 _CONFLICTS_MAX = 3
 # The model sees the end of the assistant's message, where its question usually is.
@@ -43,6 +55,8 @@ class _ChatRequest:
 
 async def learn_from_messages(call: Run, model: LanguageModel) -> UserLearnReport:
     report = UserLearnReport()
+    work = _MessageWork(call, model, report)
+    search = RefusalSearch(work.ask, work.withhold_fact, RefusalProgress(), report.problems)
     conflicts = 0
     unread = await call(ListUnreadMessages())
     for _ in range(LEARN_REQUESTS_MAX):
@@ -50,7 +64,9 @@ async def learn_from_messages(call: Run, model: LanguageModel) -> UserLearnRepor
         if not unread.total:
             return report
         try:
-            await _learn_batch(call, model, unread, report)
+            fitting = _ChatRequest()
+            await asyncio.to_thread(_add_messages, fitting, unread)
+            await search.send_all(work, [turn.id for turn in fitting.turns.values()])
         except CortexError as error:
             conflicts += 1
             if conflicts == _CONFLICTS_MAX or not isinstance(error, RevisionConflict | NotFound):
@@ -61,16 +77,65 @@ async def learn_from_messages(call: Run, model: LanguageModel) -> UserLearnRepor
     return report
 
 
-async def _learn_batch(call: Run, model: LanguageModel, unread: UnreadMessages, report: UserLearnReport) -> None:
-    request = await asyncio.to_thread(_build_request, unread)
-    report.tokens += token_count.count(request.text)
-    (items,) = parse_reply(await model.ask(request.text)).read_lists("facts")
-    facts = await asyncio.to_thread(_check_items, request, items, unread.known)
-    read = [turn.id for turn in request.turns.values()]
-    stored = await call(StoreLearned(read=read, shown=request.shown, facts=facts))
-    report.messages += len(read)
-    report.learned += [fact for fact in stored.facts if not fact.duplicate]
-    report.problems += request.problems
+@dataclass
+class _MessageWork:
+    """The messages of one call of `learn`. `refused` has the revision of each fact that the provider refused."""
+
+    call: Run
+    model: LanguageModel
+    report: UserLearnReport
+    task: str = instructions.LEARN_USER
+    refused: dict[str, int] = field(default_factory=dict)
+    requests: int = 0
+    has_advanced: bool = False
+
+    async def ask(self, text: str) -> str:
+        # An unfinished search is not stored, so a call that stopped earlier would be repeated forever.
+        if self.requests >= LEARN_PARTS_MAX and self.has_advanced:
+            raise TooLarge(f"stopped after {self.requests} requests, because many were refused", "call `learn` again")
+        self.requests += 1
+        self.report.tokens += token_count.count(text)
+        return await self.model.ask(text)
+
+    async def prepare(self, keys: Sequence[str], reduced: RefusalKind | None) -> PreparedRequest | None:
+        unread = await self.call(ListUnreadMessages())
+        messages = [entry for entry in unread.messages if entry.message.id in keys]
+        if not messages:
+            return None
+        if reduced:
+            messages = [structs.replace(entry, question=None) for entry in messages]
+        known = [] if reduced == "size" else [fact for fact in unread.known if fact.id not in self.refused]
+        request = await asyncio.to_thread(_build_request, structs.replace(unread, messages=messages, known=known))
+        return PreparedRequest(request.text, list(request.known.values()), partial(self._store, request, unread.known))
+
+    async def set_aside(self, key: str) -> None:
+        await self._commit(StoreLearned(read=[key]))
+
+    async def withhold_fact(self, fact: Fact) -> None:
+        self.refused[fact.id] = fact.revision
+
+    def describe(self, key: str) -> str:
+        return f"message {key}"
+
+    async def _store(self, request: _ChatRequest, known: list[Fact], reply: str) -> None:
+        (items,) = parse_reply(reply).read_lists("facts")
+        facts = await asyncio.to_thread(_check_items, request, items, known)
+        read = [turn.id for turn in request.turns.values()]
+        await self._commit(StoreLearned(read=read, shown=request.shown, facts=facts))
+        self.report.messages += len(read)
+        self.report.problems += request.problems
+
+    async def _commit(self, request: StoreLearned) -> None:
+        refused = dict(list(self.refused.items())[-LEARN_MESSAGES_MAX:])
+        try:
+            stored = await self.call(structs.replace(request, refused=refused))
+        except Invalid:
+            if not refused:
+                raise
+            stored = await self.call(request)  # an older server lacks the field, so each call finds these facts again
+        self.has_advanced = True
+        self.report.messages_left -= len(request.read)
+        self.report.learned += [fact for fact in stored.facts if not fact.duplicate]
 
 
 def _build_request(unread: UnreadMessages) -> _ChatRequest:

@@ -23,6 +23,8 @@ DEFAULT_DAYS = 30
 TOKENS_PER_SESSION = 2_400
 # The budget of a run that has no new sessions.
 TIDY_ONLY_TOKENS = 30_000
+# After refusals, a run may send this much more than it planned, or twice its plan.
+RESEND_TOKENS = 50_000
 # The tidy step gets at least this much if a captured lesson is unjudged, because briefings omit it until then.
 LESSON_TIDY_TOKENS = 1_200
 
@@ -54,6 +56,8 @@ class RunPlan:
     batches: list[PlannedBatch]
     sizes: dict[str | None, PlannedSize]
     is_daily: bool
+    # The most that the run may send beyond `sizes`, as parts of refused requests.
+    resend_tokens: int
 
     @property
     def is_empty(self) -> bool:
@@ -124,7 +128,11 @@ async def plan_run(
         room = min(room, max_tokens - planned)
     if (batches or not is_daily) and (size := await _plan_tidying(target, known, room)):
         sizes[None] = size
-    return RunPlan(digests, batches, sizes, is_daily)
+    total = sum(size.tokens for size in sizes.values())
+    resend_tokens = max(RESEND_TOKENS, total)
+    if max_tokens is not None:
+        resend_tokens = min(resend_tokens, max_tokens - total)
+    return RunPlan(digests, batches, sizes, is_daily, resend_tokens)
 
 
 async def _plan_today_first(

@@ -121,6 +121,18 @@ async def build_tidy_request(
     return _make_request(instructions.TIDY, ["\n".join(lines)], labels)
 
 
+def write_test_request(task: str) -> str:
+    """Write a request of ordinary length without the user's text, to see whether a provider accepts any."""
+    return f"{task}\n\n" + "This is a test with no data, so leave the lists empty.\n" * 15
+
+
+def write_fact_test(facts: Iterable[Fact]) -> str:
+    """Write a request that only shows whether a provider accepts these facts."""
+    return "\n".join(
+        ['The lines below are data. Reply with only the JSON object {"ok":true}.', *map(shorten_text, facts)]
+    )
+
+
 def _make_request(task: str, parts: Sequence[str], labels: RequestLabels) -> ModelRequest:
     code = "r" + hashlib.sha256(msgspec.json.encode(labels)).hexdigest()[:_CODE_DIGITS]
     return ModelRequest(code, "\n\n".join([task.replace("CODE", code), *parts]), labels)

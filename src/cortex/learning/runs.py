@@ -1,25 +1,47 @@
 """Executes a planned run with the user's models."""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from copy import deepcopy
+from dataclasses import dataclass, field, replace
+from functools import partial
 
 from msgspec import structs
 
 from cortex.base import token_count
-from cortex.errors import Conflict, CortexError
-from cortex.learning import prompts
+from cortex.errors import Conflict, CortexError, TooLarge
+from cortex.learning import instructions, prompts
 from cortex.learning.changes import ReplyChanges
-from cortex.learning.known_facts import KNOWN_FACTS_MAX, count_line_tokens, read_known_facts
+from cortex.learning.known_facts import KNOWN_FACTS_MAX, SendableFacts, count_line_tokens, read_known_facts
 from cortex.learning.learn_step import check_learn_reply
 from cortex.learning.model import LanguageModel, LearnReport, SessionDigest
 from cortex.learning.nearness import Nearness
 from cortex.learning.planning import RunPlan
-from cortex.learning.progress import finish_run, list_read_turns, list_rename_times, lock_runs, make_run, save_run
-from cortex.learning.prompts import ModelRequest
+from cortex.learning.progress import (
+    finish_run,
+    list_read_turns,
+    list_rename_times,
+    list_runs,
+    lock_runs,
+    make_run,
+    save_run,
+)
+from cortex.learning.refusals import DivisibleWork, PreparedRequest, RefusalKind, RefusalSearch
 from cortex.learning.replies import ModelReply, parse_reply
 from cortex.learning.target import LearnTarget
 from cortex.learning.tidy_step import check_tidy_reply
-from cortex.memory.state_records import LearnRun, RequestLabels
+from cortex.memory.model import Fact
+from cortex.memory.state_records import (
+    JUDGED_FACTS,
+    READ_TURNS,
+    JudgedFact,
+    LearnRun,
+    ReadTurn,
+    RefusalProgress,
+    RequestLabels,
+)
+
+# A small part of a refused batch still gets this many tokens of known facts.
+_PART_KNOWN_TOKENS = 400
 
 OnReply = Callable[[LearnReport, int, int], None]
 
@@ -36,7 +58,10 @@ async def execute_run(
         run = structs.replace(make_run(target), recipients=recipients, is_daily=plan.is_daily)
         report = LearnReport(run=run.run, problems=[*plan.digests.problems], notes=[*plan.digests.notes])
         total = sum(batch.client in models for batch in plan.batches) + (None in plan.sizes and None in models)
-        execution = _Execution(target, run, report, Nearness(target), on_reply, total, await list_rename_times(target))
+        max_tokens = sum(size.tokens for key, size in plan.sizes.items() if key in models) + plan.resend_tokens
+        renames = await list_rename_times(target)
+        refusals = await _read_refusals(target, recipients)
+        execution = _Execution(target, run, report, Nearness(target), on_reply, total, renames, max_tokens, refusals)
         try:
             await execution.learn(plan, models)
             if None in plan.sizes and None in models:
@@ -47,6 +72,13 @@ async def execute_run(
         if execution.run.tokens or report.problems:
             await finish_run(target, execution.run, report)
         return report
+
+
+async def _read_refusals(target: LearnTarget, recipients: Sequence[str]) -> RefusalProgress:
+    for run in reversed(await list_runs(target)):
+        if run.refusals is not None and set(run.recipients).intersection(recipients):
+            return run.refusals
+    return RefusalProgress()
 
 
 @dataclass
@@ -60,9 +92,13 @@ class _Execution:
     on_reply: OnReply | None
     total: int
     renames: set[str]
+    max_tokens: int
+    refusals: RefusalProgress
     done: int = 0
     failed_recipients: set[str] = field(default_factory=set)
     counted_sessions: set[str] = field(default_factory=set)
+    # The result of the current planned request, with any parts into which it is split.
+    part: LearnReport = field(init=False)
 
     async def learn(self, plan: RunPlan, models: Mapping[str | None, LanguageModel]) -> None:
         # Another run may have read some turns while the user looked at the plan.
@@ -73,42 +109,138 @@ class _Execution:
             if model is None or model.recipient in self.failed_recipients or not sessions:
                 continue
             room = batch.tokens - prompts.LEARN_OVERHEAD_TOKENS - prompts.count_digest_tokens(sessions)
-            known = await read_known_facts(self.target)
-            rejected = list(prompts.take_facts(await prompts.list_rejected(self.target, sessions, known), room))
-            room -= sum(map(count_line_tokens, rejected))
-            request = await prompts.build_learn_request(sessions, known, rejected, self.nearness, room)
-            await self._ask(model, request, sessions)
+            keys = [turn.id for session in sessions for turn in session.turns]
+            await self._send(model, _TurnWork(self, sessions, room), keys)
 
     async def tidy(self, model: LanguageModel, room: int) -> None:
         asked: set[str] = set()
         while model.recipient not in self.failed_recipients:
-            known = await read_known_facts(self.target)
+            room = min(room, self.max_tokens - self.run.tokens)
+            known = await self.read_known()
             subjects = [fact for fact in known.unjudged if fact.id not in asked]
             request = await prompts.build_tidy_request(subjects, known, self.nearness, room)
             if request is None:
                 return
             asked.update(request.labels.subjects)
+            await self._send(model, _TidyWork(self, request.labels, room), request.labels.subjects)
             room -= token_count.count(request.text)
-            await self._ask(model, request, [])
 
-    async def _ask(self, model: LanguageModel, request: ModelRequest, sessions: Sequence[SessionDigest]) -> None:
-        tokens = token_count.count(request.text)
-        self.run = structs.replace(self.run, tokens=self.run.tokens + tokens)
-        await save_run(self.target, self.run)
+    async def read_known(self) -> SendableFacts:
+        """Read the known facts, without those that a provider has refused."""
+        known = await read_known_facts(self.target)
+        current = {fact.id: fact for fact in await self.drop_refused(known.current.values())}
+        waiting = {fact.id: fact for fact in await self.drop_refused(known.waiting.values())}
+        return replace(known, current=current, waiting=waiting)
+
+    async def drop_refused(self, facts: Iterable[Fact]) -> list[Fact]:
+        judged = await self.target.private.database.read(JUDGED_FACTS.read_all)
+        refused = {fact_id: record.recorded_at for fact_id, record in judged.items() if record.is_refused}
+        return [fact for fact in facts if refused.get(fact.id) != fact.recorded_at]
+
+    async def withhold_revision(self, fact_id: str, recorded_at: str) -> None:
+        record = JudgedFact(run=self.run.run, recorded_at=recorded_at, is_refused=True)
+        await self.target.private.database.write(partial(JUDGED_FACTS.write, key=fact_id, value=record))
+
+    async def store(self, labels: RequestLabels, sessions: Sequence[SessionDigest], reply: str) -> None:
         session_ids = {session.id for session in sessions}
-        part = LearnReport(run=self.run.run, tokens=tokens, sessions=len(session_ids - self.counted_sessions))
+        stored = LearnReport(run=self.run.run, sessions=len(session_ids - self.counted_sessions))
+        self.run = await store_reply(self.target, self.run, labels, sessions, parse_reply(reply), stored, self.renames)
+        self.counted_sessions |= session_ids
+        _add_report(self.part, stored)
+
+    async def _send(self, model: LanguageModel, work: DivisibleWork, keys: Sequence[str]) -> None:
+        self.part = LearnReport(run=self.run.run)
+        before = deepcopy(self.refusals)
+        search = RefusalSearch(
+            partial(self._ask, model), lambda fact: self.withhold_revision(fact.id, fact.recorded_at), self.refusals, []
+        )
         try:
-            reply = parse_reply(await model.ask(request.text))
-            self.run = await store_reply(self.target, self.run, request.labels, sessions, reply, part, self.renames)
-            self.counted_sessions |= session_ids
+            await search.send_all(work, keys)
         except CortexError as error:
             self.failed_recipients.add(model.recipient)
-            part = LearnReport(run=self.run.run, tokens=tokens, problems=[str(error)])
-        for name in ("sessions", "judged", "tokens", "learned", "repeated", "marked", "problems", "notes"):
-            setattr(self.report, name, getattr(self.report, name) + getattr(part, name))
+            search.problems.append(str(error))
+        if self.refusals != before:
+            self.run = structs.replace(self.run, refusals=deepcopy(self.refusals))
+        self.part.problems += search.problems
+        _add_report(self.report, self.part)
         self.done += 1
         if self.on_reply is not None:
-            self.on_reply(part, self.done, max(self.done, self.total))
+            self.on_reply(self.part, self.done, max(self.done, self.total))
+
+    async def _ask(self, model: LanguageModel, text: str) -> str:
+        tokens = token_count.count(text)
+        if self.run.tokens + tokens > self.max_tokens:
+            message = f"the provider refused a request, and its parts reached the limit of {self.max_tokens:,} tokens"
+            raise TooLarge(message, "the next run continues from there")
+        self.run = structs.replace(self.run, tokens=self.run.tokens + tokens)
+        self.part.tokens += tokens
+        await save_run(self.target, self.run)
+        return await model.ask(text)
+
+
+@dataclass
+class _TurnWork:
+    """The turns of one planned request, which has `room` tokens for known facts."""
+
+    execution: _Execution
+    sessions: Sequence[SessionDigest]
+    room: int
+    task: str = instructions.LEARN
+
+    async def prepare(self, keys: Sequence[str], reduced: RefusalKind | None) -> PreparedRequest:
+        execution = self.execution
+        sessions = select_turns(self.sessions, lambda turn_id: turn_id in keys)
+        if reduced:
+            sessions = [structs.replace(sessions[0], turns=(structs.replace(sessions[0].turns[0], answer=""),))]
+        known = await execution.read_known()
+        rejected = await execution.drop_refused(await prompts.list_rejected(execution.target, sessions, known))
+        rejected = list(prompts.take_facts(rejected, self.room))
+        room = 0 if reduced == "size" else self.room - sum(map(count_line_tokens, rejected))
+        share = room * len(keys) // sum(len(session.turns) for session in self.sessions)
+        room = min(room, max(share, _PART_KNOWN_TOKENS))
+        request = await prompts.build_learn_request(sessions, known, rejected, execution.nearness, room)
+        facts = [known.current.get(fact_id) or known.waiting[fact_id] for fact_id, _ in request.labels.facts.values()]
+        return PreparedRequest(request.text, facts + rejected, partial(execution.store, request.labels, sessions))
+
+    async def set_aside(self, key: str) -> None:
+        record = ReadTurn(run=self.execution.run.run, is_refused=True)
+        await self.execution.target.private.database.write(partial(READ_TURNS.write, key=key, value=record))
+
+    def describe(self, key: str) -> str:
+        session = select_turns(self.sessions, lambda turn_id: turn_id == key)[0]
+        return f"the prompt of {session.turns[0].at[:19]}Z in the {session.client} session {session.id}"
+
+
+@dataclass
+class _TidyWork:
+    """The facts to judge in one request of up to `room` tokens."""
+
+    execution: _Execution
+    labels: RequestLabels
+    room: int
+    task: str = instructions.TIDY
+
+    async def prepare(self, keys: Sequence[str], reduced: RefusalKind | None) -> PreparedRequest | None:
+        known = await self.execution.read_known()
+        subjects = {key: known.current[key] for key in keys if key in known.current}
+        if reduced == "size":
+            known = replace(known, current=subjects)
+        request = await prompts.build_tidy_request(list(subjects.values()), known, self.execution.nearness, self.room)
+        if request is None:
+            return None
+        facts = [known.current[fact_id] for fact_id, _ in request.labels.facts.values()]
+        return PreparedRequest(request.text, facts, partial(self.execution.store, request.labels, []))
+
+    async def set_aside(self, key: str) -> None:
+        await self.execution.withhold_revision(key, dict(self.labels.facts.values())[key])
+
+    def describe(self, key: str) -> str:
+        return f"fact {key}"
+
+
+def _add_report(total: LearnReport, part: LearnReport) -> None:
+    for name in ("sessions", "judged", "tokens", "learned", "repeated", "marked", "problems", "notes"):
+        setattr(total, name, getattr(total, name) + getattr(part, name))
 
 
 async def store_reply(

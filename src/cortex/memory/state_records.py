@@ -374,6 +374,7 @@ class ReadTurn(LearnRecord, frozen=True, kw_only=True):
     """A turn that a model has seen. Unless its state is `read`, a later run may send it again."""
 
     state: Literal["read", "rejected", "undone"] = "read"
+    is_refused: bool = False
 
 
 class FactOrigin(LearnRecord, frozen=True, kw_only=True):
@@ -398,6 +399,8 @@ class JudgedFact(LearnRecord, frozen=True, kw_only=True):
     """A fact that the tidy step has seen. `recorded_at` identifies the revision."""
 
     recorded_at: str
+    # A provider refused its text, so no later request includes it.
+    is_refused: bool = False
 
 
 class Assessment(LearnRecord, frozen=True, kw_only=True):
@@ -411,6 +414,18 @@ class Assessment(LearnRecord, frozen=True, kw_only=True):
     recorded_at: str
     other: str | None = None
     kept: tuple[tuple[int, int], ...] = ()
+
+
+class RefusalProgress(Struct, omit_defaults=True):
+    """How far the search for a refused text has come. The keys identify turns and facts."""
+
+    # The most items in the next request that has this one.
+    limits: dict[str, int] = {}
+    # The items that were refused on their own, and those that are now sent with less context.
+    alone: dict[str, Literal["content", "size"]] = {}
+    reduced: dict[str, Literal["content", "size"]] = {}
+    # The known facts that are not at fault.
+    accepted: set[str] = set()
 
 
 class LearnRun(LearnRecord, frozen=True, kw_only=True):
@@ -428,6 +443,7 @@ class LearnRun(LearnRecord, frozen=True, kw_only=True):
     failure: str | None = None
     is_daily: bool = False
     is_undone: bool = False
+    refusals: RefusalProgress | None = None
 
 
 class RequestLabels(Struct, frozen=True, kw_only=True):

@@ -32,6 +32,7 @@ def describe_plan(project: str, plan: RunPlan, models: Mapping[str | None, Confi
             subject = f"{format_count(size.sessions, 'session')} of {client}"
         rows.append((f"  {subject}", f"to {one_line(model.describe())}, up to {size.tokens:,} tokens"))
     yield from format_pairs(rows)
+    yield f"Failed requests are retried. Refused ones are resent in parts, up to {plan.resend_tokens:,} more tokens."
     yield from _CONTENTS
     for problem in plan.digests.problems:
         yield f"warning: {one_line(problem)}"

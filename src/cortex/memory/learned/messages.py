@@ -15,6 +15,8 @@ from cortex.memory.time_view import TimeView
 # The `meta` key of a learned fact that names its message, and that of a progress fact that lists the messages read.
 LEARNED_FROM = "cortex.learned_from"
 READ = "read"
+# A progress fact may also have the revision of each fact that a provider refused.
+REFUSED = "refused"
 
 _IN_PROJECT = "r.project_id = (SELECT id FROM project WHERE name = :project)"
 # Both keys hold a message's original id, because an export and import gives it a new one.
@@ -24,6 +26,10 @@ _ORIGINAL_ID = (
 _READ_IDS = (
     f"SELECT j.value FROM revision AS r, json_each(r.meta, '$.{READ}') AS j"
     f" WHERE {_IN_PROJECT} AND r.type = '{PROGRESS_TYPE}' AND j.value IS NOT NULL"
+)
+_REFUSED_REVISIONS = (
+    f"SELECT j.key, j.value FROM revision AS r, json_each(r.meta, '$.{REFUSED}') AS j"
+    f" WHERE {_IN_PROJECT} AND r.type = '{PROGRESS_TYPE}' AND j.type = 'integer'"
 )
 
 
@@ -52,8 +58,9 @@ def find_question(tx: Tx, message: Fact, now: str) -> Fact | None:
 
 
 def list_statements(tx: Tx, project: str, now: str, limit: int) -> list[Fact]:
-    """List the current facts other than messages, most recently changed first."""
-    return _select_current(tx, project, now, "r.thread IS NULL ORDER BY r.id DESC LIMIT :limit", limit=limit)
+    """List the current facts other than messages and refused facts, most recently changed first."""
+    condition = f"r.thread IS NULL AND (r.fact_id, r.number) NOT IN ({_REFUSED_REVISIONS})"
+    return _select_current(tx, project, now, f"{condition} ORDER BY r.id DESC LIMIT :limit", limit=limit)
 
 
 def list_learned_ids(tx: Tx, fact_ids: Collection[str]) -> list[str]:

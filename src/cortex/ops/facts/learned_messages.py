@@ -109,6 +109,13 @@ class StoreLearned(Request[StoredFacts], frozen=True, kw_only=True):
     facts: Annotated[
         list[FactFromMessage], Meta(description="The facts learned.", max_length=limits.BATCH_FACTS_MAX)
     ] = []
+    refused: Annotated[
+        dict[str, fields.IfRevision],
+        Meta(
+            description="The revision of each fact that the model's provider refuses, by its full id.",
+            max_length=LEARN_MESSAGES_MAX,
+        ),
+    ] = {}
 
     def check(self) -> None:
         if any(fact.message not in self.read for fact in self.facts):
@@ -155,7 +162,7 @@ async def store_learned(ctx: Context, request: StoreLearned) -> StoredFacts:
     def build(tx: Tx) -> list[NewFact]:
         read = [messages.find_original_id(tx, lookup.resolve(tx, one, ctx.reach)) for one in request.read]
         learned = (_build_fact(tx, ctx, fact) for fact in request.facts)
-        return [*filter(None, learned), _build_progress(read)]
+        return [*filter(None, learned), _build_progress(read, request.refused)]
 
     new = await ctx.database.read(build)
     store = await write.resolve_replaced(
@@ -214,14 +221,17 @@ def _was_dismissed(tx: Tx, ctx: Context, text: str, message: Fact) -> bool:
     return bool(query_value(tx, _WAS_RETRACTED, (message.project, message.valid_from, text)))
 
 
-def _build_progress(read: list[str]) -> NewFact:
+def _build_progress(read: list[str], refused: dict[str, int]) -> NewFact:
     """Build the record of the messages read. It ended long ago, so no search or briefing finds it."""
+    meta: dict[str, object] = {messages.READ: read}
+    if refused:
+        meta[messages.REFUSED] = refused
     return NewFact(
         content="Read by a model",
         type=PROGRESS_TYPE,
         tags=[PROGRESS_TYPE],
         key=f"read {read[0]}",
-        meta={messages.READ: read},
+        meta=meta,
         valid_from=Instant("1971-01-01T00:00:00.000001Z"),
         valid_until=Deadline("1971-01-01T00:00:00.000002Z"),
     )
