@@ -91,7 +91,7 @@ class RefusalSearch:
         """Take one step for an item that was refused on its own. Return True once it is set aside."""
         progress = self.progress
         kind = progress.alone[key]
-        suspects = [fact for fact in request.facts if fact.id not in progress.accepted]
+        suspects = [fact for fact in request.facts if _identify_revision(fact) not in progress.accepted]
         if kind == "content" and suspects:
             await self._test_facts(work, suspects)
             return False
@@ -110,7 +110,7 @@ class RefusalSearch:
     async def _test_facts(self, work: DivisibleWork, suspects: list[Fact]) -> None:
         """Send one request to find out whether a known fact is at fault."""
         fitting = list(prompts.take_facts(suspects, _FACT_TEST_TOKENS)) or suspects[:1]
-        facts = {f"known {fact.id}": fact for fact in fitting}
+        facts = {_identify_revision(fact): fact for fact in fitting}
         splitter = BatchSplitter(facts, len(facts), self.progress.limits)
         batch = next(iter(splitter))
         chosen = [facts[key] for key in batch]
@@ -121,7 +121,7 @@ class RefusalSearch:
             self.progress.alone.clear()
             self._rejoin_parts()
         elif await self._ask_or_split(prompts.write_fact_test(chosen), splitter, batch) is not None:
-            self.progress.accepted.update(fact.id for fact in chosen)
+            self.progress.accepted.update(batch)
             for key in batch:
                 self.progress.limits.pop(key, None)
 
@@ -148,3 +148,7 @@ class RefusalSearch:
         """Let the remaining items share a request again, now that the refused text is gone."""
         progress = self.progress
         self._finish(list(progress.limits.keys() - progress.alone.keys() - progress.reduced.keys()))
+
+
+def _identify_revision(fact: Fact) -> str:
+    return f"{fact.id} {fact.revision}"

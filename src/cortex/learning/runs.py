@@ -42,6 +42,8 @@ from cortex.memory.state_records import (
 
 # A small part of a refused batch still gets this many tokens of known facts.
 _PART_KNOWN_TOKENS = 400
+# A run with this budget can repeat an earlier run's last refused requests, and still get further.
+_RECHECK_TOKENS = 10_000
 
 OnReply = Callable[[LearnReport, int, int], None]
 
@@ -61,6 +63,8 @@ async def execute_run(
         max_tokens = sum(size.tokens for key, size in plan.sizes.items() if key in models) + plan.resend_tokens
         renames = await list_rename_times(target)
         refusals = await _read_refusals(target, recipients)
+        if max_tokens >= _RECHECK_TOKENS:
+            refusals.alone.clear()  # the provider or the known facts may have changed
         execution = _Execution(target, run, report, Nearness(target), on_reply, total, renames, max_tokens, refusals)
         try:
             await execution.learn(plan, models)
@@ -133,9 +137,10 @@ class _Execution:
         return replace(known, current=current, waiting=waiting)
 
     async def drop_refused(self, facts: Iterable[Fact]) -> list[Fact]:
+        """Drop refused revisions, and earlier ones, since a fact has only one record."""
         judged = await self.target.private.database.read(JUDGED_FACTS.read_all)
         refused = {fact_id: record.recorded_at for fact_id, record in judged.items() if record.is_refused}
-        return [fact for fact in facts if refused.get(fact.id) != fact.recorded_at]
+        return [fact for fact in facts if fact.recorded_at > refused.get(fact.id, "")]
 
     async def withhold_revision(self, fact_id: str, recorded_at: str) -> None:
         record = JudgedFact(run=self.run.run, recorded_at=recorded_at, is_refused=True)
